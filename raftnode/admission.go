@@ -104,6 +104,7 @@ func (n peerAdmission) Introduce(id string, h *trivetpb.Hello) (answered func(*t
 	h.Address, h.Forming = n.cfg.AdvertisePeer, n.forming()
 	h.ClusterId = cmp.Or(n.ClusterID(), n.storage.cluster)
 	h.Level, h.Seen, h.Terms = n.store.KnownLevel(), n.witness.seen(id), n.witness.terms()
+	h.Introductions = n.witness.introductions()
 	round := n.bootstrapper.currentRound()
 	return func(r *trivetpb.HelloReply) error { return n.answered(id, round, r) }
 }
@@ -124,7 +125,7 @@ func (n *Node) refuseOtherCluster(h *trivetpb.Hello, r *trivetpb.HelloReply) boo
 // Admit says in r whether the caller may stay.
 func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	k := n.confs.Known()
-	r.ConfigIndex = k.Index
+	r.ConfigIndex, r.Admitted = k.Index, k.Index > 0
 	r.Incarnation, r.JoinedAt = n.storage.incarnation, n.storage.joinedAt
 	r.Forming = n.forming()
 	if n.refuseOtherCluster(h, r) { // this member may have bootstrapped since the port checked
@@ -147,13 +148,17 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 		r.Refused = fmt.Sprintf("%s is not a member of the cluster as of log entry %d", h.From, k.Index)
 		if raftconf.HasServer(k.Certain, h.From) {
 			r.Refused = fmt.Sprintf("member %s has a different data directory as of log entry %d", h.From, k.Index)
+		} else if !r.Forming && !r.Admitted {
+			r.Refused = fmt.Sprintf("member %s is catching up, and %s has not seen it join", n.cfg.ID, h.From)
 		}
 	case h.Forming:
 		n.answerForming(k, h, r)
 	case witness:
 		if err := n.checkFork(h); err != nil {
 			r.Refused = err.Error()
-			n.fail(err)
+			if mayLead(k, h) {
+				n.fail(err)
+			}
 		}
 	}
 	if r.Refused == "" && there && raftconf.IsFolder(known, h.Incarnation) && raftconf.PeerOf(known) != h.Address && raftconf.IsAddress(h.Address) {
@@ -171,7 +176,8 @@ func evidence(witness bool, seen *trivetpb.Progress) *trivetpb.Progress {
 
 // answered takes the answer of a member that this one called in the given round (bootstrapper.round).
 func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
-	witness := n.confs.Known().Witnesses(id, r.Incarnation, r.ConfigIndex)
+	k := n.confs.Known()
+	witness := k.Witnesses(id, r.Incarnation, r.ConfigIndex)
 	if err := n.checkProgress(id, evidence(witness, r.Seen)); err != nil {
 		return err
 	}
@@ -179,8 +185,10 @@ func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
 	if n.forming() {
 		fail = func(err error) { n.fail(foundCluster{err}) }
 	}
+	// A replica of release 0.5 may have elected itself, and changed a configuration of its own.
+	credible := r.Admitted || k.NewestIndex == 0 || k.Votes(id, r.Incarnation)
 	switch {
-	case r.Code == trivetpb.HelloReply_NOT_A_MEMBER && r.ConfigIndex > n.confs.Claim():
+	case r.Code == trivetpb.HelloReply_NOT_A_MEMBER && r.ConfigIndex > n.confs.Claim() && credible:
 		fail(fmt.Errorf("member %s %w at log entry %d or before", n.cfg.ID, ErrRemoved, r.ConfigIndex))
 	case r.Code == trivetpb.HelloReply_NOT_A_MEMBER && n.forming() && !r.Forming:
 		// A recovered cluster's configuration has index 1, like the initial one.
@@ -198,7 +206,6 @@ func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
 	case n.forming():
 		n.bootstrapper.addAnswer(id, round, r)
 	default:
-		k := n.confs.Known()
 		s, there := raftconf.ServerOf(k.Newest, id)
 		switch {
 		case !k.Counts(id, r.Incarnation):

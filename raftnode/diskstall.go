@@ -19,6 +19,19 @@ func (n *Node) othersCanWrite() bool {
 	if !n.running() {
 		return false
 	}
+	able, unknown, quorum := n.testOthers(0)
+	if able >= quorum {
+		return true
+	}
+	if took, _, _ := n.logs.WriteInFlight(); able > 0 && able+unknown >= quorum && took >= n.cfg.DiskTimeout {
+		n.transport.Abdicate(n.leads())
+	}
+	return false
+}
+
+// testOthers counts the other voters that have applied an entry and complete a synced write, and those that do not respond. It
+// returns as soon as the former are a quorum.
+func (n *Node) testOthers(applied uint64) (able, unknown, quorum int) {
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
 	others := n.otherVoters()
 	replies := make(chan *trivetpb.MemberReply, len(others))
@@ -31,41 +44,29 @@ func (n *Node) othersCanWrite() bool {
 			replies <- reply.GetMember()
 		})
 	}
-	able, unknown, quorum := 0, 0, len(raftconf.Voters(n.configuration()))/2+1
+	quorum = len(raftconf.Voters(n.configuration()))/2 + 1
 	for range others {
 		switch r := <-replies; {
 		case r == nil:
 			unknown++
-		case !r.DiskStalled && r.Failed == "":
+		case !r.DiskStalled && r.Failed == "" && r.AppliedIndex >= applied:
 			if able++; able == quorum {
-				return true
+				return able, unknown, quorum
 			}
 		}
 	}
-	if took, _, _ := n.logs.WriteInFlight(); able > 0 && able+unknown >= quorum && took >= n.cfg.DiskTimeout {
-		n.transport.Abdicate(n.leads())
-	}
-	return false
+	return able, unknown, quorum
 }
 
-// diskStalled tests this member's disk for another member.
-func (n *Node) diskStalled() bool {
+// cannotWrite tests this member's disk and raft's main goroutine for another member.
+func (n *Node) cannotWrite() bool {
 	patience := n.cfg.Timing.RPC / 2
 	if took, _, writing := n.logs.WriteInFlight(); writing && took > patience {
 		return true
 	}
-	late, saved := time.After(patience), make(chan struct{})
-	select {
-	case n.witness.forced <- saved:
-	case <-late:
-		return true
-	}
-	select {
-	case <-saved:
-		return false
-	case <-late:
-		return true
-	}
+	ctx, cancel := context.WithTimeout(n.ctx, patience)
+	defer cancel()
+	return n.loops.stuck.Load() || !n.failover.RaftResponds(ctx) || !n.witness.saveNow(ctx)
 }
 
 // logStall reports a log write that has exceeded the disk timeout without stopping the member.

@@ -56,8 +56,8 @@
 //
 // Reads: reads.go decides what must be proven, and package readindex proves it.
 //
-// Leadership: leader.go, clock.go and level.go run on the leader, and handover.go transfers
-// leadership.
+// Leadership: leader.go, clock.go and level.go run on the leader. handover.go transfers
+// leadership, and stuck.go gives it up.
 //
 // Membership: membership.go sends a change to the leader, memberchange.go makes it, and
 // reconfigure.go reacts to it. admission.go and secure.go decide which peers to accept.
@@ -71,6 +71,6 @@
 //
 // # Tests
 //
-// Simulations run whole clusters in virtual time. Start with faults_sim_test.go, which injects
+// Simulations run whole clusters in virtual time. Start with search_test.go, which injects
 // random faults and checks linearizability.
 package raftnode

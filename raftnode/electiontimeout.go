@@ -21,6 +21,21 @@ func (n *Node) voteTook(d time.Duration) {
 	}
 }
 
+// never is a timeout that does not expire, and that raft can still double.
+const never = 50 * 365 * 24 * time.Hour
+
+// gateCampaigns keeps raft from campaigning while it takes this member for a predecessor with the same ID. A sole voter
+// sends no message to win, so the transport cannot prevent that. It must be called before raft uses a new configuration.
+func (n *Node) gateCampaigns() {
+	_ = n.reloadRaft(func(rc *raft.ReloadableConfig) { // Open has validated the timing
+		if n.confs.PredecessorVotes() {
+			rc.HeartbeatTimeout, rc.ElectionTimeout = never, never
+		} else if rc.HeartbeatTimeout == never {
+			rc.HeartbeatTimeout, rc.ElectionTimeout = n.cfg.Timing.Heartbeat, n.cfg.Timing.Election
+		}
+	})
+}
+
 // reloadRaft changes raft's settings atomically.
 func (n *Node) reloadRaft(change func(*raft.ReloadableConfig)) error {
 	n.reloadMu.Lock()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/raftnode/internal/raftconf"
 	"trivet/trivetpb"
 )
 
@@ -41,6 +42,12 @@ func lastTerm(terms []*trivetpb.Progress) uint64 {
 		return 0
 	}
 	return terms[len(terms)-1].Term
+}
+
+// mayLead reports whether a caller could overwrite this member's history. Only then is a fork a reason to stop; any other
+// caller is merely refused.
+func mayLead(k raftconf.Known, h *trivetpb.Hello) bool {
+	return !raftconf.NeverVoted(h.JoinedAt, h.ConfigIndex) && (k.Votes(h.From, h.Incarnation) || h.ConfigIndex > k.NewestIndex)
 }
 
 // checkFork returns an error if the caller's history lacks entries that were committed here.

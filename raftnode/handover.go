@@ -294,6 +294,8 @@ func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.Promot
 		switch {
 		case n.leaving():
 			return refuse("is stopping")
+		case n.loops.stuck.Load():
+			return refuse("is stuck")
 		case slow != nil:
 			return refuse("is slow: %v", slow)
 		case n.raft.State() != raft.Follower || n.leaderID() != from || n.raft.CurrentTerm() != r.Term:

@@ -152,8 +152,17 @@ func (n *Node) observe(o *raft.Observation) bool {
 }
 
 // configuration is raft's latest, which is the one that counts (Raft
-// dissertation §4.1: a server uses the latest configuration in its log).
+// dissertation §4.1: a server uses the latest configuration in its log). It is
+// empty until the log has reached this member's admission.
 func (n *Node) configuration() raft.Configuration {
+	if !n.confs.Admitted() {
+		return raft.Configuration{}
+	}
+	return n.raftConfiguration()
+}
+
+// raftConfiguration is raft's latest, even if it precedes this member's admission.
+func (n *Node) raftConfiguration() raft.Configuration {
 	f := n.raft.GetConfiguration() // answers at once, from a copy
 	if f.Error() != nil {
 		return raft.Configuration{}

@@ -106,6 +106,8 @@ func (n *Node) changeHere(ctx context.Context, req *trivetpb.MembershipRequest) 
 		var err error
 		if req.Change == trivetpb.MembershipRequest_REMOVE {
 			err = n.noteRemoval(ctx, lead, req.Id)
+		} else if step.catchUp {
+			err = n.introduceVoter(ctx, conf, index, req.Id)
 		}
 		if err == nil {
 			err = n.makeChange(ctx, step, index)
@@ -452,7 +454,7 @@ func (n *Node) awaitCaughtUp(ctx context.Context, id string, named bool) bool {
 		ask, cancel := context.WithTimeout(ctx, memberTimeout)
 		r := n.askMember(ask, id)
 		cancel()
-		if r != nil && r.Failed == "" && r.AppliedIndex >= target {
+		if r != nil && r.Failed == "" && r.Leader == n.cfg.ID && r.AppliedIndex >= target {
 			if time.Since(round) <= n.cfg.Timing.Election && (!named || n.named(id)) {
 				return true
 			}

@@ -64,6 +64,7 @@ type Node struct {
 	dated        atomic.Bool   // the state has store.LevelDated; read without the store's lock
 	impaired     atomic.Bool
 	contacts     contacts
+	loops        loopWatch
 
 	// The parts own their state and goroutines, and reach the Node only through member (parts.go).
 	reads    *readindex.Reader
@@ -95,7 +96,7 @@ type Node struct {
 var errStopped = errors.New("raftnode: the member has stopped")
 
 // peerAddress finds where a member's peer port is. A member that was let in and
-// has no entry yet looks where the others were then.
+// has not reached that entry yet looks where the others were then.
 func (n *Node) peerAddress(id string) (string, error) {
 	conf := n.configuration()
 	if s, ok := raftconf.ServerOf(conf, id); ok {
@@ -175,12 +176,13 @@ func (n *Node) stopped() error {
 
 // fail takes the node out of service: nobody can reach it and it reaches
 // nobody from here on, so that others take over at once, whatever raft's main
-// goroutine hangs in. It returns without waiting for anything.
+// goroutine hangs in. It waits only for the logger, and acts before that.
 func (n *Node) fail(err error) {
 	if !n.end.failure.CompareAndSwap(nil, &err) {
 		return
 	}
-	n.log.Error("the member is taking itself out of service", "error", err)
+	logged := make(chan struct{})
+	defer close(logged)
 	go func() {
 		if n.port != nil {
 			n.port.Cut()
@@ -189,8 +191,13 @@ func (n *Node) fail(err error) {
 			n.proposer.Abandon(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has failed: " + err.Error()})
 		}
 		n.cancel() // whoever waits for anything
+		select {   // the process may exit next
+		case <-logged:
+		case <-time.After(time.Second):
+		}
 		close(n.end.failed)
 	}()
+	n.log.Error("the member is taking itself out of service", "error", err)
 }
 
 // Close stops the member. Until ctx is done, it shuts down gracefully: it calls Resign, rejects new

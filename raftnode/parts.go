@@ -63,7 +63,7 @@ func (m member) Resources() *trivetpb.Resources    { return m.n.resources() }
 func (m member) Spawn(f func()) bool      { return m.n.spawn(f) }
 func (m member) Stopped() error           { return m.n.stopped() }
 func (m member) Forming() bool            { return m.n.forming() }
-func (m member) Leaving() bool            { return m.n.leaving() }
+func (m member) Leaving() bool            { return m.n.leaving() || m.n.loops.stuck.Load() }
 func (m member) Changes() <-chan struct{} { return m.n.changes() }
 func (m member) Changed()                 { m.n.changed() }
 func (m member) Spoke(id string)          { m.n.contacts.spoke(id) }
@@ -92,7 +92,9 @@ func (m member) Snapshots() diskguard.Snapshots {
 }
 
 func (m member) ResetElectionTimeout() {
-	_ = m.n.reloadRaft(func(rc *raft.ReloadableConfig) { rc.ElectionTimeout = m.n.cfg.Timing.Election }) // Open has validated it
+	_ = m.n.reloadRaft(func(rc *raft.ReloadableConfig) {
+		rc.ElectionTimeout = max(m.n.cfg.Timing.Election, rc.HeartbeatTimeout)
+	}) // Open has validated it
 }
 
 func (m member) ProposeCapacity(lead *groupcommit.Leadership, c store.Capacity) error {

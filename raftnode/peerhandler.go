@@ -43,7 +43,12 @@ func (h peerHandler) Promote(ctx context.Context, from string, r *trivetpb.Promo
 // Member says how this member is: status.go.
 func (h peerHandler) Member(r *trivetpb.MemberRequest) *trivetpb.MemberReply {
 	reply := h.serveMember(r)
-	reply.DiskStalled = r.GetTestDisk() && h.diskStalled()
+	switch {
+	case len(r.GetIntroductions()) > 0:
+		reply.DiskStalled = !h.storeIntroductions(r.Introductions)
+	case r.GetTestDisk():
+		reply.DiskStalled = h.cannotWrite()
+	}
 	return reply
 }
 

@@ -39,6 +39,9 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 	if n.leaving() {
 		add("the member is stopping", "")
 	}
+	if n.loops.stuck.Load() {
+		add("the member is stuck", ": it gave up leadership, because it stores or applies no entries")
+	}
 	if slow != nil {
 		add("the member is slow", ": "+slow.String())
 	}
@@ -70,6 +73,8 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 		add(fmt.Sprintf("%d committed entries are not applied yet; the limit is %d", lag, maxLag), "")
 	case applied < n.firstCommit() && maxLag <= defaultMaxLag: // a few large entries can take many seconds
 		add(fmt.Sprintf("catching up after a start: %d committed entries are not applied yet", lag), "")
+	case !n.confs.Admitted():
+		add("catching up after joining", "")
 	case behind != nil && slow == nil && maxLag <= defaultMaxLag:
 		add("the member is behind", ": "+behind.String())
 	}

@@ -48,7 +48,7 @@ func (n *Node) reconcile() {
 		case there && s.Suffrage != raft.Voter && n.storage.becomesVoter.Load():
 			req = &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_PROMOTE, Id: n.cfg.ID}
 		}
-		if n.leaderID() == "" || (index > 0 && !there) {
+		if n.leaderID() == "" || !n.confs.Admitted() || (index > 0 && !there) {
 			alone++
 		} else {
 			alone = 0

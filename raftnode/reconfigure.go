@@ -16,9 +16,9 @@ func (n *Node) committedConfiguration(index uint64, conf raft.Configuration, thr
 	if !n.confs.Commit(index, conf, through) {
 		return
 	}
+	conf, _, _ = n.confs.Now() // empty before this member's admission
 	self, there := raftconf.ServerOf(conf, n.cfg.ID)
-	// What came before this folder was let in is of an earlier one with this id.
-	there = there && index >= n.storage.joinedAt && raftconf.IsFolder(self, n.storage.incarnation)
+	there = there && raftconf.IsFolder(self, n.storage.incarnation)
 	if n.storage.waits.Load() && there {
 		if err := n.storage.arrived(); err != nil {
 			n.fail(fmt.Errorf("marking the data directory as initialized: %w", err))
@@ -42,6 +42,7 @@ func (n *Node) reconfigured() {
 	if !n.running() {
 		return // at the start: nobody is connected yet
 	}
+	n.gateCampaigns()
 	n.port.CutOff()
 }
 
@@ -54,5 +55,5 @@ func (n peerAdmission) Keeps(c peer.Conn) bool {
 	if c.Incoming {
 		return k.Lets(c.ID, c.Folder, c.Claim)
 	}
-	return (raftconf.HasServer(k.Newest, c.ID) || raftconf.HasServer(k.Certain, c.ID)) && k.Counts(c.ID, c.Folder)
+	return (k.NewestIndex == 0 || raftconf.HasServer(k.Newest, c.ID) || raftconf.HasServer(k.Certain, c.ID)) && k.Counts(c.ID, c.Folder)
 }

@@ -57,6 +57,22 @@ func (w *witness) saveSoon() {
 	}
 }
 
+// saveNow writes the record, and reports whether it was synced before ctx was done.
+func (w *witness) saveNow(ctx context.Context) bool {
+	saved := make(chan struct{})
+	select {
+	case w.forced <- saved:
+	case <-ctx.Done():
+		return false
+	}
+	select {
+	case <-saved:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
 // seen returns the latest progress seen of a peer, or nil. The result is never modified.
 func (w *witness) seen(id string) *trivetpb.Progress {
 	w.mu.Lock()

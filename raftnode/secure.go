@@ -31,9 +31,8 @@ import (
 //
 // A caller may say that it became a member by an entry that is not known here yet, and this member may need it
 // (admission.go). But anybody can say so who has a certificate of the CA: a member that was removed has one for
-// ever. So such a caller is let in only if it is in a configuration that another member has, whose key is
-// pinned here (introductions). A member that was away while all others that it knew were replaced therefore
-// cannot come back: it is to be removed and added again.
+// ever. So such a caller is let in only on the word of a member whose key is pinned here: signed, and carried
+// by the caller (voterintroduction.go), or else given on request (introductions.go).
 
 // PeerTLS holds the credentials with which members authenticate each other.
 type PeerTLS struct {
@@ -109,6 +108,9 @@ func (n peerAdmission) Distrusts(c peer.Conn) string {
 		return why
 	}
 	// A member by a later entry, or another one with this id.
+	if k.Introduced(n.ClusterID(), c.Introductions, c.ID, c.Folder, c.Key) {
+		return ""
+	}
 	if why := n.distrusts(c, ""); why != "" {
 		return why
 	}

@@ -81,9 +81,11 @@ func (n *Node) judgeHealth() {
 
 // announce logs a change of the verdict, and has a slow leader hand over.
 func (n *Node) announce(was, now *health.Verdict) {
-	switch {
-	case now.CauseName() == was.CauseName():
+	if now.CauseName() == was.CauseName() {
 		return
+	}
+	n.changed() // first, because the logger may write to the slow disk
+	switch {
 	case now == nil:
 		n.log.Info("this member no longer stands aside: it has recovered, or the quorum needs it")
 		return
@@ -92,7 +94,6 @@ func (n *Node) announce(was, now *health.Verdict) {
 	case was == nil || was.Cause == health.Link:
 		n.log.Warn("this member is much slower than a quorum; it reports not ready and declines leadership", "why", now.String())
 	}
-	n.changed()
 }
 
 // sampleCPU measures for one tick how long goroutines wait for a CPU. It returns false if the member stops.

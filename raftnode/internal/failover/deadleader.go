@@ -311,12 +311,12 @@ func (f *Monitor) heardOfTimeout(r *trivetpb.LeaderDeadRequest) {
 	}
 }
 
-// logEnd returns where this member's log ends once raft's main goroutine has done
-// what it was at: the last messages of a leader may have arrived just before
-// its death was noticed. The question goes the way of those messages, as one
-// that means nothing: of term 0, and so of a leader that was deposed long ago.
-// false if raft does not come to it in time.
-func (f *Monitor) logEnd(ctx context.Context) (logEnd, bool) {
+// RaftResponds reports whether raft's main goroutine handles a message before ctx is done. The message has term 0, so it
+// has no effect.
+func (f *Monitor) RaftResponds(ctx context.Context) bool {
+	if f.member.CurrentTerm() == 0 {
+		return true // raft would take the sender for its leader
+	}
 	reply := make(chan raft.RPCResponse, 1)
 	rpc := raft.RPC{RespChan: reply, Command: &raft.AppendEntriesRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(f.cfg.ID), Addr: []byte(f.cfg.ID)},
@@ -324,13 +324,22 @@ func (f *Monitor) logEnd(ctx context.Context) (logEnd, bool) {
 	select {
 	case f.cfg.Transport.Out <- rpc:
 	case <-f.cfg.Transport.Stop:
-		return logEnd{}, false
+		return false
 	case <-ctx.Done():
-		return logEnd{}, false
+		return false
 	}
 	select {
 	case <-reply:
+		return true
 	case <-ctx.Done():
+		return false
+	}
+}
+
+// logEnd returns where this member's log ends once raft has handled the messages that are waiting: a leader's last ones may
+// have arrived just before its death was noticed. It returns false if raft does not respond in time.
+func (f *Monitor) logEnd(ctx context.Context) (logEnd, bool) {
+	if !f.RaftResponds(ctx) {
 		return logEnd{}, false
 	}
 	end := logEnd{id: f.cfg.ID}

@@ -25,7 +25,7 @@ type Member interface {
 	Configuration() raft.Configuration
 	// ResetElectionTimeout undoes the extensions made for slow votes.
 	ResetElectionTimeout()
-	// Forming reports whether the member has yet to bootstrap, and Leaving whether it is about to stop.
+	// Forming reports whether the member has yet to bootstrap, and Leaving whether it is about to stop or is stuck.
 	Forming() bool
 	Leaving() bool
 	// Changes returns a channel that is closed when the leader changes or Changed is called. AwaitChange waits

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"trivet/raftnode/internal/raftconf"
 	"trivet/trivetpb"
 )
 
@@ -75,6 +76,8 @@ type Conn struct {
 	Incoming bool
 	// Claim identifies the configuration by which an incoming peer claims membership.
 	Claim uint64
+	// Introductions is its evidence for that, not verified yet.
+	Introductions []*trivetpb.Introduction
 	// stranger: it is a member by what it showed alone.
 	stranger bool
 	// Met is true once the handshake is complete and the data directory is known.
@@ -235,7 +238,10 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 	if err := readHello(c, &hello); err != nil {
 		return c, 0, Caller{}, err
 	}
-	with := Conn{ID: hello.From, Folder: hello.Incarnation, Incoming: true, Claim: hello.ConfigIndex, Met: true, Proof: proofOf(c), address: hello.Address}
+	with := Conn{
+		ID: hello.From, Folder: hello.Incarnation, Incoming: true, Claim: hello.ConfigIndex, Introductions: hello.Introductions,
+		Met: true, Proof: proofOf(c), address: hello.Address,
+	}
 	if head[0] == StreamRequests {
 		with.requestsSince = time.Now()
 	}
@@ -251,6 +257,8 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 		refused = fmt.Sprintf("this is member %s, not %s", p.ID, hello.To)
 	case hello.From == p.ID || !ValidID(hello.From):
 		refused = fmt.Sprintf("%q is not a valid peer ID", hello.From)
+	case head[0] == StreamRaft && raftconf.NeverVoted(hello.JoinedAt, hello.ConfigIndex):
+		refused = fmt.Sprintf("member %s has not been promoted, so it can neither campaign nor lead", hello.From)
 	case p.Members == nil && !p.member(hello.From):
 		refused = fmt.Sprintf("%s is not a member of the cluster", hello.From)
 	default:

@@ -1,8 +1,10 @@
 package raftconf
 
 import (
+	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
@@ -12,10 +14,17 @@ import (
 // The latest stored configuration is in effect even if uncommitted (Raft dissertation §4.1); it is
 // recorded here before raft uses it. Only the latest committed one can justify telling a peer that
 // it was removed. The latest applied one is shown to users.
+//
+// A member that joins replays configurations from before its admission. Their members may be long gone, and its own ID in
+// them is a predecessor's. So they are tracked, but never returned.
 type Configurations struct {
 	id, folder string // this member's
+	joinedAt   uint64
+	admitted   atomic.Bool // written under mu
 
-	mu        sync.Mutex
+	mu sync.Mutex
+	// first is the index from which configurations count, or the maximum until one has included this member.
+	first     uint64
 	committed raft.Configuration // the newest applied
 	index     uint64             // its entry; 0 while none is known
 	// stored are the configurations in the log behind committed, oldest first.
@@ -31,8 +40,40 @@ type storedConfiguration struct {
 	conf  raft.Configuration
 }
 
-func NewConfigurations(id, folder string, joinedAt uint64) *Configurations {
-	return &Configurations{id: id, folder: folder, has: joinedAt, changed: make(chan struct{})}
+// NewConfigurations returns the tracker of a member that was admitted no earlier than entry joinedAt. arrived says that
+// it has applied a configuration that includes it.
+func NewConfigurations(id, folder string, joinedAt uint64, arrived bool) *Configurations {
+	c := &Configurations{id: id, folder: folder, joinedAt: joinedAt, first: math.MaxUint64, has: joinedAt, changed: make(chan struct{})}
+	if arrived {
+		c.first = max(joinedAt, 1)
+	}
+	return c
+}
+
+// newest returns the configuration that raft uses. The caller holds mu.
+func (c *Configurations) newest() storedConfiguration {
+	if len(c.stored) > 0 {
+		return c.stored[len(c.stored)-1]
+	}
+	return storedConfiguration{c.index, c.committed}
+}
+
+// noteAdmission follows every change, with the configuration that it added, if any. The caller holds mu.
+func (c *Configurations) noteAdmission(added storedConfiguration) {
+	if added.index >= c.joinedAt && hasFolder(added.conf, c.id, c.folder) {
+		c.first = min(c.first, added.index)
+	}
+	c.admitted.Store(c.newest().index >= c.first)
+}
+
+// Admitted reports whether the log has reached this member's admission. It does not block.
+func (c *Configurations) Admitted() bool { return c.admitted.Load() }
+
+// PredecessorVotes reports whether raft's configuration has an earlier voter with this member's ID.
+func (c *Configurations) PredecessorVotes() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.Admitted() && IsVoter(c.newest().conf, c.id)
 }
 
 // Store records a configuration entry.
@@ -42,6 +83,7 @@ func (c *Configurations) Store(index uint64, data []byte) {
 	defer c.mu.Unlock()
 	if index > c.index {
 		c.stored = append(c.stored, storedConfiguration{index, conf})
+		c.noteAdmission(c.newest())
 	}
 }
 
@@ -50,6 +92,7 @@ func (c *Configurations) Cut(from uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stored = slices.DeleteFunc(c.stored, func(s storedConfiguration) bool { return s.index >= from })
+	c.noteAdmission(storedConfiguration{})
 }
 
 // Commit records the latest configuration up to through, an applied or snapshot index. Any other
@@ -57,6 +100,7 @@ func (c *Configurations) Cut(from uint64) {
 func (c *Configurations) Commit(index uint64, conf raft.Configuration, through uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	defer c.noteAdmission(storedConfiguration{index, conf})
 	before := len(c.stored)
 	c.stored = slices.DeleteFunc(c.stored, func(s storedConfiguration) bool { return s.index <= through })
 	if index <= c.index {
@@ -76,6 +120,9 @@ func (c *Configurations) Commit(index uint64, conf raft.Configuration, through u
 func (c *Configurations) Now() (raft.Configuration, uint64, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.index < c.first {
+		return raft.Configuration{}, 0, c.changed
+	}
 	return c.committed, c.index, c.changed
 }
 
@@ -85,7 +132,7 @@ func (c *Configurations) Claim() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range slices.Backward(c.stored) {
-		if hasFolder(s.conf, c.id, c.folder) {
+		if s.index >= c.first && hasFolder(s.conf, c.id, c.folder) {
 			return s.index
 		}
 	}
@@ -98,22 +145,27 @@ type Known struct {
 	Newest      raft.Configuration
 	NewestIndex uint64
 	// Certain is the latest configuration known to be committed: the last applied or the second to last
-	// stored, since raft makes one change at a time. The initial configuration is always certain.
+	// stored, since raft makes one change at a time. The one that admitted this member is always certain.
 	Certain raft.Configuration
 	Index   uint64
+
+	joinedAt uint64
 }
 
 func (c *Configurations) Known() Known {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	k := Known{Newest: c.committed, NewestIndex: c.index, Certain: c.committed, Index: c.index}
+	if !c.Admitted() {
+		return Known{joinedAt: c.joinedAt}
+	}
+	k := Known{Newest: c.committed, NewestIndex: c.index, Certain: c.committed, Index: c.index, joinedAt: c.joinedAt}
 	if last := len(c.stored) - 1; last >= 0 {
 		k.Newest, k.NewestIndex = c.stored[last].conf, c.stored[last].index
 		switch {
-		case last > 0:
+		case last > 0 && c.stored[last-1].index >= c.first:
 			k.Certain, k.Index = c.stored[last-1].conf, c.stored[last-1].index
-		case c.index == 0 && c.stored[0].index == 1:
-			k.Certain, k.Index = c.stored[0].conf, 1
+		case c.index < c.first:
+			k.Certain, k.Index = k.Newest, k.NewestIndex
 		}
 	}
 	return k
@@ -121,9 +173,9 @@ func (c *Configurations) Known() Known {
 
 // Lets reports whether to admit a peer with the given data directory. It must be in the latest
 // configuration or the committed one (its removal may still fail), or claim a later one that this
-// member has not seen.
+// member has not seen, which cannot precede this member's admission.
 func (k Known) Lets(id, folder string, claim uint64) bool {
-	return hasFolder(k.Newest, id, folder) || hasFolder(k.Certain, id, folder) || claim > k.Index
+	return hasFolder(k.Newest, id, folder) || hasFolder(k.Certain, id, folder) || claim > k.Index && claim >= k.joinedAt
 }
 
 // Witnesses reports whether a peer's evidence of a rollback counts. It must be in the latest
@@ -131,6 +183,15 @@ func (k Known) Lets(id, folder string, claim uint64) bool {
 func (k Known) Witnesses(id, folder string, claim uint64) bool {
 	return k.NewestIndex == 0 || hasFolder(k.Newest, id, folder) || claim > k.NewestIndex
 }
+
+// Votes reports whether a data directory is a voter in the latest configuration.
+func (k Known) Votes(id, folder string) bool {
+	return IsVoter(k.Newest, id) && hasFolder(k.Newest, id, folder)
+}
+
+// NeverVoted reports whether a peer knows of no configuration that includes it since the one that admitted it as a replica. If it
+// leads, it has elected itself by its predecessor's configuration, as release 0.5 and earlier can.
+func NeverVoted(joinedAt, claim uint64) bool { return joinedAt > 1 && claim <= joinedAt }
 
 // Counts reports whether responses from a data directory count for a member in the latest
 // configuration. A member outside it only receives final messages.

@@ -1,0 +1,107 @@
+package raftnode
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Heartbeats have their own goroutines, so a leader whose Raft loop or apply loop is blocked would stay in office. It gives
+// way instead, but only while a quorum of other voters proves that it is not blocked too: an election cannot shorten a long
+// restore or a stall of shared storage. Nothing here may wait for the store's lock, the disk or the logger.
+
+// These count heartbeat timeouts. They are counted rather than timed, so that a pause of the process is one tick.
+const (
+	// suspectTicks without progress pass before the other voters are tested.
+	suspectTicks = 3
+	// provenTicks consecutive tests must succeed.
+	provenTicks = 4
+	// maxExcusedTicks limits how much longer a leader may take for an entry on which the others were slow too.
+	maxExcusedTicks = 120
+)
+
+// loopWatch is what other goroutines know about the loops.
+type loopWatch struct {
+	// applying is the last entry of the state machine's current call, or 0 if it is idle.
+	applying atomic.Uint64
+	// stuck is set once the member has given way, for as long as the reasons hold. It is then unready, and does not campaign.
+	stuck atomic.Bool
+}
+
+// watchedFSM maintains loopWatch.applying.
+type watchedFSM struct{ *fsm }
+
+func (w watchedFSM) ApplyBatch(logs []*raft.Log) []any {
+	w.n.loops.applying.Store(logs[len(logs)-1].Index)
+	defer w.n.loops.applying.Store(0)
+	return w.fsm.ApplyBatch(logs)
+}
+
+// blocked reports whether this member has work that it is not doing.
+func (n *Node) blocked(applied uint64) bool {
+	if commit := n.raft.CommitIndex(); n.loops.applying.Load() != 0 || commit > applied && commit == n.raft.LastIndex() {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.Heartbeat)
+	defer cancel()
+	return !n.failover.RaftResponds(ctx)
+}
+
+// stall is a period in which a member applies nothing.
+type stall struct {
+	applied                uint64
+	began                  time.Time
+	ticks, proven, excused int
+}
+
+// giveWayWhenStuck runs until the member stops.
+func (n *Node) giveWayWhenStuck() {
+	tick := time.NewTicker(n.cfg.Timing.Heartbeat)
+	defer tick.Stop()
+	var s stall
+	for {
+		select {
+		case <-tick.C:
+		case <-n.ctx.Done():
+			return
+		}
+		term, applied := n.leads(), n.store.Index()
+		if term == 0 && s.ticks == 0 || applied != s.applied || !n.blocked(applied) {
+			s = stall{applied: applied, began: time.Now()}
+			n.loops.stuck.Store(false)
+			continue
+		}
+		stuck := n.provesStuck(&s)
+		if stuck && n.store.Index() != applied {
+			continue
+		}
+		was := n.loops.stuck.Swap(stuck)
+		if stuck {
+			n.transport.Abdicate(term)
+		}
+		if stuck && !was {
+			took := time.Since(s.began).Round(time.Millisecond)
+			n.spawn(func() {
+				n.log.Error("this member is stuck while a quorum is not; giving up leadership", "applied", applied, "stalled", took)
+			})
+		}
+	}
+}
+
+// provesStuck adds a tick to a stall, and reports whether the member should give way.
+func (n *Node) provesStuck(s *stall) bool {
+	if s.ticks++; s.ticks < suspectTicks {
+		return false
+	}
+	current := min(max(n.loops.applying.Load(), s.applied), s.applied+1)
+	if able, _, quorum := n.testOthers(current); able < quorum {
+		if s.proven = 0; current > s.applied {
+			s.excused = min(int(time.Since(s.began)/n.cfg.Timing.Heartbeat), maxExcusedTicks)
+		}
+		return false
+	}
+	s.proven++
+	return s.proven >= max(provenTicks, s.excused)
+}

@@ -1,0 +1,68 @@
+package raftnode
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"trivet/raftnode/internal/peer"
+	"trivet/raftnode/internal/raftconf"
+	"trivet/trivetpb"
+)
+
+// introduceVoter has a replica of the committed configuration at index store its signed introduction (raftconf/introduction.go).
+// That precedes the promotion, so every voter has one before a quorum can need it. Release 0.5 and earlier ignore it.
+func (n *Node) introduceVoter(ctx context.Context, conf raft.Configuration, index uint64, id string) error {
+	if n.cfg.PeerTLS == nil {
+		return nil
+	}
+	// The replica may not have pinned its key yet, but each connection has passed Distrusts.
+	server, _ := raftconf.ServerOf(conf, id)
+	conns := n.port.Connections()
+	at := slices.IndexFunc(conns, func(c peer.Conn) bool {
+		return c.Met && !c.Incoming && c.ID == id && raftconf.IsFolder(server, c.Folder)
+	})
+	if at < 0 {
+		return fmt.Errorf("member %s is not connected", id)
+	}
+	if conns[at].Key == "" {
+		return nil // the cluster is being secured
+	}
+	next := &trivetpb.Introduction{Id: id, Incarnation: conns[at].Folder, Key: conns[at].Key, ConfigIndex: index}
+	chain, err := raftconf.Introduce(n.ClusterID(), n.witness.introductions(), next, n.cfg.PeerTLS.Certificate)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.DiskTimeout+n.cfg.Timing.RPC)
+	defer cancel()
+	reply, err := n.peers.Call(ctx, id, &trivetpb.PeerRequest{Request: &trivetpb.PeerRequest_Member{Member: &trivetpb.MemberRequest{Introductions: chain}}})
+	if err == nil && reply.GetMember().GetDiskStalled() {
+		err = fmt.Errorf("member %s did not store its introduction", id)
+	}
+	return err
+}
+
+// storeIntroductions makes a chain this member's own, unless it has a later one. It reports whether that is durable.
+func (n *Node) storeIntroductions(chain []*trivetpb.Introduction) bool {
+	w, own := n.witness, chain[len(chain)-1]
+	if own.Incarnation != n.storage.incarnation {
+		return false
+	}
+	w.mu.Lock()
+	if old := w.record.Introductions; len(old) == 0 || old[len(old)-1].ConfigIndex <= own.ConfigIndex {
+		w.record.Introductions = chain
+	}
+	w.mu.Unlock()
+	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.DiskTimeout)
+	defer cancel()
+	return w.saveNow(ctx)
+}
+
+// introductions returns this member's chain, which is never modified.
+func (w *witness) introductions() []*trivetpb.Introduction {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.record.Introductions
+}
