@@ -136,6 +136,8 @@ type Config struct {
 	Spans SpanSink
 	// Logger receives panics and internal errors. Default slog.Default().
 	Logger *slog.Logger
+	// LogDrops, if set, provides the metrics of dropped log output.
+	LogDrops LogDrops
 }
 
 // withDefaults replaces zero values by their defaults, and returns an error for invalid values.

@@ -38,7 +38,7 @@ func described(t testing.TB, s *Server) []figure {
 		m.Describe(ch)
 		kind := "gauge"
 		switch m.(type) {
-		case *prometheus.CounterVec, prometheus.Counter:
+		case *prometheus.CounterVec, prometheus.Counter, counterFunc:
 			kind = "counter"
 		case *prometheus.HistogramVec:
 			kind = "histogram"

@@ -108,6 +108,7 @@ func newHTTPMetrics(s *Server) *httpMetrics {
 		gauge("trivet_http_connections", "Open connections.", s.conns.Load),
 		gauge("trivet_http_held_bytes", "Bytes of request bodies held in memory.", s.held.Used),
 	}
+	m.all = append(m.all, logMetrics(s.cfg.LogDrops)...)
 	for _, r := range refusals {
 		m.refused.WithLabelValues(string(r)) // creates the counter, so that it is visible at zero
 	}

@@ -23,6 +23,9 @@ import (
 	"trivet/cmd/trivet/internal/serve"
 )
 
+// services are the commands that others depend on, and that must therefore outlive their log output.
+var services = []string{"trivet serve", "trivet dev", "trivet backup run", "trivet pool haproxy", "trivet pool run", "trivet lock"}
+
 // run runs one command line and returns its exit status. If ctx is done, that has the same effect as
 // Ctrl-C.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
@@ -31,6 +34,9 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	defer func() { endWait() }()
 	setUp := root.PersistentPreRunE
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
+		if slices.Contains(services, cmd.CommandPath()) {
+			cli.QueueStderr(cmd)
+		}
 		endWait = cli.ReportWaiting(cmd)
 		return setUp(cmd, args)
 	}
@@ -39,13 +45,14 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	cmd, err := root.ExecuteContextC(ctx)
-	if err == nil {
-		return cli.ExitDone
+	status, line := cli.ExitDone, ""
+	if err != nil {
+		status, line = connect.Explain(cmd, err)
 	}
-	status, line := connect.Explain(cmd, err)
 	if line != "" {
-		fmt.Fprintln(stderr, "trivet: "+line)
+		line = "trivet: " + line + "\n"
 	}
+	cli.FinishStderr(cmd, line)
 	return status
 }
 

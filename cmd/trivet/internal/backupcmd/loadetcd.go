@@ -67,7 +67,7 @@ func (f *loadFlags) migrate(cmd *cobra.Command) error {
 
 	c := &etcdcopy.Copier{Prefix: f.prefix, Merge: f.merge}
 	defer c.Close()
-	m := &migration{copier: c, once: f.once, out: cmd.ErrOrStderr()}
+	m := &migration{copier: c, once: f.once, out: cli.QueueStderr(cmd)}
 	if len(f.to) > 0 {
 		c.From, c.To, m.from, m.to = trivet, etcd, "Trivet", "etcd"
 		return m.run(ctx)

@@ -3,10 +3,16 @@ package cli
 import (
 	"io"
 	"log/slog"
+
+	"trivet/cmd/trivet/internal/logqueue"
 )
 
-// NewLogger returns the logger of a member. The flags have checked level and format.
+// NewLogger returns the logger of a member. The flags have checked level and format. If w is a queue,
+// its notices take the same format.
 func NewLogger(w io.Writer, level, format string) *slog.Logger {
+	if q, ok := w.(*logqueue.Queue); ok {
+		q.SetNotice(DropNotice(format))
+	}
 	options := &slog.HandlerOptions{}
 	switch level {
 	case "debug":

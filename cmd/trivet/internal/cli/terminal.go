@@ -9,10 +9,15 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"trivet/cmd/trivet/internal/logqueue"
 )
 
 // TerminalOf returns the terminal behind a stream, nil if there is none.
 func TerminalOf(stream any) *os.File {
+	if w, ok := stream.(io.Writer); ok {
+		stream = logqueue.Unwrap(w)
+	}
 	if f, ok := stream.(*os.File); ok && IsTerminal(f) {
 		return f
 	}

@@ -19,6 +19,7 @@ import (
 
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/logqueue"
 	"trivet/cmd/trivet/internal/proc"
 	"trivet/cmd/trivet/internal/serve"
 )
@@ -91,7 +92,9 @@ ports.`,
 		if flags.Changed("peer-port") {
 			wants.peerPort = f.peerPort
 		}
-		return f.dev(cmd.Context(), cmd.OutOrStdout(), wants)
+		out := logqueue.New(cmd.OutOrStdout())
+		defer out.Flush("")
+		return f.dev(cmd.Context(), out, wants)
 	})
 	return cmd
 }

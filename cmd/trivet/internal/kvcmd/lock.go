@@ -91,7 +91,7 @@ have been lost before CMD exited.`,
 			Path: program, Args: args[1:], SysProcAttr: proc.ChildAttr(),
 			Env: append(cli.ChildEnv(cmd), "TRIVET_LOCK_NAME="+lock.Name(), fmt.Sprintf("TRIVET_LOCK_TOKEN=%d", lock.Token())),
 		}}}
-		held.Cmd.Stdin, held.Cmd.Stdout, held.Cmd.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
+		held.SetStreams(cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		status, runErr := held.run(ctx)
 
 		// The lock is released however CMD ended, even by a signal.

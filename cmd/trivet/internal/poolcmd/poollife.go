@@ -280,5 +280,5 @@ func (r *poolRun) leave(m *client.PoolMember) {
 }
 
 func (r *poolRun) say(format string, args ...any) {
-	fmt.Fprintf(r.Cmd.Stderr, "trivet: pool "+r.pool+": "+format+"\n", args...)
+	fmt.Fprintf(r.Log, "trivet: pool "+r.pool+": "+format+"\n", args...)
 }

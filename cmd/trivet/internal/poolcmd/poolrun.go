@@ -86,7 +86,7 @@ this one, CMD is terminated and the exit status is 1.`,
 			Path: program, Args: args[1:], SysProcAttr: proc.ChildAttr(),
 			Env: append(os.Environ(), "TRIVET_POOL="+r.pool, "TRIVET_POOL_INSTANCE="+r.id, "TRIVET_ENDPOINTS="+strings.Join(f.Endpoints, ",")),
 		}
-		r.Cmd.Stdin, r.Cmd.Stdout, r.Cmd.Stderr = cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr()
+		r.SetStreams(cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		status, err := r.run(ctx)
 		if err == nil && status != 0 {
 			err = &cli.ExitError{Status: status}

@@ -3,6 +3,7 @@ package proc
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/logqueue"
 )
 
 // GroupCommand is a command that this process runs, together with all processes that it starts.
@@ -19,6 +21,13 @@ type GroupCommand struct {
 	Grace time.Duration
 	// Why names the purpose of the command in messages, for example "lock NAME".
 	Why string
+	// Log receives this process's messages about the command.
+	Log io.Writer
+}
+
+// SetStreams connects the command to this process's streams. Its own output bypasses any log queue.
+func (c *GroupCommand) SetStreams(stdin io.Reader, stdout, stderr io.Writer) {
+	c.Cmd.Stdin, c.Cmd.Stdout, c.Cmd.Stderr, c.Log = stdin, stdout, logqueue.Unwrap(stderr), stderr
 }
 
 // finishTime is how long the processes that the command started may continue after it has ended by
@@ -32,7 +41,7 @@ func (c *GroupCommand) EndRest(finish bool) {
 	if !run() || finish && awaitEnd(run, min(finishTime, c.Grace)) {
 		return
 	}
-	fmt.Fprintf(c.Cmd.Stderr, "trivet: %s: terminating leftover child processes\n", c.Why)
+	fmt.Fprintf(c.Log, "trivet: %s: terminating leftover child processes\n", c.Why)
 	endGroup(id, c.Grace)
 }
 

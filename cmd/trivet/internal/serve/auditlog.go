@@ -1,28 +1,41 @@
 package serve
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
+
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/logqueue"
+)
+
+const (
+	// auditTimeout limits how long an administrative request waits for the audit file.
+	auditTimeout = time.Second
+	// divertedMessage is that of an audit record that goes to the main log in place of the file.
+	divertedMessage = "cannot write a record to the audit log"
 )
 
 // openAuditLog returns the logger for --audit-log, or nil if path is empty. It reopens the file at
 // every signal on reopen, until closeLog is called.
-func openAuditLog(path string, reopen <-chan os.Signal, log *slog.Logger) (audit *slog.Logger, closeLog func(), err error) {
+func openAuditLog(path string, reopen <-chan os.Signal, stderr io.Writer, log *slog.Logger) (audit *slog.Logger, closeLog func(), err error) {
 	switch path {
 	case "":
 		return nil, func() {}, nil
 	case "-":
-		return slog.New(slog.NewJSONHandler(os.Stderr, nil)), func() {}, nil
+		return slog.New(slog.NewJSONHandler(stderr, nil)), func() {}, nil
 	}
 	out := new(auditFile)
 	if err := out.open(path); err != nil {
 		return nil, nil, fmt.Errorf("--audit-log: %w", err)
 	}
 	stop := make(chan struct{})
-	// Not joined: a failed member must exit even if the disk hangs. Writes are unbuffered.
+	// Not joined: a failed member must exit even if the disk hangs. Any record that is still queued is in the main log.
 	go func() {
 		defer out.replace(nil)
 		for {
@@ -38,7 +51,26 @@ func openAuditLog(path string, reopen <-chan os.Signal, log *slog.Logger) (audit
 			}
 		}
 	}()
-	return slog.New(slog.NewJSONHandler(out, nil)), func() { close(stop) }, nil
+	return slog.New(slog.NewJSONHandler(newAuditOutput(out, log), nil)), func() { close(stop) }, nil
+}
+
+// auditOutput writes each record to the audit file or, if that is blocked or fails, to the main log.
+type auditOutput struct {
+	file *logqueue.Queue
+	main *slog.Logger
+}
+
+func newAuditOutput(file io.Writer, main *slog.Logger) auditOutput {
+	q := logqueue.New(file)
+	q.SetNotice(cli.DropNotice("json"))
+	return auditOutput{q, main}
+}
+
+func (a auditOutput) Write(record []byte) (int, error) {
+	if err := a.file.Confirm(record, auditTimeout); err != nil {
+		a.main.Error(divertedMessage, "error", err, "record", string(bytes.TrimSpace(record)))
+	}
+	return len(record), nil
 }
 
 // isInDirectory reports whether path names an entry of dir, which need not exist yet.

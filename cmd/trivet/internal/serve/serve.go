@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"time"
 
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/logqueue"
 	"trivet/httpapi"
 	"trivet/raftnode"
 )
@@ -26,14 +26,11 @@ const (
 var errJoinsInstead = errors.New("the cluster is already running")
 
 // serve runs the member until a signal arrives or the context is done.
-func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
+func (f *serveFlags) serve(ctx context.Context, stderr *logqueue.Queue) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	p := &process{serveFlags: f, held: &heldWriter{out: stderr}}
-	p.log = cli.NewLogger(p.held, f.logLevel.Value, f.logFormat.Value)
-	if f.logLevel.Value == "debug" {
-		p.held.release() // the whole log may be needed to find the reason
-	}
+	p := &process{serveFlags: f}
+	p.openLog(stderr)
 	var err error
 	if p.cfg, err = f.config(); err != nil {
 		return err

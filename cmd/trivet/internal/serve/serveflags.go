@@ -163,10 +163,12 @@ and notifies systemd (Type=notify).`,
 		signal.Notify(hangups, syscall.SIGHUP)
 		defer signal.Stop(hangups)
 		f.signals, f.hangups, f.version = signals, hangups, cmd.Root().Version
-		err := f.serve(cmd.Context(), cmd.ErrOrStderr())
+		stderr := cli.QueueStderr(cmd)
+		queueGRPCLog(stderr)
+		err := f.serve(cmd.Context(), stderr)
 		if errors.Is(err, errJoinsInstead) {
 			f.late = true
-			err = f.serve(cmd.Context(), cmd.ErrOrStderr())
+			err = f.serve(cmd.Context(), stderr)
 		}
 		return f.ended(err)
 	})

@@ -11,6 +11,7 @@ import (
 
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/logqueue"
 	"trivet/etcdapi"
 	"trivet/httpapi"
 	"trivet/internal/certs"
@@ -21,6 +22,7 @@ import (
 type process struct {
 	*serveFlags
 	log         *slog.Logger
+	stderr      *logqueue.Queue
 	held        *heldWriter
 	cfg         raftnode.Config
 	spans       httpapi.SpanSink
@@ -140,7 +142,7 @@ func (f *process) openAudit() error {
 	if f.security.audit != nil {
 		return nil
 	}
-	audit, closeAudit, err := openAuditLog(f.auditLog, f.hangups, f.log.With("node", f.id))
+	audit, closeAudit, err := openAuditLog(f.auditLog, f.hangups, f.stderr.Audit(), f.log.With("node", f.id))
 	if err == nil {
 		f.atExit(closeAudit)
 		f.security.audit = audit
@@ -204,6 +206,7 @@ func (f *process) startAPIs(ctx context.Context, node *raftnode.Node, served cha
 		MaxRequests:     f.concurrent(8192),
 		MaxWatchers:     f.concurrent(16_384),
 		SlowRequest:     f.logSlow,
+		LogDrops:        f.stderr,
 		Spans:           f.spans,
 		Logger:          f.log.With("node", f.id),
 	})

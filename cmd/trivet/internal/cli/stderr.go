@@ -1,0 +1,50 @@
+package cli
+
+import (
+	"bytes"
+	"io"
+	"log"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"trivet/cmd/trivet/internal/logqueue"
+)
+
+// QueueStderr makes a long-running command survive a standard error that is blocked or closed. From then on,
+// cmd.ErrOrStderr returns the queue, as do further calls. The command must end with [FinishStderr].
+func QueueStderr(cmd *cobra.Command) *logqueue.Queue {
+	out := cmd.ErrOrStderr()
+	if q, ok := out.(*logqueue.Queue); ok {
+		return q
+	}
+	q := logqueue.New(out)
+	cmd.SetErr(q)
+	if out == io.Writer(os.Stderr) {
+		// Writes now fail with EPIPE. Child processes would inherit signal.Ignore.
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+		log.SetOutput(q) // libraries such as net/http use it
+	}
+	return q
+}
+
+// FinishStderr writes the command's last output, which may be empty, and flushes any queue.
+func FinishStderr(cmd *cobra.Command, last string) {
+	if q, ok := cmd.ErrOrStderr().(*logqueue.Queue); ok {
+		q.Flush(last)
+	} else if last != "" {
+		cmd.PrintErr(last)
+	}
+}
+
+// DropNotice returns a notice in the given log format. It is an error, so that no log level hides it.
+func DropNotice(format string, attrs ...any) logqueue.Notice {
+	return func(lines, auditRecords uint64) []byte {
+		var line bytes.Buffer
+		NewLogger(&line, "error", format).With(attrs...).Error("dropped log lines while the output was blocked or failing",
+			"lines", lines, "audit_records", auditRecords)
+		return line.Bytes()
+	}
+}

@@ -1,0 +1,57 @@
+package serve
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"os"
+
+	"google.golang.org/grpc/grpclog"
+
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/logqueue"
+	"trivet/internal/gate"
+)
+
+// openLog creates the main log. Its lines are held until the member has started.
+func (f *process) openLog(stderr *logqueue.Queue) {
+	level, format := f.logLevel.Value, f.logFormat.Value
+	stderr.SetNotice(cli.DropNotice(format, "node", f.id))
+	f.stderr, f.held = stderr, &heldWriter{out: stderr}
+	f.log = slog.New(mainHandler{
+		Handler: cli.NewLogger(f.held, level, format).Handler(),
+		audit:   cli.NewLogger(stderr.Audit(), level, format).Handler(),
+	})
+	if level == "debug" {
+		f.held.release() // the whole log may be needed to find the reason
+	}
+}
+
+// queueGRPCLog sends gRPC's errors through the queue, unless its log was configured for debugging. It must
+// precede any use of gRPC.
+func queueGRPCLog(stderr *logqueue.Queue) {
+	if logqueue.Unwrap(stderr) == io.Writer(os.Stderr) && os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL")+os.Getenv("GRPC_GO_LOG_FORMATTER") == "" {
+		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, stderr))
+	}
+}
+
+// mainHandler separates the audit records in the main log from its other lines.
+type mainHandler struct {
+	slog.Handler
+	audit slog.Handler
+}
+
+func (h mainHandler) Handle(ctx context.Context, r slog.Record) error {
+	if r.Message == gate.AuditMessage || r.Message == divertedMessage {
+		return h.audit.Handle(ctx, r)
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
+func (h mainHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return mainHandler{h.Handler.WithAttrs(attrs), h.audit.WithAttrs(attrs)}
+}
+
+func (h mainHandler) WithGroup(name string) slog.Handler {
+	return mainHandler{h.Handler.WithGroup(name), h.audit.WithGroup(name)}
+}
