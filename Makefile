@@ -71,14 +71,14 @@ check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and impo
 
 .PHONY: shell-check
 shell-check: ## run ShellCheck on the scripts that are newer than release 0.4; add yours here
-	shellcheck --severity=warning deploy/nginx/upstream.sh examples/pool-instance.sh tools/scripts/sdk-check tools/scripts/sdk-tools
+	shellcheck --severity=warning deploy/nginx/upstream.sh examples/pool-instance.sh tools/scripts/mutants-search tools/scripts/sdk-check tools/scripts/sdk-tools
 
 .PHONY: race
 race: ## run the tests under the race detector, with fewer simulated clusters
 	TRIVET_SIM_SEEDS=0+2 $(GO) test -race -timeout 20m ./...
 
 # Changing a member's address triggers a harmless race in hashicorp/raft (docs/design/raft.md). So does recording its key,
-# which is part of the address. Only simulations that do neither can run here.
+# which is part of the address. Only simulations that do neither can run here, such as seed 0 of the fault search.
 .PHONY: race-check
 race-check: ## run the most concurrent packages under the race detector
 	$(GO) test -race -vet=off $(addprefix ./raftnode/internal/,groupcommit peer raftstore transport) ./client/internal/h1 ./store/internal/indextree
@@ -122,6 +122,10 @@ compat: ## check compatibility with the released version: names, flags, variable
 .PHONY: mutants
 mutants: ## inject bugs one at a time and check that the tests detect them
 	tools/scripts/mutants
+
+.PHONY: mutants-search
+mutants-search: ## measure how much CPU time the fault search needs to find each injected bug (ARGS="vote-forgotten")
+	tools/scripts/mutants-search $(ARGS)
 
 .PHONY: jepsen
 jepsen: ## inject faults into a real cluster for a minute and check the client history (SEED=1)

@@ -14,67 +14,6 @@ import (
 	"trivet/trivetpb"
 )
 
-// memberNemesis changes the membership in one way, in the middle of which
-// something may fail. It reports whether the change was made.
-func (s *sim) memberNemesis(rnd *random) bool {
-	in := s.in()
-	via := s.node(in[rnd.Intn(len(in))])
-	if via == nil {
-		return false
-	}
-	ctx, cancel := within(3 * time.Second)
-	defer cancel()
-	trouble := make(chan struct{})
-	go func() {
-		defer close(trouble)
-		time.Sleep(time.Duration(rnd.Intn(100)) * time.Millisecond) // virtual
-		switch rnd.Intn(4) {
-		case 0:
-			id := in[rnd.Intn(len(in))]
-			s.crash(id)
-			time.Sleep(time.Duration(rnd.Intn(1000)) * time.Millisecond) // virtual
-			s.start(id)
-		case 1:
-			s.isolate(in[rnd.Intn(len(in))])
-			time.Sleep(time.Duration(rnd.Intn(1000)) * time.Millisecond) // virtual
-			s.heal()
-		}
-	}()
-	id := s.ids[rnd.Intn(len(s.ids))]
-	isIn := s.isIn(id)
-	var err error
-	switch {
-	case !isIn:
-		err = s.letIn(ctx, id, via, rnd.Intn(3) == 0)
-		<-trouble
-		if err == nil {
-			s.mu.Lock()
-			s.members[id].in = true
-			s.mu.Unlock()
-			s.start(id)
-		}
-	case rnd.Intn(2) == 0 && len(in) > 3:
-		_, err = via.RemoveMember(ctx, id)
-		<-trouble
-		// Removed or not, its disk is never used again: what is not known to
-		// have been removed is removed until it is.
-		if err == nil || problemUnknown(err) {
-			s.removeForGood(id)
-		}
-	case rnd.Intn(2) == 0:
-		_, err = via.PromoteMember(ctx, id)
-	default:
-		_, err = via.DemoteMember(ctx, id)
-	}
-	<-trouble
-	return err == nil
-}
-
-func problemUnknown(err error) bool {
-	var p *trivetpb.Problem
-	return errors.As(err, &p) && p.Unknown
-}
-
 func (s *sim) isIn(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,7 +25,7 @@ func (s *sim) isIn(id string) bool {
 func (s *sim) removeForGood(id string) {
 	s.t.Helper()
 	refusals := map[string]error{}
-	for range 100 {
+	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); {
 		for _, other := range s.in() {
 			n := s.node(other)
 			if n == nil || other == id {
@@ -111,7 +50,7 @@ func (s *sim) removeForGood(id string) {
 		}
 		time.Sleep(100 * time.Millisecond) // virtual
 	}
-	s.t.Errorf("%s cannot be removed: %v", id, refusals)
+	s.t.Fatalf("%s cannot be removed: %v", id, refusals)
 }
 
 // settleAll waits until the members that run are those of the configuration.
@@ -163,7 +102,11 @@ func (s *sim) join(id string, via *Node, replica bool) *Node {
 // letIn is what a member does before it runs.
 func (s *sim) letIn(ctx context.Context, id string, via *Node, replica bool) error {
 	m := s.members[id]
-	c, err := via.AddMember(ctx, NewMember{ID: id, Peer: m.at, Replica: true, Incarnation: m.disk.incarnation})
+	member := NewMember{ID: id, Peer: m.at, Replica: true, Incarnation: m.disk.incarnation}
+	if s.keyOf != nil {
+		member.Key = s.keyOf(id)
+	}
+	c, err := via.AddMember(ctx, member)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"runtime"
@@ -21,23 +22,22 @@ import (
 
 // The fault search. Each seed draws a plan, and runs it in virtual time:
 //
-//  1. A cluster starts under load (searchload_test.go), and may go through a series of faults that heal.
-//  2. An operation begins (searchops_test.go).
-//  3. During it, a fault strikes a minority and stays (searchfaults_test.go).
-//  4. The cluster must recover within a stated time (searchchecks_test.go).
-//  5. The fault is removed, and the history is checked for safety.
+//  1. A cluster starts with all its members, or grows from one.
+//  2. Some seeds run a drill (searchdrills_test.go).
+//  3. Bursts of faults strike and are repaired (searchbursts_test.go), while members change (searchmembers_test.go) and
+//     clients check each response (searchclients_test.go).
+//  4. Some seeds begin an operation (searchops_test.go) under a heavier load (searchload_test.go). During it, a fault strikes
+//     a minority and stays (searchfaults_test.go), and the cluster must recover (searchchecks_test.go).
+//  5. The history is checked for safety.
 
 // TestSimSearch runs fixed seeds, or fresh ones for the duration in TRIVET_SIM_DURATION.
 func TestSimSearch(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	run := func(seed int) {
-		// A goroutine that spins, or waits for a mutex, stops virtual time and so the simulation's own watchdog.
-		defer time.AfterFunc(10*time.Minute, func() {
-			debug.SetTraceback("all")
-			panic(fmt.Sprint("seed ", seed, " has run for ten minutes of real time"))
-		}).Stop()
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { runSearch(t, drawPlan(seed)) })
+		p := drawPlan(seed)
+		t.Run(p.name(), func(t *testing.T) { runSearch(t, p) })
 	}
-	first, seeds := simSeeds(t, 12)
+	first, seeds := simSeeds(t, 64)
 	more := func(i int) bool { return i < seeds }
 	if env := os.Getenv("TRIVET_SIM_DURATION"); env != "" {
 		d, err := time.ParseDuration(env)
@@ -70,15 +70,22 @@ type plan struct {
 	logStore         string        // "" for disks in memory
 	level            uint64
 	uptime           time.Duration
-	turbulence       bool
-	large            bool // states are dropped before they are replaced
+	grown            bool   // from a single member
+	drill            string // "" for none
+	bursts           int
+	membership       bool          // changes during bursts
+	writePause       time.Duration // the longest between two additions during bursts
+	large            bool          // states are dropped before they are replaced
 	// The state has bulkKeys values of valueBytes, which are overwritten all the time, and staticBytes more.
 	valueBytes, staticBytes int
 	snapshotBytes           int64
-	operation, fault        string
+	operation, fault        string // "" unless the seed has a lasting fault
 }
 
 func oneOf[T any](rnd *random, choices ...T) T { return choices[rnd.Intn(len(choices))] }
+
+// lastingEvery is the interval of seeds with a lasting fault, which cost several times as much as others.
+const lastingEvery = 16
 
 func drawPlan(seed int) plan {
 	rnd := newRandom(int64(seed))
@@ -93,7 +100,9 @@ func drawPlan(seed int) plan {
 			logStore:    oneOf(rnd, "", "", "", "", "", "", "", "", "", "", "", "", "", "", LogStoreWAL, LogStoreBoltDB),
 			level:       oneOf(rnd, store.Level, store.Level, uint64(1+rnd.Intn(store.Level))),
 			large:       seed%3 != 0,
-			turbulence:  rnd.Intn(4) == 0,
+			grown:       rnd.Intn(2) == 0,
+			bursts:      oneOf(rnd, 0, 0, 0, 4),
+			membership:  rnd.Intn(2) == 0,
 			valueBytes:  oneOf(rnd, 100, 2000, 8<<10, 32<<10),
 			staticBytes: oneOf(rnd, 0, 256<<10, 1<<20),
 			operation:   oneOf(rnd, operationNames...),
@@ -106,6 +115,25 @@ func drawPlan(seed int) plan {
 			p.uptime = 12 * time.Minute // outlasts idempotency keys and the history
 		case 1, 2, 3, 4:
 			p.uptime = time.Minute
+		}
+		p.writePause = p.scaled(oneOf[time.Duration](rnd, 60, 150, 500) * time.Millisecond)
+		if seed%lastingEvery != lastingEvery-1 {
+			p.operation, p.fault, p.valueBytes, p.staticBytes, p.uptime = "", "", 0, 0, 0
+			p.voters, p.replicas = oneOf(rnd, 3, 3, 3, p.voters), oneOf(rnd, 0, p.replicas)
+			p.tls, p.logStore = p.tls && rnd.Intn(3) > 0, oneOf(rnd, "", p.logStore)
+			p.bursts, p.snapshotBytes = 4, oneOf[int64](rnd, 4<<10, 16<<10, 1<<20, 1<<20)
+			if rnd.Intn(3) == 0 && p.logStore == "" {
+				p.drill, p.bursts = oneOf(rnd, drillNames...), 2
+			}
+		}
+		if p.timing == TimingWAN && p.bursts > 2 { // they cost more
+			p.bursts = 2
+		}
+		if p.logStore != "" { // only disks in memory can join
+			p.grown, p.membership = false, false
+		}
+		if seed == 0 { // make race-check runs it, so no address may change
+			p.tls, p.level, p.grown, p.membership, p.drill, p.bursts = false, store.Level, false, false, "", 12
 		}
 		if p.possible() {
 			return p
@@ -139,10 +167,25 @@ func (p plan) possible() bool {
 	return true
 }
 
+// name lets go test select a kind of seed, as in -run TestSimSearch/lasting.
+func (p plan) name() string {
+	kind := "bursts"
+	if p.fault != "" {
+		kind = "lasting"
+	} else if p.drill != "" {
+		kind = p.drill
+	}
+	return fmt.Sprintf("seed=%d,%s", p.seed, kind)
+}
+
 func (p plan) String() string {
-	return fmt.Sprintf("%s during %s; %d voters, %d replicas, TLS %v, heartbeat %v, latency %v, window %d, log %q, level %d, uptime %v, "+
-		"turbulence %v, values of %d bytes, state of %d, large %v, snapshots every %d", p.fault, p.operation, p.voters, p.replicas, p.tls, p.timing.Heartbeat,
-		p.latency, p.window, p.logStore, p.level, p.uptime, p.turbulence, p.valueBytes, p.stateBytes(), p.large, p.snapshotBytes)
+	s := fmt.Sprintf("%d voters, %d replicas, grown %v, TLS %v, heartbeat %v, latency %v, window %d, log %q, level %d, large %v, "+
+		"snapshots every %d, drill %q, %d bursts, membership changes %v", p.voters, p.replicas, p.grown, p.tls, p.timing.Heartbeat,
+		p.latency, p.window, p.logStore, p.level, p.large, p.snapshotBytes, p.drill, p.bursts, p.membership)
+	if p.fault != "" {
+		s += fmt.Sprintf("; %s during %s, uptime %v, values of %d bytes, state of %d", p.fault, p.operation, p.uptime, p.valueBytes, p.stateBytes())
+	}
+	return s
 }
 
 // leastHistory is the number of operations below which a history shows nothing.
@@ -154,6 +197,12 @@ type search struct {
 	plan
 	rnd   *random
 	certs *testCerts
+	log   *slog.Logger // writes the trace
+	// violation fails the test from any goroutine, and marks the moment in the trace.
+	violation func(format string, args ...any)
+	onEvent   atomic.Pointer[func(event)]
+	// background has the goroutines of drills and bursts, which end after a repair.
+	background sync.WaitGroup
 	// machines has a token for each machine. Its holder may stop and start the member.
 	machines map[string]chan struct{}
 	// stopChecked stops the clients whose history is checked, and waits for them.
@@ -167,9 +216,11 @@ type search struct {
 	restarting      sync.WaitGroup
 	lastLoadFault   atomic.Int64 // in Unix nanoseconds
 
-	mu      sync.Mutex
-	secured map[string]bool // members that start with a certificate even without plan.tls
-	rates   map[string]int  // of the limited links, by member
+	mu        sync.Mutex
+	processes map[string]*process // the latest, by member
+	votes     map[ballot]string   // the candidates
+	secured   map[string]bool     // members that start with a certificate even without plan.tls
+	rates     map[string]int      // of the limited links, by member
 	// ledAtStrike is the leader when the operation began.
 	ledAtStrike string
 	leaving     string          // the member that is being removed
@@ -179,7 +230,27 @@ type search struct {
 
 func runSearch(t *testing.T, p plan) {
 	t.Log(p)
-	r := &search{plan: p, rnd: newRandom(int64(p.seed)), certs: newTestCerts(t), secured: map[string]bool{}, rates: map[string]int{}, victims: map[string]harm{}}
+	log := new(trace)
+	r := &search{
+		plan: p, rnd: newRandom(^int64(p.seed)), certs: newTestCerts(t), log: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		secured: map[string]bool{}, rates: map[string]int{}, victims: map[string]harm{}, processes: map[string]*process{}, votes: map[ballot]string{},
+	}
+	r.violation = func(format string, args ...any) {
+		r.note("VIOLATION: "+format, args...)
+		t.Errorf(format, args...)
+	}
+	// A goroutine that spins, or waits for a mutex, stops virtual time and so the simulation's own watchdog.
+	defer time.AfterFunc(5*time.Minute, func() {
+		log.flush(p)
+		debug.SetTraceback("all")
+		panic(fmt.Sprint("seed ", p.seed, " has run for five minutes of real time"))
+	}).Stop()
+	completed := false
+	defer func() {
+		if t.Failed() || !completed {
+			log.flush(p)
+		}
+	}()
 	dir := ""
 	if p.logStore != "" {
 		dir = t.TempDir()
@@ -188,6 +259,7 @@ func runSearch(t *testing.T, p plan) {
 	configure := func(c *Config) {
 		c.Timing, c.SnapshotBytes, c.HistoryRevisions = p.timing, p.snapshotBytes, history
 		c.firstLevel, c.HoldLevel = p.level, p.level
+		r.instrument(c)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if p.tls || r.secured[c.ID] {
@@ -200,11 +272,21 @@ func runSearch(t *testing.T, p plan) {
 			withLargeStates(c, r.whileDropped)
 		}
 	}
-	runSimWith(t, p.voters+p.replicas, 2, configure, func(s *sim) {
+	initial, machines := p.voters+p.replicas, p.voters+p.replicas+2
+	if p.grown {
+		initial = 1
+	}
+	runSimWith(t, initial, machines-initial, configure, func(s *sim) {
 		r.sim = s
-		s.allow(p.uptime + p.scaled(10*time.Minute))
+		if p.tls {
+			s.keyOf = func(id string) string { return r.certs.of(id).key() }
+		}
+		limit := p.uptime + p.scaled(10*time.Minute)
+		s.allow(limit)
+		defer time.AfterFunc(limit-time.Second, func() { log.flush(p) }).Stop()
 		r.run()
 	})
+	completed = true
 }
 
 func (r *search) run() {
@@ -219,33 +301,66 @@ func (r *search) run() {
 	r.net.Mu.Unlock()
 	r.converge()
 	time.Sleep(r.uptime) // virtual
+	if r.grown {
+		// Later members replay this past, from a snapshot or in more than one request.
+		r.fill("early/", 100, 10)
+		if r.rnd.Intn(2) == 0 {
+			r.compactLog(r.ids[0])
+			time.Sleep(10 * time.Millisecond) // virtual
+		}
+	}
+	r.assignRoles()
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	stop := func() {
+		r.note("stopping")
 		r.loadFaultsUntil.Store(nil)
 		cancel()
 		r.repair()
 		r.restarting.Wait()
 		running.Wait()
+		r.background.Wait()
 	}
 	defer stop()
 	running.Go(func() { r.sendCommands(ctx) })
 	running.Go(func() { r.forgetOldSnapshots(ctx) })
-	if r.turbulence {
-		r.turbulent()
+	if r.drill != "" {
+		r.runDrill()
 	}
+	if r.bursts > 0 {
+		r.runBursts()
+	}
+	if r.fault != "" {
+		r.runLastingFault(ctx, &running)
+	} else {
+		r.eventually("all members are ready", func() bool {
+			return !slices.ContainsFunc(r.up(), func(n *Node) bool { return len(n.Ready(0)) > 0 })
+		})
+	}
+
+	stop()
+	if r.leaving != "" {
+		r.removeForGood(r.leaving)
+	}
+	r.restartStopped()
+	r.settleAll()
+	r.requireNoneStopped()
+	r.converge()
+	r.requireOneConfiguration()
+	r.checkHistory(leastHistory)
+	r.checkCounter()
+}
+
+// runLastingFault leaves the fault in place, and the operation and the load running until ctx is done.
+func (r *search) runLastingFault(ctx context.Context, running *sync.WaitGroup) {
 	r.assignRoles()
 	r.fill("static/", r.staticBytes/(32<<10), 32<<10)
 	r.fill("bulk/", bulkKeys, r.valueBytes)
 	running.Go(func() { r.writeSteadily(ctx) })
 	r.startChecked(int64(r.seed)*2, 3, r.scaled(300*time.Millisecond))
 	defer r.stopChecked()
-	r.eventually("the clients have a history", func() bool { // a restore ends it
-		r.sim.mu.Lock()
-		defer r.sim.mu.Unlock()
-		return len(r.history) >= leastHistory && r.added > 0
-	})
+	r.awaitHistory()                                                                // a restore ends it
 	time.Sleep(r.scaled(time.Second + time.Duration(r.rnd.Intn(int(time.Second))))) // virtual
 
 	running.Go(func() {
@@ -254,18 +369,14 @@ func (r *search) run() {
 	})
 	r.strike()
 	r.requireRecovery()
+}
 
-	stop()
-	r.stopChecked()
-	if r.leaving != "" {
-		r.removeForGood(r.leaving)
-	}
-	r.restartStopped()
-	r.settleAll()
-	r.converge()
-	r.requireOneConfiguration()
-	r.checkHistory(leastHistory)
-	r.checkCounter()
+func (r *search) awaitHistory() {
+	r.eventually("the clients have a history", func() bool {
+		r.sim.mu.Lock()
+		defer r.sim.mu.Unlock()
+		return len(r.history) >= leastHistory && r.added > 0
+	})
 }
 
 // startChecked starts clients whose history is checked at the end.
@@ -276,68 +387,6 @@ func (r *search) startChecked(seed int64, clients int, pause time.Duration) {
 	r.stopChecked = func() {
 		cancel()
 		wg.Wait()
-	}
-}
-
-// turbulent runs faults that heal and changes of the membership, under a heavy load of small requests and with late messages.
-func (r *search) turbulent() {
-	r.add(r.leader())
-	r.startChecked(int64(r.seed)*2+1, 8, r.scaled(20*time.Millisecond))
-	defer r.stopChecked()
-	ctx, cancel := within(r.scaled(12 * time.Second))
-	defer r.stragglers(ctx, int64(r.seed)).Wait()
-	defer cancel()
-	membership := r.logStore == "" && r.rnd.Intn(2) == 0
-	for ctx.Err() == nil {
-		switch {
-		case r.logStore == "" && r.rnd.Intn(20) == 0:
-			r.stallAllDisks(time.Duration(1+r.rnd.Intn(20)) * time.Second)
-		case membership && r.rnd.Intn(3) > 0:
-			r.memberNemesis(r.rnd)
-		default:
-			r.nemesis(r.rnd)
-		}
-	}
-	r.heal()
-	for _, n := range r.up() {
-		require.NoError(r.t, n.Err(), "member %s", n.ID())
-	}
-	r.settleAll()
-}
-
-// assignRoles gives the cluster the plan's numbers of voters and replicas, whatever turbulence has made of it.
-func (r *search) assignRoles() {
-	for _, id := range r.ids {
-		if len(r.in()) < r.voters+r.replicas && !r.isIn(id) {
-			r.wipe(id)
-			r.join(id, r.leader(), true)
-		}
-	}
-	for i, id := range r.in() {
-		if i >= r.voters+r.replicas {
-			r.removeForGood(id)
-			continue
-		}
-		change, role := (*Node).PromoteMember, "voter"
-		if i >= r.voters {
-			change, role = (*Node).DemoteMember, "replica"
-		}
-		r.eventually(id+" becomes a "+role, func() bool {
-			ctx, cancel := within(r.scaled(5 * time.Second))
-			defer cancel()
-			asks := r.node(id).storage.becomesVoter.Load() // it would undo a demotion
-			_, err := change(r.leader(), ctx, id)
-			return err == nil && !asks
-		})
-	}
-	r.converge()
-}
-
-// eventually fails the test unless done reports true within a minute.
-func (r *search) eventually(what string, done func() bool) {
-	r.t.Helper()
-	for end := time.Now().Add(r.scaled(time.Minute)); !done(); time.Sleep(10 * time.Millisecond) { // virtual
-		require.True(r.t, time.Now().Before(end), "still waiting until %s\n%s", what, r.describe())
 	}
 }
 
@@ -368,7 +417,7 @@ func (r *search) forgetOldSnapshots(ctx context.Context) {
 func TestSearchDrawsEveryFaultDuringEveryOperation(t *testing.T) {
 	drawn := map[[2]string]bool{}
 	for seed := range 5000 {
-		p := drawPlan(seed)
+		p := drawPlan(seed*lastingEvery + lastingEvery - 1)
 		drawn[[2]string{p.operation, p.fault}] = true
 	}
 	require.Len(t, drawn, len(operations)*len(faults))

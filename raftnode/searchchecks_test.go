@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,7 +15,11 @@ import (
 
 // With the default timing:
 const (
-	// recoveryTime is how long the cluster has to recover from a fault, apart from the time that snapshots need on limited links.
+	// failoverTime is how long a healthy cluster may take to route around one member.
+	failoverTime = 3 * time.Second
+	// burstRecoveryTime is how long members may take to serve after a repair. Each silent connection must time out first.
+	burstRecoveryTime = 10 * time.Second
+	// recoveryTime is how long the cluster has to recover from a lasting fault, apart from the time that snapshots need on limited links.
 	recoveryTime = 20 * time.Second
 	// steadyTime is how long it must then pass every check.
 	steadyTime = 8 * time.Second
@@ -127,6 +132,63 @@ func (r *search) checkMember(n *Node, earlier uint64) (failure string) {
 		return "has not built the index"
 	}
 	return ""
+}
+
+// requireService fails the test unless each of the members commits a write and serves a read within the limit.
+func (r *search) requireService(limit time.Duration, ids ...string) {
+	r.t.Helper()
+	end, timeout := time.Now().Add(limit), r.scaled(time.Second)
+	for _, id := range ids {
+		r.requireWithin(time.Until(end), id+" serves", func() bool {
+			if simPut(r.node(id), "check", "v", timeout) != nil {
+				return false
+			}
+			_, err := simGet(r.node(id), "check", timeout)
+			return err == nil
+		})
+	}
+}
+
+// requireWithin fails the test unless done reports true within the limit.
+func (r *search) requireWithin(limit time.Duration, what string, done func() bool) {
+	r.t.Helper()
+	for end := time.Now().Add(limit); !done(); time.Sleep(10 * time.Millisecond) { // virtual
+		r.requireNoneStopped()
+		if time.Now().After(end) {
+			r.note("VIOLATION: still waiting until %s", what)
+			r.t.Fatalf("after %v, still waiting until %s\n%s", limit, what, r.describe())
+		}
+	}
+}
+
+func (r *search) eventually(what string, done func() bool) {
+	r.t.Helper()
+	r.requireWithin(r.scaled(time.Minute), what, done)
+}
+
+// requireNoneStopped fails the test if a member has taken itself out of service, other than for its removal.
+func (r *search) requireNoneStopped() {
+	r.t.Helper()
+	for _, n := range r.up() {
+		if err := n.Err(); err != nil && (n.ID() != r.leaving || !errors.Is(err, ErrRemoved)) {
+			r.t.Fatalf("%s has stopped: %v", n.ID(), err)
+		}
+	}
+}
+
+// ballot is the one vote that a data directory has in a term.
+type ballot struct {
+	member, incarnation string
+	term                uint64
+}
+
+func (r *search) checkVote(b ballot, candidate string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if earlier, ok := r.votes[b]; ok && earlier != candidate {
+		r.violation("%s voted for both %s and %s in term %d", b.member, earlier, candidate, b.term)
+	}
+	r.votes[b] = candidate
 }
 
 func (r *search) describe() string {

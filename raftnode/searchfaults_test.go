@@ -23,13 +23,13 @@ type harm struct {
 // A fault is injected while its caller holds the member's machine.
 var faults = map[string]func(r *search, id string) harm{
 	"kill": func(r *search, id string) harm {
-		r.crash(id)
+		r.powerOff(id)
 		return harm{mayStop: true}
 	},
 	"lost host": func(r *search, id string) harm {
 		r.net.Freeze(id, true)
 		r.isolate(append(r.struckBefore(), id)...)
-		r.crash(id)
+		r.powerOff(id)
 		r.onRepair(func() { r.net.Freeze(id, false) })
 		return harm{mayStop: true}
 	},
@@ -94,7 +94,7 @@ func (r *search) strike() {
 			r.mu.Unlock()
 		})
 	}
-	r.t.Logf("the fault struck %v; %s led, and the operation concerns %s", victims, leader, op.subject)
+	r.note("the fault struck %v; %s led, and the operation concerns %s", victims, leader, op.subject)
 }
 
 func (r *search) struckBefore() (ids []string) {
@@ -127,12 +127,15 @@ func (r *search) onRepair(f func()) {
 	r.repairs = append(r.repairs, f)
 }
 
-func (r *search) repair() {
+func (r *search) takeRepairs() (repairs []func()) {
 	r.mu.Lock()
-	repairs := r.repairs
-	r.repairs = nil
-	r.mu.Unlock()
-	for _, f := range repairs {
+	defer r.mu.Unlock()
+	repairs, r.repairs = r.repairs, nil
+	return repairs
+}
+
+func (r *search) repair() {
+	for _, f := range r.takeRepairs() {
 		f()
 	}
 	r.heal()

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -24,6 +25,8 @@ const (
 	bulkPause = 200 * time.Millisecond
 	// chatterRate is a generous estimate of all other traffic to one member, in bytes per second.
 	chatterRate = 12 << 10
+	// noLease is an ID that no other client holds.
+	noLease = 1 << 40
 )
 
 // loadRate is what the load needs of the link to one follower, in bytes per second.
@@ -78,7 +81,9 @@ func (r *search) writeSteadily(ctx context.Context) {
 func (r *search) sendCommands(ctx context.Context) {
 	g := &commandSource{rnd: newRandom(int64(r.seed))}
 	r.openLoop(ctx, g.rnd, 250*time.Millisecond, func(n *Node) {
-		commands := slices.DeleteFunc([]*trivetpb.Command{g.next(), g.next(), g.next(), g.next()}, func(c *trivetpb.Command) bool {
+		all := g.all()
+		next := func() *trivetpb.Command { return oneOf(g.rnd, all...) }
+		commands := slices.DeleteFunc([]*trivetpb.Command{next(), next(), next(), next()}, func(c *trivetpb.Command) bool {
 			level, _ := store.LevelOf(c)
 			return level > n.store.Level()
 		})
@@ -112,10 +117,6 @@ func (g *commandSource) learn(results []*trivetpb.Result) {
 	}
 }
 
-func (g *commandSource) next() *trivetpb.Command {
-	return oneOf(g.rnd, g.all()...)
-}
-
 // all returns one command of each kind.
 func (g *commandSource) all() (commands []*trivetpb.Command) {
 	g.mu.Lock()
@@ -123,7 +124,7 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 	key, name, id := fmt.Appendf(nil, "doc/%d", g.rnd.Intn(8)), []byte("name"), fmt.Appendf(nil, "i%d", g.rnd.Intn(3))
 	docs, document := &trivetpb.KeyRange{Start: []byte("doc/"), End: []byte("doc0")}, fmt.Appendf(nil, `{"n":%v}`, []any{0, 1, 2, 3, 4, 5, 6, "true"}[g.rnd.Intn(8)])
 	ttl, hash := uint64(1000+g.rnd.Intn(8000)), sha256.Sum256([]byte(g.rnd.noise(8)))
-	lease, lock, session, member, token := max(g.lease, 1), max(g.lock, 1), max(g.session, 1), max(g.member, 1), max(g.token, 1)
+	lease, lock, session, member, token := cmp.Or(g.lease, noLease), max(g.lock, 1), max(g.session, 1), max(g.member, 1), max(g.token, 1)
 	put := wrapIn(new(trivetpb.Op), &trivetpb.PutOp{Key: key, Value: document})
 	ops := []proto.Message{
 		put.GetPut(),

@@ -103,9 +103,7 @@ func (r *search) promote(ctx context.Context) {
 
 func (r *search) remove(ctx context.Context) {
 	via, id := r.anyone(), r.anyone().ID()
-	r.mu.Lock()
-	r.leaving = id
-	r.mu.Unlock()
+	r.setLeaving(id)
 	r.begin(id, r.commits(8))
 	_, _ = via.RemoveMember(ctx, id)
 }

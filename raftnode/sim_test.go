@@ -40,6 +40,8 @@ type sim struct {
 	first   []string // of the first members
 	members map[string]*simMember
 	change  func(*Config)
+	// keyOf, if set, returns the public key that a member presents when it joins.
+	keyOf func(id string) string
 	// watchdog ends the process when the simulation exceeds its virtual time.
 	watchdog *time.Timer
 	// pause is the longest time between two requests of a client of load.
@@ -177,7 +179,7 @@ func (s *sim) config(id string) Config {
 	return c
 }
 
-// crash ends a member at once; its disk keeps what was synced.
+// crash ends a member at once; disk writes in flight still complete.
 func (s *sim) crash(id string) {
 	m := s.members[id]
 	s.mu.Lock()

@@ -19,6 +19,15 @@ type simDisk struct {
 
 func newSimDisk() *simDisk { return &simDisk{Disk: memdisk.New(), incarnation: newIncarnation()} }
 
+// clone returns a copy of what is synced.
+func (d *simDisk) clone() *simDisk {
+	d.Mu.Lock()
+	c := *d
+	d.Mu.Unlock()
+	c.Disk = d.Clone()
+	return &c
+}
+
 // storage hands the disk to a node.
 func (d *simDisk) storage(cluster string, peers []Peer) *storage {
 	d.Mu.Lock()

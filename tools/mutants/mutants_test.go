@@ -37,6 +37,7 @@ func TestMutantsNameTests(t *testing.T) {
 			}
 		}
 		for _, name := range strings.Split(names, "|") {
+			name, _, _ = strings.Cut(name, "/")
 			if !strings.Contains(tests[folder], "\nfunc "+name) {
 				t.Errorf("%s: %s has no test that begins with %s", mutant, folder, name)
 			}
@@ -48,7 +49,7 @@ func TestEveryListedMutantApplies(t *testing.T) {
 	sources, err := patchedSources(os.DirFS("../.."))
 	require.NoError(t, err)
 	all := strings.Join(slices.Collect(maps.Values(sources)), "")
-	for _, name := range []string{"mutants", "mutants-jepsen"} {
+	for _, name := range []string{"mutants", "mutants-jepsen", "mutants-search"} {
 		script, err := os.ReadFile(filepath.Join("..", "scripts", name))
 		require.NoError(t, err)
 		rows := regexp.MustCompile(`(?m)^  "([a-z-]+) `).FindAllStringSubmatch(string(script), -1)
