@@ -39,7 +39,7 @@ var (
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	f.n.firstCommit() // records it
 	for _, l := range logs {
-		f.apply(l)
+		f.apply(f.n.loadEntry(l))
 	}
 	last := logs[len(logs)-1].Index
 	f.n.reads.Applied(last, f.n.store.Revision())

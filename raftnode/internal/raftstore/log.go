@@ -24,6 +24,7 @@ import (
 //   - A watchdog (watchdog.go). A leader with a hung disk would otherwise stay leader, since other goroutines send
 //     raft's heartbeats (raft issues 503, 666).
 //   - A cache of recent entries, so that replicating and applying them needs no disk reads.
+//   - Reads that are bounded by bytes (lazy.go).
 //   - A write queue, so that raft does not wait for the disk (writebehind.go).
 //   - Handling of snapshots received from the leader (snapshot.go).
 //   - A check that the leader does not contradict applied entries (applied.go).
@@ -61,6 +62,10 @@ type Log struct {
 	Dispensable func() bool
 	Stalled     func(took time.Duration, ended bool)
 
+	// lastQueued and stop are the arguments of Lazy.
+	lastQueued func() uint64
+	stop       <-chan struct{}
+
 	inFlight atomic.Pointer[logWrite]
 	retained atomic.Pointer[func() uint64] // see Retain
 
@@ -71,6 +76,7 @@ type Log struct {
 	running bool
 	cache   entryCache
 	sizes   sizeIndex
+	large   largeEntries
 	// unsynced has the entries that are queued or being written, without a gap. writing says that
 	// WriteQueued runs. It waits for queued, and AwaitSynced for synced.
 	unsynced       []*raft.Log
@@ -211,6 +217,7 @@ func (g *Log) add(logs []*raft.Log) {
 	for _, l := range logs {
 		g.cache.add(l)
 		g.sizes.add(l.Index, len(l.Data))
+		g.large.add(l)
 	}
 }
 
@@ -309,6 +316,9 @@ func (g *Log) DeleteRange(from, to uint64) error {
 }
 
 func (g *Log) deleteRange(from, to uint64) error {
+	if err := g.awaitLoaded(from, to); err != nil {
+		return err
+	}
 	if err := g.awaitQueue(); err != nil {
 		return err
 	}
@@ -322,6 +332,7 @@ func (g *Log) deleteRange(from, to uint64) error {
 	}
 	g.cache.remove(from, to)
 	g.sizes.remove(from, to)
+	g.large.remove(from, to)
 	g.mu.Unlock()
 	if err := g.keepsApplied(from, to); err != nil {
 		g.poison(err)

@@ -125,6 +125,7 @@ func (g *Log) Verify() (first, last uint64, err error) {
 		}
 		next, term = l.Index+1, l.Term
 		g.sizes.add(l.Index, len(l.Data))
+		g.large.add(l)
 		if l.Type == raft.LogConfiguration {
 			kept := *l
 			kept.Data, kept.Extensions = bytes.Clone(l.Data), bytes.Clone(l.Extensions)

@@ -95,17 +95,14 @@ func (a *appendStreams) forgetFormerMembers() {
 // entries, 64 of them, which may be megabytes each, and none commits until all have arrived.
 const appendBytes = 1 << 20
 
-// cutRequest leaves of a request's entries no more than appendBytes. raft looks at the
-// entries of its request to see what the follower has (updateLastAppended), and sends the
-// rest next.
-func cutRequest(req *raft.AppendEntriesRequest) {
-	bytes := 0
-	for i, l := range req.Entries {
-		if bytes += len(l.Data); i > 0 && bytes > appendBytes {
-			req.Entries = req.Entries[:i]
-			return
-		}
+// fillRequest gives a request up to appendBytes of entries with their data. raft looks at the entries of its
+// request to see what the follower has (updateLastAppended), and sends the rest next. If an entry has been
+// deleted since raft chose it, this fails, and raft builds another request.
+func (t *Transport) fillRequest(r call, req *raft.AppendEntriesRequest) (err error) {
+	if req.Entries, err = t.log.LoadFirst(req.Entries, appendBytes); err == nil {
+		t.extendRequest(r, req)
 	}
+	return err
 }
 
 const (
@@ -116,8 +113,8 @@ const (
 )
 
 // extendRequest adds committed entries to a request that raft has cut short. With one request in flight, a distant follower would
-// otherwise take fewer small entries per second than a nearby quorum commits. Raising raft's own limit would make it read
-// that many large entries for each request.
+// otherwise take fewer small entries per second than a nearby quorum commits. Raising raft's own limit would also lengthen
+// the state machine's queue.
 func (t *Transport) extendRequest(r call, req *raft.AppendEntriesRequest) {
 	if len(req.Entries) != raftEntries || !t.followers.get(r.id, r.term).matched {
 		return
@@ -125,7 +122,7 @@ func (t *Transport) extendRequest(r call, req *raft.AppendEntriesRequest) {
 	entries, bytes := slices.Clip(req.Entries), raftstore.Bytes(req.Entries)
 	for next := req.PrevLogEntry + raftEntries + 1; next <= req.LeaderCommitIndex && bytes < appendBytes && len(entries) < appendEntries; next++ {
 		l := new(raft.Log)
-		if t.log.Read(next, l) != nil {
+		if t.log.Read(next, l) != nil || bytes+len(l.Data) > appendBytes {
 			break
 		}
 		entries, bytes = append(entries, l), bytes+len(l.Data)+len(l.Extensions)

@@ -282,8 +282,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *r
 	}
 	r := t.begin(id, req.Term)
 	defer r.end()
-	t.extendRequest(r, req)
-	cutRequest(req)
+	if err := t.fillRequest(r, req); err != nil {
+		return err
+	}
 	if slices.ContainsFunc(req.Entries, unstamped) {
 		*resp = askForSnapshot(req)
 		return nil
