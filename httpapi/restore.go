@@ -179,7 +179,7 @@ func (u *upload) stage() *trivetpb.Problem {
 	}
 	wait()
 	if p == nil && verdict == nil {
-		p = u.room.Check(u.info.FileBytes, u.info.Bytes)
+		p = u.room.Check(u.info.FileBytes, u.info.HeapBytes)
 	}
 	if p == nil && verdict == nil && len(last) > 0 {
 		p = u.sendChunk(last)

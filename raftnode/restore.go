@@ -12,7 +12,7 @@ import (
 type RestoreRoom struct{ room capacity.RestoreRoom }
 
 // Check returns a QUOTA_EXCEEDED problem unless this member and a quorum can restore a file with the
-// given size and live data.
+// given size, whose data takes dataBytes of memory (store.SnapshotInfo.HeapBytes).
 func (r RestoreRoom) Check(fileBytes, dataBytes uint64) *trivetpb.Problem {
 	return r.room.Check(fileBytes, dataBytes)
 }

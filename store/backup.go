@@ -50,7 +50,7 @@ func (s *Store) CheckBackup(r io.Reader, memory uint64) (*SnapshotInfo, error) {
 		return nil, problemf(trivetpb.Code_BAD_REQUEST, "the file is intact, but restoring it needs level %d, and the cluster has level %d: upgrade all members, run trivet cluster finalize if the level is held, and retry", in.leftoversLevel, settings.Level)
 	}
 	if err == nil && memory != 0 && in.backup > memory {
-		needed, _ := sizing.RestoreNeeds(info.FileBytes, info.Bytes)
+		needed, _ := sizing.RestoreNeeds(info.FileBytes, info.HeapBytes)
 		return nil, problemf(trivetpb.Code_QUOTA_EXCEEDED, beyondMemory+"; the restore needs %d MiB", memory, needed>>20+1)
 	}
 	return info, err
@@ -147,21 +147,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 	st.nextID, st.nextToken = in.header.NextId, in.header.NextToken
 	st.seed, st.lineage = in.rest.seed, in.rest.lineage
 	st.clockMS = clockMS
-	in.rest.leases.m.Scan(func(id uint64, l lease) bool {
-		if !l.holds() {
-			keys, leftMS := l.run.keys, l.ttlMS
-			if l.own && level >= LevelRestore {
-				leftMS = min(leftMS, l.deadlineMS-min(l.deadlineMS, in.header.ClockMs))
-			}
-			if !l.dated {
-				l.deadlineMS = after(clockMS, leftMS)
-			}
-			st.addLease(id, l)
-			added, _ := st.leases.get(id)
-			added.run.keys = keys
-		}
-		return true
-	})
+	in.moveLeases(st)
 	if in.leftoversLevel != 0 {
 		st.dropEmptyTTLs()
 	}
@@ -170,11 +156,37 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		st.addPool(newPool(p.name, p.id, p.settings)) // its instances belong to the old state
 		return true
 	})
-	in.rest.keyed.m.Scan(func(_ string, k *keyed) bool {
+	for _, k, ok := in.rest.keyed.m.Min(); ok; _, k, ok = in.rest.keyed.m.Min() {
+		in.rest.forgetKeyed(k)
 		st.addKeyed(st.renewedKeyed(k, after(clockMS, IdempotencyMS))) // the file may be from another level
-		return true
-	})
+	}
 	return st, nil
+}
+
+// moveLeases gives st the leases that outlast a restore, with deadlines on its clock. It reuses their memory,
+// because every key may have one.
+func (in *snapshotReader) moveLeases(st *state) {
+	st.leases, in.rest.leases = in.rest.leases, st.leases
+	for class := range st.dues {
+		st.dues[class].of = in.rest.dues[class].of[:0]
+	}
+	st.dates.of = in.rest.dates.of[:0]
+	for i := 0; i < st.leases.len(); {
+		id, l, _ := st.leases.m.GetAt(i)
+		if l.holds() {
+			st.leases.remove(id)
+			continue
+		}
+		leftMS := l.ttlMS
+		if l.own && st.settings.Level >= LevelRestore {
+			leftMS = min(leftMS, l.deadlineMS-min(l.deadlineMS, in.header.ClockMs))
+		}
+		if !l.dated {
+			l.deadlineMS = after(st.clockMS, leftMS)
+		}
+		st.scheduleLease(id, l)
+		i++
+	}
 }
 
 // checkBounds checks what was read so far. Until the end of the file, the usage of in.rest is that of

@@ -174,14 +174,16 @@ func (in *restReader) verifyIndexes() error {
 	return nil
 }
 
+// indexSorters is how many indexes are sorted at once. Each needs 32 bytes per entry.
+const indexSorters = 2
+
 // loadIndexes moves the verified indexes into st, with the entries of the keys that were kept.
 func (in *restReader) loadIndexes(st *state) {
 	st.indexes = in.rest.indexes
-	const sorters = 2 // each needs 32 bytes per entry
 	var sorting sync.WaitGroup
-	for first := range min(sorters, len(st.indexes)) {
+	for first := range min(indexSorters, len(st.indexes)) {
 		sorting.Go(func() {
-			for i := first; i < len(st.indexes); i += sorters {
+			for i := first; i < len(st.indexes); i += indexSorters {
 				st.indexes[i].indexTotals, st.indexes[i].entries = in.indexLoads[i].kept, in.indexLoads[i].entries.Tree()
 			}
 		})

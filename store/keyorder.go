@@ -115,6 +115,7 @@ func (k *keyOrder) finishKey() error {
 		ends = l.holds()
 	}
 	indexed := k.in.indexKey(k.chain, k.last, ends)
+	k.in.countJobKey(k.chain.Key())
 	k.in.totals.keys++
 	k.in.totals.bytes += bytes
 	k.in.totals.padding += paddingOf(k.chain.Key(), k.last)

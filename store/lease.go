@@ -182,7 +182,13 @@ func (st *state) countLease(l *lease, n int64) {
 
 // addLease adds a lease without keys.
 func (st *state) addLease(id uint64, l lease) {
-	l.run = &leaseRun{due: due{deadlineMS: l.deadlineMS, kind: dueLease, class: l.class(), id: id}}
+	l.run = new(leaseRun)
+	st.scheduleLease(id, l)
+}
+
+// scheduleLease adds a lease with the keys of its run.
+func (st *state) scheduleLease(id uint64, l lease) {
+	l.run.due = due{deadlineMS: l.deadlineMS, kind: dueLease, class: l.class(), id: id}
 	st.leases.set(id, l)
 	st.heapOf(&l).push(&l.run.due)
 	st.countLease(&l, 1)

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"trivet/internal/sizing"
 	"trivet/trivetpb"
 )
 
@@ -21,7 +22,7 @@ import (
 // the staged file are in memory at once.
 type LoadOptions struct {
 	// LargeBytes is the size above which a state is dropped before the next one is loaded, and a staged file
-	// is spooled; 0 for no limit.
+	// is spooled; 0 for no limit. With a limit, a file above 32 MiB is always spooled.
 	LargeBytes uint64
 	// Dropped, if set, is called between the drop and the load. It should give the old state's Views some
 	// time to be closed, and then collect garbage.
@@ -36,8 +37,12 @@ func (s *Store) SetLoadOptions(o LoadOptions) { s.load = o }
 
 func (o *LoadOptions) isLarge(bytes uint64) bool { return o.LargeBytes != 0 && bytes > o.LargeBytes }
 
+func (o *LoadOptions) spools(fileBytes uint64) bool {
+	return o.LargeBytes != 0 && fileBytes > min(o.LargeBytes, sizing.StagedBytes)
+}
+
 func (st *state) retainedBytes() uint64 {
-	return st.usage(st.totals) + st.history.obsolete + st.answerBytes
+	return st.heapBytes() + st.history.obsolete
 }
 
 // Loading reports whether the state was dropped and the next one is not loaded yet. It does not lock.

@@ -21,8 +21,8 @@ func (t totals) usage(freeTTLs int) uint64 {
 // retryTotals counts the keys of jobs for retryAllowance and reserve.
 type retryTotals struct {
 	jobs, tried, delayed int
-	// timed counts the keys that may have a job's TTL, and labels the groups and unique keys; see reserve.
-	timed, labels int
+	// timed counts the keys that may have a job's TTL, and the others the jobs with a group or a unique key.
+	timed, groups, uniques int
 	// mostBytes is what the jobs' keys would grow by if all were retried, triedBytes what they grew by.
 	mostBytes, triedBytes int64
 }
@@ -44,8 +44,10 @@ func (r *retryTotals) count(j job, part jobPart, change int) {
 		r.timed += change
 	case partTaken, partDead:
 		r.timed += change
-	case partGroup, partUnique:
-		r.labels += change
+	case partGroup:
+		r.groups += change
+	case partUnique:
+		r.uniques += change
 	}
 }
 

@@ -13,14 +13,7 @@ import (
 // So raising the level cannot fill a store.
 //
 // The reserve is derived from the keys and leases. TestHeapStaysWithinTheCharge compares it with the
-// heap. The constants are part of the state machine, and may change only with a feature level.
-const (
-	// ttlHeapBytes is for a TTL, and dateHeapBytes for what a Unix time adds to that.
-	ttlHeapBytes, dateHeapBytes = 368, 64
-	// labelHeapBytes is for a job's group or unique key.
-	labelHeapBytes = 256
-	queueHeapBytes = 1024
-)
+// heap. It is part of the state machine, and may change only with a feature level.
 
 // allocationSizes are the size classes of Go 1.26 that are too large for a record. Above the last, it
 // allocates whole pages.
@@ -49,13 +42,12 @@ func padding(size int) uint64 {
 // reserve returns the memory that the state may need beyond its charge.
 //
 // Each job has a count of attempts and a TTL reserved from its enqueue on. An attempt is never refused,
-// and uses what was reserved, so failing jobs do not lower the quota.
+// and uses what was reserved, so failing jobs do not lower the quota. A unique key reserves as much as a group.
 func (st *state) reserve(t totals) uint64 {
 	r := t.retries
-	ttls := r.jobs + t.ttls - min(r.jobs, t.ttls, r.timed)
-	heap := t.bytes + t.indexBytes + t.padding + uint64(max(r.mostBytes-r.triedBytes, 0)) +
-		uint64(ttls)*ttlHeapBytes + uint64(len(st.dates.of))*dateHeapBytes + uint64(r.labels)*labelHeapBytes + uint64(st.queues.Len())*queueHeapBytes
-	return heap - st.charged(t)
+	laterTTLs := r.jobs - min(r.jobs, t.ttls, r.timed)
+	later := uint64(max(r.mostBytes-r.triedBytes, 0)) + uint64(laterTTLs)*ttlHeapBytes + uint64(r.uniques)*(groupHeapBytes-uniqueHeapBytes)
+	return t.dataHeapBytes(len(st.dates.of), st.queues.Len()) + later - st.charged(t)
 }
 
 // quota returns the limit of st.charged(t); 0 for none.

@@ -29,6 +29,8 @@ type SnapshotInfo struct {
 	Leases, Answers uint64
 	// FileBytes is the size of the file.
 	FileBytes uint64
+	// HeapBytes estimates the memory that a restore of the file builds; see Store.HeapBytes.
+	HeapBytes uint64
 
 	// These are nil if there are none. Pointers keep the type comparable.
 	dates  *snapshotDates
@@ -96,6 +98,7 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 		Leases:    uint64(in.leaseCount()),
 		Answers:   in.rest.answerCount,
 		FileBytes: in.file.bytes,
+		HeapBytes: in.heapBytes(),
 		tokens:    tokens,
 		dates:     in.dates(),
 	}, nil
@@ -189,6 +192,9 @@ type snapshotReader struct {
 	totals    totals
 	records   uint64
 	versions  uint64
+	// queues counts those that have live keys.
+	queues        int
+	lastQueueName string
 
 	format uint32
 	level  uint64 // the highest that it accepts

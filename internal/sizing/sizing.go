@@ -16,6 +16,9 @@ const (
 	// MinDisk is the smallest disk that can be kept from filling up. Smaller ones limit nothing.
 	MinDisk = 4 * SegmentBytes
 
+	// StagedBytes is the most memory that the file of a restore takes. A larger one is kept on disk.
+	StagedBytes = 32 << 20
+
 	// baseMemory is for the program, its caches and its connections.
 	baseMemory = 128 << 20
 	// requestMemory is for the copies of the largest requests on their way through the log, which take as much
@@ -46,15 +49,20 @@ func MemoryFor(data, reserved uint64) uint64 {
 // DiskFor returns the disk space needed for an amount of live data.
 func DiskFor(data uint64) uint64 { return max(MinDisk, LogReserve+diskFactor*data) }
 
-// RestoreNeeds returns the least memory and disk space with which an empty member can restore a
-// snapshot file that holds the given live data. Memory holds the file and the new state, whose
-// allocations are rounded up; the disk holds the file in the log, and then a snapshot of the new state.
-func RestoreNeeds(fileBytes, dataBytes uint64) (memory, disk uint64) {
-	return idleMemory + fileBytes + dataBytes + dataBytes/8, 2*SegmentBytes + fileBytes + min(fileBytes, dataBytes)
+// RestoreMemory returns the memory of a member that holds so much of a staged file, and states with the given
+// estimate (store.Store.HeapBytes). The eighth is for the runtime's metadata and garbage.
+func RestoreMemory(stagedBytes, heapBytes uint64) uint64 {
+	return idleMemory + stagedBytes + heapBytes + heapBytes/8
 }
 
-// LargeState returns the size above which a member drops its state before it loads the next one, and keeps a
-// staged file on disk. It is 0, for no limit, if the memory is unknown.
+// RestoreNeeds returns the memory and disk space with which an empty member can restore a snapshot file with the
+// given store.SnapshotInfo.HeapBytes. The disk holds the file in the log, and then a snapshot of the new state.
+func RestoreNeeds(fileBytes, heapBytes uint64) (memory, disk uint64) {
+	return RestoreMemory(min(fileBytes, StagedBytes), heapBytes), 2*SegmentBytes + fileBytes + min(fileBytes, heapBytes)
+}
+
+// LargeState returns the size above which a member drops its state before it loads the next one. It is 0, for no
+// limit, if the memory is unknown.
 func LargeState(memory uint64) uint64 { return memory / 8 }
 
 // Capacity returns the live data that a member can hold, the inverse of MemoryFor and DiskFor. It
@@ -86,8 +94,7 @@ func History(base, capacity, data uint64) uint64 {
 	return base / 4
 }
 
-// SnapshotBytes returns the log to allow between snapshots, at most full. A member that replays its
-// log may hold all of it in memory.
+// SnapshotBytes returns the log to allow between snapshots, at most full.
 func SnapshotBytes(full, memory, disk uint64) uint64 {
 	if memory > 0 {
 		full = min(full, memory/8)

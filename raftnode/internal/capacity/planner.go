@@ -80,7 +80,8 @@ func (p *Planner) Start() {
 
 // RestoreRoom asks the voters what they have for a restore.
 func (p *Planner) RestoreRoom(ctx context.Context) RestoreRoom {
-	return newRestoreRoom(p.cfg.Store.Stats(), voterResources{id: p.cfg.ID, Resources: p.member.Resources()}, p.askVoters(ctx))
+	self := voterResources{id: p.cfg.ID, Resources: p.member.Resources()}
+	return RestoreRoom{self, p.askVoters(ctx), p.cfg.Store.Stats(), p.cfg.Store.HeapBytes()}
 }
 
 // askVoters returns the reports of all voters.

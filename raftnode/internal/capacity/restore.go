@@ -11,45 +11,66 @@ import (
 // RestoreRoom is the memory and disk space that the members had before a restore. The zero value
 // limits nothing.
 type RestoreRoom struct {
-	self       voterResources
-	voters     []voterResources
-	stateBytes uint64
-	// oneState says that all members drop a large state before they load the file, and spool a large file.
-	oneState bool
+	self   voterResources
+	voters []voterResources
+	// now and heapBytes describe the current state.
+	now       store.Stats
+	heapBytes uint64
 }
 
-func newRestoreRoom(now store.Stats, self voterResources, voters []voterResources) RestoreRoom {
-	// Recent writes count as both live data and history, but are in memory once.
-	return RestoreRoom{self, voters, max(now.Bytes, now.HistoryBytes), now.Settings.Level >= store.LevelOneState}
+// memory returns what a member needs, and the part of it that is for the current state.
+func (r RestoreRoom) memory(v voterResources, fileBytes, heapBytes uint64) (memory, current uint64) {
+	current = r.heapBytes + r.now.ObsoleteBytes
+	large := r.largeBytes(v)
+	if large == 0 {
+		return sizing.RestoreMemory(fileBytes, current+heapBytes), current
+	}
+	staged := min(fileBytes, large)
+	if r.now.Settings.Level > store.LevelOneState { // no member is of release 0.5, which spools later
+		staged = min(staged, sizing.StagedBytes)
+	}
+	kept := min(current, large)
+	if r.now.Bytes > 2*large { // it is dropped, even if the history and half the data expire during the upload
+		kept = 0
+	}
+	if heapBytes+kept > current {
+		return sizing.RestoreMemory(staged, heapBytes+kept), kept
+	}
+	return sizing.RestoreMemory(staged, current), current
 }
 
-// heapOf adds a quarter for rounded allocations and the gaps between them.
-func heapOf(stateBytes uint64) uint64 { return stateBytes / 4 * 5 }
+// largeBytes returns the size above which a member drops its state before it loads the file; 0 if it may not.
+func (r RestoreRoom) largeBytes(v voterResources) uint64 {
+	if r.now.Settings.Level < store.LevelOneState {
+		return 0
+	}
+	return sizing.LargeState(v.GetMemoryLimitBytes())
+}
 
-// needs returns the memory that a member needs, the part of it that is for the current data, and the disk space.
-func (r RestoreRoom) needs(v voterResources, fileBytes, dataBytes uint64) (memory, current, disk uint64) {
-	memory, disk = sizing.RestoreNeeds(fileBytes, dataBytes)
-	current = heapOf(r.stateBytes)
-	large := sizing.LargeState(v.GetMemoryLimitBytes())
-	if !r.oneState || large == 0 {
-		return memory + current, current, disk
+// holdsAsMuch reports whether a member would replace a state within its capacity by one that is no larger. The
+// least quota ignores the reserve, so the estimate of a full store can exceed the memory in which it runs.
+func (r RestoreRoom) holdsAsMuch(v voterResources, heapBytes uint64) bool {
+	large := r.largeBytes(v)
+	return large != 0 && r.heapBytes > large && heapBytes <= r.heapBytes && r.now.Bytes-r.now.RetryBytes <= r.now.CapacityOf(v.GetMemoryLimitBytes(), 0)
+}
+
+func (r RestoreRoom) disk(v voterResources, fileBytes, heapBytes uint64) uint64 {
+	if large := r.largeBytes(v); large != 0 && fileBytes > large {
+		heapBytes = fileBytes // for the spool, which is deleted before the new state's snapshot is written
 	}
-	if fileBytes > large { // the spool is deleted before the new state's snapshot is written
-		_, disk = sizing.RestoreNeeds(fileBytes, fileBytes)
-	}
-	verifying, _ := sizing.RestoreNeeds(min(fileBytes, large), 0)
-	loading, _ := sizing.RestoreNeeds(min(fileBytes, large), dataBytes)
-	if kept := min(current, heapOf(large)); loading+kept > verifying+current {
-		return loading + kept, kept, disk
-	}
-	return verifying + current, current, disk
+	_, disk := sizing.RestoreNeeds(fileBytes, heapBytes)
+	return disk
 }
 
 // Check returns a QUOTA_EXCEEDED problem unless this member and a quorum can restore a file with the
-// given size and live data.
-func (r RestoreRoom) Check(fileBytes, dataBytes uint64) *trivetpb.Problem {
+// given size and store.SnapshotInfo.HeapBytes.
+func (r RestoreRoom) Check(fileBytes, heapBytes uint64) *trivetpb.Problem {
 	lacks := func(v voterResources) string {
-		memory, current, disk := r.needs(v, fileBytes, dataBytes)
+		memory, current := r.memory(v, fileBytes, heapBytes)
+		if r.holdsAsMuch(v, heapBytes) {
+			memory = sizing.Least(memory, v.GetMemoryMaxBytes())
+		}
+		disk := r.disk(v, fileBytes, heapBytes)
 		for _, d := range [...]demand{{memory, v.GetMemoryMaxBytes(), "memory"}, {disk, v.GetDiskSpareBytes(), "free disk space"}} {
 			if d.exceeds(0) {
 				return fmt.Sprintf("the restore needs %d MiB of memory (%d MiB of it for the current data) and %d MiB of free disk space, but member %s has %d MiB of %s",

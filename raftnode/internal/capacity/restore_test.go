@@ -10,6 +10,42 @@ import (
 	"trivet/trivetpb"
 )
 
+func newRestoreRoom(now store.Stats, self voterResources, voters []voterResources) RestoreRoom {
+	return RestoreRoom{self, voters, now, now.Bytes + now.ReservedBytes}
+}
+
+// alone returns the room of a single member at the newest level.
+func alone(memory uint64, now store.Stats) RestoreRoom {
+	self := voterResources{"n1", &trivetpb.Resources{MemoryLimitBytes: memory, MemoryMaxBytes: memory}, true}
+	now.Settings.Level = store.Level
+	return newRestoreRoom(now, self, []voterResources{self})
+}
+
+func TestAnEmptyMemberNeedsWhatVerificationPrints(t *testing.T) {
+	for heap := uint64(256 << 20); heap <= sizing.MaxQuota; heap *= 2 {
+		for file := 2 * heap; file > 1<<20; file /= 3 {
+			printed, _ := sizing.RestoreNeeds(file, heap)
+			require.NotNil(t, alone(printed-1, store.Stats{}).Check(file, heap))
+			for memory := printed; memory < 4*printed; memory += printed / 50 {
+				require.Nil(t, alone(memory, store.Stats{}).Check(file, heap))
+			}
+		}
+	}
+}
+
+// A queue per job reserves three times its live data.
+func TestAFullStoreRestoresOverItselfWhateverItsReserve(t *testing.T) {
+	for memory := uint64(256 << 20); memory <= 16<<30; memory *= 2 {
+		base := sizing.BaseCapacity(memory, 0)
+		for reserved := uint64(0); reserved <= 3*base; reserved += base / 4 {
+			data := sizing.Capacity(memory, 0, reserved)
+			room := alone(memory, store.Stats{Bytes: data, ReservedBytes: reserved, ObsoleteBytes: base / 4})
+			require.Nil(t, room.Check(data, data+reserved))
+			require.NotNil(t, room.Check(data, memory))
+		}
+	}
+}
+
 func TestARestoreMustFitThisMemberAndAQuorum(t *testing.T) {
 	const MiB = 1 << 20
 	type report = trivetpb.Resources
@@ -20,7 +56,7 @@ func TestARestoreMustFitThisMemberAndAQuorum(t *testing.T) {
 	}
 	require.Empty(t, check(enough, small, enough))
 	require.Empty(t, check(enough, nil, nil), "a slow response refuses nothing")
-	require.Equal(t, "the restore needs 420 MiB of memory (62 MiB of it for the current data) and 328 MiB of free disk space, but member n3 has 300 MiB of free disk space",
+	require.Equal(t, "the restore needs 414 MiB of memory (50 MiB of it for the current data) and 328 MiB of free disk space, but member n3 has 300 MiB of free disk space",
 		check(enough, small, crowded))
 	require.Contains(t, check(enough, small, nil), "member n2 has 256 MiB of memory")
 	require.Contains(t, check(small, enough, enough), "restore through a larger member")
@@ -48,6 +84,8 @@ func TestAFullIncompressibleStoreRestoresOverItself(t *testing.T) {
 		require.True(t, fits(store.LevelOneState, 2))
 		if quota >= 256<<20 {
 			require.False(t, fits(store.LevelOneState-1, 2), "some member may hold both states and the file")
+		}
+		if quota >= 512<<20 {
 			require.False(t, fits(store.LevelOneState, 1))
 		}
 	}

@@ -1,0 +1,72 @@
+package store
+
+import "slices"
+
+// This file is the one estimate of a state's memory. The automatic quota adds what jobs may need later (reserve.go).
+// Restore admission and the decision to drop a state add what no quota counts (heapBytes).
+
+// These constants are part of the state machine, and may change only with a feature level.
+const (
+	// ttlHeapBytes is for a TTL, and dateHeapBytes for what a Unix time adds to that.
+	ttlHeapBytes, dateHeapBytes = 368, 64
+	// groupHeapBytes is for a job's group, and uniqueHeapBytes for its unique key.
+	groupHeapBytes, uniqueHeapBytes = 256, 96
+	queueHeapBytes                  = 1024
+)
+
+// dataHeapBytes estimates the memory of the live data, with so many dated leases and queues.
+func (t *totals) dataHeapBytes(dates, queues int) uint64 {
+	return t.bytes + t.indexBytes + t.padding + uint64(t.ttls)*ttlHeapBytes + uint64(dates)*dateHeapBytes +
+		uint64(t.retries.groups)*groupHeapBytes + uint64(t.retries.uniques)*uniqueHeapBytes + uint64(queues)*queueHeapBytes
+}
+
+// HeapBytes estimates the memory that loading the state takes, without its history. It equals the
+// SnapshotInfo.HeapBytes of its snapshot. While the Store is Loading, it approximates the old state's.
+func (s *Store) HeapBytes() uint64 {
+	s.mu.rLockNow()
+	defer s.mu.RUnlock()
+	if g := s.mu.gap.Load(); g != nil {
+		return g.stats.Bytes + g.stats.ReservedBytes
+	}
+	return s.state.heapBytes()
+}
+
+func (st *state) heapBytes() uint64 {
+	return st.totals.dataHeapBytes(len(st.dates.of), st.queues.Len()) + st.otherHeapBytes(st.leases.len(), st.totals.keys)
+}
+
+// heapBytes returns that of the state in a file that was verified.
+func (in *snapshotReader) heapBytes() uint64 {
+	t, dates := in.totals, 0
+	t.ttls, t.indexBytes = in.rest.totals.ttls, in.rest.totals.indexBytes
+	for _, ttl := range in.ttls {
+		dates += int(bit(ttl.unixMS != 0))
+	}
+	return t.dataHeapBytes(dates, in.queues) + in.rest.otherHeapBytes(in.leaseCount(), t.keys)
+}
+
+// otherHeapBytes is for leases other than TTLs, remembered responses, and sorting the indexes.
+func (st *state) otherHeapBytes(leases int, keys uint64) uint64 {
+	// Sorting takes this much more per entry than the entry is charged. Only indexes of arrays have enough
+	// entries for that to matter.
+	const sortHeapBytes = 24
+	extra := make([]uint64, indexSorters)
+	for _, x := range st.indexes {
+		extra = append(extra, x.count-min(x.count, keys))
+	}
+	slices.Sort(extra)
+	bytes := uint64(leases-st.totals.ttls)*ttlHeapBytes + st.answerBytes
+	for _, entries := range extra[len(extra)-indexSorters:] {
+		bytes += entries * sortHeapBytes
+	}
+	return bytes
+}
+
+// countJobKey counts a live key as loadQueues would. The keys of a queue are adjacent.
+func (in *snapshotReader) countJobKey(key string) {
+	if j, part, ok := parseJobKey(key); ok && in.rest.tracks(part) {
+		in.totals.retries.count(j, part, +1)
+		in.queues += int(bit(j.queue != in.lastQueueName))
+		in.lastQueueName = j.queue
+	}
+}
