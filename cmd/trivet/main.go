@@ -18,9 +18,11 @@ import (
 	"os"
 
 	"trivet/cmd/trivet/internal/hosttune"
+	"trivet/internal/memlimit"
 )
 
 func main() {
+	hosttune.LimitMemory(memlimit.Own()) // backup, restore and recover hold a member's state too
 	os.Exit(run(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 

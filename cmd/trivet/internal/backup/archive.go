@@ -17,7 +17,12 @@ import (
 // Archive is the backup of one history of one cluster.
 type Archive struct {
 	// Name is the archive's directory in the target.
-	Name   string
+	Name string
+	// Spool is the directory for the file of a restore that is in the log; empty for the system's temporary one.
+	Spool string
+	// memoryBytes, if not 0, replaces the process's memory limit.
+	memoryBytes uint64
+
 	target target.Target
 	keys   Keys
 	// superseded is set by Series.For if the backup continues in another archive, so that this one ends in a gap.

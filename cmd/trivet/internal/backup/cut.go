@@ -2,7 +2,10 @@ package backup
 
 import (
 	"cmp"
+	"context"
 	"io"
+	"runtime"
+	"slices"
 
 	"trivet/internal/logstream"
 	"trivet/internal/sizing"
@@ -16,14 +19,31 @@ type cutter struct {
 	to     Moment
 	result Restored
 	// view and stats hold the state at the restore point if the last applied entry went past it.
-	view  *store.View
-	stats store.Stats
+	view      *store.View
+	stats     store.Stats
+	heapBytes uint64
+	// passed is set instead if memory cannot hold that state too. rewind then rebuilds it.
+	passed *cutPoint
+}
+
+// cutPoint is the place after the first commands of an entry.
+type cutPoint struct {
+	entry    logstream.Entry
+	commands int
 }
 
 func (c *cutter) close() {
 	if c.view != nil {
 		c.view.Close()
+		c.view = nil
 	}
+}
+
+// keep makes the current state the one to write.
+func (c *cutter) keep() (err error) {
+	c.stats, c.heapBytes = c.state.Stats(), c.state.HeapBytes()
+	c.view, err = c.state.View(0)
+	return err
 }
 
 // apply applies as much of an entry as precedes the restore point, and reports whether that point was reached.
@@ -43,28 +63,27 @@ func (c *cutter) apply(e logstream.Entry) (done bool, err error) {
 		_, err := c.state.Apply(e.Index, entry)
 		return false, err
 	}
-	// The entry may pass the revision, so keep the state before it.
-	stats := c.state.Stats()
-	before, err := c.state.View(0)
-	if err != nil {
-		return false, err
+	// The entry may pass the revision, so keep the state before it, unless the entry replaces all of that.
+	if !slices.ContainsFunc(entry.Commands, func(c *trivetpb.Command) bool { return c.GetRestoreCommit() != nil }) {
+		if err := c.keep(); err != nil {
+			return false, err
+		}
 	}
 	results, err := c.state.Apply(e.Index, entry)
 	if err != nil {
-		before.Close()
 		return false, applyError(e, err)
 	}
-	within := c.included(e.Index, entry, results)
-	if within == len(results) && c.state.Revision() <= c.to.Revision {
-		before.Close()
+	switch within := c.included(e.Index, entry, results); {
+	case within == len(results) && c.state.Revision() <= c.to.Revision:
+		c.close()
 		return false, nil
+	case c.view == nil, within > 0 && !c.fitsTwice():
+		c.close()
+		c.passed = &cutPoint{e, within}
+	case within > 0:
+		return true, c.cutCopy(cutPoint{e, within})
 	}
-	c.view, c.stats = before, stats
-	if within == 0 {
-		return true, nil
-	}
-	c.decoder.Reset()
-	return true, c.cut(e, within)
+	return true, nil
 }
 
 // included returns how many commands of an applied entry precede the restore point.
@@ -94,31 +113,74 @@ func maxRevisions(entry *trivetpb.Entry) uint64 {
 	return uint64(len(entry.Commands))
 }
 
-// cut applies only the first commands of an entry to the state before it.
-func (c *cutter) cut(e logstream.Entry, commands int) error {
-	before, again := c.view, store.New()
+// cutCopy reaches a point from a copy of the state before its entry.
+func (c *cutter) cutCopy(at cutPoint) error {
+	before, again := c.view, newReplayer(c.load)
 	r, w := io.Pipe()
 	go func() { w.CloseWithError(before.WriteSnapshot(w)) }()
-	err := again.Restore(r)
+	err := again.state.Restore(r)
 	r.CloseWithError(err)
 	if err != nil {
 		return err
 	}
-	entry, err := c.decoder.Entry(e.Data)
+	reached, err := c.cut(again, at)
+	if reached {
+		c.close()
+		c.replayer = again
+	}
+	return err
+}
+
+// cut applies the commands before a point to p. It reports false if p then is past the restore point, which is
+// therefore before the entry: the commands were retries, whose results hid the expiries before them.
+func (c *cutter) cut(p *replayer, at cutPoint) (reached bool, err error) {
+	entry, err := p.decoder.Entry(at.entry.Data)
+	if err == nil {
+		err = p.state.ApplyFirst(at.entry.Index, entry, at.commands)
+	}
+	if err != nil || p.state.Revision() > c.to.Revision {
+		return false, err
+	}
+	c.result.At = cmp.Or(at.entry.At, c.result.At)
+	return true, nil
+}
+
+// rewind discards c's state, and replays the log once more, up to a point.
+func (a *Archive) rewind(ctx context.Context, c *cutter, at cutPoint) (err error) {
+	c.replayer = nil
+	runtime.GC()
+	if c.replayer, err = a.load(ctx, c.result.Base); err != nil {
+		return err
+	}
+	r, err := a.readLog(ctx, c.result.Base.Index, at.entry.Index-1)
 	if err != nil {
 		return err
 	}
-	if err := again.ApplyFirst(e.Index, entry, commands); err != nil {
+	for e := range r.all(ctx) {
+		if err := c.replayer.apply(e); err != nil {
+			return err
+		}
+	}
+	if r.through < r.upTo {
+		return cmp.Or(ctx.Err(), r.stopReason())
+	}
+	if at.commands == 0 {
+		return nil
+	}
+	if reached, err := c.cut(c.replayer, at); reached || err != nil {
 		return err
 	}
-	if again.Revision() > c.to.Revision {
-		return nil // the commands were retries, whose results hid the expiries before them
+	return a.rewind(ctx, c, cutPoint{entry: at.entry})
+}
+
+// finish writes the state at c's restore point, and closes c.
+func (a *Archive) finish(ctx context.Context, c *cutter, w io.Writer) (Restored, error) {
+	if c.passed != nil {
+		if err := a.rewind(ctx, c, *c.passed); err != nil {
+			return c.result, err
+		}
 	}
-	c.result.At = cmp.Or(e.At, c.result.At)
-	c.state = again
-	c.view = nil
-	before.Close()
-	return nil
+	return c.write(w)
 }
 
 // write writes the state at the restore point, and closes c.
@@ -126,16 +188,14 @@ func (c *cutter) write(w io.Writer) (Restored, error) {
 	defer c.close()
 	r := c.result
 	if c.view == nil {
-		view, err := c.state.View(0)
-		if err != nil {
+		if err := c.keep(); err != nil {
 			return r, err
 		}
-		c.view, c.stats = view, c.state.Stats()
 	}
 	var size byteCounter
 	err := c.view.WriteSnapshot(io.MultiWriter(w, &size))
 	r.Index, r.Revision, r.Keys = c.stats.Index, c.stats.Revision, c.stats.Keys
-	r.DataBytes, r.FileBytes, r.ReservedBytes = c.stats.Bytes, uint64(size), c.stats.ReservedBytes
+	r.DataBytes, r.FileBytes, r.ReservedBytes, r.HeapBytes = c.stats.Bytes, uint64(size), c.stats.ReservedBytes, c.heapBytes
 	if c.stats.Settings.Level < store.LevelReserve {
 		r.ReservedBytes = sizing.UnknownReserve
 	}

@@ -173,6 +173,9 @@ func (c clusterLog) continues(ctx context.Context, a *Archive) error {
 // generations returns the cluster's archives, oldest first.
 func (a *Archiver) generations(ctx context.Context, c clusterLog) ([]*Archive, error) {
 	all, err := directories(ctx, a.cfg.Target, a.cfg.Keys)
+	for _, archive := range all {
+		archive.Spool = a.cfg.Spool
+	}
 	name := archiveName(c.id, c.seed)
 	return slices.DeleteFunc(all, func(a *Archive) bool { return a.generation().cluster != name }), err
 }
@@ -184,7 +187,7 @@ func (a *Archiver) locate(ctx context.Context, c clusterLog) (*Archive, error) {
 		return nil, err
 	}
 	if len(all) == 0 {
-		return &Archive{Name: archiveName(c.id, c.seed), target: a.cfg.Target, keys: a.cfg.Keys}, nil
+		return &Archive{Name: archiveName(c.id, c.seed), Spool: a.cfg.Spool, target: a.cfg.Target, keys: a.cfg.Keys}, nil
 	}
 	if err := a.checkEncryption(ctx, all); err != nil {
 		return nil, err
@@ -202,7 +205,7 @@ func (a *Archiver) locate(ctx context.Context, c clusterLog) (*Archive, error) {
 		return newest, err
 	}
 	a.cfg.Logger.Warn("starting a new archive", "reason", err, "previous", newest.Name, "archive", next.name())
-	return &Archive{Name: next.name(), target: a.cfg.Target, keys: a.cfg.Keys}, nil
+	return &Archive{Name: next.name(), Spool: a.cfg.Spool, target: a.cfg.Target, keys: a.cfg.Keys}, nil
 }
 
 var errNoRecipient = errors.New("--age-recipient is missing: specify it, or use a different --to for an unencrypted backup")

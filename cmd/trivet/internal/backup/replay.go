@@ -17,12 +17,13 @@ import (
 // replayer applies log entries to a state, exactly as a member does.
 type replayer struct {
 	state   *store.Store
+	load    store.LoadOptions
 	decoder trivetpb.Decoder
 }
 
 // load reads a snapshot into a new state.
 func (a *Archive) load(ctx context.Context, f Full) (*replayer, error) {
-	p := &replayer{state: store.New()}
+	p := newReplayer(a.loadOptions())
 	return p, a.readSnapshot(ctx, f, func(r io.Reader) error {
 		err := p.state.Restore(r)
 		if err == nil && p.state.Index() != f.Index {

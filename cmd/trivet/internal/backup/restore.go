@@ -52,6 +52,8 @@ type Restored struct {
 	DataBytes, FileBytes uint64
 	// ReservedBytes is that of store.Stats, or sizing.UnknownReserve.
 	ReservedBytes uint64
+	// HeapBytes is that of store.SnapshotInfo.
+	HeapBytes uint64
 	// CreatedAt is the first log entry that created an index at the requested revision, which is included, and DroppedAt
 	// the first that dropped one, which is not; 0 if there is none.
 	CreatedAt, DroppedAt uint64
@@ -78,7 +80,7 @@ func (a *Archive) Restore(ctx context.Context, m Moment, w io.Writer, progress f
 		c := &cutter{to: m}
 		err := a.rebuild(ctx, c, listed, max(1, slices.Index(listed.fulls, same[0])), progress)
 		if err == nil && (c.result.DroppedAt != 0 || c.state.Index() >= last(same).Index) {
-			return c.write(w)
+			return a.finish(ctx, c, w)
 		}
 		c.close()
 	}
@@ -87,7 +89,7 @@ func (a *Archive) Restore(ctx context.Context, m Moment, w io.Writer, progress f
 		c.close()
 		return c.result, err
 	}
-	return c.write(w)
+	return a.finish(ctx, c, w)
 }
 
 // rebuild brings c to its restore point, starting from the newest suitable one of the first n snapshots.

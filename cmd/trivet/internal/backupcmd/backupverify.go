@@ -116,7 +116,7 @@ func verifyArchive(ctx context.Context, stdout, stderr io.Writer, v *backup.Veri
 // restoreNeeds describes the resources that restoring a state takes.
 func restoreNeeds(r backup.Restored) string {
 	mib := func(bytes uint64) uint64 { return (bytes + 1<<20 - 1) >> 20 }
-	memory, disk := sizing.RestoreNeeds(r.FileBytes, r.DataBytes)
+	memory, disk := sizing.RestoreNeeds(r.FileBytes, r.HeapBytes)
 	return fmt.Sprintf(`it has %d MiB of data in a snapshot of %d MiB, for which trivet restore needs temporary space (--spool)
 an empty member needs %d MiB of memory and %d MiB of disk space to restore it
 to accept more data under --quota auto, it needs over %d MiB of memory and %d MiB of disk space

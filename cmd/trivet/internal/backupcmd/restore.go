@@ -141,6 +141,9 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	for _, a := range series {
+		a.Spool = f.spool
+	}
 	archive, err := series.For(ctx, m)
 	if err != nil {
 		return err

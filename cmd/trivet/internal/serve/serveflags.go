@@ -124,7 +124,7 @@ and notifies systemd (Type=notify).`,
 	f.etcdFlags.add(flags)
 	f.sizingFlags.add(flags)
 	flags.Var(&f.maxValue, "max-value", "maximum value size; if unset, the etcd API accepts requests of up to 1.5MiB, like etcd")
-	flags.Var(&f.maxRestore, "max-restore", "maximum size of a snapshot to restore; every member holds it in memory; auto accepts whatever fits")
+	flags.Var(&f.maxRestore, "max-restore", "maximum size of a snapshot file to restore; auto accepts whatever fits the members' memory and disks")
 	flags.IntVar(&f.maxLockWaits, "max-lock-waits", 4096, "maximum number of requests waiting for locks on this member")
 	flags.BoolVar(&f.httpFastPath, "http-fast-path", true, "serve common HTTP/1.1 requests without net/http, which saves CPU; if false, use net/http for all")
 	flags.StringSliceVar(&f.allowHost, "allow-host", nil, "additional host names, such as a load balancer's; browsers may use them, and the member's certificate covers them")

@@ -13,7 +13,6 @@ import (
 func tuneHost(ctx context.Context, cfg *raftnode.Config) (opened func(*raftnode.Node)) {
 	var serving atomic.Pointer[raftnode.Node]
 	var restoring atomic.Bool
-	hosttune.LimitMemory(cfg.Sizing.MemoryBytes)
 	hosttune.BoundGarbage(ctx, func() hosttune.Phase {
 		switch node := serving.Load(); {
 		case restoring.Load():

@@ -1,0 +1,46 @@
+package backup
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"runtime"
+
+	"trivet/internal/memlimit"
+	"trivet/internal/sizing"
+	"trivet/store"
+)
+
+// loadOptions makes a replay hold one large state at a time, as a member with this process's memory does.
+func (a *Archive) loadOptions() store.LoadOptions {
+	return store.LoadOptions{
+		LargeBytes: sizing.LargeState(cmp.Or(a.memoryBytes, memlimit.Own())),
+		Dropped:    func(func() int) { runtime.GC() },
+		OpenSpool:  a.openSpool,
+	}
+}
+
+// openSpool returns a file without a name. If a replay ends during an upload, the garbage collector closes it.
+func (a *Archive) openSpool() (store.SpoolFile, error) {
+	f, err := os.CreateTemp(a.Spool, "trivet-replay-*.part")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil { // Windows removes no open file
+		return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
+	}
+	return f, nil
+}
+
+// newReplayer returns a replayer with an empty state.
+func newReplayer(load store.LoadOptions) *replayer {
+	p := &replayer{state: store.New(), load: load}
+	p.state.SetLoadOptions(load)
+	return p
+}
+
+// fitsTwice reports whether a copy of the state fits beside it: both then take no more than a full member's state.
+func (p *replayer) fitsTwice() bool {
+	stats := p.state.Stats()
+	return p.load.LargeBytes == 0 || p.state.HeapBytes()+stats.ObsoleteBytes <= 2*p.load.LargeBytes
+}
