@@ -38,12 +38,8 @@ func url(i int) string  { return "https://" + host(i) + ":7071" }
 func (c *cluster) path(parts ...string) string { return filepath.Join(c.dir, filepath.Join(parts...)) }
 
 func (c *cluster) open(ctx context.Context) (err error) {
-	c.kills, c.processes = map[string]func(){}, map[string]*os.Process{}
-	if c.dir, err = os.MkdirTemp("", "trivet-soak-"); err != nil {
-		return err
-	}
 	for i := range c.machines {
-		if err := c.machines[i].create(c.dir, name(i), c.memoryBytes); err != nil {
+		if err := c.machines[i].create(c.dir, name(i), c.memoryBytes, diskFor(c.memoryBytes)); err != nil {
 			return err
 		}
 	}
@@ -145,10 +141,14 @@ func (c *cluster) awaitReady(ctx context.Context) error {
 	})
 }
 
-func (c *cluster) close(keepLogs bool) {
+func (c *cluster) killAll() {
 	for _, kill := range c.kills {
 		kill()
 	}
+}
+
+func (c *cluster) close(keepLogs bool) {
+	c.killAll()
 	for i := range c.machines {
 		c.machines[i].destroy()
 	}

@@ -14,9 +14,11 @@ import (
 // machine is a memory cgroup, its file that counts OOM kills, and a file system.
 type machine struct{ cgroup, events, disk string }
 
-// create makes the disk just large enough for the quota that the memory allows.
-func (m *machine) create(dir, name string, memoryBytes int) error {
-	diskBytes := (2*memoryBytes - 320<<20) / 10 * 11 // docs/sizing.md, and a tenth for the file system
+// diskFor returns a disk size that is just enough for the quota that the memory allows: that of docs/sizing.md, and
+// a tenth for the file system.
+func diskFor(memoryBytes int) int { return (2*memoryBytes - 320<<20) / 10 * 11 }
+
+func (m *machine) create(dir, name string, memoryBytes, diskBytes int) error {
 	parent, limit, swap, events := "/sys/fs/cgroup", "memory.max", "memory.swap.max", "memory.events"
 	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {

@@ -10,6 +10,11 @@
 //
 //	make soak ARGS="-memory-mib 2048 -values documents"
 //
+// After the rounds, it restores the largest admitted backup of each shape of data. A run of less than five minutes
+// tests one shape on a small member. With -restores, it does only that:
+//
+//	make soak ARGS="-memory-mib 1024 -restores all"
+//
 // It needs root, for cgroups and loop devices. `make soak` runs it in its own namespaces.
 package main
 
@@ -29,6 +34,8 @@ import (
 
 const (
 	roundEvery = 5 * time.Minute
+	// leastRestoreMiB is the smallest size of a restore trial.
+	leastRestoreMiB = 256
 	// patience bounds every wait. Except for the lock's renewals, the soak test checks no latencies.
 	patience = 3 * time.Minute
 )
@@ -39,29 +46,40 @@ func main() {
 	// A renewal follows the entry before it in the log. Where three members saturate two CPUs and one disk, an
 	// entry of 16 MiB can take eight seconds.
 	lockTTL := flag.Duration("lock-ttl", 30*time.Second, "the TTL of the lock that must survive large requests")
-	memoryMiB := flag.Int("memory-mib", 512, "the memory of each member; at least 512")
+	memoryMiB := flag.Int("memory-mib", 512, "the memory of each member; at least 512, or 256 with -restores")
 	values := flag.String("values", "", "test a full store of these once, instead of running rounds: "+strings.Join(loadNames, ", "))
+	var restores []shape
+	flag.Func("restores", "restore the largest admitted backups of these `shapes`, or of all, instead of running rounds", func(list string) (err error) {
+		restores, err = parseShapes(list)
+		return err
+	})
 	flag.Parse()
-	if *memoryMiB < 512 || *values != "" && !slices.Contains(loadNames, *values) {
+	if *memoryMiB < leastRestoreMiB || *memoryMiB < 512 && restores == nil || *values != "" && !slices.Contains(loadNames, *values) {
 		flag.Usage()
 		os.Exit(2)
 	}
 	log.SetFlags(log.Ltime)
-	if err := run(&cluster{binary: *binary, memoryBytes: *memoryMiB << 20}, *values, *duration, *lockTTL); err != nil {
+	if err := run(&cluster{binary: *binary, memoryBytes: *memoryMiB << 20}, *values, restores, *duration, *lockTTL); err != nil {
 		log.Fatal("FAILED: ", err)
 	}
 }
 
-func run(c *cluster, values string, duration, lockTTL time.Duration) (err error) {
+func run(c *cluster, values string, restores []shape, duration, lockTTL time.Duration) (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	c.fail = fail
+	c.fail, c.kills, c.processes = fail, map[string]func(){}, map[string]*os.Process{}
+	if c.dir, err = os.MkdirTemp("", "trivet-soak-"); err != nil {
+		return err
+	}
 	defer func() {
 		err = errors.Join(context.Cause(ctx), err)
 		c.close(err != nil)
 	}()
+	if restores != nil {
+		return c.checkRestores(ctx, restores, c.memoryBytes)
+	}
 	if err := c.open(ctx); err != nil {
 		return err
 	}
@@ -108,7 +126,14 @@ func run(c *cluster, values string, duration, lockTTL time.Duration) (err error)
 			return err
 		}
 	}
-	return errors.Join(checkGrowth(samples), c.checkBackup(ctx))
+	if err := errors.Join(checkGrowth(samples), c.checkBackup(ctx)); err != nil {
+		return err
+	}
+	c.killAll()
+	if duration < roundEvery {
+		return c.checkRestores(ctx, allShapes()[:1], leastRestoreMiB<<20)
+	}
+	return c.checkRestores(ctx, allShapes(), c.memoryBytes)
 }
 
 // eventually retries f until it succeeds.
