@@ -148,9 +148,9 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 		r.Refused = fmt.Sprintf("%s is not a member of the cluster as of log entry %d", h.From, k.Index)
 		if raftconf.HasServer(k.Certain, h.From) {
 			r.Refused = fmt.Sprintf("member %s has a different data directory as of log entry %d", h.From, k.Index)
-		} else if !r.Forming && !r.Admitted {
-			r.Refused = fmt.Sprintf("member %s is catching up, and %s has not seen it join", n.cfg.ID, h.From)
 		}
+	case !r.Admitted && h.ConfigIndex < n.storage.joinedAt && n.storage.peers[h.From] == "":
+		r.Refused = fmt.Sprintf("%s was not a member of the cluster when %s joined it", h.From, n.cfg.ID)
 	case h.Forming:
 		n.answerForming(k, h, r)
 	case witness:

@@ -98,6 +98,14 @@ func TestSimAReplacementLearnsOfItsRemovalWhileCatchingUp(t *testing.T) {
 	})
 }
 
+func TestSimAReplacementRefusesEarlierMembers(t *testing.T) {
+	runSecuredSim(t, 1, 3, true, nil, func(s *securedSim) {
+		key, folder := s.certs.of("n1"), s.members["n1"].disk.incarnation
+		s.replaceHalfway("n4")
+		require.ErrorContains(s.t, s.call("n4", "n1", key, liar{folder, 1}), "n1 was not a member")
+	})
+}
+
 // A replacement of release 0.5 elects itself. Here it is told to.
 func TestSimAFalseLeaderStopsNobodyElse(t *testing.T) {
 	unchecked := func(c *Config) { c.onApplied, c.onLeading = nil, nil }

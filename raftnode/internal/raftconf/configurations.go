@@ -148,17 +148,15 @@ type Known struct {
 	// stored, since raft makes one change at a time. The one that admitted this member is always certain.
 	Certain raft.Configuration
 	Index   uint64
-
-	joinedAt uint64
 }
 
 func (c *Configurations) Known() Known {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.Admitted() {
-		return Known{joinedAt: c.joinedAt}
+		return Known{}
 	}
-	k := Known{Newest: c.committed, NewestIndex: c.index, Certain: c.committed, Index: c.index, joinedAt: c.joinedAt}
+	k := Known{Newest: c.committed, NewestIndex: c.index, Certain: c.committed, Index: c.index}
 	if last := len(c.stored) - 1; last >= 0 {
 		k.Newest, k.NewestIndex = c.stored[last].conf, c.stored[last].index
 		switch {
@@ -173,9 +171,9 @@ func (c *Configurations) Known() Known {
 
 // Lets reports whether to admit a peer with the given data directory. It must be in the latest
 // configuration or the committed one (its removal may still fail), or claim a later one that this
-// member has not seen, which cannot precede this member's admission.
+// member has not seen.
 func (k Known) Lets(id, folder string, claim uint64) bool {
-	return hasFolder(k.Newest, id, folder) || hasFolder(k.Certain, id, folder) || claim > k.Index && claim >= k.joinedAt
+	return hasFolder(k.Newest, id, folder) || hasFolder(k.Certain, id, folder) || claim > k.Index
 }
 
 // Witnesses reports whether a peer's evidence of a rollback counts. It must be in the latest
