@@ -19,7 +19,7 @@ func (n *Node) othersCanWrite() bool {
 	if !n.running() {
 		return false
 	}
-	able, unknown, quorum := n.testOthers(0)
+	able, unknown, quorum := n.testOthers(func(uint64) bool { return true })
 	if able >= quorum {
 		return true
 	}
@@ -29,9 +29,9 @@ func (n *Node) othersCanWrite() bool {
 	return false
 }
 
-// testOthers counts the other voters that have applied an entry and complete a synced write, and those that do not respond. It
-// returns as soon as the former are a quorum.
-func (n *Node) testOthers(applied uint64) (able, unknown, quorum int) {
+// testOthers counts the other voters that complete a synced write and whose applied index is accepted, and those that do not
+// respond. It returns as soon as the former are a quorum.
+func (n *Node) testOthers(accept func(applied uint64) bool) (able, unknown, quorum int) {
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
 	others := n.otherVoters()
 	replies := make(chan *trivetpb.MemberReply, len(others))
@@ -49,7 +49,7 @@ func (n *Node) testOthers(applied uint64) (able, unknown, quorum int) {
 		switch r := <-replies; {
 		case r == nil:
 			unknown++
-		case !r.DiskStalled && r.Failed == "" && r.AppliedIndex >= applied:
+		case !r.DiskStalled && r.Failed == "" && accept(r.AppliedIndex):
 			if able++; able == quorum {
 				return able, unknown, quorum
 			}

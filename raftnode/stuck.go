@@ -95,9 +95,14 @@ func (n *Node) provesStuck(s *stall) bool {
 	if s.ticks++; s.ticks < suspectTicks {
 		return false
 	}
-	current := min(max(n.loops.applying.Load(), s.applied), s.applied+1)
-	if able, _, quorum := n.testOthers(current); able < quorum {
-		if s.proven = 0; current > s.applied {
+	// An entry may be slow for all. A voter that has yet to reach it still counts, because it may need a leader to catch up.
+	inEntry, overtaken := n.loops.applying.Load() > s.applied, false
+	able, _, quorum := n.testOthers(func(applied uint64) bool {
+		overtaken = overtaken || applied > s.applied
+		return !inEntry || applied != s.applied
+	})
+	if able < quorum || inEntry && !overtaken {
+		if s.proven = 0; inEntry {
 			s.excused = min(int(time.Since(s.began)/n.cfg.Timing.Heartbeat), maxExcusedTicks)
 		}
 		return false

@@ -82,6 +82,19 @@ func TestSimAStuckLeaderGivesWay(t *testing.T) {
 	})
 }
 
+func TestSimAStuckLeaderGivesWayThoughAVoterIsBehind(t *testing.T) {
+	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
+		leader, current, behind := s.leader(), s.followers()[0], s.followers()[1]
+		leader.health.HandedOver()
+		s.applies.Store(behind.ID(), 15*time.Second)
+		for range 3 {
+			require.Nil(s.t, simPut(leader, "k", "v", time.Second))
+		}
+		stall(leader, 15*time.Second)
+		require.Nil(s.t, simPut(current, "k", "v", 8*time.Second))
+	})
+}
+
 func TestSimASharedStallCausesNoElection(t *testing.T) {
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
 		leader, term := s.leader(), s.leader().Term()
