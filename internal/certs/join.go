@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -118,7 +119,8 @@ func (f *Folder) Admit(id string, member, api []byte, now time.Time) (memberCert
 	return cert.Raw, apiCert, err
 }
 
-// CreateAdmitted creates an admitted member's directory, with the keys of its two requests.
+// CreateAdmitted creates an admitted member's directory, with the keys of its two requests. Earlier certificates
+// and keys are moved to a subdirectory, because they may include the only copy of another CA's key.
 func CreateAdmitted(dir, id string, a Admission, memberKey, apiKey crypto.Signer) error {
 	for _, cert := range []*x509.Certificate{a.Member, a.API} {
 		if err := cert.CheckSignatureFrom(a.CA); err != nil {
@@ -129,11 +131,31 @@ func CreateAdmitted(dir, id string, a Admission, memberKey, apiKey crypto.Signer
 		return err
 	}
 	f := &Folder{Dir: dir, ID: id, CA: &Authority{Cert: a.CA, Key: a.CAKey}}
+	if Exists(dir) {
+		if err := f.setAside(); err != nil {
+			return err
+		}
+	}
 	// The CA's certificate comes last: a folder without it is not complete, and is made again.
 	if err := f.writeAPI(a.API, apiKey); err != nil {
 		return err
 	}
 	return f.write(a.Member, memberKey)
+}
+
+// setAside moves the certificates and keys to a new subdirectory. After a crash, the directory is either usable or
+// incomplete, and the CA's key has not been overwritten.
+func (f *Folder) setAside() error {
+	aside, err := os.MkdirTemp(f.Dir, "replaced-")
+	if err != nil {
+		return err
+	}
+	for _, name := range []string{caKeyFile, CAFile, memberCertFile, memberKeyFile, apiCertFile, apiKeyFile, firstTokenFile} {
+		if err := os.Rename(f.path(name), filepath.Join(aside, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
 }
 
 // Exists reports whether the directory is complete or unreadable. Open reports the latter as an

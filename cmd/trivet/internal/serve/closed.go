@@ -36,6 +36,8 @@ type closedFlags struct {
 	auditLog        string
 	// joinCertificate is shown to the member that is joined.
 	joinCertificate connect.ClientCertificate
+	// replacedCerts is set once this process has replaced stale certificates.
+	replacedCerts bool
 }
 
 // check rejects invalid flag combinations.

@@ -166,7 +166,7 @@ and notifies systemd (Type=notify).`,
 		stderr := cli.QueueStderr(cmd)
 		queueGRPCLog(stderr)
 		err := f.serve(cmd.Context(), stderr)
-		if errors.Is(err, errJoinsInstead) {
+		for errors.Is(err, errJoinsInstead) && !f.late || errors.Is(err, errNewCertificates) {
 			f.late = true
 			err = f.serve(cmd.Context(), stderr)
 		}

@@ -69,12 +69,20 @@ func (f *process) prepareJoin(ctx context.Context) (signalled bool, err error) {
 	}
 	f.cfg.FindClusters = connect.ClusterFinder(joinEndpoints, f.log.With("node", f.id))
 	if len(f.join) > 0 && f.cfg.InitialCluster == nil {
-		if f.cfg.Join, err = joinThrough(ctx, f.join, access, f.initialCluster != "", func(why string) {
+		told := func(why string) {
 			f.held.release() // it may take long, and the log shows the progress
 			f.log.Warn("cannot join yet; retrying", "node", f.id, "why", why)
 			cli.Notify(cli.StatusLine("waiting to join: " + why))
-		}); err != nil {
+		}
+		join, err := joinThrough(ctx, f.join, access, f.initialCluster != "", told)
+		if err != nil {
 			return false, err
+		}
+		f.cfg.Join = func(r raftnode.JoinRequest) (raftnode.Joined, error) {
+			if err := f.replaceStaleCerts(ctx, joinEndpoints, access, told); err != nil {
+				return raftnode.Joined{}, err
+			}
+			return join(r)
 		}
 	}
 	return false, nil
