@@ -150,6 +150,7 @@ func newNodeCollector(s *Server) *nodeCollector {
 	histogram("trivet_snapshot_duration_seconds", "Time to take a snapshot.", func(f *nodeFigures) raftnode.Histogram { return f.SnapshotSeconds })
 	counter("trivet_snapshot_copied_bytes_total", "Unchanged bytes that snapshots copied from their predecessors.", func(f *nodeFigures) uint64 { return f.SnapshotCopiedBytes })
 	counter("trivet_snapshot_failures_total", "Failed snapshots.", func(f *nodeFigures) uint64 { return f.SnapshotFailures })
+	gauge("trivet_snapshot_unloadable", "1 while new snapshots fail verification and the log cannot be compacted, otherwise 0.", func(f *nodeFigures) float64 { return bit(f.SnapshotUnloadable) })
 	counter("trivet_snapshots_restored_total", "Snapshots loaded at startup or from the leader.", func(f *nodeFigures) uint64 { return f.SnapshotsRestored })
 	gauge("trivet_log_since_snapshot_bytes", "Size of the log since the latest snapshot, which a restart replays.", func(f *nodeFigures) float64 { return float64(f.BytesSinceSnapshot) })
 	gauge("trivet_snapshot_size_bytes", "Size of the newest snapshot on disk.", func(f *nodeFigures) float64 { return float64(f.SnapshotBytes) })

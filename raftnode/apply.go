@@ -182,6 +182,7 @@ type writtenSnapshot struct {
 	layout *store.SnapshotLayout
 }
 
+// write writes and verifies a snapshot. After an error, raft compacts nothing.
 func (f *fsm) write(view *store.View, sink raft.SnapshotSink) error {
 	n := f.n
 	n.disk.Writing(view)
@@ -190,7 +191,14 @@ func (f *fsm) write(view *store.View, sink raft.SnapshotSink) error {
 		defer file.Close()
 		last = file
 	}
-	layout, err := view.WriteSnapshotAfter(n.paceOwn(sink), f.written.layout, last)
+	var layout *store.SnapshotLayout
+	err := n.store.WriteVerified(sink, func(w io.Writer) (err error) {
+		layout, err = view.WriteSnapshotAfter(n.paceOwn(w), f.written.layout, last)
+		return err
+	})
+	if errors.Is(err, store.ErrSnapshotUnloadable) { // raft passes on only its text
+		n.log.Error("discarded a snapshot that could not be loaded; the previous one and the log are kept", "error", err)
+	}
 	if err == nil {
 		f.written = writtenSnapshot{sink.ID(), layout}
 		n.counters.snapshotCopied.Add(uint64(layout.CopiedBytes))

@@ -77,7 +77,9 @@ type Stats struct {
 	// size of the latest snapshot, or 0.
 	SnapshotSeconds                     Histogram
 	SnapshotFailures, SnapshotsRestored uint64
-	SnapshotBytes                       int64
+	// SnapshotUnloadable is set from a snapshot that fails verification until one is kept.
+	SnapshotUnloadable bool
+	SnapshotBytes      int64
 	// SnapshotCopiedBytes counts unchanged bytes that snapshots copied from their predecessors.
 	SnapshotCopiedBytes uint64
 	// BytesSinceSnapshot is the size of the log that a restart would replay.
@@ -224,7 +226,7 @@ func (n *Node) Stats() Stats {
 		EntryCommands: c.entryCommands.read(1), EntryBytes: c.entryBytes.read(1),
 		AppendSeconds: c.appends.seconds(), AppendedEntries: c.appendedEntries.Load(), AppendedBytes: c.appendedBytes.Load(),
 		ApplySeconds: c.applies.seconds(), AppliedCommands: c.appliedCommands.Load(),
-		SnapshotSeconds: c.snapshots.seconds(), SnapshotFailures: c.snapshotFailures.Load(),
+		SnapshotSeconds: c.snapshots.seconds(), SnapshotFailures: c.snapshotFailures.Load(), SnapshotUnloadable: n.disk.Unloadable(),
 		SnapshotsRestored: c.snapshotsRestored.Load(), SnapshotBytes: n.snaps.bytes.Load(), SnapshotCopiedBytes: c.snapshotCopied.Load(),
 		Confirmations: reads.Confirms.Done, ConfirmationsFailed: reads.Confirms.Failed,
 		Asks: reads.Asks.Done, AsksFailed: reads.Asks.Failed,

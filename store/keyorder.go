@@ -11,6 +11,8 @@ type keyOrder struct {
 	in    *snapshotReader
 	chain *keyindex.Chain   // of the last key; nil before the first
 	last  *keyindex.Version // nil before the first, and after the last version of each key
+	// lent is the buffer of the latest long value. A reader that keeps no versions reuses it for the next but one.
+	lent []byte
 }
 
 // add returns the version, and the chain of its key. It does not add the version to the chain. m
@@ -59,7 +61,11 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 		v = keyindex.NewTombstone(prev, m.ModRevision, m.Sub, m.Expired)
 	} else {
 		v = keyindex.NewVersion(prev, m.ModRevision, m.Sub, keyindex.Numbers{Create: m.CreateRevision, Number: m.Version, Lease: m.Lease}, m.Value)
-		if v.Flags&keyindex.IsApart != 0 {
+		switch {
+		case v.Flags&keyindex.IsApart == 0:
+		case in.keep == keepLeases:
+			m.Value, k.lent = k.lent, m.Value
+		default:
 			m.Value = nil // it belongs to the version now
 		}
 	}

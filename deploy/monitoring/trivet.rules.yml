@@ -109,6 +109,10 @@ groups:
         expr: increase(trivet_snapshot_failures_total[1h]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot take snapshots, so its log grows."}
+      - alert: TrivetSnapshotUnloadable
+        expr: trivet_snapshot_unloadable == 1
+        labels: {severity: critical}
+        annotations: {summary: "The snapshots of {{ $labels.instance }} fail verification, so its log grows and new backups may not load."}
       - alert: TrivetCertificateEnds
         expr: trivet_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m

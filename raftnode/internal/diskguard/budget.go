@@ -22,6 +22,8 @@ type measurement struct {
 	// freeing is set while removed files are still returning their space.
 	freeing   bool
 	unmanaged bool
+	// unloadable is set while snapshots fail verification.
+	unloadable bool
 }
 
 // sample describes the latest snapshot, or a later attempt that ran out of space.
@@ -85,7 +87,7 @@ func plan(m measurement, was Budget) Budget {
 	// A snapshot that replaces a smaller one leaves less space for its successor.
 	needs := next + next/8 + minus(next, m.latest) + sizing.SegmentBytes + slackBytes
 	exhausted := was.State >= Low && was.FreeBytes < slackBytes && usable < slackBytes && !m.freeing
-	stuck := m.sample.overflowed && usable < next // the log, however long, cannot be compacted
+	stuck := m.sample.overflowed && usable < next || m.unloadable && usable < needs // the log, however long, cannot be compacted
 	switch {
 	case m.available < m.latest+next+2*sizing.SegmentBytes || exhausted || stuck:
 		b.State = Full
@@ -106,7 +108,7 @@ func plan(m measurement, was Budget) Budget {
 	full, deleted := b.State == Full, minus(m.sample.state, m.state)
 	mayFit := deleted >= CheckBytes && usable+deleted >= m.sample.file
 	b.retry = m.sample.overflowed && (was.State == Full && !full || full && mayFit) ||
-		full && m.available >= 2*next+2*sizing.SegmentBytes && m.free > next
+		full && !m.unloadable && m.available >= 2*next+2*sizing.SegmentBytes && m.free > next
 	return b
 }
 

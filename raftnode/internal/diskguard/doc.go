@@ -9,6 +9,7 @@
 //	throttle.go   slows writes that outrun a snapshot
 //	reclaim.go    frees space at the last moment, if a measurement came too late
 //	userquota.go  limits that statfs does not show
+//	unloadable.go retries while snapshots fail verification
 //
 // # Invariants
 //

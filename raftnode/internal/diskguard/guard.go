@@ -2,6 +2,7 @@ package diskguard
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -66,6 +67,8 @@ type Guard struct {
 	quota    atomic.Pointer[userQuota]
 	rescuing atomic.Bool // the log needs the space of snapshots
 
+	unloadable atomic.Bool // see Unloadable
+
 	mu     sync.Mutex
 	budget Budget
 	sample sample
@@ -113,6 +116,10 @@ func (g *Guard) Wrote(state, written uint64, err error) {
 	switch {
 	case err == nil:
 		g.sample = sample{state: state, file: written}
+		g.unloadable.Store(false)
+	case errors.Is(err, store.ErrSnapshotUnloadable):
+		g.sample.overflowed = false
+		g.unloadable.Store(true)
 	case fsspace.Exhausted(err): // the data may have become less compressible
 		g.sample = sample{state: state, file: max(g.sample.estimate(state), written+CheckBytes), overflowed: true}
 	}
@@ -158,7 +165,7 @@ func (g *Guard) update(m measurement) {
 	files := g.member.Snapshots()
 	m.state, m.latest, m.partial, m.freeing = g.RetainedBytes(), files.LatestBytes, files.PartialBytes, g.freeingSpace()
 	g.mu.Lock()
-	m.sample = g.sample
+	m.sample, m.unloadable = g.sample, g.Unloadable()
 	was, b := g.budget, plan(m, g.budget)
 	g.budget = b
 	g.mu.Unlock()

@@ -172,6 +172,8 @@ func (g *Guard) takeSnapshots() {
 	for {
 		select {
 		case <-g.schedule.wake:
+		case <-g.nextRetry():
+			g.schedule.dueAfter(1)
 		case <-g.ctx.Done():
 			return
 		}
@@ -187,8 +189,10 @@ func (g *Guard) takeSnapshots() {
 		if waited := time.Since(woke); waited > 2*lullWindow {
 			g.cfg.Log.Info("taking a snapshot that was deferred by heavy writes", "waited", waited.Round(time.Second), "log_bytes", g.schedule.behind(), "gives_way", !g.schedule.late())
 		}
+		start := time.Now()
 		err := g.member.TakeSnapshot()
 		g.schedule.ended(before, int64(g.member.Snapshots().LatestBytes), err)
+		g.restAfter(time.Since(start))
 	}
 }
 func (g *Guard) stateBytes() uint64 { return g.cfg.Store.Stats().Bytes }

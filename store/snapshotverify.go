@@ -1,0 +1,44 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"runtime/debug"
+)
+
+// ErrSnapshotUnloadable means that a snapshot was written without an I/O error, but that Restore would
+// reject it. The cause is a bug or faulty memory.
+var ErrSnapshotUnloadable = errors.New("the new snapshot failed verification")
+
+// WriteVerified calls write, which must write one snapshot, and passes the bytes to w and through the checks
+// of Restore. It needs the memory of VerifySnapshot. The error is ErrSnapshotUnloadable or that of write;
+// after either, the caller must discard what w received.
+func (s *Store) WriteVerified(w io.Writer, write func(io.Writer) error) error {
+	r, checked := io.Pipe()
+	verdict := make(chan error, 1)
+	go func() {
+		err := s.verifyOwn(r)
+		r.CloseWithError(err) // fails the next write
+		verdict <- err
+	}()
+	err := write(io.MultiWriter(checked, w))
+	checked.CloseWithError(err)
+	if found := <-verdict; err == nil || errors.Is(err, ErrSnapshotUnloadable) {
+		return found
+	}
+	return err
+}
+
+// verifyOwn survives a panic of the reader, which would happen on every member.
+func (s *Store) verifyOwn(r io.Reader) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("%w: panic: %v\n%s", ErrSnapshotUnloadable, cause, debug.Stack())
+		}
+	}()
+	if _, err := verifyState(r, s.level); err != nil {
+		return fmt.Errorf("%w: %w", ErrSnapshotUnloadable, err)
+	}
+	return nil
+}
