@@ -57,6 +57,7 @@ func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) {
 }
 
 func (f *fsm) apply(l *raft.Log) {
+	defer nameEntryInPanic(l)
 	f.n.witness.applying(l)
 	var results []*trivetpb.Result
 	switch l.Type {
@@ -209,7 +210,7 @@ func (f *fsm) write(view *store.View, sink raft.SnapshotSink) error {
 type fsmSnapshot struct {
 	view  *store.View
 	write func(raft.SnapshotSink) error
-	ended func(written uint64, err error) // may be nil
+	ended func(written uint64, err error)
 }
 
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
@@ -219,7 +220,7 @@ func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	} else {
 		sink.Cancel()
 	}
-	if own, ok := sink.(*snapshotSink); ok && s.ended != nil {
+	if own, ok := sink.(*snapshotSink); ok {
 		s.ended(uint64(own.size), err)
 	}
 	return err

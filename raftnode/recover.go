@@ -2,7 +2,6 @@ package raftnode
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -25,7 +24,7 @@ type Recovery struct {
 	// Cluster and NewCluster are the cluster IDs before and after. The new cluster rejects members of
 	// the old one.
 	Cluster, NewCluster string
-	// LastIndex and LastTerm identify the last log entry; the whole log is treated as committed. The
+	// LastIndex and LastTerm identify the last log entry that is kept, and treated as committed. The
 	// best survivor has the greatest LastTerm, then LastIndex.
 	LastIndex, LastTerm uint64
 	Revision, Keys      uint64
@@ -34,6 +33,21 @@ type Recovery struct {
 	// Lost names a missing or corrupt log file that prevents the member from starting, or is empty. Any
 	// entries after LastIndex in that file are lost.
 	Lost string
+	// Discarded is nil unless RecoverOptions.StopBefore leaves out entries.
+	Discarded *Discarded
+}
+
+// RecoverOptions control how a stopped member's log is replayed. The zero value replays all of it.
+type RecoverOptions struct {
+	// StopBefore is the index of the first entry to leave out, with all later ones; 0 for none. It must be
+	// after the member's snapshot, and the log must have the entry before it.
+	StopBefore uint64
+	// MemoryBytes is the process's memory limit, as in Sizing; 0 for none.
+	MemoryBytes uint64
+	// Logger may be nil.
+	Logger *slog.Logger
+
+	onEntry func(*store.Store, *trivetpb.Entry) // for tests
 }
 
 // Recover turns a stopped member's data directory into that of a voter in a new cluster, after
@@ -48,6 +62,11 @@ type Recovery struct {
 // NewCluster only if their logs are identical; otherwise, wipe the one that is behind and join it
 // to the other.
 func Recover(dir string, peers []Peer, log *slog.Logger, confirm func(Recovery) error) (Recovery, error) {
+	return RecoverWith(dir, peers, RecoverOptions{Logger: log}, confirm)
+}
+
+// RecoverWith is Recover with options. After a crash, it must be run again with the same StopBefore.
+func RecoverWith(dir string, peers []Peer, o RecoverOptions, confirm func(Recovery) error) (Recovery, error) {
 	if err := checkPeers(peers); err != nil {
 		return Recovery{}, err
 	}
@@ -56,15 +75,11 @@ func Recover(dir string, peers []Peer, log *slog.Logger, confirm func(Recovery) 
 		return Recovery{}, err
 	}
 	defer d.close()
-	id, err := d.identity()
-	switch {
-	case err != nil:
+	id, err := survivorIdentity(d)
+	if err != nil {
 		return Recovery{}, err
-	case id == nil:
-		return Recovery{}, fmt.Errorf("data directory %s is not initialized", dir)
-	case id.State != stateReady && id.State != stateRecovering:
-		return Recovery{}, fmt.Errorf("data directory %s belongs to member %s, which has never participated in cluster %s", dir, id.ID, id.Cluster)
-	case !slices.ContainsFunc(peers, func(p Peer) bool { return p.ID == id.ID }):
+	}
+	if !slices.ContainsFunc(peers, func(p Peer) bool { return p.ID == id.ID }) {
 		return Recovery{}, fmt.Errorf("data directory %s belongs to member %s, which is not in the list", dir, id.ID)
 	}
 	// Two recoveries of the same copy must not yield the same cluster ID. Several survivors cannot
@@ -72,40 +87,89 @@ func Recover(dir string, peers []Peer, log *slog.Logger, confirm func(Recovery) 
 	if id.RecoverySalt = cmp.Or(id.RecoverySalt, newIncarnation()); len(peers) > 1 {
 		id.RecoverySalt = ""
 	}
-	c := Config{ID: id.ID, DataDir: dir, Logger: log, DiskTimeout: time.Minute}
-	plan, err := recoverStores(d, c, id, peers, confirm)
+	plan, err := recoverStores(d, o, id, peers, confirm)
 	if err != nil || plan.Lost == "" {
 		return plan, err
 	}
 	// The loss is accepted, so the log can be opened for writing now.
-	_, err = recoverStores(d, c, id, peers, func(Recovery) error { return nil })
+	_, err = recoverStores(d, o, id, peers, func(Recovery) error { return nil })
 	return plan, err
 }
 
-// recoverStores is Recover for a folder that is checked. If a file of the log is lost, it ends once that is confirmed and accepted.
-func recoverStores(d *dataDir, c Config, id *identity, peers []Peer, confirm func(Recovery) error) (Recovery, error) {
-	log := c.Logger
-	s, err := openStores(d, &c, id, false, wal.OpenToRecover, newRaftLog(log, new(atomic.Bool)))
+// ReadState returns the state that RecoverWith would keep, and describes it. The member must be stopped, and
+// stays in its cluster. The result has no NewCluster or After.
+func ReadState(dir string, o RecoverOptions) (*store.Store, Recovery, error) {
+	d, err := openDataDir(dir)
 	if err != nil {
-		return Recovery{}, err
+		return nil, Recovery{}, err
 	}
-	defer s.close()
-	r := &recovery{log: log, store: store.New(), storage: s, from: store.Lineage{Cluster: id.Cluster, Ancestors: id.RecoveredFrom}}
-	var plan Recovery
+	defer d.close()
+	id, err := survivorIdentity(d)
+	if err != nil {
+		return nil, Recovery{}, err
+	}
+	r, found, err := openRecovery(d, o, id)
+	if err != nil {
+		return nil, found, err
+	}
+	defer r.storage.close()
+	return r.store, found, nil
+}
+
+// survivorIdentity returns the identity of a data directory that has been part of a cluster.
+func survivorIdentity(d *dataDir) (*identity, error) {
+	id, err := d.identity()
+	switch {
+	case err != nil:
+		return nil, err
+	case id == nil:
+		return nil, fmt.Errorf("data directory %s is not initialized", d.path)
+	case id.State != stateReady && id.State != stateRecovering:
+		return nil, fmt.Errorf("data directory %s belongs to member %s, which has never participated in cluster %s", d.path, id.ID, id.Cluster)
+	}
+	return id, nil
+}
+
+// openRecovery opens the stores and replays them. Unless it fails, the caller must close the storage.
+func openRecovery(d *dataDir, o RecoverOptions, id *identity) (*recovery, Recovery, error) {
+	c := Config{ID: id.ID, DataDir: d.path, Logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), DiskTimeout: time.Minute}
+	s, err := openStores(d, &c, id, false, wal.OpenToRecover, newRaftLog(c.Logger, new(atomic.Bool)))
+	if err != nil {
+		return nil, Recovery{}, err
+	}
+	r := &recovery{options: o, store: newOfflineStore(d.path, o.MemoryBytes), storage: s}
+	var found Recovery
 	if err = r.open(&c); err == nil {
-		plan, err = r.plan(id, peers)
+		found, err = r.plan(id)
 	}
-	segments, _ := s.log.(*wal.Log)
-	if segments != nil && segments.Lost() != nil {
-		plan.Lost = segments.Lost().Error()
+	if segments, ok := s.log.(*wal.Log); ok && segments.Lost() != nil {
+		found.Lost = segments.Lost().Error()
 		if err != nil {
-			return plan, fmt.Errorf("%s: put the file back, or restore a backup; without it: %w", plan.Lost, err)
+			err = fmt.Errorf("%s: put the file back, or restore a backup; without it: %w", found.Lost, err)
 		}
 	}
-	if err == nil {
-		err = confirm(plan)
-	}
 	if err != nil {
+		s.close()
+		return nil, found, err
+	}
+	return r, found, nil
+}
+
+// recoverStores is Recover for a directory that is checked. If a file of the log is lost, it ends once that is confirmed and accepted.
+func recoverStores(d *dataDir, o RecoverOptions, id *identity, peers []Peer, confirm func(Recovery) error) (Recovery, error) {
+	r, plan, err := openRecovery(d, o, id)
+	if err != nil {
+		return plan, err
+	}
+	defer r.storage.close()
+	r.store.Detach(store.Lineage{Cluster: id.Cluster, Ancestors: id.RecoveredFrom})
+	salt := fmt.Sprintf("trivet recovered cluster 2\n%d %d %x %s\n", r.term, r.last, r.store.Stats().Hash, id.RecoverySalt)
+	plan.NewCluster, plan.After = deriveID(id.Cluster, salt, addresses(peers)), peers
+	// A trial run, because a member whose recovery has begun cannot start until it succeeds.
+	if err := r.writeState(io.Discard); err != nil {
+		return plan, fmt.Errorf("%w; nothing was changed: stop before an earlier entry, or use trivet recover export", err)
+	}
+	if err := confirm(plan); err != nil {
 		return plan, err
 	}
 	// From here on the folder is no member of the old cluster, and not yet one of
@@ -115,7 +179,7 @@ func recoverStores(d *dataDir, c Config, id *identity, peers []Peer, confirm fun
 		return plan, err
 	}
 	if plan.Lost != "" {
-		return plan, segments.AcceptLoss()
+		return plan, r.storage.log.(*wal.Log).AcceptLoss()
 	}
 	if err := r.recover(id, peers); err != nil {
 		return plan, err
@@ -129,10 +193,9 @@ func recoverStores(d *dataDir, c Config, id *identity, peers []Peer, confirm fun
 
 // recovery is the work on one data folder.
 type recovery struct {
-	log     *slog.Logger
+	options RecoverOptions
 	storage *storage
 	store   *store.Store
-	config  *raft.Config
 	logs    *raftstore.Log
 	stable  *raftstore.Stable
 	snaps   *snapshotStore
@@ -140,22 +203,18 @@ type recovery struct {
 	term    uint64
 	before  raft.Configuration
 	// stale says that the log behind the snapshot is of another history (leaveOutStaleLog).
-	stale bool
-	// from is the cluster that is being left.
-	from   store.Lineage
-	failed error // the first failure below raft, which drops it
+	stale  bool
+	failed error // the first failure of a store
 }
 
 // open puts the guards around the stores and makes the checks of a start.
 func (r *recovery) open(c *Config) error {
 	s := r.storage
-	r.config = raft.DefaultConfig()
-	r.config.LocalID = raft.ServerID(c.ID)
-	r.config.Logger = newRaftLog(r.log, new(atomic.Bool))
 	fail := func(err error) { r.failed = cmp.Or(r.failed, err) }
 	r.logs = raftstore.NewLog(s.log, s.logWhere, c.DiskTimeout, fail, nil)
 	r.logs.Configured = func(l *raft.Log) {
-		if l.Index > r.last { // after the snapshot, which a crash may have left beside the entries that it replaces
+		// A crash may have left the snapshot beside the entries that it replaces.
+		if stop := r.options.StopBefore; l.Index > r.last && (stop == 0 || l.Index < stop) {
 			r.before = raft.DecodeConfiguration(l.Data)
 		}
 	}
@@ -197,82 +256,73 @@ func (r *recovery) leaveOutStaleLog(snapshot *raft.SnapshotMeta) error {
 }
 
 // plan replays everything, and says what is there.
-func (r *recovery) plan(id *identity, peers []Peer) (Recovery, error) {
+func (r *recovery) plan(id *identity) (Recovery, error) {
 	if err := r.replay(); err != nil {
+		return Recovery{}, err
+	}
+	discarded, err := r.discarded()
+	if err != nil {
 		return Recovery{}, err
 	}
 	stats := r.store.Stats()
 	p := Recovery{
 		ID: id.ID, Cluster: id.Cluster, LastIndex: r.last, LastTerm: r.term,
-		Revision: stats.Revision, Keys: stats.Keys, After: peers,
+		Revision: stats.Revision, Keys: stats.Keys, Discarded: discarded,
 	}
 	for _, s := range r.before.Servers {
 		p.Before = append(p.Before, ConfiguredMember{ID: string(s.ID), Peer: raftconf.PeerOf(s), Voter: s.Suffrage == raft.Voter})
 	}
-	salt := fmt.Sprintf("trivet recovered cluster 2\n%d %d %x %s\n", r.term, r.last, stats.Hash, id.RecoverySalt)
-	p.NewCluster = deriveID(id.Cluster, salt, addresses(peers))
 	return p, nil
 }
 
-// replay builds the state from the snapshot and the log.
-func (r *recovery) replay() error {
-	metas, err := r.snaps.List()
+func (r *recovery) writeState(w io.Writer) error {
+	view, err := r.store.View(0)
 	if err != nil {
 		return err
 	}
-	if len(metas) > 0 {
-		_, source, err := r.snaps.Open(metas[0].ID)
-		if err != nil {
-			return err
-		}
-		if err := (*recoveryFSM)(r).Restore(source); err != nil {
-			return err
-		}
-	}
-	last, err := r.logs.LastIndex()
-	if err != nil {
-		return err
-	}
-	for i := r.last + 1; i <= last && !r.stale; i++ {
-		var l raft.Log
-		if err := r.logs.GetLog(i, &l); err != nil {
-			return err
-		}
-		r.last, r.term = l.Index, l.Term
-		if l.Type == raft.LogCommand {
-			(*recoveryFSM)(r).Apply(&l)
-		}
-	}
-	r.store.Advance(r.last)
-	r.store.Detach(r.from)
-	return r.failed
+	defer view.Close()
+	return r.store.WriteVerified(w, view.WriteSnapshot)
 }
 
-// recover has raft write the state, as it is now, as a snapshot with the new
-// configuration, and empty the log.
+// recover replaces the log by a snapshot with the new configuration. It writes what raft.RecoverCluster would,
+// which is not used because it builds the state again, from the whole log.
 func (r *recovery) recover(id *identity, peers []Peer) error {
-	if r.stale {
-		last, err := r.logs.LastIndex()
-		if err == nil {
-			err = r.logs.DeleteRange(r.last+1, last)
-		}
-		if err != nil {
-			return err
-		}
+	if err := r.deleteLogFrom(r.last + 1); err != nil {
+		return err
 	}
-	conf := recovered(r.before, id, peers)
-	r.store = store.New() // raft replays it once more
-	_, transport := raft.NewInmemTransport("")
-	defer transport.Close()
-	err := raft.RecoverCluster(r.config, (*recoveryFSM)(r), r.logs, r.stable, r.snaps, transport, conf)
-	if err = cmp.Or(r.failed, err); err != nil {
+	const configurationIndex = 1
+	sink, err := r.snaps.Create(raft.SnapshotVersionMax, r.last, r.term, recovered(r.before, id, peers), configurationIndex, nil)
+	if err != nil {
+		return err
+	}
+	if err := r.writeState(sink); err != nil {
+		_ = sink.Cancel() // what it leaves behind is removed at the next start
+		return err
+	}
+	if err := cmp.Or(sink.Close(), r.failed); err != nil {
 		return err
 	}
 	metas, err := r.snaps.List()
 	if err == nil && (len(metas) == 0 || !r.snaps.isNewest(metas[0].ID)) {
 		err = fmt.Errorf("the recovered snapshot is not the newest in %s: recover from another member, or restore a backup", r.snaps.where)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return r.deleteLogFrom(1)
+}
+
+// deleteLogFrom deletes the entries from an index on, if there are any.
+func (r *recovery) deleteLogFrom(index uint64) error {
+	first, err := r.logs.FirstIndex()
+	if err != nil {
+		return err
+	}
+	last, err := r.logs.LastIndex()
+	if err != nil || last < index {
+		return err
+	}
+	return r.logs.DeleteRange(max(first, index), last)
 }
 
 // recovered is the new configuration. It has the folders that the old one had, so
@@ -293,46 +343,4 @@ func recovered(before raft.Configuration, id *identity, peers []Peer) raft.Confi
 		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(p.ID), Address: raftconf.ServerAddress(p.Addr, folder, "")})
 	}
 	return conf
-}
-
-// recoveryFSM is the state machine that raft replays the log into.
-type recoveryFSM recovery
-
-func (f *recoveryFSM) Apply(l *raft.Log) any {
-	var d trivetpb.Decoder // as in fsm.apply: it takes what UnmarshalVT refuses as too deep
-	e, err := d.Entry(l.Data)
-	if err == nil {
-		_, err = f.store.Apply(l.Index, e)
-	}
-	if err != nil && f.failed == nil {
-		f.failed = fmt.Errorf("log entry %d cannot be applied by this version: %w", l.Index, err)
-	}
-	return nil
-}
-
-func (f *recoveryFSM) Restore(source io.ReadCloser) error {
-	defer source.Close()
-	err := f.store.Restore(source)
-	if err == nil && f.snaps.openedAt(f.store.Index()) == nil {
-		err = errors.New("its index does not match its meta.json")
-	}
-	if err != nil {
-		f.failed = cmp.Or(f.failed, fmt.Errorf("latest snapshot in %s: %w", f.snaps.where, err))
-	}
-	return err
-}
-
-// Snapshot is where a failed replay ends: nothing has been written yet.
-func (f *recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {
-	if f.failed != nil {
-		return nil, f.failed
-	}
-	// Entries that are no commands do not get here; a snapshot ends after them.
-	f.store.Advance(f.last)
-	f.store.Detach(f.from)
-	view, err := f.store.View(0)
-	if err != nil {
-		return nil, err
-	}
-	return fsmSnapshot{view: view, write: func(sink raft.SnapshotSink) error { return view.WriteSnapshot(sink) }}, nil
 }

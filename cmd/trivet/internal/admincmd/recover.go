@@ -2,30 +2,56 @@ package admincmd
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/internal/atomicfile"
+	"trivet/internal/memlimit"
 	"trivet/internal/textfile"
 	"trivet/raftnode"
 )
 
+// recoverySource holds the flags that select the state of a stopped member.
+type recoverySource struct {
+	data       string
+	stopBefore uint64
+}
+
+func (s *recoverySource) addFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.SortFlags = false
+	flags.StringVar(&s.data, "data", "", "data directory of the surviving member")
+	flags.Uint64Var(&s.stopBefore, "stop-before", 0, "leave out the log entry with this `index` and all later ones")
+	cli.NotFromEnv(cmd, "stop-before")
+	cli.NeedValues(cmd, "data")
+	// These fail only if there is no such flag.
+	_ = cmd.MarkFlagRequired("data")
+	_ = cmd.MarkFlagDirname("data")
+}
+
+func (s *recoverySource) options() raftnode.RecoverOptions {
+	return raftnode.RecoverOptions{StopBefore: s.stopBefore, MemoryBytes: memlimit.Own()}
+}
+
 // NewRecover returns the recover command.
 func NewRecover() *cobra.Command {
-	var data, peersFile string
+	var source recoverySource
+	var peersFile string
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "recover --data DIR --peers FILE",
 		Short: "Recover a cluster after permanent loss of quorum",
-		Long: `Start a new cluster from a surviving member's data directory. Use this only if a
+		Long: `Start a new cluster from a surviving member's data directory. Use this if a
 majority of the voters have permanently lost their data. If a quorum can be
 restarted, do that instead. To replace a single member, use trivet cluster
 remove and serve --join.
@@ -37,24 +63,24 @@ the one whose log has the highest term, then the highest index.
 
 The member must be stopped. Acknowledged writes that never reached it are lost,
 and unacknowledged writes in its log may be committed. The new cluster has a new
-ID and rejects members of the old one.`,
+ID and rejects members of the old one.
+
+If every member panics at the same log entry, copy the data directory, and pass
+the entry's index to --stop-before. What that discards is shown first.`,
 		Example: `  echo n3=10.0.0.3:7171 > peers
   trivet recover --data /var/lib/trivet --peers peers
   trivet serve --id n3 --data /var/lib/trivet --peer 10.0.0.3:7171 …`,
 		Args: cli.Takes(0, 0),
 	}
+	cmd.AddCommand(newRecoverExport())
+	source.addFlags(cmd)
 	flags := cmd.Flags()
-	flags.SortFlags = false
-	flags.StringVar(&data, "data", "", "data directory of the surviving member")
 	flags.StringVar(&peersFile, "peers", "", "file that lists the new cluster's voters, including this member")
 	flags.BoolVar(&yes, "yes", false, "do not ask for confirmation")
-	cli.NeedValues(cmd, "data", "peers")
-	for _, name := range []string{"data", "peers"} {
-		// This fails only if there is no such flag.
-		_ = cmd.MarkFlagRequired(name)
-	}
-	_ = cmd.MarkFlagDirname("data")
+	cli.NeedValues(cmd, "peers")
+	_ = cmd.MarkFlagRequired("peers") // fails only if there is no such flag
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
+		data := source.data
 		peers, err := readPeers(peersFile)
 		if err != nil {
 			return err
@@ -64,7 +90,7 @@ ID and rejects members of the old one.`,
 		}
 		out := cmd.OutOrStdout()
 		begun := false
-		done, err := raftnode.Recover(data, peers, slog.New(slog.DiscardHandler), func(r raftnode.Recovery) (err error) {
+		done, err := raftnode.RecoverWith(data, peers, source.options(), func(r raftnode.Recovery) (err error) {
 			defer func() { begun = err == nil }()
 			printRecovery(out, r)
 			if yes {
@@ -87,12 +113,32 @@ ID and rejects members of the old one.`,
 	return cmd
 }
 
-func printRecovery(out io.Writer, r raftnode.Recovery) {
+// printReplayed describes the state that was found, and what it lacks.
+func printReplayed(out io.Writer, r raftnode.Recovery) {
 	fmt.Fprintf(out, "member %s of cluster %s: revision %d, %d keys; its log ends at entry %d of term %d\n",
 		r.ID, r.Cluster, r.Revision, r.Keys, r.LastIndex, r.LastTerm)
 	if r.Lost != "" {
 		fmt.Fprintf(out, "WRITES MAY BE LOST: %s; whatever followed entry %d is gone\n", r.Lost, r.LastIndex)
 	}
+	if r.Discarded != nil {
+		printDiscarded(out, r.Discarded)
+	}
+}
+
+func printDiscarded(out io.Writer, d *raftnode.Discarded) {
+	var counts []string
+	for _, kind := range slices.Sorted(maps.Keys(d.Counts)) {
+		counts = append(counts, fmt.Sprint(d.Counts[kind], " ", kind))
+	}
+	fmt.Fprintf(out, "DISCARDING log entries %d to %d: %s\n", d.FirstIndex, d.LastIndex, cmp.Or(strings.Join(counts, ", "), "no commands"))
+	for _, command := range d.FirstEntry {
+		fmt.Fprintf(out, "  entry %d: %s\n", d.FirstIndex, command)
+	}
+	fmt.Fprintf(out, "if any member has applied entry %d, these may include acknowledged writes\n", d.FirstIndex)
+}
+
+func printRecovery(out io.Writer, r raftnode.Recovery) {
+	printReplayed(out, r)
 	fmt.Fprintf(out, "previous members:")
 	for _, m := range r.Before {
 		role := ""
