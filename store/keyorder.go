@@ -11,8 +11,11 @@ type keyOrder struct {
 	in    *snapshotReader
 	chain *keyindex.Chain   // of the last key; nil before the first
 	last  *keyindex.Version // nil before the first, and after the last version of each key
-	// lent is the buffer of the latest long value. A reader that keeps no versions reuses it for the next but one.
-	lent []byte
+	// A reader that keeps no versions needs only the last two, and reuses their memory in turn.
+	scratch [2]struct {
+		version keyindex.VersionApart
+		value   []byte
+	}
 }
 
 // add returns the version, and the chain of its key. It does not add the version to the chain. m
@@ -57,15 +60,16 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 		prev = before
 	}
 	var v *keyindex.Version
-	if m.Deleted {
+	switch numbers := (keyindex.Numbers{Create: m.CreateRevision, Number: m.Version, Lease: m.Lease}); {
+	case m.Deleted:
 		v = keyindex.NewTombstone(prev, m.ModRevision, m.Sub, m.Expired)
-	} else {
-		v = keyindex.NewVersion(prev, m.ModRevision, m.Sub, keyindex.Numbers{Create: m.CreateRevision, Number: m.Version, Lease: m.Lease}, m.Value)
-		switch {
-		case v.Flags&keyindex.IsApart == 0:
-		case in.keep == keepLeases:
-			m.Value, k.lent = k.lent, m.Value
-		default:
+	case in.keep == keepLeases:
+		s := &k.scratch[in.versions%2]
+		s.value, m.Value = m.Value, s.value
+		v = s.version.Set(m.ModRevision, m.Sub, numbers, s.value)
+	default:
+		v = keyindex.NewVersion(prev, m.ModRevision, m.Sub, numbers, m.Value)
+		if v.Flags&keyindex.IsApart != 0 {
 			m.Value = nil // it belongs to the version now
 		}
 	}

@@ -113,6 +113,14 @@ func NewVersion(prev *Version, mod uint64, sub uint32, n Numbers, value []byte) 
 	return v
 }
 
+// Set is NewVersion without an allocation, for a version that joins no chain. The result shares value, and
+// is valid until the next call.
+func (a *VersionApart) Set(mod uint64, sub uint32, n Numbers, value []byte) *Version {
+	head := Version{Mod: mod, Sub: sub, Flags: uint32(len(value)) | isLinked | hasLease | IsApart}
+	*a = VersionApart{linked{following{head, nil}, 0, n.Create, n.Number}, n.Lease, unsafe.SliceData(value)}
+	return &a.Version
+}
+
 // NewTombstone returns a tombstone of revision mod that follows prev.
 func NewTombstone(prev *Version, mod uint64, sub uint32, hasExpired bool) *Version {
 	v := (*following)(NewUnscanned(int(unsafe.Sizeof(following{}))))
