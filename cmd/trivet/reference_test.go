@@ -96,7 +96,7 @@ func writeReference(w io.Writer, cmd *cobra.Command, shared []flagGroup) {
 			rows = slices.DeleteFunc(rows, func(row string) bool { return slices.Contains(g.rows, row) })
 		}
 	}
-	if list := cmp.Or(strings.Join(links, ", "), "none"); list != usualFlags && (len(links) > 0 || !cmd.HasSubCommands()) {
+	if list := cmp.Or(strings.Join(links, ", "), "none"); list != usualFlags && (len(links) > 0 || !cmd.HasSubCommands() || strings.Contains(cmd.Use, " --")) {
 		fmt.Fprintf(w, "\nShared flags: %s.\n", list)
 	}
 	writeFlags(w, rows)

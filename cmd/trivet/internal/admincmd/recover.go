@@ -115,8 +115,12 @@ the entry's index to --stop-before. What that discards is shown first.`,
 
 // printReplayed describes the state that was found, and what it lacks.
 func printReplayed(out io.Writer, r raftnode.Recovery) {
-	fmt.Fprintf(out, "member %s of cluster %s: revision %d, %d keys; its log ends at entry %d of term %d\n",
-		r.ID, r.Cluster, r.Revision, r.Keys, r.LastIndex, r.LastTerm)
+	log := "its log"
+	if r.Discarded != nil {
+		log = "the log that is kept"
+	}
+	fmt.Fprintf(out, "member %s of cluster %s: revision %d, %d keys; %s ends at entry %d of term %d\n",
+		r.ID, r.Cluster, r.Revision, r.Keys, log, r.LastIndex, r.LastTerm)
 	if r.Lost != "" {
 		fmt.Fprintf(out, "WRITES MAY BE LOST: %s; whatever followed entry %d is gone\n", r.Lost, r.LastIndex)
 	}
