@@ -10,9 +10,6 @@ import (
 	"trivet/internal/access"
 )
 
-// AuditMessage is the log message of every audit record.
-const AuditMessage = "admin"
-
 // Audit records one API's administrative requests. It is safe for concurrent use.
 type Audit struct {
 	log *slog.Logger
@@ -80,7 +77,7 @@ func (a *Audit) Write(ctx context.Context, r Record) {
 	if r.Effect != Changed {
 		listed = maxListedUnchanged
 	}
-	a.log.LogAttrs(ctx, slog.LevelInfo, AuditMessage, redactAll(attrs, listed)...)
+	a.log.LogAttrs(ctx, slog.LevelInfo, "admin", redactAll(attrs, listed)...)
 }
 
 // redactAll returns a copy of attrs with all text redacted, and lists cut after listed elements. The log's handler

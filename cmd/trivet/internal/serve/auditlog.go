@@ -17,6 +17,8 @@ import (
 const (
 	// auditTimeout limits how long an administrative request waits for the audit file.
 	auditTimeout = time.Second
+	// auditMessage is the message of the audit records of both APIs.
+	auditMessage = "admin"
 	// divertedMessage is that of an audit record that goes to the main log in place of the file.
 	divertedMessage = "cannot write a record to the audit log"
 )

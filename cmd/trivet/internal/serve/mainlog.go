@@ -10,7 +10,6 @@ import (
 
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/logqueue"
-	"trivet/internal/gate"
 )
 
 // openLog creates the main log. Its lines are held until the member has started.
@@ -42,7 +41,7 @@ type mainHandler struct {
 }
 
 func (h mainHandler) Handle(ctx context.Context, r slog.Record) error {
-	if r.Message == gate.AuditMessage || r.Message == divertedMessage {
+	if r.Message == auditMessage || r.Message == divertedMessage {
 		return h.audit.Handle(ctx, r)
 	}
 	return h.Handler.Handle(ctx, r)
