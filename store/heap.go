@@ -47,16 +47,16 @@ func (in *snapshotReader) heapBytes() uint64 {
 
 // otherHeapBytes is for leases other than TTLs, remembered responses, and sorting the indexes.
 func (st *state) otherHeapBytes(leases int, keys uint64) uint64 {
-	// Sorting takes this much more per entry than the entry is charged. Only indexes of arrays have enough
-	// entries for that to matter.
+	// Sorting takes this much more per entry than the entry is charged. ItemOverheadBytes covers half of that
+	// for one entry per key.
 	const sortHeapBytes = 24
-	extra := make([]uint64, indexSorters)
+	sorted := make([]uint64, indexSorters)
 	for _, x := range st.indexes {
-		extra = append(extra, x.count-min(x.count, keys))
+		sorted = append(sorted, x.count-min(x.count, keys)/2)
 	}
-	slices.Sort(extra)
+	slices.Sort(sorted)
 	bytes := uint64(leases-st.totals.ttls)*ttlHeapBytes + st.answerBytes
-	for _, entries := range extra[len(extra)-indexSorters:] {
+	for _, entries := range sorted[len(sorted)-indexSorters:] {
 		bytes += entries * sortHeapBytes
 	}
 	return bytes

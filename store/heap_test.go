@@ -28,7 +28,11 @@ func TestVerificationEstimatesTheHeapOfARestore(t *testing.T) {
 			before := liveHeapBytes()
 			st, err := readBackup(bytes.NewReader(file), 0, Level, 0)
 			require.NoError(t, err)
-			assert.InDelta(t, 0.925, (liveHeapBytes()-before)/float64(info.HeapBytes), 0.2, "%s of %d bytes", k.name, valueBytes)
+			ratio := (liveHeapBytes() - before) / float64(info.HeapBytes)
+			assert.Less(t, ratio, 1.125, "%s of %d bytes", k.name, valueBytes)
+			if k.indexes == nil { // whose sorting has ended
+				assert.Greater(t, ratio, 0.725, "%s of %d bytes", k.name, valueBytes)
+			}
 			runtime.KeepAlive([]any{st, file, s, info})
 		}
 	}
