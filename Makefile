@@ -89,8 +89,8 @@ race-check: ## run the most concurrent packages under the race detector
 
 .PHONY: sim
 sim: DURATION =
-sim: ## search for faults in virtual time, with fresh seeds for DURATION=30m or with SEEDS=FIRST+COUNT; TMPDIR=/dev/shm is faster
-	TRIVET_SIM_SEEDS=$(SEEDS) TRIVET_SIM_DURATION=$(DURATION) $(GO) test -vet=off -count=1 -timeout 0 -failfast -run TestSimSearch ./raftnode
+sim: ## search for faults in virtual time, with fresh seeds for DURATION=30m or with SEEDS=FIRST+COUNT; KIND=lasting selects seeds; TMPDIR=/dev/shm is faster
+	TRIVET_SIM_SEEDS=$(SEEDS) TRIVET_SIM_DURATION=$(DURATION) $(GO) test -vet=off -count=1 -timeout 0 -failfast -run 'TestSimSearch/$(KIND)' ./raftnode
 
 .PHONY: sim-quiet
 sim-quiet: ## simulate step-by-step faults on clusters with few writes, and overlapping read rounds (SEEDS=FIRST+COUNT)

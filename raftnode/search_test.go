@@ -84,8 +84,8 @@ type plan struct {
 
 func oneOf[T any](rnd *random, choices ...T) T { return choices[rnd.Intn(len(choices))] }
 
-// lastingEvery is the interval of seeds with a lasting fault, which cost several times as much as others.
-const lastingEvery = 16
+// lastingEvery is the interval of seeds with a lasting fault, which cost about ten times as much as others.
+const lastingEvery = 32
 
 func drawPlan(seed int) plan {
 	rnd := newRandom(int64(seed))
@@ -167,7 +167,7 @@ func (p plan) possible() bool {
 	return true
 }
 
-// name lets go test select a kind of seed, as in -run TestSimSearch/lasting.
+// name lets go test select a kind of seed, as in make sim KIND=lasting.
 func (p plan) name() string {
 	kind := "bursts"
 	if p.fault != "" {

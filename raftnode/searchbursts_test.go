@@ -14,11 +14,11 @@ import (
 // A burst is a few faults that are milliseconds apart, on any number of members. Then all are repaired, and every member must
 // serve again. Some bursts strike a membership change.
 
-// burstFaults get a member, which may be down, and return without waiting for their effect.
+// burstFaults get a member, which may be down, and leave the repair to the caller.
 var burstFaults = map[string]func(r *search, id string){
 	"power loss":          func(r *search, id string) { r.powerOff(id) },
 	"power cycle":         func(r *search, id string) { r.powerOff(id); r.powerOn() },
-	"power cycle of all":  func(r *search, _ string) { r.powerOff(r.in()...); r.powerOn() },
+	"power cycle of all":  (*search).powerCycleAll,
 	"pause":               (*search).pauseProcess,
 	"blocked logger":      (*search).blockLogger,
 	"blocked Raft loop":   (*search).blockRaft,
@@ -127,6 +127,13 @@ func (r *search) attempt(id string, f func(context.Context, *Node)) (done <-chan
 		}
 	})
 	return returned
+}
+
+// powerCycleAll strikes when an acknowledged write is least likely to be on every disk.
+func (r *search) powerCycleAll(string) {
+	r.awaitEvent(acknowledged, r.writePause)
+	r.powerOff(r.in()...)
+	r.powerOn()
 }
 
 func (r *search) cutOneWay(id string) {

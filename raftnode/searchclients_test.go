@@ -37,7 +37,9 @@ func (r *search) addAndRead(ctx context.Context) {
 	for rnd := newRandom(int64(r.seed)); ctx.Err() == nil; time.Sleep(time.Duration(rnd.Intn(int(r.writePause)))) { // virtual
 		if up := r.up(); len(up) > 0 {
 			calls.Go(func() {
-				r.add(oneOf(rnd, up...))
+				via := oneOf(rnd, up...)
+				r.add(via)
+				r.signal(event{acknowledged, via.ID()})
 				read(oneOf(rnd, up...))
 			})
 		}

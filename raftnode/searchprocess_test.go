@@ -161,9 +161,10 @@ type event struct {
 type eventKind int
 
 const (
-	voted    eventKind = iota // the vote is synced
-	elected                   // the term-start entry is applied
-	applying                  // an entry is about to be applied
+	voted        eventKind = iota // the vote is synced
+	elected                       // the term-start entry is applied
+	applying                      // an entry is about to be applied
+	acknowledged                  // a client has the result of a write
 )
 
 // signal passes an event to awaitEvent, if that is waiting.
