@@ -39,6 +39,8 @@ func TestReleasedExamples(t *testing.T) {
 		out, err := apply.CombinedOutput()
 		require.NoError(t, err, "applying %s: %s", corrections, out)
 	}
+	// This test is built in a workspace, which does not include the modules that the pages create.
+	require.NoError(t, os.Setenv("GOWORK", "off"))
 	// t.Chdir does not allow parallel subtests.
 	require.NoError(t, os.Chdir(filepath.Join(checkout, "cmd", "trivet")))
 
