@@ -32,7 +32,7 @@ func (s *Store) HeapBytes() uint64 {
 }
 
 func (st *state) heapBytes() uint64 {
-	return st.totals.dataHeapBytes(len(st.dates.of), st.queues.Len()) + st.otherHeapBytes(st.leases.len(), st.totals.keys)
+	return st.totals.dataHeapBytes(len(st.dates.of), st.queues.Len()) + st.otherHeapBytes(st.leases.len(), &st.totals)
 }
 
 // heapBytes returns that of the state in a file that was verified.
@@ -42,20 +42,22 @@ func (in *snapshotReader) heapBytes() uint64 {
 	for _, ttl := range in.ttls {
 		dates += int(bit(ttl.unixMS != 0))
 	}
-	return t.dataHeapBytes(dates, in.queues) + in.rest.otherHeapBytes(in.leaseCount(), t.keys)
+	return t.dataHeapBytes(dates, in.queues) + in.rest.otherHeapBytes(in.leaseCount(), &t)
 }
 
-// otherHeapBytes is for leases other than TTLs, remembered responses, and sorting the indexes.
-func (st *state) otherHeapBytes(leases int, keys uint64) uint64 {
+// otherHeapBytes is for leases other than TTLs, remembered responses, and building indexes and groups.
+func (st *state) otherHeapBytes(leases int, t *totals) uint64 {
 	// Sorting takes this much more per entry than the entry is charged. ItemOverheadBytes covers half of that
 	// for one entry per key.
 	const sortHeapBytes = 24
+	// Without this, the largest admitted backup of grouped jobs peaks at the memory limit.
+	const groupLoadBytes = 48
 	sorted := make([]uint64, indexSorters)
 	for _, x := range st.indexes {
-		sorted = append(sorted, x.count-min(x.count, keys)/2)
+		sorted = append(sorted, x.count-min(x.count, t.keys)/2)
 	}
 	slices.Sort(sorted)
-	bytes := uint64(leases-st.totals.ttls)*ttlHeapBytes + st.answerBytes
+	bytes := uint64(leases-t.ttls)*ttlHeapBytes + st.answerBytes + uint64(t.retries.groups)*groupLoadBytes
 	for _, entries := range sorted[len(sorted)-indexSorters:] {
 		bytes += entries * sortHeapBytes
 	}
