@@ -110,7 +110,7 @@ func maxRevisions(entry *trivetpb.Entry) uint64 {
 			return 1 << 62 // lease expiry, a restore or a revision jump
 		}
 	}
-	return uint64(len(entry.Commands))
+	return uint64(len(entry.Commands)) + 1 // a last revision may delete the remaining keys of jobs
 }
 
 // cutCopy reaches a point from a copy of the state before its entry.
