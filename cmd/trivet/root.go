@@ -52,8 +52,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if line != "" {
 		line = "trivet: " + line + "\n"
 	}
-	cli.FinishStderr(cmd, line)
-	return status
+	return cli.FinishStderr(cmd, line, status)
 }
 
 // The groups of commands in the help.

@@ -30,13 +30,17 @@ func QueueStderr(cmd *cobra.Command) *logqueue.Queue {
 	return q
 }
 
-// FinishStderr writes the command's last output, which may be empty, and flushes any queue.
-func FinishStderr(cmd *cobra.Command, last string) {
+// FinishStderr writes the command's last output, which may be empty, and flushes any queue. It returns the
+// exit status, which is a failure if audit records are lost: nothing else is left to report that.
+func FinishStderr(cmd *cobra.Command, last string, status int) int {
 	if q, ok := cmd.ErrOrStderr().(*logqueue.Queue); ok {
-		q.Flush(last)
+		if q.Flush(last); status == ExitDone && q.AuditUnreported() {
+			return ExitNo
+		}
 	} else if last != "" {
 		cmd.PrintErr(last)
 	}
+	return status
 }
 
 // DropNotice returns a notice in the given log format. It is an error, so that no log level hides it.

@@ -87,6 +87,13 @@ func (q *Queue) Dropped() (lines, auditRecords uint64) {
 	return q.dropped[ordinary], q.dropped[audit]
 }
 
+// AuditUnreported reports whether there is an audit record of which the output has neither the text nor a notice.
+func (q *Queue) AuditUnreported() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.bytes[audit] > 0 || q.dropped[audit] > q.reported[audit]
+}
+
 // Write queues or drops p. It never fails.
 func (q *Queue) Write(p []byte) (int, error) { return q.write(p, ordinary) }
 

@@ -69,9 +69,11 @@ func TestABlockedOutputKeepsAuditRecordsAndTheFinalError(t *testing.T) {
 		require.Equal(t, waitPerSecond, time.Since(began))
 		q.Flush("failed\n")
 		require.Equal(t, waitPerSecond+flushTimeout, time.Since(began))
+		require.True(t, q.AuditUnreported())
 
 		close(resume)
 		q.Flush("")
+		require.False(t, q.AuditUnreported())
 		require.Equal(t, 1, strings.Count(out.String(), "dropped 7 lines"))
 		require.True(t, strings.HasSuffix(out.String(), "line\nrecord\nlate\nfailed\n"))
 	})
