@@ -82,10 +82,12 @@ func TestServicesOutliveTheirLogOutput(t *testing.T) {
 				require.Equal(t, !closed, strings.Contains(string(metrics), metric+" 0\n"), metric)
 			}
 
-			for _, cmd := range []*exec.Cmd{backup, dev, member} {
+			for _, cmd := range []*exec.Cmd{backup, dev} {
 				require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 				require.NoError(t, cmd.Wait(), cmd.Args)
 			}
+			require.NoError(t, member.Process.Signal(syscall.SIGTERM))
+			require.EqualError(t, member.Wait(), "exit status 1", "the quota's audit record is lost")
 		})
 	}
 }
