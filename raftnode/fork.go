@@ -44,6 +44,16 @@ func lastTerm(terms []*trivetpb.Progress) uint64 {
 	return terms[len(terms)-1].Term
 }
 
+// checkSelfElection returns an error if this directory elected itself under release 0.5 or earlier: its log passes the entry that
+// admitted it, but still has its predecessor as the only voter. Its terms may equal the cluster's, so Raft would not notice.
+func (n *Node) checkSelfElection() error {
+	if at := n.storage.joinedAt; at <= 1 || n.raft.LastIndex() < at || !n.confs.PredecessorVotes() || len(raftconf.Voters(n.raftConfiguration())) > 1 {
+		return nil
+	}
+	return fmt.Errorf("%w: member %s elected itself under an earlier release, and has writes that the cluster lacks; replace it, with an empty data directory",
+		errRefusedFolder, n.cfg.ID)
+}
+
 // mayLead reports whether a caller could overwrite this member's history. Only then is a fork a reason to stop; any other
 // caller is merely refused.
 func mayLead(k raftconf.Known, h *trivetpb.Hello) bool {

@@ -39,8 +39,8 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 	if n.leaving() {
 		add("the member is stopping", "")
 	}
-	if n.loops.stuck.Load() {
-		add("the member is stuck", ": it gave up leadership, because it stores or applies no entries")
+	if n.loops.unready.Load() {
+		add("the member is stuck", ": it stores or applies no entries, although other voters can")
 	}
 	if slow != nil {
 		add("the member is slow", ": "+slow.String())

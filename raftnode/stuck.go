@@ -26,8 +26,10 @@ const (
 type loopWatch struct {
 	// applying is the last entry of the state machine's current call, or 0 if it is idle.
 	applying atomic.Uint64
-	// stuck is set once the member has given way, for as long as the reasons hold. It is then unready, and does not campaign.
+	// stuck is set once the member has given way, for as long as the reasons hold. It then does not campaign.
 	stuck atomic.Bool
+	// unready is set then too, and if only unreachable voters keep it from giving way.
+	unready atomic.Bool
 }
 
 // watchedFSM maintains loopWatch.applying.
@@ -51,9 +53,12 @@ func (n *Node) blocked(applied uint64) bool {
 
 // stall is a period in which a member applies nothing.
 type stall struct {
-	applied                uint64
-	began                  time.Time
-	ticks, proven, excused int
+	applied uint64
+	began   time.Time
+	// Of its ticks, the other voters needed excused for the same entry.
+	ticks, excused int
+	// proven counts the consecutive tests that a quorum passed, and likely those that it would have passed with the unreachable voters.
+	proven, likely int
 }
 
 // giveWayWhenStuck runs until the member stops.
@@ -71,12 +76,16 @@ func (n *Node) giveWayWhenStuck() {
 		if term == 0 && s.ticks == 0 || applied != s.applied || !n.blocked(applied) {
 			s = stall{applied: applied, began: time.Now()}
 			n.loops.stuck.Store(false)
+			n.loops.unready.Store(false)
 			continue
 		}
-		stuck := n.provesStuck(&s)
-		if stuck && n.store.Index() != applied {
+		n.extend(&s)
+		if n.store.Index() != applied {
 			continue
 		}
+		needed := max(provenTicks, s.excused)
+		stuck := s.proven >= needed
+		n.loops.unready.Store(s.likely >= needed)
 		was := n.loops.stuck.Swap(stuck)
 		if stuck {
 			n.transport.Abdicate(term)
@@ -90,23 +99,25 @@ func (n *Node) giveWayWhenStuck() {
 	}
 }
 
-// provesStuck adds a tick to a stall, and reports whether the member should give way.
-func (n *Node) provesStuck(s *stall) bool {
+// extend adds a tick to a stall.
+func (n *Node) extend(s *stall) {
 	if s.ticks++; s.ticks < suspectTicks {
-		return false
+		return
 	}
 	// An entry may be slow for all. A voter that has yet to reach it still counts, because it may need a leader to catch up.
 	inEntry, overtaken := n.loops.applying.Load() > s.applied, false
-	able, _, quorum := n.testOthers(func(applied uint64) bool {
+	able, unknown, quorum := n.testOthers(func(applied uint64) bool {
 		overtaken = overtaken || applied > s.applied
 		return !inEntry || applied != s.applied
 	})
-	if able < quorum || inEntry && !overtaken {
-		if s.proven = 0; inEntry {
+	switch shared := able == 0 || able+unknown < quorum || inEntry && !overtaken; {
+	case shared:
+		if s.proven, s.likely = 0, 0; inEntry {
 			s.excused = min(int(time.Since(s.began)/n.cfg.Timing.Heartbeat), maxExcusedTicks)
 		}
-		return false
+	case able < quorum:
+		s.proven, s.likely = 0, s.likely+1
+	default:
+		s.proven, s.likely = s.proven+1, s.likely+1
 	}
-	s.proven++
-	return s.proven >= max(provenTicks, s.excused)
 }

@@ -35,7 +35,7 @@ func (n *Node) introduceVoter(ctx context.Context, conf raft.Configuration, inde
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.DiskTimeout+n.cfg.Timing.RPC)
+	ctx, cancel := context.WithTimeout(ctx, max(n.cfg.DiskTimeout, n.cfg.Timing.RPC))
 	defer cancel()
 	reply, err := n.peers.Call(ctx, id, &trivetpb.PeerRequest{Request: &trivetpb.PeerRequest_Member{Member: &trivetpb.MemberRequest{Introductions: chain}}})
 	if err == nil && reply.GetMember().GetDiskStalled() {
