@@ -325,7 +325,7 @@ func (n *Node) makeChange(ctx context.Context, step *changeStep, on uint64) erro
 		}
 	}
 	done := make(chan error, 1)
-	go func() { done <- step.do(n.raft, on, timeout).Error() }() // may hang after the node's end
+	go func() { done <- n.awaitFuture(step.do(n.raft, on, timeout)) }()
 	select {
 	case err := <-done:
 		return err
