@@ -67,7 +67,9 @@ func (r *search) drillSlowLeader() {
 		return simPut(r.node(healthy[0]), "check", "v", delay/2) == nil
 	})
 	r.inject(healthy[:(r.voters-1)/2], "power loss")
-	r.requireWithin(r.scaled(failoverTime), "the slow member is ready", func() bool { return len(slow.Ready(0)) == 0 })
+	r.requireWithin(r.scaled(failoverTime), "the slow member no longer stands aside", func() bool { return slow.health.Verdict() == nil })
+	// An election that needs its vote can take several rounds.
+	r.requireWithin(r.scaled(recoveryTime), "the slow member is ready", func() bool { return len(slow.Ready(0)) == 0 })
 }
 
 // drillOutage checks that a lease survives an outage longer than its TTL, and then expires on time.
