@@ -211,12 +211,12 @@ func TestSimLateNoticeAppliesNothingTwice(t *testing.T) {
 			time.Sleep(20 * time.Millisecond) // virtual
 		}
 		s.add(a)
-		stall.Store(int64(2 * time.Second))
+		stall.Store(int64(time.Second)) // a leader that is stuck for longer gives way
 		take(b, a)
 		take(a, b)
 		take(b, a)
 		take(a, b)
-		time.Sleep(2 * time.Second) // virtual: it works through its notices
+		time.Sleep(time.Second) // virtual: it works through its notices
 		for a.proposer.Leading() == nil {
 			time.Sleep(5 * time.Millisecond) // virtual
 		}
