@@ -71,7 +71,7 @@ check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and impo
 
 .PHONY: shell-check
 shell-check: ## run ShellCheck on the scripts that are newer than release 0.4; add yours here
-	shellcheck --severity=warning deploy/nginx/upstream.sh examples/pool-instance.sh tools/scripts/mutants-search tools/scripts/compat/sdks tools/scripts/sdk-check tools/scripts/sdk-tools
+	shellcheck --severity=warning .ci/run deploy/nginx/upstream.sh examples/pool-instance.sh tools/scripts/mutants-search tools/scripts/compat/sdks tools/scripts/sdk-check tools/scripts/sdk-tools
 
 .PHONY: race
 race: ## run the tests under the race detector, with fewer simulated clusters
