@@ -75,7 +75,7 @@ func RecoverWith(dir string, peers []Peer, o RecoverOptions, confirm func(Recove
 		return Recovery{}, err
 	}
 	defer d.close()
-	id, err := survivorIdentity(d)
+	id, err := survivorIdentity(d, stateReady, stateRecovering)
 	if err != nil {
 		return Recovery{}, err
 	}
@@ -104,7 +104,7 @@ func ReadState(dir string, o RecoverOptions) (*store.Store, Recovery, error) {
 		return nil, Recovery{}, err
 	}
 	defer d.close()
-	id, err := survivorIdentity(d)
+	id, err := survivorIdentity(d, stateReady, stateRecovering, stateJoined) // the last may have elected itself (fork.go)
 	if err != nil {
 		return nil, Recovery{}, err
 	}
@@ -116,15 +116,15 @@ func ReadState(dir string, o RecoverOptions) (*store.Store, Recovery, error) {
 	return r.store, found, nil
 }
 
-// survivorIdentity returns the identity of a data directory that has been part of a cluster.
-func survivorIdentity(d *dataDir) (*identity, error) {
+// survivorIdentity returns the identity of a data directory that is in one of the given states.
+func survivorIdentity(d *dataDir, states ...string) (*identity, error) {
 	id, err := d.identity()
 	switch {
 	case err != nil:
 		return nil, err
 	case id == nil:
 		return nil, fmt.Errorf("data directory %s is not initialized", d.path)
-	case id.State != stateReady && id.State != stateRecovering:
+	case !slices.Contains(states, id.State):
 		return nil, fmt.Errorf("data directory %s belongs to member %s, which has never participated in cluster %s", d.path, id.ID, id.Cluster)
 	}
 	return id, nil
