@@ -39,6 +39,9 @@ const (
 	goldenReplySeen = "ea01026331" + "f201" + goldenProgress + "fa01" + goldenProgress
 	// What a version adds that sends progress notices.
 	goldenNotices = "800201"
+	// What release 0.6 adds.
+	goldenIntroductions = "e201" + "11" + "0a016e" + "120166" + "1a016b" + "2004" + "2a0170" + "320173"
+	goldenAdmitted      = "880201"
 	// Of a version whose members remembered whom they had met, and told (field 25).
 	earlierHello = "0801120263311a026e3222026e31a2010430613162a80105b00107ba0109686f73743a37313731c00101"
 	earlierReply = "0a036e6179a00102a80109b2010430633164b80103c00101c80101"
@@ -57,14 +60,15 @@ func TestHandshakeIsGolden(t *testing.T) {
 			vtMessage
 		}
 	}{
-		{"hello", goldenHello + goldenHelloSeen, &trivetpb.Hello{
+		{"hello", goldenHello + goldenHelloSeen + goldenIntroductions, &trivetpb.Hello{
 			Protocol: 1, ClusterId: "c1", From: "n2", To: "n1", Incarnation: "0a1b", JoinedAt: 5, ConfigIndex: 7,
 			Address: "host:7171", Forming: true, Level: 6, Seen: progress, Terms: []*trivetpb.Progress{progress},
+			Introductions: []*trivetpb.Introduction{{Id: "n", Incarnation: "f", Key: "k", ConfigIndex: 4, Signer: []byte("p"), Signature: []byte("s")}},
 		}, &trivetpb.Hello{}},
-		{"reply", goldenReply + goldenAppendFrames + goldenReplySeen + goldenNotices, &trivetpb.HelloReply{
+		{"reply", goldenReply + goldenAppendFrames + goldenReplySeen + goldenNotices + goldenAdmitted, &trivetpb.HelloReply{
 			Refused: "nay", Code: trivetpb.HelloReply_OTHER_FOLDER, ConfigIndex: 9, Incarnation: "0c1d", JoinedAt: 3, Forming: true,
 			Folders: map[string]string{"n1": "0c1d"}, Named: true, AppendFrames: true, ClusterId: "c1", Seen: progress, Progress: progress,
-			ProgressNotices: true,
+			ProgressNotices: true, Admitted: true,
 		}, &trivetpb.HelloReply{}},
 		{"append", goldenAppend, &trivetpb.AppendRequest{
 			Term: 5, PrevIndex: 9, PrevTerm: 4, CommitIndex: 3,
