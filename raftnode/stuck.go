@@ -55,8 +55,9 @@ func (n *Node) blocked(applied uint64) bool {
 type stall struct {
 	applied uint64
 	began   time.Time
-	// Of its ticks, the other voters needed excused for the same entry.
-	ticks, excused int
+	ticks   int
+	// tested is the time from began to the last test, and excused the part of it in which the other voters were held up too.
+	tested, excused time.Duration
 	// proven counts the consecutive tests that a quorum passed, and likely those that it would have passed with the unreachable voters.
 	proven, likely int
 }
@@ -83,7 +84,7 @@ func (n *Node) giveWayWhenStuck() {
 		if n.store.Index() != applied {
 			continue
 		}
-		needed := max(provenTicks, s.excused)
+		needed := min(max(provenTicks, int(s.excused/n.cfg.Timing.Heartbeat)), maxExcusedTicks)
 		stuck := s.proven >= needed
 		n.loops.unready.Store(s.likely >= needed)
 		was := n.loops.stuck.Swap(stuck)
@@ -110,10 +111,12 @@ func (n *Node) extend(s *stall) {
 		overtaken = overtaken || applied > s.applied
 		return !inEntry || applied != s.applied
 	})
+	step := time.Since(s.began) - s.tested
+	s.tested += step
 	switch shared := able == 0 || able+unknown < quorum || inEntry && !overtaken; {
 	case shared:
 		if s.proven, s.likely = 0, 0; inEntry {
-			s.excused = min(int(time.Since(s.began)/n.cfg.Timing.Heartbeat), maxExcusedTicks)
+			s.excused += step
 		}
 	case able < quorum:
 		s.proven, s.likely = 0, s.likely+1

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 )
 
@@ -50,5 +51,27 @@ func TestSimAStuckMemberStaysAsideAfterAVoterRestarts(t *testing.T) {
 		require.Nil(s.t, simPut(s.start(successor), "k", "v", 8*time.Second))
 		time.Sleep(5 * time.Second) // virtual
 		require.NotEmpty(s.t, stuck.Ready(0))
+	})
+}
+
+// A voter's brief stall excuses only its own length, and not all the time before it.
+func TestSimABriefStallOfAVoterDoesNotExcuseAStuckMember(t *testing.T) {
+	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
+		stuck, voter, other := s.leader(), s.followers()[0], s.followers()[1]
+		stuck.health.HandedOver()
+		stall(stuck, 60*time.Second)
+		require.Nil(s.t, simPut(voter, "k", "v", 10*time.Second))
+		time.Sleep(30 * time.Second) // virtual
+		require.True(s.t, stuck.loops.stuck.Load(), "the scenario")
+
+		if voter == s.leader() {
+			voter = other
+		}
+		brief, unread := voter.cfg.Timing.RPC/2+time.Second, make(chan raft.RPCResponse)
+		voter.transport.Inject(&raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}, unread)
+		time.Sleep(brief) // virtual
+		<-unread
+		time.Sleep(brief + 3*time.Second) // virtual
+		require.True(s.t, stuck.loops.stuck.Load(), "it may campaign again")
 	})
 }
