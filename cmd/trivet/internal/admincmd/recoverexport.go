@@ -26,7 +26,7 @@ func newRecoverExport() *cobra.Command {
 Lines for trivet load. The member stays in its cluster. Use this if no member
 can run with its state, even after trivet recover.
 
-A key that expires gets its remaining time as its TTL. Locks, pools and their
+A key keeps its fixed expiry time or remaining TTL. Locks, pools and their
 keys are left out, as are indexes, quotas and API tokens.
 
 The output is complete only if the exit status is 0.`,
@@ -60,6 +60,8 @@ type exportedKey struct {
 	Value   *string `json:"value,omitempty"`
 	Value64 []byte  `json:"value64,omitempty"`
 	TTL     string  `json:"ttl,omitempty"`
+
+	ExpiresAt time.Time `json:"trivet_expires_at,omitzero"`
 }
 
 // exportKeys writes the keys that belong to no lock or pool, and returns their number.
@@ -80,7 +82,9 @@ func exportKeys(w io.Writer, state *store.Store, now time.Time) (keys uint64, er
 		var line exportedKey
 		line.Key, line.Key64 = textOrBinary(item.Key)
 		line.Value, line.Value64 = textOrBinary(string(item.Value))
-		if leased { // even if it is overdue, because a delayed job becomes ready only when its key expires
+		if lease.ExpiresAtMS != 0 {
+			line.ExpiresAt = time.UnixMilli(int64(lease.ExpiresAtMS)).UTC()
+		} else if leased { // even if it is overdue, because a delayed job becomes ready only when its key expires
 			endMS := max(view.ExpiresAtMS(item.Lease, nowMS), nowMS+store.MinTTLMS)
 			line.TTL = fmt.Sprintf("%dms", min(endMS-nowMS, store.MaxTTLMS))
 		}

@@ -138,6 +138,8 @@ func (it *item) set(name string, value []byte) (known bool, err error) {
 		if text := jsonobj.Unquote(value); text != "" && text != "0" && text != "0s" {
 			it.TTL, err = ParseTTL(text)
 		}
+	case name == "trivet_expires_at":
+		err = decode(&it.ExpiresAt, "an RFC 3339 time")
 	case name == "create_revision", name == "mod_revision", name == "version": // the cluster assigns new ones
 	default:
 		return false, nil
