@@ -122,14 +122,14 @@ func (r *search) powerOff(ids ...string) {
 			continue
 		}
 		p.dead.Store(true)
+		p.logger.opened.Store(nil) // Close may log
 		crashed := make(chan struct{})
 		wg.Go(func() {
 			defer close(crashed)
 			r.crash(id)
 		})
 		wg.Go(func() {
-			p.logger.opened.Store(nil) // Close may log
-			<-n.Done()                 // it acknowledges nothing after this
+			<-n.Done() // it acknowledges nothing after this
 			synced := m.disk.clone()
 			r.mu.Lock()
 			releases := p.releases
