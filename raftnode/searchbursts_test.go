@@ -196,7 +196,7 @@ func (r *search) strandEntries(id string) {
 	r.isolate(id)
 	r.attempt(id, func(_ context.Context, n *Node) {
 		for range r.rnd.Intn(60) {
-			n.raft.Barrier(time.Millisecond)
+			n.raft.Apply([]byte{}, time.Millisecond) // it may commit after all, and no snapshot can end at a barrier
 		}
 	})
 	r.sleepUpTo(100 * time.Millisecond)
