@@ -23,7 +23,7 @@ var burstFaults = map[string]func(r *search, id string){
 	"blocked logger":      (*search).blockLogger,
 	"blocked Raft loop":   (*search).blockRaft,
 	"blocked apply loop":  (*search).blockApply,
-	"blocked disk":        (*search).blockDisk,
+	"blocked disk":        (*search).stallDisk,
 	"isolation":           func(r *search, id string) { r.isolate(id) },
 	"partition":           func(r *search, id string) { r.isolate(id, oneOf(r.rnd, r.in()...)) },
 	"one-way cuts":        (*search).cutOneWay,

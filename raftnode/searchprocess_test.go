@@ -87,6 +87,15 @@ func (r *search) blockLogger(id string) { r.holdUntilRepair(id, r.processOf(id).
 func (r *search) blockApply(id string)  { r.holdUntilRepair(id, r.processOf(id).apply.shut()) }
 func (r *search) blockDisk(id string)   { r.holdUntilRepair(id, r.hangDisk(id)) }
 
+// stallDisk is like blockDisk, but ends before the disk timeout, at which a member is meant to stop.
+func (r *search) stallDisk(id string) {
+	if n := r.node(id); n != nil {
+		release := sync.OnceFunc(r.hangDisk(id))
+		time.AfterFunc(n.cfg.DiskTimeout*4/5, release)
+		r.holdUntilRepair(id, release)
+	}
+}
+
 // blockRaft stops Raft's main loop, with a request of term 0 whose rejection nobody receives.
 func (r *search) blockRaft(id string) {
 	n, response, released := r.node(id), make(chan raft.RPCResponse), make(chan struct{})
