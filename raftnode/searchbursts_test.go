@@ -23,7 +23,7 @@ var burstFaults = map[string]func(r *search, id string){
 	"blocked logger":      (*search).blockLogger,
 	"blocked Raft loop":   (*search).blockRaft,
 	"blocked apply loop":  (*search).blockApply,
-	"blocked disk":        (*search).stallDisk,
+	"blocked disk":        (*search).blockDisk,
 	"isolation":           func(r *search, id string) { r.isolate(id) },
 	"partition":           func(r *search, id string) { r.isolate(id, oneOf(r.rnd, r.in()...)) },
 	"one-way cuts":        (*search).cutOneWay,
@@ -79,7 +79,11 @@ func (r *search) burst(names []string, subject string) {
 		name, id := oneOf(r.rnd, names...), oneOf(r.rnd, subject, oneOf(r.rnd, r.in()...))
 		r.requireNoneStopped()
 		r.note("%s: %s", name, id)
-		burstFaults[name](r, id)
+		if name == "blocked disk" { // only a drill keeps it blocked, on all members at once
+			r.stallDisk(id)
+		} else {
+			burstFaults[name](r, id)
+		}
 		if r.rnd.Intn(2) == 0 {
 			r.sleepUpTo(oneOf(r.rnd, 2*ms, 20*ms, 80*ms))
 		} else if id := r.awaitEvent(oneOf(r.rnd, voted, voted, elected, applying), r.scaled(100*ms)); id != "" {
