@@ -41,8 +41,10 @@ func (r *search) recoveryLimit() time.Duration {
 	var transfer time.Duration
 	for id, rate := range r.rates {
 		if rate > r.loadRate() {
-			// A leader whose link still carries the load keeps leading, and its followers share that link.
-			if followers := r.voters + r.replicas - 1; id == r.ledAtStrike && rate >= followers*r.loadRate() {
+			// A leader whose link still carries the load keeps leading, and its followers share that link. So does one
+			// without which there is no healthy quorum, because another voter is catching up.
+			needed := r.operation == "snapshot transfer" && r.voters-2 <= r.voters/2
+			if followers := r.voters + r.replicas - 1; id == r.ledAtStrike && (needed || rate >= followers*r.loadRate()) {
 				rate /= followers
 			}
 			for _, n := range r.up() {
