@@ -34,10 +34,6 @@ type options struct {
 	basePort                 int
 }
 
-// Ports that are tried where none are named: below those that Linux gives to
-// connections of its own accord.
-const firstPort, lastPort = 19600, 20000
-
 // serveDefaults make what is rare happen often: snapshots, the end of old
 // revisions.
 var serveDefaults = []string{"--snapshot-bytes", "64KiB", "--history", "5s"}
@@ -168,13 +164,6 @@ func (o *options) open(ctx context.Context, out io.Writer, dir string) (*cluster
 			return nil, err
 		}
 	}
-	base := o.basePort
-	if base == 0 {
-		var err error
-		if base, err = cluster.FreeBlock(firstPort, lastPort); err != nil {
-			return nil, err
-		}
-	}
 	nodes := filepath.Join(dir, "nodes")
 	// Members of a run before would be taken for this one's.
 	if err := errors.Join(os.RemoveAll(nodes), os.MkdirAll(nodes, 0o755)); err != nil {
@@ -194,7 +183,7 @@ func (o *options) open(ctx context.Context, out io.Writer, dir string) (*cluster
 		}
 	}
 	return cluster.Open(ctx, cluster.Config{
-		Binary: binary, Dir: nodes, Nodes: o.nodes, BasePort: base, Links: true, Root: root, Volumes: o.volumes, Clocks: o.wallClocks,
+		Binary: binary, Dir: nodes, Nodes: o.nodes, BasePort: o.basePort, Links: true, Root: root, Volumes: o.volumes, Clocks: o.wallClocks,
 		Args: append(append([]string(nil), serveDefaults...), o.serveArgs...),
 	})
 }

@@ -52,11 +52,13 @@ var layers = map[string]layer{
 	"gate":       {dirs: []string{"internal/gate"}, uses: []string{"schema", "shared", "store", "member"}},
 	"apis":       {dirs: []string{"httpapi", "etcdapi"}, uses: []string{"schema", "jsondoc", "shared", "store", "member", "gate"}, isolated: true},
 	"binary":     {dirs: []string{"cmd"}, uses: []string{"schema", "jsondoc", "shared", "store", "client", "member", "apis"}},
-	"trivettest": {dirs: []string{"trivettest"}, uses: []string{"shared", "client", "member", "apis"}},
+	"trivettest": {dirs: []string{"trivettest"}, uses: []string{"shared", "client", "member", "apis", "ports"}},
 
 	// These see the cluster as a service does. Fault injection also decodes the handshake between members.
-	"users":  {dirs: []string{"examples", "tools"}, uses: []string{"client"}, isolated: true},
-	"faults": {dirs: []string{"jepsen-lite"}, uses: []string{"schema", "client"}},
+	"examples": {dirs: []string{"examples"}, uses: []string{"client"}},
+	"faults":   {dirs: []string{"jepsen-lite"}, uses: []string{"schema", "client", "ports"}},
+	"tools":    {dirs: []string{"tools"}, uses: []string{"client", "faults", "ports"}},
+	"ports":    {dirs: []string{"internal/testports"}},
 }
 
 // layerOf returns a package's layer and the directory that puts it there; "" if it has none.

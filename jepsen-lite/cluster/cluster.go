@@ -8,10 +8,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
+	"trivet/internal/testports"
 	"trivet/jepsen-lite/api"
 	"trivet/jepsen-lite/nemesis"
 )
@@ -24,7 +27,7 @@ type Config struct {
 	Dir string
 	// Nodes is how many members there are, 1 to 9.
 	Nodes int
-	// BasePort is the first of a block of 30 ports on loopback.
+	// BasePort is the first of 30 fixed ports on loopback; 0 reserves free ones.
 	BasePort int
 	// Args go to every `trivet serve`, behind the cluster's own.
 	Args []string
@@ -44,89 +47,177 @@ type Config struct {
 	TLS bool
 	// EtcdPort, if set, is where members with Root serve the etcd API.
 	EtcdPort string
+	// OnDeath, if set, is called when a member exits unexpectedly. It must not call the cluster.
+	OnDeath func(error)
 }
 
 // Ports is how many ports a cluster has.
 const Ports = 30
 
-// Cluster is running members. Its methods may be called by several goroutines.
+// Cluster is a set of members. Its methods are safe for concurrent use.
 type Cluster struct {
-	cfg     Config
-	members map[string]*process
-	ids     []string
-	links   *links  // nil where there are none
-	root    *rooted // nil without Root
-	lock    net.Listener
+	// AdminDir has the ca.crt and token for requests to secured members. It defaults to CertsDir("admin").
+	AdminDir string
+
+	cfg   Config
+	links *links  // nil without Links
+	root  *rooted // nil without Root
+
+	mu           sync.Mutex
+	members      []*Member
+	releasePorts []func()
 }
 
-// Open starts the members and returns when all of them take requests.
-func Open(ctx context.Context, cfg Config) (_ *Cluster, err error) {
+// Open is New followed by StartAll.
+func Open(ctx context.Context, cfg Config) (*Cluster, error) {
+	c, err := New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.StartAll(ctx); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// New prepares members n1 to nN as an initial cluster, without starting them. The caller must call Close.
+func New(cfg Config) (_ *Cluster, err error) {
 	if cfg.Nodes < 1 || cfg.Nodes > 9 {
 		return nil, fmt.Errorf("a cluster has 1 to 9 nodes, not %d", cfg.Nodes)
 	}
-	c := &Cluster{cfg: cfg, members: map[string]*process{}}
+	c := &Cluster{cfg: cfg}
+	c.AdminDir = c.CertsDir("admin")
 	defer func() {
 		if err != nil {
 			c.Close()
 		}
 	}()
+	var ids []string
 	for i := range cfg.Nodes {
-		c.ids = append(c.ids, fmt.Sprintf("n%d", i+1))
+		ids = append(ids, fmt.Sprintf("n%d", i+1))
 	}
 	if cfg.Root {
-		err = c.placeInNamespaces()
+		err = c.placeInNamespaces(ids)
 	} else {
-		err = c.placeOnLoopback()
+		err = c.placeOnLoopback(ids)
 	}
 	if err == nil && cfg.TLS {
-		err = c.secure()
+		err = c.CreateCerts()
 	}
 	if err != nil {
 		return nil, err
 	}
-	var initial []string
-	for _, id := range c.ids {
-		initial = append(initial, id+"="+c.members[id].public)
-	}
-	errs := make(chan error, len(c.ids))
-	for _, id := range c.ids {
-		p := c.members[id]
+	for _, m := range c.members {
+		m.Bootstrap = InitialCluster(c.members...)
 		if cfg.Clocks {
-			path, err := filepath.Abs(c.wall(id))
+			path, err := filepath.Abs(c.wall(m.ID))
 			if err != nil {
 				return nil, err
 			}
 			if err := os.WriteFile(path, make([]byte, 8), 0o600); err != nil {
 				return nil, err
 			}
-			p.env = append(p.env[:len(p.env):len(p.env)], wallVariable+"="+path)
+			m.Env = append(m.Env, wallVariable+"="+path)
 		}
-		p.args = append(append(p.args, cfg.Args...), "--initial-cluster", strings.Join(initial, ","))
-		go func() { errs <- p.start(ctx) }()
 	}
-	for range c.ids {
-		err = errors.Join(err, <-errs)
-	}
-	return c, err
+	return c, nil
 }
 
-// placeOnLoopback gives each member ports of the block, behind a forwarder where
-// there are to be links.
-func (c *Cluster) placeOnLoopback() (err error) {
-	// The first port of the block is held, so that another run takes another.
-	if c.lock, err = net.Listen("tcp", loopback(c.cfg.BasePort)); err != nil {
-		return err
+// InitialCluster returns the Member.Bootstrap for a new cluster of these members.
+func InitialCluster(members ...*Member) []string {
+	var peers []string
+	for _, m := range members {
+		peers = append(peers, m.ID+"="+m.Advertised)
 	}
-	behind, byAddress := map[string]string{}, map[string]string{}
-	for i, id := range c.ids {
-		peer := loopback(c.cfg.BasePort + 11 + i)
-		public := peer
-		if c.cfg.Links {
-			public = loopback(c.cfg.BasePort + 21 + i)
-			behind[public], byAddress[public] = peer, id
+	return []string{"--initial-cluster", strings.Join(peers, ",")}
+}
+
+// StartAll starts the members that are down, and waits until their API ports accept connections.
+func (c *Cluster) StartAll(ctx context.Context) error {
+	members := c.Members()
+	errs := make([]error, len(members))
+	var wg sync.WaitGroup
+	for i, m := range members {
+		wg.Go(func() { errs[i] = m.Start(ctx) })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// Add prepares a member on new loopback ports, with an empty Bootstrap and no forwarder. If a member has
+// that ID, Add kills and replaces it, but keeps its files. It does not support Config.Root.
+func (c *Cluster) Add(id string) (*Member, error) {
+	first, release, err := testports.Reserve()
+	if err != nil {
+		return nil, err
+	}
+	m := c.newMember(id, loopback(first), loopback(first+1))
+	m.firstPort = first
+	c.Remove(id)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.members, c.releasePorts = append(c.members, m), append(c.releasePorts, release)
+	return m, nil
+}
+
+// Remove kills the member with this ID, if any, and stops tracking it and its Deaths. Its files and the
+// Raft configuration are unchanged, and its ports stay reserved, because peers may still dial them.
+func (c *Cluster) Remove(id string) {
+	if m := c.Member(id); m != nil {
+		m.Kill()
+		m.cgroup.remove()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.members = slices.DeleteFunc(c.members, func(other *Member) bool { return other == m })
+	}
+}
+
+// Members returns the members, running or not, in the order in which they were added.
+func (c *Cluster) Members() []*Member {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.members)
+}
+
+// Member returns the member with this ID, or nil.
+func (c *Cluster) Member(id string) *Member {
+	for _, m := range c.Members() {
+		if m.ID == id {
+			return m
 		}
-		c.members[id] = c.member(id, loopback(c.cfg.BasePort+1+i), peer, public)
-		c.members[id].launch = Launch
+	}
+	return nil
+}
+
+// URLs returns the URLs of all members but the given ones.
+func (c *Cluster) URLs(except ...*Member) (urls []string) {
+	for _, m := range c.Members() {
+		if !slices.Contains(except, m) {
+			urls = append(urls, m.URL())
+		}
+	}
+	return urls
+}
+
+// Dir returns the directory with the data, logs and certificates.
+func (c *Cluster) Dir() string { return c.cfg.Dir }
+
+// placeOnLoopback gives each member its ports, and a forwarder with Config.Links.
+func (c *Cluster) placeOnLoopback(ids []string) (err error) {
+	behind, byAddress := map[string]string{}, map[string]string{}
+	for i, id := range ids {
+		m, err := c.Add(id)
+		if err != nil {
+			return err
+		}
+		forwarder := loopback(m.firstPort + 2)
+		if base := c.cfg.BasePort; base != 0 {
+			m.API, m.Peer, forwarder = loopback(base+1+i), loopback(base+11+i), loopback(base+21+i)
+		}
+		if m.Advertised = m.Peer; c.cfg.Links {
+			m.Advertised, behind[forwarder], byAddress[forwarder] = forwarder, m.Peer, id
+		}
 	}
 	if c.cfg.Links {
 		c.links, err = openLinks(behind, byAddress)
@@ -134,64 +225,55 @@ func (c *Cluster) placeOnLoopback() (err error) {
 	return err
 }
 
-// secure creates the certificates, and passes them to the members.
-func (c *Cluster) secure() error {
-	certs := filepath.Join(c.cfg.Dir, "certs")
-	certInit := []string{"cert", "init", "--dir", certs}
-	for _, id := range c.ids {
-		p := c.members[id]
-		p.args = append(p.args, "--certs", filepath.Join(certs, id))
-		hosts := p.api
-		if c.cfg.Root {
-			hosts = fmt.Sprint(c.root.addr[id], ",127.0.0.1")
-		}
-		certInit = append(certInit, id+"="+hosts)
-	}
-	if out, err := exec.Command(c.cfg.Binary, certInit...).CombinedOutput(); err != nil {
-		return fmt.Errorf("creating certificates: %w: %s", err, out)
-	}
-	return nil
-}
-
 // placeInNamespaces gives each member a network and a disk of its own. Every
 // second one keeps its log in bolt.
-func (c *Cluster) placeInNamespaces() (err error) {
-	if c.root, err = openRoot(c.ids, c.cfg.Dir, c.cfg.Volumes); err != nil {
+func (c *Cluster) placeInNamespaces(ids []string) (err error) {
+	if c.root, err = openRoot(ids, c.cfg.Dir, c.cfg.Volumes); err != nil {
 		return err
 	}
-	for i, id := range c.ids {
+	for i, id := range ids {
 		at := func(port int) string { return fmt.Sprintf("%v:%d", c.root.addr[id], port) }
-		p := c.member(id, at(rootAPIPort), at(rootPeerPort), at(rootPeerPort))
-		p.launch = c.root.space[id].launch
+		m := c.newMember(id, at(rootAPIPort), at(rootPeerPort))
+		m.launch = c.root.space[id].launch
 		if !c.cfg.TLS {
-			p.args = append(p.args, "--insecure") // nobody else is in this network
+			m.Args = slices.Insert(m.Args, 0, "--insecure") // nobody else is in this network
 		}
 		if c.cfg.EtcdPort != "" {
-			p.args = append(p.args, "--etcd", fmt.Sprintf("%v:%s", c.root.addr[id], c.cfg.EtcdPort))
+			m.Args = slices.Insert(m.Args, 0, "--etcd", fmt.Sprintf("%v:%s", c.root.addr[id], c.cfg.EtcdPort))
 		}
 		if i%2 == 1 && !c.cfg.Volumes {
-			p.args = append(p.args, "--log-store", "boltdb")
+			m.Args = slices.Insert(m.Args, 0, "--log-store", "boltdb")
 		}
-		c.members[id] = p
+		c.members = append(c.members, m)
 	}
 	return nil
 }
 
 // PID returns the process ID of a running member.
-func (c *Cluster) PID(id string) (int, error) { return c.members[id].pid() }
+func (c *Cluster) PID(id string) (int, error) {
+	if p := c.Member(id).Process(); p.Running() {
+		return p.PID(), nil
+	}
+	return 0, fmt.Errorf("member %s is down", id)
+}
 
 // LaunchBeside starts a command in a member's network namespace.
-func (c *Cluster) LaunchBeside(id string, cmd *exec.Cmd) error { return c.members[id].launch(cmd) }
+func (c *Cluster) LaunchBeside(id string, cmd *exec.Cmd) error { return c.Member(id).launch(cmd) }
 
 // ShrinkDisk leaves a member this much free space, as if another program had used the rest. It needs
 // Root without Volumes.
 func (c *Cluster) ShrinkDisk(id string, freeBytes int64) { c.root.disks[id].Leave(freeBytes) }
 
-func (c *Cluster) member(id, api, peer, public string) *process {
-	return &process{
-		id: id, api: api, public: public, log: filepath.Join(c.cfg.Dir, id+".log"), binary: c.cfg.Binary, env: c.cfg.Env,
-		args: []string{"serve", "--id", id, "--data", filepath.Join(c.cfg.Dir, id), "--api", api, "--peer", peer, "--advertise-peer", public},
+func (c *Cluster) newMember(id, api, peer string) *Member {
+	m := &Member{
+		ID: id, API: api, Peer: peer, Advertised: peer, Data: filepath.Join(c.cfg.Dir, id), Log: filepath.Join(c.cfg.Dir, id+".log"),
+		Binary: c.cfg.Binary, Args: slices.Clone(c.cfg.Args), Env: slices.Clone(c.cfg.Env), cluster: c, launch: Launch,
 	}
+	m.Command = m.ServeCommand
+	if c.cfg.TLS {
+		m.Certs = c.CertsDir(id)
+	}
+	return m
 }
 
 // CanRoot says what Config.Root is missing here, with Config.Volumes or without; nil for nothing.
@@ -226,13 +308,9 @@ func FreeBlock(first, end int) (int, error) {
 
 // Nodes returns the members.
 func (c *Cluster) Nodes() []api.Node {
-	scheme := "http://"
-	if c.cfg.TLS {
-		scheme = "https://"
-	}
 	var nodes []api.Node
-	for _, id := range c.ids {
-		nodes = append(nodes, api.Node{ID: id, URL: scheme + c.members[id].api})
+	for _, m := range c.Members() {
+		nodes = append(nodes, api.Node{ID: m.ID, URL: m.URL()})
 	}
 	return nodes
 }
@@ -255,42 +333,41 @@ func (c *Cluster) Environment() *nemesis.Environment {
 var _ nemesis.Clocks = (*Cluster)(nil)
 var _ nemesis.Processes = (*Cluster)(nil)
 
-// Kill, Start, Pause and Resume are those of nemesis.Processes.
-func (c *Cluster) Kill(id string) error                       { return c.members[id].kill() }
-func (c *Cluster) Start(ctx context.Context, id string) error { return c.members[id].start(ctx) }
-func (c *Cluster) Forget(id string, since time.Time) error    { return c.forget(id, since) }
-func (c *Cluster) Pause(id string) error                      { return c.members[id].pause() }
-func (c *Cluster) Resume(id string) error                     { return c.members[id].resume() }
+// Kill, Start, Pause and Resume implement nemesis.Processes.
+func (c *Cluster) Kill(id string) error                       { c.Member(id).Kill(); return nil }
+func (c *Cluster) Start(ctx context.Context, id string) error { return c.Member(id).Start(ctx) }
+func (c *Cluster) Pause(id string) error                      { return c.signal(id, syscall.SIGSTOP) }
+func (c *Cluster) Resume(id string) error                     { return c.signal(id, syscall.SIGCONT) }
 
-func (c *Cluster) forget(id string, since time.Time) error {
-	p := c.members[id]
-	p.expectEnd(since)
-	if err := p.kill(); err != nil {
-		return err
+func (c *Cluster) signal(id string, s os.Signal) error {
+	if err := c.Member(id).Process().Signal(s); err != nil {
+		return fmt.Errorf("member %s: %w", id, err)
 	}
-	if c.root != nil {
-		if err := c.root.disks[id].wipe(); err != nil {
-			return err
-		}
-	} else if err := os.RemoveAll(filepath.Join(c.cfg.Dir, id)); err != nil {
-		return err
-	}
-	var others []string
-	for _, other := range c.ids {
-		if other != id {
-			others = append(others, "http://"+c.members[other].api)
-		}
-	}
-	p.joins(strings.Join(others, ","))
 	return nil
+}
+
+// Forget kills and wipes a member that was removed at the given time. Its next start joins the others.
+func (c *Cluster) Forget(id string, since time.Time) error {
+	m := c.Member(id)
+	m.ExpectExit(since)
+	m.Kill()
+	m.Bootstrap = []string{"--join", strings.Join(c.URLs(m), ",")}
+	if c.root != nil {
+		return c.root.disks[id].wipe()
+	}
+	return os.RemoveAll(m.Data)
 }
 
 // Deaths returns what became of processes that ended without having been told
 // to: each is a fault of the program under test.
 func (c *Cluster) Deaths() []string {
 	var all []string
-	for _, id := range c.ids {
-		all = append(all, c.members[id].diedAlone()...)
+	for _, m := range c.Members() {
+		m.mu.Lock()
+		for _, d := range m.deaths {
+			all = append(all, d.err.Error())
+		}
+		m.mu.Unlock()
 	}
 	return all
 }
@@ -299,8 +376,11 @@ func (c *Cluster) Deaths() []string {
 // be called again.
 func (c *Cluster) Close() {
 	var wg sync.WaitGroup
-	for _, p := range c.members {
-		wg.Go(func() { _ = p.kill() }) // there is nobody to tell, and nothing to do
+	for _, m := range c.Members() {
+		wg.Go(func() {
+			m.Kill()
+			m.cgroup.remove()
+		})
 	}
 	wg.Wait()
 	if c.links != nil {
@@ -310,15 +390,15 @@ func (c *Cluster) Close() {
 		c.root.close(true)
 		c.root = nil
 	}
-	if c.lock != nil {
-		c.lock.Close()
+	for _, release := range c.releasePorts {
+		release()
 	}
 }
 
 // RemoveData removes the members' data folders. The cluster is closed.
 func (c *Cluster) RemoveData() (err error) {
-	for _, id := range c.ids {
-		err = errors.Join(err, os.RemoveAll(filepath.Join(c.cfg.Dir, id)))
+	for _, m := range c.Members() {
+		err = errors.Join(err, os.RemoveAll(m.Data))
 	}
 	return err
 }
@@ -326,9 +406,9 @@ func (c *Cluster) RemoveData() (err error) {
 // Logs returns the paths of the members' logs.
 func (c *Cluster) Logs() []string {
 	var out []string
-	for _, id := range c.ids {
-		if _, err := os.Stat(c.members[id].log); err == nil {
-			out = append(out, c.members[id].log)
+	for _, m := range c.Members() {
+		if _, err := os.Stat(m.Log); err == nil {
+			out = append(out, m.Log)
 		}
 	}
 	return out

@@ -1,5 +1,8 @@
-// Package cluster runs a cluster of real processes and injects faults. Without root it can kill and
-// pause members and disrupt their streams. With root it also injects packet and disk faults.
+// Package cluster is the process harness of all tests and benchmarks. A Cluster has Members, and each
+// start of a member is a Process. On Linux, no process outlives the program that started it.
+//
+// It also injects faults. Without root it can kill and pause members and disrupt their streams. With
+// root it also injects packet and disk faults.
 //
 // With root, each member has its own network and mount namespaces. A TUN device connects it to
 // package network, and package disk provides its data directory. Clients use one host device,
@@ -12,5 +15,5 @@
 // A forwarder simulates a partition by withholding data: dials succeed, but the Hello gets no
 // response. It simulates packet loss as retransmission delay. Client connections are unaffected.
 //
-// Start with cluster.go, then process.go, links.go, forward.go and root_linux.go.
+// Start with cluster.go, member.go and process.go. The faults are in links.go, forward.go and root_linux.go.
 package cluster

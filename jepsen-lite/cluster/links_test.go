@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"encoding/binary"
 	"io"
 	"net"
@@ -177,27 +176,4 @@ func TestStreamWithoutAHello(t *testing.T) {
 	send(t, c, "G\x00\x02ET") // a length, and what is no Hello
 	_, err = c.Read(make([]byte, 1))
 	require.Error(t, err)
-}
-
-func TestProcessThatEndsByItself(t *testing.T) {
-	dir := t.TempDir()
-	p := &process{id: "n1", binary: "/bin/sh", args: []string{"-c", "echo gone >&2; exit 3"}, log: dir + "/log", api: testports.Address(t), launch: Launch}
-	require.ErrorContains(t, p.start(context.Background()), "gone")
-	require.Len(t, p.diedAlone(), 1)
-	require.Contains(t, p.diedAlone()[0], "gone")
-	p.expectEnd(time.Now())
-	require.Len(t, p.diedAlone(), 1, "it was removed later, which excuses nothing")
-	p.expectEnd(time.Time{})
-	require.Empty(t, p.diedAlone(), "it was removed before")
-
-	ctx, cancel := context.WithCancel(context.Background())
-	p = &process{id: "n1", binary: "/bin/sh", args: []string{"-c", "sleep 100"}, log: dir + "/log", api: testports.Address(t), launch: Launch}
-	go cancel()
-	require.Error(t, p.start(ctx))
-	require.NoError(t, p.pause())
-	require.NoError(t, p.resume())
-	require.NoError(t, p.kill())
-	require.Empty(t, p.diedAlone(), "it was told to")
-	require.Error(t, p.pause())
-	require.NoError(t, p.kill(), "twice does no harm")
 }

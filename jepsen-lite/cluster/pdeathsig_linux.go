@@ -5,7 +5,11 @@ import (
 	"syscall"
 )
 
-// endWithParent has the kernel kill the process when this one is gone.
+// endWithParent has the kernel kill the process when this one is gone. A separate process group
+// leaves Ctrl-C for this process to handle.
 func endWithParent(cmd *exec.Cmd) {
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if cmd.SysProcAttr == nil {
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	}
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 }

@@ -2,91 +2,51 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
+	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 )
 
-// process is one member's process, from start to start.
-type process struct {
-	id, api, public, log, binary string
-	args, env                    []string
-	launch                       func(*exec.Cmd) error
-
-	mu     sync.Mutex
-	cmd    *exec.Cmd     // nil while it is down
-	exited chan struct{} // closed when cmd has ended
-	told   bool          // to end
-	may    bool          // end, as its disk is what it is
-	deaths []death
+// Process is one run of a program. Its methods are safe for concurrent use.
+type Process struct {
+	cmd       *exec.Cmd
+	log       string
+	logOffset int64 // where this run's output starts
+	exited    chan struct{}
 }
 
-// death is an end that nobody had told the process of.
-type death struct {
-	at   time.Time
-	text string
+// StartProcess launches cmd, and appends its output to the file log.
+func StartProcess(cmd *exec.Cmd, log string) (*Process, error) {
+	return startProcess(cmd, log, Launch, func(*Process) {})
 }
 
-// startTimeout bounds a start: a member checks all of its data first.
-const startTimeout = 30 * time.Second
-
-// start starts the process, where it is down, and returns when its API's port
-// takes connections.
-func (p *process) start(ctx context.Context) error {
-	p.mu.Lock()
-	if p.cmd != nil {
-		p.mu.Unlock()
-		return nil
-	}
-	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+// startProcess calls onExit before any method reports the exit.
+func startProcess(cmd *exec.Cmd, log string, launch func(*exec.Cmd) error, onExit func(*Process)) (*Process, error) {
+	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
-		p.mu.Unlock()
-		return err
+		return nil, err
 	}
-	defer log.Close() // the child has its own
-	cmd := exec.Command(p.binary, p.args...)
-	cmd.Env = append(os.Environ(), p.env...)
-	cmd.Stderr, cmd.Stdout = log, log
-	if err := p.launch(cmd); err != nil {
-		p.mu.Unlock()
-		return fmt.Errorf("member %s: %w", p.id, err)
+	defer out.Close() // the child has its own descriptor
+	p := &Process{cmd: cmd, log: log, exited: make(chan struct{})}
+	if p.logOffset, err = out.Seek(0, io.SeekEnd); err != nil {
+		return nil, err
 	}
-	exited := make(chan struct{})
-	p.cmd, p.exited, p.told = cmd, exited, false
-	p.mu.Unlock()
+	cmd.Stdout, cmd.Stderr = out, out
+	if err := launch(cmd); err != nil {
+		return nil, err
+	}
 	go func() {
-		err := cmd.Wait()
-		p.mu.Lock()
-		if !p.told && !p.may {
-			p.deaths = append(p.deaths, death{time.Now(), fmt.Sprintf("member %s exited unexpectedly (%v): %s", p.id, err, lastLine(p.log))})
-		}
-		p.cmd = nil
-		p.mu.Unlock()
-		close(exited)
+		_ = cmd.Wait() // the result is in cmd.ProcessState
+		onExit(p)
+		close(p.exited)
 	}()
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
-	defer cancel()
-	for {
-		c, err := (&net.Dialer{}).DialContext(ctx, "tcp", p.api)
-		if err == nil {
-			return c.Close()
-		}
-		select {
-		case <-exited:
-			return fmt.Errorf("member %s exited during startup: %s", p.id, lastLine(p.log))
-		case <-ctx.Done():
-			return fmt.Errorf("member %s: its API does not listen after %v", p.id, startTimeout)
-		case <-time.After(10 * time.Millisecond):
-		}
-	}
+	return p, nil
 }
 
 // Launch starts a process that ends with this one, however this one ends.
@@ -117,88 +77,98 @@ var launcher struct {
 	answers  chan error
 }
 
-// expectEnd says that the process may end by itself, or has since a time: it was
-// removed then.
-func (p *process) expectEnd(since time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.told = true
-	p.deaths = slices.DeleteFunc(p.deaths, func(d death) bool { return !d.at.Before(since) })
-}
+// PID returns the process ID.
+func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// mayEnd says whether the process may end by itself from now on.
-func (p *process) mayEnd(may bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.may = may
-}
-
-// joins has later starts join a cluster through its members' URLs, in place of
-// what is the last flag until then.
-func (p *process) joins(urls string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.args = append(p.args[:len(p.args)-2:len(p.args)-2], "--join", urls)
-}
-
-func (p *process) kill() error {
-	p.mu.Lock()
-	cmd, exited := p.cmd, p.exited
-	if cmd == nil {
-		p.mu.Unlock()
-		return nil
+// Running reports whether the process has not exited yet. It is false for nil.
+func (p *Process) Running() bool {
+	if p == nil {
+		return false
 	}
-	p.told = true
-	p.mu.Unlock()
-	if err := cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return err
+	select {
+	case <-p.exited:
+		return false
+	default:
+		return true
 	}
-	<-exited
-	return nil
 }
 
-// pid is the number of the process.
-func (p *process) pid() (int, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.cmd == nil {
-		return 0, fmt.Errorf("member %s is down", p.id)
-	}
-	return p.cmd.Process.Pid, nil
-}
-
-func (p *process) pause() error  { return p.signal(syscall.SIGSTOP) }
-func (p *process) resume() error { return p.signal(syscall.SIGCONT) }
-
-func (p *process) signal(s syscall.Signal) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.cmd == nil {
-		return fmt.Errorf("member %s is down", p.id)
+// Signal sends a signal. It fails if the process is not running.
+func (p *Process) Signal(s os.Signal) error {
+	if p == nil {
+		return os.ErrProcessDone
 	}
 	return p.cmd.Process.Signal(s)
 }
 
-func (p *process) diedAlone() []string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var out []string
-	for _, d := range p.deaths {
-		out = append(out, d.text)
+// Kill sends SIGKILL and waits for the exit. It does nothing for nil.
+func (p *Process) Kill() {
+	if p != nil {
+		_ = p.Signal(os.Kill) // it may have exited
+		<-p.exited
 	}
-	return out
 }
 
-// lastLine is what a process said last, or where a panic begins.
-func lastLine(path string) string {
+// Wait waits for the exit and returns the status, which is -1 after a fatal signal.
+func (p *Process) Wait(ctx context.Context) (status int, err error) {
+	select {
+	case <-p.exited:
+		return p.cmd.ProcessState.ExitCode(), nil
+	case <-ctx.Done():
+		return 0, fmt.Errorf("%s has not exited: %w", p.cmd.Path, ctx.Err())
+	}
+}
+
+// Stop sends a signal, and kills the process once ctx ends. It fails unless the exit status is 0.
+func (p *Process) Stop(ctx context.Context, s os.Signal) error {
+	_ = p.Signal(s) // it may have exited
+	defer context.AfterFunc(ctx, p.Kill)()
+	if <-p.exited; !p.cmd.ProcessState.Success() {
+		return fmt.Errorf("stopping %s: %v: %s", p.cmd.Path, p.cmd.ProcessState, p.LogTail())
+	}
+	return nil
+}
+
+const pollInterval = 10 * time.Millisecond
+
+// Await calls ready until it succeeds. It fails if the process exits or ctx ends first.
+func (p *Process) Await(ctx context.Context, ready func() error) error {
+	for {
+		running := p.Running() // read first, so that ready sees the final output
+		err := ready()
+		switch {
+		case err == nil:
+			return nil
+		case !running:
+			return fmt.Errorf("%w; %s has exited (%v): %s", err, p.cmd.Path, p.cmd.ProcessState, p.LogTail())
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w; %s: %s", ctx.Err(), err, p.log, p.LogTail())
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+// Output returns what this run, and any later one with the same log, has printed.
+func (p *Process) Output() string { return readLog(p.log, p.logOffset) }
+
+// LogTail returns the end of the output, or the start of a panic in it.
+func (p *Process) LogTail() string { return excerpt(p.Output(), 2000) }
+
+func readLog(path string, offset int64) string {
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return err.Error()
 	}
-	if i := strings.LastIndex(string(b), "\npanic: "); i >= 0 {
-		line, _, _ := strings.Cut(string(b[i+1:]), "\n")
-		return line
+	return string(b[min(int(offset), len(b)):])
+}
+
+var crash = regexp.MustCompile(`(?m)^(panic|fatal error): `)
+
+func excerpt(log string, maxBytes int) string {
+	if at := crash.FindStringIndex(log); at != nil {
+		log = log[:min(len(log), at[0]+maxBytes*3/4)]
 	}
-	lines := strings.Split(strings.TrimSpace(string(b)), "\n")
-	return lines[len(lines)-1]
+	return strings.TrimSpace(log[max(0, len(log)-maxBytes):])
 }

@@ -212,17 +212,17 @@ type volumes struct {
 
 // Keep is that of nemesis.Volumes.
 func (v *volumes) Keep(id string) error {
-	pid, err := v.c.members[id].pid()
+	pid, err := v.c.PID(id)
 	if err != nil {
 		return err
 	}
-	v.c.members[id].mayEnd(true)
+	v.c.Member(id).setDiskFaulty(true)
 	return v.r.disks[id].volume.Keep(pid)
 }
 
 // Finish is that of nemesis.Volumes.
 func (v *volumes) Finish(id string) error {
-	v.c.members[id].mayEnd(false)
+	v.c.Member(id).setDiskFaulty(false)
 	return v.r.disks[id].volume.Finish()
 }
 
@@ -234,7 +234,7 @@ type disks struct {
 
 // Fill is that of nemesis.Disks. A member may stop when it cannot write.
 func (d *disks) Fill(id string) error {
-	d.c.members[id].mayEnd(true)
+	d.c.Member(id).setDiskFaulty(true)
 	d.r.disks[id].Fill(true)
 	return nil
 }
@@ -242,18 +242,18 @@ func (d *disks) Fill(id string) error {
 // Free is that of nemesis.Disks.
 func (d *disks) Free(id string) error {
 	d.r.disks[id].Fill(false)
-	d.c.members[id].mayEnd(false)
+	d.c.Member(id).setDiskFaulty(false)
 	return nil
 }
 
 // Fail is that of nemesis.Disks.
 func (d *disks) Fail(id string, fails bool) error {
 	if fails {
-		d.c.members[id].mayEnd(true)
+		d.c.Member(id).setDiskFaulty(true)
 	}
 	d.r.disks[id].Fail(fails)
 	if !fails {
-		d.c.members[id].mayEnd(false)
+		d.c.Member(id).setDiskFaulty(false)
 	}
 	return nil
 }

@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -51,8 +50,6 @@ type subject struct {
 	adds, jobs int // acknowledged
 }
 
-var ports sync.Mutex
-
 // newWorld starts a cluster on loopback or, for faults of the network, in namespaces.
 func newWorld(t *testing.T, namespaces bool) *world {
 	w := &world{T: t, binary: os.Getenv("SDK_CHECK_BINARY"), urls: map[string]string{}}
@@ -70,14 +67,11 @@ func newWorld(t *testing.T, namespaces bool) *world {
 	w.ctx, cancel = context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
 
-	ports.Lock()
-	base, err := cluster.FreeBlock(19000, 19600)
-	if err == nil {
-		w.cluster, err = cluster.Open(w.ctx, cluster.Config{Binary: w.binary, Dir: w.dir, Nodes: 3, BasePort: base, Root: namespaces, TLS: true})
-	}
-	ports.Unlock()
+	var err error
+	w.cluster, err = cluster.Open(w.ctx, cluster.Config{Binary: w.binary, Dir: w.dir, Nodes: 3, Root: namespaces, TLS: true})
 	require.NoError(t, err)
-	t.Cleanup(func() { w.cluster.Close() })
+	t.Cleanup(w.cluster.Close)
+	w.cluster.LogOnFailure(t)
 
 	ca, err := os.ReadFile(w.path("certs/admin/ca.crt"))
 	require.NoError(t, err)
