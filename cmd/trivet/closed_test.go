@@ -111,8 +111,7 @@ func TestMembersStartWithCertificatesThatEnded(t *testing.T) {
 	replica := s.serve(2, "--role replica")
 	require.Equal(t, "v", s.must("get k --endpoints "+s.api(2)))
 	for _, p := range []*process{replica, voter} {
-		p.signal(syscall.SIGKILL)
-		p.ended()
+		p.Kill()
 	}
 	s.age("certs/n1", "certs/n1")
 	s.age("certs/n2", "certs/n1")
@@ -121,8 +120,8 @@ func TestMembersStartWithCertificatesThatEnded(t *testing.T) {
 	s.refuses("get k --endpoints "+s.api(2), "the member's certificate expired")
 	s.serve(1, "")
 	require.NoError(t, replica.await("a new certificate is in use"))
-	require.Contains(t, replica.output(), "clients cannot connect until")
-	require.NotContains(t, replica.output(), "has no ca.key")
+	require.Contains(t, replica.Output(), "clients cannot connect until")
+	require.NotContains(t, replica.Output(), "has no ca.key")
 	for n := 1; n <= 2; n++ {
 		require.Equal(t, "v", s.must("get k --endpoints "+s.api(n)))
 	}
@@ -188,12 +187,11 @@ func TestCallersShowCertificates(t *testing.T) {
 	joined := s.serve(2, shown)
 	require.Equal(t, "v", s.must("get k --endpoints "+s.api(2)))
 
-	joined.signal(syscall.SIGKILL)
-	joined.ended()
+	joined.Kill()
 	require.NoError(t, os.Remove(s.path("certs/n2/ca.key")))
 	joined = s.serve(2, "--client-cert gone --client-key gone")
 	require.Equal(t, "v", s.must("get k --endpoints "+s.api(2)))
-	require.NoError(t, poll(func() bool { return strings.Contains(joined.output(), "has no ca.key") }))
+	require.NoError(t, poll(func() bool { return strings.Contains(joined.Output(), "has no ca.key") }))
 }
 
 // A command that runs for long shows the certificate that its files have now.
@@ -253,9 +251,8 @@ func TestSecretsStayWithTheirOwners(t *testing.T) {
 	_, err = io.Copy(&seen, resp.Body)
 	require.NoError(t, err)
 	for _, p := range members {
-		p.signal(syscall.SIGKILL)
-		p.ended()
-		seen.WriteString(p.output())
+		p.Kill()
+		seen.WriteString(p.Output())
 	}
 	told := seen.Len()
 	require.NoError(t, filepath.WalkDir(s.path("data"), func(path string, entry fs.DirEntry, err error) error {

@@ -20,8 +20,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
-	"trivet/cmd/trivet/internal/connect"
-	"trivet/internal/certs"
 	"trivet/store"
 )
 
@@ -31,13 +29,13 @@ import (
 func TestClosingAClusterThatRuns(t *testing.T) {
 	for _, order := range []string{"leader-last", "leader-first"} {
 		t.Run(order, func(t *testing.T) {
-			c := newBenchCluster(t)
+			c := newTestCluster(t)
 			c.program = os.Getenv("BINARY_OLD")
 			c.startAll()
 			admin, roots := c.makeCerts(t)
 			if c.program != "" {
 				c.program = os.Getenv("BINARY_NEW")
-				load := startRollingLoad(t, client.Config{Endpoints: c.urls()})
+				load := startRollingLoad(t, client.Config{Endpoints: c.URLs()})
 				c.closeTooEarly(t, load, nextToRestart([]int{0, 1, 2}, c.leader(), order))
 				c.restartEach(t, load, order, func(int, []int) {})
 				load.stop(t)
@@ -50,64 +48,52 @@ func TestClosingAClusterThatRuns(t *testing.T) {
 
 			token := filepath.Join(admin, "token")
 			c.command(t, token, "token", "reset", "--data", c.data(0))
-			own := filepath.Join(c.dir, "load.token")
+			own := filepath.Join(c.Dir(), "load.token")
 			c.command(t, own, "token", "create", "load", "--write", "", "--lock", "",
-				"--certs", admin, "--endpoints", strings.Join(c.urls(), ","))
-			c.close(t, order, roots, token, own)
+				"--certs", admin, "--endpoints", strings.Join(c.URLs(), ","))
+			c.close(t, order, roots, own)
 		})
 	}
 }
 
 // closeTooEarly starts a member of the new version with certificates while the others are of the earlier one.
 // It serves nobody, and says why; callers go to the others. Then it is started again as an open one.
-func (c *benchCluster) closeTooEarly(t *testing.T, load *rollingLoad, i int) {
+func (c *testCluster) closeTooEarly(t *testing.T, load *rollingLoad, i int) {
 	t.Helper()
-	c.certs = filepath.Join(c.dir, "certs")
-	c.stop(t, i)
+	c.certs = filepath.Join(c.Dir(), "certs")
+	c.stop(i)
 	c.start(i)
 	require.NoError(t, poll(func() bool {
-		resp, err := c.caller.Get(c.url(i) + "/readyz")
-		if err != nil {
-			return false
-		}
-		defer resp.Body.Close()
-		body, err := io.ReadAll(resp.Body)
-		return err == nil && strings.Contains(string(body), "secured too early")
+		body, _ := c.nodes[i].Get(t.Context(), "/readyz") // not ready
+		return strings.Contains(string(body), "secured too early")
 	}))
 	load.enough(t, 500)
 	c.certs = ""
-	c.stop(t, i)
+	c.stop(i)
 	c.start(i)
 	c.await(i)
 	load.enough(t, 500)
 }
 
 // makeCerts makes the members' certificates, and returns the folder for callers and how they check members.
-func (c *benchCluster) makeCerts(t *testing.T) (admin string, roots *tls.Config) {
+func (c *testCluster) makeCerts(t *testing.T) (admin string, roots *tls.Config) {
 	t.Helper()
-	folder := filepath.Join(c.dir, "certs")
+	folder := filepath.Join(c.Dir(), "certs")
 	args := []string{"cert", "init", "--dir", folder}
 	for i := range c.nodes {
-		args = append(args, fmt.Sprintf("n%d=127.0.0.1:%d", i+1, c.ports+i))
+		args = append(args, c.nodes[i].ID+"="+c.nodes[i].API)
 	}
 	c.command(t, os.DevNull, args...)
-	admin = filepath.Join(folder, "admin")
-	pool, err := certs.ReadPool(filepath.Join(admin, "ca.crt"))
+	roots, _, err := c.Credentials()
 	require.NoError(t, err)
-	roots = &tls.Config{RootCAs: pool}
-	c.caller = &http.Client{Transport: &http.Transport{TLSClientConfig: roots}}
-	return admin, roots
+	return c.AdminDir, roots
 }
 
-// close closes one member after the other, under load of callers with a token of their own. Both tokens are
-// files.
-func (c *benchCluster) close(t *testing.T, order string, roots *tls.Config, adminToken, own string) {
+// close closes one member after the other, under load of callers with the token in the file own.
+func (c *testCluster) close(t *testing.T, order string, roots *tls.Config, own string) {
 	t.Helper()
-	c.certs = filepath.Join(c.dir, "certs")
-	admin, err := connect.ReadTokenFile(adminToken)
-	require.NoError(t, err)
-	c.caller = &http.Client{Transport: &withToken{&http.Transport{TLSClientConfig: roots}, admin}}
-	cfg := client.Config{Endpoints: c.urls(), TLS: roots, TokenFile: own}
+	c.certs = filepath.Join(c.Dir(), "certs")
+	cfg := client.Config{Endpoints: c.URLs(), TLS: roots, TokenFile: own}
 	load := startClosingLoad(t, cfg)
 	load.enough(t, 500)
 	c.restartEach(t, load.rollingLoad, order, func(int, []int) {})
@@ -119,7 +105,7 @@ func (c *benchCluster) close(t *testing.T, order string, roots *tls.Config, admi
 }
 
 // command runs a trivet whose output goes to a file, as in a shell.
-func (c *benchCluster) command(t *testing.T, file string, args ...string) {
+func (c *testCluster) command(t *testing.T, file string, args ...string) {
 	t.Helper()
 	out, err := os.Create(file)
 	require.NoError(t, err)
@@ -129,18 +115,6 @@ func (c *benchCluster) command(t *testing.T, file string, args ...string) {
 	cmd.Stdout, cmd.Stderr = out, &problems
 	require.NoError(t, cmd.Run(), "trivet %s: %s", strings.Join(args, " "), &problems)
 	require.Empty(t, problems.String())
-}
-
-// withToken sends a token with each request.
-type withToken struct {
-	*http.Transport
-	token string
-}
-
-func (w *withToken) RoundTrip(r *http.Request) (*http.Response, error) {
-	r = r.Clone(r.Context())
-	r.Header.Set("Authorization", "Bearer "+w.token)
-	return w.Transport.RoundTrip(r)
 }
 
 // closingLoad is a rollingLoad with what else callers do: writes in a session, gets, transactions, a watch, a
@@ -257,13 +231,13 @@ func (l *closingLoad) finish(t *testing.T) {
 
 // refusesStrangers asserts what a closed cluster answers to callers without TLS or a token, and that a member
 // without its certificates is not let in by the others.
-func (c *benchCluster) refusesStrangers(t *testing.T, roots *tls.Config) {
+func (c *testCluster) refusesStrangers(t *testing.T, roots *tls.Config) {
 	t.Helper()
 	stranger := &http.Client{Transport: &http.Transport{TLSClientConfig: roots}}
 	defer stranger.CloseIdleConnections()
 	for i := range c.nodes {
 		for scheme, want := range map[string]string{"https": "unauthenticated", "http": "https_required"} {
-			resp, err := stranger.Get(fmt.Sprintf("%s://127.0.0.1:%d/v1/kv/x", scheme, c.ports+i))
+			resp, err := stranger.Get(scheme + "://" + c.nodes[i].API + "/v1/kv/x")
 			require.NoError(t, err)
 			body, err := io.ReadAll(resp.Body)
 			resp.Body.Close()
@@ -274,8 +248,8 @@ func (c *benchCluster) refusesStrangers(t *testing.T, roots *tls.Config) {
 		}
 	}
 
-	c.stop(t, 0)
+	c.stop(0)
 	c.certs = ""
 	c.start(0)
-	require.NoError(t, c.nodes[0].await(`start it with --certs|start n1 with --certs`))
+	require.NoError(t, c.process(0).await(`start it with --certs|start n1 with --certs`))
 }

@@ -89,7 +89,7 @@ func TestNoAcknowledgedWriteIsLost(t *testing.T) {
 	<-enough
 	began := time.Now()
 	require.NoError(t, syscall.Kill(dev.nodePID(t, killed), syscall.SIGKILL))
-	require.NoError(t, dev.awaitAll(`^`+killed+`  exited \(signal: killed\)`, `^n\d  is the leader now$`))
+	require.NoError(t, dev.await(`^`+killed+`  exited \(signal: killed\)`, `^n\d  is the leader now$`))
 	t.Logf("a new leader was reported %v after the kill of the old one", time.Since(began).Round(time.Millisecond))
 	wg.Wait()
 	require.NoError(t, ctx.Err())
@@ -116,7 +116,7 @@ func TestNoAcknowledgedWriteIsLost(t *testing.T) {
 		check(id)
 	}
 
-	dev.signal(syscall.SIGKILL) // and its nodes with it
+	dev.Signal(syscall.SIGKILL) // and its nodes with it
 	_, err = dev.ended()
 	require.NoError(t, err)
 	for _, id := range survivors {
@@ -126,10 +126,10 @@ func TestNoAcknowledgedWriteIsLost(t *testing.T) {
 	for _, id := range []string{"n1", "n2", "n3"} {
 		check(id)
 	}
-	dev.signal(syscall.SIGTERM)
+	dev.Signal(syscall.SIGTERM)
 	status, err := dev.ended()
 	require.NoError(t, err)
-	require.Zero(t, status, dev.output())
+	require.Zero(t, status, dev.Output())
 }
 
 // openAt returns a client that keeps to the given nodes.

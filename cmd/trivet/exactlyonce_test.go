@@ -72,11 +72,11 @@ func TestPlainWritesAreAppliedOnce(t *testing.T) {
 		if leader = dev.leader(); leader == through {
 			break
 		}
-		elections := func() int { return strings.Count(dev.output(), "is the leader now") } // the restarted member may win
+		elections := func() int { return strings.Count(dev.Output(), "is the leader now") } // the restarted member may win
 		held := elections()
 		require.NoError(t, syscall.Kill(dev.nodePID(t, leader), syscall.SIGKILL))
 		err := poll(func() bool { return elections() > held || t.Failed() })
-		require.NoError(t, err, dev.output())
+		require.NoError(t, err, dev.Output())
 		t.Logf("killed %s; %s leads", leader, dev.leader())
 	}
 	before := added.Load()

@@ -2,22 +2,16 @@ package main
 
 import (
 	"bytes"
-	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
-
-	"trivet/internal/testports"
 )
 
 // How long nobody's write is acknowledged when something happens to the leader:
@@ -41,7 +35,7 @@ import (
 func BenchmarkFailover(b *testing.B) {
 	for _, how := range []string{"kill", "stop", "term"} {
 		b.Run(how, func(b *testing.B) {
-			c := startBenchCluster(b)
+			c := startTestCluster(b)
 			var gaps, usual []time.Duration
 			failed := int64(0)
 			b.ResetTimer()
@@ -67,134 +61,6 @@ func BenchmarkFailover(b *testing.B) {
 
 const benchWriters = 16
 
-// benchCluster is three nodes, each a process.
-type benchCluster struct {
-	b     testing.TB
-	dir   string
-	ports int
-	nodes [3]*process
-	args  []string // more flags of serve
-	// program is what is started from now on; empty: this one.
-	program string
-	// certs has the members' folders of certificates: nodes that are started from now on get theirs, and are
-	// closed. Empty: they are open.
-	certs  string
-	closed [3]bool
-	// caller sends the requests of the methods below.
-	caller *http.Client
-}
-
-func startBenchCluster(b testing.TB) *benchCluster {
-	c := newBenchCluster(b)
-	c.startAll()
-	return c
-}
-
-// newBenchCluster returns one whose nodes are still to be started.
-func newBenchCluster(b testing.TB, args ...string) *benchCluster {
-	c := &benchCluster{b: b, dir: b.TempDir(), ports: testports.Block(b), args: args, caller: http.DefaultClient}
-	b.Cleanup(func() {
-		for _, p := range c.nodes {
-			if p != nil {
-				p.signal(syscall.SIGCONT)
-				p.signal(syscall.SIGKILL)
-				p.ended()
-			}
-		}
-		http.DefaultClient.CloseIdleConnections()
-		c.caller.CloseIdleConnections()
-	})
-	return c
-}
-
-func (c *benchCluster) startAll() {
-	for i := range c.nodes {
-		c.start(i)
-	}
-	for i := range c.nodes {
-		c.await(i)
-	}
-}
-
-// urls are those of all nodes but the given ones.
-func (c *benchCluster) urls(not ...int) []string {
-	var urls []string
-	for i := range c.nodes {
-		if !slices.Contains(not, i) {
-			urls = append(urls, c.url(i))
-		}
-	}
-	return urls
-}
-
-// data is a node's data folder.
-func (c *benchCluster) data(i int) string { return filepath.Join(c.dir, fmt.Sprintf("n%d", i+1)) }
-
-func (c *benchCluster) url(i int) string {
-	scheme := "http"
-	if c.closed[i] {
-		scheme = "https"
-	}
-	return fmt.Sprintf("%s://127.0.0.1:%d", scheme, c.ports+i)
-}
-
-// start starts a node that is down.
-func (c *benchCluster) start(i int) {
-	var peers []string
-	for k := range c.nodes {
-		peers = append(peers, fmt.Sprintf("n%d=127.0.0.1:%d", k+1, c.ports+10+k))
-	}
-	id := fmt.Sprintf("n%d", i+1)
-	args := append([]string{"serve", "--id", id, "--data", c.data(i),
-		"--api", fmt.Sprintf("127.0.0.1:%d", c.ports+i), "--peer", fmt.Sprintf("127.0.0.1:%d", c.ports+10+i),
-		"--initial-cluster", strings.Join(peers, ","), "--log-level", cmp.Or(os.Getenv("TRIVET_LOG_LEVEL"), "warn")}, c.args...)
-	if c.closed[i] = c.certs != ""; c.closed[i] {
-		args = append(args, "--certs", filepath.Join(c.certs, id))
-	}
-	if c.program == "" {
-		c.nodes[i] = startProcess(c.b, c.dir, os.Environ(), args...)
-	} else {
-		c.nodes[i] = startProgram(c.b, c.program, c.dir, os.Environ(), args...)
-	}
-}
-
-// await waits until a node serves and has caught up.
-func (c *benchCluster) await(i int) {
-	if err := poll(func() bool {
-		resp, err := c.caller.Get(c.url(i) + "/readyz?max_lag=10")
-		if err != nil {
-			return false
-		}
-		resp.Body.Close()
-		return resp.StatusCode == http.StatusOK
-	}); err != nil {
-		c.b.Fatalf("node %d: %v\n%s", i+1, err, c.nodes[i].output())
-	}
-}
-
-// leader returns the node that says that it leads; it waits until one does.
-func (c *benchCluster) leader() (leader int) {
-	if err := poll(func() bool {
-		for i := range c.nodes {
-			resp, err := c.caller.Get(c.url(i) + "/v1/status")
-			if err != nil {
-				continue
-			}
-			var status struct{ Role string }
-			err = json.NewDecoder(resp.Body).Decode(&status)
-			resp.Body.Close()
-			if err == nil && status.Role == "leader" {
-				leader = i
-				return true
-			}
-		}
-		return false
-	}); err != nil {
-		c.b.Fatalf("no leader: %v", err)
-	}
-	return leader
-}
-
 // benchRun is what came of a run.
 type benchRun struct {
 	gap, usual    time.Duration
@@ -202,7 +68,7 @@ type benchRun struct {
 }
 
 // run does something to the leader.
-func (c *benchCluster) run(how string) (r benchRun) {
+func (c *testCluster) run(how string) (r benchRun) {
 	victim := c.leader()
 	var urls []string
 	for i := range c.nodes {
@@ -237,7 +103,7 @@ func (c *benchCluster) run(how string) (r benchRun) {
 				switch {
 				case err != nil || resp.StatusCode/100 != 2:
 					if bad.Add(1) == 1 {
-						c.b.Logf("%s: %v %v", how, resp, err)
+						c.tb.Logf("%s: %v %v", how, resp, err)
 					}
 					time.Sleep(time.Millisecond)
 					at++
@@ -254,16 +120,16 @@ func (c *benchCluster) run(how string) (r benchRun) {
 	enough := func(n int64) {
 		target := good.Load() + n
 		if err := poll(func() bool { return good.Load() > target }); err != nil {
-			c.b.Fatalf("writes do not go through: %v", err)
+			c.tb.Fatalf("writes do not go through: %v", err)
 		}
 	}
 	enough(500)
 	began := time.Now()
-	c.nodes[victim].signal(map[string]syscall.Signal{"kill": syscall.SIGKILL, "stop": syscall.SIGSTOP, "term": syscall.SIGTERM}[how])
+	c.process(victim).Signal(map[string]syscall.Signal{"kill": syscall.SIGKILL, "stop": syscall.SIGSTOP, "term": syscall.SIGTERM}[how])
 	over := began.Add(100 * time.Millisecond)
 	if how != "stop" {
-		if status, err := c.nodes[victim].ended(); err != nil || (how == "term" && status != 0) {
-			c.b.Errorf("ended with %d, %v:\n%s", status, err, c.nodes[victim].output())
+		if status, err := c.process(victim).ended(); err != nil || (how == "term" && status != 0) {
+			c.tb.Errorf("ended with %d, %v:\n%s", status, err, c.process(victim).Output())
 		}
 		if how == "term" {
 			over = time.Now()
@@ -273,7 +139,7 @@ func (c *benchCluster) run(how string) (r benchRun) {
 	close(done)
 	wg.Wait()
 	if how == "stop" {
-		c.nodes[victim].signal(syscall.SIGCONT)
+		c.process(victim).Signal(syscall.SIGCONT)
 	} else {
 		c.start(victim)
 	}
@@ -292,8 +158,8 @@ func (c *benchCluster) run(how string) (r benchRun) {
 	r.acked, r.failed = int64(len(all)), bad.Load()
 	if os.Getenv("TRIVET_LOG_LEVEL") != "" { // where did the time go?
 		fmt.Fprintf(os.Stderr, "%s at %s: %+v\n", how, began.UTC().Format("05.000"), r)
-		for _, p := range c.nodes {
-			fmt.Fprintln(os.Stderr, p.output())
+		for _, m := range c.nodes {
+			fmt.Fprintln(os.Stderr, m.Process().Output())
 		}
 	}
 	return r

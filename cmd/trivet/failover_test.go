@@ -15,7 +15,7 @@ import (
 // A leader that is told to stop fails no request, neither of those sent to it
 // nor of those sent elsewhere, as long as callers leave when they are told to.
 func TestStopOfTheLeaderFailsNoRequest(t *testing.T) {
-	c := startBenchCluster(t)
+	c := startTestCluster(t)
 	for range 2 {
 		r := c.run("term")
 		require.Zero(t, r.failed, "requests that were not acknowledged")
@@ -27,7 +27,7 @@ func TestStopOfTheLeaderFailsNoRequest(t *testing.T) {
 // with a read in front of it, which was sent after another leader had been
 // written to: it answers with what was written, or not at all.
 func TestStoppedLeaderAnswersWithNothingOld(t *testing.T) {
-	c := startBenchCluster(t)
+	c := startTestCluster(t)
 	put := func(i int, value string) {
 		t.Helper()
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, c.url(i)+"/v1/kv/k", strings.NewReader(value))
@@ -42,7 +42,7 @@ func TestStoppedLeaderAnswersWithNothingOld(t *testing.T) {
 	for round := range 2 {
 		old := c.leader()
 		put(old, "old")
-		c.nodes[old].signal(syscall.SIGSTOP)
+		c.process(old).Signal(syscall.SIGSTOP)
 		put((old+1)%3, "new") // waits for the next leader
 		// Its kernel takes the connections and what comes on them.
 		var reads [8]net.Conn
@@ -54,7 +54,7 @@ func TestStoppedLeaderAnswersWithNothingOld(t *testing.T) {
 			require.NoError(t, err)
 			reads[i] = conn
 		}
-		c.nodes[old].signal(syscall.SIGCONT)
+		c.process(old).Signal(syscall.SIGCONT)
 		for _, conn := range reads {
 			resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 			require.NoError(t, err)

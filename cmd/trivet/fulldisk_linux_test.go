@@ -18,7 +18,7 @@ import (
 // smallDisk gives a node a data folder on a file system of its own, of a size as
 // tmpfs takes it, and returns a function that gives it another size. It skips the
 // test where that is not allowed: it takes root.
-func (c *benchCluster) smallDisk(t *testing.T, i int, size string) (resize func(size string)) {
+func (c *testCluster) smallDisk(t *testing.T, i int, size string) (resize func(size string)) {
 	t.Helper()
 	dir := c.data(i)
 	require.NoError(t, os.Mkdir(dir, 0o700))
@@ -26,7 +26,7 @@ func (c *benchCluster) smallDisk(t *testing.T, i int, size string) (resize func(
 		t.Skipf("a small file system cannot be mounted here: %v", err)
 	}
 	// Before the folder is removed, and after the nodes have ended.
-	c.b.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
+	c.tb.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
 	return func(size string) {
 		require.NoError(t, syscall.Mount("trivet-test", dir, "tmpfs", syscall.MS_REMOUNT, "mode=0700,size="+size))
 	}
@@ -67,25 +67,15 @@ func (a *acked) check(t *testing.T, c *client.Client) {
 	}
 }
 
-// hasEnded says whether a node's process has.
-func (c *benchCluster) hasEnded(i int) bool {
-	select {
-	case <-c.nodes[i].exited:
-		return true
-	default:
-		return false
-	}
-}
-
 // wasFull checks how a node ended whose disk is full: with one line at the end
 // that names the file and the reason.
-func (c *benchCluster) wasFull(t *testing.T, i int) {
+func (c *testCluster) wasFull(t *testing.T, i int) {
 	t.Helper()
-	status, err := c.nodes[i].ended()
+	status, err := c.process(i).ended()
 	require.NoError(t, err)
-	require.Equal(t, 1, status, c.nodes[i].output())
+	require.Equal(t, 1, status, c.process(i).Output())
 	require.Regexp(t, `(?m)^trivet: member n`+strconv.Itoa(i+1)+` took itself out of service: .*`+c.data(i)+`/raft/.*: no space left on device$`,
-		c.nodes[i].output())
+		c.process(i).Output())
 }
 
 // The leader's disk is full: it says so and ends, the others go on, and lose
@@ -93,12 +83,12 @@ func (c *benchCluster) wasFull(t *testing.T, i int) {
 func TestFullDiskOfTheLeader(t *testing.T) {
 	for _, kind := range []struct{ store, size string }{{"wal", "65m"}, {"boltdb", "4m"}} {
 		t.Run(kind.store, func(t *testing.T) {
-			c := newBenchCluster(t, "--log-store", kind.store)
+			c := newTestCluster(t, "--log-store", kind.store)
 			resize := c.smallDisk(t, 0, kind.size)
 			c.startAll()
 			ctx, cancel := context.WithTimeout(t.Context(), deadline)
 			defer cancel()
-			others := openAt(t, c.urls(0)...)
+			others := openAt(t, c.URLs(c.nodes[0])...)
 			if c.leader() != 0 {
 				_, err := others.TransferLeadership(ctx, "n1")
 				require.NoError(t, err)
@@ -107,7 +97,7 @@ func TestFullDiskOfTheLeader(t *testing.T) {
 
 			// raft-wal has made room for its first 64 MiB.
 			writes := acked{bytes: 1 << 20}
-			for !c.hasEnded(0) && len(writes.keys) < 100 {
+			for c.nodes[0].Running() && len(writes.keys) < 100 {
 				require.NoError(t, writes.write(t, others, deadline), "a node that stays up finds out")
 			}
 			c.wasFull(t, 0)
@@ -121,7 +111,7 @@ func TestFullDiskOfTheLeader(t *testing.T) {
 			// As a supervisor would, with the disk as it is: it ends again, sooner
 			// or later, and harms nobody.
 			c.start(0)
-			for !c.hasEnded(0) && len(writes.keys) < 120 {
+			for c.nodes[0].Running() && len(writes.keys) < 120 {
 				require.NoError(t, writes.write(t, others, deadline))
 			}
 			c.wasFull(t, 0)
@@ -140,17 +130,17 @@ func TestFullDiskOfTheLeader(t *testing.T) {
 // lost. With space and another start of those that ended, the cluster takes
 // writes again.
 func TestFullDisksOfAll(t *testing.T) {
-	c := newBenchCluster(t, "--log-store", "boltdb")
+	c := newTestCluster(t, "--log-store", "boltdb")
 	var resize [3]func(string)
 	for i := range resize {
 		resize[i] = c.smallDisk(t, i, "4m")
 	}
 	c.startAll()
-	all := openAt(t, c.urls()...)
+	all := openAt(t, c.URLs()...)
 	writes := acked{bytes: 64 << 10}
 	ended := func() (n int) {
 		for i := range c.nodes {
-			if c.hasEnded(i) {
+			if !c.nodes[i].Running() {
 				n++
 			}
 		}
@@ -165,7 +155,7 @@ func TestFullDisksOfAll(t *testing.T) {
 	require.Error(t, writes.write(t, all, time.Second))
 	for i := range c.nodes {
 		resize[i]("1g")
-		if c.hasEnded(i) {
+		if !c.nodes[i].Running() {
 			c.wasFull(t, i)
 			c.start(i)
 		}

@@ -5,48 +5,36 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"trivet/internal/testports"
 )
 
 // Everything that a node says goes through its log, what its libraries have to
 // say too: raft, raft-wal, bolt, go-metrics and net/http. Nothing is written to the
 // standard streams beside it.
 func TestEveryLineIsALogLine(t *testing.T) {
-	dir, port := t.TempDir(), testports.Block(t)
-	peer := func(i int) string { return "127.0.0.1:" + strconv.Itoa(port+10+i) }
-	cluster := fmt.Sprintf("n1=%s,n2=%s,n3=%s", peer(0), peer(1), peer(2))
+	c := newTestCluster(t)
 	start := func(i int, store string) *process {
-		p := startProcess(t, dir, os.Environ(), "serve", "--id", fmt.Sprint("n", i+1), "--data", fmt.Sprint("d", i+1),
-			"--api", "127.0.0.1:"+strconv.Itoa(port+i), "--peer", peer(i), "--initial-cluster", cluster, "--log-store", store,
-			"--snapshot-bytes", "16KiB", "--log-format", "json", "--log-level", "debug")
-		t.Cleanup(func() {
-			p.signal(syscall.SIGKILL)
-			p.ended()
-		})
+		c.args = []string{"--log-store", store, "--snapshot-bytes", "16KiB", "--log-format", "json", "--log-level", "debug"}
+		c.start(i)
+		p := c.process(i)
 		require.NoError(t, p.await(`"msg":"listening"`))
 		return p
 	}
 	n1, n2, n3 := start(0, "wal"), start(1, "boltdb"), start(2, "wal")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*deadline)
 	defer cancel()
-	url := "http://127.0.0.1:" + strconv.Itoa(port)
+	url := c.url(0)
 	require.NoError(t, put(ctx, t, url, "k", "v"))
 	// n3 is gone from here on, so that there is something to complain of.
-	n3.signal(syscall.SIGKILL)
-	n3.ended()
+	n3.Kill()
 	for i := range 50 {
 		require.NoError(t, put(ctx, t, url, fmt.Sprint("k", i), strings.Repeat("v", 2000)))
 	}
-	n2.signal(syscall.SIGKILL)
-	n2.ended()
+	n2.Kill()
 	require.Error(t, put(ctx, t, url+"/nowhere", "k", "v"))
 	n2 = start(1, "boltdb")
 	require.NoError(t, put(ctx, t, url, "k", "v"))
@@ -55,12 +43,12 @@ func TestEveryLineIsALogLine(t *testing.T) {
 		require.NoError(t, put(ctx, t, url, fmt.Sprint("k", i), strings.Repeat("v", 2000)))
 	}
 	for _, p := range []*process{n1, n2} {
-		p.signal(syscall.SIGTERM)
+		p.Signal(syscall.SIGTERM)
 	}
 	for _, p := range []*process{n1, n2} {
 		p.ended()
 		lines := 0
-		for s := bufio.NewScanner(strings.NewReader(p.output())); s.Scan(); lines++ {
+		for s := bufio.NewScanner(strings.NewReader(p.Output())); s.Scan(); lines++ {
 			var line struct{ Time, Level, Msg, Node string }
 			require.NoError(t, json.Unmarshal(s.Bytes(), &line), "%s", s.Text())
 			for name, value := range map[string]string{"time": line.Time, "level": line.Level, "msg": line.Msg, "node": line.Node} {
@@ -69,6 +57,6 @@ func TestEveryLineIsALogLine(t *testing.T) {
 			}
 		}
 		require.Greater(t, lines, 10)
-		require.Contains(t, p.output(), `"part":"raft"`)
+		require.Contains(t, p.Output(), `"part":"raft"`)
 	}
 }

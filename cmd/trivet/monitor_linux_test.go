@@ -20,6 +20,7 @@ import (
 	"trivet/cmd/trivet/internal/hosttune"
 	"trivet/cmd/trivet/internal/proc"
 	"trivet/internal/testports"
+	"trivet/jepsen-lite/cluster"
 )
 
 // slackHelper makes the test's binary start as a node does, and print the signal that it
@@ -76,10 +77,7 @@ func slackOf(t *testing.T, how string) (pid int, lines []string) {
 		Path: path, Args: []string{path, "an", "argument"}, Stdout: out, SysProcAttr: proc.ChildAttr(),
 		Env: append(os.Environ(), slackHelper+"="+how),
 	}
-	startMu.Lock()
-	err = starter().Start(cmd)
-	startMu.Unlock()
-	require.NoError(t, err)
+	require.NoError(t, cluster.Launch(cmd))
 	require.NoError(t, cmd.Wait())
 	return cmd.Process.Pid, strings.Split(strings.TrimSpace(out.String()), "\n")
 }

@@ -73,7 +73,7 @@ func TestSystemdIsTold(t *testing.T) {
 	for range 2 { // n1 and n2 may be ready at once
 		s.await("STATUS=ready")
 	}
-	n1.signal(syscall.SIGTERM)
+	n1.Signal(syscall.SIGTERM)
 	s.await("STOPPING=1")
 	status, err := n1.ended()
 	require.NoError(t, err)

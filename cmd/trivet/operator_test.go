@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -38,12 +39,11 @@ func TestOperatorActions(t *testing.T) {
 	require.NoError(t, err)
 	rounds, err := strconv.Atoi(cmp.Or(os.Getenv("ROUNDS"), "1"))
 	require.NoError(t, err)
-	o := &operator{benchCluster: newBenchCluster(t), t: t, rnd: rand.New(rand.NewPCG(seed, 0))}
+	o := &operator{testCluster: newTestCluster(t), t: t, archiver: &process{}, rnd: rand.New(rand.NewPCG(seed, 0))}
 	// All members have one command line, with the initial cluster that is easiest to duplicate.
-	o.args = []string{"--initial-cluster", o.peer(0), "--join", strings.Join(o.urls(), ",")}
-	t.Cleanup(o.logOnFailure)
+	o.args = []string{"--initial-cluster", o.peer(0), "--join", strings.Join(o.URLs(), ",")}
 	o.growFrom(0)
-	o.load = startOperatorLoad(t, o.urls())
+	o.load = startOperatorLoad(t, o.URLs())
 	o.seedData()
 	o.startArchiver()
 	o.check()
@@ -80,7 +80,7 @@ func TestOperatorActions(t *testing.T) {
 }
 
 type operator struct {
-	*benchCluster
+	*testCluster
 	t        *testing.T
 	rnd      *rand.Rand
 	load     *operatorLoad
@@ -97,20 +97,21 @@ type operatorBackup struct {
 	at   checkpoint
 }
 
-func (o *operator) peer(i int) string       { return fmt.Sprintf("n%d=127.0.0.1:%d", i+1, o.ports+10+i) }
+func (o *operator) peer(i int) string       { return o.nodes[i].ID + "=" + o.nodes[i].Peer }
 func (o *operator) cluster() string         { return o.clusters[len(o.clusters)-1] }
-func (o *operator) path(name string) string { return filepath.Join(o.dir, name) }
+func (o *operator) path(name string) string { return filepath.Join(o.Dir(), name) }
 
 func (o *operator) env() []string {
-	return append(os.Environ(), "TRIVET_ENDPOINTS="+strings.Join(o.urls(), ","))
+	return append(os.Environ(), "TRIVET_ENDPOINTS="+strings.Join(o.URLs(), ","))
 }
 
 func (o *operator) try(args ...string) (status int, output string) {
 	o.t.Helper()
-	p := startProcess(o.t, o.dir, o.env(), args...)
-	status, err := p.ended()
-	require.NoError(o.t, err, "%v: %s", args, p.output())
-	return status, p.output()
+	cmd := exec.CommandContext(o.bounded(), "trivet", args...)
+	cmd.Dir, cmd.Env = o.Dir(), o.env()
+	out, err := cmd.CombinedOutput()
+	require.NotEqual(o.t, -1, cmd.ProcessState.ExitCode(), "%v: %v: %s", args, err, out)
+	return cmd.ProcessState.ExitCode(), string(out)
 }
 
 func (o *operator) must(args ...string) {
@@ -119,21 +120,9 @@ func (o *operator) must(args ...string) {
 	require.Zero(o.t, status, "%v: %s", args, output)
 }
 
-func (o *operator) kill(processes ...*process) {
-	for _, p := range processes {
-		if p != nil {
-			p.signal(syscall.SIGKILL)
-			<-p.exited
-		}
-	}
-}
-
-func (o *operator) logOnFailure() {
-	o.kill(o.archiver)
-	for _, p := range append(o.nodes[:], o.archiver) {
-		if p != nil && o.t.Failed() {
-			o.t.Logf("%v\n%s", p.cmd.Args, p.output())
-		}
+func (o *operator) killAll() {
+	for _, m := range o.nodes {
+		m.Kill()
 	}
 }
 
@@ -168,7 +157,7 @@ func (o *operator) join(i int) {
 
 // wipe restarts a member with an empty directory. The operator may forget to remove it first.
 func (o *operator) wipe(i int) {
-	o.kill(o.nodes[i])
+	o.nodes[i].Kill()
 	if o.rnd.IntN(2) == 0 {
 		o.must("cluster", "remove", fmt.Sprint("n", i+1))
 	}
@@ -180,16 +169,16 @@ func (o *operator) wipe(i int) {
 func (o *operator) copyData(i int) (rollBack func()) {
 	old := filepath.Join(o.t.TempDir(), "copy")
 	if o.rnd.IntN(2) == 0 {
-		o.nodes[i].signal(syscall.SIGSTOP)
-		defer o.nodes[i].signal(syscall.SIGCONT)
+		o.process(i).Signal(syscall.SIGSTOP)
+		defer o.process(i).Signal(syscall.SIGCONT)
 	} else {
-		o.stop(o.t, i)
+		o.stop(i)
 		defer o.await(i)
 		defer o.start(i)
 	}
 	o.run("cp", "-R", o.data(i), old) // keeps the log sparse
 	return func() {
-		o.kill(o.nodes[i])
+		o.nodes[i].Kill()
 		o.emptyData(i)
 		o.run("cp", "-R", old+"/.", o.data(i))
 	}
@@ -202,7 +191,7 @@ func (o *operator) rollBackOne() {
 	o.await(i)
 	rollBack()
 	o.start(i)
-	require.NoError(o.t, o.nodes[i].await("the data directory is an older copy"))
+	require.NoError(o.t, o.process(i).await("the data directory is an older copy"))
 	o.wipe(i)
 }
 
@@ -214,7 +203,7 @@ func (o *operator) rollBackAll() {
 	o.must("list", "--endpoints", o.url(i), loadPrefix) // the member has caught up
 	rollBack := o.copyData(i)
 	o.load.awaitWrites(10)
-	o.kill(o.nodes[:]...)
+	o.killAll()
 	rollBack()
 	o.load.rewind(at)
 	require.NoError(o.t, os.WriteFile(o.path("peers"), []byte(o.peer(i)), 0o600))
@@ -224,7 +213,7 @@ func (o *operator) rollBackAll() {
 
 // replaceCluster bootstraps an empty cluster, into which the caller restores a checkpoint.
 func (o *operator) replaceCluster(at checkpoint) {
-	o.kill(o.nodes[:]...)
+	o.killAll()
 	o.emptyData(0)
 	o.growFrom(0)
 	o.load.rewind(at)
@@ -241,8 +230,8 @@ func (o *operator) restoreTwice() {
 }
 
 func (o *operator) startArchiver() {
-	o.kill(o.archiver)
-	o.archiver = startProcess(o.t, o.dir, o.env(), "backup", "run", "--to", o.path("target"), "--every", "1s", "--metrics-file", o.path("metrics"))
+	o.archiver.Kill()
+	o.archiver = startProcess(o.t, o.Dir(), o.env(), "backup", "run", "--to", o.path("target"), "--every", "1s", "--metrics-file", o.path("metrics"))
 }
 
 var coveredMetric = regexp.MustCompile(`(?m)^trivet_backup_covered_timestamp_seconds\S* (\S+)$`)
@@ -252,10 +241,8 @@ var coveredMetric = regexp.MustCompile(`(?m)^trivet_backup_covered_timestamp_sec
 func (o *operator) awaitCovered() {
 	now := float64(time.Now().UnixMicro()) / 1e6
 	require.NoError(o.t, poll(func() bool {
-		select {
-		case <-o.archiver.exited:
+		if !o.archiver.Running() {
 			o.startArchiver()
-		default:
 		}
 		metrics, _ := os.ReadFile(o.path("metrics")) // absent at first
 		m := coveredMetric.FindSubmatch(metrics)
@@ -287,7 +274,7 @@ func (o *operator) restoreLatest(at checkpoint) (ok bool, output string) {
 func (o *operator) damage(harm func(path string) error) {
 	at := o.load.checkpoint()
 	o.awaitCovered()
-	o.kill(o.archiver)
+	o.archiver.Kill()
 	snapshots, _ := filepath.Glob(o.path("target/" + o.cluster() + "*/full/*.snapshot"))
 	segments, _ := filepath.Glob(o.path("target/" + o.cluster() + "*/log/*.zst"))
 	require.NotEmpty(o.t, segments)

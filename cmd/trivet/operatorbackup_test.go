@@ -129,9 +129,9 @@ func (o *operator) archiveWithWrongClock() {
 		return
 	}
 	o.must("backup", "--to", o.path("target")) // which would make the earlier objects expendable
-	o.kill(o.archiver)
+	o.archiver.Kill()
 	objects, _ := filepath.Glob(o.path("target/*/*/0*"))
-	o.archiver = startProgram(o.t, program, o.dir, o.env(), "backup", "run", "--to", o.path("target"), "--every", "1s", "--full-every", "1m")
+	o.archiver = startProgram(o.t, program, o.Dir(), o.env(), "backup", "run", "--to", o.path("target"), "--every", "1s", "--full-every", "1m")
 	require.NoError(o.t, o.archiver.await("backing up"))
 	o.load.awaitWrites(80) // time for a snapshot, and the expiry that follows it
 	o.startArchiver()

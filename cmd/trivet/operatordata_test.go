@@ -95,7 +95,7 @@ func (o *operator) loseFullCluster(round int) {
 	require.NoError(o.t, err)
 	at, lost := o.load.checkpoint(), o.cluster()
 	o.awaitCovered()
-	o.kill(o.archiver)
+	o.archiver.Kill()
 	o.replaceCluster(at)
 	o.must("restore", "--from", o.path("target"), "--cluster", lost, "--yes", "--endpoints", o.url(1)) // a member that joined
 	got, after := o.contents()

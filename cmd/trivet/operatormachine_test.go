@@ -35,7 +35,7 @@ func (o *operator) emptyData(i int) {
 
 // restart restarts a member with a program, or the usual one if that is empty.
 func (o *operator) restart(i int, program string) {
-	o.stop(o.t, i)
+	o.stop(i)
 	o.program = program
 	o.start(i)
 	o.program = ""
@@ -73,7 +73,7 @@ func (o *operator) shrinkDisks() {
 		return
 	}
 	for i := range o.nodes {
-		o.stop(o.t, i)
+		o.stop(i)
 		old := o.t.TempDir()
 		o.run("cp", "-R", o.data(i)+"/.", old)
 		require.NoError(o.t, mount(o.data(i)))

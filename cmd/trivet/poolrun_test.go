@@ -27,10 +27,6 @@ func TestDeadInstanceThatJoinedByItselfIsRemoved(t *testing.T) {
 	address, endpoints := fmt.Sprintf("127.0.0.1:%d", port), strings.Join(cluster.Endpoints(), ",")
 	p := startProcess(t, dir, os.Environ(), "pool", "run", "b", "--joins", "--address", address, "--endpoints", endpoints, "--",
 		"sh", "-c", "echo pid $$; exec "+binary+" --pool b --listen "+address+" --trivet "+endpoints)
-	t.Cleanup(func() {
-		p.signal(syscall.SIGKILL)
-		p.ended()
-	})
 	require.NoError(t, p.await("joined"))
 	instances := func() int {
 		status, err := pool.Describe(t.Context())
@@ -39,7 +35,7 @@ func TestDeadInstanceThatJoinedByItselfIsRemoved(t *testing.T) {
 	}
 	require.Equal(t, 1, instances())
 	var pid int
-	_, err = fmt.Sscanf(p.output(), "pid %d", &pid)
+	_, err = fmt.Sscanf(p.Output(), "pid %d", &pid)
 	require.NoError(t, err)
 	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 	status, err := p.ended()

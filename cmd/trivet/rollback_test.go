@@ -3,13 +3,11 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -33,16 +31,16 @@ func TestRollbackOfAHeldUpgrade(t *testing.T) {
 }
 
 func testRollback(t *testing.T, released, current, logStore string) {
-	c := &upgradeCluster{benchCluster: newBenchCluster(t, "--log-store", logStore, "--snapshot-bytes", "128KiB"), t: t}
+	c := &upgradeCluster{testCluster: newTestCluster(t, "--log-store", logStore, "--snapshot-bytes", "128KiB"), t: t}
 	admin, roots := c.makeCerts(t)
 	token, err := connect.ReadTokenFile(filepath.Join(admin, "token"))
 	require.NoError(t, err)
 	t.Setenv("TRIVET_CERTS", admin)
 	t.Setenv("TRIVET_TIMEOUT", deadline.String())
-	c.certs, c.caller = filepath.Dir(admin), &http.Client{Transport: &withToken{&http.Transport{TLSClientConfig: roots}, token}}
+	c.certs = filepath.Dir(admin)
 	c.program = released
 	c.startAll()
-	cfg := client.Config{Endpoints: c.urls(), TLS: roots, Token: token}
+	cfg := client.Config{Endpoints: c.URLs(), TLS: roots, Token: token}
 	c.load = startRollingLoad(t, cfg)
 	c.load.enough(t, 500)
 	level := c.metric(0, "trivet_state_level")
@@ -68,7 +66,7 @@ func testRollback(t *testing.T, released, current, logStore string) {
 	c.requireLevel(level)
 
 	// One member crashes, so that the release also replays a log that was not closed.
-	c.kill(0)
+	c.nodes[0].Kill()
 	c.program = released
 	c.start(0)
 	c.await(0)
@@ -85,7 +83,7 @@ func testRollback(t *testing.T, released, current, logStore string) {
 	}
 	c.archive()
 	c.load.stop(t)
-	c.load.verify(t, c.benchCluster, cfg)
+	c.load.verify(t, c.testCluster, cfg)
 	c.cli("snapshot", "restore", "held.snapshot", "--yes")
 
 	// What the new binary recorded before the rollback must not stop a second upgrade.
@@ -96,13 +94,13 @@ func testRollback(t *testing.T, released, current, logStore string) {
 	c.archive()
 	c.load.enough(t, 500)
 	c.load.stop(t)
-	c.load.verify(t, c.benchCluster, cfg)
+	c.load.verify(t, c.testCluster, cfg)
 	c.requireLevel(strconv.Itoa(store.Level))
 }
 
 // upgradeCluster is a secured cluster under load. Its commands use the members' current binary.
 type upgradeCluster struct {
-	*benchCluster
+	*testCluster
 	t    *testing.T
 	load *rollingLoad
 }
@@ -110,7 +108,7 @@ type upgradeCluster struct {
 func (c *upgradeCluster) try(args ...string) (string, error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(c.t.Context(), c.program, args...)
-	cmd.Dir, cmd.Stderr = c.dir, &stderr
+	cmd.Dir, cmd.Stderr = c.Dir(), &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("%v: %w: %s", cmd, err, &stderr)
@@ -128,12 +126,6 @@ func (c *upgradeCluster) cli(args ...string) string {
 func (c *upgradeCluster) switchTo(program string) {
 	c.program = program
 	c.restartEach(c.t, c.load, "leader-first", func(int, []int) {})
-}
-
-func (c *upgradeCluster) kill(i int) {
-	c.nodes[i].signal(syscall.SIGKILL)
-	_, err := c.nodes[i].ended()
-	require.NoError(c.t, err)
 }
 
 func (c *upgradeCluster) requireLevel(level string) {
@@ -167,12 +159,12 @@ func (c *upgradeCluster) requireLevel8() {
 // replace gives a member a new data directory and new certificates.
 func (c *upgradeCluster) replace(i int) {
 	id := fmt.Sprint("n", i+1)
-	c.kill(i)
+	c.nodes[i].Kill()
 	require.NoError(c.t, os.RemoveAll(c.data(i)))
 	require.NoError(c.t, os.RemoveAll(filepath.Join(c.certs, id)))
-	require.NoError(c.t, os.WriteFile(filepath.Join(c.dir, "join.token"), []byte(c.cli("cluster", "replace", id)), 0o600))
+	require.NoError(c.t, os.WriteFile(filepath.Join(c.Dir(), "join.token"), []byte(c.cli("cluster", "replace", id)), 0o600))
 	args := c.args
-	c.args = append([]string{"--join", strings.Join(c.urls(i), ","), "--join-token-file", "join.token"}, args...)
+	c.args = append([]string{"--join", strings.Join(c.URLs(c.nodes[i]), ","), "--join-token-file", filepath.Join(c.Dir(), "join.token")}, args...)
 	c.start(i)
 	c.args = args
 	c.await(i)
@@ -194,7 +186,7 @@ func (c *upgradeCluster) awaitSnapshots() {
 // archives lists the backup target, oldest first. After a gap in the log, the current binary starts
 // another archive, which the release selects only by name.
 func (c *upgradeCluster) archives() (names []string) {
-	entries, _ := os.ReadDir(filepath.Join(c.dir, "archive")) // missing before the first backup
+	entries, _ := os.ReadDir(filepath.Join(c.Dir(), "archive")) // missing before the first backup
 	for _, e := range entries {
 		if e.IsDir() {
 			names = append(names, e.Name())
@@ -205,11 +197,8 @@ func (c *upgradeCluster) archives() (names []string) {
 
 // archive continues the backup archive until it covers a new write.
 func (c *upgradeCluster) archive() {
-	archiver := startProgram(c.t, c.program, c.dir, os.Environ(), "backup", "run", "--to", "archive", "--every", "1s")
-	defer func() {
-		archiver.signal(syscall.SIGTERM)
-		archiver.ended()
-	}()
+	archiver := startProgram(c.t, c.program, c.Dir(), os.Environ(), "backup", "run", "--to", "archive", "--every", "1s")
+	defer archiver.stop()
 	put, err := c.load.clients[0].Put(c.t.Context(), "archived", nil)
 	require.NoError(c.t, err)
 	var failure error
@@ -225,5 +214,5 @@ func (c *upgradeCluster) archive() {
 		}
 		return restored.Revision >= put.Revision
 	})
-	require.NoError(c.t, err, "%v\n%s", failure, archiver.output())
+	require.NoError(c.t, err, "%v\n%s", failure, archiver.Output())
 }

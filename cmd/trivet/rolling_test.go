@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -32,10 +31,10 @@ func TestRollingRestart(t *testing.T) {
 	order := os.Getenv("ORDER")
 	require.Contains(t, []string{"", "leader-first", "leader-last"}, order, "ORDER")
 	before, after := os.Getenv("BINARY_OLD"), os.Getenv("BINARY_NEW")
-	c := newBenchCluster(t)
+	c := newTestCluster(t)
 	c.program = before
 	c.startAll()
-	load := startRollingLoad(t, client.Config{Endpoints: c.urls()})
+	load := startRollingLoad(t, client.Config{Endpoints: c.URLs()})
 	load.enough(t, 500)
 	for round := range rounds {
 		c.program = after
@@ -53,13 +52,13 @@ func TestRollingRestart(t *testing.T) {
 
 // restartEach restarts the members one after the other, as whatever c says now, and calls then after each,
 // with those that are left.
-func (c *benchCluster) restartEach(t *testing.T, load *rollingLoad, order string, then func(i int, left []int)) {
+func (c *testCluster) restartEach(t *testing.T, load *rollingLoad, order string, then func(i int, left []int)) {
 	t.Helper()
 	for left := []int{0, 1, 2}; len(left) > 0; {
 		i := nextToRestart(left, c.leader(), order)
 		wasLeader := c.leader() == i
 		began := time.Now()
-		c.stop(t, i)
+		c.stop(i)
 		c.start(i)
 		c.await(i)
 		load.enough(t, 500)
@@ -68,15 +67,6 @@ func (c *benchCluster) restartEach(t *testing.T, load *rollingLoad, order string
 		left = slices.DeleteFunc(left, func(k int) bool { return k == i })
 		then(i, left)
 	}
-}
-
-// stop has a node stop as in an upgrade.
-func (c *benchCluster) stop(t *testing.T, i int) {
-	t.Helper()
-	c.nodes[i].signal(syscall.SIGTERM)
-	status, err := c.nodes[i].ended()
-	require.NoError(t, err)
-	require.Zero(t, status, c.nodes[i].output())
 }
 
 // nextToRestart picks one of those that are left.
@@ -92,9 +82,9 @@ func nextToRestart(left []int, leader int, order string) int {
 // serveMixed has a member of the new version lead, and then one of the old. Each time it
 // writes through every member, by plain HTTP, which the member passes on to the leader, and
 // by the command line of one version, and reads it elsewhere by that of the other.
-func (c *benchCluster) serveMixed(t *testing.T, load *rollingLoad, updated, outdated int, before, after string) {
+func (c *testCluster) serveMixed(t *testing.T, load *rollingLoad, updated, outdated int, before, after string) {
 	for turn, leader := range []int{updated, outdated} {
-		_, err := openAt(t, c.urls()...).TransferLeadership(t.Context(), fmt.Sprintf("n%d", leader+1))
+		_, err := openAt(t, c.URLs()...).TransferLeadership(t.Context(), fmt.Sprintf("n%d", leader+1))
 		require.NoError(t, err)
 		count := fmt.Sprintf("rolling/mixed/n%d/n%d", updated+1, leader+1)
 		for i := range c.nodes {
@@ -224,7 +214,7 @@ func (l *rollingLoad) repeat(who string, request func(ctx context.Context, i int
 
 // verify reads on every node, with clients of this configuration, that each addition was done once, and that
 // each writer's key is as it was last written.
-func (l *rollingLoad) verify(t *testing.T, c *benchCluster, cfg client.Config) {
+func (l *rollingLoad) verify(t *testing.T, c *testCluster, cfg client.Config) {
 	t.Helper()
 	for i := range c.nodes {
 		cfg.Endpoints, cfg.DisableDiscovery = []string{c.url(i)}, true
@@ -275,29 +265,4 @@ func (l *rollingLoad) gap() (longest time.Duration) {
 		longest = max(longest, all[i].Sub(all[i-1]))
 	}
 	return longest
-}
-
-// metric returns what a node's /metrics says, "" if it has no such metric: one
-// of an older version.
-func (c *benchCluster) metric(i int, name string) string {
-	for line := range strings.Lines(c.get(i, "/metrics")) {
-		if value, ok := strings.CutPrefix(line, name+" "); ok {
-			return strings.TrimSpace(value)
-		}
-	}
-	return ""
-}
-
-// get returns the body of an answer, whatever its status.
-func (c *benchCluster) get(i int, path string) string {
-	resp, err := c.caller.Get(c.url(i) + path)
-	if err != nil {
-		c.b.Fatalf("node %d: %v", i+1, err)
-	}
-	defer resp.Body.Close()
-	var b strings.Builder
-	if err := resp.Write(&b); err != nil {
-		c.b.Fatalf("node %d: %v", i+1, err)
-	}
-	return b.String()
 }

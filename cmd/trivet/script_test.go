@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -23,8 +22,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/internal/testports"
-
-	"trivet/cmd/trivet/internal/proc"
+	"trivet/jepsen-lite/cluster"
 )
 
 // TestMain makes the test binary a trivet where it is called by that name, and
@@ -49,9 +47,9 @@ func TestScripts(t *testing.T) {
 	ports := testports.Block(t)
 	// The scripts expect no election and no compaction, however slow the machine is.
 	steady := append(os.Environ(), "TRIVET_TIMING=wan", "TRIVET_HISTORY=1h")
-	cluster := startProcess(t, t.TempDir(), steady, "dev", "--dir", "data",
+	dev := startProcess(t, t.TempDir(), steady, "dev", "--dir", "data",
 		"--api-port", strconv.Itoa(ports), "--peer-port", strconv.Itoa(ports+10))
-	if err := cluster.await(`Ctrl-C stops`); err != nil {
+	if err := dev.await(`Ctrl-C stops`); err != nil {
 		t.Fatal(err)
 	}
 	var urls []string
@@ -70,16 +68,16 @@ func TestScripts(t *testing.T) {
 				for i, url := range urls {
 					env.Setenv(fmt.Sprintf("N%d", i+1), url)
 				}
-				p := &processes{byName: map[string]*process{}}
+				p := &processes{byName: map[string]*process{}, logs: t.TempDir()}
 				env.Values[processesKey{}] = p
 				env.Defer(p.kill)
 				return nil
 			},
 		})
 	})
-	cluster.signal(syscall.SIGTERM)
-	if status, err := cluster.ended(); err != nil || status != 0 {
-		t.Errorf("dev ended with status %d: %v\n%s", status, err, cluster.output())
+	dev.Signal(syscall.SIGTERM)
+	if status, err := dev.ended(); err != nil || status != 0 {
+		t.Errorf("dev ended with status %d: %v\n%s", status, err, dev.Output())
 	}
 }
 
@@ -88,13 +86,14 @@ type processesKey struct{}
 // processes are those that a script has started.
 type processes struct {
 	byName       map[string]*process
+	logs         string // a directory
+	started      int
 	releasePorts []func() // called once the processes have exited
 }
 
 func (p *processes) kill() {
 	for _, proc := range p.byName {
-		proc.signal(syscall.SIGKILL)
-		proc.ended()
+		proc.Kill()
 	}
 	for _, release := range p.releasePorts {
 		release()
@@ -143,23 +142,28 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 				env = append(env, name+"="+v)
 			}
 		}
-		p := startProcess(ts, ts.MkAbs("."), env, args[1:]...)
-		ts.Value(processesKey{}).(*processes).byName[args[0]] = p
+		all := ts.Value(processesKey{}).(*processes)
+		all.started++
+		cmd := exec.Command("trivet", args[1:]...)
+		cmd.Dir, cmd.Env = ts.MkAbs("."), env
+		p, err := cluster.StartProcess(cmd, filepath.Join(all.logs, fmt.Sprint(all.started, ".log")))
+		ts.Check(err)
+		all.byName[args[0]] = &process{Process: p}
 	},
 	// await NAME REGEXP…: waits for matches, in any order, after those of the last await.
 	"await": func(ts *testscript.TestScript, neg bool, args []string) {
-		ts.Check(processOf(ts, args[0]).awaitAll(args[1:]...))
+		ts.Check(processOf(ts, args[0]).await(args[1:]...))
 	},
 	// said NAME REGEXP: what it has printed so far matches.
 	"said": func(ts *testscript.TestScript, neg bool, args []string) {
-		out := processOf(ts, args[0]).output()
+		out := processOf(ts, args[0]).Output()
 		if regexp.MustCompile("(?m)"+args[1]).MatchString(out) == neg {
 			ts.Fatalf("its output is\n%s", out)
 		}
 	},
 	// signal NAME SIGNAL
 	"signal": func(ts *testscript.TestScript, neg bool, args []string) {
-		processOf(ts, args[0]).signal(signalNamed(args[1]))
+		processOf(ts, args[0]).Signal(signalNamed(args[1]))
 	},
 	// signal-node NAME ID SIGNAL: signals a node of the dev called NAME.
 	"signal-node": func(ts *testscript.TestScript, neg bool, args []string) {
@@ -188,7 +192,7 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 		ts.Check(err)
 		p := processOf(ts, args[0])
 		if status, err := p.ended(); err != nil || status != want {
-			ts.Fatalf("exit status %d, want %d: %v\n%s", status, want, err, p.output())
+			ts.Fatalf("exit status %d, want %d: %v\n%s", status, want, err, p.Output())
 		}
 	},
 	// linger URL: begins a request and does not end it, until the script does.
@@ -254,7 +258,7 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 	},
 	// command-gone NAME: waits for the end of the command that has printed its pid.
 	"command-gone": func(ts *testscript.TestScript, neg bool, args []string) {
-		m := regexp.MustCompile(`(?m)^pid (\d+)$`).FindStringSubmatch(processOf(ts, args[0]).output())
+		m := regexp.MustCompile(`(?m)^pid (\d+)$`).FindStringSubmatch(processOf(ts, args[0]).Output())
 		pid, err := strconv.Atoi(m[1])
 		ts.Check(err)
 		ts.Check(awaitGone(pid))
@@ -338,198 +342,4 @@ func oneFile(ts *testscript.TestScript, glob string) string {
 		ts.Fatalf("%s are %d files", glob, len(names))
 	}
 	return names[0]
-}
-
-// failer is a test or a script.
-type failer interface {
-	Fatalf(format string, args ...any)
-}
-
-// process is a trivet that runs in the background.
-type process struct {
-	cmd    *exec.Cmd
-	killed string // the node that kill-leader killed
-
-	mu      sync.Mutex
-	out     []byte
-	read    int           // up to where await has looked
-	written chan struct{} // closed at the next output
-	exited  chan struct{}
-}
-
-// starter starts the tests' processes, which end with it.
-var starter = sync.OnceValue(proc.NewChildStarter)
-
-// startMu is held while a process is started: the starter is for one at a time.
-var startMu sync.Mutex
-
-func startProcess(t failer, dir string, env []string, args ...string) *process {
-	program, err := exec.LookPath("trivet")
-	if err != nil {
-		t.Fatalf("%v", err)
-	}
-	return startProgram(t, program, dir, env, args...)
-}
-
-// startProgram is startProcess for another program.
-func startProgram(t failer, program, dir string, env []string, args ...string) *process {
-	p := &process{written: make(chan struct{}), exited: make(chan struct{})}
-	p.cmd = &exec.Cmd{
-		Path: program, Args: append([]string{filepath.Base(program)}, args...), Dir: dir, Env: env,
-		Stdout: p, Stderr: p, SysProcAttr: proc.ChildAttr(),
-	}
-	startMu.Lock()
-	err := starter().Start(p.cmd)
-	startMu.Unlock()
-	if err != nil {
-		t.Fatalf("%v", err)
-	}
-	go func() {
-		p.cmd.Wait()
-		close(p.exited)
-	}()
-	return p
-}
-
-// Write takes the process's output.
-func (p *process) Write(b []byte) (int, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.out = append(p.out, b...)
-	close(p.written)
-	p.written = make(chan struct{})
-	return len(b), nil
-}
-
-func (p *process) output() string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return string(p.out)
-}
-
-// await waits until the output behind the last match matches.
-func (p *process) await(pattern string) error { return p.awaitAll(pattern) }
-
-// awaitAll waits until the output behind the last match matches each of the
-// patterns, in whichever order: what comes from different processes has none.
-func (p *process) awaitAll(patterns ...string) error {
-	var all []*regexp.Regexp
-	for _, pattern := range patterns {
-		re, err := regexp.Compile("(?m)" + pattern)
-		if err != nil {
-			return err
-		}
-		all = append(all, re)
-	}
-	timer := time.NewTimer(deadline)
-	defer timer.Stop()
-	exited := p.exited
-	for last := false; ; {
-		p.mu.Lock()
-		end, missing := 0, ""
-		for i, re := range all {
-			if at := re.FindIndex(p.out[p.read:]); at != nil {
-				end = max(end, at[1])
-			} else {
-				missing = patterns[i]
-			}
-		}
-		if missing == "" {
-			p.read += end
-			p.mu.Unlock()
-			return nil
-		}
-		written := p.written
-		p.mu.Unlock()
-		if last {
-			return fmt.Errorf("it ended without a match for %s; its output is\n%s", missing, p.output())
-		}
-		select {
-		case <-written:
-		case <-exited:
-			last = true
-		case <-timer.C:
-			return fmt.Errorf("no match for %s; its output is\n%s", missing, p.output())
-		}
-	}
-}
-
-func (p *process) signal(s syscall.Signal) { p.cmd.Process.Signal(s) }
-
-// ended waits for the end and returns the exit status, -1 for a signal.
-func (p *process) ended() (int, error) {
-	select {
-	case <-p.exited:
-		return p.cmd.ProcessState.ExitCode(), nil
-	case <-time.After(deadline):
-		return 0, errors.New("it does not end")
-	}
-}
-
-// stop has a dev end, and with it its nodes: killed, it would leave them to die a moment
-// later, while they still write to a folder that the test is about to remove.
-func (p *process) stop() {
-	p.signal(syscall.SIGTERM)
-	if _, err := p.ended(); err != nil {
-		p.signal(syscall.SIGKILL)
-		p.ended()
-	}
-}
-
-// nodePID is the process id of a node of a dev, as it last said.
-func (p *process) nodePID(t failer, id string) int {
-	m := regexp.MustCompile(`(?m)^`+id+` .*pid (\d+)`).FindAllStringSubmatch(p.output(), -1)
-	if len(m) == 0 {
-		t.Fatalf("dev has printed no pid of member %q:\n%s", id, p.output())
-	}
-	pid, _ := strconv.Atoi(m[len(m)-1][1])
-	return pid
-}
-
-// leader is the id of the node that a dev last said leads.
-func (p *process) leader() string {
-	m := regexp.MustCompile(`(?m)^(n\d) .*leader( now)?$`).FindAllStringSubmatch(p.output(), -1)
-	if len(m) == 0 {
-		return ""
-	}
-	return m[len(m)-1][1]
-}
-
-// awaitLeader is leader, once there is one: a dev may list its members before it has seen who leads.
-func (p *process) awaitLeader(t failer) string {
-	if err := poll(func() bool { return p.leader() != "" }); err != nil {
-		t.Fatalf("dev has printed no leader:\n%s", p.output())
-	}
-	return p.leader()
-}
-
-// awaitGone waits until there is no such process.
-func awaitGone(pid int) error {
-	if err := poll(func() bool { return errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) || isZombie(pid) }); err != nil {
-		return fmt.Errorf("process %d is still there", pid)
-	}
-	return nil
-}
-
-// poll waits for what tells nobody that it has happened.
-func poll(happened func() bool) error {
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	end := time.After(deadline)
-	for !happened() {
-		select {
-		case <-tick.C:
-		case <-end:
-			return errors.New("it does not happen")
-		}
-	}
-	return nil
-}
-
-// isZombie says whether a process has ended and nobody has waited for it, as
-// happens in containers without an init.
-func isZombie(pid int) bool {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	_, state, ok := strings.Cut(string(b), ") ")
-	return err == nil && ok && strings.HasPrefix(state, "Z")
 }

@@ -31,10 +31,6 @@ func TestInstancesShareTheirState(t *testing.T) {
 	instance := func(i int) (*process, string) {
 		addr := fmt.Sprintf("127.0.0.1:%d", ports+5+i)
 		p := startProgram(t, binary, dir, os.Environ(), "--listen", addr, "--trivet", cluster)
-		t.Cleanup(func() {
-			p.signal(syscall.SIGKILL)
-			p.ended()
-		})
 		require.NoError(t, p.await(addr))
 		return p, "http://" + addr
 	}
@@ -68,7 +64,7 @@ func TestInstancesShareTheirState(t *testing.T) {
 	call(http.MethodPut, b+"/carts/ann/items/pear?quantity=3")
 	require.Equal(t, `{"items":{"apple":10,"pear":3}}`, call(http.MethodGet, a+"/carts/ann"))
 
-	second.signal(syscall.SIGKILL)
+	second.Signal(syscall.SIGKILL)
 	_, err := second.ended()
 	require.NoError(t, err)
 	_, b = instance(2)

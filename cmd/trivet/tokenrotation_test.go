@@ -42,7 +42,7 @@ func TestRunningCommandsReloadTheirToken(t *testing.T) {
 	s.must("put app/k rotated")
 	require.NoError(t, watch.await("rotated"))
 	require.NoError(t, pool.await("loaded a new token"))
-	require.NotContains(t, pool.output(), "rejected")
+	require.NotContains(t, pool.Output(), "rejected")
 
 	s.must("token revoke " + second)
 	require.NoError(t, pool.await("renewal was rejected"))

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"os/exec"
 	"syscall"
 )
@@ -11,5 +12,5 @@ func endWithParent(cmd *exec.Cmd) {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	}
-	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
+	cmd.SysProcAttr.Pdeathsig = cmp.Or(cmd.SysProcAttr.Pdeathsig, syscall.SIGKILL)
 }
