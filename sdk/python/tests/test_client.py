@@ -1,6 +1,7 @@
 """These tests need a secured member: `make sdk-check` starts one, and sets TRIVET_CERTS and its feature LEVEL."""
 
 import contextlib
+import json
 import logging
 import math
 import os
@@ -18,11 +19,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from types import SimpleNamespace
 
-import httpx
-
 from examples import signup
 from trivet import Client, Deleted, PermanentError, TrivetError
-from trivet._worker import Worker
 
 client = Client(timeout=60)
 LATEST = int(os.environ["LEVEL"]) >= 9
@@ -188,7 +186,10 @@ class ClientTest(unittest.TestCase):
     def test_holds_a_group_for_a_running_handler_after_the_next_job_was_lost_before_its_start(self):
         ids, events, stop = ["last", "lost", "first"], [], threading.Event()
 
-        def send(_, path, *__, **___):
+        def respond(body: object) -> SimpleNamespace:
+            return SimpleNamespace(content=json.dumps(body).encode())
+
+        async def send(_, path, *__, **___):
             if path.endswith("/lost/extend"):
                 raise TrivetError({"code": "job_lost"})
             if path.endswith("/last/extend"):
@@ -196,9 +197,9 @@ class ClientTest(unittest.TestCase):
             if path.endswith("/last/nack"):
                 ids.append("last")
             if not path.endswith("/receive"):
-                return httpx.Response(200, json={"revision": 1, "results": []})
+                return respond({"revision": 1, "results": []})
             time.sleep(1.1 if ids[-1:] == ["lost"] else 0.1)  # late enough to be renewed before its start
-            return httpx.Response(200, json={"jobs": [{"id": ids.pop(), "receipt": "r", "attempt": 1, "group": "a"}] if ids else []})
+            return respond({"jobs": [{"id": ids.pop(), "receipt": "r", "attempt": 1, "group": "a"}] if ids else []})
 
         def handle(job):
             until(lambda: job.id != "first" or events)
@@ -206,7 +207,9 @@ class ClientTest(unittest.TestCase):
             if job.id == "last":
                 stop.set()
 
-        Worker(SimpleNamespace(send=send), "q", handle, stop, 3, 25, 3, 600, 600, 1, 1, False).run()
+        with Client() as scripted:
+            scripted._api.send = send
+            scripted.work("q", handle, stop=stop, concurrency=3, visibility=3, job_timeout=600, grace=600, max_backoff=1)
         self.assertEqual([event for event in events if event != "renewed"], ["first", "last"])
 
     def test_does_not_acknowledge_a_job_whose_handler_only_returned_a_coroutine(self):

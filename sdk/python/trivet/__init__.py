@@ -1,13 +1,17 @@
-"""The Trivet client: failover, exactly-once writes, watches, locks and job workers. Durations are in seconds."""
+"""The Trivet client: failover, exactly-once writes, watches, locks and job workers. Durations are seconds or a `timedelta`."""
 
-from ._client import Client
+from ._client import AsyncClient, Client
 from ._errors import PermanentError, TrivetError
-from ._lock import Lock
+from ._job import AsyncJob, Job
+from ._lock import AsyncLock, Lock
 from ._values import Change, Counter, Deleted, Item, Page, Snapshot, TxnResult, Written
-from ._watch import Watch
-from ._worker import Job
+from ._watch import AsyncWatch, Watch
 
 __all__ = [
+    "AsyncClient",
+    "AsyncJob",
+    "AsyncLock",
+    "AsyncWatch",
     "Change",
     "Client",
     "Counter",

@@ -1,73 +1,72 @@
+"""Encodes requests, queues them, and gives writes an identity."""
+
 import contextlib
 import math
 import os
-import threading
+import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
 from time import monotonic
+from typing import Any
 
-import httpx
-
+from . import _session
+from ._attempt import Call
 from ._config import Config
-from ._errors import TrivetError
-from ._member import Call
-from ._transport import TICK, Transport
-from ._values import BINARY, duration, encode, escape
+from ._errors import CLOSED, TrivetError
+from ._gate import Gate, Ticket
+from ._http import Response
+from ._json import decoder, encode
+from ._runtime import TICK, Runtime
+from ._session import Session, Sessions
+from ._transport import Transport
+from ._values import BINARY, Duration, duration, escape, in_seconds
 
-SESSION_TTL = 120.0
 Parameters = Mapping[str, str | int | bool | None]
 NO_BODY = object()
+CLOSE_TIME = 2.0  # how long pending writes and cleanups have after `close`
+LARGE_RESULT_BYTES = 65536
 
 
 def target(path: str, query: Parameters | None) -> str:
-    texts = {name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in (query or {}).items() if value is not None}
-    return path + ("&" if "?" in path else "?") + "&".join(f"{name}={escape(text)}" for name, text in texts.items()) if texts else path
+    for name, value in query.items() if query else ():
+        if value is not None:
+            path += f"{'&' if '?' in path else '?'}{escape(name)}={str(value).lower() if isinstance(value, bool) else escape(str(value))}"
+    return path
 
 
-@dataclass
-class _Session:
-    id: int
-    token: str
-    used: float = field(default_factory=monotonic)
-    seq: int = 0
-    pending: dict[int, None] = field(default_factory=dict)  # oldest first
+class Process:
+    """What a forked process must not share with its parent: connections, sessions and mutexes."""
 
-
-class _Process:
-    """What a forked process must not share with its parent: connections, sequence numbers and locks."""
-
-    def __init__(self, transport: Transport) -> None:
-        self.transport = transport
-        self.session: _Session | None = None
-        self.numbering, self.opening = threading.Lock(), threading.Lock()
+    def __init__(self, config: Config, runtime: Runtime[Any]) -> None:
+        self.transport = Transport(config, runtime)
+        self.reads, self.writes = Gate(runtime), Gate(runtime)
+        self.sessions = Sessions()
+        self.pending: set[object] = set()  # what `close` waits for
 
 
 class Api:
-    """Encodes requests, and numbers each write in a session, so that the cluster applies it once however often it is sent."""
-
-    def __init__(self, config: Config) -> None:
-        self.config = config
-        self._closed = False
-        self._processes: dict[int, _Process] = {}
+    def __init__(self, config: Config, runtime: Runtime[Any], decimals: bool) -> None:
+        self.config, self.runtime, self.decimals, self.decode = config, runtime, decimals, decoder(decimals)
+        self.closed = False
+        self._processes: dict[int, Process] = {}
 
     @property
-    def _process(self) -> _Process:
+    def process(self) -> Process:
         """Returns the state of this process. A fork hook would not do: servers such as uWSGI fork in C, and run none."""
         pid = os.getpid()
         if not (process := self._processes.get(pid)):
             # setdefault is atomic, so all threads get the same state. A lock could have been held during the fork.
-            process = self._processes.setdefault(pid, _Process(Transport(self.config)))
+            process = self._processes.setdefault(pid, Process(self.config, self.runtime))
             for inherited in self._processes.copy().keys() - {pid}:
                 self._processes.pop(inherited, None)
-            if self._closed:
-                process.transport.close()
         return process
 
-    @property
-    def transport(self) -> Transport:
-        return self._process.transport
+    def timeout(self, given: Duration | None) -> float:
+        return self.config.timeout if given is None else in_seconds(given)
 
-    def send(
+    async def json(self, method: str, path: str, query: Parameters | None = None, body: object = NO_BODY, **options: Any) -> Any:
+        return self.decode((await self.send(method, path, query, body, **options)).content)
+
+    async def send(
         self,
         method: str,
         path: str,
@@ -75,78 +74,98 @@ class Api:
         body: object = NO_BODY,
         *,
         headers: Mapping[str, str] | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         wait: float = 0,
         repeatable: bool = False,
         write: bool = False,
+        urgent: bool = False,
+        cleanup: bool = False,
         optional: bool = False,
-        stop: threading.Event | None = None,
-        unused: Callable[[httpx.Response], object] | None = None,
-    ) -> httpx.Response:
+        continued_at: float = math.inf,
+        stop: Callable[[], bool] | None = None,
+        unused: Callable[[Response], object] | None = None,
+    ) -> Response:
+        """Sends a `Call`. Header names are in lower case. A `cleanup` is urgent, and may start while the client closes."""
+        if self.closed and not cleanup:
+            raise TrivetError(CLOSED.copy())
         once = not repeatable and method not in ("GET", "HEAD")
-        call = Call(method, target(path, query), wait=wait, write=write or once, optional=optional, stop=stop, unused=unused)
+        call = Call(method, target(path, query), {}, wait=wait, optional=optional, continued_at=continued_at, stop=stop, unused=unused)
+        call.write, call.urgent, call.lasting = write or once, urgent or cleanup, cleanup or (once and not wait)
         if body is not NO_BODY:
             call.body = bytes(body) if isinstance(body, BINARY) else encode(body)
             call.headers["content-type"] = "application/octet-stream" if isinstance(body, BINARY) else "application/json"
-        call.headers.update({name.lower(): value for name, value in (headers or {}).items()})
-        deadline = monotonic() + (self.config.timeout if timeout is None else timeout)
-        if once and "idempotency-key" not in call.headers:
-            return self._write(call, deadline)
-        return self.transport.send(call, deadline)[0]
-
-    def _write(self, call: Call, deadline: float) -> httpx.Response:
-        session, sent, seq = self._open(deadline, call.stop), monotonic(), 0
-
-        def identify(refused: bool) -> None:
-            """A full session has space again only once `ack` passes its responses, so a refused write gives up its number."""
-            nonlocal seq
-            with self._process.numbering:
-                if refused or not seq:
-                    session.pending.pop(seq, None)
-                    seq = session.seq = session.seq + 1
-                    session.pending[seq] = None
-                call.headers["trivet-session"] = f"{session.id};seq={seq};ack={next(iter(session.pending)) - 1}"
-
-        call.identify = identify
+        if headers:
+            call.headers.update(headers)
+        process, ticket = self.process, Ticket(monotonic(), self.timeout(timeout))
+        gate, deadline = process.writes if call.write else process.reads, ticket.began + ticket.timeout
+        call.tick = gate.admit
         try:
-            response, _ = self.transport.send(call, deadline)
-            session.used = max(session.used, sent)
+            if call.lasting:
+                process.pending.add(ticket)
+            if not (wait or call.urgent or gate.enter(ticket) or await gate.wait(ticket)):
+                raise TrivetError({"code": "unavailable", "detail": "the call timed out behind this client's other calls, and was not sent"})
+            if once and "idempotency-key" not in call.headers:
+                return await self._write(process, call, deadline)
+            return (await process.transport.send(call, deadline))[0]
+        finally:
+            process.pending.discard(ticket)
+            gate.leave(ticket)
+
+    async def _write(self, process: Process, call: Call, deadline: float) -> Response:
+        session = process.sessions.take(self.config.token()) or await self._open(process, call, deadline)
+        sent, keep = (monotonic(), time.time()), True
+        try:
+            session.identify(call)
+            response, _ = await process.transport.send(call, deadline)
+            session.used = sent
+            if process.sessions and sum(map(len, response.chunks)) > LARGE_RESULT_BYTES:  # an idle session retains its last result
+                keep = False
+                await self._end(session, min(monotonic() + 0.5, deadline))
             return response
         except TrivetError as error:
-            if error.code == "session_expired":
-                session.used = -math.inf
+            overtaken = error.code == "bad_request" and error.outcome == "unknown" and "was acknowledged" in error.problem.get("detail", "")
+            if overtaken or error.code == "session_expired":
+                keep = False
+                process.sessions.clear()
+            if overtaken:  # not resent: a member may have applied it, and been refused when it resent it to a new leader
+                raise TrivetError({"code": "session_expired", "detail": "a clone of this process used its session", "outcome": "unknown"}) from error
             raise
         finally:
-            with self._process.numbering:
-                session.pending.pop(seq, None)
+            if keep:
+                process.sessions.append(session)
 
-    def _usable(self) -> _Session | None:
-        """Returns the session if it is far from its expiry, and belongs to the current token."""
-        session = self._process.session
-        return session if session and session.token == self.config.token() and monotonic() - session.used < SESSION_TTL / 2 else None
+    async def _open(self, process: Process, write: Call, deadline: float) -> Session:
+        """Opens a session. If the cluster has no room for one, it takes one that becomes idle."""
+        began, body = monotonic(), encode({"ttl": duration(_session.TTL)})
 
-    def _open(self, deadline: float, stop: threading.Event | None) -> _Session:
-        """Returns a usable session. One caller opens it, and the others wait."""
-        while not (session := self._usable()):
-            if self._process.opening.acquire(timeout=TICK):
-                try:
-                    if not (session := self._usable()):
-                        token, body, left = self.config.token(), {"ttl": duration(SESSION_TTL)}, deadline - monotonic()
-                        opened = self.send("POST", "/v1/sessions", None, body, repeatable=True, timeout=left, stop=stop)
-                        session = self._process.session = _Session(opened.json()["session"], token)
-                    return session
-                finally:
-                    self._process.opening.release()
-            if stop and stop.is_set():
-                raise TrivetError({"code": "aborted", "detail": "the call was stopped"})
-            if monotonic() >= deadline:
-                raise TrivetError({"code": "unavailable", "detail": "no member opened a session in time"})
+        def stop() -> bool:
+            return bool((write.stop and write.stop()) or (process.sessions and monotonic() - began > 1))
+
+        headers = {"content-type": "application/json"}
+        call = Call("POST", "/v1/sessions", headers, body, urgent=write.urgent, lasting=write.lasting, stop=stop, tick=write.tick)
+        while not (session := process.sessions.take(self.config.token())):
+            try:
+                response, attempt = await process.transport.send(call, deadline)
+                return Session(self.decode(response.content)["session"], attempt.token)
+            except TrivetError as error:
+                if error.code != "aborted" or process.transport.interruption(write):
+                    raise
         return session
 
-    def close(self) -> None:
-        session, self._process.session = self._process.session, None
-        if session:
-            with contextlib.suppress(TrivetError):  # then it expires
-                self.send("DELETE", f"/v1/sessions/{session.id}", repeatable=True, timeout=0.5)
-        self._closed = True
-        self.transport.close()
+    async def _end(self, session: Session, deadline: float) -> None:
+        with contextlib.suppress(TrivetError):  # then it expires
+            await self.process.transport.send(Call("DELETE", f"/v1/sessions/{session.id}", lasting=True), deadline)
+
+    async def close(self) -> None:
+        if self.closed:
+            return
+        process, self.closed = self.process, True
+        process.transport.closes_at = monotonic() + CLOSE_TIME
+        try:
+            while process.pending and monotonic() < process.transport.closes_at:
+                await self.runtime.sleep(TICK / 10)
+            deadline = monotonic() + 0.5
+            while session := process.sessions.take(self.config.token()):
+                await self._end(session, deadline)
+        finally:
+            process.transport.close()

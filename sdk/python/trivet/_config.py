@@ -5,8 +5,9 @@ import ssl
 from collections.abc import Sequence
 from pathlib import Path
 from time import monotonic
+from urllib.parse import urlsplit
 
-import httpx
+from ._errors import warn_ignored
 
 FilePath = str | os.PathLike[str]
 DEFAULT_ENDPOINTS = "http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073"
@@ -32,8 +33,8 @@ def _parse_endpoint(text: str, secured: bool) -> str:
     if re.search("[@?#]", text):
         raise ValueError("an endpoint must not have a user, a password, a query or a fragment")
     name = text if "://" in text else ("https://" if secured else "http://") + re.sub(r"^(\[.*?\]|[^:/]+)(?=/|$)", r"\1:7071", text)
-    with contextlib.suppress(httpx.InvalidURL):
-        if (url := httpx.URL(name)).scheme in ("http", "https") and url.host:
+    with contextlib.suppress(ValueError):
+        if (url := urlsplit(name)).scheme in ("http", "https") and (url.hostname or "").encode("idna") and url.port != 0:
             return re.sub("(?<!/)/v1$", "", name.rstrip("/"))
     raise ValueError(f"the endpoint {text} is not an HTTP or HTTPS URL")
 
@@ -66,8 +67,12 @@ class Config:
         self.tls = ssl.create_default_context(cadata="\n".join(bundle) or None)
         if client_cert := client_cert or _env("CLIENT_CERT"):
             self.tls.load_cert_chain(client_cert, client_key or _env("CLIENT_KEY"))
+        elif client_key:
+            warn_ignored("client_key has no effect without client_cert")
         self.secured = bool(ca or client_cert)
 
+        if token and token_file:
+            warn_ignored("token has no effect, because token_file is set")
         if token is None and token_file is None:
             token = _env("TOKEN")
             token_file = _env("TOKEN_FILE") or (None if token else in_certs("token"))

@@ -1,7 +1,10 @@
 import logging
+import sys
+import warnings
 from typing import Any, Literal
 
 Problem = dict[str, Any]
+CLOSED: Problem = {"code": "closed", "detail": "the client is closed"}
 log = logging.getLogger("trivet")
 
 
@@ -32,3 +35,11 @@ def describe(problem: Problem) -> str:
 
 def has_code(error: BaseException, *codes: str) -> bool:
     return isinstance(error, TrivetError) and error.code in codes
+
+
+def warn_ignored(message: str) -> None:
+    """Reports an argument without effect, at the line that passed it. Refusing it would break existing programs."""
+    level, frame = 1, sys._getframe()
+    while frame.f_back and frame.f_globals.get("__package__") == __package__:
+        level, frame = level + 1, frame.f_back
+    warnings.warn(message, stacklevel=level)

@@ -1,52 +1,60 @@
+"""Locks, and the wait for one.
+
+A request keeps its place in the queue after its process is gone. So a wait consists of overlapping parts of about one TTL, each of
+which `continues` the previous one: however many waiters crash, their places end together.
+"""
+
+import asyncio
 import contextlib
+import math
 import threading
-import uuid
+from collections.abc import Coroutine, Generator
 from time import monotonic
+from typing import Any, Generic
 
-import httpx
-
-from ._api import Api
-from ._errors import TrivetError, has_code
+from ._api import CLOSE_TIME, Api
+from ._errors import CLOSED, TrivetError, has_code, log
+from ._http import Response
 from ._renewal import keep_alive
-from ._values import duration, escape, present
+from ._runtime import E, run
+from ._session import idempotency_key
+from ._values import Duration, duration, escape, in_seconds, present
 
-# An idempotency key identifies a place in the lock's queue for ten minutes.
-LONGEST_WAIT = 300.0
+SHORTEST_PART = 4.0
+LONGEST_PART = 300.0  # an idempotency key identifies a place for ten minutes
+BALANCED_PART = 10.0  # with one endpoint, only the next part reveals that a member hangs
 
 
-class Lock:
-    """A held lock, which is renewed until it is released. As a context manager, it is released at the end of the block."""
-
+class BaseLock(Generic[E]):
     def __init__(self, api: Api, name: str) -> None:
         self.name = name
         self.token = 0
         """The fencing token, which is greater than that of every earlier holder."""
-        self.lost = threading.Event()
+        self.lost: E = api.runtime.event()
         """Set when the lock is released, or may be lost."""
-        self._api, self._path = api, f"/v1/locks/{escape(name)}"
+        self._api, self._path, self._released = api, f"/v1/locks/{escape(name)}", False
 
-    def _acquire(self, ttl: float, wait: float, owner: str | None, timeout: float | None) -> None:
-        def unused(response: httpx.Response) -> None:  # the request keeps its place after the caller has given up
-            if self.lost.is_set():
-                self._free(response.json()["token"])
+    async def _renew(self, timeout: float) -> None:
+        await self._api.send("PUT", self._path, None, {"token": self.token}, repeatable=True, urgent=True, timeout=timeout, stop=self.lost.is_set)
 
-        def renew(timeout: float) -> None:
-            self._api.send("PUT", self._path, None, {"token": self.token}, repeatable=True, timeout=timeout, stop=self.lost)
-
-        since, headers = monotonic(), {"idempotency-key": str(uuid.uuid4())}
-        body = present(ttl=duration(ttl), wait=duration(wait), owner=owner)
-        self.token = self._api.send("POST", self._path, None, body, headers=headers, wait=wait, timeout=timeout, unused=unused).json()["token"]
-        keep_alive(ttl, since, renew, self.lost, self.lost.set, self.lost.set)
-
-    def _free(self, token: int) -> None:
+    async def _free(self, token: int, timeout: float | None = None) -> None:
         with contextlib.suppress(TrivetError):
-            self._api.send("DELETE", self._path, {"token": token}, repeatable=True)
+            await self._api.send("DELETE", self._path, {"token": token}, repeatable=True, cleanup=True, timeout=timeout)
+
+    async def _release(self) -> None:
+        if self.lost.is_set() and not self._released:
+            log.warning("lock %s was lost before its release: another process may have held it", self.name)
+        self._released = True
+        self.lost.set()
+        await self._api.runtime.finish(lambda: self._free(self.token))
+
+
+class Lock(BaseLock[threading.Event]):
+    """A held lock, which is renewed until it is released. As a context manager, it is released at the end of the block."""
 
     def release(self) -> None:
-        """Never raises: a lock that cannot be released expires."""
-        self.lost.set()
-        if self.token:
-            self._free(self.token)
+        """Never raises: a lock that cannot be released expires. It logs a warning if the lock was lost."""
+        run(self._release())
 
     def __enter__(self) -> "Lock":
         return self
@@ -55,16 +63,146 @@ class Lock:
         self.release()
 
 
-def acquire(api: Api, name: str, ttl: float, wait: float, owner: str | None, timeout: float | None) -> Lock:
-    if not (ttl >= 1 and wait >= 0):
-        raise ValueError("the TTL must be at least a second, and the wait must not be negative")
-    end = monotonic() + wait
-    while True:
-        lock = Lock(api, name)
+class AsyncLock(BaseLock[asyncio.Event]):
+    """A `Lock` of an `AsyncClient`. A task renews it, so the event loop must keep running."""
+
+    async def release(self) -> None:
+        """Like `Lock.release`. It continues if its task is canceled."""
+        await self._release()
+
+    async def __aenter__(self) -> "AsyncLock":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.release()
+
+
+class PendingLock(Coroutine[Any, Any, AsyncLock]):
+    """A coroutine that acquires a lock, and that `async with` also accepts."""
+
+    def __init__(self, coroutine: Coroutine[Any, Any, AsyncLock]) -> None:
+        self._coroutine = coroutine
+
+    def __await__(self) -> Generator[Any, None, AsyncLock]:
+        return self._coroutine.__await__()
+
+    def send(self, value: Any) -> Any:
+        return self._coroutine.send(value)
+
+    def throw(self, *error: Any) -> Any:
+        return self._coroutine.throw(*error)
+
+    def close(self) -> None:
+        self._coroutine.close()
+
+    async def __aenter__(self) -> AsyncLock:
+        self._lock = await self._coroutine
+        return self._lock
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._lock.release()
+
+
+class Acquisition:
+    """One call of `lock`. If it fails or is canceled, it leaves the queue and releases what it was granted."""
+
+    def __init__(self, lock: BaseLock[Any], ttl: Duration, wait: Duration, owner: str | None, timeout: Duration | None) -> None:
+        self._lock, self._api, self._owner = lock, lock._api, owner
+        self._ttl, self._timeout, self._end = in_seconds(ttl), self._api.timeout(timeout), monotonic() + in_seconds(wait)
+        if not (self._ttl >= 1 and in_seconds(wait) >= 0):
+            raise ValueError("the TTL must be at least a second, and the wait must not be negative")
+        self._part = min(max(self._ttl, SHORTEST_PART), LONGEST_PART if len(self._api.config.endpoints) > 1 else BALANCED_PART)
+        self._keys: list[str] = []  # of the last two parts, which may have a place
+        self._granted: list[int] = []  # tokens that abandoned attempts have returned
+        self._over = False
+
+    async def run(self) -> None:
+        runtime, pending = self._api.runtime, self._api.process.pending
         try:
-            lock._acquire(ttl, min(max(end - monotonic(), 0), LONGEST_WAIT), owner, timeout)
-            return lock
+            pending.add(self)
+            await self._acquire()
+        except GeneratorExit:  # its event loop is gone
+            raise
         except BaseException as error:
-            lock.release()
-            if not has_code(error, "locked") or monotonic() >= end:
-                raise
+            self._lock.lost.set()
+            if self._keys and has_code(error, "unavailable"):  # the caller's time is up
+                runtime.spawn(self._leave)
+            elif self._keys or self._lock.token:
+                await runtime.finish(self._leave)
+            raise
+        finally:
+            self._over = True
+            self._free_strays()
+            pending.discard(self)
+
+    async def _acquire(self) -> None:
+        lock, since = self._lock, monotonic()
+        while True:
+            try:
+                lock.token = await self._wait()
+                if self._api.closed:
+                    raise TrivetError(CLOSED.copy())
+                return await keep_alive(self._api.runtime, self._ttl, since, lock._renew, lock.lost, lock.lost.set, lock.lost.set)
+            except TrivetError as error:
+                if error.code in ("locked", "guard_failed"):  # the place has ended, or the lock expired before its grant was noticed
+                    self._keys, lock.token = [], 0
+                    if monotonic() >= self._end:
+                        raise
+                elif error.code != "continued":
+                    raise
+
+    async def _wait(self) -> int:
+        """Sends the next part, and returns the token if the lock is granted."""
+        previous, key = self._keys[-1] if self._keys else None, idempotency_key()
+        left = max(self._end - monotonic(), 0.001 if previous else 0)
+        wait, more = min(left, self._part), left > self._part
+        self._keys = [*self._keys[-1:], key]
+        try:
+            return await self._request(
+                key,
+                previous,
+                wait,
+                timeout=self._timeout + min(left, LONGEST_PART) - wait,
+                continued_at=monotonic() + wait / 2 if more else math.inf,
+                stop=lambda: bool(self._granted),
+            )
+        except TrivetError as error:
+            if error.code == "aborted":
+                return self._granted.pop()
+            if error.outcome == "not_applied":
+                self._keys.pop()
+            raise
+
+    async def _request(self, key: str, continues: str | None, wait: float, **options: Any) -> int:
+        body = present(ttl=duration(self._ttl), wait=duration(wait), owner=self._owner, continues=continues)
+        options |= {"headers": {"idempotency-key": key}, "wait": wait, "unused": self._unused}
+        return int((await self._api.json("POST", self._lock._path, None, body, **options))["token"])
+
+    def _unused(self, response: Response) -> None:
+        self._granted.append(self._api.decode(response.content)["token"])
+        if self._over:
+            self._free_strays()
+
+    def _free_strays(self) -> None:
+        async def free() -> None:
+            for token in strays:
+                await self._lock._free(token)
+
+        if strays := set(self._granted) - {self._lock.token}:
+            with contextlib.suppress(RuntimeError):  # without a thread, it expires
+                self._api.runtime.spawn(free)
+
+    async def _leave(self) -> None:
+        """Continues the wait for a millisecond, which ends it. That is repeated if it may have overtaken the part that it continues."""
+        lock, deadline = self._lock, monotonic() + CLOSE_TIME
+        if lock.token:
+            return await lock._free(lock.token, CLOSE_TIME)
+        settled = False
+        while not settled and monotonic() < deadline:
+            for key in reversed(self._keys):
+                with contextlib.suppress(TrivetError):
+                    token = await self._request(idempotency_key(), key, 0.001, cleanup=True, timeout=deadline - monotonic())
+                    await lock._free(token, CLOSE_TIME)
+            settled = await self._api.process.transport.settle(self._unused, 0.2)
+            while self._granted:
+                await lock._free(self._granted.pop(), deadline - monotonic())

@@ -1,40 +1,49 @@
-import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from time import monotonic
 
 from ._errors import TrivetError
-from ._member import spawn
+from ._runtime import E, Runtime
 
 
-def keep_alive(
-    ttl: float, since: float, renew: Callable[[float], object], stop: threading.Event, lost: Callable[[], None], overdue: Callable[[], None]
+async def keep_alive(
+    runtime: Runtime[E],
+    ttl: float,
+    since: float,
+    renew: Callable[[float], Awaitable[object]],
+    stop: E,
+    lost: Callable[[], None],
+    overdue: Callable[[], None],
 ) -> None:
     """Starts to renew a lock or a job three times per TTL. One that may have been granted long ago is renewed first.
 
     `since` is when the request that acquired it was sent: it cannot expire earlier than a TTL after that. `renew` takes a timeout.
-    `lost` is called if the cluster says so, and `overdue` while it may have expired, from a tenth of the TTL before that.
+    `lost` is called if the renewals end for any reason but `stop`, and `overdue` while it may have expired, from a tenth of the TTL
+    before that.
     """
 
-    def once(timeout: float) -> None:
+    async def once(timeout: float) -> None:
         nonlocal since
         sent = monotonic()
-        renew(timeout)
+        await renew(timeout)
         since = sent
 
-    def run() -> None:
-        while not stop.wait(since + ttl / 3 - monotonic()):
-            left = since + ttl * 0.9 - monotonic()
-            if left <= 0:
-                overdue()
-            try:
-                once(left if left > 0 else ttl / 2)
-            except TrivetError as error:
-                if error.code in ("guard_failed", "job_lost", "closed"):
-                    lost()
-                    return
-                if error.code != "unavailable":
-                    stop.wait(min(ttl / 20, 0.5))
+    async def run() -> None:
+        try:
+            while not await runtime.wait(stop, since + ttl / 3 - monotonic()):
+                left = since + ttl * 0.9 - monotonic()
+                if left <= 0:
+                    overdue()
+                try:
+                    await once(left if left > 0 else ttl / 2)
+                except TrivetError as error:
+                    if error.code in ("guard_failed", "job_lost", "closed"):
+                        return
+                    if error.code != "unavailable":
+                        await runtime.wait(stop, min(ttl / 20, 0.5))
+        finally:
+            if not stop.is_set():
+                lost()
 
     if monotonic() - since > ttl / 3:
-        once(ttl * 0.9)
-    spawn(run)
+        await once(ttl * 0.9)
+    runtime.spawn(run)

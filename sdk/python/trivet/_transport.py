@@ -1,179 +1,179 @@
+"""Retries and races the attempts of a call, in the caller's thread or task."""
+
 import collections
+import math
+import os
 import random
-import threading
-from collections.abc import Collection
-from dataclasses import dataclass, field
+from collections.abc import Sequence
 from time import monotonic
+from typing import Any
 
-import httpx
-
+from ._attempt import Attempt, Call
 from ._config import Config
-from ._errors import Problem, TrivetError, describe
-from ._member import Call, Member, spawn
+from ._errors import CLOSED, Problem, TrivetError, describe
+from ._http import Response
+from ._router import Balancer, Members
+from ._runtime import TICK, Runtime
 
-TICK = 0.1  # how often a waiting call looks at its member, and whether it should stop
 # The cluster remembers these refusals under the write's identity, so they hold for all its attempts.
 REMEMBERED = (404, 409, 412, 422, 423)
-
-
-@dataclass(eq=False)
-class _Attempt:
-    member: Member
-    token: str
-    began: float = field(default_factory=monotonic)
-    result: httpx.Response | Problem | None = None
-
-
-class _Race:
-    """The open attempts of one call. Each has a thread, and runs to its end: aborting it would cost a TLS handshake."""
-
-    def __init__(self, call: Call) -> None:
-        self.call = call
-        self.open: list[_Attempt] = []
-        self._changed = threading.Condition()
-        self._over = False
-
-    def start(self, attempt: _Attempt) -> None:
-        def run() -> None:
-            result = attempt.member.exchange(self.call, attempt.token)
-            with self._changed:
-                attempt.result, late = result, self._over
-                self._changed.notify()
-            if late:
-                self._discard(result)
-
-        self.open.append(attempt)
-        spawn(run)
-
-    def next(self, timeout: float) -> _Attempt | None:
-        """Removes and returns an attempt that ends within the timeout."""
-        with self._changed:
-            attempt = self._changed.wait_for(lambda: next((a for a in self.open if a.result is not None), None), max(timeout, 0))
-        if attempt:
-            self.open.remove(attempt)
-        return attempt
-
-    def end(self) -> None:
-        with self._changed:
-            self._over, results = True, [attempt.result for attempt in self.open]
-        for result in results:
-            self._discard(result)
-
-    def _discard(self, result: httpx.Response | Problem | None) -> None:
-        if isinstance(result, httpx.Response) and (unused := self.call.unused):
-            spawn(lambda: unused(result))
+MAX_OPEN = 3  # attempts of a call at one endpoint
+MAX_TRIED = 64  # attempts that a call remembers
+MAX_STRAGGLERS = 128
 
 
 class Transport:
-    """Sends calls to one member, and moves to another when that fails, stalls or is not ready."""
+    def __init__(self, config: Config, runtime: Runtime[Any]) -> None:
+        self.router = (Members if len(config.endpoints) > 1 else Balancer)(config, runtime)
+        self.pid = os.getpid()
+        self.closes_at = math.inf  # once the client is closed, the end of its lasting calls
+        self._config, self._runtime, self._swept, self._closed = config, runtime, -math.inf, False
+        # Attempts that have outlived their call. Aborting one would cost a TLS handshake, and lose a job that it receives.
+        self._stragglers: collections.deque[Attempt] = collections.deque()
 
-    def __init__(self, config: Config) -> None:
-        self.config = config
-        self.closed = False
-        # A single endpoint may be a load balancer, where a second connection reaches another member.
-        self._members = [Member(url, config) for url in config.endpoints * (2 if len(config.endpoints) == 1 else 1)]
-        # These are hints, so threads update them without a lock.
-        self._current = self._members[0]
-        self._latency, self._rivaled = 0.0, 0.0
-
-    @property
-    def _patience(self) -> float:
-        """How long an attempt runs alone. It grows when everything is slow, so that rivals do not add to an overload."""
-        return min(max(4 * self._latency, 0.2), 2)
-
-    def should_leave(self, member: Member) -> bool:
-        """Reports whether a member is not ready while another is, which then takes its calls."""
-        limit = 2 * self._patience
-        if self.closed or len(self.config.endpoints) == 1 or member.ready(limit):
-            return False
-        others = [m for m in self._members if m is not member and m.ready(limit) and monotonic() - m.confirmed < 2]
-        if others and member is self._current:
-            self._current = others[0]
-        return bool(others)
-
-    def send(self, call: Call, deadline: float) -> tuple[httpx.Response, Member]:
-        """Returns the first success. A stalled attempt gets a rival at the next member."""
-        race, tries = _Race(call), collections.Counter[Member]()
-        latest: _Attempt | None = None
+    async def send(self, call: Call, deadline: float) -> tuple[Response, Attempt]:
+        """Returns the first success. A stalled attempt gets a rival, and stays in the race."""
+        router = self.router
+        tried: list[Attempt] = []
+        racing: list[Attempt] = []
         deadline += call.wait
-        last, failures, not_before, doubt, overloaded = "", 0, 0.0, False, False
-
-        def error(problem: Problem) -> TrivetError:
-            identified = call.identify or "idempotency-key" in call.headers
-            settled = identified and problem.get("status") in REMEMBERED and problem.get("outcome") != "unknown"
-            return TrivetError({**problem, "outcome": "unknown" if call.write and not settled and (doubt or race.open) else "not_applied"})
-
+        last, failures, not_before, doubt = "", 0, 0.0, False
         try:
             while True:
+                self.sweep()
+                if call.tick:
+                    call.tick()
                 now = monotonic()
-                if self.closed:
-                    raise error({"code": "closed", "detail": "the client is closed"})
-                if call.stop and call.stop.is_set():
-                    raise error({"code": "aborted", "detail": "the call was stopped"})
+                if problem := self.interruption(call):
+                    break
                 if not now < deadline:
-                    raise error({"code": "unavailable", "detail": f"no member served the call in time{last}"})
-                due = self._stalled(latest, call.wait) if latest and latest in race.open else now >= not_before
-                if due and (member := self._choose(tries, [a.member for a in race.open])):
-                    tries[member] += 1
-                    if call.identify:
-                        call.identify(overloaded and not doubt and not race.open)
-                    race.start(latest := _Attempt(member, self.config.token()))
-                attempt = race.next(min(TICK, deadline - now, not_before - now if not_before > now else TICK))
-                if attempt is None or attempt.result is None:
+                    problem = {"code": "unavailable", "detail": f"no member served the call in time{last}"}
+                    break
+                waiting = tried and tried[-1].result is None
+                if waiting and now > call.continued_at and now - tried[-1].sent > call.commit_timeout + 3 * TICK:
+                    problem = {"code": "continued"}
+                    break
+                if (router.stalled(tried) if waiting else now >= not_before) and (attempt := router.start(call, tried)):
+                    if tried:
+                        tried[-1].endpoint.turn += 1
+                        doubt |= self._make_room(attempt, tried, racing)
+                    tried.append(attempt)
+                    racing.append(attempt)
+                    attempt.advance()
+                attempt = await self._next(racing, min(TICK, deadline - now, not_before - now if not_before > now else TICK))
+                if attempt is None:
                     continue
-                result = attempt.result
-                if isinstance(result, dict):
-                    doubt = doubt or result.get("outcome") == "unknown"
-                    if self._retries(call, attempt, result):
-                        failures, overloaded = failures + 1, result["code"] == "overloaded"
-                        rounds = min(failures // len(self._members) + overloaded, 5)
-                        not_before = monotonic() + min(0.025 * 2**rounds, 0.5) * random.uniform(0.5, 1.5) if rounds else 0
-                        last = f"; the last error was {describe(result)}"
-                        continue
-                attempt.member.heard = monotonic()
-                if self._current in tries and (failures or self._silent(self._current)):
-                    self._current = attempt.member
-                if not call.wait:
-                    self._latency += (monotonic() - attempt.began - self._latency) / 8
-                if isinstance(result, dict):
-                    raise error(result)
-                return result, attempt.member
+                racing.remove(attempt)
+                if isinstance(result := attempt.result, Response):
+                    router.served(attempt, tried)
+                    if not call.stream:
+                        attempt.close()
+                    return result, attempt
+                assert result is not None
+                problem, retry = result, self._retries(attempt, result)
+                doubt |= problem.get("outcome") == "unknown"
+                attempt.close(preferred=not retry)
+                if not retry:
+                    router.served(attempt, tried)
+                    break
+                if problem["code"] == "timeout":  # commits may be slow
+                    call.commit_timeout = min(2 * call.commit_timeout, 5)
+                failures += 1
+                rounds = min(failures // max(len(router.endpoints), 2) + (problem["code"] == "overloaded"), 5)
+                not_before = monotonic() + min(0.025 * 2**rounds, 0.5) * random.uniform(0.5, 1.5) if rounds else 0
+                last = f"; the last error was {describe(problem)}"
+            identified = "trivet-session" in call.headers or "idempotency-key" in call.headers
+            settled = identified and problem.get("status") in REMEMBERED and problem.get("outcome") != "unknown"
+            doubt |= os.getpid() != self.pid or any(a.sent < math.inf for a in racing)
+            raise TrivetError({**problem, "outcome": "unknown" if call.write and doubt and not settled else "not_applied"})
         finally:
-            race.end()
+            for attempt in racing:
+                self._abandon(attempt)
 
-    def _silent(self, member: Member) -> bool:
-        """Reports whether a member has stopped serving calls."""
-        return monotonic() - member.heard > self._patience
+    def interruption(self, call: Call) -> Problem | None:
+        """Returns why a call must end, apart from its deadline."""
+        if self.closes_at < math.inf and (not call.lasting or monotonic() > self.closes_at):
+            return CLOSED
+        if call.stop and call.stop():
+            return {"code": "aborted", "detail": "the call was stopped"}
+        if os.getpid() != self.pid:  # greenlets survive a fork
+            return {"code": "unavailable", "detail": "the process was forked during the call"}
+        return None
 
-    def _stalled(self, attempt: _Attempt, wait: float) -> bool:
-        """While a member serves other calls, this process may be what is slow, so only ten calls a second get a rival."""
-        if self.should_leave(attempt.member):
-            return True
-        if monotonic() - attempt.began < self._patience + wait:
+    async def _next(self, racing: Sequence[Attempt], timeout: float) -> Attempt | None:
+        """Waits for progress, and returns an attempt that has ended."""
+        if racing and racing[-1].result is not None:
+            return racing[-1]
+        sockets = [a.interest for a in racing if a.interest]
+        await self._runtime.poll(sockets, timeout if len(sockets) == len(racing) else min(timeout, 0.005))
+        if os.getpid() == self.pid:
+            for attempt in racing:
+                attempt.advance()
+                if attempt.result is not None:
+                    return attempt
+        return None
+
+    def _make_room(self, attempt: Attempt, tried: list[Attempt], racing: list[Attempt]) -> bool:
+        """Bounds a call's attempts, and reports whether it dropped one that was sent. The oldest stays, as it may only be slow."""
+        if len(tried) >= MAX_TRIED:
+            tried.remove(next(a for a in tried if a not in racing))
+        if len(same := [a for a in racing if a.endpoint is attempt.endpoint]) < MAX_OPEN:
             return False
-        if self._silent(attempt.member):
-            return True
-        if monotonic() - self._rivaled < TICK:
-            return False
-        self._rivaled = monotonic()
-        return True
+        racing.remove(same[1])
+        self._abandon(same[1])
+        return same[1].sent < math.inf
 
-    def _retries(self, call: Call, attempt: _Attempt, problem: Problem) -> bool:
-        code = problem["code"]
+    def _retries(self, attempt: Attempt, problem: Problem) -> bool:
+        code, call = problem["code"], attempt.call
         if code == "unauthenticated":
-            return self.config.token(reload=True) != attempt.token
+            return self._config.token(reload=True) != attempt.token
         if code == "upgrading":
             return not call.optional
         return code == "internal" or (bool(problem.get("retryable")) and code not in ("locked", "https_required"))
 
-    def _choose(self, tries: collections.Counter[Member], busy: Collection[Member]) -> Member | None:
-        """Returns the least tried member that has no open attempt."""
-        self.should_leave(self._current)
-        first = self._members.index(self._current)
-        free = [m for m in self._members[first:] + self._members[:first] if m not in busy]
-        return min(free, key=lambda m: tries[m]) if free else None
+    def _abandon(self, attempt: Attempt) -> None:
+        attempt.wanted = False
+        full = len(self._stragglers) >= MAX_STRAGGLERS and not attempt.call.unused
+        uploading = attempt.interest and attempt.interest[1]
+        if full or uploading or attempt.call.stream or self._closed:
+            attempt.close()
+        else:
+            self._stragglers.append(attempt)
+
+    def sweep(self) -> None:
+        """Advances the stragglers, which have no thread of their own."""
+        if not self._stragglers or monotonic() - self._swept < TICK / 5 or os.getpid() != self.pid:
+            return
+        self._swept = monotonic()
+        for _ in range(min(len(self._stragglers), MAX_STRAGGLERS)):
+            try:
+                attempt = self._stragglers.popleft()
+            except IndexError:
+                return
+            attempt.advance()
+            if attempt.result is None:
+                self._abandon(attempt)
+                continue
+            attempt.close(preferred=False)
+            if attempt.call.unused and isinstance(attempt.result, Response):
+                attempt.call.unused(attempt.result)
+
+    async def settle(self, unused: object, timeout: float) -> bool:
+        """Reports whether the stragglers that were sent with this `unused` end within the timeout."""
+        deadline = monotonic() + timeout
+        while True:
+            self.sweep()
+            if not any(a.call.unused == unused and a.sent < math.inf for a in self._stragglers.copy()):
+                return True
+            if monotonic() > deadline:
+                return False
+            await self._runtime.sleep(TICK / 5)
 
     def close(self) -> None:
-        self.closed = True
-        for member in self._members:
-            member.close()
+        self._closed = True
+        self.router.close()
+        while True:
+            try:
+                self._stragglers.pop().close()
+            except IndexError:
+                return

@@ -1,15 +1,16 @@
-"""Results, and the encoding of keys, values and durations."""
+"""Results, and the encoding of keys and durations."""
 
-import json
 import math
 from base64 import b64decode
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
-from decimal import Decimal
+from datetime import datetime, timedelta
 from typing import Any, Literal
 from urllib.parse import quote
 
 BINARY = (bytes, bytearray, memoryview)
+Duration = float | timedelta
+Objects = Sequence[Mapping[str, object]]
 
 
 @dataclass(frozen=True)
@@ -45,6 +46,9 @@ class TxnResult:
     results: list[dict[str, Any]]
     """The API's JSON for each operation of the branch that ran."""
 
+    def __bool__(self) -> bool:
+        return self.succeeded
+
 
 @dataclass(frozen=True)
 class Page:
@@ -76,14 +80,6 @@ class Change:
     events: list[Item | Deleted]
 
 
-def integer(text: str) -> int | Decimal:
-    """Parses a document's integer. Python limits the digits of an int, and one such value must not stop a worker or a watch."""
-    try:
-        return int(text)
-    except ValueError:
-        return Decimal(text)
-
-
 def key_of(raw: dict[str, Any]) -> str:
     return b64decode(raw["key64"]).decode(errors="surrogateescape") if "key64" in raw else str(raw["key"])
 
@@ -94,35 +90,51 @@ def value_of(raw: dict[str, Any]) -> Any:
     return b64decode(raw["value64"]) if "value64" in raw else raw.get("value", "").encode()
 
 
-def item_of(raw: dict[str, Any], remaining_ms: int | str | None = None) -> Item:
+def item_of(raw: dict[str, Any], remaining_ms: int | bytes | None = None) -> Item:
     return Item(key_of(raw), value_of(raw), raw["version"], raw["create_revision"], raw["mod_revision"], seconds(remaining_ms))
 
 
-def seconds(ms: int | str | None) -> float | None:
+def seconds(ms: int | bytes | None) -> float | None:
     return None if ms is None else int(ms) / 1000
 
 
-def duration(seconds: float | None) -> str | None:
-    return None if seconds is None else f"{math.ceil(seconds * 1000)}ms"
+def in_seconds(time: Duration) -> float:
+    return time.total_seconds() if isinstance(time, timedelta) else time
+
+
+def duration(time: Duration | None) -> str | None:
+    return None if time is None else f"{math.ceil(in_seconds(time) * 1000)}ms"
+
+
+def operations(ops: Objects) -> list[object]:
+    """Converts the durations in a transaction's operations. The member checks everything else."""
+
+    def convert(name: str, value: Any) -> object:
+        if name in ("then", "else") and isinstance(value, list | tuple):
+            return operations(value)
+        return duration(value) if name in ("ttl", "delay") and isinstance(value, timedelta) else value
+
+    return [{name: convert(name, value) for name, value in op.items()} if isinstance(op, Mapping) else op for op in ops]
 
 
 def timestamp(value: object) -> str:
     if not isinstance(value, datetime):
-        raise TypeError(f"a value of type {type(value).__name__} has no JSON form")
+        raise TypeError(f"a time must be a datetime, not {type(value).__name__}")
     if value.utcoffset() is None:
         raise ValueError("a datetime needs a time zone")
     return value.isoformat()
 
 
-def encode(document: object) -> bytes:
-    return json.dumps(document, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=timestamp).encode()
-
-
 def escape(text: str) -> str:
-    """Escapes a path segment or a parameter, so that neither httpx nor a proxy resolves its dots."""
+    """Escapes a path segment or a parameter, so that no proxy resolves its dots."""
     if not isinstance(text, str):
         raise TypeError(f"a key or name must be a str, not {type(text).__name__}")
     return text.replace(".", "%2E") if text in (".", "..") else quote(text, safe="", errors="surrogateescape")
+
+
+def escape_path(path: str) -> str:
+    """Escapes what a request line cannot contain, and keeps existing escapes."""
+    return quote(path, safe="/?%:@!$&'()*+,;=[]", errors="surrogateescape")
 
 
 def present(**fields: object) -> dict[str, object]:

@@ -1,37 +1,166 @@
+import collections
 import contextlib
-import json
-import queue
+import math
+import os
 import random
 import threading
-from collections.abc import Generator, Iterator
 from time import monotonic
 
-import httpx
-
 from ._api import Api, Parameters, target
+from ._attempt import Attempt, Call
 from ._errors import TrivetError, log
-from ._member import Call, Member, spawn
-from ._transport import TICK
-from ._values import Change, Deleted, Item, Snapshot, integer, item_of, key_of
+from ._http import Response
+from ._runtime import TICK, run
+from ._transport import Transport
+from ._values import Change, Deleted, Item, Snapshot, item_of, key_of
+
+# Members send progress every 3 s. The limit doubles each time that it is reached in a row, for slow links and older members.
+SILENCE = 4.0
+LONGEST_SILENCE = 16.0
 
 
-class Watch:
-    """An iterator over a watch's updates. Any thread may close it, which ends the iteration."""
+class _Stream:
+    """The complete lines of a response. It is read only on demand, so a slow consumer buffers nothing."""
+
+    def __init__(self, transport: Transport, response: Response, attempt: Attempt) -> None:
+        self.transport, self.response, self.attempt = transport, response, attempt
+        self.lines: collections.deque[bytes] = collections.deque()
+        self._partial: list[bytes] = []
+
+    def read(self) -> bool:
+        """Reports whether anything has arrived. Raises OSError at the end."""
+        if not self.response.chunks:
+            if self.response.complete or not self.attempt.connection:
+                raise ConnectionError("the response has ended")
+            if (data := self.attempt.connection.receive()) is None:
+                return False
+            self.response.feed(data)
+        *ends, rest = self.response.content.split(b"\n")
+        self.response.chunks.clear()
+        for end in ends:
+            line, self._partial = b"".join([*self._partial, end]), []
+            if line:
+                self.lines.append(line)
+        self._partial.append(rest)
+        return True
+
+    def __del__(self) -> None:
+        self.attempt.close()
+
+
+class _BaseWatch:
+    """All state is in fields, so that a canceled read loses nothing."""
 
     def __init__(self, api: Api, key: str | None, prefix: str | None, after: int | None) -> None:
         if (key is None) == (prefix is None):
             raise ValueError("a watch needs either a key or a prefix")
-        self._closed = threading.Event()
-        self._updates = _updates(api, key, prefix, after, self._closed)
+        self._api, self._key, self._prefix, self._after = api, key, prefix, after
+        self._closed = False
+        self._reading = threading.Lock()  # guards the fields below; nobody waits for it
+        self._position, self._not_before, self._silence = after, -math.inf, SILENCE
+        self._stream: _Stream | None = None
+        self._items: list[Item] = []
+
+    async def _next(self) -> Snapshot | Change | None:
+        """Returns None at the end."""
+        if not self._reading.acquire(False):
+            if self._closed:
+                return None
+            raise ValueError("another thread or task is reading this watch")
+        try:
+            while not (self._closed or self._api.closed):
+                try:
+                    if update := await self._step():
+                        return update
+                except TrivetError as error:
+                    self._disconnect()
+                    if self._after is None and error.code in ("compacted", "future_revision"):
+                        self._position = None
+                    elif error.code == "unavailable":
+                        log.warning("watch %s: retrying: %s", self._key or self._prefix, error)
+                    elif error.code not in ("aborted", "closed"):
+                        self._closed = True
+                        raise
+            self._disconnect()
+            return None
+        finally:
+            self._reading.release()
+
+    async def _step(self) -> Snapshot | Change | None:
+        if not (stream := self._stream):
+            await self._connect()
+        elif stream.lines:
+            return self._apply(stream.lines.popleft())
+        elif not await self._receive(stream):
+            self._disconnect()
+        return None
+
+    async def _connect(self) -> None:
+        await self._api.runtime.sleep(max(self._not_before - monotonic(), 0))
+        start: Parameters = {"initial": True} if self._position is None else {"from_revision": self._position + 1}
+        path = target("/v1/watch", {"key": self._key, "prefix": self._prefix, "values": "json", **start})
+        transport, call = self._api.process.transport, Call("GET", path, stream=True, stop=lambda: self._closed)
+        self._stream, self._items = _Stream(transport, *await transport.send(call, monotonic() + self._api.config.timeout)), []
+
+    async def _receive(self, stream: _Stream) -> bool:
+        """Waits for data, and reports whether the stream is still of use."""
+        attempt = stream.attempt
+        if attempt.connection and not (stream.response.chunks or stream.response.complete):
+            await self._api.runtime.poll([attempt.connection.readable], TICK)
+        if stream.transport.pid != os.getpid():
+            return False
+        with contextlib.suppress(OSError):
+            if stream.read() or attempt.silence < self._silence:
+                return not stream.transport.router.should_leave(attempt)
+            self._silence = min(2 * self._silence, LONGEST_SILENCE)
+        return False
+
+    def _apply(self, line: bytes) -> Snapshot | Change | None:
+        frame, position = self._api.decode(line), self._position
+        kind = frame["type"]
+        if kind in ("synced", "change") or (kind == "progress" and position is not None):
+            self._position = max(position or 0, frame["revision"])
+        if kind == "error":
+            if frame["problem"]["code"] == "compacted":
+                raise TrivetError(frame["problem"])
+            self._disconnect()  # the next request shows whether any other error lasts
+        elif kind == "progress":
+            self._silence = SILENCE
+        elif kind == "items":
+            self._items.extend(map(item_of, frame["items"]))
+        elif kind == "synced" and position is None:
+            items, self._items = self._items, []
+            return Snapshot(frame["revision"], items)
+        elif kind == "change":
+            self._silence = SILENCE
+            return Change(frame["revision"], [item_of(e) if e["type"] == "put" else Deleted(key_of(e), e["reason"]) for e in frame["events"]])
+        return None
+
+    def _disconnect(self) -> None:
+        if self._stream:
+            self._stream.attempt.close()
+        self._stream, self._not_before = None, monotonic() + TICK * random.uniform(0.5, 1.5)
+
+    def _close(self) -> None:
+        self._closed = True
+        if self._reading.acquire(False):  # otherwise the reader disconnects
+            self._disconnect()
+            self._reading.release()
+
+
+class Watch(_BaseWatch):
+    """An iterator over a watch's updates. Any thread may close it, which ends the iteration."""
 
     def __iter__(self) -> "Watch":
         return self
 
     def __next__(self) -> Snapshot | Change:
-        return next(self._updates)
+        if update := run(self._next()):
+            return update
+        raise StopIteration
 
     def close(self) -> None:
-        self._closed.set()
+        self._close()
 
     def __enter__(self) -> "Watch":
         return self
@@ -40,74 +169,24 @@ class Watch:
         self.close()
 
 
-def _updates(api: Api, key: str | None, prefix: str | None, after: int | None, closed: threading.Event) -> Iterator[Snapshot | Change]:
-    position = after
-    while not api.transport.closed:
-        items: list[Item] = []
-        start: Parameters = {"initial": True} if position is None else {"from_revision": position + 1}
-        path = target("/v1/watch", {"key": key, "prefix": prefix, "values": "json", **start})
-        try:
-            call = Call("GET", path, stream=True, stop=closed, unused=httpx.Response.close)
-            with contextlib.closing(_lines(api, *api.transport.send(call, monotonic() + api.config.timeout), closed)) as lines:
-                for line in lines:
-                    frame = json.loads(line, parse_int=integer)
-                    kind = frame["type"]
-                    if kind == "error":
-                        if frame["problem"]["code"] == "compacted":
-                            raise TrivetError(frame["problem"])
-                        break  # the next request shows whether any other error lasts
-                    if kind == "items":
-                        items.extend(map(item_of, frame["items"]))
-                    elif kind == "synced" and position is None:
-                        yield Snapshot(frame["revision"], items)
-                    elif kind == "change":
-                        events = [item_of(e) if e["type"] == "put" else Deleted(key_of(e), e["reason"]) for e in frame["events"]]
-                        yield Change(frame["revision"], events)
-                    if kind in ("synced", "change") or (kind == "progress" and position is not None):
-                        position = max(position or 0, frame["revision"])
-        except TrivetError as error:
-            if after is None and error.code in ("compacted", "future_revision"):
-                position = None
-            elif error.code == "unavailable":
-                log.warning("watch %s: retrying: %s", key or prefix, error)
-            elif error.code not in ("aborted", "closed"):
-                raise
-        if closed.wait(TICK * random.uniform(0.5, 1.5)):
-            return
+class AsyncWatch(_BaseWatch):
+    """A `Watch` of an `AsyncClient`. It can be read again after a read was canceled, without a gap."""
 
+    def __aiter__(self) -> "AsyncWatch":
+        return self
 
-def _lines(api: Api, response: httpx.Response, member: Member, closed: threading.Event) -> Generator[bytes, None, None]:
-    """Yields the complete lines of a response until it breaks, falls silent, or its member should be left."""
-    chunks: queue.Queue[bytes] = queue.Queue(16)
-    left = threading.Event()
+    async def __anext__(self) -> Snapshot | Change:
+        if update := await self._next():
+            return update
+        raise StopAsyncIteration
 
-    def deliver(chunk: bytes) -> bool:
-        while not (left.is_set() or closed.is_set() or api.transport.closed):
-            with contextlib.suppress(queue.Full):
-                chunks.put(chunk, timeout=TICK)
-                return True
-        return False
+    async def close(self) -> None:
+        self._close()
 
-    def read() -> None:  # a read cannot be interrupted, so this thread outlives the watch until the next frame
-        with contextlib.suppress(Exception), contextlib.closing(response):
-            all(deliver(chunk) for chunk in response.iter_bytes() if chunk)
-        deliver(b"")
+    aclose = close
 
-    spawn(read)
-    partial: list[bytes] = []
-    try:
-        while not (closed.is_set() or api.transport.closed or api.transport.should_leave(member)):
-            try:
-                chunk = chunks.get(timeout=TICK)
-            except queue.Empty:
-                continue
-            if not chunk:
-                return
-            *ends, rest = chunk.split(b"\n")
-            for end in ends:
-                line, partial = b"".join([*partial, end]), []
-                if line and not closed.is_set():
-                    yield line
-            partial.append(rest)
-    finally:
-        left.set()
+    async def __aenter__(self) -> "AsyncWatch":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self._close()

@@ -1,80 +1,35 @@
+import asyncio
 import contextlib
 import math
 import random
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
-from inspect import iscoroutine, iscoroutinefunction
 from time import monotonic
 from typing import Any
 
-import httpx
-
 from ._api import Api
-from ._errors import PermanentError, TrivetError, has_code, log
-from ._member import spawn
+from ._errors import PermanentError, TrivetError, has_code, log, warn_ignored
+from ._http import Response
+from ._job import EXIT_TIME, BaseJob, Source
 from ._renewal import keep_alive
-from ._transport import TICK
-from ._values import TxnResult, duration, escape, integer, present, value_of
+from ._runtime import TICK, Background, Flag
+from ._values import duration, present
 
-EXIT_TIME = 3.0  # how long a canceled handler has to return, and its outcome then has to commit at shutdown
+Job = BaseJob[Any]
+SHORTEST_ISOLATION = 15.0
 DENIED_FOR = 60.0  # how long a worker waits for its token to be replaced
-
-
-class Job:
-    """One delivery of a job. `attempt` counts from 1."""
-
-    def __init__(self, worker: "Worker", raw: dict[str, Any]) -> None:
-        self.id: str = raw["id"]
-        self.value: Any = value_of(raw)
-        self.attempt: int = raw["attempt"]
-        self.group: str | None = raw.get("group")
-        self.canceled = threading.Event()
-        """Set at the job's timeout, at the end of the shutdown's grace period, or when the job is lost."""
-        self._worker, self._receipt, self._path = worker, raw["receipt"], f"{worker.path}/jobs/{escape(self.id)}"
-        self._is_suspect: bool = raw.get("suspect", False)
-        self._received, self._finished = monotonic(), threading.Event()
-        self._ended = self._acknowledging = self._interrupted = False
-
-    def done(self, ops: Sequence[Mapping[str, object]] = ()) -> TxnResult:
-        """Acknowledges the job and applies the operations in one transaction, at most once per job. It outlasts outages."""
-        worker, self._acknowledging = self._worker, True
-        body = {"then": [*ops, {"op": "ack", "queue": worker.queue, "id": self.id, "receipt": self._receipt}]}
-        try:
-            result = worker.api.send("POST", "/v1/txn", {"values": "json"}, body, timeout=math.inf, stop=worker.ending).json(parse_int=integer)
-            self._ended = True
-            return TxnResult(True, result["revision"], result["results"][:-1])
-        finally:
-            self._acknowledging = self._ended
-
-    def _interrupt(self) -> None:
-        """Cancels the handler for a reason that is not the job's fault."""
-        if not (self._acknowledging or self.canceled.is_set()):
-            self._interrupted = True
-            self.canceled.set()
-
-    def _extend(self, timeout: float) -> None:
-        body = {"receipt": self._receipt}
-        self._worker.api.send("POST", f"{self._path}/extend", None, body, repeatable=True, timeout=timeout, stop=self._finished)
-
-    def _release(self, **how: object) -> None:
-        ending, body = self._worker.ending, present(receipt=self._receipt, **how)
-        timeout, stop = (EXIT_TIME, None) if ending.is_set() else (math.inf, ending)
-        try:
-            self._worker.api.send("POST", f"{self._path}/nack", None, body, timeout=timeout, stop=stop)
-        except TrivetError as error:
-            if error.code != "job_lost":
-                log.warning("queue %s: job %s was not released, and waits for its visibility timeout: %s", self._worker.queue, self.id, error)
 
 
 @dataclass(eq=False)
 class Worker:
-    """One call of `work`. Its thread receives, and each job has a thread that supervises its handler's."""
+    """One call of `work`. Its caller receives, and each job has a thread or task that supervises its handler's."""
 
     api: Api
+    job_type: type[Job]
     queue: str
-    handler: Callable[[Job], object]
-    stop: threading.Event
+    handler: Callable[[Any], object]
+    stop: Flag | None
     concurrency: int
     max_attempts: int
     visibility: float
@@ -85,55 +40,86 @@ class Worker:
     ordered: bool
 
     def __post_init__(self) -> None:
-        if not callable(self.handler) or iscoroutinefunction(self.handler):
-            raise TypeError("the handler must be a plain function, not a coroutine function")
+        if not callable(self.handler):
+            raise TypeError("the handler must be a function")
         if not 1 <= self.concurrency <= 10_000:
             raise ValueError("the concurrency must be between 1 and 10,000")
         if not (self.visibility >= 1 and self.job_timeout > 0 and self.grace >= 0 and 0 <= self.backoff <= self.max_backoff):
             raise ValueError("visibility must be at least 1, job_timeout positive, grace not negative, and backoff from 0 to max_backoff")
-        self.path = f"/v1/queues/{escape(self.queue)}"
+        if self.ordered and self.concurrency > 1:
+            warn_ignored("concurrency has no effect, because an ordered queue runs one job at a time")
+        self._runtime = runtime = self.api.runtime
         # The stages of a shutdown: no more receives, no more handlers, no more acknowledgments.
-        self._receiving, self._handling, self.ending = threading.Event(), threading.Event(), threading.Event()
-        self._changed = threading.Condition()  # guards the four below
+        self._receiving, self._handling, self._ending = runtime.event(), runtime.event(), runtime.event()
+        self._source = Source(self.api, self.queue, self._ending)
+        self._freed = runtime.event()  # wakes the receiver
+        self._mutex = threading.Lock()  # guards the four below; never held during a wait
         self._running: set[Job] = set()
         self._slots: set[Job] = set()  # the jobs that count toward the concurrency
         self._groups: dict[str, Job] = {}  # each group's latest job
-        self._suspect: Job | None = None  # the job that may crash the process
+        self._suspect: Job | None = None  # the latest job that may crash the process
 
-    def run(self) -> None:
-        spawn(self._shut_down)
+    async def run(self) -> None:
+        self._runtime.spawn(self._shut_down)
         try:
-            self._receive_all()
+            await self._receive_all()
+        except asyncio.CancelledError:
+            self._handling.set()
+            raise
         finally:
             self._receiving.set()
-            with self._changed:
-                self._changed.wait_for(lambda: not self._running)
-            self.ending.set()
+            try:
+                await self._runtime.finish(self._drain)
+            finally:
+                self._handling.set()  # a cancellation ends the grace period
+
+    async def _drain(self) -> None:
+        await self.api.process.transport.settle(self._unused, 1.5)
+        limit = math.inf  # a task that its event loop cancels before its start never ends its job
+        while self._running and monotonic() < limit:
+            if self._ending.is_set():
+                limit = min(limit, monotonic() + 2 * EXIT_TIME)
+            await self._pause()
+        self._ending.set()
+
+    async def _pause(self) -> None:
+        await self._runtime.wait(self._freed, TICK)
+        self._freed.clear()
+        self.api.process.transport.sweep()
 
     def _stopping(self) -> bool:
-        return self.stop.is_set() or self._receiving.is_set()
+        return bool((self.stop and self.stop.is_set()) or self._receiving.is_set())
 
-    def _shut_down(self) -> None:
-        while not self._stopping():
-            self._receiving.wait(TICK)
-        self.ending.wait(min(self.grace, threading.TIMEOUT_MAX))
-        self._handling.set()
-        self.ending.wait(2 * EXIT_TIME)
-        self.ending.set()
+    async def _shut_down(self) -> None:
+        try:
+            while not self._stopping():
+                await self._runtime.wait(self._receiving, TICK)
+            await self._runtime.wait(self._handling, self.grace)
+            self._handling.set()
+            await self._runtime.wait(self._ending, 2 * EXIT_TIME)
+        finally:
+            self._ending.set()
 
-    def _receive_all(self) -> None:
+    def _isolation(self, attempt: int) -> float:
+        """How long a suspect keeps other suspects out. A last attempt must not fail through another job's crash."""
+        if 0 < self.max_attempts <= attempt:
+            return math.inf
+        return max(self.visibility, SHORTEST_ISOLATION) * 2.0 ** min(max(attempt - 3, 0), 64)
+
+    async def _receive_all(self) -> None:
         accepted, denied_since, cannot_skip = False, math.inf, None
         while not self._stopping():
-            with self._changed:
-                # One suspect runs at a time. If the cluster cannot leave the others out, nothing is received for a while.
-                suspect, free = self._suspect, (1 if self.ordered else self.concurrency) - len(self._slots)
-                skip = suspect is not None and suspect is not cannot_skip
-                if free <= 0 or (suspect and not skip and monotonic() - suspect._received < self.visibility):
-                    self._changed.wait(TICK)
-                    continue
+            # One suspect runs at a time. If the cluster cannot leave the others out, nothing is received for a while.
+            suspect, free = self._suspect, (1 if self.ordered else self.concurrency) - len(self._slots)
+            if suspect and monotonic() - suspect._received > self._isolation(suspect.attempt):
+                suspect = None
+            skip = suspect is not None and suspect is not cannot_skip
+            if free <= 0 or (suspect and not skip and monotonic() - suspect._received < self.visibility):
+                await self._pause()
+                continue
             try:
                 since = monotonic()
-                for job in self._receive(free, skip):
+                for job in await self._receive(free, skip):
                     self._start(job, since)
                 accepted, denied_since = True, math.inf
             except TrivetError as error:
@@ -148,72 +134,95 @@ class Worker:
                 if refused or error.code == "closed" or monotonic() - denied_since > DENIED_FOR:
                     raise
                 log.warning("queue %s: receiving jobs failed; retrying: %s", self.queue, error)
-                self._receiving.wait(0.5)
+                await self._runtime.wait(self._receiving, 0.5)
 
-    def _receive(self, limit: int, skip: bool) -> list[Job]:
+    async def _receive(self, limit: int, skip: bool) -> list[Job]:
         """A shutdown lets a receive run to its end, because jobs may be on their way."""
-
-        def unused(response: httpx.Response) -> None:  # a receive has no identity, so a rival attempt takes other jobs
-            for raw in response.json(parse_int=integer)["jobs"]:
-                Job(self, raw)._release(refund=True)
-
-        wait, path = 0.2 if skip else 1, f"{self.path}/receive"
+        wait, path = 0.2 if skip else 1, f"{self._source.path}/receive"
         body = present(limit=min(limit, 100), wait=duration(wait), visibility=duration(self.visibility))
         body |= present(max_attempts=self.max_attempts or None, ordered=self.ordered or None, skip_suspects=skip or None)
-        response = self.api.send("POST", path, {"values": "json"}, body, wait=wait, timeout=5, repeatable=True, optional=skip, unused=unused)
-        return [Job(self, raw) for raw in response.json(parse_int=integer)["jobs"]]
+        query, unused = {"values": "json"}, self._unused
+        return self._jobs(await self.api.send("POST", path, query, body, wait=wait, timeout=5, repeatable=True, optional=skip, unused=unused))
+
+    def _jobs(self, response: Response) -> list[Job]:
+        return [self.job_type(self._source, raw) for raw in self.api.decode(response.content)["jobs"]]
+
+    def _unused(self, response: Response) -> None:
+        """Returns the jobs of a receive that was canceled or lost a race. It has no identity, so each attempt takes other jobs."""
+
+        async def refund() -> None:
+            try:
+                for job in jobs:
+                    await job._release(refund=True)
+            finally:
+                self._forget(jobs[0], None)
+
+        if jobs := self._jobs(response):
+            self._spawn(jobs[0], None, refund)
 
     def _start(self, job: Job, since: float) -> None:
         group, predecessor = "" if self.ordered else job.group, None
 
-        def run() -> None:
+        async def run() -> None:
             try:
-                self._process(job, since, group is not None, predecessor)
+                await self._process(job, since, group is not None, predecessor)
             finally:
-                job._finished.set()
-                with self._changed:
-                    self._running.remove(job)
-                    if group is not None and self._groups.get(group) is job:
-                        del self._groups[group]
-                    if self._suspect is job:
-                        self._suspect = None
-                    self._free_slot(job)
+                self._forget(job, group)
 
-        with self._changed:
-            self._running.add(job)
+        with self._mutex:
             self._slots.add(job)
             if job._is_suspect:
                 self._suspect = job
             if group is not None:
                 predecessor, self._groups[group] = self._groups.get(group), job
-        spawn(run)
+        self._spawn(job, group, run)
+
+    def _spawn(self, job: Job, group: str | None, function: Background) -> None:
+        with self._mutex:
+            self._running.add(job)
+        try:
+            self._runtime.spawn(function)
+        except RuntimeError as error:
+            log.warning("queue %s: job %s got no thread, and waits for its visibility timeout: %s", self.queue, job.id, error)
+            self._forget(job, group)
+
+    def _forget(self, job: Job, group: str | None) -> None:
+        job._finished.set()
+        with self._mutex:
+            self._running.remove(job)
+            if group is not None and self._groups.get(group) is job:
+                del self._groups[group]
+            if self._suspect is job:
+                self._suspect = None
+        self._free_slot(job)
 
     def _free_slot(self, job: Job) -> None:
-        with self._changed:
+        with self._mutex:
             self._slots.discard(job)
-            self._changed.notify()
+        self._freed.set()
 
-    def _process(self, job: Job, since: float, exclusive: bool, predecessor: Job | None) -> None:
+    async def _process(self, job: Job, since: float, exclusive: bool, predecessor: Job | None) -> None:
         """Runs a job and commits its outcome. The handler of its group's previous job may still run, although that job is gone."""
         with contextlib.suppress(TrivetError):
-            keep_alive(self.visibility, since, job._extend, job._finished, job._interrupt, job._interrupt if exclusive else lambda: None)
-            if predecessor and not predecessor._finished.wait(EXIT_TIME):
+            overdue = job._interrupt if exclusive else lambda: None
+            await keep_alive(self._runtime, self.visibility, since, job._extend, job._finished, job._interrupt, overdue)
+            if predecessor and not await self._runtime.wait(predecessor._finished, EXIT_TIME):
                 self._free_slot(job)  # so that other groups proceed
-                predecessor._finished.wait()
-                with self._changed:
+                await self._runtime.wait(predecessor._finished)
+                with self._mutex:
                     self._slots.add(job)
             if not (self._stopping() or job.canceled.is_set()):
-                return self._attempt(job, exclusive)
-        job._release(refund=True)
+                return await self._attempt(job, exclusive)
+        await job._release(refund=True)
         if predecessor:  # the group's next job waits only for this one
             self._free_slot(job)
-            predecessor._finished.wait()
+            await self._runtime.wait(predecessor._finished)
 
-    def _attempt(self, job: Job, exclusive: bool) -> None:
-        error = self._handle(job, exclusive)
+    async def _attempt(self, job: Job, exclusive: bool) -> None:
+        error = await self._handle(job, exclusive)
         if error is None and not job._ended:
             try:
-                job.done()
+                await job._done(())
             except TrivetError as failure:
                 error = failure
         if error is None:
@@ -223,35 +232,41 @@ class Worker:
             return
         text = f"{type(error).__name__}: {error}"[:1024].encode(errors="replace").decode()
         if job._interrupted or has_code(error, "job_lost"):
-            job._release(refund=True)  # if the job was deleted, this frees its group
+            await job._release(refund=True)  # if the job was deleted, this frees its group
         elif isinstance(error, PermanentError) or 0 < self.max_attempts <= job.attempt:
-            job._release(error=text, dead=True)
+            await job._release(error=text, dead=True)
         else:
             delay = min(self.backoff * 2 ** min(job.attempt - 1, 64), self.max_backoff) * random.uniform(1, 1.25)
-            job._release(error=text, delay=duration(delay or None))
+            await job._release(error=text, delay=duration(delay or None))
 
-    def _handle(self, job: Job, exclusive: bool) -> BaseException | None:
+    async def _handle(self, job: Job, exclusive: bool) -> BaseException | None:
         """Returns the handler's error, and gives up on a handler that ignores its cancellation."""
         errors: list[BaseException] = []
+        returned = self._runtime.event()
 
-        def call() -> None:
+        async def call() -> None:
             try:
-                if iscoroutine(result := self.handler(job)):
-                    result.close()
-                    raise TypeError("the handler returned a coroutine, which nothing runs: use asyncio.run")
+                await self._runtime.result(self.handler(job))
+                if job._unawaited:
+                    raise TypeError("job.done was not awaited")
             except BaseException as error:
                 errors.append(error)
+            finally:
+                returned.set()
 
-        thread, limit, canceled = spawn(call), monotonic() + self.job_timeout, math.inf
-        while True:
-            thread.join(TICK)
-            if not thread.is_alive():
-                break
+        cancel, limit, canceled = self._runtime.spawn(call), monotonic() + self.job_timeout, math.inf
+        while not returned.is_set():
+            try:
+                if await self._runtime.wait(returned, TICK):
+                    break
+            except asyncio.CancelledError:  # the event loop is ending, and cancels all tasks: the job is still returned
+                self._handling.set()
             if not job.canceled.is_set() and (self._handling.is_set() or monotonic() > limit):
                 job._interrupted = self._handling.is_set()
                 job.canceled.set()
-            if job.canceled.is_set():
-                canceled = min(canceled, monotonic())
+            if job.canceled.is_set() and canceled == math.inf:
+                canceled = monotonic()
+                cancel()
             if monotonic() - canceled > EXIT_TIME:
                 if not exclusive or self._handling.is_set():
                     errors.append(RuntimeError("the handler ignored its cancellation"))

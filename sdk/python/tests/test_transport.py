@@ -1,0 +1,106 @@
+"""Parsing, the queue, threads and clones. These tests need the member of test_client.py."""
+
+import copy
+import itertools
+import os
+import threading
+import unittest
+import uuid
+from unittest import mock
+
+from trivet import Client, TrivetError
+from trivet._gate import LONGEST_TURN, SLOTS, Gate, Ticket
+from trivet._http import H11Response, HttptoolsResponse
+from trivet._runtime import THREADS, run
+
+
+class ParserTest(unittest.TestCase):
+    def test_both_parsers_frame_responses_however_they_are_split(self) -> None:
+        sized = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n"
+        cases = [
+            ("GET", sized + b"ab", b"ab", True),
+            ("HEAD", sized, b"", True),
+            ("GET", b"HTTP/1.1 103 Early Hints\r\n\r\n" + sized + b"ab", b"ab", True),
+            ("GET", b"HTTP/1.1 304 Not Modified\r\n\r\n", b"", True),
+            ("GET", b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n1\r\nb\r\n0\r\n\r\n", b"ab", True),
+            ("GET", b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nab", b"ab", False),
+            ("GET", b"HTTP/1.0 200 OK\r\n\r\nab", b"ab", False),
+        ]
+        for kind, (method, text, content, reusable) in itertools.product((HttptoolsResponse, H11Response), cases):
+            for cut in range(1, len(text)):
+                whole, truncated = kind(method), kind(method)
+                for data in (text[:cut], text[cut:], b""):
+                    if not whole.complete:
+                        whole.feed(data)
+                self.assertEqual((whole.complete, whole.content, whole.reusable), (True, content, reusable), (kind, text))
+                truncated.feed(text[:cut])
+                if reusable:
+                    self.assertRaises(ConnectionError, truncated.feed, b"")
+
+
+class GateTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.now, self.gate = 0.0, Gate(THREADS)
+        clock = mock.patch("trivet._gate.monotonic", lambda: self.now)
+        clock.start()
+        self.addCleanup(clock.stop)
+
+    def test_at_twice_the_capacity_every_call_that_is_sent_ends_in_time(self) -> None:
+        queued: list[Ticket] = []
+        sent: list[Ticket] = []
+        for step in range(50):  # a call takes one step, of the eight that it has
+            self.now = step / 8
+            for ticket in sent + [t for t in queued if self.now - t.began >= 1]:
+                self.gate.leave(ticket)
+            queued = [t for t in queued if self.now - t.began < 1]
+            sent, queued = [t for t in queued if t.admitted and run(self.gate.wait(t))], [t for t in queued if not t.admitted]
+            for ticket in (Ticket(self.now, 1) for _ in range(2 * SLOTS)):
+                (sent if self.gate.enter(ticket) else queued).append(ticket)
+            self.assertEqual(len(sent), SLOTS)
+            self.assertLessEqual(max(self.now - t.began for t in sent), 0.5)
+
+    def test_long_calls_give_up_their_slots(self) -> None:
+        tickets = [Ticket(0, 60) for _ in range(SLOTS + 1)]
+        self.assertEqual(sum(map(self.gate.enter, tickets)), SLOTS)
+        self.now = LONGEST_TURN + 1
+        self.gate.admit()
+        self.assertTrue(tickets[-1].admitted)
+
+
+class ProcessTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.name, self.client = str(uuid.uuid4()), Client(timeout=60)
+        self.addCleanup(self.client.close)
+
+    def test_calls_and_watches_need_no_thread_and_a_lock_without_one_is_released(self) -> None:
+        endpoints = ["https://localhost:1", os.environ["TRIVET_ENDPOINTS"]]
+        with mock.patch.object(threading.Thread, "start", side_effect=RuntimeError), Client(endpoints, timeout=60) as client:
+            client.put(self.name, 1)
+            with client.watch(key=self.name) as watch:
+                self.assertEqual(next(watch).items, [client.get(self.name)])
+            self.assertRaises(RuntimeError, client.lock, self.name, ttl=600)
+            self.assertIsNone(client.request("GET", f"/v1/locks/{self.name}")["holder"])
+
+    def test_a_lock_is_lost_if_its_renewals_end(self) -> None:
+        failed = threading.Event()
+        with (
+            mock.patch("threading.excepthook", lambda _: failed.set()),
+            self.assertLogs("trivet", "WARNING"),
+            self.client.lock(self.name, ttl=3) as lock,
+            mock.patch.object(self.client._api, "send", side_effect=MemoryError),
+        ):
+            self.assertTrue(failed.wait(60) and lock.lost.is_set())
+
+    def test_a_clone_never_takes_the_result_of_the_original(self) -> None:
+        sessions, refusals = self.client._api.process.sessions, set()
+        with mock.patch("time.time", return_value=0):  # the worst case: the clones' clocks agree
+            for _ in range(40):
+                self.client.add(self.name)
+                snapshot = copy.copy(sessions[-1])
+                original = self.client.add(self.name).value
+                sessions[-1] = snapshot
+                try:
+                    self.assertEqual(self.client.add(self.name).value, original + 1)
+                except TrivetError as error:
+                    refusals.add((error.code, error.outcome))
+        self.assertEqual(refusals, {("session_expired", "unknown")})

@@ -1,0 +1,77 @@
+"""Values, `update` and arguments. These tests need the member of test_client.py."""
+
+import copy
+import dataclasses
+import math
+import unittest
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from datetime import date, timedelta
+from decimal import Decimal
+
+import pydantic
+
+from trivet import Client, TrivetError
+
+
+class ValuesTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.key, self.client = str(uuid.uuid4()), Client(timeout=timedelta(minutes=1), decimals=True)
+        self.addCleanup(self.client.close)
+
+    def test_stores_dicts_dataclasses_and_models_alike(self) -> None:
+        fields = {"price": Decimal("1234567890.123456780"), "id": uuid.UUID(int=1), "day": date(2030, 1, 2)}
+        model = pydantic.create_model("Order", **{name: (type(value), ...) for name, value in fields.items()})
+        for kind in (dict, dataclasses.make_dataclass("Order", fields), model):
+            self.client.put(self.key, [kind(**fields)])
+            self.assertEqual(self.client.get_bytes(self.key).decode(), f'[{{"price":1234567890.123456780,"id":"{fields["id"]}","day":"2030-01-02"}}]')
+            self.assertEqual(model.model_validate(self.client.get(self.key).value[0]), model(**fields))
+
+    def test_refuses_what_would_be_read_as_something_else(self) -> None:
+        deep: object = 1
+        for _ in range(32):
+            deep = [deep]
+        self.client.put(self.key, deep)
+        cycle: list[object] = []
+        cycle.append(cycle)
+        model = pydantic.create_model("Model", secret=(pydantic.SecretStr | None, None), number=(object, 0))
+        for value in ([deep], cycle, {7: 1, "7": 2}, "\ud83d", Decimal("NaN"), [b"a"], model(secret="a"), model(number=math.inf), model):
+            self.assertRaises((TypeError, ValueError), self.client.put, self.key, value)
+            self.assertRaises((TypeError, ValueError), self.client.update, self.key, lambda _, value=value: value)
+            self.assertRaises((TypeError, ValueError, TrivetError), self.client.txn, then=[{"op": "put", "key": self.key, "json": value}])
+        self.assertEqual(self.client.get(self.key).value, deep)
+
+    def test_update_keeps_the_ttl_and_the_text_of_numbers(self) -> None:
+        numbers = b"1234567890.12345678,1.50,1e999,-0,1E2," + b"9" * 5000
+        for decimals in (False, True):
+            with Client(timeout=60, decimals=decimals) as client:
+                client.put(self.key, b"[%s]" % numbers, ttl=timedelta(hours=1))
+                client.update(self.key, lambda old: [1.5, *copy.deepcopy(old)])
+                self.assertRaises(TypeError, client.update, self.key, lambda old: old.clear())
+                self.assertEqual(client.get_bytes(self.key), b"[1.5,%s]" % numbers)
+                self.assertGreater(client.get(self.key).remaining, 3000)
+
+    def test_concurrent_updates_of_a_missing_key_lose_nothing(self) -> None:
+        with ThreadPoolExecutor(8) as threads:
+            list(threads.map(lambda n: self.client.update(self.key, lambda old: [*(old or []), n]), range(16)))
+        self.assertCountEqual(self.client.get(self.key).value, range(16))
+
+    def test_update_starts_over_when_the_key_is_deleted(self) -> None:
+        self.client.put(self.key, 1)
+        self.assertEqual(self.client.update(self.key, lambda old: [old, self.client.delete(self.key)]), [None, False])
+
+    def test_get_many_exceeds_the_limits_of_a_transaction(self) -> None:
+        self.client.txn(then=[{"op": "put", "key": self.key, "json": 1, "ttl": timedelta(hours=1)}])
+        self.assertEqual([item and item.value for item in self.client.get_many([self.key, "missing\udcff"] * 300)], [1, None] * 300)
+        self.client.put(self.key, b"x" * 2**20)
+        self.assertEqual([len(item.value) for item in self.client.get_many([self.key] * 9)], [2**20] * 9)
+        self.assertEqual(self.client.get_many([]), [])
+        self.assertRaises(TypeError, self.client.get_many, self.key)
+
+    def test_reports_what_has_no_effect(self) -> None:
+        self.assertFalse(self.client.txn(if_=[{"key": self.key, "target": "version", "op": ">", "number": 0}]))
+        with self.assertWarnsRegex(UserWarning, "count") as caught:
+            self.client.query("index", count=True)
+        self.assertEqual(caught.filename, __file__)
+        self.assertWarnsRegex(UserWarning, "client_key", Client, client_key="key")
+        self.assertRaisesRegex(TrivetError, "bad_request", self.client.request, "GET", "/v1/status", headers={"a": "b\r\nc: d"})

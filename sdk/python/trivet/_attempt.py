@@ -1,0 +1,150 @@
+"""One HTTP request, as a state machine that never blocks, so that one thread can race several."""
+
+import contextlib
+import json
+import math
+from collections.abc import Callable, Generator
+from dataclasses import dataclass, field
+from time import monotonic
+
+from ._connection import Connection, Steps
+from ._endpoint import Endpoint
+from ._errors import Problem
+from ._http import Response, new_response
+from ._runtime import Interest
+
+# A connection that is silent for longer has failed. Members time out after 5 s, and send a watch's progress at least every 9 s.
+SILENCE = 15.0
+
+
+@dataclass(slots=True)
+class Call:
+    """A request that is safe to send more than once."""
+
+    method: str
+    target: str
+    headers: dict[str, str] = field(default_factory=dict)
+    body: bytes = b""
+    wait: float = 0
+    write: bool = False  # its outcome can be unknown
+    urgent: bool = False  # it skips the queue, and always gets a rival when it stalls
+    lasting: bool = False  # it may finish while the client closes
+    optional: bool = False  # it does not wait for an upgrade of the cluster
+    stream: bool = False  # it succeeds with the headers; the caller reads the rest, and closes the attempt
+    continued_at: float = math.inf  # from then on it fails with `continued`, once a member seems to have accepted it
+    commit_timeout: float = 1.4  # sent with a call that is continued: without an error by then, it has been accepted
+    stop: Callable[[], bool] | None = None
+    tick: Callable[[], None] | None = None  # runs regularly while the call waits
+    unused: Callable[[Response], object] | None = None  # receives the successes that the call does not return; must not block
+
+
+PROBE = Call("GET", "/readyz")
+
+
+class Attempt:
+    """Its owner waits for `interest` and calls `advance` until there is a `result`, and then calls `close`.
+
+    With `check`, the request is sent only after the member behind the connection has reported that it is ready.
+    """
+
+    interest: Interest | None = None
+    result: Response | Problem | None = None
+    sent = math.inf  # when the member may first have seen the request
+    wanted = True  # if not, it only finishes connecting, or reading its response
+    _reusable = False
+
+    def __init__(self, endpoint: Endpoint, call: Call, token: str, connection: Connection | None, check: bool = False) -> None:
+        self.endpoint, self.call, self.token, self.connection = endpoint, call, token, connection
+        self.node = connection.node if connection else None
+        self.began, self.check = monotonic(), check
+        self._steps = self._run()
+
+    @property
+    def silence(self) -> float:
+        return monotonic() - (self.connection.active if self.connection else self.began)
+
+    def advance(self) -> None:
+        try:
+            self.interest = next(self._steps, None)
+            if self.result is None and self.silence > SILENCE + (self.call.wait if self.sent < math.inf else 0):
+                raise TimeoutError("no response")
+        except OSError as error:
+            outcome = "unknown" if self.sent < math.inf else "not_applied"
+            self.result = {"code": "unavailable", "detail": f"{self.endpoint.url}: {error!r}", "retryable": True, "outcome": outcome}
+
+    def close(self, preferred: bool = True) -> None:
+        """Returns the connection to its pool if it is between requests."""
+        connection, self.connection = self.connection, None
+        self._steps.close()
+        if connection and self._reusable:
+            self.endpoint.give_back(connection, preferred)
+        elif connection:
+            connection.close()
+
+    def _run(self) -> Steps:
+        connection = self.connection or (yield from self._connect())
+        if self.check:
+            response = yield from self._exchange(connection, PROBE)
+            if response.status == 503:
+                raise ConnectionError("the member is not ready")
+            if not response.reusable:
+                connection.close()
+                connection = yield from self._connect()
+        if not self.wanted:
+            self._reusable = True
+            raise ConnectionError("the call has ended")
+        self.sent = monotonic()
+        response = yield from self._exchange(connection, self.call)
+        self.result = response if response.status < 300 or response.status == 304 else _problem(response)
+
+    def _connect(self) -> Generator[Interest | None, None, Connection]:
+        addresses = yield from self.endpoint.addresses()
+        while True:
+            family, address = addresses.pop(0)
+            try:
+                self.connection = connection = Connection(family)
+                yield from connection.connect(address)
+                break
+            except OSError:
+                if self.connection:
+                    self.connection.close()
+                if not addresses:
+                    raise
+        if self.endpoint.tls:
+            yield from connection.handshake(self.endpoint.tls, self.endpoint.host)
+        return connection
+
+    def _exchange(self, connection: Connection, call: Call) -> Generator[Interest | None, None, Response]:
+        endpoint, self._reusable, intact = self.endpoint, False, True
+        headers = {"host": endpoint.authority}
+        if self.token and endpoint.sees_token and call is not PROBE:
+            headers["authorization"] = f"Bearer {self.token}"
+        if call.body or call.method != "GET":
+            headers["content-length"] = str(len(call.body))
+        headers.update(call.headers)
+        lines = "\r\n".join(map(": ".join, headers.items()))
+        target = call.target if call.continued_at == math.inf else f"{call.target}?timeout={call.commit_timeout}s"
+        try:
+            yield from connection.send(f"{call.method} {endpoint.base}{target} HTTP/1.1\r\n{lines}\r\n\r\n".encode() + call.body)
+        except ConnectionError:  # a member refuses a body that is too large without reading it
+            intact = False
+        response = new_response(call.method)
+        yield connection.readable
+        while not (response.complete or (call.stream and response.status == 200)):
+            if (data := connection.receive()) is None:
+                yield connection.readable
+            else:
+                response.feed(data)
+        self.node = connection.node = response.headers.get(b"trivet-node", b"")
+        self._reusable = intact and response.complete and response.reusable
+        return response
+
+
+def _problem(response: Response) -> Problem:
+    with contextlib.suppress(ValueError):  # a proxy has responded
+        if isinstance(problem := json.loads(response.content), dict) and "code" in problem and "outcome" in problem:
+            return problem
+    status = response.status
+    retryable = status >= 500 or status in (408, 429)
+    detail = f"status {status}: {response.content[:200].decode(errors='replace')}"
+    return {"code": "unavailable" if retryable else "bad_response", "status": status, "detail": detail, "retryable": retryable, "outcome": "unknown"}

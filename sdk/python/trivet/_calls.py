@@ -1,0 +1,303 @@
+"""The calls that return one result. `AsyncClient` inherits them, and `Client` runs them to completion."""
+
+import random
+import re
+from base64 import b64encode
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import date, datetime
+from decimal import Decimal
+from time import monotonic
+from typing import Any, ClassVar
+from uuid import UUID
+
+from ._api import NO_BODY, Api, Parameters
+from ._config import Config, FilePath
+from ._errors import TrivetError, warn_ignored
+from ._http import Response
+from ._json import Encoder, encode_document
+from ._lock import AsyncLock, Lock
+from ._runtime import Runtime
+from ._values import (
+    BINARY,
+    Counter,
+    Duration,
+    Item,
+    Objects,
+    Page,
+    TxnResult,
+    Written,
+    duration,
+    escape,
+    escape_path,
+    in_seconds,
+    item_of,
+    operations,
+    present,
+    seconds,
+    timestamp,
+    value_of,
+)
+
+MAX_OPERATIONS = 512
+Guard = Lock | AsyncLock | None
+Scalar = str | int | float | bool | Decimal | UUID | date
+_TOKEN = re.compile(r"[-!#$%&'*+.^_`|~0-9A-Za-z]+")
+
+
+def _key_path(key: str) -> str:
+    return f"/v1/kv/{escape(key)}"
+
+
+def _conditions(guard: Guard, if_revision: int | None = None) -> dict[str, str]:
+    headers = {"trivet-guard": f"{escape(guard.name)}={guard.token}"} if guard else {}
+    if if_revision is not None:
+        headers |= {"if-match": f'"{if_revision}"'} if if_revision else {"if-none-match": "*"}
+    return headers
+
+
+def _content(value: object, encode: Callable[[object], bytes], headers: dict[str, str]) -> tuple[object, dict[str, str]]:
+    return (value, headers) if isinstance(value, BINARY) else (encode(value), {**headers, "content-type": "application/json"})
+
+
+def _get_operation(key: str) -> dict[str, str]:
+    if not isinstance(key, str):
+        raise TypeError(f"a key must be a str, not {type(key).__name__}")
+    return {"op": "get", "key64": b64encode(key.encode(errors="surrogateescape")).decode()}
+
+
+class BaseClient:
+    _runtime: ClassVar[Runtime[Any]]
+
+    def __init__(
+        self,
+        endpoints: str | Sequence[str] | None = None,
+        *,
+        certs: FilePath | None = None,
+        ca: FilePath | None = None,
+        token: str | None = None,
+        token_file: FilePath | None = None,
+        client_cert: FilePath | None = None,
+        client_key: FilePath | None = None,
+        timeout: Duration = 10,
+        decimals: bool = False,
+    ) -> None:
+        self._api = Api(Config(endpoints, certs, ca, token, token_file, client_cert, client_key, in_seconds(timeout)), self._runtime, decimals)
+
+    async def _find(self, method: str, key: str, query: str, timeout: Duration | None, guard: Guard = None) -> Response | None:
+        try:
+            return await self._api.send(method, f"{_key_path(key)}?{query}", headers=_conditions(guard), timeout=timeout)
+        except TrivetError as error:
+            if error.code != "key_not_found":
+                raise
+            return None
+
+
+class Calls(BaseClient):
+    """These methods also run with a `Client` as `self`, so they use only what `BaseClient` has."""
+
+    async def get(self, key: str, *, timeout: Duration | None = None) -> Item | None:
+        """Returns a key's item, or None if there is none."""
+        found = await self._find("GET", key, "values=json", timeout)
+        return item_of(self._api.decode(found.content), found.headers.get(b"trivet-remaining")) if found else None
+
+    async def get_many(self, keys: Iterable[str], *, timeout: Duration | None = None) -> list[Item | None]:
+        """Returns the item or None for each key, in order. Up to 512 keys and 8 MiB are read at one revision."""
+        if isinstance(keys, str):
+            raise TypeError("get_many takes a list of keys, not one key")
+        ops, size, deadline = [_get_operation(key) for key in keys], MAX_OPERATIONS, monotonic() + self._api.timeout(timeout)
+        items: list[Item | None] = []
+        while part := ops[len(items) : len(items) + size]:
+            try:
+                read = await self._api.json("POST", "/v1/txn?values=json", None, {"then": part}, repeatable=True, timeout=deadline - monotonic())
+                items += [None if result["status"] == 404 else item_of(result, result.get("remaining_ms")) for result in read["results"]]
+            except TrivetError as error:
+                if error.code != "too_large" or len(part) == 1:
+                    raise
+                size = len(part) // 2
+        return items
+
+    async def get_bytes(self, key: str, *, timeout: Duration | None = None) -> bytes | None:
+        """Returns a key's exact bytes, even if they are JSON."""
+        found = await self._find("GET", key, "raw=true", timeout)
+        return found.content if found else None
+
+    async def put(
+        self,
+        key: str,
+        value: object,
+        *,
+        ttl: Duration | None = None,
+        expires_at: datetime | None = None,
+        keep_ttl: bool = False,
+        if_revision: int | None = None,
+        guard: Guard = None,
+        timeout: Duration | None = None,
+    ) -> Written:
+        """Stores bytes as they are, and anything else as JSON. With `if_revision=0`, the key must not exist."""
+        query: Parameters = {"ttl": duration(ttl), "expires_at": timestamp(expires_at) if expires_at else None, "keep_lease": keep_ttl or None}
+        if expires_at is not None and not expires_at:
+            warn_ignored("expires_at has no effect unless it is a datetime")
+        body, headers = _content(value, encode_document, _conditions(guard, if_revision))
+        result = await self._api.json("PUT", _key_path(key), query, body, headers=headers, timeout=timeout)
+        return Written(result["revision"], result["version"])
+
+    async def update(
+        self, key: str, fn: Callable[[Any], object], *, ttl: Duration | None = None, guard: Guard = None, timeout: Duration | None = None
+    ) -> Any:
+        """Atomically replaces a value with what `fn` returns for it, and returns that. `fn` gets None if the key is missing.
+
+        After a conflicting write, `fn` runs again, until the call times out with `precondition_failed`. Numbers that it passes on keep
+        their exact text. The key keeps its TTL; `ttl` applies if this creates it.
+        """
+        api, deadline, spread = self._api, monotonic() + self._api.timeout(timeout), 1
+        while True:
+            began, encoder = monotonic(), Encoder(document=True)
+            found = await self._find("GET", key, "values=json", deadline - began)
+            item = encoder.decode(found.content, api.decimals) if found else None
+            value = await self._runtime.result(fn(value_of(item) if item else None))
+            if value is None:
+                raise TypeError("the function of update must return the new value")
+            query: Parameters = {"keep_lease": True} if item else {"ttl": duration(ttl)}
+            body, headers = _content(value, encoder.encode, _conditions(guard, item["mod_revision"] if item else 0))
+            try:
+                await api.send("PUT", _key_path(key), query, body, headers=headers, timeout=deadline - monotonic())
+                return value
+            except TrivetError as error:
+                took, spread = monotonic() - began, min(2 * spread, 64)
+                spare = deadline - monotonic() - 2 * took
+                if error.code != "precondition_failed" or spare <= 0:
+                    raise
+            await self._runtime.sleep(random.uniform(0, min(took * spread, 1, spare)))
+
+    async def patch(
+        self, key: str, patch: Mapping[str, object], *, if_revision: int | None = None, guard: Guard = None, timeout: Duration | None = None
+    ) -> Written:
+        """Applies a JSON merge patch: it sets the given fields, and removes those that are None."""
+        headers = {"content-type": "application/merge-patch+json", **_conditions(guard, if_revision)}
+        result = await self._api.json("PATCH", _key_path(key), None, dict(patch), headers=headers, timeout=timeout)
+        return Written(result["revision"], result["version"])
+
+    async def delete(self, key: str, *, if_revision: int | None = None, guard: Guard = None, timeout: Duration | None = None) -> bool:
+        """Deletes a key, and reports whether it existed."""
+        return bool((await self._api.json("DELETE", _key_path(key), headers=_conditions(guard, if_revision), timeout=timeout))["deleted"])
+
+    async def add(
+        self,
+        key: str,
+        delta: int = 1,
+        *,
+        min: int | None = None,
+        max: int | None = None,
+        ttl: Duration | None = None,
+        guard: Guard = None,
+        timeout: Duration | None = None,
+    ) -> Counter:
+        """Adds to a counter, or fails with `out_of_bounds`. The TTL applies if this creates the key."""
+        query: Parameters = {"add": delta, "min": min, "max": max, "ttl": duration(ttl)}
+        result = await self._api.json("POST", _key_path(key), query, headers=_conditions(guard), timeout=timeout)
+        return Counter(result["value"], result["revision"], seconds(result.get("remaining_ms")))
+
+    async def touch(self, key: str, *, ttl: Duration | None = None, guard: Guard = None, timeout: Duration | None = None) -> Item | None:
+        """Restarts or replaces a key's TTL, and returns its item, or None if there is none."""
+        found = await self._find("POST", key, "touch=true&values=json" + ("" if ttl is None else f"&ttl={duration(ttl)}"), timeout, guard)
+        return item_of((result := self._api.decode(found.content))["item"], result.get("remaining_ms")) if found else None
+
+    async def txn(
+        self, *, if_: Objects = (), then: Objects = (), else_: Objects = (), guard: Guard = None, timeout: Duration | None = None
+    ) -> TxnResult:
+        """Applies one branch atomically. Comparisons and operations are the API's JSON."""
+        body = {"if": list(if_), "then": operations(then), "else": operations(else_)}
+        result = await self._api.json("POST", "/v1/txn", {"values": "json"}, body, headers=_conditions(guard), timeout=timeout)
+        return TxnResult(result["succeeded"], result["revision"], result["results"])
+
+    async def create_index(
+        self, name: str, *, prefix: str, fields: Objects, unique: bool = False, strict: bool = False, timeout: Duration | None = None
+    ) -> None:
+        """Creates an index unless it exists, and waits until it is ready. The fields are the API's JSON."""
+        path, spec = f"/v1/indexes/{escape(name)}", present(prefix=prefix, fields=list(fields), unique=unique, strict=strict or None)
+        index = await self._api.json("PUT", path, None, spec, timeout=timeout)
+        while index["state"] == "building":
+            await self._runtime.sleep(0.2)
+            index = await self._api.json("GET", path, timeout=timeout)
+        if index["state"] != "ready":
+            raise TrivetError({"code": "index_not_ready", "detail": f"the index {name} has failed: {index.get('error')}"})
+
+    async def query_page(
+        self,
+        index: str,
+        *,
+        equal: list[Scalar] | None = None,
+        in_: list[Scalar] | None = None,
+        start: Scalar | None = None,
+        start_after: Scalar | None = None,
+        end: Scalar | None = None,
+        end_at: Scalar | None = None,
+        prefix: str | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        after: str | None = None,
+        offset: int | None = None,
+        count: bool = False,
+        timeout: Duration | None = None,
+    ) -> Page:
+        """Returns one page of an index's matches. `after` is the `next` of the previous page."""
+        body = present(equal=equal, start=start, start_after=start_after, end=end, end_at=end_at, prefix=prefix, **{"in": in_})
+        body |= present(reverse=reverse, limit=limit, after=after, offset=offset, count=count or None)
+        path = f"/v1/indexes/{escape(index)}/query"
+        page = await self._api.json("POST", path, {"values": "json"}, body, repeatable=True, timeout=timeout)
+        return Page([item_of(raw) for raw in page["items"]], page["revision"], page.get("next"), page.get("count"))
+
+    async def enqueue(
+        self,
+        queue: str,
+        value: object,
+        *,
+        delay: Duration | None = None,
+        run_at: datetime | None = None,
+        group: str | None = None,
+        unique: str | None = None,
+        guard: Guard = None,
+        timeout: Duration | None = None,
+    ) -> str:
+        """Adds a job to a queue, and returns its ID. Its value is stored as by `put`."""
+        body = present(delay=duration(delay or None), run_at=run_at, group=group, unique=unique)
+        field, payload = ("value64", b64encode(value).decode()) if isinstance(value, BINARY) else ("json", value)
+        body[field] = payload
+        path = f"/v1/queues/{escape(queue)}/jobs"
+        return str((await self._api.json("POST", path, None, body, headers=_conditions(guard), timeout=timeout))["id"])
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        *,
+        query: Parameters | None = None,
+        body: object = NO_BODY,
+        headers: Mapping[str, str] | None = None,
+        wait: Duration = 0,
+        repeatable: bool = False,
+        guard: Guard = None,
+        timeout: Duration | None = None,
+    ) -> Any:
+        """Calls any route, such as `/v1/leases`, with failover. It returns parsed JSON, or the bytes of any other response.
+
+        Methods other than GET and HEAD get an identity, unless they are `repeatable`. `wait` is how long the request asks the
+        member to wait, and is added to the timeout.
+        """
+        if not path.startswith("/"):
+            raise ValueError("the path must start with a slash, as in /v1/status")
+        method, given = method.upper(), {**_conditions(guard), **(headers or {})}
+        if not all(map(_TOKEN.fullmatch, (method, *given))) or any(not isinstance(v, str) or re.search(r"[^\t -~]", v) for v in given.values()):
+            raise TrivetError({"code": "bad_request", "detail": "the method or a header is not valid in HTTP"})
+        headers, write = {name.lower(): value for name, value in given.items()}, method not in ("GET", "HEAD")
+        if guard and not write:
+            warn_ignored("guard has no effect on a read")
+        response = await self._api.send(
+            method, escape_path(path), query, body, headers=headers, wait=in_seconds(wait), repeatable=repeatable, write=write, timeout=timeout
+        )
+        is_json = response.chunks and response.headers.get(b"content-type", b"").startswith(b"application/json")
+        return self._api.decode(response.content) if is_json else response.content
+
+    async def close(self) -> None:
+        """Gives pending writes two seconds, and ends all other calls, watches and renewals. Stop workers and release locks first."""
+        await self._api.close()

@@ -1,0 +1,95 @@
+"""One URL of the cluster: a member, or a balancer in front of several."""
+
+import collections
+import contextlib
+import ipaddress
+import math
+import socket
+from collections.abc import Container, Generator
+from time import monotonic
+from typing import Any
+from urllib.parse import urlsplit
+
+from ._config import Config
+from ._connection import Address, Connection
+from ._runtime import Runtime
+from ._values import escape_path
+
+MAX_IDLE = 100
+IDLE_FOR = 30.0
+RESOLVE_EVERY = 5.0
+
+
+class Endpoint:
+    """Its addresses and idle connections. Threads share it: the deque is atomic, and the other fields are hints."""
+
+    def __init__(self, url: str, config: Config, runtime: Runtime[Any]) -> None:
+        parts = urlsplit(url)
+        self.url, self.base = url, escape_path(parts.path)
+        self.tls = config.tls if parts.scheme == "https" else None
+        self.host, self._port = (parts.hostname or "").encode("idna").decode(), parts.port or (443 if self.tls else 80)
+        self.authority = (f"[{self.host}]" if ":" in self.host else self.host) + (f":{parts.port}" if parts.port else "")
+        self.sees_token = bool(self.tls) or not config.secured
+        self.heard = -math.inf  # when it last served a call
+        self.turn = 0  # selects the address that a new connection tries first
+        self._runtime, self._closed = runtime, False
+        self._idle: collections.deque[Connection] = collections.deque()  # the most recently used is last
+        self._addresses: list[Address] = []
+        self._expires, self._failure = -math.inf, ""  # the addresses never expire during a lookup
+        with contextlib.suppress(ValueError):
+            if ipaddress.ip_address(self.host).version == 4:
+                self._addresses, self._expires = [(socket.AF_INET, (self.host, self._port))], math.inf
+
+    def addresses(self) -> Generator[None, None, list[Address]]:
+        """Resolves the host. The previous addresses serve while a lookup runs or fails."""
+        if monotonic() > self._expires:
+            self._expires = math.inf
+            try:
+                self._runtime.offload(self._resolve)
+            except RuntimeError:  # no thread can be started
+                self._resolve()
+        while not (addresses := self._addresses):
+            if self._expires < math.inf and not self._addresses:
+                raise OSError(self._failure)
+            yield None
+        first = self.turn % len(addresses)
+        return addresses[first:] + addresses[:first]
+
+    def _resolve(self) -> None:
+        began, keep = monotonic(), 0.0
+        try:
+            self._addresses = [(found[0], found[4]) for found in socket.getaddrinfo(self.host, self._port, type=socket.SOCK_STREAM)]
+            keep = RESOLVE_EVERY
+        except OSError as error:
+            self._failure = f"cannot resolve {self.host}: {error}"
+        finally:
+            self._expires = monotonic() + max(keep, 10 * (monotonic() - began))  # a slow resolver is asked rarely
+
+    def take(self, avoid: Container[bytes | None] = ()) -> Connection | None:
+        """Returns an idle connection to a member that is not to be avoided."""
+        for _ in range(len(self._idle)):
+            try:
+                connection = self._idle.pop()
+            except IndexError:
+                break
+            if connection.node in avoid:
+                self._idle.appendleft(connection)
+            elif monotonic() - connection.active < IDLE_FOR and connection.is_quiet():
+                return connection
+            else:
+                connection.close()
+        return None
+
+    def give_back(self, connection: Connection, preferred: bool) -> None:
+        (self._idle.append if preferred else self._idle.appendleft)(connection)
+        if self._closed or len(self._idle) > MAX_IDLE:
+            self._trim()
+
+    def _trim(self) -> None:
+        with contextlib.suppress(IndexError):
+            while len(self._idle) > (0 if self._closed else MAX_IDLE):
+                self._idle.popleft().close()
+
+    def close(self) -> None:
+        self._closed = True
+        self._trim()

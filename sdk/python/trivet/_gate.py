@@ -1,0 +1,70 @@
+"""The queue in which calls wait before they cost a connection."""
+
+import collections
+import threading
+from dataclasses import dataclass
+from time import monotonic
+from typing import Any
+
+from ._runtime import Bell, Runtime
+
+SLOTS = 32
+LONGEST_TURN = 2.0  # a call that takes longer, such as a long poll, no longer counts
+
+
+@dataclass(eq=False, slots=True)
+class Ticket:
+    began: float
+    timeout: float
+    bell: Bell | None = None
+    admitted: bool = False
+
+
+class Gate:
+    """Limits the calls in flight.
+
+    Calls are admitted in order until the oldest has used half of its time, and then the newest first. Otherwise every call of an
+    overload would be sent just before its deadline, and applied after it. A call with a tenth of its time left is not sent.
+    """
+
+    def __init__(self, runtime: Runtime[Any]) -> None:
+        self._runtime = runtime
+        self._mutex = threading.RLock()  # never held during a wait; reentrant for signal handlers
+        self._inside: dict[Ticket, float] = {}  # with the time of admission, oldest first
+        self._waiting: collections.OrderedDict[Ticket, None] = collections.OrderedDict()
+
+    def enter(self, ticket: Ticket) -> bool:
+        """Admits a call, or queues it for `wait`. Either way, it must `leave`."""
+        with self._mutex:
+            if len(self._inside) < SLOTS and not self._waiting:
+                self._inside[ticket] = ticket.began
+                return True
+            ticket.bell, self._waiting[ticket] = self._runtime.bell(), None
+            return False
+
+    async def wait(self, ticket: Ticket) -> bool:
+        """Reports whether the call is admitted in time."""
+        assert ticket.bell
+        await ticket.bell.wait(ticket.began + ticket.timeout - monotonic())
+        return ticket.admitted and monotonic() - ticket.began < 0.9 * ticket.timeout
+
+    def leave(self, ticket: Ticket) -> None:
+        with self._mutex:
+            if self._inside.pop(ticket, None) is None:
+                self._waiting.pop(ticket, None)
+            self.admit()
+
+    def admit(self) -> None:
+        """Fills the free slots. Calls in flight run this at every tick, so that those in the queue need not poll."""
+        if not self._waiting:
+            return
+        with self._mutex:
+            now = monotonic()
+            while self._inside and now - self._inside[oldest := next(iter(self._inside))] > LONGEST_TURN:
+                del self._inside[oldest]
+            while self._waiting and len(self._inside) < SLOTS:
+                oldest = next(iter(self._waiting))
+                ticket, _ = self._waiting.popitem(last=now - oldest.began > oldest.timeout / 2)
+                self._inside[ticket], ticket.admitted = now, True
+                assert ticket.bell
+                ticket.bell.ring()

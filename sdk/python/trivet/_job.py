@@ -1,0 +1,80 @@
+import asyncio
+import math
+import threading
+from collections.abc import Coroutine
+from time import monotonic
+from typing import Any, Generic
+
+from ._api import Api
+from ._errors import TrivetError, log
+from ._runtime import E, Flag, run
+from ._values import Objects, TxnResult, escape, operations, present, value_of
+
+EXIT_TIME = 3.0  # how long a canceled handler has to return, and its outcome then has to commit at shutdown
+
+
+class Source:
+    """The queue of a worker's jobs. `ending` is set when the worker stops waiting for their outcomes."""
+
+    def __init__(self, api: Api, queue: str, ending: Flag) -> None:
+        self.api, self.queue, self.ending, self.path = api, queue, ending, f"/v1/queues/{escape(queue)}"
+
+
+class BaseJob(Generic[E]):
+    def __init__(self, source: Source, raw: dict[str, Any]) -> None:
+        self.id: str = raw["id"]
+        self.value: Any = value_of(raw)
+        self.attempt: int = raw["attempt"]
+        self.group: str | None = raw.get("group")
+        self.canceled: E = source.api.runtime.event()
+        """Set at the job's timeout, at the end of the shutdown's grace period, or when the job is lost."""
+        self._source, self._receipt, self._path = source, raw["receipt"], f"{source.path}/jobs/{escape(self.id)}"
+        self._is_suspect: bool = raw.get("suspect", False)
+        self._received, self._finished = monotonic(), source.api.runtime.event()
+        self._ended = self._acknowledging = self._interrupted = self._unawaited = False
+
+    async def _done(self, ops: Objects) -> TxnResult:
+        source, self._acknowledging, self._unawaited = self._source, True, False
+        body = {"then": [*operations(ops), {"op": "ack", "queue": source.queue, "id": self.id, "receipt": self._receipt}]}
+        try:
+            result = await source.api.json("POST", "/v1/txn", {"values": "json"}, body, timeout=math.inf, stop=source.ending.is_set)
+            self._ended = True
+            return TxnResult(True, result["revision"], result["results"][:-1])
+        finally:
+            self._acknowledging = self._ended
+
+    def _interrupt(self) -> None:
+        """Cancels the handler for a reason that is not the job's fault."""
+        if not (self._acknowledging or self.canceled.is_set()):
+            self._interrupted = True
+            self.canceled.set()
+
+    async def _extend(self, timeout: float) -> None:
+        path, body = f"{self._path}/extend", {"receipt": self._receipt}
+        await self._source.api.send("POST", path, None, body, repeatable=True, timeout=timeout, urgent=True, stop=self._finished.is_set)
+
+    async def _release(self, **how: object) -> None:
+        ending, body = self._source.ending, present(receipt=self._receipt, **how)
+        timeout, stop = (EXIT_TIME, None) if ending.is_set() else (math.inf, ending.is_set)
+        try:
+            await self._source.api.send("POST", f"{self._path}/nack", None, body, timeout=timeout, stop=stop)
+        except TrivetError as error:
+            if error.code != "job_lost":
+                log.warning("queue %s: job %s was not released, and waits for its visibility timeout: %s", self._source.queue, self.id, error)
+
+
+class Job(BaseJob[threading.Event]):
+    """One delivery of a job. `attempt` counts from 1."""
+
+    def done(self, ops: Objects = ()) -> TxnResult:
+        """Acknowledges the job and applies the operations in one transaction, at most once per job. It outlasts outages."""
+        return run(self._done(ops))
+
+
+class AsyncJob(BaseJob[asyncio.Event]):
+    """A `Job` of an `AsyncClient`. When `canceled` is set, the handler's task is canceled too."""
+
+    def done(self, ops: Objects = ()) -> Coroutine[Any, Any, TxnResult]:
+        """Like `Job.done`. If it is not awaited, the attempt fails, so that the job is not acknowledged without its operations."""
+        self._unawaited = True
+        return self._done(ops)

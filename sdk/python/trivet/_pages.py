@@ -1,0 +1,55 @@
+"""The paging of `list` and `query`. Asynchronous generators would not do: a running event loop adopts them, even in a blocking call."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from typing import Any, cast
+
+from ._api import Parameters
+from ._calls import BaseClient, Calls
+from ._errors import warn_ignored
+from ._runtime import run
+from ._values import Duration, Item, item_of
+
+PAGE_SIZE = 1000
+Fetched = tuple[list[Item], str | None]  # a page, and where the next one starts
+
+
+class Pages:
+    def __init__(self, fetch: Callable[[str | None, int], Awaitable[Fetched]], after: str | None, limit: int | None) -> None:
+        self._fetch, self._after, self._left = fetch, after, limit
+
+    async def _next(self) -> list[Item] | None:
+        if self._left is not None and self._left <= 0:
+            return None
+        items, self._after = await self._fetch(self._after, min(self._left or PAGE_SIZE, PAGE_SIZE))
+        self._left = (self._left and self._left - len(items)) if self._after else 0
+        return items
+
+    def __iter__(self) -> Iterator[Item]:
+        while (items := run(self._next())) is not None:
+            yield from items
+
+    async def __aiter__(self) -> AsyncIterator[Item]:
+        while (items := await self._next()) is not None:
+            for item in items:
+                yield item
+
+
+def of_prefix(client: BaseClient, prefix: str, after: str | None, reverse: bool, limit: int | None, timeout: Duration | None) -> Pages:
+    async def fetch(after: str | None, size: int) -> Fetched:
+        query: Parameters = {"prefix": prefix, "after": after, "values": "json", "reverse": reverse or None, "limit": size}
+        page = await client._api.json("GET", "/v1/kv", query, timeout=timeout)
+        items = [item_of(raw) for raw in page["items"]]
+        return items, items[-1].key if page.get("next") else None
+
+    return Pages(fetch, after, limit)
+
+
+def of_index(client: BaseClient, index: str, after: str | None, limit: int | None, query: dict[str, Any]) -> Pages:
+    async def fetch(after: str | None, size: int) -> Fetched:
+        page = await Calls.query_page(cast(Calls, client), index, limit=size, after=after, **query)
+        query["offset"] = None
+        return page.items, page.next
+
+    if query.get("count"):
+        warn_ignored("count has no effect on query: use query_page")
+    return Pages(fetch, after, limit)

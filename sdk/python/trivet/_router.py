@@ -1,0 +1,194 @@
+"""Decides where attempts go, and when one needs a rival."""
+
+import math
+import threading
+from collections.abc import Sequence
+from time import monotonic
+from typing import Any
+
+from ._attempt import PROBE, Attempt, Call
+from ._config import Config
+from ._endpoint import Endpoint
+from ._http import Response
+from ._runtime import TICK, Runtime
+
+LONGEST_PATIENCE = 2.0
+PROBE_EVERY = 0.5
+QUICK_TRIES = 6  # the attempts of a call through a balancer before it slows down: a third of them may reach one hung member
+AVOID_FOR = 5.0
+
+
+class Router:
+    """Its fields are hints, so threads update them without a lock."""
+
+    def __init__(self, config: Config, runtime: Runtime[Any]) -> None:
+        self.config = config
+        self.endpoints = [Endpoint(url, config, runtime) for url in config.endpoints]
+        # How long an attempt runs alone. It grows when everything is slow, so that rivals do not add to an overload.
+        self.patience = 0.2
+        self._latency, self._rivaled = 0.0, -math.inf
+
+    def start(self, call: Call, tried: Sequence[Attempt]) -> Attempt | None:
+        """Returns a call's next attempt, unless there is no place for one."""
+        raise NotImplementedError
+
+    def should_leave(self, attempt: Attempt) -> bool:
+        """Reports whether the attempt's member is failing while another is not."""
+        raise NotImplementedError
+
+    def stalled(self, tried: Sequence[Attempt]) -> bool:
+        """While a member serves other calls, this process may be what is slow, so only ten calls a second get a rival."""
+        attempt, now = tried[-1], monotonic()
+        if self.should_leave(attempt):
+            return True
+        if now - attempt.began < self._limit(tried) + (attempt.call.wait if attempt.sent < math.inf else 0):
+            return False
+        if attempt.call.urgent or self._silent(attempt):
+            return True
+        if now - self._rivaled < TICK:
+            return False
+        self._rivaled = now
+        return True
+
+    def _limit(self, tried: Sequence[Attempt]) -> float:
+        return self.patience
+
+    def _silent(self, attempt: Attempt) -> bool:
+        """Reports whether the attempt's member has stopped serving calls."""
+        return monotonic() - attempt.endpoint.heard > self.patience
+
+    def served(self, winner: Attempt, tried: Sequence[Attempt]) -> None:
+        """Learns from the attempt that ended a call."""
+        winner.endpoint.heard = now = monotonic()
+        if not winner.call.wait:
+            self._latency += (now - winner.began - self._latency) / 8
+            self.patience = min(max(4 * self._latency, 0.2), LONGEST_PATIENCE)
+
+    def close(self) -> None:
+        for endpoint in self.endpoints:
+            endpoint.close()
+
+
+class _Readiness:
+    """Probes an endpoint. A probe has no thread: it advances whenever a call asks for its result."""
+
+    def __init__(self, endpoint: Endpoint) -> None:
+        self.confirmed = -math.inf  # when it last reported ready
+        self._endpoint, self._ready = endpoint, True
+        self._mutex = threading.Lock()  # guards the fields below; nobody waits for it
+        self._probe: Attempt | None = None
+        self._probed = self._asked = monotonic()
+
+    def check(self, patience: float) -> bool:
+        """Returns the last known readiness. Each step of a probe may take `patience`."""
+        now = monotonic()
+        if now - self._asked > TICK / 10 and self._mutex.acquire(False):
+            try:
+                # A client that is mostly idle would leave its probes unfinished.
+                if not self._probe and now - self._asked < 2 * PROBE_EVERY and now - self._probed > PROBE_EVERY:
+                    self._probe, self._probed = Attempt(self._endpoint, PROBE, "", self._endpoint.take()), now
+                self._asked = now
+                if probe := self._probe:
+                    probe.advance()
+                    if probe.result is not None:
+                        self._probe, self._ready = None, isinstance(probe.result, Response)
+                        self.confirmed = probe.sent if self._ready else -math.inf
+                        probe.close()
+                    elif probe.silence > patience:
+                        self._ready = False
+            finally:
+                self._mutex.release()
+        return self._ready
+
+    def close(self) -> None:
+        if self._mutex.acquire(False) and self._probe:  # it stays locked, which ends the probing
+            self._probe.close()
+
+
+class Members(Router):
+    """Sends calls to one of several endpoints, and moves to another when that fails, stalls or is not ready."""
+
+    def __init__(self, config: Config, runtime: Runtime[Any]) -> None:
+        super().__init__(config, runtime)
+        self._current = self.endpoints[0]
+        self._readiness = {endpoint: _Readiness(endpoint) for endpoint in self.endpoints}
+
+    def start(self, call: Call, tried: Sequence[Attempt]) -> Attempt | None:
+        self._leave(self._current)
+        endpoint = self._current
+        if tried:
+            first, busy = self.endpoints.index(endpoint), [a.endpoint for a in tried if a.result is None]
+            if not (free := [e for e in self.endpoints[first:] + self.endpoints[:first] if e not in busy]):
+                return None
+            endpoint = min(free, key=[a.endpoint for a in tried].count)
+        return Attempt(endpoint, call, self.config.token(), endpoint.take())
+
+    def should_leave(self, attempt: Attempt) -> bool:
+        return self._leave(attempt.endpoint)
+
+    def _leave(self, endpoint: Endpoint) -> bool:
+        limit = 2 * self.patience
+        if self._readiness[endpoint].check(limit):
+            return False
+        others = [e for e, ready in self._readiness.items() if e is not endpoint and ready.check(limit) and monotonic() - ready.confirmed < 2]
+        if others and endpoint is self._current:
+            self._current = others[0]
+        return bool(others)
+
+    def served(self, winner: Attempt, tried: Sequence[Attempt]) -> None:
+        for attempt in tried:
+            if attempt is not winner and attempt.endpoint is self._current and (isinstance(attempt.result, dict) or self._silent(attempt)):
+                self._current = winner.endpoint
+        super().served(winner, tried)
+
+    def close(self) -> None:
+        super().close()
+        for readiness in self._readiness.values():
+            readiness.close()
+
+
+class Balancer(Router):
+    """A single endpoint, where each connection may reach another member. Responses name their member."""
+
+    def __init__(self, config: Config, runtime: Runtime[Any]) -> None:
+        super().__init__(config, runtime)
+        self._heard: dict[bytes | None, float] = {}  # when each member last served a call
+        self._failed: dict[bytes | None, float] = {}  # when another member served a call that this one did not
+
+    def start(self, call: Call, tried: Sequence[Attempt]) -> Attempt | None:
+        endpoint, now = self.endpoints[0], monotonic()
+        avoid = {node for node, when in self._failed.copy().items() if now - when < AVOID_FOR} if self._failed else set()
+        # Retries reuse connections in turn once all members have failed, so that an outage causes few handshakes.
+        if tried and (len(tried) < QUICK_TRIES or tried[-1].result is None or len(tried) % 4 == 0):
+            avoid.update(a.node for a in tried if _blamed(a))
+        connection = endpoint.take(avoid)
+        # A member that holds a wait cannot be told from one that hangs, so it must have responded just before.
+        fresh = connection and connection.node is not None and now - connection.active < TICK
+        unanswered = sum(a.result is None for a in tried)
+        check = ((call.wait > 0 and not fresh) or unanswered > 1) and len(tried) - unanswered < 3
+        return Attempt(endpoint, call, self.config.token(), connection, check)
+
+    def should_leave(self, attempt: Attempt) -> bool:
+        return self._failed.get(attempt.node, -math.inf) > monotonic() - attempt.silence
+
+    def _limit(self, tried: Sequence[Attempt]) -> float:
+        if tried[-1].check and tried[-1].sent < math.inf and not tried[-1].call.wait:  # its member is alive, so the request itself is slow
+            return LONGEST_PATIENCE
+        return self.patience if len(tried) < QUICK_TRIES else max(self.patience, 1)
+
+    def _silent(self, attempt: Attempt) -> bool:
+        return attempt.silence > self.patience and monotonic() - self._heard.get(attempt.node, -math.inf) > self.patience
+
+    def served(self, winner: Attempt, tried: Sequence[Attempt]) -> None:
+        self._heard[winner.node] = now = monotonic()
+        self._failed.pop(winner.node, None)
+        for attempt in tried:
+            if attempt.node not in (None, winner.node) and _blamed(attempt) and (attempt.result or self._silent(attempt)):
+                self._failed[attempt.node] = now
+        super().served(winner, tried)
+
+
+def _blamed(attempt: Attempt) -> bool:
+    """Reports whether an attempt is unanswered, or has failed in a way that another member might not."""
+    result = attempt.result
+    return result is None or (isinstance(result, dict) and result["code"] not in ("overloaded", "upgrading", "unauthenticated"))

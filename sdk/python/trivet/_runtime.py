@@ -1,0 +1,213 @@
+"""The only code that differs between `Client` and `AsyncClient`: how to wait, and how to run something in the background.
+
+Everything else is written once, as coroutines over nonblocking sockets. With `THREADS` they never suspend, so `run` completes one in
+the calling thread. Functions of the standard library are looked up at each use, because gevent may patch them after this import.
+"""
+
+import asyncio
+import contextlib
+import functools
+import inspect
+import select
+import threading
+import time
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
+
+T = TypeVar("T")
+P = ParamSpec("P")
+E = TypeVar("E", threading.Event, asyncio.Event)
+Background = Callable[[], Coroutine[Any, Any, object]]
+Interest = tuple[int, bool]  # a file descriptor, and whether to wait until it is writable instead of readable
+
+TICK = 0.1  # how often a waiting call looks at its member, and whether it should stop
+LONGEST = 30 * 86400.0  # stands for a wait without limit, which timers refuse
+
+
+class Flag(Protocol):
+    """An event of any library."""
+
+    def is_set(self) -> bool: ...
+
+
+class Bell(Protocol):
+    """Wakes the thread or task that created it, once. Any thread may ring it."""
+
+    def ring(self) -> None: ...
+    async def wait(self, timeout: float) -> None: ...
+
+
+class Runtime(Protocol[E]):
+    def event(self) -> E: ...
+    def bell(self) -> Bell: ...
+    async def sleep(self, seconds: float) -> None: ...
+
+    async def wait(self, event: E, timeout: float = LONGEST) -> bool:
+        """Reports whether the event is set within the timeout."""
+
+    async def poll(self, sockets: Sequence[Interest], timeout: float) -> None:
+        """Returns when a socket may be ready, or after the timeout."""
+
+    async def result(self, returned: Any) -> Any:
+        """Completes what a function of the user has returned."""
+
+    def spawn(self, function: Background) -> Callable[[], object]:
+        """Starts a thread or a task. The result cancels it, if the runtime can."""
+
+    async def finish(self, function: Background) -> None:
+        """Runs a cleanup, which continues even if its caller is canceled."""
+
+    def offload(self, function: Callable[[], None]) -> None:
+        """Runs a function that blocks."""
+
+
+def run(coroutine: Coroutine[Any, Any, T]) -> T:
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    raise AssertionError("a blocking call was suspended")
+
+
+def blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
+    """Returns the blocking form of a method, with the same signature and documentation."""
+
+    @functools.wraps(method)
+    def call(self: Any, /, *args: P.args, **options: P.kwargs) -> T:
+        return run(method(self, *args, **options))
+
+    del call.__wrapped__  # unittest.mock would follow it, and create an AsyncMock
+    vars(call)["__signature__"] = inspect.signature(method)
+    return call
+
+
+class _ThreadBell:
+    def __init__(self) -> None:
+        self._silent = threading.Lock()
+        self._silent.acquire()
+
+    def ring(self) -> None:
+        self._silent.release()
+
+    async def wait(self, timeout: float) -> None:
+        self._silent.acquire(timeout=min(max(timeout, 0), LONGEST))
+
+
+class _Threads:
+    def event(self) -> threading.Event:
+        return threading.Event()
+
+    def bell(self) -> Bell:
+        return _ThreadBell()
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    async def wait(self, event: threading.Event, timeout: float = LONGEST) -> bool:
+        return event.wait(min(timeout, LONGEST))
+
+    async def poll(self, sockets: Sequence[Interest], timeout: float) -> None:
+        if not sockets:
+            time.sleep(timeout)
+        elif hasattr(select, "poll"):
+            poller = select.poll()
+            for fd, writing in sockets:
+                poller.register(fd, select.POLLOUT if writing else select.POLLIN)
+            poller.poll(timeout * 1000)
+        else:  # Windows, which reports a failed connect in the third list
+            writers = [fd for fd, writing in sockets if writing]
+            select.select([fd for fd, writing in sockets if not writing], writers, writers, timeout)
+
+    async def result(self, returned: Any) -> Any:
+        if inspect.iscoroutine(returned):
+            returned.close()
+            raise TypeError("the function returned a coroutine, which nothing runs: use AsyncClient")
+        return returned
+
+    def spawn(self, function: Background) -> Callable[[], object]:
+        threading.Thread(target=lambda: run(function()), name="trivet", daemon=True).start()
+        return lambda: None
+
+    async def finish(self, function: Background) -> None:
+        await function()
+
+    def offload(self, function: Callable[[], None]) -> None:
+        function()
+
+
+class _TaskBell:
+    def __init__(self) -> None:
+        self.loop, self._thread = asyncio.get_running_loop(), threading.get_ident()
+        self._rung: asyncio.Future[None] = self.loop.create_future()
+
+    def ring(self) -> None:
+        if threading.get_ident() != self._thread:
+            with contextlib.suppress(RuntimeError):  # its loop is closed
+                self.loop.call_soon_threadsafe(self.ring)
+        elif not self._rung.done():
+            self._rung.set_result(None)
+
+    async def wait(self, timeout: float) -> None:
+        timer = self.loop.call_later(min(timeout, LONGEST), self.ring)
+        try:
+            await self._rung
+        finally:
+            timer.cancel()
+
+
+class _Tasks:
+    """Sockets are registered only during a wait, so a client is not tied to one event loop."""
+
+    def __init__(self) -> None:
+        self._running: set[asyncio.Task[object]] = set()  # a loop holds only weak references
+
+    def event(self) -> asyncio.Event:
+        return asyncio.Event()
+
+    def bell(self) -> Bell:
+        return _TaskBell()
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def wait(self, event: asyncio.Event, timeout: float = LONGEST) -> bool:
+        if not event.is_set():
+            waiter = asyncio.create_task(event.wait())
+            try:
+                await asyncio.wait([waiter], timeout=min(timeout, LONGEST))  # wait_for can swallow a cancellation before Python 3.12
+            finally:
+                waiter.cancel()
+        return event.is_set()
+
+    async def poll(self, sockets: Sequence[Interest], timeout: float) -> None:
+        bell = _TaskBell()
+        try:
+            for fd, writing in sockets:
+                (bell.loop.add_writer if writing else bell.loop.add_reader)(fd, bell.ring)
+            await bell.wait(timeout)
+        finally:
+            for fd, writing in sockets:
+                (bell.loop.remove_writer if writing else bell.loop.remove_reader)(fd)
+
+    async def result(self, returned: Any) -> Any:
+        return await returned if inspect.isawaitable(returned) else returned
+
+    def _start(self, function: Background) -> asyncio.Task[object]:
+        task = asyncio.create_task(function(), name="trivet")
+        self._running.add(task)
+        task.add_done_callback(self._running.discard)
+        return task
+
+    def spawn(self, function: Background) -> Callable[[], object]:
+        return self._start(function).cancel
+
+    async def finish(self, function: Background) -> None:
+        await asyncio.shield(self._start(function))
+
+    def offload(self, function: Callable[[], None]) -> None:
+        threading.Thread(target=function, name="trivet", daemon=True).start()  # the loop's own pool may be full
+
+
+THREADS: Runtime[threading.Event] = _Threads()
+TASKS: Runtime[asyncio.Event] = _Tasks()
