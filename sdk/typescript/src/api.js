@@ -2,26 +2,35 @@
 /** @import { Attempt } from './member.js' */
 /** @import { Call } from './transport.js' */
 /** @import { RequestOptions } from './types.js' */
-/** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'optional' | 'unused'>} ApiOptions */
-/** @typedef {{id: number, token: string, used: number, seq: number, pending: Set<number>}} Session */
-import { parse, segment, stringify } from './encoding.js';
-import { hasCode, TrivetError } from './errors.js';
-import { now, pause } from './time.js';
+/** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'optional' | 'probed' | 'attempted' | 'unused'>} ApiOptions */
+import { bytesOf, parse, segment, stringify } from './encoding.js';
+import { closedError } from './errors.js';
+import { Gate } from './gate.js';
+import { Sessions } from './sessions.js';
+import { Bell, now } from './time.js';
 import { Transport } from './transport.js';
 
-const sessionTtl = 120_000;
+const slots = 32;
+/** How long `close` waits for the next pending write to end. */
+const drainTime = 3000;
 
-/** Encodes requests, and numbers each write in a session, so that the cluster applies it once however often it is sent. */
+/** Encodes calls, queues them, and gives writes an identity. */
 export class Api {
-  /** @type {Session | undefined} */
-  #session;
-  #opening = false;
+  /** Writes that the cluster defers must not hold up reads, and neither may hold up renewals. */
+  #gates = { reads: new Gate(slots), writes: new Gate(slots), urgent: new Gate(slots) };
+  #sessions;
+  /** The number of writes and urgent calls that `close` waits for. */
+  #pending = 0;
+  #progress = new Bell();
+  /** @type {Promise<void> | undefined} */
+  #closing;
   /** Called by `close`. @type {Set<() => void>} */
   closers = new Set();
 
   /** @param {Config} config */
   constructor(config) {
     this.transport = new Transport(config);
+    this.#sessions = new Sessions(this.transport);
   }
 
   /**
@@ -31,20 +40,25 @@ export class Api {
    * @returns {Promise<Attempt>}
    */
   async send(method, path, options = {}) {
-    const { body, guard, timeout = this.transport.config.timeout, repeatable = method === 'GET' || method === 'HEAD' } = options;
-    const query = Object.entries(options.query ?? {}).flatMap(([name, value]) => (value === undefined ? [] : `${name}=${encodeURIComponent(String(value))}`));
-    /** @type {Record<string, string>} */
-    const headers = {};
-    if (body !== undefined) headers['content-type'] = body instanceof Uint8Array ? 'application/octet-stream' : 'application/json';
-    if (guard) headers['trivet-guard'] = `${segment(guard.name)}=${guard.token}`;
-    for (const [name, value] of Object.entries(options.headers ?? {})) headers[name.toLowerCase()] = value;
-    const call = {
-      ...options, method, headers, timeout, write: options.write ?? !repeatable,
-      path: query.length > 0 ? `${path}${path.includes('?') ? '&' : '?'}${query.join('&')}` : path,
-      // Bytes are copied, because a retry must send the same ones.
-      body: body === undefined ? undefined : body instanceof Uint8Array ? Buffer.from(body) : Buffer.from(stringify(body)),
-    };
-    return repeatable || headers['idempotency-key'] ? this.transport.send(call) : this.#write(call, now() + timeout);
+    const { timeout = this.transport.config.timeout, repeatable = method === 'GET' || method === 'HEAD', write = !repeatable, urgent, wait } = options;
+    if (this.#closing && !urgent) throw closedError();
+    const call = encode(method, path, options, write, now() + timeout + (wait ?? 0));
+    const gate = wait || call.stream ? undefined : this.#gates[urgent ? 'urgent' : write ? 'writes' : 'reads'], drained = gate && (write || urgent);
+    if (drained) this.#pending++;
+    try {
+      const turn = gate?.enter(timeout, call.signal);
+      if (turn) await turn;
+      try {
+        return await (repeatable || call.headers['idempotency-key'] ? this.transport.send(call) : this.#sessions.write(call));
+      } finally {
+        gate?.leave();
+      }
+    } finally {
+      if (drained) {
+        this.#pending--;
+        this.#progress.ring();
+      }
+    }
   }
 
   /**
@@ -54,62 +68,50 @@ export class Api {
    * @param {ApiOptions} [options]
    * @returns {Promise<T>}
    */
-  async json(method, path, options) {
-    return parse((await this.send(method, path, options)).body.toString());
+  json(method, path, options) {
+    return this.send(method, path, options).then(({ body }) => parse(body.toString()));
   }
 
-  /** @type {(call: Call, deadline: number) => Promise<Attempt>} */
-  async #write(call, deadline) {
-    const session = await this.#open(deadline, call.signal), headers = { ...call.headers }, sent = now();
-    let seq = 0;
-    // A full session has space again only once `ack` passes its responses, so a refused write gives up its number.
-    const identify = (/** @type {boolean} */ refused) => {
-      if (refused) session.pending.delete(seq);
-      if (refused || !seq) session.pending.add(seq = ++session.seq);
-      const [oldest = seq] = session.pending;
-      headers['trivet-session'] = `${session.id};seq=${seq};ack=${oldest - 1}`;
-    };
-    try {
-      const attempt = await this.transport.send({ ...call, headers, identify, timeout: deadline - sent });
-      session.used = Math.max(session.used, sent);
-      return attempt;
-    } catch (error) {
-      if (hasCode(error, 'session_expired')) session.used = -Infinity;
-      throw error;
-    } finally {
-      session.pending.delete(seq);
-    }
+  /** Makes `close` wait for a sequence of urgent calls. @param {Promise<void>} cleanup */
+  async finish(cleanup) {
+    this.#pending++;
+    await cleanup.catch(() => {});
+    this.#pending--;
+    this.#progress.ring();
   }
 
-  /**
-   * Returns a session that is far from its expiry, and belongs to the current token. One caller opens it, and the others wait.
-   * @type {(deadline: number, signal?: AbortSignal) => Promise<Session>}
-   */
-  async #open(deadline, signal) {
-    for (;; await pause(5)) {
-      const token = this.transport.config.token(), used = now();
-      if (this.#session?.token === token && used - this.#session.used < sessionTtl / 2) return this.#session;
-      if (!this.#opening) {
-        this.#opening = true;
-        try {
-          /** @type {{session: number}} */
-          const { session: id } = await this.json('POST', '/v1/sessions', { body: { ttl: `${sessionTtl}ms` }, repeatable: true, urgent: true, timeout: deadline - used, signal });
-          return this.#session = { id, token, used: now(), seq: 0, pending: new Set() };
-        } finally {
-          this.#opening = false;
-        }
-      }
-      if (signal?.aborted) throw new TrivetError({ code: 'aborted', detail: 'the call was aborted' }, { cause: signal.reason });
-      if (used >= deadline) throw new TrivetError({ code: 'unavailable', detail: 'no member opened a session in time' });
-    }
+  close() {
+    return this.#closing ??= this.#close();
   }
 
-  async close() {
-    const session = this.#session;
-    this.#session = undefined;
+  async #close() {
     for (const closer of this.closers) closer();
-    // A session that cannot be closed expires.
-    if (session) await this.send('DELETE', `/v1/sessions/${session.id}`, { repeatable: true, timeout: 500 }).catch(() => {});
+    for (let least = Infinity, end = Infinity; this.#pending > 0; await this.#progress.wait(end - now())) {
+      if (this.#pending < least) [least, end] = [this.#pending, now() + drainTime];
+      if (now() >= end) break;
+    }
+    await this.#sessions.close();
     this.transport.close();
+    for (const gate of Object.values(this.#gates)) gate.close();
   }
+}
+
+/** @type {(method: string, path: string, options: ApiOptions, write: boolean, deadline: number) => Call} */
+function encode(method, path, options, write, deadline) {
+  const { query, guard, wait, signal, urgent, stream, optional, probed, attempted, unused } = options;
+  for (const name in query) {
+    if (query[name] !== undefined) path += `${path.includes('?') ? '&' : '?'}${name}=${encodeURIComponent(String(query[name]))}`;
+  }
+  /** @type {Record<string, string>} */
+  const headers = {};
+  let body;
+  if (options.body !== undefined) {
+    const bytes = bytesOf(options.body);
+    // Bytes are copied, because a retry must send the same ones.
+    body = bytes ? Buffer.from(bytes) : Buffer.from(stringify(options.body));
+    headers['content-type'] = bytes ? 'application/octet-stream' : 'application/json';
+  }
+  if (guard) headers['trivet-guard'] = `${segment(guard.name)}=${guard.token}`;
+  if (options.headers) for (const [name, value] of Object.entries(options.headers)) headers[name.toLowerCase()] = value;
+  return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, optional, probed, attempted, unused };
 }

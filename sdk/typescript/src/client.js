@@ -1,35 +1,33 @@
 /** @import * as t from './types.js' */
 import { Api } from './api.js';
 import { Config } from './config.js';
-import { duration, itemOf, parse, segment } from './encoding.js';
-import { hasCode, TrivetError } from './errors.js';
+import { bytesOf, duration, encodeValue, itemOf, parse, segment } from './encoding.js';
+import { hasCode, orMissing, TrivetError } from './errors.js';
 import { lock } from './lock.js';
-import { pause } from './time.js';
+import { common, requireObject, warnOfUnknown } from './options.js';
+import { now, pause } from './time.js';
+import { update } from './update.js';
 import { watch } from './watch.js';
 import { Worker } from './worker.js';
 
 const pageSize = 1000;
+const maxTxnOps = 512;
 const values = 'json';
 const timeLeft = (/** @type {unknown} */ ms) => (ms === undefined ? {} : { remaining: Number(ms) });
 const keyPath = (/** @type {string} */ key) => `/v1/kv/${segment(key)}`;
-
-/** @type {(error: unknown) => undefined} */
-const orMissing = (error) => { if (!hasCode(error, 'key_not_found')) throw error; };
-
-/** Keeps the options that all calls share, and rejects unknown ones. @type {(options: t.ConditionOptions, ...own: string[]) => t.RequestOptions} */
-function common({ timeout, signal, guard, ifRevision, ...others }, ...own) {
-  const unknown = Object.keys(others).find((name) => !own.includes(name));
-  if (unknown !== undefined) throw new TypeError(`unknown option ${unknown}`);
-  if (ifRevision === undefined) return { timeout, signal, guard };
-  return { timeout, signal, guard, headers: ifRevision === 0 ? { 'if-none-match': '*' } : { 'if-match': `"${ifRevision}"` } };
-}
 
 /** A client of a Trivet cluster. A process needs only one. Reads are linearizable, and each write is applied at most once. */
 export class Trivet {
   #api;
 
-  /** @param {t.Options} [options] */
-  constructor(options = {}) {
+  /**
+   * @param {t.Options | string | string[] | URL} [settings] the options, or only the endpoints
+   * @param {t.Options} [more] options that follow the endpoints
+   */
+  constructor(settings = {}, more) {
+    const named = typeof settings === 'string' || Array.isArray(settings) || settings instanceof URL ? { endpoints: String(settings) || undefined } : settings;
+    const options = more ? { ...named, ...more } : named;
+    warnOfUnknown('Trivet', options, 'endpoints', 'certs', 'ca', 'token', 'tokenFile', 'clientCert', 'clientKey', 'timeout');
     this.#api = new Api(new Config(options));
   }
 
@@ -41,8 +39,34 @@ export class Trivet {
    * @returns {Promise<t.Item<T> | undefined>}
    */
   async get(key, options = {}) {
-    const found = await this.#api.send('GET', keyPath(key), { ...common(options), query: { values } }).catch(orMissing);
-    return found && { ...itemOf(parse(found.body.toString())), ...timeLeft(found.response?.headers['trivet-remaining']) };
+    const found = await this.#api.send('GET', `${keyPath(key)}?values=${values}`, common(options)).catch(orMissing);
+    return found && Object.assign(/** @type {t.Item<T>} */ (itemOf(parse(found.body.toString()))), timeLeft(found.response?.headers['trivet-remaining']));
+  }
+
+  /**
+   * Returns the keys' items in order, with undefined for a missing one. Up to 512 keys and 8 MiB are read at one revision.
+   * @template [T=unknown]
+   * @param {readonly string[]} keys
+   * @param {t.CallOptions} [options]
+   * @returns {Promise<(t.Item<T> | undefined)[]>}
+   */
+  async getMany(keys, options = {}) {
+    if (!Array.isArray(keys)) throw new TypeError('the keys must be an array');
+    const shared = common(options), deadline = now() + (shared.timeout ?? this.#api.transport.config.timeout), ops = keys.map((key) => ({ op: 'get', key }));
+    /** @type {(t.Item<T> | undefined)[]} */
+    const items = [];
+    for (let size = maxTxnOps; items.length < ops.length;) {
+      const then = ops.slice(items.length, items.length + size);
+      try {
+        /** @type {t.TxnResult} */
+        const { results } = await this.#api.json('POST', '/v1/txn', { ...shared, timeout: deadline - now(), query: { values }, body: { then }, repeatable: true });
+        for (const result of results) items.push(result.status === 404 ? undefined : { ...itemOf(/** @type {t.RawItem} */ (result)), ...timeLeft(result.remaining_ms) });
+      } catch (error) {
+        if (!hasCode(error, 'too_large') || then.length === 1) throw error;
+        size = Math.ceil(then.length / 2);
+      }
+    }
+    return items;
   }
 
   /**
@@ -56,7 +80,7 @@ export class Trivet {
   }
 
   /**
-   * Stores a Uint8Array as it is, and anything else as JSON.
+   * Stores binary data as it is, and anything else as JSON. It refuses what JSON would lose, such as a Set.
    * @param {string} key
    * @param {unknown} value
    * @param {t.PutOptions} [options]
@@ -65,7 +89,20 @@ export class Trivet {
   async put(key, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
     const query = { ttl: duration(options.ttl), expires_at: options.expiresAt?.toISOString(), keep_lease: options.keepTtl || undefined };
-    return this.#api.json('PUT', keyPath(key), { ...common(options, 'ttl', 'expiresAt', 'keepTtl'), query, body: value });
+    return this.#api.json('PUT', keyPath(key), { ...common(options, 'ttl', 'expiresAt', 'keepTtl'), query, body: encodeValue(value) });
+  }
+
+  /**
+   * Replaces a key's value with what the function returns for it, and returns that. The function gets undefined for a
+   * missing key, and runs again after a concurrent write. The key keeps its TTL, and unchanged numbers keep their digits.
+   * @template [T=unknown]
+   * @param {string} key
+   * @param {(value: T | undefined) => T | Promise<T>} change
+   * @param {t.UpdateOptions} [options]
+   * @returns {Promise<T>}
+   */
+  async update(key, change, options = {}) {
+    return update(this.#api, keyPath(key), change, options);
   }
 
   /**
@@ -93,13 +130,15 @@ export class Trivet {
 
   /**
    * Adds to a counter, or fails with `out_of_bounds`. The TTL applies if this creates the key.
+   * The value is a bigint beyond ±(2^53 - 1). Its type allows for that if the delta is a bigint.
+   * @template {t.Integer} [D=number]
    * @param {string} key
-   * @param {t.Integer} [delta]
+   * @param {D} [delta]
    * @param {t.AddOptions} [options]
-   * @returns {Promise<t.Counter>}
+   * @returns {Promise<t.Counter<D extends number ? number : t.Integer>>}
    */
-  async add(key, delta = 1, options = {}) {
-    /** @type {{value: t.Integer, revision: number, remaining_ms?: number}} */
+  async add(key, delta = /** @type {D} */ (1), options = {}) {
+    /** @type {{value: D extends number ? number : t.Integer, revision: number, remaining_ms?: number}} */
     const sum = await this.#api.json('POST', keyPath(key), { ...common(options, 'min', 'max', 'ttl'), query: { add: delta, min: options.min, max: options.max, ttl: duration(options.ttl) } });
     return { value: sum.value, revision: sum.revision, ...timeLeft(sum.remaining_ms) };
   }
@@ -170,7 +209,9 @@ export class Trivet {
    * @param {t.PageQuery} [query]
    * @returns {Promise<t.Page<T>>}
    */
-  async queryPage(index, { timeout, signal, startAfter, endAt, ...rest } = {}) {
+  async queryPage(index, query = {}) {
+    requireObject(query);
+    const { timeout, signal, startAfter, endAt, ...rest } = query;
     const body = { start_after: startAfter, end_at: endAt, ...rest };
     /** @type {Omit<t.Page, 'items'> & {items: t.RawItem[]}} */
     const page = await this.#api.json('POST', `/v1/indexes/${segment(index)}/query`, { timeout, signal, query: { values }, body, repeatable: true });
@@ -185,6 +226,7 @@ export class Trivet {
    * @returns {AsyncGenerator<t.Item<T>, void, undefined>}
    */
   async *query(index, query = {}) {
+    requireObject(query);
     for (let { limit = Infinity, after } = query; limit > 0;) {
       /** @type {t.Page<T>} */
       const { items, next } = await this.queryPage(index, { ...query, after, limit: Math.min(limit, pageSize) });
@@ -202,6 +244,7 @@ export class Trivet {
    * @returns {AsyncGenerator<t.Update<T>, void, undefined>}
    */
   watch(options) {
+    warnOfUnknown('watch', options, 'key', 'prefix', 'after', 'signal', 'onError');
     return watch(this.#api, options);
   }
 
@@ -211,7 +254,8 @@ export class Trivet {
    * @param {t.LockOptions} [options]
    * @returns {Promise<t.Lock>}
    */
-  lock(name, options = {}) {
+  async lock(name, options = {}) {
+    warnOfUnknown('lock', options, 'ttl', 'wait', 'owner', 'timeout', 'signal');
     return lock(this.#api, name, options);
   }
 
@@ -224,7 +268,7 @@ export class Trivet {
    */
   async enqueue(queue, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
-    const payload = value instanceof Uint8Array ? { value64: Buffer.from(value).toString('base64') } : { json: value };
+    const bytes = bytesOf(value), payload = bytes ? { value64: Buffer.from(bytes).toString('base64') } : { json: value };
     const body = { ...payload, delay: duration(options.delay || undefined), run_at: options.runAt?.toISOString(), group: options.group, unique: options.unique };
     return this.#api.json('POST', `/v1/queues/${segment(queue)}/jobs`, { ...common(options, 'delay', 'runAt', 'group', 'unique'), body });
   }
@@ -239,6 +283,7 @@ export class Trivet {
    * @returns {Promise<void>}
    */
   async work(queue, handler, options = {}) {
+    warnOfUnknown('work', options, 'signal', 'concurrency', 'maxAttempts', 'visibility', 'jobTimeout', 'grace', 'backoff', 'maxBackoff', 'ordered', 'onError');
     return new Worker(this.#api, queue, handler, options).run();
   }
 
@@ -252,11 +297,12 @@ export class Trivet {
    */
   async request(method, path, options = {}) {
     if (!path.startsWith('/')) throw new TypeError('the path must start with a slash, as in /v1/status');
+    warnOfUnknown('request', options, 'query', 'headers', 'body', 'wait', 'repeatable', 'guard', 'timeout', 'signal');
     const { response, body } = await this.#api.send(method.toUpperCase(), path, { ...options, write: !/^(GET|HEAD)$/i.test(method) });
     return body.length > 0 && response?.headers['content-type']?.startsWith('application/json') ? parse(body.toString()) : /** @type {T} */ (body);
   }
 
-  /** Ends the session and all calls, watches and renewals. Stop workers and release locks first. */
+  /** Lets pending writes finish, and ends all other calls, watches and renewals. Stop workers and release locks first. */
   close() {
     return this.#api.close();
   }

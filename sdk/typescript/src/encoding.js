@@ -1,9 +1,14 @@
 /** @import { Item, Payload, RawItem } from './types.js' */
+/** @typedef {(holder: object, name: string, value: unknown) => string | undefined} NumberText Sees each value, parents first, and may give a number its text. */
 import { randomUUID } from 'node:crypto';
+import { types } from 'node:util';
+
+/** The cluster treats a deeper document as bytes. */
+const maxDepth = 32;
 
 // Node 20's JSON has no access to a number's text, so large integers pass through it as marked strings.
 const mark = randomUUID();
-const marked = new RegExp(`"${mark}(-?\\d+)"`, 'g');
+const marked = new RegExp(`"${mark}([\\d.eE+-]+)"`, 'g');
 const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
 /** @type {<T>(text: string) => T} */
@@ -14,14 +19,59 @@ export function parse(text) {
   return JSON.parse(quoted, (_, value) => (typeof value === 'string' && value.startsWith(mark) ? BigInt(value.slice(mark.length)) : value));
 }
 
-/** @param {unknown} document */
-export function stringify(document) {
-  const text = JSON.stringify(document, (_, value) => {
+/** @type {(text: string) => unknown} */
+export const parseNumbersAsText = (text) => JSON.parse(text.replace(stringOrNumber, (token) => (token.startsWith('"') ? token : `"${token}"`)));
+
+/** Refuses an object whose contents JSON.stringify would drop, such as a Set. @param {object} value */
+function checkObject(value) {
+  const type = Object.prototype.toString.call(value).slice(8, -1);
+  if (type === 'Object' || type === 'Array' || types.isBoxedPrimitive(value)) return;
+  if (Object.keys(value).length === 0 || Symbol.iterator in value) throw new TypeError(`a value of type ${type} has no JSON form: convert it to an array, an object or a string`);
+}
+
+/** @type {(document: unknown, numberText?: NumberText) => string} */
+export function stringify(document, numberText) {
+  let marks = false;
+  const text = JSON.stringify(document, function (name, value) {
+    const exact = typeof value === 'bigint' ? String(value) : numberText?.(this, name, value);
+    if (exact !== undefined) {
+      marks = true;
+      return mark + exact;
+    }
     if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`${value} has no JSON form`);
-    return typeof value === 'bigint' ? `${mark}${value}` : value;
+    if (value === null && types.isDate(this[name])) throw new TypeError('an invalid Date has no JSON form');
+    if (value !== null && typeof value === 'object') checkObject(value);
+    return value;
   });
   if (text === undefined) throw new TypeError(`a value of type ${typeof document} has no JSON form`);
-  return text.replace(marked, '$1');
+  return marks ? text.replace(marked, '$1') : text;
+}
+
+/** Returns the bytes of a binary value. It avoids `instanceof`, which fails across Jest's contexts. @type {(value: unknown) => Uint8Array | undefined} */
+export function bytesOf(value) {
+  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+  return types.isAnyArrayBuffer(value) ? new Uint8Array(value) : undefined;
+}
+
+/**
+ * Returns the body of a put. A put accepts any bytes, so this refuses the JSON that the cluster would not read as a document.
+ * @type {(value: unknown, numberText?: NumberText) => Uint8Array}
+ */
+export function encodeValue(value, numberText) {
+  const bytes = bytesOf(value);
+  if (bytes) return bytes;
+  const text = stringify(value, numberText);
+  for (let i = 0, depth = 0, quoted = false; i < text.length; i++) {
+    const char = text[i];
+    if (char === '"') quoted = !quoted;
+    else if (char === '\\') {
+      // JSON.stringify escapes only the surrogates that lack their other half.
+      if (text.startsWith('ud', ++i)) throw new TypeError('a string has half of a surrogate pair, as after a cut through an emoji: use toWellFormed()');
+    } else if (quoted) continue;
+    else if (char === '}' || char === ']') depth--;
+    else if ((char === '{' || char === '[') && ++depth > maxDepth) throw new TypeError(`the value is nested more than ${maxDepth} levels deep`);
+  }
+  return Buffer.from(text);
 }
 
 /** Escapes a path segment, so that no proxy resolves its dots. @param {string} name */
@@ -42,6 +92,6 @@ export function valueOf({ json, value, value64 }) {
 export const keyOf = ({ key = '', key64 }) => (key64 ? { key: Buffer.from(key64, 'base64').toString(), key64 } : { key });
 
 /** @type {<T>(raw: RawItem) => Item<T>} */
-export const itemOf = (raw) => ({
-  ...keyOf(raw), value: valueOf(raw), version: raw.version, createRevision: raw.create_revision, modRevision: raw.mod_revision,
+export const itemOf = (raw) => Object.assign(keyOf(raw), {
+  value: /** @type {never} */ (valueOf(raw)), version: raw.version, createRevision: raw.create_revision, modRevision: raw.mod_revision,
 });

@@ -1,41 +1,141 @@
-/** @import { Api } from './api.js' */
+/** @import { Api, ApiOptions } from './api.js' */
 /** @import { Attempt } from './member.js' */
 /** @import { Lock, LockOptions } from './types.js' */
 import { randomUUID } from 'node:crypto';
 import { duration, parse, segment } from './encoding.js';
-import { hasCode, TrivetError } from './errors.js';
+import { abortedError, closedError, hasCode, TrivetError } from './errors.js';
 import { keepAlive } from './renewal.js';
-import { now } from './time.js';
+import { nonce } from './sessions.js';
+import { Bell, derived, now, tick } from './time.js';
 
+const shortestPart = 4000;
 /** An idempotency key identifies a place in the lock's queue for ten minutes. */
-const longestWait = 300_000;
+const longestPart = 300_000;
+/** Behind a balancer, only the next part gets a waiter away from a hung member. */
+const longestBalancedPart = 10_000;
+/** A part whose latest attempt has not failed for this long has probably been applied, and so can be continued. */
+const commitTime = 1500;
+
+const newKey = () => nonce().update(randomUUID()).digest('base64url');
 
 /** @type {(api: Api, name: string, options: LockOptions) => Promise<Lock>} */
 export async function lock(api, name, { ttl = 10_000, wait = 0, owner, timeout, signal }) {
   if (!(ttl >= 1000 && wait >= 0)) throw new RangeError('the TTL must be at least 1000 ms, and the wait must not be negative');
   const path = `/v1/locks/${segment(name)}`, end = now() + wait;
-  const free = (/** @type {number} */ token) => api.send('DELETE', path, { query: { token }, repeatable: true, urgent: true, timeout }).then(() => {}, () => {});
-  const tokenOf = (/** @type {Attempt} */ { body }) => /** @type {{token: number}} */ (parse(body.toString())).token;
   for (;;) {
-    const since = now(), part = Math.min(Math.max(end - since, 0), longestWait), held = new AbortController();
-    let token = 0;
+    const since = now(), claim = new Claim(api, path, { ttl, owner, timeout }), held = new AbortController();
+    const lost = (/** @type {unknown} */ cause) => held.abort(new TrivetError({ code: 'lock_lost', detail: `the lock ${name} could not be renewed` }, { cause }));
+    const giveUp = (/** @type {unknown} */ reason) => {
+      if (held.signal.aborted) return;
+      held.abort(reason);
+      void api.finish(claim.withdraw());
+    };
+    let acquired = false;
+    const closed = () => (acquired ? lost(closedError()) : giveUp(closedError()));
+    const aborted = () => signal && giveUp(abortedError(signal));
+    api.closers.add(closed);
+    held.signal.addEventListener('abort', () => api.closers.delete(closed));
+    const canceled = derived(signal);
+    canceled?.addEventListener('abort', aborted);
     try {
-      token = tokenOf(await api.send('POST', path, {
-        body: { ttl: duration(ttl), wait: duration(part), owner }, headers: { 'idempotency-key': randomUUID() }, wait: part, timeout, signal,
-        // The request keeps its place after the caller has given up.
-        unused: (attempt) => { if (held.signal.aborted) void free(tokenOf(attempt)); },
-      }));
-      const lost = (/** @type {unknown} */ cause) => held.abort(new TrivetError({ code: 'lock_lost', detail: `the lock ${name} could not be renewed` }, { cause }));
+      if (signal?.aborted) throw abortedError(signal);
+      const token = await claim.acquire(end, held.signal);
       await keepAlive({ ttl, since, stop: held.signal, lost, overdue: lost, renew: (options) => api.send('PUT', path, { ...options, body: { token } }) });
-      // The wait for the next renewal must not keep the process of a closed client alive.
-      const closed = () => lost(new Error('the client is closed'));
-      if (!held.signal.aborted) api.closers.add(closed);
-      held.signal.addEventListener('abort', () => api.closers.delete(closed));
-      return { name, token, signal: held.signal, release: () => { held.abort(); return free(token); } };
+      held.signal.throwIfAborted();
+      acquired = true;
+      return { name, token, signal: held.signal, release: () => { held.abort(); return claim.free(token); } };
     } catch (error) {
-      held.abort();
-      if (token) void free(token);
-      if (!hasCode(error, 'locked') || now() >= end) throw error;
+      giveUp(error);
+      // The lock can expire before its grant arrives.
+      if (!hasCode(held.signal.reason, 'guard_failed') || now() >= end) throw held.signal.reason;
+    } finally {
+      canceled?.removeEventListener('abort', aborted);
     }
+  }
+}
+
+/**
+ * A place in a lock's queue. It waits in overlapping parts of about one TTL, each of which continues the previous one,
+ * so the places of crashed processes all expire within that time.
+ */
+class Claim {
+  #token = 0;
+  /** The idempotency key of the latest part, while that may have a place. @type {string | undefined} */
+  #key;
+  #withdrawn = false;
+  #over = new AbortController();
+  #bell = new Bell();
+
+  /**
+   * @param {Api} api
+   * @param {string} path
+   * @param {{ttl: number, owner?: string, timeout?: number}} options
+   */
+  constructor(api, path, options) {
+    this.api = api;
+    this.path = path;
+    this.options = options;
+  }
+
+  /** Returns the fencing token. @type {(end: number, stop: AbortSignal) => Promise<number>} */
+  async acquire(end, stop) {
+    const length = Math.min(Math.max(this.options.ttl, shortestPart), this.api.transport.balanced ? longestBalancedPart : longestPart);
+    stop.addEventListener('abort', () => this.#bell.ring());
+    for (;;) {
+      const wait = Math.min(Math.max(end - now(), 0), length), continues = wait > 0 ? this.#key : undefined, key = this.#key = newKey();
+      let next = wait < length ? Infinity : now() + length / 2, failure;
+      const attempted = () => { next = Math.max(next, now() + commitTime); };
+      this.#request(key, wait, continues, { wait, signal: this.#over.signal, probed: wait > 0, attempted }).catch((error) => {
+        failure = error;
+        if (this.#key === key && error.outcome !== 'unknown' && (!continues || hasCode(error, 'locked'))) this.#key = undefined;
+        this.#bell.ring();
+      });
+      while (!this.#token && !failure && !stop.aborted && now() < next) await this.#bell.wait(Math.min(next - now(), length));
+      stop.throwIfAborted();
+      if (this.#token) {
+        this.#over.abort();
+        return this.#token;
+      }
+      if (failure && (!hasCode(failure, 'locked', 'unavailable') || now() >= end)) throw failure;
+    }
+  }
+
+  /** Leaves the queue, or releases the lock. A place can be given up only by continuing it with a wait that ends at once. */
+  async withdraw() {
+    const token = this.#token;
+    this.#withdrawn = true;
+    try {
+      if (token) return await this.free(token);
+      // The withdrawal can overtake the part, whose response shows that the place is gone.
+      for (let tries = 0; this.#key && tries < 3; tries++) {
+        await this.#request(newKey(), 1, this.#key, { urgent: true }).catch((error) => { if (!hasCode(error, 'locked')) throw error; });
+        if (this.#key) await this.#bell.wait(tick);
+      }
+    } finally {
+      this.#over.abort();
+    }
+  }
+
+  /** A lock that cannot be released expires. @param {number} token */
+  async free(token) {
+    await this.api.send('DELETE', this.path, { query: { token }, repeatable: true, urgent: true, timeout: this.options.timeout }).catch(() => {});
+  }
+
+  /** @type {(key: string, wait: number, continues: string | undefined, options: ApiOptions) => Promise<void>} */
+  async #request(key, wait, continues, options) {
+    const { ttl, owner, timeout } = this.options;
+    await this.#granted(await this.api.send('POST', this.path, {
+      ...options, timeout, headers: { 'idempotency-key': key }, body: { ttl: duration(ttl), wait: duration(wait), owner, continues },
+      unused: (attempt) => void this.#granted(attempt),
+    }));
+  }
+
+  /** Keeps the first grant. A part that arrives out of order can get a second one. @param {Attempt} attempt */
+  async #granted({ body }) {
+    const { token } = /** @type {{token: number}} */ (parse(body.toString()));
+    this.#token ||= token;
+    this.#key = undefined;
+    this.#bell.ring();
+    if (this.#withdrawn || token !== this.#token) await this.free(token);
   }
 }

@@ -3,18 +3,29 @@
 /** @import { Problem } from './types.js' */
 import http from 'node:http';
 import https from 'node:https';
+import { urlToHttpOptions } from 'node:url';
 import { parse } from './encoding.js';
 import { now } from './time.js';
 
+const empty = Buffer.alloc(0);
 const probeEvery = 500;
 /** A connection that is silent for longer has failed. Members time out after 5 s, and send a watch's progress at least every 9 s. */
 export const silence = 15_000;
+/** Bounds the connections that a hung member ties up. */
+const maxAbandoned = 128;
+
+/** The ID of the member that last responded on a connection. @type {WeakMap<object, unknown>} */
+const nodes = new WeakMap();
 
 /** One endpoint, with its connections and its last known health. */
 export class Member {
   /** When it last served a call, and when it last reported ready. */
   heard = -Infinity;
   confirmed = -Infinity;
+  /** When the newest attempt that it has served began. */
+  newest = -Infinity;
+  /** Attempts that outlive their calls, oldest first. @type {Set<Attempt>} */
+  abandoned = new Set();
   #ready = true;
   #probed = -Infinity;
   #probing = false;
@@ -25,11 +36,23 @@ export class Member {
    */
   constructor(url, config) {
     this.url = url;
+    this.balanced = config.endpoints.length === 1;
     this.protocol = url.protocol === 'https:' ? https : http;
     this.seesToken = this.protocol === https || !config.secured;
-    const agent = (/** @type {number} */ maxSockets) => new this.protocol.Agent({ keepAlive: true, maxSockets, timeout: 30_000, secureContext: config.tls });
-    // The limits bound the TLS handshakes of a burst. Renewals and waits do not queue behind it.
-    this.agents = { normal: agent(32), urgent: agent(8), waiting: agent(Infinity) };
+    this.address = urlToHttpOptions(url);
+    this.base = url.pathname.replace(/\/$/, '');
+    // The queue of calls bounds the connections. A limit here would make a rival wait for the attempt that it races.
+    this.agent = new this.protocol.Agent({ keepAlive: true, maxFreeSockets: 128, timeout: 30_000, secureContext: config.tls });
+  }
+
+  /** Asks for its readiness. The next attempt reuses the connection of a probe that has just succeeded. @param {(probe: Attempt) => void} report */
+  probe(report) {
+    new Attempt(this, { method: 'GET', path: '/readyz', headers: {}, deadline: Infinity }, '', report).abandon();
+  }
+
+  /** Closes the idle connections that a balancer has given to one member. @param {unknown} node */
+  disconnect(node) {
+    for (const socket of Object.values(this.agent.freeSockets).flat()) if (socket && nodes.get(socket) === node) socket.destroy().emit('agentRemove');
   }
 
   /**
@@ -39,10 +62,10 @@ export class Member {
   ready(patience) {
     if (!this.#probing && now() - this.#probed > probeEvery) {
       [this.#probing, this.#probed] = [true, now()];
-      new Attempt(this, { method: 'GET', path: '/readyz', urgent: true }, '', ({ problem }) => {
+      this.probe(({ problem }) => {
         [this.#probing, this.#ready] = [false, !problem];
         this.confirmed = problem ? -Infinity : now();
-      }).unref();
+      });
     }
     return this.#ready && !(this.#probing && now() - this.#probed > patience);
   }
@@ -52,15 +75,20 @@ export class Member {
 export class Attempt {
   began = now();
   /** Until it has a connection, the member cannot have seen it. */
-  #sent = false;
+  sent = false;
+  /** The ID of the member at the other end, if it is known. @type {unknown} */
+  node;
   /** Set if it failed. @type {Problem | undefined} */
   problem;
   /** @type {http.IncomingMessage | undefined} */
   response;
-  body = Buffer.alloc(0);
+  /** @type {Buffer} */
+  body = empty;
   done = false;
   #background = false;
   #request;
+  #wait;
+  #watched = false;
 
   /**
    * @param {Member} member
@@ -71,29 +99,36 @@ export class Attempt {
   constructor(member, call, token, report) {
     this.member = member;
     this.token = token;
+    this.#wait = call.wait ?? 0;
     const finish = (/** @type {Problem | undefined} */ problem) => {
       if (this.done) return;
       [this.done, this.problem] = [true, problem];
+      member.abandoned.delete(this);
       report(this);
     };
     const broken = (/** @type {NodeJS.ErrnoException} */ error) => finish({
-      code: 'unavailable', detail: `${member.url.origin}: ${error.message || error.code}`, retryable: true, outcome: this.#sent ? 'unknown' : 'not_applied',
+      code: 'unavailable', detail: `${member.url.origin}: ${error.message || error.code}`, retryable: true, outcome: this.sent ? 'unknown' : 'not_applied',
     });
-    const headers = { ...(token && member.seesToken && { authorization: `Bearer ${token}` }), ...(call.body && { 'content-length': call.body.length }), ...call.headers };
-    const request = this.#request = member.protocol.request(member.url, {
-      method: call.method, path: member.url.pathname.replace(/\/$/, '') + call.path, headers, timeout: silence + (call.wait ?? 0),
-      agent: member.agents[call.wait || call.stream ? 'waiting' : call.urgent ? 'urgent' : 'normal'],
-    });
-    request.on('error', broken).on('timeout', () => request.destroy(new Error('no response')));
+    /** @type {Record<string, string | number>} */
+    const headers = {};
+    if (token && member.seesToken) headers.authorization = `Bearer ${token}`;
+    if (call.body) headers['content-length'] = call.body.length;
+    Object.assign(headers, call.headers);
+    const { address: { hostname, port }, agent } = member;
+    const request = this.#request = member.protocol.request({ hostname, port, agent, method: call.method, path: member.base + call.path, headers });
+    request.on('error', broken);
     request.on('socket', (socket) => {
+      this.node = nodes.get(socket);
       socket.setNoDelay();
       if (this.#background) socket.unref();
-      if (socket.connecting) socket.once(member.protocol === https ? 'secureConnect' : 'connect', () => { this.#sent = true; });
-      else this.#sent = true;
+      if (socket.connecting) socket.once(member.protocol === https ? 'secureConnect' : 'connect', () => { this.sent = true; });
+      else this.sent = true;
     });
     request.on('response', (response) => {
       this.response = response.on('error', broken);
       const status = response.statusCode ?? 0, ok = status < 300 || status === 304;
+      const { socket } = response;
+      if (member.balanced) nodes.set(socket, this.node = response.headers['trivet-node']);
       if (ok && call.stream) {
         request.setTimeout(0);
         return finish(undefined);
@@ -102,22 +137,35 @@ export class Attempt {
       const chunks = [];
       response.on('data', (chunk) => chunks.push(chunk)).on('end', () => {
         this.body = Buffer.concat(chunks);
+        // The balancer may give a new connection to a healthy member.
+        if (member.balanced && (status >= 500 || status === 421)) socket.destroy();
         finish(ok ? undefined : problemOf(status, this.body.toString()));
       });
     });
     request.end(call.body);
   }
 
-  /** Lets it finish without keeping the process alive. */
-  unref() {
-    this.#background = true;
-    this.#request.socket?.unref();
+  /** Makes it fail once its connection falls silent. Most attempts end before they need this timer. */
+  watch() {
+    if (this.#watched || this.done) return;
+    this.#watched = true;
+    const request = this.#request, limit = silence + this.#wait;
+    request.setTimeout(limit, () => request.destroy(new Error('no response')));
   }
 
-  /** Drops it only if it has no connection yet. Aborting it later would cost a TLS handshake, which a busy process cannot afford. */
+  /** Lets it finish without keeping the process alive. Aborting it would cost a TLS handshake, which a busy process cannot afford. */
   abandon() {
-    if (this.#request.socket) this.unref();
-    else this.#request.destroy();
+    this.#background = true;
+    this.#request.socket?.unref();
+    this.watch();
+    if (this.#wait) return; // it may yet deliver a lock or jobs, which must be released
+    const { abandoned } = this.member, [oldest] = abandoned.add(this);
+    if (abandoned.size > maxAbandoned) oldest?.cancel();
+  }
+
+  cancel() {
+    this.member.abandoned.delete(this);
+    this.#request.destroy();
   }
 }
 

@@ -1,5 +1,8 @@
 export const now = () => performance.now();
 
+/** How often a waiting call looks at its signal and its member. */
+export const tick = 100;
+
 /**
  * Waits for the time, or until the signal is aborted, and reports whether the time has passed.
  * @param {number} ms
@@ -22,6 +25,9 @@ export function pause(ms, signal) {
     signal?.addEventListener('abort', finish);
   });
 }
+
+/** Returns a signal to listen to, since Node warns of more than ten listeners on one that calls share. Node 20.3 added `any`. @param {AbortSignal} [signal] */
+export const derived = (signal) => (signal instanceof AbortSignal && AbortSignal.any ? AbortSignal.any([signal]) : signal);
 
 /** Wakes the one loop that waits on it. */
 export class Bell {

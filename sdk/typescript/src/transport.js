@@ -2,27 +2,32 @@
 /** @import { Problem } from './types.js' */
 import { TrivetError } from './errors.js';
 import { Attempt, Member } from './member.js';
-import { Bell, now } from './time.js';
+import { Bell, now, tick } from './time.js';
 
 /**
  * @typedef {object} Call A request that is safe to send more than once.
  * @property {string} method
  * @property {string} path With its query.
- * @property {Record<string, string>} [headers]
+ * @property {Record<string, string>} headers
  * @property {Uint8Array} [body]
- * @property {number} [timeout]
+ * @property {number} deadline
  * @property {number} [wait]
  * @property {AbortSignal} [signal]
  * @property {boolean} [write] Its outcome can be unknown.
- * @property {(refused: boolean) => void} [identify] Updates the headers before each attempt. If `refused`, no earlier attempt can be applied.
- * @property {boolean} [urgent]
+ * @property {boolean} [urgent] It is a renewal or a release, which must not wait for other calls.
+ * @property {boolean} [probed] Behind a balancer, it uses only connections that have just answered a probe.
+ * @property {() => void} [attempted] Called at the start of each attempt.
  * @property {boolean} [stream] The caller reads the response's body.
  * @property {boolean} [optional] It does not wait for an upgrade of the cluster.
  * @property {(attempt: Attempt) => void} [unused] Receives the successes that the call does not return.
  */
 
-/** How often a waiting call looks at its signal and its member. */
-export const tick = 100;
+/** The most open attempts of one call at a balancer. */
+const maxBalanced = 3;
+/** After this many probes have found no ready member, any member that responds will do. */
+const maxUnready = 3;
+/** Bounds the memory of a call that outlasts a long outage. */
+const maxRemembered = 16;
 /** The cluster remembers these refusals under the write's identity, so they hold for all its attempts. */
 const remembered = [404, 409, 412, 422, 423];
 
@@ -33,23 +38,30 @@ export class Transport {
   #current;
   #latency = 0;
   #rivaled = -Infinity;
+  /** The member behind a balancer that last failed a call which another then served. @type {{node: unknown, time: number} | undefined} */
+  #failed;
 
   /** @param {Config} config */
   constructor(config) {
     this.config = config;
-    // A single endpoint may be a load balancer, where a second connection reaches another member.
-    const urls = config.endpoints.length > 1 ? config.endpoints : [...config.endpoints, ...config.endpoints];
-    this.#members = urls.map((url) => new Member(url, config));
+    /** A single endpoint may be a load balancer, where another connection reaches another member. */
+    this.balanced = config.endpoints.length === 1;
+    this.#members = config.endpoints.map((url) => new Member(url, config));
     this.#current = /** @type {Member} */ (this.#members[0]);
   }
 
   /** How long an attempt runs alone. It grows when everything is slow, so that rivals do not add to an overload. */
   get #patience() { return Math.min(Math.max(4 * this.#latency, 200), 2000); }
 
+  /** Reports whether an open attempt or a stream is at a member that should be left. @param {Attempt} attempt */
+  misplaced({ member, node, began }) {
+    return this.balanced ? this.#failed !== undefined && this.#failed.node === node && this.#failed.time > began : this.#shouldLeave(member);
+  }
+
   /** Reports whether a member is not ready while another is, which then takes its calls. @param {Member} member */
-  shouldLeave(member) {
+  #shouldLeave(member) {
     const limit = 2 * this.#patience;
-    if (this.closed || this.config.endpoints.length === 1 || member.ready(limit)) return false;
+    if (this.closed || this.balanced || member.ready(limit)) return false;
     const [other] = this.#members.filter((m) => m !== member && m.ready(limit) && now() - m.confirmed < 2000);
     if (other && member === this.#current) this.#current = other;
     return other !== undefined;
@@ -61,56 +73,83 @@ export class Transport {
    * @returns {Promise<Attempt>}
    */
   async send(call) {
-    const { wait = 0, timeout = this.config.timeout, signal } = call, deadline = now() + timeout + wait, bell = new Bell();
+    const { wait = 0, deadline, signal } = call, bell = new Bell();
+    /** @type {Attempt[]} */
+    const attempts = [];
     /** @type {Set<Attempt>} */
     const open = new Set();
-    /** @type {Map<Member, number>} */
-    const tries = new Map();
-    let latest, last, failures = 0, notBefore = 0, doubt = false, over = false;
+    let last, failures = 0, notBefore = 0, doubt = false, over = false;
+    let nextProbe = 0, unready = 0, answered = false;
     const report = (/** @type {Attempt} */ attempt) => (over ? attempt.problem || call.unused?.(attempt) : bell.ring());
     const error = (/** @type {Problem} */ problem) => {
-      const settled = (call.identify ?? call.headers?.['idempotency-key']) && remembered.includes(problem.status ?? 0) && problem.outcome !== 'unknown';
-      const outcome = call.write && !settled && (doubt || open.size > 0) ? 'unknown' : 'not_applied';
+      const settled = (call.headers['trivet-session'] ?? call.headers['idempotency-key']) && remembered.includes(problem.status ?? 0) && problem.outcome !== 'unknown';
+      const outcome = call.write && !settled && (doubt || [...open].some(({ sent }) => sent)) ? 'unknown' : 'not_applied';
       return new TrivetError({ ...problem, outcome }, signal?.aborted ? { cause: signal.reason } : undefined);
     };
     try {
       for (;;) {
         for (const attempt of open) {
-          if (!attempt.done) continue;
+          if (!attempt.done) {
+            attempt.watch();
+            continue;
+          }
           open.delete(attempt);
-          const { problem, member } = attempt;
+          const { problem } = attempt;
           doubt ||= problem?.outcome === 'unknown';
           if (problem && this.#retries(call, attempt, problem)) {
-            const round = Math.floor(++failures / this.#members.length) + Number(problem.code === 'overloaded');
+            const round = Math.floor(++failures / Math.max(this.#members.length, 2)) + Number(problem.code === 'overloaded');
             [last, notBefore] = [problem, round && now() + Math.min(25 * 2 ** round, 500) * (0.5 + Math.random())];
             continue;
           }
-          member.heard = now();
-          if (tries.has(this.#current) && (failures > 0 || this.#silent(this.#current))) this.#current = member;
-          if (!wait) this.#latency += (now() - attempt.began - this.#latency) / 8;
+          this.#served(attempt, attempts, wait);
           if (problem) throw error(problem);
           return attempt;
         }
         if (this.closed) throw error({ code: 'closed', detail: 'the client is closed' });
         if (signal?.aborted) throw error({ code: 'aborted', detail: 'the call was aborted' });
-        if (!(now() < deadline)) {
+        const time = now(), latest = attempts.at(-1);
+        if (!(time < deadline)) {
           throw error({ code: 'unavailable', detail: `no member served the call in time${last ? `; the last error was ${last.code}: ${last.detail ?? last.title}` : ''}` });
         }
-        if (!latest || (latest.done ? now() >= notBefore : this.#stalled(latest, wait))) {
-          const member = this.#choose(tries, open);
-          if (member) {
-            tries.set(member, (tries.get(member) ?? 0) + 1);
-            call.identify?.(last?.code === 'overloaded' && !doubt && open.size === 0);
-            open.add(latest = new Attempt(member, call, this.config.token(), report));
-          }
+        const member = (!latest || (latest.done ? time >= notBefore : answered || this.#stalled(latest, call))) && this.#choose(attempts, open);
+        // Any number of connections may lead to one hung member. Probes find another, without repeating an expensive call.
+        if (member && (!this.balanced || answered || (open.size < maxBalanced - 1 && !call.probed))) {
+          const attempt = new Attempt(member, call, this.config.token(), report);
+          if (attempts.push(attempt) > maxRemembered) attempts.shift();
+          open.add(attempt);
+          call.attempted?.();
+        } else if (member && time >= nextProbe) {
+          nextProbe = time + this.#patience;
+          member.probe(({ problem }) => {
+            answered = latest === attempts.at(-1) && (!problem?.retryable || ++unready > maxUnready);
+            bell.ring();
+          });
         }
-        await bell.wait(Math.min(tick, deadline - now(), notBefore > now() ? notBefore - now() : tick));
+        answered = false;
+        await bell.wait(Math.min(tick, deadline - time, notBefore > time ? notBefore - time : tick));
       }
     } finally {
       over = true;
       for (const attempt of open) {
         if (attempt.done) report(attempt);
+        else if (call.write && !attempt.sent) attempt.cancel(); // the caller may have been told that it was not applied
         else attempt.abandon();
+      }
+    }
+  }
+
+  /** Learns from the attempt that ended a call. @type {(winner: Attempt, attempts: Attempt[], wait: number) => void} */
+  #served(winner, attempts, wait) {
+    const { member, began } = winner, time = member.heard = now();
+    member.newest = Math.max(member.newest, began);
+    if (!wait) this.#latency += (time - began - this.#latency) / 8;
+    for (const loser of attempts) {
+      if (loser === winner) break;
+      if (loser.member === this.#current && (loser.problem || this.#silent(loser.member))) this.#current = member;
+      // A winner that was slow too, as during an election, says nothing about the loser's member.
+      if (loser.node !== undefined && loser.node !== winner.node && !loser.done && time - began < wait + this.#patience) {
+        this.#failed = { node: loser.node, time };
+        member.disconnect(loser.node);
       }
     }
   }
@@ -127,28 +166,33 @@ export class Transport {
 
   /**
    * While a member serves other calls, this process may be what is slow, so only ten calls a second get a rival.
-   * @type {(attempt: Attempt, wait: number) => boolean}
+   * That limit spares renewals, and attempts that much later ones have overtaken at a balancer.
+   * @type {(attempt: Attempt, call: Call) => boolean}
    */
-  #stalled({ member, began }, wait) {
-    if (this.shouldLeave(member)) return true;
+  #stalled(attempt, { wait = 0, urgent }) {
+    const { member, began } = attempt;
+    if (this.misplaced(attempt)) return true;
     if (now() - began < this.#patience + wait) return false;
-    if (this.#silent(member)) return true;
+    if (urgent || this.#silent(member) || (this.balanced && member.newest > began + wait + this.#patience / 2)) return true;
     if (now() - this.#rivaled < tick) return false;
     this.#rivaled = now();
     return true;
   }
 
-  /** Returns the least tried member that has no open attempt. @type {(tries: Map<Member, number>, open: Set<Attempt>) => Member | undefined} */
-  #choose(tries, open) {
-    this.shouldLeave(this.#current);
+  /** Returns the least tried member that has no open attempt. @type {(attempts: Attempt[], open: Set<Attempt>) => Member | undefined} */
+  #choose(attempts, open) {
+    if (this.balanced) return open.size < maxBalanced ? this.#current : undefined;
+    this.#shouldLeave(this.#current);
+    if (attempts.length === 0) return this.#current;
+    const tries = (/** @type {Member} */ member) => attempts.filter((attempt) => attempt.member === member).length;
     const first = this.#members.indexOf(this.#current), busy = [...open].map(({ member }) => member);
     return [...this.#members.slice(first), ...this.#members.slice(0, first)]
       .filter((member) => !busy.includes(member))
-      .sort((a, b) => (tries.get(a) ?? 0) - (tries.get(b) ?? 0))[0];
+      .sort((a, b) => tries(a) - tries(b))[0];
   }
 
   close() {
     this.closed = true;
-    for (const { agents } of this.#members) for (const agent of Object.values(agents)) agent.destroy();
+    for (const { agent } of this.#members) agent.destroy();
   }
 }

@@ -28,10 +28,14 @@ export interface WriteOptions extends CallOptions {
   guard?: Pick<Lock, 'name' | 'token'>;
 }
 export interface ConditionOptions extends WriteOptions {
-  /** Applies the write only if the key has this `modRevision`. For a put, 0 means that it must not exist. */
+  /** Applies the write only if the key has this `modRevision`. For a put, 0 means that it must not exist. `undefined` is no condition, so prefer `update`. */
   ifRevision?: number;
 }
 export interface PutOptions extends ConditionOptions { ttl?: number; expiresAt?: Date; keepTtl?: boolean }
+export interface UpdateOptions extends WriteOptions {
+  /** Applies if the update creates the key. */
+  ttl?: number;
+}
 export interface AddOptions extends WriteOptions { min?: Integer; max?: Integer; ttl?: number }
 export interface ListOptions extends CallOptions { after?: string; reverse?: boolean; limit?: number }
 export interface EnqueueOptions extends WriteOptions { delay?: number; runAt?: Date; group?: string; unique?: string }
@@ -55,11 +59,11 @@ export interface Item<T = unknown> {
   version: number;
   createRevision: number;
   modRevision: number;
-  /** The time until the key expires. Only `get` and `touch` set it. */
+  /** The time until the key expires. Only `get`, `getMany` and `touch` set it. */
   remaining?: number;
 }
 export interface Written { revision: number; version: number }
-export interface Counter { value: Integer; revision: number; remaining?: number }
+export interface Counter<N extends Integer = Integer> { value: N; revision: number; remaining?: number }
 export interface Enqueued { id: string; revision: number; merged?: boolean }
 
 export type Scalar = string | Integer | boolean | Date;

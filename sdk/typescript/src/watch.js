@@ -5,9 +5,30 @@
 /** @typedef {{type: string, revision: number, items: RawItem[], events: RawEvent[], problem: Problem}} Frame */
 import { itemOf, keyOf, parse } from './encoding.js';
 import { hasCode, TrivetError } from './errors.js';
-import { silence } from './member.js';
-import { now, pause } from './time.js';
-import { tick } from './transport.js';
+import { derived, now, pause, tick } from './time.js';
+
+/** Members send progress every 3 s, and those of earlier releases every 9 s. */
+const silence = 10_000;
+
+/**
+ * A generator handles `return` only at its next `yield`, which a quiet watch never reaches, so this one is stopped first.
+ * @type {<T>(api: Api, options: WatchOptions) => AsyncGenerator<Update<T>, void, undefined>}
+ */
+export function watch(api, options) {
+  const stop = new AbortController(), abort = () => stop.abort(), signal = derived(options.signal);
+  const updates = (async function* () {
+    if (signal?.aborted) abort();
+    signal?.addEventListener('abort', abort);
+    try {
+      yield* /** @type {AsyncGenerator<Update<never>, void, undefined>} */ (follow(api, { ...options, signal: stop.signal }));
+    } finally {
+      signal?.removeEventListener('abort', abort);
+    }
+  })();
+  const end = updates.return.bind(updates);
+  updates.return = (/** @type {void} */ value) => { abort(); return end(value); };
+  return updates;
+}
 
 /**
  * @template T
@@ -15,7 +36,7 @@ import { tick } from './transport.js';
  * @param {WatchOptions} options
  * @returns {AsyncGenerator<Update<T>, void, undefined>}
  */
-export async function* watch(api, { key, prefix, after, signal, onError = (error) => console.error(`trivet: watch ${key ?? prefix}: ${error}`) }) {
+async function* follow(api, { key, prefix, after, signal, onError = (error) => console.error(`trivet: watch ${key ?? prefix}: ${error}`) }) {
   if ((key === undefined) === (prefix === undefined)) throw new TypeError('a watch needs either a key or a prefix');
   let position = after;
   do {
@@ -53,11 +74,12 @@ export async function* watch(api, { key, prefix, after, signal, onError = (error
  * @param {Attempt} attempt
  * @param {AbortSignal} [signal]
  */
-async function* lines({ transport }, { response, member }, signal) {
+async function* lines({ transport }, attempt, signal) {
+  const { response } = attempt;
   if (!response) return;
   let rest = '', heard = now(), over = false; // heard is Infinity while the consumer is busy
   void (async () => {
-    while (!over && !signal?.aborted && now() - heard < silence && !transport.shouldLeave(member) && !transport.closed) await pause(tick);
+    while (!over && !signal?.aborted && now() - heard < silence && !transport.misplaced(attempt) && !transport.closed) await pause(tick);
     response.destroy();
   })();
   try {

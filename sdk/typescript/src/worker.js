@@ -2,6 +2,7 @@
 /** @import { Job, Op, Payload, TxnResult, WorkOptions } from './types.js' */
 /** @typedef {Payload & {id: string, receipt: string, attempt: number, group?: string, suspect?: boolean}} Delivery */
 import { setMaxListeners } from 'node:events';
+import { inspect } from 'node:util';
 import { duration, parse, segment, valueOf } from './encoding.js';
 import { describe, hasCode, PermanentError } from './errors.js';
 import { keepAlive } from './renewal.js';
@@ -11,6 +12,8 @@ import { Bell, now, pause } from './time.js';
 const exitTime = 3000;
 /** How long a worker waits for its token to be replaced. */
 const deniedFor = 60_000;
+/** The least time for which a suspect excludes other suspects. */
+const leastIsolation = 15_000;
 
 /** @type {(signal: AbortSignal) => Promise<unknown>} */
 const aborted = (signal) => new Promise((resolve) => (signal.aborted ? resolve(true) : signal.addEventListener('abort', resolve, { once: true })));
@@ -42,7 +45,7 @@ export class Worker {
    */
   constructor(api, queue, handler, {
     signal, concurrency = 1, maxAttempts = 25, visibility = 30_000, jobTimeout = 1_800_000, grace = 20_000, backoff = 1000, maxBackoff = 3_600_000, ordered = false,
-    onError = (error, job) => console.error(`trivet: queue ${queue}${job ? `, job ${job.id}, attempt ${job.attempt}` : ''}: ${describe(error)}`),
+    onError = (error, job) => console.error(`trivet: queue ${queue}${job ? `, job ${job.id}, attempt ${job.attempt}` : ''}: ${job ? inspect(error) : describe(error)}`),
   }) {
     if (typeof handler !== 'function') throw new TypeError('the handler must be a function');
     if (!(Number.isInteger(concurrency) && concurrency >= 1 && concurrency <= 10_000)) throw new RangeError('the concurrency must be between 1 and 10,000');
@@ -82,6 +85,7 @@ export class Worker {
     let accepted = false, deniedSince = Infinity, cannotSkip;
     while (!stop.aborted) {
       // One suspect runs at a time. If the cluster cannot leave the others out, nothing is received for a while.
+      if (this.#suspect && now() - this.#suspect.since > this.#isolation(this.#suspect.delivery)) this.#suspect = undefined;
       const suspect = this.#suspect, skip = suspect !== undefined && suspect !== cannotSkip;
       if (this.#slots.size >= concurrency || (suspect && !skip && now() - suspect.since < visibility)) {
         await this.#bell.wait(100);
@@ -104,6 +108,12 @@ export class Worker {
         await pause(500, stop);
       }
     }
+  }
+
+  /** How long a suspect excludes the others. A later crash costs them an attempt, so the time grows with each one. @param {Delivery} suspect */
+  #isolation({ attempt }) {
+    const { visibility, maxAttempts } = this.options;
+    return maxAttempts > 0 && attempt >= maxAttempts ? Infinity : Math.max(visibility, leastIsolation) * 2 ** Math.max(attempt - 3, 0);
   }
 
   /** A shutdown lets a receive run to its end, because jobs may be on their way. @param {boolean} skip */

@@ -145,8 +145,9 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     await until(() => waiting(1));
     giveUp.abort();
     await assert.rejects(abandoned, { code: 'aborted' });
+    await until(() => waiting(0));
     const second = trivet.lock(name, { ttl: 600_000, wait: Infinity });
-    await until(() => waiting(2));
+    await until(() => waiting(1));
     await trivet.put(name, 1, { guard: first });
     await first.release();
     assert.ok((await second).token > first.token && first.signal.aborted);

@@ -12,5 +12,8 @@ export async function usage(trivet: Trivet): Promise<number> {
   }
   await trivet.work<{ n: number }>('q', (job) => job.done([{ op: 'add', key: 'n', delta: job.value.n }]));
   await trivet.put('a', 1, { guard: await trivet.lock('a') }).catch((error) => error instanceof TrivetError && error.outcome === 'unknown');
-  return total;
+  // @ts-expect-error The key may be missing.
+  await trivet.update<number>('n', (n) => n + 1);
+  total += await trivet.update<number>('n', (n = 0) => n + 1);
+  return total + (await trivet.add('n')).value + (await trivet.add('n', 2)).value + ((await trivet.getMany<number>(['n']))[0]?.value ?? 0);
 }

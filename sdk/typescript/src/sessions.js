@@ -1,0 +1,89 @@
+/** @import { Attempt } from './member.js' */
+/** @import { Call, Transport } from './transport.js' */
+/**
+ * @typedef {object} Session Times are by the wall clock, which also runs while a machine is suspended.
+ * @property {number} id
+ * @property {string} token
+ * @property {number} opened
+ * @property {number} used
+ * @property {number} step The upper bits of the last seq.
+ */
+import { createHash } from 'node:crypto';
+import { parse } from './encoding.js';
+import { hasCode, TrivetError } from './errors.js';
+import { now } from './time.js';
+
+const ttl = 120_000;
+/** Keeps a seq below 2^53. */
+const lastStep = 2 ** 20;
+/** An idle session retains its last response in the cluster's memory. */
+const largeResponseBytes = 64 * 1024;
+
+/** Returns a hash that differs between clones of a process, whose random numbers may not. */
+export const nonce = () => createHash('sha256').update(`${process.hrtime.bigint()} ${Date.now()} ${process.pid} ${Math.random()}`);
+
+/**
+ * Numbers each write in a session, so that the cluster applies it once however often it is sent.
+ *
+ * Clones of a process, such as restored VM snapshots, inherit its sessions, and the cluster replays the response to a
+ * known seq whatever the request. `Trivet-Replayed` cannot reveal that, because retries and a member's own resends set it
+ * too. So the lower 32 bits of a seq are a hash of the request and a nonce, and the upper bits follow the clock. A seq
+ * can jump that far only together with the ack, so a session carries one write at a time.
+ */
+export class Sessions {
+  /** The most recently used is last. The array is replaced to discard all sessions, including those in use. @type {Session[]} */
+  #idle = [];
+  #transport;
+
+  /** @param {Transport} transport */
+  constructor(transport) {
+    this.#transport = transport;
+  }
+
+  /** @type {(call: Call) => Promise<Attempt>} */
+  async write(call) {
+    const pool = this.#idle, session = this.#take() ?? await this.#open(call), sent = Date.now();
+    session.step = Math.max(session.step + 1, Math.min(sent - session.opened, lastStep));
+    const seq = session.step * 2 ** 32 + nonce().update(call.method + call.path).update(call.body ?? '').digest().readUInt32LE();
+    call.headers['trivet-session'] = `${session.id};seq=${seq};ack=${seq - 1}`;
+    try {
+      const attempt = await this.#transport.send(call);
+      session.used = sent;
+      if (attempt.body.length > largeResponseBytes && pool.length > 0) void this.#end(session);
+      else pool.push(session);
+      return attempt;
+    } catch (error) {
+      const overtaken = error instanceof TrivetError && error.code === 'bad_request' && error.outcome === 'unknown';
+      if (!overtaken && !hasCode(error, 'session_expired')) pool.push(session);
+      else if (pool === this.#idle) this.#idle = [];
+      throw error;
+    }
+  }
+
+  /** Returns an idle session that is far from its expiry, and belongs to the current token. */
+  #take() {
+    const token = this.#transport.config.token();
+    for (let session; (session = this.#idle.pop());) {
+      if (session.token === token && Math.abs(Date.now() - session.used) < ttl / 2 && session.step < lastStep) return session;
+    }
+    return undefined;
+  }
+
+  /** @type {(call: Call) => Promise<Session>} */
+  async #open({ deadline, wait = 0, signal }) {
+    const token = this.#transport.config.token();
+    const { body } = await this.#transport.send({
+      method: 'POST', path: '/v1/sessions', headers: { 'content-type': 'application/json' }, body: Buffer.from(`{"ttl":"${ttl}ms"}`), deadline: deadline - wait, signal,
+    });
+    return { id: /** @type {{session: number}} */ (parse(body.toString())).session, token, opened: Date.now(), used: Date.now(), step: 0 };
+  }
+
+  /** A session that cannot be closed expires. @param {Session} session */
+  async #end({ id }) {
+    await this.#transport.send({ method: 'DELETE', path: `/v1/sessions/${id}`, headers: {}, deadline: now() + 500 }).catch(() => {});
+  }
+
+  async close() {
+    await Promise.all(this.#idle.splice(0).map((session) => this.#end(session)));
+  }
+}

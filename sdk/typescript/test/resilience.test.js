@@ -1,0 +1,179 @@
+// Values, clones, the queue of calls and lock waits. These tests need the same member as client.test.js.
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import { after, describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Config } from '../src/config.js';
+import { Gate } from '../src/gate.js';
+import { Trivet } from '../src/index.js';
+import { Sessions } from '../src/sessions.js';
+import { Transport } from '../src/transport.js';
+import { Worker } from '../src/worker.js';
+
+const timeout = 60_000, trivet = new Trivet({ timeout });
+after(() => trivet.close());
+
+/** @param {() => unknown} condition */
+async function until(condition) {
+  while (!await condition()) await sleep(20);
+}
+
+/** Returns a client of a mock endpoint. @type {(t: import('node:test').TestContext, serve: import('node:http').RequestListener) => Promise<Trivet>} */
+async function mocked(t, serve) {
+  const server = createServer(serve).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const client = new Trivet(`http://127.0.0.1:${server.address().port}`, { timeout });
+  t.after(async () => { await client.close(); server.close().closeAllConnections(); });
+  return client;
+}
+
+/** @param {number} depth */
+const nested = (depth) => JSON.parse('['.repeat(depth) + ']'.repeat(depth));
+
+describe('the client', { concurrency: true, timeout: 120_000 }, () => {
+  test('stores a value faithfully or refuses it', async () => {
+    const key = randomUUID();
+    for (const value of ['\ud83d', { '\\\ude00': 1 }, nested(33), [new Set([1])], new Map(), [Uint8Array.of(1)], [new Date(NaN)], Promise.resolve(), new Error('e')]) {
+      for (const call of ['put', 'enqueue']) await assert.rejects(trivet[call](key, value), (error) => error instanceof TypeError || error.code === 'bad_request');
+    }
+    for (const value of ['😀\\ud83d', nested(32), ['"', '['.repeat(40)]]) {
+      await trivet.put(key, value);
+      assert.deepEqual((await trivet.get(key)).value, value);
+    }
+    await trivet.put(key, Uint8Array.of(255, 1).buffer);
+    assert.deepEqual((await trivet.get(key)).value, Buffer.of(255, 1));
+  });
+
+  test('loses no concurrent update of a missing key, and keeps its TTL', async () => {
+    const key = randomUUID(), all = [0, 1, 2, 3, 4, 5];
+    await Promise.all(all.map((n) => trivet.update(key, (list = []) => [...list, n], { ttl: 600_000 })));
+    await assert.rejects(trivet.update(key, (list) => { list.pop(); }), /must return/);
+    const { value, remaining } = await trivet.get(key);
+    assert.deepEqual([value.sort(), remaining > 0], [all, true]);
+    assert.equal(await trivet.update(key, async (list) => (list ? trivet.delete(key) : 'new')), 'new');
+  });
+
+  test('keeps the digits of numbers that an update does not change', async () => {
+    const key = randomUUID(), [a, b] = ['0.10000000000000000001', '0.10000000000000000002'];
+    for (const [before, change, expected] of [
+      [`{"a":${a},"b":1.0,"c":1e999,"d":-0,"e":12345678901234567890}`, (v) => ({ ...v, n: 1 }), `{"a":${a},"b":1.0,"c":1e999,"d":-0,"e":12345678901234567890,"n":1}`],
+      [`[{"p":${a}},{"p":${b}}]`, (v) => v.reverse(), `[{"p":${b}},{"p":${a}}]`],
+      [`[{"p":2.50},{"p":${a}}]`, (v) => [{ ...v[1] }], `[{"p":${a}}]`],
+      [`[${a},${b},1.50]`, (v) => v.with(2, 3), `[${a},${b},3]`],
+    ]) {
+      await trivet.put(key, Buffer.from(before));
+      await trivet.update(key, change);
+      assert.equal(String(await trivet.getBytes(key)), expected);
+    }
+  });
+
+  test('gets more keys and bytes than one transaction returns', async () => {
+    const key = randomUUID();
+    await trivet.put(key, null);
+    const item = await trivet.get(key), keys = Array.from({ length: 600 }, (_, i) => (i % 7 ? `${key}/${i}` : key));
+    assert.deepEqual(await trivet.getMany(keys), keys.map((name) => (name === key ? item : undefined)));
+    await trivet.put(key, 'x'.repeat(1e6));
+    assert.deepEqual((await trivet.getMany(Array(9).fill(key))).map(({ value }) => value.length), Array(9).fill(1e6));
+  });
+
+  test('ignores no argument silently', async (t) => {
+    const key = randomUUID(), warnings = t.mock.method(process, 'emitWarning', () => {}).mock;
+    await assert.rejects(trivet.put(key, 1, 60_000), TypeError);
+    await assert.rejects(trivet.lock(key, 60_000), TypeError);
+    for (const call of ['add', 'enqueue']) await assert.rejects(trivet[call](key, 1, { ifRevision: 5 }), { code: 'bad_request' });
+    await (await trivet.lock(key, { tll: 5 })).release();
+    assert.match(warnings.calls[0].arguments[0], /tll/);
+  });
+
+  test("never takes a clone's result, even on a retry", async (t) => {
+    const key = randomUUID(), transport = new Transport(new Config({}));
+    t.after(() => transport.close());
+    let inherited;
+    const clones = [1, 2, 3].map(() => new Sessions({
+      config: transport.config,
+      send: (call) => (call.path === '/v1/sessions' ? inherited ??= transport.send(call) : transport.send(call).then(() => transport.send(call))),
+    }));
+    const sums = [], add = (clone) => clone.write({ method: 'POST', path: `/v1/kv/${key}?add=1`, headers: {}, write: true, deadline: Infinity })
+      .then(({ body }) => sums.push(JSON.parse(body).value), (error) => assert.equal(error.outcome, 'unknown'));
+    for (let round = 0; round < 5; round++) await Promise.all(clones.map(add));
+    assert.ok(sums.length >= 5);
+    assert.deepEqual(sums, [...new Set(sums)]);
+  });
+
+  test('finishes pending writes when it is closed', async () => {
+    const key = randomUUID(), own = new Trivet({ timeout });
+    await own.add(key);
+    await Promise.all([...Array.from({ length: 40 }, () => own.add(key)), own.close()]);
+    assert.equal((await trivet.get(key)).value, 41);
+  });
+
+  test('ends a quiet watch on return', async () => {
+    const watch = trivet.watch({ key: randomUUID() });
+    await watch.next();
+    assert.deepEqual((await Promise.all([watch.next(), watch.return()])).map(({ done }) => done), [true, true]);
+  });
+
+  test('keeps its place for a lock with short waits, and leaves when it is closed', async () => {
+    const name = randomUUID(), own = new Trivet({ timeout }), holder = await trivet.lock(name, { ttl: 600_000 });
+    const queue = async () => (await trivet.request('GET', `/v1/locks/${name}`)).queue;
+    const refused = assert.rejects(own.lock(name, { wait: Infinity }), { code: 'closed' });
+    await until(async () => (await queue()).length > 0);
+    const [{ token, remaining }] = await queue();
+    assert.match(remaining, /^(10|\d)(\.\d+)?s$/);
+    let least = Infinity;
+    await until(async () => {
+      await trivet.put(name, 'advances the clock');
+      const places = await queue(), left = parseFloat(places[0].remaining);
+      assert.deepEqual(places.map((place) => place.token), [token]);
+      return left > (least = Math.min(least, left)) + 1;
+    });
+    await Promise.all([own.close(), refused]);
+    assert.deepEqual(await queue(), []);
+    await holder.release();
+  });
+
+  test('finds a healthy member behind a balancer, without canceling or multiplying the call', async (t) => {
+    const hung = [];
+    const client = await mocked(t, (request, response) => (hung.length < 5 ? hung.push(request) : response.end('{"json":1}')));
+    assert.equal((await client.get('k')).value, 1);
+    assert.deepEqual(hung.map(({ url, socket }) => [url === '/readyz', socket.destroyed]).sort(), [false, false, true, true, true].map((probe) => [probe, false]));
+  });
+
+  test('leaves a connection whose member has no leader', async (t) => {
+    let isolated;
+    const client = await mocked(t, ({ socket }, response) => response.writeHead((isolated ??= socket) === socket ? 503 : 200).end('{"json":1}'));
+    assert.equal((await client.get('k')).value, 1);
+  });
+});
+
+test('the queue serves the oldest call, then the newest, and refuses the rest unsent', async (t) => {
+  let time = 0;
+  t.mock.method(performance, 'now', () => time);
+  const gate = new Gate(0), events = [];
+  const calls = [0, 1, 2, 3].map((n) => gate.enter(1000).then(() => events.push(n), (error) => events.push(error.outcome)));
+  for (time of [100, 600, 950]) gate.leave();
+  await Promise.all(calls);
+  assert.deepEqual([events, gate.enter(1000)], [[0, 3, 'not_applied', 'not_applied'], undefined]);
+});
+
+test('a suspect excludes others for a limited time, unless its attempt is the last', async (t) => {
+  let time = 0;
+  t.mock.method(performance, 'now', () => time);
+  for (const [attempt, expected] of [[3, 1], [4, 2], [25, 5]]) {
+    const stop = new AbortController(), jobs = [{ id: 'a', receipt: 'a', attempt, suspect: true }];
+    let receives = 0, skips = 0;
+    const api = {
+      async send(_, path, { body }) {
+        if (body.skip_suspects) [skips, time] = [skips + 1, time + 31_000];
+        if (path.endsWith('/receive') && ++receives > 5) stop.abort();
+        await sleep(0);
+        return { body: JSON.stringify({ jobs: jobs.splice(0) }) };
+      },
+      json: async () => ({ results: [] }),
+    };
+    await new Worker(api, 'q', () => once(stop.signal, 'abort'), { concurrency: 2, signal: stop.signal }).run();
+    assert.equal(skips, expected);
+  }
+});
