@@ -62,6 +62,7 @@ func TestReleasesAreListed(t *testing.T) {
 	}
 	require.Regexp(t, fmt.Sprintf(`(?m)^\| %s \| .* \| %d \|$`, number, store.Level), table)
 	require.True(t, strings.HasPrefix(changelog, "# Changelog\n\n## "+number), "the changelog begins with another release")
+	require.Contains(t, read("package.json"), `"version": "`+number+`.0"`)
 	require.Contains(t, read("sdk/typescript/package.json"), `"version": "`+number+`.0"`)
 	require.Contains(t, read("sdk/python/pyproject.toml"), `version = "`+number+`.0"`)
 }

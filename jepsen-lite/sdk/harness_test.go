@@ -85,14 +85,18 @@ func newWorld(t *testing.T, namespaces bool) *world {
 	w.admin, err = client.Open(w.ctx, config)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = w.admin.Close() })
+	w.findLeader()
+	w.issueToken("service")
+	return w
+}
+
+func (w *world) findLeader() {
 	w.eventually("a leader", func() bool {
 		status, _ := w.admin.Cluster(w.ctx)
 		w.leader = status.Leader
 		return w.leader != ""
 	})
 	w.followers = slices.DeleteFunc([]string{"n1", "n2", "n3"}, func(id string) bool { return id == w.leader })
-	w.issueToken("service")
-	return w
 }
 
 func (w *world) path(name string) string { return filepath.Join(w.dir, name) }
@@ -126,13 +130,17 @@ func (w *world) endpoints(first string) []string {
 	return urls
 }
 
+// environment returns the settings of a client.
+func (w *world) environment(endpoints []string) []string {
+	return []string{"TRIVET_ENDPOINTS=" + strings.Join(endpoints, ","), "TRIVET_CA=" + w.path("certs/admin/ca.crt"), "TRIVET_TOKEN_FILE=" + w.path("token")}
+}
+
 // start starts the drivers, which hold a watch, a lock and a job.
 func (w *world) start(endpoints []string, ttl time.Duration) {
 	root, err := filepath.Abs("../..")
 	require.NoError(w, err)
-	env := []string{"TRIVET_ENDPOINTS=" + strings.Join(endpoints, ","), "TRIVET_CA=" + w.path("certs/admin/ca.crt"), "TRIVET_TOKEN_FILE=" + w.path("token")}
 	for _, language := range []Language{TypeScript, Python} {
-		d, err := Start(root, language, env, w.Output())
+		d, err := Start(root, language, w.environment(endpoints), w.Output())
 		require.NoError(w, err)
 		w.Cleanup(d.Close)
 		w.subjects = append(w.subjects, &subject{Driver: d, name: string(language)})

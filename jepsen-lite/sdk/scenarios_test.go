@@ -47,7 +47,11 @@ func TestIsolatedFollower(t *testing.T) {
 
 // survive injects a fault into the member that has the clients' watches, lock waits and writes in flight.
 func (w *world) survive(victim string, inject func(id string) error) {
-	w.start(w.endpoints(victim), longTTL)
+	w.surviveAt(w.endpoints(victim), func() error { return inject(victim) })
+}
+
+func (w *world) surviveAt(endpoints []string, inject func() error) {
+	w.start(endpoints, longTTL)
 	contested, err := w.admin.Lock(w.ctx, "contested", client.WithTTL(patience))
 	require.NoError(w, err)
 	acquired := w.background(func(s *subject) error {
@@ -58,7 +62,7 @@ func (w *world) survive(victim string, inject func(id string) error) {
 
 	served := w.background(w.traffic(100, 8))
 	w.eventually("the first write", func() bool { n, _ := w.value("python/count"); return n > 0 })
-	require.NoError(w, inject(victim))
+	require.NoError(w, inject())
 	served()
 	w.each(w.traffic(20, 4))
 	require.NoError(w, contested.Unlock(w.ctx))
