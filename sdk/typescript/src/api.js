@@ -45,21 +45,22 @@ export class Api {
     const call = encode(method, path, options, write, now() + timeout + (wait ?? 0));
     const gate = wait || call.stream ? undefined : this.#gates[urgent ? 'urgent' : write ? 'writes' : 'reads'], drained = gate && (write || urgent);
     if (drained) this.#pending++;
-    try {
-      const turn = gate?.enter(timeout, call.signal);
-      if (turn) await turn;
-      try {
-        return await (repeatable || call.headers['idempotency-key'] ? this.transport.send(call) : this.#sessions.write(call));
-      } finally {
-        gate?.leave();
-      }
-    } finally {
-      if (drained) {
-        this.#pending--;
-        this.#progress.ring();
-      }
-    }
+    const turn = gate?.enter(timeout, call.signal), result = turn ? turn.then(() => this.#run(call, repeatable, gate)) : this.#run(call, repeatable, gate);
+    if (drained) result.then(this.#settled, this.#settled);
+    return result;
   }
+
+  /** @type {(call: Call, repeatable: boolean, gate?: Gate) => Promise<Attempt>} */
+  #run(call, repeatable, gate) {
+    const result = repeatable || call.headers['idempotency-key'] ? this.transport.send(call) : this.#sessions.write(call), leave = () => gate?.leave();
+    result.then(leave, leave);
+    return result;
+  }
+
+  #settled = () => {
+    this.#pending--;
+    this.#progress.ring();
+  };
 
   /**
    * @template T
@@ -73,11 +74,9 @@ export class Api {
   }
 
   /** Makes `close` wait for a sequence of urgent calls. @param {Promise<void>} cleanup */
-  async finish(cleanup) {
+  finish(cleanup) {
     this.#pending++;
-    await cleanup.catch(() => {});
-    this.#pending--;
-    this.#progress.ring();
+    cleanup.then(this.#settled, this.#settled);
   }
 
   close() {

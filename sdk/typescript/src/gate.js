@@ -22,6 +22,8 @@ export class Gate {
   #first = 0;
   /** One timer serves all waiters, so that they need no timers or listeners of their own. @type {NodeJS.Timeout | undefined} */
   #sweeper;
+  /** Calls that expire together share an error, which costs more to create than the rest of their wait. @type {TrivetError | undefined} */
+  #expired;
 
   /** @param {number} slots */
   constructor(slots) {
@@ -31,7 +33,7 @@ export class Gate {
   /** Takes a slot, which the caller must `leave`. @type {(timeout: number, signal?: AbortSignal) => Promise<void> | undefined} */
   enter(timeout, signal) {
     if (this.#free > 0) return void this.#free--;
-    this.#sweeper ??= setInterval(() => this.#sweep(), tick / 2);
+    this.#sweeper ??= setInterval(() => this.#sweep(), tick);
     const time = now();
     return new Promise((admit, refuse) => this.#waiting.push({ half: time + timeout / 2, last: time + timeout * 0.9, signal, admit, refuse }));
   }
@@ -55,14 +57,14 @@ export class Gate {
     if (this.#closed) refuse(closedError());
     else if (signal?.aborted) refuse(abortedError(signal));
     else if (time < last) return true;
-    else refuse(new TrivetError({ code: 'unavailable', detail: 'the call timed out behind other calls of this client, and was not sent' }));
+    else refuse(this.#expired ??= new TrivetError({ code: 'unavailable', detail: 'the call timed out behind other calls of this client, and was not sent' }));
     return false;
   }
 
   #sweep() {
     const time = now();
     this.#waiting = this.#waiting.filter((waiter, i) => i >= this.#first && this.#keep(waiter, time));
-    this.#first = 0;
+    [this.#first, this.#expired] = [0, undefined];
     if (this.#waiting.length > 0) return;
     clearInterval(this.#sweeper);
     this.#sweeper = undefined;

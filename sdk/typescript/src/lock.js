@@ -28,7 +28,7 @@ export async function lock(api, name, { ttl = 10_000, wait = 0, owner, timeout, 
     const giveUp = (/** @type {unknown} */ reason) => {
       if (held.signal.aborted) return;
       held.abort(reason);
-      void api.finish(claim.withdraw());
+      api.finish(claim.withdraw());
     };
     let acquired = false;
     const closed = () => (acquired ? lost(closedError()) : giveUp(closedError()));

@@ -3,8 +3,8 @@
 /** @import { Problem } from './types.js' */
 import http from 'node:http';
 import https from 'node:https';
-import { urlToHttpOptions } from 'node:url';
 import { parse } from './encoding.js';
+import { Pool } from './pool.js';
 import { now } from './time.js';
 
 const empty = Buffer.alloc(0);
@@ -39,10 +39,8 @@ export class Member {
     this.balanced = config.endpoints.length === 1;
     this.protocol = url.protocol === 'https:' ? https : http;
     this.seesToken = this.protocol === https || !config.secured;
-    this.address = urlToHttpOptions(url);
     this.base = url.pathname.replace(/\/$/, '');
-    // The queue of calls bounds the connections. A limit here would make a rival wait for the attempt that it races.
-    this.agent = new this.protocol.Agent({ keepAlive: true, maxFreeSockets: 128, timeout: 30_000, secureContext: config.tls });
+    this.pool = new Pool(url, config.tls);
   }
 
   /** Asks for its readiness. The next attempt reuses the connection of a probe that has just succeeded. @param {(probe: Attempt) => void} report */
@@ -52,7 +50,7 @@ export class Member {
 
   /** Closes the idle connections that a balancer has given to one member. @param {unknown} node */
   disconnect(node) {
-    for (const socket of Object.values(this.agent.freeSockets).flat()) if (socket && nodes.get(socket) === node) socket.destroy().emit('agentRemove');
+    this.pool.closeIdle((socket) => nodes.get(socket) === node);
   }
 
   /**
@@ -114,12 +112,12 @@ export class Attempt {
     if (token && member.seesToken) headers.authorization = `Bearer ${token}`;
     if (call.body) headers['content-length'] = call.body.length;
     Object.assign(headers, call.headers);
-    const { address: { hostname, port }, agent } = member;
-    const request = this.#request = member.protocol.request({ hostname, port, agent, method: call.method, path: member.base + call.path, headers });
+    const { host, port, agent } = member.pool;
+    const request = this.#request = member.protocol.request({ host, port, agent, method: call.method, path: member.base + call.path, headers });
     request.on('error', broken);
     request.on('socket', (socket) => {
       this.node = nodes.get(socket);
-      socket.setNoDelay();
+      if (this.#watched) socket.setTimeout(silence + this.#wait);
       if (this.#background) socket.unref();
       if (socket.connecting) socket.once(member.protocol === https ? 'secureConnect' : 'connect', () => { this.sent = true; });
       else this.sent = true;
@@ -130,7 +128,7 @@ export class Attempt {
       const { socket } = response;
       if (member.balanced) nodes.set(socket, this.node = response.headers['trivet-node']);
       if (ok && call.stream) {
-        request.setTimeout(0);
+        socket.setTimeout(0);
         return finish(undefined);
       }
       /** @type {Buffer[]} */
@@ -149,8 +147,7 @@ export class Attempt {
   watch() {
     if (this.#watched || this.done) return;
     this.#watched = true;
-    const request = this.#request, limit = silence + this.#wait;
-    request.setTimeout(limit, () => request.destroy(new Error('no response')));
+    this.#request.socket?.setTimeout(silence + this.#wait);
   }
 
   /** Lets it finish without keeping the process alive. Aborting it would cost a TLS handshake, which a busy process cannot afford. */

@@ -193,6 +193,6 @@ export class Transport {
 
   close() {
     this.closed = true;
-    for (const { agent } of this.#members) agent.destroy();
+    for (const { pool } of this.#members) pool.close();
   }
 }
