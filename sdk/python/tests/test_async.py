@@ -46,6 +46,12 @@ class AsyncTest(unittest.IsolatedAsyncioTestCase):
         await self.client.update(self.name, lambda n: asyncio.sleep(0, n + 1))
         self.assertEqual([item.value async for item in self.client.list(self.name)], [401])
 
+    async def test_calls_that_expire_in_the_queue_are_not_applied(self) -> None:
+        with mock.patch("trivet._gate.SLOTS", 0):
+            errors = await asyncio.gather(*(self.client.add(self.name, timeout=n % 3 / 100) for n in range(99)), return_exceptions=True)
+        self.assertEqual({(error.code, error.outcome) for error in errors}, {("unavailable", "not_applied")})
+        self.assertEqual((await self.client.add(self.name)).value, 1)
+
     async def test_a_watch_has_no_gap_after_a_canceled_read(self) -> None:
         async with self.client.watch(key=self.name) as watch:
             self.assertEqual((await anext(watch)).items, [])

@@ -11,7 +11,7 @@ from unittest import mock
 from trivet import Client, TrivetError
 from trivet._gate import LONGEST_TURN, SLOTS, Gate, Ticket
 from trivet._http import H11Response, HttptoolsResponse
-from trivet._runtime import THREADS, run
+from trivet._runtime import THREADS
 
 
 class ParserTest(unittest.TestCase):
@@ -53,15 +53,15 @@ class GateTest(unittest.TestCase):
             for ticket in sent + [t for t in queued if self.now - t.began >= 1]:
                 self.gate.leave(ticket)
             queued = [t for t in queued if self.now - t.began < 1]
-            sent, queued = [t for t in queued if t.admitted and run(self.gate.wait(t))], [t for t in queued if not t.admitted]
+            sent, queued = [t for t in queued if t.may_send()], [t for t in queued if not t.admitted]
             for ticket in (Ticket(self.now, 1) for _ in range(2 * SLOTS)):
-                (sent if self.gate.enter(ticket) else queued).append(ticket)
+                (queued if self.gate.enter(ticket) else sent).append(ticket)
             self.assertEqual(len(sent), SLOTS)
             self.assertLessEqual(max(self.now - t.began for t in sent), 0.5)
 
     def test_long_calls_give_up_their_slots(self) -> None:
         tickets = [Ticket(0, 60) for _ in range(SLOTS + 1)]
-        self.assertEqual(sum(map(self.gate.enter, tickets)), SLOTS)
+        self.assertEqual(list(map(self.gate.enter, tickets)).count(None), SLOTS)
         self.now = LONGEST_TURN + 1
         self.gate.admit()
         self.assertTrue(tickets[-1].admitted)

@@ -89,21 +89,21 @@ class Api:
         if self.closed and not cleanup:
             raise TrivetError(CLOSED.copy())
         once = not repeatable and method not in ("GET", "HEAD")
-        call = Call(method, target(path, query), {}, wait=wait, optional=optional, continued_at=continued_at, stop=stop, unused=unused)
-        call.write, call.urgent, call.lasting = write or once, urgent or cleanup, cleanup or (once and not wait)
-        if body is not NO_BODY:
-            call.body = bytes(body) if isinstance(body, BINARY) else encode(body)
-            call.headers["content-type"] = "application/octet-stream" if isinstance(body, BINARY) else "application/json"
-        if headers:
-            call.headers.update(headers)
+        write, urgent, lasting = write or once, urgent or cleanup, cleanup or (once and not wait)
+        content = b"" if body is NO_BODY else bytes(body) if isinstance(body, BINARY) else encode(body)  # the caller may change it later
         process, ticket = self.process, Ticket(monotonic(), self.timeout(timeout))
-        gate, deadline = process.writes if call.write else process.reads, ticket.began + ticket.timeout
-        call.tick = gate.admit
+        gate, deadline = process.writes if write else process.reads, ticket.began + ticket.timeout
         try:
-            if call.lasting:
+            if lasting:
                 process.pending.add(ticket)
-            if not (wait or call.urgent or gate.enter(ticket) or await gate.wait(ticket)):
-                raise TrivetError({"code": "unavailable", "detail": "the call timed out behind this client's other calls, and was not sent"})
+            if not (wait or urgent) and (bell := gate.enter(ticket)):
+                await bell.wait()
+                if not ticket.may_send():
+                    raise TrivetError({"code": "unavailable", "detail": "the call timed out behind other calls of this client, and was not sent"})
+            call = Call(method, target(path, query), dict(headers or ()), content, wait, write, urgent, lasting, optional)
+            call.continued_at, call.stop, call.unused, call.tick = continued_at, stop, unused, gate.admit
+            if body is not NO_BODY:
+                call.headers.setdefault("content-type", "application/octet-stream" if isinstance(body, BINARY) else "application/json")
             if once and "idempotency-key" not in call.headers:
                 return await self._write(process, call, deadline)
             return (await process.transport.send(call, deadline))[0]

@@ -19,6 +19,9 @@ class Ticket:
     bell: Bell | None = None
     admitted: bool = False
 
+    def may_send(self) -> bool:
+        return self.admitted and monotonic() - self.began < 0.9 * self.timeout
+
 
 class Gate:
     """Limits the calls in flight.
@@ -33,22 +36,18 @@ class Gate:
         self._inside: dict[Ticket, float] = {}  # with the time of admission, oldest first
         self._waiting: collections.OrderedDict[Ticket, None] = collections.OrderedDict()
 
-    def enter(self, ticket: Ticket) -> bool:
-        """Admits a call, or queues it for `wait`. Either way, it must `leave`."""
+    def enter(self, ticket: Ticket) -> Bell | None:
+        """Admits a call, or queues it and returns what to wait for. Either way, it must `leave`."""
         with self._mutex:
             if len(self._inside) < SLOTS and not self._waiting:
                 self._inside[ticket] = ticket.began
-                return True
-            ticket.bell, self._waiting[ticket] = self._runtime.bell(), None
-            return False
-
-    async def wait(self, ticket: Ticket) -> bool:
-        """Reports whether the call is admitted in time."""
-        assert ticket.bell
-        await ticket.bell.wait(ticket.began + ticket.timeout - monotonic())
-        return ticket.admitted and monotonic() - ticket.began < 0.9 * ticket.timeout
+                return None
+            ticket.bell, self._waiting[ticket] = self._runtime.bell(ticket.timeout), None
+            return ticket.bell
 
     def leave(self, ticket: Ticket) -> None:
+        if ticket.bell:
+            ticket.bell.close()
         with self._mutex:
             if self._inside.pop(ticket, None) is None:
                 self._waiting.pop(ticket, None)

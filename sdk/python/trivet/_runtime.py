@@ -11,7 +11,7 @@ import inspect
 import select
 import threading
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 
 T = TypeVar("T")
@@ -31,15 +31,16 @@ class Flag(Protocol):
 
 
 class Bell(Protocol):
-    """Wakes the thread or task that created it, once. Any thread may ring it."""
+    """Wakes the thread or task that created it, once, when any thread rings it or at its timeout. It must be closed."""
 
     def ring(self) -> None: ...
-    async def wait(self, timeout: float) -> None: ...
+    def wait(self) -> Awaitable[None]: ...
+    def close(self) -> None: ...
 
 
 class Runtime(Protocol[E]):
     def event(self) -> E: ...
-    def bell(self) -> Bell: ...
+    def bell(self, timeout: float) -> Bell: ...
     async def sleep(self, seconds: float) -> None: ...
 
     async def wait(self, event: E, timeout: float = LONGEST) -> bool:
@@ -83,23 +84,26 @@ def blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> C
 
 
 class _ThreadBell:
-    def __init__(self) -> None:
-        self._silent = threading.Lock()
+    def __init__(self, timeout: float) -> None:
+        self._silent, self._timeout = threading.Lock(), min(max(timeout, 0), LONGEST)
         self._silent.acquire()
 
     def ring(self) -> None:
         self._silent.release()
 
-    async def wait(self, timeout: float) -> None:
-        self._silent.acquire(timeout=min(max(timeout, 0), LONGEST))
+    async def wait(self) -> None:
+        self._silent.acquire(timeout=self._timeout)
+
+    def close(self) -> None:
+        pass
 
 
 class _Threads:
     def event(self) -> threading.Event:
         return threading.Event()
 
-    def bell(self) -> Bell:
-        return _ThreadBell()
+    def bell(self, timeout: float) -> Bell:
+        return _ThreadBell(timeout)
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
@@ -136,24 +140,44 @@ class _Threads:
         function()
 
 
+def _wake(future: asyncio.Future[None]) -> None:
+    if not future.done():
+        future.set_result(None)
+
+
+class _Alarm:
+    """One timer for the bells that expire together, which makes a burst cheap. It belongs to its loop."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, when: float) -> None:
+        self.loop, self.when, self.thread = loop, when, threading.get_ident()
+        self.futures: set[asyncio.Future[None]] = set()
+        self.timer = loop.call_at(when, self._expire)
+
+    def _expire(self) -> None:
+        while self.futures:
+            _wake(self.futures.pop())
+
+
 class _TaskBell:
-    def __init__(self) -> None:
-        self.loop, self._thread = asyncio.get_running_loop(), threading.get_ident()
-        self._rung: asyncio.Future[None] = self.loop.create_future()
+    __slots__ = ("_alarm", "_rung")
+
+    def __init__(self, alarm: _Alarm) -> None:
+        self._alarm, self._rung = alarm, alarm.loop.create_future()
+        alarm.futures.add(self._rung)
 
     def ring(self) -> None:
-        if threading.get_ident() != self._thread:
-            with contextlib.suppress(RuntimeError):  # its loop is closed
-                self.loop.call_soon_threadsafe(self.ring)
-        elif not self._rung.done():
-            self._rung.set_result(None)
+        if threading.get_ident() == self._alarm.thread:
+            return _wake(self._rung)
+        with contextlib.suppress(RuntimeError):  # its loop is closed
+            self._alarm.loop.call_soon_threadsafe(_wake, self._rung)
 
-    async def wait(self, timeout: float) -> None:
-        timer = self.loop.call_later(min(timeout, LONGEST), self.ring)
-        try:
-            await self._rung
-        finally:
-            timer.cancel()
+    def wait(self) -> Awaitable[None]:
+        return self._rung
+
+    def close(self) -> None:
+        self._alarm.futures.discard(self._rung)
+        if not self._alarm.futures:
+            self._alarm.timer.cancel()
 
 
 class _Tasks:
@@ -161,12 +185,17 @@ class _Tasks:
 
     def __init__(self) -> None:
         self._running: set[asyncio.Task[object]] = set()  # a loop holds only weak references
+        self._alarm: _Alarm | None = None  # the latest
 
     def event(self) -> asyncio.Event:
         return asyncio.Event()
 
-    def bell(self) -> Bell:
-        return _TaskBell()
+    def bell(self, timeout: float) -> Bell:
+        loop, alarm, slack = asyncio.get_running_loop(), self._alarm, TICK / 10
+        when = loop.time() + min(timeout, LONGEST)
+        if not (alarm and alarm.loop is loop and alarm.futures and abs(alarm.when - when) < slack):
+            alarm = self._alarm = _Alarm(loop, when)
+        return _TaskBell(alarm)
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -181,14 +210,17 @@ class _Tasks:
         return event.is_set()
 
     async def poll(self, sockets: Sequence[Interest], timeout: float) -> None:
-        bell = _TaskBell()
+        loop = asyncio.get_running_loop()
+        ready = loop.create_future()
+        timer = loop.call_later(timeout, _wake, ready)
         try:
             for fd, writing in sockets:
-                (bell.loop.add_writer if writing else bell.loop.add_reader)(fd, bell.ring)
-            await bell.wait(timeout)
+                (loop.add_writer if writing else loop.add_reader)(fd, _wake, ready)
+            await ready
         finally:
+            timer.cancel()
             for fd, writing in sockets:
-                (bell.loop.remove_writer if writing else bell.loop.remove_reader)(fd)
+                (loop.remove_writer if writing else loop.remove_reader)(fd)
 
     async def result(self, returned: Any) -> Any:
         return await returned if inspect.isawaitable(returned) else returned
