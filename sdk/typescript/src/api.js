@@ -11,8 +11,8 @@ import { Bell, now } from './time.js';
 import { Transport } from './transport.js';
 
 const slots = 32;
-/** How long `close` waits for the next pending write to end. */
-const drainTime = 3000;
+/** `close` waits for the next pending write for a third of the timeout, up to this. */
+const maxDrainTime = 20_000;
 
 /** Encodes calls, queues them, and gives writes an identity. */
 export class Api {
@@ -85,6 +85,7 @@ export class Api {
 
   async #close() {
     for (const closer of this.closers) closer();
+    const drainTime = Math.min(this.transport.config.timeout / 3, maxDrainTime);
     for (let least = Infinity, end = Infinity; this.#pending > 0; await this.#progress.wait(end - now())) {
       if (this.#pending < least) [least, end] = [this.#pending, now() + drainTime];
       if (now() >= end) break;

@@ -162,7 +162,7 @@ export class Attempt {
 
   cancel() {
     this.member.abandoned.delete(this);
-    this.#request.destroy();
+    this.member.pool.cancel(this.#request);
   }
 }
 

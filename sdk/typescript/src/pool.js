@@ -4,14 +4,17 @@ import https from 'node:https';
 import net from 'node:net';
 import tls from 'node:tls';
 import { urlToHttpOptions } from 'node:url';
-import { now } from './time.js';
+import { now, tick } from './time.js';
 
 const maxIdle = 128;
 const idleTime = 30_000;
+const connectTime = 15_000;
+const maxHandshakes = 4;
 
 /**
  * The connections to one endpoint. It replaces the pool of Node's agent, which copies its options and sets timers for each request.
- * The queue of calls bounds the connections. A limit here would make a rival wait for the attempt that it races.
+ * A request takes the first connection that becomes free or ready. Only a few handshakes run at once, because a process
+ * that is short of CPU would finish none of many. The queue of calls bounds the total.
  */
 export class Pool {
   /** The most recently used is last. @type {{socket: Socket, since: number}[]} */
@@ -20,6 +23,13 @@ export class Pool {
   #all = new Set();
   /** @type {Buffer | undefined} */
   #tlsSession;
+  /** Requests without a connection, oldest first, and whether one is being opened for them. @type {Map<http.ClientRequest, boolean>} */
+  #waiting = new Map();
+  /** When each pending handshake began. @type {Map<Socket, number>} */
+  #handshakes = new Map();
+  #handshakeTime = 0;
+  /** @type {NodeJS.Timeout | undefined} */
+  #timer;
 
   /**
    * @param {URL} url
@@ -31,7 +41,12 @@ export class Pool {
     this.host = String(urlToHttpOptions(url).hostname);
     this.port = Number(url.port || (this.secure ? 443 : 80));
     this.agent = Object.assign(new (this.secure ? https : http).Agent({ keepAlive: true, secureContext }), {
-      addRequest: (/** @type {http.ClientRequest} */ request) => request.onSocket(this.#take() ?? this.#connect()),
+      addRequest: (/** @type {http.ClientRequest} */ request) => {
+        const socket = this.#take();
+        if (socket) return request.onSocket(socket);
+        this.#waiting.set(request, false);
+        this.#grow();
+      },
     });
   }
 
@@ -41,20 +56,59 @@ export class Pool {
     return undefined;
   }
 
-  #connect() {
-    const { host, port, secureContext } = this;
+  /** Opens connections for waiting requests. An overdue handshake may be with a hung member, so it does not count. */
+  #grow() {
+    clearTimeout(this.#timer);
+    const overdue = now() - Math.min(Math.max(4 * this.#handshakeTime, 200), 5000);
+    let room = maxHandshakes - [...this.#handshakes.values()].filter((began) => began > overdue).length;
+    for (const [request, opening] of this.#waiting) {
+      if (opening) continue;
+      if (room-- <= 0) return void (this.#timer = setTimeout(() => this.#grow(), tick).unref());
+      this.#waiting.set(request, true);
+      this.#connect(request);
+    }
+  }
+
+  /** @param {http.ClientRequest} request */
+  #connect(request) {
+    const { host, port, secureContext } = this, began = now();
     /** @type {Socket} */
     const socket = this.secure ? tls.connect({ host, port, secureContext, servername: net.isIP(host) ? undefined : host, session: this.#tlsSession }) : net.connect(port, host);
     this.#all.add(socket);
-    return socket.setNoDelay().setKeepAlive(true, 1000)
+    this.#handshakes.set(socket, began);
+    const settle = (/** @type {Error | undefined} */ error) => {
+      if (!this.#handshakes.delete(socket)) return;
+      if (error) {
+        this.#tlsSession = undefined;
+        if (this.#waiting.has(request)) this.cancel(request, error);
+      } else {
+        this.#handshakeTime = now() - began;
+        this.#offer(socket, this.#waiting.has(request) ? request : undefined);
+      }
+      this.#grow();
+    };
+    socket.setNoDelay().setKeepAlive(true, 1000).setTimeout(connectTime).unref()
+      .once(this.secure ? 'secureConnect' : 'connect', settle)
+      .on('error', settle)
       .on('session', (session) => { this.#tlsSession = session; })
-      .on('error', () => { this.#tlsSession = undefined; })
       .on('timeout', () => socket.destroy(new Error('no response')))
-      .on('close', () => this.#all.delete(socket))
-      .on('free', () => {
-        if (socket.timeout) socket.setTimeout(0);
-        if (this.#idle.push({ socket: socket.unref(), since: now() }) > maxIdle) this.#idle.shift()?.socket.destroy();
-      });
+      .on('close', () => { this.#all.delete(socket); settle(new Error('the connection was closed')); })
+      .on('free', () => this.#offer(socket));
+  }
+
+  /** @type {(socket: Socket, request?: http.ClientRequest) => void} */
+  #offer(socket, request = this.#waiting.keys().next().value) {
+    if (!socket.writable) return;
+    if (socket.timeout) socket.setTimeout(0);
+    if (request && this.#waiting.delete(request)) request.onSocket(socket.ref());
+    else if (this.#idle.push({ socket: socket.unref(), since: now() }) > maxIdle) this.#idle.shift()?.socket.destroy();
+  }
+
+  /** Fails a request. A handshake that it has started continues, for later ones. @type {(request: http.ClientRequest, error?: Error) => void} */
+  cancel(request, error) {
+    request.destroy(error);
+    // Node emits a request's error only once its agent has responded.
+    if (this.#waiting.delete(request)) request.onSocket(/** @type {never} */ (undefined));
   }
 
   /** @param {(socket: Socket) => boolean} unwanted */
@@ -63,6 +117,7 @@ export class Pool {
   }
 
   close() {
+    for (const request of this.#waiting.keys()) this.cancel(request);
     for (const socket of this.#all) socket.destroy();
   }
 }

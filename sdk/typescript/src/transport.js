@@ -132,7 +132,7 @@ export class Transport {
       over = true;
       for (const attempt of open) {
         if (attempt.done) report(attempt);
-        else if (call.write && !attempt.sent) attempt.cancel(); // the caller may have been told that it was not applied
+        else if (!attempt.sent) attempt.cancel(); // the caller may have been told that it was not applied
         else attempt.abandon();
       }
     }
@@ -181,7 +181,7 @@ export class Transport {
 
   /** Returns the least tried member that has no open attempt. @type {(attempts: Attempt[], open: Set<Attempt>) => Member | undefined} */
   #choose(attempts, open) {
-    if (this.balanced) return open.size < maxBalanced ? this.#current : undefined;
+    if (this.balanced) return [...open].filter(({ sent }) => sent).length < maxBalanced ? this.#current : undefined;
     this.#shouldLeave(this.#current);
     if (attempts.length === 0) return this.#current;
     const tries = (/** @type {Member} */ member) => attempts.filter((attempt) => attempt.member === member).length;

@@ -3,11 +3,14 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import https from 'node:https';
 import { after, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import tls from 'node:tls';
 import { Config } from '../src/config.js';
 import { Gate } from '../src/gate.js';
 import { Trivet } from '../src/index.js';
+import { Pool } from '../src/pool.js';
 import { Sessions } from '../src/sessions.js';
 import { Transport } from '../src/transport.js';
 import { Worker } from '../src/worker.js';
@@ -146,6 +149,17 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     const client = await mocked(t, ({ socket }, response) => response.writeHead((isolated ??= socket) === socket ? 503 : 200).end('{"json":1}'));
     assert.equal((await client.get('k')).value, 1);
   });
+});
+
+test('a burst starts only a few handshakes, and reports why they failed', async (t) => {
+  const server = createServer().listen(0, '127.0.0.1'); // without TLS
+  t.after(() => server.close());
+  await once(server, 'listening');
+  t.mock.method(performance, 'now', () => 0);
+  const url = new URL(`https://127.0.0.1:${server.address().port}`), { agent } = new Pool(url), connects = t.mock.method(tls, 'connect').mock;
+  const failures = Array.from({ length: 10 }, () => once(https.get(url, { agent }), 'error'));
+  assert.equal(connects.callCount(), 4);
+  for (const [error] of await Promise.all(failures)) assert.match(error.message, /SSL/);
 });
 
 test('the queue serves the oldest call, then the newest, and refuses the rest unsent', async (t) => {
