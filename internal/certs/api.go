@@ -32,17 +32,26 @@ func (f *Folder) renewAPI(names []string, now time.Time) error {
 	return f.writeAPI(cert, key)
 }
 
-// writeAPI writes the key first: a reader that finds the old certificate with the new key tries again.
+// writeAPI saves the certificate under another name before it replaces the key, so that a crash or a full disk
+// never leaves a key without its certificate. A running member that finds a mismatch tries again.
 func (f *Folder) writeAPI(cert *x509.Certificate, key crypto.Signer) error {
 	secret, err := pemOfKey(key)
 	if err != nil {
 		return err
 	}
+	// The CA comes with it, for those who check its fingerprint (joining).
+	if err := writeFile(f.path(nextAPICertFile), pemOfCert(cert, f.CA.Cert), publicMode); err != nil {
+		return err
+	}
 	if err := writeFile(f.path(apiKeyFile), secret, secretMode); err != nil {
 		return err
 	}
-	// The CA comes with it, for those who check its fingerprint (joining).
-	return writeFile(f.path(apiCertFile), pemOfCert(cert, f.CA.Cert), publicMode)
+	return f.finishRenewal()
+}
+
+// finishRenewal installs the saved certificate. If a crash undoes the rename, the next start repeats it.
+func (f *Folder) finishRenewal() error {
+	return os.Rename(f.path(nextAPICertFile), f.path(apiCertFile))
 }
 
 // Renew issues a new API certificate for the current names plus the given ones. A running member
@@ -235,6 +244,11 @@ func (f *Folder) makeAPI(ctx context.Context, names []string, elsewhere Sign) er
 
 // API returns an API certificate for these names, issuing one if necessary and possible.
 func (f *Folder) API(names []string) (*Server, error) {
+	if _, err := ReadPair(f.path(nextAPICertFile), f.path(apiKeyFile)); err == nil {
+		if err := f.finishRenewal(); err != nil {
+			return nil, err
+		}
+	}
 	if f.CA.Key != nil && f.untilRenewal(names, time.Now()) <= 0 {
 		// On a read-only mount the current certificate is better than none. Keep logs the error.
 		if err := f.makeAPI(context.Background(), names, nil); err != nil && !errors.Is(err, syscall.EROFS) {

@@ -35,6 +35,9 @@ const (
 	apiCertFile    = "api.crt"
 	apiKeyFile     = "api.key"
 	firstTokenFile = "first-token"
+
+	// nextAPICertFile exists only during a renewal, or after one was interrupted.
+	nextAPICertFile = "api.crt.next"
 )
 
 func pemOfCert(certs ...*x509.Certificate) (b []byte) {
