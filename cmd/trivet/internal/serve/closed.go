@@ -157,8 +157,8 @@ func (f *serveFlags) keepSecure(ctx context.Context, node *raftnode.Node, folder
 	if s.server != nil {
 		go s.server.Follow(ctx, log)
 	}
-	if folder != nil && folder.CA.Key == nil && f.role.Value != "replica" {
-		log.Warn("this voter has no ca.key, so members cannot join through it: copy the file from another voter and restart", "certs", f.certs)
+	if folder != nil && folder.CA.Key == nil {
+		go f.warnOfMissingCAKey(ctx, node, log)
 	}
 	if folder != nil && f.tlsCert == "" {
 		if err := certs.CheckDates(s.server.Certificate().Leaf, time.Now()); err != nil {
@@ -166,6 +166,18 @@ func (f *serveFlags) keepSecure(ctx context.Context, node *raftnode.Node, folder
 		}
 		go folder.Keep(ctx, s.hosts, node.Certify, log)
 	}
+}
+
+// warnOfMissingCAKey warns once the member votes. A replica keeps its --role when it is promoted or recovered.
+func (f *serveFlags) warnOfMissingCAKey(ctx context.Context, node *raftnode.Node, log *slog.Logger) {
+	for f.role.Value == "replica" && node.Status().Role == "replica" {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Second):
+		}
+	}
+	log.Warn("this voter has no ca.key, so members cannot join through it: copy the file from another voter and restart", "certs", f.certs)
 }
 
 // apiTLS returns the configuration of the API's TLS, and the certificate in it; nil for plain HTTP.
