@@ -71,7 +71,7 @@ check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and impo
 
 .PHONY: shell-check
 shell-check: ## run ShellCheck on the scripts that are newer than release 0.4; add yours here
-	shellcheck --severity=warning .ci/run deploy/nginx/upstream.sh examples/pool-instance.sh tools/scripts/mutants-search tools/scripts/compat/sdks tools/scripts/sdk-check tools/scripts/sdk-tools
+	shellcheck --severity=warning .ci/run deploy/nginx/upstream.sh examples/pool-instance.sh tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/sdks tools/scripts/sdk-check tools/scripts/sdk-tools
 
 .PHONY: race
 race: ## run the tests under the race detector, with fewer simulated clusters
@@ -105,8 +105,14 @@ rolling: ## restart all members one by one under load, ROUNDS times; BINARY_OLD=
 	ROUNDS=$(or $(ROUNDS),5) BINARY_OLD=$(abspath $(BINARY_OLD)) BINARY_NEW=$(abspath $(BINARY_NEW)) \
 		$(GO) test -count=1 -timeout 30m -v -run 'TestRollingRestart' ./cmd/trivet
 
+.PHONY: rehearsal
+rehearsal: DURATION = 0
+rehearsal: trivet ## follow the manual on clusters with a past; needs Linux (SEED=1 ROUNDS=1, DURATION=30m for fresh seeds, CHAIN=matrix)
+	previous=$$(tools/scripts/previous-release) && $(GO) test -vet=off -count=1 -timeout 0 -v -run TestRehearsal ./jepsen-lite/rehearsal \
+		-binary "$(abspath $(BIN))/trivet" -previous "$$previous" -seed $(SEED) -rounds $(or $(ROUNDS),1) -duration $(DURATION) -chain "$(CHAIN)" $(ARGS)
+
 .PHONY: operator
-operator: ## run random operator actions and faults under a live client, then restore a full cluster; small disks need root (SEED=1 ROUNDS=1)
+operator: rehearsal ## rehearse the manual, run random operator actions and faults under a live client, then restore a full cluster; small disks need root (SEED=1 ROUNDS=1)
 	TRIVET_OPERATOR_SEED=$(SEED) ROUNDS=$(ROUNDS) $(GO) test -vet=off -count=1 -timeout 60m -v -run TestOperatorActions ./cmd/trivet
 
 .PHONY: soak
