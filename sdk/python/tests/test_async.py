@@ -17,6 +17,8 @@ async def cancel(task: asyncio.Future[object]) -> None:
     await asyncio.wait([task])
 
 
+@mock.patch("trivet._api.CLOSE_TIME", 60)  # so that no test depends on the speed of the machine
+@mock.patch("trivet._lock.CLOSE_TIME", 60)
 class AsyncTest(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self) -> None:
         asyncio.get_running_loop().set_debug(False)
@@ -99,10 +101,9 @@ class AsyncTest(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(lock.token, place["token"])
 
     async def test_close_lets_pending_writes_finish(self) -> None:
-        with mock.patch("trivet._api.CLOSE_TIME", 60):
-            async with AsyncClient(timeout=60) as other:
-                writes = asyncio.gather(*(other.add(self.name) for _ in range(40)))
-                await asyncio.sleep(0)
+        async with AsyncClient(timeout=60) as other:
+            writes = asyncio.gather(*(other.add(self.name) for _ in range(40)))
+            await asyncio.sleep(0)
         self.assertEqual(max(counter.value for counter in await writes), 40)
 
     async def test_a_worker_returns_its_jobs_when_it_is_canceled_or_its_loop_ends(self) -> None:

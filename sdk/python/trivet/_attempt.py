@@ -61,7 +61,8 @@ class Attempt:
 
     @property
     def silence(self) -> float:
-        return monotonic() - (self.connection.active if self.connection else self.began)
+        connection = self.connection  # another thread may close an abandoned attempt
+        return monotonic() - (connection.active if connection else self.began)
 
     def advance(self) -> None:
         try:
