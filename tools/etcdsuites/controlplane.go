@@ -12,7 +12,7 @@ import (
 
 	"trivet/etcdsuites/internal/cluster"
 	"trivet/etcdsuites/internal/kube"
-	"trivet/etcdsuites/internal/process"
+	harness "trivet/jepsen-lite/cluster"
 )
 
 // controlPlaneSuite runs a Kubernetes control plane on a secured cluster, through a migration and faults.
@@ -113,7 +113,7 @@ func (c *controlPlaneRun) migrate(ctx context.Context) error {
 	}
 	etcd := c.source.Credentials
 	cmd := c.store.Admin(ctx, "load", "--from-etcd", c.source.URLs(), "--etcd-ca", etcd.CA, "--etcd-cert", etcd.Cert, "--etcd-key", etcd.Key)
-	load, err := process.Start(cmd, filepath.Join(c.dir, "load.log"))
+	load, err := harness.StartProcess(cmd, filepath.Join(c.dir, "load.log"))
 	if err != nil {
 		return err
 	}

@@ -1,12 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"trivet/etcdsuites/internal/cluster"
+	"trivet/internal/testports"
+	harness "trivet/jepsen-lite/cluster"
 )
 
 const (
@@ -73,10 +75,10 @@ type postgresPair struct {
 }
 
 type postgresServer struct {
-	name      string
-	api, port string // HOST:PORT of Patroni, port of PostgreSQL
-	patroni   *exec.Cmd
-	ended     chan struct{} // closed when patroni has ended
+	name         string
+	api, port    string // HOST:PORT of Patroni, port of PostgreSQL
+	patroni      *harness.Process
+	releasePorts func()
 }
 
 func newPostgresPair(store *cluster.Cluster) (*postgresPair, error) {
@@ -96,11 +98,11 @@ func newPostgresPair(store *cluster.Cluster) (*postgresPair, error) {
 		}
 	}
 	for i, name := range []string{"a", "b"} {
-		ports, err := twoPorts()
+		port, release, err := testports.Reserve()
 		if err != nil {
 			return nil, err
 		}
-		p.servers[i] = &postgresServer{name: name, api: "127.0.0.1:" + ports[0], port: ports[1]}
+		p.servers[i] = &postgresServer{name: name, api: fmt.Sprint("127.0.0.1:", port), port: strconv.Itoa(port + 1), releasePorts: release}
 	}
 	for i := range p.servers {
 		if err := p.start(i); err != nil {
@@ -119,18 +121,6 @@ func (p *postgresPair) useAccount(name string) error {
 	gid, err2 := strconv.Atoi(account.Gid)
 	p.account = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 	return errors.Join(err1, err2, os.Chown(p.dir, uid, gid))
-}
-
-func twoPorts() (ports [2]string, err error) {
-	for i := range ports {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return ports, err
-		}
-		defer l.Close() // together, so that they are not the same
-		_, ports[i], _ = net.SplitHostPort(l.Addr().String())
-	}
-	return ports, nil
 }
 
 // start starts Patroni, which starts its PostgreSQL.
@@ -161,26 +151,13 @@ postgresql:
 	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
 		return err
 	}
-	log, err := os.OpenFile(filepath.Join(p.dir, s.name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
-	}
-	defer log.Close() // the process has its own
-	s.patroni = exec.Command("/usr/bin/patroni", file)
-	s.patroni.Dir, s.patroni.Stdout, s.patroni.Stderr = p.dir, log, log
-	s.patroni.Env = []string{"PATH=/usr/bin:/bin", "LANG=C.UTF-8", "HOME=" + p.dir}
+	cmd := exec.Command("/usr/bin/patroni", file)
+	cmd.Dir, cmd.Env = p.dir, []string{"PATH=/usr/bin:/bin", "LANG=C.UTF-8", "HOME=" + p.dir}
 	// If this process ends, Patroni still stops its PostgreSQL.
-	s.patroni.SysProcAttr = &syscall.SysProcAttr{Credential: p.account, Setpgid: true, Pdeathsig: syscall.SIGTERM}
-	if err := s.patroni.Start(); err != nil {
-		return err
-	}
-	cmd, ended := s.patroni, make(chan struct{})
-	s.ended = ended
-	go func() {
-		defer close(ended)
-		_ = cmd.Wait() // how it ended is in its log
-	}()
-	return nil
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: p.account, Setpgid: true, Pdeathsig: syscall.SIGTERM}
+	process, err := harness.StartProcess(cmd, filepath.Join(p.dir, s.name+".log"))
+	s.patroni = cmp.Or(process, s.patroni)
+	return err
 }
 
 // postmaster is the process id of a server's PostgreSQL; 0 if it does not run.
@@ -200,23 +177,22 @@ func (p *postgresPair) kill(i int) error {
 	if pid == 0 {
 		return fmt.Errorf("server %s has no PostgreSQL", p.servers[i].name)
 	}
-	err := p.servers[i].patroni.Process.Kill()
-	<-p.servers[i].ended
+	err := p.servers[i].patroni.Signal(syscall.SIGKILL) // fails if it has exited by itself
+	p.servers[i].patroni.Kill()
 	return errors.Join(err, syscall.Kill(pid, syscall.SIGKILL))
 }
 
 // close stops both, and leaves their logs at a path that begins with logs.
 func (p *postgresPair) close(logs string) {
 	for i, s := range p.servers {
-		_ = s.patroni.Process.Signal(syscall.SIGTERM) // fails if it has ended
-		select {
-		case <-s.ended:
-		case <-time.After(time.Minute):
-			_ = s.patroni.Process.Kill()
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		if s.patroni.Stop(ctx, syscall.SIGTERM) != nil && ctx.Err() != nil {
 			if pid := p.postmaster(i); pid != 0 {
 				_ = syscall.Kill(pid, syscall.SIGKILL)
 			}
 		}
+		cancel()
+		s.releasePorts()
 		if text, err := os.ReadFile(filepath.Join(p.dir, s.name+".log")); err == nil {
 			_ = os.WriteFile(logs+s.name+".log", text, 0o644) // for whoever looks for a failure
 		}

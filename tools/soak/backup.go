@@ -11,13 +11,13 @@ import (
 )
 
 // checkBackup restores the backup to a new cluster on an equally small machine, and compares the data.
-func (c *cluster) checkBackup(ctx context.Context) error {
+func (c *soak) checkBackup(ctx context.Context) error {
 	want, err := contents(ctx, c.client)
 	if err != nil {
 		return err
 	}
-	c.serve(3, "--initial-cluster", "n4="+host(3)+":7171")
-	endpoint := "http://" + host(3) + ":7071"
+	c.start(3)
+	endpoint := c.members[3].URL()
 	time.Sleep(5 * time.Second)                                   // two uploads of the log, which usually saves an attempt
 	return eventually(ctx, "restoring the backup", func() error { // it may lack the last seconds
 		if err := execute(c.binary, "restore", "--from", c.path("backups"), "--endpoints", endpoint, "--yes"); err != nil {

@@ -20,7 +20,7 @@ const largeRoomBytes = 56 << 20
 // fullStore tests the memory factor: it takes a store that is at its automatic quota through everything
 // that needs memory beside the state.
 type fullStore struct {
-	*cluster
+	*soak
 	load    load
 	batches []int // those that were acknowledged, sorted
 	// logBytes is a lower bound of the log that the paused member lacks.
@@ -30,13 +30,13 @@ type fullStore struct {
 // paused is the member that has to install a snapshot.
 const paused = 1
 
-func (c *cluster) checkFullStore(ctx context.Context, s *shop, values string, lockTTL time.Duration) error {
+func (c *soak) checkFullStore(ctx context.Context, s *shop, values string, lockTTL time.Duration) error {
 	writer, err := client.Open(ctx, c.config)
 	if err != nil {
 		return err
 	}
 	defer writer.Close()
-	f := &fullStore{cluster: c}
+	f := &fullStore{soak: c}
 	if f.load, err = openLoad(ctx, writer, values); err != nil {
 		return err
 	}
@@ -88,14 +88,14 @@ func (f *fullStore) backfill(ctx context.Context) error {
 	}
 	var stalled *http.Response
 	err := eventually(ctx, "starting a download that is never read", func() (err error) {
-		stalled, err = f.get(ctx, url(0)+"/v1/snapshot")
+		stalled, err = f.get(ctx, f.members[0].URL()+"/v1/snapshot")
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	defer stalled.Body.Close()
-	if err := f.processes[name(paused)].Signal(syscall.SIGSTOP); err != nil {
+	if err := f.members[paused].Process().Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
 	f.logBytes, err = f.load.backfill(ctx, f.batches)
@@ -123,7 +123,7 @@ func (f *fullStore) install(ctx context.Context) error {
 			}
 		}
 	}
-	if err := errors.Join(f.processes[name(paused)].Signal(syscall.SIGCONT), f.awaitReady(ctx)); err != nil {
+	if err := errors.Join(f.members[paused].Process().Signal(syscall.SIGCONT), f.awaitReady(ctx)); err != nil {
 		return err
 	}
 	m, err := f.metrics(ctx, paused)

@@ -70,7 +70,7 @@ func largeRequests() []largeRequest {
 
 // sendLarge sends requests at the documented limits from many clients, and then removes their data at
 // once, beside watchers and a held lock. Rounds differ in how they remove it.
-func (c *cluster) sendLarge(ctx context.Context, round int, lockTTL time.Duration) error {
+func (c *soak) sendLarge(ctx context.Context, round int, lockTTL time.Duration) error {
 	lock, err := c.client.Lock(ctx, "soak", client.WithTTL(lockTTL))
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func (c *cluster) sendLarge(ctx context.Context, round int, lockTTL time.Duratio
 }
 
 // loadDocuments stores indexed documents on one lease.
-func (c *cluster) loadDocuments(ctx context.Context, lease uint64) error {
+func (c *soak) loadDocuments(ctx context.Context, lease uint64) error {
 	spec := client.IndexSpec{Prefix: "large/d/", Fields: []client.IndexField{{Field: "/tags", Each: true}}}
 	if _, err := c.client.CreateIndex(ctx, "large", spec); err != nil {
 		return err
@@ -134,12 +134,12 @@ func (c *cluster) loadDocuments(ctx context.Context, lease uint64) error {
 }
 
 // send repeats a request while the member asks for that.
-func (c *cluster) send(ctx context.Context, member int, r largeRequest) error {
+func (c *soak) send(ctx context.Context, member int, r largeRequest) error {
 	var refused error
 	err := eventually(ctx, r.method+" "+r.path, func() error {
-		target := url(member) + r.path + "?timeout=60s"
+		target := c.members[member].URL() + r.path + "?timeout=60s"
 		if strings.Contains(r.path, "?") {
-			target = url(member) + r.path + "&timeout=60s"
+			target = c.members[member].URL() + r.path + "&timeout=60s"
 		}
 		req, err := http.NewRequestWithContext(ctx, r.method, target, bytes.NewReader(r.body))
 		if err != nil {
@@ -168,14 +168,14 @@ func (c *cluster) send(ctx context.Context, member int, r largeRequest) error {
 
 // whileWatched runs remove, which must delete all documents at one revision. A third of the watchers ask
 // for previous values, and a third never read.
-func (c *cluster) whileWatched(ctx context.Context, remove func() error) error {
+func (c *soak) whileWatched(ctx context.Context, remove func() error) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	for i := range watchers {
 		kind := i / 3 % 3
-		res, err := c.get(ctx, fmt.Sprint(url(i%3), "/v1/watch?prefix=large/d/&prev=", kind == 1))
+		res, err := c.get(ctx, fmt.Sprint(c.members[i%3].URL(), "/v1/watch?prefix=large/d/&prev=", kind == 1))
 		if err != nil {
 			return err
 		}

@@ -16,9 +16,9 @@ func (u usage) String() string {
 	return fmt.Sprintf("%.1f MiB of live heap, %.0f goroutines and %.0f descriptors", u.heapMiB, u.goroutines, u.descriptors)
 }
 
-func (c *cluster) usage(ctx context.Context) (usage, error) {
+func (c *soak) usage(ctx context.Context) (usage, error) {
 	for range 2 { // pooled buffers survive one collection
-		res, err := c.get(ctx, "http://"+host(0)+":6060/debug/pprof/heap?gc=1")
+		res, err := c.get(ctx, "http://"+c.members[0].Spare(0)+"/debug/pprof/heap?gc=1")
 		if err != nil {
 			return usage{}, err
 		}
@@ -33,8 +33,8 @@ func (c *cluster) usage(ctx context.Context) (usage, error) {
 }
 
 // metrics returns those of a member.
-func (c *cluster) metrics(ctx context.Context, member int) (map[string]float64, error) {
-	res, err := c.get(ctx, url(member)+"/metrics")
+func (c *soak) metrics(ctx context.Context, member int) (map[string]float64, error) {
+	res, err := c.get(ctx, c.members[member].URL()+"/metrics")
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ const valueBytes = 100 << 10
 
 // exceedLimits tries to exhaust the memory and then the disks. n1 is never killed, so that leaks
 // accumulate in it.
-func (c *cluster) exceedLimits(ctx context.Context, round int) error {
+func (c *soak) exceedLimits(ctx context.Context, round int) error {
 	writer, err := client.Open(ctx, c.config)
 	if err != nil {
 		return err
@@ -32,7 +32,7 @@ func (c *cluster) exceedLimits(ctx context.Context, round int) error {
 		func() error { return c.fill(ctx, writer, "the memory") },
 		func() error {
 			return eventually(ctx, "starting a download that is never read", func() (err error) {
-				stalled, err = c.get(ctx, url(0)+"/v1/kv?prefix=ballast/&limit=10000")
+				stalled, err = c.get(ctx, c.members[0].URL()+"/v1/kv?prefix=ballast/&limit=10000")
 				return err
 			})
 		},
@@ -58,15 +58,15 @@ func (c *cluster) exceedLimits(ctx context.Context, round int) error {
 			return err
 		}
 	}
-	return errors.Join(os.Remove(c.machines[0].clutter()), os.Remove(c.machines[1].clutter()), os.Remove(c.machines[2].clutter()))
+	return errors.Join(os.Remove(c.disks[0].clutter()), os.Remove(c.disks[1].clutter()), os.Remove(c.disks[2].clutter()))
 }
 
-func (c *cluster) killLeader(ctx context.Context, i int) error {
-	defer c.kills[name(i)]()
+func (c *soak) killLeader(ctx context.Context, i int) error {
+	defer c.members[i].Kill()
 	return c.transferLeadership(ctx, i)
 }
 
-func (c *cluster) transferLeadership(ctx context.Context, i int) error {
+func (c *soak) transferLeadership(ctx context.Context, i int) error {
 	return eventually(ctx, "transferring leadership", func() error {
 		_, err := c.client.TransferLeadership(ctx, name(i))
 		return err
@@ -74,11 +74,11 @@ func (c *cluster) transferLeadership(ctx context.Context, i int) error {
 }
 
 // clutterDisks takes away disk space until the quota has followed.
-func (c *cluster) clutterDisks(ctx context.Context, writer *client.Client) error {
+func (c *soak) clutterDisks(ctx context.Context, writer *client.Client) error {
 	for i := range 3 {
 		for done, deadline := false, time.Now().Add(patience); !done; {
 			var err error
-			if done, err = c.machines[i].growClutter(); err != nil {
+			if done, err = c.disks[i].growClutter(); err != nil {
 				return err
 			}
 			if time.Now().After(deadline) {
@@ -122,7 +122,7 @@ func putAll(ctx context.Context, c *client.Client, n int, key func(int) int) err
 }
 
 // fill adds keys until they are refused for the given cause.
-func (c *cluster) fill(ctx context.Context, writer *client.Client, cause string) error {
+func (c *soak) fill(ctx context.Context, writer *client.Client, cause string) error {
 	err := putAll(ctx, writer, c.memoryBytes/valueBytes, func(i int) int { return i })
 	if !limitedBy(err, cause) {
 		return fmt.Errorf("expected a quota limited by %s, got: %v", cause, err)

@@ -30,6 +30,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"trivet/jepsen-lite/cluster"
 )
 
 const (
@@ -59,18 +61,21 @@ func main() {
 		os.Exit(2)
 	}
 	log.SetFlags(log.Ltime)
-	if err := run(&cluster{binary: *binary, memoryBytes: *memoryMiB << 20}, *values, restores, *duration, *lockTTL); err != nil {
+	if err := run(&soak{binary: *binary, memoryBytes: *memoryMiB << 20}, *values, restores, *duration, *lockTTL); err != nil {
 		log.Fatal("FAILED: ", err)
 	}
 }
 
-func run(c *cluster, values string, restores []shape, duration, lockTTL time.Duration) (err error) {
+func run(c *soak, values string, restores []shape, duration, lockTTL time.Duration) (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	c.fail, c.kills, c.processes = fail, map[string]func(){}, map[string]*os.Process{}
+	c.fail = fail
 	if c.dir, err = os.MkdirTemp("", "trivet-soak-"); err != nil {
+		return err
+	}
+	if c.cluster, err = cluster.New(cluster.Config{Binary: c.binary, Dir: c.dir, Nodes: 3, TLS: true, OnDeath: fail}); err != nil {
 		return err
 	}
 	defer func() {
@@ -129,7 +134,9 @@ func run(c *cluster, values string, restores []shape, duration, lockTTL time.Dur
 	if err := errors.Join(checkGrowth(samples), c.checkBackup(ctx)); err != nil {
 		return err
 	}
-	c.killAll()
+	for _, m := range c.cluster.Members() {
+		m.Kill()
+	}
 	if duration < roundEvery {
 		return c.checkRestores(ctx, allShapes()[:1], leastRestoreMiB<<20)
 	}

@@ -17,13 +17,13 @@ type step struct {
 }
 
 // measure runs the steps, and logs the members' peak resident memory in each.
-func (c *cluster) measure(ctx context.Context, steps ...step) error {
+func (c *soak) measure(ctx context.Context, steps ...step) error {
 	for _, s := range steps {
 		start := time.Now()
 		err := s.run(ctx)
 		var peaksMiB [3]int
 		for i := range peaksMiB {
-			peaksMiB[i] = takePeakMiB(c.processes[name(i)].Pid)
+			peaksMiB[i] = takePeakMiB(c.members[i].Process().PID())
 			c.peakMiB = max(c.peakMiB, peaksMiB[i])
 		}
 		if err != nil {
@@ -55,9 +55,9 @@ func numberIn(path, label string) (int, error) {
 }
 
 // checkOOM also notices a member that ran out of memory just before it was to be killed.
-func (c *cluster) checkOOM() error {
-	for i, m := range c.machines {
-		if kills, err := numberIn(m.events, "oom_kill"); err != nil {
+func (c *soak) checkOOM() error {
+	for i, m := range c.members {
+		if kills, err := m.OOMKills(); err != nil {
 			return err
 		} else if kills > 0 {
 			return fmt.Errorf("%s was killed for lack of memory", name(i))

@@ -16,11 +16,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"trivet/client"
+	"trivet/jepsen-lite/cluster"
 )
 
 // checkRestores restores a backup of each shape, of about memoryBytes, into a member that has exactly the memory
 // that trivet backup verify prints. That makes it the largest backup that the member admits.
-func (c *cluster) checkRestores(ctx context.Context, shapes []shape, memoryBytes int) error {
+func (c *soak) checkRestores(ctx context.Context, shapes []shape, memoryBytes int) error {
 	for _, s := range shapes {
 		r := restoreTrial{c, s, c.path(s.name)}
 		if err := r.run(ctx, memoryBytes); err != nil {
@@ -32,15 +33,10 @@ func (c *cluster) checkRestores(ctx context.Context, shapes []shape, memoryBytes
 
 // restoreTrial runs one member at a time, each a cluster of its own.
 type restoreTrial struct {
-	*cluster
+	*soak
 	shape shape
 	files string // the directory of the source's data and backup
 }
-
-const (
-	trialHost     = "127.0.0.5"
-	trialEndpoint = "http://" + trialHost + ":7071"
-)
 
 func (r restoreTrial) run(ctx context.Context, memoryBytes int) error {
 	start, batches := time.Now(), memoryBytes/6*5/r.shape.itemBytes/batchItems
@@ -63,21 +59,15 @@ func (r restoreTrial) run(ctx context.Context, memoryBytes int) error {
 	return os.RemoveAll(r.files)
 }
 
-func (r restoreTrial) serveCommand(dir string) []string {
-	return []string{r.binary, "serve", "--id", "n5", "--data", filepath.Join(dir, "data"),
-		"--api", trialHost + ":7071", "--peer", trialHost + ":7171", "--initial-cluster", "n5=" + trialHost + ":7171"}
-}
-
 // withMember starts a member, calls f once it serves reads, and kills it.
-func (r restoreTrial) withMember(ctx context.Context, command []string, f func(*client.Client) error) (peakMiB int, err error) {
-	r.spawn("n5", command...)
-	if r.kills["n5"] == nil {
-		return 0, ctx.Err()
+func (r restoreTrial) withMember(ctx context.Context, m *cluster.Member, f func(*client.Client) error) (peakMiB int, err error) {
+	if err := m.Spawn(); err != nil {
+		return 0, err
 	}
-	defer r.kills["n5"]()
+	defer m.Kill()
 	var member *client.Client
 	err = eventually(ctx, "waiting for the member", func() (err error) {
-		if member, err = client.Open(ctx, client.Config{Endpoints: []string{trialEndpoint}, Timeout: patience}); err != nil {
+		if member, err = client.Open(ctx, client.Config{Endpoints: []string{m.URL()}, Timeout: patience}); err != nil {
 			return err
 		}
 		if _, err = member.Get(ctx, "none"); errors.Is(err, client.ErrNotFound) {
@@ -91,12 +81,17 @@ func (r restoreTrial) withMember(ctx context.Context, command []string, f func(*
 	}
 	defer member.Close()
 	err = f(member)
-	return takePeakMiB(r.processes["n5"].Pid), err
+	return takePeakMiB(m.Process().PID()), err
 }
 
 // backUp fills a member without a memory limit, and takes its backup.
 func (r restoreTrial) backUp(ctx context.Context, batches int) error {
-	_, err := r.withMember(ctx, append(r.serveCommand(r.files), "--quota", "8GiB"), func(source *client.Client) error {
+	m, err := r.addSingle("n5")
+	if err != nil {
+		return err
+	}
+	m.Data, m.Args = filepath.Join(r.files, "data"), []string{"--quota", "8GiB"}
+	_, err = r.withMember(ctx, m, func(source *client.Client) error {
 		for i, field := range r.shape.indexes {
 			if _, err := source.CreateIndex(ctx, fmt.Sprint("index", i), client.IndexSpec{Prefix: loadPrefix, Fields: []client.IndexField{field}}); err != nil {
 				return err
@@ -117,7 +112,7 @@ func (r restoreTrial) backUp(ctx context.Context, batches int) error {
 		if err := errors.Join(all.Wait(), put(ctx, source, 0)); err != nil {
 			return err
 		}
-		return execute(r.binary, "backup", "--endpoints", trialEndpoint, "--to", filepath.Join(r.files, "backup"))
+		return execute(r.binary, "backup", "--endpoints", m.URL(), "--to", filepath.Join(r.files, "backup"))
 	})
 	return err
 }
@@ -142,13 +137,17 @@ func (r restoreTrial) restore(ctx context.Context, memoryMiB int) (peaksMiB [2]i
 		return peaksMiB, err
 	}
 	defer file.Close()
-	var m machine
-	defer m.destroy()
-	if err := m.create(r.dir, fmt.Sprint(r.shape.name, "-", memoryMiB), memoryMiB<<20, 4*memoryMiB<<20); err != nil {
+	m, err := r.addSingle("n5")
+	if err != nil {
+		return peaksMiB, err
+	}
+	d := disk(r.path(fmt.Sprint(r.shape.name, "-", memoryMiB)))
+	defer d.unmount()
+	if err := confine(m, memoryMiB<<20, d, 4*memoryMiB<<20); err != nil {
 		return peaksMiB, err
 	}
 	for run := range peaksMiB {
-		peaksMiB[run], err = r.withMember(ctx, m.confine(r.serveCommand(m.disk)...), func(member *client.Client) error {
+		peaksMiB[run], err = r.withMember(ctx, m, func(member *client.Client) error {
 			if run == 0 {
 				if _, err := member.SnapshotRestore(ctx, file, nil); err != nil {
 					return err

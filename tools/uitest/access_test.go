@@ -1,35 +1,28 @@
 package uitest
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"syscall"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
+
+	harness "trivet/jepsen-lite/cluster"
 )
 
 // In a secured cluster the page asks for a token, and offers what that token permits.
 func TestSigningIn(t *testing.T) {
-	dir := t.TempDir()
-	c := &cluster{t: t, port: freePort(t), out: &output{}}
+	c := serve(t, harness.ForTest(t, harness.Config{Binary: trivet, Nodes: 1, TLS: true}))
+	dir, at := c.Dir(), c.Member("n1").API
 	run := func(args ...string) string {
 		cmd := exec.Command(trivet, args...)
 		cmd.Dir = dir
 		b, err := cmd.Output()
-		require.NoError(t, err, "%v: %s", args, c.out)
+		require.NoError(t, err, "%v", args)
 		return string(b)
 	}
-	at := fmt.Sprintf("127.0.0.1:%d", c.port)
-	run("cert", "init", "n1="+at)
-	node := exec.Command(trivet, "serve", "--id", "n1", "--data", "d", "--certs", "certs/n1", "--api", at, "--peer", fmt.Sprintf("127.0.0.1:%d", c.port+10),
-		"--initial-cluster", fmt.Sprintf("n1=127.0.0.1:%d", c.port+10))
-	node.Dir, node.Stdout, node.Stderr = dir, c.out, c.out
-	require.NoError(t, node.Start())
-	t.Cleanup(func() { _ = node.Process.Signal(syscall.SIGTERM); _ = node.Wait() })
 	run("ready", "--wait", "30s", "--certs", "certs/admin")
 	run("put", "seen/a", "1", "--certs", "certs/admin")
 	run("put", "team/b", "2", "--ttl", "3h", "--certs", "certs/admin")

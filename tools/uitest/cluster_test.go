@@ -54,7 +54,7 @@ func TestTheClusterSaysHowItIs(t *testing.T) {
 	q.until(`document.querySelectorAll('.chart .marks')[0].getAttribute('d') && document.querySelector('.members .down b').textContent === '` + name + `'`)
 	q.until(`document.querySelector('.members .down small.warn').textContent.length > 0`)
 	q.shoot("member-down")
-	c.do2(other, "PUT", "/v1/kv/after", "1")
+	c.doAt(c.url(other), "PUT", "/v1/kv/after", "1")
 }
 
 func TestMembersShowAddressesAndResources(t *testing.T) {

@@ -40,7 +40,7 @@ func TestFigures(t *testing.T) {
 		frames = append(frames, p.number(`window.frames_.toSorted((a, b) => a - b)[113]`))
 	}
 	used := func() float64 { // seconds of processor time of node 1
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.pids[1]))
+		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", c.Member("n1").Process().PID()))
 		require.NoError(t, err)
 		f := strings.Fields(string(stat))
 		user, _ := strconv.Atoi(f[13])

@@ -2,12 +2,12 @@ package uitest
 
 import (
 	"fmt"
-	"os/exec"
-	"syscall"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
+
+	harness "trivet/jepsen-lite/cluster"
 )
 
 func TestWatchingWithAPause(t *testing.T) {
@@ -50,15 +50,12 @@ func TestWhoHoldsWhat(t *testing.T) {
 // etcd's API lets callers choose ids that JavaScript's numbers would round.
 func TestALeaseWithALargeID(t *testing.T) {
 	const id = "7587869753155676421"
-	c := &cluster{t: t, port: freePort(t), out: &output{}}
-	at := func(n int) string { return fmt.Sprintf("127.0.0.1:%d", c.port+n-1) }
-	node := exec.Command(trivet, "serve", "--id", "n1", "--data", t.TempDir(), "--api", at(1), "--etcd", at(2), "--peer", at(3), "--initial-cluster", "n1="+at(3))
-	node.Stdout, node.Stderr = c.out, c.out
-	require.NoError(t, node.Start())
-	t.Cleanup(func() { _ = node.Process.Signal(syscall.SIGTERM); _ = node.Wait() })
-	require.NoError(t, exec.Command(trivet, "ready", "--wait", "30s", "--endpoints", c.url(1)).Run(), "%s", c.out)
-	c.do2(2, "POST", "/v3/lease/grant", `{"TTL":300,"ID":"`+id+`"}`)
-	c.do2(2, "POST", "/v3/kv/put", `{"key":"aw==","value":"dg==","lease":"`+id+`"}`)
+	members := harness.ForTest(t, harness.Config{Binary: trivet, Nodes: 1})
+	m := members.Member("n1")
+	m.Args = []string{"--etcd", m.Spare(0)}
+	c, etcd := serve(t, members), "http://"+m.Spare(0)
+	c.doAt(etcd, "POST", "/v3/lease/grant", `{"TTL":300,"ID":"`+id+`"}`)
+	c.doAt(etcd, "POST", "/v3/kv/put", `{"key":"aw==","value":"dg==","lease":"`+id+`"}`)
 
 	p := open(t, c.url(1)+"/ui/leases")
 	p.until(`[...document.querySelectorAll('tr')].some(r => r.textContent.startsWith('` + id + `'))`)

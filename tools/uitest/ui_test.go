@@ -1,23 +1,20 @@
 package uitest
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
+
+	harness "trivet/jepsen-lite/cluster"
 )
 
 var (
@@ -43,130 +40,61 @@ func TestMain(m *testing.M) {
 	browser = ctx
 	code := m.Run()
 	if common != nil {
-		common.stop()
-		os.RemoveAll(common.dir)
+		common.Close()
+		os.RemoveAll(common.Dir())
 	}
 	endBrowser()
 	endAllocator()
 	os.Exit(code)
 }
 
-// cluster is three processes.
+// cluster is the members that a test uses, numbered from 1.
 type cluster struct {
-	t    *testing.T
-	port int
-	dir  string
-	dev  *exec.Cmd
-	out  *output
-	*members
-}
-
-type output struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (o *output) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.Write(p)
-}
-
-func (o *output) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.String()
-}
-
-// Each cluster gets its own block of ports, below Linux's ephemeral range.
-const firstPort, blockPorts, blocks = 20000, 20, 450
-
-var lastBlock = os.Getpid() // keeps concurrent runs apart
-
-// freePort returns the first port of the next block in which nothing listens.
-func freePort(t *testing.T) int {
-search:
-	for range blocks {
-		lastBlock++
-		first := firstPort + lastBlock%blocks*blockPorts
-		for i := range blockPorts {
-			ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", first+i))
-			if err != nil {
-				continue search
-			}
-			ln.Close()
-		}
-		return first
-	}
-	t.Fatal("no free ports on 127.0.0.1")
-	return 0
+	*harness.Cluster
+	t *testing.T
 }
 
 // common is the cluster that most tests use, each with keys of its own. It ends with the tests.
-var common *cluster
+var common *harness.Cluster
 
 func shared(t *testing.T) *cluster {
 	if common == nil {
 		dir, err := os.MkdirTemp("", "uitest")
 		require.NoError(t, err)
-		defer func() {
-			if common == nil { // it did not start
-				os.RemoveAll(dir)
-			}
-		}()
-		common = startIn(t, dir)
+		common, err = harness.New(harness.Config{Binary: trivet, Dir: dir, Nodes: 3})
+		require.NoError(t, err)
 	}
-	c := *common
-	c.t = t
-	return &c
+	common.LogOnFailure(t)
+	require.Empty(t, common.Deaths())
+	return serve(t, common)
 }
 
 func start(t *testing.T) *cluster {
-	c := startIn(t, t.TempDir())
-	t.Cleanup(c.stop)
-	return c
+	return serve(t, harness.ForTest(t, harness.Config{Binary: trivet, Nodes: 3}))
 }
 
-func (c *cluster) stop() {
-	_ = c.dev.Process.Signal(syscall.SIGTERM)
-	_ = c.dev.Wait()
-	for _, node := range c.again {
-		_ = node.Process.Signal(syscall.SIGTERM)
-		_ = node.Wait()
+// serve starts the members that are down, and waits until all are ready.
+func serve(t *testing.T, members *harness.Cluster) *cluster {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	require.NoError(t, members.StartAll(ctx))
+	for _, m := range members.Members() {
+		require.NoError(t, m.AwaitReady(ctx))
 	}
+	return &cluster{members, t}
 }
 
-func startIn(t *testing.T, dir string) *cluster {
-	port := freePort(t)
-	c := &cluster{t: t, port: port, dir: dir, out: &output{}, members: &members{pids: map[int]int{}}}
-	c.dev = exec.Command(trivet, "dev", "--dir", dir, "--api-port", fmt.Sprint(port), "--peer-port", fmt.Sprint(port+10), "--etcd-port", "0")
-	c.dev.Stdout, c.dev.Stderr = c.out, c.out
-	require.NoError(t, c.dev.Start())
-	begun := false
-	defer func() {
-		if !begun {
-			c.stop()
-		}
-	}()
-	ready := exec.Command(trivet, "ready", "--wait", "60s", "--endpoints", strings.Join([]string{c.url(1), c.url(2), c.url(3)}, ","))
-	b, err := ready.CombinedOutput()
-	require.NoError(t, err, "%s", b)
-	c.learnMembers()
-	begun = true
-	return c
-}
-
-func (c *cluster) url(n int) string { return fmt.Sprintf("http://127.0.0.1:%d", c.port+n-1) }
+func (c *cluster) url(n int) string { return c.URLs()[n-1] }
 
 func (c *cluster) do(method, path, body string) string {
 	c.t.Helper()
-	return c.do2(1, method, path, body)
+	return c.doAt(c.url(1), method, path, body)
 }
 
-// do2 is do through another node.
-func (c *cluster) do2(node int, method, path, body string) string {
+// doAt is do at another URL.
+func (c *cluster) doAt(url, method, path, body string) string {
 	c.t.Helper()
-	r, err := http.NewRequest(method, c.url(node)+path, strings.NewReader(body))
+	r, err := http.NewRequest(method, url+path, strings.NewReader(body))
 	require.NoError(c.t, err)
 	resp, err := http.DefaultClient.Do(r)
 	require.NoError(c.t, err)

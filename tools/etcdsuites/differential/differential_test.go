@@ -61,6 +61,7 @@ func startCluster(t *testing.T, cfg cluster.Config) *cluster.Cluster {
 		}
 		c.Close()
 	})
+	c.LogOnFailure(t)
 	return c
 }
 

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"trivet/bench/internal/load"
+	"trivet/jepsen-lite/cluster"
 )
 
 // Etcd is three members with default settings. The program must call RunIfNode.
@@ -33,16 +34,16 @@ func (Etcd) Start(ctx context.Context, env Env) (Cluster, error) {
 		return nil, err
 	}
 	var c etcdCluster
-	if c.servers, err = newServers(env, Members); err != nil {
+	if c.servers, err = newServers(env, cluster.Config{Nodes: Members}); err != nil {
 		return nil, err
 	}
 	var initial []string
 	for i, port := range c.peer {
-		initial = append(initial, serverID(i)+"=http://"+c.remote(port))
+		initial = append(initial, c.members[i].ID+"=http://"+c.remote(port))
 	}
 	c.command = func(i int) *exec.Cmd {
 		text, _ := json.Marshal(etcdNode{ // strings always encode
-			Name: serverID(i), Dir: c.dir(i), Client: loopback(c.api[i]), Peer: loopback(c.peer[i]),
+			Name: c.members[i].ID, Dir: c.dir(i), Client: loopback(c.api[i]), Peer: loopback(c.peer[i]),
 			AdvertisePeer: c.remote(c.peer[i]), InitialCluster: strings.Join(initial, ","),
 		})
 		cmd := exec.Command(self)

@@ -15,6 +15,8 @@ import (
 	"syscall"
 
 	"github.com/jackc/pgx/v5"
+
+	"trivet/jepsen-lite/cluster"
 )
 
 // Postgres is a PostgreSQL primary, which serves all reads and writes.
@@ -54,7 +56,7 @@ func (p Postgres) Start(ctx context.Context, env Env) (_ Cluster, err error) {
 	if c.user, err = unprivileged(env.Dir); err != nil {
 		return nil, err
 	}
-	if c.servers, err = newServers(env, 1+p.Standbys); err != nil {
+	if c.servers, err = newServers(env, cluster.Config{Nodes: 1 + p.Standbys}); err != nil {
 		return nil, err
 	}
 	c.command = func(i int) *exec.Cmd {
@@ -161,10 +163,8 @@ func (c *pgCluster) PIDs() []int {
 
 // Close uses immediate shutdown, because SIGKILL would leave backends and shared memory behind.
 func (c *pgCluster) Close() {
-	for _, p := range c.processes {
-		if p != nil {
-			_ = p.stop(syscall.SIGQUIT) // it is killed otherwise
-		}
+	for i := range c.members {
+		_ = c.stop(i, syscall.SIGQUIT) // it is killed otherwise
 	}
 	c.servers.Close()
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"trivet/bench/internal/load"
+	"trivet/jepsen-lite/cluster"
 )
 
 // Redis is one server with appendfsync always.
@@ -29,7 +30,7 @@ func (Redis) Start(ctx context.Context, env Env) (_ Cluster, err error) {
 		return nil, errors.ErrUnsupported
 	}
 	var c redisCluster
-	if c.servers, err = newServers(env, 1); err != nil {
+	if c.servers, err = newServers(env, cluster.Config{Nodes: 1}); err != nil {
 		return nil, err
 	}
 	c.command = func(int) *exec.Cmd {

@@ -20,7 +20,7 @@ func CrashAndRestart(ctx context.Context, cluster Cluster) (time.Duration, error
 			if err := c.ready(ctx, leader); err != nil {
 				return err
 			}
-			_, err := c.get(ctx, leader, "/v1/kv?limit=1")
+			_, err := c.members[leader].Get(ctx, "/v1/kv?limit=1")
 			return err
 		})
 	case *pgCluster:
@@ -34,21 +34,18 @@ func CrashAndRestart(ctx context.Context, cluster Cluster) (time.Duration, error
 		if err != nil {
 			return 0, err
 		}
-		return elapsed, c.processes[0].await(ctx, func(ctx context.Context) error { return c.replicating(ctx, len(c.api)-1) })
+		return elapsed, c.await(ctx, 0, func(ctx context.Context) error { return c.replicating(ctx, len(c.api)-1) })
 	}
 	return 0, fmt.Errorf("cannot restart a %T", cluster)
 }
 
 func (s *servers) timeRestart(ctx context.Context, i int, crash syscall.Signal, serves func(context.Context) error) (_ time.Duration, err error) {
-	if err := s.processes[i].stop(crash); err != nil {
+	if err := s.stop(i, crash); err != nil {
 		return 0, err
 	}
 	start := time.Now()
-	p, err := startProcess(s.command(i), s.dir(i)+".log")
-	if err != nil {
-		return 0, err
+	if err = s.members[i].Spawn(); err == nil {
+		err = s.await(ctx, i, serves)
 	}
-	s.processes[i] = p
-	err = p.await(ctx, serves)
 	return time.Since(start), err
 }

@@ -1,40 +1,56 @@
 package systems
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"os/exec"
-	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"trivet/bench/internal/zones"
+	"trivet/jepsen-lite/cluster"
 )
 
-// servers holds what all clusters have in common: processes, ports and the links between zones.
+const (
+	startTime = 5 * time.Minute
+	stopTime  = time.Minute
+)
+
+// servers holds what all clusters have in common: members of the process harness, and the links between zones.
 type servers struct {
 	env       Env
+	harness   *cluster.Cluster
+	members   []*cluster.Member
 	api, peer []int               // ports, by server
 	links     map[int]*zones.Link // by the port that they lead to
-	processes []*process
 	command   func(server int) *exec.Cmd
 	ready     func(ctx context.Context, server int) error
 }
 
-// newServers assigns ports to n servers. The caller must close the result.
-func newServers(env Env, n int) (*servers, error) {
-	ports, err := freePorts(2 * n)
+// newServers prepares the servers without starting them. The caller must close the result.
+func newServers(env Env, cfg cluster.Config) (*servers, error) {
+	cfg.Dir = env.Dir
+	harness, err := cluster.New(cfg)
 	if err != nil {
 		return nil, err
 	}
-	s := &servers{env: env, api: ports[:n], peer: ports[n:], links: map[int]*zones.Link{}, processes: make([]*process, n)}
+	s := &servers{env: env, harness: harness, members: harness.Members(), links: map[int]*zones.Link{}}
+	for i, m := range s.members {
+		s.api, s.peer = append(s.api, portOf(m.API)), append(s.peer, portOf(m.Peer))
+		m.Command = func() *exec.Cmd { return inNewSession(s.command(i)) }
+	}
 	if env.RoundTrip == 0 {
 		return s, nil
 	}
-	for _, port := range ports {
+	for _, port := range slices.Concat(s.api, s.peer) {
 		link, err := zones.Listen(loopback(0), loopback(port), env.RoundTrip)
 		if err != nil {
 			s.Close()
@@ -43,6 +59,16 @@ func newServers(env Env, n int) (*servers, error) {
 		s.links[port] = link
 	}
 	return s, nil
+}
+
+func portOf(address string) int { return int(netip.MustParseAddrPort(address).Port()) }
+
+// inNewSession keeps the comparison fair. Linux divides CPU time by session (autogroup), and each PostgreSQL
+// backend starts one, so servers that shared this program's session would be at a disadvantage.
+func inNewSession(cmd *exec.Cmd) *exec.Cmd {
+	cmd.SysProcAttr = cmp.Or(cmd.SysProcAttr, &syscall.SysProcAttr{})
+	cmd.SysProcAttr.Setsid = true
+	return cmd
 }
 
 // remote returns the address of a port as seen from another zone.
@@ -68,29 +94,46 @@ func (s *servers) urls(scheme string) (urls []string) {
 	return urls
 }
 
-func serverID(i int) string { return fmt.Sprintf("n%d", i+1) }
-
-func (s *servers) dir(i int) string { return filepath.Join(s.env.Dir, serverID(i)) }
+func (s *servers) dir(i int) string { return s.members[i].Data }
 
 // start starts the servers, and then waits until they are ready.
-func (s *servers) start(ctx context.Context, which ...int) (err error) {
+func (s *servers) start(ctx context.Context, which ...int) error {
 	for _, i := range which {
-		if s.processes[i], err = startProcess(s.command(i), s.dir(i)+".log"); err != nil {
+		if err := s.members[i].Spawn(); err != nil {
 			return err
 		}
 	}
 	for _, i := range which {
-		if err := s.processes[i].await(ctx, func(ctx context.Context) error { return s.ready(ctx, i) }); err != nil {
+		if err := s.await(ctx, i, func(ctx context.Context) error { return s.ready(ctx, i) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// await polls ready while a server runs.
+func (s *servers) await(ctx context.Context, i int, ready func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, startTime)
+	defer cancel()
+	return s.members[i].Process().Await(ctx, func() error { return ready(ctx) })
+}
+
+// stop signals a server and waits for it to exit, with any status.
+func (s *servers) stop(i int, signal syscall.Signal) error {
+	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
+	defer cancel()
+	p := s.members[i].Process()
+	err := p.Signal(signal)
+	if err == nil {
+		_, err = p.Wait(ctx)
+	}
+	return err
+}
+
 // awaitLeader polls the servers until one of them leads.
 func (s *servers) awaitLeader(ctx context.Context, leads func(ctx context.Context, server int) (bool, error)) (leader int, err error) {
-	err = s.processes[0].await(ctx, func(ctx context.Context) error {
-		for leader = range s.processes {
+	err = s.await(ctx, 0, func(ctx context.Context) error {
+		for leader = range s.members {
 			if ok, err := leads(ctx, leader); ok || err != nil {
 				return err
 			}
@@ -101,22 +144,18 @@ func (s *servers) awaitLeader(ctx context.Context, leads func(ctx context.Contex
 }
 
 func (s *servers) PeerPorts() []int                         { return s.peer }
-func (s *servers) Kill(i int) error                         { return s.processes[i].kill() }
+func (s *servers) Kill(i int) error                         { return s.harness.Kill(s.members[i].ID) }
 func (s *servers) Restart(ctx context.Context, i int) error { return s.start(ctx, i) }
 
 func (s *servers) PIDs() (pids []int) {
-	for _, p := range s.processes {
-		pids = append(pids, p.pid())
+	for _, m := range s.members {
+		pids = append(pids, m.Process().PID())
 	}
 	return pids
 }
 
 func (s *servers) Close() {
-	for _, p := range s.processes {
-		if p != nil {
-			_ = p.kill() // a child can always be signaled
-		}
-	}
+	s.harness.Close()
 	for _, link := range s.links {
 		link.Close()
 	}

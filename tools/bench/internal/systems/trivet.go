@@ -3,10 +3,7 @@ package systems
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +12,7 @@ import (
 
 	"trivet/bench/internal/load"
 	"trivet/client"
+	"trivet/jepsen-lite/cluster"
 )
 
 // Trivet is three members with default settings.
@@ -56,7 +54,6 @@ func (t Trivet) Run(ctx context.Context, c Cluster, args ...string) ([]byte, err
 
 type trivetCluster struct {
 	*servers
-	pprof []int
 	tls   *tls.Config // nil unless secure
 	token string
 }
@@ -69,28 +66,18 @@ func (t Trivet) Start(ctx context.Context, env Env) (_ Cluster, err error) {
 	if t.Binary, err = filepath.Abs(t.Binary); err != nil {
 		return nil, err
 	}
-	if c.pprof, err = freePorts(len(members)); err != nil {
+	if c.servers, err = newServers(env, cluster.Config{Binary: t.Binary, Nodes: len(members), TLS: env.Secure}); err != nil {
 		return nil, err
 	}
-	if c.servers, err = newServers(env, len(members)); err != nil {
-		return nil, err
-	}
-	var initial []string
-	for i, port := range c.peer {
-		initial = append(initial, serverID(i)+"="+c.remote(port))
+	for i, m := range c.members {
+		m.Advertised, m.Args = c.remote(c.peer[i]), append([]string{"--pprof", m.Spare(0), "--log-level", "warn"}, t.Flags...)
 	}
 	c.command = func(i int) *exec.Cmd {
-		cmd := t.command(context.Background(), "serve", "--id", serverID(i), "--data", c.dir(i), "--api", loopback(c.api[i]),
-			"--peer", loopback(c.peer[i]), "--advertise-peer", c.remote(c.peer[i]), "--initial-cluster", strings.Join(initial, ","),
-			"--pprof", loopback(c.pprof[i]), "--log-level", "warn")
-		cmd.Args = append(cmd.Args, t.Flags...)
-		if env.Secure {
-			cmd.Args = append(cmd.Args, "--certs", filepath.Join(env.Dir, "certs", serverID(i)))
-		}
-		return cmd
+		c.members[i].Bootstrap = cluster.InitialCluster(c.members...)
+		return t.command(context.Background(), c.members[i].ServeCommand().Args[1:]...)
 	}
 	c.ready = func(ctx context.Context, i int) error {
-		_, err := c.get(ctx, i, "/readyz")
+		_, err := c.members[i].Get(ctx, "/readyz")
 		return err
 	}
 	if env.Secure {
@@ -99,27 +86,15 @@ func (t Trivet) Start(ctx context.Context, env Env) (_ Cluster, err error) {
 	return started(c, c.start(ctx, members...))
 }
 
-// startSecure creates certificates, starts the members, and creates a token for the benchmark's keys.
-func (c *trivetCluster) startSecure(ctx context.Context, t Trivet) error {
-	cmd := t.command(ctx, "cert", "init")
-	for i, port := range c.api {
-		cmd.Args = append(cmd.Args, serverID(i)+"="+loopback(port))
-	}
-	cmd.Dir = c.env.Dir
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("trivet cert init: %w: %s", err, out)
-	}
-	admin := filepath.Join(c.env.Dir, "certs", "admin")
-	ca, err := os.ReadFile(filepath.Join(admin, "ca.crt"))
-	if err != nil {
+// startSecure starts the members, and creates a token for the benchmark's keys.
+func (c *trivetCluster) startSecure(ctx context.Context, t Trivet) (err error) {
+	if c.tls, _, err = c.harness.Credentials(); err != nil {
 		return err
 	}
-	c.tls = &tls.Config{RootCAs: x509.NewCertPool()}
-	c.tls.RootCAs.AppendCertsFromPEM(ca)
 	if err := c.start(ctx, 0, 1, 2); err != nil {
 		return err
 	}
-	token, err := t.command(ctx, "token", "create", "bench", "--write", load.Prefix, "--certs", admin).Output()
+	token, err := t.command(ctx, "token", "create", "bench", "--write", load.Prefix, "--certs", c.harness.AdminDir).Output()
 	if err != nil {
 		return fmt.Errorf("trivet token create: %w", err)
 	}
@@ -139,28 +114,18 @@ func (c *trivetCluster) Endpoints() []string { return c.urls(c.scheme()) }
 // ProfileURLs returns the URLs of the members' CPU profiles, or nil if c is not a Trivet cluster.
 func ProfileURLs(c Cluster) (urls []string) {
 	if c, ok := c.(*trivetCluster); ok {
-		for _, port := range c.pprof {
-			urls = append(urls, "http://"+loopback(port)+"/debug/pprof/profile")
+		for _, m := range c.members {
+			urls = append(urls, "http://"+m.Spare(0)+"/debug/pprof/profile")
 		}
 	}
 	return urls
 }
 
-func (c *trivetCluster) get(ctx context.Context, member int, path string) ([]byte, error) {
-	h := c.httpCaller(1)
-	defer h.Close()
-	return h.call(ctx, http.MethodGet, c.Endpoints()[member]+path, nil)
-}
-
 func (c *trivetCluster) Leader(ctx context.Context) (int, error) {
-	return c.awaitLeader(ctx, func(ctx context.Context, i int) (bool, error) {
-		var status struct{ Role string }
-		body, err := c.get(ctx, i, "/v1/status")
-		if err == nil {
-			err = json.Unmarshal(body, &status)
-		}
-		return status.Role == "leader", err
-	})
+	ctx, cancel := context.WithTimeout(ctx, startTime)
+	defer cancel()
+	leader, err := c.harness.AwaitLeader(ctx)
+	return max(0, slices.Index(c.members, leader)), err
 }
 
 func (c *trivetCluster) Load(ctx context.Context, keys, valueBytes int) error {

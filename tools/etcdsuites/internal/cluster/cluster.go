@@ -4,16 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
-	"syscall"
+	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -24,7 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"trivet/etcdsuites/internal/process"
+	harness "trivet/jepsen-lite/cluster"
 )
 
 // Config says what to run.
@@ -58,76 +52,48 @@ type Cluster struct {
 
 	cfg     Config
 	network *network // nil unless the cluster is partitionable
-	members []member
-	command func(i int) (*exec.Cmd, error)
-
-	mu        sync.Mutex // guards the processes, which Restart replaces
-	processes []*process.Process
+	harness *harness.Cluster
+	members []*harness.Member
 }
 
-// member is what does not change about a member.
-type member struct {
-	name       string
-	endpoint   string // HOST:PORT of etcd's API
-	peer       string // HOST:PORT that the member listens on
-	advertised string // HOST:PORT that its peers dial
-	http       string // HOST:PORT of Trivet's own API
-	data, log  string
-}
+// endpoint returns the HOST:PORT of a member's etcd API.
+func endpoint(m *harness.Member) string { return m.Spare(0) }
 
 // Start starts a cluster and returns when every member answers a linearizable read.
 func Start(ctx context.Context, cfg Config) (_ *Cluster, err error) {
-	ports, err := FreePorts(4 * max(cfg.Members, 1))
+	if cfg.System != "etcd" && cfg.System != "trivet" {
+		return nil, fmt.Errorf("no system is called %q", cfg.System)
+	}
+	h, err := harness.New(harness.Config{Binary: cfg.Trivet, Dir: cfg.Dir, Nodes: max(cfg.Members, 1), TLS: cfg.Secured && cfg.System == "trivet"})
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{cfg: cfg, processes: make([]*process.Process, max(cfg.Members, 1))}
+	c := &Cluster{cfg: cfg, harness: h, members: h.Members()}
 	defer func() {
 		if err != nil {
 			c.Close()
 		}
 	}()
-	var peers []string
-	for i := range max(cfg.Members, 1) {
-		name := fmt.Sprintf("n%d", i+1)
-		m := member{name: name, endpoint: ports[4*i], peer: ports[4*i+1], http: ports[4*i+2], data: filepath.Join(cfg.Dir, name), log: filepath.Join(cfg.Dir, name+".log")}
-		if m.advertised = m.peer; cfg.Partitionable {
-			m.advertised = ports[4*i+3]
-		}
-		c.members = append(c.members, m)
-		peers = append(peers, name+"="+m.advertised)
-	}
 	if cfg.Partitionable {
+		for _, m := range c.members {
+			m.Advertised = m.Spare(1)
+		}
 		if c.network, err = newNetwork(c.members, c.dialer); err != nil {
 			return nil, err
 		}
 	}
 	if cfg.Secured {
-		if err := c.createCertificates(ctx); err != nil {
+		if err := c.createCertificates(); err != nil {
 			return nil, err
 		}
 	}
-	switch cfg.System {
-	case "etcd":
-		c.command = func(i int) (*exec.Cmd, error) { return etcdCommand(cfg, c.members[i], peers, c.Credentials) }
-	case "trivet":
-		c.command = func(i int) (*exec.Cmd, error) {
-			m := c.members[i]
-			args := []string{"serve", "--id", m.name, "--data", m.data, "--api", m.http, "--peer", m.peer, "--advertise-peer", m.advertised,
-				"--initial-cluster", strings.Join(peers, ","), "--etcd", m.endpoint, "--log-level", "warn"}
-			if cfg.QuotaBytes != 0 {
-				args = append(args, "--quota", strconv.FormatInt(cfg.QuotaBytes, 10))
-			}
-			if cfg.Secured {
-				args = append(args, "--certs", c.certs(m.name), "--client-ca", c.clientCA())
-			}
-			return exec.Command(cfg.Trivet, args...), nil
+	for _, m := range c.members {
+		if cfg.System == "trivet" {
+			c.configureTrivet(m)
+		} else if err := c.configureEtcd(m); err != nil {
+			return nil, err
 		}
-	default:
-		return nil, fmt.Errorf("no system is called %q", cfg.System)
-	}
-	for i := range c.members {
-		if err := c.start(i); err != nil {
+		if err := m.Spawn(); err != nil {
 			return nil, err
 		}
 	}
@@ -144,99 +110,55 @@ func Start(ctx context.Context, cfg Config) (_ *Cluster, err error) {
 	return c, nil
 }
 
-// These ports are below those of outgoing connections, which could take one before its member starts.
-const firstPort, portCount = 10_000, 20_000
-
-var (
-	portOffset = rand.Int64N(portCount) // keeps concurrent processes apart
-	portsTried atomic.Int64
-)
-
-// FreePorts returns n addresses of loopback on which nothing listens.
-func FreePorts(n int) ([]string, error) {
-	var addresses []string
-	for failures := 0; len(addresses) < n; {
-		address := fmt.Sprint("127.0.0.1:", firstPort+(portOffset+portsTried.Add(1))%portCount)
-		if l, err := net.Listen("tcp", address); err == nil {
-			l.Close()
-			addresses = append(addresses, address)
-		} else if failures++; failures == portCount {
-			return nil, err
-		}
+func (c *Cluster) configureTrivet(m *harness.Member) {
+	m.Bootstrap, m.Args = harness.InitialCluster(c.members...), []string{"--etcd", endpoint(m), "--log-level", "warn"}
+	if c.cfg.QuotaBytes != 0 {
+		m.Args = append(m.Args, "--quota", strconv.FormatInt(c.cfg.QuotaBytes, 10))
 	}
-	return addresses, nil
+	if c.cfg.Secured {
+		m.Args = append(m.Args, "--client-ca", c.clientCA())
+	}
 }
 
-func (c *Cluster) start(i int) error {
-	cmd, err := c.command(i)
-	if err != nil {
-		return err
-	}
-	p, err := process.Start(cmd, c.members[i].log)
-	if err != nil {
-		return err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.processes[i] = p
-	return nil
-}
-
-func (c *Cluster) process(i int) *process.Process {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.processes[i]
-}
+// LogOnFailure prints the members' logs if the test fails.
+func (c *Cluster) LogOnFailure(t testing.TB) { c.harness.LogOnFailure(t) }
 
 // Endpoints are the addresses of etcd's API, HOST:PORT, one a member.
 func (c *Cluster) Endpoints() []string {
 	var endpoints []string
 	for _, m := range c.members {
-		endpoints = append(endpoints, m.endpoint)
+		endpoints = append(endpoints, endpoint(m))
 	}
 	return endpoints
 }
 
 // Kill ends member i at once and returns when it is gone.
-func (c *Cluster) Kill(i int) { c.process(i).Kill() }
+func (c *Cluster) Kill(i int) { c.members[i].Kill() }
 
 // Stop shuts member i down gracefully.
 func (c *Cluster) Stop(ctx context.Context, i int) error {
 	ctx, cancel := context.WithTimeout(ctx, startTime)
 	defer cancel()
-	return c.process(i).Stop(ctx, syscall.SIGTERM)
+	return c.members[i].Stop(ctx)
 }
 
 // Restart starts a member that was killed or stopped, and returns when it answers.
 func (c *Cluster) Restart(ctx context.Context, i int) error {
-	if c.process(i).Running() {
-		return fmt.Errorf("member %s is running", c.members[i].name)
+	if c.members[i].Running() {
+		return fmt.Errorf("member %s is running", c.members[i].ID)
 	}
-	if err := c.start(i); err != nil {
+	if err := c.members[i].Spawn(); err != nil {
 		return err
 	}
 	return c.Await(ctx, i)
 }
 
-// Ended says what the log of each member has at its end that is not running. It is for
-// reports, before Close.
-func (c *Cluster) Ended() string {
-	var out strings.Builder
-	for i, m := range c.members {
-		if p := c.process(i); !p.Running() {
-			fmt.Fprintf(&out, "member %s has ended: %s\n", m.name, p.LogTail())
-		}
-	}
-	return out.String()
-}
+// Ended describes the members that have exited unexpectedly, with the ends of their logs.
+func (c *Cluster) Ended() string { return strings.Join(c.harness.Deaths(), "\n") }
 
 // Close kills all members.
 func (c *Cluster) Close() {
-	for i := range c.members {
-		if p := c.process(i); p != nil {
-			p.Kill()
-		}
-	}
+	c.harness.Close()
 	if c.network != nil {
 		c.network.close()
 	}
@@ -255,7 +177,7 @@ func (c *Cluster) Await(ctx context.Context, i int) error {
 		return err
 	}
 	defer client.Close()
-	return c.process(i).Await(ctx, func() error {
+	return c.members[i].Process().Await(ctx, func() error {
 		attempt, cancel := context.WithTimeout(ctx, time.Second)
 		// Not by the client's own method, which hides the code of an error.
 		_, err := pb.NewKVClient(client.ActiveConnection()).Range(attempt, &pb.RangeRequest{Key: []byte{0}})
@@ -271,14 +193,14 @@ func (c *Cluster) Await(ctx context.Context, i int) error {
 func (c *Cluster) client(i int) (*clientv3.Client, error) {
 	// By default, gRPC waits a second before it dials a starting member again.
 	redial := grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.2, MaxDelay: time.Second}, MinConnectTimeout: startTime})
-	return clientv3.New(clientv3.Config{Endpoints: []string{c.members[i].endpoint}, TLS: c.Credentials.TLS, DialOptions: []grpc.DialOption{redial}, Logger: zap.NewNop()})
+	return clientv3.New(clientv3.Config{Endpoints: []string{endpoint(c.members[i])}, TLS: c.Credentials.TLS, DialOptions: []grpc.DialOption{redial}, Logger: zap.NewNop()})
 }
 
 // Leader returns which member leads, by its own word.
 func (c *Cluster) Leader(ctx context.Context) (int, error) {
 	failed := errors.New("no member leads")
 	for i, m := range c.members {
-		if !c.process(i).Running() {
+		if !c.members[i].Running() {
 			continue
 		}
 		client, err := c.client(i)
@@ -286,7 +208,7 @@ func (c *Cluster) Leader(ctx context.Context) (int, error) {
 			return 0, err
 		}
 		attempt, cancel := context.WithTimeout(ctx, time.Second)
-		status, err := client.Status(attempt, m.endpoint)
+		status, err := client.Status(attempt, endpoint(m))
 		cancel()
 		client.Close()
 		if err != nil {

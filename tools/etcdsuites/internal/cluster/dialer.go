@@ -22,7 +22,7 @@ func (c *Cluster) dialer(conn net.Conn) int {
 	}
 	socket := fmt.Sprintf("socket:[%d]", inode)
 	for i := range c.members {
-		p := c.process(i)
+		p := c.members[i].Process()
 		if p == nil {
 			continue
 		}

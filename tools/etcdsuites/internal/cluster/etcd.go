@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/server/v3/embed"
+
+	harness "trivet/jepsen-lite/cluster"
 )
 
 // etcdMemberEnv has the configuration of a member of etcd, in the environment of the
@@ -28,25 +30,30 @@ type etcdMember struct {
 	AuthToken                string
 }
 
-func etcdCommand(cfg Config, m member, peers []string, credentials Credentials) (*exec.Cmd, error) {
+// configureEtcd makes a member run etcd instead of Trivet.
+func (c *Cluster) configureEtcd(m *harness.Member) error {
+	cfg, credentials := c.cfg, c.Credentials
 	self, err := os.Executable()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	client := url.URL{Scheme: "http", Host: m.endpoint}
+	client := url.URL{Scheme: "http", Host: endpoint(m)}
 	if cfg.Secured {
 		client.Scheme = "https"
 	}
 	text, err := json.Marshal(etcdMember{
-		Name: m.name, Dir: m.data, Client: client,
-		Peer: url.URL{Scheme: "http", Host: m.peer}, Advertised: url.URL{Scheme: "http", Host: m.advertised},
+		Name: m.ID, Dir: m.Data, Client: client,
+		Peer: url.URL{Scheme: "http", Host: m.Peer}, Advertised: url.URL{Scheme: "http", Host: m.Advertised},
 		CA: credentials.CA, Cert: credentials.Cert, Key: credentials.Key,
-		InitialCluster:   strings.ReplaceAll(strings.Join(peers, ","), "=", "=http://"),
+		InitialCluster:   strings.ReplaceAll(harness.InitialCluster(c.members...)[1], "=", "=http://"),
 		ProgressInterval: cfg.ProgressInterval, QuotaBytes: cfg.QuotaBytes, AuthToken: cfg.AuthToken,
 	})
-	cmd := exec.Command(self)
-	cmd.Env = append(os.Environ(), etcdMemberEnv+"="+string(text))
-	return cmd, err
+	m.Command = func() *exec.Cmd {
+		cmd := exec.Command(self)
+		cmd.Env = append(os.Environ(), etcdMemberEnv+"="+string(text))
+		return cmd
+	}
+	return err
 }
 
 func runEtcdMember(text string) error {

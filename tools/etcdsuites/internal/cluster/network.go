@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 	"sync"
+
+	harness "trivet/jepsen-lite/cluster"
 )
 
 // Isolate stalls all traffic between member i and its peers until heal is called. Clients still
@@ -24,11 +26,11 @@ type network struct {
 	isolated int
 }
 
-func newNetwork(members []member, dialer func(net.Conn) int) (*network, error) {
+func newNetwork(members []*harness.Member, dialer func(net.Conn) int) (*network, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	n := &network{cancel: cancel, changed: sync.NewCond(new(sync.Mutex)), isolated: nobody}
 	for to, m := range members {
-		listener, err := net.Listen("tcp", m.advertised)
+		listener, err := net.Listen("tcp", m.Advertised)
 		if err != nil {
 			n.close()
 			return nil, err
@@ -40,7 +42,7 @@ func newNetwork(members []member, dialer func(net.Conn) int) (*network, error) {
 				if err != nil {
 					return
 				}
-				n.wg.Go(func() { n.proxy(conn, m.peer, dialer(conn), to) })
+				n.wg.Go(func() { n.proxy(conn, m.Peer, dialer(conn), to) })
 			}
 		})
 	}

@@ -14,29 +14,19 @@ const clientName = "etcd-client"
 
 func (c *Cluster) clientCA() string { return filepath.Join(c.cfg.Dir, caFile) }
 
-// certs returns a directory that trivet cert init creates.
-func (c *Cluster) certs(name string) string { return filepath.Join(c.cfg.Dir, "certs", name) }
-
-func (c *Cluster) createCertificates(ctx context.Context) (err error) {
+func (c *Cluster) createCertificates() (err error) {
 	c.Credentials, err = NewCredentials(c.cfg.Dir, pkix.Name{CommonName: clientName})
 	if err != nil || c.cfg.System == "etcd" {
 		return err
 	}
-	args := []string{"cert", "init", "--dir", c.certs("")}
-	for _, m := range c.members {
-		args = append(args, m.name+"="+m.http)
-	}
-	if err := run(exec.CommandContext(ctx, c.cfg.Trivet, args...)); err != nil {
-		return err
-	}
-	return c.Credentials.trust(filepath.Join(c.certs("admin"), caFile))
+	return c.Credentials.trust(filepath.Join(c.harness.AdminDir, caFile))
 }
 
 // bindCertificate retries until the cluster has bootstrapped. Compaction needs admin permission.
 func (c *Cluster) bindCertificate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTime)
 	defer cancel()
-	return c.process(0).Await(ctx, func() error {
+	return c.members[0].Process().Await(ctx, func() error {
 		return run(c.Admin(ctx, "token", "create", clientName, "--certificate", "CN="+clientName, "--admin"))
 	})
 }
@@ -44,7 +34,7 @@ func (c *Cluster) bindCertificate(ctx context.Context) error {
 // Admin returns a trivet command that runs with the admin token of a secured cluster.
 func (c *Cluster) Admin(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, c.cfg.Trivet, args...)
-	cmd.Env = []string{"TRIVET_CERTS=" + c.certs("admin"), "TRIVET_CLIENT_CERT=" + c.Credentials.Cert, "TRIVET_CLIENT_KEY=" + c.Credentials.Key}
+	cmd.Env = []string{"TRIVET_CERTS=" + c.harness.AdminDir, "TRIVET_CLIENT_CERT=" + c.Credentials.Cert, "TRIVET_CLIENT_KEY=" + c.Credentials.Key}
 	return cmd
 }
 

@@ -11,7 +11,8 @@ import (
 	"strings"
 
 	"trivet/etcdsuites/internal/cluster"
-	"trivet/etcdsuites/internal/process"
+	"trivet/internal/testports"
+	harness "trivet/jepsen-lite/cluster"
 )
 
 // ControlPlane is one API server and one controller manager. One goroutine starts and stops them.
@@ -20,8 +21,9 @@ type ControlPlane struct {
 	address     string              // HOST:PORT of the API server
 	credentials cluster.Credentials // of the API server and all its clients
 	client      *http.Client
+	releasePort func()
 
-	apiServer, controllers *process.Process
+	apiServer, controllers *harness.Process
 }
 
 const kubeconfig = `apiVersion: v1
@@ -34,7 +36,7 @@ users: [{name: test, user: {client-certificate: %q, client-key: %q}}]
 
 // Start runs the binaries in bin, or on PATH if bin is empty, against a secured store. Logs go to dir.
 func Start(ctx context.Context, bin, dir string, store *cluster.Cluster) (*ControlPlane, error) {
-	addresses, err := cluster.FreePorts(1)
+	port, releasePort, err := testports.Reserve()
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +44,7 @@ func Start(ctx context.Context, bin, dir string, store *cluster.Cluster) (*Contr
 	if err != nil {
 		return nil, err
 	}
-	c := &ControlPlane{bin: bin, dir: dir, address: addresses[0], credentials: own,
+	c := &ControlPlane{bin: bin, dir: dir, address: fmt.Sprint("127.0.0.1:", port), releasePort: releasePort, credentials: own,
 		client: &http.Client{Transport: &http.Transport{TLSClientConfig: own.TLS, ForceAttemptHTTP2: true}}}
 	config := filepath.Join(dir, "kubeconfig")
 	if err := os.WriteFile(config, fmt.Appendf(nil, kubeconfig, "https://"+c.address, own.CA, own.Cert, own.Key), 0o600); err != nil {
@@ -62,8 +64,8 @@ func Start(ctx context.Context, bin, dir string, store *cluster.Cluster) (*Contr
 	return c, nil
 }
 
-func (c *ControlPlane) start(program string, args ...string) (*process.Process, error) {
-	return process.Start(exec.Command(filepath.Join(c.bin, program), args...), filepath.Join(c.dir, program+".log"))
+func (c *ControlPlane) start(program string, args ...string) (*harness.Process, error) {
+	return harness.StartProcess(exec.Command(filepath.Join(c.bin, program), args...), filepath.Join(c.dir, program+".log"))
 }
 
 // StartAPIServer starts the API server after KillAPIServer, and waits until it is ready.
@@ -96,4 +98,5 @@ func (c *ControlPlane) KillAPIServer() { c.apiServer.Kill() }
 func (c *ControlPlane) Close() {
 	c.controllers.Kill()
 	c.apiServer.Kill()
+	c.releasePort()
 }
