@@ -11,9 +11,19 @@ SEED       ?= 1
 DURATION   ?= 8h
 PREFIX     ?= /usr/local
 
+# Profile-guided optimization recompiles every dependency, so only releases and benchmarks use it.
+PGO ?= off
+bench-pool bench-shop pgo: PGO = cmd/trivet/release.pgo
+
+# The longest packages go first, so that none runs alone at the end. Tests of processes often wait: on two cores a third package uses that time.
+GO_TEST = $(GO) test -vet=off -timeout 30m $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3)
+LONG_PACKAGES = ./raftnode ./cmd/trivet ./client ./httpapi ./store ./etcdapi ./cmd/trivet/internal/backup
+
+##@ Build and run
+
 .PHONY: help
 help: ## list the targets
-	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  %-15s %s\n", $$1, $$2}'
+	@awk -F':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z0-9-]+:.*## / {printf "  %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: trivet
 trivet: ## build bin/trivet
@@ -22,10 +32,6 @@ trivet: ## build bin/trivet
 .PHONY: build
 build: trivet ## build bin/trivet and the example service, bin/serviceb
 	$(GO) build -o $(BIN)/serviceb ./examples/serviceb
-
-# Profile-guided optimization recompiles every dependency, so only releases and benchmarks use it.
-PGO ?= off
-bench-pool bench-shop pgo: PGO = cmd/trivet/release.pgo
 
 .PHONY: cluster
 cluster: trivet ## run a local three-member cluster (ARGS="--fresh" and other flags of `trivet dev`)
@@ -41,23 +47,24 @@ demo-pool: build ## run a pool behind HAProxy while instances join, leave, crash
 	tools/scripts/demo-pool $(ARGS)
 
 .PHONY: demo-shop
-demo-shop: trivet ## run the example shop, lose an instance, the leader and the quorum under load, and check the data
+demo-shop: trivet ## run the example shop, lose an instance, the leader and the quorum under load, and check the data; needs Bash 4
 	$(GO) build -o $(BIN)/shop ./examples/shop
 	$(GO) build -o $(BIN)/shop-check ./examples/shop/check
 	tools/scripts/demo-shop
 
-# The longest packages go first, so that none runs alone at the end. Tests of processes often wait: on two cores a third package uses that time.
-GO_TEST = $(GO) test -vet=off -timeout 30m $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3)
-LONG_PACKAGES = ./raftnode ./cmd/trivet ./client ./httpapi ./store ./etcdapi ./cmd/trivet/internal/backup
-LONG_TESTS = ^($(shell paste -s -d '|' tools/scripts/long-tests))$$
+.PHONY: clean
+clean: ## remove build output, but not cluster data
+	rm -rf $(BIN) dist
+
+##@ Test
 
 .PHONY: test
-test: ## run the tests, except for the long scenarios (`make check` vets them)
-	$(GO_TEST) -skip '$(LONG_TESTS)' $(LONG_PACKAGES) ./...
+test: ## run the tests with -short: long ones shrink or skip themselves
+	$(GO_TEST) -short $(LONG_PACKAGES) ./...
 
 .PHONY: test-long
-test-long: ## run the long scenarios, which tools/scripts/long-tests lists
-	$(GO_TEST) -run '$(LONG_TESTS)' $(LONG_PACKAGES)
+test-long: ## run all tests at full size, including those of `make test`; needs Linux
+	$(GO_TEST) $(LONG_PACKAGES) ./...
 
 .PHONY: check
 check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and imports
@@ -73,10 +80,6 @@ check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and impo
 shell-check: ## run ShellCheck on the scripts that are newer than release 0.4; add yours here
 	shellcheck --severity=warning .ci/run deploy/nginx/upstream.sh examples/pool-instance.sh tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/sdks tools/scripts/sdk-check tools/scripts/sdk-tools
 
-.PHONY: race
-race: ## run the tests under the race detector, with fewer simulated clusters
-	TRIVET_SIM_SEEDS=0+2 $(GO) test -race -timeout 20m ./...
-
 # Changing a member's address triggers a harmless race in hashicorp/raft (docs/design/raft.md). So does recording its key,
 # which is part of the address. Only simulations that do neither can run here, such as seed 0 of the fault search.
 .PHONY: race-check
@@ -86,6 +89,12 @@ race-check: ## run the most concurrent packages under the race detector
 	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimSearch|RoundsOverlap|OlderCopy|Twins|ReadersWhileApplying|WatchersBesideAWriter|IndexesLoad' -skip 'Twins/TLS' ./raftnode ./store
 	$(GO) test -race -vet=off -run 'Batch|Session|Cache|Recovery' ./client
 	$(GO) test -race -vet=off -run 'Connection|Disconnect|Shutdown|Stream|Watch' ./httpapi ./etcdapi
+
+.PHONY: race
+race: ## run the tests under the race detector, with fewer simulated clusters
+	TRIVET_SIM_SEEDS=0+2 $(GO) test -race -timeout 20m ./...
+
+##@ Simulate in virtual time
 
 .PHONY: sim
 sim: DURATION =
@@ -100,10 +109,12 @@ sim-quiet: ## simulate step-by-step faults on clusters with few writes, and over
 calm: ## check that a simulated hour of load on a slow network causes no election
 	TRIVET_SIM_CALM=1h $(GO) test -count=1 -timeout 10m -v -run 'TestSimSlowNetwork' ./raftnode
 
-.PHONY: rolling
-rolling: ## restart all members one by one under load, ROUNDS times; BINARY_OLD=… BINARY_NEW=… upgrade them (ORDER=leader-first, leader-last)
-	ROUNDS=$(or $(ROUNDS),5) BINARY_OLD=$(abspath $(BINARY_OLD)) BINARY_NEW=$(abspath $(BINARY_NEW)) \
-		$(GO) test -count=1 -timeout 30m -v -run 'TestRollingRestart' ./cmd/trivet
+.PHONY: availability-sim
+availability-sim: SEEDS = 0+24
+availability-sim: ## check the same in virtual time, over many seeds (SEEDS=FIRST+COUNT)
+	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run TestAvailability ./raftnode
+
+##@ Inject faults and bugs (Linux)
 
 .PHONY: rehearsal
 rehearsal: DURATION = 0
@@ -115,15 +126,37 @@ rehearsal: trivet ## follow the manual on clusters with a past; needs Linux (SEE
 operator: rehearsal ## rehearse the manual, run random operator actions and faults under a live client, then restore a full cluster; small disks need root (SEED=1 ROUNDS=1)
 	TRIVET_OPERATOR_SEED=$(SEED) ROUNDS=$(ROUNDS) $(GO) test -vet=off -count=1 -timeout 60m -v -run TestOperatorActions ./cmd/trivet
 
+.PHONY: rolling
+rolling: ## restart all members one by one under load, ROUNDS times; BINARY_OLD=… BINARY_NEW=… upgrade them (ORDER=leader-first, leader-last)
+	ROUNDS=$(or $(ROUNDS),5) BINARY_OLD=$(abspath $(BINARY_OLD)) BINARY_NEW=$(abspath $(BINARY_NEW)) \
+		$(GO) test -count=1 -timeout 30m -v -run 'TestRollingRestart' ./cmd/trivet
+
 .PHONY: soak
 soak: DURATION = 1h
 soak: trivet ## run small secured members against their memory and disk limits, with kills and backups; needs root (DURATION=1h)
 	$(GO) build -o $(BIN)/soak ./tools/soak
 	unshare --net --mount sh -c 'ip link set lo up && exec env -i PATH="$$PATH" $(BIN)/soak -trivet $(BIN)/trivet -duration $(DURATION) $(ARGS)'
 
-.PHONY: compat
-compat: ## check compatibility with the released version: names, flags, variables, routes, metrics, data directories, backups, upgrades under load
-	tools/scripts/compat/run
+.PHONY: jepsen
+jepsen: trivet ## inject faults into a real cluster for a minute and check the client history (SEED=1)
+	$(GO) run ./jepsen-lite --binary $(BIN)/trivet --duration 60s --seed $(SEED)
+
+.PHONY: jepsen-long
+jepsen-long: ## run jepsen in rounds for DURATION; violations are saved in jepsen-report
+	$(GO) run ./jepsen-lite --duration $(DURATION) --seed $(SEED) --wall-clocks --report jepsen-report
+
+.PHONY: availability
+availability: trivet ## print what a service sees while each fault stays in place; needs root, HAProxy and Node (ARGS="--scenarios disk")
+	tools/scripts/sdk-tools
+	$(GO) run ./jepsen-lite availability --binary $(BIN)/trivet --seed $(SEED) $(ARGS)
+
+.PHONY: alerts
+alerts: trivet ## inject faults and check that each Prometheus alert fires; takes five minutes
+	tools/scripts/alerts
+
+.PHONY: fuzz
+fuzz: ## run every fuzz target for FUZZTIME
+	tools/scripts/fuzz $(FUZZTIME)
 
 .PHONY: mutants
 mutants: ## inject bugs one at a time and check that the tests detect them
@@ -133,52 +166,19 @@ mutants: ## inject bugs one at a time and check that the tests detect them
 mutants-search: ## measure how much CPU time the fault search needs to find each injected bug (ARGS="vote-forgotten")
 	tools/scripts/mutants-search $(ARGS)
 
-.PHONY: jepsen
-jepsen: ## inject faults into a real cluster for a minute and check the client history (SEED=1)
-	$(GO) run ./jepsen-lite --duration 60s --seed $(SEED)
-
-.PHONY: availability
-availability: trivet ## print what a service sees while each fault stays in place; needs root, HAProxy and Node (ARGS="--scenarios disk")
-	tools/scripts/sdk-tools
-	$(GO) run ./jepsen-lite availability --binary $(BIN)/trivet --seed $(SEED) $(ARGS)
-
-.PHONY: availability-sim
-availability-sim: SEEDS = 0+24
-availability-sim: ## check the same in virtual time, over many seeds (SEEDS=FIRST+COUNT)
-	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run TestAvailability ./raftnode
-
-.PHONY: jepsen-long
-jepsen-long: ## run jepsen in rounds for DURATION; violations are saved in jepsen-report
-	$(GO) run ./jepsen-lite --duration $(DURATION) --seed $(SEED) --wall-clocks --report jepsen-report
-
 .PHONY: mutants-jepsen
 mutants-jepsen: ## inject bugs and check that jepsen-lite detects them; takes a quarter of an hour
 	tools/scripts/mutants-jepsen
 
-.PHONY: fuzz
-fuzz: ## run every fuzz target for FUZZTIME
-	tools/scripts/fuzz $(FUZZTIME)
+##@ Check clients, releases and integrations (Linux)
 
-.PHONY: bench
-bench: ## run the Go benchmarks of the store, the write path, watches and failover; takes minutes
-	tools/scripts/bench
+.PHONY: compat
+compat: ## check compatibility with the released version: names, flags, variables, routes, metrics, data directories, backups, upgrades under load
+	tools/scripts/compat/run
 
-.PHONY: bench-pool
-bench-pool: trivet ## plot latency against load beside PostgreSQL, etcd and Redis: tools/bench/README.md (ARGS="-scenarios reads-16")
-	cd tools/bench && $(GO) build -o ../../bin/bench-pool ./pool && exec ../../bin/bench-pool $(ARGS)
-
-.PHONY: bench-shop
-bench-shop: trivet ## compare purchases, jobs and indexes with PostgreSQL: tools/bench/README.md (ARGS="-large 0")
-	cd tools/bench && $(GO) build -o ../../bin/bench-shop ./shop && exec ../../bin/bench-shop $(ARGS)
-
-.PHONY: bench-optimizations
-bench-optimizations: ## measure each optimization on and off: docs/design/optimizations.md (ARGS="-loads pool io-uring")
-	$(GO) run ./tools/mutants $(BIN)/mutants && $(GO) build -overlay $(BIN)/mutants/overlay.json -o $(BIN)/trivet-mutants ./cmd/trivet
-	cd tools/bench && $(GO) build -o ../../bin/bench-optimizations ./optimizations && exec ../../bin/bench-optimizations $(ARGS)
-
-.PHONY: pgo
-pgo: ## profile the members under the loads of bench-pool, for the compiler (cmd/trivet/release.pgo)
-	$(MAKE) bench-pool ARGS='-systems trivet,http -scenarios reads-16,zipf-64,shop-16,tls -turn 1s -profile $(CURDIR)/$(PGO) -out $(CURDIR)/bench-report/pgo'
+.PHONY: sdk-check
+sdk-check: trivet ## lint, test and package the TypeScript and Python clients (ARGS="lint tests packages scenarios")
+	GO=$(GO) tools/scripts/sdk-check $(ARGS)
 
 .PHONY: ui-check
 ui-check: trivet ## test the web UI in Chromium
@@ -190,34 +190,16 @@ ui-check: trivet ## test the web UI in Chromium
 openapi-check: trivet ## generate Go and TypeScript clients from openapi.json and test them against a member
 	tools/scripts/openapi-check
 
-.PHONY: sdk-check
-sdk-check: trivet ## lint, test and package the TypeScript and Python clients (ARGS="lint tests packages scenarios")
-	GO=$(GO) tools/scripts/sdk-check $(ARGS)
-
-.PHONY: ui-figures
-ui-figures: trivet ## benchmark the web UI: a million keys, scrolling, and the load on the member
-	cd tools/uitest && TRIVET_FIGURES=1 $(GO) test -count=1 -v -run TestFigures .
-
-.PHONY: screenshots
-screenshots: trivet ## regenerate the README screenshots; takes ten minutes
-	mkdir -p docs/ui
-	cd tools/uitest && TRIVET_SHOTS=$(CURDIR)/docs/ui $(GO) test -count=1 -timeout 20m -run TestScreenshots .
-
-.PHONY: alerts
-alerts: trivet ## inject faults and check that each Prometheus alert fires; takes five minutes
-	tools/scripts/alerts
-
 .PHONY: from-git
 from-git: ## check that another module can import this commit from a git server
 	tools/scripts/from-git
 
-# The packages run one at a time, because each picks ports from the same range seconds before its servers bind them.
 .PHONY: bench-check
 bench-check: trivet ## lint and test the side-by-side benchmarks
 	cd tools/bench && $(GO) vet ./...
 	cd tools/bench && $(GO) run $(STATICCHECK) ./...
 	cd tools/bench && $(GO) mod tidy -diff
-	cd tools/bench && $(GO) test -count=1 -p 1 ./...
+	cd tools/bench && $(GO) test -count=1 ./...
 
 .PHONY: s3-check
 s3-check: ## test backups against a real S3 service, which it builds (versitygw)
@@ -238,10 +220,46 @@ etcd-suites: trivet ## run the test suites of etcd clients against etcd and Triv
 	cd tools/etcdsuites/etcdtests && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./... && $(GO) mod tidy -diff
 	cd tools/etcdsuites && $(GO) build -o ../../bin/etcdsuites . && ../../bin/etcdsuites $(ARGS)
 
+##@ Measure (Linux)
+
+.PHONY: bench
+bench: ## run the Go benchmarks of the store, the write path, watches and failover; takes minutes
+	tools/scripts/bench
+
+.PHONY: bench-pool
+bench-pool: trivet ## plot latency against load beside PostgreSQL, etcd and Redis: tools/bench/README.md (ARGS="-scenarios reads-16")
+	cd tools/bench && $(GO) build -o ../../bin/bench-pool ./pool && exec ../../bin/bench-pool $(ARGS)
+
+.PHONY: bench-shop
+bench-shop: trivet ## compare purchases, jobs and indexes with PostgreSQL: tools/bench/README.md (ARGS="-large 0")
+	cd tools/bench && $(GO) build -o ../../bin/bench-shop ./shop && exec ../../bin/bench-shop $(ARGS)
+
+.PHONY: bench-optimizations
+bench-optimizations: ## measure each optimization on and off: docs/design/optimizations.md (ARGS="-loads pool io-uring")
+	$(GO) run ./tools/mutants $(BIN)/mutants && $(GO) build -overlay $(BIN)/mutants/overlay.json -o $(BIN)/trivet-mutants ./cmd/trivet
+	cd tools/bench && $(GO) build -o ../../bin/bench-optimizations ./optimizations && exec ../../bin/bench-optimizations $(ARGS)
+
+.PHONY: ui-figures
+ui-figures: trivet ## benchmark the web UI: a million keys, scrolling, and the load on the member
+	cd tools/uitest && TRIVET_FIGURES=1 $(GO) test -count=1 -v -run TestFigures .
+
+##@ Regenerate (Linux)
+
 .PHONY: generate
 generate: ## regenerate the protobuf code from trivetpb/trivet.proto
 	cd trivetpb && $(GO) run $(BUF) generate
 	cd trivetpb && sed -i -E -f depth.sed trivet_vtproto.pb.go && gofmt -w trivet_vtproto.pb.go
+
+.PHONY: pgo
+pgo: ## profile the members under the loads of bench-pool, for the compiler (cmd/trivet/release.pgo)
+	$(MAKE) bench-pool ARGS='-systems trivet,http -scenarios reads-16,zipf-64,shop-16,tls -turn 1s -profile $(CURDIR)/$(PGO) -out $(CURDIR)/bench-report/pgo'
+
+.PHONY: screenshots
+screenshots: trivet ## regenerate the README screenshots; takes ten minutes
+	mkdir -p docs/ui
+	cd tools/uitest && TRIVET_SHOTS=$(CURDIR)/docs/ui $(GO) test -count=1 -timeout 20m -run TestScreenshots .
+
+##@ Package (Linux)
 
 .PHONY: release
 release: ## build bin/release/trivet: static and reproducible (VERSION=… overrides its version)
@@ -264,7 +282,3 @@ package-check: ## check that packages are reproducible and validate the files in
 .PHONY: image
 image: ## build the container image trivet:latest (IMAGE=name:tag)
 	tools/scripts/package-image
-
-.PHONY: clean
-clean: ## remove build output, but not cluster data
-	rm -rf $(BIN) dist

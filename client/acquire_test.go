@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivettest"
 )
 
@@ -335,6 +336,7 @@ func TestLockFailsIfNoNodeAnswers(t *testing.T) {
 // Requests that wait for long get the lock in the order in which they came, whatever happens to the
 // nodes.
 func TestWaitersAreServedInOrderThoughNodesFail(t *testing.T) {
+	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		ctx := t.Context()
 		holder, err := cluster.Client().Lock(ctx, "l")
@@ -380,6 +382,7 @@ func TestWaitersAreServedInOrderThoughNodesFail(t *testing.T) {
 
 // A program that ends while it waits leaves nothing in the queue.
 func TestAWaiterHasLeftTheQueueWhenCloseReturns(t *testing.T) {
+	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		other := cluster.Client()
 		_, err := other.Lock(t.Context(), "l")

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client/internal/failover"
+	"trivet/internal/longtest"
 )
 
 // These tests run in virtual time.
@@ -59,6 +60,7 @@ func (z *zonedCluster) farShare() float64 {
 }
 
 func TestReadsStayInTheirZoneUntilItsMemberIsBusy(t *testing.T) {
+	longtest.Skip(t)
 	for _, bounded := range []float64{0, 0.15, 1} {
 		synctest.Test(t, func(t *testing.T) {
 			var z zonedCluster

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivettest"
 )
 
@@ -41,6 +42,7 @@ func observed(t *testing.T, e *client.Election) <-chan string {
 // With any one kind of request failing, an election works: it is won and kept, the next candidate
 // gets a greater token, and an observer sees each change once.
 func TestElectionsSurviveFaults(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		ctx := t.Context()
@@ -174,6 +176,7 @@ func TestAtMostOneLeader(t *testing.T) {
 
 // Without a cluster, or without time, the errors are clear, and nothing is left in the queue.
 func TestElectionsWithoutAClusterOrWithoutTime(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		ctx := t.Context()

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivettest"
 )
 
@@ -103,6 +104,7 @@ func TestCallsWhileANodeHangs(t *testing.T) {
 // If the node of a request that waits for a lock hangs, the client still learns of its turn before
 // the ttl is over.
 func TestALockIsAcquiredWhileTheNodeOfTheRequestHangs(t *testing.T) {
+	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		holder, err := cluster.Client().Lock(t.Context(), "l")
 		require.NoError(t, err)

@@ -8,12 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivettest"
 )
 
 // The client has no network for longer than the cluster remembers a session. Writes that were not
 // sent in that time were certainly not applied, and succeed when the network is back.
 func TestUnsentWritesSurviveALongOutage(t *testing.T) {
+	longtest.Skip(t)
 	for name, write := range map[string]func(ctx context.Context, c *client.Client) error{
 		"put": func(ctx context.Context, c *client.Client) error {
 			_, err := c.Put(ctx, "k", nil, client.IfExists())
@@ -54,6 +56,7 @@ func TestUnsentWritesSurviveALongOutage(t *testing.T) {
 // A write that was sent before the outage and has lost its answer keeps its seq: with a new one it
 // could be applied twice.
 func TestASentWriteKeepsItsSeqOverALongOutage(t *testing.T) {
+	longtest.Skip(t)
 	for name, fault := range map[string]trivettest.Fault{"request": trivettest.LoseRequest(), "answer": trivettest.LoseAnswer()} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {

@@ -10,12 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivettest"
 )
 
 // If the answer to joining again is lost, the instance is in the pool, and does not take itself for
 // another process.
 func TestARejoinSurvivesALostAnswer(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		ctx := t.Context()

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivettest"
 )
 
@@ -138,6 +139,7 @@ func TestPartitionsAreHandedOver(t *testing.T) {
 // An instance that is cut off or suspended gives up its partitions before others get them, and
 // joins again by itself.
 func TestAnInstanceThatIsCutOffGivesUpItsPartitions(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, handover := range []time.Duration{2 * time.Second, 20 * time.Second} {
 		inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
@@ -216,6 +218,7 @@ func TestTwoInstancesWithOneAddress(t *testing.T) {
 
 // One pool is deleted while it has instances; in another, somebody else drains an instance.
 func TestMembersNoticeADeletionAndADrain(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		ctx := t.Context()

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 	"trivet/trivettest"
 )
@@ -504,6 +505,7 @@ func TestWorkLogsFailuresWithoutALogger(t *testing.T) {
 }
 
 func TestAnIdleWorkerLogsAnOutageAndItsEnd(t *testing.T) {
+	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		cfg, logged := cluster.Config(), new(bytes.Buffer)
 		cfg.Logger = slog.New(slog.NewTextHandler(logged, nil))

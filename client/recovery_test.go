@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivettest"
 )
 
@@ -171,6 +172,7 @@ func TestAnswersOfAnotherClusterAreRefused(t *testing.T) {
 // A recovery may undo a handover. The former owner must then serve the partition again, with a
 // fencing token above that of the lost owner.
 func TestARecoveryThatUndoesAHandover(t *testing.T) {
+	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		survivor := (cluster.Leader() + 1) % 3
 		p := pool(t, open(t, cluster.Config()), client.PoolSettings{Partitions: 4, TTL: time.Minute})

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/store"
 	"trivet/trivettest"
 )
@@ -110,6 +111,7 @@ func TestLargeAnswersBehindASlowWriteDelayNoOther(t *testing.T) {
 
 // One client's full sessions do not use up the room that the cluster has for the answers of all. The last unknown write can still be resolved.
 func TestLargeAnswersOfFullSessionsAreGivenUp(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const sessions = store.MaxAnswerBytes/store.MaxSessionAnswerBytes + 1
 	withLargeValue(t, sessions*fillingWrites, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {

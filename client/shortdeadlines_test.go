@@ -9,12 +9,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivettest"
 )
 
 // If no call has as much time as a node may take, a silent node is still avoided, once calls have
 // waited for it that long together.
 func TestShortDeadlinesLeaveASilentNode(t *testing.T) {
+	longtest.Skip(t)
 	add := func(ctx context.Context, c *client.Client) error { _, err := c.Add(ctx, "n", 1); return err }
 	get := func(ctx context.Context, c *client.Client) error { _, err := c.Get(ctx, "n"); return err }
 	for name, test := range map[string]struct {

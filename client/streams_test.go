@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivettest"
 )
 
@@ -46,6 +47,7 @@ func watchOne(ctx context.Context, t *testing.T, c *client.Client, key, value st
 
 // A thousand watches of different keys need one connection to each node.
 func TestAThousandWatchesOfAClient(t *testing.T) {
+	longtest.Skip(t)
 	c := open(t, client.Config{Endpoints: endpoints(t)})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // with the race detector, on a busy machine
 	defer cancel()

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivettest"
 )
 
@@ -108,6 +109,7 @@ func viewed(t *testing.T, c *client.Client) client.View[user] {
 // The calls of a view survive the same faults as those that they are made of, and each write is
 // applied once.
 func TestViewsSurviveFaults(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		v := viewed(t, cluster.Client())
@@ -150,6 +152,7 @@ func TestViewsSurviveFaults(t *testing.T) {
 // If no node can be reached, or there is no time, the errors say so and name the key. A session
 // that has expired while the process was suspended is replaced.
 func TestViewsWithoutAClusterOrWithoutTime(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		c, g := gated(t, cluster)

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"trivet/internal/longtest"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -44,6 +45,7 @@ type generator struct {
 // Each is first sent while no memory is available, and must not allocate much. If it waited, it is sent
 // again and must succeed.
 func TestRequestsAtTheLimits(t *testing.T) {
+	longtest.Skip(t)
 	withVirtualServer(t, []bool{false}, func(t *testing.T, v *virtualServer) {
 		v.member.commits.Store(true)
 		methods, covered := slices.Sorted(maps.Keys(v.methods)), map[string]bool{}

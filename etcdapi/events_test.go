@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"trivet/internal/longtest"
 )
 
 // event is a change as a watch reports it.
@@ -79,6 +81,7 @@ func (c *changes) between(key string, from, to int64) (events []event) {
 // Each watch receives every event exactly once and in order, including on a shared stream, with fragments, and
 // when its start revision is committed concurrently.
 func TestWatchesGetEveryEvent(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const txns, watches, turns = 1500, 20, 8
 	s, ctx := serve(t, Config{MaxRequestBytes: 12_000}), soon(t)

@@ -19,6 +19,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 
+	"trivet/internal/longtest"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -41,6 +42,7 @@ func TestSimLockOnOneStore(t *testing.T) {
 
 // TestSimLockOnACluster adds real members, delayed peer messages, partitions and elections.
 func TestSimLockOnACluster(t *testing.T) {
+	longtest.Skip(t)
 	forSeeds(t, 1, func(t *testing.T, r *random) { simulateLock(t, r, startFlakyCluster(t, r)...) })
 }
 

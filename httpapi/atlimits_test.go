@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/fair"
+	"trivet/internal/longtest"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -26,6 +27,7 @@ import (
 // Each is first sent while no memory is available. It must then stream its response or wait, but not
 // allocate. If it waited, it is sent again and must succeed within what it reserves.
 func TestRequestsAtTheLimits(t *testing.T) {
+	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		m := newLimitsMember(t)
 		generators := m.generators()

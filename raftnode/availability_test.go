@@ -15,6 +15,7 @@ import (
 
 	"trivet/client"
 	"trivet/httpapi"
+	"trivet/internal/longtest"
 	"trivet/jepsen-lite/service"
 	"trivet/raftnode"
 )
@@ -22,7 +23,7 @@ import (
 // TestAvailability is `make availability` in virtual time, which has no CPU limits or disk space. Seeds
 // alternate between a fault on the leader and on a follower.
 func TestAvailability(t *testing.T) {
-	first, seeds := raftnode.SimSeeds(t, 2)
+	first, seeds := raftnode.SimSeeds(t, longtest.Size(1, 2))
 	for name, fault := range map[string]func(raftnode.Sim, string){
 		"kill":      raftnode.Sim.Kill,
 		"pause":     func(s raftnode.Sim, id string) { s.Disconnect(id) },

@@ -8,6 +8,7 @@ import (
 	"trivet/raftnode/internal/raftstore"
 
 	"github.com/stretchr/testify/require"
+	"trivet/internal/longtest"
 )
 
 // A new cluster begins when all first members have met, not before.
@@ -67,6 +68,7 @@ func TestSimWipedMajorityDoesNotBeginAnew(t *testing.T) {
 
 // The first members can crash at any point of their agreement, and continue from there.
 func TestSimCrashesWhileTheFirstMembersMeet(t *testing.T) {
+	longtest.Skip(t)
 	for seed := range int64(20) {
 		runSim(t, 3, nil, func(s *sim) {
 			for _, id := range s.ids {

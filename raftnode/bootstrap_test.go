@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -190,6 +191,7 @@ func (w *firstModel) fail(format string, args ...any) {
 // none with another one than a majority has. In the end every member has begun, except for those
 // that lost their folders too late.
 func TestFirstMembersAgree(t *testing.T) {
+	longtest.Skip(t)
 	late := 0
 	for seed := range int64(4_000) {
 		w := runFirstMembers(t, seed, false)

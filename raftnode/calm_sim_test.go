@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 // No false alarm: under full load, with every message delayed by up to 100 ms,
@@ -19,6 +21,7 @@ import (
 //
 // `make calm` runs an hour of it (TRIVET_SIM_CALM), `make test` some minutes.
 func TestSimSlowNetworkElectsNobody(t *testing.T) {
+	longtest.Skip(t)
 	last := 5 * time.Minute
 	if env := os.Getenv("TRIVET_SIM_CALM"); env != "" {
 		var err error

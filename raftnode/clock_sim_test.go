@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -87,6 +88,7 @@ func TestSimShortLeaseEndsBesideALongOne(t *testing.T) {
 // whatever happens to leaders, time without one added: never early, never
 // started again.
 func TestSimLeaseEndsOnTime(t *testing.T) {
+	longtest.Skip(t)
 	const ttl = 10 * time.Second
 	for _, c := range []struct {
 		name  string
@@ -194,6 +196,7 @@ func TestSimManyLeasesEndAtOnce(t *testing.T) {
 // While nothing has a deadline, nothing is written; while something has, hardly
 // anything is.
 func TestSimAnIdleClusterIsQuiet(t *testing.T) {
+	longtest.Skip(t)
 	runSim(t, 3, nil, func(s *sim) {
 		n := s.leader()
 		time.Sleep(time.Second) // virtual

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/statecheck"
 	"trivet/trivetpb"
 )
@@ -237,6 +238,7 @@ func TestSimAReplicaWhoseStateDiffersStops(t *testing.T) {
 // Restarts, snapshots sent and taken, changes of leader: no false alarm, and the
 // leader knows how far the others are.
 func TestSimStatesThatAreTheSame(t *testing.T) {
+	longtest.Skip(t)
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 4 << 10 }, func(s *sim) {
 		s.leader()
 		for round := range 6 {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 // diskFaults are ways for a disk to go wrong, and a pattern of what the member says of it.
@@ -39,6 +41,7 @@ func (s *sim) onDisk(id string, f func(*simDisk)) {
 // reads go on at the others all the time, nothing acknowledged is lost or done
 // twice, and with a good disk again the member is back.
 func TestSimDiskFaultsStayTheMembersOwn(t *testing.T) {
+	longtest.Skip(t)
 	for _, fault := range diskFaults {
 		for _, role := range []string{"leader", "follower"} {
 			t.Run(fault.name+"/"+role, func(t *testing.T) {

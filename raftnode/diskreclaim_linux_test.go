@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/internal/sizing"
 	"trivet/raftnode/internal/disk"
 	"trivet/store"
@@ -95,6 +96,7 @@ func (d smallDisk) fillSegment() {
 }
 
 func TestOptionalFilesGiveWayToTheLogAndToSnapshots(t *testing.T) {
+	longtest.Skip(t)
 	for consumer, take64MiB := range map[string]func(smallDisk){
 		"log":      smallDisk.fillSegment,
 		"snapshot": func(d smallDisk) { require.NoError(d.t, d.begin(64).Close()) },
@@ -127,6 +129,7 @@ func TestOptionalFilesStayWhileThereIsSpace(t *testing.T) {
 }
 
 func TestASlowSnapshotGivesWayToTheLog(t *testing.T) {
+	longtest.Skip(t)
 	d := onSmallDisk(t)
 	sink := d.begin(40)
 	d.leave(40)
@@ -145,6 +148,7 @@ func TestASlowSnapshotGivesWayToTheLog(t *testing.T) {
 }
 
 func TestASnapshotThatCompletesLateFreesItsPredecessorForTheLog(t *testing.T) {
+	longtest.Skip(t)
 	d := onSmallDisk(t)
 	previous := d.begin(40)
 	require.NoError(t, previous.Close())
@@ -160,6 +164,7 @@ func TestASnapshotThatCompletesLateFreesItsPredecessorForTheLog(t *testing.T) {
 }
 
 func TestTheLogWaitsForAnEvictedReaderToReleaseItsFile(t *testing.T) {
+	longtest.Skip(t)
 	d := onSmallDisk(t)
 	previous := d.begin(40)
 	require.NoError(t, previous.Close())
@@ -190,6 +195,7 @@ func TestTheLogWaitsForAnEvictedReaderToReleaseItsFile(t *testing.T) {
 }
 
 func TestAMemberIsFullUntilItsFailedSnapshotFits(t *testing.T) {
+	longtest.Skip(t)
 	d := onSmallDiskWith(t, &Sizing{Quota: QuotaFixed})
 	longLog := filepath.Join(d.cfg.DataDir, "raft", "sparse")
 	require.NoError(t, os.WriteFile(longLog, nil, 0o600))
@@ -279,6 +285,7 @@ func TestAViewOfAStagedFileOutlivesClose(t *testing.T) {
 }
 
 func TestASpoolGivesWayOnAFullDisk(t *testing.T) {
+	longtest.Skip(t)
 	for name, c := range map[string]struct {
 		freeMiB, fileMiB, leftMiB int64
 	}{

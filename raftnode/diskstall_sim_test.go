@@ -6,9 +6,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 func TestSimStallOfAllDisksStopsNobody(t *testing.T) {
+	longtest.Skip(t)
 	for _, members := range []int{1, 3, 5} {
 		t.Run(fmt.Sprint(members), func(t *testing.T) {
 			runSim(t, members, nil, func(s *sim) {

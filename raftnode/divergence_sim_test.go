@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/memnet"
 	"trivet/store"
@@ -96,6 +97,7 @@ func TestSimNoCommitBeyondTheMessage(t *testing.T) {
 // What a member's log has of a deposed leader below the end of a snapshot that
 // it was sent, it does not send to others when it comes to lead.
 func TestSimNoStaleEntriesBelowASnapshot(t *testing.T) {
+	longtest.Skip(t)
 	// The snapshot ends before the stale entries do, with them, and after them.
 	for more := range groupcommit.MaxInFlightFar + 3 {
 		t.Run(fmt.Sprint("more=", more), func(t *testing.T) { testNoStaleEntries(t, more) })

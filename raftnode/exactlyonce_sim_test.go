@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/memnet"
 	"trivet/trivetpb"
@@ -43,10 +44,7 @@ func counterIs(t *testing.T, n *Node, key string, want int) {
 // last of its leader: through a node that stays up every write has an answer,
 // and was done once.
 func TestSimExactlyOnceWhateverMessageIsLost(t *testing.T) {
-	step := 1
-	if testing.Short() {
-		step = 17
-	}
+	step := longtest.Size(17, 1)
 	for _, how := range []string{"lost", "last", "the leader dies"} {
 		t.Run(how, func(t *testing.T) {
 			for at, more := 1, true; more; at += step {
@@ -194,6 +192,7 @@ func TestSimRepeatsOfCallers(t *testing.T) {
 // A node whose session ended while it was idle opens another; the write that
 // finds out is none the worse.
 func TestSimIdleNodeOpensAnotherSession(t *testing.T) {
+	longtest.Skip(t)
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[0]
 		simDo(t, f, addOne("n"), time.Second)

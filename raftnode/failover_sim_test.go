@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/memnet"
 	"trivet/trivetpb"
 )
@@ -247,6 +248,7 @@ func TestSimPartitionedLeaderIsNotDead(t *testing.T) {
 // From the first timeout on, a leader that fell silent is replaced without
 // waiting for those of the others, whoever has the longest log.
 func TestSimSilentLeaderIsReplacedSoon(t *testing.T) {
+	longtest.Skip(t)
 	runSim(t, 3, nil, func(s *sim) {
 		rnd := newRandom(1)
 		for range 40 {
@@ -344,6 +346,7 @@ func TestSimNonvotersDoNotStand(t *testing.T) {
 // Killing one leader after the other under load: no write lost or done twice,
 // no old read, and every leader is replaced at once.
 func TestSimManyKills(t *testing.T) {
+	longtest.Skip(t)
 	for _, members := range []int{3, 5} {
 		t.Run(fmt.Sprint("members=", members), func(t *testing.T) {
 			runSim(t, members, nil, func(s *sim) {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/readindex"
 	"trivet/trivetpb"
 )
@@ -351,6 +352,7 @@ func TestSimCloseAnswersEveryCaller(t *testing.T) {
 // A graceful stop of the leader hands leadership to a member that has
 // everything, though another is dead, and fails no write that goes elsewhere.
 func TestSimLeaderHandsOver(t *testing.T) {
+	longtest.Skip(t)
 	for _, dead := range []bool{false, true} {
 		t.Run(fmt.Sprint("dead=", dead), func(t *testing.T) {
 			runSim(t, 5, nil, func(s *sim) {

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/memnet"
 )
 
@@ -95,6 +96,7 @@ func TestSimReplacedEntriesAreGone(t *testing.T) {
 
 // A survivor with stale entries behind its snapshot is recovered from the snapshot.
 func TestSimRecoverLeavesOutAStaleLog(t *testing.T) {
+	longtest.Skip(t)
 	runWithDeposed(t, func(s *sim, old deposed) {
 		end, term := old.logs.SnapshotEnd()
 		for _, id := range s.ids {

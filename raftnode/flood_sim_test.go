@@ -9,12 +9,14 @@ import (
 	"trivet/raftnode/internal/memnet"
 
 	"github.com/stretchr/testify/require"
+	"trivet/internal/longtest"
 )
 
 // A voter that is killed and started again is back at once, whoever floods the
 // ports of all members; so the next one may be killed, and nobody else stands for
 // election.
 func TestSimVotersComeBackDuringAFlood(t *testing.T) {
+	longtest.Skip(t)
 	runSim(t, 3, nil, func(s *sim) {
 		l := s.leader()
 		s.converge()

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/memnet"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
@@ -131,6 +132,7 @@ func (s *sim) awaitVoter(id string, n *Node) {
 // members know them, each by its own word; a wiped member is none of it, before and
 // after.
 func TestSimFoldersComeWithTheirLevel(t *testing.T) {
+	longtest.Skip(t)
 	simVersions(t, 3, 4, func(s *sim, knows func(string, uint64)) {
 		for _, id := range s.first {
 			s.wipe(id)

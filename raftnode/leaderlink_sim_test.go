@@ -12,12 +12,14 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/memnet"
 	"trivet/trivetpb"
 )
 
 // The sender's close waits behind the packets that are lost, so the receiver's end stays open.
 func TestSimLostRequestsDoNotLockAMemberOut(t *testing.T) {
+	longtest.Skip(t)
 	skipUnderTLS(t)
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"trivet/internal/longtest"
 	"trivet/internal/testports"
 	"trivet/trivetpb"
 )
@@ -39,6 +40,7 @@ func openFiles(t *testing.T) []string {
 // either log store, whether the members stop gracefully, at once, or after they
 // failed.
 func TestCloseLeavesNothingBehind(t *testing.T) {
+	longtest.Skip(t)
 	for _, kind := range []string{LogStoreWAL, LogStoreBoltDB} {
 		for _, how := range []string{"gracefully", "at once", "after a failure"} {
 			t.Run(kind+" "+how, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -75,6 +76,7 @@ func (s *sim) awaitLevel(n *Node, level uint64) {
 // next, whoever leads, and is raised then. It never goes back, and a member put
 // back to the older version stops rather than skip what it does not know.
 func TestSimLevelWaitsForAllMembers(t *testing.T) {
+	longtest.Skip(t)
 	simVersions(t, 3, 3, func(s *sim, knows func(string, uint64)) {
 		s.awaitLevel(s.leader(), store.Level)
 		s.requireLevel(store.Level)

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -149,6 +150,7 @@ func requireLoading(t *testing.T, n *Node) {
 }
 
 func TestSimAllMembersLoadARestoreAtOnce(t *testing.T) {
+	longtest.Skip(t)
 	for _, slowest := range []string{"leader", "follower"} {
 		t.Run(slowest, func(t *testing.T) {
 			var last atomic.Pointer[Node]
@@ -200,6 +202,7 @@ var loadFailures = map[string]func(*loadFaults){
 
 // A member that fails after the drop serves nothing, closes, and has everything after a restart.
 func TestSimAFailedLoadIsRepeatedAtTheNextStart(t *testing.T) {
+	longtest.Skip(t)
 	for name, failure := range loadFailures {
 		for _, what := range []string{"install", "restore"} {
 			t.Run(what+"/"+name, func(t *testing.T) {

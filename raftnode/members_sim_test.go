@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/memnet"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/trivetpb"
@@ -63,6 +64,7 @@ func TestSimMembersJoin(t *testing.T) {
 
 // An addition says that it has added the member, although another leader answers it. Its repetition says that nothing was left to change.
 func TestSimAnAdditionIsToldThoughTheLeaderChanges(t *testing.T) {
+	longtest.Skip(t)
 	for name, replace := range map[string]func(*sim, *Node){
 		"it crashes":    func(s *sim, leader *Node) { s.crash(leader.ID()) },
 		"it hands over": func(_ *sim, leader *Node) { _ = leader.TransferLeadership(context.Background(), "") },

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/memnet"
 )
 
@@ -67,6 +68,7 @@ func (s *sim) limitRate(id string, timesWriteRate float64) {
 }
 
 func TestSimMemberThatFallsBehindIsNotReadyUntilItKeepsUp(t *testing.T) {
+	longtest.Skip(t)
 	for _, c := range []struct {
 		replica bool
 		timing  Timing
@@ -117,6 +119,7 @@ func TestSimMemberThatIsBehindIsReadyWhenAQuorumNeedsIt(t *testing.T) {
 }
 
 func TestSimLeaderWhoseLinkCannotCarryTheLoadHandsOver(t *testing.T) {
+	longtest.Skip(t)
 	for _, c := range []struct {
 		voters int
 		timing Timing
@@ -215,6 +218,7 @@ func TestSimLeaderWithAddedLatencyHandsOver(t *testing.T) {
 }
 
 func TestSimLateCommitsAloneDoNotDeposeTheLeader(t *testing.T) {
+	longtest.Skip(t)
 	everyMember := func(f func(s *sim, id string)) func(*sim) {
 		return func(s *sim) {
 			for _, id := range s.ids {

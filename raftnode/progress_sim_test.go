@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/memnet"
 )
 
@@ -47,6 +48,7 @@ func (s *sim) startReceiving(id string, rate int) *Node {
 }
 
 func TestSimFollowerVotesWhileItReceivesASnapshot(t *testing.T) {
+	longtest.Skip(t)
 	for name, lose := range map[string]func(*sim, string){
 		"isolated":  func(s *sim, id string) { s.isolate(id) },
 		"frozen":    func(s *sim, id string) { s.net.Freeze(id, true) },
@@ -104,6 +106,7 @@ func TestSimMemberThatKeepsMovingIsNotLockedOut(t *testing.T) {
 }
 
 func TestSimSlowSnapshotIsNeverCut(t *testing.T) {
+	longtest.Skip(t)
 	runWithSnapshotNeeded(t, func(s *sim, behind string, _ func()) {
 		s.net.Mu.Lock()
 		s.net.Window = 1 << 20
@@ -148,6 +151,7 @@ func TestSimSlowForwardIsNeverCut(t *testing.T) {
 }
 
 func TestSimSlowEntryIsNeverCut(t *testing.T) {
+	longtest.Skip(t)
 	withAndWithoutTLS(t, func(s *sim) {
 		s.converge()
 		time.Sleep(3 * time.Second) // virtual
@@ -242,6 +246,7 @@ func TestSimFollowerCatchesUpWithOneSnapshot(t *testing.T) {
 }
 
 func TestSimLogKeptForAFollowerIsBounded(t *testing.T) {
+	longtest.Skip(t)
 	for name, c := range map[string]struct {
 		fault func(*sim, string)
 		most  int64

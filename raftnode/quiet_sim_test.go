@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/memnet"
 	"trivet/raftnode/internal/raftconf"
 )
@@ -24,6 +25,7 @@ import (
 
 // Random steps on a cluster with few writes, over each kind of disk in turn. Over files, every other run ends with a recovery of each member.
 func TestSimQuietNemesis(t *testing.T) {
+	longtest.Skip(t)
 	first, seeds := simSeeds(t, 6)
 	for seed := first; seed < first+seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+	"trivet/internal/longtest"
 )
 
 func recoverAlone(t *testing.T, dir string) (Recovery, error) {
@@ -216,6 +217,7 @@ func TestRecoverWithoutTheNewestLogFile(t *testing.T) {
 // The newest snapshot ends in the file that is lost, so the older file looks like a log that the snapshot has replaced. If a recovery deleted
 // that log before it is confirmed, the member would start again, and count in its old cluster without what it had acknowledged.
 func TestADeclinedRecoveryKeepsAllLogFiles(t *testing.T) {
+	longtest.Skip(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	n, err := openAlone(t, dir, nil)
 	require.NoError(t, err)

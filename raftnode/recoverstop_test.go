@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -68,6 +69,7 @@ func TestAPanicInApplyNamesItsEntry(t *testing.T) {
 }
 
 func TestRecoverStopsBeforeAnEntryOnlyOnRequest(t *testing.T) {
+	longtest.Skip(t)
 	for _, c := range []struct{ boltDB, snapshot bool }{{false, false}, {false, true}, {true, true}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			dir, poison := poisonedDir(t, c.boltDB, c.snapshot)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/memnet"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
@@ -20,6 +21,7 @@ import (
 // Every leader can tell a member that was removed before from an id that never existed, for as long
 // as answers are remembered.
 func TestSimRemovalOfNobody(t *testing.T) {
+	longtest.Skip(t)
 	runSim(t, 4, nil, func(s *sim) {
 		for s.leader().store.Level() < levelRemovals {
 			time.Sleep(levelEvery) // virtual

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 // Replacements in clusters with a past.
@@ -64,6 +66,7 @@ func (s *securedSim) replaceHalfway(id string) *Node {
 }
 
 func TestSimAReplacementIgnoresEarlierConfigurations(t *testing.T) {
+	longtest.Skip(t)
 	for _, id := range []string{"n1", "n4"} {
 		for _, secured := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/secured=%v", id, secured), func(t *testing.T) {
@@ -141,6 +144,7 @@ func TestSimAllMembersAreReplacedInTurn(t *testing.T) {
 
 // While n3 is down, its peers are replaced any number of times. It then forms a quorum with the newest.
 func TestSimAnyQuorumElectsALeader(t *testing.T) {
+	longtest.Skip(t)
 	for replacements := 1; replacements <= 5; replacements++ {
 		t.Run(fmt.Sprint(replacements), func(t *testing.T) {
 			runSecuredSim(t, 3, 1, true, nil, func(s *securedSim) {

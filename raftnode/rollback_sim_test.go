@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -115,6 +116,7 @@ func TestSimAnOlderCopyIsRefusedAfterItHasOvertakenItsWitness(t *testing.T) {
 
 // The leader is intact, but was elected with the vote of an older copy that it could not recognize.
 func TestSimASnapshotOfAnotherHistoryDoesNotOverwriteCommittedEntries(t *testing.T) {
+	longtest.Skip(t)
 	small := func(c *Config) { c.SnapshotBytes, c.onApplied = 4<<10, nil }
 	runSim(t, 3, small, func(s *sim) {
 		s.makeLead(s.node("n1"))

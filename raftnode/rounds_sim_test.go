@@ -11,10 +11,13 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 // Reads are linearizable under faults when members are far enough apart for their rounds to overlap.
 func TestSimOverlappingRoundsAreLinearizable(t *testing.T) {
+	longtest.Skip(t)
 	first, seeds := simSeeds(t, 2) // three voters and five
 	for seed := first; seed < first+seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
 )
@@ -37,7 +38,7 @@ func TestSimSearch(t *testing.T) {
 		p := drawPlan(seed)
 		t.Run(p.name(), func(t *testing.T) { runSearch(t, p) })
 	}
-	first, seeds := simSeeds(t, 64)
+	first, seeds := simSeeds(t, longtest.Size(4, 64))
 	more := func(i int) bool { return i < seeds }
 	if env := os.Getenv("TRIVET_SIM_DURATION"); env != "" {
 		d, err := time.ParseDuration(env)

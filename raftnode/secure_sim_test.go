@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/certs"
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/memnet"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
@@ -372,6 +373,7 @@ func TestSimMembersComeBackAfterAYear(t *testing.T) {
 
 // A member that was away gets a snapshot under TLS.
 func TestSimSnapshotUnderTLS(t *testing.T) {
+	longtest.Skip(t)
 	runSecuredSim(t, 3, 0, true, func(c *Config) { c.SnapshotBytes = 4 << 10 }, func(s *securedSim) {
 		s.converge()
 		away := s.followers()[0].ID()
@@ -476,6 +478,7 @@ func (c *earlierConn) Read(b []byte) (int, error) {
 // A running cluster is closed member by member, with members of an earlier version beside: no write fails, and
 // at its end nobody is talked to without TLS.
 func TestSimClusterIsClosedMemberByMember(t *testing.T) {
+	longtest.Skip(t)
 	var mu sync.Mutex
 	earlier := map[string]bool{"n1": true, "n2": true, "n3": true}
 	level := uint64(raftconf.LevelKeys - 1)

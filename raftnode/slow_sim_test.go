@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/capacity"
 )
 
@@ -134,6 +135,7 @@ func TestSimSlownessThatFollowsTheLeaderMovesItRarely(t *testing.T) {
 }
 
 func TestSimNoMemberIsSlowWithoutAHealthyContrast(t *testing.T) {
+	longtest.Skip(t)
 	for name, begin := range map[string]func(*sim, *random){
 		"all disks slow": func(s *sim, _ *random) {
 			for i, id := range s.ids {
@@ -218,6 +220,7 @@ func TestSimOverloadedVotersElectALeader(t *testing.T) {
 }
 
 func TestSimSlowMemberAndFullMemberDoNotBothDropOut(t *testing.T) {
+	longtest.Skip(t)
 	// With these delays, both members reach their verdicts at about the same time.
 	for phase := 4 * time.Second; phase <= 5*time.Second; phase += capacity.Interval / 2 {
 		var used simDisks

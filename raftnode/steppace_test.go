@@ -8,11 +8,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/store"
 	"trivet/trivetpb"
 )
 
 func TestSimIndexBuildYieldsOnlyToOtherWrites(t *testing.T) {
+	longtest.Skip(t)
 	runSim(t, 3, nil, func(s *sim) {
 		const keys = 30_000
 		n := s.leader()

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/memnet"
 	"trivet/trivetpb"
@@ -83,6 +84,7 @@ func TestSimAStuckLeaderGivesWay(t *testing.T) {
 }
 
 func TestSimAStuckLeaderGivesWayThoughAVoterIsBehind(t *testing.T) {
+	longtest.Skip(t)
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
 		leader, current, behind := s.leader(), s.followers()[0], s.followers()[1]
 		leader.health.HandedOver()
@@ -96,6 +98,7 @@ func TestSimAStuckLeaderGivesWayThoughAVoterIsBehind(t *testing.T) {
 }
 
 func TestSimASharedStallCausesNoElection(t *testing.T) {
+	longtest.Skip(t)
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
 		leader, term := s.leader(), s.leader().Term()
 		for _, n := range s.followers() {
@@ -109,6 +112,7 @@ func TestSimASharedStallCausesNoElection(t *testing.T) {
 }
 
 func TestSimAStuckFollowerCausesNoElection(t *testing.T) {
+	longtest.Skip(t)
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
 		leader, term := s.leader(), s.leader().Term()
 		stall(s.followers()[0], 10*time.Second)

@@ -6,12 +6,15 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 // Stuck leaders whose peers are not all available.
 
 // It cannot give way, but must not look healthy while it completes no write.
 func TestSimAStuckLeaderIsUnreadyWhileAVoterIsDown(t *testing.T) {
+	longtest.Skip(t)
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
 		leader := s.leader()
 		s.crash(s.followers()[0].ID())
@@ -25,6 +28,7 @@ func TestSimAStuckLeaderIsUnreadyWhileAVoterIsDown(t *testing.T) {
 
 // A voter's absence is no evidence that the entry is slow for all.
 func TestSimAStuckLeaderGivesWayOnceAVoterReturns(t *testing.T) {
+	longtest.Skip(t)
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
 		leader, stays, away := s.leader(), s.followers()[0], s.followers()[1].ID()
 		s.crash(away)
@@ -39,6 +43,7 @@ func TestSimAStuckLeaderGivesWayOnceAVoterReturns(t *testing.T) {
 }
 
 func TestSimAStuckMemberStaysAsideAfterAVoterRestarts(t *testing.T) {
+	longtest.Skip(t)
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
 		stuck, via := s.leader(), s.followers()[0]
 		stall(stuck, 55*time.Second)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 // growAndWipe adds voters until they are a quorum, wipes all initial members, and returns the cluster ID.
@@ -25,6 +27,7 @@ func (s *sim) growAndWipe() string {
 }
 
 func TestSimWipedInitialMembersDoNotBootstrapAgain(t *testing.T) {
+	longtest.Skip(t)
 	for name, c := range map[string]struct {
 		initial, restarted int
 		join               bool
@@ -57,6 +60,7 @@ func TestSimWipedInitialMembersDoNotBootstrapAgain(t *testing.T) {
 }
 
 func TestSimTwinsReportEachOther(t *testing.T) {
+	longtest.Skip(t)
 	for name, change := range map[string]func(*Config){"plain": func(*Config) {}, "TLS": newTestCerts(t).forAll(nil)} {
 		t.Run(name, func(t *testing.T) {
 			runSimWith(t, 1, 2, change, func(s *sim) {

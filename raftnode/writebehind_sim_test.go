@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+	"trivet/internal/longtest"
 )
 
 // slow gives every sync, and every way over the network, its time.
@@ -220,6 +221,7 @@ func TestSimEntriesOfADeposedLeader(t *testing.T) {
 // Connections break all the time, before or after what goes over them has arrived,
 // under load: nothing is lost or done twice, and the logs stay the same.
 func TestSimEntriesAreLostOnTheirWay(t *testing.T) {
+	longtest.Skip(t)
 	first, seeds := simSeeds(t, 4)
 	for seed := first; seed < first+seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -56,6 +57,7 @@ func TestOnlyReadersThatPinTooMuchAreEvicted(t *testing.T) {
 }
 
 func TestTablesOverALoweredLimitSurviveASnapshot(t *testing.T) {
+	longtest.Skip(t)
 	s := New()
 	grant := &trivetpb.Command{Command: &trivetpb.Command_LeaseGrant{LeaseGrant: &trivetpb.LeaseGrant{TtlMs: 60_000}}}
 	apply(t, s, settingsEntry(&trivetpb.Settings{Level: LevelCapacity}))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -40,6 +41,7 @@ func addBacklog(t testing.TB, s *Store, entries int) {
 }
 
 func TestCommandsSeeExactlyTheKeysThatAreNotOverdue(t *testing.T) {
+	longtest.Skip(t)
 	for seed := range uint64(4) {
 		r, s := rand.New(rand.NewPCG(seed, 0)), storeAt(t, LevelDated)
 		addBacklog(t, s, 20)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -246,6 +247,7 @@ func TestAStrictIndexIsPartOfLevel9(t *testing.T) {
 
 // The first step of a build ends among the fillers, so it covers the keys up to a/4.
 func TestAStrictIndexMatchesTheModel(t *testing.T) {
+	longtest.Skip(t)
 	const absent, building, ready, failed = -1, trivetpb.SnapshotIndex_BUILDING, trivetpb.SnapshotIndex_READY, trivetpb.SnapshotIndex_FAILED
 	r, s := rand.New(rand.NewPCG(11, 12)), storeAt(t, Level)
 	for i := range buildStepKeys + 1 {

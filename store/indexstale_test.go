@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -29,6 +30,7 @@ func finishBackground(t testing.TB, s *Store) {
 }
 
 func TestLargeDeletesLeaveTheirIndexUpkeep(t *testing.T) {
+	longtest.Skip(t)
 	const documents, tags = 9000, 64 // more entries than a range delete could remove below LevelMeter
 	s, lease := taggedStore(t, documents, tags)
 	file := snapshotOf(t, s)
@@ -49,6 +51,7 @@ func TestLargeDeletesLeaveTheirIndexUpkeep(t *testing.T) {
 
 // A store that leaves every deleted document stale must be indistinguishable from one that leaves none.
 func TestStaleEntriesAreInvisible(t *testing.T) {
+	longtest.Skip(t)
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { compareWithEager(t, rand.New(rand.NewPCG(seed, 95))) })
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -167,6 +168,7 @@ func TestATxnThatFailsTakesItsLeasesBack(t *testing.T) {
 }
 
 func TestALeaseHoldsSoManyKeys(t *testing.T) {
+	longtest.Skip(t)
 	s := New()
 	lease, other := fine(t, s, 0, grant(5000)).GetLease().Lease, fine(t, s, 0, grant(5000)).GetLease().Lease
 	e := &trivetpb.Entry{}
@@ -209,6 +211,7 @@ func TestALeaseHoldsSoManyKeys(t *testing.T) {
 }
 
 func TestThereAreSoManyLeases(t *testing.T) {
+	longtest.Skip(t)
 	s := New()
 	fine(t, s, 0, acquire("held", "", 1000, 0), acquire("held", "next", 1000, 1000))
 	var last uint64

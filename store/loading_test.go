@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -122,6 +123,7 @@ type slowReader struct {
 func (r *slowReader) Evict() { r.evicted = true }
 
 func TestReplacingALargeStateHoldsOneState(t *testing.T) {
+	longtest.Skip(t)
 	noise := rand.NewChaCha8([32]byte{})
 	for kind, fill := range map[string]func(*Store){
 		"incompressible": func(s *Store) {
@@ -348,6 +350,7 @@ func fieldValues(m protoreflect.Message, visit func(protoreflect.Message, protor
 
 // The files have the checksum, record count and state hash of their altered content, so that the deeper checks decide.
 func TestWhatIsVerifiedLoads(t *testing.T) {
+	longtest.Skip(t)
 	stale, _ := taggedStore(t, 6, 2)
 	stale.eagerWork = 0
 	do(t, stale, deleteRangeOp(documentKey(0), documentKey(3)), ttlPut("ttl", "", 1000))

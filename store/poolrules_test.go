@@ -11,13 +11,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
 // TestPoolsKeepTheirRules runs random histories on two stores, with instances that join, drain, die
 // and are suspended. One of the stores is sometimes restored from a snapshot of the other.
 func TestPoolsKeepTheirRules(t *testing.T) {
-	seeds := uint64(40)
+	seeds := longtest.Size[uint64](4, 40)
 	if n, err := strconv.ParseUint(os.Getenv("TRIVET_POOL_SEEDS"), 10, 64); err == nil {
 		seeds = n
 	}

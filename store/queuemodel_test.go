@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -361,6 +362,7 @@ func (m *queueModel) requireEqual() {
 }
 
 func TestGroupsAndAttemptsMatchTheModel(t *testing.T) {
+	longtest.Skip(t)
 	for seed := range uint64(6) {
 		m := &queueModel{Rand: rand.New(rand.NewPCG(seed, 8)), t: t, s: storeAt(t, LevelGroups)}
 		setQuota(t, m.s, 0) // for its short history

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/internal/sizing"
 	"trivet/trivetpb"
 )
@@ -120,6 +121,7 @@ func liveHeapBytes() float64 {
 
 // The heap of jobs is compared with their charge at the enqueue, because attempts are never refused.
 func TestHeapStaysWithinTheCharge(t *testing.T) {
+	longtest.Skip(t)
 	const bound = 1.15
 	for _, k := range itemKinds() {
 		// The sizes are just beyond a record, a size class and a page.

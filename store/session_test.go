@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -90,6 +91,7 @@ func manyPuts(n int) (ops []*trivetpb.Op) {
 // TestWhatIsRefusedForNowIsNotRemembered, because it may succeed when it is tried again.
 // Only short answers are kept as text. That changes neither what they count nor what a repeat gets, also in a page that is full of them.
 func TestAnswersAroundTheLongestText(t *testing.T) {
+	longtest.Skip(t)
 	s := New()
 	session := opened(t, s, 60_000, false)
 	var first []*trivetpb.Result

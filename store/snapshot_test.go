@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -81,6 +82,7 @@ func testRoundTrip(t *testing.T, s *Store) {
 // TestEveryBrokenSnapshotIsRefused: every truncation, every flipped bit, and additional bytes at
 // the end.
 func TestEveryBrokenSnapshotIsRefused(t *testing.T) {
+	longtest.Skip(t)
 	file := snapshotOf(t, fullStore(t)).Bytes()
 	s := New()
 	do(t, s, putOp("a", "untouched"))

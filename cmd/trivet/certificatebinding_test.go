@@ -19,9 +19,11 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/internal/certs"
+	"trivet/internal/longtest"
 )
 
 func TestBoundCertificatesAuthenticateOnBothPorts(t *testing.T) {
+	longtest.Skip(t)
 	s, ctx := newClosedSite(t), t.Context()
 	etcdURL := "https://" + s.api(2)
 	s.serve(1, "--client-ca certs/n1/ca.crt --etcd "+s.api(2))

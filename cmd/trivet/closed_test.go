@@ -25,6 +25,7 @@ import (
 	"trivet/cmd/trivet/internal/admincmd"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/internal/certs"
+	"trivet/internal/longtest"
 	"trivet/internal/testports"
 )
 
@@ -104,6 +105,7 @@ func (s *closedSite) age(folder, signer string) {
 
 // A voter renews its certificate itself. A replica needs a voter for that, which may come back after it.
 func TestMembersStartWithCertificatesThatEnded(t *testing.T) {
+	longtest.Skip(t)
 	s := newClosedSite(t)
 	voter := s.serve(1, "")
 	s.must("put k v")
@@ -175,6 +177,7 @@ func TestWhatAJoinTokenTrusts(t *testing.T) {
 }
 
 func TestCallersShowCertificates(t *testing.T) {
+	longtest.Skip(t)
 	s := newClosedSite(t)
 	const shown = " --client-cert own/x/member.crt --client-key own/x/member.key"
 	first := s.serve(1, "--client-ca own/x/ca.crt")

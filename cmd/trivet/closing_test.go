@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/store"
 )
 
@@ -27,6 +28,7 @@ import (
 // members under load: no request fails, none is done twice or lost, and then strangers are refused. With
 // BINARY_OLD the members first run that program, and are upgraded to BINARY_NEW under load before.
 func TestClosingAClusterThatRuns(t *testing.T) {
+	longtest.Skip(t)
 	for _, order := range []string{"leader-last", "leader-first"} {
 		t.Run(order, func(t *testing.T) {
 			c := newTestCluster(t)

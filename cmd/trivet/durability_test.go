@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"strconv"
 	"sync"
 	"syscall"
@@ -120,6 +121,9 @@ func TestNoAcknowledgedWriteIsLost(t *testing.T) {
 	_, err = dev.ended()
 	require.NoError(t, err)
 	for _, id := range survivors {
+		if runtime.GOOS != "linux" { // only Linux ends them with their parent
+			_ = syscall.Kill(dev.nodePID(t, id), syscall.SIGKILL)
+		}
 		require.NoError(t, awaitGone(dev.nodePID(t, id)))
 	}
 	dev = startDev()

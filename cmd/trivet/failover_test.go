@@ -10,11 +10,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 // A leader that is told to stop fails no request, neither of those sent to it
 // nor of those sent elsewhere, as long as callers leave when they are told to.
 func TestStopOfTheLeaderFailsNoRequest(t *testing.T) {
+	longtest.Skip(t)
 	c := startTestCluster(t)
 	for range 2 {
 		r := c.run("term")

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 )
 
 // smallDisk gives a node a data folder on a file system of its own, of a size as
@@ -81,6 +82,7 @@ func (c *testCluster) wasFull(t *testing.T, i int) {
 // The leader's disk is full: it says so and ends, the others go on, and lose
 // nothing that was acknowledged. With space and another start it is back.
 func TestFullDiskOfTheLeader(t *testing.T) {
+	longtest.Skip(t)
 	for _, kind := range []struct{ store, size string }{{"wal", "65m"}, {"boltdb", "4m"}} {
 		t.Run(kind.store, func(t *testing.T) {
 			c := newTestCluster(t, "--log-store", kind.store)
@@ -130,6 +132,7 @@ func TestFullDiskOfTheLeader(t *testing.T) {
 // lost. With space and another start of those that ended, the cluster takes
 // writes again.
 func TestFullDisksOfAll(t *testing.T) {
+	longtest.Skip(t)
 	c := newTestCluster(t, "--log-store", "boltdb")
 	var resize [3]func(string)
 	for i := range resize {

@@ -3,14 +3,18 @@ package main
 import (
 	"fmt"
 	"maps"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 // page is a page of the documentation. Its text has things happen between the examples: those are
@@ -125,16 +129,27 @@ func TestPages(t *testing.T) {
 		}
 	}
 	requireAllPages(t)
+	if runtime.GOOS != "linux" {
+		t.Skip("the examples need Linux, with GNU tools and Bash 4")
+	}
+	l, err := net.Listen("tcp", "127.0.0.2:0")
+	if err != nil {
+		t.Skipf("the examples need Linux's loopback addresses: %v", err)
+	}
+	l.Close()
 	serviceb := buildServiceb(t)
 	for _, p := range pages {
 		if p.afterREADME {
 			continue
 		}
 		t.Run(p.file, func(t *testing.T) {
+			if p.file != "README.md" {
+				longtest.Skip(t)
+			}
 			t.Parallel()
 			s := openPageShell(t, serviceb)
 			p.run(t, s)
-			if p.file == "README.md" {
+			if p.file == "README.md" && !testing.Short() {
 				for _, next := range pagesAfterREADME(t) {
 					next.run(t, s)
 				}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/internal/testports"
 	"trivet/trivettest"
 )
@@ -18,6 +19,7 @@ import (
 // An instance that has joined by itself is out as soon as the one who runs it sees it die: no ttl
 // passes.
 func TestDeadInstanceThatJoinedByItselfIsRemoved(t *testing.T) {
+	longtest.Skip(t)
 	dir, port, binary := t.TempDir(), testports.Block(t), buildServiceb(t)
 	cluster := trivettest.Start(t)
 	pool := cluster.Client().Pool("b")

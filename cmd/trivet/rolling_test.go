@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 )
 
 // TestRollingRestart restarts all members, one after the other, under load, and
@@ -26,6 +27,7 @@ import (
 // from one program to another in the first of them. ORDER says who comes when:
 // leader-first, leader-last or, by default, n1, n2, n3.
 func TestRollingRestart(t *testing.T) {
+	longtest.Skip(t)
 	rounds, err := strconv.Atoi(cmp.Or(os.Getenv("ROUNDS"), "1"))
 	require.NoError(t, err, "ROUNDS")
 	order := os.Getenv("ORDER")

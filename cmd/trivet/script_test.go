@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -38,6 +39,9 @@ func TestMain(m *testing.M) {
 // unless it is broken.
 const deadline = 30 * time.Second
 
+// shortScripts also run under -short.
+var shortScripts = []string{"doctor", "documents", "get_put", "index", "quota", "snapshot", "txn"}
+
 // TestScripts runs testdata/script: what users type, and what they see. The
 // scripts share one cluster of three processes, whose URLs they find in
 // TRIVET_ENDPOINTS and N1 to N3; each keeps to keys of its own. Those about
@@ -63,6 +67,9 @@ func TestScripts(t *testing.T) {
 			RequireUniqueNames:  true,
 			Cmds:                scriptCommands,
 			Setup: func(env *testscript.Env) error {
+				if testing.Short() && !slices.Contains(shortScripts, strings.TrimPrefix(filepath.Base(env.WorkDir), "script-")) {
+					env.T().Skip("long; make test-long runs it")
+				}
 				env.Setenv("TRIVET_ENDPOINTS", strings.Join(urls, ","))
 				env.Setenv("TRIVET_TIMEOUT", deadline.String())
 				for i, url := range urls {

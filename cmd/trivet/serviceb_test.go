@@ -9,11 +9,13 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/internal/testports"
 )
 
@@ -22,6 +24,7 @@ import (
 // one instance takes the other sees; a leader that is killed, and an instance
 // that is killed and replaced, change nothing of it.
 func TestInstancesShareTheirState(t *testing.T) {
+	longtest.Skip(t)
 	dir, ports, binary := t.TempDir(), testports.Block(t), buildServiceb(t)
 
 	dev := startProcess(t, dir, os.Environ(), "dev", "--api-port", strconv.Itoa(ports), "--peer-port", strconv.Itoa(ports+10))
@@ -72,10 +75,18 @@ func TestInstancesShareTheirState(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// buildServiceb builds the example service, and returns the file of the program.
+// buildServiceb returns the binary of the example service.
 func buildServiceb(t *testing.T) string {
-	binary := filepath.Join(t.TempDir(), "serviceb")
-	out, err := exec.Command("go", "build", "-o", binary, "trivet/examples/serviceb").CombinedOutput()
-	require.NoError(t, err, string(out))
+	binary, err := buildServicebOnce()
+	require.NoError(t, err)
 	return binary
 }
+
+// buildServicebOnce builds below the directory that TestMain puts first in PATH, and later removes.
+var buildServicebOnce = sync.OnceValues(func() (string, error) {
+	binary := filepath.Join(filepath.SplitList(os.Getenv("PATH"))[0], "examples", "serviceb")
+	if out, err := exec.Command("go", "build", "-o", binary, "trivet/examples/serviceb").CombinedOutput(); err != nil {
+		return "", fmt.Errorf("%w: %s", err, out)
+	}
+	return binary, nil
+})

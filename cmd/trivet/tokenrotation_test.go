@@ -6,9 +6,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 func TestRunningCommandsReloadTheirToken(t *testing.T) {
+	longtest.Skip(t)
 	s := newClosedSite(t)
 	s.serve(1, "")
 	s.must("pool create carts --ttl 3s")

@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,7 +27,7 @@ func guarantees(t *testing.T, page string) (rows [][]string) {
 }
 
 func TestEveryGuaranteeNamesItsTests(t *testing.T) {
-	tests, err := exec.Command("git", "-C", "../..", "grep", "-h", "^func Test", "--", "*_test.go").Output()
+	tests, err := exec.Command("git", "-C", "../..", "grep", "-h", "-A1", "^func Test", "--", "*_test.go").Output()
 	require.NoError(t, err)
 	mutants, err := os.ReadFile("../../tools/scripts/mutants")
 	require.NoError(t, err)
@@ -39,6 +40,9 @@ func TestEveryGuaranteeNamesItsTests(t *testing.T) {
 		for _, name := range names {
 			require.True(t, strings.Contains(string(tests), "func "+name+"("), "there is no %s", name)
 		}
+		require.True(t, slices.ContainsFunc(names, func(name string) bool {
+			return !strings.Contains(string(tests), "func "+name+"(t *testing.T) {\n\tlongtest.Skip(t)")
+		}), "make test skips every test of%s", row[0])
 		if name := strings.Trim(row[2], " `"); name != "" {
 			require.True(t, strings.Contains(string(mutants), `"`+name+" "), "there is no mutant %s", name)
 		}

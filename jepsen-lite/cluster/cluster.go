@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -50,9 +49,6 @@ type Config struct {
 	// OnDeath, if set, is called when a member exits unexpectedly. It must not call the cluster.
 	OnDeath func(error)
 }
-
-// Ports is how many ports a cluster has.
-const Ports = 30
 
 // Cluster is a set of members. Its methods are safe for concurrent use.
 type Cluster struct {
@@ -287,24 +283,6 @@ func CanRoot(dir string, volumes bool) error {
 }
 
 func loopback(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
-
-// FreeBlock returns the first block of ports, from first on and below end, that
-// nobody uses.
-func FreeBlock(first, end int) (int, error) {
-	for base := first; base+Ports <= end; base += Ports {
-		free := true
-		for p := base; p < base+Ports && free; p++ {
-			l, err := net.Listen("tcp", loopback(p))
-			if free = err == nil; free {
-				l.Close()
-			}
-		}
-		if free {
-			return base, nil
-		}
-	}
-	return 0, fmt.Errorf("no %d free ports in a row from %d to %d", Ports, first, end)
-}
 
 // Nodes returns the members.
 func (c *Cluster) Nodes() []api.Node {

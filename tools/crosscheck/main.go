@@ -16,15 +16,16 @@ func main() {
 	}
 	failed := false
 	for _, target := range []struct{ os, arch, pkg string }{
-		{"darwin", "arm64", "trivet/cmd/trivet"},
+		{"darwin", "arm64", "trivet/..."},
 		{"windows", "amd64", "trivet/trivettest"},
 		{"linux", "arm", "trivet/client"},
 	} {
 		fmt.Printf("%s on %s/%s\n", target.pkg, target.os, target.arch)
 		loaded, err := packages.Load(&packages.Config{
-			Mode: packages.LoadAllSyntax,
-			Dir:  os.Args[1],
-			Env:  append(os.Environ(), "CGO_ENABLED=0", "GOOS="+target.os, "GOARCH="+target.arch),
+			Mode:  packages.LoadAllSyntax,
+			Tests: target.os == "darwin", // make test must work there
+			Dir:   os.Args[1],
+			Env:   append(os.Environ(), "CGO_ENABLED=0", "GOOS="+target.os, "GOARCH="+target.arch),
 		}, target.pkg)
 		if err != nil {
 			log.Fatal(err)

@@ -14,6 +14,8 @@ import (
 	"github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/types"
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 // powerFiles is real files that can lose power. What is left then is what was
@@ -155,7 +157,7 @@ func (d *powerFiles) lose(t *testing.T, rng *rand.Rand) {
 // batch that it took, and of the last one all or nothing, and none of it looks
 // like damage.
 func TestWALPowerLoss(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range longtest.Size[uint64](2, 12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			dir := t.TempDir()

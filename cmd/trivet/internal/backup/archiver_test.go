@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 )
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
@@ -343,6 +344,7 @@ func TestTwoArchivers(t *testing.T) {
 
 // Old objects expire once a verified snapshot supersedes them.
 func TestOldBackupsExpire(t *testing.T) {
+	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWork(t)
 		w.cfg.Keep, w.cfg.Every = 3*24*time.Hour, time.Minute

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -15,6 +16,7 @@ import (
 // Whatever the leader's clock did for a while, a restore to a time yields the state of that time or offers choices
 // that enclose it.
 func TestAWrongClockNeverYieldsAnotherState(t *testing.T) {
+	longtest.Skip(t)
 	const year = 365 * 24 * time.Hour
 	for _, offset := range []time.Duration{0, 2 * time.Hour, -2 * time.Hour, year, -20 * year} {
 		for _, wrong := range []int{1, 7, 25} { // entries; a segment has ten

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 const day = 24 * time.Hour
@@ -38,6 +40,7 @@ func (w *work) requireCurrent() {
 }
 
 func TestAFullTargetRecovers(t *testing.T) {
+	longtest.Skip(t)
 	scenario(t, "when restarted with a shorter retention", func(t *testing.T, w *work) {
 		w.sevenSnapshots(30 * day)
 		require.NoError(t, w.stop())

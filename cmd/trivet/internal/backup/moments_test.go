@@ -16,6 +16,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/backup/target"
+	"trivet/internal/longtest"
 	"trivet/store"
 	"trivet/trivetpb"
 	"trivet/trivettest"
@@ -64,6 +65,7 @@ func scribble(ctx context.Context, c *client.Client, seed uint64) {
 
 // Restores match GET /v1/snapshot byte for byte, under load and across a leader change, a restart and a restore.
 func TestAnyMomentComesBack(t *testing.T) {
+	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := trivettest.Start(t, trivettest.InMemory(), trivettest.History(500))
 		to, err := target.Open(t.TempDir(), target.Options{})
