@@ -48,5 +48,8 @@ func (c *cluster) transferTo(id string) {
 	}
 }
 
-// kill kills a member. The next test that shares the cluster starts it again.
-func (c *cluster) kill(n int) { c.Members()[n-1].Kill() }
+// kill kills a member, and starts it again when the test is over.
+func (c *cluster) kill(n int) {
+	c.Members()[n-1].Kill()
+	c.t.Cleanup(func() { serve(c.t, c.Cluster) })
+}

@@ -75,7 +75,7 @@ func start(t *testing.T) *cluster {
 
 // serve starts the members that are down, and waits until all are ready.
 func serve(t *testing.T, members *harness.Cluster) *cluster {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute) // also used in cleanups
 	defer cancel()
 	require.NoError(t, members.StartAll(ctx))
 	for _, m := range members.Members() {
