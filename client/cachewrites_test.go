@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivettest"
 )
 
@@ -145,6 +146,7 @@ func resolved(t *testing.T, cluster *trivettest.Cluster, c *client.Client, write
 
 // In virtual time too, a cache that cannot be confirmed is not read beyond its maximum age.
 func TestACacheIsNotReadBeyondItsMaxAge(t *testing.T) {
+	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		c, ctx := open(t, cluster.Config()), t.Context()
 		k, err := c.Cache(ctx, client.Prefix("k/"), client.WithMaxAge(time.Second))

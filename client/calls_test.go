@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/internal/testports"
 )
 
@@ -316,6 +317,7 @@ func TestFreshness(t *testing.T) {
 }
 
 func TestTooLargeValuesAndAnswers(t *testing.T) {
+	longtest.Skip(t)
 	urls, ctx := endpoints(t), within(t)
 	c := open(t, client.Config{Endpoints: urls})
 	_, err := c.Put(ctx, "large", bytes.Repeat([]byte("x"), 1<<20))

@@ -78,6 +78,7 @@ func TestCloseWithinACall(t *testing.T) {
 
 // Updating a document does not change when its lease ends.
 func TestAnUpdateKeepsTheLeaseOfADocument(t *testing.T) {
+	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		c, ctx := cluster.Client(), t.Context()
 		view := client.JSON[int](c, "n/")

@@ -223,6 +223,7 @@ func TestWatchesLeaveAMemberThatIsCutOff(t *testing.T) {
 // If every member is cut off from the others, a watch stays at its node, and gets the changes that
 // come afterwards.
 func TestAWatchStaysAtItsNodeIfThereIsNoLeader(t *testing.T) {
+	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		seen := make(chan client.WatchFrame, 10)
 		go func() {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 )
 
 const leaseBody = `{"lease":7,"ttl":"10s","remaining":"10s"}`
@@ -76,6 +77,7 @@ func TestALeaseMayBeLostOneTTLAfterItsLastRenewalWasSent(t *testing.T) {
 // A lease of years is renewed every hour, and given up a thousandth of its ttl before the end: two
 // clocks may be that far apart.
 func TestALeaseOfYears(t *testing.T) {
+	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		const year = 365 * 24 * time.Hour
 		var failing atomic.Bool

@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/internal/testports"
 	"trivet/trivettest"
 )
@@ -336,6 +337,7 @@ func twoRouted(t *testing.T) (one, two *routed, key string) {
 }
 
 func TestLongBodyFollowsItsPartition(t *testing.T) {
+	longtest.Skip(t)
 	body := make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
 	// Each of these has the partition move while a request is on its way to the owner.

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivettest"
 )
 
@@ -252,6 +253,7 @@ func TestADrainWaitsOnlyForItsOwnRequests(t *testing.T) {
 }
 
 func TestTransportSurvivesLossOfContact(t *testing.T) {
+	longtest.Skip(t)
 	withNetwork(t, client.PoolSettings{}, func(t *testing.T, cluster *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
 		instances, instanceGate := gated(t, cluster)
 		callers, callerGate := gated(t, cluster)
@@ -299,6 +301,7 @@ func TestARequestDoesNotCrashAllInstances(t *testing.T) {
 }
 
 func TestTransportAvoidsAFailingInstanceUntilItRecovers(t *testing.T) {
+	longtest.Skip(t)
 	withNetwork(t, client.PoolSettings{}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
 		local := n.start(p, 1, client.Instance{Zone: "east"})
 		n.start(p, 2, client.Instance{})

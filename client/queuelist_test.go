@@ -8,10 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivettest"
 )
 
 func TestJobsAreListedAcrossPages(t *testing.T) {
+	longtest.Skip(t)
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		q := c.Queue("q")
 		var want, got []string

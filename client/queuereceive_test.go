@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 	"trivet/trivettest"
 )
@@ -140,6 +141,7 @@ func inEachMode(t *testing.T, f func(t *testing.T, cluster *trivettest.Cluster, 
 }
 
 func TestWaitingWorkersOutlastAnOutage(t *testing.T) {
+	longtest.Skip(t)
 	inEachMode(t, func(t *testing.T, cluster *trivettest.Cluster, q *client.Queue) {
 		const workers = 12
 		var wg sync.WaitGroup

@@ -80,6 +80,7 @@ func hookedQueue(t *testing.T, cluster *trivettest.Cluster, edit func(*trivetpb.
 }
 
 func TestWorkRetriesAndRecordsFailures(t *testing.T) {
+	longtest.Skip(t)
 	for level := 6; level <= 8; level++ {
 		alone(t, func(t *testing.T, cluster *trivettest.Cluster, _ *client.Client) {
 			q := hookedQueue(t, cluster, func(batch *trivetpb.BatchRequest) {

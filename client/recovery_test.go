@@ -18,6 +18,7 @@ import (
 // recovered cluster. Its reads, caches and watches show what that has, although the revisions that
 // they knew are gone.
 func TestARecoveryOfTheCluster(t *testing.T) {
+	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		ctx := t.Context()
 		survivor := (cluster.Leader() + 1) % 3

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -291,6 +292,7 @@ func TestAWatchLeavesASilentNode(t *testing.T) {
 }
 
 func TestAWatchEnds(t *testing.T) {
+	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		ends := func(c *client.Client, ctx context.Context, keys client.KeyRange, options ...client.WatchOption) (last error) {
 			for _, err := range c.Watch(ctx, keys, options...) {

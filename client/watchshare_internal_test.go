@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"trivet/internal/longtest"
 )
 
 func openOn(n *logNode) *Client {
@@ -132,6 +134,7 @@ func (b *begun) check(n *logNode, whole bool) error {
 // Each of many watches yields exactly what is in the log, whenever it begins and ends and however
 // slow it is, while streams break, nodes are away and lists are as short as possible.
 func TestWatchesYieldTheWholeLog(t *testing.T) {
+	longtest.Skip(t)
 	type watcher struct {
 		After, Kind, Pause, Every, Stop int
 	}
