@@ -168,10 +168,11 @@ func holdWatches(fds []int, addrs []string, n int) ([]int, error) {
 		if err != nil {
 			return fds, err
 		}
-		fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+		fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
 		if err != nil {
 			return fds, err
 		}
+		syscall.CloseOnExec(fd)
 		fds = append(fds, fd)
 		if err := syscall.Connect(fd, &syscall.SockaddrInet4{Port: addr.Port, Addr: [4]byte(addr.IP.To4())}); err != nil {
 			return fds, err
