@@ -207,6 +207,8 @@ type indexChange struct {
 	index    *index
 	chain    *keyindex.Chain
 	old, new indexed
+	// encodedTwice rejects the write. It is not part of new, so stored documents keep their entries.
+	encodedTwice bool
 }
 
 // reindex updates the indexes after the live version v became the key's newest.
@@ -215,6 +217,8 @@ func (a *applier) reindex(c *keyindex.Chain, v *keyindex.Version) {
 		return
 	}
 	old, new := a.oldSource(v.Prev()), a.newSource(v)
+	var inner *jsondoc.Document
+	unwrap := a.settings.Level >= levelEncodedTwice
 	for _, x := range a.indexes {
 		if !x.covers(c.Key()) {
 			continue
@@ -222,12 +226,19 @@ func (a *applier) reindex(c *keyindex.Chain, v *keyindex.Version) {
 		if !new.parsed && v.Prev().Live() && string(v.Prev().Bytes()) == string(v.Bytes()) {
 			return
 		}
-		a.changeEntries(indexChange{x, c, old.held(x, c), new.compute(x)})
+		change := indexChange{index: x, chain: c, old: old.held(x, c), new: new.compute(x)}
+		if x.spec.Strict || x.spec.Unique {
+			if unwrap {
+				inner, unwrap = jsondoc.ObjectInString(v.Bytes()), false
+			}
+			change.encodedTwice = inner != nil && x.hasFieldIn(inner)
+		}
+		a.changeEntries(change)
 	}
 }
 
 func (a *applier) changeEntries(change indexChange) {
-	if x := change.index; change.old != change.new {
+	if x := change.index; change.old != change.new || change.encodedTwice {
 		a.budget.charge(indexWork * max(1, x.countEntries(change.old.values), x.countEntries(change.new.values)))
 		a.setEntries(x, change.chain, change.old, change.new)
 		a.indexChanges = append(a.indexChanges, change)
@@ -276,12 +287,14 @@ func (x *index) violation(held indexed) trivetpb.Code {
 // two values. The problem does not name the other key, which the caller may not be allowed to read.
 func (a *applier) violatesIndex() *trivetpb.Problem {
 	for _, change := range a.indexChanges {
-		if reason := change.index.violation(change.new); reason != trivetpb.Code_OK {
+		if reason := change.index.violation(change.new); reason != trivetpb.Code_OK || change.encodedTwice {
 			kind, name, why := "strict", change.index.spec.Name, indexFailures[reason]
 			if change.index.spec.Unique {
 				kind = "unique"
 			}
-			if reason == trivetpb.Code_NOT_INDEXABLE {
+			if change.encodedTwice {
+				reason, why = trivetpb.Code_NOT_INDEXABLE, "the document was encoded as JSON twice: write the object, not a string that contains it"
+			} else if reason == trivetpb.Code_NOT_INDEXABLE {
 				why = change.index.whyOmitted(change.chain.Newest().Bytes())
 			}
 			p := problemf(trivetpb.Code_BAD_REQUEST, "%s index %q rejects key %q: %s", kind, name, change.chain.Key(), why)

@@ -450,3 +450,20 @@ func TestIndexReportFindsRepeatsInLittleMemory(t *testing.T) {
 		require.Equal(t, want, slices.Collect(repeatedIn(slices.Values(numbers), 8)))
 	}
 }
+
+func TestAStrictIndexRejectsADocumentEncodedTwice(t *testing.T) {
+	const twice = `"{\"tags\": [1]}"`
+	for _, spec := range []*trivetpb.IndexSpec{strictIndex("x", "/tags"), decimalIndex("x", true, "/tags")} {
+		old, s := storeAt(t, levelEncodedTwice-1), storeAt(t, levelEncodedTwice)
+		fine(t, old, 0, createIndex(spec), opCommand(putOp("a/1", twice)))
+
+		fine(t, s, 0, opCommand(putOp("a/stored", twice)), createIndex(spec))
+		p := refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(putOp("a/1", twice)))
+		require.Equal(t, trivetpb.Code_NOT_INDEXABLE, p.Reason)
+		require.Contains(t, p.Detail, "encoded as JSON twice")
+		for _, other := range []string{`"text"`, `"{name}"`, `"{\"other\":1}"`, `7`, `[]`} {
+			fine(t, s, 0, opCommand(putOp("a/1", other)))
+		}
+		fine(t, restored(t, s), 0, opCommand(putOp("a/stored", `{}`)))
+	}
+}

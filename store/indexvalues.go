@@ -110,6 +110,11 @@ func (def *indexDefinition) valuesOf(d *jsondoc.Document, valid bool) string {
 	return string(list)
 }
 
+// hasFieldIn reports whether the document has one of the index's named fields.
+func (def *indexDefinition) hasFieldIn(d *jsondoc.Document) bool {
+	return slices.ContainsFunc(def.fields, func(field jsondoc.Pointer) bool { return len(field) > 0 && d.Get(field) != nil })
+}
+
 // entriesIn yields the values of each entry in a result of valuesOf. In an index on an array, each is
 // preceded by its length in two bytes.
 func (def *indexDefinition) entriesIn(values string) iter.Seq[string] {

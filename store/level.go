@@ -118,6 +118,8 @@ const (
 	// levelJobEnds lets an ack release the group of a deleted job, leaves no key of a job that a transaction
 	// changes and deletes, and expires no dead letter under a retention that was replaced.
 	levelJobEnds = 10
+	// levelEncodedTwice makes a strict index reject a string that contains a document with its fields.
+	levelEncodedTwice = 10
 )
 
 // formatOf returns the format of snapshots at a level. So it is also the newest format that a

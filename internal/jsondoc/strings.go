@@ -78,6 +78,17 @@ func codeUnit(b []byte) (rune, bool) {
 	return rune(n), err == nil
 }
 
+// ObjectInString returns the object whose JSON text is the content of the JSON string text, or nil.
+func ObjectInString(text []byte) *Document {
+	if text = bytes.Trim(text, " \t\r\n"); !bytes.HasPrefix(text, []byte(`"{`)) || !Valid(text) {
+		return nil
+	}
+	if d := new(Document); d.Parse(unquote(text)) {
+		return d
+	}
+	return nil
+}
+
 // unquote returns the content of a valid string. It copies only if there are escapes.
 func unquote(quoted []byte) []byte {
 	b := quoted[1 : len(quoted)-1]
