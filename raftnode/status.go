@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"sort"
 	"strings"
 	"sync"
@@ -103,7 +104,9 @@ const memberTimeout = 500 * time.Millisecond
 // Cluster queries all members concurrently. Those that time out are listed as unhealthy. The error
 // is a *trivetpb.Problem.
 func (n *Node) Cluster(ctx context.Context) (ClusterStatus, error) {
-	if err := n.stopped(); err != nil {
+	// A removed member still names the others, because its clients may know none of them.
+	removed := errors.Is(n.Err(), ErrRemoved)
+	if err := n.stopped(); err != nil && !removed {
 		return ClusterStatus{}, err
 	}
 	servers := n.configuration().Servers
@@ -121,6 +124,10 @@ func (n *Node) Cluster(ctx context.Context) (ClusterStatus, error) {
 	commit := n.raft.CommitIndex()
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
+	if removed {
+		cs.Leader = ""
+		cancel()
+	}
 	var wg sync.WaitGroup
 	for i, s := range servers {
 		wg.Go(func() {

@@ -72,6 +72,11 @@ func (f *process) awaitEnd(ctx context.Context, node *raftnode.Node, server *htt
 			return errJoinsInstead
 		}
 		if errors.Is(node.Err(), raftnode.ErrRemoved) {
+			// Clients that fail here ask for the members, all of which may be new to them.
+			select {
+			case <-time.After(time.Second):
+			case <-f.signals:
+			}
 			// The request that removed this member may have been sent to this member, and needs its
 			// answer.
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
