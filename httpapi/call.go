@@ -44,8 +44,11 @@ type call struct {
 	started bool
 	// valueForm is how a JSON response represents values, as selected by ?values=.
 	valueForm valueForm
+	// ownWrites says whether the local store has the call's writes. replayed: one was applied earlier.
+	ownWrites visibility
+	replayed  bool
 	// status is the status code of the answer, 0 until there is one.
-	status int32
+	status int16
 	// id and guards come from the headers of a write; see identity.go and guard.go.
 	id     identity
 	guards []*trivetpb.Guard

@@ -123,7 +123,7 @@ func (d *document) appendResult(op *trivetpb.Op, res *trivetpb.Result, inTxn boo
 	case hasFields(res):
 		d.buf.b = append(b, ',')
 		d.appendResultFields(op, res)
-		b = appendRemaining(d.buf.b, d.c.srv.resultRemainingMS(op, res))
+		b = appendRemaining(d.buf.b, d.c.resultRemainingMS(op, res))
 	}
 	d.buf.b = append(b, '}')
 }

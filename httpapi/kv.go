@@ -86,7 +86,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	c.set("Vary", "Accept")
 	c.cacheable = true
 	if revision == 0 { // not in the body, which must not change under its tag
-		if ms := s.leaseRemainingMS(it.Lease); ms != 0 {
+		if ms := c.leaseRemainingMS(it.Lease); ms != 0 {
 			c.setNumber("Trivet-Remaining", ms)
 		}
 	}
@@ -193,7 +193,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 		return p
 	}
 	put.Value = body.bytes
-	expires := mayExpire(put)
+	expires, ttlMS := mayExpire(put), put.TtlMs
 	result, p := c.proposeOne(&m.command)
 	// Neither the node nor its answer points into the command now (Node.Propose).
 	m.release()
@@ -206,7 +206,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	doc.buf.b = append(appendNumber(doc.buf.b, `{"revision":`, result.Revision), ',')
 	doc.appendPut(result.GetPut())
 	if expires {
-		doc.buf.b = appendRemaining(doc.buf.b, s.keyRemainingMS([]byte(key)))
+		doc.buf.b = appendRemaining(doc.buf.b, c.keyRemainingMS([]byte(key), ttlMS))
 	}
 	doc.buf.b = append(doc.buf.b, '}', '\n')
 	doc.end()
@@ -343,7 +343,7 @@ func (c *call) writeOp(op *trivetpb.Op) *trivetpb.Problem {
 		doc.buf.b = append(doc.buf.b, ',')
 	}
 	doc.buf.b = appendNumber(doc.buf.b, `"revision":`, result.Revision)
-	doc.buf.b = appendRemaining(doc.buf.b, c.srv.resultRemainingMS(op, result))
+	doc.buf.b = appendRemaining(doc.buf.b, c.resultRemainingMS(op, result))
 	doc.buf.b = append(doc.buf.b, '}', '\n')
 	doc.end()
 	return nil

@@ -21,7 +21,7 @@ func (c *call) propose(commands []*trivetpb.Command) ([]*trivetpb.Result, *trive
 	}
 	gate.Sign(c.caller, commands)
 	results, p := c.srv.gate.Propose(c.begin(), commands)
-	c.srv.noteRemaining(commands, results)
+	c.noteRemaining(commands, results)
 	return results, p
 }
 

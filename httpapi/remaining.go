@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -11,15 +12,39 @@ import (
 // Responses say how long a key has left. The member looks that up as it responds, so the figure is
 // not part of the replicated state, and a replay does not report the time of the first response.
 //
-// A member that is loading a snapshot omits the figure, as one that lags may. It still forwards writes,
-// and their responses must not wait for the load.
+// A follower first waits for its copy of the write. If it is far behind or loading a snapshot, it omits what
+// the request does not tell, because the responses to forwarded writes must not wait that long.
+
+// visibility says whether the local store has a call's writes.
+type visibility uint8
+
+const (
+	visible visibility = iota
+	unchecked
+	invisible
+)
+
+// forwardingNode is a Node whose store may lack a write when Propose returns.
+type forwardingNode interface {
+	AwaitForwarded(context.Context) bool
+}
+
+func (c *call) seesOwnWrites() bool {
+	if c.ownWrites == unchecked {
+		c.ownWrites = visible
+		if n, ok := c.srv.node.(forwardingNode); ok && (c.srv.node.Store().Loading() || !n.AwaitForwarded(c.begin())) {
+			c.ownWrites = invisible
+		}
+	}
+	return c.ownWrites == visible && !c.srv.node.Store().Loading()
+}
 
 // leaseRemainingMS returns the time until a lease ends: at least 1, or 0 if there is no such lease.
-func (s *Server) leaseRemainingMS(id uint64) uint64 {
-	if id == 0 || s.node.Store().Loading() {
+func (c *call) leaseRemainingMS(id uint64) uint64 {
+	if id == 0 || !c.seesOwnWrites() {
 		return 0
 	}
-	lease, ok := s.node.Store().Lease(id)
+	lease, ok := c.srv.node.Store().Lease(id)
 	switch {
 	case !ok:
 		return 0
@@ -29,13 +54,17 @@ func (s *Server) leaseRemainingMS(id uint64) uint64 {
 	return max(lease.RemainingMS, 1)
 }
 
-// keyRemainingMS is leaseRemainingMS for the current lease of a key.
-func (s *Server) keyRemainingMS(key []byte) uint64 {
-	if s.node.Store().Loading() {
+// keyRemainingMS is leaseRemainingMS for the current lease of a key. ttlMS is the TTL that the call has
+// started, or 0.
+func (c *call) keyRemainingMS(key []byte, ttlMS uint64) uint64 {
+	if ttlMS != 0 && !c.replayed {
+		return ttlMS
+	}
+	if !c.seesOwnWrites() {
 		return 0
 	}
-	it, _, _ := s.node.Store().Get(key)
-	return s.leaseRemainingMS(it.Lease)
+	it, _, _ := c.srv.node.Store().Get(key)
+	return c.leaseRemainingMS(it.Lease)
 }
 
 // mayExpire reports whether the put may leave its key with a lease. Other puts need no lookup.
@@ -44,27 +73,29 @@ func mayExpire(put *trivetpb.PutOp) bool {
 }
 
 // resultRemainingMS returns the time left for the key of a successful operation, or 0.
-func (s *Server) resultRemainingMS(op *trivetpb.Op, res *trivetpb.Result) uint64 {
+func (c *call) resultRemainingMS(op *trivetpb.Op, res *trivetpb.Result) uint64 {
 	switch op := op.GetOp().(type) {
 	case *trivetpb.Op_Get:
-		return s.leaseRemainingMS(res.GetGet().GetItem().GetLease())
+		return c.leaseRemainingMS(res.GetGet().GetItem().GetLease())
 	case *trivetpb.Op_Touch:
-		return s.keyRemainingMS(op.Touch.Key)
+		return c.keyRemainingMS(op.Touch.Key, res.GetTouch().GetTtlMs())
 	case *trivetpb.Op_Add:
-		return s.keyRemainingMS(op.Add.Key)
+		return c.keyRemainingMS(op.Add.Key, 0)
 	case *trivetpb.Op_Patch:
-		return s.keyRemainingMS(op.Patch.Key)
+		return c.keyRemainingMS(op.Patch.Key, 0)
 	case *trivetpb.Op_Put:
 		if mayExpire(op.Put) {
-			return s.keyRemainingMS(op.Put.Key)
+			return c.keyRemainingMS(op.Put.Key, op.Put.TtlMs)
 		}
 	}
 	return 0
 }
 
-// noteRemaining adds the time left to the results that a counter's bound has rejected.
-func (s *Server) noteRemaining(commands []*trivetpb.Command, results []*trivetpb.Result) {
+// noteRemaining must follow each proposal. It adds the time left to the results that a counter's bound has rejected.
+func (c *call) noteRemaining(commands []*trivetpb.Command, results []*trivetpb.Result) {
+	c.ownWrites = unchecked
 	for i, res := range results {
+		c.replayed = c.replayed || res.GetReplayed()
 		if res.GetProblem() == nil || res.Problem.Cause() != trivetpb.Code_OUT_OF_BOUNDS {
 			continue
 		}
@@ -75,7 +106,7 @@ func (s *Server) noteRemaining(commands []*trivetpb.Command, results []*trivetpb
 		case *trivetpb.Op_Patch:
 			key = op.Patch.Key
 		}
-		if ms := s.keyRemainingMS(key); ms != 0 {
+		if ms := c.keyRemainingMS(key, 0); ms != 0 {
 			results[i] = proto.CloneOf(res) // the store may have remembered the problem
 			results[i].Problem.RemainingMs = ms
 		}

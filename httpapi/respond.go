@@ -69,7 +69,7 @@ func (d *dateHeader) at(now time.Time) string {
 const impairedConnLife = 500 * time.Millisecond
 
 func (c *call) writeHead(status int) {
-	c.started, c.status = true, int32(status)
+	c.started, c.status = true, int16(status)
 	if c.srv.leaving.Load() || c.srv.draining.Load() {
 		// A caller that kept the connection for later would find it closed.
 		c.set("Connection", "close")

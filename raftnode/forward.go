@@ -48,6 +48,12 @@ func (n *Node) callForward(ctx context.Context, leader string, commands [][]byte
 	return f.GetResults(), f.GetProblem(), nil
 }
 
+// AwaitForwarded waits briefly until Store has the writes for which Propose has returned results, and
+// reports whether it does. Only a follower has to wait.
+func (n *Node) AwaitForwarded(ctx context.Context) bool {
+	return n.reads.AwaitOverheard(ctx, 150*time.Millisecond) // clients may retry after 200 ms
+}
+
 // maxForwardAnswer keeps the results of one forward well within a frame. The follower is told to send
 // the remaining commands again, and then gets their remembered results.
 const maxForwardAnswer = peer.MaxFrame * 3 / 4

@@ -43,6 +43,29 @@ func (rd *Reader) AwaitRevision(ctx context.Context, revision uint64) error {
 	return nil
 }
 
+// AwaitOverheard waits at most limit for the entries that were committed when the leader last responded to a
+// forwarded write, and reports whether they are applied. After a wait has expired, calls fail at once until
+// its entry is applied, so a member that is far behind delays few callers.
+func (rd *Reader) AwaitOverheard(ctx context.Context, limit time.Duration) bool {
+	rd.commits.mu.Lock()
+	index := rd.commits.heard.index
+	rd.commits.mu.Unlock()
+	if applied := rd.cfg.Store.Index(); applied >= index || applied < rd.commits.overdue.Load() {
+		return applied >= index
+	}
+	rd.news.waiting.Add(1)
+	defer rd.news.waiting.Add(-1)
+	rd.storedNews()
+	rd.commits.tell(rd.member.CommitIndex())
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := rd.AwaitIndex(limited, index)
+	if err != nil && ctx.Err() == nil {
+		rd.commits.overdue.Store(index)
+	}
+	return err == nil
+}
+
 // AwaitFresh waits until the local state holds every write that was acknowledged before the call.
 // The error is a *trivetpb.Problem.
 func (rd *Reader) AwaitFresh(ctx context.Context) (Index, error) {

@@ -2,6 +2,7 @@ package readindex
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,6 +22,8 @@ import (
 // Raft checks the request like any other, and rejects it if this log does not have entry (C, T).
 type commits struct {
 	wake chan struct{} // buffered, with capacity 1
+	// overdue is the last index that AwaitOverheard waited for in vain.
+	overdue atomic.Uint64
 
 	mu      sync.Mutex
 	heard   commitAt // the latest report passed to overhear
