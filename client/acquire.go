@@ -17,14 +17,15 @@ import (
 // The queue for a lock is in the cluster's state, in the order of the log, so it survives the loss
 // of any node. Each request has an idempotency key of its own. So the client can send it again
 // after any failure and finds its position in the queue, and never takes the lock twice. The
-// cluster remembers a key for ten minutes, and other processes should not have to wait long for one
-// that has gone. So a longer wait is split into several requests. Each has a new key, and takes
-// over the position of the one before while that still waits (continues).
+// position of a process that has crashed must expire, or it would hold the lock for a TTL. So a wait is
+// split into requests of about one TTL. Each has a new key, and takes over the position of the one
+// before while that still waits (continues).
 const (
-	// askWait is the longest wait of one request, and continueAfter is when the next request takes
-	// over.
-	askWait       = 5 * time.Minute
-	continueAfter = 4 * time.Minute
+	// The bounds of one request's wait. The cluster remembers a key for ten minutes.
+	minAskWait = 4 * time.Second
+	askWait    = 5 * time.Minute
+	// enqueueTimeout is how long a member has at first to commit a request that will be continued.
+	enqueueTimeout = 1500 * time.Millisecond
 	// leavingWait is the longest wait of a request with LeaveWithConnection. Such a request has no
 	// key, and leaves the queue when its connection ends.
 	leavingWait = time.Hour
@@ -59,7 +60,8 @@ const (
 // the background, and Close waits for the removal. While any member runs the first release, removal
 // happens only when the request reaches the head of the queue. If the process or client stops
 // before the removal, the request may still be granted and then holds the lock until its TTL
-// expires; see [LeaveWithConnection].
+// expires. Such requests expire after one TTL, or 4 seconds if that is longer, so together they delay the
+// lock by about that long; see also [LeaveWithConnection].
 func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
 	p := params{ttl: defaultLockTTL}
 	for _, o := range opts {
@@ -125,9 +127,11 @@ func (a *acquisition) waits(ctx context.Context) bool {
 
 // nextWait returns how long the next request may wait.
 func (a *acquisition) nextWait() time.Duration {
-	most := askWait
+	most := min(max(a.ttl, minAskWait), askWait)
 	if a.leaves {
 		most = leavingWait
+	} else if a.plain {
+		most = askWait
 	}
 	return max(min(most, time.Until(a.until)), 0).Truncate(time.Millisecond)
 }
@@ -195,6 +199,9 @@ type ask struct {
 }
 
 func (a *acquisition) newAsk(wait time.Duration, deadline bool, before *ask) *ask {
+	if before != nil {
+		wait = max(wait, time.Millisecond)
+	}
 	k := &ask{acquisition: a, wait: wait, began: time.Now()}
 	k.r = &request{op: a.op, method: http.MethodPost, path: lockPath(a.name), contentType: jsonType, write: true}
 	if wait > 0 {
@@ -208,7 +215,7 @@ func (a *acquisition) newAsk(wait time.Duration, deadline bool, before *ask) *as
 		k.r.checkEvery = max(min(a.ttl/3, maxCheckPause), firstCheck)
 	}
 	continues := ""
-	if before != nil && wait > 0 {
+	if before != nil {
 		continues, k.continues = before.key, true
 	}
 	// This cannot fail: it has only strings.
@@ -257,12 +264,12 @@ func (k *ask) run(ctx context.Context) (*Lock, error) {
 		var cancel context.CancelFunc
 		least := k.wait + k.c.cfg.Timeout
 		if !k.leaves {
-			least = min(askFor, least)
+			least = min(askFor, min(askWait, k.until.Sub(k.began))+k.c.cfg.Timeout)
 		}
 		asking, cancel = context.WithTimeout(ctx, least)
 		defer cancel()
 		if !k.leaves && !k.plain && time.Until(k.until) > k.wait {
-			asking, cancel = context.WithDeadlineCause(asking, k.began.Add(continueAfter), errContinued)
+			asking, cancel = k.untilContinued(asking)
 			defer cancel()
 		}
 	}
@@ -287,6 +294,28 @@ func (k *ask) run(ctx context.Context) (*Lock, error) {
 		k.c.giveBack(k.name, k.held.Token)
 	}
 	return lock, err
+}
+
+// untilContinued returns a context that ends when the next request should take over. That finds the position
+// only if this one was committed, which a member reports only by not failing within its timeout. So the
+// timeout is short, and each failure postpones the end. During an outage, the position does not expire.
+func (k *ask) untilContinued(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	due := k.began.Add(k.wait - min(k.wait*2/5, time.Minute))
+	timer := time.AfterFunc(time.Until(due), func() { cancel(errContinued) })
+	r := k.r
+	r.nodeTimeout, r.grace = enqueueTimeout, askTimeout-enqueueTimeout
+	r.onFailure = func(e *Error) {
+		if e.Code == codeTimeout { // the cluster may just be slow
+			r.nodeTimeout = min(r.nodeTimeout*5/4, askTimeout)
+			r.grace = askTimeout - r.nodeTimeout
+		}
+		timer.Reset(max(time.Until(due), maxRetryPause+r.nodeTimeout))
+	}
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
 }
 
 // undo takes a request with an unknown outcome out of the queue, in the background, or releases the

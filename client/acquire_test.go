@@ -93,6 +93,9 @@ func got(r *http.Request) (*http.Response, error) {
 	return response(r, 200, "application/json", lockBody), nil
 }
 
+// longRequests makes each request wait for the maximum of five minutes.
+var longRequests = client.WithTTL(time.Hour)
+
 // After any failure the same request is sent again, with the same key.
 func TestALockRequestKeepsItsPosition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -112,7 +115,7 @@ func TestALockRequestKeepsItsPosition(t *testing.T) {
 		c := s.open(t, "n1", "n2")
 		defer c.Close()
 		began := time.Now()
-		lock, err := c.Lock(t.Context(), "l")
+		lock, err := c.Lock(t.Context(), "l", longRequests)
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, time.Since(began), 55*time.Second, "longer than any timeout of the client's own")
 		posts := s.of("POST")
@@ -190,7 +193,7 @@ func TestALongWaitTakesSeveralRequests(t *testing.T) {
 		}{{time.Second, 1}, {time.Minute, 1}, {12 * time.Minute, 3}} {
 			clear(waits)
 			began := time.Now()
-			_, err := c.Lock(t.Context(), "l", client.WithWait(tt.wait))
+			_, err := c.Lock(t.Context(), "l", client.WithWait(tt.wait), longRequests)
 			e := requireError(t, err, client.NotApplied, client.ErrLocked)
 			require.Equal(t, client.LockHolder{Token: 3, Lease: 9, Owner: "them", TTL: time.Minute}, *e.Holder)
 			require.InDelta(t, tt.wait, time.Since(began), float64(time.Second))
@@ -201,7 +204,7 @@ func TestALongWaitTakesSeveralRequests(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
 		began := time.Now()
-		_, err := c.Lock(ctx, "l")
+		_, err := c.Lock(ctx, "l", longRequests)
 		requireError(t, err, client.NotApplied)
 		require.InDelta(t, 30*time.Second, time.Since(began), float64(200*time.Millisecond))
 		require.Len(t, waits, 1)
@@ -532,7 +535,7 @@ func TestLongWaitsInAnOlderCluster(t *testing.T) {
 		c := s.open(t, "n1", "n2")
 		defer c.Close()
 		began := time.Now()
-		_, err := c.Lock(t.Context(), "l", client.WithWait(15*time.Minute))
+		_, err := c.Lock(t.Context(), "l", client.WithWait(15*time.Minute), longRequests)
 		requireError(t, err, client.NotApplied, client.ErrLocked)
 		require.InDelta(t, 15*time.Minute, time.Since(began), float64(time.Second))
 		require.Len(t, waits, 3)

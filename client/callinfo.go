@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 )
@@ -50,6 +51,9 @@ func (br *batcher) doObserved(ctx context.Context, a *call) *Error {
 
 // observe reports an unbatched call to Config.OnCall.
 func (c *Client) observe(ctx context.Context, r *request, start time.Time, err error) {
+	if errors.Is(err, errContinued) { // the call goes on
+		return
+	}
 	route := strings.SplitN(r.path, "/", 4)
 	c.cfg.OnCall(ctx, CallInfo{
 		Op: r.method + " " + strings.Join(route[:min(len(route), 3)], "/"), Description: r.op,

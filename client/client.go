@@ -39,6 +39,7 @@ type Client struct {
 	// of the same keys share a stream.
 	streams     *streams
 	watchGroups watchGroups
+	watchRivals atomic.Int32 // at most maxWatchRivals
 
 	// batchers hold the calls that go in batches. sessions identify writes to the cluster.
 	// idleSenders hands a batcher to a sender goroutine that waits for work; idleSenderCount is how

@@ -84,10 +84,6 @@ type keeper struct {
 	refused error
 }
 
-// renewTimeout is how long one node may take over a renewal, so that there is time to ask others
-// before the ttl is over.
-func renewTimeout(ttl time.Duration) time.Duration { return min(readTimeout, ttl/6) }
-
 // margin is how long before the end of its ttl a thing counts as ended: a tenth of the ttl, at most
 // a second, or a thousandth of the ttl if that is more. Its holder has that long to notice. And the
 // clock of this machine may be that much slower than the cluster's: a bad clock is wrong by a
@@ -104,7 +100,7 @@ func (k *keeper) start(c *Client, ctx context.Context, sent time.Time) error {
 		defer close(k.stopped)
 		defer k.expiryTimer.Stop()
 		defer context.AfterFunc(c.ctx, func() { k.end(ErrClosed) })()
-		k.run()
+		renewalLoop{ttl: func() time.Duration { return k.ttl }, renew: k.renewOnce}.run(k.life)
 	})
 	if err != nil {
 		k.expiryTimer.Stop()
@@ -121,32 +117,17 @@ func (k *keeper) stop() {
 	<-k.stopped
 }
 
-func (k *keeper) run() {
-	// There are three tries within a ttl, in case one fails for a reason that do does not retry. A
-	// ttl may be months, and somebody may have ended the lease: the hour is for noticing that.
-	tick := time.NewTicker(min(k.ttl/3, time.Hour))
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-k.life.Done():
-			return
-		}
-		k.renewOnce()
-		_ = k.err() // patience may have ended
-	}
-}
-
 // renewOnce renews it. It gives up if it has ended.
 func (k *keeper) renewOnce() {
-	sent := time.Now()
 	deadline := k.expiry()
 	if k.isPatient() {
-		deadline = sent.Add(k.ttl / 2)
+		deadline = time.Now().Add(k.ttl / 2)
 	}
 	ctx, cancel := context.WithDeadline(k.life, deadline)
 	defer cancel()
-	err := k.renewTwoWays(ctx)
+	_, sent, err := raceRenewal(ctx, k.ttl, func(ctx context.Context, nodeTimeout time.Duration) (struct{}, error) {
+		return struct{}{}, k.renew(ctx, nodeTimeout)
+	})
 	switch {
 	case err == nil:
 		k.mu.Lock()
@@ -162,26 +143,7 @@ func (k *keeper) renewOnce() {
 	case errors.Is(err, ErrLeaseNotFound), errors.Is(err, ErrGuardFailed):
 		k.lose("it has expired or was revoked", err)
 	}
-}
-
-// renewTwoWays gives each node a short time, which finds a healthy one soon. If all are slow, every such
-// attempt would be canceled just before its response, so a second renewal that waits longer joins it.
-func (k *keeper) renewTwoWays(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	short, second := renewTimeout(k.ttl), make(chan error, 1)
-	timer := time.AfterFunc(short, func() {
-		err := k.renew(ctx, 3*short)
-		if second <- err; err == nil {
-			cancel()
-		}
-	})
-	err := k.renew(ctx, short)
-	cancel()
-	if !timer.Stop() && <-second == nil {
-		return nil
-	}
-	return err
+	_ = k.err() // patience may have ended
 }
 
 // isPatient is false while the token is denied, because the cluster is then running, and so is the TTL.

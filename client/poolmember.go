@@ -199,7 +199,7 @@ type joinedJSON struct {
 
 // putInstance sends the pool this instance's entry. Without a token it is a request to join; with
 // one it renews the instance.
-func (m *PoolMember) putInstance(ctx context.Context, token uint64) (doc joinedJSON, err error) {
+func (m *PoolMember) putInstance(ctx context.Context, token uint64, nodeTimeout time.Duration) (doc joinedJSON, err error) {
 	path := "/instances/" + escaped(m.in.ID)
 	r := m.p.request("join", http.MethodPut, path)
 	r.write = true
@@ -207,7 +207,7 @@ func (m *PoolMember) putInstance(ctx context.Context, token uint64) (doc joinedJ
 		_ = r.identify([]IdempotencyOption{WithIdempotencyKey(m.joinKey)}) // a random key is valid
 	} else {
 		r.idempotent = true
-		r.nodeTimeout = renewTimeout(m.interval() * 3)
+		r.nodeTimeout = nodeTimeout
 	}
 	fields := map[string]any{"address": m.in.Address, "weight": m.in.Weight, "zone": m.in.Zone}
 	if token != 0 {
@@ -237,7 +237,7 @@ func (m *PoolMember) join(ctx context.Context) error {
 	if m.joinKey == "" {
 		m.joinKey, m.joinSent = randomKey(), time.Now()
 	}
-	doc, err := m.putInstance(ctx, 0)
+	doc, err := m.putInstance(ctx, 0, 0)
 	if err != nil && errors.Is(err, ErrUnknown) {
 		return err
 	}
@@ -294,9 +294,7 @@ func (m *PoolMember) watchInstance() {
 
 // refresh reads what the instance owns. It returns true if a renewal is needed now: the pool no longer
 // knows the instance, or a partition in use has a new deadline. After a failure, the next renewal tells.
-func (m *PoolMember) refresh() (renew bool) {
-	ctx, cancel := context.WithTimeout(m.life, m.interval())
-	defer cancel()
+func (m *PoolMember) refresh(ctx context.Context) (renew bool) {
 	var doc joinedJSON
 	asked := time.Now()
 	r := m.p.request("look at "+shown(m.in.ID)+" in", http.MethodGet, "/instances/"+escaped(m.in.ID))
@@ -316,39 +314,35 @@ func (m *PoolMember) refresh() (renew bool) {
 
 // keepAlive renews the instance, and joins again if the pool has forgotten it.
 func (m *PoolMember) keepAlive() {
-	timer := time.NewTimer(m.interval())
-	defer timer.Stop()
-	for {
-		m.resumeDrain()
-		select {
-		case <-timer.C:
-		case <-m.instanceChanged:
-			if !m.refresh() {
-				continue
+	renewalLoop{
+		ttl: func() time.Duration { return 3 * m.interval() },
+		renew: func() {
+			m.renew()
+			m.resumeDrain()
+		},
+		changed: m.instanceChanged,
+		refresh: func(ctx context.Context) bool {
+			renew := m.refresh(ctx)
+			if !renew {
+				m.resumeDrain()
 			}
-		case <-m.life.Done():
-			m.stop(context.Cause(m.life))
-			return
-		}
-		pause := m.interval()
-		if m.renew() {
-			pause = 0
-		}
-		timer.Reset(pause)
-	}
+			return renew
+		},
+	}.run(m.life)
+	m.stop(context.Cause(m.life))
 }
 
-// renew returns true if it should be called again at once.
-func (m *PoolMember) renew() (again bool) {
+func (m *PoolMember) renew() {
 	token := m.Token()
 	ctx, cancel := context.WithTimeout(m.life, m.interval()*3)
 	defer cancel()
 	if token == 0 {
 		m.rejoin(ctx)
-		return false
+		return
 	}
-	sent := time.Now()
-	doc, err := m.putInstance(ctx, token)
+	doc, sent, err := raceRenewal(ctx, 3*m.interval(), func(ctx context.Context, nodeTimeout time.Duration) (joinedJSON, error) {
+		return m.putInstance(ctx, token, nodeTimeout)
+	})
 	switch {
 	case err == nil:
 		m.mu.Lock()
@@ -361,9 +355,8 @@ func (m *PoolMember) renew() (again bool) {
 		m.token, m.lease = 0, 0
 		m.loseAll(err)
 		m.mu.Unlock()
-		return true
+		m.renew()
 	}
-	return false
 }
 
 // rejoin joins again, unless another process has taken the instance's ID or address meanwhile: the

@@ -21,6 +21,8 @@ const (
 	workPoll = 2 * time.Second
 	// suspectPoll replaces workPoll while a suspect runs, since the next suspect waits for the poll to end.
 	suspectPoll = 200 * time.Millisecond
+	// minIsolation is the shortest time for which a running suspect excludes other suspects.
+	minIsolation = 15 * time.Second
 	// workStall is how long a receive may take before the worker warns.
 	workStall = workPoll + pollGrace
 	// handlerExit is how long a canceled handler has to return, and jobEnd how long its job's outcome then
@@ -85,7 +87,9 @@ func (e permanentError) Unwrap() error { return e.error }
 // waits for the handler before it starts the next of the group. Jobs that a shutdown or an outage
 // interrupts keep their attempt.
 //
-// Work runs one [Job.Suspect] at a time, and keeps its other slots busy. Below feature level 9, it instead
+// Work runs one [Job.Suspect] at a time, and keeps its other slots busy. The next suspect waits at most for the
+// visibility timeout or 15 seconds, whichever is longer. That limit doubles with each attempt of the running
+// suspect after its third, and does not apply to its last. Below feature level 9, Work instead
 // receives nothing until the suspect has finished or the visibility timeout has passed.
 //
 // Work returns nil after the shutdown. It returns an error if the client is closed, if the cluster
@@ -142,8 +146,9 @@ type worker struct {
 	// full is set while receiveAll waits for a slot.
 	full   atomic.Bool
 	groups groupHolders
-	// suspect is closed when the running suspect has finished; nil if there is none. receiveAll owns it.
-	suspect chan struct{}
+	// suspect is closed when the running suspect has finished or its isolation is over; nil if there is none.
+	// receiveAll owns it.
+	suspect <-chan struct{}
 	// At shutdown, handling bounds the handlers, and ending the acks and nacks.
 	handling, ending context.Context
 	jobs             sync.WaitGroup
@@ -232,14 +237,28 @@ func (w *worker) start(ctx context.Context, job *Job) {
 	w.claimed <- struct{}{}
 	job.retrying = w.ending
 	job.watched.Store(w.exclusive(job))
-	finished := make(chan struct{})
+	finish := func() {}
+	if job.suspect {
+		isolated, cancel := context.WithTimeout(context.Background(), w.isolation(job))
+		w.suspect, finish = isolated.Done(), cancel
+	}
 	w.jobs.Go(func() {
-		defer close(finished)
+		defer finish()
 		w.process(ctx, job)
 	})
-	if job.suspect {
-		w.suspect = finished
+}
+
+// isolation returns how long a suspect excludes others. It grows, so that a job that crashes late costs them
+// only a few attempts.
+func (w *worker) isolation(job *Job) time.Duration {
+	if w.maxAttempts > 0 && job.attempt >= w.maxAttempts {
+		return forever
 	}
+	d := max(w.visibility, minIsolation)
+	for range min(job.attempt-3, 32) {
+		d = min(2*d, forever)
+	}
+	return d
 }
 
 // runsSuspect reports whether a job is running that may crash the process. No second one may start, or they

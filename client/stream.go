@@ -265,7 +265,7 @@ func (c *Client) sendStream(ctx context.Context, n *node, r *request, left time.
 	over := sync.OnceFunc(func() { c.streams.active.Add(-1) })
 	var resp *http.Response
 	var e *Error
-	if alone || !c.triesHTTP2(n) {
+	if alone || r.patient || !c.triesHTTP2(n) { // the timeout of another stream closes a shared connection
 		resp, e = c.send(ctx, n, r, left)
 	} else {
 		resp, e = c.sendOverHTTP2(ctx, n, r, left)

@@ -45,6 +45,9 @@ type watch struct {
 	begun bool
 	// malformed counts the streams that ended in a malformed frame since next last grew.
 	malformed int
+	// timeouts counts the attempts that timed out since a stream was open. rival races them, or is nil.
+	timeouts int
+	rival    *opening
 
 	// group is the client's watches of the same keys; nil for the watch of a feed. fellBehind: the
 	// watch was too slow for the group's feed.
@@ -81,6 +84,7 @@ func (w *watch) run(ctx context.Context, visit func(WatchFrame) bool) error {
 		w.group = w.c.watchGroups.enter(w)
 		defer w.c.watchGroups.leave(w.group)
 	}
+	defer w.dropRival()
 	var past attemptLog
 rounds:
 	for round := 0; ; round++ {
@@ -95,13 +99,14 @@ rounds:
 			if ctx.Err() != nil {
 				return w.request().contextError(context.Cause(ctx), &past)
 			}
-			r := w.request()
 			began := time.Now()
-			timeout := r.timeoutIn(round)
+			timeout := w.request().timeoutIn(round)
 			if w.synced && w.c.members.Shared(n) {
 				timeout = w.c.members.Timeout(n, failover.ConfirmedRead, past.attempts, timeout)
 			}
-			e, how := w.follow(ctx, n, r, timeout, visit)
+			o := w.open(ctx, n, timeout)
+			n, r := o.n, o.r
+			e, how := w.follow(ctx, o, visit)
 			switch how {
 			case stopped:
 				return nil
@@ -149,7 +154,7 @@ rounds:
 				}
 			}
 			// Like a read, a watch that is starting waits longer in each round, in case all members are slow. One that
-			// resumes keeps short timeouts, to notice the end of an outage soon.
+			// resumes keeps short timeouts, and has a rival instead.
 			if time.Since(began) > stableAfter && (how != notOpened || w.synced) {
 				past, round, otherNodes, asked = attemptLog{}, -1, true, 0
 				break nodes
@@ -190,15 +195,12 @@ func (w *watch) request() *request {
 //
 // Close waits for connecting and reading, both of which end with the client, but not for visit,
 // which may be what calls Close.
-func (w *watch) follow(ctx context.Context, n *node, r *request, timeout time.Duration, visit func(WatchFrame) bool) (e *Error, how ending) {
-	var s *stream
-	if err := w.c.runTracked(func() { s, e = w.c.openStream(ctx, n, r, timeout, watchIdle, protobufType) }); err != nil {
-		return r.noAnswer(n, true, err), brokeOff
+func (w *watch) follow(ctx context.Context, o *opening, visit func(WatchFrame) bool) (e *Error, how ending) {
+	defer o.close()
+	if o.e != nil {
+		return o.e, notOpened
 	}
-	if e != nil {
-		return e, notOpened
-	}
-	defer s.close()
+	n, r, s := o.n, o.r, o.s
 	defer w.c.members.Monitor(n, &failover.Wait{Member: s.header.Get("Trivet-Node"), Every: maxCheckPause, Move: func() { s.abort(errElsewhere) }})()
 	if w.timeline == nil {
 		w.timeline = s.timeline

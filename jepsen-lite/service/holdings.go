@@ -18,7 +18,9 @@ type Holdings struct {
 	name   string
 	lock   *client.Lock
 	member *client.PoolMember
-	job    *client.Job
+	// ownership ends if the instance loses its partition, even if it gets it back.
+	ownership *client.Ownership
+	job       *client.Job
 	// watched receives nil when the watch delivers the write of Check, or the error that ended it.
 	watched chan error
 }
@@ -51,6 +53,12 @@ func HoldThrough(ctx context.Context, c *client.Client, name string, outage time
 	if h.member, err = c.Pool(name).Join(ctx, client.Instance{Address: "127.0.0.1:1"}); err != nil {
 		return nil, err
 	}
+	for h.ownership = range h.member.Assigned(ctx) {
+		break
+	}
+	if h.ownership == nil {
+		return nil, errors.New("the pool assigned no partition")
+	}
 	if _, err = c.Queue(name).Enqueue(ctx, []byte(Value)); err != nil {
 		return nil, err
 	}
@@ -68,6 +76,7 @@ func (h *Holdings) Check(ctx context.Context) (lost error) {
 		}
 	}
 	note("pool membership", context.Cause(h.member.Context()))
+	note("pool partition", context.Cause(h.ownership.Context()))
 	note("job", errors.Join(h.job.Err(), h.job.Done(ctx)))
 	_, err := h.client.Put(ctx, h.name+"/checked", nil, h.lock.Guard())
 	if note("lock", errors.Join(h.lock.Err(), err)); err != nil {

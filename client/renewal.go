@@ -1,0 +1,67 @@
+package client
+
+import (
+	"context"
+	"time"
+)
+
+// renewalLoop schedules the renewals of a lock, a lease, a job or a pool instance.
+type renewalLoop struct {
+	// ttl returns the shortest time in which something is lost without a renewal.
+	ttl func() time.Duration
+	// renew renews it, with raceRenewal.
+	renew func()
+	// After a value on changed, refresh is called, with the time until the next renewal. It reports whether
+	// to renew at once. Both may be nil.
+	changed <-chan struct{}
+	refresh func(context.Context) bool
+}
+
+// run renews three times per TTL until ctx is done. The interval counts from the start of a renewal, so slow
+// responses do not stretch it. It is at most an hour, to notice that a lease of months was revoked.
+func (l renewalLoop) run(ctx context.Context) {
+	for last := time.Now(); ctx.Err() == nil; {
+		untilDue, cancel := context.WithDeadline(ctx, last.Add(min(l.ttl()/3, time.Hour)))
+		due := true
+		select {
+		case <-untilDue.Done():
+		case <-l.changed:
+			due = l.refresh(untilDue) || untilDue.Err() != nil
+		}
+		cancel()
+		if due && ctx.Err() == nil {
+			last = time.Now()
+			l.renew()
+		}
+	}
+}
+
+// renewTimeout is how long one member may take over a renewal, so that there is time to ask others
+// before the TTL is over.
+func renewTimeout(ttl time.Duration) time.Duration { return min(readTimeout, ttl/6) }
+
+// raceRenewal gives each member a short time, which finds a healthy one soon. If all are slow, every such
+// attempt would end just before its response, so a second call of send with a longer timeout races the
+// first. sent is when the winner began.
+func raceRenewal[T any](ctx context.Context, ttl time.Duration, send func(ctx context.Context, nodeTimeout time.Duration) (T, error)) (response T, sent time.Time, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var rivalResponse T
+	var rivalSent time.Time
+	short, rival := renewTimeout(ttl), make(chan error, 1)
+	timer := time.AfterFunc(short, func() {
+		var err error
+		rivalSent = time.Now()
+		rivalResponse, err = send(ctx, 3*short)
+		if rival <- err; err == nil {
+			cancel()
+		}
+	})
+	sent = time.Now()
+	response, err = send(ctx, short)
+	cancel()
+	if !timer.Stop() && <-rival == nil {
+		return rivalResponse, rivalSent, nil
+	}
+	return response, sent, err
+}
