@@ -3,7 +3,6 @@ package backupcmd
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -31,9 +30,10 @@ value is not a JSON object. trivet load --key '{trivet_key}' restores them.
 --columns can name nested fields, such as /address/city.
 
 The format csv is for spreadsheets: an apostrophe precedes text that would turn
-into a formula, number or date, and integers of more than 15 digits. The first
-name in the header then has one too, so that trivet load removes them. Use
-raw-csv for a database or a program.
+into a formula, number or date, and integers of more than 15 digits. Without
+--columns, the first name in the header then has one too, so that trivet load
+removes them even after a spreadsheet has saved the file. Use raw-csv for a
+database or a program.
 
 The output is complete only if the exit status is 0.`,
 		Example: `  trivet export users/ >users.jsonl
@@ -92,10 +92,7 @@ type export struct {
 	undated int64
 }
 
-// errScanned ends a pass that has found what it was looking for.
-var errScanned = errors.New("scanned")
-
-// findColumns uses the selected columns. CSV takes an extra pass to find them if there are none, and to learn whether
+// findColumns uses the selected columns. If there are none, CSV takes an extra pass to find them, and to learn whether
 // the header must announce marked cells.
 func (e *export) findColumns(ctx context.Context, selected []string) error {
 	scan := !e.w.Selected && e.w.Format != rowfile.JSONLines
@@ -107,28 +104,23 @@ func (e *export) findColumns(ctx context.Context, selected []string) error {
 			return err
 		}
 	}
-	if !scan && e.w.Format != rowfile.SpreadsheetCSV {
+	if !scan {
 		return nil
 	}
 	hasTTL := false
 	_, err := e.pass(ctx, "scanned", func(p kvfile.Pair) error {
 		row := rowfile.Fields(p)
-		if e.w.MarkHeader = e.w.MarkHeader || e.w.NeedsMarks(row); e.w.MarkHeader && !scan {
-			return errScanned
-		}
+		e.w.MarkHeader = e.w.MarkHeader || e.w.NeedsMarks(row)
 		for _, field := range row {
-			if !scan || field.Name == rowfile.TTLColumn {
-				hasTTL = scan
+			if field.Name == rowfile.TTLColumn {
+				hasTTL = true
 			} else if err := e.w.Columns.Add(field.Name); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
-	switch {
-	case errors.Is(err, errScanned):
-		return nil
-	case err == nil && hasTTL:
+	if err == nil && hasTTL {
 		return e.w.Columns.Add(rowfile.TTLColumn) // last, so that the other columns do not depend on it
 	}
 	return err
@@ -154,7 +146,9 @@ func (e *export) run(ctx context.Context) error {
 	if e.w.Marked > 0 {
 		e.log.printf("marked %s as text with an apostrophe; use --format raw-csv for a database", plural(e.w.Marked, "cell"))
 	}
-	if e.w.Marked > 0 && !e.w.MarkHeader {
+	if e.w.Marked > 0 && e.w.Selected {
+		e.log.printf("after a spreadsheet has saved this file, load it with --format spreadsheet")
+	} else if e.w.Marked > 0 && !e.w.MarkHeader {
 		e.log.printf("warning: those cells were written during the export, so load this file with --format spreadsheet")
 	}
 	if e.w.Inexact > 0 {

@@ -48,7 +48,7 @@ func TestAnExportLoadsAgain(t *testing.T) {
 		_, file, _ = exportRows(t, endpoint, "u/", "--format", next)
 	}
 	_, file, stderr := exportRows(t, endpoint, "u/1", "--format", "csv", "--columns", "s,typo")
-	require.Equal(t, "\ufeff\"'s\",\"typo\"\n\"'=1+1\",\n", file)
+	require.Equal(t, "\ufeff\"s\",\"typo\"\n\"'=1+1\",\n", file)
 	require.Contains(t, stderr, `no document has the columns ["typo"]`)
 
 	_, file, _ = exportRows(t, endpoint, "u/1", "--format", "csv", "--columns", "j.a,/j/a,j/a")
@@ -104,7 +104,7 @@ func TestSessionsKeepTheirTTL(t *testing.T) {
 		require.Equal(t, run.older, lookups.Load() > 0)
 		_, err := c.DeleteRange(ctx, client.Prefix("s/"))
 		require.NoError(t, err)
-		_, stdout, stderr := loadRows(t, cluster, file, "--key", "{trivet_key}")
+		_, stdout, stderr := loadRows(t, cluster, file, "--key", "{trivet_key}", "--ttl-column", "trivet_ttl")
 		require.Equal(t, fmt.Sprintf("loaded %d keys\n", sessions), stdout, stderr)
 		for _, i := range []int{0, lookupRows, sessions - 1} {
 			touched, err := c.Touch(ctx, fmt.Sprintf("s/%04d", i))

@@ -48,7 +48,7 @@ func newConverter(o *Options, pointIsDecimal bool, spell func(string) string, wa
 	for _, name := range o.Omit {
 		c.omit[spell(name)] = true
 	}
-	if o.TTLColumn != "" {
+	if c.ttlColumn = o.TTLColumn; o.TTLColumn != "" && o.TTLColumn != TTLColumn {
 		c.ttlColumn = spell(o.TTLColumn)
 	}
 	if o.ExpiryColumn != "" {
@@ -101,11 +101,11 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 	return row, jsonobj.CheckDocument(row.Value)
 }
 
-// setExpiry sets the TTL or the expiry time of a row. An exported row with a TTL has both: the time only decides
-// whether it has expired.
+// setExpiry sets the TTL or the expiry time of a row. An exported row with a TTL has both. It gets the time, so
+// that it does not outlive its original, unless the options name the TTL.
 func (c *converter) setExpiry(row *Row, members []jsonobj.Member) (err error) {
 	ttlColumn := c.ttlColumn
-	if isEmpty(scalar(members, ttlColumn)) {
+	if ttlColumn == TTLColumn || isEmpty(scalar(members, ttlColumn)) {
 		if value := scalar(members, c.expiryColumn); !isEmpty(value) {
 			if row.ExpiresAt, err = c.expiry(jsonobj.Unquote(value)); err != nil {
 				return columnError(c.expiryColumn, value, err)
@@ -113,6 +113,12 @@ func (c *converter) setExpiry(row *Row, members []jsonobj.Member) (err error) {
 			row.Expired = !row.ExpiresAt.IsZero() && time.Until(row.ExpiresAt) <= 0
 		}
 		if row.Expired || c.ExpiryColumn != "" {
+			return nil
+		}
+		if !row.ExpiresAt.IsZero() && ttlColumn != TTLColumn {
+			if !isEmpty(scalar(members, TTLColumn)) {
+				c.warn(c.rowLine, "set a fixed expiry time, which touch cannot renew: use --ttl-column "+TTLColumn+" to restart the TTL instead")
+			}
 			return nil
 		}
 		ttlColumn = TTLColumn

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -62,18 +63,45 @@ func numericEscape(rest []byte) (c byte, more int) {
 }
 
 // looksLikeCopy reports whether the start of a file has tabs and \N, and is not better explained as CSV.
-func looksLikeCopy(head []byte, o *Options) bool {
+// orCSV reports whether CSV explains it as well.
+func looksLikeCopy(head []byte, o *Options) (isCopy, orCSV bool) {
 	if o.Separator != 0 && o.Separator != '\t' || bytes.IndexByte(head, '\t') < 0 {
-		return false
+		return false, false
 	}
 	if len(head) == lookaheadBytes {
 		head = head[:bytes.LastIndexByte(head, '\n')+1]
 	}
 	if o.Null != copyNull && (o.Null != "" || !bytes.Contains(head, []byte(copyNull))) {
-		return false
+		return false, false
 	}
 	asCopy, asCSV := try(head, Copy), try(head, CSV)
-	return (asCopy.hasNull || o.Null == copyNull) && asCopy.faults <= asCSV.faults && (asCopy.faults < asCSV.faults || !asCSV.quotesMatter)
+	return (asCopy.hasNull || o.Null == copyNull) && asCopy.faults <= asCSV.faults && (asCopy.faults < asCSV.faults || !asCSV.quotesMatter), asCopy.faults == asCSV.faults
+}
+
+// checkTie fails if a record that was read as COPY text has other values in CSV, which fits the file too.
+func (t *table) checkTie(rec record, escaped []int) error {
+	if !t.orCSV || len(rec.fields) != len(t.names) {
+		return nil
+	}
+	for i, f := range rec.fields {
+		_, typed := t.types[t.names[i]]
+		_, quoted := enclosedInQuotes(strings.TrimRight(f.text, " "))
+		var what string
+		switch {
+		case f.null, t.omit[t.names[i]] && !slices.Contains(t.key.columns(), t.names[i]):
+			continue
+		case slices.Contains(escaped, i):
+			what = "a backslash"
+		case quoted:
+			what = "a quoted field"
+		case f.text == "" && t.Null != "" && (!typed || t.types[t.names[i]] == Text):
+			what = "an empty field"
+		default:
+			continue
+		}
+		return fmt.Errorf(`%s in column %.60q has different meanings in COPY text and CSV, and the file fits both: use --format copy, or --format csv --null '\N'`, what, t.names[i])
+	}
+	return nil
 }
 
 // trial describes a reading of tab-separated records.

@@ -2,6 +2,7 @@ package rowfile
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -46,7 +47,7 @@ func readCSV(in *bufio.Reader, head []byte, hasBOM bool, o *Options, visit func(
 		case rec.line <= t.line:
 			warn(rec.line, fmt.Sprintf("ignored %.60q above the header", rec.fields[0].text))
 		default:
-			if err := t.checkGuess(rec, r.lines); err != nil {
+			if err := cmp.Or(t.checkGuess(rec, r.lines), t.checkTie(rec, r.escaped)); err != nil {
 				return fmt.Errorf("line %d: %w", rec.line, err)
 			}
 			row, err := t.row(rec)
@@ -62,12 +63,17 @@ func chooseLayout(head []byte, hasBOM bool, o *Options) (layout, error) {
 	if o.Dialect == TSV || o.Dialect == Copy {
 		return findLayout(head, hasBOM, o.Dialect, o)
 	}
-	if o.Dialect == Detected && looksLikeCopy(head, o) {
+	if isCopy, orCSV := looksLikeCopy(head, o); isCopy && o.Dialect == Detected {
 		if l, err := findLayout(head, hasBOM, Copy, o); err == nil && len(l.names) > 1 {
+			l.orCSV = orCSV
 			return l, nil
 		}
 	}
-	return findLayout(head, hasBOM, CSV, o)
+	l, err := findLayout(head, hasBOM, CSV, o)
+	if err == nil && l.line == 0 && l.headerLine == 0 && o.Separator == 0 && l.separator != '\t' && len(l.names) > 1 {
+		l.separator, err = settleSeparator(head, l.separator, *o)
+	}
+	return l, err
 }
 
 func newTable(head []byte, hasBOM bool, o *Options, warn kvfile.WarnFunc) (*table, error) {
@@ -112,7 +118,7 @@ func (t *table) checkGuess(rec record, lastLine int) error {
 		case f.null:
 		case t.dialect == Copy && enclosed && strings.Contains(inner, `""`) && !strings.Contains(strings.ReplaceAll(inner, `""`, ""), `"`):
 			return errors.New("a field is quoted as in CSV, but the file began like COPY text: use --format csv or --format copy")
-		case t.dialect == Copy && enclosed:
+		case t.dialect == Copy && enclosed && !t.orCSV:
 			t.warn(rec.line, "kept the quotes around a value, as COPY does: use --format csv to remove them")
 		case t.dialect == Copy:
 		case !f.quoted && f.text == copyNull:
@@ -203,7 +209,7 @@ func (t *table) value(name string, f field, line int) []byte {
 	case t.omit[name]:
 	case t.marked && strings.Contains(f.text, "E+") && roundedID.MatchString(f.text):
 		t.warn(line, fmt.Sprintf("a spreadsheet may have rounded a number in column %.60q: format the column as a number, and save it again", name))
-	case t.marked:
+	case t.marked, t.exported && f.quoted && (isMarked(f.text) || name == ValueColumn && f.text == textMark):
 		f.text = strings.TrimPrefix(f.text, textMark)
 	case t.Dialect == Detected && t.dialect == CSV && looksMarked(f.text):
 		t.warn(line, fmt.Sprintf("kept a leading apostrophe in column %.60q: use --format spreadsheet if it marks text", name))

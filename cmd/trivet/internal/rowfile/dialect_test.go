@@ -46,7 +46,7 @@ func TestFilesWithTabsAreNotMisreadSilently(t *testing.T) {
 	assertLines(t, "id\ts\n1\t\"a\nb\"\n2\t\\N\n", null, `2 u/1 {"id":"1","s":"a\nb"}`, `4 u/2`)
 	assertLines(t, "id\ts\n\"1\"\t\"a\"\n\"2\"\t\\N\n", null, `2 u/1 {"id":"1","s":"a"}`, `3 u/2`)
 	assertLines(t, "id\ts\n1\tC:\\dir\n2\t\\N\n", null, `2 u/1 {"id":"1","s":"C:\\dir"}`, `3 u/2 {"id":"2","s":null}`)
-	assertLines(t, "id\ts\n1\t\"40\"\n", null, `2 warning: kept the quotes`, `2 u/1 {"id":"1","s":"\"40\""}`)
+	assertLines(t, "id\ts\n1\t\"40\"\n", null, `error: line 2: a quoted field in column "s" has different meanings`)
 	assertLines(t, "id\ts\n1\tC:\\dir\n2\t\\N\n", Options{}, `2 u/1`, `error: line 3: \N means null`)
 	assertLines(t, "id\ts\n1\ta\\nb\n2\t\"40\"\n", Options{}, `2 warning: kept a backslash`, `2 u/1`, `3 warning: removed the quotes`, `3 u/2`)
 
@@ -149,10 +149,10 @@ func TestAnExportSurvivesASpreadsheet(t *testing.T) {
 	assertLines(t, "'90s hit,id\n'Til,1\n", Options{}, `2 u/1 {"'90s hit":"'Til"`)
 }
 
-func TestAnExportAnnouncesMarksWhateverItsFirstColumn(t *testing.T) {
+func TestSelectedColumnsLoadWhateverTheirNames(t *testing.T) {
 	for _, first := range []string{"a", "2fa", "owner's", "2026", "'a'"} {
 		var file strings.Builder
-		w := Writer{Out: bufio.NewWriter(&file), Format: SpreadsheetCSV, Selected: true, MarkHeader: true}
+		w := Writer{Out: bufio.NewWriter(&file), Format: SpreadsheetCSV, Selected: true}
 		for _, name := range []string{first, "3d", "id"} {
 			require.NoError(t, w.Columns.Add(name))
 		}
@@ -160,7 +160,8 @@ func TestAnExportAnnouncesMarksWhateverItsFirstColumn(t *testing.T) {
 		require.NoError(t, w.Begin())
 		require.NoError(t, w.Write(Fields(kvfile.Pair{Key: []byte("k"), Value: []byte(document)})))
 		require.NoError(t, w.Out.Flush())
-		saved := strings.NewReplacer(byteOrderMark, "", `"`, "").Replace(file.String())
+		require.Contains(t, file.String(), `,"3d","id"`)
+		saved := "'" + first + ",3d,'id\nx,'+1 2,'007\n" // release 0.5 announced its marks
 		for _, text := range []string{file.String(), saved} {
 			assertLines(t, text, Options{}, "2 u/007 "+document)
 		}
@@ -168,10 +169,12 @@ func TestAnExportAnnouncesMarksWhateverItsFirstColumn(t *testing.T) {
 	assertLines(t, "id,'tis\n1,'a\n", Options{}, `2 u/1 {"id":"1","'tis":"'a"}`)
 }
 
-func TestAnExportedTTLRestartsUnlessItHasExpired(t *testing.T) {
+func TestAnExportedTTLRestartsOnlyOnRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the clock starts on 1 January 2000
 		const file = "id,trivet_expires_at,trivet_ttl\n1,2000-01-01T00:01:00Z,30m0s\n2,1999-12-31T00:00:00Z,30m0s\n3,2000-01-01T00:01:00Z,\n"
-		assertLines(t, file, Options{}, "2 u/1 30m0s false", "3 u/2 0s true", "4 u/3 expires 946684860000")
+		assertLines(t, file, Options{}, "2 warning: set a fixed", "2 u/1 expires 946684860000", "3 u/2 0s true", "4 u/3 expires")
+		assertLines(t, "id\n1\n", Options{TTLColumn: TTLColumn}, `2 u/1 {"id":"1"}`)
+		assertLines(t, file, Options{TTLColumn: TTLColumn}, "2 u/1 30m0s false", "3 u/2 0s true", "4 u/3 expires 946684860000")
 		assertLines(t, file, Options{ExpiryColumn: ExpiresColumn}, "2 u/1 expires 946684860000", "3 u/2 0s true", "4 u/3 expires")
 	})
 }
@@ -197,4 +200,24 @@ func TestCopyTextWithoutNulls(t *testing.T) {
 
 	assertLines(t, "1,\"a\tb\"\n", columns, `1 u/1 {"id":"1","s":"a\u0009b"}`)
 	assertLines(t, "1,a\tb\n2,c\n", columns, `1 u/1 {"id":"1","s":"a\u0009b"}`, `2 u/2`)
+}
+
+func TestAFileWithTwoReadingsIsRefused(t *testing.T) {
+	for _, o := range []Options{{}, {Null: `\N`}} {
+		for _, value := range []string{`CORP\robert`, `\\host`, `"Smith, Ann"`} {
+			file := "id\ts\n1\t\\N\n2\t" + value + "\n"
+			require.Regexp(t, "error: line 3: .*--format copy, or --format csv", read(file, o))
+			assertLines(t, file, Options{Null: o.Null, Omit: []string{"s"}}, "2 u/1", "3 u/2")
+		}
+		assertLines(t, "id\ts\n1\t\\N\n2\t5\" disk\n", o, `2 u/1 {"id":"1","s":null}`, `3 u/2 {"id":"2","s":"5\" disk"}`)
+	}
+	assertLines(t, "id\ts\n1\t\n", Options{Null: `\N`}, "error: line 2: an empty field")
+
+	o := Options{Columns: []string{"id", "n"}, Types: map[string]Type{"n": Decimal}, DecimalMark: ','}
+	assertLines(t, "1;19,90\n2;5,00\n", o, "error: the file has no header, and its rows fit two separators: use --separator ',' or --separator ';'")
+	assertLines(t, "1;19,90\n2;5\n", o, `1 u/1 {"id":"1","n":19.90}`, "2 u/2")
+	o.Types["id"] = Integer
+	assertLines(t, "1;19,90\n", o, `1 u/1 {"id":1,"n":19.90}`)
+
+	assertLines(t, byteOrderMark+"\"id\",\"s\"\n\"1\",\"'tis\"\n", Options{}, `2 u/1 {"id":"1","s":"'tis"}`)
 }

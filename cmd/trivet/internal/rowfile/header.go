@@ -35,6 +35,11 @@ type layout struct {
 	spaced bool
 	// marked reports whether cells have marks, as in SpreadsheetCSV. quoted reports whether the header has quotes.
 	marked, quoted bool
+	// exported reports whether the header is written exactly as by an export of selected columns, which does not
+	// announce its marks.
+	exported bool
+	// orCSV is set if Copy was detected, and CSV fits as well.
+	orCSV bool
 	// looseTab reports whether the first row has a tab outside quotes that is not the separator.
 	looseTab bool
 }
@@ -106,8 +111,10 @@ func searchHeader(head []byte, hasBOM bool, assumed layout, o *Options) (found, 
 			l.names, l.quoted = append(l.names, name), l.quoted || f.quoted
 			l.looseTab = l.looseTab || !f.quoted && strings.Contains(f.text, "\t")
 		}
-		if l.marked = o.Dialect == MarkedCSV || o.Dialect != UnmarkedCSV && hasMarkedHeader(l.names, hasBOM, o); l.marked {
-			for i, name := range l.names {
+		l.marked = o.Dialect == MarkedCSV || o.Dialect != UnmarkedCSV && hasMarkedHeader(l.names, hasBOM, o)
+		l.exported = o.Dialect != UnmarkedCSV && l.dialect == CSV && hasBOM && rec.line == 1 && exportedHeader.Match(head)
+		for i, name := range l.names {
+			if l.marked || l.exported && isMarked(name) {
 				l.names[i] = strings.TrimPrefix(name, textMark)
 			}
 		}
@@ -119,7 +126,7 @@ func searchHeader(head []byte, hasBOM bool, assumed layout, o *Options) (found, 
 				break
 			}
 			if !slices.EqualFunc(l.names, o.Columns, strings.EqualFold) {
-				l.line, l.headerLine, l.spaced, l.marked = start, 0, false, o.Dialect == MarkedCSV
+				l.line, l.headerLine, l.spaced, l.exported, l.marked = start, 0, false, false, o.Dialect == MarkedCSV
 			}
 			l.names = o.Columns
 			return l, widest

@@ -11,7 +11,8 @@ import (
 
 // A spreadsheet changes text that looks like a formula, number or date, even if it is quoted. The format
 // SpreadsheetCSV protects such a cell with an apostrophe. Saving the file drops its quotes and often its byte order
-// mark, so the first name in the header gets an apostrophe too, which tells Read to remove them.
+// mark, so the first name in the header gets an apostrophe too, which tells Read to remove them. Selected columns
+// keep their names, so Read recognizes such a file only as it was written.
 
 const (
 	byteOrderMark = "\ufeff"
@@ -52,11 +53,19 @@ func isLongNumber(value []byte) bool {
 	return len(strings.TrimLeft(strings.Replace(digits, ".", "", 1), "-0")) > spreadsheetDigits
 }
 
-// looksMarked reports whether the text of a cell could be a result of marking.
+// looksMarked reports whether the text of a cell is more likely marked than in single quotes.
 func looksMarked(text string) bool {
-	rest, found := strings.CutPrefix(text, textMark)
-	return found && !strings.HasSuffix(rest, textMark) && reinterpreted.MatchString(rest)
+	return isMarked(text) && !strings.HasSuffix(text, textMark)
 }
+
+// isMarked reports whether the text is a mark followed by text that needs one.
+func isMarked(text string) bool {
+	rest, found := strings.CutPrefix(text, textMark)
+	return found && reinterpreted.MatchString(rest)
+}
+
+// exportedHeader matches quoted names, commas and a line feed.
+var exportedHeader = regexp.MustCompile(`^("[^"]*")+(,("[^"]*")+)*\n`)
 
 // hasMarkedHeader reports whether a header says that cells are marked. Earlier releases said so only with a byte order
 // mark and KeyColumn.

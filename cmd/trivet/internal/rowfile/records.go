@@ -54,6 +54,8 @@ type recordReader struct {
 	trim bool
 	// lines is the number of line endings read.
 	lines int
+	// escaped lists the fields of the last record that had a backslash escape.
+	escaped []int
 
 	fields []field
 	text   []byte
@@ -72,6 +74,7 @@ func (r *recordReader) next() (record, error) {
 	if r.dialect == Copy && r.atEndMarker() {
 		return record{}, r.readEnd()
 	}
+	r.escaped = r.escaped[:0]
 	rec := record{fields: r.fields[:0], line: r.lines + 1}
 	for budget := maxRowBytes; len(rec.fields) < maxFields; {
 		last, err := r.readField(&rec, &budget)
@@ -149,6 +152,8 @@ func (r *recordReader) addField(rec *record, quoted bool) {
 		var usual bool
 		if text, usual = unescape(text, r.separator); !usual && r.detected {
 			rec.err = errNotCopy
+		} else if len(text) != len(r.text) {
+			r.escaped = append(r.escaped, len(rec.fields))
 		}
 	}
 	f.text = string(text)

@@ -75,7 +75,7 @@ func (o *Options) named() []string {
 	for name := range o.Types {
 		names = append(names, name)
 	}
-	if o.TTLColumn != "" {
+	if o.TTLColumn != "" && o.TTLColumn != TTLColumn { // an export has that only if some key has a TTL
 		names = append(names, o.TTLColumn)
 	}
 	if o.ExpiryColumn != "" {

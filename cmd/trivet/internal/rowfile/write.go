@@ -95,7 +95,7 @@ type Writer struct {
 	Columns Columns
 	// Selected makes Write drop the fields that are not in Columns, instead of failing.
 	Selected bool
-	// MarkHeader must be set if NeedsMarks is true for some row.
+	// MarkHeader marks the first name. Unless Selected is set, it must be if NeedsMarks is true for some row.
 	MarkHeader bool
 	// Marked counts the cells that were marked as text, and Inexact the numbers that a spreadsheet would round.
 	Marked, Inexact int64
@@ -116,26 +116,16 @@ func (w *Writer) Begin() error {
 		return nil
 	case SpreadsheetCSV:
 		_, _ = w.Out.WriteString(byteOrderMark) // the next write returns the error again
-		w.MarkHeader = w.MarkHeader || slices.ContainsFunc(w.cells, w.marks)
+		w.MarkHeader = w.MarkHeader || !w.Selected && slices.ContainsFunc(w.cells, w.marks)
 	}
-	var marked []int
-	if w.MarkHeader { // a mark before a name such as 2fa looks like a part of it, so a later name gets one too
-		marked = []int{0, slices.IndexFunc(w.Columns.names, func(name string) bool { return announcesMarks(textMark + name) })}
-	}
-	err := w.writeLine(w.cells, marked)
+	err := w.writeLine(w.cells, w.MarkHeader)
 	w.Marked = 0
 	return err
 }
 
 // NeedsMarks reports whether Write would mark a cell of a result of Fields. It may be called before Begin.
 func (w *Writer) NeedsMarks(row []jsonobj.Member) bool {
-	if !w.Selected {
-		return slices.ContainsFunc(row, w.marks)
-	}
-	return slices.ContainsFunc(w.Columns.names, func(name string) bool {
-		value := jsonobj.Find(row, name)
-		return value != nil && w.marks(jsonobj.Member{Name: name, Value: value})
-	})
+	return slices.ContainsFunc(row, w.marks)
 }
 
 // marks reports whether a cell gets a mark. An empty value needs one, because an empty cell would mean a document.
@@ -146,7 +136,7 @@ func (w *Writer) marks(m jsonobj.Member) bool {
 // Write writes a result of Fields.
 func (w *Writer) Write(row []jsonobj.Member) error {
 	if len(w.cells) == 0 {
-		return w.writeLine(row, nil)
+		return w.writeLine(row, false)
 	}
 	for i := range w.cells {
 		w.cells[i].Value = nil
@@ -167,7 +157,7 @@ func (w *Writer) Write(row []jsonobj.Member) error {
 			cell.Value = null
 		}
 	}
-	return w.writeLine(w.cells, nil)
+	return w.writeLine(w.cells, false)
 }
 
 // Unused returns the columns that no row had.
@@ -175,8 +165,8 @@ func (w *Writer) Unused() []string {
 	return slices.DeleteFunc(slices.Clone(w.Columns.names), func(name string) bool { return w.used[w.Columns.position[name]] })
 }
 
-// writeLine writes a row, or the header. It marks the cells at the given indexes even if they need no mark.
-func (w *Writer) writeLine(row []jsonobj.Member, marked []int) error {
+// writeLine writes a row, or the header. markFirst marks the first cell even if it needs no mark.
+func (w *Writer) writeLine(row []jsonobj.Member, markFirst bool) error {
 	b, end := w.line[:0], "\n"
 	if w.Format == JSONLines {
 		b, end = append(b, '{'), "}\n"
@@ -188,7 +178,7 @@ func (w *Writer) writeLine(row []jsonobj.Member, marked []int) error {
 		if w.Format == JSONLines {
 			b = append(append(jsonobj.AppendString(b, m.Name), ':'), m.Value...)
 		} else {
-			b = w.appendCell(b, m.Value, slices.Contains(marked, i) || w.marks(m))
+			b = w.appendCell(b, m.Value, markFirst && i == 0 || w.marks(m))
 		}
 	}
 	w.line = append(b, end...)

@@ -1,0 +1,36 @@
+package rowfile
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+)
+
+// settleSeparator returns the separator that yields the most valid rows at the start of a CSV file without a
+// header, and fails if two yield as many. first fits the first row.
+func settleSeparator(head []byte, first byte, o Options) (byte, error) {
+	if len(head) == lookaheadBytes {
+		head = head[:bytes.LastIndexAny(head, "\r\n")+1]
+	}
+	o.Recognized = nil
+	best, rival, most := first, byte(0), 0
+	for _, o.Separator = range []byte(",;|") {
+		valid := 0
+		// Rows after an error do not count.
+		_ = readCSV(bufio.NewReader(bytes.NewReader(head)), head, false, &o, func(row Row) error {
+			if row.Err == nil {
+				valid++
+			}
+			return nil
+		}, func(int, string) {})
+		if valid > most {
+			best, rival, most = o.Separator, 0, valid
+		} else if valid == most && valid > 0 {
+			rival = o.Separator
+		}
+	}
+	if rival != 0 {
+		return 0, fmt.Errorf("the file has no header, and its rows fit two separators: use --separator %q or --separator %q", best, rival)
+	}
+	return best, nil
+}
