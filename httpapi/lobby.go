@@ -44,6 +44,7 @@ type lobby struct {
 	waiting []arrival // oldest first
 	// bySource counts the waiting connections of each client address.
 	bySource map[netip.Addr]int
+	churn    churn
 	peeked   [peekBytes]byte
 }
 
@@ -80,7 +81,9 @@ func (b *lobby) run() {
 		now := time.Now()
 		if took := now.Sub(began); took >= paceInterval {
 			after, short := signs.outcomes(), shortOfCPU(slept, took)
-			rate, wasShort = rate.next(short, after.since(before)), wasShort || short
+			ended := after.since(before)
+			b.churn.endInterval(ended)
+			rate, wasShort = rate.next(short && b.churn.matters(len(b.waiting)), ended), wasShort || short
 			b.dropAbandoned(now)
 			if now.After(review) {
 				n := signs.abandoned.Load()
@@ -129,6 +132,7 @@ func (b *lobby) fill(now time.Time) {
 		}
 		b.waiting = append(b.waiting, arrival{fd: fd, from: from, at: now})
 		b.bySource[from]++
+		b.churn.arrived++
 	}
 }
 

@@ -25,6 +25,8 @@ const (
 	lobbyTick    = 20 * time.Millisecond
 	// leastPace keeps admitting two connections per second, however slow the responses are.
 	leastPace = 0.2
+	// harmlessChurn is the number of new connections per delivered response below which all are admitted.
+	harmlessChurn = 0.2
 )
 
 // overload collects the signs of overload. Only short requests count: neither health checks nor requests that wait.
@@ -115,6 +117,21 @@ func (p *cpuProbe) short(now time.Time) bool {
 		p.took.Store(int64(time.Since(now)))
 	}()
 	return shortOfCPU(paceInterval, took) && age-took < overloadWindow
+}
+
+// churn counts the new connections and the delivered responses of about the last overloadWindow.
+type churn struct{ arrived, delivered float64 }
+
+func (c *churn) endInterval(o outcomes) {
+	const kept = 1 - float64(paceInterval)/float64(overloadWindow)
+	c.arrived, c.delivered = kept*c.arrived, kept*(c.delivered+float64(o.finished-o.wasted))
+}
+
+// matters reports whether new connections are a large part of the load. Otherwise the open ones saturate
+// the member, and delaying new ones would only shut out their callers. A full lobby sees no arrivals, so
+// the waiting connections count too.
+func (c *churn) matters(waiting int) bool {
+	return max(c.arrived, float64(waiting)) >= harmlessChurn*c.delivered
 }
 
 // pace is the number of connections to admit per paceInterval.

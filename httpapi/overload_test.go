@@ -144,6 +144,44 @@ func TestTheLobbyLimitsOnlyAStarvedMemberAndLetsGo(t *testing.T) {
 	}
 }
 
+// arrivingSockets calls arrive before each round of accepts.
+type arrivingSockets struct {
+	fakeSockets
+	arrive func()
+}
+
+func (s *arrivingSockets) accept() (int, netip.Addr, bool) {
+	fd, from, ok := s.fakeSockets.accept()
+	if !ok {
+		s.arrive()
+	}
+	return fd, from, ok
+}
+
+func TestTheLobbyDelaysNewConnectionsOnlyIfTheyAreTheLoad(t *testing.T) {
+	for perRound, delayed := range map[int]bool{10: false, 100: true} {
+		synctest.Test(t, func(t *testing.T) {
+			s, err := New(newSoloNode(), Config{})
+			require.NoError(t, err)
+			fake := &arrivingSockets{fakeSockets: fakeSockets{stall: paceInterval}}
+			b := &lobby{l: newListener(nil, s), sockets: fake, bySource: map[netip.Addr]int{}}
+			end, mostWaiting := time.Now().Add(3*time.Second), 0
+			fake.arrive = func() {
+				if time.Now().Before(end) {
+					mostWaiting = max(mostWaiting, len(b.waiting))
+					fake.queued += perRound
+					s.overload.finished.Add(100)
+					s.overload.slow.Add(100)
+					s.overload.wasted.Add(5)
+					s.overload.abandoned.Add(5)
+				}
+			}
+			b.run()
+			require.Equal(t, delayed, mostWaiting > perRound, "%d waited, with %d new ones per 100 slow responses", mostWaiting, perRound)
+		})
+	}
+}
+
 func TestThePaceRecoversWithOneRequestPerConnection(t *testing.T) {
 	p := pace(leastPace)
 	for range 30 { // on a busy machine, with prompt responses
