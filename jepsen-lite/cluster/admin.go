@@ -84,11 +84,12 @@ func (m *Member) AwaitReady(ctx context.Context) error { return m.AwaitOK(ctx, "
 
 // AwaitLeader waits until exactly one member reports that it leads. It ignores members that do not respond.
 func (c *Cluster) AwaitLeader(ctx context.Context) (*Member, error) {
-	for {
+	for start := time.Now(); ; {
+		timeout := 2*time.Second + time.Since(start) // a silent member may be paused, or only slow
 		var leaders []*Member
 		var failures error
 		for _, m := range c.Members() {
-			if leads, err := m.leads(ctx); leads {
+			if leads, err := m.leads(ctx, timeout); leads {
 				leaders = append(leaders, m)
 			} else {
 				failures = errors.Join(failures, err)
@@ -105,11 +106,11 @@ func (c *Cluster) AwaitLeader(ctx context.Context) (*Member, error) {
 	}
 }
 
-func (m *Member) leads(ctx context.Context) (bool, error) {
+func (m *Member) leads(ctx context.Context, timeout time.Duration) (bool, error) {
 	if !m.Running() {
 		return false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // it may be paused
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var status struct{ Role string }
 	body, err := m.Get(ctx, "/v1/status")
