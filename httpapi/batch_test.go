@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -168,6 +169,7 @@ func TestBatchSizes(t *testing.T) {
 // The reads of a batch return so much together and no more; those behind fail
 // each by itself.
 func TestBatchAnswersAreBounded(t *testing.T) {
+	longtest.Skip(t)
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", strings.Repeat("v", 1<<20))
 	r := d.do("POST", "/v1/batch", `{"ops":[`+strings.Repeat(`,{"op":"get","key":"a"}`, 70)[1:]+`]}`)

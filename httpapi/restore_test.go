@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -68,6 +69,7 @@ func newUploads() *uploads {
 // A snapshot goes into the log in chunks, in order, and then the commit, whatever
 // happens to the answers on the way.
 func TestRestores(t *testing.T) {
+	longtest.Skip(t)
 	file := backup(t)
 	require.Greater(t, len(file), 3<<20)
 	noLeader := &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -97,7 +98,10 @@ func (d *door) openStalled(query string) net.Conn {
 
 // One that falls behind hears that it did, after everything that it was still
 // given; writes and others go on meanwhile.
-func TestWatchThatFallsBehind(t *testing.T) { synctest.Test(t, watchFallsBehind) }
+func TestWatchThatFallsBehind(t *testing.T) {
+	longtest.Skip(t)
+	synctest.Test(t, watchFallsBehind)
+}
 
 func watchFallsBehind(t *testing.T) {
 	node := newSoloNode()

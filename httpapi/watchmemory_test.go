@@ -7,12 +7,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
 // Watches that nobody reads cost bounded memory, however much there is to tell
 // them: the frames that all share, and a part of the history each.
 func TestWatchesThatNobodyReadTakeBoundedMemory(t *testing.T) {
+	longtest.Skip(t)
 	const watches, events, valueBytes = 20, 3000, 64 << 10
 	const most = 128 << 20 // of 192 MB that each has not been told
 	node := newSoloNode()
