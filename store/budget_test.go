@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -23,6 +24,7 @@ func walkedBy(s *Store, op *trivetpb.Op) (uint64, *trivetpb.Problem) {
 // A small txn with many ranges may look at no more keys than any other command. At the levels of
 // the first releases there is no limit.
 func TestACommandWalksSoManyKeys(t *testing.T) {
+	longtest.Skip(t)
 	const keys = 5000
 	all := func(c *trivetpb.Compare) *trivetpb.Op {
 		op := txnOp(putOp("x", "y"))
@@ -256,6 +258,7 @@ func TestABudgetIsTheSameOnAllMembers(t *testing.T) {
 
 // A page at an old revision can be read however much was written since.
 func TestAPageOfAnOldRevision(t *testing.T) {
+	longtest.Skip(t)
 	s := NewOfLevel(Level)
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryMs: 600_000, HistoryRevisions: 10_000_000, Level: Level}))
 	e := entryOf(1)

@@ -7,10 +7,13 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 // An estimate that is too low admits a restore that kills every member. One that is too high refuses a restore that fits.
 func TestVerificationEstimatesTheHeapOfARestore(t *testing.T) {
+	longtest.Skip(t)
 	for _, k := range itemKinds() {
 		for _, valueBytes := range []int{100, 4097} {
 			n, s := 2_000_000/(valueBytes+800), k.newStore(t, Level)

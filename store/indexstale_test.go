@@ -200,6 +200,7 @@ func TestAPrefixQuotaCanCountIndexEntries(t *testing.T) {
 }
 
 func TestAQuotaMakesNoLargeDeleteRemoveAllItsEntries(t *testing.T) {
+	longtest.Skip(t)
 	const documents, tags = 2000, 64
 	s, _ := taggedStore(t, documents, tags)
 	file, keysAlone := snapshotOf(t, s), s.state.totals.bytes

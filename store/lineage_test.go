@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -63,6 +64,7 @@ func TestGoldenSnapshotOfFormat6(t *testing.T) {
 }
 
 func TestNoSequenceOfRestoresAndRecoveriesReissuesANumber(t *testing.T) {
+	longtest.Skip(t)
 	for seed := range uint64(10) {
 		rnd, now := rand.New(rand.NewPCG(seed, 0)), uint64(someUnixMicros)
 		s := New()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
 
@@ -19,6 +20,7 @@ var (
 
 // TestEveryReachableStateCanBeLoaded applies random entries to a replicaSet.
 func TestEveryReachableStateCanBeLoaded(t *testing.T) {
+	longtest.Skip(t)
 	// A run starts at one level, and may be raised to another in its second half.
 	levels := [][2]uint64{{Level, Level}, {LevelGroups, LevelGroups}, {Level - 1, Level}, {Level, Level}, {LevelData, Level}, {1, LevelEtcd}, {LevelGroups, Level}}
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {

@@ -196,6 +196,7 @@ func setAutomaticQuota(t *testing.T, s *Store, level uint64) {
 }
 
 func TestTheReserveRefusesNothingThatFitBefore(t *testing.T) {
+	longtest.Skip(t)
 	for _, k := range itemKinds() {
 		if k.name == "unique jobs" || k.name == "long keys" { // the one needs the level, and the other has no large values
 			continue
