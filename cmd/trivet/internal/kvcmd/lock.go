@@ -46,7 +46,7 @@ entry also remains and blocks the lock for one --ttl when its turn comes.
 
 With --keep-place, a waiter keeps its position across member failures, but must
 leave the queue explicitly. If it cannot (SIGKILL, no quorum), its entry remains
-for up to five minutes and may block the lock for one --ttl. Members running the
+for about one --ttl and may block the lock for as long. Members running the
 first Trivet release do not support leaving; with them, a waiter also moves to
 the back every five minutes.
 
