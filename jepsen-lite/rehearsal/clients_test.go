@@ -19,6 +19,9 @@ import (
 // keyPrefix is what the manual's service token may write.
 const keyPrefix = "carts/"
 
+// background is the group of keys that writeThrough writes.
+const background = "background"
+
 // clients write and read through single members, and record what was acknowledged. They write each key
 // once, so a write with an unknown outcome cannot change an acknowledged value. They are safe for concurrent use.
 type clients struct {
@@ -87,7 +90,11 @@ func (c *clients) put(ctx context.Context, member, group, padding string) error 
 	c.mu.Lock()
 	before := c.revision
 	c.mu.Unlock()
-	text, err := c.send(ctx, http.MethodPut, member+"/v1/kv/"+key+"?timeout=1s", key+padding)
+	url := member + "/v1/kv/" + key
+	if group == background {
+		url += "?timeout=1s" // a member that stops without a quorum waits for it
+	}
+	text, err := c.send(ctx, http.MethodPut, url, key+padding)
 	if err != nil {
 		return err
 	}
@@ -126,7 +133,7 @@ func (c *clients) writeThrough(member string) (stop func()) {
 			case <-time.After(200 * time.Millisecond):
 			}
 			if !c.away.Load() {
-				_ = c.put(ctx, member, "background", "") // a failed write promises nothing
+				_ = c.put(ctx, member, background, "") // a failed write promises nothing
 			}
 		}
 	})
