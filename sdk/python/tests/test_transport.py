@@ -3,15 +3,20 @@
 import copy
 import itertools
 import os
+import socket
 import threading
+import time
 import unittest
 import uuid
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from unittest import mock
 
 from trivet import Client, TrivetError
+from trivet._endpoint import Endpoint
 from trivet._gate import LONGEST_TURN, SLOTS, Gate, Ticket
 from trivet._http import H11Response, HttptoolsResponse
-from trivet._runtime import THREADS
+from trivet._renewal import keep_alive
+from trivet._runtime import THREADS, run
 
 
 class ParserTest(unittest.TestCase):
@@ -65,6 +70,81 @@ class GateTest(unittest.TestCase):
         self.now = LONGEST_TURN + 1
         self.gate.admit()
         self.assertTrue(tickets[-1].admitted)
+
+    def test_an_outage_does_not_admit_the_whole_queue(self) -> None:
+        tickets = [Ticket(0, 3600) for _ in range(1000)]
+        for ticket in tickets:
+            self.gate.enter(ticket)
+        for self.now in range(100):
+            self.gate.admit()
+        admitted = sum(t.admitted for t in tickets)
+        self.assertLess(admitted, 200)
+        self.gate.leave(tickets[0])
+        self.assertEqual(sum(t.admitted for t in tickets), admitted + 1)
+
+
+class ResolverTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.client = Client("http://localhost:1")
+        self.addCleanup(self.client.close)
+
+    def test_a_holder_learns_of_its_loss_while_a_lookup_hangs(self) -> None:
+        lost, healed = threading.Event(), threading.Event()
+        self.addCleanup(healed.set)
+
+        def hang(*_: object, **__: object) -> None:
+            healed.wait()
+            raise socket.gaierror
+
+        async def renew(timeout: float) -> None:
+            await self.client._api.send("PUT", "/v1/locks/l", repeatable=True, urgent=True, timeout=timeout, stop=lost.is_set)
+
+        with mock.patch("socket.getaddrinfo", hang):
+            run(keep_alive(THREADS, 2, time.monotonic(), renew, lost, lost.set, lost.set))
+            self.assertTrue(lost.wait(30))
+
+    def test_a_lookup_that_timed_out_is_soon_repeated_without_blocking(self) -> None:
+        now, threads = 0, []
+
+        def lookup(*_: object, **__: object) -> list[tuple[object, ...]]:
+            nonlocal now
+            threads.append(threading.current_thread())
+            if len(threads) > 1:
+                return [(socket.AF_INET, 0, 0, "", ("127.0.0.1", 1))]
+            now += 20
+            raise socket.gaierror
+
+        endpoint = Endpoint("http://localhost:1", self.client._api.config, THREADS)
+        with mock.patch("socket.getaddrinfo", lookup), mock.patch("trivet._endpoint.monotonic", lambda: now):
+            self.assertRaises(OSError, list, endpoint.addresses())
+            now += 2
+            for _ in endpoint.addresses():
+                time.sleep(0)
+        self.assertEqual([thread is threading.current_thread() for thread in threads], [True, False])
+
+
+class OutageTest(unittest.TestCase):
+    def test_a_part_of_a_wait_is_not_continued_if_only_a_hung_member_has_received_it(self) -> None:
+        healed = threading.Event()
+
+        class Member(BaseHTTPRequestHandler):
+            def do_GET(self) -> None:
+                if next(requests) < 3:  # members without a leader come first
+                    self.wfile.write(b"HTTP/1.0 503 No leader\r\n\r\n")
+                else:
+                    healed.wait()
+
+            do_POST = do_GET
+
+        server = ThreadingHTTPServer(("127.0.0.1", 0), Member)
+        threading.Thread(target=server.serve_forever).start()
+        for cleanup in (server.server_close, server.shutdown, healed.set):
+            self.addCleanup(cleanup)
+        for bases in ("a", "ab"):
+            requests = itertools.count()
+            with self.subTest(endpoints=len(bases)), Client([f"http://127.0.0.1:{server.server_port}/{base}" for base in bases]) as client:
+                part = client._api.send("POST", "/v1/locks/l", repeatable=True, wait=3, timeout=0, continued_at=0)
+                self.assertRaisesRegex(TrivetError, "^unavailable", run, part)
 
 
 class ProcessTest(unittest.TestCase):

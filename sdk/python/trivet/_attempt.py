@@ -44,19 +44,20 @@ PROBE = Call("GET", "/readyz")
 class Attempt:
     """Its owner waits for `interest` and calls `advance` until there is a `result`, and then calls `close`.
 
-    With `check`, the request is sent only after the member behind the connection has reported that it is ready.
+    With `check`, the request is sent only after the member behind the connection has answered a probe: as ready, if it `needs_ready`.
     """
 
     interest: Interest | None = None
     result: Response | Problem | None = None
     sent = math.inf  # when the member may first have seen the request
+    received = math.inf  # from when a running member is known to have it; only set for a call that is continued
     wanted = True  # if not, it only finishes connecting, or reading its response
     _reusable = False
 
-    def __init__(self, endpoint: Endpoint, call: Call, token: str, connection: Connection | None, check: bool = False) -> None:
+    def __init__(self, endpoint: Endpoint, call: Call, token: str, connection: Connection | None, check: bool = False, needs_ready: bool = True) -> None:
         self.endpoint, self.call, self.token, self.connection = endpoint, call, token, connection
         self.node = connection.node if connection else None
-        self.began, self.check = monotonic(), check
+        self.began, self.check, self._needs_ready = monotonic(), check, needs_ready
         self._steps = self._run()
 
     @property
@@ -86,7 +87,7 @@ class Attempt:
         connection = self.connection or (yield from self._connect())
         if self.check:
             response = yield from self._exchange(connection, PROBE)
-            if response.status == 503:
+            if response.status == 503 and self._needs_ready:
                 raise ConnectionError("the member is not ready")
             if not response.reusable:
                 connection.close()

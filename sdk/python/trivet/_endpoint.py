@@ -5,6 +5,7 @@ import contextlib
 import ipaddress
 import math
 import socket
+import threading
 from collections.abc import Container, Generator
 from time import monotonic
 from typing import Any
@@ -12,12 +13,13 @@ from urllib.parse import urlsplit
 
 from ._config import Config
 from ._connection import Address, Connection
-from ._runtime import Runtime
+from ._runtime import RENEWING, Runtime
 from ._values import escape_path
 
 MAX_IDLE = 100
 IDLE_FOR = 30.0
 RESOLVE_EVERY = 5.0
+SLOW_LOOKUP = 1.0
 
 
 class Endpoint:
@@ -36,6 +38,7 @@ class Endpoint:
         self._idle: collections.deque[Connection] = collections.deque()  # the most recently used is last
         self._addresses: list[Address] = []
         self._expires, self._failure = -math.inf, ""  # the addresses never expire during a lookup
+        self._slow = False  # whether the last lookup was slow, in which case no caller blocks on the next
         with contextlib.suppress(ValueError):
             if ipaddress.ip_address(self.host).version == 4:
                 self._addresses, self._expires = [(socket.AF_INET, (self.host, self._port))], math.inf
@@ -43,17 +46,25 @@ class Endpoint:
     def addresses(self) -> Generator[None, None, list[Address]]:
         """Resolves the host. The previous addresses serve while a lookup runs or fails."""
         if monotonic() > self._expires:
-            self._expires = math.inf
-            try:
-                self._runtime.offload(self._resolve)
-            except RuntimeError:  # no thread can be started
-                self._resolve()
+            self._refresh()
         while not (addresses := self._addresses):
             if self._expires < math.inf and not self._addresses:
                 raise OSError(self._failure)
             yield None
         first = self.turn % len(addresses)
         return addresses[first:] + addresses[:first]
+
+    def _refresh(self) -> None:
+        self._expires = math.inf
+        if self._runtime.may_block() and not self._slow:
+            return self._resolve()
+        try:
+            threading.Thread(target=self._resolve, name="trivet", daemon=True).start()  # an event loop's own pool may be full
+        except RuntimeError:  # no thread can be started
+            if self._addresses and RENEWING.get():
+                self._expires = monotonic()
+            else:
+                self._resolve()
 
     def _resolve(self) -> None:
         began, keep = monotonic(), 0.0
@@ -63,7 +74,8 @@ class Endpoint:
         except OSError as error:
             self._failure = f"cannot resolve {self.host}: {error}"
         finally:
-            self._expires = monotonic() + max(keep, 10 * (monotonic() - began))  # a slow resolver is asked rarely
+            took = monotonic() - began
+            self._slow, self._expires = took > SLOW_LOOKUP, monotonic() + max(keep, min(10 * took, SLOW_LOOKUP))
 
     def take(self, avoid: Container[bytes | None] = ()) -> Connection | None:
         """Returns an idle connection to a member that is not to be avoided."""

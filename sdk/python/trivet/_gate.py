@@ -10,6 +10,7 @@ from ._runtime import Bell, Runtime
 
 SLOTS = 32
 LONGEST_TURN = 2.0  # a call that takes longer, such as a long poll, no longer counts
+MAX_OVERDUE = 128  # bounds those calls, and so the connections and sessions that an outage costs
 
 
 @dataclass(eq=False, slots=True)
@@ -34,6 +35,7 @@ class Gate:
         self._runtime = runtime
         self._mutex = threading.RLock()  # never held during a wait; reentrant for signal handlers
         self._inside: dict[Ticket, float] = {}  # with the time of admission, oldest first
+        self._overdue: set[Ticket] = set()
         self._waiting: collections.OrderedDict[Ticket, None] = collections.OrderedDict()
 
     def enter(self, ticket: Ticket) -> Bell | None:
@@ -51,6 +53,7 @@ class Gate:
         with self._mutex:
             if self._inside.pop(ticket, None) is None:
                 self._waiting.pop(ticket, None)
+                self._overdue.discard(ticket)
             self.admit()
 
     def admit(self) -> None:
@@ -59,8 +62,9 @@ class Gate:
             return
         with self._mutex:
             now = monotonic()
-            while self._inside and now - self._inside[oldest := next(iter(self._inside))] > LONGEST_TURN:
+            while self._inside and len(self._overdue) < MAX_OVERDUE and now - self._inside[oldest := next(iter(self._inside))] > LONGEST_TURN:
                 del self._inside[oldest]
+                self._overdue.add(oldest)
             while self._waiting and len(self._inside) < SLOTS:
                 oldest = next(iter(self._waiting))
                 ticket, _ = self._waiting.popitem(last=now - oldest.began > oldest.timeout / 2)

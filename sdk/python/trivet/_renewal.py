@@ -2,7 +2,7 @@ from collections.abc import Awaitable, Callable
 from time import monotonic
 
 from ._errors import TrivetError
-from ._runtime import E, Runtime
+from ._runtime import RENEWING, E, Runtime
 
 
 async def keep_alive(
@@ -28,6 +28,7 @@ async def keep_alive(
         since = sent
 
     async def run() -> None:
+        RENEWING.set(True)
         try:
             while not await runtime.wait(stop, since + ttl / 3 - monotonic()):
                 left = since + ttl * 0.9 - monotonic()

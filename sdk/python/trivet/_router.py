@@ -36,6 +36,10 @@ class Router:
         """Reports whether the attempt's member is failing while another is not."""
         raise NotImplementedError
 
+    def is_alive(self, attempt: Attempt) -> bool:
+        """Reports whether the member of a wait was running when it was sent, or since."""
+        raise NotImplementedError
+
     def stalled(self, tried: Sequence[Attempt]) -> bool:
         """While a member serves other calls, this process may be what is slow, so only ten calls a second get a rival."""
         attempt, now = tried[-1], monotonic()
@@ -74,6 +78,7 @@ class _Readiness:
 
     def __init__(self, endpoint: Endpoint) -> None:
         self.confirmed = -math.inf  # when it last reported ready
+        self.alive = -math.inf  # when the latest probe was sent that got any response
         self._endpoint, self._ready = endpoint, True
         self._mutex = threading.Lock()  # guards the fields below; nobody waits for it
         self._probe: Attempt | None = None
@@ -93,6 +98,8 @@ class _Readiness:
                     if probe.result is not None:
                         self._probe, self._ready = None, isinstance(probe.result, Response)
                         self.confirmed = probe.sent if self._ready else -math.inf
+                        if isinstance(probe.result, Response) or "status" in probe.result:
+                            self.alive = probe.sent
                         probe.close()
                     elif probe.silence > patience:
                         self._ready = False
@@ -125,6 +132,9 @@ class Members(Router):
 
     def should_leave(self, attempt: Attempt) -> bool:
         return self._leave(attempt.endpoint)
+
+    def is_alive(self, attempt: Attempt) -> bool:
+        return self._readiness[attempt.endpoint].alive > attempt.sent
 
     def _leave(self, endpoint: Endpoint) -> bool:
         limit = 2 * self.patience
@@ -165,8 +175,12 @@ class Balancer(Router):
         # A member that holds a wait cannot be told from one that hangs, so it must have responded just before.
         fresh = connection and connection.node is not None and now - connection.active < TICK
         unanswered = sum(a.result is None for a in tried)
-        check = ((call.wait > 0 and not fresh) or unanswered > 1) and len(tried) - unanswered < 3
-        return Attempt(endpoint, call, self.config.token(), connection, check)
+        needs_ready = len(tried) - unanswered < 3
+        check = (call.wait > 0 and not fresh) or (unanswered > 1 and needs_ready)
+        return Attempt(endpoint, call, self.config.token(), connection, check, needs_ready)
+
+    def is_alive(self, attempt: Attempt) -> bool:
+        return attempt.sent < math.inf
 
     def should_leave(self, attempt: Attempt) -> bool:
         return self._failed.get(attempt.node, -math.inf) > monotonic() - attempt.silence

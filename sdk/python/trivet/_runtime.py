@@ -12,6 +12,7 @@ import select
 import threading
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextvars import ContextVar
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
 
 T = TypeVar("T")
@@ -22,6 +23,8 @@ Interest = tuple[int, bool]  # a file descriptor, and whether to wait until it i
 
 TICK = 0.1  # how often a waiting call looks at its member, and whether it should stop
 LONGEST = 30 * 86400.0  # stands for a wait without limit, which timers refuse
+# Set while a lock or a job is renewed. Its holder must learn of a loss on time, so nothing may block past a deadline.
+RENEWING = ContextVar("renewing", default=False)
 
 
 class Flag(Protocol):
@@ -58,8 +61,8 @@ class Runtime(Protocol[E]):
     async def finish(self, function: Background) -> None:
         """Runs a cleanup, which continues even if its caller is canceled."""
 
-    def offload(self, function: Callable[[], None]) -> None:
-        """Runs a function that blocks."""
+    def may_block(self) -> bool:
+        """Reports whether the caller may run a function that no timeout interrupts."""
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
@@ -136,8 +139,8 @@ class _Threads:
     async def finish(self, function: Background) -> None:
         await function()
 
-    def offload(self, function: Callable[[], None]) -> None:
-        function()
+    def may_block(self) -> bool:
+        return not RENEWING.get()
 
 
 def _wake(future: asyncio.Future[None]) -> None:
@@ -237,8 +240,8 @@ class _Tasks:
     async def finish(self, function: Background) -> None:
         await asyncio.shield(self._start(function))
 
-    def offload(self, function: Callable[[], None]) -> None:
-        threading.Thread(target=function, name="trivet", daemon=True).start()  # the loop's own pool may be full
+    def may_block(self) -> bool:
+        return False
 
 
 THREADS: Runtime[threading.Event] = _Threads()

@@ -50,7 +50,9 @@ class Transport:
                     problem = {"code": "unavailable", "detail": f"no member served the call in time{last}"}
                     break
                 waiting = tried and tried[-1].result is None
-                if waiting and now > call.continued_at and now - tried[-1].sent > call.commit_timeout + 3 * TICK:
+                if waiting and call.continued_at < math.inf and router.is_alive(tried[-1]):
+                    tried[-1].received = min(tried[-1].received, now)
+                if waiting and now > call.continued_at and now - tried[-1].received > call.commit_timeout + 3 * TICK:
                     problem = {"code": "continued"}
                     break
                 if (router.stalled(tried) if waiting else now >= not_before) and (attempt := router.start(call, tried)):
