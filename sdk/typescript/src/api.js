@@ -2,7 +2,7 @@
 /** @import { Attempt } from './member.js' */
 /** @import { Call } from './transport.js' */
 /** @import { RequestOptions } from './types.js' */
-/** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'optional' | 'probed' | 'attempted' | 'unused'>} ApiOptions */
+/** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'optional' | 'probed' | 'commitTimeout' | 'attempted' | 'unused'>} ApiOptions */
 import { bytesOf, parse, segment, stringify } from './encoding.js';
 import { closedError } from './errors.js';
 import { Gate } from './gate.js';
@@ -52,8 +52,8 @@ export class Api {
 
   /** @type {(call: Call, repeatable: boolean, gate?: Gate) => Promise<Attempt>} */
   #run(call, repeatable, gate) {
-    const result = repeatable || call.headers['idempotency-key'] ? this.transport.send(call) : this.#sessions.write(call), leave = () => gate?.leave();
-    result.then(leave, leave);
+    const result = repeatable || call.headers['idempotency-key'] ? this.transport.send(call) : this.#sessions.write(call);
+    gate?.hold(result);
     return result;
   }
 
@@ -98,7 +98,7 @@ export class Api {
 
 /** @type {(method: string, path: string, options: ApiOptions, write: boolean, deadline: number) => Call} */
 function encode(method, path, options, write, deadline) {
-  const { query, guard, wait, signal, urgent, stream, optional, probed, attempted, unused } = options;
+  const { query, guard, wait, signal, urgent, stream, optional, probed, commitTimeout, attempted, unused } = options;
   for (const name in query) {
     if (query[name] !== undefined) path += `${path.includes('?') ? '&' : '?'}${name}=${encodeURIComponent(String(query[name]))}`;
   }
@@ -113,5 +113,5 @@ function encode(method, path, options, write, deadline) {
   }
   if (guard) headers['trivet-guard'] = `${segment(guard.name)}=${guard.token}`;
   if (options.headers) for (const [name, value] of Object.entries(options.headers)) headers[name.toLowerCase()] = value;
-  return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, optional, probed, attempted, unused };
+  return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, optional, probed, commitTimeout, attempted, unused };
 }

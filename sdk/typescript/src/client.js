@@ -4,7 +4,7 @@ import { Config } from './config.js';
 import { bytesOf, duration, encodeValue, itemOf, parse, segment } from './encoding.js';
 import { hasCode, orMissing, TrivetError } from './errors.js';
 import { lock } from './lock.js';
-import { common, requireObject, warnOfUnknown } from './options.js';
+import { common, warnOfUnknown, warnUnlessObject } from './options.js';
 import { now, pause } from './time.js';
 import { update } from './update.js';
 import { watch } from './watch.js';
@@ -210,7 +210,7 @@ export class Trivet {
    * @returns {Promise<t.Page<T>>}
    */
   async queryPage(index, query = {}) {
-    requireObject(query);
+    warnUnlessObject('a query', query);
     const { timeout, signal, startAfter, endAt, ...rest } = query;
     const body = { start_after: startAfter, end_at: endAt, ...rest };
     /** @type {Omit<t.Page, 'items'> & {items: t.RawItem[]}} */
@@ -226,7 +226,7 @@ export class Trivet {
    * @returns {AsyncGenerator<t.Item<T>, void, undefined>}
    */
   async *query(index, query = {}) {
-    requireObject(query);
+    warnUnlessObject('a query', query);
     for (let { limit = Infinity, after } = query; limit > 0;) {
       /** @type {t.Page<T>} */
       const { items, next } = await this.queryPage(index, { ...query, after, limit: Math.min(limit, pageSize) });

@@ -10,6 +10,11 @@ import { now, tick } from './time.js';
  * @property {(error: Error) => void} refuse
  */
 
+/** A call that takes longer, such as a write that the cluster defers, gives up its slot. */
+const longestTurn = 2000;
+/** Bounds those calls, and so the connections and sessions that an outage costs. */
+const maxOverdue = 128;
+
 /**
  * Limits the calls in flight. Once the oldest waiting call has used half of its time, the newest go first. Otherwise
  * every call of an overload would be sent just before its deadline, and end with an unknown outcome.
@@ -17,6 +22,9 @@ import { now, tick } from './time.js';
 export class Gate {
   #free;
   #closed = false;
+  /** When each call that holds a slot began, oldest first. @type {Map<Promise<unknown>, number>} */
+  #turns = new Map();
+  #overdue = 0;
   /** Those before `#first` have left. @type {Waiter[]} */
   #waiting = [];
   #first = 0;
@@ -30,12 +38,28 @@ export class Gate {
     this.#free = slots;
   }
 
-  /** Takes a slot, which the caller must `leave`. @type {(timeout: number, signal?: AbortSignal) => Promise<void> | undefined} */
+  /** Takes a slot, which the caller must `hold` or `leave`. @type {(timeout: number, signal?: AbortSignal) => Promise<void> | undefined} */
   enter(timeout, signal) {
     if (this.#free > 0) return void this.#free--;
-    this.#sweeper ??= setInterval(() => this.#sweep(), tick);
+    this.#sweeper ??= setInterval(() => { this.#endLongTurns(); this.#sweep(); }, tick);
     const time = now();
     return new Promise((admit, refuse) => this.#waiting.push({ half: time + timeout / 2, last: time + timeout * 0.9, signal, admit, refuse }));
+  }
+
+  /** Keeps a slot until a call has settled or is overdue. @param {Promise<unknown>} call */
+  hold(call) {
+    const end = () => (this.#turns.delete(call) ? this.leave() : this.#overdue--);
+    this.#turns.set(call, now());
+    call.then(end, end);
+  }
+
+  #endLongTurns() {
+    for (const [call, began] of this.#turns) {
+      if (now() - began < longestTurn || this.#overdue >= maxOverdue) return;
+      this.#turns.delete(call);
+      this.#overdue++;
+      this.leave();
+    }
   }
 
   leave() {

@@ -13,8 +13,8 @@ const shortestPart = 4000;
 const longestPart = 300_000;
 /** Behind a balancer, only the next part gets a waiter away from a hung member. */
 const longestBalancedPart = 10_000;
-/** A part whose latest attempt has not failed for this long has probably been applied, and so can be continued. */
-const commitTime = 1500;
+/** A member applies or refuses a part within this time, so its silence means that the part waits. */
+const commitTimeout = 1400;
 
 const newKey = () => nonce().update(randomUUID()).digest('base64url');
 
@@ -60,10 +60,9 @@ export async function lock(api, name, { ttl = 10_000, wait = 0, owner, timeout, 
  */
 class Claim {
   #token = 0;
-  /** The idempotency key of the latest part, while that may have a place. @type {string | undefined} */
-  #key;
+  /** The last two parts by idempotency key, while they may have a place. @type {Map<string, AbortController>} */
+  #parts = new Map();
   #withdrawn = false;
-  #over = new AbortController();
   #bell = new Bell();
 
   /**
@@ -82,21 +81,43 @@ class Claim {
     const length = Math.min(Math.max(this.options.ttl, shortestPart), this.api.transport.balanced ? longestBalancedPart : longestPart);
     stop.addEventListener('abort', () => this.#bell.ring());
     for (;;) {
-      const wait = Math.min(Math.max(end - now(), 0), length), continues = wait > 0 ? this.#key : undefined, key = this.#key = newKey();
-      let next = wait < length ? Infinity : now() + length / 2, failure;
-      const attempted = () => { next = Math.max(next, now() + commitTime); };
-      this.#request(key, wait, continues, { wait, signal: this.#over.signal, probed: wait > 0, attempted }).catch((error) => {
-        failure = error;
-        if (this.#key === key && error.outcome !== 'unknown' && (!continues || hasCode(error, 'locked'))) this.#key = undefined;
-        this.#bell.ring();
-      });
-      while (!this.#token && !failure && !stop.aborted && now() < next) await this.#bell.wait(Math.min(next - now(), length));
+      const part = this.#send(Math.max(end - now(), 0), length);
+      while (!this.#token && !part.failure && !stop.aborted && !part.due()) await this.#bell.wait(tick);
       stop.throwIfAborted();
-      if (this.#token) {
-        this.#over.abort();
-        return this.#token;
-      }
-      if (failure && (!hasCode(failure, 'locked', 'unavailable') || now() >= end)) throw failure;
+      if (this.#token) return this.#token;
+      if (part.failure && (!hasCode(part.failure, 'locked', 'unavailable') || now() >= end)) throw part.failure;
+    }
+  }
+
+  /**
+   * Starts a part. It is retried through an outage, and continued only once a member seems to have applied it:
+   * the continuation of an unknown request goes to the end of the queue.
+   * @type {(left: number, length: number) => {due: () => boolean, failure: unknown}}
+   */
+  #send(left, length) {
+    const keys = [...this.#parts.keys()], previous = keys.pop(), key = newKey(), retries = new AbortController();
+    this.#forget(keys);
+    this.#parts.set(key, retries);
+    const wait = Math.min(left, length), last = left <= length;
+    let applied = () => false;
+    const half = last ? Infinity : now() + length / 2, part = { due: () => applied() && now() >= half, failure: undefined };
+    this.#request(key, wait, wait > 0 ? previous : undefined, {
+      wait, signal: retries.signal, probed: wait > 0, commitTimeout: last ? undefined : commitTimeout,
+      timeout: (this.options.timeout ?? this.api.transport.config.timeout) + Math.min(left, longestPart) - wait,
+      attempted: (attempt, limit = 0) => { applied = () => attempt.held() > limit + 3 * tick; },
+    }).catch((error) => {
+      part.failure = error;
+      if (error.outcome !== 'unknown') this.#parts.delete(key);
+      this.#bell.ring();
+    });
+    return part;
+  }
+
+  /** Ends the retries of parts. Their open attempts still report a grant. */
+  #forget(keys = [...this.#parts.keys()]) {
+    for (const key of keys) {
+      this.#parts.get(key)?.abort();
+      this.#parts.delete(key);
     }
   }
 
@@ -107,12 +128,14 @@ class Claim {
     try {
       if (token) return await this.free(token);
       // The withdrawal can overtake the part, whose response shows that the place is gone.
-      for (let tries = 0; this.#key && tries < 3; tries++) {
-        await this.#request(newKey(), 1, this.#key, { urgent: true }).catch((error) => { if (!hasCode(error, 'locked')) throw error; });
-        if (this.#key) await this.#bell.wait(tick);
+      for (let tries = 0; this.#parts.size > 0 && tries < 3; tries++) {
+        for (const key of [...this.#parts.keys()].reverse()) {
+          if (this.#parts.has(key)) await this.#request(newKey(), 1, key, { urgent: true }).catch((error) => { if (!hasCode(error, 'locked')) throw error; });
+        }
+        if (this.#parts.size > 0) await this.#bell.wait(tick);
       }
     } finally {
-      this.#over.abort();
+      this.#forget();
     }
   }
 
@@ -125,7 +148,7 @@ class Claim {
   async #request(key, wait, continues, options) {
     const { ttl, owner, timeout } = this.options;
     await this.#granted(await this.api.send('POST', this.path, {
-      ...options, timeout, headers: { 'idempotency-key': key }, body: { ttl: duration(ttl), wait: duration(wait), owner, continues },
+      timeout, ...options, headers: { 'idempotency-key': key }, body: { ttl: duration(ttl), wait: duration(wait), owner, continues },
       unused: (attempt) => void this.#granted(attempt),
     }));
   }
@@ -134,7 +157,7 @@ class Claim {
   async #granted({ body }) {
     const { token } = /** @type {{token: number}} */ (parse(body.toString()));
     this.#token ||= token;
-    this.#key = undefined;
+    this.#forget();
     this.#bell.ring();
     if (this.#withdrawn || token !== this.#token) await this.free(token);
   }

@@ -22,6 +22,8 @@ export class Member {
   /** When it last served a call, and when it last reported ready. */
   heard = -Infinity;
   confirmed = -Infinity;
+  /** When the latest probe began that got any response. */
+  alive = -Infinity;
   /** When the newest attempt that it has served began. */
   newest = -Infinity;
   /** Attempts that outlive their calls, oldest first. @type {Set<Attempt>} */
@@ -60,7 +62,8 @@ export class Member {
   ready(patience) {
     if (!this.#probing && now() - this.#probed > probeEvery) {
       [this.#probing, this.#probed] = [true, now()];
-      this.probe(({ problem }) => {
+      this.probe(({ problem, response, began }) => {
+        if (response) this.alive = began;
         [this.#probing, this.#ready] = [false, !problem];
         this.confirmed = problem ? -Infinity : now();
       });
@@ -87,6 +90,7 @@ export class Attempt {
   #request;
   #wait;
   #watched = false;
+  #received = Infinity;
 
   /**
    * @param {Member} member
@@ -112,8 +116,8 @@ export class Attempt {
     if (token && member.seesToken) headers.authorization = `Bearer ${token}`;
     if (call.body) headers['content-length'] = call.body.length;
     Object.assign(headers, call.headers);
-    const { host, port, agent } = member.pool;
-    const request = this.#request = member.protocol.request({ host, port, agent, method: call.method, path: member.base + call.path, headers });
+    const { host, port, agent } = member.pool, path = member.base + call.path + (call.commitTimeout ? `?timeout=${call.commitTimeout}ms` : '');
+    const request = this.#request = member.protocol.request({ host, port, agent, method: call.method, path, headers });
     request.on('error', broken);
     request.on('socket', (socket) => {
       this.node = nodes.get(socket);
@@ -141,6 +145,13 @@ export class Attempt {
       });
     });
     request.end(call.body);
+  }
+
+  /** How long a running member has held it, as far as regular calls of this method show. Behind a balancer, the call must be `probed`. */
+  held() {
+    if (this.done || !this.sent || !(this.member.balanced || this.member.alive > this.began)) return 0;
+    this.#received = Math.min(this.#received, now());
+    return now() - this.#received;
   }
 
   /** Makes it fail once its connection falls silent. Most attempts end before they need this timer. */

@@ -1,5 +1,4 @@
 /** @import { ConditionOptions, RequestOptions } from './types.js' */
-import { inspect } from 'node:util';
 
 /** @type {Set<string>} */
 const warned = new Set();
@@ -10,14 +9,14 @@ function warn(message) {
   warned.add(message);
 }
 
-/** @param {unknown} options */
-export function requireObject(options) {
-  if (typeof options !== 'object') throw new TypeError(`options must be an object with named fields, not ${inspect(options)}`);
+/** @type {(call: string, options: unknown) => void} */
+export function warnUnlessObject(call, options) {
+  if (options && typeof options !== 'object') warn(`${call} ignores a ${typeof options} in place of its options: pass an object with named fields`);
 }
 
 /** Warns of the options that a call does not use. @type {(call: string, options: object, ...known: string[]) => void} */
 export function warnOfUnknown(call, options, ...known) {
-  requireObject(options);
+  if (typeof options !== 'object') return warnUnlessObject(call, options);
   for (const name of Object.keys(options)) if (!known.includes(name)) warn(`${call} ignores the unknown option ${name}`);
 }
 
@@ -25,9 +24,7 @@ const shared = ['timeout', 'signal', 'guard', 'ifRevision'];
 
 /** Keeps the options that all calls share, and rejects unknown ones. @type {(options: ConditionOptions, ...own: string[]) => RequestOptions} */
 export function common(options, ...own) {
-  // `keys.map(get)` passes an index, which loses nothing. A number after a put's value was meant as its TTL.
-  if (options && own.length > 0) requireObject(options);
-  else if (options && typeof options !== 'object') warn(`a ${typeof options} in place of the options is ignored`);
+  warnUnlessObject('a call', options);
   for (const name of Object.keys(options)) if (!shared.includes(name) && !own.includes(name)) throw new TypeError(`unknown option ${name}`);
   const { timeout, signal, guard, ifRevision } = options;
   if (ifRevision === undefined) return { timeout, signal, guard };

@@ -6,6 +6,7 @@
  * @property {string} token
  * @property {number} opened
  * @property {number} used
+ * @property {number} usedMonotonic The same moment, for a wall clock that is set back or frozen.
  * @property {number} step The upper bits of the last seq.
  */
 import { createHash } from 'node:crypto';
@@ -42,21 +43,23 @@ export class Sessions {
 
   /** @type {(call: Call) => Promise<Attempt>} */
   async write(call) {
-    const pool = this.#idle, session = this.#take() ?? await this.#open(call), sent = Date.now();
+    let session;
+    while (!session) session = this.#take() ?? await this.#open(call);
+    const pool = this.#idle, sent = Date.now(), sentMonotonic = now();
     session.step = Math.max(session.step + 1, Math.min(sent - session.opened, lastStep));
     const seq = session.step * 2 ** 32 + nonce().update(call.method + call.path).update(call.body ?? '').digest().readUInt32LE();
     call.headers['trivet-session'] = `${session.id};seq=${seq};ack=${seq - 1}`;
     try {
       const attempt = await this.#transport.send(call);
-      session.used = sent;
+      [session.used, session.usedMonotonic] = [sent, sentMonotonic];
       if (attempt.body.length > largeResponseBytes && pool.length > 0) void this.#end(session);
       else pool.push(session);
       return attempt;
     } catch (error) {
-      const overtaken = error instanceof TrivetError && error.code === 'bad_request' && error.outcome === 'unknown';
+      const overtaken = error instanceof TrivetError && error.code === 'bad_request' && error.outcome === 'unknown' && error.message.includes('was acknowledged');
       if (!overtaken && !hasCode(error, 'session_expired')) pool.push(session);
       else if (pool === this.#idle) this.#idle = [];
-      throw error;
+      throw overtaken ? new TrivetError({ code: 'session_expired', detail: 'a clone of this process used its session', outcome: 'unknown' }, { cause: error }) : error;
     }
   }
 
@@ -64,18 +67,22 @@ export class Sessions {
   #take() {
     const token = this.#transport.config.token();
     for (let session; (session = this.#idle.pop());) {
-      if (session.token === token && Math.abs(Date.now() - session.used) < ttl / 2 && session.step < lastStep) return session;
+      const idle = Math.max(Date.now() - session.used, now() - session.usedMonotonic);
+      if (session.token === token && idle < ttl / 2 && session.step < lastStep) return session;
     }
     return undefined;
   }
 
-  /** @type {(call: Call) => Promise<Session>} */
+  /** Returns nothing if the cluster has no room for a session, and another has become idle. @type {(call: Call) => Promise<Session | undefined>} */
   async #open({ deadline, wait = 0, signal }) {
     const token = this.#transport.config.token();
-    const { body } = await this.#transport.send({
+    const opened = await this.#transport.send({
       method: 'POST', path: '/v1/sessions', headers: { 'content-type': 'application/json' }, body: Buffer.from(`{"ttl":"${ttl}ms"}`), deadline: deadline - wait, signal,
-    });
-    return { id: /** @type {{session: number}} */ (parse(body.toString())).session, token, opened: Date.now(), used: Date.now(), step: 0 };
+      avoidable: () => this.#idle.length > 0,
+    }).catch((error) => { if (!hasCode(error, 'overloaded') || !error.problem.retryable) throw error; });
+    if (!opened) return undefined;
+    const { session: id } = /** @type {{session: number}} */ (parse(opened.body.toString()));
+    return { id, token, opened: Date.now(), used: Date.now(), usedMonotonic: now(), step: 0 };
   }
 
   /** A session that cannot be closed expires. @param {Session} session */

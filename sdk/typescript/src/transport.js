@@ -16,7 +16,9 @@ import { Bell, now, tick } from './time.js';
  * @property {boolean} [write] Its outcome can be unknown.
  * @property {boolean} [urgent] It is a renewal or a release, which must not wait for other calls.
  * @property {boolean} [probed] Behind a balancer, it uses only connections that have just answered a probe.
- * @property {() => void} [attempted] Called at the start of each attempt.
+ * @property {number} [commitTimeout] The member's limit for applying it, which doubles after a timeout. The path must have no query.
+ * @property {(attempt: Attempt, commitTimeout?: number) => void} [attempted] Called at the start of each attempt.
+ * @property {() => boolean} [avoidable] If it holds, the call does not wait for the end of an overload.
  * @property {boolean} [stream] The caller reads the response's body.
  * @property {boolean} [optional] It does not wait for an upgrade of the cluster.
  * @property {(attempt: Attempt) => void} [unused] Receives the successes that the call does not return.
@@ -28,6 +30,8 @@ const maxBalanced = 3;
 const maxUnready = 3;
 /** Bounds the memory of a call that outlasts a long outage. */
 const maxRemembered = 16;
+/** The members' default timeout. */
+const longestCommit = 5000;
 /** The cluster remembers these refusals under the write's identity, so they hold for all its attempts. */
 const remembered = [404, 409, 412, 422, 423];
 
@@ -97,6 +101,7 @@ export class Transport {
           const { problem } = attempt;
           doubt ||= problem?.outcome === 'unknown';
           if (problem && this.#retries(call, attempt, problem)) {
+            if (problem.code === 'timeout') call.commitTimeout &&= Math.min(2 * call.commitTimeout, longestCommit);
             const round = Math.floor(++failures / Math.max(this.#members.length, 2)) + Number(problem.code === 'overloaded');
             [last, notBefore] = [problem, round && now() + Math.min(25 * 2 ** round, 500) * (0.5 + Math.random())];
             continue;
@@ -117,7 +122,7 @@ export class Transport {
           const attempt = new Attempt(member, call, this.config.token(), report);
           if (attempts.push(attempt) > maxRemembered) attempts.shift();
           open.add(attempt);
-          call.attempted?.();
+          call.attempted?.(attempt, call.commitTimeout);
         } else if (member && time >= nextProbe) {
           nextProbe = time + this.#patience;
           member.probe(({ problem }) => {
@@ -158,6 +163,7 @@ export class Transport {
   #retries(call, attempt, { code, retryable = false }) {
     if (code === 'unauthenticated') return this.config.token(true) !== attempt.token;
     if (code === 'upgrading') return !call.optional;
+    if (code === 'overloaded' && call.avoidable?.()) return false;
     return code === 'internal' || (retryable && code !== 'locked' && code !== 'https_required');
   }
 

@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import https from 'node:https';
+import { json } from 'node:stream/consumers';
 import { after, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import tls from 'node:tls';
@@ -83,11 +84,11 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
 
   test('ignores no argument silently', async (t) => {
     const key = randomUUID(), warnings = t.mock.method(process, 'emitWarning', () => {}).mock;
-    await assert.rejects(trivet.put(key, 1, 60_000), TypeError);
-    await assert.rejects(trivet.lock(key, 60_000), TypeError);
+    await trivet.put(key, 1, 60_000);
+    await (await trivet.lock(key, 60_000)).release();
     for (const call of ['add', 'enqueue']) await assert.rejects(trivet[call](key, 1, { ifRevision: 5 }), { code: 'bad_request' });
     await (await trivet.lock(key, { tll: 5 })).release();
-    assert.match(warnings.calls[0].arguments[0], /tll/);
+    assert.match(warnings.calls.map((call) => call.arguments[0]).join('\n'), /a number.*\nlock .*a number.*\n.*tll/);
   });
 
   test("never takes a clone's result, even on a retry", async (t) => {
@@ -99,7 +100,7 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
       send: (call) => (call.path === '/v1/sessions' ? inherited ??= transport.send(call) : transport.send(call).then(() => transport.send(call))),
     }));
     const sums = [], add = (clone) => clone.write({ method: 'POST', path: `/v1/kv/${key}?add=1`, headers: {}, write: true, deadline: Infinity })
-      .then(({ body }) => sums.push(JSON.parse(body).value), (error) => assert.equal(error.outcome, 'unknown'));
+      .then(({ body }) => sums.push(JSON.parse(body).value), (error) => assert.deepEqual([error.code, error.outcome], ['session_expired', 'unknown']));
     for (let round = 0; round < 5; round++) await Promise.all(clones.map(add));
     assert.ok(sums.length >= 5);
     assert.deepEqual(sums, [...new Set(sums)]);
@@ -190,4 +191,75 @@ test('a suspect excludes others for a limited time, unless its attempt is the la
     await new Worker(api, 'q', () => once(stop.signal, 'abort'), { concurrency: 2, signal: stop.signal }).run();
     assert.equal(skips, expected);
   }
+});
+
+for (const [outcome, cancels] of [['keeps its place', false], ['can leave the queue', true]]) {
+  test(`a waiter ${outcome} although a part of its wait was never applied`, async (t) => {
+    const clock = performance.now.bind(performance), stop = new AbortController(), continued = [];
+    let first, outage = 0;
+    t.mock.method(performance, 'now', () => clock() + outage);
+    const client = await mocked(t, async (request, response) => {
+      if (request.url === '/readyz' && first && cancels) return stop.abort();
+      if (request.url === '/readyz' && first && outage < 200_000) return void (outage += 40_000);
+      const key = request.headers['idempotency-key'];
+      if (!key) return response.end('{}');
+      if (key === (first ??= key)) return;
+      continued.push((await json(request)).continues);
+      response.writeHead(cancels ? 423 : 200).end(cancels ? '{"code":"locked","status":423,"outcome":"not_applied"}' : '{"token":1}');
+    });
+    const lock = client.lock('l', { ttl: 4000, wait: Infinity, signal: stop.signal });
+    await (cancels ? assert.rejects(lock, { code: 'aborted' }) : lock);
+    await client.close();
+    assert.ok(continued.includes(first));
+  });
+}
+
+test('writes that the cluster defers do not hold up the others', async (t) => {
+  const client = await mocked(t, ({ url }, response) => {
+    if (url.endsWith('/deferred')) response.writeHead(429).end('{"code":"overloaded","retryable":true,"outcome":"not_applied"}');
+    else response.end('{"session":1,"deleted":1}');
+  });
+  const stop = new AbortController();
+  const deferred = Promise.allSettled(Array.from({ length: 32 }, () => client.put('deferred', 1, { timeout: Infinity, signal: stop.signal })));
+  assert.ok(await client.delete('other', { timeout: 20_000 }).finally(() => stop.abort()));
+  await deferred;
+});
+
+test('an idle session is replaced if either clock has advanced', async (t) => {
+  const time = { wall: 0, monotonic: 0 };
+  t.mock.method(Date, 'now', () => time.wall);
+  t.mock.method(performance, 'now', () => time.monotonic);
+  let opened = 0;
+  const sessions = new Sessions({ config: { token: () => '' }, send: async ({ path }) => ({ body: `{"session":${opened += path === '/v1/sessions'}}` }) });
+  for (const [clock, ms, expected] of [['wall', 0, 1], ['wall', 1000, 1], ['wall', 120_000, 2], ['monotonic', 120_000, 3]]) {
+    time[clock] += ms;
+    await sessions.write({ method: 'PUT', path: '/v1/kv/k', headers: {} });
+    assert.equal(opened, expected);
+  }
+});
+
+test('writes share the open sessions when the cluster has no room for more', async (t) => {
+  let full = false;
+  const client = await mocked(t, ({ url }, response) => {
+    if (url === '/v1/sessions' && full) response.writeHead(429).end('{"code":"overloaded","retryable":true,"outcome":"not_applied"}');
+    else response.end('{"session":1}');
+  });
+  await client.put('k', 0);
+  full = true;
+  await Promise.all([1, 2, 3].map((n) => client.put('k', n, { timeout: 20_000 })));
+});
+
+test('a waiter does not continue a part that only hung members have received', async (t) => {
+  const keys = new Set(), stop = new AbortController();
+  let attempts = 0;
+  const server = createServer(({ headers }) => {
+    if (!headers['idempotency-key'] || stop.signal.aborted) return;
+    keys.add(headers['idempotency-key']);
+    if (++attempts === 2) stop.abort();
+  }).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const client = new Trivet(['a', 'b'].map((base) => `http://127.0.0.1:${server.address().port}/${base}`), { timeout: 100 });
+  t.after(async () => { await client.close(); server.close().closeAllConnections(); });
+  await assert.rejects(client.lock('l', { ttl: 4000, wait: Infinity, signal: stop.signal }), { code: 'aborted' });
+  assert.equal(keys.size, 1);
 });
