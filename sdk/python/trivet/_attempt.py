@@ -15,6 +15,7 @@ from ._runtime import Interest
 
 # A connection that is silent for longer has failed. Members time out after 5 s, and send a watch's progress at least every 9 s.
 SILENCE = 15.0
+LONGEST_COMMIT = 5.0  # the members' default timeout
 
 
 @dataclass(slots=True)
@@ -32,7 +33,7 @@ class Call:
     optional: bool = False  # it does not wait for an upgrade of the cluster
     stream: bool = False  # it succeeds with the headers; the caller reads the rest, and closes the attempt
     continued_at: float = math.inf  # from then on it fails with `continued`, once a member seems to have accepted it
-    commit_timeout: float = 1.4  # sent with a call that is continued: without an error by then, it has been accepted
+    commit_timeout: float = LONGEST_COMMIT  # sent with a call that is continued: without an error by then, it has been accepted
     stop: Callable[[], bool] | None = None
     tick: Callable[[], None] | None = None  # runs regularly while the call waits
     unused: Callable[[Response], object] | None = None  # receives the successes that the call does not return; must not block
@@ -54,7 +55,9 @@ class Attempt:
     wanted = True  # if not, it only finishes connecting, or reading its response
     _reusable = False
 
-    def __init__(self, endpoint: Endpoint, call: Call, token: str, connection: Connection | None, check: bool = False, needs_ready: bool = True) -> None:
+    def __init__(
+        self, endpoint: Endpoint, call: Call, token: str, connection: Connection | None, check: bool = False, needs_ready: bool = True
+    ) -> None:
         self.endpoint, self.call, self.token, self.connection = endpoint, call, token, connection
         self.node = connection.node if connection else None
         self.began, self.check, self._needs_ready = monotonic(), check, needs_ready
@@ -125,7 +128,7 @@ class Attempt:
             headers["content-length"] = str(len(call.body))
         headers.update(call.headers)
         lines = "\r\n".join(map(": ".join, headers.items()))
-        target = call.target if call.continued_at == math.inf else f"{call.target}?timeout={call.commit_timeout}s"
+        target = call.target if call.continued_at == math.inf else f"{call.target}?timeout={round(call.commit_timeout * 1000)}ms"
         try:
             yield from connection.send(f"{call.method} {endpoint.base}{target} HTTP/1.1\r\n{lines}\r\n\r\n".encode() + call.body)
         except ConnectionError:  # a member refuses a body that is too large without reading it

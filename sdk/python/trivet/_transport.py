@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from time import monotonic
 from typing import Any
 
-from ._attempt import Attempt, Call
+from ._attempt import LONGEST_COMMIT, Attempt, Call
 from ._config import Config
 from ._errors import CLOSED, Problem, TrivetError, describe
 from ._http import Response
@@ -37,7 +37,8 @@ class Transport:
         tried: list[Attempt] = []
         racing: list[Attempt] = []
         deadline += call.wait
-        last, failures, not_before, doubt = "", 0, 0.0, False
+        call.commit_timeout = min(call.wait / 3, LONGEST_COMMIT)  # leaves time for a retry before the wait ends
+        last, failures, not_before, doubt, applied = "", 0, 0.0, False, False
         try:
             while True:
                 self.sweep()
@@ -52,7 +53,8 @@ class Transport:
                 waiting = tried and tried[-1].result is None
                 if waiting and call.continued_at < math.inf and router.is_alive(tried[-1]):
                     tried[-1].received = min(tried[-1].received, now)
-                if waiting and now > call.continued_at and now - tried[-1].received > call.commit_timeout + 3 * TICK:
+                    applied |= now - tried[-1].received > call.commit_timeout + 3 * TICK
+                if applied and now > call.continued_at:
                     problem = {"code": "continued"}
                     break
                 if (router.stalled(tried) if waiting else now >= not_before) and (attempt := router.start(call, tried)):
@@ -79,7 +81,7 @@ class Transport:
                     router.served(attempt, tried)
                     break
                 if problem["code"] == "timeout":  # commits may be slow
-                    call.commit_timeout = min(2 * call.commit_timeout, 5)
+                    call.commit_timeout = min(2 * call.commit_timeout, LONGEST_COMMIT)
                 failures += 1
                 rounds = min(failures // max(len(router.endpoints), 2) + (problem["code"] == "overloaded"), 5)
                 not_before = monotonic() + min(0.025 * 2**rounds, 0.5) * random.uniform(0.5, 1.5) if rounds else 0

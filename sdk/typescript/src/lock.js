@@ -7,14 +7,13 @@ import { abortedError, closedError, hasCode, TrivetError } from './errors.js';
 import { keepAlive } from './renewal.js';
 import { nonce } from './sessions.js';
 import { Bell, derived, now, tick } from './time.js';
+import { longestCommit } from './transport.js';
 
 const shortestPart = 4000;
 /** An idempotency key identifies a place in the lock's queue for ten minutes. */
 const longestPart = 300_000;
 /** Behind a balancer, only the next part gets a waiter away from a hung member. */
 const longestBalancedPart = 10_000;
-/** A member applies or refuses a part within this time, so its silence means that the part waits. */
-const commitTimeout = 1400;
 
 const newKey = () => nonce().update(randomUUID()).digest('base64url');
 
@@ -99,12 +98,14 @@ class Claim {
     this.#forget(keys);
     this.#parts.set(key, retries);
     const wait = Math.min(left, length), last = left <= length;
-    let applied = () => false;
-    const half = last ? Infinity : now() + length / 2, part = { due: () => applied() && now() >= half, failure: undefined };
+    // A member applies or refuses the part within this time, so its silence means that the part waits.
+    const commitTimeout = last ? undefined : Math.min(Math.ceil(length / 3), longestCommit);
+    let applied = false, outlasted = () => false;
+    const half = last ? Infinity : now() + length / 2, part = { due: () => (applied ||= outlasted()) && now() >= half, failure: undefined };
     this.#request(key, wait, wait > 0 ? previous : undefined, {
-      wait, signal: retries.signal, probed: wait > 0, commitTimeout: last ? undefined : commitTimeout,
+      wait, signal: retries.signal, probed: wait > 0, commitTimeout,
       timeout: (this.options.timeout ?? this.api.transport.config.timeout) + Math.min(left, longestPart) - wait,
-      attempted: (attempt, limit = 0) => { applied = () => attempt.held() > limit + 3 * tick; },
+      attempted: (attempt, limit = 0) => { outlasted = () => attempt.held() > limit + 3 * tick; },
     }).catch((error) => {
       part.failure = error;
       if (error.outcome !== 'unknown') this.#parts.delete(key);

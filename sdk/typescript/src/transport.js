@@ -31,7 +31,7 @@ const maxUnready = 3;
 /** Bounds the memory of a call that outlasts a long outage. */
 const maxRemembered = 16;
 /** The members' default timeout. */
-const longestCommit = 5000;
+export const longestCommit = 5000;
 /** The cluster remembers these refusals under the write's identity, so they hold for all its attempts. */
 const remembered = [404, 409, 412, 422, 423];
 

@@ -119,8 +119,9 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual((await Promise.all([watch.next(), watch.return()])).map(({ done }) => done), [true, true]);
   });
 
-  test('keeps its place for a lock with short waits, and leaves when it is closed', async () => {
+  test('keeps its place for a lock with short waits, and leaves when it is closed', async (t) => {
     const name = randomUUID(), own = new Trivet({ timeout }), holder = await trivet.lock(name, { ttl: 600_000 });
+    t.after(() => own.close());
     const queue = async () => (await trivet.request('GET', `/v1/locks/${name}`)).queue;
     const refused = assert.rejects(own.lock(name, { wait: Infinity }), { code: 'closed' });
     await until(async () => (await queue()).length > 0);
