@@ -37,7 +37,7 @@ class Transport:
         tried: list[Attempt] = []
         racing: list[Attempt] = []
         deadline += call.wait
-        call.commit_timeout = min(call.wait / 3, LONGEST_COMMIT)  # leaves time for a retry before the wait ends
+        call.commit_timeout = usual_commit = min(call.wait / 3, LONGEST_COMMIT)  # leaves time for a retry before the wait ends
         last, failures, not_before, doubt, applied = "", 0, 0.0, False, False
         try:
             while True:
@@ -80,8 +80,8 @@ class Transport:
                 if not retry:
                     router.served(attempt, tried)
                     break
-                if problem["code"] == "timeout":  # commits may be slow
-                    call.commit_timeout = min(2 * call.commit_timeout, LONGEST_COMMIT)
+                slow = problem["code"] == "timeout" and monotonic() - attempt.sent >= call.commit_timeout  # unlike an outage
+                call.commit_timeout = min(2 * call.commit_timeout, LONGEST_COMMIT) if slow else usual_commit
                 failures += 1
                 rounds = min(failures // max(len(router.endpoints), 2) + (problem["code"] == "overloaded"), 5)
                 not_before = monotonic() + min(0.025 * 2**rounds, 0.5) * random.uniform(0.5, 1.5) if rounds else 0

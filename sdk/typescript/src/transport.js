@@ -16,7 +16,7 @@ import { Bell, now, tick } from './time.js';
  * @property {boolean} [write] Its outcome can be unknown.
  * @property {boolean} [urgent] It is a renewal or a release, which must not wait for other calls.
  * @property {boolean} [probed] Behind a balancer, it uses only connections that have just answered a probe.
- * @property {number} [commitTimeout] The member's limit for applying it, which doubles after a timeout. The path must have no query.
+ * @property {number} [commitTimeout] The member's limit for applying it, which doubles while commits take longer. The path must have no query.
  * @property {(attempt: Attempt, commitTimeout?: number) => void} [attempted] Called at the start of each attempt.
  * @property {() => boolean} [avoidable] If it holds, the call does not wait for the end of an overload.
  * @property {boolean} [stream] The caller reads the response's body.
@@ -77,7 +77,7 @@ export class Transport {
    * @returns {Promise<Attempt>}
    */
   async send(call) {
-    const { wait = 0, deadline, signal } = call, bell = new Bell();
+    const { wait = 0, deadline, signal, commitTimeout: usualCommit } = call, bell = new Bell();
     /** @type {Attempt[]} */
     const attempts = [];
     /** @type {Set<Attempt>} */
@@ -101,7 +101,7 @@ export class Transport {
           const { problem } = attempt;
           doubt ||= problem?.outcome === 'unknown';
           if (problem && this.#retries(call, attempt, problem)) {
-            if (problem.code === 'timeout') call.commitTimeout &&= Math.min(2 * call.commitTimeout, longestCommit);
+            call.commitTimeout &&= problem.code === 'timeout' && now() - attempt.began >= call.commitTimeout ? Math.min(2 * call.commitTimeout, longestCommit) : usualCommit;
             const round = Math.floor(++failures / Math.max(this.#members.length, 2)) + Number(problem.code === 'overloaded');
             [last, notBefore] = [problem, round && now() + Math.min(25 * 2 ** round, 500) * (0.5 + Math.random())];
             continue;
