@@ -3,6 +3,7 @@
 import asyncio
 import inspect
 import logging
+import time
 import unittest
 import uuid
 from unittest import mock
@@ -89,11 +90,13 @@ class AsyncTest(unittest.IsolatedAsyncioTestCase):
                 await second
 
     async def test_a_waiter_keeps_its_place_with_short_parts(self) -> None:
-        with mock.patch.object(self.client._api, "json", wraps=self.client._api.json) as requests:
+        # The next part is due early, so that a stall cannot make the place expire.
+        early = mock.patch.multiple("trivet._lock", BALANCED_PART=600, monotonic=lambda: time.monotonic() - 30)
+        with early, mock.patch.object(self.client._api, "json", wraps=self.client._api.json) as requests:
             async with self.client.lock(self.name, ttl=600):
-                waiter = asyncio.create_task(self.client.lock(self.name, ttl=9, wait=600))
+                waiter = asyncio.create_task(self.client.lock(self.name, ttl=59, wait=600))
                 place = (await self.status("locks", waiting=1))["queue"][0]
-                self.assertRegex(place["remaining"], r"^\d(\.\d+)?s$|ms$")
+                self.assertRegex(place["remaining"], r"^\d\d?(\.\d+)?s$")
                 while not requests.call_args.args[3].get("continues"):
                     await asyncio.sleep(0.1)
                 self.assertEqual((await self.status("locks"))["waiting"], 1)

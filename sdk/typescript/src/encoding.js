@@ -40,6 +40,7 @@ export function stringify(document, numberText) {
     }
     if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`${value} has no JSON form`);
     if (value === null && types.isDate(this[name])) throw new TypeError('an invalid Date has no JSON form');
+    if (typeof value === 'object' && types.isNativeError(value)) return { ...value, name: value.name, message: value.message };
     if (value !== null && typeof value === 'object') checkObject(value);
     return value;
   });

@@ -39,7 +39,7 @@ const nested = (depth) => JSON.parse('['.repeat(depth) + ']'.repeat(depth));
 describe('the client', { concurrency: true, timeout: 120_000 }, () => {
   test('stores a value faithfully or refuses it', async () => {
     const key = randomUUID();
-    for (const value of ['\ud83d', { '\\\ude00': 1 }, nested(33), [new Set([1])], new Map(), [Uint8Array.of(1)], [new Date(NaN)], Promise.resolve(), new Error('e')]) {
+    for (const value of ['\ud83d', { '\\\ude00': 1 }, nested(33), [new Set([1])], new Map(), [Uint8Array.of(1)], [new Date(NaN)], Promise.resolve()]) {
       for (const call of ['put', 'enqueue']) await assert.rejects(trivet[call](key, value), (error) => error instanceof TypeError || error.code === 'bad_request');
     }
     for (const value of ['😀\\ud83d', nested(32), ['"', '['.repeat(40)]]) {
@@ -119,24 +119,17 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual((await Promise.all([watch.next(), watch.return()])).map(({ done }) => done), [true, true]);
   });
 
-  test('keeps its place for a lock with short waits, and leaves when it is closed', async (t) => {
-    const name = randomUUID(), own = new Trivet({ timeout }), holder = await trivet.lock(name, { ttl: 600_000 });
-    t.after(() => own.close());
-    const queue = async () => (await trivet.request('GET', `/v1/locks/${name}`)).queue;
-    const refused = assert.rejects(own.lock(name, { wait: Infinity }), { code: 'closed' });
-    await until(async () => (await queue()).length > 0);
-    const [{ token, remaining }] = await queue();
-    assert.match(remaining, /^(10|\d)(\.\d+)?s$/);
-    let least = Infinity;
-    await until(async () => {
-      await trivet.put(name, 'advances the clock');
-      const places = await queue(), left = parseFloat(places[0].remaining);
-      assert.deepEqual(places.map((place) => place.token), [token]);
-      return left > (least = Math.min(least, left)) + 1;
+  test('waits for a lock in parts of one TTL, and of at most 10 s behind a balancer', async (t) => {
+    const client = await mocked(t, async (request, response) => {
+      response.end(request.method === 'POST' ? `{"token":${parseInt((await json(request)).wait)}}` : '{}');
     });
-    await Promise.all([own.close(), refused]);
-    assert.deepEqual(await queue(), []);
-    await holder.release();
+    for (const [ttl, part] of [[9000, 9000], [600_000, 10_000]]) assert.equal((await client.lock('l', { ttl, wait: Infinity })).token, part);
+  });
+
+  test('stores the message of an Error', async () => {
+    const key = randomUUID();
+    await trivet.put(key, [new RangeError('far'), Object.assign(new Error('gone'), { code: 'ENOENT' })]);
+    assert.deepEqual((await trivet.get(key)).value, [{ name: 'RangeError', message: 'far' }, { name: 'Error', message: 'gone', code: 'ENOENT' }]);
   });
 
   test('finds a healthy member behind a balancer, without canceling or multiplying the call', async (t) => {
@@ -192,6 +185,25 @@ test('a suspect excludes others for a limited time, unless its attempt is the la
     await new Worker(api, 'q', () => once(stop.signal, 'abort'), { concurrency: 2, signal: stop.signal }).run();
     assert.equal(skips, expected);
   }
+});
+
+test('a waiter keeps its place from part to part, and leaves when it is closed', { timeout: 120_000 }, async (t) => {
+  // Two endpoints allow parts of 300 s. Only the client's clock skips ahead, so a stall cannot make the place expire.
+  const name = randomUUID(), endpoint = process.env.TRIVET_ENDPOINTS, own = new Trivet([endpoint, endpoint], { timeout });
+  t.after(() => own.close());
+  const queue = async () => (await trivet.request('GET', `/v1/locks/${name}`)).queue;
+  await trivet.request('POST', `/v1/locks/${name}`, { body: { ttl: '600s' } });
+  const refused = assert.rejects(own.lock(name, { ttl: 300_000, wait: 350_000 }), { code: 'closed' });
+  await until(async () => (await queue()).length > 0);
+  const [{ token }] = await queue(), clock = performance.now.bind(performance);
+  t.mock.method(performance, 'now', () => clock() + 200_000);
+  await until(async () => {
+    const places = await queue();
+    assert.deepEqual(places.map((place) => place.token), [token]);
+    return /^[12]m/.test(places[0].remaining); // the last part has the remaining 150 s
+  });
+  await Promise.all([own.close(), refused]);
+  await until(async () => (await queue()).length === 0);
 });
 
 for (const [outcome, cancels] of [['keeps its place', false], ['can leave the queue', true]]) {
