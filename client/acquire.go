@@ -26,6 +26,8 @@ const (
 	askWait    = 5 * time.Minute
 	// enqueueTimeout is how long a member has at first to commit a request that will be continued.
 	enqueueTimeout = 1500 * time.Millisecond
+	// minOverlap is the time that a single failure leaves the next request for taking over.
+	minOverlap = 400 * time.Millisecond
 	// leavingWait is the longest wait of a request with LeaveWithConnection. Such a request has no
 	// key, and leaves the queue when its connection ends.
 	leavingWait = time.Hour
@@ -268,7 +270,7 @@ func (k *ask) run(ctx context.Context) (*Lock, error) {
 		}
 		asking, cancel = context.WithTimeout(ctx, least)
 		defer cancel()
-		if !k.leaves && !k.plain && time.Until(k.until) > k.wait {
+		if !k.leaves && !k.plain && time.Until(k.until).Truncate(time.Millisecond) > k.wait {
 			asking, cancel = k.untilContinued(asking)
 			defer cancel()
 		}
@@ -283,8 +285,11 @@ func (k *ask) run(ctx context.Context) (*Lock, error) {
 	if k.continues || time.Since(sent) > k.held.TTL/3 {
 		// The ttl began when the lock's turn came. That may have been long ago, even before this
 		// request.
-		sent = time.Now()
-		if err := k.c.keepLock(ctx, k.name, k.held.Token, renewTimeout(k.held.TTL)); err != nil {
+		var err error
+		_, sent, err = raceRenewal(ctx, k.held.TTL, func(ctx context.Context, nodeTimeout time.Duration) (struct{}, error) {
+			return struct{}{}, k.c.keepLock(ctx, k.name, k.held.Token, nodeTimeout)
+		})
+		if err != nil {
 			k.c.giveBack(k.name, k.held.Token)
 			return nil, err
 		}
@@ -303,14 +308,23 @@ func (k *ask) untilContinued(ctx context.Context) (context.Context, context.Canc
 	ctx, cancel := context.WithCancelCause(ctx)
 	due := k.began.Add(k.wait - min(k.wait*2/5, time.Minute))
 	timer := time.AfterFunc(time.Until(due), func() { cancel(errContinued) })
-	r := k.r
-	r.nodeTimeout, r.grace = enqueueTimeout, askTimeout-enqueueTimeout
+	r, timeout := k.r, enqueueTimeout
+	allow := func(d time.Duration) { r.nodeTimeout, r.grace = d, askTimeout-d }
+	if k.continues {
+		allow(timeout)
+	} else { // no earlier position is about to expire
+		allow(min(k.wait*2/5, askTimeout))
+	}
 	r.onFailure = func(e *Error) {
 		if e.Code == codeTimeout { // the cluster may just be slow
-			r.nodeTimeout = min(r.nodeTimeout*5/4, askTimeout)
-			r.grace = askTimeout - r.nodeTimeout
+			timeout = min(timeout*5/4, askTimeout)
 		}
-		timer.Reset(max(time.Until(due), maxRetryPause+r.nodeTimeout))
+		allow(timeout)
+		delay := maxRetryPause + timeout
+		if r.failedAttempts == 0 { // probably no outage, so the position does expire
+			delay = min(delay, k.wait-minOverlap-time.Since(k.began))
+		}
+		timer.Reset(max(time.Until(due), delay))
 	}
 	return ctx, func() {
 		timer.Stop()

@@ -101,7 +101,6 @@ func (c *Client) run(ctx context.Context, r *request) error {
 	hasTimeout := r.addedDeadline || !hasDeadline
 	called := time.Now() // or when an attempt last lasted long enough to count as started
 	for round := 0; ; round++ {
-		timeout := r.timeoutIn(round)
 		var asked time.Duration
 		otherNodes, answered, otherClusters := false, false, true
 		var gone *Error   // of a node that has compacted its own log
@@ -117,6 +116,7 @@ func (c *Client) run(ctx context.Context, r *request) error {
 			case n == tooSlow:
 				continue
 			}
+			timeout := r.timeoutIn(round) // onFailure may change it
 			limit := timeout
 			if r.brief() {
 				limit = c.members.Timeout(n, r.latencyKind(), past.attempts, timeout)
