@@ -210,6 +210,9 @@ func (t *table) value(name string, f field, line int) []byte {
 	case t.marked && strings.Contains(f.text, "E+") && roundedID.MatchString(f.text):
 		t.warn(line, fmt.Sprintf("a spreadsheet may have rounded a number in column %.60q: format the column as a number, and save it again", name))
 	case t.marked, t.exported && f.quoted && (isMarked(f.text) || name == ValueColumn && f.text == textMark):
+		if !t.marked { // other programs can write the same header
+			t.warn(line, "removed a leading apostrophe, as for a file of trivet export: use --format raw-csv to keep it")
+		}
 		f.text = strings.TrimPrefix(f.text, textMark)
 	case t.Dialect == Detected && t.dialect == CSV && looksMarked(f.text):
 		t.warn(line, fmt.Sprintf("kept a leading apostrophe in column %.60q: use --format spreadsheet if it marks text", name))

@@ -163,7 +163,7 @@ func TestSelectedColumnsLoadWhateverTheirNames(t *testing.T) {
 		require.Contains(t, file.String(), `,"3d","id"`)
 		saved := "'" + first + ",3d,'id\nx,'+1 2,'007\n" // release 0.5 announced its marks
 		for _, text := range []string{file.String(), saved} {
-			assertLines(t, text, Options{}, "2 u/007 "+document)
+			require.Contains(t, read(text, Options{}), "2 u/007 "+document)
 		}
 	}
 	assertLines(t, "id,'tis\n1,'a\n", Options{}, `2 u/1 {"id":"1","'tis":"'a"}`)
@@ -220,4 +220,11 @@ func TestAFileWithTwoReadingsIsRefused(t *testing.T) {
 	assertLines(t, "1;19,90\n", o, `1 u/1 {"id":1,"n":19.90}`)
 
 	assertLines(t, byteOrderMark+"\"id\",\"s\"\n\"1\",\"'tis\"\n", Options{}, `2 u/1 {"id":"1","s":"'tis"}`)
+}
+
+func TestUnannouncedMarksAreNotRemovedSilently(t *testing.T) {
+	const file = byteOrderMark + "\"id\",\"s\"\n\"1\",\"'95\"\n"
+	assertLines(t, file, Options{}, "2 warning: removed a leading apostrophe", `2 u/1 {"id":"1","s":"95"}`)
+	assertLines(t, file, Options{Dialect: MarkedCSV}, `2 u/1 {"id":"1","s":"95"}`)
+	assertLines(t, file, Options{Dialect: UnmarkedCSV}, `2 u/1 {"id":"1","s":"'95"}`)
 }
