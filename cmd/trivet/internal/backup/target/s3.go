@@ -11,12 +11,14 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
 // bucket stores objects in an S3 bucket.
@@ -52,12 +54,12 @@ func newBucket(path string, o Options) (*bucket, error) {
 	if prefix = strings.Trim(prefix, "/"); prefix != "" {
 		prefix += "/"
 	}
-	endpoint := cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
-	u, err := url.Parse(endpoint)
+	endpoint := cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
+	u, err := url.Parse(cmp.Or(endpoint, "https://s3.amazonaws.com"))
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || strings.Trim(u.Path, "/") != "" {
 		return nil, fmt.Errorf("the endpoint %q is not a URL such as https://s3.example.com", endpoint)
 	}
-	region := cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1")
+	region := cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), regionOf(u), "us-east-1")
 	from, err := findCredentials(region)
 	if err != nil {
 		return nil, err
@@ -75,7 +77,16 @@ func newBucket(path string, o Options) (*bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("s3://%s: %w", path, err)
 	}
+	// The library would replace an AWS endpoint by its dual-stack name, which a VPC endpoint may not cover.
+	core.SetS3EnableDualstack(endpoint == "" || strings.Contains(u.Host, "dualstack"))
 	return &bucket{core: core, credentials: from, name: name, prefix: prefix, wait: cmp.Or(o.Wait, time.Minute)}, nil
+}
+
+var awsRegion = regexp.MustCompile(`^[a-z]+(-[a-z]+)+-\d+$`)
+
+// regionOf returns the region in the name of an AWS endpoint, or "".
+func regionOf(endpoint *url.URL) string {
+	return awsRegion.FindString(s3utils.GetRegionFromURL(*endpoint)) // the library also returns words such as "accelerate"
 }
 
 func (b *bucket) String() string { return strings.TrimSuffix("s3://"+b.name+"/"+b.prefix, "/") }

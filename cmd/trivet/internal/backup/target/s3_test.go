@@ -7,9 +7,35 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
+
+// Presigning shows a request's URL without sending it.
+func TestRequestsGoToTheGivenEndpoint(t *testing.T) {
+	for _, name := range []string{"AWS_REGION", "AWS_DEFAULT_REGION", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"} {
+		t.Setenv(name, "")
+	}
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	hostOf := func(endpoint, region string) string {
+		b, err := newBucket("backups", Options{Endpoint: endpoint, Region: region, PathStyle: true})
+		require.NoError(t, err)
+		u, err := b.core.PresignedGetObject(t.Context(), b.name, "object", time.Minute, nil)
+		require.NoError(t, err)
+		return u.Host
+	}
+	for _, host := range []string{
+		"s3.us-west-2.amazonaws.com", "s3.dualstack.us-west-2.amazonaws.com", "s3-fips.us-west-2.amazonaws.com",
+		"bucket.vpce-1a2b.s3.us-west-2.vpce.amazonaws.com", "s3.example.com:9000",
+	} {
+		for _, region := range []string{"us-west-2", ""} {
+			require.Equal(t, host, hostOf("https://"+host, region), "region %q", region)
+		}
+	}
+	require.Equal(t, "s3.dualstack.us-west-2.amazonaws.com", hostOf("", "us-west-2"), "the default also works without IPv4")
+}
 
 // A download is exact however it is framed, wherever it is first cut, and whether or not the service honors ranges.
 func TestDownloadsOfAnyFraming(t *testing.T) {
