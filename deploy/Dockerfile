@@ -1,4 +1,4 @@
-# The image of Trivet. `make image` builds it: rootfs.tar has the program, and the folders that it writes to.
+# The image of Trivet. `make image` builds it: rootfs.tar has the binary, CA certificates and the writable directories.
 FROM scratch
 ADD rootfs.tar /
 USER 65532:65532

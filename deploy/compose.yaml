@@ -4,6 +4,8 @@ x-member: &member
   image: ${TRIVET_IMAGE:-trivet:latest}
   restart: unless-stopped
   stop_grace_period: 30s
+  # The storage quota follows this limit. Without one, each member would plan for the whole machine.
+  mem_limit: ${MEMBER_MEMORY:-1g}
   environment:
     TRIVET_INITIAL_CLUSTER: n1=n1:7171,n2=n2:7171,n3=n3:7171
     TRIVET_JOIN: http://n1:7071,http://n2:7071,http://n3:7071 # a member that has lost its volume comes back

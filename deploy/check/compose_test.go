@@ -23,6 +23,9 @@ func TestComposeFile(t *testing.T) {
 		if len(member.Command) != 3 || member.Command[2] != name {
 			t.Errorf("%s runs %v", name, member.Command)
 		}
+		if member.MemLimit == 0 {
+			t.Errorf("%s has no memory limit", name)
+		}
 		if len(member.Volumes) != 1 || member.Volumes[0].Source != name {
 			t.Errorf("%s has the volumes %v", name, member.Volumes)
 		}

@@ -37,12 +37,19 @@ func TestManifestsAreOfTheAPI(t *testing.T) {
 	if _, _, err := decoder.Decode(text, nil, &recovery); err != nil {
 		t.Fatal(err)
 	}
-	if text, err = os.ReadFile("../kubernetes/rollout-policy.yaml"); err != nil {
-		t.Fatal(err)
-	}
-	for document := range bytes.SplitSeq(text, []byte("\n---\n")) {
-		if _, _, err := decoder.Decode(document, nil, nil); err != nil {
-			t.Error(err)
+	requireResources(t, recovery.Spec)
+	for _, file := range []string{"rollout-policy.yaml", "backup.yaml"} {
+		if text, err = os.ReadFile("../kubernetes/" + file); err != nil {
+			t.Fatal(err)
+		}
+		for document := range bytes.SplitSeq(text, []byte("\n---\n")) {
+			object, _, err := decoder.Decode(document, nil, nil)
+			if err != nil {
+				t.Errorf("%s: %v", file, err)
+			}
+			if backup, ok := object.(*appsv1.Deployment); ok {
+				requireResources(t, backup.Spec.Template.Spec)
+			}
 		}
 	}
 	for _, variant := range []string{"open", "closed"} {
@@ -65,8 +72,9 @@ func TestManifestsAreOfTheAPI(t *testing.T) {
 					sets++
 					pod := set.Spec.Template.Spec
 					requireOrder(t, pod.Containers[0].Env)
-					if pod.Containers[0].Resources.Limits.Memory().IsZero() {
-						t.Error("without a memory limit, the quota follows the memory of the whole node")
+					requireResources(t, pod)
+					if spread := pod.TopologySpreadConstraints; len(spread) == 0 || spread[0].TopologyKey != corev1.LabelTopologyZone {
+						t.Error("the members are not spread over zones")
 					}
 					if !reflect.DeepEqual(pod.SecurityContext, recovery.Spec.SecurityContext) {
 						t.Error("the recovery pod would change the owner or mode of the member's files")
@@ -77,6 +85,16 @@ func TestManifestsAreOfTheAPI(t *testing.T) {
 				t.Errorf("%d sets of members", sets)
 			}
 		})
+	}
+}
+
+// requireResources checks every container. A ResourceQuota rejects one without requests, and without a memory limit
+// Trivet plans for the whole node.
+func requireResources(t *testing.T, pod corev1.PodSpec) {
+	for _, c := range append(pod.InitContainers, pod.Containers...) {
+		if r := c.Resources; r.Requests.Cpu().IsZero() || r.Requests.Memory().IsZero() || r.Limits.Memory().IsZero() {
+			t.Errorf("container %s lacks a request or a memory limit", c.Name)
+		}
 	}
 }
 

@@ -20,6 +20,9 @@ spec:
     - name: trivet
       image: trivet:latest
       args: [recover, --data, /var/lib/trivet/data, --peers, /recover/peers, --yes=false]
+      resources: # as much memory as a member
+        requests: {cpu: 500m, memory: 1Gi}
+        limits: {memory: 1Gi}
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true

@@ -95,6 +95,13 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app.kubernetes.io/name: trivet}
+      # A preference: a requirement would exclude nodes without a zone, and strand members whose volumes share one.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: trivet}
       containers:
         - name: trivet
           image: trivet:latest
