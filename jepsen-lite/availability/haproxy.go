@@ -1,6 +1,7 @@
 package availability
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"regexp"
 	"strings"
 
+	"trivet/internal/testports"
 	"trivet/jepsen-lite/cluster"
 )
 
@@ -31,7 +33,7 @@ var (
 )
 
 // startHAProxy runs a configuration with this cluster's addresses and certificates, and returns its URL.
-func (t *trial) startHAProxy(name, config string) (string, error) {
+func (t *trial) startHAProxy(ctx context.Context, name, config string) (string, error) {
 	config = serverLine.ReplaceAllStringFunc(config, func(line string) (lines string) {
 		if !strings.Contains(line, "10.0.0.1:7071") {
 			return ""
@@ -54,36 +56,38 @@ func (t *trial) startHAProxy(name, config string) (string, error) {
 	} else {
 		config = sslSettings.ReplaceAllString(config, "")
 	}
-	config = strings.NewReplacer("bind :7070", "bind fd@3",
+	// HAProxy opens the port itself: it would not set the backlog of an inherited socket.
+	port, release, err := testports.Reserve()
+	if err != nil {
+		return "", err
+	}
+	t.atEnd(func() error { release(); return nil })
+	address := fmt.Sprint("127.0.0.1:", port)
+	config = strings.NewReplacer("bind :7070", "bind "+address,
 		"/etc/haproxy/trivet.pem", t.cert("haproxy.pem"), "/etc/haproxy/trivet-ca.crt", t.cert("admin/ca.crt")).Replace(config)
 
-	ln, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		return "", err
+	if t.throttled {
+		config = "global\n    nbthread 1\n" + config
 	}
-	defer ln.Close()
-	socket, err := ln.File()
-	if err != nil {
-		return "", err
-	}
-	defer socket.Close()
 	path := filepath.Join(t.dir, "haproxy-"+name)
-	log, err := os.Create(path + ".log")
-	if err != nil {
-		return "", err
-	}
-	defer log.Close()
 	if err := os.WriteFile(path+".cfg", []byte(config), 0o600); err != nil {
 		return "", err
 	}
-	cmd := exec.Command("haproxy", "-db", "-n", "4096", "-f", path+".cfg")
-	cmd.ExtraFiles, cmd.Stdout, cmd.Stderr = []*os.File{socket}, log, log
-	if err := cluster.Launch(cmd); err != nil {
+	proxy, err := cluster.StartProcess(exec.Command("haproxy", "-db", "-n", "4096", "-f", path+".cfg"), path+".log")
+	if err != nil {
 		return "", err
 	}
-	t.atEnd(func() error {
-		defer cmd.Wait()
-		return cmd.Process.Kill()
+	t.atEnd(func() error { proxy.Kill(); return nil })
+	if t.throttled { // one core, which the load generator must not take away
+		if err := t.throttle(proxy, 100); err != nil {
+			return "", err
+		}
+	}
+	return scheme + "://" + address, proxy.Await(ctx, func() error {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
 	})
-	return fmt.Sprint(scheme, "://", ln.Addr()), nil
 }

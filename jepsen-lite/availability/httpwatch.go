@@ -49,7 +49,7 @@ func (o watchOutcome) String() string {
 
 // watchOverHTTP opens the watches, and changes their key ten times a second.
 func (t *trial) watchOverHTTP(ctx context.Context) (*httpWatches, error) {
-	at, err := t.startHAProxy("watch", t.HAProxyConfig)
+	at, err := t.startHAProxy(ctx, "watch", t.HAProxyConfig)
 	if err != nil {
 		return nil, err
 	}

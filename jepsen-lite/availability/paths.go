@@ -3,8 +3,6 @@ package availability
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -31,25 +29,13 @@ var paths = []struct {
 	// advisory means that failures do not affect the verdict. etcd's client sends requests to each
 	// connected endpoint in turn, whatever its health.
 	advisory bool
-	// perSecond replaces requestsPerSecond.
-	perSecond int
 }{
 	{name: "Go client", open: (*trial).direct},
 	{name: "Go client, TCP balancer", open: (*trial).balanced},
 	{name: "HTTP, HAProxy", open: (*trial).proxied},
 	{name: "etcd's client", open: (*trial).etcd, advisory: true},
-	// At the full rate, these would saturate two cores, and so stall the packets between the members.
-	{name: "TypeScript", open: driven(sdk.TypeScript), perSecond: 25},
-	{name: "Python", open: driven(sdk.Python), perSecond: 25},
-}
-
-// readCredentials sets up the clients of a secured cluster.
-func (t *trial) readCredentials() error {
-	ca, err1 := os.ReadFile(t.cert("admin/ca.crt"))
-	token, err2 := os.ReadFile(t.cert("admin/token"))
-	t.config.Token, t.config.TLS = strings.TrimSpace(string(token)), &tls.Config{RootCAs: x509.NewCertPool()}
-	t.config.TLS.RootCAs.AppendCertsFromPEM(ca)
-	return errors.Join(err1, err2)
+	{name: "TypeScript", open: driven(sdk.TypeScript)},
+	{name: "Python", open: driven(sdk.Python)},
 }
 
 func (t *trial) cert(name string) string { return filepath.Join(t.dir, "certs", name) }
@@ -65,19 +51,37 @@ func (t *trial) open(ctx context.Context, config client.Config) (service.GoClien
 func (t *trial) direct(ctx context.Context) (service.Store, error) { return t.open(ctx, t.config) }
 
 func (t *trial) balanced(ctx context.Context) (service.Store, error) {
-	at, err := t.startHAProxy("tcp", tcpBalancer)
+	at, err := t.startHAProxy(ctx, "tcp", tcpBalancer)
 	if err != nil {
 		return nil, err
 	}
+	return t.through(ctx, at)
+}
+
+// through opens a Go client that uses only the balancer at a URL.
+func (t *trial) through(ctx context.Context, at string) (service.Store, error) {
 	config := t.config
 	config.Endpoints, config.DisableDiscovery = []string{at}, true
 	return t.open(ctx, config)
 }
 
-func (t *trial) proxied(context.Context) (service.Store, error) {
-	at, err := t.startHAProxy("http", t.HAProxyConfig)
-	transport := &http.Transport{MaxIdleConnsPerHost: 256, TLSClientConfig: t.config.TLS.Clone()}
+func (t *trial) proxied(ctx context.Context) (service.Store, error) {
+	at, err := t.startHAProxy(ctx, "http", t.HAProxyConfig)
+	// The pool has no limit. Without the timeouts, net/http would keep connecting for a request that has ended.
+	transport := &http.Transport{
+		MaxIdleConnsPerHost: 4096, TLSClientConfig: t.callerTLS(),
+		DialContext: (&net.Dialer{Timeout: service.Deadline}).DialContext, TLSHandshakeTimeout: service.Deadline,
+	}
 	return service.HTTP{Transport: transport, URL: at, Token: t.config.Token}, err
+}
+
+// callerTLS omits Go's post-quantum key share, which would cost the load generator more than it costs HAProxy.
+func (t *trial) callerTLS() *tls.Config {
+	config := t.config.TLS.Clone()
+	if config != nil {
+		config.CurvePreferences = []tls.CurveID{tls.X25519}
+	}
+	return config
 }
 
 // driven opens the client of another language. It stays with its first endpoint, so that is the member that will fail.

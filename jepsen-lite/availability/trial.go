@@ -40,6 +40,8 @@ type trial struct {
 	urls    map[string]string // by member
 	// leader and follower have those roles when the fault begins.
 	leader, follower string
+	// throttled means that the members and HAProxy have fixed shares of the CPU.
+	throttled bool
 
 	mu       sync.Mutex
 	cleanups []func() error
@@ -65,7 +67,8 @@ func (t *trial) atEnd(cleanup func() error) {
 	t.cleanups = append(t.cleanups, cleanup)
 }
 
-func (t *trial) run(ctx context.Context) (o outcome, err error) {
+// run makes a measurement, and cleans up.
+func (t *trial) run(ctx context.Context, m measurement) (_ row, err error) {
 	ctx, cancel := context.WithTimeout(ctx, t.Duration+2*time.Minute)
 	defer func() {
 		cancel()
@@ -73,6 +76,11 @@ func (t *trial) run(ctx context.Context) (o outcome, err error) {
 			err = errors.Join(err, cleanup())
 		}
 	}()
+	return m.measure(ctx, t)
+}
+
+// observe loads all paths while the scenario's faults are in place.
+func (t *trial) observe(ctx context.Context) (o outcome, err error) {
 	if err := t.start(ctx); err != nil {
 		return o, err
 	}
@@ -94,7 +102,7 @@ func (t *trial) run(ctx context.Context) (o outcome, err error) {
 			return o, fmt.Errorf("%s: %w", p.name, err)
 		}
 		loads.Go(func() {
-			histories[i] = service.Load(loading, store, cmp.Or(p.perSecond, requestsPerSecond), t.Seed<<8+uint64(i))
+			histories[i] = service.Load(loading, store, requestsPerSecond, t.Seed<<8+uint64(i))
 		})
 	}
 	watches, err := t.watchOverHTTP(ctx)
@@ -188,17 +196,7 @@ func (t *trial) start(ctx context.Context) (err error) {
 		return err
 	}
 	t.atEnd(func() error { t.cluster.Close(); return t.cluster.RemoveData() })
-	t.env, t.urls = t.cluster.Environment(), map[string]string{}
-	for _, n := range t.env.Nodes {
-		t.config.Endpoints, t.urls[n.ID] = append(t.config.Endpoints, n.URL), n.URL
-	}
-	if t.tls {
-		if err := t.readCredentials(); err != nil {
-			return err
-		}
-	}
-	admin, err := t.open(ctx, t.config)
-	t.admin = admin.Client
+	err = t.connect(ctx)
 	if t.inSnapshot && err == nil {
 		err = t.leaveBehind(ctx)
 	}
@@ -207,6 +205,22 @@ func (t *trial) start(ctx context.Context) (err error) {
 		rand.Read(value)
 		_, err = t.admin.Put(ctx, fmt.Sprint("data/", i), value)
 	}
+	return err
+}
+
+// connect sets up the clients of a running cluster.
+func (t *trial) connect(ctx context.Context) (err error) {
+	t.env, t.urls = t.cluster.Environment(), map[string]string{}
+	for _, n := range t.env.Nodes {
+		t.config.Endpoints, t.urls[n.ID] = append(t.config.Endpoints, n.URL), n.URL
+	}
+	if t.tls {
+		if t.config.TLS, t.config.Token, err = t.cluster.Credentials(); err != nil {
+			return err
+		}
+	}
+	admin, err := t.open(ctx, t.config)
+	t.admin = admin.Client
 	return err
 }
 

@@ -51,6 +51,11 @@ type History []request
 // Load sends perSecond requests a second at random times until ctx is done, and waits for them. Half insert
 // a key. One in twenty reads twenty keys concurrently, and fails with the first of them. The rest read one key.
 func Load(ctx context.Context, s Store, perSecond int, seed uint64) History {
+	return offer(ctx, perSecond, seed, func(kind, key int) error { return send(s, kind, key) })
+}
+
+// offer calls send at random times, with a random kind below twenty and a random key.
+func offer(ctx context.Context, perSecond int, seed uint64, send func(kind, key int) error) History {
 	var (
 		mu       sync.Mutex
 		history  History
@@ -62,7 +67,7 @@ func Load(ctx context.Context, s Store, perSecond int, seed uint64) History {
 		time.Sleep(time.Until(next))
 		kind, key, began := rnd.IntN(20), rnd.Int(), time.Now()
 		inFlight.Go(func() {
-			err := send(s, kind, key)
+			err := send(kind, key)
 			took := time.Since(began)
 			mu.Lock()
 			defer mu.Unlock()
@@ -115,9 +120,12 @@ func (h History) Between(from, to time.Time) (r Result) {
 	return r
 }
 
+// Available reports whether 99.9% of the requests succeeded.
+func (r Result) Available() bool { return r.Requests > 0 && 1000*r.Succeeded >= 999*r.Requests }
+
 // MeetsTarget reports whether 99.9% of the requests succeeded, and 95% were quick.
 func (r Result) MeetsTarget() bool {
-	return r.Requests > 0 && 1000*r.Succeeded >= 999*r.Requests && 100*r.Quick >= 95*r.Requests
+	return r.Available() && 100*r.Quick >= 95*r.Requests
 }
 
 // String returns the percentages that succeeded and were quick, rounded down.
