@@ -40,7 +40,9 @@ func TestHoldingsNoticeAnEvictionFromThePool(t *testing.T) {
 
 func TestWatchesResumeWhileEveryMemberIsSlow(t *testing.T) {
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
-		c, keys, changed := cluster.Client(), []string{"a", "a", "b", "c"}, make(chan error, 4)
+		cfg := cluster.Config()
+		cfg.DialContext, cfg.Transport = nil, cluster.Transport() // faults apply only to HTTP/1.1
+		c, keys, changed := open(t, cfg), []string{"a", "a", "b", "c"}, make(chan error, 4)
 		for _, key := range keys {
 			go func() {
 				for f, err := range c.Watch(t.Context(), client.Key(key)) {
