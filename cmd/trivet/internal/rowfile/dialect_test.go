@@ -215,7 +215,7 @@ func TestAFileWithTwoReadingsIsRefused(t *testing.T) {
 
 	o := Options{Columns: []string{"id", "n"}, Types: map[string]Type{"n": Decimal}, DecimalMark: ','}
 	assertLines(t, "1;19,90\n2;5,00\n", o, "error: the file has no header, and its rows fit two separators: use --separator ',' or --separator ';'")
-	assertLines(t, "1;19,90\n2;5\n", o, `1 u/1 {"id":"1","n":19.90}`, "2 u/2")
+	assertLines(t, "1;19,90\n2;5\n", o, "error: the file has no header")
 	o.Types["id"] = Integer
 	assertLines(t, "1;19,90\n", o, `1 u/1 {"id":1,"n":19.90}`)
 

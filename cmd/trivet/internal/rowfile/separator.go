@@ -7,13 +7,13 @@ import (
 )
 
 // settleSeparator returns the separator that yields the most valid rows at the start of a CSV file without a
-// header, and fails if two yield as many. first fits the first row.
+// header, and fails if two yield as many. first fits the first row, and is replaced only if it yields none.
 func settleSeparator(head []byte, first byte, o Options) (byte, error) {
 	if len(head) == lookaheadBytes {
 		head = head[:bytes.LastIndexAny(head, "\r\n")+1]
 	}
 	o.Recognized = nil
-	best, rival, most := first, byte(0), 0
+	best, rival, most, firstFits := first, byte(0), 0, false
 	for _, o.Separator = range []byte(",;|") {
 		valid := 0
 		// Rows after an error do not count.
@@ -23,11 +23,15 @@ func settleSeparator(head []byte, first byte, o Options) (byte, error) {
 			}
 			return nil
 		}, func(int, string) {})
+		firstFits = firstFits || o.Separator == first && valid > 0
 		if valid > most {
 			best, rival, most = o.Separator, 0, valid
 		} else if valid == most && valid > 0 {
 			rival = o.Separator
 		}
+	}
+	if best != first && firstFits {
+		rival = first
 	}
 	if rival != 0 {
 		return 0, fmt.Errorf("the file has no header, and its rows fit two separators: use --separator %q or --separator %q", best, rival)
