@@ -34,7 +34,7 @@ spec:
           args: [backup, run]
           env:
             - {name: TRIVET_TO, value: "s3://BUCKET/trivet"}
-            - {name: TRIVET_S3_REGION, value: us-east-1}
+            - {name: TRIVET_S3_REGION, value: us-east-1} # the bucket's region
             - {name: TRIVET_SPOOL, value: /tmp}
             # For the unsecured variant, use http, and delete the two variables below and the volume `credentials`.
             - {name: TRIVET_ENDPOINTS, value: "https://trivet:7071"}

@@ -40,7 +40,7 @@ type busyPath struct {
 }
 
 var busyPaths = []busyPath{
-	{"busy:go", (*trial).direct, 192},
+	{"busy:go", (*trial).direct, 1024},
 	{"busy:haproxy", (*trial).proxied, 192},
 	{"busy:typescript", driven(sdk.TypeScript), 32},
 	{"busy:python", driven(sdk.Python), 32},
@@ -139,7 +139,10 @@ func (b busyTrial) around(ctx context.Context, inject fault, percent int) (o bus
 	stop()
 	loads.Wait()
 	o.during, o.after = append(excess, steady...).Between(began, ended), steady.Between(ended.Add(service.Grace), time.Now())
-	o.keptPercent = int(100 * float64(o.during.Succeeded) / ended.Sub(began).Seconds() / float64(b.peak))
+	if percent > busyPercent { // without the seconds in which queues fill and drain, which would flatter the rate
+		from, to := began.Add(time.Second), ended.Add(-time.Second)
+		o.keptPercent = int(100 * float64(append(excess, steady...).Between(from, to).Succeeded) / to.Sub(from).Seconds() / float64(b.peak))
+	}
 	return o, err
 }
 
