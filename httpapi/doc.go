@@ -51,5 +51,5 @@
 //   - Connections: conn.go and linger.go; overload.go and lobby.go (new connections in an overload); framing.go (what net/http hides about a request);
 //     simplehead.go, simpleconn.go and simpleanswer.go (requests without net/http); streamlimits.go
 //     (deadlines and unread bodies over HTTP/2).
-//   - Metrics: metrics.go, metricshttp.go, metricsnode.go, metricspools.go, metricsdata.go.
+//   - Metrics: metrics.go, metricshttp.go, internal/nodemetrics.
 package httpapi

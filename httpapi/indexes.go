@@ -280,5 +280,5 @@ func appendIndex(b []byte, info store.IndexInfo) []byte {
 	return append(appendNumber(b, `,"total":`, info.Total), '}')
 }
 
-// indexState returns the name of a state in responses and metrics.
+// indexState returns the name of a state in responses.
 func indexState(state trivetpb.SnapshotIndex_State) string { return strings.ToLower(state.String()) }

@@ -9,14 +9,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/common/expfmt"
 
+	"trivet/httpapi/internal/nodemetrics"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
 // metrics is what a node counts, for Prometheus. docs/metrics.md lists every metric, and a test
 // keeps that list complete.
 //
-// Each Server has its own registry, so that several nodes can run in one process. The figures of
-// raft, the state and the node are read at each scrape (metricsnode.go); those of HTTP are counted
+// Each Server has its own registry, so that several nodes can run in one process. The metrics of
+// raft, the state and the node are read at each scrape (package nodemetrics); those of HTTP are counted
 // with each request (metricshttp.go).
 type metrics struct {
 	registry *prometheus.Registry
@@ -46,6 +48,27 @@ func newMetrics(s *Server) *metrics {
 		newNodeCollector(s),
 	)
 	return m
+}
+
+func newNodeCollector(s *Server) *nodemetrics.Collector {
+	return nodemetrics.New(nodemetrics.Sources{
+		Node:      s.node,
+		API:       s.apiState,
+		Queues:    func(yield func(store.QueueInfo) bool) { queuesAfter(s.node.Store(), "")(yield) },
+		Followers: followersBehind,
+	})
+}
+
+func (s *Server) apiState() nodemetrics.APIState {
+	state := nodemetrics.APIState{
+		Draining:        s.leaving.Load() || s.draining.Load(),
+		TokenDeadlineMS: s.gate.Tokens().NextDeadlineMS(),
+		HeavyUsers:      s.heavyUsers(),
+	}
+	if s.cfg.Certificate != nil {
+		state.Certificate = s.cfg.Certificate.Certificate()
+	}
+	return state
 }
 
 // metricsPage serves GET /metrics.

@@ -45,12 +45,8 @@ func described(t testing.TB, s *Server) []figure {
 		}
 		kinds[(<-ch).String()] = kind
 	}
-	for _, row := range newNodeCollector(s).rows {
-		kind := map[prometheus.ValueType]string{prometheus.GaugeValue: "gauge", prometheus.CounterValue: "counter"}[row.kind]
-		if row.histogram != nil {
-			kind = "histogram"
-		}
-		kinds[row.desc.String()] = kind
+	for desc, kind := range newNodeCollector(s).Types() {
+		kinds[desc.String()] = kind
 	}
 	kinds[`Desc{fqName: "trivet_build_info", help: "Always 1; the labels identify the build.", `] = "gauge"
 	var all []figure

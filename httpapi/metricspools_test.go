@@ -55,7 +55,7 @@ func TestFiguresOfPools(t *testing.T) {
 func TestFiguresOfManyPools(t *testing.T) {
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	defer http.DefaultClient.CloseIdleConnections()
-	for i := range labelledPools + 3 {
+	for i := range 103 {
 		require.Equal(t, 201, d.do("PUT", fmt.Sprintf("/v1/pools/p%03d", i), `{"partitions":2}`).status)
 	}
 	all := scrape(t, "http://"+d.addr)

@@ -147,3 +147,26 @@ func (s *Server) deleteFollower(c *call) *trivetpb.Problem {
 	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
 	return nil
 }
+
+// followersBehind returns the number of the pool's followers, how many of them have not applied
+// the last change of an instance, and how many instances any of them reports as down.
+func followersBehind(v *store.View, pool string) (all, behind, down int) {
+	followers := followersIn(v, pool)
+	if len(followers) == 0 {
+		return 0, 0, 0
+	}
+	last := uint64(0)
+	for it := range v.Range(store.PrefixRange([]byte(instanceKey(pool, ""))), store.RangeOptions{}) {
+		last = max(last, it.ModRevision)
+	}
+	instances := map[string]bool{}
+	for _, f := range followers {
+		for _, d := range f.Down {
+			instances[d.Instance] = true
+		}
+		if f.applied() < last {
+			behind++
+		}
+	}
+	return len(followers), behind, len(instances)
+}

@@ -4,8 +4,8 @@ import (
 	"encoding/base64"
 	"iter"
 	"net/http"
-	"time"
 
+	"trivet/httpapi/internal/nodemetrics"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
 	"trivet/store"
@@ -124,10 +124,10 @@ func appendQueueCounts(b []byte, info store.QueueInfo) []byte {
 	if info.Blocked > 0 {
 		b = appendNumber(b, `,"blocked":`, info.Blocked)
 	}
-	if age := secondsSince(info.ReadySinceMS); age > 0 {
+	if age := nodemetrics.AgeSeconds(info.ReadySinceMS); age > 0 {
 		b = appendNumber(b, `,"oldest_ready_seconds":`, age)
 	}
-	if age := secondsSince(info.BlockedSinceMS); age > 0 {
+	if age := nodemetrics.AgeSeconds(info.BlockedSinceMS); age > 0 {
 		b = appendLabel(appendNumber(b, `,"oldest_blocked_seconds":`, age), "oldest_blocked_group", []byte(info.BlockedGroup))
 	}
 	if info.Paused {
@@ -137,12 +137,4 @@ func appendQueueCounts(b []byte, info store.QueueInfo) []byte {
 		b = appendDuration(b, `,"dead_retention":`, info.RetentionMS)
 	}
 	return b
-}
-
-// secondsSince returns 0 for an unknown time. It uses this member's clock, because an idle cluster replicates no time.
-func secondsSince(unixMS uint64) uint64 {
-	if unixMS == 0 {
-		return 0
-	}
-	return uint64(max(time.Now().UnixMilli()-int64(unixMS), 0) / 1000)
 }

@@ -5,8 +5,6 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
 	"trivet/store"
@@ -89,27 +87,4 @@ func (s *Server) listQuotas(c *call) *trivetpb.Problem {
 	doc.buf.b = append(doc.buf.b, '}', '\n')
 	doc.end()
 	return nil
-}
-
-// quotasNow returns all prefix quotas. The store limits their number.
-func quotasNow(data *store.Store) []store.PrefixQuota {
-	v, err := data.View(0)
-	if err != nil {
-		return nil // a snapshot is being loaded
-	}
-	defer v.Close()
-	return v.PrefixQuotas()
-}
-
-// quotaRows defines the metrics of prefix quotas.
-func quotaRows(row func(kind prometheus.ValueType, name, help string, collect func(*nodeFigures, func(float64, ...string)), labels ...string)) {
-	perQuota := func(name, help string, value func(store.PrefixQuota) uint64) {
-		row(prometheus.GaugeValue, name, help, func(f *nodeFigures, emit func(float64, ...string)) {
-			for _, q := range f.quotas {
-				emit(float64(value(q)), q.Prefix)
-			}
-		}, "prefix")
-	}
-	perQuota("trivet_prefix_bytes", "Size of the keys under a prefix that has a quota, with their index entries if it counts them.", func(q store.PrefixQuota) uint64 { return q.UsedBytes })
-	perQuota("trivet_prefix_quota_bytes", "Maximum size of the keys under the prefix.", func(q store.PrefixQuota) uint64 { return q.LimitBytes })
 }
