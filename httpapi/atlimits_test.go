@@ -106,7 +106,7 @@ func (m *limitsMember) measure(g generator, taken int64) *measurement {
 	method, path, _ := strings.Cut(g.route, " ")
 	parts := g.request()
 	r := limitsRequest(method, parts...)
-	rs, p := m.srv.find(r)
+	rs, p := m.srv.router.find(r)
 	require.Nil(m.t, p, g.route)
 	require.Equal(m.t, path, rs.path, "the generator's request has another route")
 	got := &measurement{m: m, name: method + " " + parts[0][:min(len(parts[0]), 70)], taken: taken, exempt: rs.always, header: http.Header{}, bodyBytes: uint64(r.ContentLength)}

@@ -139,14 +139,14 @@ func TestForbiddenRequestsRevealNothing(t *testing.T) {
 		for range 300 {
 			req := forbiddenRequest(r, a.leases)
 			send := func(h hiddenState) response {
-				if h.client = other; h.srv.simpleResource(req[1]) != nil {
+				if h.client = other; h.srv.router.findFast(req[1]) != nil {
 					h.client = fast
 				}
 				reads := h.node.reads()
 				got := h.do(req[0], req[1], req[2], append(req[3:], h.token)...)
 				got.header.Del("Date")
 				// The permissions that a lease or an index requires are part of the state.
-				if !strings.HasPrefix(req[1], leasePrefix) && !strings.HasPrefix(req[1], "/v1/indexes/i") {
+				if !strings.HasPrefix(req[1], "/v1/leases/") && !strings.HasPrefix(req[1], "/v1/indexes/i") {
 					require.Equal(t, reads, h.node.reads(), "seed %d: %q started a read", seed, req)
 				}
 				return got

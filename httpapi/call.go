@@ -155,16 +155,7 @@ func (c *call) releaseSlot() {
 
 // short reports whether the request reads or writes data, and waits for nothing but the cluster.
 func (c *call) short() bool {
-	if c.resource == nil {
-		return false
-	}
-	switch c.resource.path {
-	case "/v1/kv/{key}", "/v1/kv":
-		return !c.query.has("wait_revision")
-	case "/v1/txn", "/v1/batch", "/v1/indexes/{index}/query", "/v1/queues/{queue}/jobs":
-		return true
-	}
-	return false
+	return c.resource != nil && c.resource.short && !c.query.has(waitParam)
 }
 
 // safe reports whether the method cannot change anything.

@@ -31,7 +31,7 @@ func (d dataServer) expect(request, body string, status int, want string, header
 	}
 	r, err := http.NewRequest(method, target, nil)
 	require.NoError(d.t, err)
-	rs, _ := d.srv.find(r)
+	rs, _ := d.srv.router.find(r)
 	op := openAPIRoot(d.t).at("paths", rs.path, strings.ToLower(method))
 	described := op.at("responses", itoa(status))
 	require.NotNil(d.t, described, "%s: status %d is not described", request, status)
@@ -231,27 +231,5 @@ func TestDataRequestsAwaitTheUpgrade(t *testing.T) {
 		"GET /v1/indexes": "", "PUT /v1/indexes/price": priceIndex, "POST /v1/indexes/price/query": "",
 	} {
 		d.expect(request, body, 503, "upgrading")
-	}
-}
-
-func TestFastPathRoutesLikeTheRouter(t *testing.T) {
-	s, err := New(newSoloNode(), Config{})
-	require.NoError(t, err)
-	for path, want := range map[string]string{
-		"/v1/queues/jobs":            "/v1/queues/{queue}",
-		"/v1/queues/q/jobs/ack":      "/v1/queues/{queue}/jobs/{id}",
-		"/v1/queues/../jobs/i/ack":   "/v1/queues/{queue}/jobs/{id}/ack",
-		"/v1/indexes/i/query?a=%41":  "/v1/indexes/{index}/query",
-		"/v1/queues/a%2Fjobs":        "",
-		"/v1/queues/":                "",
-		"/v1/queues//jobs":           "",
-		"/v1/queues/q/jobs/":         "",
-		"/v1/queues/q/jobs/i/ack/no": "",
-	} {
-		got := ""
-		if rs := s.simpleResource(path); rs != nil {
-			got = rs.path
-		}
-		require.Equal(t, want, got, path)
 	}
 }

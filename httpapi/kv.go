@@ -12,7 +12,7 @@ import (
 // getKey serves GET and HEAD /v1/kv/{key}: the raw value, or the item as JSON if Accept asks for
 // it.
 func (s *Server) getKey(c *call) *trivetpb.Problem {
-	key, p := pathKey(c.r)
+	key, p := pathKey(c)
 	if p != nil {
 		return p
 	}
@@ -152,7 +152,7 @@ func (m *putCommand) release() {
 
 // putKey serves PUT /v1/kv/{key}: the body is the value.
 func (s *Server) putKey(c *call) *trivetpb.Problem {
-	key, p := pathKey(c.r)
+	key, p := pathKey(c)
 	if p != nil {
 		return p
 	}
@@ -216,7 +216,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 // deleteKey serves DELETE /v1/kv/{key}. It is no error if the key does not exist, because then the
 // caller already has what it wants.
 func (s *Server) deleteKey(c *call) *trivetpb.Problem {
-	key, p := pathKey(c.r)
+	key, p := pathKey(c)
 	if p != nil {
 		return p
 	}
@@ -235,7 +235,7 @@ func (s *Server) deleteKey(c *call) *trivetpb.Problem {
 
 // postKey serves POST /v1/kv/{key}, which adds to a counter or restarts a TTL.
 func (s *Server) postKey(c *call) *trivetpb.Problem {
-	key, p := pathKey(c.r)
+	key, p := pathKey(c)
 	if p != nil {
 		return p
 	}
@@ -290,7 +290,7 @@ func parseAdd(q *query, key string) (*trivetpb.AddOp, *trivetpb.Problem) {
 
 // patchKey serves PATCH /v1/kv/{key}: the body is a JSON merge patch.
 func (s *Server) patchKey(c *call) *trivetpb.Problem {
-	key, p := pathKey(c.r)
+	key, p := pathKey(c)
 	if p != nil {
 		return p
 	}

@@ -36,7 +36,7 @@ func parseHexID(text string) (uint64, bool) {
 
 // pathLease returns the id of the lease that the path names.
 func (c *call) pathLease() (uint64, *trivetpb.Problem) {
-	id, ok := parseLeaseID(c.r.URL.Path[len(leasePrefix):])
+	id, ok := parseLeaseID(c.pathVariable("{id}"))
 	if !ok || id == 0 {
 		return 0, badRequest("the path must end in a nonzero lease ID: %s", leaseIDForms)
 	}

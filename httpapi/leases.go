@@ -12,9 +12,6 @@ import (
 	"trivet/trivetpb"
 )
 
-// leasePrefix comes before a lease's id in a path.
-const leasePrefix = "/v1/leases/"
-
 // grantLease serves POST /v1/leases.
 func (s *Server) grantLease(c *call) *trivetpb.Problem {
 	v, p := c.readSmall(strictjson.Fields(smallTTL), strictjson.Fields(smallTTL))

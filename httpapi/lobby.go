@@ -145,24 +145,18 @@ func (b *lobby) exempt(now time.Time) func(i int) bool {
 		}
 		first := b.sockets.peek(a.fd, b.peeked[:])
 		a.known = len(first) > 0 || now.Sub(a.at) >= staleAfter
-		return len(first) > 0 && !beginsShortRequest(first)
+		return len(first) > 0 && !beginsShortRequest(first, b.l.srv.router.isShort)
 	}
 }
 
-// beginsShortRequest reports whether a connection's first bytes may be those of a request for which
-// call.short holds.
-func beginsShortRequest(first []byte) bool {
+// beginsShortRequest reports whether a connection's first bytes may be those of a short request.
+func beginsShortRequest(first []byte, isShort func(target string) bool) bool {
 	if tlsconn.Begins(first) {
 		return !bytes.Contains(first, []byte(healthCheckProtocol))
 	}
 	_, rest, _ := bytes.Cut(first, []byte(" "))
 	target, _, complete := bytes.Cut(rest, []byte(" "))
-	path, query, _ := bytes.Cut(target, []byte("?"))
-	has := func(prefix, suffix string) bool {
-		return bytes.HasPrefix(path, []byte(prefix)) && bytes.HasSuffix(path, []byte(suffix))
-	}
-	return !complete || has("/v1/kv", "") && !bytes.Contains(query, []byte("wait_revision=")) ||
-		has("/v1/txn", "") || has("/v1/batch", "") || has("/v1/indexes/", "/query") || has("/v1/queues/", "/jobs")
+	return !complete || isShort(string(target))
 }
 
 // dropAbandoned closes the connections whose clients have left. A client that has closed only its

@@ -10,15 +10,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// lockPrefix comes before a lock's name in a path.
-const lockPrefix = "/v1/locks/"
-
 // shownWaiters is how many waiting requests GET shows at most.
 const shownWaiters = 100
 
 // pathName returns the name in the path: everything after the prefix, decoded once.
 func (c *call) pathName() ([]byte, *trivetpb.Problem) {
-	name := []byte(c.r.URL.Path[len(lockPrefix):])
+	name := []byte(c.pathVariable("{name}"))
 	return name, checkLockName(name)
 }
 

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net/http"
 	"strconv"
-	"strings"
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/adminjson"
@@ -23,9 +22,6 @@ type Membership interface {
 	// new leader.
 	Transfer(ctx context.Context, to string) (leader string, err error)
 }
-
-// membersPrefix comes before a member's id in a path.
-const membersPrefix = "/v1/cluster/members/"
 
 // The indexes in memberFields.
 const (
@@ -132,7 +128,7 @@ func appendBool(b []byte, name string, v bool) []byte {
 // removeMember serves DELETE /v1/cluster/members/{id}. The join token of the member ends first: it would let the
 // member in again.
 func (s *Server) removeMember(c *call) *trivetpb.Problem {
-	return c.changeMember("", func(ctx context.Context, id string) (raftnode.MemberChange, error) {
+	return c.changeMember(func(ctx context.Context, id string) (raftnode.MemberChange, error) {
 		for token := range s.node.Store().APITokens().All() {
 			if !token.Join || string(token.UsedBy) != id {
 				continue
@@ -151,24 +147,23 @@ func (s *Server) removeMember(c *call) *trivetpb.Problem {
 
 // promoteMember serves POST /v1/cluster/members/{id}/promote.
 func (s *Server) promoteMember(c *call) *trivetpb.Problem {
-	return c.changeMember("/promote", s.node.PromoteMember)
+	return c.changeMember(s.node.PromoteMember)
 }
 
 // demoteMember serves POST /v1/cluster/members/{id}/demote.
 func (s *Server) demoteMember(c *call) *trivetpb.Problem {
-	return c.changeMember("/demote", s.node.DemoteMember)
+	return c.changeMember(s.node.DemoteMember)
 }
 
-// changeMember serves a change of the member whose id is in the path, between membersPrefix and the
-// suffix behind.
-func (c *call) changeMember(behind string, change func(context.Context, string) (raftnode.MemberChange, error)) *trivetpb.Problem {
+// changeMember serves a change of the member whose id is in the path.
+func (c *call) changeMember(change func(context.Context, string) (raftnode.MemberChange, error)) *trivetpb.Problem {
 	if p := c.refuseIdentityAndGuards(); p != nil {
 		return p
 	}
 	if p := c.noBody(); p != nil {
 		return p
 	}
-	id := strings.TrimSuffix(c.r.URL.Path[len(membersPrefix):], behind)
+	id := c.pathVariable("{id}")
 	done, err := change(c.begin(), id)
 	if err != nil {
 		return c.srv.problemOf(err, true)

@@ -97,10 +97,10 @@ func (c *call) listLength() uint64 {
 		if c.query.has("instance", "address") {
 			return 2
 		}
-		pool, _ := data.Pool(c.pathPart(0))
+		pool, _ := data.Pool(c.pathVariable("{pool}"))
 		return uint64(pool.Instances + pool.Owned)
 	case "/v1/pools/{pool}/targets":
-		pool, _ := data.Pool(c.pathPart(0))
+		pool, _ := data.Pool(c.pathVariable("{pool}"))
 		return uint64(pool.Instances)
 	case "/v1/queues/{queue}/jobs":
 		q, _ := data.Queue(c.pathVariable("{queue}"))

@@ -41,10 +41,10 @@ func TestOnlyAbandonedShortRequestsAreASignOfOverload(t *testing.T) {
 		"/v1/kv/k": true, "/v1/kv?prefix=a": true, "/v1/txn": true, "/v1/batch": true, "/v1/indexes/i/query": true, "/v1/queues/q/jobs": true,
 		"/readyz": false, "/metrics": false, "/v1/watch?key=k": false, "/v1/kv/k?wait_revision=2": false, "/v1/queues/q/receive": false, "/v1/locks/l": false,
 	} {
-		require.Equal(t, short, beginsShortRequest([]byte("GET "+target+" HTTP/1.1\r\n")), target)
+		require.Equal(t, short, beginsShortRequest([]byte("GET "+target+" HTTP/1.1\r\n"), s.router.isShort), target)
 		for _, ctx := range []context.Context{t.Context(), gone} {
 			c := &call{srv: s, r: httptest.NewRequestWithContext(ctx, http.MethodGet, target, nil), conn: &conn{}, took: time.Minute}
-			c.resource, _ = s.find(c.r)
+			c.resource, _ = s.router.find(c.r)
 			c.query, _ = parseQuery(c.r.URL.RawQuery, []string{"prefix", "key", "wait_revision"})
 			var o overload
 			o.count(c)
@@ -60,7 +60,7 @@ func TestAHealthCheckIsRecognizedBeforeItsHandshake(t *testing.T) {
 		hello := make([]byte, peekBytes)
 		n, err := server.Read(hello)
 		require.NoError(t, err)
-		require.Equal(t, short, beginsShortRequest(hello[:n]))
+		require.Equal(t, short, beginsShortRequest(hello[:n], nil))
 		server.Close()
 	}
 }

@@ -13,13 +13,13 @@ const uiPrefix = "/ui/"
 
 // page serves GET /ui/: the page and its files. Everybody gets them; what the page shows comes from the other calls.
 func (s *Server) page(c *call) *trivetpb.Problem {
-	switch c.r.URL.Path {
+	switch c.resource.path {
 	case "/":
 		return c.redirect(http.StatusFound) // browsers keep a permanent one, for whatever is at this port later on
 	case "/ui":
 		return c.redirect(http.StatusMovedPermanently)
 	}
-	file, ok := ui.Find(strings.TrimPrefix(c.r.URL.Path, uiPrefix))
+	file, ok := ui.Find(c.pathVariable("{file}"))
 	if !ok {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "the web UI has no such file"}
 	}

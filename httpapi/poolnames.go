@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"net/url"
 	"strings"
 
 	"trivet/httpapi/internal/strictjson"
@@ -20,7 +19,7 @@ func (c *call) poolName() (string, *trivetpb.Problem) {
 	if p := c.refuseGuards(); p != nil {
 		return "", p
 	}
-	name := c.pathPart(0)
+	name := c.pathVariable("{pool}")
 	return name, checkPoolName(name)
 }
 
@@ -29,17 +28,8 @@ func (c *call) poolMember(what string) (pool, id string, p *trivetpb.Problem) {
 	if pool, p = c.poolName(); p != nil {
 		return "", "", p
 	}
-	id = c.pathPart(2)
+	id = c.pathVariable("{id}")
 	return pool, id, checkWord("the id of the "+what, id, store.MaxInstanceBytes, "._-:[]")
-}
-
-// pathPart returns the nth part of the path after poolsPrefix, from 0, decoded once.
-func (c *call) pathPart(n int) string {
-	part, err := url.PathUnescape(strings.Split(c.r.URL.EscapedPath()[len(poolsPrefix):], "/")[n])
-	if err != nil {
-		panic(err) // cannot fail, because net/http has decoded the whole path
-	}
-	return part
 }
 
 func checkPoolName(name string) *trivetpb.Problem {

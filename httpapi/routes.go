@@ -2,17 +2,11 @@ package httpapi
 
 import (
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 
-	"github.com/gorilla/mux"
-
 	"trivet/trivetpb"
 )
-
-// kvPrefix comes before a key in a path.
-const kvPrefix = "/v1/kv/"
 
 // handler serves a call. It either writes the answer, or writes nothing and returns the problem to
 // answer with.
@@ -23,9 +17,19 @@ type resource struct {
 	// path is the pattern of the path. {key}, {name} and {file} match the rest of the path, including
 	// slashes. Other variables match one segment.
 	path string
+	// pattern is path, parsed by newRouter.
+	pattern pattern
 	// methods has the resource's own methods. HEAD is added if there is GET, and OPTIONS is always
 	// added.
 	methods map[string]method
+	// fast is set if the HTTP/1 fast path serves the resource.
+	fast bool
+	// short is set if requests read or write data and, unless they have waitParam, wait for nothing but
+	// the cluster. Only these count as activity and as signs of overload, and are delayed during one.
+	short bool
+	// bounded is set if requests finish within the server's write timeout, so that over HTTP/2 they need no
+	// streamWriter.
+	bounded bool
 	// always is set if the resource answers even while the node is draining or overloaded.
 	// Otherwise such a node could not be told from a dead one.
 	always bool
@@ -52,23 +56,24 @@ type method struct {
 	needs need
 }
 
-// resources returns all resources. A test compares them with the OpenAPI document.
+// resources returns the route table, in which the first match wins. A test compares it with the OpenAPI
+// document.
 func (s *Server) resources() []*resource {
 	return []*resource{
-		{path: "/v1/kv/{key}", sized: true, methods: map[string]method{
+		{path: "/v1/kv/{key}", fast: true, short: true, bounded: true, sized: true, methods: map[string]method{
 			http.MethodGet:    {s.getKey, with(readParams, "revision", "wait_revision", "values", "raw"), needsRule},
 			http.MethodPut:    {s.putKey, []string{"lease", "ttl", "expires_at", "keep_lease", "prev", "values"}, needsRule},
 			http.MethodPatch:  {s.patchKey, nil, needsRule},
 			http.MethodDelete: {s.deleteKey, []string{"prev", "values"}, needsRule},
 			http.MethodPost:   {s.postKey, []string{"add", "min", "max", "ttl", "touch", "values"}, needsRule},
 		}},
-		{path: "/v1/batch", methods: map[string]method{
+		{path: "/v1/batch", fast: true, short: true, bounded: true, methods: map[string]method{
 			http.MethodPost: {s.batch, with(readParams, "values"), needsRule},
 		}},
-		{path: "/v1/txn", sized: true, methods: map[string]method{
+		{path: "/v1/txn", fast: true, short: true, bounded: true, sized: true, methods: map[string]method{
 			http.MethodPost: {s.txn, with(readParams, "values"), needsRule},
 		}},
-		{path: "/v1/kv", sized: true, methods: map[string]method{
+		{path: "/v1/kv", fast: true, short: true, bounded: true, sized: true, methods: map[string]method{
 			http.MethodGet: {s.getRange, with(readParams, "revision", "prefix", "prefix64", "start", "start64", "end", "end64",
 				"limit", "cursor", "after", "after64", "keys_only", "count_only", "reverse", "expiry", "delimiter", "values"), needsRule},
 			http.MethodDelete: {s.deleteRange, []string{"prefix", "prefix64", "start", "start64", "end", "end64", "all"}, needsRule},
@@ -76,53 +81,53 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/queues", methods: map[string]method{
 			http.MethodGet: {s.listQueues, with(readParams, "limit", "cursor"), needsRule},
 		}},
-		{path: "/v1/queues/{queue}", sized: true, methods: map[string]method{
+		{path: "/v1/queues/{queue}", fast: true, sized: true, methods: map[string]method{
 			http.MethodGet: {s.getQueue, readParams, needsRule},
 		}},
-		{path: "/v1/queues/{queue}/receive", lasting: true, methods: map[string]method{
+		{path: "/v1/queues/{queue}/receive", fast: true, lasting: true, methods: map[string]method{
 			http.MethodPost: {s.receive, []string{"values"}, needsRule},
 		}},
-		{path: "/v1/queues/{queue}/pause", methods: map[string]method{
+		{path: "/v1/queues/{queue}/pause", fast: true, methods: map[string]method{
 			http.MethodPost: {queueSetting(trivetpb.JobOp_PAUSE), nil, needsRule},
 		}},
-		{path: "/v1/queues/{queue}/resume", methods: map[string]method{
+		{path: "/v1/queues/{queue}/resume", fast: true, methods: map[string]method{
 			http.MethodPost: {queueSetting(trivetpb.JobOp_RESUME), nil, needsRule},
 		}},
-		{path: "/v1/queues/{queue}/retention", methods: map[string]method{
+		{path: "/v1/queues/{queue}/retention", fast: true, methods: map[string]method{
 			http.MethodPut: {queueSetting(trivetpb.JobOp_RETAIN), nil, needsRule},
 		}},
-		{path: "/v1/queues/{queue}/jobs", methods: map[string]method{
+		{path: "/v1/queues/{queue}/jobs", fast: true, short: true, methods: map[string]method{
 			http.MethodGet:  {s.listJobs, with(readParams, "state", "limit", "cursor", "values"), needsRule},
 			http.MethodPost: {queueWrite("enqueue"), nil, needsRule},
 		}},
-		{path: "/v1/queues/{queue}/jobs/{id}", methods: map[string]method{
+		{path: "/v1/queues/{queue}/jobs/{id}", fast: true, methods: map[string]method{
 			http.MethodGet:    {s.getJob, with(readParams, "values"), needsRule},
 			http.MethodDelete: {queueWrite("delete_job"), nil, needsRule},
 		}},
-		{path: "/v1/queues/{queue}/jobs/{id}/ack", methods: map[string]method{
+		{path: "/v1/queues/{queue}/jobs/{id}/ack", fast: true, methods: map[string]method{
 			http.MethodPost: {queueWrite("ack"), nil, needsRule},
 		}},
-		{path: "/v1/queues/{queue}/jobs/{id}/nack", methods: map[string]method{
+		{path: "/v1/queues/{queue}/jobs/{id}/nack", fast: true, methods: map[string]method{
 			http.MethodPost: {queueWrite("nack"), nil, needsRule},
 		}},
-		{path: "/v1/queues/{queue}/jobs/{id}/extend", methods: map[string]method{
+		{path: "/v1/queues/{queue}/jobs/{id}/extend", fast: true, methods: map[string]method{
 			http.MethodPost: {queueWrite("extend"), nil, needsRule},
 		}},
-		{path: "/v1/queues/{queue}/jobs/{id}/retry", methods: map[string]method{
+		{path: "/v1/queues/{queue}/jobs/{id}/retry", fast: true, methods: map[string]method{
 			http.MethodPost: {queueWrite("retry"), nil, needsRule},
 		}},
 		{path: "/v1/indexes", methods: map[string]method{
 			http.MethodGet: {s.listIndexes, readParams, needsRule},
 		}},
-		{path: "/v1/indexes/{index}", sized: true, auditWrites: true, methods: map[string]method{
+		{path: "/v1/indexes/{index}", fast: true, sized: true, auditWrites: true, methods: map[string]method{
 			http.MethodGet:    {s.getIndex, readParams, needsRule},
 			http.MethodPut:    {s.createIndex, nil, needsRule},
 			http.MethodDelete: {s.dropIndex, nil, needsRule},
 		}},
-		{path: "/v1/indexes/{index}/report", methods: map[string]method{
+		{path: "/v1/indexes/{index}/report", fast: true, methods: map[string]method{
 			http.MethodGet: {s.reportIndex, with(readParams, "limit"), needsRule},
 		}},
-		{path: "/v1/indexes/{index}/query", sized: true, methods: map[string]method{
+		{path: "/v1/indexes/{index}/query", fast: true, short: true, sized: true, methods: map[string]method{
 			http.MethodPost: {s.queryIndex, with(readParams, "values"), needsRule},
 		}},
 		{path: "/v1/leases", methods: map[string]method{
@@ -306,77 +311,8 @@ func (rs *resource) allow() string {
 	return strings.Join(names, ", ")
 }
 
-// ServeHTTP only exists so that mux can find a resource. It is never called: Server.ServeHTTP
-// serves the request.
-func (rs *resource) ServeHTTP(http.ResponseWriter, *http.Request) {
-	panic("httpapi: a resource must be called through its server")
-}
-
-// newRouter registers the resources. It matches paths as they were sent, still encoded and not
-// cleaned: net/http's ServeMux would redirect paths with `//` and `..`, which may be part of a key.
-// It does not match methods, so that a 405 can list those that are allowed.
-func newRouter(resources []*resource) *mux.Router {
-	r := mux.NewRouter().UseEncodedPath().SkipClean(true)
-	for _, rs := range resources {
-		switch prefix, variable, _ := strings.Cut(rs.path, "{"); variable {
-		case "key}", "name}", "file}":
-			r.PathPrefix(prefix).Handler(rs)
-		default:
-			r.Path(rs.path).Handler(rs)
-		}
-	}
-	return r
-}
-
-// find returns the resource that the request's path names. It asks the router only for the match.
-// If mux served the request, it would copy it and its context twice, to pass on variables that are
-// not used here.
-func (s *Server) find(r *http.Request) (*resource, *trivetpb.Problem) {
-	if rs := s.simpleResource(r.URL.EscapedPath()); rs != nil {
-		return rs, nil // the same result as the router's, in a tenth of the time
-	}
-	var m mux.RouteMatch
-	if s.router.Match(r, &m) && m.MatchErr == nil {
-		return m.Handler.(*resource), nil
-	}
-	return nil, &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "no such path"}
-}
-
-// pathKey returns the key in the path: everything after the prefix, decoded once by net/http. The
-// prefix is as long in the decoded path, because it has no escapes.
-func pathKey(r *http.Request) (string, *trivetpb.Problem) {
-	key := r.URL.Path[len(kvPrefix):]
+// pathKey returns the key in the path: everything after the prefix, decoded once.
+func pathKey(c *call) (string, *trivetpb.Problem) {
+	key := c.pathVariable("{key}")
 	return key, checkKey(key)
-}
-
-// pathVariable returns the decoded segment of the path that matched a variable such as {id}, or "" if
-// the resource has no such variable.
-func (c *call) pathVariable(variable string) string {
-	pattern, path := c.resource.path, c.r.URL.EscapedPath()
-	for pattern != "" {
-		var want, segment string
-		want, pattern, _ = strings.Cut(pattern, "/")
-		segment, path, _ = strings.Cut(path, "/")
-		if want == variable {
-			text, _ := url.PathUnescape(segment) // EscapedPath is always well formed
-			return text
-		}
-	}
-	return ""
-}
-
-// matches reports whether a path matches the resource, whose variables must each be one segment.
-func (rs *resource) matches(path string) bool {
-	for pattern := rs.path; ; {
-		want, patternRest, patternContinues := strings.Cut(pattern, "/")
-		segment, pathRest, pathContinues := strings.Cut(path, "/")
-		variable := strings.HasPrefix(want, "{")
-		if patternContinues != pathContinues || variable && segment == "" || !variable && segment != want {
-			return false
-		}
-		if !patternContinues {
-			return true
-		}
-		pattern, path = patternRest, pathRest
-	}
 }

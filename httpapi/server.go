@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gorilla/mux"
 	"golang.org/x/time/rate"
 
 	"trivet/internal/gate"
@@ -54,7 +53,7 @@ type Server struct {
 	gate        *gate.Gate
 	cfg         Config
 	limits      store.Limits
-	router      *mux.Router
+	router      *router
 	crossOrigin *http.CrossOriginProtection
 	hosts       map[string]bool // for knowsHost
 	http        *http.Server
@@ -134,7 +133,6 @@ func New(node Node, cfg Config) (*Server, error) {
 	resources := s.resources()
 	s.metrics.http.setResources(resources)
 	s.router = newRouter(resources)
-	s.simple.setResources(resources)
 	s.http = &http.Server{
 		Handler:           s,
 		ReadHeaderTimeout: cfg.HeaderTimeout,
@@ -319,13 +317,13 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 		return s.options(c)
 	}
 	if c.resource == nil {
-		if c.resource, p = s.find(c.r); p != nil {
+		if c.resource, p = s.router.find(c.r); p != nil {
 			return p
 		}
 	}
 	rs := c.resource
-	// Requests for keys finish within the server's write timeout, and watches manage their own deadline.
-	if c.isHTTP2() && !s.simple.has(rs) && !rs.watch {
+	// Watches manage their own deadline.
+	if c.isHTTP2() && !rs.bounded && !rs.watch {
 		c.w = newStreamWriter(c.w, c.start.Add(s.http.WriteTimeout))
 	}
 	m, allow, p := rs.lookUp(c.r.Method)
@@ -386,7 +384,7 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 func (s *Server) options(c *call) (p *trivetpb.Problem) {
 	allow := http.MethodOptions
 	if path := c.r.URL.Path; path != "/" && path != "*" {
-		if c.resource, p = s.find(c.r); p != nil {
+		if c.resource, p = s.router.find(c.r); p != nil {
 			return p
 		}
 		allow = c.resource.allow()

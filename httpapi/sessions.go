@@ -9,9 +9,6 @@ import (
 	"trivet/trivetpb"
 )
 
-// sessionPrefix comes before a session's id in a path.
-const sessionPrefix = "/v1/sessions/"
-
 // openSession serves POST /v1/sessions.
 func (s *Server) openSession(c *call) *trivetpb.Problem {
 	if p := c.refuseGuards(); p != nil {
@@ -109,7 +106,7 @@ func (s *Server) closeSession(c *call) *trivetpb.Problem {
 
 // namedSession returns the id of the session that the path names, for a request without guards and body.
 func (c *call) namedSession() (uint64, *trivetpb.Problem) {
-	id, ok := parseDigits(c.r.URL.Path[len(sessionPrefix):])
+	id, ok := parseDigits(c.pathVariable("{id}"))
 	if !ok || id == 0 || id > maxNumber {
 		return 0, badRequest("the path must end in a session ID, an integer from 1 to %d", uint64(maxNumber))
 	}

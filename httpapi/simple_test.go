@@ -400,7 +400,7 @@ func TestSimplePanic(t *testing.T) {
 	require.Contains(t, d.log.String(), "a defect")
 
 	node.onRead = nil
-	rs := *d.srv.simple.keys
+	rs := *d.srv.router.findFast("/v1/kv")
 	rs.methods = map[string]method{http.MethodGet: {handle: func(c *call) *trivetpb.Problem {
 		doc := c.newDocument(jsonType)
 		doc.buf.b = append(doc.buf.b, strings.Repeat(" ", spillBytes)...)
@@ -409,7 +409,7 @@ func TestSimplePanic(t *testing.T) {
 	}}}
 	d = openDoor(t, node, Config{}, func(s *Server) {
 		s.metrics.http.setResources([]*resource{&rs})
-		s.simple.keys = &rs
+		s.router = newRouter([]*resource{&rs})
 	})
 	c = d.dial()
 	c.send(head("GET", "/v1/kv"))

@@ -103,7 +103,7 @@ func (s *simpleConn) serve() {
 		}
 		rs := (*resource)(nil)
 		if n > 0 {
-			rs = s.srv.simpleResource(s.head.target)
+			rs = s.srv.router.findFast(s.head.target)
 		}
 		if tlsconn.Begins(s.in[s.at:]) {
 			s.refuseTLS()

@@ -1,8 +1,6 @@
 package httpapi
 
 import (
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,31 +12,10 @@ const firstRequestWait = 500 * time.Millisecond
 
 // simpleConns has all connections of a server that are served without net/http.
 type simpleConns struct {
-	key, keys, batch, txn *resource
-	// data holds the resources of single queues and indexes.
-	data []*resource
-
 	closed    atomic.Bool
 	mu        sync.Mutex // guards all and allClosed, and changes of closed
 	all       map[*simpleConn]struct{}
 	allClosed chan struct{} // closed once closed is set and all is empty
-}
-
-// setResources finds the resources that simple requests can name.
-func (a *simpleConns) setResources(resources []*resource) {
-	for path, rs := range map[string]**resource{"/v1/kv/{key}": &a.key, "/v1/kv": &a.keys, "/v1/batch": &a.batch, "/v1/txn": &a.txn} {
-		*rs = resources[slices.IndexFunc(resources, func(r *resource) bool { return r.path == path })]
-	}
-	for _, rs := range resources {
-		if strings.HasPrefix(rs.path, "/v1/queues/") || strings.HasPrefix(rs.path, "/v1/indexes/") {
-			a.data = append(a.data, rs)
-		}
-	}
-}
-
-// has reports whether the resource is one of those for keys.
-func (a *simpleConns) has(rs *resource) bool {
-	return rs == a.key || rs == a.keys || rs == a.batch || rs == a.txn
 }
 
 // start serves the connection, or closes it if the server is stopping.

@@ -111,30 +111,6 @@ func (h *simpleHead) parseLine(line []byte) bool {
 	return true
 }
 
-// simpleResource returns the resource that the target names if simple requests can name it, else
-// nil. Like the router, it matches the path as it was sent.
-func (s *Server) simpleResource(target string) *resource {
-	path, _, _ := strings.Cut(target, "?")
-	switch {
-	case strings.HasPrefix(path, kvPrefix):
-		return s.simple.key
-	case path == "/v1/batch":
-		return s.simple.batch
-	case path == "/v1/txn":
-		return s.simple.txn
-	case path == "/v1/kv":
-		return s.simple.keys
-	case strings.Contains(path, "%"):
-		return nil // parseLine does not keep the escaped path, which pathVariable needs
-	}
-	for _, rs := range s.simple.data {
-		if rs.matches(path) {
-			return rs
-		}
-	}
-	return nil
-}
-
 // parseFields parses the header fields. Each line includes its line end.
 func (h *simpleHead) parseFields(lines []byte) bool {
 	h.parsed = h.host == "" || !bytes.Equal(lines, h.lines)

@@ -245,7 +245,7 @@ func (s *Server) revokeToken(c *call) *trivetpb.Problem {
 	if p := c.noBody(); p != nil {
 		return p
 	}
-	id, err := access.ParseID(c.r.URL.Path[len(tokensPrefix):])
+	id, err := access.ParseID(c.pathVariable("{id}"))
 	if err != nil {
 		return badRequest("the path must end in the id of a token: %v", err)
 	}
