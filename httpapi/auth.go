@@ -188,7 +188,7 @@ func (c *call) lastCaller() *access.Token {
 
 // authorization is soleAuthorization of the request. A simple connection has it at hand.
 func (c *call) authorization() string {
-	if s, ok := c.w.(*simpleConn); ok {
+	if s, ok := c.w.(*fastConn); ok {
 		return s.head.authorization
 	}
 	return soleAuthorization(c.r.Header)

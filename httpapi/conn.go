@@ -19,13 +19,13 @@ import (
 )
 
 // listener limits the number of connections. Up to Config.MaxConns, connections are served. An
-// eighth more serve names with few connections (connshare.go), and answer any other request
+// eighth more serve names with few connections (connshare.go), and reject any other request
 // with "overloaded": the request must be read
-// first, because closing a connection with unread bytes resets it, and the caller would lose the
-// answer. Further connections wait in the kernel's queue.
+// first, because closing a connection with unread bytes resets it, and the client would lose the
+// response. Further connections wait in the kernel's queue.
 //
 // net/http uses it as its listener for the connections that net/http serves. Those over TCP are
-// served by simpleconn.go first.
+// served by fastconn.go first.
 type listener struct {
 	net.Listener
 	srv       *Server
@@ -91,7 +91,7 @@ func (l *listener) serve(nc net.Conn) {
 		c.Conn = tlsconn.Server(nc, l.srv.cfg.TLS) // the first Read makes the handshake
 	}
 	if _, ok := nc.(*net.TCPConn); ok {
-		l.srv.simple.start(newSimpleConn(l, c, c.Conn.(halfCloser)))
+		l.srv.fast.start(newFastConn(l, c, c.Conn.(halfCloser)))
 	} else {
 		l.pass(accepted{conn: c})
 	}
@@ -130,8 +130,8 @@ func (l *listener) Close() error {
 	return l.Listener.Close()
 }
 
-// conn is one connection of a listener. net/http answers requests that it cannot parse by itself,
-// as plain text; conn replaces those answers with problem documents.
+// conn is one connection of a listener. net/http responds to requests that it cannot parse by itself,
+// as plain text; conn replaces those responses with problem documents.
 type conn struct {
 	net.Conn
 	srv      *Server
@@ -149,13 +149,13 @@ type conn struct {
 	leftover []byte
 	// framing parses what net/http reads.
 	framing framing
-	// answering is set from the start of a handler until its answer is written, so that Write can
-	// tell the handler's bytes from net/http's own answers. Only the goroutine that serves the
+	// responding is set from the start of a handler until its response is written, so that Write can
+	// tell the handler's bytes from net/http's own responses. Only the goroutine that serves the
 	// connection uses it. Over HTTP/2 it is never set.
-	answering bool
+	responding bool
 	// http2 is set from the first HTTP/2 request on. Everything that is written then is a frame,
 	// and a single write can begin in the middle of a value, so it may look like one of net/http's
-	// own answers and must not be replaced.
+	// own responses and must not be replaced.
 	http2 atomic.Bool
 	// corked collects what is written between cork and uncork; it is nil otherwise. longWrite is a
 	// long write that is not copied: it belongs after the first longWriteAt bytes of corked. All
@@ -205,8 +205,8 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// CloseWrite closes the sending half. net/http uses it so that a caller that is still sending can
-// read the answer before the connection is reset.
+// CloseWrite closes the sending half. net/http uses it so that a client that is still sending can
+// read the response before the connection is reset.
 func (c *conn) CloseWrite() error {
 	if cw, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return cw.CloseWrite()
@@ -214,13 +214,13 @@ func (c *conn) CloseWrite() error {
 	return c.Close()
 }
 
-// Write writes p if it comes from a handler. Otherwise p is net/http's own answer to a request that
+// Write writes p if it comes from a handler. Otherwise p is net/http's own response to a request that
 // it could not parse, in one write and as plain text, and Write sends a problem document instead.
 func (c *conn) Write(p []byte) (int, error) {
 	if c.corked != nil {
 		return c.writeCorked(p)
 	}
-	if c.answering || c.http2.Load() {
+	if c.responding || c.http2.Load() {
 		return c.Conn.Write(p)
 	}
 	status, text, ok := parseErrorResponse(p)
@@ -301,7 +301,7 @@ func (c *conn) uncork() error {
 	return err
 }
 
-// parseErrorResponse parses an answer that net/http wrote by itself: a status line, headers and a
+// parseErrorResponse parses a response that net/http wrote by itself: a status line, headers and a
 // text, which may begin with the status again.
 func parseErrorResponse(p []byte) (status int, text string, ok bool) {
 	rest, ok := bytes.CutPrefix(p, []byte("HTTP/1.1 "))
@@ -385,30 +385,30 @@ func connOf(r *http.Request) *conn {
 }
 
 // ownConn returns the connection if this call is the only one that uses it. It returns nil over
-// HTTP/2, where requests share a connection, and for connections that simpleconn.go serves, where
+// HTTP/2, where requests share a connection, and for connections that fastconn.go serves, where
 // the connection is the ResponseWriter.
 func (c *call) ownConn() *conn {
-	if _, simple := c.w.(*simpleConn); simple || c.r.ProtoMajor > 1 {
+	if _, fast := c.w.(*fastConn); fast || c.r.ProtoMajor > 1 {
 		return nil
 	}
 	return c.conn
 }
 
-// startAnswer tells the connection of a request that a handler is now writing the answer.
-func (c *conn) startAnswer(r *http.Request) {
+// startResponse tells the connection of a request that a handler is now writing the response.
+func (c *conn) startResponse(r *http.Request) {
 	switch {
 	case c == nil:
 	case r.ProtoMajor > 1:
 		c.http2.Store(true)
 	default:
-		c.answering = true
+		c.responding = true
 	}
 }
 
-// connState is called by net/http. A connection that becomes idle has sent its answer.
+// connState is called by net/http. A connection that becomes idle has sent its response.
 func connState(nc net.Conn, state http.ConnState) {
-	// answering is never set over HTTP/2, and writing it there would be a data race.
-	if c, ok := nc.(*conn); ok && state == http.StateIdle && c.answering {
-		c.answering = false
+	// responding is never set over HTTP/2, and writing it there would be a data race.
+	if c, ok := nc.(*conn); ok && state == http.StateIdle && c.responding {
+		c.responding = false
 	}
 }

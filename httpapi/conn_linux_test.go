@@ -46,7 +46,7 @@ func TestCorkWritesInOneCall(t *testing.T) {
 	nc, err := net.Dial("tcp", l.Addr().String())
 	require.NoError(t, err)
 	defer nc.Close()
-	c := &conn{Conn: nc, answering: true}
+	c := &conn{Conn: nc, responding: true}
 	long := bytes.Repeat([]byte("v"), corkBytes)
 
 	runtime.LockOSThread()

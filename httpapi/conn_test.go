@@ -114,7 +114,7 @@ func (c *recordedConn) Write(p []byte) (int, error) {
 // kind of connection, and comes in its order.
 func TestCorkHoldsNothingLong(t *testing.T) {
 	nc := &recordedConn{}
-	c := &conn{Conn: nc, answering: true, corked: &buffer{}}
+	c := &conn{Conn: nc, responding: true, corked: &buffer{}}
 	long := bytes.Repeat([]byte("v"), 4<<20)
 	for _, p := range [][]byte{[]byte("head"), []byte("er"), long, long[:corkBytes], []byte("end")} {
 		n, err := c.Write(p)

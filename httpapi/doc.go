@@ -18,7 +18,7 @@
 //
 // # Life of a request
 //
-// A connection (conn.go) starts on the HTTP/1 fast path (simpleconn.go), which handles common key
+// A connection (conn.go) starts on the HTTP/1 fast path (fastconn.go), which handles common key
 // requests. At the first other request it moves to net/http, which also serves all HTTP/2. Both
 // lead to call.serve (server.go), which routes the request (routes.go), validates the query
 // (query.go), rejects it if the member is draining or overloaded, and runs the handler.
@@ -49,7 +49,7 @@
 //   - The node and the cluster: status.go, members.go, snapshot.go, restore.go, compact.go, openapi.go.
 //   - Encoding: strictjson/decode.go (strict decoding), jsonout.go, protoout.go and pieces.go.
 //   - Connections: conn.go and linger.go; overload.go and lobby.go (new connections in an overload); framing.go (what net/http hides about a request);
-//     simplehead.go, simpleconn.go and simpleanswer.go (requests without net/http); streamlimits.go
+//     fasthead.go, fastconn.go and fastresponse.go (requests without net/http); streamlimits.go
 //     (deadlines and unread bodies over HTTP/2).
 //   - Metrics: metrics.go, metricshttp.go, internal/nodemetrics.
 package httpapi

@@ -248,7 +248,7 @@ func TestValuesAreNeverTakenForErrorResponses(t *testing.T) {
 	client, server := net.Pipe()
 	defer client.Close()
 	d := openDoor(t, newSoloNode(), Config{})
-	c := &conn{Conn: server, srv: d.srv, answering: true}
+	c := &conn{Conn: server, srv: d.srv, responding: true}
 	go func() {
 		_, _ = c.Write([]byte(fake))
 		c.Conn.Close()

@@ -30,7 +30,7 @@ type framing struct {
 	// chunked is set if the last head had a Transfer-Encoding.
 	chunked atomic.Bool
 	// ambiguous is set if a request had both fields, had a Transfer-Encoding over HTTP/1.0, or
-	// could not be parsed here. The connection is closed after the next answer.
+	// could not be parsed here. The connection is closed after the next response.
 	ambiguous atomic.Bool
 }
 
@@ -159,7 +159,7 @@ func (f *framing) field(line string) {
 	}
 }
 
-// giveUp stops parsing, and has the connection closed after the next answer.
+// giveUp stops parsing, and has the connection closed after the next response.
 func (f *framing) giveUp() {
 	f.ambiguous.Store(true)
 	f.state = framingOver

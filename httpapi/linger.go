@@ -7,8 +7,8 @@ import (
 	"trivet/store"
 )
 
-// If the server closes a connection while the caller still sends, the connection is reset, and the
-// caller may lose the last answer (RFC 9112, section 9.6). Many clients, such as Python's, send the
+// If the server closes a connection while the client still sends, the connection is reset, and the
+// client may lose the last response (RFC 9112, section 9.6). Many clients, such as Python's, send the
 // whole body before they read anything, and would never learn that it was too large.
 
 const (

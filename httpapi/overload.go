@@ -41,7 +41,7 @@ type overload struct {
 // count records a request that has ended.
 func (o *overload) count(c *call) {
 	slow := c.took >= staleAfter
-	if c.took < callerCheckDelay && o.lobbies.Load() == 0 || c.conn == nil || !c.short() {
+	if c.took < disconnectCheckDelay && o.lobbies.Load() == 0 || c.conn == nil || !c.short() {
 		return
 	}
 	wasted := !c.isHTTP2() && c.r.Context().Err() != nil

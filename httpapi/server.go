@@ -57,8 +57,8 @@ type Server struct {
 	crossOrigin *http.CrossOriginProtection
 	hosts       map[string]bool // for knowsHost
 	http        *http.Server
-	// simple has the connections that are served without net/http.
-	simple simpleConns
+	// fast has the connections that are served without net/http.
+	fast fastConns
 	budgets
 	anonymous  anonymousConns
 	otherUsage atomic.Pointer[UsageSource]
@@ -225,12 +225,12 @@ func (s *Server) Drain() { s.draining.Store(true) }
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.Drain()
 	s.stop()
-	s.simple.shutdown()
+	s.fast.shutdown()
 	if err := s.http.Shutdown(ctx); err != nil {
 		return errors.Join(err, s.cutOff())
 	}
 	select {
-	case <-s.simple.shutdown():
+	case <-s.fast.shutdown():
 	case <-ctx.Done():
 		return errors.Join(ctx.Err(), s.cutOff())
 	}
@@ -256,20 +256,20 @@ func (s *Server) Close() error {
 	s.Drain()
 	s.stop()
 	s.local.close()
-	s.simple.shutdown()
+	s.fast.shutdown()
 	return s.cutOff()
 }
 
 // cutOff closes all connections.
 func (s *Server) cutOff() error {
-	s.simple.cutOff()
+	s.fast.closeAll()
 	return s.http.Close()
 }
 
 // ServeHTTP serves one request.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{srv: s, w: w, r: r, conn: connOf(r), hostProblem: s.checkHost(r)}
-	c.conn.startAnswer(r)
+	c.conn.startResponse(r)
 	if c.isHTTP2() {
 		c.serveStream()
 	} else {

@@ -16,17 +16,17 @@ type CertificateSource interface {
 	Certificate() *tls.Certificate
 }
 
-// refuseTLS answers a caller that has begun TLS at a port without. Most clients cannot show that answer, so it is in the log too.
-func (s *simpleConn) refuseTLS() {
+// refuseTLS responds to a client that has begun TLS at a port without. Most clients cannot show that response, so it is in the log too.
+func (s *fastConn) refuseTLS() {
 	const text = "this port speaks plain HTTP, and the request began with TLS: use http:// instead of https://"
 	s.srv.refusedTLS.Do(func() { s.srv.cfg.Logger.Warn(text, "caller", s.nc.RemoteAddr().String()) })
 	_, _ = s.nc.Write(s.srv.unparsedResponse(http.StatusBadRequest, text))
 }
 
-// refuseCertificate ends a connection whose caller has shown no certificate that is accepted; err is that of
-// the first read. With TLS 1.3 such a caller is sending its request already. If that were answered by a reset,
+// refuseCertificate ends a connection whose client has shown no certificate that is accepted; err is that of
+// the first read. With TLS 1.3 such a client is sending its request already. If that were met with a reset,
 // it would lose the alert, and could not know that the request was not carried out.
-func (s *simpleConn) refuseCertificate(err error) {
+func (s *fastConn) refuseCertificate(err error) {
 	if !tlsconn.RefusedCertificate(err) {
 		return
 	}
@@ -39,14 +39,14 @@ func (s *simpleConn) refuseCertificate(err error) {
 	}
 }
 
-// refusalTime is how long a caller without TLS has to send its request and to take the refusal.
+// refusalTime is how long a client without TLS has to send its request and to take the refusal.
 const refusalTime = 2 * time.Second
 
 const useHTTPS = "the request was plain HTTP: use https:// instead of http://"
 
 // refusePlain responds to a client that sent cleartext HTTP to a TLS port; err is the error of the
 // first read. For HTTP/2 it sets missingTLS, and leaves the response to net/http.
-func (s *simpleConn) refusePlain(err error) {
+func (s *fastConn) refusePlain(err error) {
 	plain, read := tlsconn.PlainHTTP(err)
 	tcp, ok := plain.(halfCloser)
 	if !ok {

@@ -6,65 +6,65 @@ import (
 	"time"
 )
 
-// callerCheckDelay is how long an answer takes before callerWatch begins to check whether the
-// caller is still connected.
-const callerCheckDelay = 50 * time.Millisecond
+// disconnectCheckDelay is how long a response takes before disconnectWatch begins to check whether the
+// client is still connected.
+const disconnectCheckDelay = 50 * time.Millisecond
 
-// callerBytes is the largest number of bytes that such a check reads.
-const callerBytes = 256
+// disconnectReadBytes is the largest number of bytes that such a check reads.
+const disconnectReadBytes = 256
 
-// callerWatch detects a caller that disconnects while its answer takes long. Like net/http, it does
+// disconnectWatch detects a client that disconnects while its response takes long. Like net/http, it does
 // so by reading from the connection. Any bytes that it reads are the beginning of the next request,
 // and are kept for it.
 //
-// serve reads from the same connection. So callerWatch may read only while a handler runs and the
+// serve reads from the same connection. So disconnectWatch may read only while a handler runs and the
 // request's body has been read completely: between begin and end.
-type callerWatch struct {
-	s     *simpleConn
+type disconnectWatch struct {
+	s     *fastConn
 	timer *time.Timer
 	// running is set while a handler runs.
 	running bool
 	// timerSet is set if the timer was started for the current request.
 	timerSet bool
-	// lookDone gets one element when look has ended.
-	lookDone chan struct{}
+	// checkDone gets one element when check has ended.
+	checkDone chan struct{}
 
 	mu sync.Mutex
-	// done is set once the request has ended; reading is set while look reads.
+	// done is set once the request has ended; reading is set while check reads.
 	done, reading bool
-	got           [callerBytes]byte
+	got           [disconnectReadBytes]byte
 	n             int
 }
 
 // begin is called before the handler.
-func (w *callerWatch) begin() {
+func (w *disconnectWatch) begin() {
 	w.running = true
 	w.startTimer()
 }
 
 // startTimer starts the timer, if the request was read completely and no byte after it. If there
-// are more bytes, the caller was connected a moment ago. It may also have closed its sending half
+// are more bytes, the client was connected a moment ago. It may also have closed its sending half
 // after its last request, which must not count as a disconnect.
-func (w *callerWatch) startTimer() {
+func (w *disconnectWatch) startTimer() {
 	if !w.running || w.timerSet || len(w.s.in)-w.s.at != w.s.body.left {
 		return
 	}
 	w.timerSet = true
 	if w.timer == nil {
-		w.lookDone = make(chan struct{}, 1)
-		w.timer = time.AfterFunc(callerCheckDelay, w.look)
+		w.checkDone = make(chan struct{}, 1)
+		w.timer = time.AfterFunc(disconnectCheckDelay, w.check)
 	} else {
-		w.timer.Reset(callerCheckDelay)
+		w.timer.Reset(disconnectCheckDelay)
 	}
 }
 
-// look runs in its own goroutine when the timer fires.
-func (w *callerWatch) look() {
-	defer func() { w.lookDone <- struct{}{} }()
+// check runs in its own goroutine when the timer fires.
+func (w *disconnectWatch) check() {
+	defer func() { w.checkDone <- struct{}{} }()
 	w.mu.Lock()
 	w.reading = !w.done
 	if w.reading {
-		// The read may last until end, however long the answer takes. The deadline that is set is
+		// The read may last until end, however long the response takes. The deadline that is set is
 		// the one for the next request.
 		_ = w.s.nc.SetReadDeadline(time.Time{})
 	}
@@ -80,7 +80,7 @@ func (w *callerWatch) look() {
 }
 
 // end stops the check, because the handler has returned.
-func (w *callerWatch) end() {
+func (w *disconnectWatch) end() {
 	w.running = false
 	if !w.timerSet {
 		return
@@ -97,7 +97,7 @@ func (w *callerWatch) end() {
 		// A deadline in the past is the only way to interrupt a Read.
 		w.s.readUntil(time.Unix(1, 0))
 	}
-	<-w.lookDone
+	<-w.checkDone
 	s := w.s
 	s.in, s.at = append(s.in[:copy(s.in, s.in[s.at:])], w.got[:w.n]...), 0
 	w.n, w.done, w.reading = 0, false, false

@@ -10,16 +10,16 @@ import (
 // begun to stop.
 const firstRequestWait = 500 * time.Millisecond
 
-// simpleConns has all connections of a server that are served without net/http.
-type simpleConns struct {
+// fastConns has all connections of a server that are served without net/http.
+type fastConns struct {
 	closed    atomic.Bool
 	mu        sync.Mutex // guards all and allClosed, and changes of closed
-	all       map[*simpleConn]struct{}
+	all       map[*fastConn]struct{}
 	allClosed chan struct{} // closed once closed is set and all is empty
 }
 
 // start serves the connection, or closes it if the server is stopping.
-func (a *simpleConns) start(s *simpleConn) {
+func (a *fastConns) start(s *fastConn) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.closed.Load() {
@@ -28,14 +28,14 @@ func (a *simpleConns) start(s *simpleConn) {
 		return
 	}
 	if a.all == nil {
-		a.all = map[*simpleConn]struct{}{}
+		a.all = map[*fastConn]struct{}{}
 	}
 	a.all[s] = struct{}{}
 	s.readUntil(time.Now().Add(s.srv.cfg.HeaderTimeout))
 	go s.serve()
 }
 
-func (a *simpleConns) end(s *simpleConn) {
+func (a *fastConns) end(s *fastConn) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.all, s)
@@ -45,9 +45,9 @@ func (a *simpleConns) end(s *simpleConn) {
 }
 
 // shutdown closes idle connections, gives new ones firstRequestWait for their first request, and
-// makes the others close after their answers. It returns a channel that is closed once there are no
+// makes the others close after their responses. It returns a channel that is closed once there are no
 // connections.
-func (a *simpleConns) shutdown() <-chan struct{} {
+func (a *fastConns) shutdown() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.closed.Load() {
@@ -59,19 +59,19 @@ func (a *simpleConns) shutdown() <-chan struct{} {
 	}
 	for s := range a.all {
 		switch {
-		case s.state.CompareAndSwap(simpleIdle, simpleClosed):
+		case s.state.CompareAndSwap(fastIdle, fastClosed):
 			s.Close()
-		case s.state.Load() == simpleNew:
-			// If the request arrives at this moment, this deadline does no harm: callerWatch sets
-			// another one before it reads, and the connection is closed after the answer.
+		case s.state.Load() == fastNew:
+			// If the request arrives at this moment, this deadline does no harm: disconnectWatch sets
+			// another one before it reads, and the connection is closed after the response.
 			_ = s.nc.SetReadDeadline(time.Now().Add(firstRequestWait))
 		}
 	}
 	return a.allClosed
 }
 
-// cutOff closes all connections.
-func (a *simpleConns) cutOff() {
+// closeAll closes all connections.
+func (a *fastConns) closeAll() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for s := range a.all {

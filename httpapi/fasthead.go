@@ -7,24 +7,24 @@ import (
 	"strings"
 )
 
-// Parsing the heads of simple requests. It accepts only a part of what RFC 9112 allows, chosen so
+// Parsing the heads of fast-path requests. It accepts only a part of what RFC 9112 allows, chosen so
 // that each accepted head has exactly one meaning. With any other head, the connection moves to
 // net/http, which understands or refuses it. So nothing is refused or guessed here.
 
 const (
-	// maxSimpleHead is the largest size of the request line and header fields together.
-	maxSimpleHead = 4 << 10
-	// maxSimpleBody is the largest body of a simple request.
-	maxSimpleBody = 256 << 10
+	// maxFastHead is the largest size of the request line and header fields together.
+	maxFastHead = 4 << 10
+	// maxFastBody is the largest body of a fast-path request.
+	maxFastBody = 256 << 10
 )
 
-// simpleMethods are the methods of simple requests.
-var simpleMethods = []string{http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete, http.MethodPatch}
+// fastMethods are the methods of fast-path requests.
+var fastMethods = []string{http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete, http.MethodPatch}
 
-// simpleFields has the header fields that a simple request may have: their canonical names by their
+// fastFields has the header fields that a fast-path request may have: their canonical names by their
 // names in lower case. Fields that begin with X- are allowed too, because no standard gives them a
 // meaning. None of these fields changes how a request must be read. An unknown field might.
-var simpleFields = func() map[string]string {
+var fastFields = func() map[string]string {
 	names := map[string]string{}
 	for _, name := range []string{
 		"Accept", "Accept-Charset", "Accept-Encoding", "Accept-Language", "Authorization", "Cache-Control", "Connection",
@@ -43,8 +43,8 @@ var simpleFields = func() map[string]string {
 	return names
 }()
 
-// simpleHead is a parsed head. It is reused for the next request of its connection.
-type simpleHead struct {
+// fastHead is a parsed head. It is reused for the next request of its connection.
+type fastHead struct {
 	method, target string
 	url            url.URL
 	// header has the fields that were parsed from lines. Most clients send the same fields with
@@ -60,10 +60,10 @@ type simpleHead struct {
 }
 
 // parse parses the head at the beginning of data, and returns its length. It returns 0 if the head
-// is incomplete or not simple.
-func (h *simpleHead) parse(data []byte) int {
+// is incomplete or not eligible.
+func (h *fastHead) parse(data []byte) int {
 	end := bytes.Index(data, []byte("\r\n\r\n"))
-	if end < 0 || end+4 > maxSimpleHead {
+	if end < 0 || end+4 > maxFastHead {
 		return 0
 	}
 	line, lines, _ := bytes.Cut(data[:end+2], []byte("\r\n"))
@@ -74,7 +74,7 @@ func (h *simpleHead) parse(data []byte) int {
 }
 
 // parseLine parses the request line.
-func (h *simpleHead) parseLine(line []byte) bool {
+func (h *fastHead) parseLine(line []byte) bool {
 	line, ok := bytes.CutSuffix(line, []byte(" HTTP/1.1"))
 	if !ok {
 		return false
@@ -84,7 +84,7 @@ func (h *simpleHead) parseLine(line []byte) bool {
 		return false
 	}
 	h.method = ""
-	for _, m := range simpleMethods {
+	for _, m := range fastMethods {
 		if string(method) == m {
 			h.method = m
 		}
@@ -112,7 +112,7 @@ func (h *simpleHead) parseLine(line []byte) bool {
 }
 
 // parseFields parses the header fields. Each line includes its line end.
-func (h *simpleHead) parseFields(lines []byte) bool {
+func (h *fastHead) parseFields(lines []byte) bool {
 	h.parsed = h.host == "" || !bytes.Equal(lines, h.lines)
 	if !h.parsed {
 		return true
@@ -135,9 +135,9 @@ func (h *simpleHead) parseFields(lines []byte) bool {
 	return h.host != ""
 }
 
-func (h *simpleHead) parseField(line []byte) bool {
+func (h *fastHead) parseField(line []byte) bool {
 	name, value, ok := bytes.Cut(line, []byte(":"))
-	var lower [40]byte // longer than any name in simpleFields
+	var lower [40]byte // longer than any name in fastFields
 	if !ok || len(name) > len(lower) {
 		return false
 	}
@@ -147,7 +147,7 @@ func (h *simpleHead) parseField(line []byte) bool {
 		}
 		lower[i] = b
 	}
-	canonical, ok := simpleFields[string(lower[:len(name)])]
+	canonical, ok := fastFields[string(lower[:len(name)])]
 	if !ok {
 		if canonical, ok = extensionField(lower[:len(name)]); !ok {
 			return false
@@ -161,10 +161,10 @@ func (h *simpleHead) parseField(line []byte) bool {
 	}
 	switch canonical {
 	case "Host":
-		h.host, ok = simpleHost(value, h.host)
+		h.host, ok = parseHost(value, h.host)
 		return ok // a Request keeps Host outside its Header
 	case "Connection":
-		return simpleConnection(string(value))
+		return keepsAlive(string(value))
 	case "Upgrade":
 		if string(value) != "h2c" {
 			return false
@@ -174,7 +174,7 @@ func (h *simpleHead) parseField(line []byte) bool {
 			return false
 		}
 		length, ok := parseDigits(string(value))
-		if !ok || length > maxSimpleBody {
+		if !ok || length > maxFastBody {
 			return false
 		}
 		h.length = int(length)
@@ -197,14 +197,14 @@ func extensionField(lower []byte) (string, bool) {
 	return http.CanonicalHeaderKey(string(lower)), true
 }
 
-// simpleConnection reports whether the connection stays open after the request, and remains
+// keepsAlive reports whether the connection stays open after the request, and remains
 // HTTP/1.1.
-func simpleConnection(value string) bool {
+func keepsAlive(value string) bool {
 	return strings.EqualFold(value, "keep-alive") || value == "Upgrade, HTTP2-Settings"
 }
 
-// simpleHost parses the Host field, which may be given only once.
-func simpleHost(value []byte, before string) (string, bool) {
+// parseHost parses the Host field, which may be given only once.
+func parseHost(value []byte, before string) (string, bool) {
 	if len(value) == 0 || before != "" {
 		return "", false
 	}

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// simpleAnswer is the current answer of a simpleConn.
-type simpleAnswer struct {
-	// buf holds what is not sent yet. It is nil between two answers.
+// fastResponse is the current response of a fastConn.
+type fastResponse struct {
+	// buf holds what is not sent yet. It is nil between two responses.
 	buf *buffer
 	// headWritten is set once there is a status line, chunked if the body is sent in chunks, close
-	// if the connection is closed after the answer, deadlineSet if the handler has set a deadline.
+	// if the connection is closed after the response, deadlineSet if the handler has set a deadline.
 	headWritten, chunked, close, deadlineSet bool
 	// writes counts the writes to the connection.
 	writes int
@@ -20,12 +20,12 @@ type simpleAnswer struct {
 	date dateHeader
 }
 
-func (a *simpleAnswer) begin() {
+func (a *fastResponse) begin() {
 	a.buf = takeBuffer()
 	a.headWritten, a.chunked, a.close, a.deadlineSet = false, false, false, false
 }
 
-func (a *simpleAnswer) end() {
+func (a *fastResponse) end() {
 	a.buf.release()
 	a.buf = nil
 }
@@ -33,7 +33,7 @@ func (a *simpleAnswer) end() {
 // writeHead writes the status line and the header fields. Without a Content-Length, the body is
 // sent in chunks. First it reads the rest of the request's body, as net/http does, because the next
 // request follows it. It does not if the connection will be closed.
-func (s *simpleConn) writeHead(status int, fields []field, now time.Time) {
+func (s *fastConn) writeHead(status int, fields []field, now time.Time) {
 	a := &s.out
 	if a.headWritten {
 		return
@@ -73,14 +73,14 @@ func (s *simpleConn) writeHead(status int, fields []field, now time.Time) {
 }
 
 // Header is part of http.ResponseWriter. It is not used, because a call has its own header fields.
-func (s *simpleConn) Header() http.Header { return http.Header{} }
+func (s *fastConn) Header() http.Header { return http.Header{} }
 
 // WriteHeader is part of http.ResponseWriter.
-func (s *simpleConn) WriteHeader(status int) { s.writeHead(status, nil, time.Now()) }
+func (s *fastConn) WriteHeader(status int) { s.writeHead(status, nil, time.Now()) }
 
 // Write writes a part of the body. Short parts are collected, and sent together with what comes
 // before and after them. Long parts are sent without a copy.
-func (s *simpleConn) Write(p []byte) (int, error) {
+func (s *fastConn) Write(p []byte) (int, error) {
 	a := &s.out
 	if a.err != nil || len(p) == 0 {
 		return 0, a.err
@@ -106,13 +106,13 @@ func (s *simpleConn) Write(p []byte) (int, error) {
 }
 
 // send sends what was collected, followed by p.
-func (s *simpleConn) send(p []byte) {
+func (s *fastConn) send(p []byte) {
 	a := &s.out
 	if a.err != nil || len(a.buf.b)+len(p) == 0 {
 		return
 	}
 	if most := s.srv.http.WriteTimeout; !a.deadlineSet && s.writeBy.Sub(s.call.start) < most {
-		// A quarter more than necessary, so that the deadline is not set for each answer.
+		// A quarter more than necessary, so that the deadline is not set for each response.
 		s.writeBy = s.call.start.Add(most * 5 / 4)
 		_ = s.nc.SetWriteDeadline(s.writeBy)
 	}
@@ -126,16 +126,16 @@ func (s *simpleConn) send(p []byte) {
 }
 
 // FlushError sends what was collected.
-func (s *simpleConn) FlushError() error {
+func (s *fastConn) FlushError() error {
 	s.send(nil)
 	return s.out.err
 }
 
 // Flush is part of http.Flusher.
-func (s *simpleConn) Flush() { _ = s.FlushError() }
+func (s *fastConn) Flush() { _ = s.FlushError() }
 
-// finish sends the rest of the answer. It returns false if the answer was not sent completely.
-func (a *simpleAnswer) finish(s *simpleConn) bool {
+// finish sends the rest of the response. It returns false if the response was not sent completely.
+func (a *fastResponse) finish(s *fastConn) bool {
 	if a.chunked && a.err == nil {
 		a.buf.b = append(a.buf.b, "0\r\n\r\n"...)
 	}

@@ -13,31 +13,31 @@ import (
 	"trivet/trivetpb"
 )
 
-// A fast path for simple requests over TCP: reads and writes of keys, batches and txns, whose heads
-// look as most clients write them (simplehead.go). With the first request that is not simple, the
+// A fast path for common requests over TCP: reads and writes of keys, batches and txns, whose heads
+// look as most clients write them (fasthead.go). With the first request that is not eligible, the
 // connection moves to net/http for good, together with the bytes that were read and not used. So
 // net/http handles everything that needs interpretation, and watches, snapshots and HTTP/2.
 //
 // The reason is speed. A small read takes a few microseconds, and net/http adds several times that:
-// a goroutine that checks whether the caller disconnects, a deadline for each phase, a sorted map
+// a goroutine that checks whether the client disconnects, a deadline for each phase, a sorted map
 // of header fields, a new Request. Here a connection reuses what it can, and checks for a
-// disconnect only if an answer takes long.
+// disconnect only if a response takes long.
 //
-// Handlers and callers see no difference. Handlers run through the same call, with a Request and a
-// ResponseWriter. TestSimpleAsNetHTTP compares the answers, and FuzzSimpleHead how heads are
+// Handlers and clients see no difference. Handlers run through the same call, with a Request and a
+// ResponseWriter. TestFastPathAsNetHTTP compares the responses, and FuzzFastPathHead how heads are
 // parsed.
 
-// simpleBuffer is how much is read at a time. A whole head fits.
-const simpleBuffer = maxSimpleHead
+// fastBufferBytes is how much is read at a time. A whole head fits.
+const fastBufferBytes = maxFastHead
 
-// simpleConn is a connection with simple requests. It is also the ResponseWriter of the current
-// one. All fields except state and caller belong to the goroutine of serve.
-type simpleConn struct {
+// fastConn is a connection on the fast path. It is also the ResponseWriter of the current
+// one. All fields except state and disconnect belong to the goroutine of serve.
+type fastConn struct {
 	*conn
 	l *listener
 	// nc is the connection: over TCP, or over TLS and TCP.
 	nc halfCloser
-	// in holds the bytes that were read: at most simpleBuffer, and what callerWatch reads after
+	// in holds the bytes that were read: at most fastBufferBytes, and what disconnectWatch reads after
 	// them. at is the index of the first unused byte.
 	in []byte
 	at int
@@ -46,35 +46,35 @@ type simpleConn struct {
 	// readBy and writeBy are the current deadlines of the connection.
 	readBy, writeBy time.Time
 
-	head simpleHead
+	head fastHead
 	r    *http.Request
 	call call
-	body simpleBody
-	out  simpleAnswer
+	body fastBody
+	out  fastResponse
 	// hostProblem is the result of checkHost for the last header fields that were parsed.
 	hostProblem *trivetpb.Problem
-	// ctx is the context of the requests. It ends with the connection, or when the caller
+	// ctx is the context of the requests. It ends with the connection, or when the client
 	// disconnects.
-	ctx    context.Context
-	cancel context.CancelFunc
-	caller callerWatch
+	ctx        context.Context
+	cancel     context.CancelFunc
+	disconnect disconnectWatch
 }
 
-// The states of a simpleConn. simpleNew differs from simpleIdle because the first request is
-// probably on its way, and must still be answered if the server stops.
+// The states of a fastConn. fastNew differs from fastIdle because the first request is
+// probably on its way, and must still be served if the server stops.
 const (
-	simpleNew int32 = iota
-	simpleBusy
-	simpleIdle
-	simpleClosed
+	fastNew int32 = iota
+	fastBusy
+	fastIdle
+	fastClosed
 )
 
-func newSimpleConn(l *listener, c *conn, nc halfCloser) *simpleConn {
-	s := &simpleConn{conn: c, l: l, nc: nc, in: make([]byte, 0, simpleBuffer+callerBytes)}
+func newFastConn(l *listener, c *conn, nc halfCloser) *fastConn {
+	s := &fastConn{conn: c, l: l, nc: nc, in: make([]byte, 0, fastBufferBytes+disconnectReadBytes)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.r = (&http.Request{Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, RemoteAddr: nc.RemoteAddr().String()}).WithContext(s.ctx)
 	s.body.s = s
-	s.caller.s = s
+	s.disconnect.s = s
 	return s
 }
 
@@ -85,7 +85,7 @@ type halfCloser interface {
 }
 
 // serve serves the connection until it is closed or moves to net/http.
-func (s *simpleConn) serve() {
+func (s *fastConn) serve() {
 	defer s.cancel()
 	for {
 		for s.at < len(s.in) && (s.in[s.at] == '\r' || s.in[s.at] == '\n') {
@@ -114,7 +114,7 @@ func (s *simpleConn) serve() {
 			return
 		}
 		s.at += n
-		if !s.answer(rs) {
+		if !s.respond(rs) {
 			break
 		}
 	}
@@ -125,25 +125,25 @@ func (s *simpleConn) serve() {
 	// The connection must be closed before it is removed from the list, because Shutdown returns
 	// when the list is empty.
 	s.Close()
-	s.srv.simple.end(s)
+	s.srv.fast.end(s)
 }
 
 // await waits for the next request. It returns false if there will be none.
-func (s *simpleConn) await() bool {
+func (s *fastConn) await() bool {
 	s.in, s.at = s.in[:0], 0
-	first := s.state.Load() == simpleNew
+	first := s.state.Load() == fastNew
 	if first && s.abandonedEarly() {
 		return false
 	}
 	if !first {
-		s.state.Store(simpleIdle)
+		s.state.Store(fastIdle)
 		// shutdown closes idle connections. One that becomes idle after that must close itself.
-		if s.srv.simple.closed.Load() {
+		if s.srv.fast.closed.Load() {
 			return false
 		}
 	}
-	n, err := s.nc.Read(s.in[:simpleBuffer])
-	if s.state.Swap(simpleBusy) == simpleClosed || err != nil {
+	n, err := s.nc.Read(s.in[:fastBufferBytes])
+	if s.state.Swap(fastBusy) == fastClosed || err != nil {
 		if first && time.Since(s.accepted) >= staleAfter && !os.IsTimeout(err) {
 			s.srv.overload.abandoned.Add(1) // most likely during the handshake
 		}
@@ -157,7 +157,7 @@ func (s *simpleConn) await() bool {
 
 // abandonedEarly reports whether the client of a TLS connection left while this goroutine waited for a CPU.
 // The handshake would notice only after its expensive half.
-func (s *simpleConn) abandonedEarly() bool {
+func (s *fastConn) abandonedEarly() bool {
 	secured, ok := s.nc.(*tlsconn.Conn)
 	if !ok || time.Since(s.accepted) < staleAfter {
 		return false
@@ -170,21 +170,21 @@ func (s *simpleConn) abandonedEarly() bool {
 }
 
 // handOver moves the connection to net/http.
-func (s *simpleConn) handOver() {
+func (s *fastConn) handOver() {
 	s.leftover = s.in[s.at:]
 	s.readUntil(time.Time{})
 	if !s.writeBy.IsZero() {
 		_ = s.nc.SetWriteDeadline(time.Time{})
 	}
-	s.srv.simple.end(s)
+	s.srv.fast.end(s)
 	if s.missingTLS {
-		s.Conn = s.nc // only now: until end, cutOff may use it
+		s.Conn = s.nc // only now: until end, closeAll may use it
 	}
 	s.l.pass(accepted{conn: s.conn})
 }
 
-// answer answers the request in head. It returns whether the connection continues.
-func (s *simpleConn) answer(rs *resource) (goesOn bool) {
+// respond serves the request in head. It returns whether the connection continues.
+func (s *fastConn) respond(rs *resource) (keepAlive bool) {
 	h := &s.head
 	s.r.Method, s.r.RequestURI, s.r.URL, s.r.Header, s.r.Host = h.method, h.target, &h.url, h.header, h.host
 	s.r.ContentLength, s.r.Body = int64(h.length), http.NoBody
@@ -197,11 +197,11 @@ func (s *simpleConn) answer(rs *resource) (goesOn bool) {
 		s.hostProblem = s.srv.checkHost(s.r)
 	}
 	s.call = call{srv: s.srv, w: s, r: s.r, conn: s.conn, resource: rs, hostProblem: s.hostProblem}
-	s.caller.begin()
-	given := s.call.serveWhole()
-	s.caller.end()
-	if !given {
-		return false // the connection is cut, so that an incomplete answer does not look complete
+	s.disconnect.begin()
+	complete := s.call.serveWhole()
+	s.disconnect.end()
+	if !complete {
+		return false // the connection is cut, so that an incomplete response does not look complete
 	}
 	if !s.out.finish(s) {
 		return false
@@ -218,18 +218,18 @@ func (s *simpleConn) answer(rs *resource) (goesOn bool) {
 	return true
 }
 
-// linger gives the caller time to read the last answer before the connection is closed.
-func (s *simpleConn) linger() { s.srv.linger(s.nc, s.in[:cap(s.in)], lingerBytes) }
+// linger gives the client time to read the last response before the connection is closed.
+func (s *fastConn) linger() { s.srv.linger(s.nc, s.in[:cap(s.in)], lingerBytes) }
 
 // readUntil sets the read deadline.
-func (s *simpleConn) readUntil(t time.Time) {
+func (s *fastConn) readUntil(t time.Time) {
 	s.readBy = t
 	_ = s.nc.SetReadDeadline(t)
 }
 
 // SetReadDeadline sets the deadline for the request's body. It does nothing if the body has been
 // read already.
-func (s *simpleConn) SetReadDeadline(t time.Time) error {
+func (s *fastConn) SetReadDeadline(t time.Time) error {
 	if !s.body.buffered() || (t.IsZero() && s.body.slow) {
 		s.body.slow = true
 		s.readUntil(t)
@@ -237,15 +237,15 @@ func (s *simpleConn) SetReadDeadline(t time.Time) error {
 	return nil
 }
 
-// SetWriteDeadline sets the deadline for the next part of the answer.
-func (s *simpleConn) SetWriteDeadline(t time.Time) error {
+// SetWriteDeadline sets the deadline for the next part of the response.
+func (s *fastConn) SetWriteDeadline(t time.Time) error {
 	s.writeBy, s.out.deadlineSet = t, true
 	return s.nc.SetWriteDeadline(t)
 }
 
-// simpleBody is the body of the current request.
-type simpleBody struct {
-	s *simpleConn
+// fastBody is the body of the current request.
+type fastBody struct {
+	s *fastConn
 	// left is the number of bytes that are not read yet.
 	left int
 	// slow is set if a part of the body had not arrived when the handler began.
@@ -253,9 +253,9 @@ type simpleBody struct {
 }
 
 // buffered reports whether the rest of the body is in memory already.
-func (b *simpleBody) buffered() bool { return b.left <= len(b.s.in)-b.s.at }
+func (b *fastBody) buffered() bool { return b.left <= len(b.s.in)-b.s.at }
 
-func (b *simpleBody) Read(p []byte) (int, error) {
+func (b *fastBody) Read(p []byte) (int, error) {
 	if b.left == 0 {
 		return 0, io.EOF
 	}
@@ -271,7 +271,7 @@ func (b *simpleBody) Read(p []byte) (int, error) {
 	b.left -= n
 	switch {
 	case b.left == 0:
-		s.caller.startTimer()
+		s.disconnect.startTimer()
 		err = nil
 	case err == io.EOF:
 		err = io.ErrUnexpectedEOF
@@ -279,11 +279,11 @@ func (b *simpleBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (b *simpleBody) Close() error { return nil }
+func (b *fastBody) Close() error { return nil }
 
 // discard reads what the handler left of the body, because the next request follows it. It returns
 // false if the rest does not arrive.
-func (b *simpleBody) discard() bool {
+func (b *fastBody) discard() bool {
 	b.slow = false
 	if b.buffered() {
 		b.s.at += b.left

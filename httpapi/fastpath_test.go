@@ -18,11 +18,11 @@ import (
 	"trivet/trivetpb"
 )
 
-// simple says how many connections of the server are simple ones.
-func (d *door) simple() int {
-	d.srv.simple.mu.Lock()
-	defer d.srv.simple.mu.Unlock()
-	return len(d.srv.simple.all)
+// fast returns the number of connections on the fast path.
+func (d *door) fast() int {
+	d.srv.fast.mu.Lock()
+	defer d.srv.fast.mu.Unlock()
+	return len(d.srv.fast.all)
 }
 
 // withoutSimple has net/http serve all connections.
@@ -48,11 +48,11 @@ var (
 		"X-Envoy-Expected-Rq-Timeout-Ms: 15000", "x-amzn-trace-id: Root=1"}
 )
 
-// What goes through the two servers, ours for simple requests and net/http's for all, is
+// What goes through the two servers, the fast path and net/http's for all, is
 // answered alike: status, header fields and body of each.
-func TestSimpleAsNetHTTP(t *testing.T) {
+func TestFastPathAsNetHTTP(t *testing.T) {
 	long := strings.Repeat("v", 100<<10)
-	// stays: the connection is still a simple one behind the last.
+	// stays: the connection is still on the fast path after the last request.
 	for name, row := range map[string]struct {
 		stays    bool
 		requests []string
@@ -119,8 +119,8 @@ func TestSimpleAsNetHTTP(t *testing.T) {
 			node.put(t, "first", "")
 			plain.put(t, "first", "")
 			cfg := Config{MaxHeldBytes: 64 << 20, MaxDocumentBytes: 1 << 20}
-			simple, netHTTP := openDoor(t, node, cfg), openDoor(t, plain, cfg, withoutSimple)
-			a, b := simple.dial(), netHTTP.dial()
+			fast, netHTTP := openDoor(t, node, cfg), openDoor(t, plain, cfg, withoutSimple)
+			a, b := fast.dial(), netHTTP.dial()
 			for i, request := range row.requests {
 				a.send(request)
 				b.send(request)
@@ -135,10 +135,10 @@ func TestSimpleAsNetHTTP(t *testing.T) {
 				want.header.Del("Date")
 				require.Equal(t, want, got, "request %d", i)
 			}
-			require.Equal(t, row.stays, simple.simple() == 1)
-			require.Zero(t, netHTTP.simple())
+			require.Equal(t, row.stays, fast.fast() == 1)
+			require.Zero(t, netHTTP.fast())
 			// In one write, all answers come too.
-			c := simple.dial()
+			c := fast.dial()
 			c.send(strings.Join(row.requests, ""))
 			for i, request := range row.requests {
 				method, _, _ := strings.Cut(request, " ")
@@ -155,7 +155,7 @@ func TestSimpleAsNetHTTP(t *testing.T) {
 
 // A body that comes late is waited for, here and where nobody reads it, and not for
 // longer than BodyTimeout.
-func TestSimpleBodyInParts(t *testing.T) {
+func TestFastPathBodyInParts(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	c := d.dial()
 	for _, target := range []string{"/v1/kv/a", "/v1/kv/a?nonsense=1", "/v1/kv/a"} {
@@ -167,7 +167,7 @@ func TestSimpleBodyInParts(t *testing.T) {
 	}
 	c.send(head("GET", "/v1/kv/a"))
 	require.Equal(t, "abcd", c.receive("GET").body)
-	require.Equal(t, 1, d.simple())
+	require.Equal(t, 1, d.fast())
 
 	// Who is told that the connection closes is not waited for.
 	d.srv.leaving.Store(true)
@@ -188,7 +188,7 @@ func TestSimpleBodyInParts(t *testing.T) {
 }
 
 // A body that takes longer than the time that the connection may wait has its own time.
-func TestSimpleDeadlinesOfOneRequestAreNotThoseOfTheNext(t *testing.T) {
+func TestFastPathDeadlinesOfOneRequestAreNotThoseOfTheNext(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{HeaderTimeout: time.Minute, BodyTimeout: 30 * time.Second})
 	c := d.dial()
 	c.send(head("PUT", "/v1/kv/a", "Content-Length: 2") + "a")
@@ -196,11 +196,11 @@ func TestSimpleDeadlinesOfOneRequestAreNotThoseOfTheNext(t *testing.T) {
 	c.send("b")
 	require.Equal(t, 201, c.receive("PUT").status)
 	require.Eventually(t, func() bool {
-		d.srv.simple.mu.Lock()
-		defer d.srv.simple.mu.Unlock()
-		for s := range d.srv.simple.all {
+		d.srv.fast.mu.Lock()
+		defer d.srv.fast.mu.Unlock()
+		for s := range d.srv.fast.all {
 			// If it waits, nobody else changes what is looked at.
-			return s.state.Load() == simpleIdle && time.Until(s.readBy) > time.Minute
+			return s.state.Load() == fastIdle && time.Until(s.readBy) > time.Minute
 		}
 		return false
 	}, waitAtMost, waitStep)
@@ -208,44 +208,44 @@ func TestSimpleDeadlinesOfOneRequestAreNotThoseOfTheNext(t *testing.T) {
 
 // While an answer takes long, the caller's going away ends the wait for the cluster; what
 // it sends meanwhile is its next request.
-func TestSimpleCallerWhileItWaits(t *testing.T) {
+func TestFastPathCallerWhileItWaits(t *testing.T) {
 	node, entered, leave := gatedNode()
 	d := openDoor(t, node, Config{})
 	c := d.dial()
 	c.send(head("GET", "/v1/kv/a"))
 	<-entered
-	s := d.oneSimple(t)
+	s := d.oneFast(t)
 	// It is looked for: otherwise the test would show nothing.
-	require.Eventually(t, s.caller.looks, waitAtMost, waitStep)
+	require.Eventually(t, s.disconnect.checking, waitAtMost, waitStep)
 	c.send(head("GET", "/v1/kv/b"))
-	require.Eventually(t, func() bool { return !s.caller.looks() }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return !s.disconnect.checking() }, waitAtMost, waitStep)
 	leave <- struct{}{}
 	c.receive("GET").requireProblem(t, trivetpb.Code_KEY_NOT_FOUND)
 	<-entered
-	require.Eventually(t, s.caller.looks, waitAtMost, waitStep)
+	require.Eventually(t, s.disconnect.checking, waitAtMost, waitStep)
 	close(leave)
 	c.receive("GET").requireProblem(t, trivetpb.Code_KEY_NOT_FOUND)
 	for range 3 {
 		c.send(head("GET", "/v1/kv/c"))
 		c.receive("GET").requireProblem(t, trivetpb.Code_KEY_NOT_FOUND)
 	}
-	require.Equal(t, 1, d.simple())
+	require.Equal(t, 1, d.fast())
 }
 
-// looks says that the caller is being looked for.
-func (w *callerWatch) looks() bool {
+// checking says that the caller is being looked for.
+func (w *disconnectWatch) checking() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.reading && len(w.lookDone) == 0
+	return w.reading && len(w.checkDone) == 0
 }
 
-// oneSimple returns the only connection, once the server has accepted it.
-func (d *door) oneSimple(t *testing.T) (one *simpleConn) {
+// oneFast returns the only connection, once the server has accepted it.
+func (d *door) oneFast(t *testing.T) (one *fastConn) {
 	t.Helper()
-	require.Eventually(t, func() bool { return d.simple() == 1 }, waitAtMost, waitStep)
-	d.srv.simple.mu.Lock()
-	defer d.srv.simple.mu.Unlock()
-	for s := range d.srv.simple.all {
+	require.Eventually(t, func() bool { return d.fast() == 1 }, waitAtMost, waitStep)
+	d.srv.fast.mu.Lock()
+	defer d.srv.fast.mu.Unlock()
+	for s := range d.srv.fast.all {
 		one = s
 	}
 	return one
@@ -253,7 +253,7 @@ func (d *door) oneSimple(t *testing.T) (one *simpleConn) {
 
 // Shutdown closes the connections that wait, has those under way close behind their
 // answers, and waits for them no longer than it may.
-func TestSimpleShutdown(t *testing.T) {
+func TestFastPathShutdown(t *testing.T) {
 	node, entered, leave := gatedNode()
 	d := openDoor(t, node, Config{})
 	waits, busy := d.dial(), d.dial()
@@ -261,13 +261,13 @@ func TestSimpleShutdown(t *testing.T) {
 	require.Equal(t, 201, waits.receive("PUT").status)
 	busy.send(head("GET", "/v1/kv/a"))
 	<-entered
-	require.Equal(t, 2, d.simple())
+	require.Equal(t, 2, d.fast())
 	short, cancel := context.WithCancel(t.Context())
 	cancel()
 	down := make(chan error, 1)
 	go func() { down <- d.srv.Shutdown(t.Context()) }()
 	waits.requireClosed()
-	require.Eventually(t, func() bool { return d.simple() == 1 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.fast() == 1 }, waitAtMost, waitStep)
 	close(leave)
 	r := busy.receive("GET")
 	require.Equal(t, "1", r.body)
@@ -286,7 +286,7 @@ func TestSimpleShutdown(t *testing.T) {
 }
 
 // A node that leaves has each connection closed behind its next answer.
-func TestSimpleLeaving(t *testing.T) {
+func TestFastPathLeaving(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	c := d.dial()
 	for _, leaving := range []bool{false, true} {
@@ -302,25 +302,25 @@ func TestSimpleLeaving(t *testing.T) {
 
 // Nobody looks for the caller but while a handler runs: who waits for the next request
 // reads the same connection.
-func TestSimpleCallerIsNotCheckedBetweenRequests(t *testing.T) {
+func TestFastPathCallerIsNotCheckedBetweenRequests(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	c := d.dial()
-	long := strings.Repeat("a", 2*simpleBuffer)
+	long := strings.Repeat("a", 2*fastBufferBytes)
 	for _, request := range []string{
 		withBody("PUT", "/v1/kv/a?nonsense=1", long), withBody("PUT", "/v1/kv/a", long), head("GET", "/v1/kv/a"),
 	} {
 		c.send(request)
 		method, _, _ := strings.Cut(request, " ")
 		c.receive(method)
-		s := d.oneSimple(t)
-		require.Eventually(t, func() bool { return s.state.Load() == simpleIdle }, waitAtMost, waitStep)
-		require.False(t, s.caller.timerSet, request[:20])
+		s := d.oneFast(t)
+		require.Eventually(t, func() bool { return s.state.Load() == fastIdle }, waitAtMost, waitStep)
+		require.False(t, s.disconnect.timerSet, request[:20])
 	}
 }
 
 // Who sends several requests and ends that half of the connection gets all answers, also
 // if the first takes long.
-func TestSimpleHalfClosed(t *testing.T) {
+func TestFastPathHalfClosed(t *testing.T) {
 	node, entered, leave := gatedNode()
 	node.onRead = func(ctx context.Context, _ raftnode.ReadOptions) (raftnode.Proof, error) {
 		entered <- struct{}{}
@@ -332,9 +332,9 @@ func TestSimpleHalfClosed(t *testing.T) {
 	c.send(head("GET", "/v1/kv/a") + head("GET", "/v1/kv/b"))
 	require.NoError(t, c.Conn.(*net.TCPConn).CloseWrite())
 	<-entered
-	s := d.oneSimple(t)
-	require.False(t, s.caller.looks())
-	require.False(t, s.caller.timer != nil)
+	s := d.oneFast(t)
+	require.False(t, s.disconnect.checking())
+	require.False(t, s.disconnect.timer != nil)
 	leave <- struct{}{}
 	c.receive("GET").requireProblem(t, trivetpb.Code_KEY_NOT_FOUND)
 	close(leave)
@@ -342,7 +342,7 @@ func TestSimpleHalfClosed(t *testing.T) {
 
 // The caller is looked for however long the answer takes, and longer than a connection may
 // wait for a request.
-func TestSimpleCallerOfALongAnswer(t *testing.T) {
+func TestFastPathCallerOfALongAnswer(t *testing.T) {
 	node, entered, leave := gatedNode()
 	defer close(leave)
 	ended := make(chan error, 1)
@@ -355,27 +355,27 @@ func TestSimpleCallerOfALongAnswer(t *testing.T) {
 		}
 		return raftnode.Proof{}, ctx.Err()
 	}
-	d := openDoor(t, node, Config{HeaderTimeout: callerCheckDelay, IdleTimeout: callerCheckDelay})
+	d := openDoor(t, node, Config{HeaderTimeout: disconnectCheckDelay, IdleTimeout: disconnectCheckDelay})
 	c := d.dial()
 	c.send(head("GET", "/v1/kv/a?timeout=60s"))
 	<-entered
-	s := d.oneSimple(t)
-	require.Eventually(t, s.caller.looks, waitAtMost, waitStep)
-	over := time.Now().Add(2 * callerCheckDelay) // the deadline that the connection had is over
+	s := d.oneFast(t)
+	require.Eventually(t, s.disconnect.checking, waitAtMost, waitStep)
+	over := time.Now().Add(2 * disconnectCheckDelay) // the deadline that the connection had is over
 	require.Eventually(t, func() bool { return time.Now().After(over) }, waitAtMost, waitStep)
-	require.True(t, s.caller.looks())
+	require.True(t, s.disconnect.checking())
 	require.NoError(t, c.Conn.Close())
 	require.ErrorIs(t, <-ended, context.Canceled)
 }
 
 // A connection that is new when the server stops still gets an answer.
-func TestSimpleShutdownAnswersAFirstRequest(t *testing.T) {
+func TestFastPathShutdownAnswersAFirstRequest(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	c, silent := d.dial(), d.dial()
-	require.Eventually(t, func() bool { return d.simple() == 2 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.fast() == 2 }, waitAtMost, waitStep)
 	down := make(chan error, 1)
 	go func() { down <- d.srv.Shutdown(t.Context()) }()
-	require.Eventually(t, d.srv.simple.closed.Load, waitAtMost, waitStep)
+	require.Eventually(t, d.srv.fast.closed.Load, waitAtMost, waitStep)
 	c.send(head("GET", "/v1/kv/a"))
 	c.receive("GET").requireProblem(t, trivetpb.Code_DRAINING)
 	c.requireClosed()
@@ -385,7 +385,7 @@ func TestSimpleShutdownAnswersAFirstRequest(t *testing.T) {
 
 // A handler that panics behind the head of its answer has its connection cut: nothing
 // looks like a whole answer.
-func TestSimplePanic(t *testing.T) {
+func TestFastPathPanic(t *testing.T) {
 	node := newSoloNode()
 	for i := range 20 {
 		node.put(t, fmt.Sprintf("k%02d", i), strings.Repeat("v", spillBytes/10))
@@ -423,25 +423,25 @@ func TestSimplePanic(t *testing.T) {
 
 // An answer is one write, of whatever length: the reader has all of it in one turn where the
 // network does.
-func TestSimpleAnswersGoOutInOneWrite(t *testing.T) {
+func TestFastPathAnswersGoOutInOneWrite(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "short", "v", "long", strings.Repeat("v", 32<<10))
 	d := openDoor(t, node, Config{})
 	c := d.dial()
-	s := d.oneSimple(t)
+	s := d.oneFast(t)
 	for key, size := range map[string]int{"short": 1, "long": 32 << 10} {
 		c.send(head("GET", "/v1/kv/"+key))
 		require.Len(t, c.receive("GET").body, size)
 	}
 	require.NoError(t, c.Conn.Close())
 	// Its goroutine is over when it is no longer among them.
-	require.Eventually(t, func() bool { return d.simple() == 0 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.fast() == 0 }, waitAtMost, waitStep)
 	require.Equal(t, 2, s.out.writes)
 }
 
-// FuzzSimpleHead: a head that is taken as simple is a request in net/http's eyes, and says
+// FuzzFastPathHead: a head that the fast path accepts is a request in net/http's eyes, and says
 // the same there, also when the one before was another.
-func FuzzSimpleHead(f *testing.F) {
+func FuzzFastPathHead(f *testing.F) {
 	for _, request := range []string{
 		head("GET", "/v1/kv/a"), withBody("PUT", "/v1/kv/a%2Fb?ttl=1s", "abc", `If-Match: "1"`),
 		"GET /v1/kv/a HTTP/1.1\r\nhOST:x:1\r\naccept:  application/json \t\r\nCONNECTION: Keep-Alive\r\nUser-agent:\r\n\r\n",
@@ -454,7 +454,7 @@ func FuzzSimpleHead(f *testing.F) {
 		f.Add([]byte(head("GET", "/v1/kv/before")), []byte(head("GET", "/v1/kv/a", fields...)))
 	}
 	f.Fuzz(func(t *testing.T, before, data []byte) {
-		var h simpleHead
+		var h fastHead
 		h.parse(before)
 		n := h.parse(data)
 		if n == 0 {
@@ -478,13 +478,13 @@ func FuzzSimpleHead(f *testing.F) {
 	})
 }
 
-// BenchmarkSimpleGet is a get over a connection, by this server and by net/http's.
-func BenchmarkSimpleGet(b *testing.B) {
-	for name, noSimple := range map[string]bool{"simple": false, "net-http": true} {
+// BenchmarkFastPathGet is a get over a connection, by this server and by net/http's.
+func BenchmarkFastPathGet(b *testing.B) {
+	for name, disabled := range map[string]bool{"fast": false, "net-http": true} {
 		b.Run(name, func(b *testing.B) {
 			node := newSoloNode()
 			node.put(b, "a", strings.Repeat("v", 256))
-			d := openDoor(b, node, Config{}, func(s *Server) { s.cfg.DisableFastPath, s.node = noSimple, quickNode{soloNode: node} })
+			d := openDoor(b, node, Config{}, func(s *Server) { s.cfg.DisableFastPath, s.node = disabled, quickNode{soloNode: node} })
 			nc, err := net.Dial("tcp", d.addr)
 			require.NoError(b, err)
 			defer nc.Close()
