@@ -88,7 +88,7 @@ race-check: ## run the most concurrent packages under the race detector
 	GODEBUG=clobberfree=1 $(GO) test -vet=off -gcflags=trivet/store/internal/...=-d=checkptr ./store/internal/indextree
 	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimSearch|RoundsOverlap|OlderCopy|Twins|ReadersWhileApplying|WatchersBesideAWriter|IndexesLoad' -skip 'Twins/TLS' ./raftnode ./store
 	$(GO) test -race -vet=off -run 'Batch|Session|Cache|Recovery' ./client
-	$(GO) test -race -vet=off -run 'Connection|Disconnect|Shutdown|Stream|Watch' ./httpapi ./etcdapi
+	$(GO) test -race -vet=off -run 'Connection|Disconnect|Shutdown|Stream|Watch' ./httpapi ./httpapi/internal/listen ./etcdapi
 
 .PHONY: race
 race: ## run the tests under the race detector, with fewer simulated clusters

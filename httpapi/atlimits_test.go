@@ -125,7 +125,14 @@ func (m *limitsMember) measure(g generator, taken int64) *measurement {
 	}
 	defer func() { m.node.onPropose = nil }()
 	before, began := allocatedBytes(), time.Now()
-	(&call{srv: m.srv, w: got, r: r}).serveWhole()
+	func() {
+		defer func() {
+			if cause := recover(); cause != nil {
+				require.Equal(m.t, http.ErrAbortHandler, cause)
+			}
+		}()
+		(&call{srv: m.srv, w: got, r: r}).serve()
+	}()
 	got.allocated, got.waited = allocatedBytes()-before-applying, time.Since(began) >= defaultTimeout
 	return got
 }

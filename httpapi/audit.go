@@ -47,8 +47,8 @@ func (c *call) endAudit(p *trivetpb.Problem) {
 	r := c.auditRecord()
 	r.Remote, r.Method, r.Path, r.Caller = c.r.RemoteAddr, c.r.Method, c.r.URL.Path, c.caller
 	for _, f := range c.fields {
-		if f.name == "Location" {
-			r.Result = append(r.Result, slog.String("made", f.value))
+		if f.Name == "Location" {
+			r.Result = append(r.Result, slog.String("made", f.Value))
 		}
 	}
 	if p != nil {

@@ -2,10 +2,10 @@ package httpapi
 
 import (
 	"context"
-	"net/http"
 	"slices"
 	"strings"
 
+	"trivet/httpapi/internal/listen"
 	"trivet/internal/access"
 	"trivet/internal/gate"
 	"trivet/internal/tlsconn"
@@ -168,7 +168,7 @@ func (c *call) identify(text string, identities []string, ask bool) (p *trivetpb
 	}
 	c.caller = found
 	if c.conn != nil && found != nil && text != "" {
-		c.conn.identified.Store(&identified{c.r.Header["Authorization"][0], tokens, found})
+		c.conn.Credentials.Store(&identified{c.r.Header["Authorization"][0], tokens, found})
 	}
 	return nil
 }
@@ -179,27 +179,11 @@ func (c *call) lastCaller() *access.Token {
 	if c.conn == nil {
 		return nil
 	}
-	last := c.conn.identified.Load()
-	if last == nil || c.authorization() != last.header || last.tokens != c.srv.gate.Tokens() {
+	last, _ := c.conn.Credentials.Load().(*identified)
+	if last == nil || listen.Authorization(c.w, c.r) != last.header || last.tokens != c.srv.gate.Tokens() {
 		return nil
 	}
 	return last.caller
-}
-
-// authorization is soleAuthorization of the request. A simple connection has it at hand.
-func (c *call) authorization() string {
-	if s, ok := c.w.(*fastConn); ok {
-		return s.head.authorization
-	}
-	return soleAuthorization(c.r.Header)
-}
-
-// soleAuthorization returns the Authorization header; "" if there is none, or more than one.
-func soleAuthorization(h http.Header) string {
-	if values := h["Authorization"]; len(values) == 1 {
-		return values[0]
-	}
-	return ""
 }
 
 // identified is the last valid token that was shown on a connection. It is valid for as long as the store

@@ -583,5 +583,5 @@ func TestCallersOfOneConnectionOverHTTP2(t *testing.T) {
 	require.Equal(t, []int{200, 403, 200, 401, 200}, []int{get(may), get(other), get(may), get("Accept: */*"), get(may)})
 	node.revoke(t, may)
 	require.Equal(t, 401, get(may))
-	require.EqualValues(t, 1, d.srv.conns.Load())
+	require.EqualValues(t, 1, d.srv.conns.Open())
 }

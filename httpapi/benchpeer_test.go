@@ -118,7 +118,7 @@ func TestBenchPeer(t *testing.T) {
 		case "conns":
 			var open int64
 			for _, d := range doors {
-				open += d.server.conns.Load()
+				open += d.server.conns.Open()
 			}
 			answer = open
 		case "watch":

@@ -16,7 +16,7 @@ func (c *call) checkBody() *trivetpb.Problem {
 	if len(c.r.Header["Content-Range"]) > 0 {
 		return badRequest("Content-Range is not supported: send the whole body (curl: omit -C)")
 	}
-	if c.isHTTP10() && c.conn != nil && c.conn.framing.chunked.Load() {
+	if c.isHTTP10() && c.conn != nil && c.conn.Chunked() {
 		c.abandonBody()
 		return badRequest("HTTP/1.0 has no Transfer-Encoding: send the body with a Content-Length, or over HTTP/1.1")
 	}

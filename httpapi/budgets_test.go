@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/test/bufconn"
 
+	"trivet/httpapi/internal/listen"
 	"trivet/internal/access"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -140,14 +141,14 @@ func TestStreamsWithoutATokenAreBounded(t *testing.T) {
 
 func TestConnectionsWithoutATokenAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newSharedDoor(t, Config{MaxConns: 2 * minAnonymousConns})
+		d := newSharedDoor(t, Config{MaxConns: 2 * listen.MinAnonymousConns})
 		d.stall("GET", "/v1/watch", "", d.bank)
-		for range minAnonymousConns + 10 {
+		for range listen.MinAnonymousConns + 10 {
 			d.reconnect()
 			require.Equal(t, http.StatusOK, d.do("GET", "/livez", "").status)
 		}
 		synctest.Wait()
-		require.EqualValues(t, minAnonymousConns+1, d.srv.conns.Load())
+		require.EqualValues(t, listen.MinAnonymousConns+1, d.srv.conns.Open())
 		require.EqualValues(t, 1, d.srv.watching.Used())
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"trivet/httpapi/internal/listen"
 	"trivet/internal/access"
 	"trivet/internal/cpushare"
 	"trivet/internal/fair"
@@ -68,17 +69,14 @@ type call struct {
 	// cpu measures a large request from its first step or chunk on. It is nil before.
 	cpu *cpushare.Meter
 	// conn is the connection of the request, nil if the request came from the same process.
-	conn *conn
+	conn *listen.Conn
 	// fields are the header fields of the answer, each name once. room and values are memory for
 	// them and for net/http's copies: an answer has about a dozen fields, and a slice for each
 	// would be most of its allocations.
-	fields []field
-	room   [14]field
+	fields []listen.Field
+	room   [14]listen.Field
 	values [13]string
 }
-
-// field is a header field. Its name is in canonical form.
-type field struct{ name, value string }
 
 // begin starts the time that the cluster has for the answer, and returns a context that ends with
 // it. The time for reading the body does not count, because it has its own limit. Calling begin
@@ -103,11 +101,12 @@ func (c *call) untilIsolated(ctx context.Context) (context.Context, context.Canc
 // end releases what the request held, and counts the request in the metrics.
 func (c *call) end() {
 	c.took = time.Since(c.start)
-	c.endTurn()
+	if c.conn != nil {
+		c.conn.EndRequest(c.r, c.start, c.took, c.short())
+	}
 	trace := traceOf(c.r.Header)
 	c.srv.metrics.http.answered(c, trace)
 	c.srv.activity.count(c)
-	c.srv.overload.count(c)
 	c.report(trace)
 	if c.deadline != nil {
 		c.cancel()

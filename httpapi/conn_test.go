@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"net"
@@ -97,35 +96,4 @@ func TestAnswersGoOutInOneWrite(t *testing.T) {
 		// The end of the body, read, was written.
 		require.EqualValues(t, c.calls, counted.writes.Load()-before, c.target)
 	}
-}
-
-// recordedConn keeps what is written to it.
-type recordedConn struct {
-	net.Conn
-	written [][]byte
-}
-
-func (c *recordedConn) Write(p []byte) (int, error) {
-	c.written = append(c.written, bytes.Clone(p))
-	return len(p), nil
-}
-
-// What is long is not copied to go out with what was held back before it, over no
-// kind of connection, and comes in its order.
-func TestCorkHoldsNothingLong(t *testing.T) {
-	nc := &recordedConn{}
-	c := &conn{Conn: nc, responding: true, corked: &buffer{}}
-	long := bytes.Repeat([]byte("v"), 4<<20)
-	for _, p := range [][]byte{[]byte("head"), []byte("er"), long, long[:corkBytes], []byte("end")} {
-		n, err := c.Write(p)
-		require.NoError(t, err)
-		require.Equal(t, len(p), n)
-		require.Less(t, cap(c.corked.b), corkBytes)
-	}
-	require.NoError(t, c.uncork())
-	require.Len(t, nc.written, 4)
-	require.Equal(t, "header", string(nc.written[0]))
-	require.True(t, bytes.Equal(long, nc.written[1]))
-	require.Len(t, nc.written[2], corkBytes)
-	require.Equal(t, "end", string(nc.written[3]))
 }

@@ -23,8 +23,6 @@ const (
 
 // connLimit is a server's state with respect to Config.MaxConns.
 type connLimit struct {
-	// exceeded is set by each connection beyond the limit, and cleared by the next sample.
-	exceeded atomic.Bool
 	// full lasts from an excess until a sixteenth of the limit is free. It belongs to recordActivity.
 	full    bool
 	unready atomic.Bool
@@ -33,8 +31,8 @@ type connLimit struct {
 // sampleConnLimit reports whether the member can take over connections from others.
 func (s *Server) sampleConnLimit() (accepts bool) {
 	l := &s.connLimit
-	nearLimit := s.conns.Load() >= int64(s.cfg.MaxConns-s.cfg.MaxConns/16)
-	if l.full = l.exceeded.Swap(false) || l.full && nearLimit; !l.full {
+	nearLimit := s.conns.Open() >= int64(s.cfg.MaxConns-s.cfg.MaxConns/16)
+	if l.full = s.conns.TakeExceeded() || l.full && nearLimit; !l.full {
 		l.unready.Store(false) // before the peers count on this member
 	}
 	return !l.full && !nearLimit

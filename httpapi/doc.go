@@ -18,7 +18,7 @@
 //
 // # Life of a request
 //
-// A connection (conn.go) starts on the HTTP/1 fast path (fastconn.go), which handles common key
+// A connection (internal/listen) starts on the HTTP/1 fast path, which handles common key
 // requests. At the first other request it moves to net/http, which also serves all HTTP/2. Both
 // lead to call.serve (server.go), which routes the request (routes.go), validates the query
 // (query.go), rejects it if the member is draining or overloaded, and runs the handler.
@@ -32,7 +32,7 @@
 //
 // # Reading order
 //
-//   - The server: limits.go (Config and every limit), server.go, routes.go, call.go, body.go,
+//   - The server: limits.go (Config and every limit), server.go, routes.go, router.go, call.go, body.go,
 //     header.go, respond.go, problem.go.
 //   - Access to the cluster: propose.go, for every write and every proof of a read; then
 //     internal/gate, which etcd's API shares.
@@ -48,8 +48,7 @@
 //   - Watches: watch.go, watchstream.go, watchframe.go, watchprogress.go.
 //   - The node and the cluster: status.go, members.go, snapshot.go, restore.go, compact.go, openapi.go.
 //   - Encoding: strictjson/decode.go (strict decoding), jsonout.go, protoout.go and pieces.go.
-//   - Connections: conn.go and linger.go; overload.go and lobby.go (new connections in an overload); framing.go (what net/http hides about a request);
-//     fasthead.go, fastconn.go and fastresponse.go (requests without net/http); streamlimits.go
+//   - Connections: conn.go, then internal/listen; streamlimits.go
 //     (deadlines and unread bodies over HTTP/2).
 //   - Metrics: metrics.go, metricshttp.go, internal/nodemetrics.
 package httpapi

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -183,7 +182,7 @@ func TestCallersThatDisconnect(t *testing.T) {
 	<-waiting
 	require.NoError(t, c.Conn.Close())
 	require.ErrorIs(t, <-gone, context.Canceled)
-	require.Eventually(t, func() bool { return d.srv.underWay.Used() == 0 && d.srv.conns.Load() == 0 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.srv.underWay.Used() == 0 && d.srv.conns.Open() == 0 }, waitAtMost, waitStep)
 	require.Empty(t, d.log.String())
 }
 
@@ -245,17 +244,7 @@ func TestRequestsThatCannotBeParsed(t *testing.T) {
 // where it makes up all of one write to the connection.
 func TestValuesAreNeverTakenForErrorResponses(t *testing.T) {
 	const fake = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n400 Bad Request"
-	client, server := net.Pipe()
-	defer client.Close()
 	d := openDoor(t, newSoloNode(), Config{})
-	c := &conn{Conn: server, srv: d.srv, responding: true}
-	go func() {
-		_, _ = c.Write([]byte(fake))
-		c.Conn.Close()
-	}()
-	got := make([]byte, len(fake))
-	n, _ := client.Read(got)
-	require.Equal(t, fake, string(got[:n]))
 	// With headers and filling in front that end just at the buffer of net/http.
 	for size := 3600; size < 4096; size++ {
 		value := strings.Repeat("x", size) + fake

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"fmt"
@@ -19,14 +18,13 @@ import (
 )
 
 // fast returns the number of connections on the fast path.
-func (d *door) fast() int {
-	d.srv.fast.mu.Lock()
-	defer d.srv.fast.mu.Unlock()
-	return len(d.srv.fast.all)
-}
+func (d *door) fast() int { return d.srv.conns.OnFastPath() }
 
-// withoutSimple has net/http serve all connections.
-func withoutSimple(s *Server) { s.cfg.DisableFastPath = true }
+// withoutFastPath has net/http serve all connections.
+func withoutFastPath(s *Server) {
+	s.cfg.DisableFastPath = true
+	s.conns = newListenServer(s)
+}
 
 // head is a request without a body.
 func head(method, target string, lines ...string) string {
@@ -119,7 +117,7 @@ func TestFastPathAsNetHTTP(t *testing.T) {
 			node.put(t, "first", "")
 			plain.put(t, "first", "")
 			cfg := Config{MaxHeldBytes: 64 << 20, MaxDocumentBytes: 1 << 20}
-			fast, netHTTP := openDoor(t, node, cfg), openDoor(t, plain, cfg, withoutSimple)
+			fast, netHTTP := openDoor(t, node, cfg), openDoor(t, plain, cfg, withoutFastPath)
 			a, b := fast.dial(), netHTTP.dial()
 			for i, request := range row.requests {
 				a.send(request)
@@ -184,71 +182,7 @@ func TestFastPathBodyInParts(t *testing.T) {
 		c.read("PUT", resp).requireProblem(t, trivetpb.Code_BAD_REQUEST)
 		c.requireClosed()
 	}
-	require.Eventually(t, func() bool { return hasty.srv.conns.Load() == 0 }, waitAtMost, waitStep)
-}
-
-// A body that takes longer than the time that the connection may wait has its own time.
-func TestFastPathDeadlinesOfOneRequestAreNotThoseOfTheNext(t *testing.T) {
-	d := openDoor(t, newSoloNode(), Config{HeaderTimeout: time.Minute, BodyTimeout: 30 * time.Second})
-	c := d.dial()
-	c.send(head("PUT", "/v1/kv/a", "Content-Length: 2") + "a")
-	require.Eventually(t, func() bool { return d.srv.underWay.Used() == 1 }, waitAtMost, waitStep)
-	c.send("b")
-	require.Equal(t, 201, c.receive("PUT").status)
-	require.Eventually(t, func() bool {
-		d.srv.fast.mu.Lock()
-		defer d.srv.fast.mu.Unlock()
-		for s := range d.srv.fast.all {
-			// If it waits, nobody else changes what is looked at.
-			return s.state.Load() == fastIdle && time.Until(s.readBy) > time.Minute
-		}
-		return false
-	}, waitAtMost, waitStep)
-}
-
-// While an answer takes long, the caller's going away ends the wait for the cluster; what
-// it sends meanwhile is its next request.
-func TestFastPathCallerWhileItWaits(t *testing.T) {
-	node, entered, leave := gatedNode()
-	d := openDoor(t, node, Config{})
-	c := d.dial()
-	c.send(head("GET", "/v1/kv/a"))
-	<-entered
-	s := d.oneFast(t)
-	// It is looked for: otherwise the test would show nothing.
-	require.Eventually(t, s.disconnect.checking, waitAtMost, waitStep)
-	c.send(head("GET", "/v1/kv/b"))
-	require.Eventually(t, func() bool { return !s.disconnect.checking() }, waitAtMost, waitStep)
-	leave <- struct{}{}
-	c.receive("GET").requireProblem(t, trivetpb.Code_KEY_NOT_FOUND)
-	<-entered
-	require.Eventually(t, s.disconnect.checking, waitAtMost, waitStep)
-	close(leave)
-	c.receive("GET").requireProblem(t, trivetpb.Code_KEY_NOT_FOUND)
-	for range 3 {
-		c.send(head("GET", "/v1/kv/c"))
-		c.receive("GET").requireProblem(t, trivetpb.Code_KEY_NOT_FOUND)
-	}
-	require.Equal(t, 1, d.fast())
-}
-
-// checking says that the caller is being looked for.
-func (w *disconnectWatch) checking() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.reading && len(w.checkDone) == 0
-}
-
-// oneFast returns the only connection, once the server has accepted it.
-func (d *door) oneFast(t *testing.T) (one *fastConn) {
-	t.Helper()
-	require.Eventually(t, func() bool { return d.fast() == 1 }, waitAtMost, waitStep)
-	d.srv.fast.mu.Lock()
-	defer d.srv.fast.mu.Unlock()
-	for s := range d.srv.fast.all {
-		one = s
-	}
-	return one
+	require.Eventually(t, func() bool { return hasty.srv.conns.Open() == 0 }, waitAtMost, waitStep)
 }
 
 // Shutdown closes the connections that wait, has those under way close behind their
@@ -273,7 +207,7 @@ func TestFastPathShutdown(t *testing.T) {
 	require.Equal(t, "1", r.body)
 	busy.requireClosed()
 	require.NoError(t, <-down)
-	require.Zero(t, d.srv.conns.Load())
+	require.Zero(t, d.srv.conns.Open())
 
 	node, entered, leave = gatedNode()
 	d = openDoor(t, node, Config{})
@@ -300,74 +234,6 @@ func TestFastPathLeaving(t *testing.T) {
 	c.requireClosed()
 }
 
-// Nobody looks for the caller but while a handler runs: who waits for the next request
-// reads the same connection.
-func TestFastPathCallerIsNotCheckedBetweenRequests(t *testing.T) {
-	d := openDoor(t, newSoloNode(), Config{})
-	c := d.dial()
-	long := strings.Repeat("a", 2*fastBufferBytes)
-	for _, request := range []string{
-		withBody("PUT", "/v1/kv/a?nonsense=1", long), withBody("PUT", "/v1/kv/a", long), head("GET", "/v1/kv/a"),
-	} {
-		c.send(request)
-		method, _, _ := strings.Cut(request, " ")
-		c.receive(method)
-		s := d.oneFast(t)
-		require.Eventually(t, func() bool { return s.state.Load() == fastIdle }, waitAtMost, waitStep)
-		require.False(t, s.disconnect.timerSet, request[:20])
-	}
-}
-
-// Who sends several requests and ends that half of the connection gets all answers, also
-// if the first takes long.
-func TestFastPathHalfClosed(t *testing.T) {
-	node, entered, leave := gatedNode()
-	node.onRead = func(ctx context.Context, _ raftnode.ReadOptions) (raftnode.Proof, error) {
-		entered <- struct{}{}
-		<-leave
-		return raftnode.Proof{}, ctx.Err()
-	}
-	d := openDoor(t, node, Config{})
-	c := d.dial()
-	c.send(head("GET", "/v1/kv/a") + head("GET", "/v1/kv/b"))
-	require.NoError(t, c.Conn.(*net.TCPConn).CloseWrite())
-	<-entered
-	s := d.oneFast(t)
-	require.False(t, s.disconnect.checking())
-	require.False(t, s.disconnect.timer != nil)
-	leave <- struct{}{}
-	c.receive("GET").requireProblem(t, trivetpb.Code_KEY_NOT_FOUND)
-	close(leave)
-}
-
-// The caller is looked for however long the answer takes, and longer than a connection may
-// wait for a request.
-func TestFastPathCallerOfALongAnswer(t *testing.T) {
-	node, entered, leave := gatedNode()
-	defer close(leave)
-	ended := make(chan error, 1)
-	node.onRead = func(ctx context.Context, _ raftnode.ReadOptions) (raftnode.Proof, error) {
-		entered <- struct{}{}
-		select {
-		case <-ctx.Done():
-			ended <- ctx.Err()
-		case <-leave:
-		}
-		return raftnode.Proof{}, ctx.Err()
-	}
-	d := openDoor(t, node, Config{HeaderTimeout: disconnectCheckDelay, IdleTimeout: disconnectCheckDelay})
-	c := d.dial()
-	c.send(head("GET", "/v1/kv/a?timeout=60s"))
-	<-entered
-	s := d.oneFast(t)
-	require.Eventually(t, s.disconnect.checking, waitAtMost, waitStep)
-	over := time.Now().Add(2 * disconnectCheckDelay) // the deadline that the connection had is over
-	require.Eventually(t, func() bool { return time.Now().After(over) }, waitAtMost, waitStep)
-	require.True(t, s.disconnect.checking())
-	require.NoError(t, c.Conn.Close())
-	require.ErrorIs(t, <-ended, context.Canceled)
-}
-
 // A connection that is new when the server stops still gets an answer.
 func TestFastPathShutdownAnswersAFirstRequest(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
@@ -375,7 +241,7 @@ func TestFastPathShutdownAnswersAFirstRequest(t *testing.T) {
 	require.Eventually(t, func() bool { return d.fast() == 2 }, waitAtMost, waitStep)
 	down := make(chan error, 1)
 	go func() { down <- d.srv.Shutdown(t.Context()) }()
-	require.Eventually(t, d.srv.fast.closed.Load, waitAtMost, waitStep)
+	require.Eventually(t, d.srv.draining.Load, waitAtMost, waitStep)
 	c.send(head("GET", "/v1/kv/a"))
 	c.receive("GET").requireProblem(t, trivetpb.Code_DRAINING)
 	c.requireClosed()
@@ -421,70 +287,13 @@ func TestFastPathPanic(t *testing.T) {
 	require.Contains(t, d.log.String(), "another defect")
 }
 
-// An answer is one write, of whatever length: the reader has all of it in one turn where the
-// network does.
-func TestFastPathAnswersGoOutInOneWrite(t *testing.T) {
-	node := newSoloNode()
-	node.put(t, "short", "v", "long", strings.Repeat("v", 32<<10))
-	d := openDoor(t, node, Config{})
-	c := d.dial()
-	s := d.oneFast(t)
-	for key, size := range map[string]int{"short": 1, "long": 32 << 10} {
-		c.send(head("GET", "/v1/kv/"+key))
-		require.Len(t, c.receive("GET").body, size)
-	}
-	require.NoError(t, c.Conn.Close())
-	// Its goroutine is over when it is no longer among them.
-	require.Eventually(t, func() bool { return d.fast() == 0 }, waitAtMost, waitStep)
-	require.Equal(t, 2, s.out.writes)
-}
-
-// FuzzFastPathHead: a head that the fast path accepts is a request in net/http's eyes, and says
-// the same there, also when the one before was another.
-func FuzzFastPathHead(f *testing.F) {
-	for _, request := range []string{
-		head("GET", "/v1/kv/a"), withBody("PUT", "/v1/kv/a%2Fb?ttl=1s", "abc", `If-Match: "1"`),
-		"GET /v1/kv/a HTTP/1.1\r\nhOST:x:1\r\naccept:  application/json \t\r\nCONNECTION: Keep-Alive\r\nUser-agent:\r\n\r\n",
-		withBody("POST", "/v1/batch?", "{}", "Content-Type: application/json", "Trivet-Guard: a", "Trivet-Guard: b"),
-		"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n",
-	} {
-		f.Add([]byte(head("GET", "/v1/kv/before", "Accept: text/plain")), []byte(request))
-	}
-	for _, fields := range [][]string{nodeFetch, javaClient, telemetry} {
-		f.Add([]byte(head("GET", "/v1/kv/before")), []byte(head("GET", "/v1/kv/a", fields...)))
-	}
-	f.Fuzz(func(t *testing.T, before, data []byte) {
-		var h fastHead
-		h.parse(before)
-		n := h.parse(data)
-		if n == 0 {
-			return
-		}
-		all := bufio.NewReader(bytes.NewReader(data))
-		r, err := http.ReadRequest(all)
-		require.NoError(t, err, "%q", data)
-		require.Equal(t, len(data)-n, all.Buffered())
-		require.Equal(t, r.Method, h.method)
-		require.Equal(t, r.RequestURI, h.target)
-		require.Equal(t, r.URL.Path, h.url.Path)
-		require.Equal(t, r.URL.RawQuery, h.url.RawQuery)
-		require.Equal(t, r.Host, h.host)
-		require.EqualValues(t, r.ContentLength, h.length)
-		require.Empty(t, r.TransferEncoding)
-		require.False(t, r.Close)
-		require.Equal(t, "HTTP/1.1", r.Proto)
-		r.Header.Del("Connection")
-		require.Equal(t, r.Header, h.header)
-	})
-}
-
 // BenchmarkFastPathGet is a get over a connection, by this server and by net/http's.
 func BenchmarkFastPathGet(b *testing.B) {
 	for name, disabled := range map[string]bool{"fast": false, "net-http": true} {
 		b.Run(name, func(b *testing.B) {
 			node := newSoloNode()
 			node.put(b, "a", strings.Repeat("v", 256))
-			d := openDoor(b, node, Config{}, func(s *Server) { s.cfg.DisableFastPath, s.node = disabled, quickNode{soloNode: node} })
+			d := openDoor(b, node, Config{DisableFastPath: disabled}, func(s *Server) { s.node = quickNode{soloNode: node} })
 			nc, err := net.Dial("tcp", d.addr)
 			require.NoError(b, err)
 			defer nc.Close()

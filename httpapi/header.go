@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"trivet/httpapi/internal/listen"
 )
 
 // noStore is the Cache-Control of answers that no cache may keep. Without the header, a cache may
@@ -32,20 +34,20 @@ func (c *call) header() {
 // canonical form.
 func (c *call) set(name, value string) {
 	for i := range c.fields {
-		if c.fields[i].name == name {
-			c.fields[i].value = value
+		if c.fields[i].Name == name {
+			c.fields[i].Value = value
 			return
 		}
 	}
 	if c.fields == nil {
 		c.fields = c.room[:0]
 	}
-	c.fields = append(c.fields, field{name, value})
+	c.fields = append(c.fields, listen.Field{Name: name, Value: value})
 }
 
 // unset removes a header field that was set.
 func (c *call) unset(name string) {
-	c.fields = slices.DeleteFunc(c.fields, func(f field) bool { return f.name == name })
+	c.fields = slices.DeleteFunc(c.fields, func(f listen.Field) bool { return f.Name == name })
 }
 
 func (c *call) setNumber(name string, n uint64) { c.set(name, strconv.FormatUint(n, 10)) }

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc/test/bufconn"
 
+	"trivet/httpapi/internal/listen"
 	"trivet/trivetpb"
 )
 
@@ -60,7 +61,7 @@ func thousandWatches(t *testing.T) {
 		watches = append(watches, d.watch(fmt.Sprintf("key=k%d", i), "Accept: application/x-protobuf"))
 		require.Equal(t, trivetpb.WatchFrame_SYNCED, protoFrame(t, watches[i].in).Type)
 	}
-	require.EqualValues(t, 1, d.srv.conns.Load())
+	require.EqualValues(t, 1, d.srv.conns.Open())
 	require.EqualValues(t, n, d.srv.watching.Used())
 	for i := range n {
 		d.do("PUT", fmt.Sprintf("/v1/kv/k%d", i), "v")
@@ -110,7 +111,7 @@ func stalledAmongOthers(t *testing.T) {
 			}
 		})
 	}
-	require.EqualValues(t, 1, d.srv.conns.Load())
+	require.EqualValues(t, 1, d.srv.conns.Open())
 	for range writes {
 		d.do("PUT", "/v1/kv/k", strings.Repeat("v", bytes))
 	}
@@ -134,7 +135,7 @@ func TestShutdownOverHTTP2(t *testing.T) {
 	_, err := w.in.ReadByte()
 	require.Equal(t, io.EOF, err)
 	require.NoError(t, <-done)
-	require.Zero(t, d.srv.conns.Load())
+	require.Zero(t, d.srv.conns.Open())
 }
 
 // A connection more than are served is told so over HTTP/2 too.
@@ -215,7 +216,7 @@ func TestAConnectionThatTakesNothingOverHTTP2(t *testing.T) {
 	require.Eventually(t, func() bool { return d.srv.watching.Used() == 0 }, 20*time.Second, 10*time.Millisecond)
 	require.Eventually(t, func() bool {
 		d.client.CloseIdleConnections() // one becomes idle some time after its answer
-		return d.srv.conns.Load() == 0
+		return d.srv.conns.Open() == 0
 	}, 20*time.Second, 10*time.Millisecond)
 }
 
@@ -253,7 +254,7 @@ func TestAConnectionOutlivesTheTimeForHeadersOverHTTP2(t *testing.T) {
 
 // HTTP/2 and HTTP/1.1 give the same responses.
 func TestHTTP2MatchesHTTP1(t *testing.T) {
-	h2, http1 := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{}, withoutSimple)
+	h2, http1 := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{}, withoutFastPath)
 	h2.client = http2Client(t, 0)
 	h2.client.Transport.(*http.Transport).ExpectContinueTimeout = time.Hour
 	long := strings.Repeat("v", 300_000)
@@ -274,7 +275,7 @@ func TestHTTP2MatchesHTTP1(t *testing.T) {
 		want.header.Del("Date")
 		require.Equal(t, want, got, r[:2])
 	}
-	require.EqualValues(t, 1, h2.srv.conns.Load())
+	require.EqualValues(t, 1, h2.srv.conns.Open())
 }
 
 // What clients' libraries do not send is refused, writes nothing, and leaves the connection to the other requests.
@@ -330,7 +331,7 @@ func TestLeaveOverHTTP2(t *testing.T) {
 	d.client = http2Client(t, 0)
 	d.srv.leaving.Store(true)
 	require.Equal(t, http.StatusCreated, d.do("PUT", "/v1/kv/k", "v").status)
-	require.Eventually(t, func() bool { return d.srv.conns.Load() == 0 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.srv.conns.Open() == 0 }, waitAtMost, waitStep)
 }
 
 // A draining server responds to the first request of a connection, and sends GOAWAY.
@@ -382,7 +383,7 @@ func TestUnreadResponseIsDroppedOverHTTP2(t *testing.T) {
 		for _, path := range []string{"/v1/kv/k", "/v1/openapi.json"} {
 			resp, err := d.client.Get("http://localhost" + path)
 			require.NoError(t, err)
-			time.Sleep(d.srv.http.WriteTimeout + time.Second)
+			time.Sleep(d.srv.cfg.responseTimeout() + time.Second)
 			_, err = io.Copy(io.Discard, resp.Body)
 			require.Error(t, err, path)
 		}
@@ -393,7 +394,7 @@ func TestUnreadResponseIsDroppedOverHTTP2(t *testing.T) {
 func TestRejectedBodyIsDiscardedOverHTTP2(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := virtualHTTP2(t, Config{}, 64<<10)
-		for size, discarded := range map[int]bool{4 << 20: true, lingerBodyBytes + 1: false} {
+		for size, discarded := range map[int]bool{4 << 20: true, listen.LingerBodyBytes + 1: false} {
 			body := bytes.NewReader(make([]byte, size))
 			req, err := http.NewRequest("PUT", "http://localhost/v1/kv/k", body)
 			require.NoError(t, err)

@@ -2,9 +2,7 @@ package httpapi
 
 import (
 	"fmt"
-	"time"
 
-	"trivet/internal/tlsconn"
 	"trivet/trivetpb"
 )
 
@@ -22,31 +20,12 @@ func (c *call) rejectLate() *trivetpb.Problem {
 	if c.conn == nil {
 		return nil
 	}
-	// A very short timeout must not turn the kernel's coarse clock or a busy CPU into rejections.
-	limit := max(c.query.timeout, staleAfter)
-	now := time.Since(c.conn.accepted)
-	if since := time.Duration(c.conn.unread.Load()); since != 0 && now-since <= limit {
-		return nil
-	}
-	socket := c.conn.Conn
-	if secured, ok := socket.(*tlsconn.Conn); ok {
-		socket = secured.Below()
-	}
-	waited, _ := queuedState(socket)
-	if waited <= limit {
-		c.conn.unread.Store(int64(now - waited))
+	waited, late := c.conn.WaitedUnread(c.query.timeout)
+	if !late {
 		return nil
 	}
 	c.abandonBody() // also discards the requests that are pipelined behind this one
 	c.srv.metrics.http.late.Inc()
 	return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: fmt.Sprintf(
 		"the request waited %v before the member read it, which exceeds its timeout of %v; it was not applied", waited, c.query.timeout)}
-}
-
-// endTurn records that a request has ended. A pipelined request has waited for its predecessor by
-// the client's choice, which does not count. HTTP/2 requests do not take turns.
-func (c *call) endTurn() {
-	if c.conn != nil && c.r.ProtoMajor == 1 {
-		c.conn.unread.Store(int64(c.start.Sub(c.conn.accepted) + c.took))
-	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/listen"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -31,7 +32,7 @@ func (n *hangingNode) Store() *store.Store {
 
 // The kernel measures the wait, so this test sleeps. No assertion depends on how long anything else takes.
 func TestWriteThatWaitedInItsSocketIsNotApplied(t *testing.T) {
-	const timeout, longer = staleAfter, staleAfter + 50*time.Millisecond
+	const timeout, longer = listen.StaleAfter, listen.StaleAfter + 50*time.Millisecond
 	serverTLS, clientTLS := withTLS(t)
 	var all sync.WaitGroup
 	defer all.Wait()

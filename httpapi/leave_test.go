@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -87,7 +86,7 @@ func TestLeavingEnds(t *testing.T) {
 	quiet, err := net.Dial("tcp", d.addr)
 	require.NoError(t, err)
 	defer quiet.Close()
-	require.Eventually(t, func() bool { return d.srv.conns.Load() == 1 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return d.srv.conns.Open() == 1 }, time.Minute, time.Millisecond)
 	d.srv.Leave(context.Background(), time.Millisecond)
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -98,14 +97,16 @@ func TestImpairedMemberServesAndThenClosesOlderConnections(t *testing.T) {
 	for _, row := range []struct {
 		impaired bool
 		age      time.Duration
-		want     string
-	}{{false, time.Hour, ""}, {true, 0, ""}, {true, time.Second, "close"}} {
-		d := openDoor(t, newSoloNode(), Config{}, func(s *Server) { s.impaired = func() bool { return row.impaired } })
+		closes   bool
+	}{{false, time.Hour, false}, {true, 0, false}, {true, time.Second, true}} {
 		synctest.Test(t, func(t *testing.T) {
-			w := httptest.NewRecorder()
-			c := &call{srv: d.srv, w: w, conn: &conn{accepted: time.Now().Add(-row.age)}}
-			c.writeHead(http.StatusOK)
-			require.Equal(t, row.want, w.Header().Get("Connection"))
+			d := openVirtualDoor(t, newSoloNode(), Config{HeaderTimeout: 2 * time.Hour})
+			d.srv.impaired = func() bool { return row.impaired }
+			c := d.dial()
+			require.NoError(t, c.SetDeadline(time.Time{}))
+			time.Sleep(row.age)
+			c.send(head("GET", "/livez"))
+			require.Equal(t, row.closes, c.receiveFinal())
 		})
 	}
 }

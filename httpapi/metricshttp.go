@@ -105,7 +105,7 @@ func newHTTPMetrics(s *Server) *httpMetrics {
 		gauge("trivet_http_watches", "Open HTTP watches.", s.watching.Used),
 		gauge("trivet_http_lock_waits", "Requests waiting for a lock or for a drain to finish.", s.lockWaits.Used),
 		gauge("trivet_http_queue_waits", "Receive requests that are waiting for a job.", s.receiving.Used),
-		gauge("trivet_http_connections", "Open connections.", s.conns.Load),
+		gauge("trivet_http_connections", "Open connections.", func() int64 { return s.conns.Open() }),
 		gauge("trivet_http_held_bytes", "Bytes of request bodies held in memory.", s.held.Used),
 	}
 	m.all = append(m.all, logMetrics(s.cfg.LogDrops)...)

@@ -377,7 +377,7 @@ func TestStreamsThatAreNotReadAreCut(t *testing.T) {
 	c := d.dial()
 	c.send("GET /v1/kv HTTP/1.1\r\nHost: x\r\nAccept: application/x-ndjson\r\n\r\n")
 	<-asked
-	require.Eventually(t, func() bool { return d.srv.underWay.Used() == 0 && d.srv.conns.Load() == 0 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.srv.underWay.Used() == 0 && d.srv.conns.Open() == 0 }, waitAtMost, waitStep)
 }
 
 func TestCursorText(t *testing.T) {

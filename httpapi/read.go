@@ -126,11 +126,3 @@ func (c *call) openView(revision uint64) (*store.View, error) {
 	}
 	return v, err
 }
-
-// Evict implements store.Reader.
-func (c *conn) Evict() {
-	go func() { // closing a TLS connection may block
-		c.srv.cfg.Logger.Warn("closing the connection of a slow reader, which keeps too many overwritten values in memory", "remote", c.RemoteAddr().String())
-		_ = c.Conn.Close()
-	}()
-}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"trivet/httpapi/internal/listen"
 	"trivet/trivetpb"
 )
 
@@ -47,24 +48,6 @@ func (b *buffer) release() {
 	pool.Put(b)
 }
 
-// headWriter is a ResponseWriter that takes the header fields as a call has them.
-type headWriter interface {
-	writeHead(status int, fields []field, now time.Time)
-}
-
-// dateHeader is the Date of a headWriter's answers, which is formatted once a second.
-type dateHeader struct {
-	second int64
-	value  string
-}
-
-func (d *dateHeader) at(now time.Time) string {
-	if second := now.Unix(); second != d.second {
-		d.second, d.value = second, now.UTC().Format(http.TimeFormat)
-	}
-	return d.value
-}
-
 // impairedConnLife spares an impaired member a handshake for each request of clients that return to it.
 const impairedConnLife = 500 * time.Millisecond
 
@@ -74,27 +57,27 @@ func (c *call) writeHead(status int) {
 		// A caller that kept the connection for later would find it closed.
 		c.set("Connection", "close")
 	}
-	if c.conn != nil && c.srv.impaired() && time.Since(c.conn.accepted) >= impairedConnLife {
+	if c.conn != nil && c.srv.impaired() && c.conn.Age() >= impairedConnLife {
 		// Behind a TCP balancer, only a new connection can reach another member.
 		c.set("Connection", "close")
 	}
-	if c.conn != nil && c.conn.framing.ambiguous.Load() {
+	if c.conn != nil && c.conn.Ambiguous() {
 		// A proxy in front may take the bytes after this request for a part of its body.
 		c.set("Connection", "close")
 	}
-	if w, ok := c.w.(headWriter); ok {
-		w.writeHead(status, c.fields, c.start)
+	if w, ok := c.w.(*listen.FastConn); ok {
+		w.WriteHead(status, c.fields, c.start)
 		return
 	}
 	h := c.w.Header()
 	if len(c.fields) > len(c.values) {
 		for _, f := range c.fields {
-			h[f.name] = []string{f.value}
+			h[f.Name] = []string{f.Value}
 		}
 	} else {
 		for i, f := range c.fields {
-			c.values[i] = f.value
-			h[f.name] = c.values[i : i+1 : i+1]
+			c.values[i] = f.Value
+			h[f.Name] = c.values[i : i+1 : i+1]
 		}
 	}
 	c.w.WriteHeader(status)
@@ -129,12 +112,12 @@ func (c *call) writeAtOnce(p []byte) error {
 	if nc == nil || len(p) < gathered || c.r.Method == http.MethodHead {
 		return c.write(p)
 	}
-	nc.cork()
+	nc.Cork()
 	err := c.write(p)
 	if err == nil {
 		err = c.flush()
 	}
-	return errors.Join(err, nc.uncork())
+	return errors.Join(err, nc.Uncork())
 }
 
 // answer writes an answer with the given media type and body.

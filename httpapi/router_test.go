@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"slices"
 	"strings"
@@ -96,5 +97,19 @@ func TestAllMatchersAgreeOnPathsNearEveryRoute(t *testing.T) {
 	}
 	for _, rs := range resources {
 		require.True(t, reached[rs], "an earlier route hides %s", rs.path)
+	}
+}
+
+func TestOnlyDataRequestsThatDoNotWaitAreShort(t *testing.T) {
+	rt := newRouter(new(Server).resources())
+	for target, short := range map[string]bool{
+		"/v1/kv/k": true, "/v1/kv?prefix=a": true, "/v1/txn": true, "/v1/batch": true, "/v1/indexes/i/query": true, "/v1/queues/q/jobs": true,
+		"/readyz": false, "/metrics": false, "/v1/watch?key=k": false, "/v1/kv/k?wait_revision=2": false, "/v1/queues/q/receive": false, "/v1/locks/l": false,
+	} {
+		require.Equal(t, short, rt.isShort(target), target)
+		c := &call{r: httptest.NewRequest(http.MethodGet, target, nil)}
+		c.resource, _ = rt.find(c.r)
+		c.query, _ = parseQuery(c.r.URL.RawQuery, []string{"prefix", "key", "wait_revision"})
+		require.Equal(t, short, c.short(), target)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"runtime/debug"
@@ -14,8 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
-
+	"trivet/httpapi/internal/listen"
 	"trivet/internal/gate"
 	"trivet/raftnode"
 	"trivet/store"
@@ -56,31 +54,19 @@ type Server struct {
 	router      *router
 	crossOrigin *http.CrossOriginProtection
 	hosts       map[string]bool // for knowsHost
-	http        *http.Server
-	// fast has the connections that are served without net/http.
-	fast fastConns
+	conns       *listen.Server
 	budgets
-	anonymous  anonymousConns
 	otherUsage atomic.Pointer[UsageSource]
 	slowLog    slowLog
-	// refusedTLS keeps the lines of refuseTLS and refuseCertificate few.
-	refusedTLS rate.Sometimes
 	activity   activity
 	recording  sync.Once
 	audited    *gate.Audit
 	// progress writes the progress frames of text watches, and protoProgress those of the others.
 	progress, protoProgress *progress
 	metrics                 *metrics
-	// connSlots has one slot for each open connection, including those that are only told that
-	// there are too many. conns is their number.
-	connSlots chan struct{}
 	// reportSlot is held while an index report is computed.
 	reportSlot chan struct{}
-	conns      atomic.Int64
 	connLimit  connLimit
-	overload   overload
-	// overloadWarning keeps the log lines of the lobby few.
-	overloadWarning rate.Sometimes
 	// local counts the requests in the same process.
 	local localCalls
 	// leaving is set by Leave, draining by Drain. Neither is ever reset.
@@ -113,13 +99,10 @@ func New(node Node, cfg Config) (*Server, error) {
 		hosts:       hosts,
 		budgets:     newBudgets(cfg),
 		reportSlot:  make(chan struct{}, 1),
-		connSlots:   make(chan struct{}, cfg.MaxConns+max(cfg.MaxConns/8, 1)),
 
-		overloadWarning: rate.Sometimes{Interval: time.Minute},
-		refusedTLS:      rate.Sometimes{Interval: 10 * time.Second},
-		gate:            gate.New(node, cfg.RequireToken, cfg.Logger),
-		audited:         gate.NewAudit(cfg.Audit, cfg.Logger, node.ID()),
-		stopping:        make(chan struct{}),
+		gate:     gate.New(node, cfg.RequireToken, cfg.Logger),
+		audited:  gate.NewAudit(cfg.Audit, cfg.Logger, node.ID()),
+		stopping: make(chan struct{}),
 	}
 	hasLeader := func() bool { return node.Status().Leader != "" }
 	s.progress, s.protoProgress = newProgress(textInterval, hasLeader), newProgress(cfg.ProgressInterval, hasLeader)
@@ -133,44 +116,7 @@ func New(node Node, cfg Config) (*Server, error) {
 	resources := s.resources()
 	s.metrics.http.setResources(resources)
 	s.router = newRouter(resources)
-	s.http = &http.Server{
-		Handler:           s,
-		ReadHeaderTimeout: cfg.HeaderTimeout,
-		// ReadTimeout is not set: if it passes, net/http reports that the caller has disconnected,
-		// although the caller may only be waiting for the cluster. Bodies have their own deadline,
-		// see serve.
-		//
-		// WriteTimeout starts at the end of the headers, so it must include everything that comes
-		// before the answer is written.
-		WriteTimeout:   cfg.BodyTimeout + maxTimeout + cfg.WriteTimeout,
-		IdleTimeout:    cfg.IdleTimeout,
-		MaxHeaderBytes: cfg.MaxHeaderBytes,
-		// net/http would answer OPTIONS * without our headers.
-		DisableGeneralOptionsHandler: true,
-		ErrorLog:                     slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
-		ConnContext: func(ctx context.Context, nc net.Conn) context.Context {
-			// net/http has no deadline for the first bytes of a connection, which it needs to find
-			// out the HTTP version. After that it sets its own deadlines.
-			_ = nc.SetReadDeadline(time.Now().Add(cfg.HeaderTimeout))
-			return withConn(ctx, nc)
-		},
-		ConnState: connState,
-		Protocols: new(http.Protocols),
-		HTTP2: &http.HTTP2Config{
-			MaxConcurrentStreams: maxStreams,
-			MaxReadFrameSize:     16 << 10,
-			// An unread body leaves half of the connection's window to other requests.
-			MaxReceiveBufferPerStream: streamWindowBytes, MaxReceiveBufferPerConnection: 2 * streamWindowBytes,
-			// The deadline of an answer ends its stream with a frame. If the connection accepts no
-			// data, that frame would wait behind all others.
-			WriteByteTimeout: cfg.WriteTimeout,
-		},
-	}
-	// HTTP/2 without TLS works only for clients that know in advance that the server supports it
-	// (RFC 9113, section 3.3). The Go client uses it for its watches.
-	s.http.Protocols.SetHTTP1(true)
-	s.http.Protocols.SetHTTP2(true)
-	s.http.Protocols.SetUnencryptedHTTP2(true)
+	s.conns = newListenServer(s)
 	return s, nil
 }
 
@@ -183,9 +129,7 @@ func (s *Server) Serve(l net.Listener) error {
 		}
 		go s.recordActivity()
 	})
-	own := newListener(l, s)
-	go own.run()
-	err := s.http.Serve(own)
+	err := s.conns.Serve(l)
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}
@@ -201,7 +145,7 @@ func (s *Server) Leave(ctx context.Context, grace time.Duration) {
 	defer over.Stop()
 	look := time.NewTicker(leaveTick)
 	defer look.Stop()
-	for s.conns.Load() > 0 {
+	for s.conns.Open() > 0 {
 		select {
 		case <-look.C:
 		case <-over.C:
@@ -225,14 +169,8 @@ func (s *Server) Drain() { s.draining.Store(true) }
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.Drain()
 	s.stop()
-	s.fast.shutdown()
-	if err := s.http.Shutdown(ctx); err != nil {
-		return errors.Join(err, s.cutOff())
-	}
-	select {
-	case <-s.fast.shutdown():
-	case <-ctx.Done():
-		return errors.Join(ctx.Err(), s.cutOff())
+	if err := s.conns.Shutdown(ctx); err != nil {
+		return err
 	}
 	select {
 	case <-s.local.close():
@@ -256,20 +194,12 @@ func (s *Server) Close() error {
 	s.Drain()
 	s.stop()
 	s.local.close()
-	s.fast.shutdown()
-	return s.cutOff()
-}
-
-// cutOff closes all connections.
-func (s *Server) cutOff() error {
-	s.fast.closeAll()
-	return s.http.Close()
+	return s.conns.Close()
 }
 
 // ServeHTTP serves one request.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	c := &call{srv: s, w: w, r: r, conn: connOf(r), hostProblem: s.checkHost(r)}
-	c.conn.startResponse(r)
+	c := &call{srv: s, w: w, r: r, conn: listen.BeginResponse(r), hostProblem: s.checkHost(r)}
 	if c.isHTTP2() {
 		c.serveStream()
 	} else {
@@ -292,26 +222,11 @@ func (c *call) serve() {
 	}
 }
 
-// serveWhole is serve without net/http around it. It returns false if the handler aborted the answer.
-func (c *call) serveWhole() (whole bool) {
-	defer func() {
-		if whole {
-			return
-		}
-		// serve has logged every other cause.
-		if cause := recover(); cause != nil && cause != http.ErrAbortHandler {
-			c.srv.cfg.Logger.Error("httpapi: a handler panicked", "panic", cause)
-		}
-	}()
-	c.serve()
-	return true
-}
-
 // handle finds the handler, admits the request and calls the handler.
 func (s *Server) handle(c *call) (p *trivetpb.Problem) {
-	if c.conn != nil && c.conn.missingTLS {
+	if c.conn != nil && c.conn.MissingTLS() {
 		c.set("Connection", "close")
-		return &trivetpb.Problem{Code: trivetpb.Code_HTTPS_REQUIRED, Detail: useHTTPS}
+		return &trivetpb.Problem{Code: trivetpb.Code_HTTPS_REQUIRED, Detail: listen.UseHTTPS}
 	}
 	if c.r.Method == http.MethodOptions {
 		return s.options(c)
@@ -324,7 +239,7 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 	rs := c.resource
 	// Watches manage their own deadline.
 	if c.isHTTP2() && !rs.bounded && !rs.watch {
-		c.w = newStreamWriter(c.w, c.start.Add(s.http.WriteTimeout))
+		c.w = newStreamWriter(c.w, c.start.Add(s.cfg.responseTimeout()))
 	}
 	m, allow, p := rs.lookUp(c.r.Method)
 	if p != nil {
@@ -355,7 +270,7 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 	if p := c.authenticate(m.needs); p != nil {
 		return p
 	}
-	if !c.admitConn() && !rs.always {
+	if c.conn != nil && !c.conn.Admit(c.name(), c.caller != nil) && !rs.always {
 		c.set("Connection", "close")
 		return c.overloaded(refusedConnections, "too many connections to this member")
 	}

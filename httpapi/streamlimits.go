@@ -4,6 +4,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"trivet/httpapi/internal/listen"
 )
 
 // streamWriter gives an HTTP/2 response the write deadline semantics of HTTP/1. net/http resets a
@@ -65,9 +67,9 @@ func (c *call) serveStream() {
 func (c *call) finishStream() {
 	// net/http resets a stream whose body is incomplete. Some clients, such as Java's, then never
 	// read the response, so a bounded remainder is discarded first.
-	if length := c.r.ContentLength; length != c.bytesIn && length <= lingerBodyBytes {
+	if length := c.r.ContentLength; length != c.bytesIn && length <= listen.LingerBodyBytes {
 		scratch := bodyBuffers.Get(16 << 10)
-		c.srv.discard(c.r.Body, http.NewResponseController(c.w).SetReadDeadline, scratch.B, lingerBodyBytes)
+		c.srv.conns.Discard(c.r.Body, http.NewResponseController(c.w).SetReadDeadline, scratch.B, listen.LingerBodyBytes)
 		bodyBuffers.Put(scratch)
 	}
 	if w, ok := c.w.(*streamWriter); ok {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"trivet/httpapi/internal/listen"
 	"trivet/internal/gate"
 	"trivet/raftnode"
 	"trivet/store"
@@ -42,7 +43,7 @@ type watchStream struct {
 	once      bool // the watch ends after the synced frame
 	confirmed <-chan uint64
 	flusher   interface{ FlushError() error }
-	conn      *conn              // nil if the request did not come over a connection
+	conn      *listen.Conn       // nil if the request did not come over a connection
 	bytesOut  prometheus.Counter // counts the bytes that were written
 	// wrote is the time of the last write; deadline is the current write deadline, zero if unknown.
 	wrote, deadline time.Time
@@ -80,7 +81,7 @@ func newWatchStream(c *call, w *store.Watcher, keys *trivetpb.KeyRange, form wat
 	}
 	ws.flusher, _ = c.w.(interface{ FlushError() error })
 	if ws.conn != nil {
-		ws.direct = ws.conn.direct()
+		ws.direct = ws.conn.Direct()
 	}
 	return ws
 }
@@ -421,14 +422,14 @@ func (ws *watchStream) write(b []byte) {
 func (ws *watchStream) writePiece(b []byte) error {
 	cork := ws.conn != nil
 	if cork {
-		ws.conn.cork()
+		ws.conn.Cork()
 	}
 	err := ws.c.write(b)
 	if err == nil {
 		err = ws.flush()
 	}
 	if cork {
-		err = errors.Join(err, ws.conn.uncork())
+		err = errors.Join(err, ws.conn.Uncork())
 	}
 	return err
 }

@@ -1,8 +1,7 @@
-package httpapi
+package listen
 
 import (
 	"net"
-	"net/http"
 	"net/netip"
 	"testing"
 	"time"
@@ -11,11 +10,12 @@ import (
 )
 
 func TestAConnectionThatIsResetInTheLobbyIsDropped(t *testing.T) {
-	d := openDoor(t, newSoloNode(), Config{})
+	s := newServer(Config{})
+	defer s.Close()
 	port, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer port.Close()
-	l := newListener(port, d.srv)
+	l := newListener(port, s)
 	b := &lobby{l: l, sockets: l.sockets, bySource: map[netip.Addr]int{}}
 
 	client, err := net.Dial("tcp", port.Addr().String())
@@ -26,23 +26,27 @@ func TestAConnectionThatIsResetInTheLobbyIsDropped(t *testing.T) {
 	require.Eventually(t, func() bool { return b.sockets.closed([]int{b.waiting[0].fd})[0] }, time.Minute, time.Millisecond)
 
 	b.admit(b.waiting[0])
-	require.Zero(t, d.srv.conns.Load())
+	require.Zero(t, s.conns.Load())
 }
 
 func TestConnectionsAreServedThroughTheLobby(t *testing.T) {
-	d := openDoor(t, newSoloNode(), Config{})
+	s := newServer(Config{})
+	defer s.Close()
 	port, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	l := newListener(port, d.srv)
+	l := newListener(port, s)
 	l.cpu.began = time.Now().Add(-time.Minute) // a measurement that gets no CPU
 	go l.run()
-	go d.srv.http.Serve(l)
-	d.addr = port.Addr().String()
-	d.client.Transport.(*http.Transport).DisableKeepAlives = true
-	for d.srv.overload.lobbies.Load() == 0 {
-		d.srv.overload.abandoned.Add(overloadAbandoned)
-		require.Equal(t, http.StatusOK, d.do("GET", "/livez", "").status)
+	go s.http.Serve(l)
+	get := func(target string) string {
+		c := dial(t, port.Addr())
+		defer c.Close()
+		return c.get(target)
 	}
-	require.Equal(t, http.StatusCreated, d.do("PUT", "/v1/kv/k", "v").status)
-	require.Equal(t, http.StatusOK, d.do("GET", "/livez", "").status)
+	for s.overload.lobbies.Load() == 0 {
+		s.overload.abandoned.Add(overloadAbandoned)
+		require.Equal(t, "net/http", get("/livez"))
+	}
+	require.Equal(t, "fast path", get("/v1/kv/k"))
+	require.Equal(t, "net/http", get("/livez"))
 }

@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"container/list"
@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// minAnonymousConns is the least number of connections without a token that a secured server keeps.
-const minAnonymousConns = 256
+// MinAnonymousConns is the least number of connections without a token that a secured server keeps.
+const MinAnonymousConns = 256
 
 // anonymousConns lists a secured server's connections that have not shown a valid token, oldest
 // first. Limiting them bounds the memory for handshakes and headers, and keeps slots for clients with
@@ -38,7 +38,7 @@ type connShare struct {
 // closed. The oldest connection is evicted only after half of HeaderTimeout, so that a storm of
 // legitimate handshakes makes progress.
 func (s *Server) addAnonymous(share *connShare, nc net.Conn, stop <-chan struct{}) {
-	for s.cfg.RequireToken && !s.anonymous.add(share, nc, max(s.cfg.MaxConns/8, minAnonymousConns), s.cfg.HeaderTimeout/2) {
+	for s.cfg.Secured && !s.anonymous.add(share, nc, max(s.cfg.MaxConns/8, MinAnonymousConns), s.cfg.HeaderTimeout/2) {
 		select {
 		case <-time.After(5 * time.Millisecond):
 		case <-stop:
@@ -70,23 +70,24 @@ func (a *anonymousConns) settle(share *connShare) {
 	}
 }
 
-// admitConn reports whether the request's connection may be served, and charges it to the caller.
-func (c *call) admitConn() bool {
-	if c.conn == nil || c.conn.share.settled.Load() {
+// Admit reports whether a request on the connection may be served. The first authenticated one charges
+// the connection to its token name.
+func (c *Conn) Admit(name string, authenticated bool) bool {
+	if c.share.settled.Load() {
 		return true
 	}
-	if c.caller == nil {
-		return !c.conn.overLimit
+	if !authenticated {
+		return !c.overLimit
 	}
 	units := int64(1)
-	if c.conn.overLimit {
+	if c.overLimit {
 		units = 2 // the listener's reserve is half of the budget's
 	}
-	share := &c.conn.share
+	share := &c.share
 	c.srv.anonymous.mu.Lock()
 	defer c.srv.anonymous.mu.Unlock()
-	if !share.settled.Load() && c.srv.connections.Take(c.name(), units) {
-		share.name, share.units = c.name(), units
+	if !share.settled.Load() && c.srv.cfg.ConnBudget.Take(name, units) {
+		share.name, share.units = name, units
 		c.srv.anonymous.settle(share)
 	}
 	return share.settled.Load()
@@ -97,5 +98,5 @@ func (s *Server) releaseConn(share *connShare) {
 	s.anonymous.mu.Lock()
 	defer s.anonymous.mu.Unlock()
 	s.anonymous.settle(share)
-	s.connections.Release(share.name, share.units)
+	s.cfg.ConnBudget.Release(share.name, share.units)
 }

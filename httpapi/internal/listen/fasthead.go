@@ -1,9 +1,10 @@
-package httpapi
+package listen
 
 import (
 	"bytes"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 )
 
@@ -173,8 +174,8 @@ func (h *fastHead) parseField(line []byte) bool {
 		if len(h.header[canonical]) > 0 {
 			return false
 		}
-		length, ok := parseDigits(string(value))
-		if !ok || length > maxFastBody {
+		length, err := strconv.ParseUint(string(value), 10, 64)
+		if err != nil || len(value) > 1 && value[0] == '0' || length > maxFastBody {
 			return false
 		}
 		h.length = int(length)
@@ -217,4 +218,20 @@ func parseHost(value []byte, before string) (string, bool) {
 		}
 	}
 	return string(value), true
+}
+
+// Authorization returns a request's Authorization header; "" if there is none, or more than one. On the
+// fast path it needs no map lookup.
+func Authorization(w http.ResponseWriter, r *http.Request) string {
+	if s, ok := w.(*FastConn); ok {
+		return s.head.authorization
+	}
+	return soleAuthorization(r.Header)
+}
+
+func soleAuthorization(h http.Header) string {
+	if values := h["Authorization"]; len(values) == 1 {
+		return values[0]
+	}
+	return ""
 }

@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"net/http"
@@ -6,13 +6,18 @@ import (
 	"time"
 )
 
-// fastResponse is the current response of a fastConn.
+// Field is a header field. Its name is in canonical form.
+type Field struct{ Name, Value string }
+
+// fastResponse is the current response of a FastConn.
 type fastResponse struct {
 	// buf holds what is not sent yet. It is nil between two responses.
 	buf *buffer
 	// headWritten is set once there is a status line, chunked if the body is sent in chunks, close
 	// if the connection is closed after the response, deadlineSet if the handler has set a deadline.
 	headWritten, chunked, close, deadlineSet bool
+	// start is when the handler began.
+	start time.Time
 	// writes counts the writes to the connection.
 	writes int
 	// err is the first write error.
@@ -30,33 +35,35 @@ func (a *fastResponse) end() {
 	a.buf = nil
 }
 
-// writeHead writes the status line and the header fields. Without a Content-Length, the body is
+// WriteHead writes the status line and the header fields. Without a Content-Length, the body is
 // sent in chunks. First it reads the rest of the request's body, as net/http does, because the next
 // request follows it. It does not if the connection will be closed.
-func (s *fastConn) writeHead(status int, fields []field, now time.Time) {
+//
+// start is when the handler began. It sets the Date and the write deadline.
+func (s *FastConn) WriteHead(status int, fields []Field, start time.Time) {
 	a := &s.out
 	if a.headWritten {
 		return
 	}
-	a.headWritten = true
+	a.headWritten, a.start = true, start
 	for _, f := range fields {
-		a.close = a.close || (f.name == "Connection" && f.value == "close")
+		a.close = a.close || (f.Name == "Connection" && f.Value == "close")
 	}
 	cut := !a.close && !s.body.discard()
 	a.close = a.close || cut
 	b := append(a.buf.b, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(status), 10)
 	b = append(append(b, ' '), http.StatusText(status)...)
-	b = append(append(b, "\r\nDate: "...), a.date.at(now)...)
+	b = append(append(b, "\r\nDate: "...), a.date.at(start)...)
 	a.chunked = status != http.StatusNotModified
 	for _, f := range fields {
-		if f.name == "Content-Length" {
+		if f.Name == "Content-Length" {
 			a.chunked = false
 		}
-		b = append(append(append(b, "\r\n"...), f.name...), ": "...)
-		for i := range len(f.value) {
+		b = append(append(append(b, "\r\n"...), f.Name...), ": "...)
+		for i := range len(f.Value) {
 			// A line break in a value would begin another header field. net/http replaces them too.
-			if c := f.value[i]; c == '\r' || c == '\n' {
+			if c := f.Value[i]; c == '\r' || c == '\n' {
 				b = append(b, ' ')
 			} else {
 				b = append(b, c)
@@ -72,15 +79,15 @@ func (s *fastConn) writeHead(status int, fields []field, now time.Time) {
 	a.buf.b = append(b, "\r\n\r\n"...)
 }
 
-// Header is part of http.ResponseWriter. It is not used, because a call has its own header fields.
-func (s *fastConn) Header() http.Header { return http.Header{} }
+// Header is part of http.ResponseWriter. Its fields are not sent: use WriteHead.
+func (s *FastConn) Header() http.Header { return http.Header{} }
 
 // WriteHeader is part of http.ResponseWriter.
-func (s *fastConn) WriteHeader(status int) { s.writeHead(status, nil, time.Now()) }
+func (s *FastConn) WriteHeader(status int) { s.WriteHead(status, nil, time.Now()) }
 
 // Write writes a part of the body. Short parts are collected, and sent together with what comes
 // before and after them. Long parts are sent without a copy.
-func (s *fastConn) Write(p []byte) (int, error) {
+func (s *FastConn) Write(p []byte) (int, error) {
 	a := &s.out
 	if a.err != nil || len(p) == 0 {
 		return 0, a.err
@@ -106,14 +113,14 @@ func (s *fastConn) Write(p []byte) (int, error) {
 }
 
 // send sends what was collected, followed by p.
-func (s *fastConn) send(p []byte) {
+func (s *FastConn) send(p []byte) {
 	a := &s.out
 	if a.err != nil || len(a.buf.b)+len(p) == 0 {
 		return
 	}
-	if most := s.srv.http.WriteTimeout; !a.deadlineSet && s.writeBy.Sub(s.call.start) < most {
+	if most := s.srv.cfg.ResponseTimeout; !a.deadlineSet && s.writeBy.Sub(a.start) < most {
 		// A quarter more than necessary, so that the deadline is not set for each response.
-		s.writeBy = s.call.start.Add(most * 5 / 4)
+		s.writeBy = a.start.Add(most * 5 / 4)
 		_ = s.nc.SetWriteDeadline(s.writeBy)
 	}
 	a.writes++
@@ -126,19 +133,32 @@ func (s *fastConn) send(p []byte) {
 }
 
 // FlushError sends what was collected.
-func (s *fastConn) FlushError() error {
+func (s *FastConn) FlushError() error {
 	s.send(nil)
 	return s.out.err
 }
 
 // Flush is part of http.Flusher.
-func (s *fastConn) Flush() { _ = s.FlushError() }
+func (s *FastConn) Flush() { _ = s.FlushError() }
 
 // finish sends the rest of the response. It returns false if the response was not sent completely.
-func (a *fastResponse) finish(s *fastConn) bool {
+func (a *fastResponse) finish(s *FastConn) bool {
 	if a.chunked && a.err == nil {
 		a.buf.b = append(a.buf.b, "0\r\n\r\n"...)
 	}
 	s.send(nil)
 	return a.err == nil && a.headWritten
+}
+
+// dateHeader is the Date of responses, which is formatted once a second.
+type dateHeader struct {
+	second int64
+	value  string
+}
+
+func (d *dateHeader) at(now time.Time) string {
+	if second := now.Unix(); second != d.second {
+		d.second, d.value = second, now.UTC().Format(http.TimeFormat)
+	}
+	return d.value
 }

@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"sync"
@@ -14,28 +14,28 @@ const firstRequestWait = 500 * time.Millisecond
 type fastConns struct {
 	closed    atomic.Bool
 	mu        sync.Mutex // guards all and allClosed, and changes of closed
-	all       map[*fastConn]struct{}
+	all       map[*FastConn]struct{}
 	allClosed chan struct{} // closed once closed is set and all is empty
 }
 
 // start serves the connection, or closes it if the server is stopping.
-func (a *fastConns) start(s *fastConn) {
+func (a *fastConns) start(s *FastConn) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.closed.Load() {
 		s.cancel()
-		s.Close()
+		s.conn.Close()
 		return
 	}
 	if a.all == nil {
-		a.all = map[*fastConn]struct{}{}
+		a.all = map[*FastConn]struct{}{}
 	}
 	a.all[s] = struct{}{}
 	s.readUntil(time.Now().Add(s.srv.cfg.HeaderTimeout))
 	go s.serve()
 }
 
-func (a *fastConns) end(s *fastConn) {
+func (a *fastConns) end(s *FastConn) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.all, s)
@@ -60,7 +60,7 @@ func (a *fastConns) shutdown() <-chan struct{} {
 	for s := range a.all {
 		switch {
 		case s.state.CompareAndSwap(fastIdle, fastClosed):
-			s.Close()
+			s.conn.Close()
 		case s.state.Load() == fastNew:
 			// If the request arrives at this moment, this deadline does no harm: disconnectWatch sets
 			// another one before it reads, and the connection is closed after the response.
@@ -76,6 +76,6 @@ func (a *fastConns) closeAll() {
 	defer a.mu.Unlock()
 	for s := range a.all {
 		s.cancel()
-		s.Close()
+		s.conn.Close()
 	}
 }

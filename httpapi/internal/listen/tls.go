@@ -1,23 +1,15 @@
-package httpapi
+package listen
 
 import (
 	"bytes"
-	"crypto/tls"
 	"net/http"
 	"time"
 
 	"trivet/internal/tlsconn"
 )
 
-// CertificateSource provides a server certificate that may be replaced at any time.
-type CertificateSource interface {
-	// Certificate returns the current certificate, with Leaf set. It must be safe for concurrent use.
-	// Callers do not modify the result.
-	Certificate() *tls.Certificate
-}
-
 // refuseTLS responds to a client that has begun TLS at a port without. Most clients cannot show that response, so it is in the log too.
-func (s *fastConn) refuseTLS() {
+func (s *FastConn) refuseTLS() {
 	const text = "this port speaks plain HTTP, and the request began with TLS: use http:// instead of https://"
 	s.srv.refusedTLS.Do(func() { s.srv.cfg.Logger.Warn(text, "caller", s.nc.RemoteAddr().String()) })
 	_, _ = s.nc.Write(s.srv.unparsedResponse(http.StatusBadRequest, text))
@@ -26,7 +18,7 @@ func (s *fastConn) refuseTLS() {
 // refuseCertificate ends a connection whose client has shown no certificate that is accepted; err is that of
 // the first read. With TLS 1.3 such a client is sending its request already. If that were met with a reset,
 // it would lose the alert, and could not know that the request was not carried out.
-func (s *fastConn) refuseCertificate(err error) {
+func (s *FastConn) refuseCertificate(err error) {
 	if !tlsconn.RefusedCertificate(err) {
 		return
 	}
@@ -42,11 +34,12 @@ func (s *fastConn) refuseCertificate(err error) {
 // refusalTime is how long a client without TLS has to send its request and to take the refusal.
 const refusalTime = 2 * time.Second
 
-const useHTTPS = "the request was plain HTTP: use https:// instead of http://"
+// UseHTTPS is the error text for a cleartext request to a TLS port.
+const UseHTTPS = "the request was plain HTTP: use https:// instead of http://"
 
 // refusePlain responds to a client that sent cleartext HTTP to a TLS port; err is the error of the
 // first read. For HTTP/2 it sets missingTLS, and leaves the response to net/http.
-func (s *fastConn) refusePlain(err error) {
+func (s *FastConn) refusePlain(err error) {
 	plain, read := tlsconn.PlainHTTP(err)
 	tcp, ok := plain.(halfCloser)
 	if !ok {
@@ -54,11 +47,11 @@ func (s *fastConn) refusePlain(err error) {
 	}
 	s.nc = tcp
 	if bytes.HasPrefix(read, []byte("PRI ")) {
-		s.in, s.missingTLS = read, true
+		s.in, s.conn.missingTLS = read, true
 		time.AfterFunc(refusalTime, func() { tcp.Close() })
 		return
 	}
 	_ = tcp.SetDeadline(time.Now().Add(refusalTime))
-	_, _ = tcp.Write(s.srv.unparsedResponse(http.StatusUpgradeRequired, useHTTPS))
+	_, _ = tcp.Write(s.srv.unparsedResponse(http.StatusUpgradeRequired, UseHTTPS))
 	s.linger()
 }

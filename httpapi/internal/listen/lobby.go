@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"bytes"
@@ -144,8 +144,8 @@ func (b *lobby) exempt(now time.Time) func(i int) bool {
 			return false
 		}
 		first := b.sockets.peek(a.fd, b.peeked[:])
-		a.known = len(first) > 0 || now.Sub(a.at) >= staleAfter
-		return len(first) > 0 && !beginsShortRequest(first, b.l.srv.router.isShort)
+		a.known = len(first) > 0 || now.Sub(a.at) >= StaleAfter
+		return len(first) > 0 && !beginsShortRequest(first, b.l.srv.cfg.IsShort)
 	}
 }
 
@@ -160,14 +160,14 @@ func beginsShortRequest(first []byte, isShort func(target string) bool) bool {
 }
 
 // dropAbandoned closes the connections whose clients have left. A client that has closed only its
-// sending half looks the same, so it has staleAfter to be admitted.
+// sending half looks the same, so it has StaleAfter to be admitted.
 func (b *lobby) dropAbandoned(now time.Time) {
 	fds := make([]int, len(b.waiting))
 	for i, a := range b.waiting {
 		fds[i] = a.fd
 	}
 	closed := b.sockets.closed(fds)
-	b.remove(func(i int) bool { return closed[i] && now.Sub(b.waiting[i].at) >= staleAfter }, func(a arrival) {
+	b.remove(func(i int) bool { return closed[i] && now.Sub(b.waiting[i].at) >= StaleAfter }, func(a arrival) {
 		b.l.srv.overload.abandoned.Add(1)
 		b.drop(a)
 	})
@@ -218,5 +218,5 @@ func (b *lobby) admit(a arrival) {
 func (b *lobby) drop(a arrival) {
 	b.sockets.drop(a.fd)
 	<-b.l.srv.connSlots
-	b.l.srv.metrics.http.refused.WithLabelValues(string(refusedCPU)).Inc()
+	b.l.srv.cfg.Dropped()
 }

@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import "time"
 
@@ -7,8 +7,8 @@ import "time"
 // load has dropped, so they are closed without a handshake or a response.
 
 const (
-	// staleAfter is how long a connection must have waited in the queue.
-	staleAfter = 250 * time.Millisecond
+	// StaleAfter is how long a connection must have waited in the queue.
+	StaleAfter = 250 * time.Millisecond
 	// staleRun is how many in a row are served regardless. A client that has closed only its sending half
 	// looks the same as one that has left, and must survive a pause of the member.
 	staleRun = 32
@@ -19,7 +19,7 @@ type backlog struct{ stale int }
 
 // abandoned takes the results of queuedState.
 func (b *backlog) abandoned(waited time.Duration, closed bool) bool {
-	if b.stale++; waited < staleAfter {
+	if b.stale++; waited < StaleAfter {
 		b.stale = 0
 	}
 	return closed && b.stale > staleRun

@@ -1,6 +1,7 @@
-package httpapi
+package listen
 
 import (
+	"net/http"
 	"runtime"
 	"sync/atomic"
 	"time"
@@ -38,13 +39,13 @@ type overload struct {
 	finished, slow, wasted atomic.Int64
 }
 
-// count records a request that has ended.
-func (o *overload) count(c *call) {
-	slow := c.took >= staleAfter
-	if c.took < disconnectCheckDelay && o.lobbies.Load() == 0 || c.conn == nil || !c.short() {
+// count records a short request that has ended.
+func (o *overload) count(r *http.Request, took time.Duration) {
+	slow := took >= StaleAfter
+	if took < disconnectCheckDelay && o.lobbies.Load() == 0 {
 		return
 	}
-	wasted := !c.isHTTP2() && c.r.Context().Err() != nil
+	wasted := r.ProtoMajor != 2 && r.Context().Err() != nil
 	if wasted {
 		o.abandoned.Add(1)
 	}
@@ -128,7 +129,7 @@ func (c *churn) endInterval(o outcomes) {
 }
 
 // matters reports whether new connections are a large part of the load. Otherwise the open ones saturate
-// the member, and delaying new ones would only shut out their callers. A full lobby sees no arrivals, so
+// the member, and delaying new ones would only shut out their clients. A full lobby sees no arrivals, so
 // the waiting connections count too.
 func (c *churn) matters(waiting int) bool {
 	return max(c.arrived, float64(waiting)) >= harmlessChurn*c.delivered

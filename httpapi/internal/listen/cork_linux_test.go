@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"bytes"
@@ -46,7 +46,7 @@ func TestCorkWritesInOneCall(t *testing.T) {
 	nc, err := net.Dial("tcp", l.Addr().String())
 	require.NoError(t, err)
 	defer nc.Close()
-	c := &conn{Conn: nc, responding: true}
+	c := &Conn{Conn: nc, responding: true}
 	long := bytes.Repeat([]byte("v"), corkBytes)
 
 	runtime.LockOSThread()
@@ -55,12 +55,12 @@ func TestCorkWritesInOneCall(t *testing.T) {
 	least := math.MaxInt // the runtime may write from this thread too, to wake another one
 	for range times {
 		before := writeCalls(t)
-		c.cork()
+		c.Cork()
 		for _, p := range [][]byte{[]byte("head"), []byte("er"), long, []byte("end")} {
 			_, err := c.Write(p)
 			require.NoError(t, err)
 		}
-		require.NoError(t, c.uncork())
+		require.NoError(t, c.Uncork())
 		least = min(least, writeCalls(t)-before)
 	}
 	require.Equal(t, 1, least)

@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"context"
@@ -33,22 +33,14 @@ func TestOnlyAShortageOfCPULowersThePace(t *testing.T) {
 }
 
 func TestOnlyAbandonedShortRequestsAreASignOfOverload(t *testing.T) {
-	s, err := New(newSoloNode(), Config{})
-	require.NoError(t, err)
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
-	for target, short := range map[string]bool{
-		"/v1/kv/k": true, "/v1/kv?prefix=a": true, "/v1/txn": true, "/v1/batch": true, "/v1/indexes/i/query": true, "/v1/queues/q/jobs": true,
-		"/readyz": false, "/metrics": false, "/v1/watch?key=k": false, "/v1/kv/k?wait_revision=2": false, "/v1/queues/q/receive": false, "/v1/locks/l": false,
-	} {
-		require.Equal(t, short, beginsShortRequest([]byte("GET "+target+" HTTP/1.1\r\n"), s.router.isShort), target)
+	for target, short := range map[string]bool{"/v1/kv/k": true, "/readyz": false} {
+		require.Equal(t, short, beginsShortRequest([]byte("GET "+target+" HTTP/1.1\r\n"), isKey), target)
 		for _, ctx := range []context.Context{t.Context(), gone} {
-			c := &call{srv: s, r: httptest.NewRequestWithContext(ctx, http.MethodGet, target, nil), conn: &conn{}, took: time.Minute}
-			c.resource, _ = s.router.find(c.r)
-			c.query, _ = parseQuery(c.r.URL.RawQuery, []string{"prefix", "key", "wait_revision"})
-			var o overload
-			o.count(c)
-			require.Equal(t, short && ctx == gone, o.abandoned.Load() == 1, target)
+			c := &Conn{srv: newServer(Config{})}
+			c.EndRequest(httptest.NewRequestWithContext(ctx, http.MethodGet, target, nil), time.Now(), time.Minute, short)
+			require.Equal(t, short && ctx == gone, c.srv.overload.abandoned.Load() == 1, target)
 		}
 	}
 }
@@ -121,8 +113,7 @@ func TestTheLobbyLimitsOnlyAStarvedMemberAndLetsGo(t *testing.T) {
 	for name, stall := range map[string]time.Duration{"healthy": 0, "starved": paceInterval} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, err := New(newSoloNode(), Config{})
-				require.NoError(t, err)
+				s := newServer(Config{})
 				fake := &fakeSockets{queued: 100, left: 10, stall: stall, first: map[int]string{50: "GET /readyz HTTP/1.1\r\n"}}
 				var done sync.WaitGroup
 				done.Go((&lobby{l: newListener(nil, s), sockets: fake, bySource: map[netip.Addr]int{}}).run)
@@ -161,8 +152,7 @@ func (s *arrivingSockets) accept() (int, netip.Addr, bool) {
 func TestTheLobbyDelaysNewConnectionsOnlyIfTheyAreTheLoad(t *testing.T) {
 	for perRound, delayed := range map[int]bool{10: false, 100: true} {
 		synctest.Test(t, func(t *testing.T) {
-			s, err := New(newSoloNode(), Config{})
-			require.NoError(t, err)
+			s := newServer(Config{})
 			fake := &arrivingSockets{fakeSockets: fakeSockets{stall: paceInterval}}
 			b := &lobby{l: newListener(nil, s), sockets: fake, bySource: map[netip.Addr]int{}}
 			end, mostWaiting := time.Now().Add(3*time.Second), 0
@@ -197,8 +187,7 @@ func TestTheLobbyLetsGoWhileAClientKeepsCanceling(t *testing.T) {
 	}{"healthy": {0, 1000}, "busy": {paceInterval, 2}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s, err := New(newSoloNode(), Config{})
-				require.NoError(t, err)
+				s := newServer(Config{})
 				var done sync.WaitGroup
 				defer done.Wait()
 				done.Go((&lobby{l: newListener(nil, s), sockets: &fakeSockets{stall: c.stall}}).run)
@@ -214,8 +203,7 @@ func TestTheLobbyLetsGoWhileAClientKeepsCanceling(t *testing.T) {
 
 func TestCanceledRequestsDelayNoConnectionOfAHealthyMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := New(newSoloNode(), Config{})
-		require.NoError(t, err)
+		s := newServer(Config{})
 		port := bufconn.Listen(1024)
 		l := newListener(port, s)
 		l.sockets = &fakeSockets{}

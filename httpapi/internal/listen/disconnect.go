@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"os"
@@ -20,7 +20,7 @@ const disconnectReadBytes = 256
 // serve reads from the same connection. So disconnectWatch may read only while a handler runs and the
 // request's body has been read completely: between begin and end.
 type disconnectWatch struct {
-	s     *fastConn
+	s     *FastConn
 	timer *time.Timer
 	// running is set while a handler runs.
 	running bool

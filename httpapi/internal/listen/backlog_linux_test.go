@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"fmt"
@@ -25,9 +25,8 @@ func TestAbandonedConnectionsInTheAcceptQueueAreNotServed(t *testing.T) {
 		}
 		conns = append(conns, c)
 	}
-	time.Sleep(2 * staleAfter) // the kernel measures it
-	srv, err := New(newSoloNode(), Config{})
-	require.NoError(t, err)
+	time.Sleep(2 * StaleAfter) // the kernel measures it
+	srv := newServer(Config{})
 	defer srv.Close()
 	go srv.Serve(ln)
 	for i, c := range conns {

@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"context"
@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"trivet/internal/tlsconn"
-	"trivet/trivetpb"
 )
 
 // A fast path for common requests over TCP: reads and writes of keys, batches and txns, whose heads
@@ -23,18 +22,31 @@ import (
 // of header fields, a new Request. Here a connection reuses what it can, and checks for a
 // disconnect only if a response takes long.
 //
-// Handlers and clients see no difference. Handlers run through the same call, with a Request and a
-// ResponseWriter. TestFastPathAsNetHTTP compares the responses, and FuzzFastPathHead how heads are
-// parsed.
+// Clients see no difference. httpapi's TestFastPathAsNetHTTP compares the responses, and
+// FuzzFastPathHead how heads are parsed.
+
+// FastHandler serves the requests of one FastConn, one at a time.
+type FastHandler interface {
+	// Route reports whether the handler serves a request target. If so, Serve is called next.
+	// Otherwise the connection moves to net/http.
+	Route(target string) bool
+	// Serve writes the response to the FastConn, and returns the time at which it finished. Unless the
+	// response is complete, the connection is closed. Serve must not panic, or retain or modify r.
+	//
+	// r.URL has no RawPath. Unless newHeaders is set, r has the Host and Header of the previous request.
+	Serve(r *http.Request, newHeaders bool) (ended time.Time, complete bool)
+}
 
 // fastBufferBytes is how much is read at a time. A whole head fits.
 const fastBufferBytes = maxFastHead
 
-// fastConn is a connection on the fast path. It is also the ResponseWriter of the current
-// one. All fields except state and disconnect belong to the goroutine of serve.
-type fastConn struct {
-	*conn
-	l *listener
+// FastConn is a connection on the fast path. It is also the ResponseWriter of the current
+// request. All fields except state and disconnect belong to the goroutine of serve.
+type FastConn struct {
+	conn    *Conn
+	srv     *Server
+	handler FastHandler
+	l       *listener
 	// nc is the connection: over TCP, or over TLS and TCP.
 	nc halfCloser
 	// in holds the bytes that were read: at most fastBufferBytes, and what disconnectWatch reads after
@@ -48,11 +60,8 @@ type fastConn struct {
 
 	head fastHead
 	r    *http.Request
-	call call
 	body fastBody
 	out  fastResponse
-	// hostProblem is the result of checkHost for the last header fields that were parsed.
-	hostProblem *trivetpb.Problem
 	// ctx is the context of the requests. It ends with the connection, or when the client
 	// disconnects.
 	ctx        context.Context
@@ -60,7 +69,7 @@ type fastConn struct {
 	disconnect disconnectWatch
 }
 
-// The states of a fastConn. fastNew differs from fastIdle because the first request is
+// The states of a FastConn. fastNew differs from fastIdle because the first request is
 // probably on its way, and must still be served if the server stops.
 const (
 	fastNew int32 = iota
@@ -69,14 +78,18 @@ const (
 	fastClosed
 )
 
-func newFastConn(l *listener, c *conn, nc halfCloser) *fastConn {
-	s := &fastConn{conn: c, l: l, nc: nc, in: make([]byte, 0, fastBufferBytes+disconnectReadBytes)}
+func newFastConn(l *listener, c *Conn, nc halfCloser) *FastConn {
+	s := &FastConn{conn: c, srv: l.srv, l: l, nc: nc, in: make([]byte, 0, fastBufferBytes+disconnectReadBytes)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.r = (&http.Request{Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, RemoteAddr: nc.RemoteAddr().String()}).WithContext(s.ctx)
 	s.body.s = s
 	s.disconnect.s = s
+	s.handler = l.srv.cfg.NewFastHandler(s)
 	return s
 }
+
+// Conn returns the connection.
+func (s *FastConn) Conn() *Conn { return s.conn }
 
 // halfCloser is a connection whose sending half can be closed alone.
 type halfCloser interface {
@@ -85,7 +98,7 @@ type halfCloser interface {
 }
 
 // serve serves the connection until it is closed or moves to net/http.
-func (s *fastConn) serve() {
+func (s *FastConn) serve() {
 	defer s.cancel()
 	for {
 		for s.at < len(s.in) && (s.in[s.at] == '\r' || s.in[s.at] == '\n') {
@@ -101,35 +114,31 @@ func (s *fastConn) serve() {
 		if !s.srv.cfg.DisableFastPath { // the first read still happens here, to diagnose TLS mismatches
 			n = s.head.parse(s.in[s.at:])
 		}
-		rs := (*resource)(nil)
-		if n > 0 {
-			rs = s.srv.router.findFast(s.head.target)
-		}
 		if tlsconn.Begins(s.in[s.at:]) {
 			s.refuseTLS()
 			break
 		}
-		if rs == nil {
+		if n == 0 || !s.handler.Route(s.head.target) {
 			s.handOver()
 			return
 		}
 		s.at += n
-		if !s.respond(rs) {
+		if !s.respond() {
 			break
 		}
 	}
-	if s.missingTLS {
+	if s.conn.missingTLS {
 		s.handOver()
 		return
 	}
 	// The connection must be closed before it is removed from the list, because Shutdown returns
 	// when the list is empty.
-	s.Close()
+	s.conn.Close()
 	s.srv.fast.end(s)
 }
 
 // await waits for the next request. It returns false if there will be none.
-func (s *fastConn) await() bool {
+func (s *FastConn) await() bool {
 	s.in, s.at = s.in[:0], 0
 	first := s.state.Load() == fastNew
 	if first && s.abandonedEarly() {
@@ -144,7 +153,7 @@ func (s *fastConn) await() bool {
 	}
 	n, err := s.nc.Read(s.in[:fastBufferBytes])
 	if s.state.Swap(fastBusy) == fastClosed || err != nil {
-		if first && time.Since(s.accepted) >= staleAfter && !os.IsTimeout(err) {
+		if first && time.Since(s.conn.accepted) >= StaleAfter && !os.IsTimeout(err) {
 			s.srv.overload.abandoned.Add(1) // most likely during the handshake
 		}
 		s.refusePlain(err)
@@ -157,9 +166,9 @@ func (s *fastConn) await() bool {
 
 // abandonedEarly reports whether the client of a TLS connection left while this goroutine waited for a CPU.
 // The handshake would notice only after its expensive half.
-func (s *fastConn) abandonedEarly() bool {
+func (s *FastConn) abandonedEarly() bool {
 	secured, ok := s.nc.(*tlsconn.Conn)
-	if !ok || time.Since(s.accepted) < staleAfter {
+	if !ok || time.Since(s.conn.accepted) < StaleAfter {
 		return false
 	}
 	_, closed := queuedState(secured.Below())
@@ -170,21 +179,21 @@ func (s *fastConn) abandonedEarly() bool {
 }
 
 // handOver moves the connection to net/http.
-func (s *fastConn) handOver() {
-	s.leftover = s.in[s.at:]
+func (s *FastConn) handOver() {
+	s.conn.leftover = s.in[s.at:]
 	s.readUntil(time.Time{})
 	if !s.writeBy.IsZero() {
 		_ = s.nc.SetWriteDeadline(time.Time{})
 	}
 	s.srv.fast.end(s)
-	if s.missingTLS {
-		s.Conn = s.nc // only now: until end, closeAll may use it
+	if s.conn.missingTLS {
+		s.conn.Conn = s.nc // only now: until end, closeAll may use it
 	}
 	s.l.pass(accepted{conn: s.conn})
 }
 
 // respond serves the request in head. It returns whether the connection continues.
-func (s *fastConn) respond(rs *resource) (keepAlive bool) {
+func (s *FastConn) respond() (keepAlive bool) {
 	h := &s.head
 	s.r.Method, s.r.RequestURI, s.r.URL, s.r.Header, s.r.Host = h.method, h.target, &h.url, h.header, h.host
 	s.r.ContentLength, s.r.Body = int64(h.length), http.NoBody
@@ -193,12 +202,8 @@ func (s *fastConn) respond(rs *resource) (keepAlive bool) {
 	}
 	s.out.begin()
 	defer s.out.end()
-	if h.parsed {
-		s.hostProblem = s.srv.checkHost(s.r)
-	}
-	s.call = call{srv: s.srv, w: s, r: s.r, conn: s.conn, resource: rs, hostProblem: s.hostProblem}
 	s.disconnect.begin()
-	complete := s.call.serveWhole()
+	now, complete := s.handler.Serve(s.r, h.parsed)
 	s.disconnect.end()
 	if !complete {
 		return false // the connection is cut, so that an incomplete response does not look complete
@@ -210,7 +215,6 @@ func (s *fastConn) respond(rs *resource) (keepAlive bool) {
 		s.linger()
 		return false
 	}
-	now := s.call.start.Add(s.call.took)
 	if s.readBy.Sub(now) < s.srv.cfg.IdleTimeout {
 		// A quarter more than necessary, so that the deadline is not set for each request.
 		s.readUntil(now.Add(s.srv.cfg.IdleTimeout * 5 / 4))
@@ -219,17 +223,17 @@ func (s *fastConn) respond(rs *resource) (keepAlive bool) {
 }
 
 // linger gives the client time to read the last response before the connection is closed.
-func (s *fastConn) linger() { s.srv.linger(s.nc, s.in[:cap(s.in)], lingerBytes) }
+func (s *FastConn) linger() { s.srv.linger(s.nc, s.in[:cap(s.in)], lingerBytes) }
 
 // readUntil sets the read deadline.
-func (s *fastConn) readUntil(t time.Time) {
+func (s *FastConn) readUntil(t time.Time) {
 	s.readBy = t
 	_ = s.nc.SetReadDeadline(t)
 }
 
 // SetReadDeadline sets the deadline for the request's body. It does nothing if the body has been
 // read already.
-func (s *fastConn) SetReadDeadline(t time.Time) error {
+func (s *FastConn) SetReadDeadline(t time.Time) error {
 	if !s.body.buffered() || (t.IsZero() && s.body.slow) {
 		s.body.slow = true
 		s.readUntil(t)
@@ -238,14 +242,14 @@ func (s *fastConn) SetReadDeadline(t time.Time) error {
 }
 
 // SetWriteDeadline sets the deadline for the next part of the response.
-func (s *fastConn) SetWriteDeadline(t time.Time) error {
+func (s *FastConn) SetWriteDeadline(t time.Time) error {
 	s.writeBy, s.out.deadlineSet = t, true
 	return s.nc.SetWriteDeadline(t)
 }
 
 // fastBody is the body of the current request.
 type fastBody struct {
-	s *fastConn
+	s *FastConn
 	// left is the number of bytes that are not read yet.
 	left int
 	// slow is set if a part of the body had not arrived when the handler began.

@@ -1,4 +1,4 @@
-package httpapi
+package listen
 
 import (
 	"io"
@@ -16,23 +16,23 @@ const (
 	lingerPause = 500 * time.Millisecond
 	// lingerTime is how long it lingers in all.
 	lingerTime = 10 * time.Second
-	// lingerBodyBytes is how much of a refused body is discarded, and lingerBytes how much of anything else: a request with the
+	// LingerBodyBytes is how much of a refused body is discarded, and lingerBytes how much of anything else: a request with the
 	// longest value.
-	lingerBodyBytes, lingerBytes = 64 << 20, store.HardMaxValueBytes + 64<<10
+	LingerBodyBytes, lingerBytes = 64 << 20, store.HardMaxValueBytes + 64<<10
 )
 
 // linger closes the sending half of nc and discards what still arrives.
 func (s *Server) linger(nc halfCloser, scratch []byte, limit int) {
 	if nc.CloseWrite() == nil {
-		s.discard(nc, nc.SetReadDeadline, scratch, limit)
+		s.Discard(nc, nc.SetReadDeadline, scratch, limit)
 	}
 }
 
-// discard reads from r until it ends or pauses, limit bytes have arrived, or lingerTime has passed.
+// Discard reads from r until it ends or pauses, limit bytes have arrived, or lingerTime has passed.
 // During a shutdown, no read starts after the first lingerPause.
-func (s *Server) discard(r io.Reader, setDeadline func(time.Time) error, scratch []byte, limit int) {
+func (s *Server) Discard(r io.Reader, setDeadline func(time.Time) error, scratch []byte, limit int) {
 	for began := time.Now(); limit > 0; {
-		if spent := time.Since(began); spent >= lingerTime || spent >= lingerPause && s.life.Err() != nil {
+		if spent := time.Since(began); spent >= lingerTime || spent >= lingerPause && s.stopping() {
 			return
 		}
 		_ = setDeadline(time.Now().Add(lingerPause))

@@ -1,0 +1,206 @@
+package listen
+
+import (
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"trivet/internal/tlsconn"
+)
+
+// Conn is one connection of a listener. net/http responds to requests that it cannot parse by itself,
+// as plain text; Conn replaces those responses with Config.ErrorResponse.
+type Conn struct {
+	net.Conn
+	srv      *Server
+	accepted time.Time
+	// unread is the earliest time, relative to accepted, since which a request can have waited unread;
+	// 0 if it is unknown. It spares a busy connection the system call of WaitedUnread.
+	unread atomic.Int64
+	// overLimit is set if the connection was accepted beyond Config.MaxConns.
+	overLimit bool
+	share     connShare
+	// missingTLS is set for cleartext HTTP/2 on a TLS port. Every request on it is rejected.
+	missingTLS bool
+	// leftover holds bytes that were read before net/http got the connection, and that it has yet
+	// to read. It belongs to the goroutine that reads.
+	leftover []byte
+	// framing parses what net/http reads.
+	framing framing
+	// responding is set from the start of a handler until its response is written, so that Write can
+	// tell the handler's bytes from net/http's own responses. Only the goroutine that serves the
+	// connection uses it. Over HTTP/2 it is never set.
+	responding bool
+	// http2 is set from the first HTTP/2 request on. Everything that is written then is a frame,
+	// and a single write can begin in the middle of a value, so it may look like one of net/http's
+	// own responses and must not be replaced.
+	http2 atomic.Bool
+	// corked collects what is written between Cork and Uncork; it is nil otherwise. longWrite is a
+	// long write that is not copied: it belongs after the first longWriteAt bytes of corked. All
+	// three belong to the goroutine that serves the connection.
+	corked      *buffer
+	longWrite   []byte
+	longWriteAt int
+	// Credentials is the handler's cache of the last valid token. This package does not use it.
+	Credentials atomic.Value
+
+	closeOnce sync.Once
+}
+
+// Age returns the time since the connection was accepted.
+func (c *Conn) Age() time.Duration { return time.Since(c.accepted) }
+
+// MissingTLS reports cleartext HTTP/2 on a TLS port. The handler must reject every request.
+func (c *Conn) MissingTLS() bool { return c.missingTLS }
+
+// Chunked reports whether the last request had a Transfer-Encoding, which net/http hides over HTTP/1.0.
+func (c *Conn) Chunked() bool { return c.framing.chunked.Load() }
+
+// Ambiguous reports whether a proxy may disagree about where a request ended. The handler must then
+// respond with Connection: close.
+func (c *Conn) Ambiguous() bool { return c.framing.ambiguous.Load() }
+
+// Read returns the leftover bytes first, then what arrives, without the blank lines that net/http
+// would refuse although it must ignore them.
+func (c *Conn) Read(p []byte) (int, error) {
+	for {
+		n, err := c.readNext(p)
+		if n = len(c.framing.follow(p[:n])); n > 0 || err != nil || len(p) == 0 {
+			return n, err
+		}
+	}
+}
+
+func (c *Conn) readNext(p []byte) (int, error) {
+	if len(c.leftover) == 0 {
+		return c.Conn.Read(p)
+	}
+	n := copy(p, c.leftover)
+	if c.leftover = c.leftover[n:]; len(c.leftover) == 0 {
+		c.leftover = nil
+	}
+	return n, nil
+}
+
+// Close closes the connection and frees its slot. In the middle of a body it lingers first. Only the
+// goroutine that serves the connection comes here then, unless the server stops.
+func (c *Conn) Close() error {
+	if nc, ok := c.Conn.(halfCloser); ok && c.framing.inBody.Swap(false) && !c.srv.stopping() {
+		c.srv.linger(nc, make([]byte, 32<<10), LingerBodyBytes)
+	}
+	c.closeOnce.Do(func() {
+		c.srv.releaseConn(&c.share)
+		c.srv.conns.Add(-1)
+		<-c.srv.connSlots
+	})
+	return c.Conn.Close()
+}
+
+// Evict closes the connection of a slow reader without blocking. It implements store.Reader.
+func (c *Conn) Evict() {
+	go func() { // closing a TLS connection may block
+		c.srv.cfg.Logger.Warn("closing the connection of a slow reader, which keeps too many overwritten values in memory", "remote", c.RemoteAddr().String())
+		_ = c.Conn.Close()
+	}()
+}
+
+// CloseWrite closes the sending half. net/http uses it so that a client that is still sending can
+// read the response before the connection is reset.
+func (c *Conn) CloseWrite() error {
+	if cw, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return cw.CloseWrite()
+	}
+	return c.Close()
+}
+
+// Write writes p if it comes from a handler. Otherwise p is net/http's own response to a request that
+// it could not parse, in one write and as plain text, and Write sends Config.ErrorResponse instead.
+func (c *Conn) Write(p []byte) (int, error) {
+	if c.corked != nil {
+		return c.writeCorked(p)
+	}
+	if c.responding || c.http2.Load() {
+		return c.Conn.Write(p)
+	}
+	status, text, ok := parseErrorResponse(p)
+	if !ok {
+		return c.Conn.Write(p)
+	}
+	if _, err := c.Conn.Write(c.srv.unparsedResponse(status, text)); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// Direct returns the connection for writes that do not block, nil if there is another layer between
+// it and the network, such as TLS.
+func (c *Conn) Direct() syscall.RawConn {
+	sc, ok := c.Conn.(syscall.Conn)
+	if !ok {
+		return nil
+	}
+	raw, err := sc.SyscallConn()
+	if err != nil {
+		return nil
+	}
+	return raw
+}
+
+type connKey struct{}
+
+// BeginResponse returns the connection of a request from net/http, nil if it did not come over one.
+// Config.Handler must call it before it writes.
+func BeginResponse(r *http.Request) *Conn {
+	c, _ := r.Context().Value(connKey{}).(*Conn)
+	switch {
+	case c == nil:
+	case r.ProtoMajor > 1:
+		c.http2.Store(true)
+	default:
+		c.responding = true
+	}
+	return c
+}
+
+// EndRequest records that a request has ended. For short, see Config.IsShort.
+func (c *Conn) EndRequest(r *http.Request, start time.Time, took time.Duration, short bool) {
+	// A pipelined request has waited for its predecessor by the client's choice, which WaitedUnread does
+	// not count. HTTP/2 requests do not take turns.
+	if r.ProtoMajor == 1 {
+		c.unread.Store(int64(start.Sub(c.accepted) + took))
+	}
+	if short {
+		c.srv.overload.count(r, took)
+	}
+}
+
+// WaitedUnread reports whether the kernel held the current request for longer than its timeout, and if
+// so, for at least how long. Only Linux can tell.
+func (c *Conn) WaitedUnread(timeout time.Duration) (waited time.Duration, late bool) {
+	// A very short timeout must not turn the kernel's coarse clock or a busy CPU into rejections.
+	limit := max(timeout, StaleAfter)
+	now := c.Age()
+	if since := time.Duration(c.unread.Load()); since != 0 && now-since <= limit {
+		return 0, false
+	}
+	socket := c.Conn
+	if secured, ok := socket.(*tlsconn.Conn); ok {
+		socket = secured.Below()
+	}
+	if waited, _ = queuedState(socket); waited > limit {
+		return waited, true
+	}
+	c.unread.Store(int64(now - waited))
+	return 0, false
+}
+
+// connState is called by net/http. A connection that becomes idle has sent its response.
+func connState(nc net.Conn, state http.ConnState) {
+	// responding is never set over HTTP/2, and writing it there would be a data race.
+	if c, ok := nc.(*Conn); ok && state == http.StateIdle && c.responding {
+		c.responding = false
+	}
+}
