@@ -75,3 +75,9 @@ class ValuesTest(unittest.TestCase):
         self.assertEqual(caught.filename, __file__)
         self.assertWarnsRegex(UserWarning, "client_key", Client, client_key="key")
         self.assertRaisesRegex(TrivetError, "bad_request", self.client.request, "GET", "/v1/status", headers={"a": "b\r\nc: d"})
+
+    def test_a_revision_that_is_text_cannot_add_a_header(self) -> None:
+        key = str(uuid.uuid4())
+        revision = self.client.put(key, 1).revision
+        self.assertRaisesRegex(TrivetError, "bad_request", self.client.put, key, 2, if_revision=f'{revision}"\r\nother: "')
+        self.assertEqual(self.client.put(key, 3, if_revision=str(revision)).version, 2)

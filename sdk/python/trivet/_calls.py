@@ -42,6 +42,7 @@ MAX_OPERATIONS = 512
 Guard = Lock | AsyncLock | None
 Scalar = str | int | float | bool | Decimal | UUID | date
 _TOKEN = re.compile(r"[-!#$%&'*+.^_`|~0-9A-Za-z]+")
+_NOT_IN_HEADER = re.compile(r"[^\t -~]")
 
 
 def _key_path(key: str) -> str:
@@ -51,6 +52,8 @@ def _key_path(key: str) -> str:
 def _conditions(guard: Guard, if_revision: int | None = None) -> dict[str, str]:
     headers = {"trivet-guard": f"{escape(guard.name)}={guard.token}"} if guard else {}
     if if_revision is not None:
+        if _NOT_IN_HEADER.search(str(if_revision)):  # services pass on their callers' revisions unchecked
+            raise TrivetError({"code": "bad_request", "detail": "if_revision must be an integer"})
         headers |= {"if-match": f'"{if_revision}"'} if if_revision else {"if-none-match": "*"}
     return headers
 
@@ -287,7 +290,7 @@ class Calls(BaseClient):
         if not path.startswith("/"):
             raise ValueError("the path must start with a slash, as in /v1/status")
         method, given = method.upper(), {**_conditions(guard), **(headers or {})}
-        if not all(map(_TOKEN.fullmatch, (method, *given))) or any(not isinstance(v, str) or re.search(r"[^\t -~]", v) for v in given.values()):
+        if not all(map(_TOKEN.fullmatch, (method, *given))) or any(not isinstance(v, str) or _NOT_IN_HEADER.search(v) for v in given.values()):
             raise TrivetError({"code": "bad_request", "detail": "the method or a header is not valid in HTTP"})
         headers, write = {name.lower(): value for name, value in given.items()}, method not in ("GET", "HEAD")
         if guard and not write:
