@@ -49,6 +49,15 @@ class AsyncTest(unittest.IsolatedAsyncioTestCase):
         await self.client.update(self.name, lambda n: asyncio.sleep(0, n + 1))
         self.assertEqual([item.value async for item in self.client.list(self.name)], [401])
 
+    async def test_the_calls_of_a_stopped_loop_do_not_block_another_loop(self) -> None:
+        loop = asyncio.new_event_loop()
+        self.addCleanup(loop.close)
+        calls = [loop.create_task(self.client.get(self.name)) for _ in range(300)]
+        loop.call_soon(loop.stop)
+        await asyncio.to_thread(loop.run_forever)
+        self.assertIsNone(await self.client.get(self.name, timeout=20))
+        await asyncio.to_thread(loop.run_until_complete, asyncio.wait(calls))
+
     async def test_calls_that_expire_in_the_queue_are_not_applied(self) -> None:
         with mock.patch("trivet._gate.SLOTS", 0):
             errors = await asyncio.gather(*(self.client.add(self.name, timeout=n % 3 / 100) for n in range(99)), return_exceptions=True)

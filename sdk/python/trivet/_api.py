@@ -12,7 +12,7 @@ from . import _session
 from ._attempt import Call
 from ._config import Config
 from ._errors import CLOSED, TrivetError
-from ._gate import Gate, Ticket
+from ._gate import Gates, Ticket
 from ._http import Response
 from ._json import decoder, encode
 from ._runtime import TICK, Runtime
@@ -38,7 +38,7 @@ class Process:
 
     def __init__(self, config: Config, runtime: Runtime[Any]) -> None:
         self.transport = Transport(config, runtime)
-        self.reads, self.writes = Gate(runtime), Gate(runtime)
+        self.reads, self.writes = Gates(runtime), Gates(runtime)
         self.sessions = Sessions()
         self.pending: set[object] = set()  # what `close` waits for
 
@@ -92,7 +92,7 @@ class Api:
         write, urgent, lasting = write or once, urgent or cleanup, cleanup or (once and not wait)
         content = b"" if body is NO_BODY else bytes(body) if isinstance(body, BINARY) else encode(body)  # the caller may change it later
         process, ticket = self.process, Ticket(monotonic(), self.timeout(timeout))
-        gate, deadline = process.writes if write else process.reads, ticket.began + ticket.timeout
+        gate, deadline = (process.writes if write else process.reads).current(), ticket.began + ticket.timeout
         try:
             if lasting:
                 process.pending.add(ticket)

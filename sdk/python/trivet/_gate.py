@@ -1,5 +1,6 @@
 """The queue in which calls wait before they cost a connection."""
 
+import asyncio
 import collections
 import threading
 from dataclasses import dataclass
@@ -71,3 +72,20 @@ class Gate:
                 self._inside[ticket], ticket.admitted = now, True
                 assert ticket.bell
                 ticket.bell.ring()
+
+
+class Gates:
+    """One gate for each event loop, or one for all threads. The calls of a loop that has stopped never free their slots."""
+
+    def __init__(self, runtime: Runtime[Any]) -> None:
+        self._runtime = runtime
+        self._by_loop: dict[asyncio.AbstractEventLoop | None, Gate] = {}
+
+    def current(self) -> Gate:
+        loop = self._runtime.loop()
+        if not (gate := self._by_loop.get(loop)):
+            for other in self._by_loop.copy():
+                if other and not other.is_running():
+                    self._by_loop.pop(other, None)
+            gate = self._by_loop.setdefault(loop, Gate(self._runtime))
+        return gate

@@ -34,7 +34,7 @@ class Flag(Protocol):
 
 
 class Bell(Protocol):
-    """Wakes the thread or task that created it, once, when any thread rings it or at its timeout. It must be closed."""
+    """Wakes the thread or task that created it, once, when it is rung or at its timeout. Only its own loop may wake a task. It must be closed."""
 
     def ring(self) -> None: ...
     def wait(self) -> Awaitable[None]: ...
@@ -42,6 +42,7 @@ class Bell(Protocol):
 
 
 class Runtime(Protocol[E]):
+    def loop(self) -> asyncio.AbstractEventLoop | None: ...
     def event(self) -> E: ...
     def bell(self, timeout: float) -> Bell: ...
     async def sleep(self, seconds: float) -> None: ...
@@ -102,6 +103,9 @@ class _ThreadBell:
 
 
 class _Threads:
+    def loop(self) -> None:
+        return None
+
     def event(self) -> threading.Event:
         return threading.Event()
 
@@ -152,7 +156,7 @@ class _Alarm:
     """One timer for the bells that expire together, which makes a burst cheap. It belongs to its loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, when: float) -> None:
-        self.loop, self.when, self.thread = loop, when, threading.get_ident()
+        self.loop, self.when = loop, when
         self.futures: set[asyncio.Future[None]] = set()
         self.timer = loop.call_at(when, self._expire)
 
@@ -169,10 +173,8 @@ class _TaskBell:
         alarm.futures.add(self._rung)
 
     def ring(self) -> None:
-        if threading.get_ident() == self._alarm.thread:
-            return _wake(self._rung)
-        with contextlib.suppress(RuntimeError):  # its loop is closed
-            self._alarm.loop.call_soon_threadsafe(_wake, self._rung)
+        with contextlib.suppress(RuntimeError):  # the garbage collector is ending the calls of a closed loop
+            _wake(self._rung)
 
     def wait(self) -> Awaitable[None]:
         return self._rung
@@ -189,6 +191,9 @@ class _Tasks:
     def __init__(self) -> None:
         self._running: set[asyncio.Task[object]] = set()  # a loop holds only weak references
         self._alarm: _Alarm | None = None  # the latest
+
+    def loop(self) -> asyncio.AbstractEventLoop:
+        return asyncio.get_running_loop()
 
     def event(self) -> asyncio.Event:
         return asyncio.Event()
