@@ -37,6 +37,12 @@ func (s *recoverySource) addFlags(cmd *cobra.Command) {
 	// These fail only if there is no such flag.
 	_ = cmd.MarkFlagRequired("data")
 	_ = cmd.MarkFlagDirname("data")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if flags.Changed("stop-before") && s.stopBefore == 0 { // it would mean the whole log
+			return cli.Failf(cli.ExitUsage, "--stop-before: log entries start at 1: pass the index of an entry, or omit the flag to keep the whole log")
+		}
+		return nil
+	}
 }
 
 func (s *recoverySource) options() raftnode.RecoverOptions {
