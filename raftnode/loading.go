@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
 	"runtime"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/atomicfile"
 	"trivet/internal/sizing"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -60,17 +60,16 @@ func (n *Node) logRestore(entry *trivetpb.Entry, results []*trivetpb.Result, sta
 	}
 }
 
-// openSpool returns a file without a name, so that a crash leaves nothing behind.
+const spoolPattern = "restore-*.tmp"
+
+// openSpool returns a file for the upload of a restore.
 func (n *Node) openSpool() (store.SpoolFile, error) {
-	f, err := os.CreateTemp(n.cfg.DataDir, "restore-*.tmp")
-	if err == nil {
-		if err = os.Remove(f.Name()); err == nil {
-			return n.disk.Spool(f), nil
-		}
-		err = errors.Join(err, f.Close(), os.Remove(f.Name())) // Windows removes no open file
+	f, err := atomicfile.CreateUnlinked(n.cfg.DataDir, spoolPattern)
+	if err != nil {
+		n.log.Warn("cannot create a temporary file, so the backup is staged in memory", "error", err)
+		return nil, err
 	}
-	n.log.Warn("cannot create a temporary file, so the backup is staged in memory", "error", err)
-	return nil, err
+	return n.disk.Spool(f), nil
 }
 
 // awaitLoaded refuses a read while the member has no state. A stale read waits for nothing.

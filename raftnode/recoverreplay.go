@@ -3,11 +3,11 @@ package raftnode
 import (
 	"errors"
 	"fmt"
-	"os"
 	"runtime"
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/atomicfile"
 	"trivet/internal/sizing"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -19,16 +19,7 @@ func newOfflineStore(dir string, memoryBytes uint64) *store.Store {
 	s.SetLoadOptions(store.LoadOptions{
 		LargeBytes: sizing.LargeState(memoryBytes),
 		Dropped:    func(func() int) { runtime.GC() },
-		OpenSpool: func() (store.SpoolFile, error) {
-			f, err := os.CreateTemp(dir, "restore-*.tmp")
-			if err != nil {
-				return nil, err
-			}
-			if err := os.Remove(f.Name()); err != nil { // Windows removes no open file
-				return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
-			}
-			return f, nil
-		},
+		OpenSpool:  func() (store.SpoolFile, error) { return atomicfile.CreateUnlinked(dir, spoolPattern) },
 	})
 	return s
 }

@@ -1,6 +1,7 @@
 package atomicfile
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -15,6 +16,19 @@ const staleAfter = 24 * time.Hour
 
 // tempName also matches .RANDOM.part, which earlier releases created.
 var tempName = regexp.MustCompile(`^\.(.+\.)?\d{1,10}\.part$`)
+
+// CreateUnlinked is like [os.CreateTemp], but removes the file's name, so that a crash leaves nothing behind.
+// It fails on Windows, which cannot remove an open file.
+func CreateUnlinked(dir, pattern string) (*os.File, error) {
+	f, err := os.CreateTemp(dir, pattern)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
+	}
+	return f, nil
+}
 
 // IsTemp reports whether name, a file name without a directory, is that of a temporary file.
 func IsTemp(name string) bool { return tempName.MatchString(name) }

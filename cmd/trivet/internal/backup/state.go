@@ -2,10 +2,9 @@ package backup
 
 import (
 	"cmp"
-	"errors"
-	"os"
 	"runtime"
 
+	"trivet/internal/atomicfile"
 	"trivet/internal/memlimit"
 	"trivet/internal/sizing"
 	"trivet/store"
@@ -22,14 +21,7 @@ func (a *Archive) loadOptions() store.LoadOptions {
 
 // openSpool returns a file without a name. If a replay ends during an upload, the garbage collector closes it.
 func (a *Archive) openSpool() (store.SpoolFile, error) {
-	f, err := os.CreateTemp(a.Spool, "trivet-replay-*.part")
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(f.Name()); err != nil { // Windows removes no open file
-		return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
-	}
-	return f, nil
+	return atomicfile.CreateUnlinked(a.Spool, "trivet-replay-*.part")
 }
 
 // newReplayer returns a replayer with an empty state.
