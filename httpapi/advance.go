@@ -13,11 +13,8 @@ var advanceFields = []string{"at_least"}
 
 // advance serves POST /v1/advance, which jumps the revision ahead and compacts all history.
 func (s *Server) advance(c *call) *trivetpb.Problem {
-	var atLeast uint64
-	if _, p := c.readForm(smallDocumentBytes, form{advanceFields, strictjson.Fields(), func(d *decoder, _ int) (err *strictjson.Error) {
-		atLeast, err = d.Uint(maxNumber)
-		return err
-	}}); p != nil {
+	atLeast, p := decodeAdvance(c.readJSON)
+	if p != nil {
 		return p
 	}
 	now := uint64(time.Now().UnixMicro())
@@ -32,4 +29,13 @@ func (s *Server) advance(c *call) *trivetpb.Problem {
 	b := appendNumber(nil, `{"revision":`, result.Revision)
 	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
 	return nil
+}
+
+// decodeAdvance decodes the lowest revision to jump to.
+func decodeAdvance(body jsonBody) (atLeast uint64, p *trivetpb.Problem) {
+	_, p = body.decode(smallDocumentBytes, form{advanceFields, strictjson.Fields(), func(d *decoder, _ int) (err *strictjson.Error) {
+		atLeast, err = d.Uint(maxNumber)
+		return err
+	}})
+	return atLeast, p
 }

@@ -66,6 +66,25 @@ func (c *call) readBody(limit int, what string) ([]byte, *trivetpb.Problem) {
 	return c.readBodyTo(func(n int) []byte { return make([]byte, n) }, limit, what)
 }
 
+// readJSON is the jsonBody of the request.
+func (c *call) readJSON(maxBytes int) ([]byte, *trivetpb.Problem) {
+	if _, p := documentType(c.r.Header, jsonType); p != nil {
+		return nil, p
+	}
+	if p := noPrecondition(c.r.Header); p != nil {
+		return nil, p
+	}
+	return c.readBody(maxBytes, "the document")
+}
+
+// noBody refuses a body and conditional headers, for calls that take neither.
+func (c *call) noBody() *trivetpb.Problem {
+	if c.hasBody() {
+		return badRequest("this call takes no body")
+	}
+	return noPrecondition(c.r.Header)
+}
+
 // bodyBuffers holds the memory of borrowed bodies.
 var bodyBuffers bufpool.Buffers
 

@@ -10,27 +10,20 @@ import (
 
 var compactFields = []string{"revision"}
 
-// compactForm describes the document of a compaction, which is stored in compact.
-func compactForm(compact *trivetpb.Compact) form {
-	return form{compactFields, strictjson.Fields(0), func(d *decoder, _ int) (err *strictjson.Error) {
+// decodeCompact decodes a compaction.
+func decodeCompact(body jsonBody) (*trivetpb.Compact, *trivetpb.Problem) {
+	compact := &trivetpb.Compact{}
+	_, p := body.decode(smallDocumentBytes, form{compactFields, strictjson.Fields(0), func(d *decoder, _ int) (err *strictjson.Error) {
 		compact.Revision, err = d.revision()
 		return err
-	}}
-}
-
-// revision decodes the number of a revision.
-func (d *decoder) revision() (uint64, *strictjson.Error) {
-	n, err := d.Uint(maxNumber)
-	if err == nil && n == 0 {
-		err = d.Fail("must be a positive revision")
-	}
-	return n, err
+	}})
+	return compact, p
 }
 
 // compact serves POST /v1/compact, which forgets the history before a revision.
 func (s *Server) compact(c *call) *trivetpb.Problem {
-	compact := &trivetpb.Compact{}
-	if _, p := c.readForm(smallDocumentBytes, compactForm(compact)); p != nil {
+	compact, p := decodeCompact(c.readJSON)
+	if p != nil {
 		return p
 	}
 	c.describe(slog.Uint64("revision", compact.Revision))

@@ -35,3 +35,22 @@ func (d *decoder) objectWith(fields []string, required strictjson.FieldSet, read
 	}
 	return err
 }
+
+// revision decodes the number of a revision.
+func (d *decoder) revision() (uint64, *strictjson.Error) {
+	n, err := d.Uint(maxNumber)
+	if err == nil && n == 0 {
+		err = d.Fail("must be a positive revision")
+	}
+	return n, err
+}
+
+// named decodes a string that must be one of the names.
+func named[T any](d *decoder, names map[string]T, list string) (T, *strictjson.Error) {
+	raw, err := d.Raw()
+	v, ok := names[string(raw)]
+	if err == nil && !ok {
+		err = d.Fail("must be %s", list)
+	}
+	return v, err
+}

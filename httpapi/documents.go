@@ -1,6 +1,9 @@
 package httpapi
 
 import (
+	"cmp"
+	"time"
+
 	"trivet/httpapi/internal/strictjson"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -36,10 +39,9 @@ type smallDocument struct {
 	continues     string
 }
 
-// readSmall reads the body of a call that takes the known fields and requires the needed ones. An
-// empty body counts as an empty document.
-func (c *call) readSmall(known, needed strictjson.FieldSet) (v smallDocument, p *trivetpb.Problem) {
-	_, p = c.readForm(smallDocumentBytes, v.form().only(known, needed))
+// decodeSmall decodes a body that takes the known fields and requires the needed ones.
+func decodeSmall(body jsonBody, known, needed strictjson.FieldSet) (v smallDocument, p *trivetpb.Problem) {
+	_, p = body.decode(smallDocumentBytes, v.form().only(known, needed))
 	return v, p
 }
 
@@ -68,10 +70,39 @@ func (v *smallDocument) form() form {
 	}}
 }
 
-// noBody refuses a body and conditional headers, for calls that take neither.
-func (c *call) noBody() *trivetpb.Problem {
-	if c.hasBody() {
-		return badRequest("this call takes no body")
+// decodeLeaseGrant decodes a new lease.
+func decodeLeaseGrant(body jsonBody) (*trivetpb.LeaseGrant, *trivetpb.Problem) {
+	v, p := decodeSmall(body, strictjson.Fields(smallTTL), strictjson.Fields(smallTTL))
+	return &trivetpb.LeaseGrant{TtlMs: v.ttlMS}, p
+}
+
+// decodeSessionOpen decodes a new session.
+func decodeSessionOpen(body jsonBody) (*trivetpb.SessionOpen, *trivetpb.Problem) {
+	v, p := decodeSmall(body, strictjson.Fields(smallTTL), 0)
+	if p == nil && v.ttlMS > store.MaxSessionTTLMS {
+		p = badRequest("ttl: must be from %s to %s", inWords(minTTL), inWords(store.MaxSessionTTLMS*time.Millisecond))
 	}
-	return noPrecondition(c.r.Header)
+	return &trivetpb.SessionOpen{TtlMs: cmp.Or(v.ttlMS, uint64(defaultSessionTTL/time.Millisecond))}, p
+}
+
+// decodeLockAcquire decodes a request for a lock.
+func decodeLockAcquire(name []byte, body jsonBody) (*trivetpb.LockAcquire, *trivetpb.Problem) {
+	v, p := decodeSmall(body, strictjson.Fields(smallTTL, smallWait, smallOwner, smallContinues), 0)
+	if p != nil {
+		return nil, p
+	}
+	acquire := &trivetpb.LockAcquire{Name: name, TtlMs: cmp.Or(v.ttlMS, uint64(defaultLockTTL/time.Millisecond)), WaitMs: v.waitMS, Owner: v.owner}
+	if v.continues != "" {
+		if v.waitMS == 0 {
+			return nil, badRequest("field continues requires wait")
+		}
+		acquire.Continues = []byte(v.continues)
+	}
+	return acquire, nil
+}
+
+// decodeLockKeepAlive decodes the renewal of a lock.
+func decodeLockKeepAlive(name []byte, body jsonBody) (*trivetpb.LockKeepAlive, *trivetpb.Problem) {
+	v, p := decodeSmall(body, strictjson.Fields(smallToken), strictjson.Fields(smallToken))
+	return &trivetpb.LockKeepAlive{Name: name, Token: v.token}, p
 }

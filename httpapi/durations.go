@@ -70,6 +70,19 @@ func (q *query) ttl(name string) (uint64, *trivetpb.Problem) {
 	return ms, nil
 }
 
+// wait returns the parameter wait of a drain, or 0.
+func (q *query) wait() (time.Duration, *trivetpb.Problem) {
+	text, ok := q.get("wait")
+	if !ok {
+		return 0, nil
+	}
+	ms, wrong := parseDuration(text, 0, maxLockWait)
+	if wrong != "" {
+		return 0, badRequest("parameter wait %s", wrong)
+	}
+	return time.Duration(ms) * time.Millisecond, nil
+}
+
 // duration decodes a string that is a duration, and returns milliseconds.
 func (d *decoder) duration(least, most time.Duration) (uint64, *strictjson.Error) {
 	text, err := d.Text()

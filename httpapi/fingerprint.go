@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
@@ -95,32 +94,4 @@ func canonicalize(op *trivetpb.Op) {
 			canonicalize(inner)
 		}
 	}
-}
-
-// proposeSole proposes the only command of a request.
-//
-// An operation is the same write whether it is sent alone or as a batch of one, but the two forms have
-// different fingerprints, which released members compute too. So if the idempotency key is taken, the
-// command is proposed again in its other forms. A rejected proposal changes nothing.
-func (c *call) proposeSole(command *trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
-	commands := []*trivetpb.Command{command}
-	results, p := c.propose(commands)
-	taken := func() bool {
-		return p == nil && results[0].GetProblem().GetCode() == trivetpb.Code_IDEMPOTENCY_KEY_REUSED
-	}
-	op, own := command.GetOp(), command.Fingerprint
-	if op == nil || !taken() {
-		return results, p
-	}
-	forms := [][]byte{callFingerprint(command), batchFingerprint([]*trivetpb.BatchOp{{Op: op, Guards: command.Guards}})}
-	if len(command.Guards) > 0 { // a batch's fingerprint omits the guards in its headers
-		forms = append(forms, batchFingerprint([]*trivetpb.BatchOp{{Op: op}}))
-	}
-	for _, form := range forms {
-		if taken() && !bytes.Equal(form, own) {
-			command.Fingerprint = form
-			results, p = c.propose(commands)
-		}
-	}
-	return results, p
 }

@@ -13,23 +13,19 @@ type form struct {
 	read   func(d *decoder, place int) *strictjson.Error
 }
 
-// readForm reads the body of a call, and returns which fields it has. An empty body counts as an
-// empty document.
-func (c *call) readForm(maxBytes int, f form) (strictjson.FieldSet, *trivetpb.Problem) {
-	if _, p := documentType(c.r.Header, jsonType); p != nil {
-		return 0, p
-	}
-	if p := noPrecondition(c.r.Header); p != nil {
-		return 0, p
-	}
-	body, p := c.readBody(maxBytes, "the document")
+// jsonBody reads the JSON body of a request, and refuses one of more than maxBytes.
+type jsonBody func(maxBytes int) ([]byte, *trivetpb.Problem)
+
+// decode returns which fields the body has. An empty body counts as an empty document.
+func (body jsonBody) decode(maxBytes int, f form) (strictjson.FieldSet, *trivetpb.Problem) {
+	data, p := body(maxBytes)
 	if p != nil {
 		return 0, p
 	}
-	if len(body) == 0 {
-		body = []byte("{}")
+	if len(data) == 0 {
+		data = []byte("{}")
 	}
-	return f.decode(body)
+	return f.decode(data)
 }
 
 func (f form) decode(data []byte) (strictjson.FieldSet, *trivetpb.Problem) {

@@ -33,20 +33,9 @@ func (s *Server) free(c *call) *trivetpb.Problem {
 	if p := c.refuseIdentityAndGuards(); p != nil {
 		return p
 	}
-	var name string
-	var leases bool
-	if _, p := c.readForm(smallDocumentBytes, form{freeFields, strictjson.Fields(freeName), func(d *decoder, place int) (err *strictjson.Error) {
-		if place == freeName {
-			name, err = d.Text()
-		} else {
-			leases, err = d.Bool()
-		}
-		return err
-	}}); p != nil {
+	name, leases, p := decodeFree(c.readJSON)
+	if p != nil {
 		return p
-	}
-	if name == "" {
-		return badRequest("field name must be a token name")
 	}
 	c.describe(slog.String("name", name), slog.Bool("with_leases", leases))
 	commands, more, p := c.nextReleases(name, leases)
@@ -96,4 +85,20 @@ func (c *call) nextReleases(name string, leases bool) (commands []*trivetpb.Comm
 		commands, keys = append(commands, command), keys+lease.Keys
 	}
 	return commands, false, nil
+}
+
+// decodeFree decodes which token name to free, and whether that includes its leases.
+func decodeFree(body jsonBody) (name string, leases bool, p *trivetpb.Problem) {
+	_, p = body.decode(smallDocumentBytes, form{freeFields, strictjson.Fields(freeName), func(d *decoder, place int) (err *strictjson.Error) {
+		if place == freeName {
+			name, err = d.Text()
+		} else {
+			leases, err = d.Bool()
+		}
+		return err
+	}})
+	if p == nil && name == "" {
+		p = badRequest("field name must be a token name")
+	}
+	return name, leases, p
 }

@@ -300,17 +300,18 @@ func FuzzPoolDocuments(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		var ttlMS uint64
-		release := new(trivetpb.PoolRelease)
-		for _, form := range []form{
-			poolForm(new(trivetpb.PoolPut)), instanceForm(new(trivetpb.PoolJoin)), releaseForm(release), followerForm(new(followerReport), &ttlMS),
-		} {
-			if _, p := form.decode(data); p != nil {
+		body := func(int) ([]byte, *trivetpb.Problem) { return data, nil }
+		_, ofPool := decodePool("p", body)
+		_, _, ofInstance := decodeInstance("p", "i", body)
+		release, ofRelease := decodeRelease("p", body)
+		_, _, ofFollower := decodeFollower(body)
+		for _, p := range []*trivetpb.Problem{ofPool, ofInstance, ofRelease, ofFollower} {
+			if p != nil {
 				require.Equal(t, trivetpb.Code_BAD_REQUEST, p.Code)
 				require.True(t, utf8.ValidString(p.Detail))
 				continue
 			}
-			require.True(t, json.Valid(data))
+			require.True(t, len(data) == 0 || json.Valid(data))
 			require.Equal(t, len(release.Partitions), len(release.Tokens))
 		}
 	})

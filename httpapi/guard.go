@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"cmp"
+	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -19,6 +20,19 @@ const (
 	// maxLockName is the longest name of a lock, in bytes.
 	maxLockName = store.MaxLockNameBytes
 )
+
+// parseGuardHeaders parses the headers Trivet-Guard and Trivet-Owner.
+func parseGuardHeaders(h http.Header) ([]*trivetpb.Guard, *trivetpb.Problem) {
+	locks, p := parseGuards(h["Trivet-Guard"])
+	if p != nil {
+		return nil, p
+	}
+	owned, p := parseOwnerships(h["Trivet-Owner"])
+	if p != nil {
+		return nil, p
+	}
+	return mergeGuards(locks, owned)
+}
 
 // parseGuards parses the Trivet-Guard headers. Each has one or more guards `<name>=<token>`,
 // separated by commas. A name is percent-encoded as in a path, and so are its commas. It may
@@ -179,6 +193,7 @@ func tooManyGuards() *trivetpb.Problem {
 	return badRequest("a write has more than %d guards", maxGuards)
 }
 
+// checkLockName checks the length of a lock's name.
 func checkLockName(name []byte) *trivetpb.Problem {
 	switch {
 	case len(name) == 0:

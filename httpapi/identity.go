@@ -106,14 +106,7 @@ func (c *call) parseIdentityAndGuards() (p *trivetpb.Problem) {
 	if c.id, p = parseIdentity(c.r.Header); p != nil {
 		return p
 	}
-	if c.guards, p = parseGuards(c.r.Header["Trivet-Guard"]); p != nil {
-		return p
-	}
-	owned, p := parseOwnerships(c.r.Header["Trivet-Owner"])
-	if p != nil {
-		return p
-	}
-	c.guards, p = mergeGuards(c.guards, owned)
+	c.guards, p = parseGuardHeaders(c.r.Header)
 	return p
 }
 

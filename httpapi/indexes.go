@@ -48,7 +48,7 @@ var columnFolds = map[string]bool{"none": false, "ascii": true}
 
 // createIndex serves PUT /v1/indexes/{index}.
 func (s *Server) createIndex(c *call) *trivetpb.Problem {
-	spec, p := c.readIndexSpec()
+	spec, p := decodeIndexSpec(c.pathVariable("{index}"), c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -97,8 +97,9 @@ func (c *call) confirmIndex(spec *trivetpb.IndexSpec, denied *trivetpb.Problem) 
 	return nil
 }
 
-func (c *call) readIndexSpec() (*trivetpb.IndexSpec, *trivetpb.Problem) {
-	spec := &trivetpb.IndexSpec{Name: c.pathVariable("{index}")}
+// decodeIndexSpec decodes the definition of an index.
+func decodeIndexSpec(name string, body jsonBody) (*trivetpb.IndexSpec, *trivetpb.Problem) {
+	spec := &trivetpb.IndexSpec{Name: name}
 	read := func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case specPrefix:
@@ -118,7 +119,7 @@ func (c *call) readIndexSpec() (*trivetpb.IndexSpec, *trivetpb.Problem) {
 		}
 		return err
 	}
-	seen, p := c.readForm(indexDocumentBytes, form{fields: specFields, needed: strictjson.Fields(specColumns), read: read})
+	seen, p := body.decode(indexDocumentBytes, form{fields: specFields, needed: strictjson.Fields(specColumns), read: read})
 	if p == nil && seen.Has(specPrefix) == seen.Has(specPrefix64) {
 		p = badRequest("exactly one of the fields prefix and prefix64 is required")
 	}

@@ -42,7 +42,7 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 	if p := c.refuseGuards(); p != nil {
 		return p
 	}
-	q, p := c.readIndexQuery()
+	q, p := decodeIndexQuery(c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -82,6 +82,7 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 	return nil
 }
 
+// indexQuery is a query with the options that only affect its response.
 type indexQuery struct {
 	store.IndexQuery
 	count bool
@@ -89,8 +90,9 @@ type indexQuery struct {
 	countOnly bool
 }
 
-func (c *call) readIndexQuery() (q indexQuery, p *trivetpb.Problem) {
-	seen, p := c.readForm(indexQueryBytes, form{fields: indexQueryFields, read: func(d *decoder, place int) (err *strictjson.Error) {
+// decodeIndexQuery decodes a query.
+func decodeIndexQuery(body jsonBody) (q indexQuery, p *trivetpb.Problem) {
+	seen, p := body.decode(indexQueryBytes, form{fields: indexQueryFields, read: func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case queryEqual:
 			q.Equal, err = d.queryValues()

@@ -41,11 +41,11 @@ func (s *Server) listJobs(c *call) *trivetpb.Problem {
 	if !slices.Contains(store.JobStates, state) {
 		return badRequest("parameter state must be ready, in_flight, delayed, blocked or dead")
 	}
-	limit, p := c.listLimit()
+	limit, p := c.query.listLimit()
 	if p != nil {
 		return p
 	}
-	after, p := c.afterName()
+	after, p := c.query.afterName()
 	if p != nil {
 		return p
 	}

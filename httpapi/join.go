@@ -63,9 +63,17 @@ const (
 
 var joinFields = []string{joinID: "id", joinRole: "role", joinMember: "member", joinAPI: "api"}
 
-// joinForm describes what a new member wants signed, which is stored in r.
-func joinForm(r *AdmitRequest) form {
-	return form{joinFields, strictjson.Fields(joinID, joinMember, joinAPI), func(d *decoder, place int) (err *strictjson.Error) {
+// joinRequest holds what a new member wants signed.
+type joinRequest struct {
+	ID          string
+	Voter       bool
+	Member, API []byte
+}
+
+// decodeJoin decodes the certificate requests of a new member.
+func decodeJoin(body jsonBody) (joinRequest, *trivetpb.Problem) {
+	r := joinRequest{Voter: true}
+	_, p := body.decode(joinBytes, form{joinFields, strictjson.Fields(joinID, joinMember, joinAPI), func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case joinID:
 			r.ID, err = d.Text()
@@ -79,7 +87,8 @@ func joinForm(r *AdmitRequest) form {
 			r.API, err = d.bytes(fieldValue64)
 		}
 		return err
-	}}
+	}})
+	return r, p
 }
 
 // join serves POST /v1/join: a new member shows its join token, and gets its certificates. After that it
@@ -88,8 +97,8 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 	if s.cfg.Authority == nil {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "this member runs without certificates, so joining needs none: omit --join-token-file"}
 	}
-	r := AdmitRequest{Voter: true}
-	if _, p := c.readForm(joinBytes, joinForm(&r)); p != nil {
+	r, p := decodeJoin(c.readJSON)
+	if p != nil {
 		return p
 	}
 	c.describe(slog.String("id", r.ID), slog.String("role", roleName(r.Voter)))
@@ -106,7 +115,7 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 			return &trivetpb.Problem{Code: trivetpb.Code_MEMBER_CONFLICT, Detail: "there is a member " + r.ID + " already: choose another id, or remove it first with trivet cluster remove"}
 		}
 	}
-	admission, err := s.cfg.Authority.Admit(r)
+	admission, err := s.cfg.Authority.Admit(AdmitRequest(r))
 	switch {
 	case errors.Is(err, ErrNoAuthority):
 		return &trivetpb.Problem{Code: trivetpb.Code_WRONG_MEMBER, Detail: "this member does not have the key of the cluster's CA: join through a voter whose --certs directory has ca.key"}

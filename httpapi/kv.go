@@ -28,7 +28,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	mediaType, p := c.keyMediaType()
+	mediaType, p := keyMediaType(&c.query, c.r.Header, c.valueForm)
 	if p != nil {
 		return p
 	}
@@ -111,17 +111,17 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 
 // keyMediaType selects between the raw value and the item. The parameters override Accept, because
 // some libraries, such as axios, ask for JSON in every request.
-func (c *call) keyMediaType() (string, *trivetpb.Problem) {
-	raw, p := c.query.bool("raw")
+func keyMediaType(q *query, h http.Header, values valueForm) (string, *trivetpb.Problem) {
+	raw, p := q.bool("raw")
 	switch {
-	case raw && c.valueForm == jsonValues:
+	case raw && values == jsonValues:
 		return "", badRequest("raw and values are mutually exclusive")
 	case raw:
 		return octetStream, nil
-	case c.valueForm == jsonValues:
+	case values == jsonValues:
 		return jsonType, p
 	}
-	return negotiate(c.r.Header, octetStream, jsonType), p
+	return negotiate(h, octetStream, jsonType), p
 }
 
 // putCommand is the messages of a put's command, in memory that is used again.
@@ -158,31 +158,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	}
 	m := newPutCommand(key)
 	put := &m.put
-	if put.Precondition, p = writePrecondition(c.r.Header); p != nil {
-		return p
-	}
-	if put.Lease, p = c.query.lease(); p != nil {
-		return p
-	}
-	if put.TtlMs, p = c.query.ttl("ttl"); p != nil {
-		return p
-	}
-	if put.TtlMs != 0 && c.query.has("lease") {
-		return badRequest("lease and ttl are mutually exclusive")
-	}
-	if put.KeepLease, p = c.query.bool("keep_lease"); p != nil {
-		return p
-	}
-	if put.KeepLease && c.query.has("lease", "ttl") {
-		return badRequest("keep_lease cannot be used with lease or ttl")
-	}
-	if put.ExpiresAtMs, p = c.query.deadline("expires_at"); p != nil {
-		return p
-	}
-	if put.ExpiresAtMs != 0 && (put.KeepLease || c.query.has("lease", "ttl")) {
-		return badRequest("expires_at cannot be used with lease, ttl or keep_lease")
-	}
-	if put.Prev, p = c.query.bool("prev"); p != nil {
+	if p := parsePut(put, &c.query, c.r.Header); p != nil {
 		return p
 	}
 	if c.isHTTP10() && len(c.r.Header["Content-Length"]) == 0 {
@@ -220,14 +196,8 @@ func (s *Server) deleteKey(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	del := &trivetpb.DeleteOp{Key: []byte(key)}
-	if del.Precondition, p = writePrecondition(c.r.Header); p != nil {
-		return p
-	}
-	if del.Precondition.GetKind() == trivetpb.Precondition_ABSENT {
-		return badRequest("If-None-Match cannot be used with DELETE")
-	}
-	if del.Prev, p = c.query.bool("prev"); p != nil {
+	del, p := parseDelete(key, &c.query, c.r.Header)
+	if p != nil {
 		return p
 	}
 	return c.writeOp(&trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: del}})
@@ -239,53 +209,14 @@ func (s *Server) postKey(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	if p := noPrecondition(c.r.Header); p != nil {
-		return p
-	}
-	touch, p := c.query.bool("touch")
+	op, p := parseAddOrTouch(key, &c.query, c.r.Header)
 	if p != nil {
 		return p
-	}
-	op := &trivetpb.Op{}
-	if touch {
-		if c.query.has("add", "min", "max") {
-			return badRequest("touch cannot be used with add, min or max")
-		}
-		ttl, p := c.query.ttl("ttl")
-		if p != nil {
-			return p
-		}
-		op.Op = &trivetpb.Op_Touch{Touch: &trivetpb.TouchOp{Key: []byte(key), TtlMs: ttl}}
-	} else {
-		add, p := parseAdd(&c.query, key)
-		if p != nil {
-			return p
-		}
-		op.Op = &trivetpb.Op_Add{Add: add}
 	}
 	if c.hasBody() {
 		return badRequest("this call takes no body (a value is written with PUT)")
 	}
 	return c.checkAndWriteOp(op)
-}
-
-func parseAdd(q *query, key string) (*trivetpb.AddOp, *trivetpb.Problem) {
-	delta, p := q.int64("add")
-	if p != nil {
-		return nil, p
-	}
-	if delta == nil {
-		return nil, badRequest("parameter add is missing (a value is written with PUT)")
-	}
-	add := &trivetpb.AddOp{Key: []byte(key), Delta: *delta}
-	if add.Min, p = q.int64("min"); p != nil {
-		return nil, p
-	}
-	if add.Max, p = q.int64("max"); p != nil {
-		return nil, p
-	}
-	add.TtlMs, p = q.ttl("ttl")
-	return add, p
 }
 
 // patchKey serves PATCH /v1/kv/{key}: the body is a JSON merge patch.
@@ -309,15 +240,9 @@ func (s *Server) patchKey(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	d := newDecoder(body)
-	merge, err := d.document()
-	if err == nil {
-		err = d.End()
+	if patch.Merge, p = decodeMergePatch(body); p != nil {
+		return p
 	}
-	if err != nil {
-		return err.Problem()
-	}
-	patch.Merge = merge
 	return c.checkAndWriteOp(&trivetpb.Op{Op: &trivetpb.Op_Patch{Patch: patch}})
 }
 
@@ -347,4 +272,99 @@ func (c *call) writeOp(op *trivetpb.Op) *trivetpb.Problem {
 	doc.buf.b = append(doc.buf.b, '}', '\n')
 	doc.end()
 	return nil
+}
+
+// parsePut sets the options of a put. The caller provides its memory, key and value.
+func parsePut(put *trivetpb.PutOp, q *query, h http.Header) (p *trivetpb.Problem) {
+	if put.Precondition, p = writePrecondition(h); p != nil {
+		return p
+	}
+	if put.Lease, p = q.lease(); p != nil {
+		return p
+	}
+	if put.TtlMs, p = q.ttl("ttl"); p != nil {
+		return p
+	}
+	if put.TtlMs != 0 && q.has("lease") {
+		return badRequest("lease and ttl are mutually exclusive")
+	}
+	if put.KeepLease, p = q.bool("keep_lease"); p != nil {
+		return p
+	}
+	if put.KeepLease && q.has("lease", "ttl") {
+		return badRequest("keep_lease cannot be used with lease or ttl")
+	}
+	if put.ExpiresAtMs, p = q.deadline("expires_at"); p != nil {
+		return p
+	}
+	if put.ExpiresAtMs != 0 && (put.KeepLease || q.has("lease", "ttl")) {
+		return badRequest("expires_at cannot be used with lease, ttl or keep_lease")
+	}
+	if put.Prev, p = q.bool("prev"); p != nil {
+		return p
+	}
+	return nil
+}
+
+// parseDelete parses the deletion of a key.
+func parseDelete(key string, q *query, h http.Header) (_ *trivetpb.DeleteOp, p *trivetpb.Problem) {
+	del := &trivetpb.DeleteOp{Key: []byte(key)}
+	if del.Precondition, p = writePrecondition(h); p != nil {
+		return nil, p
+	}
+	if del.Precondition.GetKind() == trivetpb.Precondition_ABSENT {
+		return nil, badRequest("If-None-Match cannot be used with DELETE")
+	}
+	if del.Prev, p = q.bool("prev"); p != nil {
+		return nil, p
+	}
+	return del, nil
+}
+
+// parseAddOrTouch parses a POST to a key.
+func parseAddOrTouch(key string, q *query, h http.Header) (*trivetpb.Op, *trivetpb.Problem) {
+	if p := noPrecondition(h); p != nil {
+		return nil, p
+	}
+	touch, p := q.bool("touch")
+	if p != nil {
+		return nil, p
+	}
+	op := &trivetpb.Op{}
+	if touch {
+		if q.has("add", "min", "max") {
+			return nil, badRequest("touch cannot be used with add, min or max")
+		}
+		ttl, p := q.ttl("ttl")
+		if p != nil {
+			return nil, p
+		}
+		op.Op = &trivetpb.Op_Touch{Touch: &trivetpb.TouchOp{Key: []byte(key), TtlMs: ttl}}
+	} else {
+		add, p := parseAdd(q, key)
+		if p != nil {
+			return nil, p
+		}
+		op.Op = &trivetpb.Op_Add{Add: add}
+	}
+	return op, nil
+}
+
+func parseAdd(q *query, key string) (*trivetpb.AddOp, *trivetpb.Problem) {
+	delta, p := q.int64("add")
+	if p != nil {
+		return nil, p
+	}
+	if delta == nil {
+		return nil, badRequest("parameter add is missing (a value is written with PUT)")
+	}
+	add := &trivetpb.AddOp{Key: []byte(key), Delta: *delta}
+	if add.Min, p = q.int64("min"); p != nil {
+		return nil, p
+	}
+	if add.Max, p = q.int64("max"); p != nil {
+		return nil, p
+	}
+	add.TtlMs, p = q.ttl("ttl")
+	return add, p
 }

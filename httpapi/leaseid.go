@@ -34,9 +34,9 @@ func parseHexID(text string) (uint64, bool) {
 	return id, err == nil
 }
 
-// pathLease returns the id of the lease that the path names.
-func (c *call) pathLease() (uint64, *trivetpb.Problem) {
-	id, ok := parseLeaseID(c.pathVariable("{id}"))
+// parsePathLease parses the ID of a lease in a path.
+func parsePathLease(text string) (uint64, *trivetpb.Problem) {
+	id, ok := parseLeaseID(text)
 	if !ok || id == 0 {
 		return 0, badRequest("the path must end in a nonzero lease ID: %s", leaseIDForms)
 	}

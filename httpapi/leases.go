@@ -14,11 +14,11 @@ import (
 
 // grantLease serves POST /v1/leases.
 func (s *Server) grantLease(c *call) *trivetpb.Problem {
-	v, p := c.readSmall(strictjson.Fields(smallTTL), strictjson.Fields(smallTTL))
+	grant, p := decodeLeaseGrant(c.readJSON)
 	if p != nil {
 		return p
 	}
-	lease, p := c.proposeLease(&trivetpb.Command{Command: &trivetpb.Command_LeaseGrant{LeaseGrant: &trivetpb.LeaseGrant{TtlMs: v.ttlMS}}})
+	lease, p := proposeFor(c, (*trivetpb.Result).GetLease, &trivetpb.Command{Command: &trivetpb.Command_LeaseGrant{LeaseGrant: grant}})
 	if p != nil {
 		return p
 	}
@@ -30,14 +30,14 @@ func (s *Server) grantLease(c *call) *trivetpb.Problem {
 
 // keepLease serves PUT /v1/leases/{id}, which starts the ttl again.
 func (s *Server) keepLease(c *call) *trivetpb.Problem {
-	id, p := c.pathLease()
+	id, p := parsePathLease(c.pathVariable("{id}"))
 	if p != nil {
 		return p
 	}
 	if p := c.noBody(); p != nil {
 		return p
 	}
-	lease, p := c.proposeLease(&trivetpb.Command{Command: &trivetpb.Command_LeaseKeepAlive{LeaseKeepAlive: &trivetpb.LeaseKeepAlive{Lease: id}}})
+	lease, p := proposeFor(c, (*trivetpb.Result).GetLease, &trivetpb.Command{Command: &trivetpb.Command_LeaseKeepAlive{LeaseKeepAlive: &trivetpb.LeaseKeepAlive{Lease: id}}})
 	if p != nil {
 		return p
 	}
@@ -50,14 +50,14 @@ func (s *Server) keepLease(c *call) *trivetpb.Problem {
 
 // revokeLease serves DELETE /v1/leases/{id}, which also deletes the lease's keys.
 func (s *Server) revokeLease(c *call) *trivetpb.Problem {
-	id, p := c.pathLease()
+	id, p := parsePathLease(c.pathVariable("{id}"))
 	if p != nil {
 		return p
 	}
 	if p := c.noBody(); p != nil {
 		return p
 	}
-	lease, p := c.proposeLease(&trivetpb.Command{Command: &trivetpb.Command_LeaseRevoke{LeaseRevoke: &trivetpb.LeaseRevoke{Lease: id}}})
+	lease, p := proposeFor(c, (*trivetpb.Result).GetLease, &trivetpb.Command{Command: &trivetpb.Command_LeaseRevoke{LeaseRevoke: &trivetpb.LeaseRevoke{Lease: id}}})
 	if p != nil {
 		return p
 	}
@@ -65,18 +65,6 @@ func (s *Server) revokeLease(c *call) *trivetpb.Problem {
 	b = appendNumber(b, `,"revision":`, c.revision)
 	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
 	return nil
-}
-
-// proposeLease is proposeOne for commands that return a lease.
-func (c *call) proposeLease(command *trivetpb.Command) (*trivetpb.LeaseResult, *trivetpb.Problem) {
-	result, p := c.proposeOne(command)
-	if p != nil {
-		return nil, p
-	}
-	if result.GetLease() == nil {
-		return nil, c.srv.problemOf(errWrongResult, true)
-	}
-	return result.GetLease(), nil
 }
 
 // awaitFreshness waits until the store is as fresh as the request asks, for reads of leases, locks
@@ -103,22 +91,13 @@ func (c *call) awaitFreshness() *trivetpb.Problem {
 	return nil
 }
 
-// listLimit parses ?limit= for lists of leases and the like.
-func (c *call) listLimit() (int, *trivetpb.Problem) {
-	limit, ok, p := c.query.uint("limit", 1, maxLimit)
-	if !ok {
-		limit = defaultLimit
-	}
-	return int(limit), p
-}
-
 // getLease serves GET /v1/leases/{id}: the lease and its first keys.
 func (s *Server) getLease(c *call) *trivetpb.Problem {
-	id, p := c.pathLease()
+	id, p := parsePathLease(c.pathVariable("{id}"))
 	if p != nil {
 		return p
 	}
-	limit, p := c.listLimit()
+	limit, p := c.query.listLimit()
 	if p != nil {
 		return p
 	}
@@ -148,7 +127,7 @@ func (s *Server) getLease(c *call) *trivetpb.Problem {
 // states of leases, so each page shows the leases of its own moment. A lease that exists the whole
 // time is on exactly one page.
 func (s *Server) listLeases(c *call) *trivetpb.Problem {
-	limit, p := c.listLimit()
+	limit, p := c.query.listLimit()
 	if p != nil {
 		return p
 	}

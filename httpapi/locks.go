@@ -25,11 +25,11 @@ func (s *Server) keepLock(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	v, p := c.readSmall(strictjson.Fields(smallToken), strictjson.Fields(smallToken))
+	keep, p := decodeLockKeepAlive(name, c.readJSON)
 	if p != nil {
 		return p
 	}
-	lock, p := c.proposeLock(&trivetpb.Command{Command: &trivetpb.Command_LockKeepAlive{LockKeepAlive: &trivetpb.LockKeepAlive{Name: name, Token: v.token}}})
+	lock, p := proposeFor(c, (*trivetpb.Result).GetLock, &trivetpb.Command{Command: &trivetpb.Command_LockKeepAlive{LockKeepAlive: keep}})
 	if p != nil {
 		return p
 	}
@@ -62,24 +62,12 @@ func (s *Server) releaseLock(c *call) *trivetpb.Problem {
 	if !ok {
 		return badRequest("parameter token is missing: use the token returned when the lock was acquired")
 	}
-	if _, p := c.proposeLock(&trivetpb.Command{Command: &trivetpb.Command_LockRelease{LockRelease: &trivetpb.LockRelease{Name: name, Token: token}}}); p != nil {
+	if _, p := proposeFor(c, (*trivetpb.Result).GetLock, &trivetpb.Command{Command: &trivetpb.Command_LockRelease{LockRelease: &trivetpb.LockRelease{Name: name, Token: token}}}); p != nil {
 		return p
 	}
 	b := appendNumber(nil, `{"released":true,"revision":`, c.revision)
 	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
 	return nil
-}
-
-// proposeLock is proposeOne for commands that return a lock.
-func (c *call) proposeLock(command *trivetpb.Command) (*trivetpb.LockResult, *trivetpb.Problem) {
-	result, p := c.proposeOne(command)
-	if p != nil {
-		return nil, p
-	}
-	if result.GetLock() == nil {
-		return nil, c.srv.problemOf(errWrongResult, true)
-	}
-	return result.GetLock(), nil
 }
 
 // getLock serves GET /v1/locks/{name}. It is never "not found": a lock that was never used is a
@@ -123,11 +111,11 @@ func (s *Server) listLocks(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	limit, p := c.listLimit()
+	limit, p := c.query.listLimit()
 	if p != nil {
 		return p
 	}
-	after, p := c.afterName()
+	after, p := c.query.afterName()
 	if p != nil {
 		return p
 	}
@@ -158,16 +146,6 @@ func (s *Server) listLocks(c *call) *trivetpb.Problem {
 	doc.buf.b = append(doc.buf.b, '}', '\n')
 	doc.end()
 	return nil
-}
-
-// afterName parses ?cursor= for lists by name: the last name of the page before, "" for the first page.
-func (c *call) afterName() (string, *trivetpb.Problem) {
-	text, given := c.query.get("cursor")
-	name, err := base64.RawURLEncoding.Strict().DecodeString(text)
-	if given && (err != nil || len(name) == 0 || len(name) > store.MaxLockNameBytes) {
-		return "", badRequest("parameter cursor is invalid: use the next value of the previous page")
-	}
-	return string(name), nil
 }
 
 // appendHeldBy appends the field holder, which is null if nobody holds the lock.

@@ -46,24 +46,16 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	v, p := c.readSmall(strictjson.Fields(smallTTL, smallWait, smallOwner, smallContinues), 0)
+	command, p := decodeLockAcquire(name, c.readJSON)
 	if p != nil {
 		return p
 	}
-	if v.ttlMS == 0 {
-		v.ttlMS = uint64(defaultLockTTL / time.Millisecond)
-	}
-	command := &trivetpb.LockAcquire{Name: name, TtlMs: v.ttlMS, WaitMs: v.waitMS, Owner: v.owner}
-	if v.continues != "" {
-		if v.waitMS == 0 {
-			return badRequest("field continues requires wait")
-		}
+	if len(command.Continues) > 0 {
 		if p := c.knowsContinues(); p != nil {
 			return p
 		}
-		command.Continues = []byte(v.continues)
 	}
-	a := &acquisition{c: c, name: name, wait: time.Duration(v.waitMS) * time.Millisecond}
+	a := &acquisition{c: c, name: name, wait: time.Duration(command.WaitMs) * time.Millisecond}
 	if a.wait > 0 {
 		// The request may wait for an hour, so it must not take a slot from short requests.
 		if !s.lockWaits.Take(c.name(), 1) {
@@ -141,7 +133,7 @@ func (a *acquisition) propose(command *trivetpb.LockAcquire) (*trivetpb.LockResu
 		c.cancel()
 	}
 	c.deadline, c.cancel = context.WithTimeout(a.unlessAbandoned(), c.query.timeout)
-	return c.proposeLock(&trivetpb.Command{Command: &trivetpb.Command_LockAcquire{LockAcquire: command}})
+	return proposeFor(c, (*trivetpb.Result).GetLock, &trivetpb.Command{Command: &trivetpb.Command_LockAcquire{LockAcquire: command}})
 }
 
 // unlessAbandoned returns the context for the request's commands. If the caller cannot repeat the

@@ -40,14 +40,18 @@ type memberDocument struct {
 	to string
 }
 
-// readMember reads the body of a call that takes the known fields and requires the needed ones. An
-// empty body counts as an empty document. The node checks ids and addresses.
-func (c *call) readMember(known, needed strictjson.FieldSet) (v memberDocument, p *trivetpb.Problem) {
-	if p = c.refuseIdentityAndGuards(); p != nil {
-		return v, p
-	}
-	_, p = c.readForm(smallDocumentBytes, v.form().only(known, needed))
-	return v, p
+// decodeNewMember decodes a member to add. The node checks its ID and address.
+func decodeNewMember(body jsonBody) (raftnode.NewMember, *trivetpb.Problem) {
+	var v memberDocument
+	_, p := body.decode(smallDocumentBytes, v.form().only(strictjson.Fields(memberID, memberPeer, memberRole, memberIncarnation), strictjson.Fields(memberID, memberPeer)))
+	return v.NewMember, p
+}
+
+// decodeTransfer decodes the ID of the next leader, which is empty if any voter will do.
+func decodeTransfer(body jsonBody) (string, *trivetpb.Problem) {
+	var v memberDocument
+	_, p := body.decode(smallDocumentBytes, v.form().only(strictjson.Fields(memberTo), 0))
+	return v.to, p
 }
 
 // form returns the form that decodes into v.
@@ -81,20 +85,23 @@ func (v *memberDocument) form() form {
 
 // addMember serves POST /v1/cluster/members.
 func (s *Server) addMember(c *call) *trivetpb.Problem {
-	v, p := c.readMember(strictjson.Fields(memberID, memberPeer, memberRole, memberIncarnation), strictjson.Fields(memberID, memberPeer))
+	if p := c.refuseIdentityAndGuards(); p != nil {
+		return p
+	}
+	v, p := decodeNewMember(c.readJSON)
 	if p != nil {
 		return p
 	}
 	c.describe(slog.String("id", v.ID), slog.String("peer", v.Peer), slog.String("role", roleName(!v.Replica)))
 	if node, ok := s.node.(memberChecker); ok && c.caller != nil && c.caller.Join {
-		if err := node.CheckNewMember(c.begin(), v.NewMember); err != nil {
+		if err := node.CheckNewMember(c.begin(), v); err != nil {
 			return s.problemOf(err, false)
 		}
 	}
 	if p := c.useJoinToken(v.ID); p != nil {
 		return p
 	}
-	change, err := s.node.AddMember(c.begin(), v.NewMember)
+	change, err := s.node.AddMember(c.begin(), v)
 	if err != nil {
 		return s.problemOf(err, true)
 	}
@@ -175,12 +182,15 @@ func (c *call) changeMember(change func(context.Context, string) (raftnode.Membe
 
 // transfer serves POST /v1/cluster/transfer.
 func (s *Server) transfer(c *call) *trivetpb.Problem {
-	v, p := c.readMember(strictjson.Fields(memberTo), 0)
+	if p := c.refuseIdentityAndGuards(); p != nil {
+		return p
+	}
+	to, p := decodeTransfer(c.readJSON)
 	if p != nil {
 		return p
 	}
-	c.describe(slog.String("to", v.to))
-	leader, err := s.node.Transfer(c.begin(), v.to)
+	c.describe(slog.String("to", to))
+	leader, err := s.node.Transfer(c.begin(), to)
 	if err != nil {
 		return s.problemOf(err, true)
 	}

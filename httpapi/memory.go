@@ -90,7 +90,7 @@ func (c *call) listLength() uint64 {
 	data := c.srv.node.Store()
 	switch c.resource.path {
 	case "/v1/leases/{id}":
-		id, _ := c.pathLease()
+		id, _ := parsePathLease(c.pathVariable("{id}"))
 		lease, _ := data.Lease(id)
 		return lease.Keys
 	case "/v1/pools/{pool}":

@@ -54,3 +54,16 @@ func (v *opValues) buildPatch(seen strictjson.FieldSet, key []byte) (*trivetpb.O
 	pre, wrong := v.precondition(seen)
 	return &trivetpb.Op{Op: &trivetpb.Op_Patch{Patch: &trivetpb.PatchOp{Key: key, Merge: v.json, Add: v.increments, Precondition: pre}}}, wrong
 }
+
+// decodeMergePatch returns the JSON merge patch in a body, without copying it.
+func decodeMergePatch(body []byte) ([]byte, *trivetpb.Problem) {
+	d := newDecoder(body)
+	merge, err := d.document()
+	if err == nil {
+		err = d.End()
+	}
+	if err != nil {
+		return nil, err.Problem()
+	}
+	return merge, nil
+}

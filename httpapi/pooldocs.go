@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"math"
+	"net/netip"
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
@@ -21,7 +22,7 @@ const (
 // releaseBytes is the longest document of a release, which may name every partition of a pool.
 const releaseBytes = 512 << 10
 
-// The indexes in the fields of poolForm.
+// The indexes in poolFields.
 const (
 	poolPartitions = iota
 	poolTTL
@@ -34,9 +35,10 @@ var poolFields = []string{
 	poolPartitions: "partitions", poolTTL: "ttl", poolMoves: "moves", poolSettle: "settle", poolHandover: "handover",
 }
 
-// poolForm describes the settings of a pool, which are stored in put.
-func poolForm(put *trivetpb.PoolPut) form {
-	return form{poolFields, 0, func(d *decoder, place int) (err *strictjson.Error) {
+// decodePool decodes the settings of a pool.
+func decodePool(name string, body jsonBody) (*trivetpb.PoolPut, *trivetpb.Problem) {
+	put := &trivetpb.PoolPut{Name: []byte(name)}
+	_, p := body.decode(smallDocumentBytes, form{poolFields, 0, func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case poolPartitions:
 			put.Partitions, err = d.fromOne()
@@ -52,10 +54,11 @@ func poolForm(put *trivetpb.PoolPut) form {
 			put.HandoverMs, err = d.duration(minHandover, maxHandover)
 		}
 		return err
-	}}
+	}})
+	return put, p
 }
 
-// The indexes in the fields of instanceForm.
+// The indexes in instanceFields.
 const (
 	instanceAddress = iota
 	instanceWeight
@@ -70,9 +73,13 @@ var instanceFields = []string{
 	instanceDrained: "drained",
 }
 
-// instanceForm describes what an instance says about itself, which is stored in join.
-func instanceForm(join *trivetpb.PoolJoin) form {
-	return form{instanceFields, 0, func(d *decoder, place int) (err *strictjson.Error) {
+// instanceGiven says which fields a request has, of those that a renewal may omit.
+type instanceGiven struct{ address, weight, zone bool }
+
+// decodeInstance decodes the registration or renewal of an instance.
+func decodeInstance(pool, id string, body jsonBody) (*trivetpb.PoolJoin, instanceGiven, *trivetpb.Problem) {
+	join := &trivetpb.PoolJoin{Pool: []byte(pool), Id: []byte(id)}
+	given, p := body.decode(smallDocumentBytes, form{instanceFields, 0, func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case instanceAddress:
 			join.Address, err = d.Raw()
@@ -88,7 +95,14 @@ func instanceForm(join *trivetpb.PoolJoin) form {
 			join.Drained, err = d.Bool()
 		}
 		return err
-	}}
+	}})
+	if p == nil && !given.Has(instanceAddress) && !given.Has(instanceToken) {
+		p = badRequest("field address is missing")
+	}
+	if p == nil && isUnspecified(string(join.Address)) {
+		p = badRequest("address: %s is a listen address; use an address that other hosts can reach", strictjson.Shown(string(join.Address)))
+	}
+	return join, instanceGiven{given.Has(instanceAddress), given.Has(instanceWeight), given.Has(instanceZone)}, p
 }
 
 // The indexes of the fields of a released partition.
@@ -102,9 +116,10 @@ var (
 	releasedFields = []string{releasePartition: "partition", releaseToken: "token"}
 )
 
-// releaseForm describes the partitions to release, which are stored in release.
-func releaseForm(release *trivetpb.PoolRelease) form {
-	return form{releaseFields, strictjson.Fields(0), func(d *decoder, _ int) *strictjson.Error {
+// decodeRelease decodes the partitions that an owner releases.
+func decodeRelease(pool string, body jsonBody) (*trivetpb.PoolRelease, *trivetpb.Problem) {
+	release := &trivetpb.PoolRelease{Pool: []byte(pool)}
+	_, p := body.decode(releaseBytes, form{releaseFields, strictjson.Fields(0), func(d *decoder, _ int) *strictjson.Error {
 		return d.Array(func() *strictjson.Error {
 			if len(release.Partitions) == maxPartitions {
 				return d.Fail("has more than %d entries, the maximum for a pool", maxPartitions)
@@ -125,10 +140,11 @@ func releaseForm(release *trivetpb.PoolRelease) form {
 			release.Partitions, release.Tokens = append(release.Partitions, partition), append(release.Tokens, token)
 			return err
 		})
-	}}
+	}})
+	return release, p
 }
 
-// The indexes in the fields of followerForm.
+// The indexes in followerFields.
 const (
 	followerRevision = iota
 	followerTTL
@@ -145,14 +161,18 @@ var (
 	downFields = []string{"instance", "reason"}
 )
 
-// followerForm describes a follower's report and its TTL.
-func followerForm(f *followerReport, ttlMS *uint64) form {
-	return form{followerFields, strictjson.Fields(followerRevision), func(d *decoder, place int) (err *strictjson.Error) {
+// defaultFollowerTTL applies if the request has no ttl.
+const defaultFollowerTTL = 10 * time.Second
+
+// decodeFollower decodes a follower's report and its TTL.
+func decodeFollower(body jsonBody) (f followerReport, ttlMS uint64, _ *trivetpb.Problem) {
+	ttlMS = uint64(defaultFollowerTTL / time.Millisecond)
+	_, p := body.decode(followerBytes, form{followerFields, strictjson.Fields(followerRevision), func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case followerRevision:
 			f.Revision, err = d.Uint(maxNumber)
 		case followerTTL:
-			*ttlMS, err = d.duration(minTTL, maxTTL)
+			ttlMS, err = d.duration(minTTL, maxTTL)
 		case followerApplied:
 			f.Applied, err = d.Uint(maxNumber)
 		case followerBusy:
@@ -180,7 +200,8 @@ func followerForm(f *followerReport, ttlMS *uint64) form {
 			})
 		}
 		return err
-	}}
+	}})
+	return f, ttlMS, p
 }
 
 // uint32 decodes a non-negative integer of 32 bits.
@@ -223,4 +244,10 @@ func (d *decoder) poolName() ([]byte, *strictjson.Error) {
 		return nil, d.Fail("%s", p.Detail)
 	}
 	return raw, nil
+}
+
+// isUnspecified reports whether the address has no usable host, such as 0.0.0.0:80 or [::]:80.
+func isUnspecified(address string) bool {
+	at, err := netip.ParseAddrPort(address)
+	return err == nil && at.Addr().IsUnspecified()
 }

@@ -48,13 +48,9 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	wait := time.Duration(0)
-	if text, ok := c.query.get("wait"); ok {
-		ms, wrong := parseDuration(text, 0, maxLockWait)
-		if wrong != "" {
-			return badRequest("parameter wait %s", wrong)
-		}
-		wait = time.Duration(ms) * time.Millisecond
+	wait, p := c.query.wait()
+	if p != nil {
+		return p
 	}
 	if wait > 0 {
 		// Like requests that wait for locks, this one may take long.

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
-	"time"
 
 	"trivet/store"
 	"trivet/trivetpb"
@@ -13,9 +12,6 @@ import (
 // A follower is a load balancer, or anything else that applies the state of a pool. It reports the
 // revision up to which it has done so, in its own key with a ttl. A request that waits for a drain
 // reads these keys, so a follower that has died delays it by no more than its ttl.
-
-// defaultFollowerTTL applies if the request has no ttl.
-const defaultFollowerTTL = 10 * time.Second
 
 // The keys under which the state of a pool is published.
 func poolKey(pool, part string) string   { return "pools/" + pool + "/" + part }
@@ -97,9 +93,8 @@ func (s *Server) putFollower(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	var report followerReport
-	ttlMS := uint64(defaultFollowerTTL / time.Millisecond)
-	if _, p := c.readForm(followerBytes, followerForm(&report, &ttlMS)); p != nil {
+	report, ttlMS, p := decodeFollower(c.readJSON)
+	if p != nil {
 		return p
 	}
 	value, _ := json.Marshal(report) // numbers and strings always encode

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"net/http"
-	"net/netip"
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
@@ -17,14 +16,7 @@ func (s *Server) putInstance(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	join := &trivetpb.PoolJoin{Pool: []byte(pool), Id: []byte(id)}
-	given, p := c.readForm(smallDocumentBytes, instanceForm(join))
-	if p == nil && !given.Has(instanceAddress) && !given.Has(instanceToken) {
-		p = badRequest("field address is missing")
-	}
-	if p == nil && isUnspecified(string(join.Address)) {
-		p = badRequest("address: %s is a listen address; use an address that other hosts can reach", strictjson.Shown(string(join.Address)))
-	}
+	join, given, p := decodeInstance(pool, id, c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -47,22 +39,16 @@ func (s *Server) putInstance(c *call) *trivetpb.Problem {
 	return c.answerInstance(createdStatus(result), pool, id, result.GetToken())
 }
 
-// isUnspecified reports whether the address has no usable host, such as 0.0.0.0:80 or [::]:80.
-func isUnspecified(address string) bool {
-	at, err := netip.ParseAddrPort(address)
-	return err == nil && at.Addr().IsUnspecified()
-}
-
 // fillInstance sets the fields that the request does not have: to their current values if the
 // instance renews, else to their defaults.
-func (c *call) fillInstance(join *trivetpb.PoolJoin, given strictjson.FieldSet) *trivetpb.Problem {
+func (c *call) fillInstance(join *trivetpb.PoolJoin, given instanceGiven) *trivetpb.Problem {
 	if join.Token == 0 {
-		if !given.Has(instanceWeight) {
+		if !given.weight {
 			join.Weight = 1
 		}
 		return nil
 	}
-	if said := strictjson.Fields(instanceAddress, instanceWeight, instanceZone); given&said == said {
+	if given.address && given.weight && given.zone {
 		return nil
 	}
 	if p := c.awaitRead(raftnode.ReadOptions{}); p != nil {
@@ -77,13 +63,13 @@ func (c *call) fillInstance(join *trivetpb.PoolJoin, given strictjson.FieldSet) 
 		return &trivetpb.Problem{Code: trivetpb.Code_POOL_NOT_FOUND,
 			Detail: "no instance " + strictjson.Shown(string(join.Id)) + " with that token is in pool " + strictjson.Shown(string(join.Pool)) + ": it has left, was replaced, or expired"}
 	}
-	if !given.Has(instanceAddress) {
+	if !given.address {
 		join.Address = []byte(have.Address)
 	}
-	if !given.Has(instanceWeight) {
+	if !given.weight {
 		join.Weight = uint32(have.Weight)
 	}
-	if !given.Has(instanceZone) {
+	if !given.zone {
 		join.Zone = []byte(have.Zone)
 	}
 	return nil
@@ -183,8 +169,8 @@ func (s *Server) releasePartitions(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	release := &trivetpb.PoolRelease{Pool: []byte(pool)}
-	if _, p := c.readForm(releaseBytes, releaseForm(release)); p != nil {
+	release, p := decodeRelease(pool, c.readJSON)
+	if p != nil {
 		return p
 	}
 	released := uint64(0)

@@ -29,9 +29,15 @@ func (c *call) poolMember(what string) (pool, id string, p *trivetpb.Problem) {
 		return "", "", p
 	}
 	id = c.pathVariable("{id}")
-	return pool, id, checkWord("the id of the "+what, id, store.MaxInstanceBytes, "._-:[]")
+	return pool, id, checkPoolMember(what, id)
 }
 
+// checkPoolMember checks the ID of an instance or a follower; what names its kind.
+func checkPoolMember(what, id string) *trivetpb.Problem {
+	return checkWord("the id of the "+what, id, store.MaxInstanceBytes, "._-:[]")
+}
+
+// checkPoolName checks the length and the characters of a pool's name.
 func checkPoolName(name string) *trivetpb.Problem {
 	return checkWord("the name of the pool", name, store.MaxPoolNameBytes, "._-")
 }

@@ -19,8 +19,8 @@ func (s *Server) putPool(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	put := &trivetpb.PoolPut{Name: []byte(name)}
-	if _, p := c.readForm(smallDocumentBytes, poolForm(put)); p != nil {
+	put, p := decodePool(name, c.readJSON)
+	if p != nil {
 		return p
 	}
 	result, p := c.proposePool(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolPut{PoolPut: put}}))

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"errors"
 
 	"trivet/internal/access"
@@ -42,6 +43,18 @@ var errWrongResult = errors.New("the member returned a result of an unexpected t
 // the problem of the command as its own.
 func (c *call) proposeOne(command *trivetpb.Command) (*trivetpb.Result, *trivetpb.Problem) {
 	return c.proposeStamped(c.stamp(command))
+}
+
+// proposeFor is proposeOne for a command whose result get returns.
+func proposeFor[R any](c *call, get func(*trivetpb.Result) *R, command *trivetpb.Command) (*R, *trivetpb.Problem) {
+	result, p := c.proposeOne(command)
+	if p != nil {
+		return nil, p
+	}
+	if get(result) == nil {
+		return nil, c.srv.problemOf(errWrongResult, true)
+	}
+	return get(result), nil
 }
 
 // proposeStamped is proposeOne for a command that already has its guards and identity.
@@ -89,4 +102,32 @@ func (c *call) awaitRead(o raftnode.ReadOptions) *trivetpb.Problem {
 // cluster may have received the request as a write.
 func (s *Server) problemOf(err error, write bool) *trivetpb.Problem {
 	return s.gate.Problem(err, write)
+}
+
+// proposeSole proposes the only command of a request.
+//
+// An operation is the same write whether it is sent alone or as a batch of one, but the two forms have
+// different fingerprints, which released members compute too. So if the idempotency key is taken, the
+// command is proposed again in its other forms. A rejected proposal changes nothing.
+func (c *call) proposeSole(command *trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
+	commands := []*trivetpb.Command{command}
+	results, p := c.propose(commands)
+	taken := func() bool {
+		return p == nil && results[0].GetProblem().GetCode() == trivetpb.Code_IDEMPOTENCY_KEY_REUSED
+	}
+	op, own := command.GetOp(), command.Fingerprint
+	if op == nil || !taken() {
+		return results, p
+	}
+	forms := [][]byte{callFingerprint(command), batchFingerprint([]*trivetpb.BatchOp{{Op: op, Guards: command.Guards}})}
+	if len(command.Guards) > 0 { // a batch's fingerprint omits the guards in its headers
+		forms = append(forms, batchFingerprint([]*trivetpb.BatchOp{{Op: op}}))
+	}
+	for _, form := range forms {
+		if taken() && !bytes.Equal(form, own) {
+			command.Fingerprint = form
+			results, p = c.propose(commands)
+		}
+	}
+	return results, p
 }

@@ -11,6 +11,7 @@ import (
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/units"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -179,4 +180,23 @@ func decodeBase64(text string) ([]byte, bool) {
 	}
 	b, err := base64Strict.DecodeString(text)
 	return b, err == nil
+}
+
+// listLimit parses ?limit= for lists of leases and the like.
+func (q *query) listLimit() (int, *trivetpb.Problem) {
+	limit, ok, p := q.uint("limit", 1, maxLimit)
+	if !ok {
+		limit = defaultLimit
+	}
+	return int(limit), p
+}
+
+// afterName parses ?cursor= for lists by name: the last name of the page before, "" for the first page.
+func (q *query) afterName() (string, *trivetpb.Problem) {
+	text, given := q.get("cursor")
+	name, err := base64.RawURLEncoding.Strict().DecodeString(text)
+	if given && (err != nil || len(name) == 0 || len(name) > store.MaxLockNameBytes) {
+		return "", badRequest("parameter cursor is invalid: use the next value of the previous page")
+	}
+	return string(name), nil
 }

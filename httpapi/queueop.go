@@ -30,46 +30,39 @@ func (v *opValues) buildQueueOp(seen strictjson.FieldSet) (*trivetpb.Op, string)
 	return &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: enqueue}}, wrong
 }
 
-// queueWrite returns the handler for a kind of queue operation. The path names the queue and the job,
-// and the body has the other fields that the operation takes in a transaction.
-func queueWrite(kind string) handler {
+// decodeQueueOp decodes an enqueue or an action on a job. The path names the queue and the job, and the body
+// has the other fields that the operation takes in a transaction. maxBytes applies if it may have a value or an error.
+func decodeQueueOp(kind, queue, id string, maxBytes int, body jsonBody) (*trivetpb.Op, *trivetpb.Problem) {
 	inPath := opForms[kind] & jobFields
 	inBody := opForms[kind] &^ inPath &^ batchOnly
-	return func(c *call) *trivetpb.Problem {
-		v := opValues{op: kind, queue: []byte(c.pathVariable("{queue}")), id: []byte(c.pathVariable("{id}"))}
-		maxBytes := smallDocumentBytes
-		if inBody&(valueFields|strictjson.Fields(fieldError)) != 0 {
-			maxBytes = c.srv.cfg.MaxDocumentBytes
-		}
-		f := form{fields: opFields, read: func(d *decoder, place int) *strictjson.Error { return d.decodeOpField(place, &v) }}
-		seen, p := c.readForm(maxBytes, f.only(inBody, 0))
-		if p != nil {
-			return p
-		}
-		op, wrong := v.buildQueueOp(seen | inPath)
-		if wrong != "" {
-			return badRequest("%s", wrong)
-		}
-		return c.checkAndWriteOp(op)
+	if inBody&(valueFields|strictjson.Fields(fieldError)) == 0 {
+		maxBytes = smallDocumentBytes
 	}
+	v := opValues{op: kind, queue: []byte(queue), id: []byte(id)}
+	f := form{fields: opFields, read: func(d *decoder, place int) *strictjson.Error { return d.decodeOpField(place, &v) }}
+	seen, p := body.decode(maxBytes, f.only(inBody, 0))
+	if p != nil {
+		return nil, p
+	}
+	op, wrong := v.buildQueueOp(seen | inPath)
+	if wrong != "" {
+		return nil, badRequest("%s", wrong)
+	}
+	return op, nil
 }
 
-// queueSetting returns the handler that pauses or resumes a queue, or sets its retention.
-func queueSetting(action trivetpb.JobOp_Action) handler {
-	return func(c *call) *trivetpb.Problem {
-		op := &trivetpb.JobOp{Action: action, Queue: []byte(c.pathVariable("{queue}"))}
-		f := form{fields: []string{"dead"}, needed: strictjson.Fields(0), read: func(d *decoder, _ int) (err *strictjson.Error) {
-			if op.RetentionMs, err = d.duration(0, maxTTL); op.RetentionMs != 0 {
-				op.RetentionMs = max(op.RetentionMs, store.MinTTLMS)
-			}
-			return err
-		}}
-		if action != trivetpb.JobOp_RETAIN {
-			f = f.only(0, 0)
+// decodeQueueSetting decodes a request to pause or resume a queue, or to set its retention.
+func decodeQueueSetting(action trivetpb.JobOp_Action, queue string, body jsonBody) (*trivetpb.Op, *trivetpb.Problem) {
+	op := &trivetpb.JobOp{Action: action, Queue: []byte(queue)}
+	f := form{fields: []string{"dead"}, needed: strictjson.Fields(0), read: func(d *decoder, _ int) (err *strictjson.Error) {
+		if op.RetentionMs, err = d.duration(0, maxTTL); op.RetentionMs != 0 {
+			op.RetentionMs = max(op.RetentionMs, store.MinTTLMS)
 		}
-		if _, p := c.readForm(smallDocumentBytes, f); p != nil {
-			return p
-		}
-		return c.checkAndWriteOp(&trivetpb.Op{Op: &trivetpb.Op_Job{Job: op}})
+		return err
+	}}
+	if action != trivetpb.JobOp_RETAIN {
+		f = f.only(0, 0)
 	}
+	_, p := body.decode(smallDocumentBytes, f)
+	return &trivetpb.Op{Op: &trivetpb.Op_Job{Job: op}}, p
 }

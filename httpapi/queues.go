@@ -12,6 +12,28 @@ import (
 	"trivet/trivetpb"
 )
 
+// queueWrite returns the handler for a kind of queue operation.
+func queueWrite(kind string) handler {
+	return func(c *call) *trivetpb.Problem {
+		op, p := decodeQueueOp(kind, c.pathVariable("{queue}"), c.pathVariable("{id}"), c.srv.cfg.MaxDocumentBytes, c.readJSON)
+		if p != nil {
+			return p
+		}
+		return c.checkAndWriteOp(op)
+	}
+}
+
+// queueSetting returns the handler that pauses or resumes a queue, or sets its retention.
+func queueSetting(action trivetpb.JobOp_Action) handler {
+	return func(c *call) *trivetpb.Problem {
+		op, p := decodeQueueSetting(action, c.pathVariable("{queue}"), c.readJSON)
+		if p != nil {
+			return p
+		}
+		return c.checkAndWriteOp(op)
+	}
+}
+
 // getQueue serves GET /v1/queues/{queue}. An unused queue is empty, not missing.
 func (s *Server) getQueue(c *call) *trivetpb.Problem {
 	name, p := c.awaitQueue()
@@ -31,11 +53,11 @@ func (s *Server) getQueue(c *call) *trivetpb.Problem {
 // listQueues serves GET /v1/queues: one page of the queues that have jobs or settings and that the caller may read,
 // by name. The cursor names only such queues, so it reveals no others.
 func (s *Server) listQueues(c *call) *trivetpb.Problem {
-	limit, p := c.listLimit()
+	limit, p := c.query.listLimit()
 	if p != nil {
 		return p
 	}
-	after, p := c.afterName()
+	after, p := c.query.afterName()
 	if p != nil {
 		return p
 	}

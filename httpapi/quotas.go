@@ -15,16 +15,7 @@ var quotaFields = []string{"limit_bytes", "indexes"}
 
 // putQuota serves PUT /v1/quotas.
 func (s *Server) putQuota(c *call) *trivetpb.Problem {
-	set := &trivetpb.QuotaSet{}
-	_, p := c.readForm(smallDocumentBytes, form{quotaFields, strictjson.Fields(0), func(d *decoder, place int) (err *strictjson.Error) {
-		if quotaFields[place] == "indexes" {
-			set.Indexes = new(bool)
-			*set.Indexes, err = d.Bool()
-		} else if set.LimitBytes, err = d.Uint(maxNumber); err == nil && set.LimitBytes == 0 {
-			err = d.Fail("must be positive; DELETE removes a quota")
-		}
-		return err
-	}})
+	set, p := decodeQuota(c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -87,4 +78,19 @@ func (s *Server) listQuotas(c *call) *trivetpb.Problem {
 	doc.buf.b = append(doc.buf.b, '}', '\n')
 	doc.end()
 	return nil
+}
+
+// decodeQuota decodes a quota without its prefix.
+func decodeQuota(body jsonBody) (*trivetpb.QuotaSet, *trivetpb.Problem) {
+	set := &trivetpb.QuotaSet{}
+	_, p := body.decode(smallDocumentBytes, form{quotaFields, strictjson.Fields(0), func(d *decoder, place int) (err *strictjson.Error) {
+		if quotaFields[place] == "indexes" {
+			set.Indexes = new(bool)
+			*set.Indexes, err = d.Bool()
+		} else if set.LimitBytes, err = d.Uint(maxNumber); err == nil && set.LimitBytes == 0 {
+			err = d.Fail("must be positive; DELETE removes a quota")
+		}
+		return err
+	}})
+	return set, p
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/crc32"
+	"net/http"
 
 	"trivet/internal/gate"
 	"trivet/raftnode"
@@ -360,19 +361,28 @@ func (rq *rangeQuery) commonPrefix(key string) []byte {
 
 // deleteRange serves DELETE /v1/kv.
 func (s *Server) deleteRange(c *call) *trivetpb.Problem {
-	if p := noPrecondition(c.r.Header); p != nil {
-		return p
-	}
-	keys, _, p := parseKeyRange(&c.query)
+	keys, p := parseDeleteRange(&c.query, c.r.Header)
 	if p != nil {
 		return p
-	}
-	all, p := c.query.bool("all")
-	if p != nil {
-		return p
-	}
-	if len(keys.Start) == 0 && len(keys.End) == 0 && !all {
-		return badRequest("this would delete every key: set all=true to confirm")
 	}
 	return c.writeOp(&trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Range: keys}}})
+}
+
+// parseDeleteRange parses which keys DELETE /v1/kv deletes.
+func parseDeleteRange(q *query, h http.Header) (*trivetpb.KeyRange, *trivetpb.Problem) {
+	if p := noPrecondition(h); p != nil {
+		return nil, p
+	}
+	keys, _, p := parseKeyRange(q)
+	if p != nil {
+		return nil, p
+	}
+	all, p := q.bool("all")
+	if p != nil {
+		return nil, p
+	}
+	if len(keys.Start) == 0 && len(keys.End) == 0 && !all {
+		return nil, badRequest("this would delete every key: set all=true to confirm")
+	}
+	return keys, nil
 }

@@ -34,7 +34,7 @@ func (s *Server) receive(c *call) *trivetpb.Problem {
 	if p := c.refuseIdentityAndGuards(); p != nil {
 		return p
 	}
-	op, wait, p := c.readReceive()
+	op, wait, p := decodeReceive(c.pathVariable("{queue}"), c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -93,11 +93,11 @@ func (s *Server) receive(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// readReceive reads the body of a receive.
-func (c *call) readReceive() (op *trivetpb.ReceiveOp, wait time.Duration, p *trivetpb.Problem) {
-	op = &trivetpb.ReceiveOp{Queue: []byte(c.pathVariable("{queue}"))}
+// decodeReceive decodes a request for jobs.
+func decodeReceive(queue string, body jsonBody) (op *trivetpb.ReceiveOp, wait time.Duration, p *trivetpb.Problem) {
+	op = &trivetpb.ReceiveOp{Queue: []byte(queue)}
 	var limit, maxAttempts, waitMS uint64
-	_, p = c.readForm(smallDocumentBytes, form{fields: receiveFields, read: func(d *decoder, place int) (err *strictjson.Error) {
+	_, p = body.decode(smallDocumentBytes, form{fields: receiveFields, read: func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case receiveLimit:
 			limit, err = d.Uint(store.MaxReceiveJobs)

@@ -2,10 +2,7 @@ package httpapi
 
 import (
 	"net/http"
-	"time"
 
-	"trivet/httpapi/internal/strictjson"
-	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -14,17 +11,11 @@ func (s *Server) openSession(c *call) *trivetpb.Problem {
 	if p := c.refuseGuards(); p != nil {
 		return p
 	}
-	v, p := c.readSmall(strictjson.Fields(smallTTL), 0)
+	open, p := decodeSessionOpen(c.readJSON)
 	if p != nil {
 		return p
 	}
-	if v.ttlMS > store.MaxSessionTTLMS {
-		return badRequest("ttl: must be from %s to %s", inWords(minTTL), inWords(store.MaxSessionTTLMS*time.Millisecond))
-	}
-	if v.ttlMS == 0 {
-		v.ttlMS = uint64(defaultSessionTTL / time.Millisecond)
-	}
-	session, p := c.proposeSession(&trivetpb.Command{Command: &trivetpb.Command_SessionOpen{SessionOpen: &trivetpb.SessionOpen{TtlMs: v.ttlMS}}})
+	session, p := proposeFor(c, (*trivetpb.Result).GetSession, &trivetpb.Command{Command: &trivetpb.Command_SessionOpen{SessionOpen: open}})
 	if p != nil {
 		return p
 	}
@@ -34,7 +25,7 @@ func (s *Server) openSession(c *call) *trivetpb.Problem {
 
 // listSessions serves GET /v1/sessions: one page of the open sessions, ordered by id. Each page shows those of its own moment.
 func (s *Server) listSessions(c *call) *trivetpb.Problem {
-	limit, p := c.listLimit()
+	limit, p := c.query.listLimit()
 	if p != nil {
 		return p
 	}
@@ -76,7 +67,7 @@ func (s *Server) keepSession(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	session, p := c.proposeSession(&trivetpb.Command{Command: &trivetpb.Command_SessionKeepAlive{SessionKeepAlive: &trivetpb.SessionKeepAlive{Session: id}}})
+	session, p := proposeFor(c, (*trivetpb.Result).GetSession, &trivetpb.Command{Command: &trivetpb.Command_SessionKeepAlive{SessionKeepAlive: &trivetpb.SessionKeepAlive{Session: id}}})
 	if p != nil {
 		return p
 	}
@@ -96,7 +87,7 @@ func (s *Server) closeSession(c *call) *trivetpb.Problem {
 		// would fail with "session expired".
 		return badRequest("a session cannot be closed by one of its own writes")
 	}
-	if _, p := c.proposeSession(&trivetpb.Command{Command: &trivetpb.Command_SessionClose{SessionClose: &trivetpb.SessionClose{Session: id}}}); p != nil {
+	if _, p := proposeFor(c, (*trivetpb.Result).GetSession, &trivetpb.Command{Command: &trivetpb.Command_SessionClose{SessionClose: &trivetpb.SessionClose{Session: id}}}); p != nil {
 		return p
 	}
 	b := appendNumber(nil, `{"closed":true,"session":`, id)
@@ -114,17 +105,6 @@ func (c *call) namedSession() (uint64, *trivetpb.Problem) {
 		return 0, p
 	}
 	return id, c.noBody()
-}
-
-func (c *call) proposeSession(command *trivetpb.Command) (*trivetpb.SessionResult, *trivetpb.Problem) {
-	result, p := c.proposeOne(command)
-	if p != nil {
-		return nil, p
-	}
-	if result.GetSession() == nil {
-		return nil, c.srv.problemOf(errWrongResult, true)
-	}
-	return result.GetSession(), nil
 }
 
 func (c *call) answerSession(status int, session *trivetpb.SessionResult) {

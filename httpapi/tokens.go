@@ -56,10 +56,11 @@ var ruleFields = []string{
 
 var rights = map[string]access.Right{"none": access.None, "read": access.Read, "write": access.Write}
 
-// tokenForm describes a new token, which is stored in create.
-func tokenForm(create *trivetpb.TokenCreate) form {
-	token := create.Token
-	return form{tokenFields, strictjson.Fields(tokenName), func(d *decoder, place int) (err *strictjson.Error) {
+// decodeToken decodes a new API token. needsSecret is set if it has neither a hash nor a certificate.
+func decodeToken(body jsonBody) (create *trivetpb.TokenCreate, needsSecret bool, _ *trivetpb.Problem) {
+	token := &trivetpb.APIToken{}
+	create = &trivetpb.TokenCreate{Token: token}
+	given, p := body.decode(tokenBytes, form{tokenFields, strictjson.Fields(tokenName), func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case tokenName:
 			token.Name, err = d.Text()
@@ -99,7 +100,11 @@ func tokenForm(create *trivetpb.TokenCreate) form {
 			}
 		}
 		return err
-	}}
+	}})
+	if given.Has(tokenCertificate) && !given.Has(tokenHash) {
+		token.Hash = access.IdentityHash(token.Certificate)
+	}
+	return create, !given.Has(tokenHash) && !given.Has(tokenCertificate), p
 }
 
 func (d *decoder) decodeRule() (*trivetpb.AccessRule, *strictjson.Error) {
@@ -146,8 +151,7 @@ func (d *decoder) decodeRule() (*trivetpb.AccessRule, *strictjson.Error) {
 // createToken serves POST /v1/tokens. The answer has the secret, which nobody can read again. A caller
 // that sends a hash has made the secret itself, and a token that is bound to a certificate has none.
 func (s *Server) createToken(c *call) *trivetpb.Problem {
-	create := &trivetpb.TokenCreate{Token: &trivetpb.APIToken{}}
-	given, p := c.readForm(tokenBytes, tokenForm(create))
+	create, needsSecret, p := decodeToken(c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -156,11 +160,7 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 		return badRequest("rules cannot restrict an admin token: omit either admin or the rules")
 	}
 	secret := ""
-	switch {
-	case given.Has(tokenHash):
-	case given.Has(tokenCertificate):
-		create.Token.Hash = access.IdentityHash(create.Token.Certificate)
-	default:
+	if needsSecret {
 		if c.id.key != "" || c.id.session != 0 {
 			return badRequest("a retry could not return the secret again: generate the secret yourself and send its hash, or omit Idempotency-Key and Trivet-Session")
 		}
@@ -194,14 +194,8 @@ func (c *call) proposeToken(command *trivetpb.Command) (*trivetpb.APIToken, *tri
 	if p := store.CheckCommand(command, c.srv.limits); p != nil {
 		return nil, p
 	}
-	result, p := c.proposeOne(command)
-	if p != nil {
-		return nil, p
-	}
-	if result.GetToken() == nil {
-		return nil, c.srv.problemOf(errWrongResult, true)
-	}
-	return result.GetToken().Token, nil
+	result, p := proposeFor(c, (*trivetpb.Result).GetToken, command)
+	return result.GetToken(), p
 }
 
 // listTokens serves GET /v1/tokens.

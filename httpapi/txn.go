@@ -186,16 +186,6 @@ func needsDocument(cmp *trivetpb.Compare, seen strictjson.FieldSet) bool {
 	return false
 }
 
-// named decodes a string that must be one of the names.
-func named[T any](d *decoder, names map[string]T, list string) (T, *strictjson.Error) {
-	raw, err := d.Raw()
-	v, ok := names[string(raw)]
-	if err == nil && !ok {
-		err = d.Fail("must be %s", list)
-	}
-	return v, err
-}
-
 // compareFault says what is wrong with the combination of fields, "" if nothing is.
 func compareFault(cmp *trivetpb.Compare, seen strictjson.FieldSet) string {
 	number, value := seen&strictjson.Fields(cmpNumber), seen&strictjson.Fields(cmpValue, cmpValue64, cmpJSON)

@@ -21,15 +21,12 @@ type watchQuery struct {
 	initial bool
 	// once is set if the answer ends with the synced frame.
 	once bool
-	form watchForm
-	// confirmed is set once this node has everything that was committed anywhere before the
-	// request.
-	confirmed bool
+	// prev is set if events include the previous item.
+	prev bool
 }
 
 // parseWatch parses the query and headers of GET /v1/watch.
-func parseWatch(c *call) (wq watchQuery, p *trivetpb.Problem) {
-	q := &c.query
+func parseWatch(q *query, h http.Header) (wq watchQuery, p *trivetpb.Problem) {
 	if wq.keys, p = parseWatched(q); p != nil {
 		return
 	}
@@ -55,17 +52,12 @@ func parseWatch(c *call) (wq watchQuery, p *trivetpb.Problem) {
 		}
 		wq.once = !follow
 	}
-	prev, p := q.bool("prev")
-	if p != nil {
-		return wq, p
-	}
-	wq.form = formOf(negotiate(c.r.Header, ndjsonType, eventStream, protobuf), prev)
-	if c.valueForm == jsonValues && wq.form&formProto == 0 {
-		wq.form |= formJSONValues
+	if wq.prev, p = q.bool("prev"); p != nil {
+		return
 	}
 	// Last-Event-ID overrides the query: when a browser's EventSource reconnects, it sends the same
 	// URL again, and in this header how far it got.
-	if last := c.r.Header.Get("Last-Event-ID"); last != "" {
+	if last := h.Get("Last-Event-ID"); last != "" {
 		n, ok := parseDigits(last)
 		if !ok || n >= maxNumber {
 			return wq, badRequest("Last-Event-ID %s is not a revision", strictjson.Shown(last))
@@ -97,10 +89,11 @@ func parseWatched(q *query) (*trivetpb.KeyRange, *trivetpb.Problem) {
 // watch serves GET /v1/watch. It ends when the caller disconnects, when the server or the node
 // stops, or when the watcher needs a revision that is no longer retained.
 func (s *Server) watch(c *call) *trivetpb.Problem {
-	wq, p := parseWatch(c)
+	wq, p := parseWatch(&c.query, c.r.Header)
 	if p != nil {
 		return p
 	}
+	form := formOf(negotiate(c.r.Header, ndjsonType, eventStream, protobuf), wq.prev, c.valueForm)
 	c.set("Vary", "Accept")
 	if p := s.nodeStopped(); p != nil {
 		return p // fails early, because the stream would only end with the same problem
@@ -121,16 +114,16 @@ func (s *Server) watch(c *call) *trivetpb.Problem {
 	}
 	c.revision = w.Opened()
 	c.header()
-	c.set("Content-Type", wq.form.mediaType())
+	c.set("Content-Type", form.mediaType())
 	c.set("X-Accel-Buffering", "no") // otherwise nginx would collect frames before it sends them
 	c.writeHead(http.StatusOK)
 	if c.deadline != nil {
 		c.cancel() // the timeout covers only the start of the answer
 	}
 	if c.r.Method != http.MethodHead {
-		ws := newWatchStream(c, w, wq.keys, wq.form)
+		ws := newWatchStream(c, w, wq.keys, form)
 		ws.once = wq.once
-		if !wq.confirmed {
+		if !c.fresh { // openWatch did not ask the cluster
 			defer ws.confirm()()
 			// The headers are sent now, because the first frame may come much later.
 			ws.err = ws.flush()
@@ -165,7 +158,6 @@ func (c *call) openWatch(wq *watchQuery) (*store.Watcher, *store.View, *trivetpb
 	if p := c.awaitRead(raftnode.ReadOptions{}); p != nil {
 		return nil, nil, p
 	}
-	wq.confirmed = true
 	from := wq.from
 	var items *store.View
 	if wq.initial {

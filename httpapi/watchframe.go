@@ -25,7 +25,8 @@ const (
 // Compiles only if a store.Frame has room for every form.
 var _ [store.FrameEncodings - watchForms]struct{}
 
-func formOf(mediaType string, prev bool) (f watchForm) {
+// formOf returns the form for a negotiated media type and the parameters prev and values.
+func formOf(mediaType string, prev bool, values valueForm) (f watchForm) {
 	if prev {
 		f |= formPrev
 	}
@@ -35,8 +36,14 @@ func formOf(mediaType string, prev bool) (f watchForm) {
 	case protobuf:
 		f |= formProto
 	}
+	if values == jsonValues && !f.isProto() {
+		f |= formJSONValues
+	}
 	return f
 }
+
+// isProto reports whether frames are encoded in protobuf.
+func (f watchForm) isProto() bool { return f&formProto != 0 }
 
 func (f watchForm) values() valueForm {
 	if f&formJSONValues != 0 {

@@ -164,7 +164,7 @@ func (ws *watchStream) progressDue(out *directWriter) {
 		return
 	}
 	leaderless := ws.progress.leaderless.Load()
-	if leaderless && ws.form&formProto == 0 {
+	if leaderless && !ws.form.isProto() {
 		return // this form has no frame for it
 	}
 	changedTokens := ws.c.caller != nil && ws.c.srv.node.Store().APITokens() != ws.tokens

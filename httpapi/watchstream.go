@@ -76,7 +76,7 @@ func newWatchStream(c *call, w *store.Watcher, keys *trivetpb.KeyRange, form wat
 		bytesOut: c.srv.metrics.http.routes[c.resource].out,
 	}
 	ws.progress, ws.ctx = c.srv.progress, c.r.Context()
-	if form&formProto != 0 {
+	if form.isProto() {
 		ws.progress = c.srv.protoProgress
 	}
 	ws.flusher, _ = c.w.(interface{ FlushError() error })
@@ -126,7 +126,7 @@ const confirmAgain = 100 * time.Millisecond
 // then. In protobuf, progress frames report that, and the client decides.
 func (ws *watchStream) run(items *store.View, keys *trivetpb.KeyRange) {
 	defer ws.memory.release(ws.c) // in case of a panic
-	if ws.form&formProto == 0 {
+	if !ws.form.isProto() {
 		var stop context.CancelFunc
 		ws.ctx, stop = ws.c.srv.gate.UntilIsolated(ws.ctx, defaultTimeout)
 		defer stop()
@@ -160,7 +160,7 @@ func (ws *watchStream) writeItems(items *store.View, keys *trivetpb.KeyRange) *t
 		}
 	}
 	for it := range items.Range(keys, store.RangeOptions{}) {
-		if ws.form&formProto != 0 && len(it.Value) > pieceBytes {
+		if ws.form.isProto() && len(it.Value) > pieceBytes {
 			endFrame()
 			ws.buf.b = appendProtoItemFrame(ws.buf.b, items.Revision(), &it, ws)
 		} else {
