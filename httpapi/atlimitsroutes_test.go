@@ -111,8 +111,8 @@ func (m *limitsMember) generators() (all []generator) {
 	var (
 		escaped   = strings.Repeat("\x01", largestValue) // six times as large in JSON
 		wide      = "{" + strings.Trim(arrayOf(80_000, `"m@":1`), "[]") + "}"
-		longKey   = "/v1/kv/" + strings.Repeat("%01", maxKeyBytes)
-		longName  = strings.Repeat("n", maxLockName)
+		longKey   = "/v1/kv/" + strings.Repeat("%01", store.MaxKeyBytes)
+		longName  = strings.Repeat("n", store.MaxLockNameBytes)
 		proto     = "Accept: " + protobuf
 		forms     = []string{"Accept: " + ndjsonType, "Accept: " + eventStream, proto}
 		page      = fmt.Sprint("limit=", manyEntries)
@@ -208,7 +208,7 @@ func (m *limitsMember) generators() (all []generator) {
 		return &trivetpb.Command{Command: &trivetpb.Command_LockAcquire{LockAcquire: &trivetpb.LockAcquire{Name: fmt.Append(nil, i), Owner: longName, TtlMs: 60_000}}}
 	})
 	lock := func() (path, token string) {
-		path = "/v1/locks/" + (m.unique("") + longName)[:maxLockName]
+		path = "/v1/locks/" + (m.unique("") + longName)[:store.MaxLockNameBytes]
 		return path, string(m.do("POST", path, `{"ttl":"1h"}`)["token"])
 	}
 	fixed("GET /v1/locks", "/v1/locks?"+page)

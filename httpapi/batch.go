@@ -420,47 +420,131 @@ func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 
 func (b *batchRun) writeJSON(c *call) {
 	doc := c.newDocument(jsonType)
-	doc.buf.b = appendNumber(doc.buf.b, `{"revision":`, c.shownRevision())
-	doc.buf.b = append(doc.buf.b, `,"results":[`...)
-	for i, op := range b.ops {
-		if i > 0 {
-			doc.buf.b = append(doc.buf.b, ',')
-		}
-		doc.appendResult(op.Op, b.result(c, i), false)
-		if !doc.spill() {
-			break
-		}
-	}
-	doc.buf.b = append(doc.buf.b, ']', '}', '\n')
+	doc.writeBatch(c.shownRevision(), b.ops, func(i int) *trivetpb.Result { return b.result(c, i) })
 	doc.end()
 }
 
 // writeProto writes a BatchResponse field by field, so that the whole answer is never in memory.
 func (b *batchRun) writeProto(c *call, partBytes int) {
-	const revisionField = 1
 	var doc *document
 	if partBytes > 0 && b.view != nil {
-		doc = c.newRangesDocument(protobuf)
+		doc = takeDocument(c, protobuf, takeLongBuffer(), rangesBytes)
 	} else {
 		doc = c.newDocument(protobuf)
 	}
-	doc.buf.b = protowire.AppendTag(doc.buf.b, revisionField, protowire.VarintType)
-	doc.buf.b = protowire.AppendVarint(doc.buf.b, c.shownRevision())
+	doc.beginProtoBatch(c.shownRevision())
 	for i, op := range b.ops {
 		// The frequent reads are encoded without messages.
 		switch read := b.results[i] == nil && b.readBytes < answerBytes; {
 		case read && b.view == nil:
 			b.appendNextGet(doc, op.Op)
 		case read && inParts(op.Op, partBytes):
-			b.appendRanged(doc, op.Op.GetRange(), partBytes)
+			b.readBytes += doc.writeProtoRange(b.view, op.Op.GetRange(), partBytes)
 		default:
-			if r := b.result(c, i); doc.room(protoout.SizeLen(r.SizeVT())) {
-				doc.buf.b = protoout.Message(doc.buf.b, resultsField, r)
-			}
+			doc.writeProtoResult(b.result(c, i))
 		}
 		if !doc.spill() {
 			break
 		}
 	}
 	doc.end()
+}
+
+// writeBatch writes the results of a batch in JSON. It asks for each only when the one before is encoded.
+func (w *writer) writeBatch(revision uint64, ops []*trivetpb.BatchOp, result func(i int) *trivetpb.Result) {
+	w.buf.b = appendNumber(w.buf.b, `{"revision":`, revision)
+	w.buf.b = append(w.buf.b, `,"results":[`...)
+	for i, op := range ops {
+		if i > 0 {
+			w.buf.b = append(w.buf.b, ',')
+		}
+		w.appendResult(op.Op, result(i), false)
+		if !w.out.spill() {
+			break
+		}
+	}
+	w.buf.b = append(w.buf.b, ']', '}', '\n')
+}
+
+// beginProtoBatch begins a BatchResponse. Its results follow one by one.
+func (w *writer) beginProtoBatch(revision uint64) {
+	const revisionField = 1
+	w.buf.b = protowire.AppendTag(w.buf.b, revisionField, protowire.VarintType)
+	w.buf.b = protowire.AppendVarint(w.buf.b, revision)
+}
+
+// writeProtoResult appends a result to a BatchResponse.
+func (w *writer) writeProtoResult(r *trivetpb.Result) {
+	if w.out.room(protoout.SizeLen(r.SizeVT())) {
+		w.buf.b = protoout.Message(w.buf.b, resultsField, r)
+	}
+}
+
+// writeProtoGet appends the result of a get to a BatchResponse, and returns its size. A nil item does not exist.
+func (w *writer) writeProtoGet(revision uint64, it *store.Item) int {
+	get := 0
+	if it != nil {
+		get = protoout.SizeLen(sizeItem(it, false))
+	}
+	size := protoout.SizeUint(revision) + protoout.SizeLen(get)
+	if !w.out.room(protoout.SizeLen(size)) {
+		return size
+	}
+	w.buf.b = protoout.Len(protoout.Uint(protoout.Len(w.buf.b, resultsField, size), resultRevision, revision), resultGet, get)
+	if it != nil {
+		w.buf.b = appendItemField(w.buf.b, gotItem, it, false)
+	}
+	return size
+}
+
+// writeProtoRange appends up to most bytes of a range to a BatchResponse, and returns their encoded size.
+// The part ends early if there is no memory for more.
+func (w *writer) writeProtoRange(v *store.View, op *trivetpb.RangeOp, most int) int {
+	form := textValues.unless(op.KeysOnly)
+	for first := range v.Range(op.Range, store.RangeOptions{}) {
+		if !roomFor(w, first.Key, first.Value, form) {
+			return 0
+		}
+		break
+	}
+	to := w.buf.b
+	limit := int(op.Limit)
+	if limit == 0 {
+		limit = store.DefaultRangeItems
+	}
+	// The result contains the range. Both lengths are filled in at the end.
+	at := len(to) + 1
+	to = appendRoom(append(to, resultsField<<3|byte(protowire.BytesType)))
+	to = protoout.Uint(to, resultRevision, v.Revision())
+	inner := len(to) + 1
+	to = appendRoom(append(to, resultRange<<3|byte(protowire.BytesType)))
+	items, size, more := 0, 0, false
+	for it := range v.Range(op.Range, store.RangeOptions{}) {
+		bytes := len(it.Key)
+		if !op.KeysOnly {
+			bytes += len(it.Value)
+		}
+		if more = items == limit || size >= most || items > 0 && !w.out.spare(len(to)+bytes+itemFramingBytes); more {
+			break
+		}
+		items++
+		to = appendItemField(to, rangedItems, &it, op.KeysOnly)
+		size += bytes
+	}
+	count := uint64(items)
+	if more {
+		count = v.Count(op.Range)
+		to = protoout.Uint(to, rangedMore, 1)
+	}
+	to = protoout.Uint(to, rangedCount, count)
+	setLength(to, inner)
+	setLength(to, at)
+	w.buf.b = to
+	return len(to) - at
+}
+
+// inParts reports whether the operation is read in parts, in a batch with this part size.
+func inParts(op *trivetpb.Op, partBytes int) bool {
+	ranged := op.GetRange()
+	return ranged != nil && partBytes > 0 && !ranged.CountOnly && store.PlainRange(ranged)
 }

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"unsafe"
 
-	"trivet/internal/protoout"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -62,20 +61,8 @@ func (b *batchRun) appendNextGet(doc *document, op *trivetpb.Op) {
 	if p := doc.c.mayDo(op); p != nil { // after the read: see may
 		refused := &trivetpb.Result{Problem: p}
 		b.readBytes += refused.SizeVT()
-		doc.buf.b = protoout.Message(doc.buf.b, resultsField, refused)
+		doc.writeProtoResult(refused)
 		return
 	}
-	get := 0
-	if it != nil {
-		get = protoout.SizeLen(sizeItem(it, false))
-	}
-	size := protoout.SizeUint(revision) + protoout.SizeLen(get)
-	b.readBytes += size
-	if !doc.room(protoout.SizeLen(size)) {
-		return
-	}
-	doc.buf.b = protoout.Len(protoout.Uint(protoout.Len(doc.buf.b, resultsField, size), resultRevision, revision), resultGet, get)
-	if it != nil {
-		doc.buf.b = appendItemField(doc.buf.b, gotItem, it, false)
-	}
+	b.readBytes += doc.writeProtoGet(revision, it)
 }

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -64,7 +65,9 @@ func TestBatchesMeanTheSameInBothForms(t *testing.T) {
 		items := through.Results[0].GetRange().Items
 		require.Len(t, read.Results[0].Items, len(items))
 		for i, it := range items {
-			require.Equal(t, string(read.Results[0].Items[i]), string(appendProtoItem(nil, it, textValues)))
+			w := writer{buf: &buffer{}, out: &document{memory: 1 << 30}}
+			w.appendItem(store.Item{Key: string(it.Key), Value: it.Value, CreateRevision: it.CreateRevision, ModRevision: it.ModRevision, Version: it.Version, Lease: it.Lease}, textValues)
+			require.Equal(t, string(read.Results[0].Items[i]), string(w.buf.b))
 		}
 	})
 }

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
@@ -116,7 +118,7 @@ func FuzzBatchProtobuf(f *testing.F) {
 }
 
 func FuzzQuery(f *testing.F) {
-	known := with(readParams, "prefix", "prefix64", "start", "start64", "end", "end64", "limit", "cursor", "revision", "delimiter", "keys_only", "count_only", "reverse")
+	known := append(slices.Clone(readParams), "prefix", "prefix64", "start", "start64", "end", "end64", "limit", "cursor", "revision", "delimiter", "keys_only", "count_only", "reverse")
 	next := cursor{revision: 7, count: 3, position: []byte("b")}
 	for _, seed := range []string{
 		"", "prefix=a&limit=5", "start=a&end64=Yg%3D%3D&reverse=true", "timeout=1s&consistency=bounded&max_staleness=1s",
@@ -277,7 +279,7 @@ func FuzzOwnerships(f *testing.F) {
 			require.True(t, utf8.ValidString(p.Detail))
 			return
 		}
-		command := &trivetpb.Command{Command: &trivetpb.Command_Op{Op: putOp("k", "v")}, Guards: guards}
+		command := &trivetpb.Command{Command: &trivetpb.Command_Op{Op: &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte("k")}}}}, Guards: guards}
 		require.Nil(t, store.CheckCommand(command, store.Limits{}), "what is taken here is taken there")
 		var parts []string
 		for _, g := range guards {
@@ -327,8 +329,7 @@ func FuzzDuration(f *testing.F) {
 		if wrong != "" {
 			return
 		}
-		written, err := strconv.Unquote(string(appendDuration(nil, "", ms)))
-		require.NoError(t, err)
+		written := (time.Duration(ms) * time.Millisecond).String()
 		again, wrong := parseDuration(written, minTTL, maxTTL)
 		require.Empty(t, wrong)
 		require.Equal(t, ms, again)

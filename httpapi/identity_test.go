@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -387,11 +388,11 @@ func TestLeasesAndTTLsOfAPut(t *testing.T) {
 // caller's may be.
 func TestIdempotencyKeysOfBatchWrites(t *testing.T) {
 	seen := map[string]bool{}
-	for n := 1; n <= maxIdempotencyKey; n++ {
+	for n := 1; n <= store.MaxIdempotencyKeyBytes; n++ {
 		key := strings.Repeat("k", n)
 		require.Equal(t, key, string(batchWriteKey(key, true, 7)))
 		for _, part := range []string{key, string(batchWriteKey(key, false, 0)), string(batchWriteKey(key, false, maxBatchOps-1))} {
-			require.LessOrEqual(t, len(part), maxIdempotencyKey)
+			require.LessOrEqual(t, len(part), store.MaxIdempotencyKeyBytes)
 			require.False(t, seen[part], part)
 			seen[part] = true
 		}

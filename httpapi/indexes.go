@@ -75,7 +75,7 @@ func (s *Server) createIndex(c *call) *trivetpb.Problem {
 	if created {
 		status = http.StatusAccepted
 	}
-	c.answer(status, jsonType, append(appendIndex(nil, info), '\n'))
+	c.answer(status, jsonType, encodeIndex(info))
 	return nil
 }
 
@@ -93,7 +93,7 @@ func (c *call) confirmIndex(spec *trivetpb.IndexSpec, denied *trivetpb.Problem) 
 	}
 	c.describeChanged(false)
 	info, _ := v.Index(spec.Name)
-	c.answer(http.StatusOK, jsonType, append(appendIndex(nil, info), '\n'))
+	c.answer(http.StatusOK, jsonType, encodeIndex(info))
 	return nil
 }
 
@@ -186,7 +186,7 @@ func (s *Server) getIndex(c *call) *trivetpb.Problem {
 		return p
 	}
 	info, _ := v.Index(name)
-	c.answer(http.StatusOK, jsonType, append(appendIndex(nil, info), '\n'))
+	c.answer(http.StatusOK, jsonType, encodeIndex(info))
 	return nil
 }
 
@@ -204,9 +204,7 @@ func (s *Server) listIndexes(c *call) *trivetpb.Problem {
 		return p
 	}
 	doc := c.newDocument(jsonType)
-	doc.buf.b = append(doc.buf.b, `{"indexes":`...)
-	doc.appendArray(len(infos), func(b []byte, i int) []byte { return appendIndex(b, infos[i]) })
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writeIndexes(infos)
 	doc.end()
 	return nil
 }
@@ -283,3 +281,13 @@ func appendIndex(b []byte, info store.IndexInfo) []byte {
 
 // indexState returns the name of a state in responses.
 func indexState(state trivetpb.SnapshotIndex_State) string { return strings.ToLower(state.String()) }
+
+// writeIndexes writes a list of indexes.
+func (w *writer) writeIndexes(infos []store.IndexInfo) {
+	w.buf.b = append(w.buf.b, `{"indexes":`...)
+	w.appendArray(len(infos), func(b []byte, i int) []byte { return appendIndex(b, infos[i]) })
+	w.buf.b = append(w.buf.b, '}', '\n')
+}
+
+// encodeIndex encodes an index's definition and state.
+func encodeIndex(info store.IndexInfo) []byte { return append(appendIndex(nil, info), '\n') }

@@ -73,11 +73,7 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 	}
 	c.set("Vary", "Accept")
 	doc := c.newDocument(negotiate(c.r.Header, jsonType, protobuf))
-	if doc.mediaType == protobuf {
-		doc.appendProtoIndexPage(v.Revision(), page, q.count)
-	} else {
-		doc.appendIndexPage(v.Revision(), page, q.count)
-	}
+	doc.writeIndexPage(v.Revision(), page, q.count)
 	doc.end()
 	return nil
 }
@@ -156,35 +152,44 @@ func (d *decoder) position() ([]byte, *strictjson.Error) {
 	return position, nil
 }
 
-func (d *document) appendIndexPage(revision uint64, page store.IndexPage, count bool) {
-	d.buf.b = append(appendNumber(d.buf.b, `{"revision":`, revision), `,"items":`...)
-	form := d.c.valueForm
+func (w *writer) appendIndexPage(revision uint64, page store.IndexPage, count bool) {
+	w.buf.b = append(appendNumber(w.buf.b, `{"revision":`, revision), `,"items":`...)
+	form := w.values
 	if form == jsonValues {
 		form = validDocuments // only those have index entries
 	}
-	d.appendEach(len(page.Items), func(i int) { d.appendItem(page.Items[i], form) })
+	w.appendEach(len(page.Items), func(i int) { w.appendItem(page.Items[i], form) })
 	if count {
-		d.buf.b = appendNumber(d.buf.b, `,"count":`, page.Count)
+		w.buf.b = appendNumber(w.buf.b, `,"count":`, page.Count)
 	}
 	if page.Next != nil {
-		d.buf.b = appendNext(d.buf.b, page.Next)
+		w.buf.b = appendNext(w.buf.b, page.Next)
 	}
-	d.buf.b = append(d.buf.b, '}', '\n')
+	w.buf.b = append(w.buf.b, '}', '\n')
 }
 
 // appendProtoIndexPage appends a RangePage.
-func (d *document) appendProtoIndexPage(revision uint64, page store.IndexPage, count bool) {
-	d.buf.b = protoout.Uint(d.buf.b, pageRevision, revision)
+func (w *writer) appendProtoIndexPage(revision uint64, page store.IndexPage, count bool) {
+	w.buf.b = protoout.Uint(w.buf.b, pageRevision, revision)
 	for i := range page.Items {
-		if !roomFor(d, page.Items[i].Key, page.Items[i].Value, textValues) {
+		if !roomFor(w, page.Items[i].Key, page.Items[i].Value, textValues) {
 			return
 		}
-		if d.buf.b = appendItemField(d.buf.b, pageItems, &page.Items[i], false); !d.spill() {
+		if w.buf.b = appendItemField(w.buf.b, pageItems, &page.Items[i], false); !w.out.spill() {
 			return
 		}
 	}
 	if count {
-		d.buf.b = protoout.Uint(d.buf.b, pageCount, page.Count)
+		w.buf.b = protoout.Uint(w.buf.b, pageCount, page.Count)
 	}
-	d.buf.b = protoout.Content(d.buf.b, pageNext, base64.RawURLEncoding.EncodeToString(page.Next))
+	w.buf.b = protoout.Content(w.buf.b, pageNext, base64.RawURLEncoding.EncodeToString(page.Next))
+}
+
+// writeIndexPage writes the result of a query.
+func (w *writer) writeIndexPage(revision uint64, page store.IndexPage, count bool) {
+	if w.mediaType == protobuf {
+		w.appendProtoIndexPage(revision, page, count)
+	} else {
+		w.appendIndexPage(revision, page, count)
+	}
 }

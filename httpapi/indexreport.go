@@ -22,20 +22,7 @@ func (s *Server) reportIndex(c *call) *trivetpb.Problem {
 		return p
 	}
 	doc := c.newDocument(jsonType)
-	doc.buf.b = appendNumber(appendNumber(doc.buf.b, `{"revision":`, c.revision), `,"total":`, r.Total)
-	doc.appendOmitted("skipped", r.SkippedCount, r.Skipped)
-	doc.appendOmitted("incomplete", r.IncompleteCount, r.Incomplete)
-	doc.appendFindings("duplicates", r.DuplicateCount, len(r.Duplicates), func(b []byte, i int) []byte {
-		b = append(appendNumber(b, `{"count":`, r.Duplicates[i].Count), `,"items":[`...)
-		for j, key := range r.Duplicates[i].Keys {
-			if j > 0 {
-				b = append(b, ',')
-			}
-			b = append(strictjson.AppendBytes(append(b, '{'), "key", []byte(key)), '}')
-		}
-		return append(b, "]}"...)
-	})
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writeIndexReport(c.revision, r)
 	doc.end()
 	return nil
 }
@@ -64,15 +51,33 @@ func (c *call) scanIndex(limit int) (r store.IndexReport, _ *trivetpb.Problem) {
 	return r, nil
 }
 
-func (d *document) appendOmitted(name string, count uint64, keys []store.OmittedKey) {
-	d.appendFindings(name, count, len(keys), func(b []byte, i int) []byte {
+func (w *writer) appendOmitted(name string, count uint64, keys []store.OmittedKey) {
+	w.appendFindings(name, count, len(keys), func(b []byte, i int) []byte {
 		b = strictjson.AppendBytes(append(b, '{'), "key", []byte(keys[i].Key))
 		return append(appendText(append(b, ','), "reason", keys[i].Reason), '}')
 	})
 }
 
-func (d *document) appendFindings(name string, count uint64, listed int, item func(b []byte, i int) []byte) {
-	d.buf.b = append(appendNumber(d.buf.b, `,"`+name+`":{"count":`, count), `,"items":`...)
-	d.appendArray(listed, item)
-	d.buf.b = append(d.buf.b, '}')
+func (w *writer) appendFindings(name string, count uint64, listed int, item func(b []byte, i int) []byte) {
+	w.buf.b = append(appendNumber(w.buf.b, `,"`+name+`":{"count":`, count), `,"items":`...)
+	w.appendArray(listed, item)
+	w.buf.b = append(w.buf.b, '}')
+}
+
+// writeIndexReport writes what an index omits, and its duplicates.
+func (w *writer) writeIndexReport(revision uint64, r store.IndexReport) {
+	w.buf.b = appendNumber(appendNumber(w.buf.b, `{"revision":`, revision), `,"total":`, r.Total)
+	w.appendOmitted("skipped", r.SkippedCount, r.Skipped)
+	w.appendOmitted("incomplete", r.IncompleteCount, r.Incomplete)
+	w.appendFindings("duplicates", r.DuplicateCount, len(r.Duplicates), func(b []byte, i int) []byte {
+		b = append(appendNumber(b, `{"count":`, r.Duplicates[i].Count), `,"items":[`...)
+		for j, key := range r.Duplicates[i].Keys {
+			if j > 0 {
+				b = append(b, ',')
+			}
+			b = append(strictjson.AppendBytes(append(b, '{'), "key", []byte(key)), '}')
+		}
+		return append(b, "]}"...)
+	})
+	w.buf.b = append(w.buf.b, '}', '\n')
 }

@@ -27,8 +27,7 @@ func (s *Server) getJob(c *call) *trivetpb.Problem {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "the queue has no job with this ID: it may be done or deleted"}
 	}
 	doc := c.newDocument(jsonType)
-	doc.appendJobInfo(string(append(appendNumber(nil, `{"revision":`, revision), ',')), job)
-	doc.buf.b = append(doc.buf.b, '\n')
+	doc.writeJob(revision, job)
 	doc.end()
 	return nil
 }
@@ -67,25 +66,24 @@ func (s *Server) listJobs(c *call) *trivetpb.Problem {
 	if p := c.mayReadQueue(name); p != nil {
 		return p
 	}
-	doc := c.newDocument(jsonType)
-	doc.buf.b = append(appendNumber(doc.buf.b, `{"revision":`, c.revision), `,"jobs":`...)
-	doc.appendEach(len(page), func(i int) { doc.appendJobInfo("{", page[i]) })
+	var last []byte
 	if read < len(ids) {
-		doc.buf.b = appendNext(doc.buf.b, []byte(ids[read-1]))
+		last = []byte(ids[read-1])
 	}
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc := c.newDocument(jsonType)
+	doc.writeJobs(c.revision, page, last)
 	doc.end()
 	return nil
 }
 
 // appendJobInfo appends the start of an object, the fields of a job, and the closing brace.
-func (d *document) appendJobInfo(start string, job store.JobInfo) {
-	if !roomFor(d, slices.Concat([]byte(job.ID), job.Group, job.Unique, job.Error), job.Value, d.c.valueForm) {
+func (w *writer) appendJobInfo(start string, job store.JobInfo) {
+	if !roomFor(w, slices.Concat([]byte(job.ID), job.Group, job.Unique, job.Error), job.Value, w.values) {
 		return
 	}
-	b := strictjson.AppendBytes(append(d.buf.b, start...), "id", job.ID)
+	b := strictjson.AppendBytes(append(w.buf.b, start...), "id", job.ID)
 	b = appendText(append(b, ','), "state", string(job.State))
-	b = appendValue(append(b, ','), job.Value, d.c.valueForm)
+	b = appendValue(append(b, ','), job.Value, w.values)
 	b = appendNumber(b, `,"attempts":`, job.Attempts)
 	b = appendLabel(appendLabel(appendLabel(b, "group", job.Group), "unique", job.Unique), "error", job.Error)
 	switch {
@@ -94,7 +92,7 @@ func (d *document) appendJobInfo(start string, job store.JobInfo) {
 	case job.Lease.TTLMS != 0:
 		b = appendDuration(b, `,"remaining":`, job.Lease.RemainingMS)
 	}
-	d.buf.b = append(b, '}')
+	w.buf.b = append(b, '}')
 }
 
 // appendLabel appends a comma and a field, unless text is empty. Only an edit of a job's keys makes it invalid UTF-8.
@@ -103,4 +101,20 @@ func appendLabel(b []byte, name string, text []byte) []byte {
 		return b
 	}
 	return strictjson.AppendBytes(append(b, ','), name, bytes.ToValidUTF8(text, nil))
+}
+
+// writeJob writes one job.
+func (w *writer) writeJob(revision uint64, job store.JobInfo) {
+	w.appendJobInfo(string(append(appendNumber(nil, `{"revision":`, revision), ',')), job)
+	w.buf.b = append(w.buf.b, '\n')
+}
+
+// writeJobs writes a page of jobs. The next one begins after the ID last, which is nil at the end.
+func (w *writer) writeJobs(revision uint64, page []store.JobInfo, last []byte) {
+	w.buf.b = append(appendNumber(w.buf.b, `{"revision":`, revision), `,"jobs":`...)
+	w.appendEach(len(page), func(i int) { w.appendJobInfo("{", page[i]) })
+	if last != nil {
+		w.buf.b = appendNext(w.buf.b, last)
+	}
+	w.buf.b = append(w.buf.b, '}', '\n')
 }

@@ -14,6 +14,26 @@ import (
 // JSON is written by hand, because reflection would be most of the cost of a small answer. Like
 // those of strconv, the functions append to b and return it.
 
+// writer encodes a response of any size into a buffer that its output may send between two pieces.
+type writer struct {
+	buf       *buffer
+	mediaType string
+	values    valueForm
+	out       output
+}
+
+// output is the destination of a writer. Its methods may send and replace the bytes in the writer's buffer.
+type output interface {
+	// room waits until the buffer may grow by size bytes. It returns false if the response has failed.
+	room(size int) bool
+	// spare reports, without waiting or sending, whether the buffer may have size bytes in total.
+	spare(size int) bool
+	// spill sends the buffer if it is full. It returns false if the response has failed.
+	spill() bool
+	// remainingMS returns the time left for the key of a successful operation, or 0.
+	remainingMS(op *trivetpb.Op, res *trivetpb.Result) uint64
+}
+
 // appendNumber appends before, then the number.
 func appendNumber(b []byte, before string, n uint64) []byte {
 	b = append(b, before...)
@@ -31,46 +51,46 @@ func appendItem(b []byte, it store.Item, form valueForm) []byte {
 }
 
 // appendItem waits for the item's memory, and appends it.
-func (d *document) appendItem(it store.Item, form valueForm) {
-	if !roomFor(d, it.Key, it.Value, form) {
+func (w *writer) appendItem(it store.Item, form valueForm) {
+	if !roomFor(w, it.Key, it.Value, form) {
 		return
 	}
-	at := len(d.buf.b)
-	if d.buf.b = appendItem(d.buf.b, it, form); d.mediaType == ndjsonType {
-		d.buf.b = strictjson.EscapeLineBreaks(d.buf.b, at)
+	at := len(w.buf.b)
+	if w.buf.b = appendItem(w.buf.b, it, form); w.mediaType == ndjsonType {
+		w.buf.b = strictjson.EscapeLineBreaks(w.buf.b, at)
 	}
 }
 
 // appendProtoItem appends before, then an item of a result.
-func (d *document) appendProtoItem(before string, it *trivetpb.Item, form valueForm) {
-	d.buf.b = append(append(d.buf.b, before...), '{')
-	d.appendProtoItemFields(it, form)
-	d.buf.b = append(d.buf.b, '}')
+func (w *writer) appendProtoItem(before string, it *trivetpb.Item, form valueForm) {
+	w.buf.b = append(append(w.buf.b, before...), '{')
+	w.appendProtoItemFields(it, form)
+	w.buf.b = append(w.buf.b, '}')
 }
 
-func (d *document) appendProtoItemFields(it *trivetpb.Item, form valueForm) {
-	if roomFor(d, it.Key, it.Value, form) {
-		d.buf.b = appendItemFields(d.buf.b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, form)
+func (w *writer) appendProtoItemFields(it *trivetpb.Item, form valueForm) {
+	if roomFor(w, it.Key, it.Value, form) {
+		w.buf.b = appendItemFields(w.buf.b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, form)
 	}
 }
 
-// appendArray appends an array of n small elements. Between two of them, the document may send what it has.
-func (d *document) appendArray(n int, element func(b []byte, i int) []byte) {
-	d.appendEach(n, func(i int) { d.buf.b = element(d.buf.b, i) })
+// appendArray appends an array of n small elements. Between two of them, the output may send what it has.
+func (w *writer) appendArray(n int, element func(b []byte, i int) []byte) {
+	w.appendEach(n, func(i int) { w.buf.b = element(w.buf.b, i) })
 }
 
 // appendEach is appendArray for elements that append themselves, because they may need room.
-func (d *document) appendEach(n int, element func(i int)) {
-	d.buf.b = append(d.buf.b, '[')
+func (w *writer) appendEach(n int, element func(i int)) {
+	w.buf.b = append(w.buf.b, '[')
 	for i := range n {
 		if i > 0 {
-			d.buf.b = append(d.buf.b, ',')
+			w.buf.b = append(w.buf.b, ',')
 		}
-		if element(i); !d.spill() {
+		if element(i); !w.out.spill() {
 			return
 		}
 	}
-	d.buf.b = append(d.buf.b, ']')
+	w.buf.b = append(w.buf.b, ']')
 }
 
 func appendItemFields[K ~string | ~[]byte](b []byte, key K, value []byte, create, mod, version, lease uint64, form valueForm) []byte {
@@ -90,8 +110,8 @@ func appendItemNumbers(b []byte, create, mod, version, lease uint64) []byte {
 
 // appendResults appends the results of several operations as a JSON array. Between two results, the
 // document may send what it has.
-func (d *document) appendResults(ops []*trivetpb.Op, results []*trivetpb.Result, inTxn bool) {
-	d.appendEach(len(results), func(i int) { d.appendResult(opAt(ops, i), results[i], inTxn) })
+func (w *writer) appendResults(ops []*trivetpb.Op, results []*trivetpb.Result, inTxn bool) {
+	w.appendEach(len(results), func(i int) { w.appendResult(opAt(ops, i), results[i], inTxn) })
 }
 
 func opAt(ops []*trivetpb.Op, i int) *trivetpb.Op {
@@ -104,12 +124,12 @@ func opAt(ops []*trivetpb.Op, i int) *trivetpb.Op {
 // appendResult appends one result as an object: its status, its revision, and the fields that the
 // single call would return, or its problem. Inside a txn the revision is left out, because the txn
 // has one for all.
-func (d *document) appendResult(op *trivetpb.Op, res *trivetpb.Result, inTxn bool) {
+func (w *writer) appendResult(op *trivetpb.Op, res *trivetpb.Result, inTxn bool) {
 	problem := res.Problem
 	if get := res.GetGet(); problem == nil && get != nil && get.Item == nil {
 		problem = keyNotFound()
 	}
-	b := appendNumber(d.buf.b, `{"status":`, uint64(resultStatus(res, problem)))
+	b := appendNumber(w.buf.b, `{"status":`, uint64(resultStatus(res, problem)))
 	if res.Revision != 0 && !inTxn {
 		b = appendNumber(b, `,"revision":`, res.Revision)
 	}
@@ -121,11 +141,11 @@ func (d *document) appendResult(op *trivetpb.Op, res *trivetpb.Result, inTxn boo
 		b = append(b, `,"problem":`...)
 		b = appendProblem(b, problem)
 	case hasFields(res):
-		d.buf.b = append(b, ',')
-		d.appendResultFields(op, res)
-		b = appendRemaining(d.buf.b, d.c.resultRemainingMS(op, res))
+		w.buf.b = append(b, ',')
+		w.appendResultFields(op, res)
+		b = appendRemaining(w.buf.b, w.out.remainingMS(op, res))
 	}
-	d.buf.b = append(b, '}')
+	w.buf.b = append(b, '}')
 }
 
 // resultStatus returns the HTTP status of the operation, the same as if it had been a request of
@@ -147,32 +167,32 @@ func hasFields(res *trivetpb.Result) bool {
 
 // appendResultFields appends the fields of a successful result, without braces and without the
 // revision.
-func (d *document) appendResultFields(op *trivetpb.Op, res *trivetpb.Result) {
+func (w *writer) appendResultFields(op *trivetpb.Op, res *trivetpb.Result) {
 	switch r := res.Result.(type) {
 	case *trivetpb.Result_Put:
-		d.appendPut(r.Put)
+		w.appendPut(r.Put)
 	case *trivetpb.Result_Delete:
-		d.appendDelete(op.GetDelete(), r.Delete)
+		w.appendDelete(op.GetDelete(), r.Delete)
 	case *trivetpb.Result_Get:
-		d.appendProtoItemFields(r.Get.Item, d.c.valueForm)
+		w.appendProtoItemFields(r.Get.Item, w.values)
 	case *trivetpb.Result_Range:
-		d.appendRange(op.GetRange(), r.Range)
+		w.appendRange(op.GetRange(), r.Range)
 	case *trivetpb.Result_Add:
-		d.buf.b = appendCounter(d.buf.b, r.Add.GetValue())
+		w.buf.b = appendCounter(w.buf.b, r.Add.GetValue())
 	case *trivetpb.Result_Txn:
-		d.appendTxn(op.GetTxn(), r.Txn)
+		w.appendTxn(op.GetTxn(), r.Txn)
 	case *trivetpb.Result_Touch:
-		d.appendProtoItem(`"item":`, r.Touch.Item, d.c.valueForm)
-		d.buf.b = appendDuration(d.buf.b, `,"ttl":`, r.Touch.TtlMs)
+		w.appendProtoItem(`"item":`, r.Touch.Item, w.values)
+		w.buf.b = appendDuration(w.buf.b, `,"ttl":`, r.Touch.TtlMs)
 	case *trivetpb.Result_Patch:
-		d.buf.b = appendPatch(d.buf.b, r.Patch)
+		w.buf.b = appendPatch(w.buf.b, r.Patch)
 	case *trivetpb.Result_Job:
-		d.buf.b = strictjson.AppendBytes(d.buf.b, "id", r.Job.Id)
+		w.buf.b = strictjson.AppendBytes(w.buf.b, "id", r.Job.Id)
 		if r.Job.Merged {
-			d.buf.b = append(d.buf.b, `,"merged":true`...)
+			w.buf.b = append(w.buf.b, `,"merged":true`...)
 		}
 	case *trivetpb.Result_Receive:
-		d.appendJobs(r.Receive.Jobs)
+		w.appendJobs(r.Receive.Jobs)
 	}
 }
 
@@ -211,50 +231,50 @@ func appendCounter(b []byte, value int64) []byte {
 	return b
 }
 
-func (d *document) appendPut(r *trivetpb.PutResult) {
-	d.buf.b = appendNumber(d.buf.b, `"version":`, r.GetVersion())
-	d.buf.b = strconv.AppendBool(append(d.buf.b, `,"created":`...), r.GetCreated())
+func (w *writer) appendPut(r *trivetpb.PutResult) {
+	w.buf.b = appendNumber(w.buf.b, `"version":`, r.GetVersion())
+	w.buf.b = strconv.AppendBool(append(w.buf.b, `,"created":`...), r.GetCreated())
 	if r.GetPrev() != nil {
-		d.appendProtoItem(`,"prev":`, r.Prev, d.c.valueForm)
+		w.appendProtoItem(`,"prev":`, r.Prev, w.values)
 	}
 }
 
 // appendDelete appends the result of a delete. prev is a single item if one key was deleted, and a
 // list if a range was.
-func (d *document) appendDelete(op *trivetpb.DeleteOp, r *trivetpb.DeleteResult) {
-	d.buf.b = appendNumber(d.buf.b, `"deleted":`, r.GetDeleted())
+func (w *writer) appendDelete(op *trivetpb.DeleteOp, r *trivetpb.DeleteResult) {
+	w.buf.b = appendNumber(w.buf.b, `"deleted":`, r.GetDeleted())
 	switch {
 	case op.GetRange() != nil && op.GetPrev():
-		d.buf.b = append(d.buf.b, `,"prev":`...)
-		d.appendItems(r.GetPrev(), d.c.valueForm)
+		w.buf.b = append(w.buf.b, `,"prev":`...)
+		w.appendItems(r.GetPrev(), w.values)
 	case len(r.GetPrev()) == 1:
-		d.appendProtoItem(`,"prev":`, r.Prev[0], d.c.valueForm)
+		w.appendProtoItem(`,"prev":`, r.Prev[0], w.values)
 	}
 }
 
-func (d *document) appendRange(op *trivetpb.RangeOp, r *trivetpb.RangeResult) {
-	d.buf.b = append(d.buf.b, `"items":`...)
-	d.appendItems(r.GetItems(), d.c.valueForm.unless(op.GetKeysOnly()))
-	d.buf.b = appendNumber(d.buf.b, `,"count":`, r.GetCount())
-	d.buf.b = append(d.buf.b, `,"more":`...)
-	d.buf.b = strconv.AppendBool(d.buf.b, r.GetMore())
+func (w *writer) appendRange(op *trivetpb.RangeOp, r *trivetpb.RangeResult) {
+	w.buf.b = append(w.buf.b, `"items":`...)
+	w.appendItems(r.GetItems(), w.values.unless(op.GetKeysOnly()))
+	w.buf.b = appendNumber(w.buf.b, `,"count":`, r.GetCount())
+	w.buf.b = append(w.buf.b, `,"more":`...)
+	w.buf.b = strconv.AppendBool(w.buf.b, r.GetMore())
 }
 
-func (d *document) appendItems(items []*trivetpb.Item, form valueForm) {
-	d.appendEach(len(items), func(i int) { d.appendProtoItem("", items[i], form) })
+func (w *writer) appendItems(items []*trivetpb.Item, form valueForm) {
+	w.appendEach(len(items), func(i int) { w.appendProtoItem("", items[i], form) })
 }
 
 // appendTxn appends the result of a txn. It needs the operations of the branch that was executed,
 // because the form of some results depends on what was asked.
-func (d *document) appendTxn(op *trivetpb.TxnOp, r *trivetpb.TxnResult) {
-	d.buf.b = append(d.buf.b, `"succeeded":`...)
-	d.buf.b = strconv.AppendBool(d.buf.b, r.GetSucceeded())
-	d.buf.b = append(d.buf.b, `,"results":`...)
+func (w *writer) appendTxn(op *trivetpb.TxnOp, r *trivetpb.TxnResult) {
+	w.buf.b = append(w.buf.b, `"succeeded":`...)
+	w.buf.b = strconv.AppendBool(w.buf.b, r.GetSucceeded())
+	w.buf.b = append(w.buf.b, `,"results":`...)
 	ops := op.GetElse()
 	if r.GetSucceeded() {
 		ops = op.GetThen()
 	}
-	d.appendResults(ops, r.GetResults(), true)
+	w.appendResults(ops, r.GetResults(), true)
 }
 
 // appendHolder appends the holder of a lock.
@@ -273,34 +293,54 @@ func appendHolderFields(b []byte, h *trivetpb.LockHolder) []byte {
 
 // appendList appends a list of the entries that are valid text, under the name. If there are
 // others, they follow in base64, under the name with the suffix 64.
-func appendList[T ~string | ~[]byte](d *document, name string, entries []T) {
+func appendList[T ~string | ~[]byte](w *writer, name string, entries []T) {
 	text := func(entry T) bool { return utf8.ValidString(string(entry)) }
 	list := func(name string, wanted bool, write func(b []byte, entry T) []byte) {
-		d.buf.b = strictjson.AppendString(d.buf.b, name)
-		d.buf.b = append(d.buf.b, ':', '[')
+		w.buf.b = strictjson.AppendString(w.buf.b, name)
+		w.buf.b = append(w.buf.b, ':', '[')
 		first := true
 		for _, entry := range entries {
 			if text(entry) != wanted {
 				continue
 			}
 			if !first {
-				d.buf.b = append(d.buf.b, ',')
+				w.buf.b = append(w.buf.b, ',')
 			}
 			first = false
-			d.buf.b = write(d.buf.b, entry)
-			if !d.spill() {
+			w.buf.b = write(w.buf.b, entry)
+			if !w.out.spill() {
 				return
 			}
 		}
-		d.buf.b = append(d.buf.b, ']')
+		w.buf.b = append(w.buf.b, ']')
 	}
 	list(name, true, strictjson.AppendString[T])
 	if slices.ContainsFunc(entries, func(entry T) bool { return !text(entry) }) {
-		d.buf.b = append(d.buf.b, ',')
+		w.buf.b = append(w.buf.b, ',')
 		list(name+"64", false, func(b []byte, entry T) []byte {
 			b = append(b, '"')
 			b = base64.StdEncoding.AppendEncode(b, []byte(entry))
 			return append(b, '"')
 		})
 	}
+}
+
+// roomFor waits for the memory of a key and its value.
+func roomFor[K ~string | ~[]byte](w *writer, key K, value []byte, form valueForm) bool {
+	if form == noValues {
+		value = nil
+	}
+	size := len(key) + len(value)
+	if w.mediaType == protobuf {
+		return w.out.room(size + itemFramingBytes)
+	}
+	// Measuring takes almost as long as encoding.
+	if most := strictjson.MaxExpansion*size + itemFramingBytes; size <= spillBytes && w.out.spare(len(w.buf.b)+most) {
+		return true
+	}
+	size = strictjson.EncodedLen(strictjson.TextOf(key)) + strictjson.EncodedLen(strictjson.TextOf(value))
+	if w.mediaType == ndjsonType {
+		size += strictjson.LineBreakGrowth([]byte(key)) + strictjson.LineBreakGrowth(value)
+	}
+	return w.out.room(size + itemFramingBytes)
 }

@@ -100,8 +100,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	c.setNumber("Trivet-Lease", it.Lease)
 	if mediaType == jsonType {
 		doc := c.newDocument(jsonType)
-		doc.appendItem(it, c.valueForm)
-		doc.buf.b = append(doc.buf.b, '\n')
+		doc.writeItem(it)
 		doc.end()
 		return nil
 	}
@@ -177,14 +176,13 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	var remainingMS uint64
+	if expires {
+		remainingMS = c.keyRemainingMS([]byte(key), ttlMS)
+	}
 	doc := c.newDocument(jsonType)
 	doc.status = resultStatus(result, nil)
-	doc.buf.b = append(appendNumber(doc.buf.b, `{"revision":`, result.Revision), ',')
-	doc.appendPut(result.GetPut())
-	if expires {
-		doc.buf.b = appendRemaining(doc.buf.b, c.keyRemainingMS([]byte(key), ttlMS))
-	}
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writePut(result, remainingMS)
 	doc.end()
 	return nil
 }
@@ -262,14 +260,7 @@ func (c *call) writeOp(op *trivetpb.Op) *trivetpb.Problem {
 	}
 	doc := c.newDocument(jsonType)
 	doc.status = resultStatus(result, nil)
-	doc.buf.b = append(doc.buf.b, '{')
-	if hasFields(result) {
-		doc.appendResultFields(op, result)
-		doc.buf.b = append(doc.buf.b, ',')
-	}
-	doc.buf.b = appendNumber(doc.buf.b, `"revision":`, result.Revision)
-	doc.buf.b = appendRemaining(doc.buf.b, c.resultRemainingMS(op, result))
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writeResult(op, result)
 	doc.end()
 	return nil
 }
@@ -367,4 +358,30 @@ func parseAdd(q *query, key string) (*trivetpb.AddOp, *trivetpb.Problem) {
 	}
 	add.TtlMs, p = q.ttl("ttl")
 	return add, p
+}
+
+// writeItem writes an item and a line break.
+func (w *writer) writeItem(it store.Item) {
+	w.appendItem(it, w.values)
+	w.buf.b = append(w.buf.b, '\n')
+}
+
+// writePut writes the result of a put.
+func (w *writer) writePut(result *trivetpb.Result, remainingMS uint64) {
+	w.buf.b = append(appendNumber(w.buf.b, `{"revision":`, result.Revision), ',')
+	w.appendPut(result.GetPut())
+	w.buf.b = appendRemaining(w.buf.b, remainingMS)
+	w.buf.b = append(w.buf.b, '}', '\n')
+}
+
+// writeResult writes the result of a single operation.
+func (w *writer) writeResult(op *trivetpb.Op, result *trivetpb.Result) {
+	w.buf.b = append(w.buf.b, '{')
+	if hasFields(result) {
+		w.appendResultFields(op, result)
+		w.buf.b = append(w.buf.b, ',')
+	}
+	w.buf.b = appendNumber(w.buf.b, `"revision":`, result.Revision)
+	w.buf.b = appendRemaining(w.buf.b, w.out.remainingMS(op, result))
+	w.buf.b = append(w.buf.b, '}', '\n')
 }

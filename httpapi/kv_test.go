@@ -262,7 +262,7 @@ func TestKeysInPathsAreNotCleaned(t *testing.T) {
 		{"/v1/kv/caf\xc3\xa9", "café"},
 		{"http://other/v1/kv/absolute", "absolute"},
 		{"/v1/kv/v1/kv/", "v1/kv/"},
-		{"/v1/kv/" + strings.Repeat("%41", maxKeyBytes), strings.Repeat("A", maxKeyBytes)},
+		{"/v1/kv/" + strings.Repeat("%41", store.MaxKeyBytes), strings.Repeat("A", store.MaxKeyBytes)},
 	} {
 		value := itoa(i)
 		r := d.raw("PUT", row.target, value)
@@ -286,7 +286,7 @@ func TestUnknownPaths(t *testing.T) {
 		}
 		r.requireProblem(t, trivetpb.Code_NOT_FOUND)
 	}
-	for _, target := range []string{"/v1/kv/", "/v1/kv/" + strings.Repeat("A", maxKeyBytes+1)} {
+	for _, target := range []string{"/v1/kv/", "/v1/kv/" + strings.Repeat("A", store.MaxKeyBytes+1)} {
 		for _, method := range []string{"GET", "PUT", "DELETE"} {
 			d.raw(method, target, "").requireProblem(t, trivetpb.Code_BAD_KEY)
 		}
@@ -412,9 +412,13 @@ func TestAPutHasNothingOfTheOneBefore(t *testing.T) {
 	}
 }
 
-// appendProtoItem appends an item of a result as a document does.
 func appendProtoItem(b []byte, it *trivetpb.Item, form valueForm) []byte {
-	d := document{buf: &buffer{b: b}, memory: 1 << 30}
-	d.appendProtoItem("", it, form)
-	return d.buf.b
+	w := writer{buf: &buffer{b: b}, out: unlimited{}}
+	w.appendProtoItem("", it, form)
+	return w.buf.b
 }
+
+// unlimited is an output that has room for everything, and sends nothing.
+type unlimited struct{ output }
+
+func (unlimited) spare(int) bool { return true }

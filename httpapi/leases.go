@@ -113,12 +113,7 @@ func (s *Server) getLease(c *call) *trivetpb.Problem {
 		return p
 	}
 	doc := c.newDocument(jsonType)
-	doc.buf.b = appendLeaseFields(append(doc.buf.b, '{'), &info)
-	doc.buf.b = append(doc.buf.b, `,"more":`...)
-	doc.buf.b = strconv.AppendBool(doc.buf.b, more)
-	doc.buf.b = append(doc.buf.b, ',')
-	appendList(doc, "keys", keys)
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writeLease(&info, keys, more)
 	doc.end()
 	return nil
 }
@@ -140,25 +135,7 @@ func (s *Server) listLeases(c *call) *trivetpb.Problem {
 	}
 	leases, more := s.node.Store().Leases(after, limit)
 	doc := c.newDocument(jsonType)
-	doc.buf.b = appendNumber(doc.buf.b, `{"revision":`, c.revision)
-	doc.buf.b = append(doc.buf.b, `,"leases":[`...)
-	for i := range leases {
-		if i > 0 {
-			doc.buf.b = append(doc.buf.b, ',')
-		}
-		doc.buf.b = append(doc.buf.b, '{')
-		doc.buf.b = appendLeaseFields(doc.buf.b, &leases[i])
-		doc.buf.b = append(doc.buf.b, '}')
-		if !doc.spill() {
-			break
-		}
-	}
-	doc.buf.b = append(doc.buf.b, ']')
-	if more && len(leases) > 0 {
-		doc.buf.b = appendNumber(doc.buf.b, `,"next":"`, leases[len(leases)-1].ID)
-		doc.buf.b = append(doc.buf.b, '"')
-	}
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writeLeases(c.revision, leases, more)
 	doc.end()
 	return nil
 }
@@ -181,4 +158,26 @@ func appendLeaseFields(b []byte, l *store.LeaseInfo) []byte {
 		b = appendText(append(b, ','), "pool", l.Pool)
 	}
 	return b
+}
+
+// writeLease writes a lease and its first keys.
+func (w *writer) writeLease(info *store.LeaseInfo, keys []string, more bool) {
+	w.buf.b = appendLeaseFields(append(w.buf.b, '{'), info)
+	w.buf.b = append(w.buf.b, `,"more":`...)
+	w.buf.b = strconv.AppendBool(w.buf.b, more)
+	w.buf.b = append(w.buf.b, ',')
+	appendList(w, "keys", keys)
+	w.buf.b = append(w.buf.b, '}', '\n')
+}
+
+// writeLeases writes a page of leases.
+func (w *writer) writeLeases(revision uint64, leases []store.LeaseInfo, more bool) {
+	w.buf.b = appendNumber(w.buf.b, `{"revision":`, revision)
+	w.buf.b = append(w.buf.b, `,"leases":`...)
+	w.appendArray(len(leases), func(b []byte, i int) []byte { return append(appendLeaseFields(append(b, '{'), &leases[i]), '}') })
+	if more && len(leases) > 0 {
+		w.buf.b = appendNumber(w.buf.b, `,"next":"`, leases[len(leases)-1].ID)
+		w.buf.b = append(w.buf.b, '"')
+	}
+	w.buf.b = append(w.buf.b, '}', '\n')
 }

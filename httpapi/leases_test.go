@@ -74,7 +74,7 @@ func TestCallsBecomeCommands(t *testing.T) {
 		d.do(row.method, row.path, row.body, "Idempotency-Key: k")
 		c := node.taken()[0]
 		require.Equal(t, "k", string(c.IdempotencyKey))
-		require.Len(t, c.Fingerprint, fingerprintBytes)
+		require.Len(t, c.Fingerprint, store.FingerprintBytes)
 
 		r = d.do(row.method, row.path, row.body, "Trivet-Guard: l=7")
 		if row.guarded {

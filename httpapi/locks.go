@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"encoding/base64"
 	"net/http"
 
 	"trivet/httpapi/internal/strictjson"
@@ -37,12 +36,7 @@ func (s *Server) keepLock(c *call) *trivetpb.Problem {
 	if h == nil {
 		return s.problemOf(errWrongResult, true)
 	}
-	b := strictjson.AppendBytes([]byte{'{'}, "name", name)
-	b = appendNumber(b, `,"token":`, h.Token)
-	b = appendNumber(b, `,"lease":`, h.Lease)
-	b = appendDuration(b, `,"ttl":`, h.TtlMs)
-	b = appendDuration(b, `,"remaining":`, h.TtlMs)
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	c.answer(http.StatusOK, jsonType, encodeLockRenewed(name, h))
 	return nil
 }
 
@@ -87,20 +81,7 @@ func (s *Server) getLock(c *call) *trivetpb.Problem {
 	if p := c.mayRead(access.Locks, name); p != nil {
 		return p
 	}
-	b := strictjson.AppendBytes([]byte{'{'}, "name", name)
-	b = appendHeldBy(b, info.Holder)
-	b = append(b, `,"queue":[`...)
-	for i, waiter := range info.Queue {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = appendNumber(b, `{"token":`, waiter.Token)
-		b = appendText(append(b, ','), "owner", waiter.Owner)
-		b = appendDuration(b, `,"remaining":`, waiter.RemainingMS)
-		b = append(b, '}')
-	}
-	b = appendNumber(b, `],"waiting":`, uint64(info.Waiting))
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	c.answer(http.StatusOK, jsonType, encodeLock(name, info))
 	return nil
 }
 
@@ -131,19 +112,7 @@ func (s *Server) listLocks(c *call) *trivetpb.Problem {
 		return p
 	}
 	doc := c.newDocument(jsonType)
-	doc.buf.b = appendNumber(doc.buf.b, `{"revision":`, c.revision)
-	doc.buf.b = append(doc.buf.b, `,"locks":`...)
-	doc.appendArray(len(locks), func(b []byte, i int) []byte {
-		b = strictjson.AppendBytes(append(b, '{'), "name", locks[i].Name)
-		b = appendHeldBy(b, locks[i].Holder)
-		return append(appendNumber(b, `,"waiting":`, uint64(locks[i].Waiting)), '}')
-	})
-	if more {
-		doc.buf.b = append(doc.buf.b, `,"next":"`...)
-		doc.buf.b = append(doc.buf.b, base64.RawURLEncoding.EncodeToString([]byte(locks[len(locks)-1].Name))...)
-		doc.buf.b = append(doc.buf.b, '"')
-	}
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writeLocks(c.revision, locks, more)
 	doc.end()
 	return nil
 }
@@ -162,4 +131,47 @@ func appendHeldBy(b []byte, h *store.LockHolder) []byte {
 // holderMessage converts a holder from the store's type to that of results.
 func holderMessage(h store.LockHolder) *trivetpb.LockHolder {
 	return &trivetpb.LockHolder{Token: h.Token, Lease: h.Lease, Owner: h.Owner, TtlMs: h.TTLMS}
+}
+
+// encodeLockRenewed encodes the renewal of a lock.
+func encodeLockRenewed(name []byte, h *trivetpb.LockHolder) []byte {
+	b := strictjson.AppendBytes([]byte{'{'}, "name", name)
+	b = appendNumber(b, `,"token":`, h.Token)
+	b = appendNumber(b, `,"lease":`, h.Lease)
+	b = appendDuration(b, `,"ttl":`, h.TtlMs)
+	b = appendDuration(b, `,"remaining":`, h.TtlMs)
+	return append(b, '}', '\n')
+}
+
+// encodeLock encodes the holder and the queue of a lock.
+func encodeLock(name []byte, info store.LockInfo) []byte {
+	b := strictjson.AppendBytes([]byte{'{'}, "name", name)
+	b = appendHeldBy(b, info.Holder)
+	b = append(b, `,"queue":[`...)
+	for i, waiter := range info.Queue {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendNumber(b, `{"token":`, waiter.Token)
+		b = appendText(append(b, ','), "owner", waiter.Owner)
+		b = appendDuration(b, `,"remaining":`, waiter.RemainingMS)
+		b = append(b, '}')
+	}
+	b = appendNumber(b, `],"waiting":`, uint64(info.Waiting))
+	return append(b, '}', '\n')
+}
+
+// writeLocks writes a page of locks.
+func (w *writer) writeLocks(revision uint64, locks []store.LockInfo, more bool) {
+	w.buf.b = appendNumber(w.buf.b, `{"revision":`, revision)
+	w.buf.b = append(w.buf.b, `,"locks":`...)
+	w.appendArray(len(locks), func(b []byte, i int) []byte {
+		b = strictjson.AppendBytes(append(b, '{'), "name", locks[i].Name)
+		b = appendHeldBy(b, locks[i].Holder)
+		return append(appendNumber(b, `,"waiting":`, uint64(locks[i].Waiting)), '}')
+	})
+	if more {
+		w.buf.b = appendNext(w.buf.b, []byte(locks[len(locks)-1].Name))
+	}
+	w.buf.b = append(w.buf.b, '}', '\n')
 }

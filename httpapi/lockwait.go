@@ -79,9 +79,7 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	b := strictjson.AppendBytes([]byte{'{'}, "name", name)
-	b = appendHolderFields(append(b, ','), holder)
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	c.answer(http.StatusOK, jsonType, encodeLockAcquired(name, holder))
 	return nil
 }
 
@@ -265,4 +263,11 @@ func (a *acquisition) cancel(release bool) (*trivetpb.LockResult, *trivetpb.Prob
 	}
 	c.revision = results[0].Revision
 	return results[0].GetLock(), nil
+}
+
+// encodeLockAcquired encodes the new holder of a lock.
+func encodeLockAcquired(name []byte, holder *trivetpb.LockHolder) []byte {
+	b := strictjson.AppendBytes([]byte{'{'}, "name", name)
+	b = appendHolderFields(append(b, ','), holder)
+	return append(b, '}', '\n')
 }

@@ -10,6 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
+// The media types of the API.
 const (
 	octetStream = "application/octet-stream"
 	jsonType    = "application/json"

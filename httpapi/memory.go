@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/fair"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -23,13 +22,9 @@ import (
 
 const (
 	// freeResponseBytes is how much of each budget is covered by a request's slot.
-	freeResponseBytes = 32 << 10
-	// pieceBytes is how much is collected before it is sent, if there is no spare memory.
-	pieceBytes = freeResponseBytes / 2
+	freeResponseBytes = 2 * pieceBytes
 	// listEntryBytes is the memory for an entry of a list from the store, whose strings are not copied.
 	listEntryBytes = 256
-	// itemFramingBytes is more than an encoded item takes beside its key and value.
-	itemFramingBytes = 256
 )
 
 // awaitMemory waits for a budget until the request's deadline. Once the response has begun, which may take
@@ -221,22 +216,5 @@ func (d *document) room(size int) bool {
 	return true
 }
 
-// roomFor is room for a key and its value.
-func roomFor[K ~string | ~[]byte](d *document, key K, value []byte, form valueForm) bool {
-	if form == noValues {
-		value = nil
-	}
-	size := len(key) + len(value)
-	if d.mediaType == protobuf {
-		return d.room(size + itemFramingBytes)
-	}
-	// Measuring takes almost as long as encoding.
-	if most := strictjson.MaxExpansion*size + itemFramingBytes; size <= spillBytes && d.memory.spare(d.c, len(d.buf.b)+most) {
-		return d.err == nil
-	}
-	size = strictjson.EncodedLen(strictjson.TextOf(key)) + strictjson.EncodedLen(strictjson.TextOf(value))
-	if d.mediaType == ndjsonType {
-		size += strictjson.LineBreakGrowth([]byte(key)) + strictjson.LineBreakGrowth(value)
-	}
-	return d.room(size + itemFramingBytes)
-}
+// itemFramingBytes is more than an encoded item takes beside its key and value.
+const itemFramingBytes = 256

@@ -6,6 +6,7 @@ import (
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
 	"trivet/raftnode"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -125,16 +126,7 @@ func (c *call) answerInstance(status int, pool, id string, token uint64) *trivet
 	}
 	doc := c.newDocument(jsonType)
 	doc.status = status
-	b := appendInstance(append(doc.buf.b, '{'), &in)
-	b = appendDuration(b, `,"ttl":`, in.TTLMS)
-	b = appendDuration(b, `,"handover":`, in.HandoverMS)
-	b = appendNumber(b, `,"partition_count":`, uint64(settings.Partitions))
-	doc.buf.b = append(b, `,"partitions":`...)
-	doc.appendArray(len(owned), func(b []byte, i int) []byte {
-		b = appendNumber(b, `{"partition":`, uint64(owned[i].Partition))
-		return append(appendOwnership(append(b, ','), &owned[i]), '}')
-	})
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writeInstance(&in, owned, settings.Partitions)
 	doc.end()
 	return nil
 }
@@ -185,4 +177,18 @@ func (s *Server) releasePartitions(c *call) *trivetpb.Problem {
 	b = appendNumber(b, `,"revision":`, c.shownRevision())
 	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
 	return nil
+}
+
+// writeInstance writes an instance and what it owns, in a pool of so many partitions.
+func (w *writer) writeInstance(in *store.InstanceInfo, owned []store.OwnershipInfo, partitions int) {
+	b := appendInstance(append(w.buf.b, '{'), in)
+	b = appendDuration(b, `,"ttl":`, in.TTLMS)
+	b = appendDuration(b, `,"handover":`, in.HandoverMS)
+	b = appendNumber(b, `,"partition_count":`, uint64(partitions))
+	w.buf.b = append(b, `,"partitions":`...)
+	w.appendArray(len(owned), func(b []byte, i int) []byte {
+		b = appendNumber(b, `{"partition":`, uint64(owned[i].Partition))
+		return append(appendOwnership(append(b, ','), &owned[i]), '}')
+	})
+	w.buf.b = append(w.buf.b, '}', '\n')
 }

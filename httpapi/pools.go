@@ -38,8 +38,7 @@ func (s *Server) putPool(c *call) *trivetpb.Problem {
 	if !ok {
 		return goneAfterWrite("pool " + strictjson.Shown(name) + " was deleted immediately afterwards")
 	}
-	b := appendPool([]byte{'{'}, &info)
-	c.answer(createdStatus(result), jsonType, append(b, '}', '\n'))
+	c.answer(createdStatus(result), jsonType, encodePool(&info))
 	return nil
 }
 
@@ -124,10 +123,7 @@ func (s *Server) listPools(c *call) *trivetpb.Problem {
 		return p
 	}
 	doc := c.newDocument(jsonType)
-	doc.buf.b = appendNumber(doc.buf.b, `{"revision":`, c.revision)
-	doc.buf.b = append(doc.buf.b, `,"pools":`...)
-	doc.appendArray(len(pools), func(b []byte, i int) []byte { return append(appendPool(append(b, '{'), &pools[i]), '}') })
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writePools(c.revision, pools)
 	doc.end()
 	return nil
 }
@@ -153,19 +149,7 @@ func (s *Server) getPool(c *call) *trivetpb.Problem {
 		return p
 	}
 	doc := c.newDocument(jsonType)
-	doc.buf.b = appendPool(append(doc.buf.b, '{'), &pool.info)
-	doc.buf.b = append(doc.buf.b, `,"instances":`...)
-	doc.appendArray(len(pool.instances), func(b []byte, i int) []byte { return appendMember(b, &pool.instances[i]) })
-	doc.buf.b = append(doc.buf.b, `,"owners":`...)
-	doc.appendArray(len(pool.owned), func(b []byte, i int) []byte {
-		o := &pool.owned[i]
-		b = appendNumber(b, `{"partition":`, uint64(o.Partition))
-		b = appendText(append(b, ','), "owner", o.Owner)
-		return append(appendOwnership(append(b, ','), o), '}')
-	})
-	doc.buf.b = append(doc.buf.b, `,"followers":`...)
-	doc.appendArray(len(pool.followers), func(b []byte, i int) []byte { return appendFollower(b, &pool.followers[i]) })
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writePool(&pool)
 	doc.end()
 	return nil
 }
@@ -269,11 +253,7 @@ func (s *Server) getOwner(c *call) *trivetpb.Problem {
 		return &trivetpb.Problem{Code: trivetpb.Code_POOL_NOT_FOUND,
 			Detail: "partition " + strconv.FormatUint(partition, 10) + " has no owner: retry shortly, or add an instance to the pool"}
 	}
-	b := appendNumber(nil, `{"partition":`, partition)
-	b = appendText(append(b, ','), "instance", owned.Owner)
-	b = appendText(append(b, ','), "address", instance.Address)
-	b = appendOwnership(append(b, ','), &owned)
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	c.answer(http.StatusOK, jsonType, encodeOwner(partition, &owned, instance.Address))
 	return nil
 }
 
@@ -302,16 +282,7 @@ func (s *Server) getTargets(c *call) *trivetpb.Problem {
 		return noPool(name)
 	}
 	doc := c.newDocument(jsonType)
-	doc.appendArray(len(instances), func(b []byte, i int) []byte {
-		in := &instances[i]
-		b = append(strictjson.AppendString(append(b, `{"targets":[`...), in.Address), `],"labels":{`...)
-		b = appendText(b, "__meta_trivet_pool", name)
-		b = appendText(append(b, ','), "__meta_trivet_instance", in.ID)
-		b = appendText(append(b, ','), "__meta_trivet_zone", in.Zone)
-		b = appendText(append(b, ','), "__meta_trivet_state", string(in.State))
-		return append(b, '}', '}')
-	})
-	doc.buf.b = append(doc.buf.b, '\n')
+	doc.writeTargets(name, instances)
 	doc.end()
 	return nil
 }
@@ -360,4 +331,58 @@ func appendOwnership(b []byte, o *store.OwnershipInfo) []byte {
 		return append(b, `,"state":"owned"`...)
 	}
 	return appendDuration(append(b, `,"state":"releasing"`...), `,"remaining":`, o.RemainingMS)
+}
+
+// encodePool encodes the settings and counts of a pool.
+func encodePool(info *store.PoolInfo) []byte {
+	b := appendPool([]byte{'{'}, info)
+	return append(b, '}', '\n')
+}
+
+// writePools writes a list of pools.
+func (w *writer) writePools(revision uint64, pools []store.PoolInfo) {
+	w.buf.b = appendNumber(w.buf.b, `{"revision":`, revision)
+	w.buf.b = append(w.buf.b, `,"pools":`...)
+	w.appendArray(len(pools), func(b []byte, i int) []byte { return append(appendPool(append(b, '{'), &pools[i]), '}') })
+	w.buf.b = append(w.buf.b, '}', '\n')
+}
+
+// writePool writes a pool with its instances, owners and followers.
+func (w *writer) writePool(pool *wholePool) {
+	w.buf.b = appendPool(append(w.buf.b, '{'), &pool.info)
+	w.buf.b = append(w.buf.b, `,"instances":`...)
+	w.appendArray(len(pool.instances), func(b []byte, i int) []byte { return appendMember(b, &pool.instances[i]) })
+	w.buf.b = append(w.buf.b, `,"owners":`...)
+	w.appendArray(len(pool.owned), func(b []byte, i int) []byte {
+		o := &pool.owned[i]
+		b = appendNumber(b, `{"partition":`, uint64(o.Partition))
+		b = appendText(append(b, ','), "owner", o.Owner)
+		return append(appendOwnership(append(b, ','), o), '}')
+	})
+	w.buf.b = append(w.buf.b, `,"followers":`...)
+	w.appendArray(len(pool.followers), func(b []byte, i int) []byte { return appendFollower(b, &pool.followers[i]) })
+	w.buf.b = append(w.buf.b, '}', '\n')
+}
+
+// encodeOwner encodes the owner of a partition.
+func encodeOwner(partition uint64, owned *store.OwnershipInfo, address string) []byte {
+	b := appendNumber(nil, `{"partition":`, partition)
+	b = appendText(append(b, ','), "instance", owned.Owner)
+	b = appendText(append(b, ','), "address", address)
+	b = appendOwnership(append(b, ','), owned)
+	return append(b, '}', '\n')
+}
+
+// writeTargets writes a pool's instances in the format of Prometheus' http_sd.
+func (w *writer) writeTargets(name string, instances []store.InstanceInfo) {
+	w.appendArray(len(instances), func(b []byte, i int) []byte {
+		in := &instances[i]
+		b = append(strictjson.AppendString(append(b, `{"targets":[`...), in.Address), `],"labels":{`...)
+		b = appendText(b, "__meta_trivet_pool", name)
+		b = appendText(append(b, ','), "__meta_trivet_instance", in.ID)
+		b = appendText(append(b, ','), "__meta_trivet_zone", in.Zone)
+		b = appendText(append(b, ','), "__meta_trivet_state", string(in.State))
+		return append(b, '}', '}')
+	})
+	w.buf.b = append(w.buf.b, '\n')
 }

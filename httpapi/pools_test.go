@@ -75,7 +75,7 @@ func TestCallsOnPoolsBecomeCommands(t *testing.T) {
 		d.do(row.method, row.path, row.body, "Idempotency-Key: k")
 		c := node.taken()[0]
 		require.Equal(t, "k", string(c.IdempotencyKey))
-		require.Len(t, c.Fingerprint, fingerprintBytes)
+		require.Len(t, c.Fingerprint, store.FingerprintBytes)
 
 		p := d.do(row.method, row.path, row.body, "Trivet-Guard: l=7").requireProblem(t, trivetpb.Code_BAD_REQUEST)
 		require.Contains(t, p.Detail, "Trivet-Guard")

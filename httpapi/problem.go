@@ -101,14 +101,17 @@ func badRequest(format string, args ...any) *trivetpb.Problem {
 	return &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: fmt.Sprintf(format, args...)}
 }
 
+// tooLarge returns the problem of a request that exceeds a limit.
 func tooLarge(limit int, format string, args ...any) *trivetpb.Problem {
 	return &trivetpb.Problem{Code: trivetpb.Code_TOO_LARGE, Detail: fmt.Sprintf(format, args...), Limit: uint64(limit)}
 }
 
+// unsupportedMediaType returns the problem of a body whose type or encoding is not supported.
 func unsupportedMediaType(format string, args ...any) *trivetpb.Problem {
 	return &trivetpb.Problem{Code: trivetpb.Code_UNSUPPORTED_MEDIA_TYPE, Detail: fmt.Sprintf(format, args...)}
 }
 
+// keyNotFound returns the problem of a get that finds nothing.
 func keyNotFound() *trivetpb.Problem {
 	return &trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND}
 }

@@ -45,8 +45,7 @@ func (s *Server) getQueue(c *call) *trivetpb.Problem {
 	if p := c.mayReadQueue(name); p != nil {
 		return p
 	}
-	b := appendQueueCounts(appendNumber(nil, `{"revision":`, c.revision), info)
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	c.answer(http.StatusOK, jsonType, encodeQueue(c.revision, info))
 	return nil
 }
 
@@ -78,15 +77,7 @@ func (s *Server) listQueues(c *call) *trivetpb.Problem {
 		page = append(page, info)
 	}
 	doc := c.newDocument(jsonType)
-	doc.buf.b = append(appendNumber(doc.buf.b, `{"revision":`, c.revision), `,"queues":`...)
-	doc.appendArray(len(page), func(b []byte, i int) []byte {
-		b = strictjson.AppendBytes(append(b, '{'), "name", page[i].Name)
-		return append(appendQueueCounts(b, page[i]), '}')
-	})
-	if more {
-		doc.buf.b = appendNext(doc.buf.b, []byte(page[len(page)-1].Name))
-	}
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writeQueues(c.revision, page, more)
 	doc.end()
 	return nil
 }
@@ -159,4 +150,23 @@ func appendQueueCounts(b []byte, info store.QueueInfo) []byte {
 		b = appendDuration(b, `,"dead_retention":`, info.RetentionMS)
 	}
 	return b
+}
+
+// encodeQueue encodes the statistics of a queue.
+func encodeQueue(revision uint64, info store.QueueInfo) []byte {
+	b := appendQueueCounts(appendNumber(nil, `{"revision":`, revision), info)
+	return append(b, '}', '\n')
+}
+
+// writeQueues writes a page of queues.
+func (w *writer) writeQueues(revision uint64, page []store.QueueInfo, more bool) {
+	w.buf.b = append(appendNumber(w.buf.b, `{"revision":`, revision), `,"queues":`...)
+	w.appendArray(len(page), func(b []byte, i int) []byte {
+		b = strictjson.AppendBytes(append(b, '{'), "name", page[i].Name)
+		return append(appendQueueCounts(b, page[i]), '}')
+	})
+	if more {
+		w.buf.b = appendNext(w.buf.b, []byte(page[len(page)-1].Name))
+	}
+	w.buf.b = append(w.buf.b, '}', '\n')
 }

@@ -44,7 +44,7 @@ func (c *call) setQuota(set *trivetpb.QuotaSet) *trivetpb.Problem {
 	if _, p := c.proposeOne(command); p != nil {
 		return p
 	}
-	c.answer(http.StatusOK, jsonType, append(appendQuotaLimit(nil, prefix, set.LimitBytes), '}', '\n'))
+	c.answer(http.StatusOK, jsonType, encodeQuota(prefix, set.LimitBytes))
 	return nil
 }
 
@@ -68,14 +68,7 @@ func (s *Server) listQuotas(c *call) *trivetpb.Problem {
 	}
 	quotas := v.PrefixQuotas()
 	doc := c.newDocument(jsonType)
-	doc.buf.b = append(doc.buf.b, `{"quotas":`...)
-	doc.appendArray(len(quotas), func(b []byte, i int) []byte {
-		q := quotas[i]
-		b = appendNumber(appendQuotaLimit(b, q.Prefix, q.LimitBytes), `,"used_bytes":`, q.UsedBytes)
-		b = strconv.AppendBool(append(b, `,"indexes":`...), q.Indexes)
-		return append(strconv.AppendBool(append(b, `,"counting":`...), q.Counting()), '}')
-	})
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writeQuotas(quotas)
 	doc.end()
 	return nil
 }
@@ -93,4 +86,21 @@ func decodeQuota(body jsonBody) (*trivetpb.QuotaSet, *trivetpb.Problem) {
 		return err
 	}})
 	return set, p
+}
+
+// writeQuotas writes a list of prefix quotas.
+func (w *writer) writeQuotas(quotas []store.PrefixQuota) {
+	w.buf.b = append(w.buf.b, `{"quotas":`...)
+	w.appendArray(len(quotas), func(b []byte, i int) []byte {
+		q := quotas[i]
+		b = appendNumber(appendQuotaLimit(b, q.Prefix, q.LimitBytes), `,"used_bytes":`, q.UsedBytes)
+		b = strconv.AppendBool(append(b, `,"indexes":`...), q.Indexes)
+		return append(strconv.AppendBool(append(b, `,"counting":`...), q.Counting()), '}')
+	})
+	w.buf.b = append(w.buf.b, '}', '\n')
+}
+
+// encodeQuota encodes the new limit of a prefix.
+func encodeQuota(prefix string, limit uint64) []byte {
+	return append(appendQuotaLimit(nil, prefix, limit), '}', '\n')
 }

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/crc32"
+	"math"
 	"net/http"
 
 	"trivet/internal/gate"
+	"trivet/internal/protoout"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -225,14 +227,18 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 	case ndjsonType:
 		c.streamRange(v, &rq)
 	case protobuf:
-		c.pageRangeProto(v, &rq)
+		doc := c.newDocument(protobuf)
+		doc.writeProtoPage(v, &rq)
+		doc.end()
 	default:
 		if rq.delimiter != nil { // the common prefixes are collected, and follow the items
 			if p := c.reserveResults(int64(rq.limit) * prefixEntryBytes); p != nil {
 				return p
 			}
 		}
-		c.pageRange(v, &rq)
+		doc := c.newDocument(jsonType)
+		doc.writePage(v, &rq)
+		doc.end()
 	}
 	return nil
 }
@@ -240,49 +246,9 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 // prefixEntryBytes is the memory for a common prefix in a growing slice. It points into a key.
 const prefixEntryBytes = 32
 
-// pageRange writes one page.
-func (c *call) pageRange(v *store.View, rq *rangeQuery) {
-	doc := c.newDocument(jsonType)
-	doc.buf.b = appendNumber(doc.buf.b, `{"revision":`, v.Revision())
-	doc.buf.b = append(doc.buf.b, `,"items":[`...)
-	var prefixes []string
-	items, size := 0, 0
-	var next []byte
-	if !rq.countOnly {
-		next = rq.walk(v, func(it store.Item, prefix []byte) bool {
-			if items+len(prefixes) >= rq.limit || size >= pageBytes {
-				return false
-			}
-			if prefix != nil {
-				prefixes = append(prefixes, it.Key[:len(prefix)])
-				size += len(prefix)
-				return true
-			}
-			if items++; items > 1 {
-				doc.buf.b = append(doc.buf.b, ',')
-			}
-			doc.appendItem(it, c.valueForm.unless(rq.keysOnly))
-			if size += len(it.Key); !rq.keysOnly {
-				size += len(it.Value)
-			}
-			return doc.spill()
-		})
-	}
-	doc.buf.b = append(doc.buf.b, ']')
-	if rq.delimiter != nil {
-		doc.buf.b = append(doc.buf.b, ',')
-		appendList(doc, "prefixes", prefixes)
-	}
-	count := rq.count(v, items, next)
-	doc.buf.b = appendNumber(doc.buf.b, `,"count":`, count)
-	if next != nil {
-		cur := cursor{revision: v.Revision(), count: count, identity: rq.identity(), position: next}
-		doc.buf.b = append(doc.buf.b, `,"next":"`...)
-		doc.buf.b = append(doc.buf.b, cur.String()...)
-		doc.buf.b = append(doc.buf.b, '"')
-	}
-	doc.buf.b = append(doc.buf.b, '}', '\n')
-	doc.end()
+// nextCursor returns the cursor of the page that begins at a position that walk has returned.
+func (rq *rangeQuery) nextCursor(revision, count uint64, position []byte) string {
+	return cursor{revision: revision, count: count, identity: rq.identity(), position: position}.String()
 }
 
 // count returns the number of keys in the whole range. items is the number on this page, and next
@@ -385,4 +351,96 @@ func parseDeleteRange(q *query, h http.Header) (*trivetpb.KeyRange, *trivetpb.Pr
 		return nil, badRequest("this would delete every key: set all=true to confirm")
 	}
 	return keys, nil
+}
+
+// writePage writes one page of a range in JSON.
+func (w *writer) writePage(v *store.View, rq *rangeQuery) {
+	w.buf.b = appendNumber(w.buf.b, `{"revision":`, v.Revision())
+	w.buf.b = append(w.buf.b, `,"items":[`...)
+	var prefixes []string
+	items, size := 0, 0
+	var next []byte
+	if !rq.countOnly {
+		next = rq.walk(v, func(it store.Item, prefix []byte) bool {
+			if items+len(prefixes) >= rq.limit || size >= pageBytes {
+				return false
+			}
+			if prefix != nil {
+				prefixes = append(prefixes, it.Key[:len(prefix)])
+				size += len(prefix)
+				return true
+			}
+			if items++; items > 1 {
+				w.buf.b = append(w.buf.b, ',')
+			}
+			w.appendItem(it, w.values.unless(rq.keysOnly))
+			if size += len(it.Key); !rq.keysOnly {
+				size += len(it.Value)
+			}
+			return w.out.spill()
+		})
+	}
+	w.buf.b = append(w.buf.b, ']')
+	if rq.delimiter != nil {
+		w.buf.b = append(w.buf.b, ',')
+		appendList(w, "prefixes", prefixes)
+	}
+	count := rq.count(v, items, next)
+	w.buf.b = appendNumber(w.buf.b, `,"count":`, count)
+	if next != nil {
+		w.buf.b = append(w.buf.b, `,"next":"`...)
+		w.buf.b = append(w.buf.b, rq.nextCursor(v.Revision(), count, next)...)
+		w.buf.b = append(w.buf.b, '"')
+	}
+	w.buf.b = append(w.buf.b, '}', '\n')
+}
+
+// writeProtoPage writes one page as a RangePage, the same page as writePage.
+func (w *writer) writeProtoPage(v *store.View, rq *rangeQuery) {
+	w.buf.b = protoout.Uint(w.buf.b, pageRevision, v.Revision())
+	items, prefixes, size := 0, 0, 0
+	var next []byte
+	if !rq.countOnly {
+		next = rq.walk(v, func(it store.Item, prefix []byte) bool {
+			if items+prefixes >= rq.limit || size >= pageBytes {
+				return false
+			}
+			if prefix != nil {
+				prefixes++
+				size += len(prefix)
+				w.buf.b = protoout.Content(w.buf.b, pagePrefixes, prefix)
+				return w.out.spill()
+			}
+			if items++; !roomFor(w, it.Key, it.Value, textValues.unless(rq.keysOnly)) {
+				return false
+			}
+			w.buf.b = appendItemField(w.buf.b, pageItems, &it, rq.keysOnly)
+			if size += len(it.Key); !rq.keysOnly {
+				size += len(it.Value)
+			}
+			return w.out.spill()
+		})
+	}
+	count := rq.count(v, items, next)
+	w.buf.b = protoout.Uint(w.buf.b, pageCount, count)
+	if next != nil {
+		w.buf.b = protoout.Content(w.buf.b, pageNext, rq.nextCursor(v.Revision(), count, next))
+	}
+}
+
+// lines returns the number of lines in the stream.
+func (rq *rangeQuery) lines(v *store.View) uint64 {
+	most := uint64(rq.limit)
+	if most == 0 {
+		most = math.MaxUint64
+	}
+	if rq.delimiter == nil {
+		return min(v.Count(rq.from), most)
+	}
+	lines := uint64(0)
+	rq.walk(v, func(store.Item, []byte) bool {
+		lines++
+		return lines < most
+	})
+	return lines
 }

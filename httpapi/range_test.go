@@ -17,6 +17,7 @@ import (
 	"pgregory.net/rapid"
 
 	"trivet/raftnode"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -159,7 +160,7 @@ func TestRangeQueriesThatAreRefused(t *testing.T) {
 		{"revision=2&cursor=" + next, trivetpb.Code_BAD_REQUEST},
 		{"count_only=true&cursor=" + next, trivetpb.Code_BAD_REQUEST},
 		{"revision=9", trivetpb.Code_FUTURE_REVISION},
-		{"prefix=" + strings.Repeat("a", maxKeyBytes+2), trivetpb.Code_BAD_KEY},
+		{"prefix=" + strings.Repeat("a", store.MaxKeyBytes+2), trivetpb.Code_BAD_KEY},
 	} {
 		d.do("GET", "/v1/kv?"+row.query, "").requireProblem(t, row.code)
 	}

@@ -86,9 +86,7 @@ func (s *Server) receive(c *call) *trivetpb.Problem {
 		}
 	}
 	doc := c.newDocument(jsonType)
-	doc.buf.b = append(appendNumber(doc.buf.b, `{"revision":`, c.shownRevision()), ',')
-	doc.appendJobs(jobs)
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writeReceived(c.shownRevision(), jobs)
 	doc.end()
 	return nil
 }
@@ -119,21 +117,28 @@ func decodeReceive(queue string, body jsonBody) (op *trivetpb.ReceiveOp, wait ti
 }
 
 // appendJobs appends the field jobs.
-func (d *document) appendJobs(jobs []*trivetpb.Job) {
-	d.buf.b = append(d.buf.b, `"jobs":`...)
-	d.appendEach(len(jobs), func(i int) {
+func (w *writer) appendJobs(jobs []*trivetpb.Job) {
+	w.buf.b = append(w.buf.b, `"jobs":`...)
+	w.appendEach(len(jobs), func(i int) {
 		job := jobs[i]
-		if !roomFor(d, slices.Concat(job.Id, job.Group, job.Receipt), job.Value, d.c.valueForm) {
+		if !roomFor(w, slices.Concat(job.Id, job.Group, job.Receipt), job.Value, w.values) {
 			return
 		}
-		b := strictjson.AppendBytes(append(d.buf.b, '{'), "id", job.Id)
-		b = appendValue(append(b, ','), job.Value, d.c.valueForm)
+		b := strictjson.AppendBytes(append(w.buf.b, '{'), "id", job.Id)
+		b = appendValue(append(b, ','), job.Value, w.values)
 		b = appendNumber(b, `,"attempt":`, job.Attempt)
 		b = appendLabel(b, "group", job.Group)
 		if job.Suspect {
 			b = append(b, `,"suspect":true`...)
 		}
 		b = strictjson.AppendBytes(append(b, ','), "receipt", job.Receipt)
-		d.buf.b = append(appendNumber(b, `,"lease":`, job.Lease), '}')
+		w.buf.b = append(appendNumber(b, `,"lease":`, job.Lease), '}')
 	})
+}
+
+// writeReceived writes the jobs that a worker has received.
+func (w *writer) writeReceived(revision uint64, jobs []*trivetpb.Job) {
+	w.buf.b = append(appendNumber(w.buf.b, `{"revision":`, revision), ',')
+	w.appendJobs(jobs)
+	w.buf.b = append(w.buf.b, '}', '\n')
 }

@@ -32,10 +32,13 @@ var longBuffers = sync.Pool{New: func() any { return &buffer{b: make([]byte, 0, 
 
 const maxKeptLongBytes = 2 * rangesBytes
 
+// takeBuffer returns an empty buffer.
 func takeBuffer() *buffer { return buffers.Get().(*buffer) }
 
+// takeLongBuffer returns an empty buffer for up to rangesBytes.
 func takeLongBuffer() *buffer { return longBuffers.Get().(*buffer) }
 
+// release ends the use of the buffer.
 func (b *buffer) release() {
 	pool, most := &buffers, maxKeptBytes
 	if b.long {
@@ -148,23 +151,40 @@ func (c *call) answerWith(memory *responseMemory, status int, mediaType string, 
 // once, with its Content-Length. Beyond most bytes, or earlier if memory is short, it is sent in
 // chunks, each with its own write deadline.
 type document struct {
-	c         *call
-	mediaType string
-	status    int
-	buf       *buffer
-	most      int
-	memory    responseMemory
+	writer
+	c      *call
+	status int
+	most   int
+	memory responseMemory
 	// err is the first write error, or the problem of finding no memory. Everything after it is skipped.
 	err error
 }
 
+// documents saves an allocation in each response: a document is its writer's output, and so cannot be on the stack.
+var documents = sync.Pool{New: func() any { return new(document) }}
+
 func (c *call) newDocument(mediaType string) *document {
-	return &document{c: c, mediaType: mediaType, status: http.StatusOK, buf: takeBuffer(), most: spillBytes}
+	return takeDocument(c, mediaType, takeBuffer(), spillBytes)
 }
 
-// newRangesDocument returns a document for ranges that are read in parts.
-func (c *call) newRangesDocument(mediaType string) *document {
-	return &document{c: c, mediaType: mediaType, status: http.StatusOK, buf: takeLongBuffer(), most: rangesBytes}
+func takeDocument(c *call, mediaType string, buf *buffer, most int) *document {
+	d := documents.Get().(*document)
+	d.writer = writer{buf: buf, mediaType: mediaType, values: c.valueForm, out: d}
+	d.c, d.status, d.most = c, http.StatusOK, most
+	return d
+}
+
+func (d *document) release() {
+	d.memory.release(d.c)
+	d.buf.release()
+	*d = document{}
+	documents.Put(d)
+}
+
+func (d *document) spare(size int) bool { return d.err == nil && d.memory.spare(d.c, size) }
+
+func (d *document) remainingMS(op *trivetpb.Op, res *trivetpb.Result) uint64 {
+	return d.c.resultRemainingMS(op, res)
 }
 
 // spill sends what has been written if that is enough for a chunk. It must be called between
@@ -201,10 +221,9 @@ func (d *document) flush() {
 	d.buf.b = d.buf.b[:0]
 }
 
-// end sends the rest and releases the buffer.
+// end sends the rest and releases the document, which must not be used afterwards.
 func (d *document) end() {
-	defer d.buf.release()
-	defer d.memory.release(d.c)
+	defer d.release()
 	if d.c.started {
 		d.flush()
 	}
@@ -219,7 +238,6 @@ func (d *document) end() {
 	case overloaded:
 		panic(http.ErrAbortHandler) // so that the response does not look complete
 	}
-	d.buf = nil
 }
 
 // answerJSON responds with a small document of strings, integers and booleans, which always encode.

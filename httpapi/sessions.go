@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net/http"
 
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -19,7 +20,7 @@ func (s *Server) openSession(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.answerSession(http.StatusCreated, session)
+	c.answer(http.StatusCreated, jsonType, encodeSession(session))
 	return nil
 }
 
@@ -38,24 +39,7 @@ func (s *Server) listSessions(c *call) *trivetpb.Problem {
 	}
 	sessions, more := s.node.Store().Sessions(after, limit)
 	doc := c.newDocument(jsonType)
-	doc.buf.b = appendNumber(doc.buf.b, `{"revision":`, c.revision)
-	doc.buf.b = append(doc.buf.b, `,"sessions":`...)
-	doc.appendArray(len(sessions), func(b []byte, i int) []byte {
-		one := &sessions[i]
-		b = appendNumber(b, `{"session":`, one.ID)
-		b = appendDuration(b, `,"ttl":`, one.TTLMS)
-		b = appendDuration(b, `,"remaining":`, one.RemainingMS)
-		b = appendBool(b, `,"node":`, one.Node)
-		if one.Owner != "" {
-			b = appendText(append(b, ','), "token_name", one.Owner)
-		}
-		return append(b, '}')
-	})
-	if more {
-		doc.buf.b = appendNumber(doc.buf.b, `,"next":"`, sessions[len(sessions)-1].ID)
-		doc.buf.b = append(doc.buf.b, '"')
-	}
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writeSessions(c.revision, sessions, more)
 	doc.end()
 	return nil
 }
@@ -71,7 +55,7 @@ func (s *Server) keepSession(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.answerSession(http.StatusOK, session)
+	c.answer(http.StatusOK, jsonType, encodeSession(session))
 	return nil
 }
 
@@ -107,8 +91,31 @@ func (c *call) namedSession() (uint64, *trivetpb.Problem) {
 	return id, c.noBody()
 }
 
-func (c *call) answerSession(status int, session *trivetpb.SessionResult) {
+// writeSessions writes a page of sessions.
+func (w *writer) writeSessions(revision uint64, sessions []store.SessionInfo, more bool) {
+	w.buf.b = appendNumber(w.buf.b, `{"revision":`, revision)
+	w.buf.b = append(w.buf.b, `,"sessions":`...)
+	w.appendArray(len(sessions), func(b []byte, i int) []byte {
+		one := &sessions[i]
+		b = appendNumber(b, `{"session":`, one.ID)
+		b = appendDuration(b, `,"ttl":`, one.TTLMS)
+		b = appendDuration(b, `,"remaining":`, one.RemainingMS)
+		b = appendBool(b, `,"node":`, one.Node)
+		if one.Owner != "" {
+			b = appendText(append(b, ','), "token_name", one.Owner)
+		}
+		return append(b, '}')
+	})
+	if more {
+		w.buf.b = appendNumber(w.buf.b, `,"next":"`, sessions[len(sessions)-1].ID)
+		w.buf.b = append(w.buf.b, '"')
+	}
+	w.buf.b = append(w.buf.b, '}', '\n')
+}
+
+// encodeSession encodes a session that was opened or renewed.
+func encodeSession(session *trivetpb.SessionResult) []byte {
 	b := appendNumber(nil, `{"session":`, session.Session)
 	b = appendDuration(b, `,"ttl":`, session.TtlMs)
-	c.answer(status, jsonType, append(b, '}', '\n'))
+	return append(b, '}', '\n')
 }

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"math"
 	"net/http"
 	"time"
 
@@ -49,8 +48,7 @@ func (c *call) streamRange(v *store.View, rq *rangeQuery) {
 				doc.buf.b = insertExpiry(doc.buf.b, v.ExpiresAtMS(it.Lease, uint64(opened.UnixMilli())), v.RenewableTTLMS(it.Lease))
 			}
 		} else {
-			line := append(strictjson.AppendBytes(append(doc.buf.b, '{'), "prefix", prefix), '}')
-			doc.buf.b = strictjson.EscapeLineBreaks(line, len(doc.buf.b))
+			doc.buf.b = appendPrefix(doc.buf.b, prefix)
 		}
 		doc.buf.b = append(doc.buf.b, '\n')
 		if !doc.full() {
@@ -79,25 +77,9 @@ func insertExpiry(b []byte, unixMS, ttlMS uint64) []byte {
 	return append(appendDuration(b, `,"ttl":`, ttlMS), '}')
 }
 
+// appendErrorLine appends the last line of a stream that ends early.
 func appendErrorLine(b []byte, p *trivetpb.Problem) []byte {
 	return append(appendProblem(append(b, `{"type":"error","problem":`...), p), '}', '\n')
-}
-
-// lines returns the number of lines in the stream.
-func (rq *rangeQuery) lines(v *store.View) uint64 {
-	most := uint64(rq.limit)
-	if most == 0 {
-		most = math.MaxUint64
-	}
-	if rq.delimiter == nil {
-		return min(v.Count(rq.from), most)
-	}
-	lines := uint64(0)
-	rq.walk(v, func(store.Item, []byte) bool {
-		lines++
-		return lines < most
-	})
-	return lines
 }
 
 // streamEnds returns the reason why a stream must end early, nil if there is none.
@@ -111,4 +93,9 @@ func (c *call) streamEnds(end time.Time) *trivetpb.Problem {
 		return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the stream took longer than " + c.srv.cfg.StreamTimeout.String()}
 	}
 	return nil
+}
+
+// appendPrefix appends a common prefix as an object of a stream.
+func appendPrefix(b, prefix []byte) []byte {
+	return strictjson.EscapeLineBreaks(append(strictjson.AppendBytes(append(b, '{'), "prefix", prefix), '}'), len(b))
 }

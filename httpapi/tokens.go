@@ -54,6 +54,7 @@ var ruleFields = []string{
 	rulePool: "pool", ruleIndexes: "indexes", ruleEnqueue: "enqueue", ruleRight: "right",
 }
 
+// rights maps the names of permissions to their values.
 var rights = map[string]access.Right{"none": access.None, "read": access.Read, "write": access.Write}
 
 // decodeToken decodes a new API token. needsSecret is set if it has neither a hash nor a certificate.
@@ -180,12 +181,7 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 		}
 	}
 	c.set("Location", tokensPrefix+access.FormatID(token.Id))
-	b := []byte{'{'}
-	if secret != "" {
-		b = append(appendText(b, "token", secret), ',')
-	}
-	b = s.appendToken(b, token)
-	c.answer(http.StatusCreated, jsonType, append(b, '}', '\n'))
+	c.answer(http.StatusCreated, jsonType, encodeToken(token, secret, s.node.Store().ClockMS()))
 	return nil
 }
 
@@ -204,20 +200,7 @@ func (s *Server) listTokens(c *call) *trivetpb.Problem {
 		return p
 	}
 	doc := c.newDocument(jsonType)
-	doc.buf.b = appendNumber(doc.buf.b, `{"revision":`, c.revision)
-	doc.buf.b = append(doc.buf.b, `,"tokens":[`...)
-	first := true
-	for token := range s.node.Store().APITokens().All() {
-		if !first {
-			doc.buf.b = append(doc.buf.b, ',')
-		}
-		first = false
-		doc.buf.b = append(s.appendToken(append(doc.buf.b, '{'), token.APIToken), '}')
-		if !doc.spill() {
-			break
-		}
-	}
-	doc.buf.b = append(doc.buf.b, ']', '}', '\n')
+	doc.writeTokens(c.revision, s.node.Store().APITokens(), s.node.Store().ClockMS())
 	doc.end()
 	return nil
 }
@@ -230,7 +213,7 @@ func (s *Server) ownToken(c *call) *trivetpb.Problem {
 	if c.caller == nil {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "the request has no token; this member does not require one"}
 	}
-	c.answer(http.StatusOK, jsonType, append(s.appendToken([]byte{'{'}, c.caller.APIToken), '}', '\n'))
+	c.answer(http.StatusOK, jsonType, encodeToken(c.caller.APIToken, "", s.node.Store().ClockMS()))
 	return nil
 }
 
@@ -255,8 +238,7 @@ func (s *Server) revokeToken(c *call) *trivetpb.Problem {
 }
 
 // appendToken appends the fields of a token.
-func (s *Server) appendToken(b []byte, t *trivetpb.APIToken) []byte {
-	clock := s.node.Store().ClockMS()
+func appendToken(b []byte, t *trivetpb.APIToken, clock uint64) []byte {
 	b = appendText(b, "id", access.FormatID(t.Id))
 	b = appendText(append(b, ','), "name", t.Name)
 	b = appendBool(b, `,"admin":`, t.Admin)
@@ -287,4 +269,32 @@ func (s *Server) appendToken(b []byte, t *trivetpb.APIToken) []byte {
 		b = appendText(append(b, ','), "used_by", string(t.UsedBy))
 	}
 	return b
+}
+
+// encodeToken encodes an API token, with its secret unless that is empty.
+func encodeToken(token *trivetpb.APIToken, secret string, clockMS uint64) []byte {
+	b := []byte{'{'}
+	if secret != "" {
+		b = append(appendText(b, "token", secret), ',')
+	}
+	b = appendToken(b, token, clockMS)
+	return append(b, '}', '\n')
+}
+
+// writeTokens writes a list of API tokens.
+func (w *writer) writeTokens(revision uint64, tokens *store.APITokens, clockMS uint64) {
+	w.buf.b = appendNumber(w.buf.b, `{"revision":`, revision)
+	w.buf.b = append(w.buf.b, `,"tokens":[`...)
+	first := true
+	for token := range tokens.All() {
+		if !first {
+			w.buf.b = append(w.buf.b, ',')
+		}
+		first = false
+		w.buf.b = append(appendToken(append(w.buf.b, '{'), token.APIToken, clockMS), '}')
+		if !w.out.spill() {
+			break
+		}
+	}
+	w.buf.b = append(w.buf.b, ']', '}', '\n')
 }

@@ -276,10 +276,7 @@ func (s *Server) txn(c *call) *trivetpb.Problem {
 		return p
 	}
 	doc := c.newDocument(jsonType)
-	doc.buf.b = appendNumber(doc.buf.b, `{"revision":`, result.Revision)
-	doc.buf.b = append(doc.buf.b, ',')
-	doc.appendTxn(txn, result.GetTxn())
-	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.writeTxn(txn, result)
 	doc.end()
 	return nil
 }
@@ -301,4 +298,12 @@ func (c *call) readTxn(op *trivetpb.Op, freshness raftnode.ReadOptions) (*trivet
 	}
 	result := v.DoInSteps(op, c.step)
 	return result, result.Problem
+}
+
+// writeTxn writes the result of a transaction.
+func (w *writer) writeTxn(txn *trivetpb.TxnOp, result *trivetpb.Result) {
+	w.buf.b = appendNumber(w.buf.b, `{"revision":`, result.Revision)
+	w.buf.b = append(w.buf.b, ',')
+	w.appendTxn(txn, result.GetTxn())
+	w.buf.b = append(w.buf.b, '}', '\n')
 }

@@ -54,6 +54,7 @@ func (f valueForm) embeds(value []byte) bool {
 	return f == validDocuments || f == jsonValues && isDocument(value)
 }
 
+// isDocument reports whether text is a valid JSON document. Large ones take turns.
 func isDocument(text []byte) bool {
 	jsondoc.AwaitTurn(len(text))
 	defer jsondoc.EndTurn(len(text))

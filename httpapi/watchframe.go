@@ -52,6 +52,7 @@ func (f watchForm) values() valueForm {
 	return textValues
 }
 
+// mediaType returns the Content-Type of the response.
 func (f watchForm) mediaType() string {
 	switch {
 	case f&formSSE != 0:
