@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -141,7 +143,7 @@ func (a *activity) after(time uint64) []*trivetpb.ActivitySample {
 
 // getActivity serves GET /v1/activity.
 func (s *Server) getActivity(c *call) *trivetpb.Problem {
-	since, _, p := c.query.uint("since", 0, maxNumber)
+	since, _, p := c.query.Uint("since", 0, request.MaxNumber)
 	if p != nil {
 		return p
 	}
@@ -164,7 +166,7 @@ func (s *Server) getActivity(c *call) *trivetpb.Problem {
 	if err != nil {
 		return s.problemOf(err, false)
 	}
-	c.answer(http.StatusOK, jsonType, append(body, '\n'))
+	c.answer(http.StatusOK, media.JSON, append(body, '\n'))
 	return nil
 }
 

@@ -15,6 +15,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/fair"
 	"trivet/internal/longtest"
 	"trivet/store"
@@ -133,7 +135,7 @@ func (m *limitsMember) measure(g generator, taken int64) *measurement {
 		}()
 		(&call{srv: m.srv, w: got, r: r}).serve()
 	}()
-	got.allocated, got.waited = allocatedBytes()-before-applying, time.Since(began) >= defaultTimeout
+	got.allocated, got.waited = allocatedBytes()-before-applying, time.Since(began) >= request.DefaultTimeout
 	return got
 }
 
@@ -172,7 +174,7 @@ func (got *measurement) Write(p []byte) (int, error) {
 	}
 	got.bytes += len(p)
 	reserved := got.m.srv.responses.Used() - got.taken
-	if !got.exempt && got.header.Get("Content-Type") != octetStream && int64(len(p)) > max(reserved, freeResponseBytes) { // raw values are not copied
+	if !got.exempt && got.header.Get("Content-Type") != media.OctetStream && int64(len(p)) > max(reserved, freeResponseBytes) { // raw values are not copied
 		got.m.t.Errorf("%s: a slow client would hold %d bytes, with %d reserved", got.name, len(p), reserved)
 		got.exempt = true // once is enough
 	}

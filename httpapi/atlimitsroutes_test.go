@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -20,7 +22,7 @@ import (
 const (
 	// largestValue is the default limit on a value, and manyEntries that on a page of a list.
 	largestValue = 1 << 20
-	manyEntries  = maxLimit
+	manyEntries  = request.MaxLimit
 	// tenYears is the longest TTL.
 	tenYears = `"87600h"`
 )
@@ -113,8 +115,8 @@ func (m *limitsMember) generators() (all []generator) {
 		wide      = "{" + strings.Trim(arrayOf(80_000, `"m@":1`), "[]") + "}"
 		longKey   = "/v1/kv/" + strings.Repeat("%01", store.MaxKeyBytes)
 		longName  = strings.Repeat("n", store.MaxLockNameBytes)
-		proto     = "Accept: " + protobuf
-		forms     = []string{"Accept: " + ndjsonType, "Accept: " + eventStream, proto}
+		proto     = "Accept: " + media.Protobuf
+		forms     = []string{"Accept: " + media.NDJSON, "Accept: " + media.EventStream, proto}
 		page      = fmt.Sprint("limit=", manyEntries)
 		ranges    = `{"op":"range","prefix":"k/","all":true}`
 		oneParsed = uint64(32 << 20) // documents are parsed in turns
@@ -160,18 +162,18 @@ func (m *limitsMember) generators() (all []generator) {
 	// Transactions and batches.
 	fixed("POST /v1/txn", "/v1/txn", `{"then":[`+ranges+`]}`)
 	fixed("POST /v1/txn", "/v1/txn", `{"then":[{"op":"range","prefix":"k/","all":true,"sort":"mod_revision","revision":`+fmt.Sprint(m.node.data.Revision())+`}]}`)
-	fixed("POST /v1/txn", "/v1/txn", `{"then":`+arrayOf(maxTxnOps, `{"op":"range","prefix":"k/","limit":200}`)+`}`)
+	fixed("POST /v1/txn", "/v1/txn", `{"then":`+arrayOf(request.MaxTxnOps, `{"op":"range","prefix":"k/","limit":200}`)+`}`)
 	fixed("POST /v1/txn", "/v1/txn", `{"then":[{"op":"range","prefix":"large/"}]}`)
 	fixed("POST /v1/txn", "/v1/txn", `{"if":[{"key":"wide","target":"field","field":"/m1","op":"==","json":1}]}`).garbage = oneParsed
 	fixed("POST /v1/txn", "/v1/txn", `{"then":[{"op":"put","key":"a","value":""},`+ranges+`]}`)
-	fixed("POST /v1/txn", "/v1/txn", `{"then":`+arrayOf(maxTxnOps, `{"op":"put","key":"txn/@","value":"`+strings.Repeat("v", 32_000)+`"}`)+`}`)
+	fixed("POST /v1/txn", "/v1/txn", `{"then":`+arrayOf(request.MaxTxnOps, `{"op":"put","key":"txn/@","value":"`+strings.Repeat("v", 32_000)+`"}`)+`}`)
 	for _, accept := range []string{"", proto} {
-		fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(maxBatchOps, `{"op":"put","key":"batch/@","value":"v"}`)+`}`, accept)
+		fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(request.MaxBatchOps, `{"op":"put","key":"batch/@","value":"v"}`)+`}`, accept)
 		fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(7, `{"op":"get","key":"large/@"}`)+`}`, accept)
 		fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(2, ranges)+`}`, accept)
 		fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(100, `{"op":"txn","then":[{"op":"delete","key":"a"},`+ranges+`]}`)+`}`, accept).entries = 2
 	}
-	fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(100, `{"op":"range","prefix":"k/","limit":10000}`)+`}`, proto, fmt.Sprint(partHeader, ": ", pageBytes))
+	fixed("POST /v1/batch", "/v1/batch", `{"ops":`+arrayOf(100, `{"op":"range","prefix":"k/","limit":10000}`)+`}`, proto, fmt.Sprint(request.PartHeader, ": ", request.PageBytes))
 
 	// Watches, of the largest values and of the largest revision.
 	for _, form := range forms {
@@ -293,7 +295,7 @@ func (m *limitsMember) generators() (all []generator) {
 		})
 	})
 	after(joinAll, "PUT /v1/pools/{pool}/instances/{id}", pool+"/instances/last", `{"address":"10.0.0.3:80","replace":true}`)
-	fixed("PUT /v1/pools/{pool}/followers/{id}", pool+"/followers/f", `{"revision":1,"applied":2,"busy":`+arrayOf(9_997, `"i@"`)+`,"moving":`+arrayOf(maxPartitions, "@")+`}`)
+	fixed("PUT /v1/pools/{pool}/followers/{id}", pool+"/followers/f", `{"revision":1,"applied":2,"busy":`+arrayOf(9_997, `"i@"`)+`,"moving":`+arrayOf(request.MaxPartitions, "@")+`}`)
 	fixed("GET /v1/pools/{pool}", pool)
 	fixed("GET /v1/pools/{pool}/targets", pool+"/targets")
 	fixed("GET /v1/pools/{pool}/owner", pool+"/owner?partition=4095")
@@ -305,7 +307,7 @@ func (m *limitsMember) generators() (all []generator) {
 			Token     uint64 `json:"token"`
 		}
 		assert.NoError(m.t, json.Unmarshal(m.do(http.MethodGet, instance)["partitions"], &owned))
-		assert.Equal(m.t, maxPartitions, len(owned))
+		assert.Equal(m.t, request.MaxPartitions, len(owned))
 		body, err := json.Marshal(owned)
 		require.NoError(m.t, err)
 		return []string{pool + "/release", `{"partitions":` + string(body) + `}`}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/media"
 	"trivet/internal/access"
 	"trivet/trivetpb"
 )
@@ -101,10 +102,10 @@ func forbiddenRequest(r *rand.Rand, leases []uint64) []string {
 		{"POST", "/v1/indexes/i/query", oneOf(r, "", `{"equal":[1]}`, `{"start":"a"}`)},
 		oneOf(r, []string{"PUT", "/v1/indexes/i", priceIndex}, []string{"DELETE", "/v1/indexes/i", ""}),
 		{"GET", "/v1/kv?prefix=" + oneOf(r, "", name) + oneOf(r, "", "&count_only=true", "&delimiter=1", "&revision="+revision), ""},
-		{"GET", "/v1/kv?start=own", "", "Accept: " + oneOf(r, ndjsonType, protobuf)},
+		{"GET", "/v1/kv?start=own", "", "Accept: " + oneOf(r, media.NDJSON, media.Protobuf)},
 		{"DELETE", "/v1/kv?prefix=" + name, ""},
 		{"POST", "/v1/txn", "{" + forbiddenTxn(r, 2) + "}"},
-		{"POST", "/v1/batch", `{"ops":[` + forbiddenOp(r, 2) + "," + forbiddenOp(r, 0) + "]}", "Accept: " + oneOf(r, jsonType, protobuf)},
+		{"POST", "/v1/batch", `{"ops":[` + forbiddenOp(r, 2) + "," + forbiddenOp(r, 0) + "]}", "Accept: " + oneOf(r, media.JSON, media.Protobuf)},
 		{"GET", "/v1/watch?follow=false&prefix=" + name + oneOf(r, "", "&initial=true", "&oldest=true", "&from_revision="+revision), ""},
 		{oneOf(r, "GET", "PUT", "DELETE"), "/v1/leases/" + lease, ""},
 		{"PUT", "/v1/kv/own?lease=" + lease, ""},

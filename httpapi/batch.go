@@ -5,10 +5,10 @@ import (
 	"slices"
 	"sync"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
-	"trivet/internal/protoout"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -19,39 +19,39 @@ import (
 // reads are answered from one view, after one proof of freshness. Writes and reads run at the same
 // time.
 func (s *Server) batch(c *call) *trivetpb.Problem {
-	sent, p := documentType(c.r.Header, jsonType, protobuf)
+	sent, p := request.BodyType(c.r.Header, media.JSON, media.Protobuf)
 	if p != nil {
 		return p
 	}
-	if p := noPrecondition(c.r.Header); p != nil {
+	if p := request.NoPrecondition(c.r.Header); p != nil {
 		return p
 	}
-	if c.id.session != 0 {
-		return badRequest("a batch must specify its session in the body: session and ack next to ops, and a seq in each write")
+	if c.id.Session != 0 {
+		return request.Invalid("a batch must specify its session in the body: session and ack next to ops, and a seq in each write")
 	}
-	freshness, p := parseRead(&c.query)
+	freshness, p := request.Freshness(&c.query)
 	if p != nil {
 		return p
 	}
-	if sent != protobuf {
+	if sent != media.Protobuf {
 		body, p := c.readBody(s.cfg.MaxDocumentBytes, "the batch")
 		if p != nil {
 			return p
 		}
-		req, p := decodeBatch(body)
+		req, p := request.Batch(body)
 		if p != nil {
 			return p
 		}
-		return c.runBatch(req, freshness, negotiate(c.r.Header, sent, protobuf))
+		return c.runBatch(req, freshness, media.Negotiate(c.r.Header, sent, media.Protobuf))
 	}
 	body, p := c.borrowBody(s.cfg.MaxDocumentBytes, "the batch")
 	if p != nil {
 		return p
 	}
 	d := decoders.Get().(*trivetpb.Decoder)
-	req, p := decodeProtoBatch(d, body.bytes)
+	req, p := request.ProtoBatch(d, body.bytes)
 	if p == nil {
-		p = c.runBatch(req, freshness, negotiate(c.r.Header, sent, jsonType))
+		p = c.runBatch(req, freshness, media.Negotiate(c.r.Header, sent, media.JSON))
 	}
 	// The request is answered, so its memory can be used again: commands were encoded when they
 	// were proposed, and results and problems do not point into the request. After a panic nothing
@@ -67,8 +67,8 @@ var decoders = sync.Pool{New: func() any { return new(trivetpb.Decoder) }}
 
 // runBatch executes a batch and writes the answer.
 func (c *call) runBatch(req *trivetpb.BatchRequest, freshness raftnode.ReadOptions, answer string) *trivetpb.Problem {
-	if req.Session != 0 && c.id.key != "" {
-		return badRequest("a session and Idempotency-Key are mutually exclusive")
+	if req.Session != 0 && c.id.Key != "" {
+		return request.Invalid("a session and Idempotency-Key are mutually exclusive")
 	}
 	b, p := newBatchRun(c, req)
 	if p != nil {
@@ -88,8 +88,8 @@ func (b *batchRun) answer(c *call, freshness raftnode.ReadOptions, form string) 
 	if b.refused != nil {
 		return b.refused
 	}
-	if form == protobuf {
-		parts := partBytes(c.r.Header)
+	if form == media.Protobuf {
+		parts := request.PartBytes(c.r.Header)
 		b.reserveReads(c, parts)
 		b.writeProto(c, parts)
 	} else {
@@ -166,8 +166,8 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 	b.ops = req.Ops
 	b.results = slices.Grow(b.results, len(b.ops))[:len(b.ops)]
 	var print []byte
-	if c.id.key != "" {
-		print = batchFingerprint(req.Ops)
+	if c.id.Key != "" {
+		print = request.BatchFingerprint(req.Ops)
 	}
 	for i, op := range b.ops {
 		if p := store.Check(op.Op, c.srv.limits); p != nil {
@@ -183,7 +183,7 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 			continue
 		}
 		if op.Op.GetReceive() != nil && print != nil {
-			b.results[i] = &trivetpb.Result{Problem: badRequest("Idempotency-Key cannot be used with a receive")}
+			b.results[i] = &trivetpb.Result{Problem: request.Invalid("Idempotency-Key cannot be used with a receive")}
 			continue
 		}
 		if memory := c.srv.node.Store().ResultMemory(op.Op); memory > 0 {
@@ -194,9 +194,9 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 			b.writeBytes += memory
 		}
 		store.LimitPatches(op.Op, c.srv.limits)
-		guards, p := mergeGuards(c.guards, op.Guards)
+		guards, p := request.MergeGuards(c.guards, op.Guards)
 		if p != nil {
-			return nil, badRequest("ops[%d]: %s", i, p.Detail)
+			return nil, request.Invalid("ops[%d]: %s", i, p.Detail)
 		}
 		if len(b.writes) == 0 {
 			// The slices must not grow later, because commands point into slab.
@@ -211,7 +211,7 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 		command.Command, command.Guards = &made.op, guards
 		switch {
 		case print != nil:
-			command.IdempotencyKey, command.Fingerprint = batchWriteKey(c.id.key, len(b.writes) == 0, i), print
+			command.IdempotencyKey, command.Fingerprint = request.BatchWriteKey(c.id.Key, len(b.writes) == 0, i), print
 		case op.Seq != 0:
 			command.Session, command.Seq, command.Ack = req.Session, op.Seq, req.Ack
 		}
@@ -311,7 +311,7 @@ func (b *batchRun) propose(c *call) {
 		return
 	}
 	done := 0
-	if c.id.key != "" {
+	if c.id.Key != "" {
 		// The first write goes ahead alone. If the key belongs to another request, this write is
 		// refused, and then the whole batch can be refused because nothing of it was done.
 		done = min(1, len(b.writes))
@@ -334,7 +334,7 @@ func (b *batchRun) proposePart(c *call, from, to int) {
 	}
 	var results []*trivetpb.Result
 	var p *trivetpb.Problem
-	if len(b.ops) == 1 && c.id.key != "" {
+	if len(b.ops) == 1 && c.id.Key != "" {
 		results, p = c.proposeSole(b.commands[0])
 	} else {
 		results, p = c.propose(b.commands[from:to])
@@ -399,7 +399,7 @@ func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 		return r
 	}
 	if b.readBytes >= answerBytes {
-		return &trivetpb.Result{Problem: tooLarge(answerBytes,
+		return &trivetpb.Result{Problem: request.TooLarge(answerBytes,
 			"the reads of the batch return more than %d bytes together", answerBytes)}
 	}
 	var r *trivetpb.Result
@@ -419,8 +419,8 @@ func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 }
 
 func (b *batchRun) writeJSON(c *call) {
-	doc := c.newDocument(jsonType)
-	doc.writeBatch(c.shownRevision(), b.ops, func(i int) *trivetpb.Result { return b.result(c, i) })
+	doc := c.newDocument(media.JSON)
+	doc.Batch(c.shownRevision(), b.ops, func(i int) *trivetpb.Result { return b.result(c, i) })
 	doc.end()
 }
 
@@ -428,119 +428,26 @@ func (b *batchRun) writeJSON(c *call) {
 func (b *batchRun) writeProto(c *call, partBytes int) {
 	var doc *document
 	if partBytes > 0 && b.view != nil {
-		doc = takeDocument(c, protobuf, takeLongBuffer(), rangesBytes)
+		doc = takeDocument(c, media.Protobuf, encode.TakeLongBuffer(), encode.RangesBytes)
 	} else {
-		doc = c.newDocument(protobuf)
+		doc = c.newDocument(media.Protobuf)
 	}
-	doc.beginProtoBatch(c.shownRevision())
+	doc.BeginProtoBatch(c.shownRevision())
 	for i, op := range b.ops {
 		// The frequent reads are encoded without messages.
 		switch read := b.results[i] == nil && b.readBytes < answerBytes; {
 		case read && b.view == nil:
 			b.appendNextGet(doc, op.Op)
 		case read && inParts(op.Op, partBytes):
-			b.readBytes += doc.writeProtoRange(b.view, op.Op.GetRange(), partBytes)
+			b.readBytes += doc.ProtoRange(b.view, op.Op.GetRange(), partBytes)
 		default:
-			doc.writeProtoResult(b.result(c, i))
+			doc.ProtoResult(b.result(c, i))
 		}
-		if !doc.spill() {
+		if !doc.Spill() {
 			break
 		}
 	}
 	doc.end()
-}
-
-// writeBatch writes the results of a batch in JSON. It asks for each only when the one before is encoded.
-func (w *writer) writeBatch(revision uint64, ops []*trivetpb.BatchOp, result func(i int) *trivetpb.Result) {
-	w.buf.b = appendNumber(w.buf.b, `{"revision":`, revision)
-	w.buf.b = append(w.buf.b, `,"results":[`...)
-	for i, op := range ops {
-		if i > 0 {
-			w.buf.b = append(w.buf.b, ',')
-		}
-		w.appendResult(op.Op, result(i), false)
-		if !w.out.spill() {
-			break
-		}
-	}
-	w.buf.b = append(w.buf.b, ']', '}', '\n')
-}
-
-// beginProtoBatch begins a BatchResponse. Its results follow one by one.
-func (w *writer) beginProtoBatch(revision uint64) {
-	const revisionField = 1
-	w.buf.b = protowire.AppendTag(w.buf.b, revisionField, protowire.VarintType)
-	w.buf.b = protowire.AppendVarint(w.buf.b, revision)
-}
-
-// writeProtoResult appends a result to a BatchResponse.
-func (w *writer) writeProtoResult(r *trivetpb.Result) {
-	if w.out.room(protoout.SizeLen(r.SizeVT())) {
-		w.buf.b = protoout.Message(w.buf.b, resultsField, r)
-	}
-}
-
-// writeProtoGet appends the result of a get to a BatchResponse, and returns its size. A nil item does not exist.
-func (w *writer) writeProtoGet(revision uint64, it *store.Item) int {
-	get := 0
-	if it != nil {
-		get = protoout.SizeLen(sizeItem(it, false))
-	}
-	size := protoout.SizeUint(revision) + protoout.SizeLen(get)
-	if !w.out.room(protoout.SizeLen(size)) {
-		return size
-	}
-	w.buf.b = protoout.Len(protoout.Uint(protoout.Len(w.buf.b, resultsField, size), resultRevision, revision), resultGet, get)
-	if it != nil {
-		w.buf.b = appendItemField(w.buf.b, gotItem, it, false)
-	}
-	return size
-}
-
-// writeProtoRange appends up to most bytes of a range to a BatchResponse, and returns their encoded size.
-// The part ends early if there is no memory for more.
-func (w *writer) writeProtoRange(v *store.View, op *trivetpb.RangeOp, most int) int {
-	form := textValues.unless(op.KeysOnly)
-	for first := range v.Range(op.Range, store.RangeOptions{}) {
-		if !roomFor(w, first.Key, first.Value, form) {
-			return 0
-		}
-		break
-	}
-	to := w.buf.b
-	limit := int(op.Limit)
-	if limit == 0 {
-		limit = store.DefaultRangeItems
-	}
-	// The result contains the range. Both lengths are filled in at the end.
-	at := len(to) + 1
-	to = appendRoom(append(to, resultsField<<3|byte(protowire.BytesType)))
-	to = protoout.Uint(to, resultRevision, v.Revision())
-	inner := len(to) + 1
-	to = appendRoom(append(to, resultRange<<3|byte(protowire.BytesType)))
-	items, size, more := 0, 0, false
-	for it := range v.Range(op.Range, store.RangeOptions{}) {
-		bytes := len(it.Key)
-		if !op.KeysOnly {
-			bytes += len(it.Value)
-		}
-		if more = items == limit || size >= most || items > 0 && !w.out.spare(len(to)+bytes+itemFramingBytes); more {
-			break
-		}
-		items++
-		to = appendItemField(to, rangedItems, &it, op.KeysOnly)
-		size += bytes
-	}
-	count := uint64(items)
-	if more {
-		count = v.Count(op.Range)
-		to = protoout.Uint(to, rangedMore, 1)
-	}
-	to = protoout.Uint(to, rangedCount, count)
-	setLength(to, inner)
-	setLength(to, at)
-	w.buf.b = to
-	return len(to) - at
 }
 
 // inParts reports whether the operation is read in parts, in a batch with this part size.

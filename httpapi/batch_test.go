@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/longtest"
 	"trivet/raftnode"
 	"trivet/trivetpb"
@@ -148,22 +150,22 @@ func TestBatchesThatPanic(t *testing.T) {
 func TestBatchSizes(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxDocumentBytes: 1 << 20})
 	ops := func(n int) string { return strings.Repeat(`,{"op":"get","key":"a"}`, n)[1:] }
-	r := d.do("POST", "/v1/batch", `{"ops":[`+ops(maxBatchOps)+`]}`)
+	r := d.do("POST", "/v1/batch", `{"ops":[`+ops(request.MaxBatchOps)+`]}`)
 	require.Equal(t, 200, r.status)
-	require.Equal(t, maxBatchOps, strings.Count(r.body, `{"status":404`))
-	p := d.do("POST", "/v1/batch", `{"ops":[`+ops(maxBatchOps+1)+`]}`).requireProblem(t, trivetpb.Code_TOO_LARGE)
-	require.EqualValues(t, maxBatchOps, *p.Limit)
+	require.Equal(t, request.MaxBatchOps, strings.Count(r.body, `{"status":404`))
+	p := d.do("POST", "/v1/batch", `{"ops":[`+ops(request.MaxBatchOps+1)+`]}`).requireProblem(t, trivetpb.Code_TOO_LARGE)
+	require.EqualValues(t, request.MaxBatchOps, *p.Limit)
 
-	require.Equal(t, 200, d.do("POST", "/v1/txn", `{"then":[`+ops(maxTxnOps)+`],"else":[`+ops(maxTxnOps)+`]}`).status)
-	p = d.do("POST", "/v1/txn", `{"then":[`+ops(5*maxTxnOps)+`]}`).requireProblem(t, trivetpb.Code_TOO_LARGE)
-	require.EqualValues(t, maxTxnOps, *p.Limit)
-	compares := strings.Repeat(`,{"key":"a","target":"lease","op":"==","number":0}`, maxTxnOps+1)[1:]
+	require.Equal(t, 200, d.do("POST", "/v1/txn", `{"then":[`+ops(request.MaxTxnOps)+`],"else":[`+ops(request.MaxTxnOps)+`]}`).status)
+	p = d.do("POST", "/v1/txn", `{"then":[`+ops(5*request.MaxTxnOps)+`]}`).requireProblem(t, trivetpb.Code_TOO_LARGE)
+	require.EqualValues(t, request.MaxTxnOps, *p.Limit)
+	compares := strings.Repeat(`,{"key":"a","target":"lease","op":"==","number":0}`, request.MaxTxnOps+1)[1:]
 	d.do("POST", "/v1/txn", `{"if":[`+compares+`]}`).requireProblem(t, trivetpb.Code_TOO_LARGE)
 
-	txns := strings.Repeat(`,{"op":"txn","then":[`+ops(maxTxnOps)+`]}`, 80)[1:]
+	txns := strings.Repeat(`,{"op":"txn","then":[`+ops(request.MaxTxnOps)+`]}`, 80)[1:]
 	wide := openDoor(t, d.node, Config{})
 	p = wide.do("POST", "/v1/batch", `{"ops":[`+strings.Repeat(txns+",", 2)+txns+`]}`).requireProblem(t, trivetpb.Code_TOO_LARGE)
-	require.EqualValues(t, maxElements, *p.Limit)
+	require.EqualValues(t, request.MaxElements, *p.Limit)
 }
 
 // The reads of a batch return so much together and no more; those behind fail
@@ -189,7 +191,7 @@ func (d *door) protoBatch(ops []*trivetpb.Op, headers ...string) *trivetpb.Batch
 	require.NoError(d.t, err)
 	r := d.do("POST", "/v1/batch", string(body), append(headers, "Content-Type: application/x-protobuf")...)
 	require.Equal(d.t, 200, r.status, r.body)
-	require.Equal(d.t, protobuf, r.header.Get("Content-Type"))
+	require.Equal(d.t, media.Protobuf, r.header.Get("Content-Type"))
 	resp := &trivetpb.BatchResponse{}
 	require.NoError(d.t, resp.UnmarshalVT([]byte(r.body)))
 	return resp
@@ -219,8 +221,8 @@ func TestProtobufThatIsRefused(t *testing.T) {
 		"a wrong wire type":          {protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), 1), trivetpb.Code_BAD_REQUEST, "wrong wire type"},
 		"a number that is truncated": {wrap(1, wrap(1, wrap(1, []byte{0x18, 0x80}))), trivetpb.Code_BAD_REQUEST, "malformed"},
 		"a tower of txns":            {wrap(1, wrap(1, nest)), trivetpb.Code_BAD_REQUEST, "nested at most 16 deep"},
-		"more operations than taken": {[]byte(strings.Repeat("\x0a\x00", maxBatchOps+1)), trivetpb.Code_TOO_LARGE, "4096"},
-		"a txn of nothings":          {wrap(1, wrap(1, wrap(6, []byte(strings.Repeat("\x12\x00", maxElements+1))))), trivetpb.Code_TOO_LARGE, "65536"},
+		"more operations than taken": {[]byte(strings.Repeat("\x0a\x00", request.MaxBatchOps+1)), trivetpb.Code_TOO_LARGE, "4096"},
+		"a txn of nothings":          {wrap(1, wrap(1, wrap(6, []byte(strings.Repeat("\x12\x00", request.MaxElements+1))))), trivetpb.Code_TOO_LARGE, "65536"},
 	} {
 		r := d.do("POST", "/v1/batch", string(row.body), "Content-Type: application/x-protobuf")
 		require.Contains(t, r.requireProblem(t, row.code).Detail, row.says, name)
@@ -241,17 +243,17 @@ func TestBatchMediaTypes(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	jsonBody, protoBody := `{"ops":[]}`, ""
 	for _, row := range []struct{ contentType, accept, want string }{
-		{"", "", jsonType},
-		{"application/json", "*/*", jsonType},
-		{"application/json", "application/x-protobuf", protobuf},
-		{"application/json", "application/x-protobuf;q=0.5, application/json", jsonType},
-		{"application/x-protobuf", "", protobuf},
-		{"application/x-protobuf", "application/json", jsonType},
-		{"application/x-protobuf", "text/html", protobuf},
-		{"application/x-www-form-urlencoded", "*/*", jsonType},
+		{"", "", media.JSON},
+		{"application/json", "*/*", media.JSON},
+		{"application/json", "application/x-protobuf", media.Protobuf},
+		{"application/json", "application/x-protobuf;q=0.5, application/json", media.JSON},
+		{"application/x-protobuf", "", media.Protobuf},
+		{"application/x-protobuf", "application/json", media.JSON},
+		{"application/x-protobuf", "text/html", media.Protobuf},
+		{"application/x-www-form-urlencoded", "*/*", media.JSON},
 	} {
 		body, headers := jsonBody, []string{}
-		if row.contentType == protobuf {
+		if row.contentType == media.Protobuf {
 			body = protoBody
 		}
 		if row.contentType != "" {

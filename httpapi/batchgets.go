@@ -61,8 +61,8 @@ func (b *batchRun) appendNextGet(doc *document, op *trivetpb.Op) {
 	if p := doc.c.mayDo(op); p != nil { // after the read: see may
 		refused := &trivetpb.Result{Problem: p}
 		b.readBytes += refused.SizeVT()
-		doc.writeProtoResult(refused)
+		doc.ProtoResult(refused)
 		return
 	}
-	b.readBytes += doc.writeProtoGet(revision, it)
+	b.readBytes += doc.ProtoGet(revision, it)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"trivet/httpapi/internal/media"
 	"trivet/trivetpb"
 )
 
@@ -116,7 +117,7 @@ func (d *door) batchOf(req *trivetpb.BatchRequest) ([]*trivetpb.Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, err := d.client.Post("http://"+d.addr+"/v1/batch", protobuf, strings.NewReader(string(body)))
+	r, err := d.client.Post("http://"+d.addr+"/v1/batch", media.Protobuf, strings.NewReader(string(body)))
 	if err != nil {
 		return nil, err
 	}

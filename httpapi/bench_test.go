@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/request"
 	"trivet/trivetpb"
 )
 
@@ -129,7 +130,7 @@ func BenchmarkDecodePuts(b *testing.B) {
 	b.SetBytes(int64(len(data)))
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, p := decodeBatch(data); p != nil {
+		if _, p := request.Batch(data); p != nil {
 			b.Fatal(p)
 		}
 	}
@@ -143,7 +144,7 @@ func BenchmarkDecodeTxn(b *testing.B) {
 	b.SetBytes(int64(len(data)))
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, _, p := decodeTxn(data); p != nil {
+		if _, _, p := request.Txn(data); p != nil {
 			b.Fatal(p)
 		}
 	}

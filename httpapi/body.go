@@ -6,6 +6,8 @@ import (
 	"os"
 	"time"
 
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/bufpool"
 	"trivet/trivetpb"
@@ -14,17 +16,17 @@ import (
 // checkBody refuses requests whose body would be only a part of what the caller means.
 func (c *call) checkBody() *trivetpb.Problem {
 	if len(c.r.Header["Content-Range"]) > 0 {
-		return badRequest("Content-Range is not supported: send the whole body (curl: omit -C)")
+		return request.Invalid("Content-Range is not supported: send the whole body (curl: omit -C)")
 	}
 	if c.isHTTP10() && c.conn != nil && c.conn.Chunked() {
 		c.abandonBody()
-		return badRequest("HTTP/1.0 has no Transfer-Encoding: send the body with a Content-Length, or over HTTP/1.1")
+		return request.Invalid("HTTP/1.0 has no Transfer-Encoding: send the body with a Content-Length, or over HTTP/1.1")
 	}
 	if c.isHTTP2() {
 		// net/http takes a malformed length, or a body that ends with the headers, for an empty body.
 		for _, text := range c.r.Header["Content-Length"] {
-			if n, ok := parseDigits(text); text != "" && (!ok || n != uint64(c.r.ContentLength)) || text == "" && c.readsByte() {
-				return badRequest("Content-Length does not match the body")
+			if n, ok := request.ParseDigits(text); text != "" && (!ok || n != uint64(c.r.ContentLength)) || text == "" && c.readsByte() {
+				return request.Invalid("Content-Length does not match the body")
 			}
 		}
 	}
@@ -66,12 +68,12 @@ func (c *call) readBody(limit int, what string) ([]byte, *trivetpb.Problem) {
 	return c.readBodyTo(func(n int) []byte { return make([]byte, n) }, limit, what)
 }
 
-// readJSON is the jsonBody of the request.
+// readJSON is the request.Body of the request.
 func (c *call) readJSON(maxBytes int) ([]byte, *trivetpb.Problem) {
-	if _, p := documentType(c.r.Header, jsonType); p != nil {
+	if _, p := request.BodyType(c.r.Header, media.JSON); p != nil {
 		return nil, p
 	}
-	if p := noPrecondition(c.r.Header); p != nil {
+	if p := request.NoPrecondition(c.r.Header); p != nil {
 		return nil, p
 	}
 	return c.readBody(maxBytes, "the document")
@@ -80,9 +82,9 @@ func (c *call) readJSON(maxBytes int) ([]byte, *trivetpb.Problem) {
 // noBody refuses a body and conditional headers, for calls that take neither.
 func (c *call) noBody() *trivetpb.Problem {
 	if c.hasBody() {
-		return badRequest("this call takes no body")
+		return request.Invalid("this call takes no body")
 	}
-	return noPrecondition(c.r.Header)
+	return request.NoPrecondition(c.r.Header)
 }
 
 // bodyBuffers holds the memory of borrowed bodies.
@@ -116,12 +118,12 @@ func (b borrowedBody) release() {
 // readBodyTo reads a body of declared length into the buffer that room returns, and any other into new memory.
 func (c *call) readBodyTo(room func(bytes int) []byte, limit int, what string) ([]byte, *trivetpb.Problem) {
 	if enc := c.r.Header.Get("Content-Encoding"); enc != "" && enc != "identity" {
-		return nil, unsupportedMediaType("the body's Content-Encoding %s is not supported", strictjson.Shown(enc))
+		return nil, request.UnsupportedMediaType("the body's Content-Encoding %s is not supported", strictjson.Shown(enc))
 	}
 	length := c.r.ContentLength
 	switch {
 	case length > int64(limit):
-		return nil, tooLarge(limit, "%s has %d bytes; the maximum is %d", what, length, limit)
+		return nil, request.TooLarge(limit, "%s has %d bytes; the maximum is %d", what, length, limit)
 	case length == 0:
 		return nil, nil
 	}
@@ -184,7 +186,7 @@ func (c *call) readChunked(limit int, what string) ([]byte, *trivetpb.Problem) {
 		switch {
 		case len(body) > limit:
 			c.abandonBody()
-			return nil, tooLarge(limit, "%s has more than %d bytes", what, limit)
+			return nil, request.TooLarge(limit, "%s has more than %d bytes", what, limit)
 		case err == io.EOF:
 			return body, nil
 		case err != nil:
@@ -197,9 +199,9 @@ func (c *call) readChunked(limit int, what string) ([]byte, *trivetpb.Problem) {
 func (c *call) bodyProblem(err error) *trivetpb.Problem {
 	c.abandonBody()
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return badRequest("the body did not arrive within %v", c.srv.cfg.BodyTimeout)
+		return request.Invalid("the body did not arrive within %v", c.srv.cfg.BodyTimeout)
 	}
-	return badRequest("the body is incomplete")
+	return request.Invalid("the body is incomplete")
 }
 
 // abandonBody closes the connection after the answer. Otherwise net/http would read the rest of the

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"trivet/httpapi/internal/listen"
+	"trivet/httpapi/internal/media"
 	"trivet/internal/access"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -101,7 +102,7 @@ func TestAResponseThatRunsOutOfMemoryNeverLooksComplete(t *testing.T) {
 		d := newSharedDoor(t, Config{})
 		d.node.put(t, "k1", strings.Repeat("v", 100_000), "k2", strings.Repeat("v", 300_000))
 		require.True(t, d.srv.responses.Take("shop", d.srv.responses.Limit()-200_000))
-		require.Contains(t, d.do("GET", "/v1/kv?prefix=k", "", d.shop, "Accept: "+ndjsonType).body, "}\n"+`{"type":"error"`)
+		require.Contains(t, d.do("GET", "/v1/kv?prefix=k", "", d.shop, "Accept: "+media.NDJSON).body, "}\n"+`{"type":"error"`)
 
 		r, _ := http.NewRequest("GET", "http://localhost/v1/kv?prefix=k", nil)
 		r.Header.Set("Authorization", strings.TrimPrefix(d.shop, "Authorization: "))

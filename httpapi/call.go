@@ -5,7 +5,9 @@ import (
 	"net/http"
 	"time"
 
+	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/listen"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
 	"trivet/internal/cpushare"
 	"trivet/internal/fair"
@@ -23,7 +25,7 @@ type call struct {
 	srv   *Server
 	w     http.ResponseWriter
 	r     *http.Request
-	query query
+	query request.Query
 	// resource is what the path names, nil if there is no such path.
 	resource *resource
 	// took is set when the call ends.
@@ -43,15 +45,15 @@ type call struct {
 	cacheable bool
 	// started is set once the status line is sent.
 	started bool
-	// valueForm is how a JSON response represents values, as selected by ?values=.
-	valueForm valueForm
+	// encode.ValueForm is how a JSON response represents values, as selected by ?values=.
+	valueForm encode.ValueForm
 	// ownWrites says whether the local store has the call's writes. replayed: one was applied earlier.
 	ownWrites visibility
 	replayed  bool
 	// status is the status code of the answer, 0 until there is one.
 	status int16
 	// id and guards come from the headers of a write; see identity.go and guard.go.
-	id     identity
+	id     request.Identity
 	guards []*trivetpb.Guard
 
 	// revision is the value of Trivet-Revision; 0 means the current revision of the store.
@@ -87,7 +89,7 @@ func (c *call) begin() context.Context {
 		if c.r.ContentLength != 0 {
 			from = time.Now()
 		}
-		c.deadline, c.cancel = context.WithDeadline(c.r.Context(), from.Add(c.query.timeout))
+		c.deadline, c.cancel = context.WithDeadline(c.r.Context(), from.Add(c.query.Timeout))
 	}
 	return c.deadline
 }
@@ -95,7 +97,7 @@ func (c *call) begin() context.Context {
 // untilIsolated returns the context for a wait. It outlasts an outage for as long as any other request would, and
 // at least for the default timeout.
 func (c *call) untilIsolated(ctx context.Context) (context.Context, context.CancelFunc) {
-	return c.srv.gate.UntilIsolated(ctx, max(c.query.timeout, defaultTimeout))
+	return c.srv.gate.UntilIsolated(ctx, max(c.query.Timeout, request.DefaultTimeout))
 }
 
 // end releases what the request held, and counts the request in the metrics.
@@ -104,7 +106,7 @@ func (c *call) end() {
 	if c.conn != nil {
 		c.conn.EndRequest(c.r, c.start, c.took, c.short())
 	}
-	trace := traceOf(c.r.Header)
+	trace := request.ParseTrace(c.r.Header)
 	c.srv.metrics.http.answered(c, trace)
 	c.srv.activity.count(c)
 	c.report(trace)
@@ -154,7 +156,7 @@ func (c *call) releaseSlot() {
 
 // short reports whether the request reads or writes data, and waits for nothing but the cluster.
 func (c *call) short() bool {
-	return c.resource != nil && c.resource.short && !c.query.has(waitParam)
+	return c.resource != nil && c.resource.short && !c.query.Has(waitParam)
 }
 
 // safe reports whether the method cannot change anything.

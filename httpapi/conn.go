@@ -6,7 +6,9 @@ import (
 	"strconv"
 	"time"
 
+	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/listen"
+	"trivet/httpapi/internal/request"
 	"trivet/trivetpb"
 )
 
@@ -51,7 +53,9 @@ func newListenServer(s *Server) *listen.Server {
 }
 
 // responseTimeout starts at the end of the headers, so it includes everything that precedes the response.
-func (c Config) responseTimeout() time.Duration { return c.BodyTimeout + maxTimeout + c.WriteTimeout }
+func (c Config) responseTimeout() time.Duration {
+	return c.BodyTimeout + request.MaxTimeout + c.WriteTimeout
+}
 
 // fastHandler is the listen.FastHandler of one connection. It reuses its call.
 type fastHandler struct {
@@ -115,7 +119,7 @@ func (s *Server) unparsedResponse(status int, text string) (int, []listen.Field,
 	if p.Detail == "" {
 		p.Detail = "malformed HTTP/1.1 request; if its path has a % or a space, write %25 or %20 for it"
 	}
-	body := append(appendProblemAs(nil, p, status), '\n')
+	body := append(encode.AppendProblemAs(nil, p, status), '\n')
 	s.metrics.http.unparsed(status)
 	return status, []listen.Field{
 		{Name: "Trivet-Revision", Value: strconv.FormatUint(s.node.Store().Revision(), 10)},

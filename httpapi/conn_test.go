@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/httpapi/internal/encode"
 )
 
 // countedListener counts the writes to its connections: system calls.
@@ -45,7 +47,7 @@ func TestFramesGoOutInOneWrite(t *testing.T) {
 	go func() { served <- d.srv.Serve(counted) }()
 	w := openWatch(t, d.client, l.Addr().String(), "key=k")
 	require.Equal(t, "synced", w.next().Type)
-	for size, writes := range map[int]int{1: 1, 4 << 10: 1, 12 << 10: 1, spillBytes - 1<<10: 3} {
+	for size, writes := range map[int]int{1: 1, 4 << 10: 1, 12 << 10: 1, encode.SpillBytes - 1<<10: 3} {
 		before := counted.writes.Load()
 		d.node.put(t, "k", strings.Repeat("v", size))
 		require.Len(t, w.next().Events[0].Value, size)

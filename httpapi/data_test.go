@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/media"
 	"trivet/trivetpb"
 )
 
@@ -36,7 +37,7 @@ func (d dataServer) expect(request, body string, status int, want string, header
 	described := op.at("responses", itoa(status))
 	require.NotNil(d.t, described, "%s: status %d is not described", request, status)
 	conforms := func(o *specObject, mediaType, text string) {
-		if o == nil || o.at("content", mediaType) == nil || !strings.HasSuffix(mediaType, "json") || mediaType == ndjsonType || text == "" {
+		if o == nil || o.at("content", mediaType) == nil || !strings.HasSuffix(mediaType, "json") || mediaType == media.NDJSON || text == "" {
 			return
 		}
 		var v any
@@ -45,7 +46,7 @@ func (d dataServer) expect(request, body string, status int, want string, header
 	}
 	conforms(described, got.header.Get("Content-Type"), got.body)
 	if status < 300 {
-		conforms(op.at("requestBody"), jsonType, body)
+		conforms(op.at("requestBody"), media.JSON, body)
 	}
 	return got
 }
@@ -59,7 +60,7 @@ func (d dataServer) protoBatch(ops []*trivetpb.Op, headers ...string) []*trivetp
 	}
 	body, err := req.MarshalVT()
 	require.NoError(d.t, err)
-	got := d.do("POST", "/v1/batch", string(body), append(headers, "Content-Type: "+protobuf)...)
+	got := d.do("POST", "/v1/batch", string(body), append(headers, "Content-Type: "+media.Protobuf)...)
 	require.Equal(d.t, http.StatusOK, got.status, got.body)
 	var resp trivetpb.BatchResponse
 	require.NoError(d.t, resp.UnmarshalVT([]byte(got.body)))
@@ -99,7 +100,7 @@ func TestTouchAndKeepLease(t *testing.T) {
 
 func TestPatches(t *testing.T) {
 	d := newDataServer(t, Config{MaxValueBytes: 100})
-	const merge = "Content-Type: " + mergePatch
+	const merge = "Content-Type: " + media.MergePatch
 	d.node.put(t, "doc", `{"price":19.90,"stock":7,"old":1}`, "text", "x")
 	d.expect("PATCH /v1/kv/doc", ` {"old":null,"name":"Ann"}`+"\r\n", 200, `"version":2`, merge)
 	d.expect("GET /v1/kv/doc", "", 200, `{"price":19.90,"stock":7,"name":"Ann"}`)
@@ -175,7 +176,7 @@ func TestJSONValues(t *testing.T) {
 	d.expect("GET /v1/kv/a?values=json&raw=true", "", 400, "")
 	d.expect("GET /v1/kv/a?values=yaml", "", 400, "")
 	d.expect("GET /v1/kv?values=json", "", 200, all)
-	require.Equal(t, 3, strings.Count(d.expect("GET /v1/kv?values=json", "", 200, all, "Accept: "+ndjsonType).body, "\n"))
+	require.Equal(t, 3, strings.Count(d.expect("GET /v1/kv?values=json", "", 200, all, "Accept: "+media.NDJSON).body, "\n"))
 	require.NotContains(t, d.expect("GET /v1/kv?values=json&keys_only=true", "", 200, `"size":4`).body, "json")
 	d.expect("POST /v1/txn?values=json", `{"then":[{"op":"range","prefix":""}]}`, 200, all)
 	d.expect("POST /v1/batch?values=json", `{"ops":[{"op":"get","key":"a"}]}`, 200, embedded)
@@ -214,7 +215,7 @@ func TestRangeAfter(t *testing.T) {
 		}
 		require.Equal(t, want, strings.Join(append(keys, page.Prefixes...), " "), query)
 		require.Equal(t, 4, page.Count, query)
-		d.expect("GET /v1/kv?prefix=p/&"+query, "", 200, "", "Accept: "+ndjsonType)
+		d.expect("GET /v1/kv?prefix=p/&"+query, "", 200, "", "Accept: "+media.NDJSON)
 	}
 	var first struct{ Next string }
 	d.expect("GET /v1/kv?after=a&limit=1", "", 200, `"p/1"`).loosely(t, &first)

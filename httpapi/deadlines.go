@@ -1,39 +1,12 @@
 package httpapi
 
 import (
-	"trivet/httpapi/internal/strictjson"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/gate"
-	"trivet/internal/units"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
 )
-
-// deadline returns a parameter that is a time, in Unix milliseconds; 0 if it is not given.
-func (q *query) deadline(name string) (uint64, *trivetpb.Problem) {
-	text, ok := q.get(name)
-	if !ok {
-		return 0, nil
-	}
-	ms, err := units.ParseDeadline(text)
-	if err != nil {
-		return 0, badRequest("parameter %s %v", name, err)
-	}
-	return ms, nil
-}
-
-// deadline decodes a string that is a time, and returns Unix milliseconds.
-func (d *decoder) deadline() (uint64, *strictjson.Error) {
-	text, wrong := d.Text()
-	if wrong != nil {
-		return 0, wrong
-	}
-	ms, err := units.ParseDeadline(text)
-	if err != nil {
-		return 0, d.Fail("%v", err)
-	}
-	return ms, nil
-}
 
 // awaitExpiry follows awaitRead, and waits until op can see no overdue key.
 func (c *call) awaitExpiry(op *trivetpb.Op) *trivetpb.Problem {
@@ -73,7 +46,7 @@ func (b *batchRun) awaitExpiry(c *call) {
 }
 
 // withoutOverdue closes a view, and returns a later one in which no overdue document affects the query.
-func (c *call) withoutOverdue(v *store.View, index string, q indexQuery) (*store.View, *trivetpb.Problem) {
+func (c *call) withoutOverdue(v *store.View, index string, q request.IndexQuery) (*store.View, *trivetpb.Problem) {
 	prefix := gate.Reading(store.PrefixRange(v.IndexSpec(index).Prefix))
 	v.Close()
 	var err error
@@ -82,7 +55,7 @@ func (c *call) withoutOverdue(v *store.View, index string, q indexQuery) (*store
 		if v, err = c.openView(0); err != nil || len(keys) == 0 {
 			return nil
 		}
-		if matches, ok := v.OverdueMatches(unixMS, index, q.IndexQuery, q.count); ok {
+		if matches, ok := v.OverdueMatches(unixMS, index, q.IndexQuery, q.Count); ok {
 			keys = matches
 		}
 		if len(keys) > 0 {

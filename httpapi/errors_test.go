@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/media"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -147,8 +148,8 @@ func TestPanicsDuringAnAnswer(t *testing.T) {
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		c := &call{srv: d.srv, w: w, r: r}
 		defer c.recoverPanic()
-		doc := c.newDocument(jsonType)
-		doc.buf.b = append(doc.buf.b, `{"items":[`...)
+		doc := c.newDocument(media.JSON)
+		doc.Buf.B = append(doc.Buf.B, `{"items":[`...)
 		doc.flush()
 		panic("boom")
 	})

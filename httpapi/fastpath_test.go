@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -254,7 +256,7 @@ func TestFastPathShutdownAnswersAFirstRequest(t *testing.T) {
 func TestFastPathPanic(t *testing.T) {
 	node := newSoloNode()
 	for i := range 20 {
-		node.put(t, fmt.Sprintf("k%02d", i), strings.Repeat("v", spillBytes/10))
+		node.put(t, fmt.Sprintf("k%02d", i), strings.Repeat("v", encode.SpillBytes/10))
 	}
 	d := openDoor(t, node, Config{})
 	node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) { panic("a defect") }
@@ -268,9 +270,9 @@ func TestFastPathPanic(t *testing.T) {
 	node.onRead = nil
 	rs := *d.srv.router.findFast("/v1/kv")
 	rs.methods = map[string]method{http.MethodGet: {handle: func(c *call) *trivetpb.Problem {
-		doc := c.newDocument(jsonType)
-		doc.buf.b = append(doc.buf.b, strings.Repeat(" ", spillBytes)...)
-		doc.spill()
+		doc := c.newDocument(media.JSON)
+		doc.Buf.B = append(doc.Buf.B, strings.Repeat(" ", encode.SpillBytes)...)
+		doc.Spill()
 		panic("another defect")
 	}}}
 	d = openDoor(t, node, Config{}, func(s *Server) {
@@ -283,7 +285,7 @@ func TestFastPathPanic(t *testing.T) {
 	require.NoError(t, err)
 	n, err := io.Copy(io.Discard, resp.Body)
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
-	require.EqualValues(t, spillBytes, n)
+	require.EqualValues(t, encode.SpillBytes, n)
 	require.Contains(t, d.log.String(), "another defect")
 }
 

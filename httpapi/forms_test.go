@@ -11,6 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -38,7 +40,7 @@ func TestBatchesMeanTheSameInBothForms(t *testing.T) {
 			texts, protos = dropReads(texts, protos)
 		}
 		body := `{"ops":[` + strings.Join(texts, ",") + `]}`
-		fromJSON, p := decodeBatch([]byte(body))
+		fromJSON, p := request.Batch([]byte(body))
 		require.Nil(t, p, "%v: %s", p, body)
 		for i := range protos {
 			require.True(t, proto.Equal(fromJSON.Ops[i].Op, protos[i]), "%s\n%v\n%v", texts[i], fromJSON.Ops[i].Op, protos[i])
@@ -65,9 +67,9 @@ func TestBatchesMeanTheSameInBothForms(t *testing.T) {
 		items := through.Results[0].GetRange().Items
 		require.Len(t, read.Results[0].Items, len(items))
 		for i, it := range items {
-			w := writer{buf: &buffer{}, out: &document{memory: 1 << 30}}
-			w.appendItem(store.Item{Key: string(it.Key), Value: it.Value, CreateRevision: it.CreateRevision, ModRevision: it.ModRevision, Version: it.Version, Lease: it.Lease}, textValues)
-			require.Equal(t, string(read.Results[0].Items[i]), string(w.buf.b))
+			w := encode.Writer{Buf: &encode.Buffer{}, Out: &document{memory: 1 << 30}}
+			w.AppendItem(store.Item{Key: string(it.Key), Value: it.Value, CreateRevision: it.CreateRevision, ModRevision: it.ModRevision, Version: it.Version, Lease: it.Lease}, encode.TextValues)
+			require.Equal(t, string(read.Results[0].Items[i]), string(w.Buf.B))
 		}
 	})
 }

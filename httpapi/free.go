@@ -5,19 +5,12 @@ import (
 	"log/slog"
 	"net/http"
 
-	"trivet/httpapi/internal/strictjson"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
 )
-
-// The indexes in freeFields.
-const (
-	freeName = iota
-	freeLeases
-)
-
-var freeFields = []string{freeName: "name", freeLeases: "leases"}
 
 // freed is the response of POST /v1/free.
 type freed struct {
@@ -33,7 +26,7 @@ func (s *Server) free(c *call) *trivetpb.Problem {
 	if p := c.refuseIdentityAndGuards(); p != nil {
 		return p
 	}
-	name, leases, p := decodeFree(c.readJSON)
+	name, leases, p := request.Free(c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -64,7 +57,7 @@ func (s *Server) free(c *call) *trivetpb.Problem {
 	}
 	c.describe(slog.Int("sessions", done.Sessions), slog.Int("lock_waits", done.LockWaits), slog.Int("leases", done.Leases), slog.Uint64("deleted", done.Deleted))
 	body, _ := json.Marshal(done) // numbers always encode
-	c.answer(http.StatusOK, jsonType, append(body, '\n'))
+	c.answer(http.StatusOK, media.JSON, append(body, '\n'))
 	return nil
 }
 
@@ -78,27 +71,11 @@ func (c *call) nextReleases(name string, leases bool) (commands []*trivetpb.Comm
 	c.fresh, c.revision = false, 0 // the response is that of a write
 	var keys uint64
 	for command := range v.Releases(name, leases) {
-		if len(commands) == maxBatchOps || keys >= store.MaxLeaseKeys {
+		if len(commands) == request.MaxBatchOps || keys >= store.MaxLeaseKeys {
 			return commands, true, nil
 		}
 		lease, _ := c.srv.node.Store().Lease(command.GetLeaseRevoke().GetLease())
 		commands, keys = append(commands, command), keys+lease.Keys
 	}
 	return commands, false, nil
-}
-
-// decodeFree decodes which token name to free, and whether that includes its leases.
-func decodeFree(body jsonBody) (name string, leases bool, p *trivetpb.Problem) {
-	_, p = body.decode(smallDocumentBytes, form{freeFields, strictjson.Fields(freeName), func(d *decoder, place int) (err *strictjson.Error) {
-		if place == freeName {
-			name, err = d.Text()
-		} else {
-			leases, err = d.Bool()
-		}
-		return err
-	}})
-	if p == nil && name == "" {
-		p = badRequest("field name must be a token name")
-	}
-	return name, leases, p
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/request"
 	"trivet/trivetpb"
 )
 
@@ -15,7 +16,7 @@ func TestFreeReleasesOneNameInBatches(t *testing.T) {
 		d := newSharedDoor(t, Config{})
 		admin := d.node.withToken(t, 3, &trivetpb.APIToken{Name: "admin", Admin: true})
 		open := &trivetpb.Command{Token: tokenIDOf(t, d.shop), Command: &trivetpb.Command_SessionOpen{SessionOpen: &trivetpb.SessionOpen{TtlMs: 9000}}}
-		_, err := d.node.apply(slices.Repeat([]*trivetpb.Command{open}, maxBatchOps+1), nil)
+		_, err := d.node.apply(slices.Repeat([]*trivetpb.Command{open}, request.MaxBatchOps+1), nil)
 		require.NoError(t, err)
 		d.do("POST", "/v1/sessions", "", d.bank)
 		d.do("POST", "/v1/locks/l", "", d.shop)
@@ -26,7 +27,7 @@ func TestFreeReleasesOneNameInBatches(t *testing.T) {
 			d.do("POST", "/v1/free", body, admin).decode(t, &done)
 			return done
 		}
-		require.Equal(t, freed{Sessions: maxBatchOps, More: true}, free(`{"name":"shop"}`))
+		require.Equal(t, freed{Sessions: request.MaxBatchOps, More: true}, free(`{"name":"shop"}`))
 		require.Equal(t, freed{Sessions: 1}, free(`{"name":"shop"}`))
 		require.Equal(t, freed{LockWaits: 1, Leases: 1}, free(`{"name":"shop","leases":true}`))
 		require.Zero(t, free(`{"name":"shop","leases":true}`))

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/media"
 	"trivet/internal/certs"
 )
 
@@ -81,7 +82,7 @@ func TestExitedWorkerTakesNoJobBehindHAProxy(t *testing.T) {
 
 	live := &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
 	post := func(path, body string) string {
-		resp, err := live.Post("https://"+address+"/v1/queues/q/"+path, jsonType, strings.NewReader(body))
+		resp, err := live.Post("https://"+address+"/v1/queues/q/"+path, media.JSON, strings.NewReader(body))
 		require.NoError(t, err)
 		return (&door{t: t}).read("POST", resp).body
 	}

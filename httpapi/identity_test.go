@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/request"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -213,7 +214,7 @@ func TestFingerprintsOfBothForms(t *testing.T) {
 		`{"op":"range","prefix":"a","min_create_revision":1}`, `{"op":"range","prefix":"a","max_create_revision":1}`,
 	} {
 		text := `{"ops":[{"op":"txn","then":[{"op":"put","key":"k","value":"v"}` + strings.TrimSuffix(","+inner, ",") + `]}]}`
-		req, p := decodeBatch([]byte(text))
+		req, p := request.Batch([]byte(text))
 		require.Nil(t, p, inner)
 		encoded, err := req.MarshalVT()
 		require.NoError(t, err)
@@ -390,8 +391,8 @@ func TestIdempotencyKeysOfBatchWrites(t *testing.T) {
 	seen := map[string]bool{}
 	for n := 1; n <= store.MaxIdempotencyKeyBytes; n++ {
 		key := strings.Repeat("k", n)
-		require.Equal(t, key, string(batchWriteKey(key, true, 7)))
-		for _, part := range []string{key, string(batchWriteKey(key, false, 0)), string(batchWriteKey(key, false, maxBatchOps-1))} {
+		require.Equal(t, key, string(request.BatchWriteKey(key, true, 7)))
+		for _, part := range []string{key, string(request.BatchWriteKey(key, false, 0)), string(request.BatchWriteKey(key, false, request.MaxBatchOps-1))} {
 			require.LessOrEqual(t, len(part), store.MaxIdempotencyKeyBytes)
 			require.False(t, seen[part], part)
 			seen[part] = true

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/media"
 	"trivet/internal/access"
 	"trivet/trivetpb"
 )
@@ -45,7 +46,7 @@ func TestIndexLifecycle(t *testing.T) {
 	d.expect("POST /v1/indexes/price/query", `{"in":[`+strings.Repeat(`"",`, 1000)+`""]}`, 400, "maximum of 1000")
 
 	var binary trivetpb.RangePage
-	require.NoError(t, binary.UnmarshalVT([]byte(d.expect("POST /v1/indexes/price/query", fmt.Sprintf(query, ""), 200, "", "Accept: "+protobuf).body)))
+	require.NoError(t, binary.UnmarshalVT([]byte(d.expect("POST /v1/indexes/price/query", fmt.Sprintf(query, ""), 200, "", "Accept: "+media.Protobuf).body)))
 	require.Equal(t, page.Next, binary.Next)
 	require.Len(t, binary.Items, 2)
 	require.Equal(t, `{"kind":"book","price":11}`, string(binary.Items[1].Value))

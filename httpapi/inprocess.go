@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strconv"
 	"sync"
+
+	"trivet/httpapi/internal/request"
 )
 
 // Transport returns an in-process transport that sends every request to this server, regardless of
@@ -98,7 +100,7 @@ func (w *localWriter) WriteHeader(status int) {
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 		Header: w.header.Clone(), Body: w.body, ContentLength: -1, Request: w.request,
 	}
-	if n, ok := parseDigits(w.header.Get("Content-Length")); ok {
+	if n, ok := request.ParseDigits(w.header.Get("Content-Length")); ok {
 		resp.ContentLength = int64(n)
 	}
 	w.head <- resp

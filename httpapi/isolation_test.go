@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/request"
 	"trivet/trivetpb"
 )
 
@@ -37,15 +38,15 @@ func TestWaitsLeaveAnIsolatedMember(t *testing.T) {
 				done := make(chan response, 1)
 				go func() { done <- d.do(c.method, c.path, c.body, append(c.headers, admin)...) }()
 				outage := func(length time.Duration) {
-					time.Sleep(2 * defaultTimeout)
+					time.Sleep(2 * request.DefaultTimeout)
 					d.node.leaderless.Store(true)
 					time.Sleep(length)
 					d.node.leaderless.Store(false)
 				}
-				outage(defaultTimeout - time.Second)
-				outage(defaultTimeout - time.Second)
+				outage(request.DefaultTimeout - time.Second)
+				outage(request.DefaultTimeout - time.Second)
 				require.Empty(t, done, "short outages do not end the wait")
-				outage(defaultTimeout + time.Second)
+				outage(request.DefaultTimeout + time.Second)
 				ended := len(done) > 0
 				r := <-done
 				require.Equal(t, c.status != 0, ended)

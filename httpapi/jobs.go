@@ -1,11 +1,10 @@
 package httpapi
 
 import (
-	"bytes"
 	"slices"
 
-	"trivet/httpapi/internal/strictjson"
-	"trivet/internal/units"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -26,8 +25,8 @@ func (s *Server) getJob(c *call) *trivetpb.Problem {
 	if c.revision = revision; !ok {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "the queue has no job with this ID: it may be done or deleted"}
 	}
-	doc := c.newDocument(jsonType)
-	doc.writeJob(revision, job)
+	doc := c.newDocument(media.JSON)
+	doc.Job(revision, job)
 	doc.end()
 	return nil
 }
@@ -35,16 +34,16 @@ func (s *Server) getJob(c *call) *trivetpb.Problem {
 // listJobs serves GET /v1/queues/{queue}/jobs: one page of the jobs in a state, by ID. Each job is read on
 // its own, so that a long page does not delay writes.
 func (s *Server) listJobs(c *call) *trivetpb.Problem {
-	text, _ := c.query.get("state")
+	text, _ := c.query.Get("state")
 	state := store.JobState(text)
 	if !slices.Contains(store.JobStates, state) {
-		return badRequest("parameter state must be ready, in_flight, delayed, blocked or dead")
+		return request.Invalid("parameter state must be ready, in_flight, delayed, blocked or dead")
 	}
-	limit, p := c.query.listLimit()
+	limit, p := c.query.ListLimit()
 	if p != nil {
 		return p
 	}
-	after, p := c.query.afterName()
+	after, p := c.query.AfterName()
 	if p != nil {
 		return p
 	}
@@ -70,51 +69,8 @@ func (s *Server) listJobs(c *call) *trivetpb.Problem {
 	if read < len(ids) {
 		last = []byte(ids[read-1])
 	}
-	doc := c.newDocument(jsonType)
-	doc.writeJobs(c.revision, page, last)
+	doc := c.newDocument(media.JSON)
+	doc.Jobs(c.revision, page, last)
 	doc.end()
 	return nil
-}
-
-// appendJobInfo appends the start of an object, the fields of a job, and the closing brace.
-func (w *writer) appendJobInfo(start string, job store.JobInfo) {
-	if !roomFor(w, slices.Concat([]byte(job.ID), job.Group, job.Unique, job.Error), job.Value, w.values) {
-		return
-	}
-	b := strictjson.AppendBytes(append(w.buf.b, start...), "id", job.ID)
-	b = appendText(append(b, ','), "state", string(job.State))
-	b = appendValue(append(b, ','), job.Value, w.values)
-	b = appendNumber(b, `,"attempts":`, job.Attempts)
-	b = appendLabel(appendLabel(appendLabel(b, "group", job.Group), "unique", job.Unique), "error", job.Error)
-	switch {
-	case job.Lease.ExpiresAtMS != 0 && job.State == store.JobDelayed:
-		b = appendText(append(b, ','), "run_at", units.FormatDeadline(job.Lease.ExpiresAtMS))
-	case job.Lease.TTLMS != 0:
-		b = appendDuration(b, `,"remaining":`, job.Lease.RemainingMS)
-	}
-	w.buf.b = append(b, '}')
-}
-
-// appendLabel appends a comma and a field, unless text is empty. Only an edit of a job's keys makes it invalid UTF-8.
-func appendLabel(b []byte, name string, text []byte) []byte {
-	if len(text) == 0 {
-		return b
-	}
-	return strictjson.AppendBytes(append(b, ','), name, bytes.ToValidUTF8(text, nil))
-}
-
-// writeJob writes one job.
-func (w *writer) writeJob(revision uint64, job store.JobInfo) {
-	w.appendJobInfo(string(append(appendNumber(nil, `{"revision":`, revision), ',')), job)
-	w.buf.b = append(w.buf.b, '\n')
-}
-
-// writeJobs writes a page of jobs. The next one begins after the ID last, which is nil at the end.
-func (w *writer) writeJobs(revision uint64, page []store.JobInfo, last []byte) {
-	w.buf.b = append(appendNumber(w.buf.b, `{"revision":`, revision), `,"jobs":`...)
-	w.appendEach(len(page), func(i int) { w.appendJobInfo("{", page[i]) })
-	if last != nil {
-		w.buf.b = appendNext(w.buf.b, last)
-	}
-	w.buf.b = append(w.buf.b, '}', '\n')
 }

@@ -7,7 +7,9 @@ import (
 	"log/slog"
 	"net/http"
 
-	"trivet/httpapi/internal/strictjson"
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -40,7 +42,7 @@ var ErrNoAuthority = errors.New("httpapi: this member does not have the key of t
 // getCA serves GET /v1/ca: the CA's certificate, for callers who want to check whom they talk to. Whoever
 // does not know the CA yet has to compare its fingerprint.
 func (s *Server) getCA(c *call) *trivetpb.Problem {
-	if p := noPrecondition(c.r.Header); p != nil {
+	if p := request.NoPrecondition(c.r.Header); p != nil {
 		return p
 	}
 	if s.cfg.Authority == nil {
@@ -50,60 +52,19 @@ func (s *Server) getCA(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// joinBytes is the longest document of a member that joins.
-const joinBytes = 16 << 10
-
-// The indexes in joinFields.
-const (
-	joinID = iota
-	joinRole
-	joinMember
-	joinAPI
-)
-
-var joinFields = []string{joinID: "id", joinRole: "role", joinMember: "member", joinAPI: "api"}
-
-// joinRequest holds what a new member wants signed.
-type joinRequest struct {
-	ID          string
-	Voter       bool
-	Member, API []byte
-}
-
-// decodeJoin decodes the certificate requests of a new member.
-func decodeJoin(body jsonBody) (joinRequest, *trivetpb.Problem) {
-	r := joinRequest{Voter: true}
-	_, p := body.decode(joinBytes, form{joinFields, strictjson.Fields(joinID, joinMember, joinAPI), func(d *decoder, place int) (err *strictjson.Error) {
-		switch place {
-		case joinID:
-			r.ID, err = d.Text()
-		case joinRole:
-			var voter bool
-			voter, err = named(d, map[string]bool{"voter": true, "replica": false}, "voter or replica")
-			r.Voter = voter
-		case joinMember:
-			r.Member, err = d.bytes(fieldValue64)
-		case joinAPI:
-			r.API, err = d.bytes(fieldValue64)
-		}
-		return err
-	}})
-	return r, p
-}
-
 // join serves POST /v1/join: a new member shows its join token, and gets its certificates. After that it
 // asks to be let in (POST /v1/cluster/members), with the same token.
 func (s *Server) join(c *call) *trivetpb.Problem {
 	if s.cfg.Authority == nil {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "this member runs without certificates, so joining needs none: omit --join-token-file"}
 	}
-	r, p := decodeJoin(c.readJSON)
+	r, p := request.Join(c.readJSON)
 	if p != nil {
 		return p
 	}
 	c.describe(slog.String("id", r.ID), slog.String("role", roleName(r.Voter)))
 	if err := raftnode.CheckID(r.ID); err != nil {
-		return badRequest("%v", err)
+		return request.Invalid("%v", err)
 	}
 	// A certificate for the id of another member would be a way to pass for it.
 	cluster, err := s.node.Cluster(c.begin())
@@ -120,22 +81,22 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 	case errors.Is(err, ErrNoAuthority):
 		return &trivetpb.Problem{Code: trivetpb.Code_WRONG_MEMBER, Detail: "this member does not have the key of the cluster's CA: join through a voter whose --certs directory has ca.key"}
 	case err != nil:
-		return badRequest("%v", err)
+		return request.Invalid("%v", err)
 	}
 	// Last, so that a refused request leaves the token unused.
 	if p := c.useJoinToken(r.ID); p != nil {
 		return p
 	}
-	b := appendText([]byte{'{'}, "id", r.ID)
+	b := encode.AppendText([]byte{'{'}, "id", r.ID)
 	for _, f := range []struct {
 		name string
 		der  []byte
 	}{{"ca", s.cfg.Authority.Certificate()}, {"member", admission.Member}, {"api", admission.API}, {"ca_key", admission.CAKey}} {
 		if f.der != nil {
-			b = appendText(append(b, ','), f.name, base64.StdEncoding.EncodeToString(f.der))
+			b = encode.AppendText(append(b, ','), f.name, base64.StdEncoding.EncodeToString(f.der))
 		}
 	}
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -146,7 +107,7 @@ func (c *call) useJoinToken(id string) *trivetpb.Problem {
 		return nil
 	}
 	if id == "" {
-		return badRequest("field id is empty")
+		return request.Invalid("field id is empty")
 	}
 	command := &trivetpb.Command{Command: &trivetpb.Command_TokenUse{TokenUse: &trivetpb.TokenUse{Id: c.caller.Id, By: []byte(id)}}}
 	// The token itself allows nothing, so the node asks, and not its caller.

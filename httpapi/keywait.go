@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
 	"trivet/internal/gate"
 	"trivet/raftnode"
@@ -41,7 +42,7 @@ func (c *call) awaitKey(key string, since uint64, o raftnode.ReadOptions) (chang
 	ctx := c.begin()
 	if o.Consistency != raftnode.Stale {
 		var stop context.CancelFunc
-		ctx, stop = s.gate.UntilIsolated(ctx, defaultTimeout) // the request's timeout is its wait
+		ctx, stop = s.gate.UntilIsolated(ctx, request.DefaultTimeout) // the request's timeout is its wait
 		defer stop()
 	}
 	for {

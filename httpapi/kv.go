@@ -4,6 +4,9 @@ import (
 	"net/http"
 	"sync"
 
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -16,15 +19,15 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	ifMatch, ifNoneMatch, p := parseMatches(c.r.Header)
+	ifMatch, ifNoneMatch, p := request.ParseMatches(c.r.Header)
 	if p != nil {
 		return p
 	}
-	freshness, p := parseRead(&c.query)
+	freshness, p := request.Freshness(&c.query)
 	if p != nil {
 		return p
 	}
-	revision, p := parseRevision(&c.query)
+	revision, p := request.Revision(&c.query)
 	if p != nil {
 		return p
 	}
@@ -32,7 +35,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	since, waits, p := c.query.uint("wait_revision", 0, maxNumber)
+	since, waits, p := c.query.Uint("wait_revision", 0, request.MaxNumber)
 	if p != nil {
 		return p
 	}
@@ -41,7 +44,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	}
 	if waits {
 		if revision != 0 {
-			return badRequest("revision and wait_revision are mutually exclusive: an old revision does not change")
+			return request.Invalid("revision and wait_revision are mutually exclusive: an old revision does not change")
 		}
 		if changed, p := c.awaitKey(key, since, freshness); p != nil || !changed {
 			if p == nil {
@@ -72,15 +75,15 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	}
 	switch {
 	case !ok:
-		return keyNotFound()
-	case ifMatch.given && !ifMatch.matchesRevision(it.ModRevision):
+		return encode.KeyNotFound()
+	case ifMatch.Given && !ifMatch.MatchesRevision(it.ModRevision):
 		return &trivetpb.Problem{Code: trivetpb.Code_PRECONDITION_FAILED, ModRevision: it.ModRevision}
 	}
-	tag := entityTag(it.ModRevision, mediaType)
+	tag := request.EntityTag(it.ModRevision, mediaType)
 	if s.node.Store().Level() < store.LevelPools {
 		// Members of the first release may still be in the cluster, and they refuse requests with
 		// the tag of the JSON form.
-		tag = entityTag(it.ModRevision, octetStream)
+		tag = request.EntityTag(it.ModRevision, media.OctetStream)
 	}
 	c.set("Etag", tag)
 	c.set("Vary", "Accept")
@@ -90,7 +93,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 			c.setNumber("Trivet-Remaining", ms)
 		}
 	}
-	if ifNoneMatch.given && ifNoneMatch.matchesTag(tag) {
+	if ifNoneMatch.Given && ifNoneMatch.MatchesTag(tag) {
 		c.header()
 		c.writeHead(http.StatusNotModified)
 		return nil
@@ -98,29 +101,29 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	c.setNumber("Trivet-Create-Revision", it.CreateRevision)
 	c.setNumber("Trivet-Version", it.Version)
 	c.setNumber("Trivet-Lease", it.Lease)
-	if mediaType == jsonType {
-		doc := c.newDocument(jsonType)
-		doc.writeItem(it)
+	if mediaType == media.JSON {
+		doc := c.newDocument(media.JSON)
+		doc.Item(it)
 		doc.end()
 		return nil
 	}
-	c.answer(http.StatusOK, octetStream, it.Value)
+	c.answer(http.StatusOK, media.OctetStream, it.Value)
 	return nil
 }
 
 // keyMediaType selects between the raw value and the item. The parameters override Accept, because
 // some libraries, such as axios, ask for JSON in every request.
-func keyMediaType(q *query, h http.Header, values valueForm) (string, *trivetpb.Problem) {
-	raw, p := q.bool("raw")
+func keyMediaType(q *request.Query, h http.Header, values encode.ValueForm) (string, *trivetpb.Problem) {
+	raw, p := q.Bool("raw")
 	switch {
-	case raw && values == jsonValues:
-		return "", badRequest("raw and values are mutually exclusive")
+	case raw && values == encode.JSONValues:
+		return "", request.Invalid("raw and values are mutually exclusive")
 	case raw:
-		return octetStream, nil
-	case values == jsonValues:
-		return jsonType, p
+		return media.OctetStream, nil
+	case values == encode.JSONValues:
+		return media.JSON, p
 	}
-	return negotiate(h, octetStream, jsonType), p
+	return media.Negotiate(h, media.OctetStream, media.JSON), p
 }
 
 // putCommand is the messages of a put's command, in memory that is used again.
@@ -157,11 +160,11 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	}
 	m := newPutCommand(key)
 	put := &m.put
-	if p := parsePut(put, &c.query, c.r.Header); p != nil {
+	if p := request.Put(put, &c.query, c.r.Header); p != nil {
 		return p
 	}
 	if c.isHTTP10() && len(c.r.Header["Content-Length"]) == 0 {
-		return badRequest("over HTTP/1.0 a value needs a Content-Length, 0 for an empty one")
+		return request.Invalid("over HTTP/1.0 a value needs a Content-Length, 0 for an empty one")
 	}
 	body, p := c.borrowBody(s.cfg.MaxValueBytes, "the value")
 	if p != nil {
@@ -180,9 +183,9 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	if expires {
 		remainingMS = c.keyRemainingMS([]byte(key), ttlMS)
 	}
-	doc := c.newDocument(jsonType)
-	doc.status = resultStatus(result, nil)
-	doc.writePut(result, remainingMS)
+	doc := c.newDocument(media.JSON)
+	doc.status = encode.ResultStatus(result, nil)
+	doc.Put(result, remainingMS)
 	doc.end()
 	return nil
 }
@@ -194,7 +197,7 @@ func (s *Server) deleteKey(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	del, p := parseDelete(key, &c.query, c.r.Header)
+	del, p := request.Delete(key, &c.query, c.r.Header)
 	if p != nil {
 		return p
 	}
@@ -207,12 +210,12 @@ func (s *Server) postKey(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	op, p := parseAddOrTouch(key, &c.query, c.r.Header)
+	op, p := request.AddOrTouch(key, &c.query, c.r.Header)
 	if p != nil {
 		return p
 	}
 	if c.hasBody() {
-		return badRequest("this call takes no body (a value is written with PUT)")
+		return request.Invalid("this call takes no body (a value is written with PUT)")
 	}
 	return c.checkAndWriteOp(op)
 }
@@ -223,22 +226,22 @@ func (s *Server) patchKey(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	if _, p := documentType(c.r.Header, mergePatch, jsonType); p != nil {
-		c.set("Accept-Patch", mergePatch)
+	if _, p := request.BodyType(c.r.Header, media.MergePatch, media.JSON); p != nil {
+		c.set("Accept-Patch", media.MergePatch)
 		return p
 	}
 	patch := &trivetpb.PatchOp{Key: []byte(key)}
-	if patch.Precondition, p = writePrecondition(c.r.Header); p != nil {
+	if patch.Precondition, p = request.Precondition(c.r.Header); p != nil {
 		return p
 	}
 	if patch.Precondition.GetKind() == trivetpb.Precondition_ABSENT {
-		return badRequest("If-None-Match cannot be used with PATCH")
+		return request.Invalid("If-None-Match cannot be used with PATCH")
 	}
 	body, p := c.readBody(s.cfg.MaxValueBytes, "the patch")
 	if p != nil {
 		return p
 	}
-	if patch.Merge, p = decodeMergePatch(body); p != nil {
+	if patch.Merge, p = request.MergePatch(body); p != nil {
 		return p
 	}
 	return c.checkAndWriteOp(&trivetpb.Op{Op: &trivetpb.Op_Patch{Patch: patch}})
@@ -258,130 +261,9 @@ func (c *call) writeOp(op *trivetpb.Op) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	doc := c.newDocument(jsonType)
-	doc.status = resultStatus(result, nil)
-	doc.writeResult(op, result)
+	doc := c.newDocument(media.JSON)
+	doc.status = encode.ResultStatus(result, nil)
+	doc.Result(op, result)
 	doc.end()
 	return nil
-}
-
-// parsePut sets the options of a put. The caller provides its memory, key and value.
-func parsePut(put *trivetpb.PutOp, q *query, h http.Header) (p *trivetpb.Problem) {
-	if put.Precondition, p = writePrecondition(h); p != nil {
-		return p
-	}
-	if put.Lease, p = q.lease(); p != nil {
-		return p
-	}
-	if put.TtlMs, p = q.ttl("ttl"); p != nil {
-		return p
-	}
-	if put.TtlMs != 0 && q.has("lease") {
-		return badRequest("lease and ttl are mutually exclusive")
-	}
-	if put.KeepLease, p = q.bool("keep_lease"); p != nil {
-		return p
-	}
-	if put.KeepLease && q.has("lease", "ttl") {
-		return badRequest("keep_lease cannot be used with lease or ttl")
-	}
-	if put.ExpiresAtMs, p = q.deadline("expires_at"); p != nil {
-		return p
-	}
-	if put.ExpiresAtMs != 0 && (put.KeepLease || q.has("lease", "ttl")) {
-		return badRequest("expires_at cannot be used with lease, ttl or keep_lease")
-	}
-	if put.Prev, p = q.bool("prev"); p != nil {
-		return p
-	}
-	return nil
-}
-
-// parseDelete parses the deletion of a key.
-func parseDelete(key string, q *query, h http.Header) (_ *trivetpb.DeleteOp, p *trivetpb.Problem) {
-	del := &trivetpb.DeleteOp{Key: []byte(key)}
-	if del.Precondition, p = writePrecondition(h); p != nil {
-		return nil, p
-	}
-	if del.Precondition.GetKind() == trivetpb.Precondition_ABSENT {
-		return nil, badRequest("If-None-Match cannot be used with DELETE")
-	}
-	if del.Prev, p = q.bool("prev"); p != nil {
-		return nil, p
-	}
-	return del, nil
-}
-
-// parseAddOrTouch parses a POST to a key.
-func parseAddOrTouch(key string, q *query, h http.Header) (*trivetpb.Op, *trivetpb.Problem) {
-	if p := noPrecondition(h); p != nil {
-		return nil, p
-	}
-	touch, p := q.bool("touch")
-	if p != nil {
-		return nil, p
-	}
-	op := &trivetpb.Op{}
-	if touch {
-		if q.has("add", "min", "max") {
-			return nil, badRequest("touch cannot be used with add, min or max")
-		}
-		ttl, p := q.ttl("ttl")
-		if p != nil {
-			return nil, p
-		}
-		op.Op = &trivetpb.Op_Touch{Touch: &trivetpb.TouchOp{Key: []byte(key), TtlMs: ttl}}
-	} else {
-		add, p := parseAdd(q, key)
-		if p != nil {
-			return nil, p
-		}
-		op.Op = &trivetpb.Op_Add{Add: add}
-	}
-	return op, nil
-}
-
-func parseAdd(q *query, key string) (*trivetpb.AddOp, *trivetpb.Problem) {
-	delta, p := q.int64("add")
-	if p != nil {
-		return nil, p
-	}
-	if delta == nil {
-		return nil, badRequest("parameter add is missing (a value is written with PUT)")
-	}
-	add := &trivetpb.AddOp{Key: []byte(key), Delta: *delta}
-	if add.Min, p = q.int64("min"); p != nil {
-		return nil, p
-	}
-	if add.Max, p = q.int64("max"); p != nil {
-		return nil, p
-	}
-	add.TtlMs, p = q.ttl("ttl")
-	return add, p
-}
-
-// writeItem writes an item and a line break.
-func (w *writer) writeItem(it store.Item) {
-	w.appendItem(it, w.values)
-	w.buf.b = append(w.buf.b, '\n')
-}
-
-// writePut writes the result of a put.
-func (w *writer) writePut(result *trivetpb.Result, remainingMS uint64) {
-	w.buf.b = append(appendNumber(w.buf.b, `{"revision":`, result.Revision), ',')
-	w.appendPut(result.GetPut())
-	w.buf.b = appendRemaining(w.buf.b, remainingMS)
-	w.buf.b = append(w.buf.b, '}', '\n')
-}
-
-// writeResult writes the result of a single operation.
-func (w *writer) writeResult(op *trivetpb.Op, result *trivetpb.Result) {
-	w.buf.b = append(w.buf.b, '{')
-	if hasFields(result) {
-		w.appendResultFields(op, result)
-		w.buf.b = append(w.buf.b, ',')
-	}
-	w.buf.b = appendNumber(w.buf.b, `"revision":`, result.Revision)
-	w.buf.b = appendRemaining(w.buf.b, w.out.remainingMS(op, result))
-	w.buf.b = append(w.buf.b, '}', '\n')
 }

@@ -382,16 +382,6 @@ func TestLargeCounters(t *testing.T) {
 	}
 }
 
-// The parts of an item are those of the store, whatever its bytes are.
-func TestItemJSON(t *testing.T) {
-	it := store.Item{Key: "k\x7f\u2028", Value: []byte{0, '\\', '/'}, CreateRevision: 1, ModRevision: 2, Version: 3, Lease: 4}
-	require.Equal(t, `{"key":"k`+"\x7f\u2028"+`","value":"\u0000\\/","create_revision":1,"mod_revision":2,"version":3,"lease":4}`, string(appendItem(nil, it, textValues)))
-	require.Equal(t, string(appendItem(nil, it, textValues)), string(appendProtoItem(nil, it.Proto(), textValues)))
-	keyOnly := `{"key":"k` + "\x7f\u2028" + `","create_revision":1,"mod_revision":2,"version":3,"lease":4`
-	require.Equal(t, keyOnly+`,"size":3}`, string(appendItem(nil, it, noValues)))
-	require.Equal(t, keyOnly+`}`, string(appendProtoItem(nil, it.Proto(), noValues)))
-}
-
 // Puts use the same memory one after the other, and none has anything of the one before.
 func TestAPutHasNothingOfTheOneBefore(t *testing.T) {
 	node := newRecordingNode(nil)
@@ -411,14 +401,3 @@ func TestAPutHasNothingOfTheOneBefore(t *testing.T) {
 		}
 	}
 }
-
-func appendProtoItem(b []byte, it *trivetpb.Item, form valueForm) []byte {
-	w := writer{buf: &buffer{b: b}, out: unlimited{}}
-	w.appendProtoItem("", it, form)
-	return w.buf.b
-}
-
-// unlimited is an output that has room for everything, and sends nothing.
-type unlimited struct{ output }
-
-func (unlimited) spare(int) bool { return true }

@@ -20,12 +20,12 @@ func (c *call) rejectLate() *trivetpb.Problem {
 	if c.conn == nil {
 		return nil
 	}
-	waited, late := c.conn.WaitedUnread(c.query.timeout)
+	waited, late := c.conn.WaitedUnread(c.query.Timeout)
 	if !late {
 		return nil
 	}
 	c.abandonBody() // also discards the requests that are pipelined behind this one
 	c.srv.metrics.http.late.Inc()
 	return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: fmt.Sprintf(
-		"the request waited %v before the member read it, which exceeds its timeout of %v; it was not applied", waited, c.query.timeout)}
+		"the request waited %v before the member read it, which exceeds its timeout of %v; it was not applied", waited, c.query.Timeout)}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/request"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -118,7 +119,7 @@ func TestLeasesLocksAndSessionsThatAreRefused(t *testing.T) {
 		{"POST", "/v1/leases", `{"ttl":"10s","wait":"1s"}`, trivetpb.Code_BAD_REQUEST, "wait: this call has no such field"},
 		{"POST", "/v1/leases", `{"ttl":"10s","key":"a"}`, trivetpb.Code_BAD_REQUEST, `unknown field "key"`},
 		{"POST", "/v1/leases", `{"ttl":"10s"}x`, trivetpb.Code_BAD_REQUEST, "after the document"},
-		{"POST", "/v1/leases", `{"ttl":"` + long(smallDocumentBytes) + `"}`, trivetpb.Code_TOO_LARGE, "the maximum is 16384"},
+		{"POST", "/v1/leases", `{"ttl":"` + long(request.SmallDocumentBytes) + `"}`, trivetpb.Code_TOO_LARGE, "the maximum is 16384"},
 		{"POST", "/v1/leases?ttl=10s", ``, trivetpb.Code_BAD_REQUEST, `unknown parameter "ttl"`},
 		{"PUT", "/v1/leases/x", ``, trivetpb.Code_BAD_REQUEST, "lease ID"},
 		{"PUT", "/v1/leases/0", ``, trivetpb.Code_BAD_REQUEST, "lease ID"},
@@ -221,7 +222,7 @@ func (d *door) grant(ttl string) uint64 {
 	var l leaseJSON
 	r.decode(d.t, &l)
 	require.Positive(d.t, l.Lease)
-	require.LessOrEqual(d.t, l.Lease, uint64(maxNumber))
+	require.LessOrEqual(d.t, l.Lease, uint64(request.MaxNumber))
 	return l.Lease
 }
 

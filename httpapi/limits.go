@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"trivet/httpapi/internal/request"
 	"trivet/store"
 )
 
@@ -187,42 +188,5 @@ func (c Config) withDefaults() (Config, error) {
 
 // storeLimits returns the limits for store.Check.
 func (c Config) storeLimits() store.Limits {
-	return store.Limits{MaxValueBytes: c.MaxValueBytes, MaxTxnOps: maxTxnOps}
+	return store.Limits{MaxValueBytes: c.MaxValueBytes, MaxTxnOps: request.MaxTxnOps}
 }
-
-// Fixed limits of a request. They are not configurable, so that all members treat it alike.
-const (
-	// maxKeyBytes is the longest key. A bound of a range may have one byte more.
-	maxKeyBytes = store.MaxKeyBytes
-	// maxBatchOps is the largest number of operations in one batch.
-	maxBatchOps = 4096
-	// maxTxnOps is the largest number of operations in each branch of a txn, and of its
-	// comparisons.
-	maxTxnOps = store.DefaultMaxTxnOps
-	// maxElements is the largest number of operations, comparisons and guards in one document,
-	// including those inside txns. A limit on the body alone is not enough, because an operation of
-	// a few bytes takes more than a hundred in memory.
-	maxElements    = 1 << 16
-	defaultLimit   = store.DefaultRangeItems
-	maxLimit       = store.MaxRangeItems
-	defaultTimeout = 5 * time.Second
-	maxTimeout     = 60 * time.Second
-	// maxNumber is the largest number in JSON, except for counters: some languages cannot represent
-	// larger integers exactly.
-	maxNumber = 1<<53 - 1
-	// pageBytes limits the keys and values on one page of a range, before they are encoded. A page
-	// always has at least one item, if there is one.
-	pageBytes = 4 << 20
-)
-
-const (
-	// pieceBytes is how much is collected before it is sent, if there is no spare memory.
-	pieceBytes = 16 << 10
-	// spillBytes is how much of an answer is collected before it is sent. A shorter answer has a
-	// Content-Length, a longer one is sent in chunks.
-	spillBytes = 64 << 10
-	// rangesBytes replaces spillBytes for batches that read ranges in parts, which the Go client
-	// sends for many of its callers at once. Each write wakes the reader. With this size, sixteen
-	// parts of about a hundred items go out in one write.
-	rangesBytes = 512 << 10
-)

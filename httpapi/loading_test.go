@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/request"
 	"trivet/raftnode"
 	"trivet/store"
 )
@@ -73,7 +74,7 @@ func TestAMemberWithoutAStateRespondsAtOnce(t *testing.T) {
 		} {
 			method, target, _ := strings.Cut(c.request, " ")
 			req := mustRequest(t, method, "http://"+d.addr+target, []byte(c.body))
-			ctx, cancel := context.WithTimeout(t.Context(), defaultTimeout)
+			ctx, cancel := context.WithTimeout(t.Context(), request.DefaultTimeout)
 			resp, err := d.client.Do(req.WithContext(ctx))
 			if assert.NoError(t, err, c.request) {
 				r := d.read(method, resp)

@@ -3,9 +3,10 @@ package httpapi
 import (
 	"net/http"
 
-	"trivet/httpapi/internal/strictjson"
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
-	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -15,7 +16,7 @@ const shownWaiters = 100
 // pathName returns the name in the path: everything after the prefix, decoded once.
 func (c *call) pathName() ([]byte, *trivetpb.Problem) {
 	name := []byte(c.pathVariable("{name}"))
-	return name, checkLockName(name)
+	return name, request.CheckLockName(name)
 }
 
 // keepLock serves PUT /v1/locks/{name}, by which the holder starts the ttl again.
@@ -24,7 +25,7 @@ func (s *Server) keepLock(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	keep, p := decodeLockKeepAlive(name, c.readJSON)
+	keep, p := request.LockKeepAlive(name, c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -36,7 +37,7 @@ func (s *Server) keepLock(c *call) *trivetpb.Problem {
 	if h == nil {
 		return s.problemOf(errWrongResult, true)
 	}
-	c.answer(http.StatusOK, jsonType, encodeLockRenewed(name, h))
+	c.answer(http.StatusOK, media.JSON, encode.LockRenewed(name, h))
 	return nil
 }
 
@@ -49,18 +50,18 @@ func (s *Server) releaseLock(c *call) *trivetpb.Problem {
 	if p := c.noBody(); p != nil {
 		return p
 	}
-	token, ok, p := c.query.uint("token", 1, maxNumber)
+	token, ok, p := c.query.Uint("token", 1, request.MaxNumber)
 	if p != nil {
 		return p
 	}
 	if !ok {
-		return badRequest("parameter token is missing: use the token returned when the lock was acquired")
+		return request.Invalid("parameter token is missing: use the token returned when the lock was acquired")
 	}
 	if _, p := proposeFor(c, (*trivetpb.Result).GetLock, &trivetpb.Command{Command: &trivetpb.Command_LockRelease{LockRelease: &trivetpb.LockRelease{Name: name, Token: token}}}); p != nil {
 		return p
 	}
-	b := appendNumber(nil, `{"released":true,"revision":`, c.revision)
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	b := encode.AppendNumber(nil, `{"released":true,"revision":`, c.revision)
+	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -81,22 +82,22 @@ func (s *Server) getLock(c *call) *trivetpb.Problem {
 	if p := c.mayRead(access.Locks, name); p != nil {
 		return p
 	}
-	c.answer(http.StatusOK, jsonType, encodeLock(name, info))
+	c.answer(http.StatusOK, media.JSON, encode.Lock(name, info))
 	return nil
 }
 
 // listLocks serves GET /v1/locks: one page of the locks that are held, ordered by name. The store keeps no old states of
 // locks, so each page shows the locks of its own moment. A lock that is held the whole time is on exactly one page.
 func (s *Server) listLocks(c *call) *trivetpb.Problem {
-	prefix, _, p := c.query.bytes("prefix")
+	prefix, _, p := c.query.Bytes("prefix")
 	if p != nil {
 		return p
 	}
-	limit, p := c.query.listLimit()
+	limit, p := c.query.ListLimit()
 	if p != nil {
 		return p
 	}
-	after, p := c.query.afterName()
+	after, p := c.query.AfterName()
 	if p != nil {
 		return p
 	}
@@ -111,67 +112,8 @@ func (s *Server) listLocks(c *call) *trivetpb.Problem {
 	if p := c.may(check); p != nil {
 		return p
 	}
-	doc := c.newDocument(jsonType)
-	doc.writeLocks(c.revision, locks, more)
+	doc := c.newDocument(media.JSON)
+	doc.Locks(c.revision, locks, more)
 	doc.end()
 	return nil
-}
-
-// appendHeldBy appends the field holder, which is null if nobody holds the lock.
-func appendHeldBy(b []byte, h *store.LockHolder) []byte {
-	b = append(b, `,"holder":`...)
-	if h == nil {
-		return append(b, "null"...)
-	}
-	b = appendHolderFields(append(b, '{'), holderMessage(*h))
-	b = appendDuration(b, `,"remaining":`, h.RemainingMS)
-	return append(b, '}')
-}
-
-// holderMessage converts a holder from the store's type to that of results.
-func holderMessage(h store.LockHolder) *trivetpb.LockHolder {
-	return &trivetpb.LockHolder{Token: h.Token, Lease: h.Lease, Owner: h.Owner, TtlMs: h.TTLMS}
-}
-
-// encodeLockRenewed encodes the renewal of a lock.
-func encodeLockRenewed(name []byte, h *trivetpb.LockHolder) []byte {
-	b := strictjson.AppendBytes([]byte{'{'}, "name", name)
-	b = appendNumber(b, `,"token":`, h.Token)
-	b = appendNumber(b, `,"lease":`, h.Lease)
-	b = appendDuration(b, `,"ttl":`, h.TtlMs)
-	b = appendDuration(b, `,"remaining":`, h.TtlMs)
-	return append(b, '}', '\n')
-}
-
-// encodeLock encodes the holder and the queue of a lock.
-func encodeLock(name []byte, info store.LockInfo) []byte {
-	b := strictjson.AppendBytes([]byte{'{'}, "name", name)
-	b = appendHeldBy(b, info.Holder)
-	b = append(b, `,"queue":[`...)
-	for i, waiter := range info.Queue {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = appendNumber(b, `{"token":`, waiter.Token)
-		b = appendText(append(b, ','), "owner", waiter.Owner)
-		b = appendDuration(b, `,"remaining":`, waiter.RemainingMS)
-		b = append(b, '}')
-	}
-	b = appendNumber(b, `],"waiting":`, uint64(info.Waiting))
-	return append(b, '}', '\n')
-}
-
-// writeLocks writes a page of locks.
-func (w *writer) writeLocks(revision uint64, locks []store.LockInfo, more bool) {
-	w.buf.b = appendNumber(w.buf.b, `{"revision":`, revision)
-	w.buf.b = append(w.buf.b, `,"locks":`...)
-	w.appendArray(len(locks), func(b []byte, i int) []byte {
-		b = strictjson.AppendBytes(append(b, '{'), "name", locks[i].Name)
-		b = appendHeldBy(b, locks[i].Holder)
-		return append(appendNumber(b, `,"waiting":`, uint64(locks[i].Waiting)), '}')
-	})
-	if more {
-		w.buf.b = appendNext(w.buf.b, []byte(locks[len(locks)-1].Name))
-	}
-	w.buf.b = append(w.buf.b, '}', '\n')
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/request"
 	"trivet/trivetpb"
 )
 
@@ -68,7 +69,7 @@ func TestLocks(t *testing.T) {
 	d.do("PUT", "/v1/locks/a/b", `{"token":`+itoa(int(a.Token))+`}`).decode(t, &kept)
 	require.Equal(t, lockJSON{Name: "a/b", Token: a.Token, Lease: a.Lease, TTL: "10s", Remaining: "10s"}, kept)
 	d.node.advance(t, 9*time.Second)
-	for _, token := range []uint64{a.Token - 1, a.Token + 1, maxNumber} {
+	for _, token := range []uint64{a.Token - 1, a.Token + 1, request.MaxNumber} {
 		if token != 0 {
 			d.do("PUT", "/v1/locks/a/b", `{"token":`+itoa(int(token))+`}`).requireProblem(t, trivetpb.Code_GUARD_FAILED)
 			d.do("DELETE", "/v1/locks/a/b?token="+itoa(int(token)), "").requireProblem(t, trivetpb.Code_GUARD_FAILED)

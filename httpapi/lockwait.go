@@ -6,6 +6,9 @@ import (
 	"net/http"
 	"time"
 
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
 	"trivet/internal/gate"
@@ -46,7 +49,7 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	command, p := decodeLockAcquire(name, c.readJSON)
+	command, p := request.LockAcquire(name, c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -70,16 +73,16 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 	// The caller's token may have been revoked during the wait. A request that can be repeated keeps the lock, for
 	// another token of the same name.
 	if refused := c.may(func(t *access.Token) *trivetpb.Problem { return t.One(access.Locks, name, access.Write) }); refused != nil {
-		if p == nil && !c.id.given() {
+		if p == nil && !c.id.Given() {
 			p = a.leave()
 		}
-		refused.Unknown = c.id.given() || p != nil && p.Unknown
+		refused.Unknown = c.id.Given() || p != nil && p.Unknown
 		return refused
 	}
 	if p != nil {
 		return p
 	}
-	c.answer(http.StatusOK, jsonType, encodeLockAcquired(name, holder))
+	c.answer(http.StatusOK, media.JSON, encode.LockAcquired(name, holder))
 	return nil
 }
 
@@ -96,7 +99,7 @@ func (c *call) knowsContinues() *trivetpb.Problem {
 	}
 	c.fresh = false // the answer is not that of a read
 	if !data.Continues() {
-		return badRequest("field continues is supported only after all members are upgraded: complete the upgrade, or omit the field")
+		return request.Invalid("field continues is supported only after all members are upgraded: complete the upgrade, or omit the field")
 	}
 	return nil
 }
@@ -130,14 +133,14 @@ func (a *acquisition) propose(command *trivetpb.LockAcquire) (*trivetpb.LockResu
 	if c.deadline != nil {
 		c.cancel()
 	}
-	c.deadline, c.cancel = context.WithTimeout(a.unlessAbandoned(), c.query.timeout)
+	c.deadline, c.cancel = context.WithTimeout(a.unlessAbandoned(), c.query.Timeout)
 	return proposeFor(c, (*trivetpb.Result).GetLock, &trivetpb.Command{Command: &trivetpb.Command_LockAcquire{LockAcquire: command}})
 }
 
 // unlessAbandoned returns the context for the request's commands. If the caller cannot repeat the
 // request, the context does not end when the caller disconnects.
 func (a *acquisition) unlessAbandoned() context.Context {
-	if a.c.id.given() {
+	if a.c.id.Given() {
 		return a.c.r.Context()
 	}
 	return context.WithoutCancel(a.c.r.Context())
@@ -145,7 +148,7 @@ func (a *acquisition) unlessAbandoned() context.Context {
 
 // abandoned reports whether the caller has disconnected and cannot repeat the request.
 func (a *acquisition) abandoned() bool {
-	return a.c.r.Context().Err() != nil && !a.c.id.given()
+	return a.c.r.Context().Err() != nil && !a.c.id.Given()
 }
 
 // await waits until the token holds the lock.
@@ -154,7 +157,7 @@ func (a *acquisition) await() (*trivetpb.LockHolder, *trivetpb.Problem) {
 	ctx, cancel := context.WithTimeout(a.c.r.Context(), a.wait)
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
-	if a.c.id.given() { // any other request could neither leave the queue nor continue elsewhere
+	if a.c.id.Given() { // any other request could neither leave the queue nor continue elsewhere
 		var stop context.CancelFunc
 		ctx, stop = a.c.untilIsolated(ctx)
 		defer stop()
@@ -171,7 +174,7 @@ func (a *acquisition) await() (*trivetpb.LockHolder, *trivetpb.Problem) {
 	var p *trivetpb.Problem
 	switch {
 	case err == nil:
-		return holderMessage(holder), nil
+		return encode.HolderMessage(holder), nil
 	case errors.As(err, &p) && p.Code == trivetpb.Code_LOCKED:
 		// The token is no longer in the queue: its wait ended by the cluster's clock, or it held
 		// the lock and the lease of that has ended.
@@ -205,7 +208,7 @@ func (a *acquisition) waitIsOver() (*trivetpb.LockHolder, *trivetpb.Problem) {
 		}
 		var holder *trivetpb.LockHolder
 		if info, held := a.c.srv.node.Store().Lock(string(a.name), 0); held && info.Holder.Token != a.token {
-			holder = holderMessage(*info.Holder)
+			holder = encode.HolderMessage(*info.Holder)
 		}
 		return nil, a.locked(holder)
 	}
@@ -223,7 +226,7 @@ func (a *acquisition) locked(holder *trivetpb.LockHolder) *trivetpb.Problem {
 // stopped answers a waiting request because the node stops. A request that can be repeated keeps
 // its place in the queue.
 func (a *acquisition) stopped() *trivetpb.Problem {
-	if a.c.id.given() {
+	if a.c.id.Given() {
 		return stillWaiting("the member is stopping, and the request remains in the lock's queue: retry on another member with the same identity")
 	}
 	if p := a.leave(); p != nil {
@@ -250,7 +253,7 @@ func (a *acquisition) leave() *trivetpb.Problem {
 // guards and the identity of the request do not apply, because they belong to LockAcquire.
 func (a *acquisition) cancel(release bool) (*trivetpb.LockResult, *trivetpb.Problem) {
 	c := a.c
-	ctx, done := context.WithTimeout(context.WithoutCancel(c.r.Context()), c.query.timeout)
+	ctx, done := context.WithTimeout(context.WithoutCancel(c.r.Context()), c.query.Timeout)
 	defer done()
 	results, p := c.srv.gate.Propose(ctx, []*trivetpb.Command{{Command: &trivetpb.Command_LockCancel{
 		LockCancel: &trivetpb.LockCancel{Name: a.name, Token: a.token, Release: release, DeadlineMs: a.deadline},
@@ -263,11 +266,4 @@ func (a *acquisition) cancel(release bool) (*trivetpb.LockResult, *trivetpb.Prob
 	}
 	c.revision = results[0].Revision
 	return results[0].GetLock(), nil
-}
-
-// encodeLockAcquired encodes the new holder of a lock.
-func encodeLockAcquired(name []byte, holder *trivetpb.LockHolder) []byte {
-	b := strictjson.AppendBytes([]byte{'{'}, "name", name)
-	b = appendHolderFields(append(b, ','), holder)
-	return append(b, '}', '\n')
 }

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"time"
 
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
 	"trivet/internal/logstream"
 	"trivet/raftnode"
@@ -36,16 +38,16 @@ func (s *Server) getLog(c *call) *trivetpb.Problem {
 	if !ok {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "this member does not serve its log"}
 	}
-	if p := noPrecondition(c.r.Header); p != nil {
+	if p := request.NoPrecondition(c.r.Header); p != nil {
 		return p
 	}
-	from, given, p := c.query.uint("from_index", 1, maxNumber)
+	from, given, p := c.query.Uint("from_index", 1, request.MaxNumber)
 	if p != nil {
 		return p
 	}
-	wait, _, p := c.query.duration("wait")
-	if p == nil && wait > maxTimeout {
-		p = badRequest("parameter wait is %v, but the maximum is %v", wait, maxTimeout)
+	wait, _, p := c.query.Duration("wait")
+	if p == nil && wait > request.MaxTimeout {
+		p = request.Invalid("parameter wait is %v, but the maximum is %v", wait, request.MaxTimeout)
 	}
 	if p != nil {
 		return p
@@ -69,7 +71,7 @@ func (s *Server) getLog(c *call) *trivetpb.Problem {
 		Cluster: s.node.ClusterID(), Seed: data.Seed(), First: from,
 	})}
 	c.header()
-	c.set("Content-Type", octetStream)
+	c.set("Content-Type", media.OctetStream)
 	err := w.gather(node, &from)
 	if err == nil && wait > 0 && c.r.Method != http.MethodHead {
 		c.releaseSlot() // a long poll must not hold a slot that short requests need

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/media"
 	"trivet/internal/logstream"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -46,7 +47,7 @@ func TestLog(t *testing.T) {
 	copied := store.New()
 	r := d.do("GET", "/v1/log?from_index=1", "")
 	require.Equal(t, 200, r.status)
-	require.Equal(t, octetStream, r.header.Get("Content-Type"))
+	require.Equal(t, media.OctetStream, r.header.Get("Content-Type"))
 	require.Equal(t, "linearizable", r.header.Get("Trivet-Consistency"))
 	header, next := applyLog(t, copied, strings.NewReader(r.body))
 	require.Equal(t, logstream.Header{Cluster: "c-test", First: 1}, header)

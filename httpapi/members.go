@@ -4,9 +4,10 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
-	"strconv"
 
-	"trivet/httpapi/internal/strictjson"
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/adminjson"
 	"trivet/raftnode"
 	"trivet/trivetpb"
@@ -23,72 +24,12 @@ type Membership interface {
 	Transfer(ctx context.Context, to string) (leader string, err error)
 }
 
-// The indexes in memberFields.
-const (
-	memberID = iota
-	memberPeer
-	memberRole
-	memberIncarnation
-	memberTo
-)
-
-var memberFields = []string{memberID: "id", memberPeer: "peer", memberRole: "role", memberIncarnation: "incarnation", memberTo: "to"}
-
-// memberDocument holds the decoded fields.
-type memberDocument struct {
-	raftnode.NewMember
-	to string
-}
-
-// decodeNewMember decodes a member to add. The node checks its ID and address.
-func decodeNewMember(body jsonBody) (raftnode.NewMember, *trivetpb.Problem) {
-	var v memberDocument
-	_, p := body.decode(smallDocumentBytes, v.form().only(strictjson.Fields(memberID, memberPeer, memberRole, memberIncarnation), strictjson.Fields(memberID, memberPeer)))
-	return v.NewMember, p
-}
-
-// decodeTransfer decodes the ID of the next leader, which is empty if any voter will do.
-func decodeTransfer(body jsonBody) (string, *trivetpb.Problem) {
-	var v memberDocument
-	_, p := body.decode(smallDocumentBytes, v.form().only(strictjson.Fields(memberTo), 0))
-	return v.to, p
-}
-
-// form returns the form that decodes into v.
-func (v *memberDocument) form() form {
-	return form{fields: memberFields, read: func(d *decoder, place int) (err *strictjson.Error) {
-		switch place {
-		case memberID:
-			v.ID, err = d.Text()
-		case memberPeer:
-			v.Peer, err = d.Text()
-		case memberIncarnation:
-			v.Incarnation, err = d.Text()
-		case memberTo:
-			v.to, err = d.Text()
-		case memberRole:
-			var role string
-			if role, err = d.Text(); err != nil {
-				return err
-			}
-			switch role {
-			case "voter":
-			case "replica":
-				v.Replica = true
-			default:
-				return d.Fail(`must be "voter" or "replica"`)
-			}
-		}
-		return err
-	}}
-}
-
 // addMember serves POST /v1/cluster/members.
 func (s *Server) addMember(c *call) *trivetpb.Problem {
 	if p := c.refuseIdentityAndGuards(); p != nil {
 		return p
 	}
-	v, p := decodeNewMember(c.readJSON)
+	v, p := request.NewMember(c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -126,10 +67,6 @@ func roleName(voter bool) string {
 		return "voter"
 	}
 	return "replica"
-}
-
-func appendBool(b []byte, name string, v bool) []byte {
-	return strconv.AppendBool(append(b, name...), v)
 }
 
 // removeMember serves DELETE /v1/cluster/members/{id}. The join token of the member ends first: it would let the
@@ -185,7 +122,7 @@ func (s *Server) transfer(c *call) *trivetpb.Problem {
 	if p := c.refuseIdentityAndGuards(); p != nil {
 		return p
 	}
-	to, p := decodeTransfer(c.readJSON)
+	to, p := request.Transfer(c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -212,6 +149,6 @@ func (s *Server) finalize(c *call) *trivetpb.Problem {
 		level = s.node.Store().KnownLevel()
 	}
 	c.describe(slog.Uint64("level", level))
-	c.answer(http.StatusOK, jsonType, append(appendNumber(nil, `{"level":`, level), '}', '\n'))
+	c.answer(http.StatusOK, media.JSON, append(encode.AppendNumber(nil, `{"level":`, level), '}', '\n'))
 	return nil
 }

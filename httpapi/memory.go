@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/fair"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -22,7 +24,7 @@ import (
 
 const (
 	// freeResponseBytes is how much of each budget is covered by a request's slot.
-	freeResponseBytes = 2 * pieceBytes
+	freeResponseBytes = 2 * encode.PieceBytes
 	// listEntryBytes is the memory for an entry of a list from the store, whose strings are not copied.
 	listEntryBytes = 256
 )
@@ -37,7 +39,7 @@ func (c *call) awaitMemory(budget *fair.Budget, bytes int64) bool {
 	if !c.started {
 		return budget.Wait(c.begin(), c.name(), bytes)
 	}
-	ctx, cancel := context.WithTimeout(c.r.Context(), c.query.timeout)
+	ctx, cancel := context.WithTimeout(c.r.Context(), c.query.Timeout)
 	defer cancel()
 	return budget.Wait(ctx, c.name(), bytes)
 }
@@ -72,24 +74,24 @@ func (c *call) reserveList() *trivetpb.Problem {
 	if c.resource.sized {
 		return nil
 	}
-	entries := uint64(maxLimit)
-	if limit, given, p := c.query.uint("limit", 1, maxLimit); given && p == nil {
+	entries := uint64(request.MaxLimit)
+	if limit, given, p := c.query.Uint("limit", 1, request.MaxLimit); given && p == nil {
 		entries = limit
 	}
 	return c.reserveResults(int64(min(entries, c.listLength())) * listEntryBytes)
 }
 
-// listLength returns how many entries the list has now, or maxLimit if that is unknown. A short list must
+// listLength returns how many entries the list has now, or request.MaxLimit if that is unknown. A short list must
 // not wait behind large results.
 func (c *call) listLength() uint64 {
 	data := c.srv.node.Store()
 	switch c.resource.path {
 	case "/v1/leases/{id}":
-		id, _ := parsePathLease(c.pathVariable("{id}"))
+		id, _ := request.LeaseID(c.pathVariable("{id}"))
 		lease, _ := data.Lease(id)
 		return lease.Keys
 	case "/v1/pools/{pool}":
-		if c.query.has("instance", "address") {
+		if c.query.Has("instance", "address") {
 			return 2
 		}
 		pool, _ := data.Pool(c.pathVariable("{pool}"))
@@ -115,7 +117,7 @@ func (c *call) listLength() uint64 {
 	case "/v1/quotas":
 		return store.MaxPrefixQuotas
 	}
-	return maxLimit
+	return request.MaxLimit
 }
 
 func (c *call) releaseResults() {
@@ -150,7 +152,7 @@ func (m *responseMemory) spare(c *call, size int) bool {
 	if m.holds(size) {
 		return true
 	}
-	size += spillBytes - pieceBytes // so that the following pieces need not ask
+	size += encode.SpillBytes - encode.PieceBytes // so that the following pieces need not ask
 	ok := c.srv.responses.TakeSpare(c.name(), int64(size)-int64(*m))
 	if ok {
 		*m = responseMemory(size)
@@ -160,7 +162,7 @@ func (m *responseMemory) spare(c *call, size int) bool {
 
 // full reports whether a buffer must be sent before another piece is appended.
 func (m *responseMemory) full(c *call, buffer []byte, most int) bool {
-	return len(buffer) >= most || !m.spare(c, len(buffer)+pieceBytes)
+	return len(buffer) >= most || !m.spare(c, len(buffer)+encode.PieceBytes)
 }
 
 // cover grows the reservation to a buffer that is already filled, and therefore must not wait. Call it
@@ -192,29 +194,26 @@ func (c *call) afterExecution(p *trivetpb.Problem) *trivetpb.Problem {
 	return p
 }
 
-// room waits until the document may grow by size bytes. If it returns false, the document has failed.
-func (d *document) room(size int) bool {
-	if d.err != nil || d.memory.holds(len(d.buf.b)+size) {
+// Room waits until the document may grow by size bytes. If it returns false, the document has failed.
+func (d *document) Room(size int) bool {
+	if d.err != nil || d.memory.holds(len(d.Buf.B)+size) {
 		return d.err == nil
 	}
-	if !d.memory.grow(d.c, len(d.buf.b)+size) {
-		if len(d.buf.b) > freeResponseBytes {
+	if !d.memory.grow(d.c, len(d.Buf.B)+size) {
+		if len(d.Buf.B) > freeResponseBytes {
 			if d.flush(); d.err != nil {
 				return false
 			}
 		}
-		d.buf.b = append([]byte(nil), d.buf.b...) // drops the capacity
+		d.Buf.B = append([]byte(nil), d.Buf.B...) // drops the capacity
 		d.memory.release(d.c)
-		need := min(int64(len(d.buf.b)+size), d.c.srv.responses.Limit())
+		need := min(int64(len(d.Buf.B)+size), d.c.srv.responses.Limit())
 		if !d.c.awaitMemory(d.c.srv.responses, need) {
 			d.err = d.c.noResponseMemory()
 			return false
 		}
 		d.memory = responseMemory(need)
 	}
-	d.buf.b = slices.Grow(d.buf.b, size)
+	d.Buf.B = slices.Grow(d.Buf.B, size)
 	return true
 }
-
-// itemFramingBytes is more than an encoded item takes beside its key and value.
-const itemFramingBytes = 256

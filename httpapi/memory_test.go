@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -18,45 +17,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"trivet/httpapi/internal/strictjson"
-	"trivet/store"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/trivetpb"
 )
-
-// collector is a spiller that sends everything at once, and remembers the largest piece.
-type collector struct {
-	sent    []byte
-	largest int
-}
-
-func (c *collector) spill(b []byte) []byte {
-	c.sent, c.largest = append(c.sent, b...), max(c.largest, len(b))
-	return b[:0]
-}
-
-func TestAnItemInPiecesHasTheSameBytes(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
-	for range 200 {
-		alphabet := [][]string{{"a", "é", "😀", `\"`, " "}, {"a", "\x00", "\n", "\t", `"`}, {"\x01"}, {"a", "\xff"}}[random.IntN(4)]
-		var text strings.Builder
-		for range random.IntN(3 * valuePieceBytes) {
-			text.WriteString(alphabet[random.IntN(len(alphabet))])
-		}
-		for _, value := range []string{text.String(), "[\r\n\"" + text.String() + "\"\n]", ""} {
-			it := store.Item{Key: "k", Value: []byte(value), CreateRevision: 2, ModRevision: 3, Version: 4}
-			require.Len(t, bytes.Replace(strictjson.AppendBytes(nil, "", value), []byte(`"64"`), []byte(`""`), 1), len(`"":""`)+strictjson.EncodedLen(value))
-			for _, form := range []valueForm{textValues, jsonValues} {
-				var out collector
-				out.spill(append(streamItemFields([]byte{'{'}, &it, form, &out), '}'))
-				require.Equal(t, string(appendItem(nil, it, form)), string(out.sent))
-				require.LessOrEqual(t, out.largest, pieceBytes)
-			}
-			var out collector
-			out.spill(streamItemField(nil, frameItems, &it, &out))
-			require.Equal(t, appendItemField(nil, frameItems, &it, false), out.sent)
-		}
-	}
-}
 
 func TestAWatchSendsTheSameFramesWithoutMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -67,7 +31,7 @@ func TestAWatchSendsTheSameFramesWithoutMemory(t *testing.T) {
 		d.node.put(t, "k", strings.Repeat("\x01", 300_000), "large", strings.Repeat("\xff", 300_000))
 		require.Equal(t, http.StatusOK, d.do("DELETE", "/v1/kv?prefix=k", "", d.shop).status)
 		for _, query := range []string{"from_revision=2&prev=true", "initial=true"} {
-			for _, form := range []string{ndjsonType, eventStream, protobuf} {
+			for _, form := range []string{media.NDJSON, media.EventStream, media.Protobuf} {
 				watch := func() string { return d.do("GET", "/v1/watch?follow=false&"+query, "", d.shop, "Accept: "+form).body }
 				want := watch()
 				require.Greater(t, len(want), 300_000)
@@ -159,7 +123,7 @@ func TestBatchesThatWriteAndReadDoNotDeadlock(t *testing.T) {
 			})
 		}
 		all.Wait()
-		require.Less(t, time.Since(began), defaultTimeout)
+		require.Less(t, time.Since(began), request.DefaultTimeout)
 		require.Zero(t, s.results.Used())
 	})
 }

@@ -73,7 +73,7 @@ func (s *Server) apiState() nodemetrics.APIState {
 
 // metricsPage serves GET /metrics.
 func (s *Server) metricsPage(c *call) *trivetpb.Problem {
-	exemplars, p := c.query.bool("exemplars")
+	exemplars, p := c.query.Bool("exemplars")
 	if p != nil {
 		return p
 	}

@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"trivet/httpapi/internal/request"
 )
 
 // httpMetrics counts requests and connections. No label has a value that callers choose, because
@@ -177,7 +179,7 @@ func (m *httpMetrics) route(rs *resource) *routeMetrics {
 
 // answered counts a request that has ended. Its status is 0 if it was cut off before it had one.
 // The bytes of a watch are counted as they are sent.
-func (m *httpMetrics) answered(c *call, trace traceParent) {
+func (m *httpMetrics) answered(c *call, trace request.Trace) {
 	r := m.none
 	if c.resource != nil {
 		r = m.routes[c.resource]

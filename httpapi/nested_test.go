@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"trivet/httpapi/internal/request"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -21,25 +22,25 @@ func nested(others int, ops string) string {
 // Txns may be in each other, but no document makes a decoder go deep.
 func TestTheDepthOfTxns(t *testing.T) {
 	deepest := `{"ops":[` + nested(store.MaxTxnDepth-1, `{"op":"get","key":"a"}`) + `]}`
-	req, p := decodeBatch([]byte(deepest))
+	req, p := request.Batch([]byte(deepest))
 	require.Nil(t, p)
 	require.Nil(t, store.Check(req.Ops[0].Op, store.Limits{}))
 	encoded, err := req.MarshalVT()
 	require.NoError(t, err)
-	again, p := decodeProtoBatch(new(trivetpb.Decoder), encoded)
+	again, p := request.ProtoBatch(new(trivetpb.Decoder), encoded)
 	require.Nil(t, p)
 	require.True(t, proto.Equal(req, again))
 
 	const depth = 1_000_000
 	for _, open := range []string{`{"then":[`, `{"then":[{"op":"txn","then":[`, `[`, `{"if":`} {
-		_, _, p := decodeTxn([]byte(strings.Repeat(open, depth)))
+		_, _, p := request.Txn([]byte(strings.Repeat(open, depth)))
 		require.Equal(t, trivetpb.Code_BAD_REQUEST, p.GetCode())
 		require.Less(t, len(p.Detail), 300)
 	}
-	_, _, p = decodeTxn([]byte(`{"then":[` + nested(store.MaxTxnDepth-1, "") + `]}`))
+	_, _, p = request.Txn([]byte(`{"then":[` + nested(store.MaxTxnDepth-1, "") + `]}`))
 	require.Contains(t, p.GetDetail(), "then[0].then: transactions may be nested at most 16 deep")
 	// One that holds nothing is a txn too.
-	txn, _, p := decodeTxn([]byte(`{"then":[` + nested(store.MaxTxnDepth-2, `{"op":"txn"}`) + `]}`))
+	txn, _, p := request.Txn([]byte(`{"then":[` + nested(store.MaxTxnDepth-2, `{"op":"txn"}`) + `]}`))
 	require.Nil(t, p)
 	require.NotNil(t, store.Check(&trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: txn}}, store.Limits{}))
 }

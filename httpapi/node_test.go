@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"trivet/httpapi/internal/media"
 	"trivet/internal/bufpool"
 	"trivet/raftnode"
 	"trivet/store"
@@ -396,7 +397,7 @@ func (d *door) check(method string, r response) response {
 		require.Empty(d.t, r.body)
 		return r
 	}
-	if mediaType == jsonType || mediaType == problemType {
+	if mediaType == media.JSON || mediaType == problemType {
 		require.True(d.t, json.Valid([]byte(r.body)), "body is no JSON: %s", r.body)
 	}
 	if r.status < 400 {

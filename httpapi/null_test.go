@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/httpapi/internal/media"
 )
 
 // nullCase is a document with an optional field that is null, and the same without the field.
@@ -138,7 +140,7 @@ func TestNullIsAbsentForEveryOptionalField(t *testing.T) {
 	require.Less(t, status, 300, detail)
 	for _, path := range slices.Sorted(maps.Keys(root.at("paths").fields)) {
 		for method, op := range root.at("paths", path).operations() {
-			schema := op.at("requestBody", "content", jsonType, "schema")
+			schema := op.at("requestBody", "content", media.JSON, "schema")
 			if schema == nil {
 				continue
 			}

@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"net/http"
 
+	"trivet/httpapi/internal/media"
 	"trivet/trivetpb"
 )
 
@@ -14,6 +15,6 @@ var openAPIDocument []byte
 
 // openAPI serves GET /v1/openapi.json.
 func (s *Server) openAPI(c *call) *trivetpb.Problem {
-	c.answer(http.StatusOK, jsonType, openAPIDocument)
+	c.answer(http.StatusOK, media.JSON, openAPIDocument)
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/media"
 	"trivet/trivetpb"
 )
 
@@ -272,7 +273,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 		require.NotNil(t, mediaType, "%s %s: %s is not described", call.method, call.target, r.header.Get("Content-Type"))
 		if strings.Contains(r.header.Get("Content-Type"), "json") {
 			documents := []string{r.body}
-			if r.header.Get("Content-Type") == ndjsonType {
+			if r.header.Get("Content-Type") == media.NDJSON {
 				documents = slices.Collect(strings.Lines(r.body))
 			}
 			for _, line := range documents {

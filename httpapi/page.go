@@ -2,8 +2,9 @@ package httpapi
 
 import (
 	"net/http"
-	"strings"
 
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/trivetpb"
 	"trivet/ui"
 )
@@ -23,12 +24,12 @@ func (s *Server) page(c *call) *trivetpb.Problem {
 	if !ok {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "the web UI has no such file"}
 	}
-	_, ifNoneMatch, p := parseMatches(c.r.Header)
+	_, ifNoneMatch, p := request.ParseMatches(c.r.Header)
 	if p != nil {
 		return p
 	}
 	body, tag := file.Plain, `"`+file.Tag+`"`
-	if acceptsGzip(c.r.Header) {
+	if media.AcceptsGzip(c.r.Header) {
 		body, tag = file.Gzip, `"`+file.Tag+`-gzip"`
 		c.set("Content-Encoding", "gzip")
 	}
@@ -39,7 +40,7 @@ func (s *Server) page(c *call) *trivetpb.Problem {
 	c.set("X-Content-Type-Options", "nosniff")
 	c.set("Referrer-Policy", "no-referrer")
 	c.set("Cross-Origin-Opener-Policy", "same-origin")
-	if ifNoneMatch.given && ifNoneMatch.matchesTag(tag) {
+	if ifNoneMatch.Given && ifNoneMatch.MatchesTag(tag) {
 		c.unset("Content-Encoding")
 		c.header()
 		c.writeHead(http.StatusNotModified)
@@ -55,16 +56,4 @@ func (c *call) redirect(status int) *trivetpb.Problem {
 	c.set("Location", uiPrefix)
 	c.writeHead(status)
 	return nil
-}
-
-// acceptsGzip reports whether the caller takes gzip. One that takes it only under a condition gets the plain file.
-func acceptsGzip(h http.Header) bool {
-	for _, value := range h["Accept-Encoding"] {
-		for coding := range strings.SplitSeq(value, ",") {
-			if strings.TrimSpace(coding) == "gzip" {
-				return true
-			}
-		}
-	}
-	return false
 }

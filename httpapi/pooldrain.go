@@ -5,6 +5,9 @@ import (
 	"net/http"
 	"time"
 
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/gate"
 	"trivet/store"
@@ -40,15 +43,15 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 	if p := c.noBody(); p != nil {
 		return p
 	}
-	token, _, p := c.query.uint("token", 1, maxNumber)
+	token, _, p := c.query.Uint("token", 1, request.MaxNumber)
 	if p != nil {
 		return p
 	}
-	hold, p := c.query.bool("hold")
+	hold, p := c.query.Bool("hold")
 	if p != nil {
 		return p
 	}
-	wait, p := c.query.wait()
+	wait, p := c.query.Wait()
 	if p != nil {
 		return p
 	}
@@ -80,9 +83,9 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 		p.Unknown = true
 		return p
 	}
-	b := appendText([]byte{'{'}, "id", id)
-	b = appendText(append(b, ','), "state", string(d.state))
-	b = appendNumber(b, `,"partitions":`, uint64(d.partitions))
+	b := encode.AppendText([]byte{'{'}, "id", id)
+	b = encode.AppendText(append(b, ','), "state", string(d.state))
+	b = encode.AppendNumber(b, `,"partitions":`, uint64(d.partitions))
 	b = append(b, `,"waiting_for":[`...)
 	for i, follower := range d.waitingFor {
 		if i > 0 {
@@ -90,7 +93,7 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 		}
 		b = strictjson.AppendString(b, follower)
 	}
-	c.answer(http.StatusOK, jsonType, append(b, ']', '}', '\n'))
+	c.answer(http.StatusOK, media.JSON, append(b, ']', '}', '\n'))
 	return nil
 }
 
@@ -103,7 +106,7 @@ func (s *Server) undrainInstance(c *call) *trivetpb.Problem {
 	if p := c.noBody(); p != nil {
 		return p
 	}
-	token, _, p := c.query.uint("token", 1, maxNumber)
+	token, _, p := c.query.Uint("token", 1, request.MaxNumber)
 	if p != nil {
 		return p
 	}
@@ -111,8 +114,8 @@ func (s *Server) undrainInstance(c *call) *trivetpb.Problem {
 	if _, p := c.proposePool(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolDrain{PoolDrain: undo}})); p != nil {
 		return p
 	}
-	b := appendNumber(nil, `{"undrained":true,"revision":`, c.revision)
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	b := encode.AppendNumber(nil, `{"undrained":true,"revision":`, c.revision)
+	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -202,8 +205,8 @@ func (d *drain) refresh() (err error) {
 	followers, err := followersOf(data, d.pool)
 	d.waitingFor = d.waitingFor[:0]
 	for _, f := range followers {
-		if !f.finished(d.id, d.changedAt) {
-			d.waitingFor = append(d.waitingFor, f.id)
+		if !f.Finished(d.id, d.changedAt) {
+			d.waitingFor = append(d.waitingFor, f.ID)
 		}
 	}
 	return err

@@ -3,8 +3,10 @@ package httpapi
 import (
 	"encoding/json"
 	"net/http"
-	"slices"
 
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -18,56 +20,8 @@ func poolKey(pool, part string) string   { return "pools/" + pool + "/" + part }
 func instanceKey(pool, id string) string { return poolKey(pool, "instances/"+id) }
 func followerKey(pool, id string) string { return poolKey(pool, "followers/"+id) }
 
-// followerBytes is the maximum size of a follower's report.
-const followerBytes = 512 << 10
-
-// followerReport is the value of a follower's key.
-type followerReport struct {
-	// Revision is complete: no instance that was drained by then has requests in flight. Released
-	// versions read only this field.
-	Revision uint64 `json:"revision"`
-	// Applied is a later revision that is complete except for the instances in Busy.
-	Applied uint64   `json:"applied,omitzero"`
-	Busy    []string `json:"busy,omitzero"`
-	// Moving lists the releasing partitions that have requests in flight at Applied. It is nil unless
-	// the follower holds new requests for releasing partitions.
-	Moving []uint32       `json:"moving,omitzero"`
-	Down   []downInstance `json:"down,omitzero"`
-}
-
-// downInstance is a ready instance to which a follower sends no requests.
-type downInstance struct {
-	Instance string `json:"instance"`
-	Reason   string `json:"reason"`
-}
-
-// follower is a follower as its key describes it.
-type follower struct {
-	id string
-	followerReport
-}
-
-// applied returns the latest revision that the follower routes by.
-func (f *follower) applied() uint64 { return max(f.Revision, f.Applied) }
-
-// finished reports whether the follower is done with an instance that was drained at the revision.
-func (f *follower) finished(instance string, revision uint64) bool {
-	return f.Revision >= revision || f.Applied >= revision && !slices.Contains(f.Busy, instance)
-}
-
-// appendFollower appends a follower as an element of its pool's list.
-func appendFollower(b []byte, f *follower) []byte {
-	b = appendText(append(b, '{'), "id", f.id)
-	b = appendNumber(b, `,"revision":`, f.applied())
-	if len(f.Down) > 0 {
-		down, _ := json.Marshal(f.Down) // strings always encode
-		b = append(append(b, `,"down":`...), down...)
-	}
-	return append(b, '}')
-}
-
 // followersOf returns the pool's followers, ordered by id.
-func followersOf(data *store.Store, pool string) ([]follower, error) {
+func followersOf(data *store.Store, pool string) ([]encode.Follower, error) {
 	v, err := data.View(0)
 	if err != nil {
 		return nil, err
@@ -76,12 +30,12 @@ func followersOf(data *store.Store, pool string) ([]follower, error) {
 	return followersIn(v, pool), nil
 }
 
-func followersIn(v *store.View, pool string) (all []follower) {
+func followersIn(v *store.View, pool string) (all []encode.Follower) {
 	prefix := followerKey(pool, "")
 	for it := range v.Range(store.PrefixRange([]byte(prefix)), store.RangeOptions{}) {
-		f := follower{id: it.Key[len(prefix):]}
+		f := encode.Follower{ID: it.Key[len(prefix):]}
 		// A follower with an invalid value has applied nothing.
-		_ = json.Unmarshal(it.Value, &f.followerReport)
+		_ = json.Unmarshal(it.Value, &f.FollowerReport)
 		all = append(all, f)
 	}
 	return all
@@ -93,7 +47,7 @@ func (s *Server) putFollower(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	report, ttlMS, p := decodeFollower(c.readJSON)
+	report, ttlMS, p := request.Follower(c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -116,10 +70,10 @@ func (s *Server) putFollower(c *call) *trivetpb.Problem {
 	if !result.GetTxn().GetSucceeded() {
 		return noPool(pool)
 	}
-	b := appendText([]byte{'{'}, "id", id)
-	b = appendNumber(b, `,"revision":`, report.Revision)
-	b = appendDuration(b, `,"ttl":`, ttlMS)
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	b := encode.AppendText([]byte{'{'}, "id", id)
+	b = encode.AppendNumber(b, `,"revision":`, report.Revision)
+	b = encode.AppendDuration(b, `,"ttl":`, ttlMS)
+	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -137,9 +91,9 @@ func (s *Server) deleteFollower(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	b := appendNumber(nil, `{"deleted":`, result.GetDelete().GetDeleted())
-	b = appendNumber(b, `,"revision":`, c.revision)
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	b := encode.AppendNumber(nil, `{"deleted":`, result.GetDelete().GetDeleted())
+	b = encode.AppendNumber(b, `,"revision":`, c.revision)
+	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -159,7 +113,7 @@ func followersBehind(v *store.View, pool string) (all, behind, down int) {
 		for _, d := range f.Down {
 			instances[d.Instance] = true
 		}
-		if f.applied() < last {
+		if f.Latest() < last {
 			behind++
 		}
 	}

@@ -3,10 +3,12 @@ package httpapi
 import (
 	"net/http"
 
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
 	"trivet/raftnode"
-	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -17,7 +19,7 @@ func (s *Server) putInstance(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	join, given, p := decodeInstance(pool, id, c.readJSON)
+	join, given, p := request.Instance(pool, id, c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -42,14 +44,14 @@ func (s *Server) putInstance(c *call) *trivetpb.Problem {
 
 // fillInstance sets the fields that the request does not have: to their current values if the
 // instance renews, else to their defaults.
-func (c *call) fillInstance(join *trivetpb.PoolJoin, given instanceGiven) *trivetpb.Problem {
+func (c *call) fillInstance(join *trivetpb.PoolJoin, given request.InstanceGiven) *trivetpb.Problem {
 	if join.Token == 0 {
-		if !given.weight {
+		if !given.Weight {
 			join.Weight = 1
 		}
 		return nil
 	}
-	if given.address && given.weight && given.zone {
+	if given.Address && given.Weight && given.Zone {
 		return nil
 	}
 	if p := c.awaitRead(raftnode.ReadOptions{}); p != nil {
@@ -64,13 +66,13 @@ func (c *call) fillInstance(join *trivetpb.PoolJoin, given instanceGiven) *trive
 		return &trivetpb.Problem{Code: trivetpb.Code_POOL_NOT_FOUND,
 			Detail: "no instance " + strictjson.Shown(string(join.Id)) + " with that token is in pool " + strictjson.Shown(string(join.Pool)) + ": it has left, was replaced, or expired"}
 	}
-	if !given.address {
+	if !given.Address {
 		join.Address = []byte(have.Address)
 	}
-	if !given.weight {
+	if !given.Weight {
 		join.Weight = uint32(have.Weight)
 	}
-	if !given.zone {
+	if !given.Zone {
 		join.Zone = []byte(have.Zone)
 	}
 	return nil
@@ -124,9 +126,9 @@ func (c *call) answerInstance(status int, pool, id string, token uint64) *trivet
 	case !ok:
 		return &trivetpb.Problem{Code: trivetpb.Code_POOL_NOT_FOUND, Detail: "pool " + strictjson.Shown(pool) + " has no instance " + strictjson.Shown(id)}
 	}
-	doc := c.newDocument(jsonType)
+	doc := c.newDocument(media.JSON)
 	doc.status = status
-	doc.writeInstance(&in, owned, settings.Partitions)
+	doc.Instance(&in, owned, settings.Partitions)
 	doc.end()
 	return nil
 }
@@ -141,7 +143,7 @@ func (s *Server) removeInstance(c *call) *trivetpb.Problem {
 	if p := c.noBody(); p != nil {
 		return p
 	}
-	token, _, p := c.query.uint("token", 1, maxNumber)
+	token, _, p := c.query.Uint("token", 1, request.MaxNumber)
 	if p != nil {
 		return p
 	}
@@ -149,8 +151,8 @@ func (s *Server) removeInstance(c *call) *trivetpb.Problem {
 	if _, p := c.proposePool(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolLeave{PoolLeave: leave}})); p != nil {
 		return p
 	}
-	b := appendNumber(nil, `{"left":true,"revision":`, c.revision)
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	b := encode.AppendNumber(nil, `{"left":true,"revision":`, c.revision)
+	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -161,7 +163,7 @@ func (s *Server) releasePartitions(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	release, p := decodeRelease(pool, c.readJSON)
+	release, p := request.Release(pool, c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -173,22 +175,8 @@ func (s *Server) releasePartitions(c *call) *trivetpb.Problem {
 		}
 		released = uint64(result.Released)
 	}
-	b := appendNumber(nil, `{"released":`, released)
-	b = appendNumber(b, `,"revision":`, c.shownRevision())
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	b := encode.AppendNumber(nil, `{"released":`, released)
+	b = encode.AppendNumber(b, `,"revision":`, c.shownRevision())
+	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
-}
-
-// writeInstance writes an instance and what it owns, in a pool of so many partitions.
-func (w *writer) writeInstance(in *store.InstanceInfo, owned []store.OwnershipInfo, partitions int) {
-	b := appendInstance(append(w.buf.b, '{'), in)
-	b = appendDuration(b, `,"ttl":`, in.TTLMS)
-	b = appendDuration(b, `,"handover":`, in.HandoverMS)
-	b = appendNumber(b, `,"partition_count":`, uint64(partitions))
-	w.buf.b = append(b, `,"partitions":`...)
-	w.appendArray(len(owned), func(b []byte, i int) []byte {
-		b = appendNumber(b, `{"partition":`, uint64(owned[i].Partition))
-		return append(appendOwnership(append(b, ','), &owned[i]), '}')
-	})
-	w.buf.b = append(w.buf.b, '}', '\n')
 }

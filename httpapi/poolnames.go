@@ -1,10 +1,7 @@
 package httpapi
 
 import (
-	"strings"
-
-	"trivet/httpapi/internal/strictjson"
-	"trivet/store"
+	"trivet/httpapi/internal/request"
 	"trivet/trivetpb"
 )
 
@@ -20,7 +17,7 @@ func (c *call) poolName() (string, *trivetpb.Problem) {
 		return "", p
 	}
 	name := c.pathVariable("{pool}")
-	return name, checkPoolName(name)
+	return name, request.CheckPoolName(name)
 }
 
 // poolMember returns the pool in the path, and the id of its instance or follower.
@@ -29,36 +26,5 @@ func (c *call) poolMember(what string) (pool, id string, p *trivetpb.Problem) {
 		return "", "", p
 	}
 	id = c.pathVariable("{id}")
-	return pool, id, checkPoolMember(what, id)
-}
-
-// checkPoolMember checks the ID of an instance or a follower; what names its kind.
-func checkPoolMember(what, id string) *trivetpb.Problem {
-	return checkWord("the id of the "+what, id, store.MaxInstanceBytes, "._-:[]")
-}
-
-// checkPoolName checks the length and the characters of a pool's name.
-func checkPoolName(name string) *trivetpb.Problem {
-	return checkWord("the name of the pool", name, store.MaxPoolNameBytes, "._-")
-}
-
-// checkWord checks that a word has at most so many characters, has only letters, digits and the
-// given signs, and does not begin with a dot.
-func checkWord(what, word string, most int, signs string) *trivetpb.Problem {
-	if len(word) < 1 || len(word) > most {
-		return badRequest("%s has %d characters; it must have 1 to %d", what, len(word), most)
-	}
-	for i := range len(word) {
-		if ch := word[i]; !isLetterOrDigit(ch) && strings.IndexByte(signs, ch) < 0 {
-			return badRequest("%s %s may have letters, digits and %s only", what, strictjson.Shown(word), signs)
-		}
-	}
-	if word[0] == '.' {
-		return badRequest("%s %s begins with a dot", what, strictjson.Shown(word))
-	}
-	return nil
-}
-
-func isLetterOrDigit(ch byte) bool {
-	return 'a' <= ch && ch <= 'z' || 'A' <= ch && ch <= 'Z' || '0' <= ch && ch <= '9'
+	return pool, id, request.CheckPoolMember(what, id)
 }

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strconv"
 
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
 	"trivet/raftnode"
@@ -19,7 +22,7 @@ func (s *Server) putPool(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	put, p := decodePool(name, c.readJSON)
+	put, p := request.Pool(name, c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -38,7 +41,7 @@ func (s *Server) putPool(c *call) *trivetpb.Problem {
 	if !ok {
 		return goneAfterWrite("pool " + strictjson.Shown(name) + " was deleted immediately afterwards")
 	}
-	c.answer(createdStatus(result), jsonType, encodePool(&info))
+	c.answer(createdStatus(result), media.JSON, encode.Pool(&info))
 	return nil
 }
 
@@ -51,7 +54,7 @@ func (s *Server) deletePool(c *call) *trivetpb.Problem {
 	if p := c.noBody(); p != nil {
 		return p
 	}
-	force, p := c.query.bool("force")
+	force, p := c.query.Bool("force")
 	if p != nil {
 		return p
 	}
@@ -59,8 +62,8 @@ func (s *Server) deletePool(c *call) *trivetpb.Problem {
 	if _, p := c.proposePool(c.stamp(command)); p != nil {
 		return p
 	}
-	b := appendNumber(nil, `{"deleted":true,"revision":`, c.revision)
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	b := encode.AppendNumber(nil, `{"deleted":true,"revision":`, c.revision)
+	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -122,8 +125,8 @@ func (s *Server) listPools(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	doc := c.newDocument(jsonType)
-	doc.writePools(c.revision, pools)
+	doc := c.newDocument(media.JSON)
+	doc.Pools(c.revision, pools)
 	doc.end()
 	return nil
 }
@@ -141,44 +144,36 @@ func (s *Server) getPool(c *call) *trivetpb.Problem {
 		return p
 	}
 	read := c.readWholePool
-	if c.query.has("instance", "address") {
+	if c.query.Has("instance", "address") {
 		read = c.readSelectedInstances
 	}
 	pool, missing := read(name)
 	if p := firstProblem(c.mayReadPool(name), missing); p != nil {
 		return p
 	}
-	doc := c.newDocument(jsonType)
-	doc.writePool(&pool)
+	doc := c.newDocument(media.JSON)
+	doc.Pool(&pool)
 	doc.end()
 	return nil
-}
-
-// wholePool is a pool with everything that belongs to it.
-type wholePool struct {
-	info      store.PoolInfo
-	instances []store.InstanceInfo
-	owned     []store.OwnershipInfo
-	followers []follower
 }
 
 // readWholePool reads the parts of a pool one after the other, and starts again if a write came in
 // between, so that they belong to the same revision. If writes never pause for as long as that
 // takes, each part shows its own moment.
-func (c *call) readWholePool(name string) (pool wholePool, _ *trivetpb.Problem) {
+func (c *call) readWholePool(name string) (pool encode.PoolDetails, _ *trivetpb.Problem) {
 	const attempts = 20
 	data := c.srv.node.Store()
 	for range attempts {
 		c.revision = data.Revision()
 		var ok, still, stillThere bool
-		pool.info, ok = data.Pool(name)
-		pool.instances, still = data.PoolInstances(name)
-		pool.owned, stillThere = data.PoolOwnerships(name)
+		pool.Info, ok = data.Pool(name)
+		pool.Instances, still = data.PoolInstances(name)
+		pool.Owned, stillThere = data.PoolOwnerships(name)
 		if !ok || !still || !stillThere {
 			return pool, noPool(name)
 		}
 		var err error
-		if pool.followers, err = followersOf(data, name); err != nil {
+		if pool.Followers, err = followersOf(data, name); err != nil {
 			return pool, c.srv.problemOf(err, false)
 		}
 		if data.Revision() == c.revision {
@@ -190,18 +185,18 @@ func (c *call) readWholePool(name string) (pool wholePool, _ *trivetpb.Problem) 
 
 // readSelectedInstances reads a pool with only the instances that have the ID or address in the
 // query, and without owners or followers.
-func (c *call) readSelectedInstances(name string) (pool wholePool, _ *trivetpb.Problem) {
+func (c *call) readSelectedInstances(name string) (pool encode.PoolDetails, _ *trivetpb.Problem) {
 	data := c.srv.node.Store()
 	var ok bool
-	if pool.info, ok = data.Pool(name); !ok {
+	if pool.Info, ok = data.Pool(name); !ok {
 		return pool, noPool(name)
 	}
-	byID, _ := c.query.get("instance")
-	address, _ := c.query.get("address")
+	byID, _ := c.query.Get("instance")
+	address, _ := c.query.Get("address")
 	byAddress, _ := data.PoolInstanceAt(name, address)
 	for _, id := range slices.Compact([]string{min(byID, byAddress), max(byID, byAddress)}) {
 		if in, _, ok := data.PoolInstance(name, id); ok {
-			pool.instances = append(pool.instances, in)
+			pool.Instances = append(pool.Instances, in)
 		}
 	}
 	return pool, nil
@@ -213,16 +208,16 @@ func (s *Server) getOwner(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	key, byKey, p := c.query.bytes("key")
+	key, byKey, p := c.query.Bytes("key")
 	if p != nil {
 		return p
 	}
-	partition, byNumber, p := c.query.uint("partition", 0, maxPartitions-1)
+	partition, byNumber, p := c.query.Uint("partition", 0, request.MaxPartitions-1)
 	if p != nil {
 		return p
 	}
 	if byKey == byNumber {
-		return badRequest("specify either parameter key or partition")
+		return request.Invalid("specify either parameter key or partition")
 	}
 	if p := c.mayReadPool(name); p != nil {
 		return p
@@ -240,7 +235,7 @@ func (s *Server) getOwner(c *call) *trivetpb.Problem {
 	case byKey:
 		partition = uint64(partitionOf(key, settings.Partitions))
 	case partition >= uint64(settings.Partitions):
-		return badRequest("parameter partition is %d, but pool %s has partitions 0 to %d", partition, strictjson.Shown(name), settings.Partitions-1)
+		return request.Invalid("parameter partition is %d, but pool %s has partitions 0 to %d", partition, strictjson.Shown(name), settings.Partitions-1)
 	}
 	owned, instance, ok := s.node.Store().PoolOwner(name, int(partition))
 	if p := c.mayReadPool(name); p != nil { // again, because more was read
@@ -253,7 +248,7 @@ func (s *Server) getOwner(c *call) *trivetpb.Problem {
 		return &trivetpb.Problem{Code: trivetpb.Code_POOL_NOT_FOUND,
 			Detail: "partition " + strconv.FormatUint(partition, 10) + " has no owner: retry shortly, or add an instance to the pool"}
 	}
-	c.answer(http.StatusOK, jsonType, encodeOwner(partition, &owned, instance.Address))
+	c.answer(http.StatusOK, media.JSON, encode.Owner(partition, &owned, instance.Address))
 	return nil
 }
 
@@ -281,108 +276,8 @@ func (s *Server) getTargets(c *call) *trivetpb.Problem {
 	if !ok {
 		return noPool(name)
 	}
-	doc := c.newDocument(jsonType)
-	doc.writeTargets(name, instances)
+	doc := c.newDocument(media.JSON)
+	doc.Targets(name, instances)
 	doc.end()
 	return nil
-}
-
-// appendPool appends the fields of a pool.
-func appendPool(b []byte, p *store.PoolInfo) []byte {
-	b = appendText(b, "name", p.Name)
-	b = appendNumber(b, `,"partitions":`, uint64(p.Partitions))
-	b = appendDuration(b, `,"ttl":`, p.TTLMS)
-	b = appendNumber(b, `,"moves":`, uint64(p.Moves))
-	b = appendDuration(b, `,"settle":`, p.SettleMS)
-	b = appendDuration(b, `,"handover":`, p.HandoverMS)
-	b = appendNumber(b, `,"instance_count":`, uint64(p.Instances))
-	b = appendNumber(b, `,"draining":`, uint64(p.Draining))
-	b = appendNumber(b, `,"owned":`, uint64(p.Owned))
-	b = appendNumber(b, `,"releasing":`, uint64(p.Releasing))
-	if p.BalanceMS > 0 {
-		b = appendDuration(b, `,"balance_in":`, p.BalanceMS)
-	}
-	return b
-}
-
-// appendInstance appends the fields that every answer about an instance has.
-func appendInstance(b []byte, in *store.InstanceInfo) []byte {
-	b = appendText(b, "id", in.ID)
-	b = appendText(append(b, ','), "address", in.Address)
-	b = appendNumber(b, `,"weight":`, uint64(in.Weight))
-	b = appendText(append(b, ','), "zone", in.Zone)
-	b = appendText(append(b, ','), "state", string(in.State))
-	b = appendNumber(b, `,"token":`, in.Token)
-	return appendNumber(b, `,"lease":`, in.Lease)
-}
-
-// appendMember appends an instance as an element of its pool's list.
-func appendMember(b []byte, in *store.InstanceInfo) []byte {
-	b = appendInstance(append(b, '{'), in)
-	b = appendDuration(b, `,"remaining":`, in.RemainingMS)
-	b = appendNumber(b, `,"owned":`, uint64(in.Partitions))
-	return append(appendNumber(b, `,"releasing":`, uint64(in.Releasing)), '}')
-}
-
-// appendOwnership appends the token and the state of an ownership.
-func appendOwnership(b []byte, o *store.OwnershipInfo) []byte {
-	b = appendNumber(b, `"token":`, o.Token)
-	if !o.Releasing {
-		return append(b, `,"state":"owned"`...)
-	}
-	return appendDuration(append(b, `,"state":"releasing"`...), `,"remaining":`, o.RemainingMS)
-}
-
-// encodePool encodes the settings and counts of a pool.
-func encodePool(info *store.PoolInfo) []byte {
-	b := appendPool([]byte{'{'}, info)
-	return append(b, '}', '\n')
-}
-
-// writePools writes a list of pools.
-func (w *writer) writePools(revision uint64, pools []store.PoolInfo) {
-	w.buf.b = appendNumber(w.buf.b, `{"revision":`, revision)
-	w.buf.b = append(w.buf.b, `,"pools":`...)
-	w.appendArray(len(pools), func(b []byte, i int) []byte { return append(appendPool(append(b, '{'), &pools[i]), '}') })
-	w.buf.b = append(w.buf.b, '}', '\n')
-}
-
-// writePool writes a pool with its instances, owners and followers.
-func (w *writer) writePool(pool *wholePool) {
-	w.buf.b = appendPool(append(w.buf.b, '{'), &pool.info)
-	w.buf.b = append(w.buf.b, `,"instances":`...)
-	w.appendArray(len(pool.instances), func(b []byte, i int) []byte { return appendMember(b, &pool.instances[i]) })
-	w.buf.b = append(w.buf.b, `,"owners":`...)
-	w.appendArray(len(pool.owned), func(b []byte, i int) []byte {
-		o := &pool.owned[i]
-		b = appendNumber(b, `{"partition":`, uint64(o.Partition))
-		b = appendText(append(b, ','), "owner", o.Owner)
-		return append(appendOwnership(append(b, ','), o), '}')
-	})
-	w.buf.b = append(w.buf.b, `,"followers":`...)
-	w.appendArray(len(pool.followers), func(b []byte, i int) []byte { return appendFollower(b, &pool.followers[i]) })
-	w.buf.b = append(w.buf.b, '}', '\n')
-}
-
-// encodeOwner encodes the owner of a partition.
-func encodeOwner(partition uint64, owned *store.OwnershipInfo, address string) []byte {
-	b := appendNumber(nil, `{"partition":`, partition)
-	b = appendText(append(b, ','), "instance", owned.Owner)
-	b = appendText(append(b, ','), "address", address)
-	b = appendOwnership(append(b, ','), owned)
-	return append(b, '}', '\n')
-}
-
-// writeTargets writes a pool's instances in the format of Prometheus' http_sd.
-func (w *writer) writeTargets(name string, instances []store.InstanceInfo) {
-	w.appendArray(len(instances), func(b []byte, i int) []byte {
-		in := &instances[i]
-		b = append(strictjson.AppendString(append(b, `{"targets":[`...), in.Address), `],"labels":{`...)
-		b = appendText(b, "__meta_trivet_pool", name)
-		b = appendText(append(b, ','), "__meta_trivet_instance", in.ID)
-		b = appendText(append(b, ','), "__meta_trivet_zone", in.Zone)
-		b = appendText(append(b, ','), "__meta_trivet_state", string(in.State))
-		return append(b, '}', '}')
-	})
-	w.buf.b = append(w.buf.b, '\n')
 }

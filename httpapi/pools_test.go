@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"trivet/httpapi/internal/media"
 	"trivet/internal/gate"
 	"trivet/raftnode"
 	"trivet/store"
@@ -265,7 +266,7 @@ func TestGuardsByPartition(t *testing.T) {
 		{"POST", "/v1/txn", `{"then":[` + op + `}],"guard":[{"pool":"b","partition":17,"token":4711},{"lock":"l","token":7},{"token":8,"partition":3,"pool":"b"}]}`, nil},
 		{"POST", "/v1/txn", `{"then":[` + op + `}],"guard":[{"pool":"b","partition":17,"token":4711}]}`, []string{"Trivet-Owner: b/3=8", "Trivet-Guard: l=7"}},
 		{"POST", "/v1/batch", `{"ops":[` + op + `,"guard":[{"pool":"b","partition":17,"token":4711},{"lock":"l","token":7}]}]}`, []string{"Trivet-Owner: b/3=8"}},
-		{"POST", "/v1/batch", string(proto), []string{"Content-Type: " + protobuf}},
+		{"POST", "/v1/batch", string(proto), []string{"Content-Type: " + media.Protobuf}},
 	} {
 		r := d.do(row.method, row.path, row.body, row.headers...)
 		require.Less(t, r.status, 300, r.body)
@@ -310,7 +311,7 @@ func TestGuardsByPartition(t *testing.T) {
 	} {
 		body, err := (&trivetpb.BatchRequest{Ops: []*trivetpb.BatchOp{{Op: putOp("k", "v"), Guards: []*trivetpb.Guard{guard}}}}).MarshalVT()
 		require.NoError(t, err)
-		p := d.do("POST", "/v1/batch", string(body), "Content-Type: "+protobuf).requireProblem(t, trivetpb.Code_BAD_REQUEST)
+		p := d.do("POST", "/v1/batch", string(body), "Content-Type: "+media.Protobuf).requireProblem(t, trivetpb.Code_BAD_REQUEST)
 		require.Contains(t, p.Detail, says)
 	}
 	require.Empty(t, node.taken())

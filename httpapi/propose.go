@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
 	"trivet/internal/gate"
 	"trivet/raftnode"
@@ -119,9 +120,9 @@ func (c *call) proposeSole(command *trivetpb.Command) ([]*trivetpb.Result, *triv
 	if op == nil || !taken() {
 		return results, p
 	}
-	forms := [][]byte{callFingerprint(command), batchFingerprint([]*trivetpb.BatchOp{{Op: op, Guards: command.Guards}})}
+	forms := [][]byte{request.Fingerprint(command), request.BatchFingerprint([]*trivetpb.BatchOp{{Op: op, Guards: command.Guards}})}
 	if len(command.Guards) > 0 { // a batch's fingerprint omits the guards in its headers
-		forms = append(forms, batchFingerprint([]*trivetpb.BatchOp{{Op: op}}))
+		forms = append(forms, request.BatchFingerprint([]*trivetpb.BatchOp{{Op: op}}))
 	}
 	for _, form := range forms {
 		if taken() && !bytes.Equal(form, own) {

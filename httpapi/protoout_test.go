@@ -216,7 +216,7 @@ func TestPartsOfARangeInABatch(t *testing.T) {
 }
 
 // Many lists go out as one piece, with its length: each piece wakes the one who reads it.
-// What is longer than rangesBytes goes out in pieces of no less.
+// What is longer than encode.RangesBytes goes out in pieces of no less.
 func TestRangesOfABatchAreSentTogether(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	value := strings.Repeat("v", 1<<10)
@@ -246,15 +246,5 @@ func TestRangesOfABatchAreSentTogether(t *testing.T) {
 		for _, r := range answer.Results {
 			require.Len(t, r.GetRange().Items, 60)
 		}
-	}
-}
-
-// A buffer of lists does not become one of those that others hold.
-func TestLongBuffersHaveTheirOwnPool(t *testing.T) {
-	b := takeLongBuffer()
-	b.b = append(b.b, make([]byte, maxKeptBytes+1)...)
-	b.release()
-	for range 100 {
-		require.LessOrEqual(t, cap(takeBuffer().b), maxKeptBytes)
 	}
 }

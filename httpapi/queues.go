@@ -1,12 +1,12 @@
 package httpapi
 
 import (
-	"encoding/base64"
 	"iter"
 	"net/http"
 
-	"trivet/httpapi/internal/nodemetrics"
-	"trivet/httpapi/internal/strictjson"
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -15,7 +15,7 @@ import (
 // queueWrite returns the handler for a kind of queue operation.
 func queueWrite(kind string) handler {
 	return func(c *call) *trivetpb.Problem {
-		op, p := decodeQueueOp(kind, c.pathVariable("{queue}"), c.pathVariable("{id}"), c.srv.cfg.MaxDocumentBytes, c.readJSON)
+		op, p := request.QueueOp(kind, c.pathVariable("{queue}"), c.pathVariable("{id}"), c.srv.cfg.MaxDocumentBytes, c.readJSON)
 		if p != nil {
 			return p
 		}
@@ -26,7 +26,7 @@ func queueWrite(kind string) handler {
 // queueSetting returns the handler that pauses or resumes a queue, or sets its retention.
 func queueSetting(action trivetpb.JobOp_Action) handler {
 	return func(c *call) *trivetpb.Problem {
-		op, p := decodeQueueSetting(action, c.pathVariable("{queue}"), c.readJSON)
+		op, p := request.QueueSetting(action, c.pathVariable("{queue}"), c.readJSON)
 		if p != nil {
 			return p
 		}
@@ -45,18 +45,18 @@ func (s *Server) getQueue(c *call) *trivetpb.Problem {
 	if p := c.mayReadQueue(name); p != nil {
 		return p
 	}
-	c.answer(http.StatusOK, jsonType, encodeQueue(c.revision, info))
+	c.answer(http.StatusOK, media.JSON, encode.Queue(c.revision, info))
 	return nil
 }
 
 // listQueues serves GET /v1/queues: one page of the queues that have jobs or settings and that the caller may read,
 // by name. The cursor names only such queues, so it reveals no others.
 func (s *Server) listQueues(c *call) *trivetpb.Problem {
-	limit, p := c.query.listLimit()
+	limit, p := c.query.ListLimit()
 	if p != nil {
 		return p
 	}
-	after, p := c.query.afterName()
+	after, p := c.query.AfterName()
 	if p != nil {
 		return p
 	}
@@ -76,15 +76,10 @@ func (s *Server) listQueues(c *call) *trivetpb.Problem {
 		}
 		page = append(page, info)
 	}
-	doc := c.newDocument(jsonType)
-	doc.writeQueues(c.revision, page, more)
+	doc := c.newDocument(media.JSON)
+	doc.Queues(c.revision, page, more)
 	doc.end()
 	return nil
-}
-
-// appendNext appends a position as the field next.
-func appendNext(b, position []byte) []byte {
-	return append(base64.RawURLEncoding.AppendEncode(append(b, `,"next":"`...), position), '"')
 }
 
 // queuesAfter yields the queues whose names follow after. It reads them in small groups, so that it
@@ -127,46 +122,4 @@ func (c *call) awaitQueue() (name string, _ *trivetpb.Problem) {
 
 func (c *call) mayReadQueue(name string) *trivetpb.Problem {
 	return c.may(func(t *access.Token) *trivetpb.Problem { return t.Queue([]byte(name), access.Read) })
-}
-
-func appendQueueCounts(b []byte, info store.QueueInfo) []byte {
-	b = appendNumber(b, `,"ready":`, info.Ready)
-	b = appendNumber(b, `,"in_flight":`, info.InFlight)
-	b = appendNumber(b, `,"delayed":`, info.Delayed)
-	b = appendNumber(b, `,"dead":`, info.Dead)
-	if info.Blocked > 0 {
-		b = appendNumber(b, `,"blocked":`, info.Blocked)
-	}
-	if age := nodemetrics.AgeSeconds(info.ReadySinceMS); age > 0 {
-		b = appendNumber(b, `,"oldest_ready_seconds":`, age)
-	}
-	if age := nodemetrics.AgeSeconds(info.BlockedSinceMS); age > 0 {
-		b = appendLabel(appendNumber(b, `,"oldest_blocked_seconds":`, age), "oldest_blocked_group", []byte(info.BlockedGroup))
-	}
-	if info.Paused {
-		b = append(b, `,"paused":true`...)
-	}
-	if info.RetentionMS > 0 {
-		b = appendDuration(b, `,"dead_retention":`, info.RetentionMS)
-	}
-	return b
-}
-
-// encodeQueue encodes the statistics of a queue.
-func encodeQueue(revision uint64, info store.QueueInfo) []byte {
-	b := appendQueueCounts(appendNumber(nil, `{"revision":`, revision), info)
-	return append(b, '}', '\n')
-}
-
-// writeQueues writes a page of queues.
-func (w *writer) writeQueues(revision uint64, page []store.QueueInfo, more bool) {
-	w.buf.b = append(appendNumber(w.buf.b, `{"revision":`, revision), `,"queues":`...)
-	w.appendArray(len(page), func(b []byte, i int) []byte {
-		b = strictjson.AppendBytes(append(b, '{'), "name", page[i].Name)
-		return append(appendQueueCounts(b, page[i]), '}')
-	})
-	if more {
-		w.buf.b = appendNext(w.buf.b, []byte(page[len(page)-1].Name))
-	}
-	w.buf.b = append(w.buf.b, '}', '\n')
 }

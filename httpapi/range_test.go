@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"trivet/httpapi/internal/media"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -281,7 +282,7 @@ func TestStreams(t *testing.T) {
 {"key":"b/1","value":"2","create_revision":3,"mod_revision":3,"version":1,"lease":0}
 {"key":"c","value":"3","create_revision":4,"mod_revision":4,"version":1,"lease":0}
 `, r.body)
-	require.Equal(t, ndjsonType, r.header.Get("Content-Type"))
+	require.Equal(t, media.NDJSON, r.header.Get("Content-Type"))
 	require.Equal(t, "4", r.header.Get("Trivet-Revision"))
 	require.Equal(t, `{"key":"c","create_revision":4,"mod_revision":4,"version":1,"lease":0,"size":1}
 {"prefix":"b/"}
@@ -379,23 +380,6 @@ func TestStreamsThatAreNotReadAreCut(t *testing.T) {
 	c.send("GET /v1/kv HTTP/1.1\r\nHost: x\r\nAccept: application/x-ndjson\r\n\r\n")
 	<-asked
 	require.Eventually(t, func() bool { return d.srv.underWay.Used() == 0 && d.srv.conns.Open() == 0 }, waitAtMost, waitStep)
-}
-
-func TestCursorText(t *testing.T) {
-	cur := cursor{revision: 7, count: 300, identity: 0xdeadbeef, position: []byte("k\x00")}
-	text := cur.String()
-	require.Equal(t, "AQesAt6tvu9rAECkhTg", text, "the format is fixed: cursors live across an upgrade")
-	got, p := parseCursor(text)
-	require.Nil(t, p)
-	require.Equal(t, cur, got)
-	for i := range text {
-		changed := []byte(text)
-		if changed[i]++; changed[i] == text[i] {
-			continue
-		}
-		_, p := parseCursor(string(changed))
-		require.NotNil(t, p, "byte %d", i)
-	}
 }
 
 // A stream says beforehand how many lines it has: where the end of the connection is the

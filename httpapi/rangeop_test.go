@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/request"
 	"trivet/trivetpb"
 )
 
@@ -57,7 +58,7 @@ func TestRangesThatAreSortedFilteredOrOld(t *testing.T) {
 			require.Equal(t, want.more, got.Results[0].More, "%s %s", path, fields)
 		}
 		// The Go client asks for ranges in parts. These have none.
-		req, p := decodeBatch([]byte(`{"ops":[` + op + `]}`))
+		req, p := request.Batch([]byte(`{"ops":[` + op + `]}`))
 		require.Nil(t, p)
 		body, err := req.MarshalVT()
 		require.NoError(t, err)

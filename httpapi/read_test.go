@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/request"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -43,7 +44,7 @@ func TestFreshnessIsPassedOn(t *testing.T) {
 			require.Less(t, r.status, 405, r.body)
 			require.NotEqual(t, 400, r.status, r.body)
 			require.Equal(t, want, d.node.lastRead(), "%s %s", call.method, target)
-			require.Equal(t, consistencies[want.Consistency], r.header.Get("Trivet-Consistency"))
+			require.Equal(t, request.Consistencies[want.Consistency], r.header.Get("Trivet-Consistency"))
 		}
 	}
 }
@@ -164,7 +165,7 @@ func TestTimeoutsReachTheNode(t *testing.T) {
 		return raftnode.Proof{}, nil
 	}
 	d := openDoor(t, node, Config{})
-	for query, want := range map[string]time.Duration{"": defaultTimeout, "?timeout=1m": time.Minute, "?timeout=30s": 30 * time.Second} {
+	for query, want := range map[string]time.Duration{"": request.DefaultTimeout, "?timeout=1m": time.Minute, "?timeout=30s": 30 * time.Second} {
 		d.do("GET", "/v1/kv/a"+query, "")
 		require.LessOrEqual(t, left, want)
 		require.Greater(t, left, want-4*time.Second)

@@ -112,11 +112,3 @@ func (c *call) noteRemaining(commands []*trivetpb.Command, results []*trivetpb.R
 		}
 	}
 }
-
-// appendRemaining appends the field remaining_ms, unless it is 0.
-func appendRemaining(b []byte, ms uint64) []byte {
-	if ms == 0 {
-		return b
-	}
-	return appendNumber(b, `,"remaining_ms":`, ms)
-}

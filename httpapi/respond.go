@@ -9,47 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/listen"
+	"trivet/httpapi/internal/media"
 	"trivet/trivetpb"
 )
-
-// buffer is a byte slice that is reused. long is set if it belongs to longBuffers.
-type buffer struct {
-	b    []byte
-	long bool
-}
-
-var buffers = sync.Pool{New: func() any { return &buffer{b: make([]byte, 0, 1024)} }}
-
-// maxKeptBytes is the largest buffer that is reused. Otherwise a few large answers would make all
-// buffers large for good.
-const maxKeptBytes = 256 << 10
-
-// longBuffers holds the buffers of answers of up to rangesBytes. They have their own pool, so that
-// a watch, which keeps its buffer for long, never holds a large one. maxKeptLongBytes is the
-// largest that is reused; append may have doubled it.
-var longBuffers = sync.Pool{New: func() any { return &buffer{b: make([]byte, 0, spillBytes), long: true} }}
-
-const maxKeptLongBytes = 2 * rangesBytes
-
-// takeBuffer returns an empty buffer.
-func takeBuffer() *buffer { return buffers.Get().(*buffer) }
-
-// takeLongBuffer returns an empty buffer for up to rangesBytes.
-func takeLongBuffer() *buffer { return longBuffers.Get().(*buffer) }
-
-// release ends the use of the buffer.
-func (b *buffer) release() {
-	pool, most := &buffers, maxKeptBytes
-	if b.long {
-		pool, most = &longBuffers, maxKeptLongBytes
-	}
-	if cap(b.b) > most {
-		return
-	}
-	b.b = b.b[:0]
-	pool.Put(b)
-}
 
 // impairedConnLife spares an impaired member a handshake for each request of clients that return to it.
 const impairedConnLife = 500 * time.Millisecond
@@ -132,8 +96,8 @@ func (c *call) answer(status int, mediaType string, body []byte) {
 
 // answerWith is answer for a body whose memory may be reserved already.
 func (c *call) answerWith(memory *responseMemory, status int, mediaType string, body []byte) {
-	c.releaseResults()            // they are encoded
-	if mediaType != octetStream { // raw values are not copied
+	c.releaseResults()                  // they are encoded
+	if mediaType != media.OctetStream { // raw values are not copied
 		if p := memory.cover(c, body); p != nil {
 			c.writeProblem(p)
 			return
@@ -151,7 +115,7 @@ func (c *call) answerWith(memory *responseMemory, status int, mediaType string, 
 // once, with its Content-Length. Beyond most bytes, or earlier if memory is short, it is sent in
 // chunks, each with its own write deadline.
 type document struct {
-	writer
+	encode.Writer
 	c      *call
 	status int
 	most   int
@@ -164,61 +128,61 @@ type document struct {
 var documents = sync.Pool{New: func() any { return new(document) }}
 
 func (c *call) newDocument(mediaType string) *document {
-	return takeDocument(c, mediaType, takeBuffer(), spillBytes)
+	return takeDocument(c, mediaType, encode.TakeBuffer(), encode.SpillBytes)
 }
 
-func takeDocument(c *call, mediaType string, buf *buffer, most int) *document {
+func takeDocument(c *call, mediaType string, buf *encode.Buffer, most int) *document {
 	d := documents.Get().(*document)
-	d.writer = writer{buf: buf, mediaType: mediaType, values: c.valueForm, out: d}
+	d.Writer = encode.Writer{Buf: buf, MediaType: mediaType, Values: c.valueForm, Out: d}
 	d.c, d.status, d.most = c, http.StatusOK, most
 	return d
 }
 
 func (d *document) release() {
 	d.memory.release(d.c)
-	d.buf.release()
+	d.Buf.Release()
 	*d = document{}
 	documents.Put(d)
 }
 
-func (d *document) spare(size int) bool { return d.err == nil && d.memory.spare(d.c, size) }
+func (d *document) Spare(size int) bool { return d.err == nil && d.memory.spare(d.c, size) }
 
-func (d *document) remainingMS(op *trivetpb.Op, res *trivetpb.Result) uint64 {
+func (d *document) RemainingMS(op *trivetpb.Op, res *trivetpb.Result) uint64 {
 	return d.c.resultRemainingMS(op, res)
 }
 
-// spill sends what has been written if that is enough for a chunk. It must be called between
+// Spill sends what has been written if that is enough for a chunk. It must be called between
 // pieces. It returns false if the caller no longer reads.
-func (d *document) spill() bool {
-	if len(d.buf.b) >= pieceBytes && d.full() {
+func (d *document) Spill() bool {
+	if len(d.Buf.B) >= encode.PieceBytes && d.full() {
 		d.flush()
 	}
 	return d.err == nil
 }
 
-func (d *document) full() bool { return d.memory.full(d.c, d.buf.b, d.most) }
+func (d *document) full() bool { return d.memory.full(d.c, d.Buf.B, d.most) }
 
 func (d *document) flush() {
 	if d.err != nil {
 		return
 	}
-	if p := d.memory.cover(d.c, d.buf.b); p != nil {
-		d.err, d.buf.b = p, nil
+	if p := d.memory.cover(d.c, d.Buf.B); p != nil {
+		d.err, d.Buf.B = p, nil
 		return
 	}
 	d.c.stopMeter()
 	defer d.c.startMeter()
 	if !d.c.started {
 		d.c.header()
-		d.c.set("Content-Type", d.mediaType)
+		d.c.set("Content-Type", d.MediaType)
 		d.c.writeHead(d.status)
 	}
 	// The deadline grows with the size of the chunk, so that a slow caller is not cut off because
 	// its chunks are larger.
-	chunks := max(1, len(d.buf.b)/spillBytes)
+	chunks := max(1, len(d.Buf.B)/encode.SpillBytes)
 	d.c.setWriteDeadline(time.Now().Add(time.Duration(chunks) * d.c.srv.cfg.WriteTimeout))
-	d.err = d.c.writeAtOnce(d.buf.b)
-	d.buf.b = d.buf.b[:0]
+	d.err = d.c.writeAtOnce(d.Buf.B)
+	d.Buf.B = d.Buf.B[:0]
 }
 
 // end sends the rest and releases the document, which must not be used afterwards.
@@ -232,9 +196,9 @@ func (d *document) end() {
 	case !d.c.started && overloaded:
 		d.c.writeProblem(p)
 	case !d.c.started:
-		d.c.answerWith(&d.memory, d.status, d.mediaType, d.buf.b)
-	case overloaded && d.mediaType == ndjsonType:
-		_ = d.c.write(appendErrorLine(d.buf.b, p)) // after the lines that were not sent yet
+		d.c.answerWith(&d.memory, d.status, d.MediaType, d.Buf.B)
+	case overloaded && d.MediaType == media.NDJSON:
+		_ = d.c.write(encode.AppendErrorLine(d.Buf.B, p)) // after the lines that were not sent yet
 	case overloaded:
 		panic(http.ErrAbortHandler) // so that the response does not look complete
 	}
@@ -246,5 +210,5 @@ func (c *call) answerJSON(status int, doc any) {
 	e := json.NewEncoder(&body)
 	e.SetEscapeHTML(false)
 	_ = e.Encode(doc)
-	c.answer(status, jsonType, body.Bytes())
+	c.answer(status, media.JSON, body.Bytes())
 }

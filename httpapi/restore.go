@@ -16,6 +16,9 @@ import (
 	"strings"
 	"time"
 
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/gate"
 	"trivet/internal/memlimit"
@@ -79,7 +82,7 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 	if p := c.refuseIdentityAndGuards(); p != nil {
 		return p
 	}
-	if p := noPrecondition(c.r.Header); p != nil {
+	if p := request.NoPrecondition(c.r.Header); p != nil {
 		return p
 	}
 	if p := snapshotType(c.r.Header); p != nil {
@@ -101,14 +104,14 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 	}
 	c.revision = result.Revision
 	c.describe(slog.Uint64("new_revision", result.Revision))
-	b := appendNumber(nil, `{"revision":`, result.Revision)
-	b = appendNumber(b, `,"keys":`, u.info.Keys)
-	b = appendNumber(b, `,"bytes":`, u.info.Bytes)
-	b = appendNumber(b, `,"leases":`, u.info.Leases)
+	b := encode.AppendNumber(nil, `{"revision":`, result.Revision)
+	b = encode.AppendNumber(b, `,"keys":`, u.info.Keys)
+	b = encode.AppendNumber(b, `,"bytes":`, u.info.Bytes)
+	b = encode.AppendNumber(b, `,"leases":`, u.info.Leases)
 	if u.warning != "" {
 		b = strconv.AppendQuote(append(b, `,"warning":`...), u.warning)
 	}
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -116,18 +119,18 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 func snapshotType(h http.Header) *trivetpb.Problem {
 	if given := h.Get("Content-Type"); given != "" {
 		name, _, err := mime.ParseMediaType(given)
-		if err != nil || name != octetStream {
-			return unsupportedMediaType("the Content-Type %s is not supported here, only %s or none (curl -T sends none)", strictjson.Shown(given), octetStream)
+		if err != nil || name != media.OctetStream {
+			return request.UnsupportedMediaType("the Content-Type %s is not supported here, only %s or none (curl -T sends none)", strictjson.Shown(given), media.OctetStream)
 		}
 	}
 	if enc := h.Get("Content-Encoding"); enc != "" && enc != "identity" {
-		return unsupportedMediaType("the body's Content-Encoding %s is not supported", strictjson.Shown(enc))
+		return request.UnsupportedMediaType("the body's Content-Encoding %s is not supported", strictjson.Shown(enc))
 	}
 	return nil
 }
 
 func snapshotTooLarge(limit int64) *trivetpb.Problem {
-	return tooLarge(int(limit), "the snapshot has more than %d bytes", limit)
+	return request.TooLarge(int(limit), "the snapshot has more than %d bytes", limit)
 }
 
 // randomID returns a random number from 1 to 2^53-1.
@@ -135,7 +138,7 @@ func randomID() uint64 {
 	var b [8]byte
 	for {
 		_, _ = rand.Read(b[:]) // never fails
-		if id := binary.BigEndian.Uint64(b[:]) & maxNumber; id != 0 {
+		if id := binary.BigEndian.Uint64(b[:]) & request.MaxNumber; id != 0 {
 			return id
 		}
 	}
@@ -220,7 +223,7 @@ func (u *upload) stageChunks(verify *io.PipeWriter) (last []byte, _ *trivetpb.Pr
 			return nil, snapshotTooLarge(u.maxBytes)
 		}
 		if _, err := verify.Write(chunk); err != nil {
-			return nil, badRequest("the snapshot is corrupt") // replaced by the result of the check, which says why
+			return nil, request.Invalid("the snapshot is corrupt") // replaced by the result of the check, which says why
 		}
 		if whole || size == u.c.r.ContentLength {
 			u.c.setReadDeadline(time.Time{})
@@ -245,7 +248,7 @@ func (u *upload) stageChunks(verify *io.PipeWriter) (last []byte, _ *trivetpb.Pr
 func (u *upload) prepare(file *trivetpb.SnapshotHeader) *trivetpb.Problem {
 	s := u.c.srv
 	u.c.setReadDeadline(time.Time{}) // this wait is not the caller's fault
-	ctx, cancel := context.WithTimeout(u.c.r.Context(), u.c.query.timeout)
+	ctx, cancel := context.WithTimeout(u.c.r.Context(), u.c.query.Timeout)
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
 	_, err := s.node.AwaitRead(ctx, raftnode.ReadOptions{})
@@ -276,7 +279,7 @@ func (u *upload) prepare(file *trivetpb.SnapshotHeader) *trivetpb.Problem {
 
 // notASnapshot returns a problem with the store's description of what is wrong with the file.
 func notASnapshot(err error) *trivetpb.Problem {
-	return badRequest("%s", strings.TrimPrefix(err.Error(), "store: "))
+	return request.Invalid("%s", strings.TrimPrefix(err.Error(), "store: "))
 }
 
 // read returns the next chunk of the body, and whether it is the last. A chunk is shorter than
@@ -299,7 +302,7 @@ func (u *upload) read() (chunk []byte, last bool, _ *trivetpb.Problem) {
 			case err == io.EOF:
 				return chunk, true, nil
 			case errors.Is(err, os.ErrDeadlineExceeded):
-				return nil, false, badRequest("less than %d bytes of the body arrived within %v", restorePiece, timeout)
+				return nil, false, request.Invalid("less than %d bytes of the body arrived within %v", restorePiece, timeout)
 			case err != nil:
 				return nil, false, c.bodyProblem(err)
 			}
@@ -318,7 +321,7 @@ func (u *upload) sendChunk(chunk []byte) *trivetpb.Problem {
 	command := &trivetpb.Command{Command: &trivetpb.Command_RestoreChunk{RestoreChunk: &trivetpb.RestoreChunk{
 		Upload: u.id, Offset: uint64(u.size), Data: chunk,
 	}}}
-	ctx, cancel := context.WithTimeout(u.c.r.Context(), u.c.query.timeout)
+	ctx, cancel := context.WithTimeout(u.c.r.Context(), u.c.query.Timeout)
 	defer cancel()
 	defer context.AfterFunc(u.c.srv.life, cancel)()
 	u.size += int64(len(chunk))

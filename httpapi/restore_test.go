@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/request"
 	"trivet/internal/longtest"
 	"trivet/raftnode"
 	"trivet/store"
@@ -253,7 +254,7 @@ func TestRestoresThatAreRefused(t *testing.T) {
 		require.ErrorContains(t, err, "MaxRestoreBytes")
 		for range 100 {
 			id := randomID()
-			require.True(t, id > 0 && id <= maxNumber)
+			require.True(t, id > 0 && id <= request.MaxNumber)
 		}
 	})
 }

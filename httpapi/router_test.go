@@ -10,6 +10,8 @@ import (
 
 	"github.com/gorilla/mux"
 	"github.com/stretchr/testify/require"
+
+	"trivet/httpapi/internal/request"
 )
 
 func TestFastPathRoutesLikeTheRouter(t *testing.T) {
@@ -109,7 +111,7 @@ func TestOnlyDataRequestsThatDoNotWaitAreShort(t *testing.T) {
 		require.Equal(t, short, rt.isShort(target), target)
 		c := &call{r: httptest.NewRequest(http.MethodGet, target, nil)}
 		c.resource, _ = rt.find(c.r)
-		c.query, _ = parseQuery(c.r.URL.RawQuery, []string{"prefix", "key", "wait_revision"})
+		c.query, _ = request.ParseQuery(c.r.URL.RawQuery, []string{"prefix", "key", "wait_revision"})
 		require.Equal(t, short, c.short(), target)
 	}
 }

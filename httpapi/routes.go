@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"trivet/httpapi/internal/request"
 	"trivet/trivetpb"
 )
 
@@ -61,28 +62,28 @@ type method struct {
 func (s *Server) resources() []*resource {
 	return []*resource{
 		{path: "/v1/kv/{key}", fast: true, short: true, bounded: true, sized: true, methods: map[string]method{
-			http.MethodGet:    {s.getKey, with(readParams, "revision", "wait_revision", "values", "raw"), needsRule},
+			http.MethodGet:    {s.getKey, with(request.ReadParams, "revision", "wait_revision", "values", "raw"), needsRule},
 			http.MethodPut:    {s.putKey, []string{"lease", "ttl", "expires_at", "keep_lease", "prev", "values"}, needsRule},
 			http.MethodPatch:  {s.patchKey, nil, needsRule},
 			http.MethodDelete: {s.deleteKey, []string{"prev", "values"}, needsRule},
 			http.MethodPost:   {s.postKey, []string{"add", "min", "max", "ttl", "touch", "values"}, needsRule},
 		}},
 		{path: "/v1/batch", fast: true, short: true, bounded: true, methods: map[string]method{
-			http.MethodPost: {s.batch, with(readParams, "values"), needsRule},
+			http.MethodPost: {s.batch, with(request.ReadParams, "values"), needsRule},
 		}},
 		{path: "/v1/txn", fast: true, short: true, bounded: true, sized: true, methods: map[string]method{
-			http.MethodPost: {s.txn, with(readParams, "values"), needsRule},
+			http.MethodPost: {s.txn, with(request.ReadParams, "values"), needsRule},
 		}},
 		{path: "/v1/kv", fast: true, short: true, bounded: true, sized: true, methods: map[string]method{
-			http.MethodGet: {s.getRange, with(readParams, "revision", "prefix", "prefix64", "start", "start64", "end", "end64",
+			http.MethodGet: {s.getRange, with(request.ReadParams, "revision", "prefix", "prefix64", "start", "start64", "end", "end64",
 				"limit", "cursor", "after", "after64", "keys_only", "count_only", "reverse", "expiry", "delimiter", "values"), needsRule},
 			http.MethodDelete: {s.deleteRange, []string{"prefix", "prefix64", "start", "start64", "end", "end64", "all"}, needsRule},
 		}},
 		{path: "/v1/queues", methods: map[string]method{
-			http.MethodGet: {s.listQueues, with(readParams, "limit", "cursor"), needsRule},
+			http.MethodGet: {s.listQueues, with(request.ReadParams, "limit", "cursor"), needsRule},
 		}},
 		{path: "/v1/queues/{queue}", fast: true, sized: true, methods: map[string]method{
-			http.MethodGet: {s.getQueue, readParams, needsRule},
+			http.MethodGet: {s.getQueue, request.ReadParams, needsRule},
 		}},
 		{path: "/v1/queues/{queue}/receive", fast: true, lasting: true, methods: map[string]method{
 			http.MethodPost: {s.receive, []string{"values"}, needsRule},
@@ -97,11 +98,11 @@ func (s *Server) resources() []*resource {
 			http.MethodPut: {queueSetting(trivetpb.JobOp_RETAIN), nil, needsRule},
 		}},
 		{path: "/v1/queues/{queue}/jobs", fast: true, short: true, methods: map[string]method{
-			http.MethodGet:  {s.listJobs, with(readParams, "state", "limit", "cursor", "values"), needsRule},
+			http.MethodGet:  {s.listJobs, with(request.ReadParams, "state", "limit", "cursor", "values"), needsRule},
 			http.MethodPost: {queueWrite("enqueue"), nil, needsRule},
 		}},
 		{path: "/v1/queues/{queue}/jobs/{id}", fast: true, methods: map[string]method{
-			http.MethodGet:    {s.getJob, with(readParams, "values"), needsRule},
+			http.MethodGet:    {s.getJob, with(request.ReadParams, "values"), needsRule},
 			http.MethodDelete: {queueWrite("delete_job"), nil, needsRule},
 		}},
 		{path: "/v1/queues/{queue}/jobs/{id}/ack", fast: true, methods: map[string]method{
@@ -117,47 +118,47 @@ func (s *Server) resources() []*resource {
 			http.MethodPost: {queueWrite("retry"), nil, needsRule},
 		}},
 		{path: "/v1/indexes", methods: map[string]method{
-			http.MethodGet: {s.listIndexes, readParams, needsRule},
+			http.MethodGet: {s.listIndexes, request.ReadParams, needsRule},
 		}},
 		{path: "/v1/indexes/{index}", fast: true, sized: true, auditWrites: true, methods: map[string]method{
-			http.MethodGet:    {s.getIndex, readParams, needsRule},
+			http.MethodGet:    {s.getIndex, request.ReadParams, needsRule},
 			http.MethodPut:    {s.createIndex, nil, needsRule},
 			http.MethodDelete: {s.dropIndex, nil, needsRule},
 		}},
 		{path: "/v1/indexes/{index}/report", fast: true, methods: map[string]method{
-			http.MethodGet: {s.reportIndex, with(readParams, "limit"), needsRule},
+			http.MethodGet: {s.reportIndex, with(request.ReadParams, "limit"), needsRule},
 		}},
 		{path: "/v1/indexes/{index}/query", fast: true, short: true, sized: true, methods: map[string]method{
-			http.MethodPost: {s.queryIndex, with(readParams, "values"), needsRule},
+			http.MethodPost: {s.queryIndex, with(request.ReadParams, "values"), needsRule},
 		}},
 		{path: "/v1/leases", methods: map[string]method{
 			http.MethodPost: {s.grantLease, nil, needsRule},
-			http.MethodGet:  {s.listLeases, with(readParams, "limit", "cursor"), needsAdmin},
+			http.MethodGet:  {s.listLeases, with(request.ReadParams, "limit", "cursor"), needsAdmin},
 		}},
 		{path: "/v1/leases/{id}", methods: map[string]method{
-			http.MethodGet:    {s.getLease, with(readParams, "limit"), needsRule},
+			http.MethodGet:    {s.getLease, with(request.ReadParams, "limit"), needsRule},
 			http.MethodPut:    {s.keepLease, nil, needsRule},
 			http.MethodDelete: {s.revokeLease, nil, needsRule},
 		}},
 		{path: "/v1/locks", methods: map[string]method{
-			http.MethodGet: {s.listLocks, with(readParams, "prefix", "prefix64", "limit", "cursor"), needsRule},
+			http.MethodGet: {s.listLocks, with(request.ReadParams, "prefix", "prefix64", "limit", "cursor"), needsRule},
 		}},
 		{path: "/v1/locks/{name}", sized: true, methods: map[string]method{
 			http.MethodPost:   {s.acquireLock, nil, needsRule},
-			http.MethodGet:    {s.getLock, readParams, needsRule},
+			http.MethodGet:    {s.getLock, request.ReadParams, needsRule},
 			http.MethodPut:    {s.keepLock, nil, needsRule},
 			http.MethodDelete: {s.releaseLock, []string{"token"}, needsRule},
 		}},
 		{path: "/v1/pools", methods: map[string]method{
-			http.MethodGet: {s.listPools, readParams, needsRule},
+			http.MethodGet: {s.listPools, request.ReadParams, needsRule},
 		}},
 		{path: "/v1/pools/{pool}", methods: map[string]method{
-			http.MethodGet:    {s.getPool, with(readParams, "instance", "address"), needsRule},
+			http.MethodGet:    {s.getPool, with(request.ReadParams, "instance", "address"), needsRule},
 			http.MethodPut:    {s.putPool, nil, needsRule},
 			http.MethodDelete: {s.deletePool, []string{"force"}, needsRule},
 		}},
 		{path: "/v1/pools/{pool}/instances/{id}", sized: true, methods: map[string]method{
-			http.MethodGet:    {s.getInstance, readParams, needsRule},
+			http.MethodGet:    {s.getInstance, request.ReadParams, needsRule},
 			http.MethodPut:    {s.putInstance, nil, needsRule},
 			http.MethodDelete: {s.removeInstance, []string{"token"}, needsRule},
 		}},
@@ -173,14 +174,14 @@ func (s *Server) resources() []*resource {
 			http.MethodDelete: {s.deleteFollower, nil, needsRule},
 		}},
 		{path: "/v1/pools/{pool}/owner", sized: true, methods: map[string]method{
-			http.MethodGet: {s.getOwner, with(readParams, "key", "key64", "partition"), needsRule},
+			http.MethodGet: {s.getOwner, with(request.ReadParams, "key", "key64", "partition"), needsRule},
 		}},
 		{path: "/v1/pools/{pool}/targets", methods: map[string]method{
-			http.MethodGet: {s.getTargets, readParams, needsRule},
+			http.MethodGet: {s.getTargets, request.ReadParams, needsRule},
 		}},
 		{path: "/v1/sessions", methods: map[string]method{
 			http.MethodPost: {s.openSession, nil, needsRule},
-			http.MethodGet:  {s.listSessions, with(readParams, "limit", "cursor"), needsAdmin},
+			http.MethodGet:  {s.listSessions, with(request.ReadParams, "limit", "cursor"), needsAdmin},
 		}},
 		{path: "/v1/sessions/{id}", methods: map[string]method{
 			http.MethodPut:    {s.keepSession, nil, needsRule},
@@ -194,7 +195,7 @@ func (s *Server) resources() []*resource {
 		}},
 		{path: "/v1/tokens", methods: map[string]method{
 			http.MethodPost: {s.createToken, nil, needsAdmin},
-			http.MethodGet:  {s.listTokens, readParams, needsAdmin},
+			http.MethodGet:  {s.listTokens, request.ReadParams, needsAdmin},
 		}},
 		{path: "/v1/tokens/self", methods: map[string]method{
 			http.MethodGet: {s.ownToken, nil, needsToken},
@@ -213,7 +214,7 @@ func (s *Server) resources() []*resource {
 			http.MethodGet: {s.getLog, []string{"from_index", "wait"}, needsAdmin},
 		}},
 		{path: "/v1/quotas", methods: map[string]method{
-			http.MethodGet:    {s.listQuotas, readParams, needsAdmin},
+			http.MethodGet:    {s.listQuotas, request.ReadParams, needsAdmin},
 			http.MethodPut:    {s.putQuota, []string{"prefix"}, needsAdmin},
 			http.MethodDelete: {s.deleteQuota, []string{"prefix"}, needsAdmin},
 		}},
@@ -314,5 +315,5 @@ func (rs *resource) allow() string {
 // pathKey returns the key in the path: everything after the prefix, decoded once.
 func pathKey(c *call) (string, *trivetpb.Problem) {
 	key := c.pathVariable("{key}")
-	return key, checkKey(key)
+	return key, request.CheckKey(key)
 }

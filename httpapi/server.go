@@ -13,7 +13,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/listen"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/gate"
 	"trivet/raftnode"
 	"trivet/store"
@@ -209,7 +211,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // serve serves the request.
 func (c *call) serve() {
-	c.start, c.query = time.Now(), query{timeout: defaultTimeout}
+	c.start, c.query = time.Now(), request.Query{Timeout: request.DefaultTimeout}
 	defer c.end()
 	defer c.recoverPanic()
 	if c.r.ContentLength != 0 {
@@ -246,10 +248,10 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 		c.set("Allow", allow)
 		return p
 	}
-	if c.query, p = parseQuery(c.r.URL.RawQuery, m.params); p != nil {
+	if c.query, p = request.ParseQuery(c.r.URL.RawQuery, m.params); p != nil {
 		return p
 	}
-	if c.valueForm, p = parseValueForm(&c.query); p != nil {
+	if c.valueForm, p = encode.ParseValueForm(&c.query); p != nil {
 		return p
 	}
 	if !rs.always && s.draining.Load() {

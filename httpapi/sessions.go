@@ -3,7 +3,9 @@ package httpapi
 import (
 	"net/http"
 
-	"trivet/store"
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/trivetpb"
 )
 
@@ -12,7 +14,7 @@ func (s *Server) openSession(c *call) *trivetpb.Problem {
 	if p := c.refuseGuards(); p != nil {
 		return p
 	}
-	open, p := decodeSessionOpen(c.readJSON)
+	open, p := request.SessionOpen(c.readJSON)
 	if p != nil {
 		return p
 	}
@@ -20,26 +22,26 @@ func (s *Server) openSession(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.answer(http.StatusCreated, jsonType, encodeSession(session))
+	c.answer(http.StatusCreated, media.JSON, encode.Session(session))
 	return nil
 }
 
 // listSessions serves GET /v1/sessions: one page of the open sessions, ordered by id. Each page shows those of its own moment.
 func (s *Server) listSessions(c *call) *trivetpb.Problem {
-	limit, p := c.query.listLimit()
+	limit, p := c.query.ListLimit()
 	if p != nil {
 		return p
 	}
-	after, _, p := c.query.uint("cursor", 1, maxNumber)
+	after, _, p := c.query.Uint("cursor", 1, request.MaxNumber)
 	if p != nil {
-		return badRequest("parameter cursor is invalid: use the next value of the previous page")
+		return request.Invalid("parameter cursor is invalid: use the next value of the previous page")
 	}
 	if p := c.awaitFreshness(); p != nil {
 		return p
 	}
 	sessions, more := s.node.Store().Sessions(after, limit)
-	doc := c.newDocument(jsonType)
-	doc.writeSessions(c.revision, sessions, more)
+	doc := c.newDocument(media.JSON)
+	doc.Sessions(c.revision, sessions, more)
 	doc.end()
 	return nil
 }
@@ -55,7 +57,7 @@ func (s *Server) keepSession(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.answer(http.StatusOK, jsonType, encodeSession(session))
+	c.answer(http.StatusOK, media.JSON, encode.Session(session))
 	return nil
 }
 
@@ -66,56 +68,27 @@ func (s *Server) closeSession(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	if c.id.session == id {
+	if c.id.Session == id {
 		// The answer would be forgotten together with the session, so a repeat of this request
 		// would fail with "session expired".
-		return badRequest("a session cannot be closed by one of its own writes")
+		return request.Invalid("a session cannot be closed by one of its own writes")
 	}
 	if _, p := proposeFor(c, (*trivetpb.Result).GetSession, &trivetpb.Command{Command: &trivetpb.Command_SessionClose{SessionClose: &trivetpb.SessionClose{Session: id}}}); p != nil {
 		return p
 	}
-	b := appendNumber(nil, `{"closed":true,"session":`, id)
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	b := encode.AppendNumber(nil, `{"closed":true,"session":`, id)
+	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
 // namedSession returns the id of the session that the path names, for a request without guards and body.
 func (c *call) namedSession() (uint64, *trivetpb.Problem) {
-	id, ok := parseDigits(c.pathVariable("{id}"))
-	if !ok || id == 0 || id > maxNumber {
-		return 0, badRequest("the path must end in a session ID, an integer from 1 to %d", uint64(maxNumber))
+	id, ok := request.ParseDigits(c.pathVariable("{id}"))
+	if !ok || id == 0 || id > request.MaxNumber {
+		return 0, request.Invalid("the path must end in a session ID, an integer from 1 to %d", uint64(request.MaxNumber))
 	}
 	if p := c.refuseGuards(); p != nil {
 		return 0, p
 	}
 	return id, c.noBody()
-}
-
-// writeSessions writes a page of sessions.
-func (w *writer) writeSessions(revision uint64, sessions []store.SessionInfo, more bool) {
-	w.buf.b = appendNumber(w.buf.b, `{"revision":`, revision)
-	w.buf.b = append(w.buf.b, `,"sessions":`...)
-	w.appendArray(len(sessions), func(b []byte, i int) []byte {
-		one := &sessions[i]
-		b = appendNumber(b, `{"session":`, one.ID)
-		b = appendDuration(b, `,"ttl":`, one.TTLMS)
-		b = appendDuration(b, `,"remaining":`, one.RemainingMS)
-		b = appendBool(b, `,"node":`, one.Node)
-		if one.Owner != "" {
-			b = appendText(append(b, ','), "token_name", one.Owner)
-		}
-		return append(b, '}')
-	})
-	if more {
-		w.buf.b = appendNumber(w.buf.b, `,"next":"`, sessions[len(sessions)-1].ID)
-		w.buf.b = append(w.buf.b, '"')
-	}
-	w.buf.b = append(w.buf.b, '}', '\n')
-}
-
-// encodeSession encodes a session that was opened or renewed.
-func encodeSession(session *trivetpb.SessionResult) []byte {
-	b := appendNumber(nil, `{"session":`, session.Session)
-	b = appendDuration(b, `,"ttl":`, session.TtlMs)
-	return append(b, '}', '\n')
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/request"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -104,7 +105,7 @@ func TestIdempotencyKeys(t *testing.T) {
 	d.do("POST", "/v1/kv/n?add=1", "", "Idempotency-Key: b").requireProblem(t, trivetpb.Code_IDEMPOTENCY_KEY_REUSED)
 	require.Equal(t, "2", d.do("GET", "/v1/kv/n", "").body)
 	long := "Idempotency-Key: " + strings.Repeat("k", store.MaxIdempotencyKeyBytes)
-	r := d.do("POST", "/v1/batch", `{"ops":[`+strings.Repeat(`{"op":"get","key":"a"},`, maxBatchOps-2)+`{"op":"delete","key":"x"},{"op":"delete","key":"x"}]}`, long)
+	r := d.do("POST", "/v1/batch", `{"ops":[`+strings.Repeat(`{"op":"get","key":"a"},`, request.MaxBatchOps-2)+`{"op":"delete","key":"x"},{"op":"delete","key":"x"}]}`, long)
 	require.Equal(t, 2, strings.Count(r.body, `"deleted":0`), "the longest keys are taken")
 
 	// It is remembered for ten minutes.

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -27,7 +29,7 @@ const (
 // If it fails midway, it cuts the connection, so that the caller sees that the answer is
 // incomplete. The missing checksum at the end of the file shows it too.
 func (s *Server) getSnapshot(c *call) *trivetpb.Problem {
-	if p := noPrecondition(c.r.Header); p != nil {
+	if p := request.NoPrecondition(c.r.Header); p != nil {
 		return p
 	}
 	if !s.snapshots.Take(c.name(), 1) {
@@ -40,7 +42,7 @@ func (s *Server) getSnapshot(c *call) *trivetpb.Problem {
 	}
 	defer v.Close()
 	c.header()
-	c.set("Content-Type", octetStream)
+	c.set("Content-Type", media.OctetStream)
 	c.set("Content-Disposition", fmt.Sprintf(`attachment; filename="trivet-%s-%d.snapshot"`, fileName(s.node.ClusterID()), v.Revision()))
 	c.writeHead(http.StatusOK)
 	if c.r.Method == http.MethodHead {

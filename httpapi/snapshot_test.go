@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/media"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -42,7 +43,7 @@ func TestSnapshots(t *testing.T) {
 	d := openDoor(t, node, Config{})
 	r := d.do("GET", "/v1/snapshot", "")
 	require.Equal(t, 200, r.status)
-	require.Equal(t, octetStream, r.header.Get("Content-Type"))
+	require.Equal(t, media.OctetStream, r.header.Get("Content-Type"))
 	require.Equal(t, `attachment; filename="trivet-c-test-4.snapshot"`, r.header.Get("Content-Disposition"))
 	require.Equal(t, "4", r.header.Get("Trivet-Revision"))
 	require.Equal(t, raftnode.Linearizable, node.lastRead().Consistency)

@@ -5,7 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"trivet/httpapi/internal/strictjson"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/adminjson"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -71,7 +72,7 @@ func (s *Server) cluster(c *call) *trivetpb.Problem {
 
 // livez serves GET /livez. A node that can answer is alive.
 func (s *Server) livez(c *call) *trivetpb.Problem {
-	c.answer(http.StatusOK, jsonType, []byte("{\"live\":true}\n"))
+	c.answer(http.StatusOK, media.JSON, []byte("{\"live\":true}\n"))
 	return nil
 }
 
@@ -79,7 +80,7 @@ func (s *Server) livez(c *call) *trivetpb.Problem {
 // is plain text and no problem document, because it is made for load balancers. A caller without a
 // token gets no names or addresses if the node asks for one.
 func (s *Server) readyz(c *call) *trivetpb.Problem {
-	maxLag, _, p := c.query.uint("max_lag", 1, maxNumber)
+	maxLag, _, p := c.query.Uint("max_lag", 1, request.MaxNumber)
 	if p != nil {
 		return p
 	}
@@ -119,10 +120,3 @@ func readiness(node Node, maxLag uint64) (reasons, public []string) {
 // closedTooEarly is why a closed node serves nobody while the cluster knows no tokens.
 const closedTooEarly = "the cluster does not support API tokens yet; a new cluster will within seconds. If a member runs an older version, " +
 	"this one was secured too early: start it without --certs until all are upgraded and the upgrade is finalized"
-
-// appendText appends `"name":"text"`.
-func appendText(b []byte, name, text string) []byte {
-	b = strictjson.AppendString(b, name)
-	b = append(b, ':')
-	return strictjson.AppendString(b, text)
-}

@@ -4,8 +4,9 @@ import (
 	"net/http"
 	"time"
 
-	"trivet/httpapi/internal/strictjson"
-	"trivet/internal/units"
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -21,36 +22,36 @@ import (
 //	{"type":"error","problem":{…}}
 //
 // If the caller does not accept a chunk within WriteTimeout, the connection is cut.
-func (c *call) streamRange(v *store.View, rq *rangeQuery) {
+func (c *call) streamRange(v *store.View, rq *request.Range) {
 	opened := time.Now()
 	c.header()
-	c.setNumber("Trivet-Items", rq.lines(v))
-	c.set("Content-Type", ndjsonType)
+	c.setNumber("Trivet-Items", rq.Lines(v))
+	c.set("Content-Type", media.NDJSON)
 	c.writeHead(http.StatusOK)
 	if c.r.Method == http.MethodHead {
 		return
 	}
 	end := opened.Add(c.srv.cfg.StreamTimeout)
 	flusher, _ := c.w.(http.Flusher)
-	doc := c.newDocument(ndjsonType)
+	doc := c.newDocument(media.NDJSON)
 	defer doc.end()
 	lines := 0
-	rq.walk(v, func(it store.Item, prefix []byte) bool {
-		if rq.limit > 0 && lines == rq.limit {
+	rq.Walk(v, func(it store.Item, prefix []byte) bool {
+		if rq.Limit > 0 && lines == rq.Limit {
 			return false
 		}
 		lines++
 		if prefix == nil {
-			if doc.appendItem(it, c.valueForm.unless(rq.keysOnly)); doc.err != nil {
+			if doc.AppendItem(it, c.valueForm.Unless(rq.KeysOnly)); doc.err != nil {
 				return false
 			}
-			if rq.expiry && it.Lease != 0 {
-				doc.buf.b = insertExpiry(doc.buf.b, v.ExpiresAtMS(it.Lease, uint64(opened.UnixMilli())), v.RenewableTTLMS(it.Lease))
+			if rq.Expiry && it.Lease != 0 {
+				doc.Buf.B = encode.InsertExpiry(doc.Buf.B, v.ExpiresAtMS(it.Lease, uint64(opened.UnixMilli())), v.RenewableTTLMS(it.Lease))
 			}
 		} else {
-			doc.buf.b = appendPrefix(doc.buf.b, prefix)
+			doc.Buf.B = encode.AppendPrefix(doc.Buf.B, prefix)
 		}
-		doc.buf.b = append(doc.buf.b, '\n')
+		doc.Buf.B = append(doc.Buf.B, '\n')
 		if !doc.full() {
 			return true
 		}
@@ -61,25 +62,11 @@ func (c *call) streamRange(v *store.View, rq *rangeQuery) {
 			c.startMeter()
 		}
 		if p := c.streamEnds(end); p != nil {
-			doc.buf.b = appendErrorLine(doc.buf.b, p)
+			doc.Buf.B = encode.AppendErrorLine(doc.Buf.B, p)
 			return false
 		}
 		return doc.err == nil
 	})
-}
-
-// insertExpiry adds expires_at and ttl to the object at the end of b, unless the time is 0.
-func insertExpiry(b []byte, unixMS, ttlMS uint64) []byte {
-	if unixMS == 0 {
-		return b
-	}
-	b = appendText(append(b[:len(b)-1], ','), "expires_at", units.FormatDeadline(unixMS))
-	return append(appendDuration(b, `,"ttl":`, ttlMS), '}')
-}
-
-// appendErrorLine appends the last line of a stream that ends early.
-func appendErrorLine(b []byte, p *trivetpb.Problem) []byte {
-	return append(appendProblem(append(b, `{"type":"error","problem":`...), p), '}', '\n')
 }
 
 // streamEnds returns the reason why a stream must end early, nil if there is none.
@@ -93,9 +80,4 @@ func (c *call) streamEnds(end time.Time) *trivetpb.Problem {
 		return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the stream took longer than " + c.srv.cfg.StreamTimeout.String()}
 	}
 	return nil
-}
-
-// appendPrefix appends a common prefix as an object of a stream.
-func appendPrefix(b, prefix []byte) []byte {
-	return strictjson.EscapeLineBreaks(append(strictjson.AppendBytes(append(b, '{'), "prefix", prefix), '}'), len(b))
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"trivet/httpapi/internal/request"
 )
 
 // A caller that traces its requests says so in the header traceparent (W3C Trace Context). The trace's ID is in the log of slow
@@ -27,80 +29,29 @@ type Span struct {
 // SpanSink receives spans. Add must not block, and must be safe for concurrent use.
 type SpanSink interface{ Add(Span) }
 
-// traceParent is the value of a header traceparent.
-type traceParent struct {
-	trace, parent string // in hex
-	sampled       bool   // the caller records the trace
-}
-
-// traceOf returns the trace that the request belongs to. Its ID is empty if there is none, or if the header is malformed, which
-// the standard wants ignored.
-func traceOf(h http.Header) traceParent {
-	values := h["Traceparent"]
-	if len(values) != 1 {
-		return traceParent{}
-	}
-	// Version 00 has 55 characters. Later ones may have more, after another dash.
-	v := values[0]
-	if len(v) < 55 || v[2] != '-' || v[35] != '-' || v[52] != '-' || v[:2] == "ff" || v[:2] == "00" && len(v) > 55 || len(v) > 55 && v[55] != '-' {
-		return traceParent{}
-	}
-	t := traceParent{trace: v[3:35], parent: v[36:52]}
-	if !lowerHex(v[:2]) || !lowerHex(v[53:55]) || !isTraceID(t.trace) || !isTraceID(t.parent) {
-		return traceParent{}
-	}
-	t.sampled = hexDigit(v[54])&1 != 0
-	return t
-}
-
-// isTraceID reports whether s is in hex and not all zeros.
-func isTraceID(s string) bool {
-	zero := true
-	for i := range len(s) {
-		zero = zero && s[i] == '0'
-	}
-	return !zero && lowerHex(s)
-}
-
-func lowerHex(s string) bool {
-	for i := range len(s) {
-		if c := s[i]; (c < '0' || c > '9') && (c < 'a' || c > 'f') {
-			return false
-		}
-	}
-	return true
-}
-
-func hexDigit(c byte) byte {
-	if c <= '9' {
-		return c - '0'
-	}
-	return c - 'a' + 10
-}
-
 // observe adds the duration of a request to its histogram, with the trace as an example if its caller records it.
-func observe(o prometheus.Observer, took time.Duration, t traceParent) {
-	if e, ok := o.(prometheus.ExemplarObserver); ok && t.sampled {
-		e.ObserveWithExemplar(took.Seconds(), prometheus.Labels{"trace_id": strings.Clone(t.trace)})
+func observe(o prometheus.Observer, took time.Duration, t request.Trace) {
+	if e, ok := o.(prometheus.ExemplarObserver); ok && t.Sampled {
+		e.ObserveWithExemplar(took.Seconds(), prometheus.Labels{"trace_id": strings.Clone(t.Trace)})
 		return
 	}
 	o.Observe(took.Seconds())
 }
 
 // report logs the request if it was slow, and passes it to Config.Spans if its caller records the trace.
-func (c *call) report(t traceParent) {
+func (c *call) report(t request.Trace) {
 	cfg := &c.srv.cfg
 	took := c.took
 	slow := cfg.SlowRequest > 0 && took >= cfg.SlowRequest && !c.takesItsTime()
-	if !slow && (!t.sampled || cfg.Spans == nil) {
+	if !slow && (!t.Sampled || cfg.Spans == nil) {
 		return
 	}
 	route := noRoute
 	if c.resource != nil {
 		route = c.resource.path
 	}
-	if t.sampled && cfg.Spans != nil {
-		cfg.Spans.Add(Span{strings.Clone(t.trace), strings.Clone(t.parent), c.r.Method, route, int(c.status), c.start, c.start.Add(c.took)})
+	if t.Sampled && cfg.Spans != nil {
+		cfg.Spans.Add(Span{strings.Clone(t.Trace), strings.Clone(t.Parent), c.r.Method, route, int(c.status), c.start, c.start.Add(c.took)})
 	}
 	if !slow {
 		return
@@ -111,8 +62,8 @@ func (c *call) report(t traceParent) {
 	}
 	// No key or value: whoever reads the log may not be allowed to read those.
 	attrs := []any{"method", c.r.Method, "route", route, "status", int(c.status), "took", took.Round(time.Millisecond), "bytes_in", c.bytesIn, "bytes_out", c.bytesOut}
-	if t.trace != "" {
-		attrs = append(attrs, "trace", t.trace)
+	if t.Trace != "" {
+		attrs = append(attrs, "trace", t.Trace)
 	}
 	if left > 0 {
 		attrs = append(attrs, slog.Uint64("not_logged", left))
@@ -131,7 +82,7 @@ func (c *call) takesItsTime() bool {
 	case "/v1/snapshot":
 		return true
 	}
-	return c.resource.watch || c.resource.lasting || c.query.has("wait_revision")
+	return c.resource.watch || c.resource.lasting || c.query.Has("wait_revision")
 }
 
 // slowLogPause is the least time between two lines about slow requests: a node that is overloaded has many, and they are alike.

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/httpapi/internal/request"
 )
 
 const (
@@ -15,7 +17,7 @@ const (
 )
 
 func TestTraceParents(t *testing.T) {
-	for value, want := range map[string]traceParent{
+	for value, want := range map[string]request.Trace{
 		"00-" + traceID + "-b7ad6b7169203331-01":                  {traceID, "b7ad6b7169203331", true},
 		"00-" + traceID + "-b7ad6b7169203331-02":                  {traceID, "b7ad6b7169203331", false},
 		"01-" + traceID + "-b7ad6b7169203331-0f-more":             {traceID, "b7ad6b7169203331", true},
@@ -26,9 +28,9 @@ func TestTraceParents(t *testing.T) {
 		"00-" + traceID + "-b7ad6b7169203331-0":                   {},
 		"":                                                        {},
 	} {
-		require.Equal(t, want, traceOf(map[string][]string{"Traceparent": {value}}), value)
+		require.Equal(t, want, request.ParseTrace(map[string][]string{"Traceparent": {value}}), value)
 	}
-	require.Zero(t, traceOf(map[string][]string{"Traceparent": {"00-" + traceID + "-b7ad6b7169203331-01", "x"}}))
+	require.Zero(t, request.ParseTrace(map[string][]string{"Traceparent": {"00-" + traceID + "-b7ad6b7169203331-01", "x"}}))
 }
 
 type spanQueue chan Span

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/media"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -218,22 +219,22 @@ func TestDocumentsThatAreRefused(t *testing.T) {
 
 func TestNegotiation(t *testing.T) {
 	for accept, want := range map[string]string{
-		"":                            octetStream,
-		"*/*":                         octetStream,
-		"application/json":            jsonType,
-		"Application/JSON":            jsonType,
-		"application/json, */*":       jsonType,
-		"*/*, application/json;q=0.5": octetStream,
-		"application/json;q=0":        octetStream,
-		"application/*":               octetStream,
-		"application/*, application/octet-stream;q=0.1": jsonType,
-		"text/html,application/xhtml+xml,*/*;q=0.8":     octetStream,
-		"application/json;q=x":                          octetStream,
-		"application/json;v=1;q=0.9":                    jsonType,
-		",;,/*,":                                        octetStream,
-		"application/octet-stream, application/json":    octetStream,
+		"":                            media.OctetStream,
+		"*/*":                         media.OctetStream,
+		"application/json":            media.JSON,
+		"Application/JSON":            media.JSON,
+		"application/json, */*":       media.JSON,
+		"*/*, application/json;q=0.5": media.OctetStream,
+		"application/json;q=0":        media.OctetStream,
+		"application/*":               media.OctetStream,
+		"application/*, application/octet-stream;q=0.1": media.JSON,
+		"text/html,application/xhtml+xml,*/*;q=0.8":     media.OctetStream,
+		"application/json;q=x":                          media.OctetStream,
+		"application/json;v=1;q=0.9":                    media.JSON,
+		",;,/*,":                                        media.OctetStream,
+		"application/octet-stream, application/json":    media.OctetStream,
 	} {
 		h := map[string][]string{"Accept": {accept}}
-		require.Equal(t, want, negotiate(h, octetStream, jsonType), accept)
+		require.Equal(t, want, media.Negotiate(h, media.OctetStream, media.JSON), accept)
 	}
 }

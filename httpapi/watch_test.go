@@ -15,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -83,7 +85,7 @@ func (w *watchReader) line() (string, error) {
 func (w *watchReader) next() (f watchFrame) {
 	w.t.Helper()
 	data, err := w.line()
-	if strings.HasPrefix(w.resp.Header.Get("Content-Type"), eventStream) {
+	if strings.HasPrefix(w.resp.Header.Get("Content-Type"), media.EventStream) {
 		for ; err == nil && data != ""; data, err = w.line() {
 			name, value, found := strings.Cut(data, ": ")
 			require.True(w.t, found, "%q", data)
@@ -104,7 +106,7 @@ func (w *watchReader) next() (f watchFrame) {
 	}
 	require.NoError(w.t, err)
 	require.NoError(w.t, json.Unmarshal([]byte(f.line), &f), "%q", f.line)
-	if strings.HasPrefix(w.resp.Header.Get("Content-Type"), eventStream) {
+	if strings.HasPrefix(w.resp.Header.Get("Content-Type"), media.EventStream) {
 		require.Equal(w.t, f.Type, f.event)
 		want := strconv.FormatUint(f.Revision, 10)
 		if f.Type == "items" || f.Type == "error" {
@@ -112,7 +114,7 @@ func (w *watchReader) next() (f watchFrame) {
 		}
 		require.Equal(w.t, want, f.id)
 	}
-	if len(f.line) < spillBytes { // it takes long
+	if len(f.line) < encode.SpillBytes { // it takes long
 		requireFrameSchema(w.t, f.line)
 	}
 	return f
@@ -176,7 +178,7 @@ func TestWatchGivesFrames(t *testing.T) {
 	d := openDoor(t, node, Config{})
 	prefix, plain := d.watch("prefix=a/&prev=true"), d.watch("prefix=a/")
 	key, backlog := d.watch("key64=YS8y"), d.watch("start=a&end=b&from_revision=2")
-	require.Equal(t, ndjsonType, prefix.resp.Header.Get("Content-Type"))
+	require.Equal(t, media.NDJSON, prefix.resp.Header.Get("Content-Type"))
 	require.Equal(t, "linearizable", prefix.resp.Header.Get("Trivet-Consistency"))
 	require.Equal(t, "3", prefix.resp.Header.Get("Trivet-Revision"))
 	require.Empty(t, backlog.resp.Header.Get("Trivet-Consistency"))
@@ -233,7 +235,7 @@ func TestWatchWithInitialItems(t *testing.T) {
 		frames := 0
 		f := w.next()
 		for ; f.Type == "items"; f = w.next() {
-			require.LessOrEqual(t, len(f.line), spillBytes+3000)
+			require.LessOrEqual(t, len(f.line), encode.SpillBytes+3000)
 			require.Equal(t, at, f.Revision)
 			for _, it := range f.Items {
 				got = append(got, it.Key)
@@ -366,7 +368,7 @@ func TestWatchesThatAreRefused(t *testing.T) {
 
 	r = d.do("HEAD", "/v1/watch?from_revision=9", "")
 	require.Equal(t, 200, r.status)
-	require.Equal(t, ndjsonType, r.header.Get("Content-Type"))
+	require.Equal(t, media.NDJSON, r.header.Get("Content-Type"))
 	require.Equal(t, 410, d.do("HEAD", "/v1/watch?from_revision=2", "").status)
 	require.Zero(t, node.data.Watchers())
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/encode"
 	"trivet/internal/longtest"
 	"trivet/trivetpb"
 )
@@ -46,7 +47,7 @@ func TestWatchThatLagsEndsWithTheServer(t *testing.T) {
 	slow := d.openStalled("key=k")
 	const writes = 400
 	for range writes { // each a frame that is written by itself
-		d.node.put(t, "k", strings.Repeat("v", 2*spillBytes))
+		d.node.put(t, "k", strings.Repeat("v", 2*encode.SpillBytes))
 	}
 	stopped := make(chan error, 1)
 	go func() { stopped <- d.srv.Shutdown(context.Background()) }()

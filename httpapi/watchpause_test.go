@@ -14,6 +14,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
+
+	"trivet/httpapi/internal/encode"
 )
 
 // writesRecorder is a response that keeps each write of its handler with the time
@@ -179,7 +181,7 @@ func TestWatchOfHistoryDoesNotPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		for range 20 {
-			node.put(t, "k", strings.Repeat("v", spillBytes/4))
+			node.put(t, "k", strings.Repeat("v", encode.SpillBytes/4))
 		}
 		start := time.Now()
 		_, watches := openRecorded(t, node, 50, "from_revision=2")
@@ -210,7 +212,7 @@ func TestWatchEndsWithWhatWasHeldBack(t *testing.T) {
 				}
 				// More than goes out in one piece.
 				for range 5 {
-					node.put(t, "k", strings.Repeat("v", spillBytes/2))
+					node.put(t, "k", strings.Repeat("v", encode.SpillBytes/2))
 				}
 				node.put(t, "k", "held back")
 				for _, w := range watches {

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"trivet/httpapi/internal/encode"
 )
 
 // progress sends the progress frames of all watches of a server, one to each watch in every
@@ -48,7 +50,7 @@ type progress struct {
 type progressSlot []*watchStream
 
 // textProgressInterval is the default for text watches, whose clients and proxies notice a hung member only by
-// its silence. With the defaultTimeout for which a watch outlasts an election, it sets the timeout in
+// its silence. With the request.DefaultTimeout for which a watch outlasts an election, it sets the timeout in
 // deploy/haproxy/trivet.cfg.
 const textProgressInterval = 3 * time.Second
 
@@ -164,7 +166,7 @@ func (ws *watchStream) progressDue(out *directWriter) {
 		return
 	}
 	leaderless := ws.progress.leaderless.Load()
-	if leaderless && !ws.form.isProto() {
+	if leaderless && !ws.form.IsProto() {
 		return // this form has no frame for it
 	}
 	changedTokens := ws.c.caller != nil && ws.c.srv.node.Store().APITokens() != ws.tokens
@@ -246,8 +248,8 @@ type directWriter struct {
 
 // progress returns an encoded progress frame, as an HTTP chunk if the response is chunked. The
 // result is valid until the next call.
-func (d *directWriter) progress(form watchForm, revision uint64, leaderless, chunked bool) []byte {
-	d.text = form.appendProgress(d.text[:0], revision, leaderless)
+func (d *directWriter) progress(form encode.WatchForm, revision uint64, leaderless, chunked bool) []byte {
+	d.text = form.AppendProgress(d.text[:0], revision, leaderless)
 	if !chunked {
 		return d.text
 	}

@@ -10,7 +10,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/listen"
+	"trivet/httpapi/internal/request"
 	"trivet/internal/gate"
 	"trivet/raftnode"
 	"trivet/store"
@@ -26,8 +28,8 @@ import (
 type watchStream struct {
 	c    *call
 	w    *store.Watcher
-	form watchForm
-	buf  *buffer // nil if nothing is collected
+	form encode.WatchForm
+	buf  *encode.Buffer // nil if nothing is collected
 	// progress sends its progress frames. ctx ends when the caller disconnects or, for a text watch,
 	// when the member is isolated.
 	progress *progress
@@ -69,14 +71,14 @@ type watchStream struct {
 	unbounded bool
 }
 
-func newWatchStream(c *call, w *store.Watcher, keys *trivetpb.KeyRange, form watchForm) *watchStream {
+func newWatchStream(c *call, w *store.Watcher, keys *trivetpb.KeyRange, form encode.WatchForm) *watchStream {
 	ws := &watchStream{
 		keys: keys,
 		c:    c, w: w, form: form, wakeup: make(chan struct{}, 1), conn: c.ownConn(), syncAt: w.Opened(),
 		bytesOut: c.srv.metrics.http.routes[c.resource].out,
 	}
 	ws.progress, ws.ctx = c.srv.progress, c.r.Context()
-	if form.isProto() {
+	if form.IsProto() {
 		ws.progress = c.srv.protoProgress
 	}
 	ws.flusher, _ = c.w.(interface{ FlushError() error })
@@ -97,7 +99,7 @@ func (ws *watchStream) confirm() (stop func()) {
 	go func() {
 		defer close(done)
 		for ctx.Err() == nil {
-			attempt, cancel := context.WithTimeout(ctx, defaultTimeout)
+			attempt, cancel := context.WithTimeout(ctx, request.DefaultTimeout)
 			_, err := node.AwaitRead(attempt, raftnode.ReadOptions{})
 			cancel()
 			if err == nil {
@@ -126,9 +128,9 @@ const confirmAgain = 100 * time.Millisecond
 // then. In protobuf, progress frames report that, and the client decides.
 func (ws *watchStream) run(items *store.View, keys *trivetpb.KeyRange) {
 	defer ws.memory.release(ws.c) // in case of a panic
-	if !ws.form.isProto() {
+	if !ws.form.IsProto() {
 		var stop context.CancelFunc
-		ws.ctx, stop = ws.c.srv.gate.UntilIsolated(ws.ctx, defaultTimeout)
+		ws.ctx, stop = ws.c.srv.gate.UntilIsolated(ws.ctx, request.DefaultTimeout)
 		defer stop()
 	}
 	p := ws.writeItems(items, keys)
@@ -139,12 +141,12 @@ func (ws *watchStream) run(items *store.View, keys *trivetpb.KeyRange) {
 	}
 	if p != nil {
 		ws.begin()
-		ws.buf.b = ws.form.appendError(ws.buf.b, p)
+		ws.buf.B = ws.form.AppendError(ws.buf.B, p)
 	}
 	ws.send()
 }
 
-// writeItems writes the initial items, in frames of about spillBytes.
+// writeItems writes the initial items, in frames of about encode.SpillBytes.
 func (ws *watchStream) writeItems(items *store.View, keys *trivetpb.KeyRange) *trivetpb.Problem {
 	if items == nil {
 		return nil
@@ -156,20 +158,20 @@ func (ws *watchStream) writeItems(items *store.View, keys *trivetpb.KeyRange) *t
 	open, at := false, 0
 	endFrame := func() {
 		if open {
-			open, ws.buf.b = false, ws.form.endItems(ws.buf.b, at)
+			open, ws.buf.B = false, ws.form.EndItems(ws.buf.B, at)
 		}
 	}
 	for it := range items.Range(keys, store.RangeOptions{}) {
-		if ws.form.isProto() && len(it.Value) > pieceBytes {
+		if ws.form.IsProto() && len(it.Value) > encode.PieceBytes {
 			endFrame()
-			ws.buf.b = appendProtoItemFrame(ws.buf.b, items.Revision(), &it, ws)
+			ws.buf.B = encode.AppendProtoItemFrame(ws.buf.B, items.Revision(), &it, ws)
 		} else {
 			first := !open
 			if first {
-				open, at = true, len(ws.buf.b)
-				ws.buf.b = ws.form.beginItems(ws.buf.b, items.Revision())
+				open, at = true, len(ws.buf.B)
+				ws.buf.B = ws.form.BeginItems(ws.buf.B, items.Revision())
 			}
-			ws.buf.b = ws.form.appendItem(ws.buf.b, it, first, ws)
+			ws.buf.B = ws.form.AppendItem(ws.buf.B, it, first, ws)
 		}
 		if !ws.mustSend() {
 			continue
@@ -197,7 +199,7 @@ func (ws *watchStream) writeChanges() *trivetpb.Problem {
 		}
 		if ws.takeDue() {
 			ws.begin()
-			ws.buf.b = ws.form.appendProgress(ws.buf.b, ws.w.Through(), ws.progress.leaderless.Load())
+			ws.buf.B = ws.form.AppendProgress(ws.buf.B, ws.w.Through(), ws.progress.leaderless.Load())
 		}
 		if ws.send(); ws.err != nil || ws.ends() {
 			return nil
@@ -328,7 +330,7 @@ func (ws *watchStream) gather() (drained bool, p *trivetpb.Problem) {
 		}
 		frames++
 		ws.begin()
-		if ws.buf.b = ws.form.appendFrame(ws.buf.b, f, ws); ws.mustSend() {
+		if ws.buf.B = ws.form.AppendFrame(ws.buf.B, f, ws); ws.mustSend() {
 			ws.send()
 			return false, nil
 		}
@@ -341,7 +343,7 @@ func (ws *watchStream) sync(revision uint64) {
 	if !ws.synced && ws.syncAt != 0 {
 		ws.synced = true
 		ws.begin()
-		ws.buf.b = ws.form.appendRevision(ws.buf.b, "synced", revision)
+		ws.buf.B = ws.form.AppendRevision(ws.buf.B, "synced", revision)
 	}
 }
 
@@ -351,7 +353,7 @@ func (ws *watchStream) ends() bool { return ws.once && ws.synced }
 // begin makes sure that there is a buffer.
 func (ws *watchStream) begin() {
 	if ws.buf == nil {
-		ws.buf = takeBuffer()
+		ws.buf = encode.TakeBuffer()
 	}
 }
 
@@ -360,15 +362,15 @@ func (ws *watchStream) send() {
 	if ws.buf == nil {
 		return
 	}
-	ws.write(ws.buf.b)
-	ws.buf.release()
+	ws.write(ws.buf.B)
+	ws.buf.Release()
 	ws.memory.release(ws.c)
 	ws.buf, ws.split = nil, false
 }
 
-// spill implements spiller: it writes a full buffer in the middle of a frame.
-func (ws *watchStream) spill(b []byte) []byte {
-	if len(b) < pieceBytes || !ws.memory.full(ws.c, b, spillBytes) {
+// Spill implements spiller: it writes a full buffer in the middle of a frame.
+func (ws *watchStream) Spill(b []byte) []byte {
+	if len(b) < encode.PieceBytes || !ws.memory.full(ws.c, b, encode.SpillBytes) {
 		return b
 	}
 	ws.write(b)
@@ -380,7 +382,7 @@ func (ws *watchStream) spill(b []byte) []byte {
 // mustSend reports whether send must follow the end of the current frame. The rest of a split frame is
 // written alone, because the caller's permissions can only be checked between frames.
 func (ws *watchStream) mustSend() bool {
-	return ws.split || ws.memory.full(ws.c, ws.buf.b, spillBytes)
+	return ws.split || ws.memory.full(ws.c, ws.buf.B, encode.SpillBytes)
 }
 
 // errNotAllowed ends a watch whose caller may no longer see the keys. It was told so.
@@ -399,7 +401,7 @@ func (ws *watchStream) checkRights() {
 	ws.tokens = now
 	if p := ws.c.mayReadRange(ws.keys); p != nil {
 		ws.extendDeadline()
-		_ = ws.writePiece(ws.form.appendError(nil, p))
+		_ = ws.writePiece(ws.form.AppendError(nil, p))
 		ws.err = errNotAllowed
 	}
 }

@@ -13,6 +13,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/request"
 	"trivet/trivetpb"
 )
 
@@ -21,7 +24,7 @@ func TestTextWatchesLeaveAnIsolatedMember(t *testing.T) {
 	require.NoError(t, err)
 	proxyTimeout, err := time.ParseDuration(string(regexp.MustCompile(`set-timeout server (\S+)`).FindSubmatch(config)[1]))
 	require.NoError(t, err)
-	for _, accept := range []string{ndjsonType, eventStream} {
+	for _, accept := range []string{media.NDJSON, media.EventStream} {
 		synctest.Test(t, func(t *testing.T) {
 			d := newSharedDoor(t, Config{})
 			d.client.Timeout = 0
@@ -33,7 +36,7 @@ func TestTextWatchesLeaveAnIsolatedMember(t *testing.T) {
 				heard := time.Now()
 				time.Sleep(textProgressInterval - leaderlessFor - 2*leaderEvery)
 				d.node.leaderless.Store(true)
-				time.Sleep(defaultTimeout - 300*time.Millisecond)
+				time.Sleep(request.DefaultTimeout - 300*time.Millisecond)
 				d.node.leaderless.Store(false)
 				led := time.Now()
 				require.Equal(t, "progress", w.next().Type)
@@ -46,7 +49,7 @@ func TestTextWatchesLeaveAnIsolatedMember(t *testing.T) {
 			f := w.nextChange()
 			require.Equal(t, "error", f.Type)
 			require.Equal(t, "no_leader", f.Problem.Code)
-			require.InDelta(t, defaultTimeout.Seconds(), time.Since(isolated).Seconds(), 0.5)
+			require.InDelta(t, request.DefaultTimeout.Seconds(), time.Since(isolated).Seconds(), 0.5)
 			_, err := w.line()
 			require.ErrorIs(t, err, io.EOF)
 		})
@@ -58,9 +61,9 @@ func TestProtobufWatchOutlastsIsolation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSharedDoor(t, Config{})
 		d.client.Timeout = 0
-		w := d.watch("key=k", d.shop, "Accept: "+protobuf+", "+ndjsonType+";q=0.9")
+		w := d.watch("key=k", d.shop, "Accept: "+media.Protobuf+", "+media.NDJSON+";q=0.9")
 		d.node.leaderless.Store(true)
-		for start := time.Now(); time.Since(start) < 6*defaultTimeout; {
+		for start := time.Now(); time.Since(start) < 6*request.DefaultTimeout; {
 			require.NotEqual(t, trivetpb.WatchFrame_ERROR, protoFrame(t, w.in).Type)
 		}
 	})
@@ -71,29 +74,29 @@ func TestLineReadersCannotSplitAStream(t *testing.T) {
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	key := "k" + breaks + "/" + breaks
 	for pad := range len(breaks) { // each byte of each character meets the end of a piece
-		text := strings.Repeat("x", pad) + strings.Repeat(breaks, valuePieceBytes/4)
+		text := strings.Repeat("x", pad) + strings.Repeat(breaks, encode.ValuePieceBytes/4)
 		d.node.put(t, key, `"`+text+`"`)
 	}
 	d.do("DELETE", "/v1/kv/"+url.PathEscape(key), "")
 	d.node.put(t, key, `"`+breaks+`"`)
 	for _, values := range []string{"text", "json"} {
 		for _, c := range []struct{ target, accept string }{
-			{"/v1/watch?follow=false&oldest=true&prev=true", ndjsonType},
-			{"/v1/watch?follow=false&oldest=true&prev=true", eventStream},
-			{"/v1/watch?follow=false&initial=true", ndjsonType},
-			{"/v1/kv?prefix=k", ndjsonType},
-			{"/v1/kv?delimiter=/", ndjsonType},
+			{"/v1/watch?follow=false&oldest=true&prev=true", media.NDJSON},
+			{"/v1/watch?follow=false&oldest=true&prev=true", media.EventStream},
+			{"/v1/watch?follow=false&initial=true", media.NDJSON},
+			{"/v1/kv?prefix=k", media.NDJSON},
+			{"/v1/kv?delimiter=/", media.NDJSON},
 		} {
 			body := d.do("GET", c.target+"&values="+values, "", "Accept: "+c.accept).body
 			require.False(t, strings.ContainsAny(body, breaks), c.target)
 			require.Contains(t, body, `"k\u0085\u2028\u2029/`)
 			for line := range strings.Lines(body) {
-				if data, ok := strings.CutPrefix(line, "data: "); ok || c.accept == ndjsonType {
+				if data, ok := strings.CutPrefix(line, "data: "); ok || c.accept == media.NDJSON {
 					require.True(t, json.Valid([]byte(data)), c.target)
 				}
 			}
 		}
 	}
 	first := d.watch("oldest=true").nextChange()
-	require.Equal(t, `"`+strings.Repeat(breaks, valuePieceBytes/4)+`"`, first.Events[0].Value)
+	require.Equal(t, `"`+strings.Repeat(breaks, encode.ValuePieceBytes/4)+`"`, first.Events[0].Value)
 }

@@ -1,0 +1,105 @@
+package encode
+
+import (
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"trivet/internal/protoout"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// Batch writes the results of a batch in JSON. It asks for each only when the one before is encoded.
+func (w *Writer) Batch(revision uint64, ops []*trivetpb.BatchOp, result func(i int) *trivetpb.Result) {
+	w.Buf.B = AppendNumber(w.Buf.B, `{"revision":`, revision)
+	w.Buf.B = append(w.Buf.B, `,"results":[`...)
+	for i, op := range ops {
+		if i > 0 {
+			w.Buf.B = append(w.Buf.B, ',')
+		}
+		w.appendResult(op.Op, result(i), false)
+		if !w.Out.Spill() {
+			break
+		}
+	}
+	w.Buf.B = append(w.Buf.B, ']', '}', '\n')
+}
+
+// BeginProtoBatch begins a BatchResponse. Its results follow one by one.
+func (w *Writer) BeginProtoBatch(revision uint64) {
+	const revisionField = 1
+	w.Buf.B = protowire.AppendTag(w.Buf.B, revisionField, protowire.VarintType)
+	w.Buf.B = protowire.AppendVarint(w.Buf.B, revision)
+}
+
+// ProtoResult appends a result to a BatchResponse.
+func (w *Writer) ProtoResult(r *trivetpb.Result) {
+	if w.Out.Room(protoout.SizeLen(r.SizeVT())) {
+		w.Buf.B = protoout.Message(w.Buf.B, resultsField, r)
+	}
+}
+
+// ProtoGet appends the result of a get to a BatchResponse, and returns its size. A nil item does not exist.
+func (w *Writer) ProtoGet(revision uint64, it *store.Item) int {
+	get := 0
+	if it != nil {
+		get = protoout.SizeLen(sizeItem(it, false))
+	}
+	size := protoout.SizeUint(revision) + protoout.SizeLen(get)
+	if !w.Out.Room(protoout.SizeLen(size)) {
+		return size
+	}
+	w.Buf.B = protoout.Len(protoout.Uint(protoout.Len(w.Buf.B, resultsField, size), resultRevision, revision), resultGet, get)
+	if it != nil {
+		w.Buf.B = appendItemField(w.Buf.B, gotItem, it, false)
+	}
+	return size
+}
+
+// ProtoRange appends up to most bytes of a range to a BatchResponse, and returns their encoded size.
+// The part ends early if there is no memory for more.
+func (w *Writer) ProtoRange(v *store.View, op *trivetpb.RangeOp, most int) int {
+	form := TextValues.Unless(op.KeysOnly)
+	for first := range v.Range(op.Range, store.RangeOptions{}) {
+		if !roomFor(w, first.Key, first.Value, form) {
+			return 0
+		}
+		break
+	}
+	to := w.Buf.B
+	limit := int(op.Limit)
+	if limit == 0 {
+		limit = store.DefaultRangeItems
+	}
+	// The result contains the range. Both lengths are filled in at the end.
+	at := len(to) + 1
+	to = appendRoom(append(to, resultsField<<3|byte(protowire.BytesType)))
+	to = protoout.Uint(to, resultRevision, v.Revision())
+	inner := len(to) + 1
+	to = appendRoom(append(to, resultRange<<3|byte(protowire.BytesType)))
+	items, size, more := 0, 0, false
+	for it := range v.Range(op.Range, store.RangeOptions{}) {
+		bytes := len(it.Key)
+		if !op.KeysOnly {
+			bytes += len(it.Value)
+		}
+		if more = items == limit || size >= most || items > 0 && !w.Out.Spare(len(to)+bytes+itemFramingBytes); more {
+			break
+		}
+		items++
+		to = appendItemField(to, rangedItems, &it, op.KeysOnly)
+		size += bytes
+	}
+	count := uint64(items)
+	if more {
+		count = v.Count(op.Range)
+		to = protoout.Uint(to, rangedMore, 1)
+	}
+	to = protoout.Uint(to, rangedCount, count)
+	setLength(to, inner)
+	setLength(to, at)
+	w.Buf.B = to
+	return len(to) - at
+}
+
+// resultsField is the field number of the results in a BatchResponse.
+const resultsField = 2

@@ -1,0 +1,17 @@
+package encode
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A buffer of lists does not become one of those that others hold.
+func TestLongBuffersHaveTheirOwnPool(t *testing.T) {
+	b := TakeLongBuffer()
+	b.B = append(b.B, make([]byte, maxKeptBytes+1)...)
+	b.Release()
+	for range 100 {
+		require.LessOrEqual(t, cap(TakeBuffer().B), maxKeptBytes)
+	}
+}

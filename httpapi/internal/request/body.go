@@ -1,0 +1,87 @@
+package request
+
+import (
+	"mime"
+	"net/http"
+	"strings"
+
+	"trivet/httpapi/internal/media"
+	"trivet/httpapi/internal/strictjson"
+	"trivet/trivetpb"
+)
+
+// form describes a document: the names of its fields, those that are required, and for each a
+// function that decodes it.
+type form struct {
+	fields []string
+	needed strictjson.FieldSet
+	read   func(d *decoder, place int) *strictjson.Error
+}
+
+// Body reads the JSON body of a request, and refuses one of more than maxBytes.
+type Body func(maxBytes int) ([]byte, *trivetpb.Problem)
+
+// decode returns which fields the body has. An empty body counts as an empty document.
+func (body Body) decode(maxBytes int, f form) (strictjson.FieldSet, *trivetpb.Problem) {
+	data, p := body(maxBytes)
+	if p != nil {
+		return 0, p
+	}
+	if len(data) == 0 {
+		data = []byte("{}")
+	}
+	return f.decode(data)
+}
+
+func (f form) decode(data []byte) (strictjson.FieldSet, *trivetpb.Problem) {
+	d := newDecoder(data)
+	seen, err := d.Object(f.fields, func(place int) *strictjson.Error { return f.read(d, place) })
+	if err == nil {
+		err = d.End()
+	}
+	switch missing := f.needed &^ seen; {
+	case err != nil:
+		return 0, err.Problem()
+	case missing != 0:
+		return 0, Invalid("field %s is missing", missing.First(f.fields))
+	}
+	return seen, nil
+}
+
+// only restricts a form that several calls share to the known fields, and requires the needed ones.
+func (f form) only(known, needed strictjson.FieldSet) form {
+	return form{fields: f.fields, needed: needed, read: func(d *decoder, place int) *strictjson.Error {
+		if !known.Has(place) {
+			return d.Fail("this call has no such field")
+		}
+		return f.read(d, place)
+	}}
+}
+
+// BodyType returns the media type of the body of a txn or batch, which must be one of the known
+// types. JSON is assumed if there is no Content-Type, and for the one that `curl -d` sends: such
+// callers do mean JSON, and any other body is refused by the decoder. Browsers let any web page
+// send these two without a preflight request. That is safe, because handle refuses cross-origin
+// writes of every type.
+func BodyType(h http.Header, known ...string) (string, *trivetpb.Problem) {
+	given := h.Get("Content-Type")
+	if given == "" || given == media.JSON { // JSON is always known
+		return media.JSON, nil
+	}
+	name, parameters, err := mime.ParseMediaType(given)
+	if err != nil {
+		return "", UnsupportedMediaType("the Content-Type %s is malformed", strictjson.Shown(given))
+	}
+	if charset := parameters["charset"]; charset != "" && !strings.EqualFold(charset, "utf-8") {
+		return "", UnsupportedMediaType("the charset %s is not supported, only UTF-8 is", strictjson.Shown(charset))
+	}
+	if name == media.Form {
+		return media.JSON, nil
+	}
+	for _, k := range known {
+		if name == k {
+			return k, nil
+		}
+	}
+	return "", UnsupportedMediaType("the Content-Type %s is not supported here, only %s", strictjson.Shown(name), strings.Join(known, " and "))
+}

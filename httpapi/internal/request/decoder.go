@@ -1,0 +1,81 @@
+package request
+
+import (
+	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/jsondoc"
+)
+
+// decoder decodes a JSON document of the API.
+type decoder struct {
+	strictjson.Decoder
+	// elements is the number of operations, comparisons and guards so far.
+	elements int
+	// depth is the number of txns that surround the current position.
+	depth int
+}
+
+func newDecoder(document []byte) *decoder {
+	return &decoder{Decoder: strictjson.Decoder{Data: document}}
+}
+
+// countElement counts an operation, comparison or guard, and refuses the document if it has too
+// many.
+func (d *decoder) countElement() *strictjson.Error {
+	if d.elements++; d.elements > MaxElements {
+		return &strictjson.Error{Refused: tooManyElements()}
+	}
+	return nil
+}
+
+// objectWith is Object for an object that must have the required fields.
+func (d *decoder) objectWith(fields []string, required strictjson.FieldSet, read func(place int) *strictjson.Error) *strictjson.Error {
+	d.SkipSpace()
+	at := d.Pos
+	seen, err := d.Object(fields, read)
+	if missing := required &^ seen; err == nil && missing != 0 {
+		d.Pos = at
+		return d.Fail("field %q is missing", missing.First(fields))
+	}
+	return err
+}
+
+// revision decodes the number of a revision.
+func (d *decoder) revision() (uint64, *strictjson.Error) {
+	n, err := d.Uint(MaxNumber)
+	if err == nil && n == 0 {
+		err = d.Fail("must be a positive revision")
+	}
+	return n, err
+}
+
+// named decodes a string that must be one of the names.
+func named[T any](d *decoder, names map[string]T, list string) (T, *strictjson.Error) {
+	raw, err := d.Raw()
+	v, ok := names[string(raw)]
+	if err == nil && !ok {
+		err = d.Fail("must be %s", list)
+	}
+	return v, err
+}
+
+// IsDocument reports whether text is a valid JSON document. Large ones take turns.
+func IsDocument(text []byte) bool {
+	jsondoc.AwaitTurn(len(text))
+	defer jsondoc.EndTurn(len(text))
+	return jsondoc.Valid(text)
+}
+
+// isNull reports whether the field json is null. That is the document null if the operation needs a
+// document and has no other. Otherwise the field is absent, like any other that is null.
+func isNull(document []byte) bool { return string(document) == "null" }
+
+// document decodes a valid JSON document of any type. The result is its exact text, and aliases the
+// request.
+func (d *decoder) document() ([]byte, *strictjson.Error) {
+	text, err := d.Value()
+	if err == nil && !IsDocument(text) {
+		d.Pos -= len(text)
+		return nil, d.Fail("is malformed JSON, has duplicate names, or is nested more than %d deep", jsondoc.MaxDepth)
+	}
+	return text, err
+}

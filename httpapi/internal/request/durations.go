@@ -1,0 +1,139 @@
+package request
+
+import (
+	"strconv"
+	"strings"
+	"time"
+
+	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/units"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// The state machine enforces these bounds. They are repeated here so that an error can name the
+// field or parameter.
+const (
+	minTTL = store.MinTTLMS * time.Millisecond
+	maxTTL = store.MaxTTLMS * time.Millisecond
+	// maxLockWait is the longest time that a request may wait in a lock's queue.
+	maxLockWait = store.MaxWaitMS * time.Millisecond
+	// defaultLockTTL and defaultSessionTTL apply if the request has no ttl. A lease has no default,
+	// because only the caller knows how long its keys should last.
+	defaultLockTTL    = 10 * time.Second
+	defaultSessionTTL = time.Minute
+)
+
+// parseDuration parses a duration within bounds and returns it in milliseconds, the unit of the
+// replicated clock. Otherwise it returns what is wrong. A positive duration is rounded up, to least if
+// necessary, because callers compute them from deadlines.
+func parseDuration(text string, least, most time.Duration) (ms uint64, wrong string) {
+	d, err := units.ParseDuration(text)
+	switch {
+	case err != nil:
+		return 0, `is not a duration such as "10s", "1.5h" or "30d"`
+	case d <= 0 && d < least, d > most:
+		return 0, "must be from " + inWords(least) + " to " + inWords(most)
+	}
+	return uint64((max(d, least) + time.Millisecond - 1) / time.Millisecond), ""
+}
+
+// day is always 24 hours. time.ParseDuration has no such unit, because days in local time can be
+// longer or shorter.
+const day = 24 * time.Hour
+
+// inWords formats a bound for error messages: without zero units at the end, and with whole days as
+// days.
+func inWords(d time.Duration) string {
+	if d > day && d%day == 0 {
+		return strconv.Itoa(int(d/day)) + "d"
+	}
+	text := d.String()
+	for _, none := range []string{"m0s", "h0m"} {
+		if strings.HasSuffix(text, none) {
+			text = text[:len(text)-2]
+		}
+	}
+	return text
+}
+
+// ttl returns a parameter that is a ttl, in milliseconds; 0 if it is not given.
+func (q *Query) ttl(name string) (uint64, *trivetpb.Problem) {
+	text, ok := q.Get(name)
+	if !ok {
+		return 0, nil
+	}
+	ms, wrong := parseDuration(text, minTTL, maxTTL)
+	if wrong != "" {
+		return 0, Invalid("parameter %s %s", name, wrong)
+	}
+	return ms, nil
+}
+
+// Wait returns the parameter wait of a drain, or 0.
+func (q *Query) Wait() (time.Duration, *trivetpb.Problem) {
+	text, ok := q.Get("wait")
+	if !ok {
+		return 0, nil
+	}
+	ms, wrong := parseDuration(text, 0, maxLockWait)
+	if wrong != "" {
+		return 0, Invalid("parameter wait %s", wrong)
+	}
+	return time.Duration(ms) * time.Millisecond, nil
+}
+
+// duration decodes a string that is a duration, and returns milliseconds.
+func (d *decoder) duration(least, most time.Duration) (uint64, *strictjson.Error) {
+	text, err := d.Text()
+	if err != nil {
+		return 0, err
+	}
+	ms, wrong := parseDuration(text, least, most)
+	if wrong != "" {
+		return 0, d.Fail("%s", wrong)
+	}
+	return ms, nil
+}
+
+// delay decodes the delay of a job, in milliseconds. A negative one is over, and counts as 0.
+func (d *decoder) delay() (uint64, *strictjson.Error) {
+	text, err := d.Text()
+	if err != nil {
+		return 0, err
+	}
+	if delay, err := units.ParseDuration(text); err == nil && delay <= 0 {
+		return 0, nil
+	}
+	ms, wrong := parseDuration(text, minTTL, maxTTL)
+	if wrong != "" {
+		return 0, d.Fail("%s", wrong)
+	}
+	return ms, nil
+}
+
+// deadline returns a parameter that is a time, in Unix milliseconds; 0 if it is not given.
+func (q *Query) deadline(name string) (uint64, *trivetpb.Problem) {
+	text, ok := q.Get(name)
+	if !ok {
+		return 0, nil
+	}
+	ms, err := units.ParseDeadline(text)
+	if err != nil {
+		return 0, Invalid("parameter %s %v", name, err)
+	}
+	return ms, nil
+}
+
+// deadline decodes a string that is a time, and returns Unix milliseconds.
+func (d *decoder) deadline() (uint64, *strictjson.Error) {
+	text, wrong := d.Text()
+	if wrong != nil {
+		return 0, wrong
+	}
+	ms, err := units.ParseDeadline(text)
+	if err != nil {
+		return 0, d.Fail("%v", err)
+	}
+	return ms, nil
+}

@@ -1,0 +1,97 @@
+package request
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// A fingerprint tells a repeat of a request from a different request with the same idempotency key.
+// It covers what the request does: the operations with all their parameters, and the guards. It
+// does not cover how long the caller waits (?timeout=) or which media type it accepts. The protobuf
+// encoding is suitable, because the schema has no maps and so equal messages have equal bytes.
+
+// fingerprintBytes is how many bytes of the SHA-256 are used.
+const fingerprintBytes = store.FingerprintBytes
+
+// Fingerprint returns the fingerprint of a request with a single command. The command must have
+// its guards, and no identity yet unless it is an operation.
+func Fingerprint(command *trivetpb.Command) []byte {
+	if command.GetAdvance() != nil { // it contains the time, which differs in a retry
+		return fingerprint("advance", 0, nil)
+	}
+	if op := command.GetOp(); op != nil {
+		command = &trivetpb.Command{Command: &trivetpb.Command_Op{Op: canonical(op)}, Guards: command.Guards}
+	}
+	return fingerprint("call", 1, func(int) marshaler { return command })
+}
+
+// BatchFingerprint returns the fingerprint of a batch. With an idempotency key, its operations have
+// no seq.
+func BatchFingerprint(ops []*trivetpb.BatchOp) []byte {
+	return fingerprint("batch", len(ops), func(i int) marshaler {
+		return &trivetpb.BatchOp{Op: canonical(ops[i].Op), Guards: ops[i].Guards}
+	})
+}
+
+type marshaler interface {
+	MarshalVT() ([]byte, error)
+}
+
+func fingerprint(form string, n int, part func(i int) marshaler) []byte {
+	h := sha256.New()
+	h.Write([]byte("trivet " + form + " 1\n"))
+	var size [binary.MaxVarintLen64]byte
+	for i := range n {
+		b, err := part(i).MarshalVT()
+		if err != nil {
+			panic(err) // cannot fail for a complete message
+		}
+		h.Write(size[:binary.PutUvarint(size[:], uint64(len(b)))])
+		h.Write(b)
+	}
+	return h.Sum(nil)[:fingerprintBytes]
+}
+
+// canonical returns an operation as a fingerprint covers it, which is a copy if that differs:
+//
+//   - A comparison of times counts as one of fields. The Go client sends either, depending on its release
+//     and on the cluster's.
+//   - A patch has no value limit. The member adds that, and a retry may reach another member.
+func canonical(op *trivetpb.Op) *trivetpb.Op {
+	if notCanonical(op) {
+		op = proto.CloneOf(op)
+		canonicalize(op)
+	}
+	return op
+}
+
+func notCanonical(op *trivetpb.Op) bool {
+	txn := op.GetTxn()
+	return op.GetPatch().GetMaxValueBytes() != 0 || slices.ContainsFunc(txn.GetIf(), comparesTime) ||
+		slices.ContainsFunc(txn.GetThen(), notCanonical) || slices.ContainsFunc(txn.GetElse(), notCanonical)
+}
+
+func comparesTime(c *trivetpb.Compare) bool { return c.GetTarget() == trivetpb.Compare_TIME }
+
+func canonicalize(op *trivetpb.Op) {
+	if patch := op.GetPatch(); patch != nil {
+		patch.MaxValueBytes = 0
+	}
+	txn := op.GetTxn()
+	for _, c := range txn.GetIf() {
+		if comparesTime(c) {
+			c.Target = trivetpb.Compare_FIELD
+		}
+	}
+	for _, ops := range [...][]*trivetpb.Op{txn.GetThen(), txn.GetElse()} {
+		for _, inner := range ops {
+			canonicalize(inner)
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package request
+
+import (
+	"encoding/base64"
+	"math"
+
+	"trivet/httpapi/internal/strictjson"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// indexQueryBytes limits a query. It has room for store.MaxInValues values of 1 KiB.
+const indexQueryBytes = 1 << 20
+
+// The indexes in indexQueryFields.
+const (
+	queryEqual = iota
+	queryStart
+	queryEnd
+	queryReverse
+	queryLimit
+	queryAfter
+	queryIn
+	queryOffset
+	queryCount
+	queryStartAfter
+	queryEndAt
+	queryPrefix
+)
+
+var indexQueryFields = []string{
+	queryEqual: "equal", queryStart: "start", queryEnd: "end", queryReverse: "reverse", queryLimit: "limit", queryAfter: "after",
+	queryIn: "in", queryOffset: "offset", queryCount: "count", queryStartAfter: "start_after", queryEndAt: "end_at", queryPrefix: "prefix",
+}
+
+// IndexQuery is a query with the options that only affect its response.
+type IndexQuery struct {
+	store.IndexQuery
+	Count bool
+	// CountOnly is set by count with an explicit limit of 0.
+	CountOnly bool
+}
+
+// ParseIndexQuery decodes a query.
+func ParseIndexQuery(body Body) (q IndexQuery, p *trivetpb.Problem) {
+	seen, p := body.decode(indexQueryBytes, form{fields: indexQueryFields, read: func(d *decoder, place int) (err *strictjson.Error) {
+		switch place {
+		case queryEqual:
+			q.Equal, err = d.queryValues()
+		case queryIn:
+			q.In, err = d.queryValues()
+		case queryOffset:
+			q.Offset, err = d.Uint(math.MaxInt64)
+		case queryCount:
+			q.Count, err = d.Bool()
+		case queryStart:
+			q.Start, err = d.document()
+		case queryEnd:
+			q.End, err = d.document()
+		case queryStartAfter:
+			q.StartAfter, err = d.document()
+		case queryEndAt:
+			q.EndAt, err = d.document()
+		case queryPrefix:
+			q.Prefix, err = d.document()
+		case queryReverse:
+			q.Reverse, err = d.Bool()
+		case queryLimit:
+			var limit uint64
+			limit, err = d.Uint(MaxLimit)
+			q.Limit = int(limit)
+		case queryAfter:
+			q.After, err = d.position()
+		}
+		return err
+	}})
+	if q.NoCount = !q.Count; q.Count && seen.Has(queryLimit) && q.Limit == 0 {
+		q.CountOnly, q.Limit = true, 1 // to the store, 0 means the default
+	}
+	return q, p
+}
+
+// queryValues decodes an array of values. The result is not nil.
+func (d *decoder) queryValues() ([][]byte, *strictjson.Error) {
+	values := [][]byte{}
+	err := d.Array(func() *strictjson.Error {
+		if len(values) == store.MaxInValues {
+			return d.Fail("exceeds the maximum of %d values", store.MaxInValues)
+		}
+		value, err := d.document()
+		values = append(values, value)
+		return err
+	})
+	return values, err
+}
+
+// position decodes what appendNext encoded. An empty string yields nil, for the first page.
+func (d *decoder) position() ([]byte, *strictjson.Error) {
+	text, err := d.Raw()
+	if err != nil || len(text) == 0 {
+		return nil, err
+	}
+	position, malformed := base64.RawURLEncoding.Strict().AppendDecode(nil, text)
+	if malformed != nil {
+		return nil, d.Fail("is invalid: use the next value of the previous page")
+	}
+	return position, nil
+}

@@ -1,0 +1,113 @@
+package request
+
+import (
+	"math"
+	"time"
+
+	"trivet/httpapi/internal/strictjson"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+var jobActions = map[string]trivetpb.JobOp_Action{
+	"ack":        trivetpb.JobOp_ACK,
+	"nack":       trivetpb.JobOp_NACK,
+	"extend":     trivetpb.JobOp_EXTEND,
+	"retry":      trivetpb.JobOp_RETRY,
+	"delete_job": trivetpb.JobOp_DELETE,
+}
+
+// buildQueueOp returns an enqueue or one of jobActions, or says which field is missing.
+func (v *opValues) buildQueueOp(seen strictjson.FieldSet) (*trivetpb.Op, string) {
+	required := opForms[v.op] & strictjson.Fields(fieldQueue, fieldID, fieldReceipt)
+	if missing := required &^ seen; missing != 0 {
+		return nil, "field " + missing.First(opFields) + " is missing"
+	}
+	if action, ok := jobActions[v.op]; ok {
+		job := &trivetpb.JobOp{Action: action, Queue: v.queue, Id: v.id, Receipt: v.receipt, DelayMs: v.delayMS, Dead: v.dead, Refund: v.refund}
+		job.Error = v.failure[:min(len(v.failure), store.MaxJobErrorBytes)]
+		return &trivetpb.Op{Op: &trivetpb.Op_Job{Job: job}}, ""
+	}
+	value, wrong := v.value(seen)
+	enqueue := &trivetpb.EnqueueOp{Queue: v.queue, Value: value, DelayMs: v.delayMS, RunAtMs: v.runAtMS, Group: v.group, Unique: v.unique}
+	return &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: enqueue}}, wrong
+}
+
+// QueueOp decodes an enqueue or an action on a job. The path names the queue and the job, and the body
+// has the other fields that the operation takes in a transaction. maxBytes applies if it may have a value or an error.
+func QueueOp(kind, queue, id string, maxBytes int, body Body) (*trivetpb.Op, *trivetpb.Problem) {
+	inPath := opForms[kind] & jobFields
+	inBody := opForms[kind] &^ inPath &^ batchOnly
+	if inBody&(valueFields|strictjson.Fields(fieldError)) == 0 {
+		maxBytes = SmallDocumentBytes
+	}
+	v := opValues{op: kind, queue: []byte(queue), id: []byte(id)}
+	f := form{fields: opFields, read: func(d *decoder, place int) *strictjson.Error { return d.decodeOpField(place, &v) }}
+	seen, p := body.decode(maxBytes, f.only(inBody, 0))
+	if p != nil {
+		return nil, p
+	}
+	op, wrong := v.buildQueueOp(seen | inPath)
+	if wrong != "" {
+		return nil, Invalid("%s", wrong)
+	}
+	return op, nil
+}
+
+// QueueSetting decodes a request to pause or resume a queue, or to set its retention.
+func QueueSetting(action trivetpb.JobOp_Action, queue string, body Body) (*trivetpb.Op, *trivetpb.Problem) {
+	op := &trivetpb.JobOp{Action: action, Queue: []byte(queue)}
+	f := form{fields: []string{"dead"}, needed: strictjson.Fields(0), read: func(d *decoder, _ int) (err *strictjson.Error) {
+		if op.RetentionMs, err = d.duration(0, maxTTL); op.RetentionMs != 0 {
+			op.RetentionMs = max(op.RetentionMs, store.MinTTLMS)
+		}
+		return err
+	}}
+	if action != trivetpb.JobOp_RETAIN {
+		f = f.only(0, 0)
+	}
+	_, p := body.decode(SmallDocumentBytes, f)
+	return &trivetpb.Op{Op: &trivetpb.Op_Job{Job: op}}, p
+}
+
+const maxReceiveWait = store.MaxReceiveWaitMS * time.Millisecond
+
+// The indexes in receiveFields.
+const (
+	receiveLimit = iota
+	receiveVisibility
+	receiveWait
+	receiveMaxAttempts
+	receiveOrdered
+	receiveSkipSuspects
+)
+
+var receiveFields = []string{
+	receiveLimit: "limit", receiveVisibility: "visibility", receiveWait: "wait", receiveMaxAttempts: "max_attempts", receiveOrdered: "ordered",
+	receiveSkipSuspects: "skip_suspects",
+}
+
+// Receive decodes a request for jobs.
+func Receive(queue string, body Body) (op *trivetpb.ReceiveOp, wait time.Duration, p *trivetpb.Problem) {
+	op = &trivetpb.ReceiveOp{Queue: []byte(queue)}
+	var limit, maxAttempts, waitMS uint64
+	_, p = body.decode(SmallDocumentBytes, form{fields: receiveFields, read: func(d *decoder, place int) (err *strictjson.Error) {
+		switch place {
+		case receiveLimit:
+			limit, err = d.Uint(store.MaxReceiveJobs)
+		case receiveVisibility:
+			op.VisibilityMs, err = d.duration(minTTL, maxTTL)
+		case receiveWait:
+			waitMS, err = d.duration(0, maxReceiveWait)
+		case receiveMaxAttempts:
+			maxAttempts, err = d.Uint(math.MaxUint32)
+		case receiveOrdered:
+			op.Ordered, err = d.Bool()
+		case receiveSkipSuspects:
+			op.SkipSuspects, err = d.Bool()
+		}
+		return err
+	}})
+	op.Limit, op.MaxAttempts = uint32(limit), uint32(maxAttempts)
+	return op, time.Duration(waitMS) * time.Millisecond, p
+}

@@ -1,0 +1,318 @@
+package request
+
+import (
+	"bytes"
+	"encoding/binary"
+	"hash/crc32"
+	"math"
+	"net/http"
+
+	"trivet/httpapi/internal/media"
+	"trivet/raftnode"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// Range holds the parameters of GET /v1/kv.
+type Range struct {
+	Freshness raftnode.ReadOptions
+	// Keys is the whole range; from is the part that follows the cursor or ?after=.
+	Keys, from *trivetpb.KeyRange
+	// prefix is the parameter of that name. The delimiter is only searched for after it.
+	prefix    []byte
+	Delimiter []byte
+	// Limit is the largest number of items and common prefixes together, 0 for no limit.
+	Limit               int
+	reverse             bool
+	KeysOnly, CountOnly bool
+	// Expiry adds expires_at and ttl to the items of a stream.
+	Expiry bool
+	// Revision is 0 for the current one.
+	Revision uint64
+	// cursor is nil on the first page.
+	cursor *cursor
+}
+
+// ParseRange parses the query of GET /v1/kv. stream is set if the response is a stream instead of a
+// page.
+func ParseRange(q *Query, stream bool) (rq Range, p *trivetpb.Problem) {
+	if rq.Freshness, p = Freshness(q); p != nil {
+		return
+	}
+	if rq.Keys, rq.prefix, p = parseKeyRange(q); p != nil {
+		return
+	}
+	if rq.Revision, p = Revision(q); p != nil {
+		return
+	}
+	for _, flag := range []struct {
+		name string
+		into *bool
+	}{{"keys_only", &rq.KeysOnly}, {"count_only", &rq.CountOnly}, {"reverse", &rq.reverse}, {"expiry", &rq.Expiry}} {
+		if *flag.into, p = q.Bool(flag.name); p != nil {
+			return
+		}
+	}
+	most, limit := uint64(MaxLimit), uint64(DefaultLimit)
+	if stream {
+		most, limit = MaxNumber, 0
+	}
+	given, ok, p := q.Uint("limit", 1, most)
+	if p != nil {
+		return rq, p
+	}
+	if ok {
+		limit = given
+	}
+	rq.Limit = int(limit)
+	if delimiter, ok := q.Get("delimiter"); ok {
+		if delimiter == "" || len(delimiter) > maxKeyBytes {
+			return rq, Invalid("parameter delimiter must have 1 to %d bytes", maxKeyBytes)
+		}
+		rq.Delimiter = []byte(delimiter)
+	}
+	if rq.CountOnly {
+		for _, name := range []string{"delimiter", "cursor", "after", "after64", "limit"} {
+			if q.Has(name) {
+				return rq, Invalid("%s cannot be used with count_only", name)
+			}
+		}
+	}
+	if stream && q.Has("cursor") {
+		return rq, Invalid("cursor cannot be used with a stream, which has no pages")
+	}
+	if !stream && rq.Expiry {
+		return rq, Invalid("expiry requires a stream: send Accept: %s", media.NDJSON)
+	}
+	if stream && rq.CountOnly {
+		return rq, Invalid("count_only cannot be used with a stream")
+	}
+	if p := rq.parseAfter(q); p != nil {
+		return rq, p
+	}
+	return rq, rq.parseCursor(q)
+}
+
+// parseAfter restricts the range to what follows a key in the order of the listing. Unlike a cursor,
+// a key names no revision, so it never expires. An empty key selects the first page.
+func (rq *Range) parseAfter(q *Query) *trivetpb.Problem {
+	rq.from = rq.Keys
+	after, _, p := q.Bytes("after")
+	if p != nil || len(after) == 0 {
+		return p
+	}
+	if p := CheckKey(string(after)); p != nil {
+		return p
+	}
+	if rq.reverse {
+		if len(rq.Keys.End) == 0 || bytes.Compare(after, rq.Keys.End) < 0 {
+			rq.from = &trivetpb.KeyRange{Start: rq.Keys.Start, End: after}
+		}
+		return nil
+	}
+	start := append(after, 0)
+	if bytes.HasPrefix(after, rq.prefix) {
+		// A common prefix sorts before its keys, so it belongs to an earlier page.
+		if group := rq.commonPrefix(string(after)); group != nil {
+			if start = store.PrefixRange(group).End; len(start) == 0 { // no key follows the group
+				rq.from = &trivetpb.KeyRange{Start: group, End: group}
+				return nil
+			}
+		}
+	}
+	if bytes.Compare(start, rq.Keys.Start) > 0 {
+		rq.from = &trivetpb.KeyRange{Start: start, End: rq.Keys.End}
+	}
+	return nil
+}
+
+// parseCursor restricts the range to what follows the cursor.
+func (rq *Range) parseCursor(q *Query) *trivetpb.Problem {
+	text, ok := q.Get("cursor")
+	if !ok {
+		return nil
+	}
+	cur, p := parseCursor(text)
+	if p != nil {
+		return p
+	}
+	inside := bytes.Compare(cur.position, rq.Keys.Start) >= 0 &&
+		(len(rq.Keys.End) == 0 || bytes.Compare(cur.position, rq.Keys.End) <= 0)
+	if cur.identity != rq.identity() || !inside {
+		return Invalid("the cursor belongs to another range; use the same parameters as for the first page")
+	}
+	if rq.Revision != 0 && rq.Revision != cur.revision {
+		return Invalid("the cursor continues at revision %d, not at %d", cur.revision, rq.Revision)
+	}
+	rq.cursor, rq.Revision = &cur, cur.revision
+	if rq.reverse {
+		rq.from = &trivetpb.KeyRange{Start: rq.Keys.Start, End: cur.position}
+	} else {
+		rq.from = &trivetpb.KeyRange{Start: cur.position, End: rq.Keys.End}
+	}
+	// An old revision never changes. So any node that has reached the cursor's revision returns the
+	// same page, and the read does not need the leader, unless the caller explicitly asks for
+	// consistency=linearizable.
+	if c := rq.Freshness.Consistency; c == raftnode.Stale || (c == raftnode.Linearizable && !q.Has("consistency")) {
+		rq.Freshness.Consistency = raftnode.Session
+	}
+	rq.Freshness.MinRevision = max(rq.Freshness.MinRevision, cur.revision)
+	return nil
+}
+
+// identity returns a checksum of the parameters that must be the same for all pages of a range.
+func (rq *Range) identity() uint32 {
+	var b []byte
+	for _, part := range [][]byte{rq.Keys.Start, rq.Keys.End, rq.prefix, rq.Delimiter} {
+		b = binary.AppendUvarint(b, uint64(len(part)))
+		b = append(b, part...)
+	}
+	if rq.reverse {
+		b = append(b, 1)
+	}
+	return crc32.Checksum(b, castagnoli)
+}
+
+// parseKeyRange parses prefix, or start and end. Without any of them, the range is the whole key
+// space.
+func parseKeyRange(q *Query) (keys *trivetpb.KeyRange, prefix []byte, p *trivetpb.Problem) {
+	prefix, hasPrefix, p := q.Bytes("prefix")
+	if p != nil {
+		return nil, nil, p
+	}
+	start, hasStart, p := q.Bytes("start")
+	if p != nil {
+		return nil, nil, p
+	}
+	end, hasEnd, p := q.Bytes("end")
+	if p != nil {
+		return nil, nil, p
+	}
+	for _, bound := range [][]byte{prefix, start, end} {
+		if len(bound) > maxKeyBytes+1 {
+			return nil, nil, &trivetpb.Problem{Code: trivetpb.Code_BAD_KEY, Detail: "a bound of the range is longer than any key"}
+		}
+	}
+	switch {
+	case hasPrefix && (hasStart || hasEnd):
+		return nil, nil, Invalid("prefix and start or end are mutually exclusive")
+	case hasPrefix:
+		return store.PrefixRange(prefix), prefix, nil
+	}
+	return &trivetpb.KeyRange{Start: start, End: end}, nil, nil
+}
+
+// NextCursor returns the cursor of the page that begins at a position that walk has returned.
+func (rq *Range) NextCursor(revision, count uint64, position []byte) string {
+	return cursor{revision: revision, count: count, identity: rq.identity(), position: position}.String()
+}
+
+// Count returns the number of keys in the whole range. items is the number on this page, and next
+// is the position where the page ended, nil at the end of the range.
+func (rq *Range) Count(v *store.View, items int, next []byte) uint64 {
+	switch {
+	case rq.cursor != nil:
+		return rq.cursor.count
+	case next == nil && rq.from == rq.Keys && rq.Delimiter == nil && !rq.CountOnly:
+		return uint64(items) // this page is the whole range
+	}
+	return v.Count(rq.Keys)
+}
+
+// Walk calls visit with each remaining item of the range, in order. Items with a common prefix are
+// replaced by a single call with that prefix and the first of them. If visit returns false, walk stops and returns the
+// position of the item that was not accepted. At the end of the range it returns nil.
+func (rq *Range) Walk(v *store.View, visit func(it store.Item, prefix []byte) bool) (next []byte) {
+	from := rq.from
+	for from != nil {
+		from, next = rq.walkTo(v, from, visit)
+	}
+	return next
+}
+
+// walkTo walks up to the first common prefix, and returns the rest of the range after it. The keys
+// with that prefix are skipped without being read.
+func (rq *Range) walkTo(v *store.View, from *trivetpb.KeyRange, visit func(it store.Item, prefix []byte) bool) (rest *trivetpb.KeyRange, next []byte) {
+	if len(from.End) > 0 && bytes.Compare(from.Start, from.End) >= 0 {
+		return nil, nil
+	}
+	for it := range v.Range(from, store.RangeOptions{Reverse: rq.reverse}) {
+		prefix := rq.commonPrefix(it.Key)
+		if prefix == nil {
+			if !visit(it, nil) {
+				return nil, rq.position(it.Key)
+			}
+			continue
+		}
+		if !visit(it, prefix) {
+			return nil, rq.position(it.Key)
+		}
+		group := store.PrefixRange(prefix)
+		switch {
+		case rq.reverse:
+			return &trivetpb.KeyRange{Start: from.Start, End: group.Start}, nil
+		case len(group.End) == 0:
+			return nil, nil
+		default:
+			return &trivetpb.KeyRange{Start: group.End, End: from.End}, nil
+		}
+	}
+	return nil, nil
+}
+
+// position returns the cursor position of a page that begins with the key.
+func (rq *Range) position(key string) []byte {
+	if rq.reverse {
+		return append([]byte(key), 0) // the end is exclusive, and this is the next key
+	}
+	return []byte(key)
+}
+
+// commonPrefix returns the key up to the first delimiter after the range's prefix, including the
+// delimiter; nil if there is none.
+func (rq *Range) commonPrefix(key string) []byte {
+	if rq.Delimiter == nil {
+		return nil
+	}
+	i := bytes.Index([]byte(key[len(rq.prefix):]), rq.Delimiter)
+	if i < 0 {
+		return nil
+	}
+	return []byte(key[:len(rq.prefix)+i+len(rq.Delimiter)])
+}
+
+// DeleteRange parses which keys DELETE /v1/kv deletes.
+func DeleteRange(q *Query, h http.Header) (*trivetpb.KeyRange, *trivetpb.Problem) {
+	if p := NoPrecondition(h); p != nil {
+		return nil, p
+	}
+	keys, _, p := parseKeyRange(q)
+	if p != nil {
+		return nil, p
+	}
+	all, p := q.Bool("all")
+	if p != nil {
+		return nil, p
+	}
+	if len(keys.Start) == 0 && len(keys.End) == 0 && !all {
+		return nil, Invalid("this would delete every key: set all=true to confirm")
+	}
+	return keys, nil
+}
+
+// Lines returns the number of lines in the stream.
+func (rq *Range) Lines(v *store.View) uint64 {
+	most := uint64(rq.Limit)
+	if most == 0 {
+		most = math.MaxUint64
+	}
+	if rq.Delimiter == nil {
+		return min(v.Count(rq.from), most)
+	}
+	lines := uint64(0)
+	rq.Walk(v, func(store.Item, []byte) bool {
+		lines++
+		return lines < most
+	})
+	return lines
+}

@@ -1,0 +1,85 @@
+package request
+
+import (
+	"math"
+
+	"trivet/httpapi/internal/strictjson"
+	"trivet/trivetpb"
+)
+
+// A range as an operation of a txn or batch. Its keys are decoded with those of the other operations.
+
+var rangeSorts = map[string]trivetpb.RangeOp_Sort{
+	"key":             trivetpb.RangeOp_KEY,
+	"version":         trivetpb.RangeOp_VERSION,
+	"create_revision": trivetpb.RangeOp_CREATE_REVISION,
+	"mod_revision":    trivetpb.RangeOp_MOD_REVISION,
+	"value":           trivetpb.RangeOp_VALUE,
+}
+
+// rangeOrders says which orders are descending.
+var rangeOrders = map[string]bool{"asc": false, "desc": true}
+
+// decodeRangeField decodes a field that only ranges have.
+func (d *decoder) decodeRangeField(place int, op *trivetpb.RangeOp) (err *strictjson.Error) {
+	switch place {
+	case fieldLimit:
+		var limit uint64
+		limit, err = d.Uint(math.MaxUint32)
+		op.Limit = uint32(limit)
+	case fieldAll:
+		op.All, err = d.Bool()
+	case fieldKeysOnly:
+		op.KeysOnly, err = d.Bool()
+	case fieldCountOnly:
+		op.CountOnly, err = d.Bool()
+	case fieldSort:
+		op.Sort, err = named(d, rangeSorts, "key, version, create_revision, mod_revision or value")
+	case fieldOrder:
+		op.Descending, err = named(d, rangeOrders, "asc or desc")
+	case fieldRevision:
+		op.Revision, err = d.revision()
+	case fieldMinModRevision:
+		op.MinModRevision, err = d.revision()
+	case fieldMaxModRevision:
+		op.MaxModRevision, err = d.revision()
+	case fieldMinCreateRevision:
+		op.MinCreateRevision, err = d.revision()
+	case fieldMaxCreateRevision:
+		op.MaxCreateRevision, err = d.revision()
+	}
+	return err
+}
+
+// ofItems are the fields that say which items a range returns, and in which order. A count has the
+// whole range, so they would be ignored.
+var ofItems = strictjson.Fields(fieldAll, fieldSort, fieldOrder,
+	fieldMinModRevision, fieldMaxModRevision, fieldMinCreateRevision, fieldMaxCreateRevision)
+
+// buildRange returns the operation, or says which of its fields contradict each other.
+func (v *opValues) buildRange(seen strictjson.FieldSet) (*trivetpb.Op, string) {
+	op := v.rangeOp()
+	var wrong string
+	if op.Range, wrong = v.keyRange(seen); wrong != "" {
+		return nil, wrong
+	}
+	switch stray := seen & ofItems; {
+	case op.CountOnly && stray != 0:
+		return nil, "field " + stray.First(opFields) + " cannot be used with count_only, which counts all keys of the range"
+	case op.All && op.Limit != 0:
+		return nil, "fields limit and all are mutually exclusive"
+	case op.MaxModRevision != 0 && op.MinModRevision > op.MaxModRevision:
+		return nil, "min_mod_revision is above max_mod_revision"
+	case op.MaxCreateRevision != 0 && op.MinCreateRevision > op.MaxCreateRevision:
+		return nil, "min_create_revision is above max_create_revision"
+	}
+	return &trivetpb.Op{Op: &trivetpb.Op_Range{Range: op}}, ""
+}
+
+// rangeOp returns the range that the fields are decoded into.
+func (v *opValues) rangeOp() *trivetpb.RangeOp {
+	if v.ranged == nil {
+		v.ranged = &trivetpb.RangeOp{}
+	}
+	return v.ranged
+}
