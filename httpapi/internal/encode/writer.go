@@ -10,9 +10,6 @@ import (
 	"trivet/trivetpb"
 )
 
-// JSON is written by hand, because reflection would be most of the cost of a small response. Like
-// those of strconv, the functions append to b and return it.
-
 // Writer encodes a response of any size into a buffer that its output may send between two pieces.
 type Writer struct {
 	Buf       *Buffer
