@@ -25,7 +25,7 @@ func (s *Server) advance(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.describe(slog.Uint64("revision", result.Revision))
+	c.audit().describe(slog.Uint64("revision", result.Revision))
 	b := encode.AppendNumber(nil, `{"revision":`, result.Revision)
 	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil

@@ -22,29 +22,31 @@ type recordKey struct{}
 
 // beginAudit starts the record of an administrative call, which its handler completes with describe.
 func (c *call) beginAudit() {
-	c.r = c.r.WithContext(context.WithValue(c.r.Context(), recordKey{}, &gate.Record{}))
+	c.r = c.r.WithContext(context.WithValue(c.r.Context(), recordKey{}, &auditRecord{}))
 }
 
-func (c *call) auditRecord() *gate.Record { return c.r.Context().Value(recordKey{}).(*gate.Record) }
+// auditRecord is what the audit log will say about an administrative call.
+type auditRecord struct{ gate.Record }
+
+func (c *call) audit() *auditRecord { return c.r.Context().Value(recordKey{}).(*auditRecord) }
 
 // describe adds to what an administrative call's record says about its object. Handlers call it before they propose,
 // so that it is also known for a request whose outcome is not.
-func (c *call) describe(attrs ...slog.Attr) {
-	r := c.auditRecord()
+func (r *auditRecord) describe(attrs ...slog.Attr) {
 	r.Object = append(r.Object, attrs...)
 }
 
 // describeChanged records whether an idempotent call has changed anything.
-func (c *call) describeChanged(changed bool) {
-	c.describe(slog.Bool("changed", changed))
+func (r *auditRecord) describeChanged(changed bool) {
+	r.describe(slog.Bool("changed", changed))
 	if !changed {
-		c.auditRecord().Effect = gate.Unchanged
+		r.Effect = gate.Unchanged
 	}
 }
 
 // endAudit writes the record. p is the problem that the call ended with.
 func (c *call) endAudit(p *trivetpb.Problem) {
-	r := c.auditRecord()
+	r := c.audit()
 	r.Remote, r.Method, r.Path, r.Caller = c.r.RemoteAddr, c.r.Method, c.r.URL.Path, c.caller
 	for _, f := range c.fields {
 		if f.Name == "Location" {
@@ -66,21 +68,21 @@ func (c *call) endAudit(p *trivetpb.Problem) {
 	case p != nil:
 		r.Effect = gate.Refused
 	}
-	c.srv.audited.Write(c.r.Context(), *r)
+	c.srv.audited.Write(c.r.Context(), r.Record)
 }
 
 // describeToken records a token's name and permissions, but not its hash. ttlMS may be 0.
-func (c *call) describeToken(t *trivetpb.APIToken, ttlMS uint64) {
-	c.describe(slog.String("name", t.Name), slog.Any("permissions", access.Permissions(t)))
+func (r *auditRecord) describeToken(t *trivetpb.APIToken, ttlMS uint64) {
+	r.describe(slog.String("name", t.Name), slog.Any("permissions", access.Permissions(t)))
 	if t.Certificate != "" {
-		c.describe(slog.String("certificate", t.Certificate))
+		r.describe(slog.String("certificate", t.Certificate))
 	}
 	if ttlMS != 0 {
-		c.describe(slog.String("ttl", (time.Duration(ttlMS) * time.Millisecond).String()))
+		r.describe(slog.String("ttl", (time.Duration(ttlMS) * time.Millisecond).String()))
 	}
 }
 
-func (c *call) describeIndex(spec *trivetpb.IndexSpec) {
+func (r *auditRecord) describeIndex(spec *trivetpb.IndexSpec) {
 	var fields []string
 	for _, f := range spec.Fields {
 		text := f.Field + ":" + strings.ToLower(f.Type.String())
@@ -89,16 +91,16 @@ func (c *call) describeIndex(spec *trivetpb.IndexSpec) {
 		}
 		fields = append(fields, text)
 	}
-	c.describe(slog.String("prefix", string(spec.Prefix)), slog.Bool("unique", spec.Unique), slog.Any("fields", fields))
+	r.describe(slog.String("prefix", string(spec.Prefix)), slog.Bool("unique", spec.Unique), slog.Any("fields", fields))
 	if spec.Strict {
-		c.describe(slog.Bool("strict", true))
+		r.describe(slog.Bool("strict", true))
 	}
 }
 
 // describeRestore records which state is about to replace which.
 func (u *upload) describeRestore() {
 	file, now := u.info.Header, u.c.srv.node.Store().Stats()
-	u.c.describe(slog.String("cluster", file.Cluster), slog.Uint64("revision", file.Revision), slog.Uint64("keys", u.info.Keys),
+	u.c.audit().describe(slog.String("cluster", file.Cluster), slog.Uint64("revision", file.Revision), slog.Uint64("keys", u.info.Keys),
 		slog.String("state_hash", fmt.Sprintf("%016x", file.StateHash)),
 		slog.Uint64("replaced_revision", now.Revision), slog.Uint64("replaced_keys", now.Keys))
 }

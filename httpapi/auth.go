@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -78,7 +79,7 @@ func (c *call) authenticate(needs need) *trivetpb.Problem {
 
 // findCaller sets c.caller by the token that the request shows, or returns why there is none.
 func (c *call) findCaller(needs need) *trivetpb.Problem {
-	text, p := c.shownToken()
+	text, p := shownToken(c.r.Header, c.srv.cfg.RequireToken)
 	switch {
 	case p != nil:
 		return p
@@ -114,8 +115,8 @@ func (c *call) mayAdminister() *trivetpb.Problem {
 
 // shownToken returns the token that the request shows; "" if there is none. An Authorization header of
 // another kind is for a proxy in front, unless this node asks for a token.
-func (c *call) shownToken() (string, *trivetpb.Problem) {
-	values := c.r.Header["Authorization"]
+func shownToken(h http.Header, required bool) (string, *trivetpb.Problem) {
+	values := h["Authorization"]
 	if len(values) == 0 {
 		return "", nil
 	}
@@ -125,11 +126,11 @@ func (c *call) shownToken() (string, *trivetpb.Problem) {
 		if access.IsSecret(text) && len(values) == 1 {
 			return text, nil
 		}
-		if c.srv.cfg.RequireToken && len(values) == 1 {
+		if required && len(values) == 1 {
 			return "", gate.Unauthenticated("the token lacks the tv1. prefix: use the whole line printed by trivet token create, not a join token, a token name or a file name")
 		}
 	}
-	if c.srv.cfg.RequireToken {
+	if required {
 		return "", gate.Unauthenticated("the Authorization header is malformed: send exactly one, as Bearer tv1.…")
 	}
 	return "", nil
@@ -149,7 +150,7 @@ func (c *call) certificateIdentities() []string {
 // certificate identities. With ask, it asks the cluster about a token that this node does not know; a
 // health check must not wait for that.
 func (c *call) identify(text string, identities []string, ask bool) (p *trivetpb.Problem) {
-	if c.caller = c.cachedCaller(text, identities); c.caller != nil {
+	if c.caller = cachedCaller(c.srv.cfg.TokenCache, c.resource, text, identities); c.caller != nil {
 		return nil
 	}
 	tokens := c.srv.gate.Tokens()
@@ -210,10 +211,6 @@ func permitted[T any](c *call, list []T, check func(*access.Token, T) *trivetpb.
 
 func (c *call) mayRead(kind access.Kind, name []byte) *trivetpb.Problem {
 	return c.may(func(t *access.Token) *trivetpb.Problem { return t.One(kind, name, access.Read) })
-}
-
-func (c *call) mayReadPool(name string) *trivetpb.Problem {
-	return c.mayRead(access.Pools, []byte(name))
 }
 
 func (c *call) mayReadRange(keys *trivetpb.KeyRange) *trivetpb.Problem {

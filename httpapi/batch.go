@@ -42,7 +42,7 @@ func (s *Server) batch(c *call) *trivetpb.Problem {
 		if p != nil {
 			return p
 		}
-		return c.runBatch(req, freshness, media.Negotiate(c.r.Header, sent, media.Protobuf))
+		return runBatch(c, req, freshness, media.Negotiate(c.r.Header, sent, media.Protobuf))
 	}
 	body, p := c.borrowBody(s.cfg.MaxDocumentBytes, "the batch")
 	if p != nil {
@@ -51,7 +51,7 @@ func (s *Server) batch(c *call) *trivetpb.Problem {
 	d := decoders.Get().(*trivetpb.Decoder)
 	req, p := request.ProtoBatch(d, body.bytes)
 	if p == nil {
-		p = c.runBatch(req, freshness, media.Negotiate(c.r.Header, sent, media.JSON))
+		p = runBatch(c, req, freshness, media.Negotiate(c.r.Header, sent, media.JSON))
 	}
 	// The request is answered, so its memory can be used again: commands were encoded when they
 	// were proposed, and results and problems do not point into the request. After a panic nothing
@@ -66,7 +66,7 @@ func (s *Server) batch(c *call) *trivetpb.Problem {
 var decoders = sync.Pool{New: func() any { return new(trivetpb.Decoder) }}
 
 // runBatch executes a batch and writes the answer.
-func (c *call) runBatch(req *trivetpb.BatchRequest, freshness raftnode.ReadOptions, answer string) *trivetpb.Problem {
+func runBatch(c *call, req *trivetpb.BatchRequest, freshness raftnode.ReadOptions, answer string) *trivetpb.Problem {
 	if req.Session != 0 && c.id.Key != "" {
 		return request.Invalid("a session and Idempotency-Key are mutually exclusive")
 	}

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"errors"
 	"io"
+	"net/http"
 	"os"
 	"time"
 
@@ -18,14 +19,14 @@ func (c *call) checkBody() *trivetpb.Problem {
 	if len(c.r.Header["Content-Range"]) > 0 {
 		return request.Invalid("Content-Range is not supported: send the whole body (curl: omit -C)")
 	}
-	if c.isHTTP10() && c.conn != nil && c.conn.Chunked() {
+	if isHTTP10(c.r) && c.conn != nil && c.conn.Chunked() {
 		c.abandonBody()
 		return request.Invalid("HTTP/1.0 has no Transfer-Encoding: send the body with a Content-Length, or over HTTP/1.1")
 	}
 	if c.isHTTP2() {
 		// net/http takes a malformed length, or a body that ends with the headers, for an empty body.
 		for _, text := range c.r.Header["Content-Length"] {
-			if n, ok := request.ParseDigits(text); text != "" && (!ok || n != uint64(c.r.ContentLength)) || text == "" && c.readsByte() {
+			if n, ok := request.ParseDigits(text); text != "" && (!ok || n != uint64(c.r.ContentLength)) || text == "" && readsByte(c.r.Body) {
 				return request.Invalid("Content-Length does not match the body")
 			}
 		}
@@ -38,7 +39,7 @@ func (c *call) hasBody() bool {
 	if c.r.ContentLength >= 0 {
 		return c.r.ContentLength > 0
 	}
-	if c.readsByte() {
+	if readsByte(c.r.Body) {
 		c.abandonBody()
 		return true
 	}
@@ -47,8 +48,8 @@ func (c *call) hasBody() bool {
 }
 
 // readsByte consumes one byte of the body. It returns false only if the body ended cleanly instead.
-func (c *call) readsByte() bool {
-	_, err := io.ReadFull(c.r.Body, make([]byte, 1))
+func readsByte(body io.Reader) bool {
+	_, err := io.ReadFull(body, make([]byte, 1))
 	return err != io.EOF
 }
 
@@ -57,7 +58,7 @@ func (c *call) isHTTP2() bool { return c.conn != nil && c.r.ProtoMajor == 2 }
 
 // isHTTP10 reports whether the request came over HTTP/1.0. There a body needs a Content-Length:
 // net/http ignores a Transfer-Encoding, and proxies drop it.
-func (c *call) isHTTP10() bool { return c.r.ProtoMajor == 1 && c.r.ProtoMinor == 0 }
+func isHTTP10(r *http.Request) bool { return r.ProtoMajor == 1 && r.ProtoMinor == 0 }
 
 // readBody returns the whole body, which may have at most limit bytes. If the length is declared, a
 // body that is too long is refused before any of it is read.
@@ -157,7 +158,7 @@ func (c *call) readKnown(room func(bytes int) []byte, length int) ([]byte, *triv
 	body := room(length)
 	n, err := io.ReadFull(c.r.Body, body)
 	c.bytesIn += int64(n)
-	if err != nil || c.isHTTP2() && c.readsByte() { // an HTTP/2 body may exceed its declared length
+	if err != nil || c.isHTTP2() && readsByte(c.r.Body) { // an HTTP/2 body may exceed its declared length
 		return nil, c.bodyProblem(err)
 	}
 	return body, nil

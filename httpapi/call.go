@@ -16,7 +16,7 @@ import (
 )
 
 // call is one request, with everything that its answer needs. It belongs to the goroutine that
-// serves the request.
+// serves the request. Its methods are what any handler may use; the steps of one resource are functions beside its handlers.
 //
 // With the header that Go's allocator adds, it has exactly 1 KiB, a size class: one more field would cost
 // each call an eighth more memory. A call that came through net/http is never reused, because net/http reads

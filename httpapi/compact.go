@@ -16,7 +16,7 @@ func (s *Server) compact(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.describe(slog.Uint64("revision", compact.Revision))
+	c.audit().describe(slog.Uint64("revision", compact.Revision))
 	if _, p := c.proposeOne(&trivetpb.Command{Command: &trivetpb.Command_Compact{Compact: compact}}); p != nil {
 		return p
 	}

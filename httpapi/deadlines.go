@@ -1,10 +1,8 @@
 package httpapi
 
 import (
-	"trivet/httpapi/internal/request"
 	"trivet/internal/gate"
 	"trivet/raftnode"
-	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -43,36 +41,4 @@ func (b *batchRun) awaitExpiry(c *call) {
 			b.results[place] = &trivetpb.Result{Problem: p}
 		}
 	}
-}
-
-// withoutOverdue closes a view, and returns a later one in which no overdue document affects the query.
-func (c *call) withoutOverdue(v *store.View, index string, q request.IndexQuery) (*store.View, *trivetpb.Problem) {
-	prefix := gate.Reading(store.PrefixRange(v.IndexSpec(index).Prefix))
-	v.Close()
-	var err error
-	p := c.srv.gate.ExpireAll(c.begin(), c.proof, func(unixMS uint64) []string {
-		keys := c.srv.node.Store().Overdue(unixMS, prefix) // before the view, so that it has no others
-		if v, err = c.openView(0); err != nil || len(keys) == 0 {
-			return nil
-		}
-		if matches, ok := v.OverdueMatches(unixMS, index, q.IndexQuery, q.Count); ok {
-			keys = matches
-		}
-		if len(keys) > 0 {
-			v.Close()
-		}
-		return keys
-	})
-	if p != nil {
-		return nil, p
-	}
-	if err != nil {
-		return nil, c.srv.problemOf(err, false)
-	}
-	c.revision = v.Revision()
-	if _, p := c.readableIndex(v); p != nil { // it may have been replaced
-		v.Close()
-		return nil, p
-	}
-	return v, nil
 }

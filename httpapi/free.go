@@ -30,8 +30,8 @@ func (s *Server) free(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.describe(slog.String("name", name), slog.Bool("with_leases", leases))
-	commands, more, p := c.nextReleases(name, leases)
+	c.audit().describe(slog.String("name", name), slog.Bool("with_leases", leases))
+	commands, more, p := nextReleases(c, name, leases)
 	if p != nil {
 		return p
 	}
@@ -55,14 +55,14 @@ func (s *Server) free(c *call) *trivetpb.Problem {
 			return &trivetpb.Problem{Code: code, Detail: r.Problem.GetDetail(), Unknown: true}
 		}
 	}
-	c.describe(slog.Int("sessions", done.Sessions), slog.Int("lock_waits", done.LockWaits), slog.Int("leases", done.Leases), slog.Uint64("deleted", done.Deleted))
+	c.audit().describe(slog.Int("sessions", done.Sessions), slog.Int("lock_waits", done.LockWaits), slog.Int("leases", done.Leases), slog.Uint64("deleted", done.Deleted))
 	body, _ := json.Marshal(done) // numbers always encode
 	c.answer(http.StatusOK, media.JSON, append(body, '\n'))
 	return nil
 }
 
 // nextReleases returns a batch that is small enough to delay other writes only briefly.
-func (c *call) nextReleases(name string, leases bool) (commands []*trivetpb.Command, more bool, _ *trivetpb.Problem) {
+func nextReleases(c *call, name string, leases bool) (commands []*trivetpb.Command, more bool, _ *trivetpb.Problem) {
 	v, p := c.view(raftnode.ReadOptions{}, 0)
 	if p != nil {
 		return nil, false, p

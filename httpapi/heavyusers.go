@@ -3,6 +3,7 @@ package httpapi
 import (
 	"slices"
 
+	"trivet/internal/access"
 	"trivet/internal/adminjson"
 	"trivet/internal/fair"
 	"trivet/store"
@@ -31,9 +32,9 @@ func (s *Server) heavyUsers() []store.Usage {
 
 // visibleHeavyUsers returns the heavy users that the caller may see: only its own name, unless it may
 // read the metrics.
-func (c *call) visibleHeavyUsers() (visible []adminjson.HeavyUser) {
-	for _, u := range c.srv.heavyUsers() {
-		if c.caller == nil || c.caller.ForMetrics() == nil || u.Name == c.name() {
+func visibleHeavyUsers(all []store.Usage, caller *access.Token) (visible []adminjson.HeavyUser) {
+	for _, u := range all {
+		if caller == nil || caller.ForMetrics() == nil || u.Name == access.NameOf(caller) {
 			visible = append(visible, adminjson.HeavyUser{Resource: u.Resource, Name: u.Name, Held: uint64(u.Held), Limit: uint64(u.Limit)})
 		}
 	}

@@ -20,10 +20,10 @@ func (s *Server) createIndex(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.describeIndex(spec)
-	created, p := c.proposeIndex(&trivetpb.Command{Command: &trivetpb.Command_IndexCreate{IndexCreate: spec}})
+	c.audit().describeIndex(spec)
+	created, p := proposeIndex(c, &trivetpb.Command{Command: &trivetpb.Command_IndexCreate{IndexCreate: spec}})
 	if p.GetCode() == trivetpb.Code_PERMISSION_DENIED {
-		return c.confirmIndex(spec, p)
+		return confirmIndex(c, spec, p)
 	}
 	if p != nil {
 		return p
@@ -49,17 +49,17 @@ func (s *Server) createIndex(c *call) *trivetpb.Problem {
 
 // confirmIndex serves a declaration by a caller that may not create the index. It changes nothing, and
 // succeeds if an identical index exists that the caller may read.
-func (c *call) confirmIndex(spec *trivetpb.IndexSpec, denied *trivetpb.Problem) *trivetpb.Problem {
+func confirmIndex(c *call, spec *trivetpb.IndexSpec, denied *trivetpb.Problem) *trivetpb.Problem {
 	v, p := c.view(raftnode.ReadOptions{}, 0)
 	if p != nil {
 		return p
 	}
 	defer v.Close()
 	c.fresh = false
-	if _, p := c.readableIndex(v); p != nil || !v.HasIndex(spec) {
+	if _, p := readableIndex(c, v); p != nil || !v.HasIndex(spec) {
 		return denied
 	}
-	c.describeChanged(false)
+	c.audit().describeChanged(false)
 	info, _ := v.Index(spec.Name)
 	c.answer(http.StatusOK, media.JSON, encode.Index(info))
 	return nil
@@ -71,7 +71,7 @@ func (s *Server) dropIndex(c *call) *trivetpb.Problem {
 		return p
 	}
 	drop := &trivetpb.IndexDrop{Name: c.pathVariable("{index}")}
-	deleted, p := c.proposeIndex(&trivetpb.Command{Command: &trivetpb.Command_IndexDrop{IndexDrop: drop}})
+	deleted, p := proposeIndex(c, &trivetpb.Command{Command: &trivetpb.Command_IndexDrop{IndexDrop: drop}})
 	if p != nil {
 		return p
 	}
@@ -81,26 +81,26 @@ func (s *Server) dropIndex(c *call) *trivetpb.Problem {
 }
 
 // proposeIndex proposes a command that creates or drops an index, and reports whether it changed anything.
-func (c *call) proposeIndex(command *trivetpb.Command) (bool, *trivetpb.Problem) {
+func proposeIndex(c *call, command *trivetpb.Command) (bool, *trivetpb.Problem) {
 	if p := firstProblem(c.refuseGuards(), store.CheckCommand(command, c.srv.limits)); p != nil {
 		return false, p
 	}
 	result, p := c.proposeOne(command)
 	changed := result.GetIndex().GetChanged()
 	if p == nil {
-		c.describeChanged(changed)
+		c.audit().describeChanged(changed)
 	}
 	return changed, p
 }
 
 // getIndex serves GET /v1/indexes/{index}.
 func (s *Server) getIndex(c *call) *trivetpb.Problem {
-	v, p := c.indexView()
+	v, p := indexView(c)
 	if p != nil {
 		return p
 	}
 	defer v.Close()
-	name, p := c.readableIndex(v)
+	name, p := readableIndex(c, v)
 	if p != nil {
 		return p
 	}
@@ -111,7 +111,7 @@ func (s *Server) getIndex(c *call) *trivetpb.Problem {
 
 // listIndexes serves GET /v1/indexes.
 func (s *Server) listIndexes(c *call) *trivetpb.Problem {
-	v, p := c.indexView()
+	v, p := indexView(c)
 	if p != nil {
 		return p
 	}
@@ -129,7 +129,7 @@ func (s *Server) listIndexes(c *call) *trivetpb.Problem {
 }
 
 // indexView returns a view that is as fresh as requested. The caller must close it.
-func (c *call) indexView() (*store.View, *trivetpb.Problem) {
+func indexView(c *call) (*store.View, *trivetpb.Problem) {
 	freshness, p := request.Freshness(&c.query)
 	if p := firstProblem(p, request.NoPrecondition(c.r.Header)); p != nil {
 		return nil, p
@@ -142,7 +142,7 @@ func (c *call) indexView() (*store.View, *trivetpb.Problem) {
 
 // readableIndex returns the index name in the path, if the caller may read its whole prefix. The
 // prefix is part of the state, so any valid token can learn that an index exists, but nothing else.
-func (c *call) readableIndex(v *store.View) (string, *trivetpb.Problem) {
+func readableIndex(c *call, v *store.View) (string, *trivetpb.Problem) {
 	name := c.pathVariable("{index}")
 	spec := v.IndexSpec(name)
 	p := c.may(func(t *access.Token) *trivetpb.Problem {

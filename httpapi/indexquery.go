@@ -6,6 +6,7 @@ import (
 
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
+	"trivet/internal/gate"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -20,17 +21,17 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	v, p := c.indexView()
+	v, p := indexView(c)
 	if p != nil {
 		return p
 	}
 	defer v.Close()
-	name, p := c.readableIndex(v)
+	name, p := readableIndex(c, v)
 	if p != nil {
 		return p
 	}
 	if c.srv.gate.MayBeOverdue(c.proof) {
-		if v, p = c.withoutOverdue(v, name, q); p != nil {
+		if v, p = withoutOverdue(c, v, name, q); p != nil {
 			return p
 		}
 		defer v.Close()
@@ -50,4 +51,36 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 	doc.IndexPage(v.Revision(), page, q.Count)
 	doc.end()
 	return nil
+}
+
+// withoutOverdue closes a view, and returns a later one in which no overdue document affects the query.
+func withoutOverdue(c *call, v *store.View, index string, q request.IndexQuery) (*store.View, *trivetpb.Problem) {
+	prefix := gate.Reading(store.PrefixRange(v.IndexSpec(index).Prefix))
+	v.Close()
+	var err error
+	p := c.srv.gate.ExpireAll(c.begin(), c.proof, func(unixMS uint64) []string {
+		keys := c.srv.node.Store().Overdue(unixMS, prefix) // before the view, so that it has no others
+		if v, err = c.openView(0); err != nil || len(keys) == 0 {
+			return nil
+		}
+		if matches, ok := v.OverdueMatches(unixMS, index, q.IndexQuery, q.Count); ok {
+			keys = matches
+		}
+		if len(keys) > 0 {
+			v.Close()
+		}
+		return keys
+	})
+	if p != nil {
+		return nil, p
+	}
+	if err != nil {
+		return nil, c.srv.problemOf(err, false)
+	}
+	c.revision = v.Revision()
+	if _, p := readableIndex(c, v); p != nil { // it may have been replaced
+		v.Close()
+		return nil, p
+	}
+	return v, nil
 }

@@ -17,7 +17,7 @@ func (s *Server) reportIndex(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	r, p := c.scanIndex(int(cmp.Or(limit, defaultReportItems)))
+	r, p := scanIndex(c, int(cmp.Or(limit, defaultReportItems)))
 	if p != nil {
 		return p
 	}
@@ -28,13 +28,13 @@ func (s *Server) reportIndex(c *call) *trivetpb.Problem {
 }
 
 // scanIndex computes one report at a time, which bounds their memory and CPU.
-func (c *call) scanIndex(limit int) (r store.IndexReport, _ *trivetpb.Problem) {
-	v, p := c.indexView()
+func scanIndex(c *call, limit int) (r store.IndexReport, _ *trivetpb.Problem) {
+	v, p := indexView(c)
 	if p != nil {
 		return r, p
 	}
 	defer v.Close()
-	name, p := c.readableIndex(v)
+	name, p := readableIndex(c, v)
 	if p != nil {
 		return r, p
 	}

@@ -14,12 +14,12 @@ const jobPageBytes = store.MaxReceiveBytes
 
 // getJob serves GET /v1/queues/{queue}/jobs/{id}.
 func (s *Server) getJob(c *call) *trivetpb.Problem {
-	name, p := c.awaitQueue()
+	name, p := awaitQueue(c)
 	if p != nil {
 		return p
 	}
 	job, revision, ok := s.node.Store().Job(name, c.pathVariable("{id}"))
-	if p := c.mayReadQueue(name); p != nil {
+	if p := mayReadQueue(c, name); p != nil {
 		return p
 	}
 	if c.revision = revision; !ok {
@@ -47,7 +47,7 @@ func (s *Server) listJobs(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	name, p := c.awaitQueue()
+	name, p := awaitQueue(c)
 	if p != nil {
 		return p
 	}
@@ -62,7 +62,7 @@ func (s *Server) listJobs(c *call) *trivetpb.Problem {
 			page, size = append(page, job), size+len(job.Value)
 		}
 	}
-	if p := c.mayReadQueue(name); p != nil {
+	if p := mayReadQueue(c, name); p != nil {
 		return p
 	}
 	var last []byte

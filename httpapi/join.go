@@ -62,7 +62,7 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.describe(slog.String("id", r.ID), slog.String("role", roleName(r.Voter)))
+	c.audit().describe(slog.String("id", r.ID), slog.String("role", roleName(r.Voter)))
 	if err := raftnode.CheckID(r.ID); err != nil {
 		return request.Invalid("%v", err)
 	}
@@ -84,7 +84,7 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 		return request.Invalid("%v", err)
 	}
 	// Last, so that a refused request leaves the token unused.
-	if p := c.useJoinToken(r.ID); p != nil {
+	if p := useJoinToken(c, r.ID); p != nil {
 		return p
 	}
 	b := encode.AppendText([]byte{'{'}, "id", r.ID)
@@ -102,7 +102,7 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 
 // useJoinToken uses up the caller's join token for the member with this id. For an admin there is nothing
 // to do. The state machine decides, so that a token lets one member in, whichever nodes are asked.
-func (c *call) useJoinToken(id string) *trivetpb.Problem {
+func useJoinToken(c *call, id string) *trivetpb.Problem {
 	if c.caller == nil || !c.caller.Join {
 		return nil
 	}

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"context"
 	"errors"
-	"net/http"
 	"time"
 
 	"trivet/httpapi/internal/request"
@@ -18,7 +17,7 @@ import (
 // change without a stream.
 //
 // It returns false once the caller's timeout is over. What is known of the key by then is from the revision c.revision.
-func (c *call) awaitKey(key string, since uint64, o raftnode.ReadOptions) (changed bool, _ *trivetpb.Problem) {
+func awaitKey(c *call, key string, since uint64, o raftnode.ReadOptions) (changed bool, _ *trivetpb.Problem) {
 	s, data := c.srv, c.srv.node.Store()
 	if o.Consistency != raftnode.Stale {
 		o.MinRevision = max(o.MinRevision, since) // this node may be behind the one that told it
@@ -51,7 +50,7 @@ func (c *call) awaitKey(key string, since uint64, o raftnode.ReadOptions) (chang
 		if err != nil {
 			return false, s.problemOf(err, false)
 		}
-		changed, revision, p := c.keyChanged(key, since)
+		changed, revision, p := c.srv.keyChanged(key, since)
 		if p == nil && !changed {
 			if frame, err := w.Next(); frame != nil || err != nil { // something has changed meanwhile
 				w.Close()
@@ -83,8 +82,8 @@ func (c *call) awaitKey(key string, since uint64, o raftnode.ReadOptions) (chang
 }
 
 // keyChanged reports whether the key is another one now than at the revision since, and the revision of now.
-func (c *call) keyChanged(key string, since uint64) (changed bool, revision uint64, _ *trivetpb.Problem) {
-	data := c.srv.node.Store()
+func (s *Server) keyChanged(key string, since uint64) (changed bool, revision uint64, _ *trivetpb.Problem) {
+	data := s.node.Store()
 	it, there, revision := data.Get([]byte(key))
 	switch {
 	case there:
@@ -98,15 +97,9 @@ func (c *call) keyChanged(key string, since uint64) (changed bool, revision uint
 	case errors.As(err, &p) && p.Code == trivetpb.Code_COMPACTED:
 		return true, revision, nil // it may have been there, and the caller gets a newer revision to go on from
 	case err != nil:
-		return false, revision, c.srv.problemOf(err, false)
+		return false, revision, s.problemOf(err, false)
 	}
 	defer then.Close()
 	_, was := then.Get([]byte(key))
 	return was, revision, nil
-}
-
-// answerUnchanged answers a request that has waited in vain.
-func (c *call) answerUnchanged() {
-	c.header()
-	c.writeHead(http.StatusNotModified)
 }

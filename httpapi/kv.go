@@ -46,7 +46,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 		if revision != 0 {
 			return request.Invalid("revision and wait_revision are mutually exclusive: an old revision does not change")
 		}
-		if changed, p := c.awaitKey(key, since, freshness); p != nil || !changed {
+		if changed, p := awaitKey(c, key, since, freshness); p != nil || !changed {
 			if p == nil {
 				c.answerUnchanged()
 			}
@@ -94,8 +94,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 		}
 	}
 	if ifNoneMatch.Given && ifNoneMatch.MatchesTag(tag) {
-		c.header()
-		c.writeHead(http.StatusNotModified)
+		c.answerUnchanged()
 		return nil
 	}
 	c.setNumber("Trivet-Create-Revision", it.CreateRevision)
@@ -163,7 +162,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	if p := request.Put(put, &c.query, c.r.Header); p != nil {
 		return p
 	}
-	if c.isHTTP10() && len(c.r.Header["Content-Length"]) == 0 {
+	if isHTTP10(c.r) && len(c.r.Header["Content-Length"]) == 0 {
 		return request.Invalid("over HTTP/1.0 a value needs a Content-Length, 0 for an empty one")
 	}
 	body, p := c.borrowBody(s.cfg.MaxValueBytes, "the value")
@@ -245,25 +244,4 @@ func (s *Server) patchKey(c *call) *trivetpb.Problem {
 		return p
 	}
 	return c.checkAndWriteOp(&trivetpb.Op{Op: &trivetpb.Op_Patch{Patch: patch}})
-}
-
-// checkAndWriteOp is writeOp for an operation that may be invalid, which then stays out of the log.
-func (c *call) checkAndWriteOp(op *trivetpb.Op) *trivetpb.Problem {
-	if p := store.Check(op, c.srv.limits); p != nil {
-		return p
-	}
-	return c.writeOp(op)
-}
-
-// writeOp proposes an operation, and responds with its result and the revision.
-func (c *call) writeOp(op *trivetpb.Op) *trivetpb.Problem {
-	result, p := c.proposeOp(op)
-	if p != nil {
-		return p
-	}
-	doc := c.newDocument(media.JSON)
-	doc.status = encode.ResultStatus(result, nil)
-	doc.Result(op, result)
-	doc.end()
-	return nil
 }

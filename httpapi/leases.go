@@ -7,7 +7,6 @@ import (
 	"trivet/httpapi/internal/encode"
 	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
-	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -63,30 +62,6 @@ func (s *Server) revokeLease(c *call) *trivetpb.Problem {
 	b := encode.AppendNumber(nil, `{"deleted":`, lease.Deleted)
 	b = encode.AppendNumber(b, `,"revision":`, c.revision)
 	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
-	return nil
-}
-
-// awaitFreshness waits until the store is as fresh as the request asks, for reads of leases, locks
-// and the like. These do not create revisions. So the revision for the answer is read first, and
-// what is read after it cannot be older.
-func (c *call) awaitFreshness() *trivetpb.Problem {
-	if p := request.NoPrecondition(c.r.Header); p != nil {
-		return p
-	}
-	freshness, p := request.Freshness(&c.query)
-	if p != nil {
-		return p
-	}
-	if p := c.awaitRead(freshness); p != nil {
-		return p
-	}
-	if p := c.reserveList(); p != nil {
-		return p
-	}
-	if c.srv.node.Store().Loading() { // the drop of a state frees the memory that the list may have waited for
-		return store.NotLoaded()
-	}
-	c.revision = c.srv.node.Store().Revision()
 	return nil
 }
 

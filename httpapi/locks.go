@@ -14,14 +14,14 @@ import (
 const shownWaiters = 100
 
 // pathName returns the name in the path: everything after the prefix, decoded once.
-func (c *call) pathName() ([]byte, *trivetpb.Problem) {
+func pathName(c *call) ([]byte, *trivetpb.Problem) {
 	name := []byte(c.pathVariable("{name}"))
 	return name, request.CheckLockName(name)
 }
 
 // keepLock serves PUT /v1/locks/{name}, by which the holder starts the ttl again.
 func (s *Server) keepLock(c *call) *trivetpb.Problem {
-	name, p := c.pathName()
+	name, p := pathName(c)
 	if p != nil {
 		return p
 	}
@@ -43,7 +43,7 @@ func (s *Server) keepLock(c *call) *trivetpb.Problem {
 
 // releaseLock serves DELETE /v1/locks/{name}. The next request in the queue then holds the lock.
 func (s *Server) releaseLock(c *call) *trivetpb.Problem {
-	name, p := c.pathName()
+	name, p := pathName(c)
 	if p != nil {
 		return p
 	}
@@ -68,7 +68,7 @@ func (s *Server) releaseLock(c *call) *trivetpb.Problem {
 // getLock serves GET /v1/locks/{name}. It is never "not found": a lock that was never used is a
 // lock without a holder.
 func (s *Server) getLock(c *call) *trivetpb.Problem {
-	name, p := c.pathName()
+	name, p := pathName(c)
 	if p != nil {
 		return p
 	}

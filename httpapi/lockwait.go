@@ -45,7 +45,7 @@ type acquisition struct {
 
 // acquireLock serves POST /v1/locks/{name}.
 func (s *Server) acquireLock(c *call) *trivetpb.Problem {
-	name, p := c.pathName()
+	name, p := pathName(c)
 	if p != nil {
 		return p
 	}
@@ -54,7 +54,7 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 		return p
 	}
 	if len(command.Continues) > 0 {
-		if p := c.knowsContinues(); p != nil {
+		if p := knowsContinues(c); p != nil {
 			return p
 		}
 	}
@@ -88,7 +88,7 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 
 // knowsContinues rejects the field continues until every member supports it, because an older member
 // would stop at such a log entry.
-func (c *call) knowsContinues() *trivetpb.Problem {
+func knowsContinues(c *call) *trivetpb.Problem {
 	data := c.srv.node.Store()
 	if data.Continues() {
 		return nil

@@ -33,20 +33,20 @@ func (s *Server) addMember(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.describe(slog.String("id", v.ID), slog.String("peer", v.Peer), slog.String("role", roleName(!v.Replica)))
+	c.audit().describe(slog.String("id", v.ID), slog.String("peer", v.Peer), slog.String("role", roleName(!v.Replica)))
 	if node, ok := s.node.(memberChecker); ok && c.caller != nil && c.caller.Join {
 		if err := node.CheckNewMember(c.begin(), v); err != nil {
 			return s.problemOf(err, false)
 		}
 	}
-	if p := c.useJoinToken(v.ID); p != nil {
+	if p := useJoinToken(c, v.ID); p != nil {
 		return p
 	}
 	change, err := s.node.AddMember(c.begin(), v)
 	if err != nil {
 		return s.problemOf(err, true)
 	}
-	c.describeChanged(change.Changed)
+	c.audit().describeChanged(change.Changed)
 	status := http.StatusOK
 	if change.Changed {
 		status = http.StatusCreated
@@ -72,7 +72,7 @@ func roleName(voter bool) string {
 // removeMember serves DELETE /v1/cluster/members/{id}. The join token of the member ends first: it would let the
 // member in again.
 func (s *Server) removeMember(c *call) *trivetpb.Problem {
-	return c.changeMember(func(ctx context.Context, id string) (raftnode.MemberChange, error) {
+	return changeMember(c, func(ctx context.Context, id string) (raftnode.MemberChange, error) {
 		for token := range s.node.Store().APITokens().All() {
 			if !token.Join || string(token.UsedBy) != id {
 				continue
@@ -91,16 +91,16 @@ func (s *Server) removeMember(c *call) *trivetpb.Problem {
 
 // promoteMember serves POST /v1/cluster/members/{id}/promote.
 func (s *Server) promoteMember(c *call) *trivetpb.Problem {
-	return c.changeMember(s.node.PromoteMember)
+	return changeMember(c, s.node.PromoteMember)
 }
 
 // demoteMember serves POST /v1/cluster/members/{id}/demote.
 func (s *Server) demoteMember(c *call) *trivetpb.Problem {
-	return c.changeMember(s.node.DemoteMember)
+	return changeMember(c, s.node.DemoteMember)
 }
 
 // changeMember serves a change of the member whose id is in the path.
-func (c *call) changeMember(change func(context.Context, string) (raftnode.MemberChange, error)) *trivetpb.Problem {
+func changeMember(c *call, change func(context.Context, string) (raftnode.MemberChange, error)) *trivetpb.Problem {
 	if p := c.refuseIdentityAndGuards(); p != nil {
 		return p
 	}
@@ -112,7 +112,7 @@ func (c *call) changeMember(change func(context.Context, string) (raftnode.Membe
 	if err != nil {
 		return c.srv.problemOf(err, true)
 	}
-	c.describeChanged(done.Changed)
+	c.audit().describeChanged(done.Changed)
 	c.answerJSON(http.StatusOK, adminjson.MemberChanged{ID: id, Changed: done.Changed, Index: done.Index, UnknownMember: done.UnknownMember})
 	return nil
 }
@@ -126,12 +126,12 @@ func (s *Server) transfer(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.describe(slog.String("to", to))
+	c.audit().describe(slog.String("to", to))
 	leader, err := s.node.Transfer(c.begin(), to)
 	if err != nil {
 		return s.problemOf(err, true)
 	}
-	c.describe(slog.String("leader", leader))
+	c.audit().describe(slog.String("leader", leader))
 	c.answerJSON(http.StatusOK, adminjson.Transferred{Leader: leader})
 	return nil
 }
@@ -148,7 +148,7 @@ func (s *Server) finalize(c *call) *trivetpb.Problem {
 		}
 		level = s.node.Store().KnownLevel()
 	}
-	c.describe(slog.Uint64("level", level))
+	c.audit().describe(slog.Uint64("level", level))
 	c.answer(http.StatusOK, media.JSON, append(encode.AppendNumber(nil, `{"level":`, level), '}', '\n'))
 	return nil
 }

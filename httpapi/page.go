@@ -16,9 +16,9 @@ const uiPrefix = "/ui/"
 func (s *Server) page(c *call) *trivetpb.Problem {
 	switch c.resource.path {
 	case "/":
-		return c.redirect(http.StatusFound) // browsers keep a permanent one, for whatever is at this port later on
+		return redirect(c, http.StatusFound) // browsers keep a permanent one, for whatever is at this port later on
 	case "/ui":
-		return c.redirect(http.StatusMovedPermanently)
+		return redirect(c, http.StatusMovedPermanently)
 	}
 	file, ok := ui.Find(c.pathVariable("{file}"))
 	if !ok {
@@ -42,8 +42,7 @@ func (s *Server) page(c *call) *trivetpb.Problem {
 	c.set("Cross-Origin-Opener-Policy", "same-origin")
 	if ifNoneMatch.Given && ifNoneMatch.MatchesTag(tag) {
 		c.unset("Content-Encoding")
-		c.header()
-		c.writeHead(http.StatusNotModified)
+		c.answerUnchanged()
 		return nil
 	}
 	c.answer(http.StatusOK, file.Type, body)
@@ -51,7 +50,7 @@ func (s *Server) page(c *call) *trivetpb.Problem {
 }
 
 // redirect leads to the page.
-func (c *call) redirect(status int) *trivetpb.Problem {
+func redirect(c *call, status int) *trivetpb.Problem {
 	c.header()
 	c.set("Location", uiPrefix)
 	c.writeHead(status)

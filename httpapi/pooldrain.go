@@ -36,7 +36,7 @@ type drain struct {
 // no partition left and all followers have stopped using it, or when the wait is over. The drain
 // itself belongs to the cluster, and continues whether or not a request waits for it.
 func (s *Server) drainInstance(c *call) *trivetpb.Problem {
-	pool, id, p := c.poolMember("instance")
+	pool, id, p := poolMember(c, "instance")
 	if p != nil {
 		return p
 	}
@@ -63,12 +63,12 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 		defer s.lockWaits.Release(c.name(), 1)
 		c.releaseSlot()
 	}
-	_, p = c.proposePool(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolDrain{
+	_, p = proposePool(c, c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolDrain{
 		PoolDrain: &trivetpb.PoolDrain{Pool: []byte(pool), Id: []byte(id), Token: token, Hold: hold},
 	}}))
 	d := &drain{c: c, pool: pool, id: id, startedAt: c.revision, changedAt: c.revision}
 	if p == nil {
-		p = c.awaitOwnWrite()
+		p = awaitOwnWrite(c)
 	}
 	if p != nil {
 		return p
@@ -79,7 +79,7 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	if p := c.mayReadPool(pool); p != nil { // the token may have been revoked during the wait
+	if p := mayReadPool(c, pool); p != nil { // the token may have been revoked during the wait
 		p.Unknown = true
 		return p
 	}
@@ -99,7 +99,7 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 
 // undrainInstance serves DELETE /v1/pools/{pool}/instances/{id}/drain.
 func (s *Server) undrainInstance(c *call) *trivetpb.Problem {
-	pool, id, p := c.poolMember("instance")
+	pool, id, p := poolMember(c, "instance")
 	if p != nil {
 		return p
 	}
@@ -111,7 +111,7 @@ func (s *Server) undrainInstance(c *call) *trivetpb.Problem {
 		return p
 	}
 	undo := &trivetpb.PoolDrain{Pool: []byte(pool), Id: []byte(id), Token: token, Undo: true}
-	if _, p := c.proposePool(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolDrain{PoolDrain: undo}})); p != nil {
+	if _, p := proposePool(c, c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolDrain{PoolDrain: undo}})); p != nil {
 		return p
 	}
 	b := encode.AppendNumber(nil, `{"undrained":true,"revision":`, c.revision)

@@ -43,7 +43,7 @@ func followersIn(v *store.View, pool string) (all []encode.Follower) {
 
 // putFollower serves PUT /v1/pools/{pool}/followers/{id}.
 func (s *Server) putFollower(c *call) *trivetpb.Problem {
-	pool, id, p := c.poolMember("follower")
+	pool, id, p := poolMember(c, "follower")
 	if p != nil {
 		return p
 	}
@@ -80,7 +80,7 @@ func (s *Server) putFollower(c *call) *trivetpb.Problem {
 // deleteFollower serves DELETE /v1/pools/{pool}/followers/{id}. Drains no longer wait for the
 // follower.
 func (s *Server) deleteFollower(c *call) *trivetpb.Problem {
-	pool, id, p := c.poolMember("follower")
+	pool, id, p := poolMember(c, "follower")
 	if p != nil {
 		return p
 	}

@@ -15,7 +15,7 @@ import (
 // putInstance serves PUT /v1/pools/{pool}/instances/{id}. Without a token, the instance joins the
 // pool. With its token, it renews its ttl and reports what has changed.
 func (s *Server) putInstance(c *call) *trivetpb.Problem {
-	pool, id, p := c.poolMember("instance")
+	pool, id, p := poolMember(c, "instance")
 	if p != nil {
 		return p
 	}
@@ -29,22 +29,22 @@ func (s *Server) putInstance(c *call) *trivetpb.Problem {
 	if p := c.may(func(t *access.Token) *trivetpb.Problem { return t.Command(command) }); p != nil {
 		return p
 	}
-	if p := c.fillInstance(join, given); p != nil {
+	if p := fillInstance(c, join, given); p != nil {
 		return p
 	}
-	result, p := c.proposePool(command)
+	result, p := proposePool(c, command)
 	if p == nil {
-		p = c.awaitOwnWrite()
+		p = awaitOwnWrite(c)
 	}
 	if p != nil {
 		return p
 	}
-	return c.answerInstance(createdStatus(result), pool, id, result.GetToken())
+	return answerInstance(c, createdStatus(result), pool, id, result.GetToken())
 }
 
 // fillInstance sets the fields that the request does not have: to their current values if the
 // instance renews, else to their defaults.
-func (c *call) fillInstance(join *trivetpb.PoolJoin, given request.InstanceGiven) *trivetpb.Problem {
+func fillInstance(c *call, join *trivetpb.PoolJoin, given request.InstanceGiven) *trivetpb.Problem {
 	if join.Token == 0 {
 		if !given.Weight {
 			join.Weight = 1
@@ -59,7 +59,7 @@ func (c *call) fillInstance(join *trivetpb.PoolJoin, given request.InstanceGiven
 	}
 	c.fresh = false // the answer is not that of a read
 	have, _, ok := c.srv.node.Store().PoolInstance(string(join.Pool), string(join.Id))
-	if p := c.mayReadPool(string(join.Pool)); p != nil {
+	if p := mayReadPool(c, string(join.Pool)); p != nil {
 		return p
 	}
 	if !ok || have.Token != join.Token {
@@ -80,17 +80,17 @@ func (c *call) fillInstance(join *trivetpb.PoolJoin, given request.InstanceGiven
 
 // getInstance serves GET /v1/pools/{pool}/instances/{id}.
 func (s *Server) getInstance(c *call) *trivetpb.Problem {
-	pool, id, p := c.poolMember("instance")
+	pool, id, p := poolMember(c, "instance")
 	if p != nil {
 		return p
 	}
-	if p := c.mayReadPool(pool); p != nil {
+	if p := mayReadPool(c, pool); p != nil {
 		return p
 	}
 	if p := c.awaitFreshness(); p != nil {
 		return p
 	}
-	return c.answerInstance(http.StatusOK, pool, id, 0)
+	return answerInstance(c, http.StatusOK, pool, id, 0)
 }
 
 // ownershipBytes is the memory for a partition in the list of an instance, which may own all.
@@ -98,7 +98,7 @@ const ownershipBytes = 128
 
 // answerInstance answers with the instance and its partitions. token is set if the instance has
 // just joined.
-func (c *call) answerInstance(status int, pool, id string, token uint64) *trivetpb.Problem {
+func answerInstance(c *call, status int, pool, id string, token uint64) *trivetpb.Problem {
 	data := c.srv.node.Store()
 	// Most instances own a small part of the pool, and their renewals must not wait for memory.
 	if settings, _ := data.PoolSettings(pool); settings.Partitions*ownershipBytes > freeResponseBytes {
@@ -114,7 +114,7 @@ func (c *call) answerInstance(status int, pool, id string, token uint64) *trivet
 	}
 	settings, known := data.PoolSettings(pool)
 	in, owned, ok := data.PoolInstance(pool, id)
-	if p := c.mayReadPool(pool); p != nil {
+	if p := mayReadPool(c, pool); p != nil {
 		p.Unknown = token != 0
 		return p
 	}
@@ -136,7 +136,7 @@ func (c *call) answerInstance(status int, pool, id string, token uint64) *trivet
 // removeInstance serves DELETE /v1/pools/{pool}/instances/{id}. The instance leaves the pool at
 // once, and its partitions move to others.
 func (s *Server) removeInstance(c *call) *trivetpb.Problem {
-	pool, id, p := c.poolMember("instance")
+	pool, id, p := poolMember(c, "instance")
 	if p != nil {
 		return p
 	}
@@ -148,7 +148,7 @@ func (s *Server) removeInstance(c *call) *trivetpb.Problem {
 		return p
 	}
 	leave := &trivetpb.PoolLeave{Pool: []byte(pool), Id: []byte(id), Token: token}
-	if _, p := c.proposePool(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolLeave{PoolLeave: leave}})); p != nil {
+	if _, p := proposePool(c, c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolLeave{PoolLeave: leave}})); p != nil {
 		return p
 	}
 	b := encode.AppendNumber(nil, `{"left":true,"revision":`, c.revision)
@@ -159,7 +159,7 @@ func (s *Server) removeInstance(c *call) *trivetpb.Problem {
 // releasePartitions serves POST /v1/pools/{pool}/release, by which an owner gives up partitions.
 // Partitions that it does not own any more are ignored.
 func (s *Server) releasePartitions(c *call) *trivetpb.Problem {
-	pool, p := c.poolName()
+	pool, p := poolName(c)
 	if p != nil {
 		return p
 	}
@@ -169,7 +169,7 @@ func (s *Server) releasePartitions(c *call) *trivetpb.Problem {
 	}
 	released := uint64(0)
 	if len(release.Partitions) > 0 { // an empty list is allowed, so that scripts need no check
-		result, p := c.proposePool(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolRelease{PoolRelease: release}}))
+		result, p := proposePool(c, c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolRelease{PoolRelease: release}}))
 		if p != nil {
 			return p
 		}

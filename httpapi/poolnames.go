@@ -12,7 +12,7 @@ const poolsPrefix = "/v1/pools/"
 // before there is a command, or that are never in one.
 
 // poolName returns the name in the path. It refuses guards, because commands on pools take none.
-func (c *call) poolName() (string, *trivetpb.Problem) {
+func poolName(c *call) (string, *trivetpb.Problem) {
 	if p := c.refuseGuards(); p != nil {
 		return "", p
 	}
@@ -21,8 +21,8 @@ func (c *call) poolName() (string, *trivetpb.Problem) {
 }
 
 // poolMember returns the pool in the path, and the id of its instance or follower.
-func (c *call) poolMember(what string) (pool, id string, p *trivetpb.Problem) {
-	if pool, p = c.poolName(); p != nil {
+func poolMember(c *call, what string) (pool, id string, p *trivetpb.Problem) {
+	if pool, p = poolName(c); p != nil {
 		return "", "", p
 	}
 	id = c.pathVariable("{id}")

@@ -18,7 +18,7 @@ import (
 
 // putPool serves PUT /v1/pools/{pool}, which creates a pool or changes its settings.
 func (s *Server) putPool(c *call) *trivetpb.Problem {
-	name, p := c.poolName()
+	name, p := poolName(c)
 	if p != nil {
 		return p
 	}
@@ -26,15 +26,15 @@ func (s *Server) putPool(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	result, p := c.proposePool(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolPut{PoolPut: put}}))
+	result, p := proposePool(c, c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolPut{PoolPut: put}}))
 	if p == nil {
-		p = c.awaitOwnWrite()
+		p = awaitOwnWrite(c)
 	}
 	if p != nil {
 		return p
 	}
 	info, ok := s.node.Store().Pool(name)
-	if p := c.mayReadPool(name); p != nil { // the token may have been revoked since the write
+	if p := mayReadPool(c, name); p != nil { // the token may have been revoked since the write
 		p.Unknown = true
 		return p
 	}
@@ -47,7 +47,7 @@ func (s *Server) putPool(c *call) *trivetpb.Problem {
 
 // deletePool serves DELETE /v1/pools/{pool}.
 func (s *Server) deletePool(c *call) *trivetpb.Problem {
-	name, p := c.poolName()
+	name, p := poolName(c)
 	if p != nil {
 		return p
 	}
@@ -59,7 +59,7 @@ func (s *Server) deletePool(c *call) *trivetpb.Problem {
 		return p
 	}
 	command := &trivetpb.Command{Command: &trivetpb.Command_PoolDelete{PoolDelete: &trivetpb.PoolDelete{Name: []byte(name), Force: force}}}
-	if _, p := c.proposePool(c.stamp(command)); p != nil {
+	if _, p := proposePool(c, c.stamp(command)); p != nil {
 		return p
 	}
 	b := encode.AppendNumber(nil, `{"deleted":true,"revision":`, c.revision)
@@ -68,7 +68,7 @@ func (s *Server) deletePool(c *call) *trivetpb.Problem {
 }
 
 // proposePool proposes a command on a pool that already has its guards and identity (stamp).
-func (c *call) proposePool(command *trivetpb.Command) (*trivetpb.PoolResult, *trivetpb.Problem) {
+func proposePool(c *call, command *trivetpb.Command) (*trivetpb.PoolResult, *trivetpb.Problem) {
 	if p := store.CheckCommand(command, c.srv.limits); p != nil {
 		return nil, p
 	}
@@ -84,7 +84,7 @@ func (c *call) proposePool(command *trivetpb.Command) (*trivetpb.PoolResult, *tr
 
 // awaitOwnWrite waits until the local store has applied the write of this call, so that the answer
 // can be read from it.
-func (c *call) awaitOwnWrite() *trivetpb.Problem {
+func awaitOwnWrite(c *call) *trivetpb.Problem {
 	if data := c.srv.node.Store(); data.Revision() < c.revision || data.Loading() {
 		if p := c.awaitRead(raftnode.ReadOptions{Consistency: raftnode.Session, MinRevision: c.revision}); p != nil {
 			return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true,
@@ -133,22 +133,22 @@ func (s *Server) listPools(c *call) *trivetpb.Problem {
 
 // getPool serves GET /v1/pools/{pool}: the pool with its instances, partitions and followers.
 func (s *Server) getPool(c *call) *trivetpb.Problem {
-	name, p := c.poolName()
+	name, p := poolName(c)
 	if p != nil {
 		return p
 	}
-	if p := c.mayReadPool(name); p != nil {
+	if p := mayReadPool(c, name); p != nil {
 		return p
 	}
 	if p := c.awaitFreshness(); p != nil {
 		return p
 	}
-	read := c.readWholePool
+	read := readWholePool
 	if c.query.Has("instance", "address") {
-		read = c.readSelectedInstances
+		read = readSelectedInstances
 	}
-	pool, missing := read(name)
-	if p := firstProblem(c.mayReadPool(name), missing); p != nil {
+	pool, missing := read(c, name)
+	if p := firstProblem(mayReadPool(c, name), missing); p != nil {
 		return p
 	}
 	doc := c.newDocument(media.JSON)
@@ -160,7 +160,7 @@ func (s *Server) getPool(c *call) *trivetpb.Problem {
 // readWholePool reads the parts of a pool one after the other, and starts again if a write came in
 // between, so that they belong to the same revision. If writes never pause for as long as that
 // takes, each part shows its own moment.
-func (c *call) readWholePool(name string) (pool encode.PoolDetails, _ *trivetpb.Problem) {
+func readWholePool(c *call, name string) (pool encode.PoolDetails, _ *trivetpb.Problem) {
 	const attempts = 20
 	data := c.srv.node.Store()
 	for range attempts {
@@ -185,7 +185,7 @@ func (c *call) readWholePool(name string) (pool encode.PoolDetails, _ *trivetpb.
 
 // readSelectedInstances reads a pool with only the instances that have the ID or address in the
 // query, and without owners or followers.
-func (c *call) readSelectedInstances(name string) (pool encode.PoolDetails, _ *trivetpb.Problem) {
+func readSelectedInstances(c *call, name string) (pool encode.PoolDetails, _ *trivetpb.Problem) {
 	data := c.srv.node.Store()
 	var ok bool
 	if pool.Info, ok = data.Pool(name); !ok {
@@ -204,7 +204,7 @@ func (c *call) readSelectedInstances(name string) (pool encode.PoolDetails, _ *t
 
 // getOwner serves GET /v1/pools/{pool}/owner: the owner of a key or of a partition.
 func (s *Server) getOwner(c *call) *trivetpb.Problem {
-	name, p := c.poolName()
+	name, p := poolName(c)
 	if p != nil {
 		return p
 	}
@@ -219,14 +219,14 @@ func (s *Server) getOwner(c *call) *trivetpb.Problem {
 	if byKey == byNumber {
 		return request.Invalid("specify either parameter key or partition")
 	}
-	if p := c.mayReadPool(name); p != nil {
+	if p := mayReadPool(c, name); p != nil {
 		return p
 	}
 	if p := c.awaitFreshness(); p != nil {
 		return p
 	}
 	settings, ok := s.node.Store().PoolSettings(name)
-	if p := c.mayReadPool(name); p != nil {
+	if p := mayReadPool(c, name); p != nil {
 		return p
 	}
 	switch {
@@ -238,7 +238,7 @@ func (s *Server) getOwner(c *call) *trivetpb.Problem {
 		return request.Invalid("parameter partition is %d, but pool %s has partitions 0 to %d", partition, strictjson.Shown(name), settings.Partitions-1)
 	}
 	owned, instance, ok := s.node.Store().PoolOwner(name, int(partition))
-	if p := c.mayReadPool(name); p != nil { // again, because more was read
+	if p := mayReadPool(c, name); p != nil { // again, because more was read
 		return p
 	}
 	if !ok {
@@ -259,18 +259,18 @@ func partitionOf(key []byte, partitions int) int {
 
 // getTargets serves GET /v1/pools/{pool}/targets, in the format of Prometheus' http_sd.
 func (s *Server) getTargets(c *call) *trivetpb.Problem {
-	name, p := c.poolName()
+	name, p := poolName(c)
 	if p != nil {
 		return p
 	}
-	if p := c.mayReadPool(name); p != nil {
+	if p := mayReadPool(c, name); p != nil {
 		return p
 	}
 	if p := c.awaitFreshness(); p != nil {
 		return p
 	}
 	instances, ok := s.node.Store().PoolInstances(name)
-	if p := c.mayReadPool(name); p != nil {
+	if p := mayReadPool(c, name); p != nil {
 		return p
 	}
 	if !ok {
@@ -280,4 +280,8 @@ func (s *Server) getTargets(c *call) *trivetpb.Problem {
 	doc.Targets(name, instances)
 	doc.end()
 	return nil
+}
+
+func mayReadPool(c *call, name string) *trivetpb.Problem {
+	return c.mayRead(access.Pools, []byte(name))
 }

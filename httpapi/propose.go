@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"errors"
 
+	"trivet/httpapi/internal/encode"
+	"trivet/httpapi/internal/media"
 	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
 	"trivet/internal/gate"
 	"trivet/raftnode"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -131,4 +134,25 @@ func (c *call) proposeSole(command *trivetpb.Command) ([]*trivetpb.Result, *triv
 		}
 	}
 	return results, p
+}
+
+// checkAndWriteOp is writeOp for an operation that may be invalid, which then stays out of the log.
+func (c *call) checkAndWriteOp(op *trivetpb.Op) *trivetpb.Problem {
+	if p := store.Check(op, c.srv.limits); p != nil {
+		return p
+	}
+	return c.writeOp(op)
+}
+
+// writeOp proposes an operation, and responds with its result and the revision.
+func (c *call) writeOp(op *trivetpb.Op) *trivetpb.Problem {
+	result, p := c.proposeOp(op)
+	if p != nil {
+		return p
+	}
+	doc := c.newDocument(media.JSON)
+	doc.status = encode.ResultStatus(result, nil)
+	doc.Result(op, result)
+	doc.end()
+	return nil
 }

@@ -36,13 +36,13 @@ func queueSetting(action trivetpb.JobOp_Action) handler {
 
 // getQueue serves GET /v1/queues/{queue}. An unused queue is empty, not missing.
 func (s *Server) getQueue(c *call) *trivetpb.Problem {
-	name, p := c.awaitQueue()
+	name, p := awaitQueue(c)
 	if p != nil {
 		return p
 	}
 	var info store.QueueInfo
 	info, c.revision = s.node.Store().Queue(name)
-	if p := c.mayReadQueue(name); p != nil {
+	if p := mayReadQueue(c, name); p != nil {
 		return p
 	}
 	c.answer(http.StatusOK, media.JSON, encode.Queue(c.revision, info))
@@ -60,13 +60,13 @@ func (s *Server) listQueues(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	if p := c.awaitQueues(); p != nil {
+	if p := awaitQueues(c); p != nil {
 		return p
 	}
 	var page []store.QueueInfo
 	more := false
 	for info := range queuesAfter(s.node.Store(), after) {
-		if p := c.mayReadQueue(info.Name); p.GetCode() == trivetpb.Code_PERMISSION_DENIED {
+		if p := mayReadQueue(c, info.Name); p.GetCode() == trivetpb.Code_PERMISSION_DENIED {
 			continue
 		} else if p != nil {
 			return p
@@ -101,7 +101,7 @@ func queuesAfter(data *store.Store, after string) iter.Seq[store.QueueInfo] {
 
 // awaitQueues waits until the queue statistics are as fresh as requested. Lower feature levels do not
 // maintain them.
-func (c *call) awaitQueues() *trivetpb.Problem {
+func awaitQueues(c *call) *trivetpb.Problem {
 	if p := c.srv.gate.AwaitLevel(c.begin(), store.LevelData, "queues"); p != nil {
 		return p
 	}
@@ -109,17 +109,17 @@ func (c *call) awaitQueues() *trivetpb.Problem {
 }
 
 // awaitQueue is awaitQueues for a read of the queue that the path names.
-func (c *call) awaitQueue() (name string, _ *trivetpb.Problem) {
+func awaitQueue(c *call) (name string, _ *trivetpb.Problem) {
 	name = c.pathVariable("{queue}")
 	if p := store.CheckQueueName([]byte(name)); p != nil {
 		return "", p
 	}
-	if p := c.mayReadQueue(name); p != nil {
+	if p := mayReadQueue(c, name); p != nil {
 		return "", p
 	}
-	return name, c.awaitQueues()
+	return name, awaitQueues(c)
 }
 
-func (c *call) mayReadQueue(name string) *trivetpb.Problem {
+func mayReadQueue(c *call, name string) *trivetpb.Problem {
 	return c.may(func(t *access.Token) *trivetpb.Problem { return t.Queue([]byte(name), access.Read) })
 }

@@ -18,7 +18,7 @@ func (s *Server) putQuota(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	return c.setQuota(set)
+	return setQuota(c, set)
 }
 
 // deleteQuota serves DELETE /v1/quotas.
@@ -26,14 +26,14 @@ func (s *Server) deleteQuota(c *call) *trivetpb.Problem {
 	if p := c.noBody(); p != nil {
 		return p
 	}
-	return c.setQuota(&trivetpb.QuotaSet{})
+	return setQuota(c, &trivetpb.QuotaSet{})
 }
 
-func (c *call) setQuota(set *trivetpb.QuotaSet) *trivetpb.Problem {
+func setQuota(c *call, set *trivetpb.QuotaSet) *trivetpb.Problem {
 	prefix, _ := c.query.Get("prefix")
-	c.describe(slog.String("prefix", prefix), slog.Uint64("limit_bytes", set.LimitBytes))
+	c.audit().describe(slog.String("prefix", prefix), slog.Uint64("limit_bytes", set.LimitBytes))
 	if set.Indexes != nil {
-		c.describe(slog.Bool("indexes", *set.Indexes))
+		c.audit().describe(slog.Bool("indexes", *set.Indexes))
 	}
 	set.Prefix = []byte(prefix)
 	command := &trivetpb.Command{Command: &trivetpb.Command_QuotaSet{QuotaSet: set}}

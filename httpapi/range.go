@@ -29,7 +29,7 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 	c.set("Vary", "Accept")
 	switch mediaType {
 	case media.NDJSON:
-		c.streamRange(v, &rq)
+		streamRange(c, v, &rq)
 	case media.Protobuf:
 		doc := c.newDocument(media.Protobuf)
 		doc.ProtoPage(v, &rq)

@@ -67,3 +67,27 @@ func (c *call) openView(revision uint64) (*store.View, error) {
 	}
 	return v, err
 }
+
+// awaitFreshness waits until the store is as fresh as the request asks, for reads of leases, locks
+// and the like. These do not create revisions. So the revision for the answer is read first, and
+// what is read after it cannot be older.
+func (c *call) awaitFreshness() *trivetpb.Problem {
+	if p := request.NoPrecondition(c.r.Header); p != nil {
+		return p
+	}
+	freshness, p := request.Freshness(&c.query)
+	if p != nil {
+		return p
+	}
+	if p := c.awaitRead(freshness); p != nil {
+		return p
+	}
+	if p := c.reserveList(); p != nil {
+		return p
+	}
+	if c.srv.node.Store().Loading() { // the drop of a state frees the memory that the list may have waited for
+		return store.NotLoaded()
+	}
+	c.revision = c.srv.node.Store().Revision()
+	return nil
+}

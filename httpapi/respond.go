@@ -212,3 +212,9 @@ func (c *call) answerJSON(status int, doc any) {
 	_ = e.Encode(doc)
 	c.answer(status, media.JSON, body.Bytes())
 }
+
+// answerUnchanged responds with 304 Not Modified.
+func (c *call) answerUnchanged() {
+	c.header()
+	c.writeHead(http.StatusNotModified)
+}

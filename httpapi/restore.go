@@ -103,7 +103,7 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 		return p
 	}
 	c.revision = result.Revision
-	c.describe(slog.Uint64("new_revision", result.Revision))
+	c.audit().describe(slog.Uint64("new_revision", result.Revision))
 	b := encode.AppendNumber(nil, `{"revision":`, result.Revision)
 	b = encode.AppendNumber(b, `,"keys":`, u.info.Keys)
 	b = encode.AppendNumber(b, `,"bytes":`, u.info.Bytes)

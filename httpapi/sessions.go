@@ -49,7 +49,7 @@ func (s *Server) listSessions(c *call) *trivetpb.Problem {
 // keepSession serves PUT /v1/sessions/{id}, which starts the ttl again. Every write of the session
 // does so too, so only callers that write less often than the ttl need it.
 func (s *Server) keepSession(c *call) *trivetpb.Problem {
-	id, p := c.namedSession()
+	id, p := namedSession(c)
 	if p != nil {
 		return p
 	}
@@ -64,7 +64,7 @@ func (s *Server) keepSession(c *call) *trivetpb.Problem {
 // closeSession serves DELETE /v1/sessions/{id}. The state machine forgets the answers of the
 // session.
 func (s *Server) closeSession(c *call) *trivetpb.Problem {
-	id, p := c.namedSession()
+	id, p := namedSession(c)
 	if p != nil {
 		return p
 	}
@@ -82,7 +82,7 @@ func (s *Server) closeSession(c *call) *trivetpb.Problem {
 }
 
 // namedSession returns the id of the session that the path names, for a request without guards and body.
-func (c *call) namedSession() (uint64, *trivetpb.Problem) {
+func namedSession(c *call) (uint64, *trivetpb.Problem) {
 	id, ok := request.ParseDigits(c.pathVariable("{id}"))
 	if !ok || id == 0 || id > request.MaxNumber {
 		return 0, request.Invalid("the path must end in a session ID, an integer from 1 to %d", uint64(request.MaxNumber))

@@ -26,7 +26,7 @@ func (s *Server) status(c *call) *trivetpb.Problem {
 		Failed: st.Failed, Twins: st.Twins, Term: st.Term, RecoveredFrom: recoveredFrom(s.node), HoldLevel: st.HoldLevel,
 		CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex, Revision: data.Revision, CompactRevision: data.CompactRevision,
 		Keys: data.Keys, Bytes: data.Bytes, QuotaBytes: data.Quota(), ReservedBytes: reserved,
-		Watchers: uint64(s.node.Store().Watchers()), HeavyUsers: c.visibleHeavyUsers(),
+		Watchers: uint64(s.node.Store().Watchers()), HeavyUsers: visibleHeavyUsers(s.heavyUsers(), c.caller),
 	})
 	return nil
 }

@@ -22,7 +22,7 @@ import (
 //	{"type":"error","problem":{…}}
 //
 // If the caller does not accept a chunk within WriteTimeout, the connection is cut.
-func (c *call) streamRange(v *store.View, rq *request.Range) {
+func streamRange(c *call, v *store.View, rq *request.Range) {
 	opened := time.Now()
 	c.header()
 	c.setNumber("Trivet-Items", rq.Lines(v))
@@ -61,7 +61,7 @@ func (c *call) streamRange(v *store.View, rq *request.Range) {
 			flusher.Flush()
 			c.startMeter()
 		}
-		if p := c.streamEnds(end); p != nil {
+		if p := c.srv.streamEnds(end); p != nil {
 			doc.Buf.B = encode.AppendErrorLine(doc.Buf.B, p)
 			return false
 		}
@@ -70,14 +70,14 @@ func (c *call) streamRange(v *store.View, rq *request.Range) {
 }
 
 // streamEnds returns the reason why a stream must end early, nil if there is none.
-func (c *call) streamEnds(end time.Time) *trivetpb.Problem {
+func (s *Server) streamEnds(end time.Time) *trivetpb.Problem {
 	select {
-	case <-c.srv.stopping:
+	case <-s.stopping:
 		return &trivetpb.Problem{Code: trivetpb.Code_DRAINING}
 	default:
 	}
 	if time.Now().After(end) {
-		return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the stream took longer than " + c.srv.cfg.StreamTimeout.String()}
+		return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the stream took longer than " + s.cfg.StreamTimeout.String()}
 	}
 	return nil
 }

@@ -15,12 +15,11 @@ type TokenCache interface {
 
 // cachedCaller authenticates a secret or a client certificate's identities against
 // Config.TokenCache. It returns nil unless the request only reads the health of members.
-func (c *call) cachedCaller(secret string, identities []string) *access.Token {
-	cache := c.srv.cfg.TokenCache
-	if cache == nil || c.resource == nil {
+func cachedCaller(cache TokenCache, rs *resource, secret string, identities []string) *access.Token {
+	if cache == nil || rs == nil {
 		return nil
 	}
-	switch c.resource.path {
+	switch rs.path {
 	case "/readyz", "/metrics", "/v1/status", "/v1/cluster", "/v1/activity":
 	default:
 		return nil

@@ -22,7 +22,7 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.describeToken(create.Token, create.TtlMs)
+	c.audit().describeToken(create.Token, create.TtlMs)
 	if create.Token.Admin && len(create.Token.Rules) > 0 {
 		return request.Invalid("rules cannot restrict an admin token: omit either admin or the rules")
 	}
@@ -36,7 +36,7 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 		text, hash := access.Secret(random)
 		secret, create.Token.Hash = text, hash[:]
 	}
-	token, p := c.proposeToken(&trivetpb.Command{Command: &trivetpb.Command_TokenCreate{TokenCreate: create}})
+	token, p := proposeToken(c, &trivetpb.Command{Command: &trivetpb.Command_TokenCreate{TokenCreate: create}})
 	if p != nil {
 		return p
 	}
@@ -52,7 +52,7 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 }
 
 // proposeToken is proposeOne for commands on API tokens.
-func (c *call) proposeToken(command *trivetpb.Command) (*trivetpb.APIToken, *trivetpb.Problem) {
+func proposeToken(c *call, command *trivetpb.Command) (*trivetpb.APIToken, *trivetpb.Problem) {
 	if p := store.CheckCommand(command, c.srv.limits); p != nil {
 		return nil, p
 	}
@@ -92,11 +92,11 @@ func (s *Server) revokeToken(c *call) *trivetpb.Problem {
 	if err != nil {
 		return request.Invalid("the path must end in the id of a token: %v", err)
 	}
-	token, p := c.proposeToken(&trivetpb.Command{Command: &trivetpb.Command_TokenRevoke{TokenRevoke: &trivetpb.TokenRevoke{Id: id}}})
+	token, p := proposeToken(c, &trivetpb.Command{Command: &trivetpb.Command_TokenRevoke{TokenRevoke: &trivetpb.TokenRevoke{Id: id}}})
 	if p != nil {
 		return p
 	}
-	c.describeToken(token, 0)
+	c.audit().describeToken(token, 0)
 	b := encode.AppendText([]byte(`{"revoked":true,`), "id", access.FormatID(token.Id))
 	b = encode.AppendText(append(b, ','), "name", token.Name)
 	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))

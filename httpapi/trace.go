@@ -42,7 +42,7 @@ func observe(o prometheus.Observer, took time.Duration, t request.Trace) {
 func (c *call) report(t request.Trace) {
 	cfg := &c.srv.cfg
 	took := c.took
-	slow := cfg.SlowRequest > 0 && took >= cfg.SlowRequest && !c.takesItsTime()
+	slow := cfg.SlowRequest > 0 && took >= cfg.SlowRequest && !takesItsTime(c.resource, c.r.Method, &c.query)
 	if !slow && (!t.Sampled || cfg.Spans == nil) {
 		return
 	}
@@ -72,17 +72,17 @@ func (c *call) report(t request.Trace) {
 }
 
 // takesItsTime reports whether the caller decides how long the request takes.
-func (c *call) takesItsTime() bool {
-	if c.resource == nil {
+func takesItsTime(rs *resource, method string, q *request.Query) bool {
+	if rs == nil {
 		return false
 	}
-	switch c.resource.path {
+	switch rs.path {
 	case "/v1/locks/{name}", "/v1/pools/{pool}/instances/{id}/drain":
-		return c.r.Method == http.MethodPost // it may wait
+		return method == http.MethodPost // it may wait
 	case "/v1/snapshot":
 		return true
 	}
-	return c.resource.watch || c.resource.lasting || c.query.Has("wait_revision")
+	return rs.watch || rs.lasting || q.Has("wait_revision")
 }
 
 // slowLogPause is the least time between two lines about slow requests: a node that is overloaded has many, and they are alike.

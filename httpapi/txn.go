@@ -39,7 +39,7 @@ func (s *Server) txn(c *call) *trivetpb.Problem {
 	}
 	var result *trivetpb.Result
 	if store.ReadOnly(op) && len(c.guards) == 0 {
-		result, p = c.readTxn(op, freshness)
+		result, p = readTxn(c, op, freshness)
 	} else if c.query.Has(request.ReadParams...) {
 		return request.Invalid("consistency, max_staleness and min_revision require a read-only transaction without guards")
 	} else {
@@ -54,7 +54,7 @@ func (s *Server) txn(c *call) *trivetpb.Problem {
 	return nil
 }
 
-func (c *call) readTxn(op *trivetpb.Op, freshness raftnode.ReadOptions) (*trivetpb.Result, *trivetpb.Problem) {
+func readTxn(c *call, op *trivetpb.Op, freshness raftnode.ReadOptions) (*trivetpb.Result, *trivetpb.Problem) {
 	if p := c.mayDo(op); p != nil {
 		return nil, p
 	}

@@ -27,7 +27,7 @@ func (s *Server) watch(c *call) *trivetpb.Problem {
 	if p := c.mayReadRange(wq.Keys); p != nil {
 		return p
 	}
-	w, items, p := c.openWatch(&wq)
+	w, items, p := openWatcher(c, &wq)
 	if p != nil {
 		return p
 	}
@@ -49,7 +49,7 @@ func (s *Server) watch(c *call) *trivetpb.Problem {
 	if c.r.Method != http.MethodHead {
 		ws := newWatchStream(c, w, wq.Keys, form)
 		ws.once = wq.Once
-		if !c.fresh { // openWatch did not ask the cluster
+		if !c.fresh { // openWatcher did not ask the cluster
 			defer ws.confirm()()
 			// The headers are sent now, because the first frame may come much later.
 			ws.err = ws.flush()
@@ -59,24 +59,24 @@ func (s *Server) watch(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// openWatch opens the watcher and, if initial items are requested, a view of them that the watcher
+// openWatcher opens the watcher and, if initial items are requested, a view of them that the watcher
 // continues.
 //
 // A watch from a revision that this node has begins at once, even without a leader. The caller is
 // probably reconnecting, perhaps because the leader has failed, and a browser's EventSource gives
 // up for good if the answer is an error. Only the synced frame, which makes a statement about the
 // present, waits for the cluster (watchStream.confirm).
-func (c *call) openWatch(wq *request.Watch) (*store.Watcher, *store.View, *trivetpb.Problem) {
+func openWatcher(c *call, wq *request.Watch) (*store.Watcher, *store.View, *trivetpb.Problem) {
 	data := c.srv.node.Store()
 	for wq.Oldest {
 		w, err := data.Watch(wq.Keys, data.Stats().CompactRevision+1)
-		if p := c.watchProblem(err); p == nil || p.Code != trivetpb.Code_COMPACTED { // the history may have moved on just now
+		if p := c.srv.watchProblem(err); p == nil || p.Code != trivetpb.Code_COMPACTED { // the history may have moved on just now
 			return w, nil, p
 		}
 	}
 	if wq.From != 0 {
 		w, err := data.Watch(wq.Keys, wq.From)
-		if p := c.watchProblem(err); p == nil || p.Code != trivetpb.Code_FUTURE_REVISION {
+		if p := c.srv.watchProblem(err); p == nil || p.Code != trivetpb.Code_FUTURE_REVISION {
 			return w, nil, p
 		}
 		// The caller may come from another node, which may be ahead of this one.
@@ -97,7 +97,7 @@ func (c *call) openWatch(wq *request.Watch) (*store.Watcher, *store.View, *trive
 		items, from = v, v.Revision()+1
 	}
 	w, err := data.Watch(wq.Keys, from)
-	if p := c.watchProblem(err); p != nil {
+	if p := c.srv.watchProblem(err); p != nil {
 		if items != nil {
 			items.Close()
 		}
@@ -106,9 +106,9 @@ func (c *call) openWatch(wq *request.Watch) (*store.Watcher, *store.View, *trive
 	return w, items, nil
 }
 
-func (c *call) watchProblem(err error) *trivetpb.Problem {
+func (s *Server) watchProblem(err error) *trivetpb.Problem {
 	if err == nil {
 		return nil
 	}
-	return c.srv.problemOf(err, false)
+	return s.problemOf(err, false)
 }

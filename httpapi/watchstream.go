@@ -180,7 +180,7 @@ func (ws *watchStream) writeItems(items *store.View, keys *trivetpb.KeyRange) *t
 		if ws.send(); ws.err != nil {
 			return nil
 		}
-		if p := ws.c.streamEnds(end); p != nil {
+		if p := ws.c.srv.streamEnds(end); p != nil {
 			return p
 		}
 		ws.begin()
