@@ -52,7 +52,7 @@ type call struct {
 	replayed  bool
 	// status is the status code of the answer, 0 until there is one.
 	status int16
-	// id and guards come from the headers of a write; see identity.go and guard.go.
+	// id and guards come from the headers of a write; see identity.go.
 	id     request.Identity
 	guards []*trivetpb.Guard
 

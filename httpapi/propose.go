@@ -9,7 +9,6 @@ import (
 	"trivet/httpapi/internal/request"
 	"trivet/internal/access"
 	"trivet/internal/gate"
-	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -85,21 +84,6 @@ func (c *call) useResult(result *trivetpb.Result) *trivetpb.Problem {
 // proposeOp is proposeOne for an operation.
 func (c *call) proposeOp(op *trivetpb.Op) (*trivetpb.Result, *trivetpb.Problem) {
 	return c.proposeOne(&trivetpb.Command{Command: &trivetpb.Command_Op{Op: op}})
-}
-
-// awaitRead waits until the local store is as fresh as requested. The proof is kept for the headers
-// of the answer (setFreshness).
-func (c *call) awaitRead(o raftnode.ReadOptions) *trivetpb.Problem {
-	ctx := c.r.Context()
-	if o.Consistency != raftnode.Stale { // stale reads wait for nothing
-		ctx = c.begin()
-	}
-	proof, err := c.srv.node.AwaitRead(ctx, o)
-	if err != nil {
-		return c.srv.problemOf(err, false)
-	}
-	c.proof, c.fresh = proof, true
-	return nil
 }
 
 // problemOf converts an error of the node to the problem for the answer. write must be set if the

@@ -91,3 +91,18 @@ func (c *call) awaitFreshness() *trivetpb.Problem {
 	c.revision = c.srv.node.Store().Revision()
 	return nil
 }
+
+// awaitRead waits until the local store is as fresh as requested. The proof is kept for the headers
+// of the answer (setFreshness).
+func (c *call) awaitRead(o raftnode.ReadOptions) *trivetpb.Problem {
+	ctx := c.r.Context()
+	if o.Consistency != raftnode.Stale { // stale reads wait for nothing
+		ctx = c.begin()
+	}
+	proof, err := c.srv.node.AwaitRead(ctx, o)
+	if err != nil {
+		return c.srv.problemOf(err, false)
+	}
+	c.proof, c.fresh = proof, true
+	return nil
+}

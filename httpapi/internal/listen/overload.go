@@ -14,7 +14,7 @@ import (
 //
 // So while clients give up and the member is short of CPU, new connections wait in a lobby (lobby.go),
 // where they cost three system calls. They are admitted as fast as the open ones still get prompt
-// responses, and those carry the member's peak load.
+// responses. That lets the member recover; keeping its peak takes callers or a balancer that bound their requests.
 
 const (
 	// Connections pass through the lobby while overloadAbandoned are abandoned per overloadWindow, and the
