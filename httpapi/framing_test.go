@@ -58,7 +58,7 @@ func (c *rawConn) receiveFinal() (ends bool) {
 
 // Some clients end a body with a line end that belongs to nothing.
 func TestBlankLinesBeforeARequest(t *testing.T) {
-	for _, path := range []string{"/v1/kv", "/v1/leases"} { // simple, and net/http's
+	for _, path := range []string{"/v1/kv", "/v1/leases"} { // the fast path, and net/http
 		d := openDoor(t, newSoloNode(), Config{})
 		c := d.dial()
 		for _, before := range []string{"", "\r\n", "\n\r\n"} {

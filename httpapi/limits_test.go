@@ -228,7 +228,7 @@ func TestTooManyConnections(t *testing.T) {
 	surplus.receive("PUT").requireProblem(t, trivetpb.Code_OVERLOADED)
 	surplus.requireClosed()
 	require.Eventually(t, func() bool { return d.srv.conns.Open() == 2 }, waitAtMost, waitStep)
-	// One whose first request is a simple one, too.
+	// One whose first request takes the fast path, too.
 	surplus = d.dial()
 	surplus.send("PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1")
 	surplus.receive("PUT").requireProblem(t, trivetpb.Code_OVERLOADED)

@@ -28,7 +28,7 @@ func withTLS(t testing.TB) (server, caller *tls.Config) {
 	return &tls.Config{GetCertificate: api.GetCertificate}, &tls.Config{RootCAs: folder.CA.Pool()}
 }
 
-// Everything that is served in plain HTTP is served over TLS too: the simple requests, those of net/http,
+// Everything that is served in plain HTTP is served over TLS too: requests on the fast path, those of net/http,
 // and HTTP/2.
 func TestOverTLS(t *testing.T) {
 	server, caller := withTLS(t)

@@ -12,10 +12,10 @@ import (
 )
 
 // A watch sends a frame of any size from a small buffer. These encoders produce the same bytes as those
-// of items.go and proto.go, except that they escape Unicode line breaks, and let a spiller send the
+// of items.go and proto.go, except that they escape Unicode line breaks, and let a Spiller send the
 // buffer between the pieces of a value.
 
-// spiller may send what was encoded so far. It returns the buffer to continue with.
+// Spiller may send what was encoded so far. It returns the buffer to continue with.
 type Spiller interface{ Spill(b []byte) []byte }
 
 // neverSpill encodes into one buffer.

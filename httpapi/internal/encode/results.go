@@ -10,7 +10,7 @@ import (
 )
 
 // appendResults appends the results of several operations as a JSON array. Between two results, the
-// document may send what it has.
+// output may send what it has.
 func (w *Writer) appendResults(ops []*trivetpb.Op, results []*trivetpb.Result, inTxn bool) {
 	w.appendEach(len(results), func(i int) { w.appendResult(opAt(ops, i), results[i], inTxn) })
 }

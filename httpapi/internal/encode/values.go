@@ -33,7 +33,7 @@ func ParseValueForm(q *request.Query) (ValueForm, *trivetpb.Problem) {
 	return 0, request.Invalid("parameter values must be text or json")
 }
 
-// Unless returns noValues if KeysOnly is set, and otherwise f.
+// Unless returns noValues if keysOnly is set, and otherwise f.
 func (f ValueForm) Unless(keysOnly bool) ValueForm {
 	if keysOnly {
 		return noValues

@@ -136,7 +136,7 @@ var protoFrameTypes = map[string]trivetpb.WatchFrame_Type{
 	"synced": trivetpb.WatchFrame_SYNCED, "progress": trivetpb.WatchFrame_PROGRESS,
 }
 
-// BeginItems appends the beginning of a frame of initial items. appendItem then appends each item.
+// BeginItems appends the beginning of a frame of initial items. AppendItem then appends each item.
 // EndItems completes the frame, and needs the index where it began.
 func (f WatchForm) BeginItems(b []byte, revision uint64) []byte {
 	if f&formProto != 0 {
@@ -149,7 +149,7 @@ func (f WatchForm) BeginItems(b []byte, revision uint64) []byte {
 
 func (f WatchForm) AppendItem(b []byte, it store.Item, first bool, out Spiller) []byte {
 	if f&formProto != 0 {
-		return appendItemField(b, frameItems, &it, false) // not in pieces: endItems fills in the frame's length
+		return appendItemField(b, frameItems, &it, false) // not in pieces: EndItems fills in the frame's length
 	}
 	if !first {
 		b = append(b, ',')

@@ -61,7 +61,7 @@ func (f form) only(known, needed strictjson.FieldSet) form {
 // BodyType returns the media type of the body of a txn or batch, which must be one of the known
 // types. JSON is assumed if there is no Content-Type, and for the one that `curl -d` sends: such
 // callers do mean JSON, and any other body is refused by the decoder. Browsers let any web page
-// send these two without a preflight request. That is safe, because handle refuses cross-origin
+// send these two without a preflight request. That is safe, because the server refuses cross-origin
 // writes of every type.
 func BodyType(h http.Header, known ...string) (string, *trivetpb.Problem) {
 	given := h.Get("Content-Type")

@@ -8,7 +8,7 @@ import (
 // ReadParams are the parameters that every read takes.
 var ReadParams = []string{"consistency", "max_staleness", "min_revision"}
 
-// consistencies are the names in docs/http-api.md.
+// Consistencies are the names in docs/http-api.md.
 var Consistencies = map[raftnode.Consistency]string{
 	raftnode.Linearizable: "linearizable",
 	raftnode.Bounded:      "bounded",

@@ -94,7 +94,7 @@ func (d *decoder) queryValues() ([][]byte, *strictjson.Error) {
 	return values, err
 }
 
-// position decodes what appendNext encoded. An empty string yields nil, for the first page.
+// position decodes the field next of an earlier page. An empty string yields nil, for the first page.
 func (d *decoder) position() ([]byte, *strictjson.Error) {
 	text, err := d.Raw()
 	if err != nil || len(text) == 0 {

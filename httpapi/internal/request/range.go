@@ -202,7 +202,7 @@ func parseKeyRange(q *Query) (keys *trivetpb.KeyRange, prefix []byte, p *trivetp
 	return &trivetpb.KeyRange{Start: start, End: end}, nil, nil
 }
 
-// NextCursor returns the cursor of the page that begins at a position that walk has returned.
+// NextCursor returns the cursor of the page that begins at a position that Walk has returned.
 func (rq *Range) NextCursor(revision, count uint64, position []byte) string {
 	return cursor{revision: revision, count: count, identity: rq.identity(), position: position}.String()
 }
@@ -220,7 +220,7 @@ func (rq *Range) Count(v *store.View, items int, next []byte) uint64 {
 }
 
 // Walk calls visit with each remaining item of the range, in order. Items with a common prefix are
-// replaced by a single call with that prefix and the first of them. If visit returns false, walk stops and returns the
+// replaced by a single call with that prefix and the first of them. If visit returns false, Walk stops and returns the
 // position of the item that was not accepted. At the end of the range it returns nil.
 func (rq *Range) Walk(v *store.View, visit func(it store.Item, prefix []byte) bool) (next []byte) {
 	from := rq.from
