@@ -81,6 +81,10 @@ type applier struct {
 	indexChanges  []indexChange
 	changedQueues []string
 	unsettled     unsettledJobs
+	// tied is set once the entry may have put equal values into a unique index.
+	tied bool
+	// unaffected has, while a patch writes its document, the indexes whose values stay the same.
+	unaffected indexSet
 	// erased has the deleted keys that are still in the indexes.
 	erased []*keyindex.Chain
 	// removedStale has the stale documents that the current command has removed.

@@ -127,7 +127,7 @@ func (a *applier) conflictsWithOverdue() *trivetpb.Problem {
 	}
 	for _, change := range a.indexChanges {
 		x := change.index
-		if x.violation(change.new) != trivetpb.Code_NOT_UNIQUE {
+		if x.violation(change.new, a.tied) != trivetpb.Code_NOT_UNIQUE {
 			continue
 		}
 		for values := range x.entriesIn(change.new.values) {

@@ -113,25 +113,32 @@ type indexSource struct {
 	document *jsondoc.Document
 	budget   *budget
 
-	parsed, valid bool
+	charged, parsed, valid bool
 }
+
+// charge records the work of compute.
+func (s *indexSource) charge(x *index) {
+	s.budget.charge(documentWork(s.version.ValueLen(), int(bit(!s.charged)), len(x.fields)))
+	s.charged = true
+}
+
+func (s *indexSource) large() bool { return s.version.ValueLen() > reparsedBytes }
 
 // compute returns what x must hold for the live version.
 func (s *indexSource) compute(x *index) indexed {
-	size := s.version.ValueLen()
-	s.budget.charge(documentWork(size, int(bit(!s.parsed)), len(x.fields)))
+	s.charge(x)
 	if !s.parsed {
 		s.parsed, s.valid = true, s.document.Parse(s.version.Bytes())
 	}
 	values := x.valuesOf(s.document, s.valid)
-	return indexed{values, values != absent && size > reparsedBytes}
+	return indexed{values, values != absent && s.large()}
 }
 
 // held returns what x holds for a key that was last indexed at this version.
 func (s *indexSource) held(x *index, c *keyindex.Chain) (held indexed) {
 	switch {
 	case !s.version.Live():
-	case s.version.ValueLen() > reparsedBytes:
+	case s.large():
 		held.values, held.cached = x.cached[c]
 	default:
 		held = s.compute(x)
@@ -180,8 +187,8 @@ func (st *state) uncharge(x *index) {
 	clear(x.quotaBytes)
 }
 
-// setEntries replaces what an index holds for a key.
-func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) {
+// setEntries replaces what an index holds for a key. Unless tied, no other key has any of the new values.
+func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) (tied bool) {
 	before := x.charge(st.settings.Level)
 	x.add(x.indexDefinition, c.Key(), old, -1)
 	x.add(x.indexDefinition, c.Key(), new, +1)
@@ -192,7 +199,7 @@ func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) {
 		x.entries.Delete(indextree.Entry{Values: values, Chain: c})
 	}
 	for values := range x.entriesIn(new.values) {
-		x.entries.Insert(indextree.Entry{Values: values, Chain: c})
+		tied = x.entries.Insert(indextree.Entry{Values: values, Chain: c}) || tied
 	}
 	if new.cached {
 		x.cached[c] = new.values
@@ -200,6 +207,7 @@ func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) {
 		delete(x.cached, c)
 	}
 	x.frozen, st.frozenIndexes = nil, nil
+	return tied
 }
 
 // indexChange records a change of the current command, to check and undo it.
@@ -211,6 +219,11 @@ type indexChange struct {
 	encodedTwice bool
 }
 
+// indexSet has a bit for each position in state.indexes, of which there are at most MaxIndexes.
+type indexSet uint64
+
+func (s indexSet) has(i int) bool { return s>>i&1 != 0 }
+
 // reindex updates the indexes after the live version v became the key's newest.
 func (a *applier) reindex(c *keyindex.Chain, v *keyindex.Version) {
 	if len(a.indexes) == 0 {
@@ -219,12 +232,19 @@ func (a *applier) reindex(c *keyindex.Chain, v *keyindex.Version) {
 	old, new := a.oldSource(v.Prev()), a.newSource(v)
 	var inner *jsondoc.Document
 	unwrap := a.settings.Level >= levelEncodedTwice
-	for _, x := range a.indexes {
+	for i, x := range a.indexes {
 		if !x.covers(c.Key()) {
 			continue
 		}
-		if !new.parsed && v.Prev().Live() && string(v.Prev().Bytes()) == string(v.Bytes()) {
+		if !new.charged && v.Prev().Live() && string(v.Prev().Bytes()) == string(v.Bytes()) {
 			return
+		}
+		if a.unaffected.has(i) && old.large() == new.large() {
+			// Work is part of the state machine, so it is charged as if the values had been compared.
+			if new.charge(x); !old.large() {
+				old.charge(x)
+			}
+			continue
 		}
 		change := indexChange{index: x, chain: c, old: old.held(x, c), new: new.compute(x)}
 		if x.spec.Strict || x.spec.Unique {
@@ -240,7 +260,9 @@ func (a *applier) reindex(c *keyindex.Chain, v *keyindex.Version) {
 func (a *applier) changeEntries(change indexChange) {
 	if x := change.index; change.old != change.new || change.encodedTwice {
 		a.budget.charge(indexWork * max(1, x.countEntries(change.old.values), x.countEntries(change.new.values)))
-		a.setEntries(x, change.chain, change.old, change.new)
+		if a.setEntries(x, change.chain, change.old, change.new) && x.spec.Unique {
+			a.tied = true
+		}
 		a.indexChanges = append(a.indexChanges, change)
 	}
 }
@@ -267,12 +289,13 @@ func (x *index) holders(values string) (holders [2]*keyindex.Chain, n int) {
 	return holders, n
 }
 
-// violation returns the reason why the index rejects a document that it already holds, or OK.
-func (x *index) violation(held indexed) trivetpb.Code {
+// violation returns the reason why the index rejects a document that it already holds, or OK. It
+// looks for duplicates only if the document's insertion, or a later one, was tied.
+func (x *index) violation(held indexed, tied bool) trivetpb.Code {
 	switch {
 	case held.values == unindexable && (x.spec.Unique || x.spec.Strict):
 		return trivetpb.Code_NOT_INDEXABLE
-	case !x.spec.Unique:
+	case !x.spec.Unique || !tied:
 		return trivetpb.Code_OK
 	}
 	for values := range x.entriesIn(held.values) {
@@ -287,7 +310,7 @@ func (x *index) violation(held indexed) trivetpb.Code {
 // two values. The problem does not name the other key, which the caller may not be allowed to read.
 func (a *applier) violatesIndex() *trivetpb.Problem {
 	for _, change := range a.indexChanges {
-		if reason := change.index.violation(change.new); reason != trivetpb.Code_OK || change.encodedTwice {
+		if reason := change.index.violation(change.new, a.tied); reason != trivetpb.Code_OK || change.encodedTwice {
 			kind, name, why := "strict", change.index.spec.Name, indexFailures[reason]
 			if change.index.spec.Unique {
 				kind = "unique"
@@ -319,7 +342,11 @@ func (st *state) freezeIndexes() {
 	st.frozenIndexes = make([]*index, len(st.indexes))
 	for i, x := range st.indexes {
 		if x.frozen == nil {
-			x.frozen = &index{indexDefinition: x.indexDefinition, indexStatus: x.indexStatus, entries: x.entries.Copy()}
+			x.frozen = &index{indexDefinition: x.indexDefinition, indexStatus: x.indexStatus, entries: indextree.New()}
+			// Nothing reads the entries during a build. Sharing them would make it copy its pages again for every View.
+			if !x.building() {
+				x.frozen.entries = x.entries.Copy()
+			}
 		}
 		st.frozenIndexes[i] = x.frozen
 	}

@@ -55,6 +55,27 @@ func BenchmarkIndexedImport(b *testing.B) {
 	reportPerOrder(b, cpu)
 }
 
+// BenchmarkIndexedPatch changes a field that no index has.
+func BenchmarkIndexedPatch(b *testing.B) {
+	s := storeAt(b, Level)
+	apply(b, s, &trivetpb.Entry{Commands: []*trivetpb.Command{createIndex(indexSpec("ref", "orders/", true, "/ref")), createIndex(timeIndex("customer", "/customer"))}})
+	for _, e := range orderEntries() {
+		apply(b, s, e)
+	}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	var ops [16]*trivetpb.Op
+	start := threadTime()
+	for n := uint64(0); b.Loop(); {
+		for i := range ops {
+			n++
+			ops[i] = patchOp(fmt.Sprint("orders/", scramble(n)%benchOrders), fmt.Sprintf(`{"cents":%d}`, n))
+		}
+		do(b, s, ops[:]...)
+	}
+	b.ReportMetric(float64(threadTime()-start)/float64(b.N*len(ops)), "cpu-ns/document")
+}
+
 func BenchmarkIndexBuild(b *testing.B) {
 	s := storeAt(b, Level)
 	for _, e := range orderEntries() {

@@ -124,7 +124,7 @@ func (a *applier) buildStep(x *index, ends stepEnd) {
 		entries := max(1, x.countEntries(held.values))
 		keys += int(entries)
 		a.budget.charge(indexWork * entries)
-		a.setEntries(x, c, indexed{}, held)
+		tied := a.setEntries(x, c, indexed{}, held)
 		quota := a.quota(a.totals)
 		full := quota != 0 && a.charged(a.totals) > max(quota, before) || a.quotas.entriesExceed(c.Key()) && x.countEntries(held.values) > 0
 		if full && a.stale.len() > 0 { // their removal may make room
@@ -132,7 +132,7 @@ func (a *applier) buildStep(x *index, ends stepEnd) {
 			done = false
 			return false
 		}
-		if x.cursor, x.failure = c.Key(), x.violation(held); full {
+		if x.cursor, x.failure = c.Key(), x.violation(held, tied); full {
 			x.failure = trivetpb.Code_QUOTA_EXCEEDED
 		}
 		return x.failure == trivetpb.Code_OK

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"trivet/internal/jsondoc"
 	"trivet/trivetpb"
@@ -45,8 +46,8 @@ func (a *applier) patch(op *trivetpb.PatchOp, result *trivetpb.Result) *trivetpb
 	}
 	value, patched := old.Bytes(), &trivetpb.PatchResult{}
 	var p *trivetpb.Problem
+	var merge jsondoc.Document
 	if len(op.Merge) > 0 {
-		var merge jsondoc.Document
 		if p = cmp.Or(a.parse(&a.document, value), a.parse(&merge, op.Merge)); p != nil {
 			return p
 		}
@@ -60,9 +61,36 @@ func (a *applier) patch(op *trivetpb.PatchOp, result *trivetpb.Result) *trivetpb
 	if most := cmp.Or(int(op.MaxValueBytes), DefaultMaxValueBytes); len(value) > max(most, old.ValueLen()) {
 		return tooLarge(most, "the patched document would have %d bytes; the maximum is %d", len(value))
 	}
+	a.unaffected = a.unaffectedBy(op, &merge)
 	patched.Version = a.write(key, c, owned(value), old.Lease()).Number()
+	a.unaffected = 0
 	result.Result = &trivetpb.Result_Patch{Patch: patched}
 	return nil
+}
+
+// unaffectedBy returns the key's indexes that have no field in the top-level members that a patch names. merge is
+// its parsed merge patch, if it has one.
+func (a *applier) unaffectedBy(op *trivetpb.PatchOp, merge *jsondoc.Document) (unaffected indexSet) {
+	if len(op.Merge) > 0 && merge.Get(nil)[0] != '{' { // it replaces the document
+		return 0
+	}
+	for i, x := range a.indexes {
+		skip := x.covers(keyString(op.Key))
+		for j := 0; skip && j < len(x.fields); j++ {
+			skip = len(op.Merge) == 0 || merge.Get(x.fields[j][:1]) == nil
+			for _, inc := range op.Add {
+				skip = skip && topMember(inc.Field) != topMember(x.spec.Fields[j].Field)
+			}
+		}
+		unaffected |= indexSet(bit(skip)) << i
+	}
+	return unaffected
+}
+
+// topMember returns the first name in a pointer that checkMember accepts. A name has only one escaped form.
+func topMember(field string) string {
+	name, _, _ := strings.Cut(field[1:], "/")
+	return name
 }
 
 // parse parses a document at the expense of the command's budget.

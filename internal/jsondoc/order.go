@@ -23,6 +23,9 @@ func AppendText(out, value []byte, fold bool) ([]byte, bool) {
 	if value[0] != '"' {
 		return out, false
 	}
+	if !fold && bytes.IndexByte(value, '\\') < 0 { // only an escape can produce a zero byte
+		return append(append(out, value[1:len(value)-1]...), TextEnd...), true
+	}
 	for _, c := range unquote(value) {
 		switch {
 		case c == 0:

@@ -49,9 +49,11 @@ func (p *page) start(i int) int {
 }
 
 // at returns an entry whose values are valid until the page changes.
-func (p *page) at(i int) Entry {
+func (p *page) at(i int) Entry { return Entry{p.values(i), p.refs[i].Chain()} }
+
+func (p *page) values(i int) string {
 	values := p.text[p.start(i):p.refs[i].Number()]
-	return Entry{unsafe.String(unsafe.SliceData(values), len(values)), p.refs[i].Chain()}
+	return unsafe.String(unsafe.SliceData(values), len(values))
 }
 
 func (p *page) rank(e Entry) int {
@@ -59,13 +61,13 @@ func (p *page) rank(e Entry) int {
 }
 
 // place is rank for a new entry. Comparing keys misses the cache, so it first tries the end of the entries
-// with equal values, where builds and ascending keys insert.
-func (p *page) place(e Entry) int {
-	i := sort.Search(len(p.refs), func(i int) bool { return p.at(i).Values > e.Values })
-	if i == 0 || Compare(p.at(i-1), e) < 0 {
-		return i
+// with equal values, where builds and ascending keys insert. tied reports whether there are any.
+func (p *page) place(e Entry) (i int, tied bool) {
+	i = sort.Search(len(p.refs), func(i int) bool { return p.values(i) > e.Values })
+	if tied = i > 0 && p.values(i-1) == e.Values; tied && p.refs[i-1].Chain().Key() >= e.Chain.Key() {
+		i = p.rank(e)
 	}
-	return p.rank(e)
+	return i, tied
 }
 
 // warm loads the page with overlapping cache misses, which a binary search would incur one after another.
@@ -85,8 +87,8 @@ func (p *page) warm() (sum int) {
 
 // shift moves the ends of the entries from i on.
 func (p *page) shift(i, by int) {
-	for ; i < len(p.refs) && by != 0; i++ {
-		p.refs[i] = keyindex.NewRef(p.refs[i].Chain(), p.refs[i].Number()+by)
+	for refs := p.refs; i < len(refs) && by != 0; i++ {
+		refs[i] = refs[i].Add(by)
 	}
 }
 
@@ -116,12 +118,14 @@ func (p *page) push(e Entry) {
 	p.refs = append(p.refs, keyindex.NewRef(e.Chain, len(p.text)))
 }
 
-func (p *page) insert(e Entry) {
+func (p *page) insert(e Entry) (tied bool) {
 	p.warm()
-	i, size := p.place(e), len(e.Values)
+	i, tied := p.place(e)
+	size := len(e.Values)
 	p.text = slices.Insert(fitted(p.text, size), p.start(i), unsafe.Slice(unsafe.StringData(e.Values), size)...)
 	p.refs = slices.Insert(fitted(p.refs, 1), i, keyindex.NewRef(e.Chain, p.start(i)))
 	p.shift(i, size)
+	return tied
 }
 
 func (p *page) delete(e Entry) {

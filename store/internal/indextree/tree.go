@@ -5,8 +5,6 @@ import (
 	"slices"
 	"sort"
 	"strings"
-
-	"trivet/store/internal/keyindex"
 )
 
 // A node other than the root has minWidth to maxWidth entries or children.
@@ -35,8 +33,32 @@ type child struct {
 // bound is above all entries to the left of a child, and not above its own. A first child has the
 // bound of its parent, which is zero for the root.
 type bound struct {
-	head uint64 // the first bytes of low.Values, which decide most comparisons
-	low  *Entry
+	head uint64 // the first bytes of the values, which decide most comparisons
+	// low has the length of the values in two bytes, the values, and the key if the values are not enough.
+	// In one allocation, they cost one cache miss.
+	low string
+}
+
+func (b *bound) split() (values, key string) {
+	end := 2 + (int(b.low[0])<<8 | int(b.low[1]))
+	return b.low[2:end], b.low[end:]
+}
+
+func (b *bound) above(e Entry) bool {
+	values, key := b.split()
+	if order := strings.Compare(values, e.Values); order != 0 {
+		return order > 0
+	}
+	return key != "" && (e.Chain == nil || key > e.Chain.Key())
+}
+
+// straddledBy reports whether entries with these values can be on both sides of the bound.
+func (b *bound) straddledBy(head uint64, values string) bool {
+	if b.head != head || b.low == "" {
+		return false
+	}
+	own, key := b.split()
+	return key != "" && own == values
 }
 
 func headOf(values string) uint64 {
@@ -47,11 +69,11 @@ func headOf(values string) uint64 {
 
 // between returns a bound for adjacent entries, which shares no memory with them.
 func between(left, right Entry) bound {
-	low := &Entry{Values: strings.Clone(right.Values)}
+	size, key := len(right.Values), ""
 	if left.Values == right.Values {
-		low.Chain = keyindex.NewChain(right.Chain.Key())
+		key = right.Chain.Key()
 	}
-	return bound{headOf(low.Values), low}
+	return bound{headOf(right.Values), string([]byte{byte(size >> 8), byte(size)}) + right.Values + key}
 }
 
 // New returns an empty Tree.
@@ -68,11 +90,11 @@ func (t *Tree) Len() int { return t.root.count }
 
 func (n *node) width() int { return len(n.refs) + len(n.children) }
 
-// find returns the child that e belongs in.
-func (n *node) find(e Entry) int {
-	head, rest := headOf(e.Values), n.children[1:]
+// find returns the child that e belongs in. head is that of its values.
+func (n *node) find(head uint64, e Entry) int {
+	rest := n.children[1:]
 	return sort.Search(len(rest), func(i int) bool {
-		return rest[i].head > head || rest[i].head == head && Compare(*rest[i].low, e) > 0
+		return rest[i].head > head || rest[i].head == head && rest[i].above(e)
 	})
 }
 
@@ -96,36 +118,40 @@ func (t *Tree) part(c child, i, j int) child {
 	return child{c.bound, j - i, &node{epoch: t.epoch, page: c.slice(i, j)}}
 }
 
-// Insert adds an entry that is not in the tree. Its values are copied.
-func (t *Tree) Insert(e Entry) {
-	if t.change(&t.root, e, +1); t.root.width() > maxWidth {
+// Insert adds an entry that is not in the tree. Its values are copied. tied is true if another entry has the
+// same values, and may be true if two entries once had them.
+func (t *Tree) Insert(e Entry) (tied bool) {
+	if tied = t.change(&t.root, headOf(e.Values), e, +1); t.root.width() > maxWidth {
 		t.root = t.parent([]child{t.root})
 		t.rebalance(t.root.node, 0)
 	}
+	return tied
 }
 
 // Delete removes an entry, and panics if it is missing.
 func (t *Tree) Delete(e Entry) {
-	if t.change(&t.root, e, -1); len(t.root.children) == 1 {
+	if t.change(&t.root, headOf(e.Values), e, -1); len(t.root.children) == 1 {
 		t.root = t.root.children[0]
 	}
 }
 
 // change inserts (+1) or deletes (-1) an entry below c, which the caller must rebalance.
-func (t *Tree) change(c *child, e Entry, sign int) {
+func (t *Tree) change(c *child, head uint64, e Entry, sign int) (tied bool) {
 	if c.epoch != t.epoch {
 		*c = t.part(*c, 0, c.width())
 	}
 	switch c.count += sign; {
 	case c.children != nil:
-		i := c.find(e)
-		t.change(&c.children[i], e, sign)
+		i := c.find(head, e)
+		tied = t.change(&c.children[i], head, e, sign) || c.children[i].straddledBy(head, e.Values) ||
+			i+1 < len(c.children) && c.children[i+1].straddledBy(head, e.Values)
 		t.rebalance(c.node, i)
 	case sign > 0:
-		c.insert(e)
+		tied = c.insert(e)
 	default:
 		c.delete(e)
 	}
+	return tied
 }
 
 // rebalance merges a child with its neighbor if it is too narrow, and splits it if it is too wide.
@@ -146,9 +172,9 @@ func (t *Tree) rebalance(n *node, i int) {
 
 // Rank returns the number of entries before e.
 func (t *Tree) Rank(e Entry) (rank int) {
-	n := t.root.node
+	n, head := t.root.node, headOf(e.Values)
 	for n.children != nil {
-		i := n.find(e)
+		i := n.find(head, e)
 		for j := range i {
 			rank += n.children[j].count
 		}

@@ -37,6 +37,7 @@ func verify(t *testing.T, tree *Tree, model []Entry) {
 func TestTreeMatchesASortedSlice(t *testing.T) {
 	r, tree, height := rand.New(rand.NewPCG(1, 2)), New(), 0
 	var model []Entry
+	everTied := map[string]bool{}
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	for step := 0; step < 24_000 && !t.Failed(); step++ {
@@ -45,8 +46,12 @@ func TestTreeMatchesASortedSlice(t *testing.T) {
 			for i := range 1 + r.IntN(2) {
 				e := Entry{fmt.Sprint(strings.Repeat("x", 1<<r.IntN(11)), i, r.IntN(1<<r.IntN(10)), "."), c}
 				at, _ := slices.BinarySearchFunc(model, e, Compare)
+				tied := at > 0 && model[at-1].Values == e.Values || at < len(model) && model[at].Values == e.Values
+				everTied[e.Values] = everTied[e.Values] || tied
 				model = slices.Insert(model, at, e)
-				tree.Insert(e)
+				if got := tree.Insert(e); tied && !got || got && !everTied[e.Values] {
+					t.Errorf("step %d: Insert returned %v", step, got)
+				}
 			}
 		} else if len(model) > 0 {
 			at := r.IntN(len(model))
@@ -77,5 +82,22 @@ func TestTreeMatchesASortedSlice(t *testing.T) {
 	}
 	if height < 3 {
 		t.Errorf("the tree reached only height %d", height)
+	}
+}
+
+func TestInsertFindsATieInAnotherPage(t *testing.T) {
+	entries := make([]Entry, 3*maxWidth*maxWidth/2)
+	defer runtime.KeepAlive(entries)
+	for offset := range 2 { // with one of these, pages end within pairs
+		tree := New()
+		for i := range entries {
+			entries[i] = Entry{fmt.Sprintf("%05d", (i+offset)/2), keyindex.NewChain(fmt.Sprintf("%05d", i))}
+			tree.Insert(entries[i])
+		}
+		for _, e := range entries[1 : len(entries)-1] {
+			if tree.Delete(e); !tree.Insert(e) {
+				t.Fatalf("key %s has the values of another", e.Chain.Key())
+			}
+		}
 	}
 }

@@ -17,3 +17,6 @@ func (r Ref) Chain() *Chain { return r.slot.chain() }
 
 // Number returns the number.
 func (r Ref) Number() int { return int(r.slot.hash() >> refShift) }
+
+// Add returns a Ref whose number is larger by n. The sum must be from 0 to MaxRefNumber.
+func (r Ref) Add(n int) Ref { return Ref{r.slot.addToHash(uint32(n) << refShift)} }

@@ -30,3 +30,5 @@ func (s tableSlot) chain() *Chain {
 }
 
 func (s tableSlot) empty() bool { return s == 0 }
+
+func (s tableSlot) addToHash(n uint32) tableSlot { return s + tableSlot(n)<<32 }

@@ -14,3 +14,5 @@ func newSlot(hash uint32, c *Chain) tableSlot { return tableSlot{hash & keptHash
 func (s tableSlot) hash() uint32  { return s.kept }
 func (s tableSlot) chain() *Chain { return s.to }
 func (s tableSlot) empty() bool   { return s.to == nil }
+
+func (s tableSlot) addToHash(n uint32) tableSlot { return tableSlot{s.kept + n, s.to} }
