@@ -52,6 +52,15 @@ func (d *Document) find(n int, p Pointer) int {
 	return n
 }
 
+// Members yields the unescaped name and the text of each top-level member. Names are valid until the next Parse.
+func (d *Document) Members() iter.Seq2[[]byte, []byte] {
+	return func(yield func(name, value []byte) bool) {
+		for n := 1; n < len(d.nodes) && yield(d.name(n), d.raw(n)); {
+			n = int(d.nodes[n].next)
+		}
+	}
+}
+
 // Elements yields the text of each element of an array in a valid document.
 func Elements(array []byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {

@@ -20,6 +20,8 @@ type Document struct {
 	names [][]byte
 	// unescaped holds the names that contain escapes, so that a lookup does not decode them again.
 	unescaped []byte
+	// spaced is set if the text has whitespace outside strings.
+	spaced bool
 }
 
 // node is the root or an object's member. Its fields are offsets into the text, except the last three.
@@ -51,11 +53,15 @@ func (d *Document) Parse(text []byte) bool {
 		return false
 	}
 	d.text, d.nodes, d.unescaped = text, append(d.nodes[:0], node{}), d.unescaped[:0]
+	d.spaced = false
 	start := d.skipSpace(0)
 	end := d.value(start, 0)
 	d.nodes[0] = node{start: int32(start), end: int32(end), next: int32(len(d.nodes))}
 	return end != invalid && d.skipSpace(end) == len(text)
 }
+
+// IsCompact reports whether the document has no whitespace outside strings.
+func (d *Document) IsCompact() bool { return !d.spaced }
 
 // invalid is returned instead of the offset after a token.
 const invalid = -1
@@ -71,6 +77,7 @@ func at(text []byte, i int) byte {
 func (d *Document) skipSpace(i int) int {
 	const spaces uint64 = 1<<' ' | 1<<'\t' | 1<<'\n' | 1<<'\r'
 	for uint(i) < uint(len(d.text)) && d.text[i] <= ' ' && spaces>>d.text[i]&1 != 0 {
+		d.spaced = true
 		i++
 	}
 	return i

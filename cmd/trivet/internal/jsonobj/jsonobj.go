@@ -49,7 +49,12 @@ func Document(text []byte) []byte {
 	if !jsondoc.Valid(text) {
 		return nil
 	}
-	out, from := make([]byte, 0, len(text)), 0
+	return appendCompact(make([]byte, 0, len(text)), text)
+}
+
+// appendCompact appends valid JSON without its whitespace. out may be text[:0].
+func appendCompact(out, text []byte) []byte {
+	from := 0
 	for at := 0; at < len(text); at++ {
 		if c := text[at]; c == '"' {
 			at = stringEnd(text, at) - 1
@@ -103,6 +108,35 @@ func AppendMembers(members []Member, object []byte) []Member {
 		m.Value, at = object[colon+1:end], end+1
 	}
 	return members
+}
+
+// Splitter combines Document and Members, and reads a compact object only once. The zero value is ready to use.
+type Splitter struct {
+	parsed  jsondoc.Document
+	members []Member
+}
+
+// Split returns a compact copy of text and its members, or nil if text is not a valid document or not an object.
+// The next call reuses the list of members.
+func (s *Splitter) Split(text []byte) (document []byte, members []Member) {
+	document, members = bytes.Clone(bytes.TrimSuffix(text, []byte("\r"))), s.members[:0]
+	switch {
+	case !s.parsed.Parse(document) || s.parsed.Get(nil)[0] != '{':
+		return nil, nil
+	case s.parsed.IsCompact():
+		for name, value := range s.parsed.Members() {
+			members = slices.Grow(members, 1)[:len(members)+1]
+			m := &members[len(members)-1]
+			if m.Value = value; m.Name != string(name) {
+				m.Name = string(name)
+			}
+		}
+	default:
+		document = appendCompact(document[:0], document)
+		members = AppendMembers(members, document)
+	}
+	s.members = members
+	return document, members
 }
 
 // CheckDocument reports whether a result of Compact has duplicate names or exceeds MaxDepth. A cluster can neither index

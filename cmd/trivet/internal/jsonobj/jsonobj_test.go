@@ -2,6 +2,7 @@ package jsonobj
 
 import (
 	"encoding/json"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -15,6 +16,33 @@ func TestCheckDocument(t *testing.T) {
 	require.ErrorContains(t, CheckDocument(nested(MaxDepth+1)), "nested more than 32")
 	require.NoError(t, CheckDocument([]byte(`{"a":{"a":"a"},"b":[{"b":1},{"b":"\":"}]}`)))
 	require.ErrorContains(t, CheckDocument([]byte(`{"x":[{"a":{},"\u0061":2}]}`)), `field "a" appears twice`)
+}
+
+func TestSplitEqualsDocumentAndMembers(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	pick := func(options ...string) string {
+		token := options[r.IntN(len(options))]
+		if r.IntN(12) == 0 {
+			token += string(" \t\r\n}"[r.IntN(5)])
+		}
+		return token
+	}
+	var s Splitter
+	for range 20_000 {
+		fields := make([]string, r.IntN(4))
+		for i := range fields {
+			fields[i] = pick(`"a"`, `"\u0061"`, `"\\u0061"`, `""`, `"b c"`, `"\""`) + pick(":") + pick(`1`, `"x, }"`, `{"a":{"b":2}}`, `[{"c":3}]`, `[ ]`, `{}`)
+		}
+		text := []byte(pick("") + pick("{", "{", "{", "[") + strings.Join(fields, pick(",")) + pick("}", "}", "}", "]"))
+		document, members := s.Split(text)
+		if want := Document(text); want == nil || want[0] != '{' {
+			require.Nil(t, document, "%q", text)
+		} else {
+			clear(text)
+			require.Equal(t, want, document)
+			require.Equal(t, Members(want), append([]Member(nil), members...))
+		}
+	}
 }
 
 func FuzzMembersMatchEncodingJSON(f *testing.F) {

@@ -140,7 +140,9 @@ func (c *converter) addPointers() {
 		if t, typed := c.types[field]; typed {
 			c.types[name], c.numbers[name] = t, c.numbers[field]
 		}
-		c.omit[name] = c.omit[name] || c.omit[field]
+		if c.omit[field] {
+			c.omit[name] = true
+		}
 	}
 }
 

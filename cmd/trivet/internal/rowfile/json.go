@@ -25,7 +25,6 @@ func readJSON(in *bufio.Reader, o *Options, visit func(Row) error, warn kvfile.W
 	unseen := o.named()
 	var (
 		firstNames []string
-		members    []jsonobj.Member
 		escapes    escapeCheck
 	)
 	for {
@@ -37,13 +36,11 @@ func readJSON(in *bufio.Reader, o *Options, visit func(Row) error, warn kvfile.W
 			return err
 		}
 		var row Row
-		document := r.document
+		document, members := r.document, r.members
 		if escapes.add(text, line) {
 			document = nil // convert normalizes the escapes in names
 		}
-		if document != nil {
-			members = jsonobj.AppendMembers(members[:0], document)
-		} else {
+		if document == nil {
 			members, err = splitObject(text)
 		}
 		if _, syntax := errors.AsType[*json.SyntaxError](err); syntax && o.Dialect != Copy && isCopied(text) {
@@ -53,7 +50,7 @@ func readJSON(in *bufio.Reader, o *Options, visit func(Row) error, warn kvfile.W
 		}
 		if err == nil && o.Dialect == MongoDB {
 			document, err = nil, unwrapMembers(members)
-		} else if err == nil && bytes.Contains(text, []byte(`"$`)) {
+		} else if err == nil && bytes.IndexByte(text, '$') >= 0 && bytes.Contains(text, []byte(`"$`)) { // the first is faster
 			c.warnOfWrappers(members, line)
 		}
 		if err == nil {

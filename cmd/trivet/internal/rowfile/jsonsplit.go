@@ -22,6 +22,8 @@ type valueReader struct {
 	text []byte
 	// document is a compact copy of text if that is known to be a valid object, and otherwise nil.
 	document []byte
+	members  []jsonobj.Member // of document
+	splitter jsonobj.Splitter
 	// tried is the last line that readLine has examined.
 	tried int
 	// indent is the indentation of the last line outside a row. indented is set once it is complete.
@@ -105,7 +107,7 @@ func (r *valueReader) readLine() bool {
 	if !complete || line[0] != '{' {
 		return false
 	}
-	if r.document = jsonobj.Document(line); r.document == nil {
+	if r.document, r.members = r.splitter.Split(line); r.document == nil {
 		return false
 	}
 	r.text = append(r.text, line...)

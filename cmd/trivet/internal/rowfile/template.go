@@ -1,6 +1,7 @@
 package rowfile
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"regexp"
@@ -65,7 +66,7 @@ func (t Template) columns() (names []string) {
 
 // expand builds a key. lookup returns the text of a column.
 func (t Template) expand(lookup func(column string) (string, error)) ([]byte, error) {
-	var key []byte
+	key := make([]byte, 0, 128) // on the stack
 	for _, s := range t {
 		if s.column == "" {
 			key = append(key, s.text...)
@@ -83,5 +84,5 @@ func (t Template) expand(lookup func(column string) (string, error)) ([]byte, er
 		}
 		key = append(key, text...)
 	}
-	return key, nil
+	return bytes.Clone(key), nil
 }
