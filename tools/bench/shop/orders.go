@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"trivet/bench/internal/load"
@@ -205,9 +206,17 @@ func (r *ordersRun) memory(when string) error {
 }
 
 func (r *ordersRun) restart(ctx context.Context) error {
+	before := r.cluster.PIDs()
 	elapsed, err := systems.CrashAndRestart(ctx, r.cluster)
+	if err != nil {
+		return err
+	}
+	cpu, err := load.CPUSeconds(func() []int {
+		return slices.DeleteFunc(r.cluster.PIDs(), func(pid int) bool { return slices.Contains(before, pid) })
+	})
 	if err == nil {
 		r.record("Restart after a crash, seconds", elapsed.Seconds())
+		r.record("Restart after a crash, CPU seconds of that server", cpu)
 	}
 	return err
 }
@@ -219,11 +228,14 @@ func (r *ordersRun) buildIndex(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	during, err := r.loop(ctx, light, orders.Conn.Patch, r.size, func() error { return r.db.BuildIndex(ctx) })
-	if err != nil {
+	cpuBefore, err1 := load.CPUSeconds(r.cluster.PIDs)
+	during, err2 := r.loop(ctx, light, orders.Conn.Patch, r.size, func() error { return r.db.BuildIndex(ctx) })
+	cpuAfter, err3 := load.CPUSeconds(r.cluster.PIDs)
+	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
 	r.record("Index build, seconds", during.Elapsed.Seconds())
+	r.record("Index build and its writes, CPU seconds of all servers", cpuAfter-cpuBefore)
 	r.record("Write p99 before the build, ms", p99MS(&before))
 	r.record("Write p99 during the build, ms", p99MS(&during))
 	return nil
