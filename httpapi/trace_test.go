@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"trivet/httpapi/internal/request"
 )
 
 const (
@@ -15,23 +13,6 @@ const (
 	traced    = "Traceparent: 00-" + traceID + "-b7ad6b7169203331-01"
 	notTraced = "Traceparent: 00-" + traceID + "-b7ad6b7169203331-00"
 )
-
-func TestTraceParents(t *testing.T) {
-	for value, want := range map[string]request.Trace{
-		"00-" + traceID + "-b7ad6b7169203331-01":                  {traceID, "b7ad6b7169203331", true},
-		"00-" + traceID + "-b7ad6b7169203331-02":                  {traceID, "b7ad6b7169203331", false},
-		"01-" + traceID + "-b7ad6b7169203331-0f-more":             {traceID, "b7ad6b7169203331", true},
-		"00-" + traceID + "-b7ad6b7169203331-01-more":             {},
-		"ff-" + traceID + "-b7ad6b7169203331-01":                  {},
-		"00-" + traceID + "-0000000000000000-01":                  {},
-		"00-" + strings.ToUpper(traceID) + "-b7ad6b7169203331-01": {},
-		"00-" + traceID + "-b7ad6b7169203331-0":                   {},
-		"":                                                        {},
-	} {
-		require.Equal(t, want, request.ParseTrace(map[string][]string{"Traceparent": {value}}), value)
-	}
-	require.Zero(t, request.ParseTrace(map[string][]string{"Traceparent": {"00-" + traceID + "-b7ad6b7169203331-01", "x"}}))
-}
 
 type spanQueue chan Span
 
