@@ -7,11 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const (
-	traceID   = "0af7651916cd43dd8448eb211c80319c"
-	traced    = "Traceparent: 00-" + traceID + "-b7ad6b7169203331-01"
-	notTraced = "Traceparent: 00-" + traceID + "-b7ad6b7169203331-00"
-)
+const traceID = "0af7651916cd43dd8448eb211c80319c"
 
 func TestTraceParents(t *testing.T) {
 	for value, want := range map[string]Trace{
