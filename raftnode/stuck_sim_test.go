@@ -1,6 +1,8 @@
 package raftnode
 
 import (
+	"context"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -135,6 +137,29 @@ func TestSimALeaderThatLosesJumboFramesIsReplaced(t *testing.T) {
 			return 100
 		}
 		require.Less(s.t, lastFailedWrite(s.followers(), 30*time.Second, fewLarge), 15*time.Second)
+	})
+}
+
+func TestSimTwoFaultyVotersDoNotTakeTurnsLeading(t *testing.T) {
+	runSim(t, 5, nearPeers, func(s *sim) {
+		s.converge()
+		_, err := s.leader().Transfer(s.t.Context(), "n1")
+		require.NoError(s.t, err)
+		lastFailedWrite(s.up(), time.Second, smallWrites)
+		// Each wins while the other has the same log as the rest, and then appends an entry that it cannot send.
+		ctx, cancel := context.WithCancel(s.t.Context())
+		var writers sync.WaitGroup
+		defer writers.Wait()
+		defer cancel()
+		for _, n := range s.up()[:2] {
+			s.net.Shape(n.ID(), memnet.Shape{MTU: 1400})
+			writers.Go(func() {
+				for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) { // virtual
+					simPut(n, "large", strings.Repeat("v", 4<<10), time.Second)
+				}
+			})
+		}
+		require.Less(s.t, lastFailedWrite(s.up()[2:], 20*time.Second, smallWrites), 10*time.Second)
 	})
 }
 

@@ -121,6 +121,8 @@ type silence struct {
 	term   uint64
 	// passed is the last term in which a voter's timeout has passed.
 	passed uint64
+	// replaced is when this member last learned of its own successor.
+	replaced time.Time
 }
 
 // noteTimeout notes whom this voter follows, and that its own timeout has passed
@@ -135,6 +137,9 @@ func (f *Monitor) noteTimeout() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if leader != "" {
+		if s.leader == f.cfg.ID && leader != f.cfg.ID {
+			s.replaced = time.Now()
+		}
 		s.leader, s.term = leader, term
 		f.member.ResetElectionTimeout()
 	} else if s.term == term && f.member.State() == raft.Candidate {
@@ -351,7 +356,23 @@ func (f *Monitor) logEnd(ctx context.Context) (logEnd, bool) {
 			end.index, end.term = index, term
 		}
 	}
+	if end.index > 0 && f.yieldsTies() {
+		end.index--
+	}
 	return end, true
+}
+
+// formerLeaderHeartbeats is how long a former leader yields ties, in heartbeat timeouts.
+const formerLeaderHeartbeats = 120
+
+// yieldsTies reports whether this voter understates its log by an entry, so that it ranks after equal logs. Otherwise
+// the two lowest IDs could succeed each other forever, if both can win an election but not replicate. Only five or more
+// voters have a quorum without two of them.
+func (f *Monitor) yieldsTies() bool {
+	f.silence.mu.Lock()
+	replaced := f.silence.replaced
+	f.silence.mu.Unlock()
+	return time.Since(replaced) < formerLeaderHeartbeats*f.cfg.Heartbeat && len(f.otherVoters()) >= 4
 }
 
 // StandNow makes raft stand for election now, as if the member named had asked
