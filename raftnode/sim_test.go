@@ -465,7 +465,12 @@ func (s *sim) converge() {
 	leader := s.leader()
 	require.Nil(s.t, simPut(leader, "end", "end", 10*time.Second))
 	for _, n := range s.up() {
-		_, err := simGet(n, "end", 10*time.Second)
+		deadline := time.Now().Add(10 * time.Second)
+		_, err := simGet(n, "end", time.Until(deadline))
+		for err != nil && n.store.Loading() && time.Now().Before(deadline) { // it refuses reads while it catches up from a snapshot
+			time.Sleep(10 * time.Millisecond) // virtual
+			_, err = simGet(n, "end", time.Until(deadline))
+		}
 		require.NoError(s.t, err)
 	}
 	for _, n := range s.up() {
