@@ -26,7 +26,7 @@ type Buffer struct {
 var buffers = sync.Pool{New: func() any { return &Buffer{B: make([]byte, 0, 1024)} }}
 
 // maxKeptBytes is the largest buffer that is reused. Otherwise a few large responses would make all
-// buffers large for good.
+// buffers permanently large.
 const maxKeptBytes = 256 << 10
 
 // longBuffers holds the buffers of responses of up to RangesBytes. They have their own pool, so that

@@ -14,7 +14,7 @@ import (
 
 // A fast path for common requests over TCP: reads and writes of keys, batches and txns, whose heads
 // look as most clients write them (fasthead.go). With the first request that is not eligible, the
-// connection moves to net/http for good, together with the bytes that were read and not used. So
+// connection moves to net/http permanently, together with the bytes that were read and not used. So
 // net/http handles everything that needs interpretation, and watches, snapshots and HTTP/2.
 //
 // The reason is speed. A small read takes a few microseconds, and net/http adds several times that:

@@ -45,7 +45,7 @@ const (
 	framingChunk                         // in a chunk's data
 	framingChunkEnd                      // in the line end after a chunk's data
 	framingTrailer                       // in the fields after the last chunk
-	framingOver                          // parsing has stopped for good
+	framingOver                          // parsing has stopped permanently
 )
 
 // framingLineBytes is how much of a line is kept, enough for the fields that matter.
