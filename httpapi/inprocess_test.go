@@ -161,3 +161,18 @@ func TestFailedRequestsInTheSameProcess(t *testing.T) {
 type failing struct{}
 
 func (failing) Read([]byte) (int, error) { return 0, errors.New("cut") }
+
+func TestShutdownAfterItsDeadlineFailsOnlyWithRequestsInFlight(t *testing.T) {
+	expired, cancel := context.WithCancel(t.Context())
+	cancel()
+	s, err := New(newSoloNode(), Config{})
+	require.NoError(t, err)
+	require.True(t, s.local.enter())
+	for range 100 { // select chooses at random among ready cases
+		require.ErrorIs(t, s.Shutdown(expired), errLocalBusy)
+	}
+	s.local.leave()
+	for range 100 {
+		require.NoError(t, s.Shutdown(expired))
+	}
+}

@@ -171,15 +171,11 @@ func (s *Server) Drain() { s.draining.Store(true) }
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.Drain()
 	s.stop()
-	if err := s.conns.Shutdown(ctx); err != nil {
-		return err
+	err := s.conns.Shutdown(ctx)
+	if !listen.Drained(ctx, s.local.close()) {
+		return errors.Join(errLocalBusy, cmp.Or(err, ctx.Err()))
 	}
-	select {
-	case <-s.local.close():
-		return nil
-	case <-ctx.Done():
-		return errors.Join(errLocalBusy, ctx.Err())
-	}
+	return err
 }
 
 // stop ends streams and waiting requests.

@@ -119,11 +119,23 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	if err := s.http.Shutdown(ctx); err != nil {
 		return errors.Join(err, s.Close())
 	}
-	select {
-	case <-s.fast.shutdown():
-		return nil
-	case <-ctx.Done():
+	if !Drained(ctx, s.fast.shutdown()) {
 		return errors.Join(ctx.Err(), s.Close())
+	}
+	return nil
+}
+
+// Drained waits until idle is closed or ctx is done, and reports whether idle is closed, even if ctx is done too.
+func Drained(ctx context.Context, idle <-chan struct{}) bool {
+	select {
+	case <-idle:
+	case <-ctx.Done():
+	}
+	select {
+	case <-idle:
+		return true
+	default:
+		return false
 	}
 }
 
