@@ -4,20 +4,23 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/test/bufconn"
 
 	"trivet/client"
 )
 
-// held is a fake cluster over TCP. It carries out requests at once, but holds back the answers to
+// held is a fake cluster. It carries out requests at once, but holds back the answers to
 // those with held in their path until letGo. arrived gets a value for each of these.
 type held struct {
 	*fake
@@ -25,12 +28,26 @@ type held struct {
 	held    atomic.Pointer[string] // part of a path
 	arrived chan struct{}
 	letGo   func()
+	dial    func(context.Context, string, string) (net.Conn, error) // nil over TCP
 }
 
 func serveHeld(t *testing.T) *held {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	return serveHeldOn(t, l)
+}
+
+func serveHeldInMemory(t *testing.T) *held {
+	l := bufconn.Listen(1 << 16)
+	h := serveHeldOn(t, l)
+	h.dial = func(ctx context.Context, _, _ string) (net.Conn, error) { return l.DialContext(ctx) }
+	return h
+}
+
+func serveHeldOn(t *testing.T, l net.Listener) *held {
 	free := make(chan struct{})
 	h := &held{fake: newFake(), arrived: make(chan struct{}, 10), letGo: sync.OnceFunc(func() { close(free) })}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		resp := h.answer(r)
 		if part := h.held.Load(); part != nil && strings.Contains(r.URL.Path, *part) {
 			h.arrived <- struct{}{}
@@ -45,7 +62,9 @@ func serveHeld(t *testing.T) *held {
 		}
 		w.WriteHeader(resp.StatusCode)
 		_, _ = io.Copy(w, resp.Body)
-	}))
+	})
+	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: handler}}
+	server.Start()
 	t.Cleanup(server.Close)
 	t.Cleanup(h.letGo)
 	h.url = server.URL
@@ -56,7 +75,7 @@ func (h *held) hold(part string) { h.held.Store(&part) }
 
 // open opens a client with an established session and connection.
 func (h *held) open(t *testing.T, cfg client.Config) *client.Client {
-	cfg.Endpoints, cfg.DisableDiscovery = []string{h.url}, true
+	cfg.Endpoints, cfg.DisableDiscovery, cfg.DialContext = []string{h.url}, true, h.dial
 	c := open(t, cfg)
 	_, err := c.Put(within(t), "warm", nil)
 	require.NoError(t, err)
@@ -65,11 +84,16 @@ func (h *held) open(t *testing.T, cfg client.Config) *client.Client {
 	return c
 }
 
+// timeToSend is a deadline that must not expire before a request is sent, even on a busy machine.
+// The fast path needs TCP, so it cannot run in virtual time.
+const timeToSend = time.Second
+
 // A call ends with its context. A write that was sent is then unknown, and can be
 // resolved.
 func TestACallEndsWithItsContext(t *testing.T) {
 	cause := errors.New("the user has left")
 	for name, end := range map[string]struct {
+		virtual bool
 		timeout time.Duration
 		ctx     func(ctx context.Context, arrived chan struct{}) context.Context
 		kinds   []error
@@ -79,17 +103,17 @@ func TestACallEndsWithItsContext(t *testing.T) {
 			go func() { <-arrived; cancel(cause) }()
 			return ctx
 		}, kinds: []error{context.Canceled, cause}},
-		"its deadline": {ctx: func(ctx context.Context, _ chan struct{}) context.Context {
+		// A deadline of timeToSend would let an attempt time out first.
+		"its deadline": {virtual: true, ctx: func(ctx context.Context, _ chan struct{}) context.Context {
 			ctx, cancel := context.WithTimeoutCause(ctx, 20*time.Millisecond, cause)
 			t.Cleanup(cancel)
 			return ctx
 		}, kinds: []error{cause}},
-		"Config.Timeout": {timeout: 300 * time.Millisecond, ctx: func(ctx context.Context, _ chan struct{}) context.Context {
+		"Config.Timeout": {timeout: timeToSend, ctx: func(ctx context.Context, _ chan struct{}) context.Context {
 			return context.WithoutCancel(ctx)
 		}, kinds: []error{context.DeadlineExceeded}},
 	} {
-		t.Run(name, func(t *testing.T) {
-			h := serveHeld(t)
+		check := func(t *testing.T, h *held) {
 			c := h.open(t, client.Config{Timeout: end.timeout})
 			h.hold("/v1/batch")
 			_, err := c.Add(end.ctx(t.Context(), h.arrived), "hits", 1)
@@ -103,6 +127,13 @@ func TestACallEndsWithItsContext(t *testing.T) {
 			require.NoError(t, err)
 			require.True(t, res.Applied)
 			require.Equal(t, 1, h.applied["hits"])
+		}
+		t.Run(name, func(t *testing.T) {
+			if end.virtual {
+				synctest.Test(t, func(t *testing.T) { check(t, serveHeldInMemory(t)) })
+			} else {
+				check(t, serveHeld(t))
+			}
 		})
 	}
 }

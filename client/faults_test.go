@@ -364,7 +364,7 @@ func TestContextsThatEnd(t *testing.T) {
 	require.Equal(t, 1, f.count("PUT"))
 	t.Log(err)
 
-	late, cancelLate := context.WithTimeout(t.Context(), 300*time.Millisecond)
+	late, cancelLate := context.WithTimeout(t.Context(), timeToSend)
 	defer cancelLate()
 	other := open(t, client.Config{Endpoints: []string{f.url}, DisableDiscovery: true})
 	_, err = other.Add(late, "k", 1)

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -107,12 +108,16 @@ func TestNodeErrorsThatAreNoProblem(t *testing.T) {
 
 // A node that does not answer in ?timeout= is a 504.
 func TestTimeouts(t *testing.T) {
+	synctest.Test(t, proposalTimesOut)
+}
+
+func proposalTimesOut(t *testing.T) {
 	node := newSoloNode()
 	node.onPropose = func(ctx context.Context, _ []*trivetpb.Command) ([]*trivetpb.Result, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	d := openDoor(t, node, Config{})
+	d := openVirtualDoor(t, node, Config{})
 	p := d.do("PUT", "/v1/kv/a?timeout=1ms", "1").requireProblem(t, trivetpb.Code_TIMEOUT)
 	require.Equal(t, "unknown", p.Outcome)
 }

@@ -159,8 +159,12 @@ func TestCallsOnPoolsThatAreRefused(t *testing.T) {
 // Nothing that names a pool, or has a ttl beyond a day, is proposed while a member may not know
 // that, whatever way it comes, and all else is.
 func TestNothingIsProposedBeforeAllMembersKnowIt(t *testing.T) {
+	synctest.Test(t, nothingIsProposedEarly)
+}
+
+func nothingIsProposedEarly(t *testing.T) {
 	node := newRecordingNode(nil)
-	d := openDoor(t, node.soloNode, Config{})
+	d := openVirtualDoor(t, node.soloNode, Config{})
 	guard := "Trivet-Owner: b/17=4711"
 	for _, row := range [][]string{
 		{"PUT", "/v1/pools/b", ""},

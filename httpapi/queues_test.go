@@ -142,7 +142,8 @@ func TestLongPollHoldsNoSharedResources(t *testing.T) {
 		return done
 	}
 	woken := poll()
-	require.Zero(t, d.srv.held.Used())
+	// The poll takes its new slot before it releases these.
+	require.Eventually(t, func() bool { return d.srv.held.Used()+d.srv.underWay.Used() == 0 }, waitAtMost, waitStep)
 	d.expect("POST /v1/queues/q/jobs", `{"value":"x"}`, 201, "")
 	require.Contains(t, (<-woken).body, `"value":"x"`)
 	require.Eventually(t, func() bool { return d.srv.receiving.Used()+d.srv.underWay.Used() == 0 }, time.Minute, time.Millisecond)

@@ -400,7 +400,11 @@ func TestRestoresEndWaits(t *testing.T) {
 // A new cluster is at an earlier level for a moment, and a member that has just started does not
 // know what the cluster has. A backup is restored all the same.
 func TestRestoresWaitForTheLevel(t *testing.T) {
-	from := openDoor(t, newSoloNode(), Config{})
+	synctest.Test(t, restoresWaitForTheLevel)
+}
+
+func restoresWaitForTheLevel(t *testing.T) {
+	from := openVirtualDoor(t, newSoloNode(), Config{})
 	from.node.put(t, "a", "1")
 	_, err := from.node.apply(nil, &trivetpb.Settings{Level: store.Level})
 	require.NoError(t, err)
@@ -415,7 +419,7 @@ func TestRestoresWaitForTheLevel(t *testing.T) {
 		}()
 		return raftnode.Proof{Consistency: o.Consistency, Proven: true}, nil
 	}
-	to := openDoor(t, node, Config{})
+	to := openVirtualDoor(t, node, Config{})
 	r := to.do("PUT", "/v1/snapshot?timeout=60s", file)
 	require.Equal(t, 200, r.status, r.body)
 	require.NoError(t, <-raised)
@@ -424,7 +428,7 @@ func TestRestoresWaitForTheLevel(t *testing.T) {
 	require.True(t, there)
 
 	// One that stays at its level, as not all members know a later one.
-	old := openDoor(t, newSoloNode(), Config{})
+	old := openVirtualDoor(t, newSoloNode(), Config{})
 	p := old.do("PUT", "/v1/snapshot?timeout=50ms", file).requireProblem(t, trivetpb.Code_BAD_REQUEST)
 	require.Contains(t, p.Detail, "the cluster has level 0 until all members")
 	require.Zero(t, old.node.index, "nothing is proposed")

@@ -214,7 +214,8 @@ func (l smallBuffers) Accept() (net.Conn, error) {
 // What a connection does not take of a progress frame comes before all else, and
 // who does not take it at all is cut off.
 func TestWatchProgressToACallerThatDoesNotRead(t *testing.T) {
-	for _, timeout := range []time.Duration{time.Minute, 20 * time.Millisecond} {
+	// The first write must also meet the short timeout.
+	for _, timeout := range []time.Duration{time.Minute, 500 * time.Millisecond} {
 		t.Run(fmt.Sprint(timeout), func(t *testing.T) {
 			d := openDoor(t, newSoloNode(), Config{ProgressInterval: 50 * time.Microsecond, WriteTimeout: timeout})
 			l, err := net.Listen("tcp", "127.0.0.1:0")

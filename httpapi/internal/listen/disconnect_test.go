@@ -81,7 +81,7 @@ func TestAHalfCloseAfterPipelinedRequestsIsNoDisconnect(t *testing.T) {
 func TestDisconnectCheckOutlastsTheReadDeadline(t *testing.T) {
 	cfg, entered, leave := gated()
 	defer close(leave)
-	cfg.HeaderTimeout, cfg.IdleTimeout = 4*disconnectCheckDelay, 4*disconnectCheckDelay
+	cfg.HeaderTimeout, cfg.IdleTimeout = time.Second, time.Second // the request must be read within this time
 	c, s := connect(t, cfg, head("GET", "/v1/kv/a"))
 	ctx := <-entered
 	eventually(t, s.disconnect.checking)
