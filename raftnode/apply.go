@@ -98,7 +98,7 @@ func (f *fsm) apply(l *raft.Log) {
 	}
 	stats := f.n.store.Stats()
 	f.n.disksFull.Store(stats.Settings.Capacity.DiskFull)
-	f.n.dated.Store(stats.Settings.Level >= store.LevelDated)
+	f.n.level.Store(stats.Settings.Level)
 	hash := stats.Hash
 	f.n.states.Record(l.Index, hash)
 	if f.n.cfg.onApplied != nil {
@@ -148,7 +148,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	stats := f.n.store.Stats()
 	f.n.disksFull.Store(stats.Settings.Capacity.DiskFull)
-	f.n.dated.Store(stats.Settings.Level >= store.LevelDated)
+	f.n.level.Store(stats.Settings.Level)
 	index := stats.Index
 	f.n.states.Record(index, stats.Hash)
 	f.n.committedConfiguration(meta.ConfigurationIndex, meta.Configuration, index)

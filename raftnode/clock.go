@@ -93,7 +93,7 @@ func (n *Node) untilTick(lead *groupcommit.Leadership) uint64 {
 // unixMS returns the time that a majority of voters has reached, for expires_at and run_at. It is 0 if
 // that is unknown, or if some member may not support it.
 func (n *Node) unixMS() uint64 {
-	if !n.dated.Load() {
+	if n.level.Load() < store.LevelDated {
 		return 0
 	}
 	return min(n.clocks.Majority(raftconf.Voters(n.configuration()), n.cfg.ID, n.wallClock()), store.MaxUnixMS)

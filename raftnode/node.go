@@ -61,7 +61,7 @@ type Node struct {
 	health       *health.Judge
 	clocks       wallclock.Clocks
 	startCommit  atomic.Uint64 // see firstCommit
-	dated        atomic.Bool   // the state has store.LevelDated; read without the store's lock
+	level        atomic.Uint64 // a copy of store.Level, read without the store's lock
 	impaired     atomic.Bool
 	contacts     contacts
 	loops        loopWatch

@@ -5,6 +5,7 @@ import (
 	"runtime/metrics"
 
 	"trivet/raftnode/internal/diskguard"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -68,7 +69,7 @@ func (n *Node) resources() *trivetpb.Resources {
 	memory := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(memory)
 	d, limit := n.disk.Budget(), n.memoryLimit()
-	if !n.dated.Load() { // below level 8, where the leader may follow the smallest voter
+	if n.level.Load() < store.LevelDated { // the leader may follow the smallest voter
 		limit = cmp.Or(n.cfg.Sizing.UpgradeMemoryBytes, limit)
 	}
 	return &trivetpb.Resources{

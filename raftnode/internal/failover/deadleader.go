@@ -20,7 +20,7 @@ import (
 //     noticed yet waits a little before it says no: the streams of a process end
 //     all at once, and word of it comes in any order.
 //   - With a majority of all voters that see it dead, itself included, the voter
-//     whose log is the longest (last term, last index, then the lesser id) gives
+//     whose log is the longest (last term, last index, then by ID: tiesAfter) gives
 //     its own raft a TimeoutNow. So two do not stand at a time and split the
 //     vote, nor one that would not get it.
 //   - The others wait, and ask again, as often as it takes. Whoever is second in
@@ -121,8 +121,6 @@ type silence struct {
 	term   uint64
 	// passed is the last term in which a voter's timeout has passed.
 	passed uint64
-	// replaced is when this member last learned of its own successor.
-	replaced time.Time
 }
 
 // noteTimeout notes whom this voter follows, and that its own timeout has passed
@@ -137,9 +135,6 @@ func (f *Monitor) noteTimeout() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if leader != "" {
-		if s.leader == f.cfg.ID && leader != f.cfg.ID {
-			s.replaced = time.Now()
-		}
 		s.leader, s.term = leader, term
 		f.member.ResetElectionTimeout()
 	} else if s.term == term && f.member.State() == raft.Candidate {
@@ -181,15 +176,31 @@ type logEnd struct {
 	id          string
 }
 
-// before reports whether a goes before b in standing for election.
-func (a logEnd) before(b logEnd) bool {
+// before reports whether a goes before b in standing for election. Equal logs go in the order of their IDs, starting
+// after the given one and wrapping around.
+func (a logEnd) before(b logEnd, after string) bool {
 	switch {
 	case a.term != b.term:
 		return a.term > b.term
 	case a.index != b.index:
 		return a.index > b.index
+	case (a.id > after) != (b.id > after):
+		return a.id > after
 	}
 	return a.id < b.id
+}
+
+// levelRotation is the first feature level at which ties rotate. Voters that disagree on the order split the vote.
+const levelRotation = 10
+
+// tiesAfter returns the ID after which the order of equal logs starts. If the lowest ID always went first, two voters
+// that can win an election but not replicate would succeed each other forever. Only five or more voters have a quorum
+// without two of them.
+func (f *Monitor) tiesAfter(leader string) string {
+	if f.member.Level() < levelRotation || len(f.otherVoters()) < 4 {
+		return ""
+	}
+	return leader
 }
 
 // standForDead asks the voters once, and stands for election if a majority
@@ -232,7 +243,7 @@ func (f *Monitor) standForDead(leader string, term uint64, round int) {
 			continue
 		}
 		agree++
-		if theirs.before(mine) {
+		if theirs.before(mine, f.tiesAfter(leader)) {
 			rank++
 		}
 	}
@@ -286,7 +297,7 @@ func (f *Monitor) LeaderDead(ctx context.Context, from string, r *trivetpb.Leade
 			if !ok {
 				return no // raft hangs: it would not vote
 			}
-			if (logEnd{r.LastTerm, r.LastIndex, from}).before(end) {
+			if (logEnd{r.LastTerm, r.LastIndex, from}).before(end, f.tiesAfter(r.Leader)) {
 				f.concededUntil.Store(int64(time.Since(f.started) + f.cfg.Heartbeat/deadPause))
 			}
 			f.heardOfTimeout(r)
@@ -356,23 +367,7 @@ func (f *Monitor) logEnd(ctx context.Context) (logEnd, bool) {
 			end.index, end.term = index, term
 		}
 	}
-	if end.index > 0 && f.yieldsTies() {
-		end.index--
-	}
 	return end, true
-}
-
-// formerLeaderHeartbeats is how long a former leader yields ties, in heartbeat timeouts.
-const formerLeaderHeartbeats = 120
-
-// yieldsTies reports whether this voter understates its log by an entry, so that it ranks after equal logs. Otherwise
-// the two lowest IDs could succeed each other forever, if both can win an election but not replicate. Only five or more
-// voters have a quorum without two of them.
-func (f *Monitor) yieldsTies() bool {
-	f.silence.mu.Lock()
-	replaced := f.silence.replaced
-	f.silence.mu.Unlock()
-	return time.Since(replaced) < formerLeaderHeartbeats*f.cfg.Heartbeat && len(f.otherVoters()) >= 4
 }
 
 // StandNow makes raft stand for election now, as if the member named had asked

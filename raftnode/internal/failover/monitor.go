@@ -23,6 +23,8 @@ type Member interface {
 	LastContact() time.Time
 	RaftStats() map[string]string
 	Configuration() raft.Configuration
+	// Level returns the cluster's feature level, without waiting for the store.
+	Level() uint64
 	// ResetElectionTimeout undoes the extensions made for slow votes.
 	ResetElectionTimeout()
 	// Forming reports whether the member has yet to bootstrap, and Leaving whether it is about to stop or is stuck.
