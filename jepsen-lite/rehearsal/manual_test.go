@@ -47,6 +47,7 @@ var (
 	recoverData     = from("recovery.md", "trivet recover --data /var/lib/trivet --peers peers")
 	recoverExport   = from("recovery.md", "trivet recover export --data DIR --stop-before N > keys.jsonl")
 	loadKeys        = from("recovery.md", "trivet load keys.jsonl")
+	chooseHistory   = from("recovery.md", "--cluster NAME")
 	restoreTarget   = from("recovery.md", "trivet restore --from TARGET --yes")
 	restoreSnapshot = from("recovery.md", "trivet snapshot restore FILE --yes")
 	backUp          = from("backups.md", "trivet backup --to /mnt/backups")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/stretchr/testify/require"
 )
@@ -161,9 +162,20 @@ func (s *site) bootstrapAgain(lost ...*machine) {
 	}
 }
 
+// lastHistory runs a restore that must refuse to choose among histories, and returns the one that ends last.
+func (s *site) lastHistory(restore quote) string {
+	_, err := s.try(restore, patience)
+	require.Error(s.t, err)
+	choices := regexp.MustCompile(`--cluster (\S+) \(until (\S+)\)`).FindAllStringSubmatch(err.Error(), -1)
+	require.Len(s.t, choices, s.histories, "%v", err)
+	return slices.MaxFunc(choices, func(a, b []string) int { return strings.Compare(a[2], b[2]) })[1]
+}
+
 func (s *site) restoreIntoNewCluster() {
 	save, restore := saveSnapshot, restoreSnapshot.with("FILE", "before-upgrade.snapshot")
-	if s.oneIn(2) {
+	useTarget := s.oneIn(2)
+	if useTarget {
+		s.histories++
 		save, restore = backUp.with("/mnt/backups", "backups"), restoreTarget.with("TARGET", "backups")
 	}
 	saved := s.clients.acknowledged()
@@ -172,6 +184,9 @@ func (s *site) restoreIntoNewCluster() {
 	s.lose(s.members...)
 	s.clients.rewind(saved)
 	s.bootstrapAgain(s.members...)
+	if useTarget && s.histories > 1 {
+		restore = restore.plus(chooseHistory.with("NAME", s.lastHistory(restore)).text)
+	}
 	if s.secured {
 		restore = restore.plus("--tokens")
 	}

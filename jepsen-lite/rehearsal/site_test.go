@@ -33,6 +33,7 @@ type site struct {
 
 	members                []*machine // oldest first, including those that are down
 	lastID, lastHost, dirs int
+	histories              int // in the backup target
 
 	// The operator and new machines use these settings.
 	binary        string
