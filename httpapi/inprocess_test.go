@@ -162,7 +162,7 @@ type failing struct{}
 
 func (failing) Read([]byte) (int, error) { return 0, errors.New("cut") }
 
-func TestShutdownAfterItsDeadlineFailsOnlyWithRequestsInFlight(t *testing.T) {
+func TestShutdownAfterItsDeadlineWithoutConnections(t *testing.T) {
 	expired, cancel := context.WithCancel(t.Context())
 	cancel()
 	s, err := New(newSoloNode(), Config{})
