@@ -490,7 +490,7 @@ directory.`,
 	_ = cmd.MarkFlagDirname("data")
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
 		connect.KeepSecret(cmd.OutOrStdout())
-		secret, err := serve.ResetToken(data)
+		secret, err := serve.ResetToken(cmd.Context(), data)
 		if err != nil {
 			return err
 		}

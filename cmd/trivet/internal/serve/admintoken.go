@@ -28,8 +28,9 @@ import (
 // hexadecimal digits.
 const resetFile = "new-admin-token"
 
-// ResetToken writes the hash of a new admin token to a data directory and returns its secret.
-func ResetToken(data string) (string, error) {
+// ResetToken writes the hash of a new admin token to a data directory and returns its secret. It waits for
+// the token of an earlier reset, and replaces it only if the member does not add it in time.
+func ResetToken(ctx context.Context, data string) (string, error) {
 	if info, err := os.Stat(filepath.Join(data, "member.json")); err != nil || info.IsDir() {
 		return "", fmt.Errorf("--data: %s is not a member's data directory: it has no member.json", data)
 	}
@@ -37,7 +38,14 @@ func ResetToken(data string) (string, error) {
 	_, _ = rand.Read(random[:]) // never fails
 	secret, hash := access.Secret(random)
 	line := hex.EncodeToString(hash[:]) + "\n"
-	return secret, atomicfile.Write(filepath.Join(data, resetFile), []byte(line), atomicfile.Options{InheritOwner: true})
+	opts := atomicfile.Options{InheritOwner: true, Exclusive: true}
+	for ctx.Err() == nil {
+		if err := atomicfile.Write(filepath.Join(data, resetFile), []byte(line), opts); !opts.Exclusive || !errors.Is(err, fs.ErrExist) {
+			return secret, err
+		}
+		opts.Exclusive = AwaitAdopted(ctx, data)
+	}
+	return "", ctx.Err()
 }
 
 // AwaitAdopted waits briefly for the member to activate the token from ResetToken, and reports whether
@@ -68,6 +76,15 @@ func adoptTokens(ctx context.Context, node *raftnode.Node, first []byte, data st
 			audit.Info("admin", "node", node.ID(), "made", "/v1/tokens/"+id, "from", from)
 		}
 	}
+	path := filepath.Join(data, resetFile)
+	addReset := func(hash []byte) error {
+		id, err := addAdmin(ctx, node, hash, false)
+		if err == nil {
+			log.Warn("an admin token was added from the data directory", "token", id, "file", path)
+			added(id, "trivet token reset")
+		}
+		return err
+	}
 	adopted := "" // prevents re-adding a revoked token if the file cannot be removed
 	for {
 		pause := time.Second
@@ -76,7 +93,7 @@ func adoptTokens(ctx context.Context, node *raftnode.Node, first []byte, data st
 			if first != nil && adoptFirst(ctx, node, first, log, added) {
 				first = nil
 			}
-			if err := adoptReset(ctx, node, filepath.Join(data, resetFile), &adopted, log, added); err != nil && ctx.Err() == nil {
+			if err := adoptReset(path, &adopted, addReset); err != nil && ctx.Err() == nil {
 				log.Warn("cannot add the token from trivet token reset yet; retrying", "error", err)
 			}
 		}
@@ -112,7 +129,8 @@ func adoptFirst(ctx context.Context, node *raftnode.Node, hash []byte, log *slog
 	return true
 }
 
-func adoptReset(ctx context.Context, node *raftnode.Node, path string, adopted *string, log *slog.Logger, added func(id, from string)) error {
+// adoptReset adds the token in a file, and removes the file to confirm that.
+func adoptReset(path string, adopted *string, add func(hash []byte) error) error {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -127,14 +145,11 @@ func adoptReset(ctx context.Context, node *raftnode.Node, path string, adopted *
 	if err != nil || len(hash) != 32 {
 		return errors.Join(fmt.Errorf("%s is corrupt and was removed: run trivet token reset again", path), os.Remove(path))
 	}
-	id, err := addAdmin(ctx, node, hash, false)
-	if err != nil {
+	if err := add(hash); err != nil {
 		return err
 	}
 	*adopted = string(data)
-	log.Warn("an admin token was added from the data directory", "token", id, "file", path)
-	added(id, "trivet token reset")
-	return os.Remove(path)
+	return adoptReset(path, adopted, add) // another reset may have replaced the file meanwhile
 }
 
 // addAdmin adds an admin token. It may be called again: the token's ID follows from its hash.
