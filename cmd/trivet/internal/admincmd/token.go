@@ -490,17 +490,17 @@ directory.`,
 	_ = cmd.MarkFlagDirname("data")
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
 		connect.KeepSecret(cmd.OutOrStdout())
-		secret, err := serve.ResetToken(cmd.Context(), data)
-		if err != nil {
+		active, err := serve.ResetToken(cmd.Context(), data, func(secret string) error {
+			_, err := fmt.Fprintln(cmd.OutOrStdout(), secret)
 			return err
-		}
-		if _, err := fmt.Fprintln(cmd.OutOrStdout(), secret); err != nil {
+		})
+		if err != nil {
 			return err
 		}
 		if cli.TerminalOf(cmd.OutOrStdout()) != nil { // otherwise it is in a file already
 			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: save this token in a file for --token-file, or as \"token\" in your --certs directory")
 		}
-		if !serve.AwaitAdopted(cmd.Context(), data) {
+		if !active {
 			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: the token is not active yet: the member must be running, and all members must support tokens")
 		}
 		return nil

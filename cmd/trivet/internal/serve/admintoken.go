@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"trivet/cmd/trivet/internal/connect"
@@ -28,32 +29,57 @@ import (
 // hexadecimal digits.
 const resetFile = "new-admin-token"
 
-// ResetToken writes the hash of a new admin token to a data directory and returns its secret. It waits for
-// the token of an earlier reset, and replaces it only if the member does not add it in time.
-func ResetToken(ctx context.Context, data string) (string, error) {
+// ResetToken writes the hash of a new admin token to a data directory, passes its secret to deliver, and reports
+// whether the member has added it. It replaces the token of an earlier reset that the member does not add in time.
+func ResetToken(ctx context.Context, data string, deliver func(secret string) error) (active bool, err error) {
 	if info, err := os.Stat(filepath.Join(data, "member.json")); err != nil || info.IsDir() {
-		return "", fmt.Errorf("--data: %s is not a member's data directory: it has no member.json", data)
+		return false, fmt.Errorf("--data: %s is not a member's data directory: it has no member.json", data)
+	}
+	dir, err := os.Open(data)
+	if err != nil {
+		return false, err
+	}
+	defer dir.Close()
+	if err := lockResets(ctx, dir); err != nil {
+		return false, err
+	}
+	if !awaitAdopted(ctx, data) && ctx.Err() != nil {
+		return false, ctx.Err()
 	}
 	var random [32]byte
 	_, _ = rand.Read(random[:]) // never fails
 	secret, hash := access.Secret(random)
 	line := hex.EncodeToString(hash[:]) + "\n"
-	opts := atomicfile.Options{InheritOwner: true, Exclusive: true}
-	for ctx.Err() == nil {
-		if err := atomicfile.Write(filepath.Join(data, resetFile), []byte(line), opts); !opts.Exclusive || !errors.Is(err, fs.ErrExist) {
-			return secret, err
-		}
-		opts.Exclusive = AwaitAdopted(ctx, data)
+	if err := atomicfile.Write(filepath.Join(data, resetFile), []byte(line), atomicfile.Options{InheritOwner: true}); err != nil {
+		return false, err
 	}
-	return "", ctx.Err()
+	if err := deliver(secret); err != nil {
+		return false, err
+	}
+	return awaitAdopted(ctx, data), nil
 }
 
-// AwaitAdopted waits briefly for the member to activate the token from ResetToken, and reports whether
+// lockResets excludes other resets until dir is closed, so that none takes another's confirmation for its own. It does
+// nothing on a file system that cannot lock a directory.
+func lockResets(ctx context.Context, dir *os.File) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for errors.Is(syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
+		select {
+		case <-time.After(resetPoll):
+		case <-ctx.Done():
+			return fmt.Errorf("%s is locked, probably by another trivet token reset: retry when it has ended", dir.Name())
+		}
+	}
+	return nil
+}
+
+// awaitAdopted waits briefly for the member to activate the token from ResetToken, and reports whether
 // it did.
-func AwaitAdopted(ctx context.Context, data string) bool {
+func awaitAdopted(ctx context.Context, data string) bool {
 	ctx, cancel := context.WithTimeout(ctx, adoptedWait)
 	defer cancel()
-	look := time.NewTicker(50 * time.Millisecond)
+	look := time.NewTicker(resetPoll)
 	defer look.Stop()
 	for connect.Exists(filepath.Join(data, resetFile)) {
 		select {
@@ -65,8 +91,11 @@ func AwaitAdopted(ctx context.Context, data string) bool {
 	return true
 }
 
-// adoptedWait spans several of the member's polling intervals.
-const adoptedWait = 5 * time.Second
+const (
+	// adoptedWait spans several of the member's polling intervals.
+	adoptedWait = 5 * time.Second
+	resetPoll   = 50 * time.Millisecond
+)
 
 // adoptTokens proposes admin tokens until ctx is done: the initial token with the hash first, if not
 // nil, and any found in the data directory. It records them in audit, which may be nil.
