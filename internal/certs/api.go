@@ -12,11 +12,28 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"trivet/internal/dirlock"
 )
 
 func fillRandom(b []byte) error {
 	_, err := rand.Read(b)
 	return err
+}
+
+// lockWait is far longer than a renewal takes.
+const lockWait = 10 * time.Second
+
+// lock makes commands and the member take turns at the API certificate and its key. If it cannot get the lock, the caller
+// continues without it: a stuck process must not keep a member from starting, or let its certificate expire.
+func (f *Folder) lock(ctx context.Context) (unlock func()) {
+	ctx, cancel := context.WithTimeout(ctx, lockWait)
+	defer cancel()
+	unlock, err := dirlock.Lock(ctx, f.Dir)
+	if err != nil {
+		return func() {}
+	}
+	return unlock
 }
 
 // renewAPI makes a new key and certificate for callers. The folder must have the CA's key.
@@ -60,6 +77,7 @@ func (f *Folder) Renew(names []string, now time.Time) (*x509.Certificate, error)
 	if f.CA.Key == nil {
 		return nil, fmt.Errorf("%s is missing: start the member to obtain its certificates from a voter or, if it is a voter, copy the file from another one", f.path(caKeyFile))
 	}
+	defer f.lock(context.Background())()
 	if cert, err := ReadCert(f.path(apiCertFile)); err == nil {
 		names = append(Names(cert), names...)
 	}
@@ -82,6 +100,7 @@ func ChangeAuthority(dir string, from *Folder, names []string, now time.Time) (*
 		return nil, forMember(dir, "")
 	}
 	f := &Folder{Dir: dir, CA: &Authority{Cert: from.CA.Cert}}
+	defer f.lock(context.Background())()
 	member, err := ReadPair(f.path(memberCertFile), f.path(memberKeyFile))
 	if err != nil {
 		return nil, err
@@ -155,7 +174,13 @@ func (f *Folder) Keep(ctx context.Context, names []string, elsewhere Sign, log *
 	for retry := soon; ; {
 		wait := f.untilRenewal(names, time.Now())
 		if wait <= 0 {
-			if err := f.makeAPI(ctx, names, elsewhere); err == nil {
+			unlock := f.lock(ctx)
+			err := ctx.Err()
+			if err == nil {
+				err = f.makeAPI(ctx, names, elsewhere)
+			}
+			unlock()
+			if err == nil {
 				f.compareClocks(log)
 				// If the clock of the member that signs is days away from this one's, the new certificate is due at once.
 				wait, retry = max(f.untilRenewal(names, time.Now()), again), soon
@@ -244,6 +269,7 @@ func (f *Folder) makeAPI(ctx context.Context, names []string, elsewhere Sign) er
 
 // API returns an API certificate for these names, issuing one if necessary and possible.
 func (f *Folder) API(names []string) (*Server, error) {
+	defer f.lock(context.Background())()
 	if _, err := ReadPair(f.path(nextAPICertFile), f.path(apiKeyFile)); err == nil {
 		if err := f.finishRenewal(); err != nil {
 			return nil, err

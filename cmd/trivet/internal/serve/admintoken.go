@@ -11,12 +11,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/internal/access"
 	"trivet/internal/atomicfile"
+	"trivet/internal/dirlock"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -35,14 +35,11 @@ func ResetToken(ctx context.Context, data string, deliver func(secret string) er
 	if info, err := os.Stat(filepath.Join(data, "member.json")); err != nil || info.IsDir() {
 		return false, fmt.Errorf("--data: %s is not a member's data directory: it has no member.json", data)
 	}
-	dir, err := os.Open(data)
+	unlock, err := lockResets(ctx, data)
 	if err != nil {
 		return false, err
 	}
-	defer dir.Close()
-	if err := lockResets(ctx, dir); err != nil {
-		return false, err
-	}
+	defer unlock()
 	if !awaitAdopted(ctx, data) && ctx.Err() != nil {
 		return false, ctx.Err()
 	}
@@ -59,19 +56,15 @@ func ResetToken(ctx context.Context, data string, deliver func(secret string) er
 	return awaitAdopted(ctx, data), nil
 }
 
-// lockResets excludes other resets until dir is closed, so that none takes another's confirmation for its own. It does
-// nothing on a file system that cannot lock a directory.
-func lockResets(ctx context.Context, dir *os.File) error {
+// lockResets excludes other resets, so that none takes another's confirmation for its own.
+func lockResets(ctx context.Context, data string) (unlock func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	for errors.Is(syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
-		select {
-		case <-time.After(resetPoll):
-		case <-ctx.Done():
-			return fmt.Errorf("%s is locked, probably by another trivet token reset: retry when it has ended", dir.Name())
-		}
+	unlock, err = dirlock.Lock(ctx, data)
+	if err != nil && ctx.Err() != nil {
+		return nil, fmt.Errorf("%s is locked, probably by another trivet token reset: retry when it has ended", data)
 	}
-	return nil
+	return unlock, err
 }
 
 // awaitAdopted waits briefly for the member to activate the token from ResetToken, and reports whether

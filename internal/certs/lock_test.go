@@ -1,0 +1,48 @@
+//go:build unix
+
+package certs
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/internal/dirlock"
+)
+
+// Renewals and a start at the same time all succeed, keep each other's names, and leave a matching pair.
+func TestOverlappingRenewals(t *testing.T) {
+	f := open(t, newCluster(t), "n1")
+	for round := range 10 {
+		names := []string{fmt.Sprintf("a%d.example", round), fmt.Sprintf("b%d.example", round), fmt.Sprintf("c%d.example", round)}
+		errs := make(chan error, len(names))
+		for _, name := range names[1:] {
+			go func() {
+				_, err := f.Renew([]string{name}, time.Now())
+				errs <- err
+			}()
+		}
+		_, err := f.API(names[:1])
+		require.Equal(t, []error{nil, nil, nil}, []error{err, <-errs, <-errs})
+		pair, err := ReadPair(f.path(apiCertFile), f.path(apiKeyFile))
+		require.NoError(t, err)
+		require.Subset(t, Names(pair.Leaf), names)
+	}
+}
+
+func TestAStuckLockStopsNeitherAStartNorARenewal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := open(t, newCluster(t), "n1")
+		unlock, err := dirlock.Lock(t.Context(), f.Dir)
+		require.NoError(t, err)
+		defer unlock()
+		_, err = f.Renew([]string{"new.example"}, time.Now())
+		require.NoError(t, err)
+		server, err := f.API(nil)
+		require.NoError(t, err)
+		require.Contains(t, Names(server.Certificate().Leaf), "new.example")
+	})
+}
