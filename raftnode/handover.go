@@ -319,7 +319,9 @@ func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.Promot
 // another voter is available, and makes Ready fail. Reads and writes are still served. It returns
 // nil once this member is not the leader. Resign cannot be undone, and Close calls it.
 func (n *Node) Resign(ctx context.Context) error {
-	n.end.resigned.Store(true)
+	if !n.end.resigned.Swap(true) {
+		n.awaitPins(ctx)
+	}
 	if len(n.otherVoters()) == 0 {
 		return nil // there is nobody to take over
 	}

@@ -3,8 +3,6 @@ package raftnode
 import (
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/tls"
 	"fmt"
 	"slices"
 	"time"
@@ -178,12 +176,10 @@ func (r *search) rotateCA(ctx context.Context) {
 	ca, err := certs.NewAuthority(time.Now())
 	require.NoError(r.t, err)
 	r.rollingRestart(ctx, func(id string) {
-		key := r.certs.of(id).Certificate.PrivateKey.(*ecdsa.PrivateKey)
-		cert, err := ca.SignMember(id, key.Public(), time.Now())
-		require.NoError(r.t, err)
+		rotated := r.certs.signedBy(ca, id)
 		r.certs.mu.Lock()
 		defer r.certs.mu.Unlock()
-		r.certs.made[id] = &PeerTLS{Certificate: tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key, Leaf: cert}, CA: ca.Cert}
+		r.certs.made[id] = rotated
 	})
 }
 

@@ -1,11 +1,13 @@
 package raftnode
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -143,6 +145,35 @@ func notVouched(id string, p peer.Proof) string {
 		return fmt.Sprintf("member %s presented the certificate of member %s: start it with the --certs directory of %s", id, p.CertID, id)
 	}
 	return ""
+}
+
+// pinWait bounds awaitPins, since a member that is down or has no certificate is not going to be pinned.
+const pinWait = 4 * reconcilePause
+
+// awaitPins delays a stop until this member has the pins of all members, which follow a bootstrap, a recovery or the
+// first start with a certificate by a moment. It may restart with another CA, and then only pins make it and its peers
+// trust each other. Half of ctx's time is left for the handover.
+func (n *Node) awaitPins(ctx context.Context) {
+	if n.cfg.PeerTLS == nil || n.leaderID() == "" {
+		return
+	}
+	wait := pinWait
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	for {
+		_, _, changed := n.confs.Now()
+		if raftconf.AllPinned(n.confs.Known().Newest) {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // closes notes that the cluster has the keys of all members by a committed configuration: from here on this
