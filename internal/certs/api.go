@@ -12,28 +12,11 @@ import (
 	"slices"
 	"syscall"
 	"time"
-
-	"trivet/internal/dirlock"
 )
 
 func fillRandom(b []byte) error {
 	_, err := rand.Read(b)
 	return err
-}
-
-// lockWait is far longer than a renewal takes.
-const lockWait = 10 * time.Second
-
-// lock makes commands and the member take turns at the API certificate and its key. If it cannot get the lock, the caller
-// continues without it: a stuck process must not keep a member from starting, or let its certificate expire.
-func (f *Folder) lock(ctx context.Context) (unlock func()) {
-	ctx, cancel := context.WithTimeout(ctx, lockWait)
-	defer cancel()
-	unlock, err := dirlock.Lock(ctx, f.Dir)
-	if err != nil {
-		return func() {}
-	}
-	return unlock
 }
 
 // renewAPI makes a new key and certificate for callers. The folder must have the CA's key.
@@ -74,10 +57,11 @@ func (f *Folder) finishRenewal() error {
 // Renew issues a new API certificate for the current names plus the given ones. A running member
 // reloads it within seconds.
 func (f *Folder) Renew(names []string, now time.Time) (*x509.Certificate, error) {
+	defer f.lock(context.Background())()
+	f = f.current()
 	if f.CA.Key == nil {
 		return nil, fmt.Errorf("%s is missing: start the member to obtain its certificates from a voter or, if it is a voter, copy the file from another one", f.path(caKeyFile))
 	}
-	defer f.lock(context.Background())()
 	if cert, err := ReadCert(f.path(apiCertFile)); err == nil {
 		names = append(Names(cert), names...)
 	}
@@ -240,6 +224,7 @@ func (f *Folder) untilRenewal(names []string, now time.Time) time.Duration {
 }
 
 func (f *Folder) makeAPI(ctx context.Context, names []string, elsewhere Sign) error {
+	f = f.current()
 	if cert, err := ReadCert(f.path(apiCertFile)); err == nil {
 		names = append(Names(cert), names...)
 	}

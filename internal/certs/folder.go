@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"context"
 	"crypto"
 	"crypto/sha256"
 	"crypto/tls"
@@ -123,45 +124,51 @@ func (f *Folder) write(cert *x509.Certificate, key crypto.Signer) error {
 // Open reads a member's directory and checks that its files match each other and the ID, unless
 // that is empty.
 func Open(dir, id string) (*Folder, error) {
-	f := &Folder{Dir: dir, ID: id}
+	f := &Folder{Dir: dir}
+	defer f.lock(context.Background())()
+	if err := f.read(id); err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+func (f *Folder) read(id string) error {
 	cert, err := ReadCert(f.path(CAFile))
-	if errors.Is(err, fs.ErrNotExist) || (err == nil && KindOf(dir) != OfMember) {
-		return nil, forMember(dir, id)
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && KindOf(f.Dir) != OfMember) {
+		return forMember(f.Dir, id)
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	f.CA = &Authority{Cert: cert}
 	// If others can read all of the folder, this is the key to tell of.
 	if _, err := readSecret(f.path(caKeyFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
+		return err
 	}
 	if f.Member, err = ReadPair(f.path(memberCertFile), f.path(memberKeyFile)); err != nil {
-		return nil, err
+		return err
 	}
 	if f.Member.Leaf == nil {
 		if f.Member.Leaf, err = x509.ParseCertificate(f.Member.Certificate[0]); err != nil {
-			return nil, fmt.Errorf("%s is corrupt: %w", f.path(memberCertFile), err)
+			return fmt.Errorf("%s is corrupt: %w", f.path(memberCertFile), err)
 		}
 	}
 	if err := f.Member.Leaf.CheckSignatureFrom(cert); err != nil {
-		return nil, fmt.Errorf("%s is not signed by the CA in %s: the directory mixes files of two clusters", f.path(memberCertFile), f.path(CAFile))
+		return fmt.Errorf("%s is not signed by the CA in %s: the directory mixes files of two clusters", f.path(memberCertFile), f.path(CAFile))
 	}
-	got := MemberID(f.Member.Leaf)
-	if id == "" {
-		f.ID = got
-	} else if got != id {
-		return nil, fmt.Errorf("%s is the directory of member %s, and this is %s: set --certs to the directory of %s", dir, got, id, id)
+	f.ID = MemberID(f.Member.Leaf)
+	if id != "" && f.ID != id {
+		return fmt.Errorf("%s is the directory of member %s, and this is %s: set --certs to the directory of %s", f.Dir, f.ID, id, id)
 	}
 	pair, err := ReadPair(f.path(CAFile), f.path(caKeyFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist): // a replica has none
 	case err != nil:
-		return nil, err
+		return err
 	default:
 		f.CA.Key = pair.PrivateKey.(crypto.Signer)
 	}
-	return f, nil
+	return nil
 }
 
 // MemberID returns the member ID in a certificate, or "" if it has none.

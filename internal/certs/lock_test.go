@@ -33,6 +33,20 @@ func TestOverlappingRenewals(t *testing.T) {
 	}
 }
 
+// A command or a member that opened the directory before a rotation must not bring back the old CA.
+func TestRenewalAfterTheCAChanged(t *testing.T) {
+	f, from := open(t, newCluster(t), "n1"), open(t, newCluster(t), "n1")
+	_, err := ChangeAuthority(f.Dir, from, nil, time.Now())
+	require.NoError(t, err)
+
+	cert, err := f.Renew(nil, time.Now())
+	require.NoError(t, err)
+	require.NoError(t, cert.CheckSignatureFrom(from.CA.Cert))
+	server, err := f.API([]string{"new.example"})
+	require.NoError(t, err)
+	require.NoError(t, server.Certificate().Leaf.CheckSignatureFrom(from.CA.Cert))
+}
+
 func TestAStuckLockStopsNeitherAStartNorARenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := open(t, newCluster(t), "n1")
