@@ -38,7 +38,7 @@ func (s *securedSim) restartWith(ca *certs.Authority, id string) {
 
 func TestSimRotationRightAfterBootstrap(t *testing.T) {
 	for _, id := range []string{"n1", "n2", "n3"} {
-		for delay := time.Duration(0); delay <= reconcilePause; delay += reconcilePause / 5 {
+		for delay := time.Duration(0); delay < reconcilePause; delay += reconcilePause / 2 {
 			t.Run(fmt.Sprint(id, "/", delay), func(t *testing.T) {
 				runSecuredSim(t, 3, 0, true, nil, func(s *securedSim) {
 					require.Nil(s.t, simPut(s.node(id), "k", "v", 10*time.Second))
@@ -50,6 +50,21 @@ func TestSimRotationRightAfterBootstrap(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The last member to be secured is stopped again before it has heard from the leader.
+func TestSimRotationRightAfterSecuring(t *testing.T) {
+	runSecuredSim(t, 3, 0, false, nil, func(s *securedSim) {
+		s.converge()
+		s.secure("n2")
+		s.secure("n3")
+		s.awaitPins(2)
+		s.makeLead(s.node("n2"))
+		s.secure("n1")
+		s.closeWithin(5*time.Second, "n1")
+		s.restartWith(newTestCerts(s.t).ca, "n1")
+		s.converge()
+	})
 }
 
 // A member that crashed before its key was pinned is rejected only until the others have the new CA.

@@ -154,7 +154,7 @@ const pinWait = 4 * reconcilePause
 // first start with a certificate by a moment. It may restart with another CA, and then only pins make it and its peers
 // trust each other. Half of ctx's time is left for the handover.
 func (n *Node) awaitPins(ctx context.Context) {
-	if n.cfg.PeerTLS == nil || n.leaderID() == "" {
+	if n.cfg.PeerTLS == nil || n.forming() || ctx.Err() != nil {
 		return
 	}
 	wait := pinWait
@@ -171,6 +171,7 @@ func (n *Node) awaitPins(ctx context.Context) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
+			n.log.Warn("stopping before the keys of all members are recorded: restart this member with the same CA")
 			return
 		}
 	}
