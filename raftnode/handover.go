@@ -93,6 +93,9 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 		return fmt.Errorf("transferring leadership: %w: this is the only voter", ErrNotVoter)
 	}
 	if err := n.transfer(ctx, term, voters); err != nil {
+		if errors.Is(err, ErrNotCaughtUp) && n.leads() != term {
+			err = ErrNotLeader // an election came first, so the caller can turn to its winner
+		}
 		return fmt.Errorf("transferring leadership of term %d: %w", term, err)
 	}
 	if to == "" {
@@ -217,7 +220,7 @@ func (n *Node) rankVoters(ctx context.Context, term uint64, voters []string) (id
 				answers <- end{gone: errors.Is(err, syscall.ECONNREFUSED)}
 			case m.GetFailed() != "" || m.GetResigned():
 				answers <- end{gone: true}
-			case m.GetTerm() != term:
+			case m.GetTerm() != term || m.GetLostElection():
 				answers <- end{}
 			default:
 				answers <- end{id: id, last: m.GetLastIndex()}

@@ -184,6 +184,7 @@ func (n *Node) serveMember(req *trivetpb.MemberRequest) *trivetpb.MemberReply {
 		Progress:       n.progress(),
 		Resources:      n.resources(),
 	}
+	r.LostElection = r.Leader != "" && n.raft.State() == raft.Candidate
 	if err := n.Err(); err != nil {
 		r.Failed = err.Error()
 	}

@@ -9,6 +9,7 @@ import (
 
 	"trivet/raftnode/internal/memnet"
 	"trivet/raftnode/internal/peer"
+	"trivet/trivetpb"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
@@ -122,6 +123,67 @@ func TestSimTransferWaitsUntilTheTargetFollows(t *testing.T) {
 		require.NotEqual(t, leader.ID(), target.leaderID())
 
 		require.NoError(t, leader.TransferLeadership(ctx, target.ID()))
+		require.Equal(t, raft.Leader, target.raft.State())
+	})
+}
+
+// A voter that was told to stand, and lost, remains a candidate until its election times out.
+func TestSimTransferToOneThatJustLost(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.converge()
+		old, followers := s.leader(), s.followers()
+		leader, target := followers[0], followers[1]
+		ctx, cancel := within(5 * time.Second)
+		defer cancel()
+		// Both stand in the same term, but the old leader does not hear the target.
+		s.net.Mu.Lock()
+		s.net.OnWrite = func(c *memnet.Conn) memnet.WriteFate {
+			if c.Local == target.ID() && c.Dialled && leader.leads() == 0 {
+				return memnet.Lost
+			}
+			return memnet.Delivered
+		}
+		s.net.Mu.Unlock()
+		term := old.leads()
+		require.True(t, target.failover.StandNow(old.ID()))
+		time.Sleep(5 * time.Millisecond) // virtual
+		leader.failover.StandNow(old.ID())
+		require.Equal(t, leader.ID(), s.leaderAfter(term).ID())
+		time.Sleep(5 * time.Millisecond) // virtual
+		require.Equal(t, raft.Candidate, target.raft.State())
+		s.net.Mu.Lock()
+		s.net.OnWrite = nil
+		s.net.Mu.Unlock()
+
+		done := make(chan error, 1)
+		go func() { done <- leader.TransferLeadership(ctx, target.ID()) }()
+		time.Sleep(10 * time.Millisecond) // virtual
+		require.Nil(t, simPut(leader, "k", "v", 50*time.Millisecond), "writes do not wait for the target")
+		require.NoError(t, <-done)
+	})
+}
+
+// A request that needs a transfer moves on to the next leader if the term ends first.
+func TestSimTransferOvertakenByAnElection(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.converge()
+		old, followers := s.leader(), s.followers()
+		winner, target := followers[0], followers[1]
+		ctx, cancel := within(10 * time.Second)
+		defer cancel()
+		s.isolate(target.ID())
+		done := make(chan error, 1)
+		go func() {
+			_, err := old.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_TRANSFER, Id: target.ID()})
+			done <- err
+		}()
+		time.Sleep(10 * time.Millisecond) // virtual
+		term := old.leads()
+		require.True(t, winner.failover.StandNow(old.ID()))
+		s.leaderAfter(term)
+		time.Sleep(2 * old.cfg.Timing.Election) // virtual: the old leader gives up on the target
+		s.heal()
+		require.NoError(t, <-done)
 		require.Equal(t, raft.Leader, target.raft.State())
 	})
 }

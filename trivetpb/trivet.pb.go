@@ -11178,7 +11178,10 @@ type MemberReply struct {
 	Progress  *Progress  `protobuf:"bytes,26,opt,name=progress,proto3" json:"progress,omitempty"`
 	Resources *Resources `protobuf:"bytes,30,opt,name=resources,proto3" json:"resources,omitempty"`
 	// disk_stalled is true if a requested write did not complete in time. For test_disk, it is also true if the member is stuck.
-	DiskStalled   bool `protobuf:"varint,31,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
+	DiskStalled bool `protobuf:"varint,31,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
+	// lost_election is true while the member is still a candidate in a term that another has won. Until that
+	// election times out, it cannot start another.
+	LostElection  bool `protobuf:"varint,42,opt,name=lost_election,json=lostElection,proto3" json:"lost_election,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11342,6 +11345,13 @@ func (x *MemberReply) GetResources() *Resources {
 func (x *MemberReply) GetDiskStalled() bool {
 	if x != nil {
 		return x.DiskStalled
+	}
+	return false
+}
+
+func (x *MemberReply) GetLostElection() bool {
+	if x != nil {
+		return x.LostElection
 	}
 	return false
 }
@@ -13001,7 +13011,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04term\x18\t \x01(\x04R\x04term\x12\x16\n" +
 	"\x06silent\x18\n" +
 	" \x03(\tR\x06silent\x12/\n" +
-	"\x13accepts_connections\x18\v \x01(\bR\x12acceptsConnections\"\xf4\x04\n" +
+	"\x13accepts_connections\x18\v \x01(\bR\x12acceptsConnections\"\x99\x05\n" +
 	"\vMemberReply\x12\x10\n" +
 	"\x03api\x18\x01 \x01(\tR\x03api\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x12\n" +
@@ -13024,7 +13034,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\bactivity\x18\x19 \x03(\v2\x19.trivet.v1.ActivitySampleR\bactivity\x12/\n" +
 	"\bprogress\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\bprogress\x122\n" +
 	"\tresources\x18\x1e \x01(\v2\x14.trivet.v1.ResourcesR\tresources\x12!\n" +
-	"\fdisk_stalled\x18\x1f \x01(\bR\vdiskStalled\")\n" +
+	"\fdisk_stalled\x18\x1f \x01(\bR\vdiskStalled\x12#\n" +
+	"\rlost_election\x18* \x01(\bR\flostElection\")\n" +
 	"\rHealthRequest\x12\x18\n" +
 	"\apadding\x18\x01 \x01(\fR\apadding\"I\n" +
 	"\tLinkTrial\x12\x0e\n" +

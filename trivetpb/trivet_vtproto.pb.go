@@ -9584,6 +9584,18 @@ func (m *MemberReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LostElection {
+		i--
+		if m.LostElection {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xd0
+	}
 	if len(m.NotReady) > 0 {
 		for iNdEx := len(m.NotReady) - 1; iNdEx >= 0; iNdEx-- {
 			i -= len(m.NotReady[iNdEx])
@@ -14620,6 +14632,9 @@ func (m *MemberReply) SizeVT() (n int) {
 			l = len(s)
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
+	}
+	if m.LostElection {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -38840,6 +38855,26 @@ func (m *MemberReply) unmarshalVT(dAtA []byte, depth int) error {
 			}
 			m.NotReady = append(m.NotReady, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
+		case 42:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LostElection", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.LostElection = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
