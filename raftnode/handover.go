@@ -93,7 +93,7 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 		return fmt.Errorf("transferring leadership: %w: this is the only voter", ErrNotVoter)
 	}
 	if err := n.transfer(ctx, term, voters); err != nil {
-		if errors.Is(err, ErrNotCaughtUp) && n.leads() != term {
+		if errors.Is(err, ErrNotCaughtUp) && n.leads() == 0 {
 			err = ErrNotLeader // an election came first, so the caller can turn to its winner
 		}
 		return fmt.Errorf("transferring leadership of term %d: %w", term, err)

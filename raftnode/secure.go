@@ -168,11 +168,13 @@ func (n *Node) awaitPins(ctx context.Context) {
 		if raftconf.AllPinned(n.confs.Known().Newest) {
 			return
 		}
+		if ctx.Err() != nil {
+			n.log.Warn("stopping before the keys of all members are recorded: restart this member with the same CA")
+			return
+		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			n.log.Warn("stopping before the keys of all members are recorded: restart this member with the same CA")
-			return
 		}
 	}
 }

@@ -246,7 +246,7 @@ func (f *Folder) makeAPI(ctx context.Context, names []string, elsewhere Sign) er
 	if err != nil {
 		return err
 	}
-	if err := cert.CheckSignatureFrom(f.CA.Cert); err != nil {
+	if err := cert.CheckSignatureFrom(f.current().CA.Cert); err != nil { // signing can outlast a rotation's wait for the lock
 		return fmt.Errorf("the member that signed has another CA: %w", err)
 	}
 	return f.writeAPI(cert, key)
