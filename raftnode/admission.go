@@ -123,19 +123,19 @@ func (n *Node) refuseOtherCluster(h *trivetpb.Hello, r *trivetpb.HelloReply) boo
 }
 
 // Admit says in r whether the caller may stay.
-func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
+func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) (replied func()) {
 	k := n.confs.Known()
 	r.ConfigIndex, r.Admitted = k.Index, k.Index > 0
 	r.Incarnation, r.JoinedAt = n.storage.incarnation, n.storage.joinedAt
 	r.Forming = n.forming()
 	if n.refuseOtherCluster(h, r) { // this member may have bootstrapped since the port checked
-		return
+		return nil
 	}
 	witness := k.Witnesses(h.From, h.Incarnation, h.ConfigIndex)
 	r.Seen = n.witness.seen(h.From)
 	if err := n.checkProgress(h.From, evidence(witness, h.Seen)); err != nil {
 		r.Refused = err.Error()
-		return
+		return nil
 	}
 	r.Progress = n.progress()
 	known, there := raftconf.ServerOf(k.Newest, h.From)
@@ -157,13 +157,15 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 		if err := n.checkFork(h); err != nil {
 			r.Refused = err.Error()
 			if mayLead(k, h) {
-				n.fail(err)
+				// Failing closes the connection, and r.Seen may be what stops the caller.
+				replied = func() { n.fail(err) }
 			}
 		}
 	}
 	if r.Refused == "" && there && raftconf.IsFolder(known, h.Incarnation) && raftconf.PeerOf(known) != h.Address && raftconf.IsAddress(h.Address) {
 		n.port.Moved(h.From, h.Address)
 	}
+	return replied
 }
 
 // evidence returns what a peer has seen of this member, or nil if the peer is no witness.

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/longtest"
+	"trivet/raftnode/internal/memnet"
 	"trivet/trivetpb"
 )
 
@@ -88,6 +89,12 @@ func TestSimCommittedEntriesAreNotTruncatedAfterARestart(t *testing.T) {
 
 // While its only witness is down, the copy can pass the index and the term that the witness saw.
 func TestSimAnOlderCopyIsRefusedAfterItHasOvertakenItsWitness(t *testing.T) {
+	for _, caller := range []string{"n1", "n2"} {
+		t.Run(caller+" calls", func(t *testing.T) { overtakeWitness(t, caller) })
+	}
+}
+
+func overtakeWitness(t *testing.T, caller string) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.makeLead(s.node("n1"))
 		s.converge()
@@ -106,6 +113,18 @@ func TestSimAnOlderCopyIsRefusedAfterItHasOvertakenItsWitness(t *testing.T) {
 			require.Nil(s.t, simPut(s.leader(), "another history", string(make([]byte, 1<<10)), time.Second))
 			time.Sleep(100 * time.Millisecond) // virtual
 		}
+		s.makeLead(old)
+		s.net.Mu.Lock()
+		s.net.OnWrite = func(c *memnet.Conn) memnet.WriteFate {
+			if c.Dialled && c.Local != caller && (c.Local == "n1" || c.Remote == "n1") {
+				return memnet.Lost
+			}
+			if c.Local == "n1" {
+				time.Sleep(time.Millisecond) // virtual: n1 must send its evidence before it stops
+			}
+			return memnet.Delivered
+		}
+		s.net.Mu.Unlock()
 		// n1 would stop if it met n3 first.
 		s.net.Set(s.ids, func(from, to string) bool { return from != "n2" && to != "n2" })
 		s.start("n1")

@@ -238,9 +238,9 @@ type liar struct {
 	claim  uint64
 }
 
-func (l liar) Distrusts(peer.Conn) string                  { return "" }
-func (l liar) Admit(*trivetpb.Hello, *trivetpb.HelloReply) {}
-func (l liar) Keeps(peer.Conn) bool                        { return true }
+func (l liar) Distrusts(peer.Conn) string                         { return "" }
+func (l liar) Admit(*trivetpb.Hello, *trivetpb.HelloReply) func() { return nil }
+func (l liar) Keeps(peer.Conn) bool                               { return true }
 func (l liar) Introduce(_ string, h *trivetpb.Hello) func(*trivetpb.HelloReply) error {
 	h.Incarnation, h.ConfigIndex = l.folder, l.claim
 	return func(*trivetpb.HelloReply) error { return nil }
