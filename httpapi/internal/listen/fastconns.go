@@ -38,6 +38,14 @@ func (a *fastConns) start(s *FastConn) {
 func (a *fastConns) end(s *FastConn) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.remove(s)
+}
+
+// remove forgets a connection, unless that has been done. The caller holds mu.
+func (a *fastConns) remove(s *FastConn) {
+	if _, ok := a.all[s]; !ok {
+		return
+	}
 	delete(a.all, s)
 	if a.closed.Load() && len(a.all) == 0 {
 		close(a.allClosed)
@@ -61,6 +69,7 @@ func (a *fastConns) shutdown() <-chan struct{} {
 		switch {
 		case s.state.CompareAndSwap(fastIdle, fastClosed):
 			s.conn.Close()
+			a.remove(s) // it has no request to wait for
 		case s.state.Load() == fastNew:
 			// If the request arrives at this moment, this deadline does no harm: disconnectWatch sets
 			// another one before it reads, and the connection is closed after the response.
@@ -70,12 +79,12 @@ func (a *fastConns) shutdown() <-chan struct{} {
 	return a.allClosed
 }
 
-// closeAll closes all connections.
+// closeAll closes each connection and then cancels its request. As in net/http, the canceled handler cannot respond.
 func (a *fastConns) closeAll() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for s := range a.all {
-		s.cancel()
 		s.conn.Close()
+		s.cancel()
 	}
 }

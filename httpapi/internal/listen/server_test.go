@@ -2,6 +2,7 @@ package listen
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -155,4 +156,34 @@ func TestShutdownServesAFirstRequest(t *testing.T) {
 	require.Equal(t, "fast path", c.get("/v1/kv/a"))
 	require.NoError(t, <-down)
 	require.Zero(t, s.srv.Open())
+}
+
+// Otherwise the handler's error for its canceled context would reach some clients and not others.
+func TestCloseDisconnectsBeforeItCancels(t *testing.T) {
+	server, client := net.Pipe()
+	defer client.Close()
+	require.NoError(t, server.SetWriteDeadline(time.Unix(1, 0)))
+	srv := newServer(Config{})
+	srv.connSlots <- struct{}{}
+	var err error
+	respond := func() { _, err = io.WriteString(server, "canceled") }
+	srv.fast.all = map[*FastConn]struct{}{{conn: &Conn{Conn: server, srv: srv}, nc: pipeEnd{server}, cancel: respond}: {}}
+	require.NoError(t, srv.Close())
+	require.ErrorIs(t, err, io.ErrClosedPipe)
+}
+
+type pipeEnd struct{ net.Conn }
+
+func (p pipeEnd) CloseWrite() error { return p.Close() }
+
+func TestShutdownAfterItsDeadlineIgnoresIdleConnections(t *testing.T) {
+	expired, cancel := context.WithCancel(t.Context())
+	cancel()
+	for range 100 {
+		c, s := connect(t, Config{}, "")
+		require.Equal(t, "fast path", c.get("/v1/kv/a"))
+		eventually(t, func() bool { return s.state.Load() == fastIdle })
+		require.NoError(t, s.srv.Shutdown(expired))
+		require.Zero(t, s.srv.Open())
+	}
 }
