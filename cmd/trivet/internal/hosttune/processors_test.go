@@ -64,7 +64,9 @@ func TestProcessorsAreTakenWhereGoroutinesWait(t *testing.T) {
 
 	require.InDelta(t, 0.25, waits{all: 140, long: 12}.since(waits{all: 100, long: 2}), 1e-9)
 	require.Zero(t, waits{all: 7, long: 1}.since(waits{all: 7, long: 1}))
-	runtime.Gosched()
+	for range 64 { // the runtime samples one wait in eight
+		runtime.Gosched()
+	}
 	require.NotZero(t, readWaits().all)
 }
 
