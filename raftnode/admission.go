@@ -157,11 +157,8 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) (replied
 		if err := n.checkFork(h); err != nil {
 			r.Refused = err.Error()
 			if mayLead(k, h) {
-				// Failing closes the connections, and only a handshake with this member may stop the older copy.
-				replied = func() {
-					n.callOthers()
-					n.fail(err)
-				}
+				// Failing closes the connection, and r.Seen may be what stops the caller.
+				replied = func() { n.fail(err) }
 			}
 		}
 	}

@@ -94,31 +94,25 @@ func TestSimAnOlderCopyIsRefusedAfterItHasOvertakenItsWitness(t *testing.T) {
 	}
 }
 
-// forkBehindWitness stops n1, and starts another history with n3 and an older copy of n2, which it returns.
-func forkBehindWitness(s *sim) *Node {
-	s.makeLead(s.node("n1"))
-	s.converge()
-	s.crash("n3")
-	time.Sleep(2 * saveInterval) // virtual
-	rollBack := s.copyDisk("n2")
-	require.Nil(s.t, simPut(s.node("n1"), "acknowledged", "by n1 and n2", time.Second))
-	time.Sleep(2 * saveInterval) // virtual
-	s.crash("n1")
-	rollBack()
-
-	s.change = func(c *Config) { c.SnapshotBytes, c.onApplied = 4<<10, nil }
-	old := s.start("n2")
-	s.start("n3")
-	for range 100 {
-		require.Nil(s.t, simPut(s.leader(), "another history", string(make([]byte, 1<<10)), time.Second))
-		time.Sleep(100 * time.Millisecond) // virtual
-	}
-	return old
-}
-
 func overtakeWitness(t *testing.T, caller string) {
 	runSim(t, 3, nil, func(s *sim) {
-		old := forkBehindWitness(s)
+		s.makeLead(s.node("n1"))
+		s.converge()
+		s.crash("n3")
+		time.Sleep(2 * saveInterval) // virtual
+		rollBack := s.copyDisk("n2")
+		require.Nil(s.t, simPut(s.node("n1"), "acknowledged", "by n1 and n2", time.Second))
+		time.Sleep(2 * saveInterval) // virtual
+		s.crash("n1")
+		rollBack()
+
+		s.change = func(c *Config) { c.SnapshotBytes, c.onApplied = 4<<10, nil }
+		old := s.start("n2")
+		s.start("n3")
+		for range 100 {
+			require.Nil(s.t, simPut(s.leader(), "another history", string(make([]byte, 1<<10)), time.Second))
+			time.Sleep(100 * time.Millisecond) // virtual
+		}
 		s.makeLead(old)
 		s.net.Mu.Lock()
 		s.net.OnWrite = func(c *memnet.Conn) memnet.WriteFate {
@@ -131,30 +125,10 @@ func overtakeWitness(t *testing.T, caller string) {
 			return memnet.Delivered
 		}
 		s.net.Mu.Unlock()
+		// n1 would stop if it met n3 first.
 		s.net.Set(s.ids, func(from, to string) bool { return from != "n2" && to != "n2" })
 		s.start("n1")
 		time.Sleep(30 * time.Second) // virtual
-		require.ErrorIs(s.t, old.Err(), ErrRolledBack)
-	})
-}
-
-func TestSimAWitnessTellsTheOlderCopyBeforeItStops(t *testing.T) {
-	runSim(t, 3, nil, func(s *sim) {
-		old := forkBehindWitness(s)
-		s.makeLead(s.node("n3"))
-		s.net.Mu.Lock()
-		s.net.OnWrite = func(c *memnet.Conn) memnet.WriteFate {
-			if c.Local == "n1" && c.Remote == "n2" {
-				time.Sleep(100 * time.Millisecond) // virtual: n1 meets n3 first
-			}
-			return memnet.Delivered
-		}
-		s.net.Mu.Unlock()
-		witness := s.start("n1")
-		time.Sleep(50 * time.Millisecond) // virtual: n3 may dial again
-		s.node("n3").call([]string{"n1"})
-		time.Sleep(30 * time.Second) // virtual
-		require.ErrorContains(s.t, witness.Err(), "the cluster has lost acknowledged writes")
 		require.ErrorIs(s.t, old.Err(), ErrRolledBack)
 	})
 }
