@@ -47,7 +47,8 @@ func HoldThrough(ctx context.Context, c *client.Client, name string, outage time
 	if h.lock, err = c.Lock(ctx, name, client.WithTTL(ttl)); err != nil {
 		return nil, err
 	}
-	if _, err = c.Pool(name).Create(ctx, client.PoolSettings{Partitions: 4, TTL: ttl}); err != nil {
+	// An owner that cannot renew gives up its partitions after the shorter of TTL and Handover.
+	if _, err = c.Pool(name).Create(ctx, client.PoolSettings{Partitions: 4, TTL: ttl, Handover: ttl}); err != nil {
 		return nil, err
 	}
 	if h.member, err = c.Pool(name).Join(ctx, client.Instance{Address: "127.0.0.1:1"}); err != nil {
