@@ -1,8 +1,8 @@
 package arch
 
 import (
+	"bytes"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -26,9 +26,16 @@ func guarantees(t *testing.T, page string) (rows [][]string) {
 	return rows[2:]
 }
 
+// testStart matches the first two lines of a test.
+var testStart = regexp.MustCompile(`\nfunc Test.*\n.*`)
+
 func TestEveryGuaranteeNamesItsTests(t *testing.T) {
-	tests, err := exec.Command("git", "-C", "../..", "grep", "-h", "-A1", "^func Test", "--", "*_test.go").Output()
-	require.NoError(t, err)
+	var tests []byte
+	for _, f := range sourceFiles(t, "_test.go") {
+		text, err := os.ReadFile("../../" + f)
+		require.NoError(t, err)
+		tests = append(tests, bytes.Join(testStart.FindAll(text, -1), nil)...)
+	}
 	mutants, err := os.ReadFile("../../tools/scripts/mutants")
 	require.NoError(t, err)
 	promised, tested := guarantees(t, "README.md"), guarantees(t, "docs/design/testing.md")

@@ -3,7 +3,6 @@ package arch
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -21,10 +20,11 @@ var (
 
 func TestMarkdownLinksResolve(t *testing.T) {
 	root := filepath.Join("..", "..")
-	out, err := exec.Command("git", "-C", root, "ls-files", "*.md", ":!:*/testdata/*").Output()
-	require.NoError(t, err)
 	checked, headings := 0, map[string]map[string]bool{}
-	for _, page := range strings.Fields(string(out)) {
+	for _, page := range sourceFiles(t, ".md") {
+		if strings.Contains(page, "/testdata/") {
+			continue
+		}
 		path := filepath.Join(root, page)
 		for _, m := range link.FindAllStringSubmatch(prose(path), -1) {
 			checked++

@@ -2,7 +2,6 @@ package arch
 
 import (
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -22,9 +21,7 @@ var fileName = regexp.MustCompile(`[A-Za-z0-9_./-]*[a-z0-9_]\.go\b`)
 // or the end of a path, such as wal/tail.go.
 func TestNamedFilesExist(t *testing.T) {
 	root := filepath.Join("..", "..")
-	out, err := exec.Command("git", "-C", root, "ls-files", "*.go", "*.md").Output()
-	require.NoError(t, err)
-	files := strings.Fields(string(out))
+	files := sourceFiles(t, ".go", ".md")
 	there, ends := map[string]bool{}, map[string]int{}
 	for _, f := range files {
 		there[f] = true
@@ -43,9 +40,6 @@ func TestNamedFilesExist(t *testing.T) {
 			continue // it names the reader's files
 		}
 		text, err := os.ReadFile(filepath.Join(root, f))
-		if os.IsNotExist(err) {
-			continue // removed, and not committed yet
-		}
 		require.NoError(t, err)
 		for i, line := range strings.Split(string(text), "\n") {
 			if strings.HasSuffix(f, ".go") {
