@@ -6,7 +6,6 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"github.com/tidwall/btree"
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
@@ -57,7 +56,7 @@ func (t apiToken) hash() uint64 {
 // APITokens is an immutable set of API tokens.
 type APITokens struct {
 	// tokens is by id; nil if there are none.
-	tokens *btree.Map[uint64, apiToken]
+	tokens *sortedMap[uint64, apiToken]
 	ever   bool
 }
 
@@ -66,7 +65,7 @@ func (t *APITokens) Find(id uint64) *access.Token {
 	if t.tokens == nil {
 		return nil
 	}
-	found, _ := t.tokens.Get(id)
+	found, _ := btreeOf(t.tokens).Get(id)
 	return found.Token
 }
 
@@ -74,7 +73,7 @@ func (t *APITokens) Find(id uint64) *access.Token {
 func (t *APITokens) All() iter.Seq[*access.Token] {
 	return func(yield func(*access.Token) bool) {
 		if t.tokens != nil {
-			t.tokens.Scan(func(_ uint64, found apiToken) bool { return yield(found.Token) })
+			btreeOf(t.tokens).Scan(func(_ uint64, found apiToken) bool { return yield(found.Token) })
 		}
 	}
 }
@@ -107,7 +106,7 @@ func (s *Store) showAPITokens() {
 	if old := s.apiTokens.Load(); old != nil && old.ever == st.hadAPITokens && st.apiTokens.frozen != nil && old.tokens == st.apiTokens.frozen {
 		return
 	}
-	st.apiTokens.freeze()
+	freeze(&st.apiTokens)
 	s.apiTokens.Store(&APITokens{tokens: st.apiTokens.frozen, ever: st.hadAPITokens})
 }
 
@@ -224,7 +223,7 @@ func (a *applier) mayEndLease(id uint64) *trivetpb.Problem {
 // keysWritableBy reports whether the caller may write all keys of the lease.
 func (l *lease) keysWritableBy(caller *access.Token) bool {
 	writable := true
-	l.run.keys.Scan(func(key string, _ struct{}) bool {
+	l.run.keys.ascend("", func(key string) bool {
 		writable = caller.One(access.Keys, keyBytes(key), access.Write) == nil
 		return writable
 	})
@@ -401,7 +400,7 @@ func (a *applier) removeAPIToken(t apiToken) {
 // keepAPITokens gives the state the API tokens of another one, and not its own.
 func (st *state) keepAPITokens(of *state) {
 	st.hadAPITokens = of.hadAPITokens
-	of.apiTokens.m.Scan(func(_ uint64, t apiToken) bool {
+	btreeOf(of.apiTokens.m).Scan(func(_ uint64, t apiToken) bool {
 		st.addAPIToken(t.APIToken)
 		return true
 	})
@@ -494,7 +493,7 @@ func checkTokenUse(c *trivetpb.TokenUse) *trivetpb.Problem {
 
 // writeAPITokens writes the tokens, by id.
 func (v *View) writeAPITokens(out *recordWriter) {
-	v.rest.apiTokens.Scan(func(_ uint64, t apiToken) bool {
+	btreeOf(v.rest.apiTokens).Scan(func(_ uint64, t apiToken) bool {
 		out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Token{Token: t.APIToken}})
 		return out.err == nil
 	})

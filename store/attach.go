@@ -32,7 +32,7 @@ func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Pr
 		if l.run.keys.Len() < MaxLeaseKeys {
 			return op.Lease, nil
 		}
-		if _, has := l.run.keys.Get(key); has {
+		if l.run.keys.has(key) {
 			return op.Lease, nil
 		}
 		p = problemf(trivetpb.Code_TOO_LARGE, "lease %d has %d keys, and may have no more", op.Lease, l.run.keys.Len())
@@ -83,7 +83,7 @@ func (a *applier) moveLease(key string, from, to uint64) {
 	}
 	if from != 0 {
 		l, _ := a.leases.get(from) // it exists, because it has a key
-		l.run.keys.Delete(key)
+		l.run.keys.remove(key)
 		if l.expires() {
 			a.datedKeys.Delete(key)
 		}
@@ -93,7 +93,7 @@ func (a *applier) moveLease(key string, from, to uint64) {
 	}
 	if to != 0 {
 		l, _ := a.leases.get(to) // leaseFor has found it
-		l.run.keys.Set(key, struct{}{})
+		l.run.keys.add(key)
 		if l.expires() {
 			a.datedKeys.Insert(key, datetree.Date{Deadline: l.deadlineMS, Lease: to})
 			if l.deadlineMS <= a.unixMS {

@@ -102,7 +102,7 @@ func (a *applier) end(d due) (keys int) {
 		s, _ := a.sessions.get(d.id)
 		a.closeSession(s)
 	case dueKeyed:
-		_, k, _ := a.keyed.m.Min()
+		_, k, _ := btreeOf(a.keyed.m).Min()
 		a.forgetKeyed(k)
 	case dueUpload:
 		a.upload = nil

@@ -78,10 +78,16 @@ func TestNoBackgroundWorkWaitsForAnother(t *testing.T) {
 			for range (n + 99) / 100 {
 				do(t, s, receiveOp(&trivetpb.ReceiveOp{Queue: []byte(name), Limit: 100, VisibilityMs: ttlMS}))
 			}
-		}, func(s *Store, name string) bool { q, _ := s.state.queues.Get(name); return q.keys[partTaken] == 0 }},
+		}, func(s *Store, name string) bool {
+			q, _ := btreeOf(&s.state.queues).Get(name)
+			return q.keys[partTaken] == 0
+		}},
 		"delays": {func(t *testing.T, s *Store, name string, n int, ttlMS uint64) {
 			fillStore(t, s, n, func(int) *trivetpb.Op { return enqueueOp(name, "", ttlMS) })
-		}, func(s *Store, name string) bool { q, _ := s.state.queues.Get(name); return q.keys[partDelayed] == 0 }},
+		}, func(s *Store, name string) bool {
+			q, _ := btreeOf(&s.state.queues).Get(name)
+			return q.keys[partDelayed] == 0
+		}},
 		"granted leases": {func(t *testing.T, s *Store, name string, n int, ttlMS uint64) {
 			for i := range n {
 				lease := apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{grant(ttlMS)}})[0].GetLease().Lease

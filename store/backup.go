@@ -152,11 +152,11 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		st.dropEmptyTTLs()
 	}
 	st.loadDatedKeys()
-	in.rest.pools.m.Scan(func(_ string, p *pool) bool {
+	btreeOf(in.rest.pools.m).Scan(func(_ string, p *pool) bool {
 		st.addPool(newPool(p.name, p.id, p.settings)) // its instances belong to the old state
 		return true
 	})
-	for _, k, ok := in.rest.keyed.m.Min(); ok; _, k, ok = in.rest.keyed.m.Min() {
+	for _, k, ok := btreeOf(in.rest.keyed.m).Min(); ok; _, k, ok = btreeOf(in.rest.keyed.m).Min() {
 		in.rest.forgetKeyed(k)
 		st.addKeyed(st.renewedKeyed(k, after(clockMS, IdempotencyMS))) // the file may be from another level
 	}
@@ -172,7 +172,7 @@ func (in *snapshotReader) moveLeases(st *state) {
 	}
 	st.dates.of = in.rest.dates.of[:0]
 	for i := 0; i < st.leases.len(); {
-		id, l, _ := st.leases.m.GetAt(i)
+		id, l, _ := btreeOf(st.leases.m).GetAt(i)
 		if l.holds() {
 			st.leases.remove(id)
 			continue

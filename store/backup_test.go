@@ -142,12 +142,12 @@ func TestVerifyingKeepsNoAnswersAndNoLocks(t *testing.T) {
 		require.NoError(t, in.readAll(func(*keyindex.Chain, *keyindex.Version) {}))
 		in.close()
 		require.Zero(t, in.rest.locks.len()+in.rest.waiters.len())
-		in.rest.leases.m.Scan(func(_ uint64, l lease) bool {
+		btreeOf(in.rest.leases.m).Scan(func(_ uint64, l lease) bool {
 			require.LessOrEqual(t, len(l.lock), 8)
 			require.True(t, keep == keepBackup || l.run.keys.Len() == 0)
 			return true
 		})
-		in.rest.sessions.m.Scan(func(_ uint64, s *session) bool {
+		btreeOf(in.rest.sessions.m).Scan(func(_ uint64, s *session) bool {
 			require.Empty(t, s.pages)
 			return true
 		})

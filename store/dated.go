@@ -51,7 +51,7 @@ func (st *state) heapOf(l *lease) *dueHeap {
 func (st *state) loadDatedKeys() {
 	for _, d := range st.dates.of {
 		if l, _ := st.leases.get(d.id); l.expires() {
-			for _, key := range l.run.keys.Keys() {
+			for _, key := range l.run.keys.all() {
 				st.datedKeys.Insert(key, datetree.Date{Deadline: d.deadlineMS, Lease: d.id})
 			}
 		}

@@ -162,7 +162,7 @@ func (st *state) earliestAmong(include func(dueClass) bool) due {
 		}
 	}
 	// These two lose every tie, whatever their kind.
-	if _, k, ok := st.keyed.m.Min(); ok && k.deadlineMS() < next.deadlineMS && include(classRetries) {
+	if _, k, ok := btreeOf(st.keyed.m).Min(); ok && k.deadlineMS() < next.deadlineMS && include(classRetries) {
 		next = due{deadlineMS: k.deadlineMS(), kind: dueKeyed, class: classRetries}
 	}
 	if u := st.upload; u != nil && u.deadlineMS < next.deadlineMS && include(classHolders) {

@@ -32,7 +32,7 @@ func (s *Store) HeapBytes() uint64 {
 }
 
 func (st *state) heapBytes() uint64 {
-	return st.totals.dataHeapBytes(len(st.dates.of), st.queues.Len()) + st.otherHeapBytes(st.leases.len(), &st.totals)
+	return st.totals.dataHeapBytes(len(st.dates.of), btreeOf(&st.queues).Len()) + st.otherHeapBytes(st.leases.len(), &st.totals)
 }
 
 // heapBytes returns that of the state in a file that was verified.

@@ -12,21 +12,21 @@ import (
 func (v *View) Releases(name string, leases bool) iter.Seq[*trivetpb.Command] {
 	return func(yield func(*trivetpb.Command) bool) {
 		more := name != "" // which would include members' sessions and all keys with a TTL
-		v.rest.sessions.Scan(func(id uint64, s *session) bool {
+		btreeOf(v.rest.sessions).Scan(func(id uint64, s *session) bool {
 			if more && s.owner == name {
 				more = yield(&trivetpb.Command{Command: &trivetpb.Command_SessionClose{SessionClose: &trivetpb.SessionClose{Session: id}}})
 			}
 			return more
 		})
 		more = more && leases
-		v.rest.waiters.Scan(func(token uint64, w waiter) bool {
+		btreeOf(v.rest.waiters).Scan(func(token uint64, w waiter) bool {
 			if more && w.account == name {
 				cancel := &trivetpb.LockCancel{Name: []byte(w.lock), Token: token, Release: true}
 				more = yield(&trivetpb.Command{Command: &trivetpb.Command_LockCancel{LockCancel: cancel}})
 			}
 			return more
 		})
-		v.rest.leases.Scan(func(id uint64, l lease) bool {
+		btreeOf(v.rest.leases).Scan(func(id uint64, l lease) bool {
 			if more && l.owner == name {
 				more = yield(&trivetpb.Command{Command: &trivetpb.Command_LeaseRevoke{LeaseRevoke: &trivetpb.LeaseRevoke{Lease: id}}})
 			}

@@ -19,13 +19,13 @@ func (st *state) keyedOf(key, owner string) *keyed {
 	if st.settings.Level < levelFair {
 		return st.anyKeyed(key, everyKeyed)
 	}
-	k, _ := st.keys.Get(scopedKey(key, owner))
+	k, _ := btreeOf(&st.keys).Get(scopedKey(key, owner))
 	return k
 }
 
 // anyKeyed returns the first matching entry for the key, whoever owns it, or nil.
 func (st *state) anyKeyed(key string, matches func(*keyed) bool) (found *keyed) {
-	st.keys.Ascend(scopedKey(key, ""), func(_ string, k *keyed) bool {
+	btreeOf(&st.keys).Ascend(scopedKey(key, ""), func(_ string, k *keyed) bool {
 		same := k.key() == key
 		if same && matches(k) {
 			found = k

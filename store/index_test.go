@@ -61,7 +61,7 @@ func requireDerivedSound(t require.TestingT, st *state) {
 			}
 			return true
 		})
-		st.stale.m.Scan(func(key string, stale staleDocument) bool {
+		btreeOf(st.stale.m).Scan(func(key string, stale staleDocument) bool {
 			if x.covers(key) {
 				source := indexSource{version: stale.version, document: &d}
 				again.setEntries(rebuilt, stale.chain, indexed{}, source.compute(x))
@@ -79,13 +79,13 @@ func requireDerivedSound(t require.TestingT, st *state) {
 		require.True(t, same && maps.Equal(rebuilt.cached, x.cached), x.spec.Name)
 		require.True(t, x.frozen == nil || x.frozen.indexStatus == x.indexStatus)
 	}
-	st.leases.m.Scan(func(_ uint64, l lease) bool { again.totals.ttls += int(bit(l.own)); return true })
+	btreeOf(st.leases.m).Scan(func(_ uint64, l lease) bool { again.totals.ttls += int(bit(l.own)); return true })
 	require.Equal(t, []uint64{again.totals.indexBytes, uint64(again.totals.ttls)}, []uint64{st.totals.indexBytes, uint64(st.totals.ttls)})
 	again.loadQueues()
-	require.Equal(t, again.queues.Len(), st.queues.Len())
-	require.Equal(t, fmt.Sprint(again.retaining.Keys()), fmt.Sprint(st.retaining.Keys()))
-	again.queues.Scan(func(name string, want *queue) bool {
-		q, _ := st.queues.Get(name)
+	require.Equal(t, btreeOf(&again.queues).Len(), btreeOf(&st.queues).Len())
+	require.Equal(t, fmt.Sprint(again.retaining.all()), fmt.Sprint(st.retaining.all()))
+	btreeOf(&again.queues).Scan(func(name string, want *queue) bool {
+		q, _ := btreeOf(&st.queues).Get(name)
 		require.Equal(t, want.keys, q.keys)
 		require.Equal(t, want.dump(), q.dump(), name)
 		return true

@@ -46,7 +46,7 @@ func (a *applier) createIndex(spec *trivetpb.IndexSpec, result *trivetpb.Result)
 		return trivetpb.NewDeferral()
 	}
 	a.indexes = all
-	if _, stale := firstStale(&a.stale.m, x.prefix); changed && !stale {
+	if _, stale := firstStale(a.stale.m, x.prefix); changed && !stale {
 		a.buildStep(x, afterKeys(buildStepKeys))
 	}
 	result.Result = &trivetpb.Result_Index{Index: &trivetpb.IndexResult{Changed: changed}}

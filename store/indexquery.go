@@ -111,7 +111,7 @@ func (v *View) OverdueMatches(unixMS uint64, name string, q IndexQuery, counted 
 	}
 	for ; len(m.spans) > 0 && needed > 0 && len(keys) < datedPerRange; m.skip(1) {
 		c := m.spans[0].first.Chain
-		if l, _ := v.rest.leases.Get(v.at(c).Lease()); l.expires() && mayBeDue(l.deadlineMS, unixMS) {
+		if l, _ := btreeOf(v.rest.leases).Get(v.at(c).Lease()); l.expires() && mayBeDue(l.deadlineMS, unixMS) {
 			keys = append(keys, c.Key())
 		} else {
 			needed--

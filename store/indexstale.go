@@ -4,8 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidwall/btree"
-
 	"trivet/store/internal/indextree"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/validate"
@@ -93,7 +91,7 @@ func (a *applier) unindexErasedUnder(prefix string, work uint64) bool {
 func (a *applier) leaveStale() {
 	for _, c := range a.erased {
 		if slices.ContainsFunc(a.indexes, func(x *index) bool { return x.covers(c.Key()) }) {
-			a.stale.m.Load(c.Key(), staleDocument{c, c.Newest().Prev()}) // the keys are usually in order
+			btreeOf(a.stale.m).Load(c.Key(), staleDocument{c, c.Newest().Prev()}) // the keys are usually in order
 			a.stale.frozen = nil
 			a.totals.rest += staleHash(c.Key())
 		}
@@ -118,8 +116,8 @@ func (a *applier) removeStale(d staleDocument) {
 // removeStaleUnder removes the stale documents with a prefix until the command has done so much work, and
 // reports whether there were none.
 func (a *applier) removeStaleUnder(prefix string, until uint64) (none bool) {
-	d, ok := firstStale(&a.stale.m, prefix)
-	for none = !ok; ok && a.budget.work < until; d, ok = firstStale(&a.stale.m, prefix) {
+	d, ok := firstStale(a.stale.m, prefix)
+	for none = !ok; ok && a.budget.work < until; d, ok = firstStale(a.stale.m, prefix) {
 		a.removeStale(d)
 	}
 	return none
@@ -128,7 +126,7 @@ func (a *applier) removeStaleUnder(prefix string, until uint64) (none bool) {
 // sweepForSmallIndex removes stale documents that would keep a new index on few keys from being enforced at
 // once, and reports whether the creation can proceed. The removal is not undone when it is deferred.
 func (a *applier) sweepForSmallIndex(prefix string) bool {
-	if _, ok := firstStale(&a.stale.m, prefix); !ok {
+	if _, ok := firstStale(a.stale.m, prefix); !ok {
 		return true
 	}
 	if r := a.reading(); r.count(PrefixRange(keyBytes(prefix))) > buildStepKeys {
@@ -138,7 +136,7 @@ func (a *applier) sweepForSmallIndex(prefix string) bool {
 		a.removeStaleUnder(prefix, a.budget.work+MaxBackgroundWork)
 		a.before, a.indexChanges, a.removedStale = a.totals, a.indexChanges[:0], a.removedStale[:0]
 	}
-	_, left := firstStale(&a.stale.m, prefix)
+	_, left := firstStale(a.stale.m, prefix)
 	return !left
 }
 
@@ -150,8 +148,8 @@ func (a *applier) sweepStale(until uint64) {
 	a.removeStaleUnder("", until)
 }
 
-func firstStale(all *btree.Map[string, staleDocument], prefix string) (first staleDocument, ok bool) {
-	all.Ascend(prefix, func(key string, d staleDocument) bool {
+func firstStale(all *sortedMap[string, staleDocument], prefix string) (first staleDocument, ok bool) {
+	btreeOf(all).Ascend(prefix, func(key string, d staleDocument) bool {
 		first, ok = d, strings.HasPrefix(key, prefix)
 		return false
 	})
@@ -166,7 +164,7 @@ func (v *View) hasStale(x *index) bool {
 
 // unlessStale turns an exceeded quota into a deferral while stale entries with its prefix count toward it.
 func (a *applier) unlessStale(prefix string, exceeded *trivetpb.Problem) *trivetpb.Problem {
-	if _, ok := firstStale(&a.stale.m, prefix); ok {
+	if _, ok := firstStale(a.stale.m, prefix); ok {
 		return trivetpb.NewDeferral()
 	}
 	return exceeded
@@ -176,7 +174,7 @@ func (a *applier) unlessStale(prefix string, exceeded *trivetpb.Problem) *trivet
 func (v *View) writeStale(out *recordWriter) {
 	m := &trivetpb.SnapshotStale{}
 	record := &trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Stale{Stale: m}}
-	v.rest.stale.Scan(func(key string, d staleDocument) bool {
+	btreeOf(v.rest.stale).Scan(func(key string, d staleDocument) bool {
 		m.Key, m.Value = keyBytes(key), d.version.Bytes()
 		out.write(record)
 		return out.err == nil

@@ -114,7 +114,7 @@ func (st *state) addKeyed(k *keyed) {
 		st.forgetKeyed(old) // the same command has restored a state that has this key
 	}
 	byDeadline, byKey := k.order()
-	st.keys.Set(byKey, k)
+	btreeOf(&st.keys).Set(byKey, k)
 	st.keyed.set(byDeadline, k)
 	st.answerCount++
 	st.answerBytes += k.bytes
@@ -124,7 +124,7 @@ func (st *state) addKeyed(k *keyed) {
 
 func (st *state) forgetKeyed(k *keyed) {
 	byDeadline, byKey := k.order()
-	st.keys.Delete(byKey)
+	btreeOf(&st.keys).Delete(byKey)
 	st.keyed.remove(byDeadline)
 	st.answerCount--
 	st.answerBytes -= k.bytes

@@ -219,7 +219,7 @@ func (st *state) dropLease(id uint64, l lease) {
 // endLease deletes a lease's keys, in byte order, removes the lease, and releases its lock or
 // removes its instance from the pool. It returns the number of keys.
 func (a *applier) endLease(id uint64, l lease) uint64 {
-	keys := l.run.keys.Keys() // a copy, because erase removes them from the set one by one
+	keys := l.run.keys.all() // a copy, because erase removes them from the set one by one
 	for _, key := range keys {
 		c := a.table.Find(key)
 		a.erase(c, c.Newest())

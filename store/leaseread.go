@@ -52,7 +52,7 @@ func (st *state) leaseInfo(id uint64, l lease) LeaseInfo {
 // ExpiresAtMS returns the Unix time at which a lease ends unless it is renewed, or 0 if it had ended when
 // the View was opened. openedMS is the Unix time of that moment.
 func (v *View) ExpiresAtMS(lease, openedMS uint64) uint64 {
-	l, ok := v.rest.leases.Get(lease)
+	l, ok := btreeOf(v.rest.leases).Get(lease)
 	if !ok || l.dated {
 		return l.deadlineMS
 	}
@@ -62,7 +62,7 @@ func (v *View) ExpiresAtMS(lease, openedMS uint64) uint64 {
 // RenewableTTLMS returns the TTL of a lease that only keys depend on. It returns 0 if the lease has ended,
 // ends at a fixed time, or belongs to a lock or a pool.
 func (v *View) RenewableTTLMS(lease uint64) uint64 {
-	l, _ := v.rest.leases.Get(lease)
+	l, _ := btreeOf(v.rest.leases).Get(lease)
 	if l.dated || l.holds() {
 		return 0
 	}
@@ -83,7 +83,7 @@ func (s *Store) LeaseKeys(id uint64, limit int) (keys []string, more bool, ok bo
 	if !ok {
 		return nil, false, false
 	}
-	l.run.keys.Scan(func(key string, _ struct{}) bool {
+	l.run.keys.ascend("", func(key string) bool {
 		if more = len(keys) >= limit; more {
 			return false
 		}
@@ -102,7 +102,7 @@ func (s *Store) Leases(after uint64, limit int) (infos []LeaseInfo, more bool) {
 	if after == never {
 		return nil, false
 	}
-	s.state.leases.m.Ascend(after+1, func(id uint64, l lease) bool {
+	btreeOf(s.state.leases.m).Ascend(after+1, func(id uint64, l lease) bool {
 		if more = len(infos) >= limit; more {
 			return false
 		}

@@ -21,7 +21,7 @@ func (in *restReader) refusesLeftover(level uint64) bool {
 // dropEmptyTTLs removes the leases of TTLs that have no key.
 func (st *state) dropEmptyTTLs() {
 	var empty []uint64 // collected first, because dropLease changes the map
-	st.leases.m.Scan(func(id uint64, l lease) bool {
+	btreeOf(st.leases.m).Scan(func(id uint64, l lease) bool {
 		if l.own && l.run.keys.Len() == 0 {
 			empty = append(empty, id)
 		}

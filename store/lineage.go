@@ -100,7 +100,7 @@ func (a *applier) adoptCluster(m *trivetpb.Marker) {
 // renewOwnerships gives every owned partition a new fencing token. In the writes that a recovery
 // lost, the owner may have released the old token, and a successor may have used a higher one.
 func (a *applier) renewOwnerships() {
-	for _, name := range a.poolByID.Values() {
+	for _, name := range btreeOf(&a.poolByID).Values() {
 		p, _ := a.pools.get(name)
 		p = a.changePool(p)
 		for i, x := range p.parts {

@@ -3,8 +3,6 @@ package store
 import (
 	"unicode/utf8"
 
-	"github.com/tidwall/btree"
-
 	"trivet/trivetpb"
 )
 
@@ -31,7 +29,7 @@ type lock struct {
 	owner string
 	// queue has the tokens of the waiting requests; nil if there never was one. It belongs to the
 	// writer. Views compute it from the waiters.
-	queue *btree.Map[uint64, struct{}]
+	queue *sortedMap[uint64, struct{}]
 }
 
 // waiter is a request that waits for a lock.
@@ -237,7 +235,7 @@ func (a *applier) lockEnded(name, account string) {
 	a.totals.rest -= l.hash(name)
 	a.shares[sharedLockBytes].Add(account, -int64(lockBytes(name, l.owner)))
 	if l.queue != nil {
-		if token, _, waits := l.queue.Min(); waits {
+		if token, _, waits := btreeOf(l.queue).Min(); waits {
 			w, _ := a.waiters.get(token)
 			a.dropWaiter(token, w, l)
 			a.hold(name, l, token, w.owner, w.account, w.ttlMS)
@@ -257,10 +255,10 @@ func (a *applier) leaveQueue(token uint64, w waiter) {
 // addWaiter adds a waiting request. Its token determines its position in the queue.
 func (st *state) addWaiter(name string, l lock, token uint64, w waiter) {
 	if l.queue == nil {
-		l.queue = new(btree.Map[uint64, struct{}])
+		l.queue = new(sortedMap[uint64, struct{}])
 		st.locks.set(name, l)
 	}
-	l.queue.Set(token, struct{}{})
+	btreeOf(l.queue).Set(token, struct{}{})
 	w.due = &due{deadlineMS: w.deadlineMS, kind: dueWaiter, id: token}
 	st.dues.push(w.due)
 	st.waiters.set(token, w)
@@ -269,7 +267,7 @@ func (st *state) addWaiter(name string, l lock, token uint64, w waiter) {
 }
 
 func (st *state) dropWaiter(token uint64, w waiter, l lock) {
-	l.queue.Delete(token)
+	btreeOf(l.queue).Delete(token)
 	st.dues.remove(w.due)
 	st.waiters.remove(token)
 	st.totals.rest -= w.hash(token)

@@ -267,7 +267,7 @@ func TestAwaitLock(t *testing.T) {
 					require.Equal(t, trivetpb.Code_LOCKED, p.Code)
 					require.Equal(t, c.by, p.Holder.GetToken())
 				}
-				require.Zero(t, s.awaiting.calls.Len())
+				require.Zero(t, btreeOf(&s.awaiting.calls).Len())
 			})
 		})
 	}
@@ -283,7 +283,7 @@ func TestAwaitLockEndsWithItsContext(t *testing.T) {
 	defer cancel()
 	_, err = s.AwaitLock(ctx, "lock", 2)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.Zero(t, s.awaiting.calls.Len())
+	require.Zero(t, btreeOf(&s.awaiting.calls).Len())
 }
 
 // TestAwaitLockWhenTheStateIsReplaced: the call goes on if the new state has the wait, else it

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/tidwall/btree"
-
 	"trivet/trivetpb"
 )
 
@@ -45,8 +43,8 @@ func (s *Store) Lock(name string, queueLimit int) (LockInfo, bool) {
 	holder := s.state.lockHolder(l)
 	info := LockInfo{Name: name, Holder: &holder}
 	if l.queue != nil {
-		info.Waiting = l.queue.Len()
-		l.queue.Scan(func(token uint64, _ struct{}) bool {
+		info.Waiting = btreeOf(l.queue).Len()
+		btreeOf(l.queue).Scan(func(token uint64, _ struct{}) bool {
 			if len(info.Queue) >= queueLimit {
 				return false
 			}
@@ -66,7 +64,7 @@ func (s *Store) Lock(name string, queueLimit int) (LockInfo, bool) {
 func (s *Store) Locks(prefix, after string, limit int) (infos []LockInfo, more bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	s.state.locks.m.Ascend(max(prefix, after), func(name string, l lock) bool {
+	btreeOf(s.state.locks.m).Ascend(max(prefix, after), func(name string, l lock) bool {
 		switch {
 		case name == after: // never the name of a lock if it is ""
 			return true
@@ -79,7 +77,7 @@ func (s *Store) Locks(prefix, after string, limit int) (infos []LockInfo, more b
 		holder := s.state.lockHolder(l)
 		info := LockInfo{Name: name, Holder: &holder}
 		if l.queue != nil {
-			info.Waiting = l.queue.Len()
+			info.Waiting = btreeOf(l.queue).Len()
 		}
 		infos = append(infos, info)
 		return true
@@ -143,7 +141,7 @@ func (s *Store) lookUp(name string, token uint64) (holder LockHolder, waits bool
 // awaiting is the calls of AwaitLock that wait, by token.
 type awaiting struct {
 	mu    sync.Mutex
-	calls btree.Map[uint64, []chan struct{}]
+	calls sortedMap[uint64, []chan struct{}]
 }
 
 // add returns a channel that is closed when something about the token may have changed.
@@ -151,8 +149,8 @@ func (w *awaiting) add(token uint64) chan struct{} {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	changed := make(chan struct{})
-	calls, _ := w.calls.Get(token)
-	w.calls.Set(token, append(calls, changed))
+	calls, _ := btreeOf(&w.calls).Get(token)
+	btreeOf(&w.calls).Set(token, append(calls, changed))
 	return changed
 }
 
@@ -160,12 +158,12 @@ func (w *awaiting) add(token uint64) chan struct{} {
 func (w *awaiting) drop(token uint64, changed chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	calls, _ := w.calls.Get(token)
+	calls, _ := btreeOf(&w.calls).Get(token)
 	calls = slices.DeleteFunc(calls, func(c chan struct{}) bool { return c == changed })
 	if len(calls) == 0 {
-		w.calls.Delete(token)
+		btreeOf(&w.calls).Delete(token)
 	} else {
-		w.calls.Set(token, calls)
+		btreeOf(&w.calls).Set(token, calls)
 	}
 }
 
@@ -178,7 +176,7 @@ func (w *awaiting) wake(tokens []uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, token := range tokens {
-		calls, _ := w.calls.Delete(token)
+		calls, _ := btreeOf(&w.calls).Delete(token)
 		for _, c := range calls {
 			close(c)
 		}
@@ -189,11 +187,11 @@ func (w *awaiting) wake(tokens []uint64) {
 func (w *awaiting) wakeAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.calls.Scan(func(_ uint64, calls []chan struct{}) bool {
+	btreeOf(&w.calls).Scan(func(_ uint64, calls []chan struct{}) bool {
 		for _, c := range calls {
 			close(c)
 		}
 		return true
 	})
-	w.calls.Clear()
+	btreeOf(&w.calls).Clear()
 }

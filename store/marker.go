@@ -1,8 +1,6 @@
 package store
 
-import (
-	"trivet/trivetpb"
-)
+import "trivet/trivetpb"
 
 // marker applies the settings of a new term's leader; a marker without settings changes none. It
 // changes no key and makes no revision. The marker's term is for the leader and is not part of the

@@ -328,7 +328,7 @@ func requireSound(t require.TestingT, s *Store, applied bool) {
 		key, head := c.Key(), c.Newest()
 		heads[key] = head
 		require.Same(t, c, st.table.Find(key), "the tree's and the table's %q", key)
-		_, marked := st.tombstones.Get(key)
+		marked := st.tombstones.has(key)
 		require.Equal(t, !head.Live(), marked, "%q", key)
 		require.True(t, head.Live() || head.Mod > limit, "an uncut tombstone of %q", key)
 		for v := head; v.Prev() != nil; v = v.Prev() {
@@ -345,7 +345,7 @@ func requireSound(t require.TestingT, s *Store, applied bool) {
 	require.Equal(t, st.tree.Len(), st.table.Len())
 	if st.frozenTombstones != nil {
 		require.Equal(t, slices.Collect(st.tree.Scan), slices.Collect(st.frozenTree.Scan))
-		require.Equal(t, st.tombstones.Keys(), st.frozenTombstones.Keys())
+		require.Equal(t, st.tombstones.all(), st.frozenTombstones.all())
 	}
 	done, retainedBytes := 0, uint64(0)
 	for i := range st.history.changes.n {

@@ -3,8 +3,6 @@ package store
 import (
 	"sync"
 	"sync/atomic"
-
-	"github.com/tidwall/btree"
 )
 
 // pins has the compact revisions at which open Views were opened. History after the oldest of them
@@ -13,7 +11,7 @@ import (
 type pins struct {
 	mu sync.Mutex
 	// held counts the open Views by revision. It has no entry for other revisions.
-	held btree.Map[uint64, int]
+	held sortedMap[uint64, int]
 	// compacted is the size of all changes that were ever compacted; see View.PinnedBytes.
 	compacted atomic.Uint64
 	// dropped is set once the store has dropped the state, whose Views must then be closed soon.
@@ -23,17 +21,17 @@ type pins struct {
 func (p *pins) add(revision uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n, _ := p.held.Get(revision)
-	p.held.Set(revision, n+1)
+	n, _ := btreeOf(&p.held).Get(revision)
+	btreeOf(&p.held).Set(revision, n+1)
 }
 
 func (p *pins) drop(revision uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if n, _ := p.held.Get(revision); n > 1 {
-		p.held.Set(revision, n-1)
+	if n, _ := btreeOf(&p.held).Get(revision); n > 1 {
+		btreeOf(&p.held).Set(revision, n-1)
 	} else {
-		p.held.Delete(revision)
+		btreeOf(&p.held).Delete(revision)
 	}
 }
 
@@ -41,7 +39,7 @@ func (p *pins) drop(revision uint64) {
 func (p *pins) views() (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, held := range p.held.Values() {
+	for _, held := range btreeOf(&p.held).Values() {
 		n += held
 	}
 	return n
@@ -51,7 +49,7 @@ func (p *pins) views() (n int) {
 func (p *pins) oldest(none uint64) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if revision, _, ok := p.held.Min(); ok {
+	if revision, _, ok := btreeOf(&p.held).Min(); ok {
 		return min(revision, none)
 	}
 	return none

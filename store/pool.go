@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"trivet/store/internal/partitions"
 	"trivet/trivetpb"
 )
@@ -56,7 +54,7 @@ type pool struct {
 	balanceMS uint64
 	balancing bool
 	parts     []partitions.Ownership
-	instances *btree.Map[uint64, instance] // by token, so the oldest comes first
+	instances *sortedMap[uint64, instance] // by token, so the oldest comes first
 
 	// sum is the sum of the hashes of parts and instances. hash is the hash of everything when seal
 	// was last called.
@@ -80,7 +78,7 @@ type instance struct {
 type poolRun struct {
 	due           due
 	scheduled     bool
-	byID, address btree.Map[string, uint64] // values are tokens
+	byID, address sortedMap[string, uint64] // values are tokens
 	// changed: the pool is in the applier's changedPools. What must be published again is settings,
 	// parts, and the instances in changedInstances, by their tokens.
 	changed, settings bool
@@ -96,7 +94,7 @@ func newPool(name string, id uint64, s PoolSettings) *pool {
 	return &pool{
 		name: name, id: id, settings: s,
 		parts:     make([]partitions.Ownership, s.Partitions),
-		instances: new(btree.Map[uint64, instance]),
+		instances: new(sortedMap[uint64, instance]),
 		run:       &poolRun{due: due{kind: duePool, id: id}},
 	}
 }
@@ -120,7 +118,7 @@ func (in *instance) hash(p *pool) uint64 {
 
 // setInstance adds or replaces an instance.
 func (p *pool) setInstance(in instance) {
-	if old, there := p.instances.Set(in.token, in); there {
+	if old, there := btreeOf(p.instances).Set(in.token, in); there {
 		p.sum -= old.hash(p)
 	}
 	p.sum += in.hash(p)
@@ -134,7 +132,7 @@ func (st *state) ownPool(p *pool) *pool {
 	}
 	own := *p
 	own.parts = slices.Clone(p.parts)
-	own.instances = p.instances.Copy()
+	own.instances = copyOf(p.instances)
 	own.generation = st.poolGeneration
 	st.pools.set(p.name, &own)
 	return &own
@@ -156,7 +154,7 @@ func (st *state) addPool(p *pool) {
 	p.generation = st.poolGeneration
 	st.pools.set(p.name, p)
 	st.partitions += len(p.parts)
-	st.poolByID.Set(p.id, p.name)
+	btreeOf(&st.poolByID).Set(p.id, p.name)
 	st.seal(p)
 }
 
@@ -196,7 +194,7 @@ func (st *state) schedule(p *pool) {
 // poolDue does what is due in a pool, and returns the number of partitions that were. An owner that
 // has not released a partition in time loses it.
 func (a *applier) poolDue(id uint64) (freed int) {
-	name, _ := a.poolByID.Get(id)
+	name, _ := btreeOf(&a.poolByID).Get(id)
 	p, _ := a.pools.get(name)
 	a.meter(uint64(len(p.parts)))
 	p = a.changePool(p)
@@ -252,7 +250,7 @@ func (a *applier) reconcilePools() {
 			continue // it was deleted, and perhaps created again
 		}
 		p.run.changed = false
-		a.meter(uint64(4*p.instances.Len() + 2*len(p.parts)))
+		a.meter(uint64(4*btreeOf(p.instances).Len() + 2*len(p.parts)))
 		a.assign(p)
 		if p.balancing {
 			a.balance(p)
@@ -312,11 +310,11 @@ func (a *applier) poolDelete(c *trivetpb.PoolDelete, result *trivetpb.Result) *t
 	if problem != nil {
 		return problem
 	}
-	if n := p.instances.Len(); n > 0 && !c.Force {
+	if n := btreeOf(p.instances).Len(); n > 0 && !c.Force {
 		return problemf(trivetpb.Code_POOL_CONFLICT, "the pool %q has %d instances: drain them, or delete it by force", c.Name, n)
 	}
 	p.run.ending = true
-	for _, in := range p.instances.Values() {
+	for _, in := range btreeOf(p.instances).Values() {
 		l, _ := a.leases.get(in.lease)
 		a.endLease(in.lease, l)
 	}
@@ -332,7 +330,7 @@ func (a *applier) poolDelete(c *trivetpb.PoolDelete, result *trivetpb.Result) *t
 	}
 	a.totals.rest -= p.hash
 	a.partitions -= len(p.parts)
-	a.poolByID.Delete(p.id)
+	btreeOf(&a.poolByID).Delete(p.id)
 	a.pools.remove(p.name)
 	answerPool(result, &trivetpb.PoolResult{})
 	return nil

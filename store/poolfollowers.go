@@ -65,7 +65,7 @@ func (a *applier) checkFollowerLease(id uint64, l lease) *trivetpb.Problem {
 		return nil
 	}
 	var denied *trivetpb.Problem
-	l.run.keys.Ascend(poolPrefix, func(key string, _ struct{}) bool {
+	l.run.keys.ascend(poolPrefix, func(key string) bool {
 		if a.caller.OnlyFollows(keyBytes(key)) {
 			denied = a.caller.DenyLease(id)
 		}
@@ -81,7 +81,7 @@ func (a *applier) endFollowersOf(name string) {
 		return
 	}
 	var entries []*keyindex.Chain
-	a.pools.m.Scan(func(pool string, _ *pool) bool {
+	btreeOf(a.pools.m).Scan(func(pool string, _ *pool) bool {
 		a.meter(keyWork)
 		prefix := poolPrefix + pool + "/followers/"
 		a.tree.Ascend(prefix, func(c *keyindex.Chain) bool {
@@ -101,7 +101,7 @@ func (a *applier) endFollowersOf(name string) {
 		return
 	}
 	a.meter(uint64(a.apiTokens.len()))
-	if slices.ContainsFunc(a.apiTokens.m.Values(), func(t apiToken) bool { return t.Name == name }) {
+	if slices.ContainsFunc(btreeOf(a.apiTokens.m).Values(), func(t apiToken) bool { return t.Name == name }) {
 		return
 	}
 	for _, c := range entries {

@@ -1,8 +1,6 @@
 package store
 
-import (
-	"trivet/trivetpb"
-)
+import "trivet/trivetpb"
 
 // poolJoin adds an instance, or renews the one with the token.
 //
@@ -17,8 +15,8 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 	if c.Token != 0 {
 		return a.renewInstance(p, c, result)
 	}
-	if poolFull := p.instances.Len() >= MaxPoolInstances; poolFull || !a.fits(sharedInstances, a.account, 1) {
-		problem := problemf(trivetpb.Code_OVERLOADED, "too many instances: pool %q has %d and the cluster has %d; the limits are %d and %d", c.Pool, p.instances.Len(), a.instances, MaxPoolInstances, maxInstancesEver)
+	if poolFull := btreeOf(p.instances).Len() >= MaxPoolInstances; poolFull || !a.fits(sharedInstances, a.account, 1) {
+		problem := problemf(trivetpb.Code_OVERLOADED, "too many instances: pool %q has %d and the cluster has %d; the limits are %d and %d", c.Pool, btreeOf(p.instances).Len(), a.instances, MaxPoolInstances, maxInstancesEver)
 		if poolFull {
 			return problem
 		}
@@ -27,9 +25,9 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 	if problem := a.roomForLease(false); problem != nil {
 		return problem
 	}
-	sameID, taken := p.run.byID.Get(keyString(c.Id))
+	sameID, taken := btreeOf(&p.run.byID).Get(keyString(c.Id))
 	if taken && !c.Replace {
-		if in, _ := p.instances.Get(sameID); in.address != keyString(c.Address) {
+		if in, _ := btreeOf(p.instances).Get(sameID); in.address != keyString(c.Address) {
 			l, _ := a.leases.get(in.lease)
 			return problemf(trivetpb.Code_POOL_CONFLICT, "instance %q is already registered at %s and expires in %d ms unless renewed: use another id, or replace it", c.Id, in.address, max(l.deadlineMS, a.clockMS)-a.clockMS)
 		}
@@ -37,7 +35,7 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 	if taken {
 		a.endInstance(p, sameID)
 	}
-	if old, there := p.run.address.Get(keyString(c.Address)); there {
+	if old, there := btreeOf(&p.run.address).Get(keyString(c.Address)); there {
 		a.endInstance(p, old)
 	}
 	p, _ = a.pools.get(p.name)
@@ -60,8 +58,8 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 // writer.
 func (st *state) addInstance(p *pool, in instance) {
 	p.setInstance(in)
-	p.run.byID.Set(in.id, in.token)
-	p.run.address.Set(in.address, in.token)
+	btreeOf(&p.run.byID).Set(in.id, in.token)
+	btreeOf(&p.run.address).Set(in.address, in.token)
 	st.instances++
 }
 
@@ -87,20 +85,20 @@ func (a *applier) renewInstance(p *pool, c *trivetpb.PoolJoin, result *trivetpb.
 
 // find returns the instance with this id and token; 0 is for any token.
 func (p *pool) find(id []byte, token uint64) (instance, *trivetpb.Problem) {
-	is, ok := p.run.byID.Get(keyString(id))
+	is, ok := btreeOf(&p.run.byID).Get(keyString(id))
 	switch {
 	case !ok:
 		return instance{}, problemf(trivetpb.Code_POOL_NOT_FOUND, "the pool %q has no instance %q: it left or its ttl expired", p.name, id)
 	case token != 0 && token != is:
 		return instance{}, problemf(trivetpb.Code_POOL_NOT_FOUND, "another instance has replaced %q: its token is %d, not %d", id, is, token)
 	}
-	in, _ := p.instances.Get(is)
+	in, _ := btreeOf(p.instances).Get(is)
 	return in, nil
 }
 
 // endInstance ends an instance by ending its lease.
 func (a *applier) endInstance(p *pool, token uint64) {
-	in, ok := p.instances.Get(token)
+	in, ok := btreeOf(p.instances).Get(token)
 	if !ok {
 		return // the instance had both the id and the address, and was already removed
 	}
@@ -113,10 +111,10 @@ func (a *applier) endInstance(p *pool, token uint64) {
 func (a *applier) instanceEnded(l lease) {
 	p, _ := a.pools.get(l.pool)
 	p = a.changePool(p)
-	in, _ := p.instances.Delete(l.instance)
+	in, _ := btreeOf(p.instances).Delete(l.instance)
 	p.sum -= in.hash(p)
-	p.run.byID.Delete(in.id)
-	p.run.address.Delete(in.address)
+	btreeOf(&p.run.byID).Delete(in.id)
+	btreeOf(&p.run.address).Delete(in.address)
 	a.instances--
 	if p.run.ending {
 		return
@@ -177,7 +175,7 @@ func (a *applier) poolDrain(c *trivetpb.PoolDrain, result *trivetpb.Result) *tri
 // requestRelease asks the owner of a partition to release it.
 func (a *applier) requestRelease(p *pool, i int) {
 	x := p.parts[i]
-	owner, _ := p.instances.Get(x.Owner)
+	owner, _ := btreeOf(p.instances).Get(x.Owner)
 	x.DeadlineMS = after(a.clockMS, owner.handoverMS)
 	p.set(i, x)
 }

@@ -42,7 +42,7 @@ func (a *applier) publish(p *pool) {
 		a.publishKey(settingsKey(p.name), p.settings.json(), 0)
 	}
 	for _, h := range p.holdings(run.changedInstances) {
-		if in, ok := p.instances.Get(h.token); ok {
+		if in, ok := btreeOf(p.instances).Get(h.token); ok {
 			a.publishKey(instanceKey(p.name, in.id), in.json(h), in.lease)
 		}
 	}
@@ -52,7 +52,7 @@ func (a *applier) publish(p *pool) {
 			a.publishKey(partitionKey(p.name, n), nil, 0)
 			continue
 		}
-		owner, _ := p.instances.Get(x.Owner)
+		owner, _ := btreeOf(p.instances).Get(x.Owner)
 		a.publishKey(partitionKey(p.name, n), ownershipJSON(x, owner.id), owner.lease)
 	}
 	run.settings, run.changedInstances, run.parts = false, run.changedInstances[:0], run.parts[:0]

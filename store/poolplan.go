@@ -8,8 +8,8 @@ import (
 
 // ready returns the instances that may get more partitions, the oldest first.
 func (p *pool) ready() []partitions.Instance {
-	all := make([]partitions.Instance, 0, p.instances.Len())
-	p.instances.Scan(func(token uint64, in instance) bool {
+	all := make([]partitions.Instance, 0, btreeOf(p.instances).Len())
+	btreeOf(p.instances).Scan(func(token uint64, in instance) bool {
 		if !in.draining {
 			all = append(all, partitions.Instance{Token: token, Weight: uint64(in.weight)})
 		}

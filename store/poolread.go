@@ -83,7 +83,7 @@ func (s *Store) Pools() []PoolInfo {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	infos := make([]PoolInfo, 0, s.state.pools.len())
-	s.state.pools.m.Scan(func(_ string, p *pool) bool {
+	btreeOf(s.state.pools.m).Scan(func(_ string, p *pool) bool {
 		infos = append(infos, s.state.poolInfo(p))
 		return true
 	})
@@ -115,9 +115,9 @@ func (s *Store) PoolSettings(name string) (PoolSettings, bool) {
 
 func (st *state) poolInfo(p *pool) PoolInfo {
 	info := PoolInfo{
-		Name: p.name, PoolSettings: p.settings, Instances: p.instances.Len(), Granted: p.run.granted, BalanceMS: st.remaining(p.balanceMS),
+		Name: p.name, PoolSettings: p.settings, Instances: btreeOf(p.instances).Len(), Granted: p.run.granted, BalanceMS: st.remaining(p.balanceMS),
 	}
-	p.instances.Scan(func(_ uint64, in instance) bool {
+	btreeOf(p.instances).Scan(func(_ uint64, in instance) bool {
 		if in.draining {
 			info.Draining++
 		}
@@ -129,7 +129,7 @@ func (st *state) poolInfo(p *pool) PoolInfo {
 		}
 		if x.DeadlineMS != 0 {
 			info.Releasing++
-			if owner, _ := p.instances.Get(x.Owner); st.remaining(x.DeadlineMS) < owner.handoverMS/2 {
+			if owner, _ := btreeOf(p.instances).Get(x.Owner); st.remaining(x.DeadlineMS) < owner.handoverMS/2 {
 				info.Late++
 			}
 		}
@@ -145,8 +145,8 @@ func (s *Store) PoolInstances(pool string) ([]InstanceInfo, bool) {
 		s.mu.RUnlock()
 		return nil, false
 	}
-	infos := make([]InstanceInfo, 0, p.instances.Len()) // sorted by token
-	p.instances.Scan(func(_ uint64, in instance) bool {
+	infos := make([]InstanceInfo, 0, btreeOf(p.instances).Len()) // sorted by token
+	btreeOf(p.instances).Scan(func(_ uint64, in instance) bool {
 		infos = append(infos, s.state.instanceInfo(in))
 		return true
 	})
@@ -196,11 +196,11 @@ func (s *Store) PoolInstance(pool, id string) (InstanceInfo, []OwnershipInfo, bo
 	if !ok {
 		return InstanceInfo{}, nil, false
 	}
-	token, ok := p.run.byID.Get(id)
+	token, ok := btreeOf(&p.run.byID).Get(id)
 	if !ok {
 		return InstanceInfo{}, nil, false
 	}
-	in, _ := p.instances.Get(token)
+	in, _ := btreeOf(p.instances).Get(token)
 	info := s.state.instanceInfo(in)
 	var owned []OwnershipInfo
 	for i, x := range p.parts {
@@ -231,7 +231,7 @@ func (s *Store) PoolOwnerships(pool string) ([]OwnershipInfo, bool) {
 	}
 	infos := make([]OwnershipInfo, 0, len(p.parts))
 	for i, x := range p.parts {
-		if in, owned := p.instances.Get(x.Owner); owned {
+		if in, owned := btreeOf(p.instances).Get(x.Owner); owned {
 			infos = append(infos, s.state.ownership(i, x, in.id))
 		}
 	}
@@ -249,7 +249,7 @@ func (s *Store) PoolOwner(pool string, partition int) (owner OwnershipInfo, inst
 		return OwnershipInfo{}, InstanceInfo{}, false
 	}
 	x := p.parts[partition]
-	in, owned := p.instances.Get(x.Owner)
+	in, owned := btreeOf(p.instances).Get(x.Owner)
 	if !owned {
 		return OwnershipInfo{Partition: partition}, InstanceInfo{}, true
 	}
@@ -264,7 +264,7 @@ func (s *Store) PoolInstanceAt(pool, address string) (id string, ok bool) {
 	if !ok {
 		return "", false
 	}
-	token, _ := p.run.address.Get(address)
-	in, ok := p.instances.Get(token)
+	token, _ := btreeOf(&p.run.address).Get(address)
+	in, ok := btreeOf(p.instances).Get(token)
 	return in.id, ok
 }

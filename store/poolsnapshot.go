@@ -8,7 +8,7 @@ import (
 
 // writePools writes each pool, followed by its instances, the oldest first.
 func (v *View) writePools(out *recordWriter) {
-	v.rest.pools.Scan(func(name string, p *pool) bool {
+	btreeOf(v.rest.pools).Scan(func(name string, p *pool) bool {
 		s := p.settings
 		m := &trivetpb.SnapshotPool{
 			Settings: &trivetpb.PoolPut{
@@ -22,7 +22,7 @@ func (v *View) writePools(out *recordWriter) {
 			m.Deadlines = append(m.Deadlines, x.DeadlineMS)
 		}
 		out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Pool{Pool: m}})
-		p.instances.Scan(func(_ uint64, in instance) bool {
+		btreeOf(p.instances).Scan(func(_ uint64, in instance) bool {
 			out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Instance{Instance: &trivetpb.SnapshotInstance{
 				Id: keyBytes(in.id), Address: keyBytes(in.address), Zone: keyBytes(in.zone),
 				Weight: in.weight, Token: in.token, Lease: in.lease, HandoverMs: in.handoverMS, Draining: in.draining,
@@ -76,7 +76,7 @@ func (in *restReader) token(token uint64) bool {
 	if token == 0 || token > in.rest.nextToken {
 		return false
 	}
-	_, taken := in.tokens.Set(token, struct{}{})
+	_, taken := btreeOf(&in.tokens).Set(token, struct{}{})
 	return !taken
 }
 
@@ -89,9 +89,9 @@ func (in *restReader) addInstance(m *trivetpb.SnapshotInstance) string {
 		id: keyString(m.Id), address: keyString(m.Address), zone: keyString(m.Zone), weight: m.Weight,
 		token: m.Token, lease: m.Lease, handoverMS: m.HandoverMs, draining: m.Draining,
 	}
-	last, _, _ := p.instances.Max()
-	_, sameID := p.run.byID.Get(is.id)
-	_, sameAddress := p.run.address.Get(is.address)
+	last, _, _ := btreeOf(p.instances).Max()
+	_, sameID := btreeOf(&p.run.byID).Get(is.id)
+	_, sameAddress := btreeOf(&p.run.address).Get(is.address)
 	l, ok := in.rest.leases.get(m.Lease)
 	switch {
 	case checkPoolJoin(&trivetpb.PoolJoin{Pool: keyBytes(p.name), Id: m.Id, Address: m.Address, Zone: m.Zone, Weight: m.Weight}) != nil:
@@ -100,7 +100,7 @@ func (in *restReader) addInstance(m *trivetpb.SnapshotInstance) string {
 		return "an instance is there twice, or its token is not after the one before"
 	case m.HandoverMs < MinHandoverMS || m.HandoverMs > MaxHandoverMS:
 		return "an instance's handover"
-	case p.instances.Len() >= MaxPoolInstances || in.rest.exceeds(sharedInstances, 0):
+	case btreeOf(p.instances).Len() >= MaxPoolInstances || in.rest.exceeds(sharedInstances, 0):
 		return "there are too many instances"
 	case !ok || l.pool != p.name || l.instance != 0:
 		return "an instance's lease is not the instance's"
@@ -120,7 +120,7 @@ func (in *restReader) finishPool() {
 		return
 	}
 	for _, x := range p.parts {
-		if _, ok := p.instances.Get(x.Owner); x.Owner != 0 && !ok {
+		if _, ok := btreeOf(p.instances).Get(x.Owner); x.Owner != 0 && !ok {
 			in.stranger = p.name
 		}
 	}

@@ -44,7 +44,7 @@ func (t readyTimes) with(revision, nowMS uint64) (next readyTimes) {
 
 // dateJobs ends an entry whose first revision, if it has any, is the given one.
 func (a *applier) dateJobs(revision uint64) {
-	if a.unixMS == 0 || a.replaced || a.queues.Len() == 0 {
+	if a.unixMS == 0 || a.replaced || btreeOf(&a.queues).Len() == 0 {
 		return
 	}
 	if times := a.readyTimes.unixMS; len(times) > 0 {

@@ -6,8 +6,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/tidwall/btree"
-
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -21,11 +19,11 @@ const MaxGroupBytes = 256
 
 // jobGroups holds the members of a queue's groups. The zero value is empty.
 type jobGroups struct {
-	byID btree.Map[string, groupMember]
+	byID sortedMap[string, groupMember]
 	// lines is sorted by group, with the holder first and then by place and ID.
-	lines *btree.BTreeG[groupMember]
+	lines *sortedItems[groupMember]
 	// blocked is sorted by since.
-	blocked jobsByRevision
+	blocked rankedJobs
 }
 
 type groupMember struct {
@@ -53,19 +51,19 @@ func (m groupMember) less(n groupMember) bool {
 // replace makes now the job's membership, and returns the previous one. The zero value stands for none. It
 // copies the name of the group.
 func (g *jobGroups) replace(id string, now groupMember) (was groupMember) {
-	was, ok := g.byID.Get(id)
+	was, ok := btreeOf(&g.byID).Get(id)
 	if was == now {
 		return was
 	}
 	if ok {
-		g.lines.Delete(was)
+		btreeGOf(g.lines).Delete(was)
 	}
 	if was.blocked {
 		g.blocked.remove(was.since, id)
 	}
 	switch now.group {
 	case "":
-		g.byID.Delete(id)
+		btreeOf(&g.byID).Delete(id)
 		return was
 	case was.group:
 		now.group = was.group
@@ -73,10 +71,10 @@ func (g *jobGroups) replace(id string, now groupMember) (was groupMember) {
 		now.group = strings.Clone(now.group)
 	}
 	if g.lines == nil {
-		g.lines = btree.NewBTreeGOptions(groupMember.less, btree.Options{NoLocks: true})
+		g.lines = newSortedItems(groupMember.less)
 	}
-	g.byID.Set(id, now)
-	g.lines.Set(now)
+	btreeOf(&g.byID).Set(id, now)
+	btreeGOf(g.lines).Set(now)
 	if now.blocked {
 		g.blocked.add(now.since, id)
 	}
@@ -86,7 +84,7 @@ func (g *jobGroups) replace(id string, now groupMember) (was groupMember) {
 // successor returns the ID of a group's first blocked job, or "" if there is none or the group is held.
 func (g *jobGroups) successor(group string) (id string) {
 	if g.blocked.len() > 0 {
-		g.lines.Ascend(groupMember{group: group}, func(m groupMember) bool {
+		btreeGOf(g.lines).Ascend(groupMember{group: group}, func(m groupMember) bool {
 			if m.group == group && m.blocked {
 				id = m.id
 			}

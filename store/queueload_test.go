@@ -60,7 +60,7 @@ func TestRaisingTheLevelDoesNotRebuildQueues(t *testing.T) {
 	for i := range jobs {
 		do(t, s, groupOp("a", "", 0), putOp(fmt.Sprint("queues/q/data/", i), ""), putOp(fmt.Sprint("queues/q/dead/", i), ""))
 	}
-	q, _ := s.state.queues.Get("q")
+	q, _ := btreeOf(&s.state.queues).Get("q")
 	before := q.dump()
 	apply(t, s, levelEntry(LevelQueueControl))
 	require.Equal(t, before, q.dump())

@@ -37,22 +37,24 @@ type groupedJob struct {
 	last bool
 }
 
-func (r *rankedJobs[R]) items() []rankedJob[R] {
-	if r.len() == 0 {
+func itemsOf[T any](s *sortedItems[T]) []T {
+	if s == nil {
 		return nil
 	}
-	return r.tree.Items()
+	return btreeGOf(s).Items()
 }
 
+func (r *rankedJobs) items() []rankedJob[uint64] { return itemsOf(r.tree) }
+
 func (q *queue) dump() (all []string) {
-	all = append(all, fmt.Sprint(q.ready.fresh.KeyValues()), fmt.Sprint(q.ready.retried.KeyValues()), fmt.Sprint(q.ready.byRevision.items()))
+	all = append(all, fmt.Sprint(btreeOf(&q.ready.fresh).KeyValues()), fmt.Sprint(btreeOf(&q.ready.retried).KeyValues()), fmt.Sprint(q.ready.byRevision.items()))
 	for class := range retryClasses {
 		all = append(all, fmt.Sprint(q.ready.retries[class].items()))
 	}
-	if q.groups.byID.Len() > 0 {
-		all = append(all, fmt.Sprint(q.groups.byID.Values(), q.groups.lines.Items()))
+	if btreeOf(&q.groups.byID).Len() > 0 {
+		all = append(all, fmt.Sprint(btreeOf(&q.groups.byID).Values(), btreeGOf(q.groups.lines).Items()))
 	}
-	return append(all, fmt.Sprint(q.groups.blocked.items(), q.unstarted.sorted.items(), q.dead.sorted.items(), q.paused, q.retentionMS))
+	return append(all, fmt.Sprint(q.groups.blocked.items(), itemsOf(q.unstarted.sorted), q.dead.sorted.items(), q.paused, q.retentionMS))
 }
 
 func groupOp(group, value string, delayMS uint64) *trivetpb.Op {

@@ -41,7 +41,7 @@ const (
 func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *trivetpb.Problem {
 	j := job{queue: keyString(op.Queue)}
 	if len(op.Unique) > 0 {
-		if q, ok := a.queues.Get(j.queue); ok {
+		if q, ok := btreeOf(&a.queues).Get(j.queue); ok {
 			if j.id = q.unstarted.with(keyString(op.Unique)); j.id != "" {
 				result.Result = &trivetpb.Result_Job{Job: &trivetpb.JobResult{Id: []byte(j.id), Merged: true}}
 				return nil
@@ -93,7 +93,7 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 	received := &trivetpb.ReceiveResult{}
 	result.Result = &trivetpb.Result_Receive{Receive: received}
 	j := job{queue: keyString(op.Queue)}
-	q, ok := a.queues.Get(j.queue)
+	q, ok := btreeOf(&a.queues).Get(j.queue)
 	if !ok || q.available(op) == 0 {
 		return nil
 	}
@@ -198,7 +198,7 @@ func (a *applier) changeJob(op *trivetpb.JobOp, result *trivetpb.Result) *trivet
 // deleteJob deletes all keys of a job. Below LevelQueueControl, it leaves some to settleJobs.
 func (a *applier) deleteJob(j job) *trivetpb.Problem {
 	defer a.forgetDeletions(len(a.unsettled.deletions))
-	if q, ok := a.queues.Get(j.queue); ok && a.settings.Level >= LevelQueueControl {
+	if q, ok := btreeOf(&a.queues).Get(j.queue); ok && a.settings.Level >= LevelQueueControl {
 		for part := partGroup; part < partSettings; part++ {
 			if q.keys[part] > 0 && a.deleteParts(j, part) != nil && a.settings.Level >= levelJobEnds {
 				c := a.jobChain(j, part)
@@ -269,8 +269,8 @@ func (a *applier) roomForError(j job) bool {
 // retry resets a dead or delayed job.
 func (a *applier) retry(j job) *trivetpb.Problem {
 	var member groupMember
-	if q, ok := a.queues.Get(j.queue); ok && a.settings.Level >= LevelGroups {
-		member, _ = q.groups.byID.Get(j.id)
+	if q, ok := btreeOf(&a.queues).Get(j.queue); ok && a.settings.Level >= LevelGroups {
+		member, _ = btreeOf(&q.groups.byID).Get(j.id)
 	}
 	if !a.hasPart(j, partData) || a.hasPart(j, partJob) || member.blocked {
 		return problemf(trivetpb.Code_NOT_FOUND, "the queue has no dead or delayed job with this ID")

@@ -1,10 +1,6 @@
 package store
 
-import (
-	"cmp"
-
-	"github.com/tidwall/btree"
-)
+import "cmp"
 
 type rankedJob[R cmp.Ordered] struct {
 	rank R
@@ -15,74 +11,97 @@ func (j rankedJob[R]) less(k rankedJob[R]) bool {
 	return j.rank < k.rank || j.rank == k.rank && j.id < k.id
 }
 
-// rankedJobs sorts jobs by a rank, and then by ID. The zero value is empty.
-type rankedJobs[R cmp.Ordered] struct{ tree *btree.BTreeG[rankedJob[R]] }
+// rankedJobs sorts jobs by a number, such as a revision, and then by ID. The zero value is empty.
+type rankedJobs struct {
+	tree *sortedItems[rankedJob[uint64]]
+}
 
-type jobsByRevision = rankedJobs[uint64]
-
-func (r *rankedJobs[R]) add(rank R, id string) {
+func (r *rankedJobs) add(rank uint64, id string) {
 	if r.tree == nil {
-		r.tree = btree.NewBTreeGOptions(rankedJob[R].less, btree.Options{NoLocks: true})
+		r.tree = newSortedItems(rankedJob[uint64].less)
 	}
-	r.tree.Set(rankedJob[R]{rank, id})
+	btreeGOf(r.tree).Set(rankedJob[uint64]{rank, id})
 }
 
 // remove must follow an add.
-func (r *rankedJobs[R]) remove(rank R, id string) { r.tree.Delete(rankedJob[R]{rank, id}) }
+func (r *rankedJobs) remove(rank uint64, id string) {
+	btreeGOf(r.tree).Delete(rankedJob[uint64]{rank, id})
+}
 
-func (r *rankedJobs[R]) len() int {
+func (r *rankedJobs) len() int {
 	if r.tree == nil {
 		return 0
 	}
-	return r.tree.Len()
+	return btreeGOf(r.tree).Len()
 }
 
-func (r *rankedJobs[R]) min() (first rankedJob[R], ok bool) {
+func (r *rankedJobs) min() (first rankedJob[uint64], ok bool) {
 	if r.tree == nil {
 		return first, false
 	}
-	return r.tree.Min()
+	return btreeGOf(r.tree).Min()
 }
 
-// labeledJobs is a rankedJobs that remembers the rank of each job. The zero value is empty.
-type labeledJobs[R cmp.Ordered] struct {
-	sorted rankedJobs[R]
-	byID   btree.Map[string, R]
+// jobsByRetention sorts dead letters by their retention. The zero value is empty.
+type jobsByRetention struct {
+	sorted rankedJobs
+	byID   sortedMap[string, uint64]
 }
 
 // add must not be given a job that is present.
-func (l *labeledJobs[R]) add(label R, id string) {
-	l.sorted.add(label, id)
-	l.byID.Set(id, label)
+func (l *jobsByRetention) add(retentionMS uint64, id string) {
+	l.sorted.add(retentionMS, id)
+	btreeOf(&l.byID).Set(id, retentionMS)
 }
 
-func (l *labeledJobs[R]) remove(id string) {
-	if label, ok := l.byID.Delete(id); ok {
-		l.sorted.remove(label, id)
+func (l *jobsByRetention) remove(id string) {
+	if retentionMS, ok := btreeOf(&l.byID).Delete(id); ok {
+		l.sorted.remove(retentionMS, id)
 	}
 }
 
-// with returns the lowest ID that has the label, or "".
-func (l *labeledJobs[R]) with(label R) (id string) {
-	if l.byID.Len() > 0 {
-		l.sorted.tree.Ascend(rankedJob[R]{rank: label}, func(j rankedJob[R]) bool {
-			if j.rank == label {
+// without returns an ID that has another retention, or "".
+func (l *jobsByRetention) without(retentionMS uint64) string {
+	first, ok := l.sorted.min()
+	if !ok || first.rank != retentionMS {
+		return first.id
+	}
+	if last, _ := btreeGOf(l.sorted.tree).Max(); last.rank != retentionMS {
+		return last.id
+	}
+	return ""
+}
+
+// jobsByUniqueKey sorts jobs by their unique key. The zero value is empty.
+type jobsByUniqueKey struct {
+	sorted *sortedItems[rankedJob[string]]
+	byID   sortedMap[string, string]
+}
+
+// add must not be given a job that is present.
+func (l *jobsByUniqueKey) add(key, id string) {
+	if l.sorted == nil {
+		l.sorted = newSortedItems(rankedJob[string].less)
+	}
+	btreeGOf(l.sorted).Set(rankedJob[string]{key, id})
+	btreeOf(&l.byID).Set(id, key)
+}
+
+func (l *jobsByUniqueKey) remove(id string) {
+	if key, ok := btreeOf(&l.byID).Delete(id); ok {
+		btreeGOf(l.sorted).Delete(rankedJob[string]{key, id})
+	}
+}
+
+// with returns the lowest ID that has the key, or "".
+func (l *jobsByUniqueKey) with(key string) (id string) {
+	if l.sorted != nil {
+		btreeGOf(l.sorted).Ascend(rankedJob[string]{rank: key}, func(j rankedJob[string]) bool {
+			if j.rank == key {
 				id = j.id
 			}
 			return false
 		})
 	}
 	return id
-}
-
-// without returns an ID that has another label, or "".
-func (l *labeledJobs[R]) without(label R) string {
-	first, ok := l.sorted.min()
-	if !ok || first.rank != label {
-		return first.id
-	}
-	if last, _ := l.sorted.tree.Max(); last.rank != label {
-		return last.id
-	}
-	return ""
 }

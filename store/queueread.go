@@ -3,8 +3,6 @@ package store
 import (
 	"slices"
 
-	"github.com/tidwall/btree"
-
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -85,7 +83,7 @@ func (s *Store) JobIDs(queue string, state JobState, after string, limit int) (i
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	switch q, ok := s.state.queues.Get(queue); {
+	switch q, ok := btreeOf(&s.state.queues).Get(queue); {
 	case !ok:
 	case state == JobReady:
 		ids = append(firstIDs(&q.ready.fresh, from, limit, nil), firstIDs(&q.ready.retried, from, limit, nil)...)
@@ -116,8 +114,8 @@ func (s *Store) idsOfPart(from job, part jobPart, limit int) (ids []string, _ er
 }
 
 // firstIDs returns up to limit keys of m, starting at from. skip may be nil.
-func firstIDs[V any](m *btree.Map[string, V], from string, limit int, skip func(V) bool) (ids []string) {
-	m.Ascend(from, func(id string, v V) bool {
+func firstIDs[V any](m *sortedMap[string, V], from string, limit int, skip func(V) bool) (ids []string) {
+	btreeOf(m).Ascend(from, func(id string, v V) bool {
 		if skip == nil || !skip(v) {
 			ids = append(ids, id)
 		}

@@ -1,19 +1,15 @@
 package store
 
-import (
-	"github.com/tidwall/btree"
-
-	"trivet/trivetpb"
-)
+import "trivet/trivetpb"
 
 // readyJobs orders the ready jobs of a queue. The zero value is empty.
 type readyJobs struct {
 	// fresh maps the IDs of jobs without counted attempts to the revision of jobs/ID. retried has the others.
-	fresh   btree.Map[string, uint64]
-	retried btree.Map[string, readyRetry]
+	fresh   sortedMap[string, uint64]
+	retried sortedMap[string, readyRetry]
 	// byRevision has all jobs, and retries those of retried.
-	byRevision jobsByRevision
-	retries    [retryClasses]jobsByRevision
+	byRevision rankedJobs
+	retries    [retryClasses]rankedJobs
 }
 
 type readyRetry struct {
@@ -43,11 +39,11 @@ func skippedBy(op *trivetpb.ReceiveOp) retryClass {
 	return retrySuspect
 }
 
-func (r *readyJobs) len() int { return r.fresh.Len() + r.retried.Len() }
+func (r *readyJobs) len() int { return btreeOf(&r.fresh).Len() + btreeOf(&r.retried).Len() }
 
 // lenFor returns the number of jobs that a receive considers.
 func (r *readyJobs) lenFor(op *trivetpb.ReceiveOp) int {
-	n := r.fresh.Len()
+	n := btreeOf(&r.fresh).Len()
 	for class := range skippedBy(op) {
 		n += r.retries[class].len()
 	}
@@ -56,19 +52,19 @@ func (r *readyJobs) lenFor(op *trivetpb.ReceiveOp) int {
 
 func (r *readyJobs) addFresh(id string, revision uint64) {
 	r.byRevision.add(revision, id)
-	r.fresh.Set(id, revision)
+	btreeOf(&r.fresh).Set(id, revision)
 }
 
 func (r *readyJobs) addRetry(id string, revision uint64, class retryClass) {
 	r.byRevision.add(revision, id)
 	r.retries[class].add(revision, id)
-	r.retried.Set(id, readyRetry{revision, class})
+	btreeOf(&r.retried).Set(id, readyRetry{revision, class})
 }
 
 func (r *readyJobs) remove(id string) {
-	if revision, ok := r.fresh.Delete(id); ok {
+	if revision, ok := btreeOf(&r.fresh).Delete(id); ok {
 		r.byRevision.remove(revision, id)
-	} else if retry, ok := r.retried.Delete(id); ok {
+	} else if retry, ok := btreeOf(&r.retried).Delete(id); ok {
 		r.byRevision.remove(retry.revision, id)
 		r.retries[retry.class].remove(retry.revision, id)
 	}
@@ -78,14 +74,14 @@ func (r *readyJobs) remove(id string) {
 // if fair is set, the oldest retry and the next first delivery go in the order in which they became ready,
 // and retries from the class skipped on are ignored.
 func (r *readyJobs) next(fair bool, skipped retryClass) string {
-	id, revision, _ := r.fresh.Min()
-	if fair && r.retried.Len() > 0 {
+	id, revision, _ := btreeOf(&r.fresh).Min()
+	if fair && btreeOf(&r.retried).Len() > 0 {
 		for class := range skipped {
 			if retry, ok := r.retries[class].min(); ok && (id == "" || retry.less(rankedJob[uint64]{revision, id})) {
 				id, revision = retry.id, retry.rank
 			}
 		}
-	} else if retry, _, ok := r.retried.Min(); ok && (id == "" || retry < id) {
+	} else if retry, _, ok := btreeOf(&r.retried).Min(); ok && (id == "" || retry < id) {
 		return retry
 	}
 	return id

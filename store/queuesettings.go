@@ -71,7 +71,7 @@ func (st *state) relievesQueue(op *trivetpb.Op) bool {
 	if !changesSetting(op.GetJob()) {
 		return false
 	}
-	q, ok := st.queues.Get(keyString(op.GetJob().Queue))
+	q, ok := btreeOf(&st.queues).Get(keyString(op.GetJob().Queue))
 	return ok && q.keys[partData] > 0
 }
 
@@ -106,15 +106,15 @@ func (st *state) retentionOf(j job) (ms uint64) {
 
 func (st *state) trackRetaining(name string, q *queue) {
 	if st.settings.Level < LevelQueueControl || q.dead.without(q.retentionMS) == "" {
-		st.retaining.Delete(name)
+		st.retaining.remove(name)
 	} else {
-		st.retaining.Insert(name)
+		st.retaining.add(name)
 	}
 }
 
 // markDead writes dead/ID with the queue's retention.
 func (a *applier) markDead(j job) *trivetpb.Problem {
-	if q, ok := a.queues.Get(j.queue); ok && q.retentionMS != 0 {
+	if q, ok := btreeOf(&a.queues).Get(j.queue); ok && q.retentionMS != 0 {
 		return a.setPart(j, partDead, strconv.AppendUint([]byte(retainedPrefix), q.retentionMS, 10), a.grantTTL(q.retentionMS, false))
 	}
 	return a.setPart(j, partDead, nil, 0)
@@ -123,8 +123,8 @@ func (a *applier) markDead(j job) *trivetpb.Problem {
 // retainUntil is the background step that applies changed retentions.
 func (a *applier) retainUntil(work uint64) {
 	for a.budget.work < work && a.retaining.Len() > 0 {
-		name, _ := a.retaining.Min()
-		q, _ := a.queues.Get(name)
+		name := a.retaining.KeyAt(0)
+		q, _ := btreeOf(&a.queues).Get(name)
 		_ = a.markDead(job{name, q.dead.without(q.retentionMS)}) // only a second write in one revision can fail
 	}
 	a.commitChanges()
@@ -136,12 +136,12 @@ func (a *applier) retainInstead(l lease) bool {
 	if a.retaining.Len() == 0 || a.settings.Level < levelJobEnds || !l.own || l.run.keys.Len() != 1 {
 		return false
 	}
-	key, _, _ := l.run.keys.Min()
+	key := l.run.keys.KeyAt(0)
 	j, part, ok := parseJobKey(key)
 	if !ok || part != partDead {
 		return false
 	}
-	q, _ := a.queues.Get(j.queue)
+	q, _ := btreeOf(&a.queues).Get(j.queue)
 	if ms := a.retentionOf(j); ms == 0 || ms == q.retentionMS || a.markDead(j) != nil {
 		return false
 	}

@@ -23,7 +23,7 @@ func TestQueueControlBeginsAtItsLevel(t *testing.T) {
 		require.EqualValues(t, LevelQueueControl, level)
 	}
 	do(t, s, putOp("queues/q/settings/paused", "true"), putOp("queues/q/unique/1", "u"))
-	require.Zero(t, s.state.queues.Len())
+	require.Zero(t, btreeOf(&s.state.queues).Len())
 	do(t, s, putOp("queues/q/data/1", ""), putOp("queues/q/jobs/1", ""))
 	require.True(t, s.HasJob("q", false))
 	apply(t, s, levelEntry(LevelQueueControl))

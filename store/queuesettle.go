@@ -107,7 +107,7 @@ func (a *applier) attemptEnded(j job, expired bool) {
 
 // advanceGroup makes a group's next job ready if no other holds it.
 func (a *applier) advanceGroup(g groupName) {
-	q, ok := a.queues.Get(g.queue)
+	q, ok := btreeOf(&a.queues).Get(g.queue)
 	for ok {
 		j := job{g.queue, q.groups.successor(g.group)}
 		if j.id == "" || a.setPart(j, partJob, nil, 0) == nil {

@@ -62,7 +62,7 @@ func (s *Store) AwaitJob(ctx context.Context, queue string, ordered bool) (relea
 func (s *Store) CanReceive(op *trivetpb.ReceiveOp) bool {
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()
-	q, ok := s.state.queues.Get(keyString(op.Queue))
+	q, ok := btreeOf(&s.state.queues).Get(keyString(op.Queue))
 	return ok && q.available(op) > 0 || s.Loading()
 }
 
@@ -142,7 +142,7 @@ func (s *Store) dispatch(queue string) {
 	}
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()
-	q, ok := s.state.queues.Get(queue)
+	q, ok := btreeOf(&s.state.queues).Get(queue)
 	revision := s.state.revision
 	line.claims -= len(line.until)
 	line.until = slices.DeleteFunc(line.until, func(until uint64) bool { return until <= revision })

@@ -29,16 +29,20 @@ func (g *explorer) ttl() uint64 { return oneOf[uint64](g.Rand, 1000, 1000, 1500,
 
 func (g *explorer) date() uint64 { return g.unixMS + oneOf[uint64](g.Rand, 0, 500, 2000, 3_600_000) }
 
-func (g *explorer) lease() uint64 { return oneOf(g.Rand, append(g.s.state.leases.m.Keys(), 9)...) }
+func (g *explorer) lease() uint64 {
+	return oneOf(g.Rand, append(btreeOf(g.s.state.leases.m).Keys(), 9)...)
+}
 
-func (g *explorer) session() uint64 { return oneOf(g.Rand, append(g.s.state.sessions.m.Keys(), 9)...) }
+func (g *explorer) session() uint64 {
+	return oneOf(g.Rand, append(btreeOf(g.s.state.sessions.m).Keys(), 9)...)
+}
 
 // lockToken returns a token that was issued recently.
 func (g *explorer) lockToken(name string) uint64 {
 	if l, held := g.s.state.locks.get(name); held && !g.oneIn(3) {
 		return l.token
 	}
-	return oneOf(g.Rand, append(g.s.state.waiters.m.Keys(), 1)...)
+	return oneOf(g.Rand, append(btreeOf(g.s.state.waiters.m).Keys(), 1)...)
 }
 
 func (g *explorer) liveKeys(prefix string) (keys []string) {
@@ -227,7 +231,7 @@ func (g *explorer) poolCommand() *trivetpb.Command {
 // revision. If the pool has too few instances, it adds them and a scheduled job instead.
 func (g *explorer) leaseJobToPool() (commands []*trivetpb.Command) {
 	p, ok := g.s.state.pools.get("p")
-	if !ok || p.instances.Len() < 2 {
+	if !ok || btreeOf(p.instances).Len() < 2 {
 		return []*trivetpb.Command{putPool("p", 3), join("p", "i", "h:1"), join("p", "j", "h:2"), opCommand(groupOp("ann", "job", 60_000))}
 	}
 	j := g.job()
@@ -236,7 +240,7 @@ func (g *explorer) leaseJobToPool() (commands []*trivetpb.Command) {
 	}
 	for part := range partSettings {
 		if g.s.state.hasPart(j, part) && (part != partData || g.oneIn(4)) {
-			lease := oneOf(g.Rand, p.instances.Values()...).lease
+			lease := oneOf(g.Rand, btreeOf(p.instances).Values()...).lease
 			commands = append(commands, opCommand(leasePut(string(j.appendKey(nil, part)), string(g.s.state.partValue(j, part)), lease)))
 		}
 	}
@@ -281,7 +285,7 @@ func (g *explorer) command() (c *trivetpb.Command) {
 	default:
 		c = opCommand(g.op(0))
 	}
-	if ids := g.s.state.apiTokens.m.Keys(); len(ids) > 0 && g.oneIn(4) {
+	if ids := btreeOf(g.s.state.apiTokens.m).Keys(); len(ids) > 0 && g.oneIn(4) {
 		c.Token = oneOf(g.Rand, append(ids, tokenID(2))...)
 	}
 	switch s, ok := g.s.state.sessions.get(g.session()); {

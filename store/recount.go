@@ -7,7 +7,7 @@ package store
 // Only the sizes of remembered problems change, and they get smaller, so no limit is exceeded.
 func (st *state) recount() {
 	var sessions []*session // a copy, because own changes the map
-	st.sessions.m.Scan(func(_ uint64, s *session) bool {
+	btreeOf(st.sessions.m).Scan(func(_ uint64, s *session) bool {
 		if s.refusals() {
 			sessions = append(sessions, s)
 		}
@@ -17,7 +17,7 @@ func (st *state) recount() {
 		st.recountSession(st.own(s))
 	}
 	var keys []*keyed
-	st.keyed.m.Scan(func(_ string, k *keyed) bool {
+	btreeOf(st.keyed.m).Scan(func(_ string, k *keyed) bool {
 		if k.result().Problem != nil {
 			keys = append(keys, k)
 		}

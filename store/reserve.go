@@ -47,7 +47,7 @@ func (st *state) reserve(t totals) uint64 {
 	r := t.retries
 	laterTTLs := r.jobs - min(r.jobs, t.ttls, r.timed)
 	later := uint64(max(r.mostBytes-r.triedBytes, 0)) + uint64(laterTTLs)*ttlHeapBytes + uint64(r.uniques)*(groupHeapBytes-uniqueHeapBytes)
-	return t.dataHeapBytes(len(st.dates.of), st.queues.Len()) + later - st.charged(t)
+	return t.dataHeapBytes(len(st.dates.of), btreeOf(&st.queues).Len()) + later - st.charged(t)
 }
 
 // quota returns the limit of st.charged(t); 0 for none.

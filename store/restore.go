@@ -83,7 +83,7 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 		return nil, in.explain(err)
 	}
 	var tokens *[]*trivetpb.APIToken
-	for _, t := range in.rest.apiTokens.m.Values() {
+	for _, t := range btreeOf(in.rest.apiTokens.m).Values() {
 		if tokens == nil {
 			tokens = new([]*trivetpb.APIToken)
 		}
@@ -123,7 +123,7 @@ func readState(r io.Reader, level uint64, load *LoadOptions) (*state, error) {
 		st.tree.AddLast(last)
 		st.table.Expect(last)
 		if !last.Newest().Live() {
-			st.tombstones.Load(last.Key(), struct{}{})
+			st.tombstones.addLast(last.Key())
 		}
 	}
 	err = in.readAll(func(c *keyindex.Chain, v *keyindex.Version) {

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"github.com/tidwall/btree"
-
 	"trivet/store/internal/validate"
 	"trivet/trivetpb"
 )
@@ -46,7 +44,7 @@ type restReader struct {
 	// leftoversLevel is the first level that can restore the file's leftovers; 0 if it has none.
 	leftoversLevel uint64
 	// attached counts the keys of each lease, if the keys are not kept.
-	attached btree.Map[uint64, int]
+	attached sortedMap[uint64, int]
 	ttls     []ttlSummary // by ID; only with keepLeases
 	leases   [2]int       // that count toward MaxLeases: without a lock, and with one
 	// indexLoads is parallel to rest.indexes.
@@ -69,7 +67,7 @@ type restReader struct {
 	// partition's owner is not an instance; empty if there is none.
 	pool               *pool
 	lastPool, stranger string
-	tokens             btree.Map[uint64, struct{}]
+	tokens             sortedMap[uint64, struct{}]
 	lastAPIToken       uint64
 }
 
@@ -89,15 +87,15 @@ const (
 // attach counts a key of a lease, and returns how many it has so far.
 func (in *restReader) attach(id uint64, l lease, key string) int {
 	if in.keep != keepLeases {
-		l.run.keys.Load(key, struct{}{})
+		l.run.keys.addLast(key)
 		return l.run.keys.Len()
 	}
 	if ttl := in.findTTL(id); ttl != nil {
 		ttl.keys++
 		return int(ttl.keys)
 	}
-	n, _ := in.attached.Get(id)
-	in.attached.Set(id, n+1)
+	n, _ := btreeOf(&in.attached).Get(id)
+	btreeOf(&in.attached).Set(id, n+1)
 	return n + 1
 }
 
@@ -283,7 +281,7 @@ func (in *restReader) validHolder(h *trivetpb.LockHolder) bool {
 	if h.Token == 0 || h.Token > in.rest.nextToken || len(h.Owner) > MaxOwnerBytes || !utf8.ValidString(h.Owner) {
 		return false
 	}
-	_, taken := in.tokens.Set(h.Token, struct{}{})
+	_, taken := btreeOf(&in.tokens).Set(h.Token, struct{}{})
 	return !taken
 }
 
@@ -404,7 +402,7 @@ func (in *restReader) finishRest() error {
 	in.finishPool()
 	var locks, instances int
 	var empty uint64
-	in.rest.leases.m.Scan(func(id uint64, l lease) bool {
+	btreeOf(in.rest.leases.m).Scan(func(id uint64, l lease) bool {
 		if l.lock != "" {
 			locks++
 		}

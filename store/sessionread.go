@@ -15,7 +15,7 @@ func (s *Store) HasIdempotencyKey(prefix string) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	found := false
-	s.state.keys.Ascend(escapeNUL(prefix), func(_ string, k *keyed) bool {
+	btreeOf(&s.state.keys).Ascend(escapeNUL(prefix), func(_ string, k *keyed) bool {
 		found = strings.HasPrefix(k.key(), prefix)
 		return false
 	})
@@ -41,7 +41,7 @@ func (s *Store) Sessions(after uint64, limit int) (infos []SessionInfo, more boo
 	if after == never {
 		return nil, false
 	}
-	s.state.sessions.m.Ascend(after+1, func(id uint64, one *session) bool {
+	btreeOf(s.state.sessions.m).Ascend(after+1, func(id uint64, one *session) bool {
 		if more = len(infos) >= limit; more {
 			return false
 		}

@@ -12,7 +12,7 @@ import (
 func (v *View) writeLeases(out *recordWriter) {
 	m := &trivetpb.SnapshotLease{}
 	record := &trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Lease{Lease: m}}
-	v.rest.leases.Scan(func(id uint64, l lease) bool {
+	btreeOf(v.rest.leases).Scan(func(id uint64, l lease) bool {
 		m.Id, m.TtlMs, m.DeadlineMs, m.Own, m.Lock, m.Pool = id, l.ttlMS, l.deadlineMS, l.own, keyBytes(l.lock), keyBytes(l.pool)
 		m.Owner, m.Delay, m.Dated, m.Urgent = l.owner, l.delay, l.dated, l.urgent
 		out.write(record)
@@ -24,11 +24,11 @@ func (v *View) writeLeases(out *recordWriter) {
 func (v *View) writeRest(out *recordWriter) {
 	v.writeLocks(out)
 	v.writePools(out)
-	v.rest.sessions.Scan(func(_ uint64, s *session) bool {
+	btreeOf(v.rest.sessions).Scan(func(_ uint64, s *session) bool {
 		writeSession(out, s)
 		return out.err == nil
 	})
-	v.rest.keyed.Scan(func(_ string, k *keyed) bool {
+	btreeOf(v.rest.keyed).Scan(func(_ string, k *keyed) bool {
 		writeAnswer(out, &trivetpb.SnapshotAnswer{
 			IdempotencyKey: keyBytes(k.key()), Fingerprint: k.fingerprint[:], DeadlineMs: k.deadlineMS(), Result: k.result(), Owner: k.owner(), Token: k.token,
 			Compact: k.compact,
@@ -61,14 +61,14 @@ func (v *View) writeLocks(out *recordWriter) {
 		token uint64
 		waiter
 	}
-	waiting := make([]place, 0, v.rest.waiters.Len())
-	v.rest.waiters.Scan(func(token uint64, w waiter) bool {
+	waiting := make([]place, 0, btreeOf(v.rest.waiters).Len())
+	btreeOf(v.rest.waiters).Scan(func(token uint64, w waiter) bool {
 		waiting = append(waiting, place{token, w})
 		return true
 	})
 	slices.SortStableFunc(waiting, func(a, b place) int { return cmp.Compare(a.lock, b.lock) })
-	v.rest.locks.Scan(func(name string, l lock) bool {
-		held, _ := v.rest.leases.Get(l.lease)
+	btreeOf(v.rest.locks).Scan(func(name string, l lock) bool {
+		held, _ := btreeOf(v.rest.leases).Get(l.lease)
 		m := &trivetpb.SnapshotLock{
 			Name:   keyBytes(name),
 			Holder: &trivetpb.LockHolder{Token: l.token, Lease: l.lease, Owner: l.owner, TtlMs: held.ttlMS},

@@ -2,7 +2,6 @@ package store
 
 import (
 	"github.com/stretchr/testify/require"
-	"github.com/tidwall/btree"
 	"slices"
 
 	"trivet/store/internal/datetree"
@@ -22,10 +21,10 @@ func requireRestSound(t require.TestingT, st *state) {
 	var rest uint64
 	dues := map[*due]uint64{}
 	var locks, dates, datedKeys int
-	st.leases.m.Scan(func(id uint64, l lease) bool {
+	btreeOf(st.leases.m).Scan(func(id uint64, l lease) bool {
 		require.Equal(t, len(keys[id]), l.run.keys.Len(), "lease %d", id)
 		if len(keys[id]) > 0 {
-			require.Equal(t, keys[id], l.run.keys.Keys(), "lease %d", id)
+			require.Equal(t, keys[id], l.run.keys.all(), "lease %d", id)
 		}
 		delete(keys, id)
 		require.False(t, l.own && l.run.keys.Len() == 0 && st.settings.Level != LevelGroups, "lease %d of a single put has no key", id)
@@ -41,7 +40,7 @@ func requireRestSound(t require.TestingT, st *state) {
 		}
 		dates++
 		require.Same(t, &l.run.due, st.dates.of[l.run.due.index])
-		for _, key := range l.run.keys.Keys() {
+		for _, key := range l.run.keys.all() {
 			d, _ := st.datedKeys.Get(key)
 			require.Equal(t, !l.delay, d == datetree.Date{Deadline: l.deadlineMS, Lease: id}, "dated key %q", key)
 			datedKeys += int(bit(!l.delay))
@@ -53,10 +52,10 @@ func requireRestSound(t require.TestingT, st *state) {
 	require.Len(t, st.dates.of, dates)
 	require.Len(t, slices.Collect(st.datedKeys.Due("", "", never)), datedKeys)
 	queued := 0
-	st.locks.m.Scan(func(name string, l lock) bool {
+	btreeOf(st.locks.m).Scan(func(name string, l lock) bool {
 		rest += l.hash(name)
 		if l.queue != nil {
-			l.queue.Scan(func(token uint64, _ struct{}) bool {
+			btreeOf(l.queue).Scan(func(token uint64, _ struct{}) bool {
 				w, ok := st.waiters.get(token)
 				require.True(t, ok && w.lock == name, "token %d waits for %q", token, name)
 				require.Greater(t, token, l.token)
@@ -67,17 +66,17 @@ func requireRestSound(t require.TestingT, st *state) {
 		return true
 	})
 	require.Equal(t, st.waiters.len(), queued)
-	st.waiters.m.Scan(func(token uint64, w waiter) bool {
+	btreeOf(st.waiters.m).Scan(func(token uint64, w waiter) bool {
 		rest += w.hash(token)
 		dues[w.due] = w.deadlineMS
 		return true
 	})
 	var ofLocks uint64
-	st.locks.m.Scan(func(name string, l lock) bool { ofLocks += lockBytes(name, l.owner); return true })
-	st.waiters.m.Scan(func(_ uint64, w waiter) bool { ofLocks += lockBytes(w.lock, w.owner); return true })
+	btreeOf(st.locks.m).Scan(func(name string, l lock) bool { ofLocks += lockBytes(name, l.owner); return true })
+	btreeOf(st.waiters.m).Scan(func(_ uint64, w waiter) bool { ofLocks += lockBytes(w.lock, w.owner); return true })
 	require.EqualValues(t, ofLocks, st.shares[sharedLockBytes].Total())
 	var instances, partitions int
-	st.pools.m.Scan(func(name string, p *pool) bool {
+	btreeOf(st.pools.m).Scan(func(name string, p *pool) bool {
 		require.Equal(t, p.hashNow(), p.hash, "pool %q", name)
 		requirePoolSum(t, p)
 		rest += p.hash
@@ -87,25 +86,25 @@ func requireRestSound(t require.TestingT, st *state) {
 		if p.run.scheduled {
 			dues[&p.run.due] = p.run.due.deadlineMS
 		}
-		id, _ := st.poolByID.Get(p.id)
+		id, _ := btreeOf(&st.poolByID).Get(p.id)
 		require.Equal(t, name, id)
-		p.instances.Scan(func(token uint64, in instance) bool {
+		btreeOf(p.instances).Scan(func(token uint64, in instance) bool {
 			instances++
 			l, ok := st.leases.get(in.lease)
 			require.True(t, ok && l.pool == name && l.instance == token, "the lease of %q", in.id)
-			same, _ := p.run.byID.Get(in.id)
+			same, _ := btreeOf(&p.run.byID).Get(in.id)
 			require.Equal(t, token, same)
-			same, _ = p.run.address.Get(in.address)
+			same, _ = btreeOf(&p.run.address).Get(in.address)
 			require.Equal(t, token, same)
 			return true
 		})
-		require.Equal(t, []int{p.instances.Len(), p.instances.Len()}, []int{p.run.byID.Len(), p.run.address.Len()})
+		require.Equal(t, []int{btreeOf(p.instances).Len(), btreeOf(p.instances).Len()}, []int{btreeOf(&p.run.byID).Len(), btreeOf(&p.run.address).Len()})
 		return true
 	})
 	require.Equal(t, []int{instances, partitions}, []int{st.instances, st.partitions})
 	var count, bytes, client, ofKeys uint64
 	nodes := 0
-	st.sessions.m.Scan(func(id uint64, s *session) bool {
+	btreeOf(st.sessions.m).Scan(func(id uint64, s *session) bool {
 		require.Equal(t, s.hashNow(), s.hash)
 		require.False(t, s.closed)
 		rest += s.hash
@@ -140,7 +139,7 @@ func requireRestSound(t require.TestingT, st *state) {
 		return true
 	})
 	require.Equal(t, st.nodeSessions, nodes)
-	st.keyed.m.Scan(func(order string, k *keyed) bool {
+	btreeOf(st.keyed.m).Scan(func(order string, k *keyed) bool {
 		require.Equal(t, keyedOrder(k.deadlineMS(), scopedKey(k.key(), k.owner())), order)
 		same := st.keyedOf(k.key(), k.owner())
 		require.Same(t, k, same)
@@ -148,7 +147,7 @@ func requireRestSound(t require.TestingT, st *state) {
 		count, bytes, ofKeys, rest = count+1, bytes+k.bytes, ofKeys+k.bytes, rest+k.hash()
 		return true
 	})
-	require.Equal(t, st.keys.Len(), st.keyed.len())
+	require.Equal(t, btreeOf(&st.keys).Len(), st.keyed.len())
 	require.Equal(t, []uint64{count, bytes, client, ofKeys}, []uint64{st.answerCount, st.answerBytes, uint64(st.shares[sharedAnswerBytes].Total()), uint64(st.shares[sharedKeyedBytes].Total())})
 	for r, n := range map[resource]int{
 		sharedSessions: st.sessions.len() - nodes, sharedLeases: st.leases.len() - locks - st.totals.ttls,
@@ -156,7 +155,7 @@ func requireRestSound(t require.TestingT, st *state) {
 	} {
 		require.EqualValues(t, n, st.shares[r].Total(), resourceNames[r])
 	}
-	st.apiTokens.m.Scan(func(id uint64, token apiToken) bool {
+	btreeOf(st.apiTokens.m).Scan(func(id uint64, token apiToken) bool {
 		require.Equal(t, id, token.Id)
 		rest += token.hash()
 		require.Equal(t, token.DeadlineMs != 0, token.due != nil)
@@ -166,7 +165,7 @@ func requireRestSound(t require.TestingT, st *state) {
 		return true
 	})
 	require.True(t, st.hadAPITokens || st.apiTokens.len() == 0)
-	st.stale.m.Scan(func(key string, _ staleDocument) bool {
+	btreeOf(st.stale.m).Scan(func(key string, _ staleDocument) bool {
 		require.False(t, st.table.Find(key).Newest().Live(), "stale document %q", key)
 		rest += staleHash(key)
 		return true
@@ -196,14 +195,14 @@ func requireRestSound(t require.TestingT, st *state) {
 		}
 		require.Equal(t, u.hash(), again.hash())
 	}
-	requireFrozen(t, &st.leases.m, st.leases.frozen)
-	requireFrozen(t, &st.locks.m, st.locks.frozen)
-	requireFrozen(t, &st.waiters.m, st.waiters.frozen)
-	requireFrozen(t, &st.sessions.m, st.sessions.frozen)
-	requireFrozen(t, &st.pools.m, st.pools.frozen)
-	requireFrozen(t, &st.keyed.m, st.keyed.frozen)
-	requireFrozen(t, &st.stale.m, st.stale.frozen)
-	requireFrozen(t, &st.apiTokens.m, st.apiTokens.frozen)
+	requireFrozen(t, st.leases.m, st.leases.frozen)
+	requireFrozen(t, st.locks.m, st.locks.frozen)
+	requireFrozen(t, st.waiters.m, st.waiters.frozen)
+	requireFrozen(t, st.sessions.m, st.sessions.frozen)
+	requireFrozen(t, st.pools.m, st.pools.frozen)
+	requireFrozen(t, st.keyed.m, st.keyed.frozen)
+	requireFrozen(t, st.stale.m, st.stale.frozen)
+	requireFrozen(t, st.apiTokens.m, st.apiTokens.frozen)
 }
 
 // requirePoolSum computes the sum of a pool's hashes again.
@@ -212,14 +211,14 @@ func requirePoolSum(t require.TestingT, p *pool) {
 	for i, x := range p.parts {
 		sum += p.hashOf(i, x)
 	}
-	p.instances.Scan(func(_ uint64, in instance) bool { sum += in.hash(p); return true })
+	btreeOf(p.instances).Scan(func(_ uint64, in instance) bool { sum += in.hash(p); return true })
 	require.Equal(t, sum, p.sum, "pool %q", p.name)
 }
 
-func requireFrozen[K interface{ ~uint64 | ~string }, V any](t require.TestingT, m, frozen *btree.Map[K, V]) {
+func requireFrozen[K interface{ ~uint64 | ~string }, V any](t require.TestingT, m, frozen *sortedMap[K, V]) {
 	if frozen != nil {
-		require.Equal(t, m.Keys(), frozen.Keys())
-		require.Equal(t, m.Values(), frozen.Values())
+		require.Equal(t, btreeOf(m).Keys(), btreeOf(frozen).Keys())
+		require.Equal(t, btreeOf(m).Values(), btreeOf(frozen).Values())
 	}
 }
 
@@ -227,10 +226,10 @@ func requireFrozen[K interface{ ~uint64 | ~string }, V any](t require.TestingT, 
 func recomputedRest(v *View) uint64 {
 	var sum uint64
 	of := state{settings: v.stats.Settings}
-	v.rest.leases.Scan(func(id uint64, l lease) bool { sum += l.hash(id); return true })
-	v.rest.locks.Scan(func(name string, l lock) bool { sum += l.hash(name); return true })
-	v.rest.waiters.Scan(func(token uint64, w waiter) bool { sum += w.hash(token); return true })
-	v.rest.sessions.Scan(func(id uint64, s *session) bool {
+	btreeOf(v.rest.leases).Scan(func(id uint64, l lease) bool { sum += l.hash(id); return true })
+	btreeOf(v.rest.locks).Scan(func(name string, l lock) bool { sum += l.hash(name); return true })
+	btreeOf(v.rest.waiters).Scan(func(token uint64, w waiter) bool { sum += w.hash(token); return true })
+	btreeOf(v.rest.sessions).Scan(func(id uint64, s *session) bool {
 		sum += s.hashNow()
 		for _, p := range s.pages {
 			for i := range uint64(pageAnswers) {
@@ -241,9 +240,9 @@ func recomputedRest(v *View) uint64 {
 		}
 		return true
 	})
-	v.rest.pools.Scan(func(_ string, p *pool) bool { sum += p.hashNow(); return true })
-	v.rest.keyed.Scan(func(_ string, k *keyed) bool { sum += k.hash(); return true })
-	v.rest.apiTokens.Scan(func(_ uint64, token apiToken) bool { sum += token.hash(); return true })
+	btreeOf(v.rest.pools).Scan(func(_ string, p *pool) bool { sum += p.hashNow(); return true })
+	btreeOf(v.rest.keyed).Scan(func(_ string, k *keyed) bool { sum += k.hash(); return true })
+	btreeOf(v.rest.apiTokens).Scan(func(_ uint64, token apiToken) bool { sum += token.hash(); return true })
 	if v.rest.hadAPITokens {
 		sum += mix(hashHadTokens)
 	}

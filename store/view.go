@@ -7,8 +7,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/tidwall/btree"
-
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -43,16 +41,16 @@ type frozenRest struct {
 	lineage                 *Lineage
 	readyTimes              readyTimes
 	deletes                 compactDeletes
-	leases                  *btree.Map[uint64, lease]
-	locks                   *btree.Map[string, lock]
-	waiters                 *btree.Map[uint64, waiter]
-	sessions                *btree.Map[uint64, *session]
-	pools                   *btree.Map[string, *pool]
-	apiTokens               *btree.Map[uint64, apiToken]
+	leases                  *sortedMap[uint64, lease]
+	locks                   *sortedMap[string, lock]
+	waiters                 *sortedMap[uint64, waiter]
+	sessions                *sortedMap[uint64, *session]
+	pools                   *sortedMap[string, *pool]
+	apiTokens               *sortedMap[uint64, apiToken]
 	hadAPITokens            bool
-	keyed                   *btree.Map[string, *keyed]
+	keyed                   *sortedMap[string, *keyed]
 	indexes                 []*index
-	stale                   *btree.Map[string, staleDocument]
+	stale                   *sortedMap[string, staleDocument]
 	quotas                  prefixQuotas
 	upload                  *upload // a copy; nil if there is none
 }
@@ -91,18 +89,18 @@ func (st *state) freeze() {
 		st.frozenTombstones = st.tombstones.copy()
 	}
 	if st.sessions.frozen == nil {
-		st.sessions.freeze()
+		freeze(&st.sessions)
 		st.generation++ // from here on, Views may have all sessions
 	}
-	st.leases.freeze()
-	st.locks.freeze()
-	st.waiters.freeze()
-	st.keyed.freeze()
-	st.apiTokens.freeze()
+	freeze(&st.leases)
+	freeze(&st.locks)
+	freeze(&st.waiters)
+	freeze(&st.keyed)
+	freeze(&st.apiTokens)
 	st.freezeIndexes()
-	st.stale.freeze()
+	freeze(&st.stale)
 	if st.pools.frozen == nil {
-		st.pools.freeze()
+		freeze(&st.pools)
 		st.poolGeneration++ // from here on, Views may have all pools
 	}
 }

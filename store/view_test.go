@@ -75,8 +75,8 @@ func TestRevisionsOutOfReach(t *testing.T) {
 	require.True(t, ok)
 	require.Equal(t, trivetpb.Code_FUTURE_REVISION, p.Code)
 	require.EqualValues(t, 6, p.Revision)
-	open, _ := s.state.pins.held.Get(4)
-	require.Equal(t, []int{1, 4}, []int{s.state.pins.held.Len(), open}, "refused Views hold nothing")
+	open, _ := btreeOf(&s.state.pins.held).Get(4)
+	require.Equal(t, []int{1, 4}, []int{btreeOf(&s.state.pins.held).Len(), open}, "refused Views hold nothing")
 }
 
 func TestAClosedViewPanics(t *testing.T) {

@@ -1,8 +1,6 @@
 package store
 
-import (
-	"trivet/trivetpb"
-)
+import "trivet/trivetpb"
 
 // Watcher iterates over the changes to a key range. It returns each revision exactly once, in
 // order, until it fails.

@@ -168,7 +168,7 @@ func requireNoWatches(t testing.TB, s *Store) {
 	h := &s.watches
 	require.Zero(t, h.present.Load())
 	require.Zero(t, h.watchers.Load())
-	require.Zero(t, h.groups.Len())
+	require.Zero(t, btreeOf(&h.groups).Len())
 	require.Empty(t, h.index.root.nodes)
 	require.Nil(t, h.index.ranges.root)
 	require.Zero(t, h.ring.len())

@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"weak"
 
-	"github.com/tidwall/btree"
-
 	"trivet/trivetpb"
 )
 
@@ -49,7 +47,7 @@ type watches struct {
 
 	mu sync.Mutex
 	// groups is sorted by groupID. index has the same groups, to be found by key.
-	groups btree.Map[string, *watchGroup]
+	groups sortedMap[string, *watchGroup]
 	index  watchIndex
 	ring   frameRing
 	// large has the events of large revisions, for as long as any frame refers to them.
@@ -132,7 +130,7 @@ func (h *watches) join(keys *trivetpb.KeyRange, revision uint64) *watchGroup {
 	id := groupID(keys)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	g, ok := h.groups.Get(id)
+	g, ok := btreeOf(&h.groups).Get(id)
 	if !ok {
 		at := new(link)
 		g = &watchGroup{
@@ -140,7 +138,7 @@ func (h *watches) join(keys *trivetpb.KeyRange, revision uint64) *watchGroup {
 			start: string(keys.GetStart()), end: string(keys.GetEnd()),
 			oldest: at, tail: at, gone: revision,
 		}
-		h.groups.Set(id, g)
+		btreeOf(&h.groups).Set(id, g)
 		h.index.add(g)
 		if h.present.Add(1) == 1 {
 			h.published = revision
@@ -160,7 +158,7 @@ func (h *watches) leave(g *watchGroup) {
 		return
 	}
 	h.found = nil // beyond its length it may still point to the group
-	h.groups.Delete(g.id)
+	btreeOf(&h.groups).Delete(g.id)
 	h.index.remove(g)
 	if h.present.Add(-1) == 0 {
 		h.ring.clear() // publish, which drops old frames, is no longer called
@@ -260,7 +258,7 @@ func (h *watches) jump(st *state) {
 		return
 	}
 	h.ring.clear()
-	h.groups.Scan(func(_ string, g *watchGroup) bool {
+	btreeOf(&h.groups).Scan(func(_ string, g *watchGroup) bool {
 		g.tail.lose(h.published + 1)
 		g.tail = new(link)
 		g.oldest, g.gone = g.tail, st.revision

@@ -38,7 +38,7 @@ func (h *watches) together(changes *changeList, first int) (next int) {
 		byKey = slices.SortedFunc(slices.Values(byKey), compareKeys)
 	}
 	var parts int64
-	h.groups.Scan(func(_ string, g *watchGroup) bool {
+	btreeOf(&h.groups).Scan(func(_ string, g *watchGroup) bool {
 		if n := int64(len(g.partOf(byKey))); n > 0 {
 			g.making = all.frameFor(g)
 			g.making.bytes = n
