@@ -67,7 +67,7 @@
 //
 // Memory and disk space: resources.go and fulldisks.go.
 //
-// Snapshots and monitoring: takesnapshot.go, stats.go and status.go.
+// Snapshots and monitoring: takesnapshot.go, snapshotrepair.go, stats.go and status.go.
 //
 // # Tests
 //

@@ -80,6 +80,7 @@ type Node struct {
 	raftQuiet   atomic.Bool
 
 	transferring chan struct{} // taken by the transfer of leadership under way
+	snapshotting chan struct{} // taken by a scheduled snapshot or a repair
 
 	reloadMu sync.Mutex // for reloadRaft
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -21,8 +22,11 @@ type snapshotStore struct {
 	where string
 	// taken is called with the end of each snapshot that is on disk.
 	taken func(index, term uint64)
-	// unopened is called if the newest of those cannot be opened; nil if there is no node.
+	// unopened is called if the newest cannot be opened; nil if there is no node.
 	unopened func(error)
+	// suspect is signaled if one cannot be listed or opened while running is true (snapshotrepair.go). Both are nil if there is no node.
+	suspect chan struct{}
+	running func() bool
 	// disk frees space for what is written; nil if there is no node.
 	disk *diskguard.Guard
 	// stopped is closed when the node stops: what is being written then ends, and
@@ -43,13 +47,39 @@ type snapshotStore struct {
 	mu     sync.Mutex
 	err    error                // the last failure, for Open's message: raft logs it and drops it
 	opened []*raft.SnapshotMeta // of the last ones opened
-	// newest is the id of the one with the greatest index that was written since the start.
-	newest      string
-	newestIndex uint64
+	// newest describes the one with the greatest index, whatever has become of its files. It is zero if there is none.
+	newest raft.SnapshotMeta
+	// reopenAt is when the newest is read again after a failure. raft retries many times a second.
+	reopenAt time.Time
+}
+
+// List returns the newest snapshot. It fails if that is gone, because the log no longer continues an older one.
+func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
+	metas, err := s.list()
+	if err != nil {
+		return nil, s.report(err)
+	}
+	return metas, nil
+}
+
+func (s *snapshotStore) list() ([]*raft.SnapshotMeta, error) {
+	newest := s.newestMeta()
+	metas, err := s.SnapshotStore.List()
+	if err == nil && newest.ID != "" && (len(metas) == 0 || metas[0].Index < newest.Index) {
+		return nil, fmt.Errorf("snapshot %s is missing from %s", newest.ID, s.where)
+	}
+	return metas, err
 }
 
 // Open checks the whole snapshot against its checksum and opens it.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	start := time.Now()
+	s.mu.Lock()
+	resting, err := id == s.newest.ID && start.Before(s.reopenAt), s.err
+	s.mu.Unlock()
+	if resting {
+		return nil, nil, s.report(err)
+	}
 	meta, r, err := s.SnapshotStore.Open(id)
 	if err != nil && s.unopened != nil && s.isNewest(id) {
 		s.unopened(err)
@@ -57,18 +87,65 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
-		s.err = err
-		return nil, nil, err
+		if s.err = err; id == s.newest.ID {
+			s.reopenAt = time.Now().Add(max(repairPause, repairRest*time.Since(start)))
+		}
+		return nil, nil, s.report(err)
 	}
 	s.opened = append(s.opened[max(0, len(s.opened)-7):], meta)
 	return meta, openedSnapshot{r, id}, nil
 }
 
-func (s *snapshotStore) isNewest(id string) bool {
+// report requests a repair if the member is running, and returns the error for raft to log.
+func (s *snapshotStore) report(err error) error {
+	if s.running == nil || !s.running() {
+		return err
+	}
+	select {
+	case s.suspect <- struct{}{}:
+	default:
+	}
+	return snapshotdir.WithoutAdvice(err)
+}
+
+// check reads the newest snapshot as raft would to send it, but has no other effect.
+func (s *snapshotStore) check() error {
+	metas, err := s.list()
+	if err != nil || len(metas) == 0 {
+		return err
+	}
+	_, r, err := s.SnapshotStore.Open(metas[0].ID)
+	if err != nil {
+		return err
+	}
+	return r.Close()
+}
+
+// knownUnreadable reports whether the newest snapshot has failed to open, or cannot be listed. It does not read the state.
+func (s *snapshotStore) knownUnreadable() bool {
+	_, err := s.list()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return id == s.newest
+	return err != nil || !s.reopenAt.IsZero()
 }
+
+// adopt records a snapshot that is on disk.
+func (s *snapshotStore) adopt(meta raft.SnapshotMeta) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if meta.Index >= s.newest.Index {
+		s.newest, s.reopenAt = meta, time.Time{}
+	}
+	s.bytes.Store(meta.Size)
+}
+
+func (s *snapshotStore) newestMeta() raft.SnapshotMeta {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.newest
+}
+
+func (s *snapshotStore) isNewest(id string) bool { return id == s.newestMeta().ID }
 
 // openState opens the file of a snapshot without checking it; nil if there is none.
 func (s *snapshotStore) openState(id string) *snapshotdir.State {
@@ -142,12 +219,7 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	s.mu.Unlock()
 	s.writing.Add(1)
 	counted := &snapshotSink{SnapshotSink: sink, store: s, closed: func(size int64) {
-		s.mu.Lock()
-		if index >= s.newestIndex {
-			s.newest, s.newestIndex = sink.ID(), index
-		}
-		s.mu.Unlock()
-		s.bytes.Store(size)
+		s.adopt(raft.SnapshotMeta{Version: version, ID: sink.ID(), Index: index, Term: term, Configuration: c, ConfigurationIndex: cIndex, Size: size})
 		s.taken(index, term)
 	}}
 	counted.ended = sync.OnceFunc(func() { // raft closes or cancels a sink once more

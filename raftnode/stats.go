@@ -72,7 +72,7 @@ type Stats struct {
 	ApplySeconds    Histogram
 	AppliedCommands uint64
 
-	// SnapshotSeconds is the time taken by each snapshot, and SnapshotFailures counts failed ones.
+	// SnapshotSeconds is the time taken by each snapshot, and SnapshotFailures counts those that could not be written or read.
 	// SnapshotsRestored counts snapshots loaded at startup or from the leader. SnapshotBytes is the
 	// size of the latest snapshot, or 0.
 	SnapshotSeconds                     Histogram

@@ -13,15 +13,22 @@ import (
 
 // takeSnapshot takes a snapshot that package diskguard has found due.
 func (n *Node) takeSnapshot() error {
+	n.snapshotting <- struct{}{}
+	defer func() { <-n.snapshotting }()
 	n.reuseLogFiles()
+	return n.countSnapshot(n.snapshot)
+}
+
+// countSnapshot calls take, and records its duration or its failure.
+func (n *Node) countSnapshot(take func() error) error {
 	start := time.Now()
-	err := n.snapshot()
+	err := take()
 	switch {
 	case err == nil:
 		n.counters.snapshots.took(start)
 	case n.ctx.Err() == nil:
 		n.counters.snapshotFailures.Add(1)
-		n.log.Warn("cannot take a snapshot; will retry as the log grows", "error", err)
+		n.log.Warn("cannot take a snapshot; will retry", "error", err)
 	}
 	return err
 }
@@ -71,10 +78,10 @@ func (n *Node) neededByFollowers() (oldest uint64) {
 	return oldest
 }
 
-// snapshotLast takes a node's last snapshot, until the context ends. Nothing rests
-// on it: without it the next start applies more of the log.
+// snapshotLast takes a node's last snapshot, until the context ends. Without it the next start
+// applies more of the log, or fails if the newest snapshot is unreadable.
 func (n *Node) snapshotLast(ctx context.Context) {
-	if !n.disk.SnapshotBeforeStop() {
+	if !n.disk.SnapshotBeforeStop() && !n.snaps.knownUnreadable() {
 		return
 	}
 	taken := make(chan error, 1)

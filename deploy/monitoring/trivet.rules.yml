@@ -108,7 +108,7 @@ groups:
       - alert: TrivetSnapshotsFail
         expr: increase(trivet_snapshot_failures_total[1h]) > 0
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} cannot take snapshots, so its log grows."}
+        annotations: {summary: "{{ $labels.instance }} has failed to write or read a snapshot."}
       - alert: TrivetSnapshotUnloadable
         expr: trivet_snapshot_unloadable == 1
         labels: {severity: critical}

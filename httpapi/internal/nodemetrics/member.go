@@ -117,7 +117,7 @@ func (c *Collector) defineMember() {
 	counter("trivet_applied_commands_total", "Commands applied.", func(s *sample) uint64 { return s.AppliedCommands })
 	histogram("trivet_snapshot_duration_seconds", "Time to take a snapshot.", func(s *sample) raftnode.Histogram { return s.SnapshotSeconds })
 	counter("trivet_snapshot_copied_bytes_total", "Unchanged bytes that snapshots copied from their predecessors.", func(s *sample) uint64 { return s.SnapshotCopiedBytes })
-	counter("trivet_snapshot_failures_total", "Failed snapshots.", func(s *sample) uint64 { return s.SnapshotFailures })
+	counter("trivet_snapshot_failures_total", "Snapshots that could not be written or read.", func(s *sample) uint64 { return s.SnapshotFailures })
 	gauge("trivet_snapshot_unloadable", "1 while new snapshots fail verification and the log cannot be compacted, otherwise 0.", func(s *sample) float64 { return bit(s.SnapshotUnloadable) })
 	counter("trivet_snapshots_restored_total", "Snapshots loaded at startup or from the leader.", func(s *sample) uint64 { return s.SnapshotsRestored })
 	gauge("trivet_log_since_snapshot_bytes", "Size of the log since the latest snapshot, which a restart replays.", func(s *sample) float64 { return float64(s.BytesSinceSnapshot) })

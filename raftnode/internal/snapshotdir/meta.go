@@ -10,6 +10,7 @@ import (
 	"hash/crc64"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/hashicorp/raft"
 )
@@ -97,5 +98,15 @@ func checkedMeta(folder string) (*meta, error) {
 
 // damaged returns the error for files that are not as they were written.
 func damaged(format string, args ...any) error {
-	return fmt.Errorf(format+"; replace this member (trivet cluster remove, then trivet serve --join with an empty directory); if the others have no quorum, recover one of them or restore a backup", args...)
+	return fmt.Errorf(format+advice, args...)
+}
+
+const advice = "; replace this member (trivet cluster remove, then trivet serve --join with an empty directory); if the others have no quorum, recover one of them or restore a backup"
+
+// WithoutAdvice removes from an error of a Dir the advice for a member that cannot start. A running one can write a new snapshot.
+func WithoutAdvice(err error) error {
+	if text, ok := strings.CutSuffix(err.Error(), advice); ok {
+		return errors.New(text)
+	}
+	return err
 }
