@@ -46,6 +46,12 @@ func (n *Node) reconfigured() {
 	n.port.CutOff()
 }
 
+// mayTakeVote implements transport.Transport.MayTakeVote. Only the latest configuration can be uncommitted.
+func (n *Node) mayTakeVote(l *raft.Log, id string) bool {
+	k := n.confs.Known()
+	return l.Index > max(k.Index, n.raft.CommitIndex()) && raftconf.IsVoter(k.Certain, id) && !raftconf.IsVoter(raft.DecodeConfiguration(l.Data), id)
+}
+
 // Keeps says whether a connection is one that the configuration allows.
 func (n peerAdmission) Keeps(c peer.Conn) bool {
 	if n.Distrusts(c) != "" {

@@ -17,6 +17,7 @@ var drills = map[string]func(*search){
 	"slow leader":         (*search).drillSlowLeader,
 	"outage":              (*search).drillOutage,
 	"absent member":       (*search).drillAbsentMember,
+	"interrupted removal": (*search).drillInterruptedRemoval,
 	"rolling replacement": (*search).drillRollingReplacement,
 }
 
@@ -122,4 +123,34 @@ func (r *search) drillRollingReplacement() {
 		r.retire(id)
 		r.admitVoter(next)
 	}
+}
+
+// drillInterruptedRemoval loses the leader while four voters become three. The survivors are a quorum before and after.
+func (r *search) drillInterruptedRemoval() {
+	voters, replicas := r.voters, r.replicas
+	r.voters, r.replicas = 4, 0
+	r.assignRoles()
+	r.voters, r.replicas = voters, replicas
+
+	id, change := oneOf(r.rnd, r.in()...), oneOf(r.rnd, "removal", "demotion")
+	reached := []string{id}
+	if r.rnd.Intn(3) == 0 {
+		reached = slices.DeleteFunc(r.in(), func(string) bool { return r.rnd.Intn(2) == 0 })
+	}
+	r.note("%s of %s, which reaches %v", change, id, reached)
+	if change == "removal" {
+		r.setLeaving(id)
+	}
+	if leader := r.interruptChange(change, id, reached, r.scaled(100*time.Millisecond)); leader != "" {
+		r.inject([]string{leader}, "power loss", "isolation")
+		r.loseWrites(nil)
+		r.requireService(r.scaled(burstRecoveryTime), without(without(r.in(), leader), id)...)
+	}
+	r.loseWrites(nil)
+	r.repair()
+	r.powerOn()
+	if change == "removal" {
+		r.retire(id)
+	}
+	r.assignRoles()
 }
