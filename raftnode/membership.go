@@ -140,7 +140,8 @@ func (n *Node) DemoteMember(ctx context.Context, id string) (MemberChange, error
 }
 
 // Transfer is like TransferLeadership, but can be called on any member and returns the errors of
-// AddMember. It returns the new leader, or "" if that is not known in time.
+// AddMember. It returns the new leader, or "" if that is not known in time. Without a target, it is
+// complete once another member leads than at its start, whatever the cause.
 func (n *Node) Transfer(ctx context.Context, to string) (leader string, err error) {
 	c, err := n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_TRANSFER, Id: to})
 	return c.leader, err
@@ -166,6 +167,10 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 	}
 	before, _, _ := n.confs.Now()
 	maybe := false // an attempt may have got through
+	ask := n.askForChange
+	if req.Change == trivetpb.MembershipRequest_TRANSFER && req.Id == "" {
+		ask = (&openTransfer{n: n}).ask
+	}
 	for {
 		if err := n.stopped(); err != nil {
 			if req.Change == trivetpb.MembershipRequest_REMOVE && req.Id == n.cfg.ID && errors.Is(n.Err(), ErrRemoved) {
@@ -174,7 +179,7 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 			return MemberChange{}, withOutcome(err.(*trivetpb.Problem), maybe)
 		}
 		signal := n.changes()
-		r, lost := n.askForChange(ctx, req)
+		r, lost := ask(ctx, req, n.leaderID())
 		maybe = maybe || lost
 		p := r.GetProblem()
 		switch {
@@ -236,8 +241,7 @@ func withOutcome(p *trivetpb.Problem, maybe bool) *trivetpb.Problem {
 // that knows the leader if this one does not. One that has moved may be
 // unknown to all but those that it calls (admission.go). lost says that a member
 // was asked which gave no final answer, and may have acted.
-func (n *Node) askForChange(ctx context.Context, req *trivetpb.MembershipRequest) (_ *trivetpb.MembershipReply, lost bool) {
-	leader := n.leaderID()
+func (n *Node) askForChange(ctx context.Context, req *trivetpb.MembershipRequest, leader string) (_ *trivetpb.MembershipReply, lost bool) {
 	if leader == n.cfg.ID {
 		r := n.changeHere(ctx, req)
 		return r, r.GetProblem().GetUnknown()
@@ -266,6 +270,35 @@ func (n *Node) askForChange(ctx context.Context, req *trivetpb.MembershipRequest
 		}
 	}
 	return &trivetpb.MembershipReply{Problem: problem}, lost
+}
+
+// openTransfer is a transfer without a target. It is the one change that cannot be repeated: the new leader would hand back.
+type openTransfer struct {
+	n    *Node
+	from string // the first leader that was asked
+	lost bool   // an attempt may have got through
+}
+
+// ask is askForChange, but asks no other leader than the first.
+func (t *openTransfer) ask(ctx context.Context, req *trivetpb.MembershipRequest, leader string) (_ *trivetpb.MembershipReply, lost bool) {
+	refuse := func(code trivetpb.Code, detail string) *trivetpb.MembershipReply {
+		return &trivetpb.MembershipReply{Problem: &trivetpb.Problem{Code: code, Detail: detail}}
+	}
+	switch {
+	case t.from == "" && t.lost: // it was passed on to an unknown leader
+		return refuse(trivetpb.Code_TIMEOUT, "the response to the transfer was lost; check which member leads"), false
+	case t.from == "":
+		t.from = leader
+	case leader == "":
+		return refuse(trivetpb.Code_NO_LEADER, "no leader is known"), false
+	case leader != t.from:
+		return &trivetpb.MembershipReply{Changed: true, Leader: leader}, false
+	}
+	r, lost := t.n.askForChange(ctx, req, leader)
+	if t.lost = t.lost || lost; r.Problem == nil && r.Leader != "" && r.Leader == t.from {
+		return refuse(trivetpb.Code_NO_LEADER, "member "+t.from+" was elected again"), lost
+	}
+	return r, lost
 }
 
 // callChange asks another member, which has a little less time than there is, so

@@ -296,3 +296,34 @@ func TestSimTransferEndsWhenItsMemberStops(t *testing.T) {
 		require.ErrorIs(s.t, <-ended, errStopped)
 	})
 }
+
+// A retry at the new leader would hand leadership back.
+func TestSimATransferWithoutATargetRunsOnceIfItsResponseIsLost(t *testing.T) {
+	for _, via := range []string{"n2", "n3"} { // one of them is the successor
+		t.Run(via, func(t *testing.T) {
+			runSim(t, 3, nil, func(s *sim) {
+				old := s.node("n1")
+				s.makeLead(old)
+				s.converge()
+				term := old.Term()
+				var reset sync.Once
+				s.loseWrites(func(from, to string) (lost bool) {
+					if from == old.ID() && to == via && old.leaderID() != "" && old.leaderID() != old.ID() {
+						reset.Do(func() {
+							lost = true
+							go s.net.Reset(via, old.ID())
+						})
+					}
+					return lost
+				})
+				ctx, cancel := within(5 * time.Second)
+				defer cancel()
+				leader, err := s.node(via).Transfer(ctx, "")
+				require.NoError(s.t, err)
+				require.NotEqual(s.t, old.ID(), leader)
+				require.Equal(s.t, leader, s.leader().ID())
+				require.Equal(s.t, term+1, s.leader().Term())
+			})
+		})
+	}
+}
