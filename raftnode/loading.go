@@ -13,7 +13,6 @@ import (
 	"trivet/internal/atomicfile"
 	"trivet/internal/sizing"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // This file is the member's part in replacing a large state (store/loading.go).
@@ -49,15 +48,6 @@ func (n *Node) stateDropped(openViews func() int) {
 		n.log.Warn("open views keep the old state in memory beside the new one", "views", views)
 	}
 	runtime.GC()
-}
-
-// logRestore logs the end of a restore, if an entry that was applied has one.
-func (n *Node) logRestore(entry *trivetpb.Entry, results []*trivetpb.Result, start time.Time) {
-	for i, result := range results {
-		if entry.Commands[i].GetRestoreCommit() != nil && result.GetProblem() == nil {
-			n.log.Info("restored a backup", "keys", n.store.Stats().Keys, "took", time.Since(start))
-		}
-	}
 }
 
 const spoolPattern = "restore-*.tmp"

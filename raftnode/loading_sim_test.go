@@ -195,6 +195,32 @@ func TestSimAllMembersLoadARestoreAtOnce(t *testing.T) {
 	}
 }
 
+// The commit is retried at the next leader, in a session that the restore has ended.
+func TestSimARestoreSucceedsThoughItsLeaderIsReplaced(t *testing.T) {
+	for _, via := range []string{"n1", "n2", "n3"} {
+		t.Run(via, func(t *testing.T) {
+			runSim(t, 3, func(c *Config) {
+				withLargeStates(c, func(f *loadFaults) {
+					if time.Sleep(time.Second); f.node.ID() == "n1" { // virtual
+						time.Sleep(15 * time.Second) // virtual
+					}
+				})
+			}, func(s *sim) {
+				s.makeLead(s.node("n1"))
+				s.converge()
+				term := s.leader().Term()
+				succeeded := <-restoreOwnBackup(s.t, s.node(via))
+				time.Sleep(20 * time.Second) // virtual
+				require.Greater(s.t, s.leader().Term(), term, "the scenario")
+				value, err := simGet(s.leader(), "k", time.Second)
+				require.NoError(s.t, err)
+				require.Equal(s.t, "backup", value)
+				require.True(s.t, succeeded)
+			})
+		})
+	}
+}
+
 var loadFailures = map[string]func(*loadFaults){
 	"crash":      (*loadFaults).crash,
 	"read error": func(f *loadFaults) { f.unreadable.Store(true) },

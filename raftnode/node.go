@@ -87,6 +87,8 @@ type Node struct {
 	clockWake chan struct{} // has room for one: look at the next deadline again
 	// lastStep is the cost of the last step of background work that was applied.
 	lastStep atomic.Pointer[stepCost]
+	// lastRestore is the last restore that was applied since the start; nil for none.
+	lastRestore atomic.Pointer[appliedRestore]
 
 	leaderChange broadcast
 	tasks        tasks
@@ -124,6 +126,9 @@ func (n *Node) spawn(f func()) bool { return n.tasks.spawn(f) }
 //
 // The caller must not modify the results, and may reuse the commands after Propose returns.
 func (n *Node) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
+	if len(commands) == 1 && commands[0].GetRestoreCommit() != nil {
+		return n.proposeRestore(ctx, commands)
+	}
 	if n.disksFull.Load() {
 		return n.proposeOnFullDisks(ctx, commands)
 	}

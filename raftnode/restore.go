@@ -2,8 +2,10 @@ package raftnode
 
 import (
 	"context"
+	"time"
 
 	"trivet/raftnode/internal/capacity"
+	"trivet/raftnode/internal/groupcommit"
 	"trivet/trivetpb"
 )
 
@@ -35,4 +37,39 @@ func (n *Node) PrepareRestore(ctx context.Context, file *trivetpb.SnapshotHeader
 		}
 	}
 	return RestoreRoom{n.capacity.RestoreRoom(ctx)}, nil
+}
+
+// appliedRestore is a RestoreCommit that has replaced the state.
+type appliedRestore struct{ upload, revision uint64 }
+
+// noteRestore records the end of a restore, if an entry that was applied has one.
+func (n *Node) noteRestore(entry *trivetpb.Entry, results []*trivetpb.Result, start time.Time) {
+	for i, result := range results {
+		if commit := entry.Commands[i].GetRestoreCommit(); commit != nil && result.GetProblem() == nil {
+			n.lastRestore.Store(&appliedRestore{commit.Upload, result.GetRevision()})
+			n.log.Info("restored a backup", "keys", n.store.Stats().Keys, "took", time.Since(start))
+		}
+	}
+}
+
+// proposeRestore proposes one RestoreCommit. A restore ends all sessions, including the one that would tell a retry of
+// its success. So after an unknown outcome, the member catches up and looks at what it has applied.
+func (n *Node) proposeRestore(ctx context.Context, commit []*trivetpb.Command) ([]*trivetpb.Result, error) {
+	earlier := n.lastRestore.Load()
+	results, err := n.proposer.Propose(ctx, commit)
+	if err != nil || !results[0].Problem.GetUnknown() {
+		return results, err
+	}
+	for last := false; ; {
+		if r := n.lastRestore.Load(); r != earlier && r.upload == commit[0].GetRestoreCommit().Upload {
+			return []*trivetpb.Result{{Revision: r.revision}}, nil
+		}
+		if last {
+			return results, nil
+		}
+		_, err := n.AwaitRead(ctx, ReadOptions{}) // fails while the member loads the backup
+		if last = err == nil || ctx.Err() != nil || n.stopped() != nil; !last {
+			time.Sleep(groupcommit.RetryPause)
+		}
+	}
 }
