@@ -54,7 +54,8 @@ type soloNode struct {
 	onChange   func(what string, m raftnode.NewMember) (raftnode.MemberChange, error)
 	reasons    []string
 	failed     string
-	leaderless atomic.Bool   // it knows no leader
+	leaderless atomic.Bool // it knows no leader
+	lagging    atomic.Bool
 	done       chan struct{} // closed where the node is gone
 	counted    raftnode.Stats
 
@@ -203,6 +204,8 @@ func (n *soloNode) stop() {
 	n.mu.Unlock()
 	close(n.done)
 }
+
+func (n *soloNode) Lagging() bool { return n.lagging.Load() }
 
 func (n *soloNode) Status() raftnode.Status {
 	stats, leader := n.data.Stats(), "n1"

@@ -51,4 +51,5 @@ var _ interface {
 	readinessNode
 	recoveredNode
 	restorePreparer
+	Lagging() bool // for package gate
 } = (*raftnode.Node)(nil)

@@ -106,7 +106,7 @@ func New(node Node, cfg Config) (*Server, error) {
 		audited:  gate.NewAudit(cfg.Audit, cfg.Logger, node.ID()),
 		stopping: make(chan struct{}),
 	}
-	hasLeader := func() bool { return node.Status().Leader != "" }
+	hasLeader := func() bool { return node.Status().Leader != "" && !s.gate.Lagging() }
 	s.progress, s.protoProgress = newProgress(textInterval, hasLeader), newProgress(cfg.ProgressInterval, hasLeader)
 	s.progress.catchesUp = true
 	s.impaired = func() bool { return false }

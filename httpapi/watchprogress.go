@@ -30,6 +30,7 @@ import (
 // watches would get no events, and could not tell that from a quiet cluster. So once the member has
 // known no leader for leaderlessFor, it tells all watches at once, and again in each progress
 // frame. Text watches get no progress frames during that time, and end if it lasts (watchStream.run).
+// A member that is far behind counts as one without a leader.
 type progress struct {
 	slots []progressSlot
 	// tick is the time between two slots.

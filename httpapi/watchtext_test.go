@@ -3,6 +3,7 @@ package httpapi
 import (
 	"encoding/json"
 	"io"
+	"net/http"
 	"net/url"
 	"os"
 	"regexp"
@@ -54,6 +55,29 @@ func TestTextWatchesLeaveAnIsolatedMember(t *testing.T) {
 			require.ErrorIs(t, err, io.EOF)
 		})
 	}
+}
+
+func TestWaitsLeaveALaggingMemberThoughChangesArrive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSharedDoor(t, Config{})
+		d.client.Timeout = 0
+		text, proto := d.watch("key=k", d.shop), d.watch("key=idle", d.shop, "Accept: "+media.Protobuf)
+		poll := make(chan response, 1)
+		go func() { poll <- d.do("GET", "/v1/kv/idle?wait_revision=0&timeout=1m", "", d.shop) }()
+		text.next()
+		protoFrame(t, proto.in)
+		d.node.lagging.Store(true)
+		for range request.DefaultTimeout / time.Second {
+			d.node.put(t, "k", "late")
+			require.Equal(t, "events", text.nextChange().Type)
+			time.Sleep(time.Second)
+		}
+		time.Sleep(time.Second)
+		require.Len(t, poll, 1)
+		require.Equal(t, http.StatusServiceUnavailable, (<-poll).status)
+		require.Equal(t, "no_leader", text.nextChange().Problem.Code)
+		require.Equal(t, trivetpb.Code_NO_LEADER, protoFrame(t, proto.in).Problem.GetCode())
+	})
 }
 
 // The Go client, which in the first release also accepts NDJSON, keeps its watches through an outage.

@@ -103,6 +103,27 @@ func TestSimMemberThatFallsBehindIsNotReadyUntilItKeepsUp(t *testing.T) {
 	}
 }
 
+func TestSimAMemberIsLaggingOnlyIfAQuorumIsAhead(t *testing.T) {
+	for _, slowFollowers := range []int{0, 1, 2} {
+		t.Run(fmt.Sprint(slowFollowers, " slow followers"), func(t *testing.T) {
+			runSim(t, 3, nil, func(s *sim) {
+				s.converge()
+				followers := s.followers()
+				defer s.steadily(s.leader())()
+				for _, n := range followers[:slowFollowers] {
+					s.limitRate(n.ID(), 0.5)
+				}
+				time.Sleep(8 * time.Second) // virtual
+				throughout(6*time.Second, func() {
+					for _, n := range s.up() {
+						require.Equal(s.t, slowFollowers == 1 && n == followers[0], n.Lagging(), n.ID())
+					}
+				})
+			})
+		})
+	}
+}
+
 func TestSimMemberThatIsBehindIsReadyWhenAQuorumNeedsIt(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()

@@ -13,7 +13,7 @@ import (
 const isolationCheckInterval = 250 * time.Millisecond
 
 // ErrIsolated is the cause of a context that UntilIsolated has canceled. It must not be modified.
-var ErrIsolated = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "this member cannot reach a leader, and may miss changes: retry on another member"}
+var ErrIsolated = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "this member cannot reach a leader or is far behind, and may miss changes: retry on another member"}
 
 // ReachesLeader reports whether the member can send requests to a leader.
 func (g *Gate) ReachesLeader() bool {
@@ -24,6 +24,12 @@ func (g *Gate) ReachesLeader() bool {
 		return node.Status().Leader != ""
 	}
 	return true
+}
+
+// Lagging reports whether the member is far behind a healthy quorum.
+func (g *Gate) Lagging() bool {
+	node, ok := g.node.(interface{ Lagging() bool })
+	return ok && node.Lagging()
 }
 
 // leaderWaits holds the contexts of UntilIsolated. They share one timer, which runs only while there are any.
@@ -41,8 +47,8 @@ type leaderWait struct {
 }
 
 // UntilIsolated returns a context for a request that waits for the local state to change. It is canceled with
-// ErrIsolated once the request has spent timeout without a leader, because the rest of the cluster may have
-// moved on. The caller must call the returned function.
+// ErrIsolated once the request has spent timeout without a leader or Lagging, because the rest of the
+// cluster may have moved on. The caller must call the returned function.
 func (g *Gate) UntilIsolated(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	waits, w := &g.waits, &leaderWait{time.Now(), timeout, cancel}
@@ -63,7 +69,7 @@ func (g *Gate) UntilIsolated(ctx context.Context, timeout time.Duration) (contex
 }
 
 func (g *Gate) endIsolatedWaits() {
-	waits, reached, now := &g.waits, g.ReachesLeader(), time.Now()
+	waits, reached, now := &g.waits, g.ReachesLeader() && !g.Lagging(), time.Now()
 	waits.mu.Lock()
 	defer waits.mu.Unlock()
 	if len(waits.all) > 0 {

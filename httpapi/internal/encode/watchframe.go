@@ -105,7 +105,7 @@ func (f WatchForm) AppendRevision(b []byte, kind string, revision uint64) []byte
 }
 
 // noLeader is the problem in the progress frames of a member that knows no leader.
-var noLeader = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "this member knows no leader, and may miss changes"}
+var noLeader = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "this member knows no leader or is far behind, and may miss changes"}
 
 // AppendProgress appends a progress frame, which says that everything up to the revision was sent.
 // If the member knows no leader, the frame has a problem that says so. The published JSON schema

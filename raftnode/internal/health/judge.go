@@ -84,6 +84,7 @@ type Judge struct {
 	// floor is the shortest stall of a link or a heartbeat that matters.
 	tick, floor     time.Duration
 	verdict, behind atomic.Pointer[Verdict] // written under mu
+	lagging         atomic.Bool             // at the last tick, whatever the verdicts
 
 	mu            sync.Mutex
 	cpu, disk     series

@@ -42,6 +42,12 @@ type awaited struct {
 // Behind returns nil unless the member applies entries much later than a healthy quorum. It does not block.
 func (j *Judge) Behind() *Verdict { return j.behind.Load() }
 
+// Lagging reports whether the member is behind or slow, and has not caught up at present. A verdict alone
+// outlasts its evidence. It does not block.
+func (j *Judge) Lagging() bool {
+	return j.lagging.Load() && (j.Behind() != nil || j.Verdict() != nil)
+}
+
 // quorumApplied returns the last entry that a quorum of other voters has applied, or 0.
 func (j *Judge) quorumApplied() uint64 {
 	var indexes []uint64
@@ -90,6 +96,7 @@ func (j *Judge) measureLag(s State) (applied, stored int) {
 func (j *Judge) judgeLag(s State) {
 	l, held := &j.lag, j.Behind()
 	ticks, missing := j.measureLag(s)
+	j.lagging.Store(ticks > caughtUpTicks || missing >= lostTicks)
 	found := &Verdict{Cause: Lag, Delay: time.Duration(ticks) * j.tick}
 	l.recent.observe(found.Delay)
 	l.recent.tick()

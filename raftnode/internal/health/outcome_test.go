@@ -204,3 +204,21 @@ func TestOnlyTheLeaderStartsTrialsAndTheirSizeIsBounded(t *testing.T) {
 	_, due = s.NextTrial()
 	require.False(t, due, "once")
 }
+
+func TestLaggingEndsBeforeTheVerdict(t *testing.T) {
+	s := newSubject()
+	s.run(100, s.keepUp)
+	require.False(t, s.Lagging())
+	s.run(20, s.peersAdvance)
+	require.True(t, s.Lagging())
+	s.run(1, s.keepUp)
+	require.NotNil(t, s.Behind())
+	require.False(t, s.Lagging())
+}
+
+func TestStarvedMemberIsLaggingThoughItsWaitsExplainTheLag(t *testing.T) {
+	s := newSubject()
+	s.run(20, func() { s.peersAdvance(); s.Woke(3*time.Second, 0.01) })
+	require.Nil(t, s.Behind())
+	require.True(t, s.Lagging())
+}
