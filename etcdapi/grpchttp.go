@@ -134,6 +134,6 @@ func (b *grpcBody) consumed(m proto.Message) error {
 
 // Close interrupts Read. grpc-go calls it after the response.
 func (b *grpcBody) Close() error {
-	b.cancel()
+	defer b.cancel()
 	return b.source.Close()
 }

@@ -138,10 +138,11 @@ func (h *half) Close() error {
 // address, and then to the name of the first token that it shows.
 type countedConn struct {
 	net.Conn
-	open    context.Context
-	release func()
-	slot    reservation
-	named   atomic.Bool
+	// open is canceled only after the connection is closed, so that a canceled call cannot respond.
+	open   context.Context
+	cancel context.CancelFunc
+	slot   reservation
+	named  atomic.Bool
 }
 
 // newCountedConn wraps c, and closes it when ctx is done. It returns nil if the budget is exhausted.
@@ -150,13 +151,15 @@ func newCountedConn(ctx context.Context, c net.Conn, conns *fair.Budget) *counte
 	if !counted.slot.grow(1) {
 		return nil
 	}
-	open, cancel := context.WithCancel(ctx)
-	stop := context.AfterFunc(open, func() { c.Close() })
-	counted.open, counted.release = open, sync.OnceFunc(func() {
+	open, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		c.Close()
+		cancel()
+	})
+	counted.open, counted.cancel = open, func() {
 		stop()
 		cancel()
-		counted.slot.close()
-	})
+	}
 	return counted
 }
 
@@ -179,7 +182,8 @@ type localAddr struct {
 func (c *countedConn) LocalAddr() net.Addr { return localAddr{c.Conn.LocalAddr(), c} }
 
 func (c *countedConn) Close() error {
-	c.release()
+	c.slot.close()
+	defer c.cancel()
 	return c.Conn.Close()
 }
 

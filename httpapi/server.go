@@ -190,8 +190,8 @@ func (s *Server) stop() {
 // end with their contexts.
 func (s *Server) Close() error {
 	s.Drain()
-	s.stop()
 	s.local.close()
+	defer s.stop() // last, or only some streams would get a final frame
 	return s.conns.Close()
 }
 
