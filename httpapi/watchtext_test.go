@@ -69,7 +69,7 @@ func TestWaitsLeaveALaggingMemberThoughChangesArrive(t *testing.T) {
 		d.node.lagging.Store(true)
 		for range request.DefaultTimeout / time.Second {
 			d.node.put(t, "k", "late")
-			require.Equal(t, "events", text.nextChange().Type)
+			require.Equal(t, "change", text.nextChange().Type)
 			time.Sleep(time.Second)
 		}
 		time.Sleep(time.Second)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/longtest"
 )
 
 // snapshotDamages each make the snapshot in a directory unreadable.
@@ -48,6 +50,9 @@ func TestSimAnUnreadableSnapshotIsReplacedWithoutAQuorum(t *testing.T) {
 	for damage := range snapshotDamages {
 		for _, since := range []string{"nothing", "a write", "a restart"} {
 			t.Run(damage+" after "+since, func(t *testing.T) {
+				if damage != "corrupt" {
+					longtest.Skip(t)
+				}
 				runSim(t, 3, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {
 					leader, behind, third := s.leaveBehind()
 					if since != "nothing" {

@@ -218,6 +218,7 @@ func TestLaggingEndsBeforeTheVerdict(t *testing.T) {
 
 func TestStarvedMemberIsLaggingThoughItsWaitsExplainTheLag(t *testing.T) {
 	s := newSubject()
+	s.peers[0].PeakCpus, s.peers[1].PeakCpus = 1, 1
 	s.run(20, func() { s.peersAdvance(); s.Woke(3*time.Second, 0.01) })
 	require.Nil(t, s.Behind())
 	require.True(t, s.Lagging())
