@@ -84,6 +84,15 @@ func TestSimShortLeaseEndsBesideALongOne(t *testing.T) {
 	})
 }
 
+func TestSimNewLeaderExpiresALeaseWithoutAWrite(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		const ttl = 2 * time.Second
+		leaseWithKey(s.t, s.leader(), ttl, "k")
+		s.makeLead(s.followers()[0])
+		require.Less(s.t, s.untilGone("k", func(time.Duration) {}).since, ttl+time.Second)
+	})
+}
+
 // A lease of ten seconds ends between ten and twelve after its last keepalive,
 // whatever happens to leaders, time without one added: never early, never
 // started again.

@@ -48,7 +48,7 @@ func (r *search) runBursts() {
 	defer r.background.Wait()
 	defer r.repair()
 	defer cancel()
-	r.background.Go(func() { r.addAndRead(ctx) })
+	r.background.Go(func() { r.useCounter(ctx) })
 	r.background.Go(func() { r.holdLeases(ctx) })
 
 	// Half of the seeds use a few kinds of fault, which makes each combination of those likely.

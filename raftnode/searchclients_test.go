@@ -3,48 +3,10 @@ package raftnode
 import (
 	"context"
 	"errors"
-	"strconv"
-	"sync"
 	"time"
 
 	"trivet/trivetpb"
 )
-
-// These clients check each response as it arrives. They use any member, ready or not.
-
-// addAndRead increments the counter at random intervals, and reads it at once. No read may return less than was
-// acknowledged or read before it began.
-func (r *search) addAndRead(ctx context.Context) {
-	var highestRead int64 // guarded by sim.mu
-	read := func(n *Node) {
-		r.sim.mu.Lock()
-		least := max(r.added, highestRead)
-		r.sim.mu.Unlock()
-		text, err := simGet(n, "counter", r.scaled(time.Second))
-		if err != nil {
-			return
-		}
-		got, _ := strconv.ParseInt(text, 10, 64) // 0 if the key is missing
-		if got < least {
-			r.violation("stale read at %s: the counter is %d, but had reached %d", n.ID(), got, least)
-		}
-		r.sim.mu.Lock()
-		defer r.sim.mu.Unlock()
-		highestRead = max(highestRead, got)
-	}
-	var calls sync.WaitGroup
-	defer calls.Wait()
-	for rnd := newRandom(int64(r.seed)); ctx.Err() == nil; time.Sleep(time.Duration(rnd.Intn(int(r.writePause)))) { // virtual
-		if up := r.up(); len(up) > 0 {
-			calls.Go(func() {
-				via := oneOf(rnd, up...)
-				r.add(via)
-				r.signal(event{acknowledged, via.ID()})
-				read(oneOf(rnd, up...))
-			})
-		}
-	}
-}
 
 // holdLeases renews one lease after another, often at the last moment. A lease may not expire within its TTL from when the
 // last successful renewal was sent.

@@ -20,6 +20,8 @@ import (
 type process struct {
 	logger, apply valve
 	dead          atomic.Bool
+	// applied is the index of the last entry that it began to apply.
+	applied atomic.Uint64
 	// releases end whatever blocks the process. They are idempotent, and guarded by search.mu.
 	releases []func()
 }
@@ -43,10 +45,18 @@ func (v *valve) shut() (open func()) {
 func (r *search) instrument(c *Config) {
 	id, p, onLeading := c.ID, new(process), c.onLeading
 	r.mu.Lock()
+	var replayed uint64
+	if previous := r.processes[id]; previous != nil && r.rnd.Intn(2) == 0 {
+		replayed = previous.applied.Load()
+	}
 	r.processes[id] = p
 	r.mu.Unlock()
 	c.Logger = slog.New(blockingHandler{r.log.Handler(), &p.logger})
-	c.onEntry = func(uint64, *trivetpb.Entry) {
+	c.onEntry = func(index uint64, _ *trivetpb.Entry) {
+		p.applied.Store(index)
+		if index <= replayed { // a replay takes time, so that requests arrive during it
+			time.Sleep(r.scaled(300*time.Millisecond) / time.Duration(replayed)) // virtual
+		}
 		r.signal(event{applying, id})
 		p.apply.pass()
 	}

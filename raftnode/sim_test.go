@@ -405,8 +405,8 @@ func (s *sim) load(ctx context.Context, seed int64, clients, keys int) *sync.Wai
 	return &wg
 }
 
-// add adds one to the counter, through a node.
-func (s *sim) add(n *Node) {
+// add adds one to the counter, through a node. It returns nil unless that was acknowledged.
+func (s *sim) add(n *Node) *trivetpb.Result {
 	ctx, cancel := within(3 * time.Second)
 	defer cancel()
 	rs, err := n.Propose(ctx, addCounter())
@@ -416,9 +416,11 @@ func (s *sim) add(n *Node) {
 	case err != nil:
 	case rs[0].Problem == nil:
 		s.added++
+		return rs[0]
 	case rs[0].Problem.Unknown:
 		s.maybeAdded++
 	}
+	return nil
 }
 
 func addCounter() []*trivetpb.Command {
