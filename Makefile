@@ -15,8 +15,16 @@ PREFIX     ?= /usr/local
 PGO ?= off
 bench-pool bench-shop pgo: PGO = cmd/trivet/release.pgo
 
+# Debug information takes much of the compiler's time, and stack traces and profiles do not need it. GOFLAGS also reaches
+# the builds in tests and scripts, so that all share one cache. Releases record their flags, and keep the caller's.
+CALLER_GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null)
+export GOFLAGS := $(CALLER_GOFLAGS) -gcflags=all=-dwarf=false -ldflags=-w
+release install package package-check image: GOFLAGS := $(CALLER_GOFLAGS)
+# The compiler and the linker collect garbage less often. This affects neither their output nor the tests.
+TOOLEXEC = -toolexec 'env GOGC=400 GOMEMLIMIT=1500MiB'
+
 # The longest packages go first, so that none runs alone at the end. Tests of processes often wait: on two cores a third package uses that time.
-GO_TEST = $(GO) test -vet=off -timeout 30m $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3)
+GO_TEST = $(GO) test $(TOOLEXEC) -vet=off -timeout 30m $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3)
 LONG_PACKAGES = ./raftnode ./cmd/trivet ./client ./httpapi ./store ./etcdapi ./cmd/trivet/internal/backup
 
 ##@ Build and run
@@ -27,7 +35,7 @@ help: ## list the targets
 
 .PHONY: trivet
 trivet: ## build bin/trivet
-	$(GO) build -pgo=$(PGO) -o $(BIN)/trivet ./cmd/trivet
+	$(GO) build $(TOOLEXEC) -pgo=$(PGO) -o $(BIN)/trivet ./cmd/trivet
 
 .PHONY: build
 build: trivet ## build bin/trivet and the example service, bin/serviceb
@@ -69,7 +77,7 @@ test-long: ## run all tests at full size, including those of `make test`; needs 
 .PHONY: check
 check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and imports
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "not gofmt-ed:"; echo "$$out"; exit 1; fi
-	$(GO) vet ./...
+	$(GO) vet $(TOOLEXEC) ./...
 	$(GO) run ./tools/mutants $(BIN)/mutants && $(GO) build -overlay $(BIN)/mutants/overlay.json ./client ./httpapi
 	$(GO) run $(STATICCHECK) ./...
 	$(GO) run -C tools/crosscheck . $(CURDIR)
@@ -111,7 +119,7 @@ calm: ## check that a simulated hour of load on a slow network causes no electio
 
 .PHONY: availability-sim
 availability-sim: SEEDS = 0+24
-availability-sim: ## check the same in virtual time, over many seeds (SEEDS=FIRST+COUNT)
+availability-sim: ## measure availability under lasting faults in virtual time, over many seeds (SEEDS=FIRST+COUNT)
 	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run TestAvailability ./raftnode
 
 ##@ Inject faults and bugs (Linux)
