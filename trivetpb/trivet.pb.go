@@ -912,7 +912,7 @@ func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MembershipRequest_Change.Descriptor instead.
 func (MembershipRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{127, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{128, 0}
 }
 
 // Item is a key-value pair at a revision. The fields have the same meaning as in etcd.
@@ -9118,6 +9118,9 @@ type Hello struct {
 	Terms []*Progress `protobuf:"bytes,27,rep,name=terms,proto3" json:"terms,omitempty"`
 	// introductions is ProgressRecord.introductions of the caller.
 	Introductions []*Introduction `protobuf:"bytes,28,rep,name=introductions,proto3" json:"introductions,omitempty"`
+	// starts has the caller's latest ProgressRecord.ends, followed by its current start without a term
+	// or index. Release 0.6 and earlier omit it.
+	Starts        []*Progress `protobuf:"bytes,29,rep,name=starts,proto3" json:"starts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9243,6 +9246,13 @@ func (x *Hello) GetIntroductions() []*Introduction {
 	return nil
 }
 
+func (x *Hello) GetStarts() []*Progress {
+	if x != nil {
+		return x.Starts
+	}
+	return nil
+}
+
 // Introduction is a leader's signed statement that it is making a member a voter.
 type Introduction struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -9362,7 +9372,12 @@ type HelloReply struct {
 	ProgressNotices bool `protobuf:"varint,32,opt,name=progress_notices,json=progressNotices,proto3" json:"progress_notices,omitempty"`
 	// admitted is true if the configuration at config_index is not older than the responder's own admission. Release 0.5
 	// and earlier omit it.
-	Admitted      bool `protobuf:"varint,33,opt,name=admitted,proto3" json:"admitted,omitempty"`
+	Admitted bool `protobuf:"varint,33,opt,name=admitted,proto3" json:"admitted,omitempty"`
+	// starts and terms are the responder's, as in Hello. Release 0.6 and earlier omit them.
+	Starts []*Progress `protobuf:"bytes,34,rep,name=starts,proto3" json:"starts,omitempty"`
+	Terms  []*Progress `protobuf:"bytes,35,rep,name=terms,proto3" json:"terms,omitempty"`
+	// successor is true if the responder's cluster was recovered or restored from the caller's.
+	Successor     bool `protobuf:"varint,36,opt,name=successor,proto3" json:"successor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9495,6 +9510,27 @@ func (x *HelloReply) GetAdmitted() bool {
 	return false
 }
 
+func (x *HelloReply) GetStarts() []*Progress {
+	if x != nil {
+		return x.Starts
+	}
+	return nil
+}
+
+func (x *HelloReply) GetTerms() []*Progress {
+	if x != nil {
+		return x.Terms
+	}
+	return nil
+}
+
+func (x *HelloReply) GetSuccessor() bool {
+	if x != nil {
+		return x.Successor
+	}
+	return false
+}
+
 // Progress describes what a data directory holds durably. No field ever decreases, unless the
 // directory is replaced by an older copy.
 type Progress struct {
@@ -9586,6 +9622,8 @@ type ProgressRecord struct {
 	Terms []*Progress `protobuf:"bytes,7,rep,name=terms,proto3" json:"terms,omitempty"`
 	// introductions is a chain that ends with the member's own. Each introduces the signer of the next.
 	Introductions []*Introduction `protobuf:"bytes,8,rep,name=introductions,proto3" json:"introductions,omitempty"`
+	// accusations are neither confirmed nor refuted yet. The member is paused while there are any.
+	Accusations   []*Accusation `protobuf:"bytes,9,rep,name=accusations,proto3" json:"accusations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9676,6 +9714,85 @@ func (x *ProgressRecord) GetIntroductions() []*Introduction {
 	return nil
 }
 
+func (x *ProgressRecord) GetAccusations() []*Accusation {
+	if x != nil {
+		return x.Accusations
+	}
+	return nil
+}
+
+// Accusation is a peer's unconfirmed evidence against a member's data directory.
+type Accusation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// member and incarnation identify the peer.
+	Member      string `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	Incarnation string `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// seen is progress that the directory lacks.
+	Seen *Progress `protobuf:"bytes,3,opt,name=seen,proto3" json:"seen,omitempty"`
+	// fork is a committed entry of the peer that conflicts with the directory's history.
+	Fork          *Progress `protobuf:"bytes,4,opt,name=fork,proto3" json:"fork,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Accusation) Reset() {
+	*x = Accusation{}
+	mi := &file_trivet_proto_msgTypes[102]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Accusation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Accusation) ProtoMessage() {}
+
+func (x *Accusation) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[102]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Accusation.ProtoReflect.Descriptor instead.
+func (*Accusation) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{102}
+}
+
+func (x *Accusation) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *Accusation) GetIncarnation() string {
+	if x != nil {
+		return x.Incarnation
+	}
+	return ""
+}
+
+func (x *Accusation) GetSeen() *Progress {
+	if x != nil {
+		return x.Seen
+	}
+	return nil
+}
+
+func (x *Accusation) GetFork() *Progress {
+	if x != nil {
+		return x.Fork
+	}
+	return nil
+}
+
 // AppendRequest is Raft's AppendEntries, from the member that opened the stream.
 type AppendRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -9691,7 +9808,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9703,7 +9820,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9716,7 +9833,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{102}
+	return file_trivet_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *AppendRequest) GetTerm() uint64 {
@@ -9770,7 +9887,7 @@ type AppendEntry struct {
 
 func (x *AppendEntry) Reset() {
 	*x = AppendEntry{}
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9782,7 +9899,7 @@ func (x *AppendEntry) String() string {
 func (*AppendEntry) ProtoMessage() {}
 
 func (x *AppendEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9795,7 +9912,7 @@ func (x *AppendEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendEntry.ProtoReflect.Descriptor instead.
 func (*AppendEntry) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{103}
+	return file_trivet_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *AppendEntry) GetIndex() uint64 {
@@ -9856,7 +9973,7 @@ type AppendReply struct {
 
 func (x *AppendReply) Reset() {
 	*x = AppendReply{}
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9868,7 +9985,7 @@ func (x *AppendReply) String() string {
 func (*AppendReply) ProtoMessage() {}
 
 func (x *AppendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9881,7 +9998,7 @@ func (x *AppendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendReply.ProtoReflect.Descriptor instead.
 func (*AppendReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{104}
+	return file_trivet_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *AppendReply) GetTerm() uint64 {
@@ -9943,7 +10060,7 @@ type PeerRequest struct {
 
 func (x *PeerRequest) Reset() {
 	*x = PeerRequest{}
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9955,7 +10072,7 @@ func (x *PeerRequest) String() string {
 func (*PeerRequest) ProtoMessage() {}
 
 func (x *PeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9968,7 +10085,7 @@ func (x *PeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRequest.ProtoReflect.Descriptor instead.
 func (*PeerRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{105}
+	return file_trivet_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *PeerRequest) GetId() uint64 {
@@ -10161,7 +10278,7 @@ type PeerReply struct {
 
 func (x *PeerReply) Reset() {
 	*x = PeerReply{}
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10173,7 +10290,7 @@ func (x *PeerReply) String() string {
 func (*PeerReply) ProtoMessage() {}
 
 func (x *PeerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10186,7 +10303,7 @@ func (x *PeerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerReply.ProtoReflect.Descriptor instead.
 func (*PeerReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{106}
+	return file_trivet_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *PeerReply) GetId() uint64 {
@@ -10369,7 +10486,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10381,7 +10498,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10394,7 +10511,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{107}
+	return file_trivet_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ForwardRequest) GetCommands() [][]byte {
@@ -10420,7 +10537,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10432,7 +10549,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10445,7 +10562,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{108}
+	return file_trivet_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ForwardReply) GetResults() []*Result {
@@ -10488,7 +10605,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10500,7 +10617,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10513,7 +10630,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{109}
+	return file_trivet_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ReadIndexRequest) GetTerm() uint64 {
@@ -10537,7 +10654,7 @@ type ReadIndexReply struct {
 
 func (x *ReadIndexReply) Reset() {
 	*x = ReadIndexReply{}
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10549,7 +10666,7 @@ func (x *ReadIndexReply) String() string {
 func (*ReadIndexReply) ProtoMessage() {}
 
 func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10562,7 +10679,7 @@ func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexReply.ProtoReflect.Descriptor instead.
 func (*ReadIndexReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{110}
+	return file_trivet_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ReadIndexReply) GetTerm() uint64 {
@@ -10603,7 +10720,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10615,7 +10732,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10628,7 +10745,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{111}
+	return file_trivet_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ConfirmRequest) GetTerm() uint64 {
@@ -10648,7 +10765,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10660,7 +10777,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10673,7 +10790,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{112}
+	return file_trivet_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ConfirmReply) GetTerm() uint64 {
@@ -10697,7 +10814,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10709,7 +10826,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10722,7 +10839,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{113}
+	return file_trivet_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *PromoteRequest) GetTerm() uint64 {
@@ -10755,7 +10872,7 @@ type PromoteReply struct {
 
 func (x *PromoteReply) Reset() {
 	*x = PromoteReply{}
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10767,7 +10884,7 @@ func (x *PromoteReply) String() string {
 func (*PromoteReply) ProtoMessage() {}
 
 func (x *PromoteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10780,7 +10897,7 @@ func (x *PromoteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteReply.ProtoReflect.Descriptor instead.
 func (*PromoteReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{114}
+	return file_trivet_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *PromoteReply) GetRefused() string {
@@ -10808,7 +10925,7 @@ type LeaderDeadRequest struct {
 
 func (x *LeaderDeadRequest) Reset() {
 	*x = LeaderDeadRequest{}
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10820,7 +10937,7 @@ func (x *LeaderDeadRequest) String() string {
 func (*LeaderDeadRequest) ProtoMessage() {}
 
 func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10833,7 +10950,7 @@ func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadRequest.ProtoReflect.Descriptor instead.
 func (*LeaderDeadRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{115}
+	return file_trivet_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *LeaderDeadRequest) GetLeader() string {
@@ -10884,7 +11001,7 @@ type LeaderDeadReply struct {
 
 func (x *LeaderDeadReply) Reset() {
 	*x = LeaderDeadReply{}
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10896,7 +11013,7 @@ func (x *LeaderDeadReply) String() string {
 func (*LeaderDeadReply) ProtoMessage() {}
 
 func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10909,7 +11026,7 @@ func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadReply.ProtoReflect.Descriptor instead.
 func (*LeaderDeadReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{116}
+	return file_trivet_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *LeaderDeadReply) GetDead() bool {
@@ -10951,7 +11068,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10963,7 +11080,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10976,7 +11093,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{117}
+	return file_trivet_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *MemberRequest) GetConfiguration() bool {
@@ -11041,7 +11158,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11053,7 +11170,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11066,7 +11183,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{118}
+	return file_trivet_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ActivitySample) GetTime() uint64 {
@@ -11188,7 +11305,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11200,7 +11317,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11213,7 +11330,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{119}
+	return file_trivet_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *MemberReply) GetApi() string {
@@ -11367,7 +11484,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11379,7 +11496,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11392,7 +11509,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{120}
+	return file_trivet_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *HealthRequest) GetPadding() []byte {
@@ -11415,7 +11532,7 @@ type LinkTrial struct {
 
 func (x *LinkTrial) Reset() {
 	*x = LinkTrial{}
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11427,7 +11544,7 @@ func (x *LinkTrial) String() string {
 func (*LinkTrial) ProtoMessage() {}
 
 func (x *LinkTrial) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11440,7 +11557,7 @@ func (x *LinkTrial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkTrial.ProtoReflect.Descriptor instead.
 func (*LinkTrial) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{121}
+	return file_trivet_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *LinkTrial) GetId() uint64 {
@@ -11501,7 +11618,7 @@ type HealthReply struct {
 
 func (x *HealthReply) Reset() {
 	*x = HealthReply{}
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11513,7 +11630,7 @@ func (x *HealthReply) String() string {
 func (*HealthReply) ProtoMessage() {}
 
 func (x *HealthReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11526,7 +11643,7 @@ func (x *HealthReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReply.ProtoReflect.Descriptor instead.
 func (*HealthReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{122}
+	return file_trivet_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *HealthReply) GetOccasionalMicros() []int64 {
@@ -11639,7 +11756,7 @@ type CertifyRequest struct {
 
 func (x *CertifyRequest) Reset() {
 	*x = CertifyRequest{}
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11651,7 +11768,7 @@ func (x *CertifyRequest) String() string {
 func (*CertifyRequest) ProtoMessage() {}
 
 func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11664,7 +11781,7 @@ func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyRequest.ProtoReflect.Descriptor instead.
 func (*CertifyRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{123}
+	return file_trivet_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *CertifyRequest) GetRequest() []byte {
@@ -11685,7 +11802,7 @@ type CertifyReply struct {
 
 func (x *CertifyReply) Reset() {
 	*x = CertifyReply{}
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11697,7 +11814,7 @@ func (x *CertifyReply) String() string {
 func (*CertifyReply) ProtoMessage() {}
 
 func (x *CertifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11710,7 +11827,7 @@ func (x *CertifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyReply.ProtoReflect.Descriptor instead.
 func (*CertifyReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{124}
+	return file_trivet_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *CertifyReply) GetCertificate() []byte {
@@ -11742,7 +11859,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11754,7 +11871,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11767,7 +11884,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{125}
+	return file_trivet_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *HashRequest) GetIndex() uint64 {
@@ -11802,7 +11919,7 @@ type HashReply struct {
 
 func (x *HashReply) Reset() {
 	*x = HashReply{}
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11814,7 +11931,7 @@ func (x *HashReply) String() string {
 func (*HashReply) ProtoMessage() {}
 
 func (x *HashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11827,7 +11944,7 @@ func (x *HashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashReply.ProtoReflect.Descriptor instead.
 func (*HashReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{126}
+	return file_trivet_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *HashReply) GetKnown() bool {
@@ -11867,7 +11984,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_trivet_proto_msgTypes[127]
+	mi := &file_trivet_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11879,7 +11996,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[127]
+	mi := &file_trivet_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11892,7 +12009,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{127}
+	return file_trivet_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *MembershipRequest) GetChange() MembershipRequest_Change {
@@ -11974,7 +12091,7 @@ type MembershipReply struct {
 
 func (x *MembershipReply) Reset() {
 	*x = MembershipReply{}
-	mi := &file_trivet_proto_msgTypes[128]
+	mi := &file_trivet_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11986,7 +12103,7 @@ func (x *MembershipReply) String() string {
 func (*MembershipReply) ProtoMessage() {}
 
 func (x *MembershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[128]
+	mi := &file_trivet_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11999,7 +12116,7 @@ func (x *MembershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipReply.ProtoReflect.Descriptor instead.
 func (*MembershipReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{128}
+	return file_trivet_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *MembershipReply) GetProblem() *Problem {
@@ -12053,17 +12170,19 @@ func (x *MembershipReply) GetUnknownMember() bool {
 
 // ConfiguredMember is a member in a Raft configuration.
 type ConfiguredMember struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Peer          string                 `protobuf:"bytes,2,opt,name=peer,proto3" json:"peer,omitempty"`
-	Voter         bool                   `protobuf:"varint,3,opt,name=voter,proto3" json:"voter,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Peer  string                 `protobuf:"bytes,2,opt,name=peer,proto3" json:"peer,omitempty"`
+	Voter bool                   `protobuf:"varint,3,opt,name=voter,proto3" json:"voter,omitempty"`
+	// key is the hex SHA-256 of the member's pinned public key, if any. Release 0.6 and earlier omit it.
+	Key           string `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConfiguredMember) Reset() {
 	*x = ConfiguredMember{}
-	mi := &file_trivet_proto_msgTypes[129]
+	mi := &file_trivet_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12075,7 +12194,7 @@ func (x *ConfiguredMember) String() string {
 func (*ConfiguredMember) ProtoMessage() {}
 
 func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[129]
+	mi := &file_trivet_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12088,7 +12207,7 @@ func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfiguredMember.ProtoReflect.Descriptor instead.
 func (*ConfiguredMember) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{129}
+	return file_trivet_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ConfiguredMember) GetId() string {
@@ -12110,6 +12229,13 @@ func (x *ConfiguredMember) GetVoter() bool {
 		return x.Voter
 	}
 	return false
+}
+
+func (x *ConfiguredMember) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
 }
 
 var File_trivet_proto protoreflect.FileDescriptor
@@ -12828,7 +12954,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\vhandover_ms\x18\b \x01(\x04R\n" +
 	"handoverMs\"*\n" +
 	"\x0eSnapshotFooter\x12\x18\n" +
-	"\arecords\x18\x01 \x01(\x04R\arecords\"\xa5\x03\n" +
+	"\arecords\x18\x01 \x01(\x04R\arecords\"\xd2\x03\n" +
 	"\x05Hello\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x1d\n" +
 	"\n" +
@@ -12843,14 +12969,15 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05level\x18\x19 \x01(\x04R\x05level\x12'\n" +
 	"\x04seen\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\x04seen\x12)\n" +
 	"\x05terms\x18\x1b \x03(\v2\x13.trivet.v1.ProgressR\x05terms\x12=\n" +
-	"\rintroductions\x18\x1c \x03(\v2\x17.trivet.v1.IntroductionR\rintroductions\"\xab\x01\n" +
+	"\rintroductions\x18\x1c \x03(\v2\x17.trivet.v1.IntroductionR\rintroductions\x12+\n" +
+	"\x06starts\x18\x1d \x03(\v2\x13.trivet.v1.ProgressR\x06starts\"\xab\x01\n" +
 	"\fIntroduction\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12!\n" +
 	"\fconfig_index\x18\x04 \x01(\x04R\vconfigIndex\x12\x16\n" +
 	"\x06signer\x18\x05 \x01(\fR\x06signer\x12\x1c\n" +
-	"\tsignature\x18\x06 \x01(\fR\tsignature\"\x9c\x05\n" +
+	"\tsignature\x18\x06 \x01(\fR\tsignature\"\x92\x06\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12.\n" +
@@ -12867,7 +12994,10 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04seen\x18\x1e \x01(\v2\x13.trivet.v1.ProgressR\x04seen\x12/\n" +
 	"\bprogress\x18\x1f \x01(\v2\x13.trivet.v1.ProgressR\bprogress\x12)\n" +
 	"\x10progress_notices\x18  \x01(\bR\x0fprogressNotices\x12\x1a\n" +
-	"\badmitted\x18! \x01(\bR\badmitted\x1a:\n" +
+	"\badmitted\x18! \x01(\bR\badmitted\x12+\n" +
+	"\x06starts\x18\" \x03(\v2\x13.trivet.v1.ProgressR\x06starts\x12)\n" +
+	"\x05terms\x18# \x03(\v2\x13.trivet.v1.ProgressR\x05terms\x12\x1c\n" +
+	"\tsuccessor\x18$ \x01(\bR\tsuccessor\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"G\n" +
@@ -12880,7 +13010,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\vincarnation\x18\x01 \x01(\tR\vincarnation\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"\x9f\x03\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\xd8\x03\n" +
 	"\x0eProgressRecord\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06starts\x18\x02 \x03(\x04R\x06starts\x12\x1c\n" +
@@ -12890,11 +13020,18 @@ const file_trivet_proto_rawDesc = "" +
 	"rolledBack\x12'\n" +
 	"\x04ends\x18\x06 \x03(\v2\x13.trivet.v1.ProgressR\x04ends\x12)\n" +
 	"\x05terms\x18\a \x03(\v2\x13.trivet.v1.ProgressR\x05terms\x12=\n" +
-	"\rintroductions\x18\b \x03(\v2\x17.trivet.v1.IntroductionR\rintroductions\x1aM\n" +
+	"\rintroductions\x18\b \x03(\v2\x17.trivet.v1.IntroductionR\rintroductions\x127\n" +
+	"\vaccusations\x18\t \x03(\v2\x15.trivet.v1.AccusationR\vaccusations\x1aM\n" +
 	"\n" +
 	"PeersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
-	"\x05value\x18\x02 \x01(\v2\x13.trivet.v1.ProgressR\x05value:\x028\x01\"\xb4\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x13.trivet.v1.ProgressR\x05value:\x028\x01\"\x98\x01\n" +
+	"\n" +
+	"Accusation\x12\x16\n" +
+	"\x06member\x18\x01 \x01(\tR\x06member\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12'\n" +
+	"\x04seen\x18\x03 \x01(\v2\x13.trivet.v1.ProgressR\x04seen\x12'\n" +
+	"\x04fork\x18\x04 \x01(\v2\x13.trivet.v1.ProgressR\x04fork\"\xb4\x01\n" +
 	"\rAppendRequest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x1d\n" +
 	"\n" +
@@ -13103,11 +13240,12 @@ const file_trivet_proto_rawDesc = "" +
 	"catchingUp\x125\n" +
 	"\amembers\x18\x05 \x03(\v2\x1b.trivet.v1.ConfiguredMemberR\amembers\x12\x16\n" +
 	"\x06leader\x18\x06 \x01(\tR\x06leader\x12%\n" +
-	"\x0eunknown_member\x18\a \x01(\bR\runknownMember\"L\n" +
+	"\x0eunknown_member\x18\a \x01(\bR\runknownMember\"^\n" +
 	"\x10ConfiguredMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\tR\x04peer\x12\x14\n" +
-	"\x05voter\x18\x03 \x01(\bR\x05voter*\xa3\x06\n" +
+	"\x05voter\x18\x03 \x01(\bR\x05voter\x12\x10\n" +
+	"\x03key\x18\x04 \x01(\tR\x03key*\xa3\x06\n" +
 	"\x04Code\x12\x06\n" +
 	"\x02OK\x10\x00\x12\x0f\n" +
 	"\vBAD_REQUEST\x10\x01\x12\v\n" +
@@ -13172,7 +13310,7 @@ func file_trivet_proto_rawDescGZIP() []byte {
 }
 
 var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 132)
+var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 133)
 var file_trivet_proto_goTypes = []any{
 	(Code)(0),                     // 0: trivet.v1.Code
 	(RangeOp_Sort)(0),             // 1: trivet.v1.RangeOp.Sort
@@ -13289,36 +13427,37 @@ var file_trivet_proto_goTypes = []any{
 	(*HelloReply)(nil),            // 112: trivet.v1.HelloReply
 	(*Progress)(nil),              // 113: trivet.v1.Progress
 	(*ProgressRecord)(nil),        // 114: trivet.v1.ProgressRecord
-	(*AppendRequest)(nil),         // 115: trivet.v1.AppendRequest
-	(*AppendEntry)(nil),           // 116: trivet.v1.AppendEntry
-	(*AppendReply)(nil),           // 117: trivet.v1.AppendReply
-	(*PeerRequest)(nil),           // 118: trivet.v1.PeerRequest
-	(*PeerReply)(nil),             // 119: trivet.v1.PeerReply
-	(*ForwardRequest)(nil),        // 120: trivet.v1.ForwardRequest
-	(*ForwardReply)(nil),          // 121: trivet.v1.ForwardReply
-	(*ReadIndexRequest)(nil),      // 122: trivet.v1.ReadIndexRequest
-	(*ReadIndexReply)(nil),        // 123: trivet.v1.ReadIndexReply
-	(*ConfirmRequest)(nil),        // 124: trivet.v1.ConfirmRequest
-	(*ConfirmReply)(nil),          // 125: trivet.v1.ConfirmReply
-	(*PromoteRequest)(nil),        // 126: trivet.v1.PromoteRequest
-	(*PromoteReply)(nil),          // 127: trivet.v1.PromoteReply
-	(*LeaderDeadRequest)(nil),     // 128: trivet.v1.LeaderDeadRequest
-	(*LeaderDeadReply)(nil),       // 129: trivet.v1.LeaderDeadReply
-	(*MemberRequest)(nil),         // 130: trivet.v1.MemberRequest
-	(*ActivitySample)(nil),        // 131: trivet.v1.ActivitySample
-	(*MemberReply)(nil),           // 132: trivet.v1.MemberReply
-	(*HealthRequest)(nil),         // 133: trivet.v1.HealthRequest
-	(*LinkTrial)(nil),             // 134: trivet.v1.LinkTrial
-	(*HealthReply)(nil),           // 135: trivet.v1.HealthReply
-	(*CertifyRequest)(nil),        // 136: trivet.v1.CertifyRequest
-	(*CertifyReply)(nil),          // 137: trivet.v1.CertifyReply
-	(*HashRequest)(nil),           // 138: trivet.v1.HashRequest
-	(*HashReply)(nil),             // 139: trivet.v1.HashReply
-	(*MembershipRequest)(nil),     // 140: trivet.v1.MembershipRequest
-	(*MembershipReply)(nil),       // 141: trivet.v1.MembershipReply
-	(*ConfiguredMember)(nil),      // 142: trivet.v1.ConfiguredMember
-	nil,                           // 143: trivet.v1.HelloReply.FoldersEntry
-	nil,                           // 144: trivet.v1.ProgressRecord.PeersEntry
+	(*Accusation)(nil),            // 115: trivet.v1.Accusation
+	(*AppendRequest)(nil),         // 116: trivet.v1.AppendRequest
+	(*AppendEntry)(nil),           // 117: trivet.v1.AppendEntry
+	(*AppendReply)(nil),           // 118: trivet.v1.AppendReply
+	(*PeerRequest)(nil),           // 119: trivet.v1.PeerRequest
+	(*PeerReply)(nil),             // 120: trivet.v1.PeerReply
+	(*ForwardRequest)(nil),        // 121: trivet.v1.ForwardRequest
+	(*ForwardReply)(nil),          // 122: trivet.v1.ForwardReply
+	(*ReadIndexRequest)(nil),      // 123: trivet.v1.ReadIndexRequest
+	(*ReadIndexReply)(nil),        // 124: trivet.v1.ReadIndexReply
+	(*ConfirmRequest)(nil),        // 125: trivet.v1.ConfirmRequest
+	(*ConfirmReply)(nil),          // 126: trivet.v1.ConfirmReply
+	(*PromoteRequest)(nil),        // 127: trivet.v1.PromoteRequest
+	(*PromoteReply)(nil),          // 128: trivet.v1.PromoteReply
+	(*LeaderDeadRequest)(nil),     // 129: trivet.v1.LeaderDeadRequest
+	(*LeaderDeadReply)(nil),       // 130: trivet.v1.LeaderDeadReply
+	(*MemberRequest)(nil),         // 131: trivet.v1.MemberRequest
+	(*ActivitySample)(nil),        // 132: trivet.v1.ActivitySample
+	(*MemberReply)(nil),           // 133: trivet.v1.MemberReply
+	(*HealthRequest)(nil),         // 134: trivet.v1.HealthRequest
+	(*LinkTrial)(nil),             // 135: trivet.v1.LinkTrial
+	(*HealthReply)(nil),           // 136: trivet.v1.HealthReply
+	(*CertifyRequest)(nil),        // 137: trivet.v1.CertifyRequest
+	(*CertifyReply)(nil),          // 138: trivet.v1.CertifyReply
+	(*HashRequest)(nil),           // 139: trivet.v1.HashRequest
+	(*HashReply)(nil),             // 140: trivet.v1.HashReply
+	(*MembershipRequest)(nil),     // 141: trivet.v1.MembershipRequest
+	(*MembershipReply)(nil),       // 142: trivet.v1.MembershipReply
+	(*ConfiguredMember)(nil),      // 143: trivet.v1.ConfiguredMember
+	nil,                           // 144: trivet.v1.HelloReply.FoldersEntry
+	nil,                           // 145: trivet.v1.ProgressRecord.PeersEntry
 }
 var file_trivet_proto_depIdxs = []int32{
 	16,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
@@ -13454,53 +13593,59 @@ var file_trivet_proto_depIdxs = []int32{
 	113, // 130: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
 	113, // 131: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
 	111, // 132: trivet.v1.Hello.introductions:type_name -> trivet.v1.Introduction
-	11,  // 133: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	143, // 134: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	113, // 135: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
-	113, // 136: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	144, // 137: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
-	113, // 138: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
-	113, // 139: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
-	111, // 140: trivet.v1.ProgressRecord.introductions:type_name -> trivet.v1.Introduction
-	116, // 141: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	120, // 142: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	122, // 143: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	124, // 144: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	126, // 145: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	130, // 146: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	128, // 147: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	138, // 148: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	140, // 149: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	136, // 150: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	133, // 151: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
-	121, // 152: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	123, // 153: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	125, // 154: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	127, // 155: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	132, // 156: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	129, // 157: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	139, // 158: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	141, // 159: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	137, // 160: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	135, // 161: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
-	32,  // 162: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	30,  // 163: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	30,  // 164: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	111, // 165: trivet.v1.MemberRequest.introductions:type_name -> trivet.v1.Introduction
-	131, // 166: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	113, // 167: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	93,  // 168: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
-	134, // 169: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
-	134, // 170: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
-	12,  // 171: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	30,  // 172: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	142, // 173: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	113, // 174: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	175, // [175:175] is the sub-list for method output_type
-	175, // [175:175] is the sub-list for method input_type
-	175, // [175:175] is the sub-list for extension type_name
-	175, // [175:175] is the sub-list for extension extendee
-	0,   // [0:175] is the sub-list for field type_name
+	113, // 133: trivet.v1.Hello.starts:type_name -> trivet.v1.Progress
+	11,  // 134: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
+	144, // 135: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	113, // 136: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
+	113, // 137: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
+	113, // 138: trivet.v1.HelloReply.starts:type_name -> trivet.v1.Progress
+	113, // 139: trivet.v1.HelloReply.terms:type_name -> trivet.v1.Progress
+	145, // 140: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	113, // 141: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
+	113, // 142: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
+	111, // 143: trivet.v1.ProgressRecord.introductions:type_name -> trivet.v1.Introduction
+	115, // 144: trivet.v1.ProgressRecord.accusations:type_name -> trivet.v1.Accusation
+	113, // 145: trivet.v1.Accusation.seen:type_name -> trivet.v1.Progress
+	113, // 146: trivet.v1.Accusation.fork:type_name -> trivet.v1.Progress
+	117, // 147: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	121, // 148: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	123, // 149: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	125, // 150: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	127, // 151: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	131, // 152: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	129, // 153: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	139, // 154: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	141, // 155: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	137, // 156: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	134, // 157: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
+	122, // 158: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	124, // 159: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	126, // 160: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	128, // 161: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	133, // 162: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	130, // 163: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	140, // 164: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	142, // 165: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	138, // 166: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	136, // 167: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
+	32,  // 168: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	30,  // 169: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	30,  // 170: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	111, // 171: trivet.v1.MemberRequest.introductions:type_name -> trivet.v1.Introduction
+	132, // 172: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	113, // 173: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	93,  // 174: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
+	135, // 175: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
+	135, // 176: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
+	12,  // 177: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	30,  // 178: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	143, // 179: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	113, // 180: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	181, // [181:181] is the sub-list for method output_type
+	181, // [181:181] is the sub-list for method input_type
+	181, // [181:181] is the sub-list for extension type_name
+	181, // [181:181] is the sub-list for extension extendee
+	0,   // [0:181] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
@@ -13592,7 +13737,7 @@ func file_trivet_proto_init() {
 		(*SnapshotRecord_Quota)(nil),
 		(*SnapshotRecord_Stale)(nil),
 	}
-	file_trivet_proto_msgTypes[105].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[106].OneofWrappers = []any{
 		(*PeerRequest_Forward)(nil),
 		(*PeerRequest_ReadIndex)(nil),
 		(*PeerRequest_Confirm)(nil),
@@ -13604,7 +13749,7 @@ func file_trivet_proto_init() {
 		(*PeerRequest_Certify)(nil),
 		(*PeerRequest_Health)(nil),
 	}
-	file_trivet_proto_msgTypes[106].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[107].OneofWrappers = []any{
 		(*PeerReply_Forward)(nil),
 		(*PeerReply_ReadIndex)(nil),
 		(*PeerReply_Confirm)(nil),
@@ -13622,7 +13767,7 @@ func file_trivet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trivet_proto_rawDesc), len(file_trivet_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   132,
+			NumMessages:   133,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

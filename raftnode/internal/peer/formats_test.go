@@ -42,6 +42,9 @@ const (
 	// What release 0.6 adds.
 	goldenIntroductions = "e201" + "11" + "0a016e" + "120166" + "1a016b" + "2004" + "2a0170" + "320173"
 	goldenAdmitted      = "880201"
+	// What release 0.7 adds.
+	goldenHelloStarts = "ea01" + goldenProgress
+	goldenReplyStarts = "9202" + goldenProgress + "9a02" + goldenProgress + "a00201"
 	// Of a version whose members remembered whom they had met, and told (field 25).
 	earlierHello = "0801120263311a026e3222026e31a2010430613162a80105b00107ba0109686f73743a37313731c00101"
 	earlierReply = "0a036e6179a00102a80109b2010430633164b80103c00101c80101"
@@ -60,15 +63,16 @@ func TestHandshakeIsGolden(t *testing.T) {
 			vtMessage
 		}
 	}{
-		{"hello", goldenHello + goldenHelloSeen + goldenIntroductions, &trivetpb.Hello{
+		{"hello", goldenHello + goldenHelloSeen + goldenIntroductions + goldenHelloStarts, &trivetpb.Hello{
 			Protocol: 1, ClusterId: "c1", From: "n2", To: "n1", Incarnation: "0a1b", JoinedAt: 5, ConfigIndex: 7,
 			Address: "host:7171", Forming: true, Level: 6, Seen: progress, Terms: []*trivetpb.Progress{progress},
 			Introductions: []*trivetpb.Introduction{{Id: "n", Incarnation: "f", Key: "k", ConfigIndex: 4, Signer: []byte("p"), Signature: []byte("s")}},
+			Starts:        []*trivetpb.Progress{progress},
 		}, &trivetpb.Hello{}},
-		{"reply", goldenReply + goldenAppendFrames + goldenReplySeen + goldenNotices + goldenAdmitted, &trivetpb.HelloReply{
+		{"reply", goldenReply + goldenAppendFrames + goldenReplySeen + goldenNotices + goldenAdmitted + goldenReplyStarts, &trivetpb.HelloReply{
 			Refused: "nay", Code: trivetpb.HelloReply_OTHER_FOLDER, ConfigIndex: 9, Incarnation: "0c1d", JoinedAt: 3, Forming: true,
 			Folders: map[string]string{"n1": "0c1d"}, Named: true, AppendFrames: true, ClusterId: "c1", Seen: progress, Progress: progress,
-			ProgressNotices: true, Admitted: true,
+			ProgressNotices: true, Admitted: true, Starts: []*trivetpb.Progress{progress}, Terms: []*trivetpb.Progress{progress}, Successor: true,
 		}, &trivetpb.HelloReply{}},
 		{"append", goldenAppend, &trivetpb.AppendRequest{
 			Term: 5, PrevIndex: 9, PrevTerm: 4, CommitIndex: 3,
