@@ -61,7 +61,7 @@ func Example_replica() {
 			if err != nil {
 				return raftnode.Joined{}, err
 			}
-			joined := raftnode.Joined{Cluster: member.ClusterID(), Index: change.Index}
+			joined := raftnode.Joined{Cluster: member.ClusterID(), Index: change.Index, Keys: change.Keys}
 			for _, m := range change.Members {
 				joined.Members = append(joined.Members, raftnode.Peer{ID: m.ID, Addr: m.Peer})
 			}

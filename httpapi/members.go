@@ -53,7 +53,7 @@ func (s *Server) addMember(c *call) *trivetpb.Problem {
 	}
 	doc := adminjson.MemberAdded{
 		Cluster: s.node.ClusterID(), RecoveredFrom: recoveredFrom(s.node), ID: v.ID, Peer: v.Peer, Role: roleName(!v.Replica && !change.CatchingUp),
-		CatchingUp: change.CatchingUp, Changed: change.Changed, Index: change.Index, Members: []adminjson.Peer{},
+		CatchingUp: change.CatchingUp, Changed: change.Changed, Index: change.Index, Members: []adminjson.Peer{}, Keys: change.Keys,
 	}
 	for _, m := range change.Members {
 		doc.Members = append(doc.Members, adminjson.Peer{ID: m.ID, Peer: m.Peer, Role: roleName(m.Voter)})

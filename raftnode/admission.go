@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -77,6 +78,9 @@ var errNotItsFolder = errors.New("its data directory differs from the one in thi
 // this one was let in after it.
 var errLaterFolder = errors.New("its data directory is newer than this member's configuration")
 
+// errPaused ends the calls of a paused member (accusations.go).
+var errPaused = errors.New("this member is paused")
+
 // foreignFolderError is the error of a member that was started over another one's data folder.
 type foreignFolderError struct{ folder, owner, cluster, id string }
 
@@ -86,10 +90,11 @@ func (e *foreignFolderError) Error() string {
 
 // NeverAgain reports whether an error from Open or Node.Err is permanent, so that a restart cannot
 // help: the member was removed, or its data directory is unknown to the cluster, an older copy, or
-// another member's. Other errors, such as a full disk, may be temporary.
+// another member's, or a recovery has replaced its cluster. Other errors, such as a full disk, may be temporary.
 func NeverAgain(err error) bool {
 	foreign := (*foreignFolderError)(nil)
-	return errors.Is(err, ErrRemoved) || errors.Is(err, ErrRolledBack) || errors.Is(err, errRefusedFolder) || errors.As(err, &foreign)
+	return errors.Is(err, ErrRemoved) || errors.Is(err, ErrRolledBack) || errors.Is(err, errRefusedFolder) || errors.Is(err, errSucceeded) ||
+		errors.As(err, &foreign)
 }
 
 // peerAdmission decides for the peer port who is a member.
@@ -104,7 +109,7 @@ func (n peerAdmission) Introduce(id string, h *trivetpb.Hello) (answered func(*t
 	h.Address, h.Forming = n.cfg.AdvertisePeer, n.forming()
 	h.ClusterId = cmp.Or(n.ClusterID(), n.storage.cluster)
 	h.Level, h.Seen, h.Terms = n.store.KnownLevel(), n.witness.seen(id), n.witness.terms()
-	h.Introductions = n.witness.introductions()
+	h.Introductions, h.Starts = n.witness.introductions(), n.witness.starts
 	round := n.bootstrapper.currentRound()
 	return func(r *trivetpb.HelloReply) error { return n.answered(id, round, r) }
 }
@@ -118,26 +123,27 @@ func (n *Node) refuseOtherCluster(h *trivetpb.Hello, r *trivetpb.HelloReply) boo
 	same := n.sameCluster(h)
 	if r.ClusterId = n.ClusterID(); !same {
 		peer.RefuseCluster(h, r, n.cfg.ID, cmp.Or(r.ClusterId, n.storage.cluster))
+		r.Successor = slices.Contains(n.RecoveredFrom(), h.ClusterId)
 	}
 	return !same
 }
 
 // Admit says in r whether the caller may stay.
-func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) (replied func()) {
+func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	k := n.confs.Known()
 	r.ConfigIndex, r.Admitted = k.Index, k.Index > 0
 	r.Incarnation, r.JoinedAt = n.storage.incarnation, n.storage.joinedAt
 	r.Forming = n.forming()
 	if n.refuseOtherCluster(h, r) { // this member may have bootstrapped since the port checked
-		return nil
+		return
 	}
 	witness := k.Witnesses(h.From, h.Incarnation, h.ConfigIndex)
-	r.Seen = n.witness.seen(h.From)
-	if err := n.checkProgress(h.From, evidence(witness, h.Seen)); err != nil {
+	r.Seen, r.Progress = n.witness.seen(h.From), n.progress()
+	r.Starts, r.Terms = n.witness.starts, n.witness.terms()
+	if err := n.checkProgress(h.From, h.Incarnation, h.Starts, evidence(witness, h.Seen)); err != nil {
 		r.Refused = err.Error()
-		return nil
+		return
 	}
-	r.Progress = n.progress()
 	known, there := raftconf.ServerOf(k.Newest, h.From)
 	if at := n.storage.peers[h.From]; r.Forming && at != "" {
 		known, there = raft.Server{Address: raft.ServerAddress(at)}, true
@@ -154,18 +160,20 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) (replied
 	case h.Forming:
 		n.answerForming(k, h, r)
 	case witness:
-		if err := n.checkFork(h); err != nil {
+		if err := n.checkHistory(k, h); err != nil {
 			r.Refused = err.Error()
-			if mayLead(k, h) {
-				// Failing closes the connection, and r.Seen may be what stops the caller.
-				replied = func() { n.fail(err) }
-			}
 		}
 	}
-	if r.Refused == "" && there && raftconf.IsFolder(known, h.Incarnation) && raftconf.PeerOf(known) != h.Address && raftconf.IsAddress(h.Address) {
-		n.port.Moved(h.From, h.Address)
+	if why := n.pauseReason(); why != "" && r.Refused == "" {
+		r.Refused = fmt.Sprintf("member %s is paused: %s", n.cfg.ID, why)
 	}
-	return replied
+	if r.Refused == "" && there && raftconf.IsFolder(known, h.Incarnation) && raftconf.PeerOf(known) != h.Address && raftconf.IsAddress(h.Address) {
+		if err := n.checkMove(h); err != nil {
+			r.Refused = err.Error()
+		} else {
+			n.port.Moved(h.From, h.Address)
+		}
+	}
 }
 
 // evidence returns what a peer has seen of this member, or nil if the peer is no witness.
@@ -180,7 +188,7 @@ func evidence(witness bool, seen *trivetpb.Progress) *trivetpb.Progress {
 func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
 	k := n.confs.Known()
 	witness := k.Witnesses(id, r.Incarnation, r.ConfigIndex)
-	if err := n.checkProgress(id, evidence(witness, r.Seen)); err != nil {
+	if err := n.checkProgress(id, r.Incarnation, r.Starts, evidence(witness, r.Seen)); err != nil {
 		return err
 	}
 	fail := n.fail
@@ -201,10 +209,13 @@ func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
 		fail(fmt.Errorf("%w: %s", errOtherCluster, r.Refused))
 	case r.Code == trivetpb.HelloReply_OTHER_CLUSTER:
 		address, _ := n.peerAddress(id) // empty if the member has just been removed
+		n.checkSuccessor(id, r)
 		n.metCluster(r.ClusterId, id, address)
 	case r.Code == trivetpb.HelloReply_OTHER_FOLDER:
 		fail(fmt.Errorf("%w: %s", errRefusedFolder, r.Refused))
 	case r.Refused != "":
+	case n.accusations.paused.Load():
+		return errPaused
 	case n.forming():
 		n.bootstrapper.addAnswer(id, round, r)
 	default:

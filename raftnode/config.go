@@ -150,6 +150,8 @@ type Joined struct {
 	Index uint64
 	// Members lists all members and their addresses.
 	Members []Peer
+	// Keys is MemberChange.Keys. Without it, the member accepts any certificate of the CA until it has caught up.
+	Keys map[string]string
 	// RecoveredFrom is Node.RecoveredFrom of the responding member.
 	RecoveredFrom []string
 	// PeerTLS is the certificate obtained by joining, used if Config.PeerTLS is nil. Later starts must

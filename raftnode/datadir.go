@@ -86,6 +86,8 @@ type identity struct {
 	// Peers are the members and their addresses when this one was let in, or the
 	// first members.
 	Peers map[string]string `json:"peers,omitempty"`
+	// Keys are the pinned keys of Peers, in the state "joined".
+	Keys map[string]string `json:"keys,omitempty"`
 	// Folders are those of all first members, in the state "formed".
 	Folders map[string]string `json:"folders,omitempty"`
 	// BecomesVoter is set until the member has become the voter that it was

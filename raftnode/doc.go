@@ -63,7 +63,8 @@
 // reconfigure.go reacts to it. admission.go and secure.go decide which peers to accept.
 // reconcile.go keeps this member's own entry current.
 //
-// Cluster identity: bootstrap.go, clusterid.go, twins.go, rollback.go and recover.go.
+// Cluster identity: bootstrap.go, clusterid.go, twins.go, successor.go and recover.go. rollback.go and
+// fork.go find evidence of a lost history, and accusations.go confirms it.
 //
 // Memory and disk space: resources.go and fulldisks.go.
 //

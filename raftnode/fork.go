@@ -50,27 +50,43 @@ func (n *Node) checkSelfElection() error {
 	if at := n.storage.joinedAt; at <= 1 || n.raft.LastIndex() < at || !n.confs.PredecessorVotes() || len(raftconf.Voters(n.raftConfiguration())) > 1 {
 		return nil
 	}
-	return fmt.Errorf("%w: member %s elected itself under an earlier release, and has writes that the cluster lacks; replace it, with an empty data directory",
-		errRefusedFolder, n.cfg.ID)
+	return fmt.Errorf("%w: member %s elected itself under an earlier release, and has writes that the cluster lacks; %s",
+		errRefusedFolder, n.cfg.ID, replaceAdvice)
 }
 
-// mayLead reports whether a caller could overwrite this member's history. Only then is a fork a reason to stop; any other
+// mayLead reports whether a caller could overwrite this member's history. Only then is a fork a reason to pause; any other
 // caller is merely refused.
 func mayLead(k raftconf.Known, h *trivetpb.Hello) bool {
 	return !raftconf.NeverVoted(h.JoinedAt, h.ConfigIndex) && (k.Votes(h.From, h.Incarnation) || h.ConfigIndex > k.NewestIndex)
 }
 
-// checkFork returns an error if the caller's history lacks entries that were committed here.
-func (n *Node) checkFork(h *trivetpb.Hello) error {
+// checkHistory returns an error if a caller's history has forked from this member's, and pauses the member if the caller may lead.
+func (n *Node) checkHistory(k raftconf.Known, h *trivetpb.Hello) error {
+	at, err := n.checkFork(h.From, h.Terms)
+	if err == nil {
+		return nil
+	}
+	switch a := (&trivetpb.Accusation{Member: h.From, Incarnation: h.Incarnation, Fork: at}); {
+	case !mayLead(k, h):
+	case !n.isCopy(h.From, h.Incarnation, h.Starts):
+		n.accuse(a, err)
+	case n.accusations.refute(a):
+		n.port.Disconnect() // an intact member may share the copy's history, and only a handshake reveals that
+	}
+	return fmt.Errorf("the histories of members %s and %s differ at entry %d", h.From, n.cfg.ID, at.Index)
+}
+
+// checkFork returns an error, and the first conflicting entry, if a peer's history lacks entries that were committed here.
+func (n *Node) checkFork(id string, terms []*trivetpb.Progress) (*trivetpb.Progress, error) {
 	committed := n.logs.DurablyCommitted() // first, so that term covers it
 	_, term := n.logs.SnapshotEnd()
 	term = max(term, lastTerm(n.witness.terms()))
-	for _, theirs := range h.Terms {
+	for _, theirs := range terms {
 		if theirs.Term > term && theirs.Index <= committed {
-			return fmt.Errorf("member %s has committed entry %d in term %d, but member %s committed entries up to %d by term %d: "+
+			return theirs, fmt.Errorf("member %s has committed entry %d in term %d, but member %s committed entries up to %d by term %d: "+
 				"the cluster has lost acknowledged writes, which remain in the log in %s",
-				h.From, theirs.Index, theirs.Term, n.cfg.ID, committed, term, n.logs.Where)
+				id, theirs.Index, theirs.Term, n.cfg.ID, committed, term, n.logs.Where)
 		}
 	}
-	return nil
+	return nil, nil
 }

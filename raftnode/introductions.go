@@ -27,6 +27,36 @@ type introductions struct {
 // introductionPause is the least time between two rounds of questions, however many strangers call.
 const introductionPause = 50 * time.Millisecond
 
+// pinnedKeys returns MemberChange.Keys. While a voter is not pinned, it may be the only one that can introduce a caller.
+func pinnedKeys(members []*trivetpb.ConfiguredMember) (keys map[string]string) {
+	for _, m := range members {
+		if m.Key == "" && m.Voter {
+			return nil
+		} else if m.Key != "" {
+			if keys == nil {
+				keys = map[string]string{}
+			}
+			keys[m.Id] = m.Key
+		}
+	}
+	return keys
+}
+
+// trusted returns the configurations by which keys are judged. Until a new member's log has reached its
+// admission, those are made from its join response, and have neither incarnations nor roles.
+func (n *Node) trusted() raftconf.Known {
+	k, s := n.confs.Known(), n.storage
+	if k.NewestIndex > 0 || len(s.keys) == 0 {
+		return k
+	}
+	var conf raft.Configuration
+	for id, address := range s.peers {
+		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Suffrage: raft.Nonvoter, Address: raftconf.ServerAddress(address, "unknown", s.keys[id])})
+	}
+	// One less, so that an unlisted caller needs an introduction even if it claims the entry of the admission.
+	return raftconf.Known{Newest: conf, NewestIndex: s.joinedAt - 1, Certain: conf, Index: s.joinedAt - 1}
+}
+
 // introduced says why a caller is not let in that says to be a member by an entry that is not known here. If
 // nobody has told of that yet, the others are asked, and the caller tries again.
 func (n *Node) introduced(k raftconf.Known, c peer.Conn) string {
@@ -79,7 +109,7 @@ func (n *Node) askForIntroductions() {
 		}
 		ctx, cancel := context.WithTimeout(n.ctx, memberTimeout)
 		var wg sync.WaitGroup
-		for _, id := range n.introducers(n.confs.Known()) {
+		for _, id := range n.introducers(n.trusted()) {
 			wg.Go(func() { n.askForIntroduction(ctx, id) })
 		}
 		wg.Wait()

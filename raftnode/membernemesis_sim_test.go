@@ -110,7 +110,7 @@ func (s *sim) letIn(ctx context.Context, id string, via *Node, replica bool) err
 	if err != nil {
 		return err
 	}
-	joined := &Joined{Cluster: via.ClusterID(), Index: c.Index}
+	joined := &Joined{Cluster: via.ClusterID(), Index: c.Index, Keys: c.Keys}
 	for _, other := range c.Members {
 		joined.Members = append(joined.Members, Peer{ID: other.ID, Addr: other.Peer})
 	}

@@ -52,6 +52,8 @@ type MemberChange struct {
 	UnknownMember bool
 	// Members is the resulting membership.
 	Members []ConfiguredMember
+	// Keys maps the IDs of Members to their pinned public keys. It is nil unless all voters have one.
+	Keys map[string]string
 
 	leader string
 }
@@ -164,6 +166,9 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 	default:
 		return MemberChange{}, &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED,
 			Detail: fmt.Sprintf("%d membership changes are already pending", maxChanging)}
+	}
+	if err := n.awaitRelease(ctx, Linearizable); err != nil {
+		return MemberChange{}, err
 	}
 	before, _, _ := n.confs.Now()
 	maybe := false // an attempt may have got through
@@ -371,6 +376,7 @@ func memberChange(r *trivetpb.MembershipReply) MemberChange {
 	for _, m := range r.Members {
 		c.Members = append(c.Members, ConfiguredMember{ID: m.Id, Peer: m.Peer, Voter: m.Voter})
 	}
+	c.Keys = pinnedKeys(r.Members)
 	return c
 }
 
@@ -396,7 +402,7 @@ func (n *Node) others() []string {
 func configured(conf raft.Configuration) []*trivetpb.ConfiguredMember {
 	var members []*trivetpb.ConfiguredMember
 	for _, s := range conf.Servers {
-		members = append(members, &trivetpb.ConfiguredMember{Id: string(s.ID), Peer: raftconf.PeerOf(s), Voter: s.Suffrage == raft.Voter})
+		members = append(members, &trivetpb.ConfiguredMember{Id: string(s.ID), Peer: raftconf.PeerOf(s), Voter: s.Suffrage == raft.Voter, Key: raftconf.PinOf(s)})
 	}
 	return members
 }

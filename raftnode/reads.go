@@ -68,7 +68,10 @@ type Proof struct {
 // MinRevision was not reached, nothing has been applied yet, or a snapshot is being loaded in place of a
 // large state; DRAINING if the member has stopped or its state has diverged. A diverged member rejects even stale reads.
 func (n *Node) AwaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
-	proof, err := Proof{}, n.awaitLoaded(ctx, o.Consistency)
+	proof, err := Proof{}, n.awaitRelease(ctx, o.Consistency)
+	if err == nil {
+		err = n.awaitLoaded(ctx, o.Consistency)
+	}
 	if err == nil {
 		proof, err = n.awaitRead(ctx, o)
 	}

@@ -39,6 +39,11 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 	if n.leaving() {
 		add("the member is stopping", "")
 	}
+	if why := n.pauseReason(); why != "" {
+		add("the member is paused", ": "+why)
+	} else if n.successor.holding.Load() && n.Err() == nil {
+		add("contacting the other members after a start", "")
+	}
 	if n.loops.unready.Load() {
 		add("the member is stuck", ": it stores or applies no entries, although other voters can")
 	}

@@ -54,7 +54,7 @@ func (n *Node) mayTakeVote(l *raft.Log, id string) bool {
 
 // Keeps says whether a connection is one that the configuration allows.
 func (n peerAdmission) Keeps(c peer.Conn) bool {
-	if n.Distrusts(c) != "" {
+	if n.accusations.paused.Load() || n.Distrusts(c) != "" {
 		return false
 	}
 	k := n.confs.Known()

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,8 @@ import (
 // with an intact directory never fails the comparison, however long a message was delayed.
 //
 // Progress is recorded only from responses: a response proves that the peer passed the comparison,
-// so an older copy cannot overwrite the evidence against it.
+// so an older copy cannot overwrite the evidence against it. A failed comparison stops a member only
+// once it is confirmed (accusations.go).
 
 // ErrRolledBack is wrapped by the error of a member whose data directory has lost state that it
 // once held durably.
@@ -36,6 +38,8 @@ const (
 	saveInterval = time.Second
 	// maxStarts is how many of its own starts a member remembers.
 	maxStarts = 256
+	// maxSentStarts is how many of them it lists in a handshake.
+	maxSentStarts = 32
 )
 
 var keyProgress = []byte("TrivetProgress")
@@ -45,6 +49,8 @@ type witness struct {
 	urgent chan struct{} // requests a save; capacity 1
 	// forced requests a save even if nothing has changed. The channel that is sent is closed after a successful one.
 	forced chan chan struct{}
+	// starts is Hello.Starts, and constant.
+	starts []*trivetpb.Progress
 
 	mu     sync.Mutex
 	record *trivetpb.ProgressRecord
@@ -99,9 +105,12 @@ func (w *witness) observe(id string, p *trivetpb.Progress) {
 	}
 }
 
-func (n *Node) rolledBack(evidence string) error {
-	return fmt.Errorf("%w: %s; remove member %s and add it again with an empty directory, or run trivet recover if no quorum has newer data",
-		ErrRolledBack, evidence, n.cfg.ID)
+// replaceAdvice ends the errors of a member that cannot use its data directory.
+const replaceAdvice = "if trivet status shows a healthy quorum of other members, replace this member; " +
+	"otherwise keep its data directory, which trivet recover may need"
+
+func rolledBack(evidence string) error {
+	return fmt.Errorf("%w: %s; %s", ErrRolledBack, evidence, replaceAdvice)
 }
 
 // openProgress loads the record, checks the log against it, and records this start.
@@ -118,12 +127,12 @@ func (n *Node) openProgress(logEnd uint64) error {
 		r.Reset()
 	}
 	if r.RolledBack != "" {
-		return n.rolledBack(r.RolledBack)
+		return rolledBack(r.RolledBack)
 	}
 	snapshot, _ := n.logs.SnapshotEnd()
 	last := max(logEnd, snapshot)
 	if last < r.Committed {
-		return n.rolledBack(fmt.Sprintf("the log in %s ends at entry %d, but once held committed entry %d", n.logs.Where, last, r.Committed))
+		return rolledBack(fmt.Sprintf("the log in %s ends at entry %d, but once held committed entry %d", n.logs.Where, last, r.Committed))
 	}
 	n.logs.Committed = r.Committed
 
@@ -139,6 +148,10 @@ func (n *Node) openProgress(logEnd uint64) error {
 		r.Peers = map[string]*trivetpb.Progress{}
 	}
 	n.witness = &witness{record: r, urgent: make(chan struct{}, 1), forced: make(chan chan struct{})}
+	n.witness.starts = append(slices.Clone(r.Ends[max(0, len(r.Ends)+1-maxSentStarts):]), &trivetpb.Progress{Start: start})
+	for _, a := range r.Accusations {
+		n.accusations.add(a)
+	}
 	return n.saveProgress(r)
 }
 
@@ -163,20 +176,41 @@ func (n *Node) progress() *trivetpb.Progress {
 }
 
 // checkProgress compares what a peer has seen of this member with what it has. If it returns an
-// error, the member is about to stop, and will not start on this directory again.
-func (n *Node) checkProgress(peer string, seen *trivetpb.Progress) error {
+// error, the connection must be closed. The member is then paused, unless the peer is known to be a copy.
+func (n *Node) checkProgress(id, incarnation string, starts []*trivetpb.Progress, seen *trivetpb.Progress) error {
 	missing := n.missing(seen)
+	if missing == "" {
+		return nil
+	}
+	err := fmt.Errorf("member %s or member %s runs on a copy of its data directory: %[2]s has seen %[3]s", n.cfg.ID, id, missing)
+	if n.isCopy(id, incarnation, starts) {
+		n.dispute()
+	} else {
+		n.accuse(&trivetpb.Accusation{Member: id, Incarnation: incarnation, Seen: seen}, err)
+	}
+	return err
+}
+
+// condemn has the member stop, and never start on this directory again.
+func (n *Node) condemn(id, missing string) {
 	w := n.witness
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if missing != "" && w.record.RolledBack == "" {
-		w.record.RolledBack = fmt.Sprintf("member %s has seen %s", peer, missing)
-		w.saveSoon()
+	w.record.RolledBack = cmp.Or(w.record.RolledBack, fmt.Sprintf("member %s has seen %s", id, missing))
+	w.saveSoon()
+}
+
+// isCopy reports whether a peer with the given Hello.Starts lacks progress that this member has seen of it.
+func (n *Node) isCopy(id, incarnation string, starts []*trivetpb.Progress) bool {
+	seen := n.witness.seen(id)
+	if seen == nil || seen.Incarnation != incarnation || len(starts) == 0 {
+		return false
 	}
-	if w.record.RolledBack != "" {
-		return n.rolledBack(w.record.RolledBack)
+	i := slices.IndexFunc(starts, func(s *trivetpb.Progress) bool { return s.Start == seen.Start })
+	if i < 0 {
+		return seen.Start > starts[0].Start
 	}
-	return nil
+	return i < len(starts)-1 && (seen.Index > starts[i].Index || seen.Term > starts[i].Term)
 }
 
 // missing describes the part of seen that this directory lacks; "" if there is none.
@@ -227,7 +261,7 @@ func (n *Node) keepProgress() {
 		if err := n.saveProgress(r); err != nil {
 			n.fail(err)
 		} else if saved = r; r.RolledBack != "" {
-			n.fail(n.rolledBack(r.RolledBack))
+			n.fail(rolledBack(r.RolledBack))
 		} else if forced != nil {
 			close(forced)
 		}
@@ -237,9 +271,12 @@ func (n *Node) keepProgress() {
 // progressRecord brings the record up to date and returns a copy.
 func (n *Node) progressRecord() *trivetpb.ProgressRecord {
 	k, committed := n.confs.Known(), n.logs.DurablyCommitted()
+	// A fork is not stored: the directory is intact, and each handshake checks for it again.
+	accusations := slices.DeleteFunc(n.accusations.list(), func(a *trivetpb.Accusation) bool { return a.Fork != nil })
 	w := n.witness
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.record.Accusations = accusations
 	w.record.Cluster, w.record.Committed = n.ClusterID(), max(committed, w.record.Committed)
 	maps.DeleteFunc(w.record.Peers, func(id string, _ *trivetpb.Progress) bool {
 		return !raftconf.HasServer(k.Newest, id) && !raftconf.HasServer(k.Certain, id)

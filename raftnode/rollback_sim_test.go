@@ -94,29 +94,36 @@ func TestSimAnOlderCopyIsRefusedAfterItHasOvertakenItsWitness(t *testing.T) {
 	}
 }
 
+// forkBehindWitness stops n1, and starts another history with n3 and an older copy of n2, which it returns.
+func forkBehindWitness(s *sim) *Node {
+	s.makeLead(s.node("n1"))
+	s.converge()
+	s.crash("n3")
+	time.Sleep(2 * saveInterval) // virtual
+	rollBack := s.copyDisk("n2")
+	require.Nil(s.t, simPut(s.node("n1"), "acknowledged", "by n1 and n2", time.Second))
+	time.Sleep(2 * saveInterval) // virtual
+	s.crash("n1")
+	rollBack()
+
+	s.change = func(c *Config) { c.SnapshotBytes, c.onApplied = 4<<10, nil }
+	old := s.start("n2")
+	s.start("n3")
+	for range 100 {
+		require.Nil(s.t, simPut(s.leader(), "another history", string(make([]byte, 1<<10)), time.Second))
+		time.Sleep(100 * time.Millisecond) // virtual
+	}
+	return old
+}
+
 func overtakeWitness(t *testing.T, caller string) {
 	runSim(t, 3, nil, func(s *sim) {
-		s.makeLead(s.node("n1"))
-		s.converge()
-		s.crash("n3")
-		time.Sleep(2 * saveInterval) // virtual
-		rollBack := s.copyDisk("n2")
-		require.Nil(s.t, simPut(s.node("n1"), "acknowledged", "by n1 and n2", time.Second))
-		time.Sleep(2 * saveInterval) // virtual
-		s.crash("n1")
-		rollBack()
-
-		s.change = func(c *Config) { c.SnapshotBytes, c.onApplied = 4<<10, nil }
-		old := s.start("n2")
-		s.start("n3")
-		for range 100 {
-			require.Nil(s.t, simPut(s.leader(), "another history", string(make([]byte, 1<<10)), time.Second))
-			time.Sleep(100 * time.Millisecond) // virtual
-		}
+		old := forkBehindWitness(s)
 		s.makeLead(old)
 		s.net.Mu.Lock()
 		s.net.OnWrite = func(c *memnet.Conn) memnet.WriteFate {
-			if c.Dialled && c.Local != caller && (c.Local == "n1" || c.Remote == "n1") {
+			// Once accused, the copy may call back for its confirmation.
+			if c.Dialled && c.Local != caller && (c.Local == "n1" || c.Remote == "n1") && !(c.Local == "n2" && old.accusations.paused.Load()) {
 				return memnet.Lost
 			}
 			if c.Local == "n1" {
@@ -129,6 +136,58 @@ func overtakeWitness(t *testing.T, caller string) {
 		s.net.Set(s.ids, func(from, to string) bool { return from != "n2" && to != "n2" })
 		s.start("n1")
 		time.Sleep(30 * time.Second) // virtual
+		require.ErrorIs(s.t, old.Err(), ErrRolledBack)
+	})
+}
+
+// The witness reaches the older copy once, and then fails before it can confirm.
+func TestSimAnAccusedCopyNeitherVotesNorServes(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		old := forkBehindWitness(s)
+		s.makeLead(old)
+		s.net.Mu.Lock()
+		s.net.Refuse = func(_, to string) bool { return to == "n1" }
+		s.net.Mu.Unlock()
+		s.start("n1")
+		time.Sleep(time.Second) // virtual
+		s.crash("n1")
+		for range 2 {
+			requirePaused(s.t, s.node("n2"))
+			require.NotNil(s.t, simPut(s.node("n3"), "k", "v", 30*time.Second))
+			_, err := simGet(s.node("n3"), "acknowledged", 5*time.Second)
+			require.Error(s.t, err)
+			s.crash("n2")
+			s.start("n2")
+		}
+
+		s.net.Mu.Lock()
+		s.net.Refuse = nil
+		s.net.Mu.Unlock()
+		s.start("n1")
+		time.Sleep(5 * time.Second) // virtual
+		require.ErrorIs(s.t, s.node("n2").Err(), ErrRolledBack)
+	})
+}
+
+// The witness meets the intact leader of the other history first.
+func TestSimAWitnessOfAForkServesNothingAndStopsTheOlderCopy(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		old := forkBehindWitness(s)
+		s.makeLead(s.node("n3"))
+		s.net.Mu.Lock()
+		s.net.OnWrite = func(c *memnet.Conn) memnet.WriteFate {
+			if c.Local == "n1" && c.Remote == "n2" {
+				time.Sleep(50 * time.Millisecond) // virtual
+			}
+			return memnet.Delivered
+		}
+		s.net.Mu.Unlock()
+		witness := s.start("n1")
+		s.node("n3").port.Probe(s.t.Context(), "n1")
+		require.NotEmpty(s.t, witness.pauseReason())
+		_, err := simGet(witness, "another history", 5*time.Second)
+		require.Error(s.t, err)
+		require.ErrorContains(s.t, witness.Err(), "the cluster has lost acknowledged writes")
 		require.ErrorIs(s.t, old.Err(), ErrRolledBack)
 	})
 }

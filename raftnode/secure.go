@@ -92,7 +92,7 @@ func (n peerAdmission) Distrusts(c peer.Conn) string {
 	if n.cfg.PeerTLS == nil {
 		return ""
 	}
-	k := n.confs.Known()
+	k := n.trusted()
 	why := ""
 	for _, conf := range [...]raft.Configuration{k.Newest, k.Certain} {
 		s, there := raftconf.ServerOf(conf, c.ID)

@@ -238,9 +238,9 @@ type liar struct {
 	claim  uint64
 }
 
-func (l liar) Distrusts(peer.Conn) string                         { return "" }
-func (l liar) Admit(*trivetpb.Hello, *trivetpb.HelloReply) func() { return nil }
-func (l liar) Keeps(peer.Conn) bool                               { return true }
+func (l liar) Distrusts(peer.Conn) string                  { return "" }
+func (l liar) Admit(*trivetpb.Hello, *trivetpb.HelloReply) {}
+func (l liar) Keeps(peer.Conn) bool                        { return true }
 func (l liar) Introduce(_ string, h *trivetpb.Hello) func(*trivetpb.HelloReply) error {
 	h.Incarnation, h.ConfigIndex = l.folder, l.claim
 	return func(*trivetpb.HelloReply) error { return nil }
@@ -554,5 +554,35 @@ func TestSimClusterIsClosedMemberByMember(t *testing.T) {
 			require.ErrorContains(t, s.call(id, "n4", nil, liar{"f", late}), "start n4 with --certs")
 			require.True(t, s.members[id].disk.tlsOnly)
 		}
+	})
+}
+
+// Neither member has heard of a leader since it started.
+func TestSimARestartedOrJoiningMemberRefusesARemovedOne(t *testing.T) {
+	runSecuredSim(t, 3, 2, true, nil, func(s *securedSim) {
+		s.converge()
+		s.join("n4", s.leader(), true)
+		s.converge()
+		folder, lastClaim := s.members["n4"].disk.incarnation, s.node("n4").confs.Claim()
+		s.crash("n4")
+		_, err := s.leader().RemoveMember(s.t.Context(), "n4")
+		require.NoError(s.t, err)
+		s.converge()
+		time.Sleep(2 * saveInterval) // virtual
+		s.isolate("n1", "n5")
+		s.crash("n1")
+		s.start("n1")
+		joining := s.join("n5", s.leader(), true)
+
+		for _, to := range []string{"n1", "n5"} {
+			for _, claim := range []uint64{lastClaim, joining.storage.joinedAt, late} {
+				require.Error(s.t, s.call(to, "n4", s.certs.of("n4"), liar{folder, claim}), "%s, claim %d", to, claim)
+				require.Error(s.t, s.call(to, "n2", s.certs.another("n2"), liar{folder, claim}), "a predecessor of n2 at %s, claim %d", to, claim)
+			}
+			require.NoError(s.t, s.call(to, "n2", s.certs.of("n2"), liar{s.members["n2"].disk.incarnation, joining.storage.joinedAt}), to)
+		}
+		s.heal()
+		time.Sleep(3 * time.Second) // virtual
+		s.converge()
 	})
 }

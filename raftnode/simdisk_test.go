@@ -67,6 +67,7 @@ func (d *simDisk) storage(cluster string, peers []Peer) *storage {
 	}
 	if d.joined != nil {
 		s.cluster, s.joinedAt, s.peers = d.joined.Cluster, d.joined.Index, addresses(d.joined.Members)
+		s.keys = d.joined.Keys
 	}
 	return s
 }

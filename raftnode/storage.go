@@ -41,6 +41,7 @@ type storage struct {
 	incarnation string
 	joinedAt    uint64
 	peers       map[string]string
+	keys        map[string]string // Joined.Keys
 	// joins is set for one that joins, in place of being one of the first; joined
 	// is called once its stores are made.
 	joins  bool
@@ -146,6 +147,7 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 		incarnation: id.Incarnation,
 		joinedAt:    id.JoinedAt,
 		peers:       id.Peers,
+		keys:        id.Keys,
 
 		joins:   id.State == stateJoining || id.State == stateJoined,
 		joined:  func() error { return change(func() { id.State = stateJoined }) },
@@ -155,7 +157,7 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 			return change(func() { id.State, id.Cluster, id.Folders = stateFormed, cluster, folders })
 		},
 		follows: func(cluster string) error { return change(func() { id.State, id.Cluster = stateJoined, cluster }) },
-		arrived: func() error { return change(func() { id.State, id.Folders = stateReady, nil }) },
+		arrived: func() error { return change(func() { id.State, id.Folders, id.Keys = stateReady, nil, nil }) },
 		settled: func() error { return change(func() { id.BecomesVoter = false }) },
 		closed:  func() error { return change(func() { id.TLSOnly = true }) },
 	}
@@ -223,7 +225,7 @@ func (id *identity) join(c *Config) error {
 		return errors.New("the join response does not identify the cluster")
 	}
 	id.Cluster, id.JoinedAt, id.Peers = joined.Cluster, joined.Index, addresses(joined.Members)
-	id.RecoveredFrom = joined.RecoveredFrom
+	id.RecoveredFrom, id.Keys = joined.RecoveredFrom, joined.Keys
 	if c.PeerTLS == nil {
 		if err := joined.PeerTLS.check(c.ID); err != nil {
 			return err

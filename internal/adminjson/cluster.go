@@ -46,6 +46,8 @@ type MemberAdded struct {
 	Changed       bool     `json:"changed"`
 	Index         uint64   `json:"index"`
 	Members       []Peer   `json:"members"`
+
+	Keys map[string]string `json:"keys,omitempty"`
 }
 
 // Peer is a member in the Raft configuration.

@@ -43,20 +43,46 @@ func (p *Port) Moved(id, at string) {
 	}
 }
 
-// dialAt uses TLS if this member has a certificate. Only if the other one does not use it, and need not yet,
-// it does without.
-func (p *Port) dialAt(ctx context.Context, kind byte, id, address string) (net.Conn, error) {
-	if p.TLS == nil {
-		return p.greet(ctx, kind, id, address, false)
+// Announced returns the address recorded by Moved.
+func (p *Port) Announced(id string) string {
+	p.Mu.Lock()
+	defer p.Mu.Unlock()
+	return p.At[id]
+}
+
+// Probe makes a handshake with a member at its configured address, and closes the connection. It returns
+// the response, which may be a refusal and is not passed to Members, or nil if there was none.
+func (p *Port) Probe(ctx context.Context, id string) *trivetpb.HelloReply {
+	address, err := p.Address(id)
+	if err != nil {
+		return nil
 	}
-	c, err := p.greet(ctx, kind, id, address, true)
+	c, err := p.connect(ctx, id, address)
+	if err != nil {
+		return nil
+	}
+	defer p.Release(c)
+	hello, _ := p.introduce(id)
+	reply := new(trivetpb.HelloReply)
+	if writeHello(c, hello, StreamRequests) != nil || readHello(c, reply) != nil {
+		return nil
+	}
+	return reply
+}
+
+// connect uses TLS if this member has a certificate, unless the peer does not use it and need not yet.
+func (p *Port) connect(ctx context.Context, id, address string) (net.Conn, error) {
+	if p.TLS == nil {
+		return p.open(ctx, id, address, false)
+	}
+	c, err := p.open(ctx, id, address, true)
 	no := errors.Is(err, errNoTLS)
 	if !no && !errors.Is(err, errMaybeNoTLS) {
 		return c, err
 	}
 	why := p.distrusts(Conn{ID: id})
 	if why == "" {
-		return p.greet(ctx, kind, id, address, false)
+		return p.open(ctx, id, address, false)
 	}
 	if no {
 		p.noteDistrust(id, address, why)
@@ -65,8 +91,8 @@ func (p *Port) dialAt(ctx context.Context, kind byte, id, address string) (net.C
 	return nil, err
 }
 
-// greet connects to a member at an address, and is the calling side of the handshake.
-func (p *Port) greet(ctx context.Context, kind byte, id, address string, secure bool) (net.Conn, error) {
+// open returns a tracked connection that has the deadline of the handshake.
+func (p *Port) open(ctx context.Context, id, address string, secure bool) (net.Conn, error) {
 	c, err := p.DialTo(ctx, address)
 	if err != nil {
 		return nil, fmt.Errorf("member %s at %s: %w", id, address, err)
@@ -93,11 +119,24 @@ func (p *Port) greet(ctx context.Context, kind byte, id, address string, secure 
 		}
 		c = secured
 	}
-	hello := &trivetpb.Hello{Protocol: peerProtocol, ClusterId: p.cluster, From: p.ID, To: id}
-	answered := func(*trivetpb.HelloReply) error { return nil }
-	if p.Members != nil {
-		answered = p.Members.Introduce(id, hello)
+	return c, nil
+}
+
+func (p *Port) introduce(id string) (hello *trivetpb.Hello, answered func(*trivetpb.HelloReply) error) {
+	hello = &trivetpb.Hello{Protocol: peerProtocol, ClusterId: p.cluster, From: p.ID, To: id}
+	if p.Members == nil {
+		return hello, func(*trivetpb.HelloReply) error { return nil }
 	}
+	return hello, p.Members.Introduce(id, hello)
+}
+
+// dialAt connects to a member at an address, and is the calling side of the handshake.
+func (p *Port) dialAt(ctx context.Context, kind byte, id, address string) (net.Conn, error) {
+	c, err := p.connect(ctx, id, address)
+	if err != nil {
+		return nil, err
+	}
+	hello, answered := p.introduce(id)
 	var reply trivetpb.HelloReply
 	if err = writeHello(c, hello, kind); err == nil {
 		err = readHello(c, &reply)

@@ -100,8 +100,8 @@ type Members interface {
 	Distrusts(Conn) string
 	// Introduce identifies this member to a peer. The returned function validates the peer's response.
 	Introduce(id string, h *trivetpb.Hello) (answered func(*trivetpb.HelloReply) error)
-	// Admit decides whether to accept an incoming connection. replied, if not nil, is called once the reply was sent or has failed.
-	Admit(*trivetpb.Hello, *trivetpb.HelloReply) (replied func())
+	// Admit decides whether to accept an incoming connection.
+	Admit(*trivetpb.Hello, *trivetpb.HelloReply)
 	// Keeps reports whether a connection is still authorized.
 	Keeps(Conn) bool
 }
@@ -263,9 +263,7 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 		refused = fmt.Sprintf("%s is not a member of the cluster", hello.From)
 	default:
 		if p.Members != nil {
-			if replied := p.Members.Admit(&hello, &reply); replied != nil {
-				defer replied()
-			}
+			p.Members.Admit(&hello, &reply)
 			if refused = reply.Refused; refused == "" && head[0] == StreamRaft && reply.Forming {
 				refused = fmt.Sprintf("member %s is waiting for all initial members before bootstrapping", p.ID)
 			}
@@ -354,6 +352,18 @@ func (p *Port) CutOff() {
 	for c, with := range conns {
 		if with.Met && !p.Members.Keeps(with) {
 			p.Moved(with.ID, "")
+			p.Release(c)
+		}
+	}
+}
+
+// Disconnect closes all connections that have completed their handshake.
+func (p *Port) Disconnect() {
+	p.Mu.Lock()
+	conns := maps.Clone(p.Conns)
+	p.Mu.Unlock()
+	for c, with := range conns {
+		if with.Met {
 			p.Release(c)
 		}
 	}

@@ -141,11 +141,10 @@ func (m anyMembers) Introduce(_ string, h *trivetpb.Hello) func(*trivetpb.HelloR
 	return func(*trivetpb.HelloReply) error { return nil }
 }
 
-func (m anyMembers) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) func() {
+func (m anyMembers) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	if h.ConfigIndex <= m.claim {
 		r.Refused, r.Code = "no member", trivetpb.HelloReply_NOT_A_MEMBER
 	}
-	return nil
 }
 
 func (m anyMembers) Distrusts(Conn) string { return "" }
@@ -159,11 +158,10 @@ type changingMembers struct {
 	removed atomic.Bool
 }
 
-func (m *changingMembers) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) func() {
+func (m *changingMembers) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	m.anyMembers.Admit(h, r)
 	m.removed.Store(true)
 	m.port.CutOff()
-	return nil
 }
 
 func (m *changingMembers) Keeps(Conn) bool { return !m.removed.Load() }

@@ -29,6 +29,8 @@ type Configurations struct {
 	index     uint64             // its entry; 0 while none is known
 	// stored are the configurations in the log behind committed, oldest first.
 	stored []storedConfiguration
+	// recorded is an entry that was committed before this start.
+	recorded uint64
 	// has is the newest committed configuration that has this member, or the
 	// entry by which it was let in.
 	has     uint64
@@ -85,6 +87,14 @@ func (c *Configurations) Store(index uint64, data []byte) {
 		c.stored = append(c.stored, storedConfiguration{index, conf})
 		c.noteAdmission(c.newest())
 	}
+}
+
+// CommittedThrough records that the log was committed up to an index before this start. The member
+// applies those entries again only once it has found a leader.
+func (c *Configurations) CommittedThrough(index uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.recorded = index
 }
 
 // Cut discards the configurations from an index on, after log truncation.
@@ -144,8 +154,8 @@ type Known struct {
 	// Newest is the latest configuration in the log, or empty, and NewestIndex is its index.
 	Newest      raft.Configuration
 	NewestIndex uint64
-	// Certain is the latest configuration known to be committed: the last applied or the second to last
-	// stored, since raft makes one change at a time. The one that admitted this member is always certain.
+	// Certain is the latest configuration known to be committed: the last applied or recorded as committed,
+	// or the second to last stored, since raft makes one change at a time. The one that admitted this member is always certain.
 	Certain raft.Configuration
 	Index   uint64
 }
@@ -160,6 +170,8 @@ func (c *Configurations) Known() Known {
 	if last := len(c.stored) - 1; last >= 0 {
 		k.Newest, k.NewestIndex = c.stored[last].conf, c.stored[last].index
 		switch {
+		case k.NewestIndex <= c.recorded:
+			k.Certain, k.Index = k.Newest, k.NewestIndex
 		case last > 0 && c.stored[last-1].index >= c.first:
 			k.Certain, k.Index = c.stored[last-1].conf, c.stored[last-1].index
 		case c.index < c.first:
@@ -181,6 +193,9 @@ func (k Known) Lets(id, folder string, claim uint64) bool {
 func (k Known) Witnesses(id, folder string, claim uint64) bool {
 	return k.NewestIndex == 0 || hasFolder(k.Newest, id, folder) || claim > k.NewestIndex
 }
+
+// Has reports whether a data directory is a member in the latest configuration.
+func (k Known) Has(id, folder string) bool { return hasFolder(k.Newest, id, folder) }
 
 // Votes reports whether a data directory is a voter in the latest configuration.
 func (k Known) Votes(id, folder string) bool {

@@ -197,7 +197,7 @@ func joinedOf(answer []byte) (raftnode.Joined, error) {
 	if err := json.Unmarshal(answer, &a); err != nil || a.Cluster == "" {
 		return raftnode.Joined{}, errors.New("--join: bad_response: not a Trivet response")
 	}
-	joined := raftnode.Joined{Cluster: a.Cluster, Index: a.Index, RecoveredFrom: a.RecoveredFrom}
+	joined := raftnode.Joined{Cluster: a.Cluster, Index: a.Index, RecoveredFrom: a.RecoveredFrom, Keys: a.Keys}
 	for _, m := range a.Members {
 		joined.Members = append(joined.Members, raftnode.Peer{ID: m.ID, Addr: m.Peer})
 	}

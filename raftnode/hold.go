@@ -1,0 +1,35 @@
+package raftnode
+
+import (
+	"context"
+
+	"trivet/trivetpb"
+)
+
+// Clients wait while the member does not know whether it may serve: while it is paused (accusations.go), and
+// for a moment after its start (successor.go).
+
+// holds reports whether a request must wait. A write counts as Linearizable.
+func (n *Node) holds(c Consistency) bool {
+	return n.accusations.paused.Load() || c != Stale && n.successor.holding.Load()
+}
+
+// awaitRelease waits until a request may proceed. The error is a *trivetpb.Problem.
+func (n *Node) awaitRelease(ctx context.Context, c Consistency) error {
+	for n.holds(c) {
+		if err := n.stopped(); err != nil {
+			return err
+		}
+		if ctx.Err() != nil {
+			detail := "the member has just started, and is contacting its peers"
+			if why := n.pauseReason(); why != "" {
+				detail = "the member is paused: " + why
+			}
+			return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: detail}
+		}
+		if signal := n.changes(); n.holds(c) {
+			n.awaitChange(ctx, signal)
+		}
+	}
+	return nil
+}

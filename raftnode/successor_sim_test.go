@@ -1,0 +1,84 @@
+package raftnode
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// recoverN3 makes n3 a cluster of its own.
+func (s *sim) recoverN3() {
+	dir := s.node("n3").cfg.DataDir
+	s.crash("n3")
+	_, err := Recover(dir, s.peers()[2:], testLog(s.t), func(Recovery) error { return nil })
+	require.NoError(s.t, err)
+	change := s.change
+	s.change = func(c *Config) {
+		change(c)
+		c.onApplied, c.onLeading = nil, nil // there are two histories
+	}
+	s.start("n3")
+}
+
+func TestSimStartingMembersDoNotServeBesideTheirSuccessor(t *testing.T) {
+	for name, arrange := range map[string]func(s *sim){
+		"at once": func(*sim) {},
+		"the network comes up later": func(s *sim) {
+			s.net.Set(s.ids, func(string, string) bool { return true })
+			time.AfterFunc(10*time.Second, s.heal)
+		},
+		"the successor is far away": func(s *sim) {
+			s.net.Mu.Lock()
+			defer s.net.Mu.Unlock()
+			s.net.Delay = func(from, to string) time.Duration {
+				if from == "n3" || to == "n3" {
+					return 100 * time.Millisecond
+				}
+				return 0
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runSim(t, 3, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {
+				s.converge()
+				s.crash("n1")
+				s.crash("n2")
+				s.recoverN3()
+				arrange(s)
+				returned := []*Node{s.start("n1"), s.start("n2")}
+				require.NotNil(s.t, simPut(returned[0], "k", "v", 20*time.Second))
+				time.Sleep(5 * time.Second) // virtual
+				for _, n := range returned {
+					require.ErrorIs(s.t, n.Err(), errSucceeded)
+					require.ErrorContains(s.t, n.Err(), s.node("n3").ClusterID())
+					require.True(s.t, NeverAgain(n.Err()))
+				}
+				require.Nil(s.t, simPut(s.node("n3"), "k", "v", time.Second))
+
+				// No verdict is stored, and a peer that does not respond prevents no start.
+				s.crashAll()
+				s.isolate("n3")
+				s.start("n1")
+				s.start("n2")
+				s.converge()
+			})
+		})
+	}
+}
+
+func TestSimAMistakenRecoveryStopsNoRunningMember(t *testing.T) {
+	runSim(t, 3, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {
+		s.converge()
+		s.crashAll() // only a member that restarts looks for a successor
+		for _, id := range s.ids {
+			s.start(id)
+		}
+		s.converge()
+		time.Sleep(time.Second) // virtual
+		s.recoverN3()
+		time.Sleep(5 * time.Second) // virtual
+		s.requireKeepsServing()
+		require.Contains(s.t, s.node("n1").Status().Twins, s.node("n3").ClusterID())
+	})
+}
