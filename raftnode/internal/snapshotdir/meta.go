@@ -101,7 +101,7 @@ func damaged(format string, args ...any) error {
 	return fmt.Errorf(format+advice, args...)
 }
 
-const advice = "; replace this member (trivet cluster remove, then trivet serve --join with an empty directory); if the others have no quorum, recover one of them or restore a backup"
+const advice = "; if trivet status shows a healthy quorum of other members, replace this member (trivet cluster remove, then trivet serve --join with an empty directory); otherwise keep its directory, and recover another member or restore a backup"
 
 // WithoutAdvice removes from an error of a Dir the advice for a member that cannot start. A running one can write a new snapshot.
 func WithoutAdvice(err error) error {

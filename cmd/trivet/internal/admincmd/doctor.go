@@ -145,7 +145,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 		return []doctor.Finding{{What: "cluster", Level: doctor.Warning, Found: "no member responded", Remedy: "if a cluster is running, specify its members: --endpoints URL,…"}}, held
 	}
 	if split := s.splitBrain(); split != "" && s.leftBehind() == "" {
-		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: split, Remedy: "save a snapshot of each, then empty the data directories of one and join its members to the other"}}, held
+		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: split, Remedy: "save a snapshot of each, and check that the one to keep has a healthy quorum; then empty the data directories of the other and join its members to it"}}, held
 	}
 	if several := s.several(); several != "" { // every other finding would mix them up
 		remedy := cmp.Or(s.leftBehind(), "list the members of only one cluster in --endpoints")

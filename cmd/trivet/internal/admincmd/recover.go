@@ -64,8 +64,9 @@ remove and serve --join.
 
 FILE lists the new voters, one ID=HOST:PORT per line or as JSON:
 [{"id":"n1","peer":"10.0.0.1:7171"}]. Preferably list only this member, start
-it, and join the others with empty data directories. If several survive, choose
-the one whose log has the highest term, then the highest index.
+it, check it with trivet status, and join the others with empty data
+directories. If several survive, choose the one whose log has the highest term,
+then the highest index.
 
 The member must be stopped. Acknowledged writes that never reached it are lost,
 and unacknowledged writes in its log may be committed. The new cluster has a new
@@ -113,7 +114,7 @@ the entry's index to --stop-before. What that discards is shown first.`,
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(out, "recovered: start %s, then join the others with empty data directories\n", done.ID)
+		_, err = fmt.Fprintf(out, "recovered: start %s, check it with trivet status, then join the others with empty data directories\n", done.ID)
 		return err
 	})
 	return cmd
