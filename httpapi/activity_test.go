@@ -106,6 +106,9 @@ func TestThePage(t *testing.T) {
 	require.Equal(t, ui.ContentSecurityPolicy, r.header.Get("Content-Security-Policy"))
 	require.Equal(t, r.body, d.do("GET", "/", "").body, "so does the root")
 	require.Equal(t, r.body, d.do("GET", "/ui/keys", "").body, "an address within the page")
+	for _, address := range []string{"queues?queue=mail&state=dead", "queues?queue=mail&job=1", "indexes?index=a&equal=1&equal=2", "?timeout=x;%"} {
+		require.Equal(t, r.body, d.do("GET", "/ui/"+address, "").body, "the query of %s is for the page", address)
+	}
 	require.Equal(t, http.StatusNotModified, d.do("GET", "/ui/", "", "If-None-Match: "+r.header.Get("Etag")).status)
 	packed := d.do("GET", "/ui/style.css", "", "Accept-Encoding: br, gzip")
 	require.Equal(t, "gzip", packed.header.Get("Content-Encoding"))

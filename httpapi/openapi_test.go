@@ -42,7 +42,9 @@ func TestTheDocumentDescribesEveryResource(t *testing.T) {
 			}
 			slices.Sort(known)
 			slices.Sort(described)
-			require.Equal(t, known, described, "%s %s", name, rs.path)
+			if !rs.anyQuery {
+				require.Equal(t, known, described, "%s %s", name, rs.path)
+			}
 			require.NotNil(t, op.at("responses", "403"), "%s %s: browsers may be refused", name, rs.path)
 			for status := range op.at("responses").fields {
 				for _, h := range []string{"Trivet-Revision", "Trivet-Node", "Trivet-Cluster"} {

@@ -37,6 +37,8 @@ type resource struct {
 	// anyHost is set if browsers may use any Host here: health checks often look like browsers, and
 	// a foreign web site learns nothing from these answers.
 	anyHost bool
+	// anyQuery is set if the server ignores the query, because it is for scripts in the browser.
+	anyQuery bool
 	// watch is set if requests stay open for as long as the caller likes. They have their own
 	// quota.
 	watch bool
@@ -261,8 +263,8 @@ func (s *Server) resources() []*resource {
 		{path: "/ui", always: true, methods: map[string]method{
 			http.MethodGet: {s.page, nil, needsNothing},
 		}},
-		{path: "/ui/{file}", always: true, methods: map[string]method{
-			http.MethodGet: {s.page, []string{"in", "key", "key64", "pool", "queue", "index", "make"}, needsNothing}, // for the page itself
+		{path: "/ui/{file}", always: true, anyQuery: true, methods: map[string]method{
+			http.MethodGet: {s.page, nil, needsNothing},
 		}},
 		{path: "/livez", always: true, anyHost: true, methods: map[string]method{
 			http.MethodGet: {s.livez, nil, needsNothing},

@@ -244,7 +244,11 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 		c.set("Allow", allow)
 		return p
 	}
-	if c.query, p = request.ParseQuery(c.r.URL.RawQuery, m.params); p != nil {
+	rawQuery := c.r.URL.RawQuery
+	if rs.anyQuery {
+		rawQuery = ""
+	}
+	if c.query, p = request.ParseQuery(rawQuery, m.params); p != nil {
 		return p
 	}
 	if c.valueForm, p = encode.ParseValueForm(&c.query); p != nil {
