@@ -316,7 +316,7 @@ func (a *applier) violatesIndex() *trivetpb.Problem {
 				kind = "unique"
 			}
 			if change.encodedTwice {
-				reason, why = trivetpb.Code_NOT_INDEXABLE, "the document was encoded as JSON twice: write the object, not a string that contains it"
+				reason, why = trivetpb.Code_NOT_INDEXABLE, whyEncodedTwice
 			} else if reason == trivetpb.Code_NOT_INDEXABLE {
 				why = change.index.whyOmitted(change.chain.Newest().Bytes())
 			}

@@ -467,3 +467,22 @@ func TestAStrictIndexRejectsADocumentEncodedTwice(t *testing.T) {
 		fine(t, restored(t, s), 0, opCommand(putOp("a/stored", `{}`)))
 	}
 }
+
+func TestIndexReportNamesDocumentsEncodedTwiceFirst(t *testing.T) {
+	plain, withDefault := indexSpec("plain", "u/", true, "/e"), indexSpec("default", "u/", false, "/e")
+	withDefault.Fields[0].Default = `"none"`
+	s := storeAt(t, levelEncodedTwice)
+	for i, value := range []string{`{}`, `"{\"other\":1}"`, `"{\"e\":\"a\"}"`, `{}`, `"{\"e\":\"a\"}"`, `{"e":"b"}`} {
+		do(t, s, putOp(fmt.Sprint("u/", i), value))
+	}
+	fine(t, s, 0, createIndex(plain), createIndex(withDefault))
+	const missing = `field "/e" is missing or null`
+	all := []OmittedKey{{"u/2", whyEncodedTwice}, {"u/4", whyEncodedTwice}, {"u/0", missing}, {"u/1", missing}, {"u/3", missing}}
+	for name, want := range map[string][]OmittedKey{"plain": all, "default": all[:2]} {
+		for limit := 1; limit <= len(all)+1; limit++ {
+			r, err := view(t, s, 0).ReportIndex(t.Context(), name, limit)
+			require.NoError(t, err)
+			require.Equal(t, IndexReport{Total: 6, Incomplete: want[:min(limit, len(want))], IncompleteCount: uint64(len(want))}, r, name)
+		}
+	}
+}

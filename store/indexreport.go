@@ -19,7 +19,7 @@ type IndexReport struct {
 	// Total counts the keys with the index's prefix.
 	Total uint64
 	// Skipped documents are invalid, or have a field of the wrong type or size. Incomplete ones have a
-	// field that is missing, null or an empty array.
+	// field that is missing, null or an empty array; those that were encoded twice come first.
 	Skipped, Incomplete           []OmittedKey
 	SkippedCount, IncompleteCount uint64
 	// Duplicates has the groups of documents that violate a unique index.
@@ -47,11 +47,10 @@ func (v *View) ReportIndex(ctx context.Context, name string, limit int) (IndexRe
 		return IndexReport{}, p
 	}
 	r := IndexReport{Total: v.Count(PrefixRange(x.spec.Prefix))}
-	documents := func(yield func(Item, string) bool) {
-		var d jsondoc.Document
+	items := func(yield func(Item) bool) {
 		bytes := 0
 		for item := range v.Range(PrefixRange(x.spec.Prefix), RangeOptions{}) {
-			if ctx.Err() != nil || !yield(item, x.valuesOf(&d, d.Parse(item.Value))) {
+			if ctx.Err() != nil || !yield(item) {
 				return
 			}
 			if bytes += len(item.Value) + ItemOverheadBytes; bytes > 64<<10 {
@@ -60,7 +59,18 @@ func (v *View) ReportIndex(ctx context.Context, name string, limit int) (IndexRe
 			}
 		}
 	}
+	documents := func(yield func(Item, string) bool) {
+		var d jsondoc.Document
+		for item := range items {
+			if !yield(item, x.valuesOf(&d, d.Parse(item.Value))) {
+				return
+			}
+		}
+	}
 	r.findOmitted(x, documents, uint64(limit), x.state == trivetpb.SnapshotIndex_READY && !v.hasStale(x))
+	if r.IncompleteCount > 0 || slices.ContainsFunc(x.spec.Fields, func(f *trivetpb.IndexField) bool { return f.Default != "" }) {
+		r.findEncodedTwice(x, items, limit)
+	}
 	if x.spec.Unique && x.state != trivetpb.SnapshotIndex_READY {
 		r.findDuplicates(x, documents, limit)
 	}
@@ -85,6 +95,34 @@ func (r *IndexReport) findOmitted(x *index, documents iter.Seq2[Item, string], l
 			*list = append(*list, OmittedKey{item.Key, x.whyOmitted(item.Value)})
 		}
 	}
+}
+
+// whyEncodedTwice is the reason given for a string that contains an object with an indexed field. The CLI looks for
+// "encoded as JSON twice".
+const whyEncodedTwice = "the document was encoded as JSON twice: write the object, not a string that contains it"
+
+// findEncodedTwice lists such documents first among the incomplete ones, where many that merely lack a field would hide
+// them. A strict index rejects them in a write, but its build does not.
+func (r *IndexReport) findEncodedTwice(x *index, items iter.Seq[Item], limit int) {
+	var found []OmittedKey
+	var d jsondoc.Document
+	for item := range items {
+		if inner := jsondoc.ObjectInString(item.Value); inner == nil || !x.hasFieldIn(inner) {
+			continue
+		}
+		switch x.valuesOf(&d, d.Parse(item.Value)) {
+		case unindexable: // listed as skipped
+			continue
+		case absent:
+		default: // indexed under the defaults, in place of its own values
+			r.IncompleteCount++
+		}
+		if len(found) < limit {
+			found = append(found, OmittedKey{item.Key, whyEncodedTwice})
+		}
+	}
+	others := slices.DeleteFunc(r.Incomplete, func(k OmittedKey) bool { return slices.Contains(found, OmittedKey{k.Key, whyEncodedTwice}) })
+	r.Incomplete = append(found, others[:min(len(others), limit-len(found))]...)
 }
 
 func (r *IndexReport) findDuplicates(x *index, documents iter.Seq2[Item, string], limit int) {

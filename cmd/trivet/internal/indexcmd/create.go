@@ -93,6 +93,7 @@ example on duplicates in a unique index. trivet index report lists them all.`,
 				connect.Printable(name), info.State, info.Entries, info.Skipped, coverage(info))
 		}
 		warnIfNothingMatches(ctx, cmd.ErrOrStderr(), c, info)
+		warnOfEncodedTwice(ctx, cmd.ErrOrStderr(), c, info)
 		if hint := reportHint(ctx, c, info); hint != "" {
 			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: the index omits documents:", hint)
 		}
@@ -110,6 +111,27 @@ func warnIfNothingMatches(ctx context.Context, stderr io.Writer, c *client.Clien
 	if keys, err := c.Count(ctx, client.Prefix(info.Prefix)); err == nil && keys > 0 {
 		fmt.Fprintf(stderr, "trivet: warning: no document under %q matches %s: check the field names, which are case-sensitive, and their types\n",
 			info.Prefix, fieldsText(info.Fields))
+	}
+}
+
+// warnOfEncodedTwice names the first documents that are strings with an object inside. A build accepts them without
+// seeing their fields, even for a unique index.
+func warnOfEncodedTwice(ctx context.Context, stderr io.Writer, c *client.Client, info client.IndexInfo) {
+	hasDefault := slices.ContainsFunc(info.Fields, func(f client.IndexField) bool { return f.Default != nil })
+	if info.State != client.IndexReady || info.Documents+info.Skipped >= info.Total && !hasDefault {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, reportWait)
+	defer cancel()
+	r, _ := c.IndexReport(ctx, info.Name, 3) // the index exists, so a failure must not fail the command
+	var keys []string
+	for _, k := range r.Incomplete {
+		if strings.Contains(k.Reason, "encoded as JSON twice") {
+			keys = append(keys, connect.Printable(k.Key))
+		}
+	}
+	if len(keys) > 0 {
+		fmt.Fprintf(stderr, "trivet: warning: the index neither finds nor checks the values of documents that were encoded as JSON twice, such as: %s; rewrite them as objects\n", strings.Join(keys, ", "))
 	}
 }
 

@@ -23,7 +23,8 @@ func newReport() *cobra.Command {
 
   duplicates  groups with equal values in a unique index
   skipped     invalid documents, and fields of the wrong type or size
-  incomplete  documents with a field that is missing, null or an empty array
+  incomplete  documents with a field that is missing, null or an empty array;
+              those that were encoded as JSON twice come first
 
 The report changes nothing and does not block writes.`,
 		Example: "  trivet index report email",
@@ -78,6 +79,9 @@ func duplicateLines(groups []client.DuplicateGroup) (lines []string) {
 	return lines
 }
 
+// reportWait bounds a report that the user did not ask for.
+const reportWait = 2 * time.Second
+
 // reportHint points to the report if it has findings, with an example if that is quickly found.
 func reportHint(ctx context.Context, c *client.Client, i client.IndexInfo) string {
 	hint := "see trivet index report " + connect.Printable(i.Name)
@@ -85,7 +89,7 @@ func reportHint(ctx context.Context, c *client.Client, i client.IndexInfo) strin
 	case i.Total == 0: // also from a member that has no reports
 		return ""
 	case i.State == client.IndexFailed || i.Skipped > 0:
-		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		ctx, cancel := context.WithTimeout(ctx, reportWait)
 		defer cancel()
 		r, _ := c.IndexReport(ctx, i.Name, 1) // the hint is useful without it
 		if examples := append(duplicateLines(r.Duplicates), omittedLines(r.Skipped)...); len(examples) > 0 {
