@@ -37,7 +37,7 @@ and, if needed, a remedy.
   host      fsync latency, free space, resource pressure, and limits on CPU,
             memory and open files
   cluster   health, capacity, versions, connectivity, latency, clock skew, and
-            tokens that expire within a week
+            certificates and tokens that expire soon
 
 The disk checks use --data (TRIVET_DATA), which need not be initialized. Run
 this command as the member's user.
@@ -142,7 +142,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 		}
 	}
 	if len(versions) == 0 {
-		return []doctor.Finding{{What: "cluster", Level: doctor.Warning, Found: "no member responded", Remedy: "if a cluster is running, specify its members: --endpoints URL,…"}}, held
+		return explainNoStatus(s.Nodes), held
 	}
 	if split := s.splitBrain(); split != "" && s.leftBehind() == "" {
 		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: split, Remedy: "save a snapshot of each, and check that the one to keep has a healthy quorum; then empty the data directories of the other and join its members to it"}}, held
@@ -200,6 +200,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 			break
 		}
 	}
+	findings = append(findings, examineConnections(ctx, c, s.Nodes, timeout)...)
 	return append(findings, examineAddresses(ctx, c, members)...), held
 }
 

@@ -1,10 +1,14 @@
 package admincmd
 
 import (
+	"crypto/tls"
 	"fmt"
+	"io"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +16,7 @@ import (
 
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/doctor"
+	"trivet/internal/certs"
 )
 
 func TestDoctorBlamesOnlyTheMemberThatHangs(t *testing.T) {
@@ -39,4 +44,44 @@ func TestDoctorBlamesOnlyTheMemberThatHangs(t *testing.T) {
 	}
 	require.Equal(t, doctor.OK, levels["member n1"], findings)
 	require.Equal(t, doctor.Problem, levels["member n2"], findings)
+}
+
+func TestDoctorExplainsConnections(t *testing.T) {
+	const day = 24 * time.Hour
+	ca, err := certs.NewAuthority(time.Now().Add(-365 * day))
+	require.NoError(t, err)
+	member := func(remaining time.Duration, status int, body string) string {
+		_, key, err := certs.Request("n", nil)
+		require.NoError(t, err)
+		cert, err := ca.SignAPI("n", []string{"127.0.0.1"}, key.Public(), time.Now().Add(remaining-certs.APILifetime))
+		require.NoError(t, err)
+		s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(status)
+			fmt.Fprint(w, body)
+		}))
+		s.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{cert.Raw}, PrivateKey: key}}}
+		s.Config.ErrorLog = log.New(io.Discard, "", 0)
+		s.StartTLS()
+		t.Cleanup(s.Close)
+		return s.URL
+	}
+	const ready = `{"ready":true,"node":"n1","cluster":"c","leader":"n1","version":"v1"}`
+	healthy, expired := member(30*day, 200, ready), member(-day, 200, ready)
+	for _, c := range []struct {
+		endpoints []string
+		says      string
+	}{
+		{[]string{healthy}, `ok +certificates`},
+		{[]string{member(day, 200, ready)}, `warning +certificate of n1 +expires in 24h.*\n.*ca\.key`},
+		{[]string{expired}, `problem +connection to .*certificate expired`},
+		{[]string{healthy, expired}, `problem +connection to .*certificate expired`},
+		{[]string{member(30*day, 401, `{"code":"unauthenticated","detail":"unknown token"}`)}, `problem +connection to .*unknown token\n.*--token-file`},
+	} {
+		client := connect.NewRawClient(connect.Credentials{TLS: &tls.Config{RootCAs: ca.Pool()}})
+		findings, _ := examineCluster(t.Context(), client, c.endpoints, time.Minute)
+		var out strings.Builder
+		require.NoError(t, printFindings(&out, findings))
+		require.Regexp(t, c.says, out.String())
+		require.NotContains(t, out.String(), "--endpoints")
+	}
 }

@@ -93,6 +93,7 @@ type nodeRow struct {
 	Status  *connect.NodeStatus `json:"status"`
 
 	member *member // nil if it is in no list of members
+	err    error   // why Status is nil, if the member was asked
 }
 
 // The values of nodeRow.Health.
@@ -185,6 +186,7 @@ func askAll(ctx context.Context, c *connect.RawClient, endpoints []string) []nod
 			rows[i] = nodeRow{Endpoint: endpoint}
 			a, err := c.Ask(ctx, endpoint)
 			if err != nil {
+				rows[i].err = err
 				rows[i].Health, rows[i].Reasons = healthUnreachable, []string{err.Error()}
 				switch refusal, refused := errors.AsType[*connect.Problem](err); {
 				case len(a.Reasons) > 0 && (errors.Is(err, connect.ErrNoResponse) || refused && refusal.Retryable):

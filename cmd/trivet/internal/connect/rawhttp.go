@@ -147,6 +147,19 @@ func (c *RawClient) Ask(ctx context.Context, endpoint string) (nodeAnswer, error
 	return a, err
 }
 
+// CertificateExpiry returns when the certificate of an endpoint expires, or the zero time if it presents none.
+func (c *RawClient) CertificateExpiry(ctx context.Context, endpoint string) time.Time {
+	resp, err := c.open(ctx, http.MethodGet, endpoint+"/livez", nil)
+	if err != nil {
+		return time.Time{}
+	}
+	defer resp.Body.Close()
+	if resp.TLS == nil {
+		return time.Time{}
+	}
+	return resp.TLS.PeerCertificates[0].NotAfter
+}
+
 // GetJSON fetches and decodes a document. Any status other than those listed is an error.
 func (c *RawClient) GetJSON(ctx context.Context, target string, into any, statuses ...int) error {
 	status, answer, err := c.Do(ctx, http.MethodGet, target, nil)

@@ -1,0 +1,78 @@
+package admincmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/doctor"
+	"trivet/trivetpb"
+)
+
+// explainNoStatus says why none of the endpoints returned its status.
+func explainNoStatus(nodes []nodeRow) []doctor.Finding {
+	cluster := doctor.Finding{What: "cluster", Level: doctor.Warning, Found: "no member responded", Remedy: "if a cluster is running, specify its members: --endpoints URL,…"}
+	var each []doctor.Finding
+	for _, n := range nodes {
+		f, responded := explainConnection(n)
+		if each = append(each, f); responded {
+			cluster.Found, cluster.Remedy = "no member returned its status", ""
+		}
+	}
+	return append([]doctor.Finding{cluster}, each...)
+}
+
+// explainConnection says why an endpoint returned no status, and whether something responded there.
+func explainConnection(n nodeRow) (f doctor.Finding, responded bool) {
+	f = doctor.Finding{What: "connection to " + n.name(), Level: doctor.Problem, Found: strings.Join(n.Reasons, "; ")}
+	_, unusable := errors.AsType[*connect.Unusable](n.err)
+	refusal, refused := errors.AsType[*connect.Problem](n.err)
+	switch {
+	case refused && refusal.Code == trivetpb.Code_UNAUTHENTICATED.Info().Name:
+		f.Remedy = "pass a valid token with --certs or --token-file; if no admin token is left, run trivet token reset on a member's machine"
+	case n.Health == healthNotReady:
+		f.Remedy = "start a quorum of voters, and check the member's log"
+	case !unusable && !refused: // whose reasons say what to do
+		f.Level = doctor.Warning
+		return f, false
+	}
+	return f, true
+}
+
+// certificateNotice is how long before its expiry a certificate is reported. The alert TrivetCertificateEnds uses the
+// same time.
+const certificateNotice = 14 * 24 * time.Hour
+
+// examineConnections reports the members that reject this client or that it rejects, and the certificates that expire soon.
+func examineConnections(ctx context.Context, c *connect.RawClient, nodes []nodeRow, timeout time.Duration) (findings []doctor.Finding) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	expiries := make([]time.Time, len(nodes))
+	var all sync.WaitGroup
+	for i, n := range nodes {
+		if n.Status != nil {
+			all.Go(func() { expiries[i] = c.CertificateExpiry(ctx, n.Endpoint) })
+		} else if f, responded := explainConnection(n); responded && n.Health != healthNotReady { // readiness has its own finding
+			findings = append(findings, f)
+		}
+	}
+	all.Wait()
+	for i, expiry := range expiries {
+		if !expiry.IsZero() && time.Until(expiry) < certificateNotice {
+			findings = append(findings, doctor.Finding{
+				What: "certificate of " + nodes[i].name(), Level: doctor.Warning,
+				Found:  fmt.Sprintf("expires in %v (at least 14 days)", time.Until(expiry).Round(time.Minute)),
+				Remedy: "renew its --tls-cert, if it has one; otherwise read its log: automatic renewal needs a running voter that has ca.key",
+			})
+		}
+	}
+	if len(findings) == 0 && slices.ContainsFunc(expiries, func(expiry time.Time) bool { return !expiry.IsZero() }) {
+		return []doctor.Finding{{What: "certificates", Level: doctor.OK, Found: "none expires within 14 days"}}
+	}
+	return findings
+}
