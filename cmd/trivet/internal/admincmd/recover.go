@@ -114,7 +114,11 @@ the entry's index to --stop-before. What that discards is shown first.`,
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(out, "recovered: start %s, check it with trivet status, then join the others with empty data directories\n", done.ID)
+		next := "check it with trivet status, then join the others with empty data directories"
+		if len(done.After) > 1 {
+			next = fmt.Sprintf("and recover and start the other listed voters with the same file; if their data is lost, repeat this command with only %s in it", done.ID)
+		}
+		_, err = fmt.Fprintf(out, "recovered: start %s, %s\n", done.ID, next)
 		return err
 	})
 	return cmd
@@ -163,6 +167,9 @@ func printRecovery(out io.Writer, r raftnode.Recovery) {
 		fmt.Fprintf(out, " %s=%s", p.ID, p.Addr)
 	}
 	fmt.Fprintln(out)
+	if voters := len(r.After); voters > 1 {
+		fmt.Fprintf(out, "NO QUORUM until %d of these %d are recovered from identical logs: do not list members that have lost their data\n", voters/2+1, voters)
+	}
 }
 
 // maxPeersFile is the largest file with a list of members.

@@ -19,6 +19,13 @@ import (
 // Permanent failures use --no-restart-status, which defaults to 1 for compatibility. The systemd unit
 // sets it to 78 (EX_CONFIG), which neither another command nor the Go runtime uses.
 func (f *serveFlags) ended(err error) error {
+	if errors.Is(err, raftnode.ErrRemoved) && errors.Is(err, raftnode.ErrFoundCluster) {
+		advice := "its data directory is new, so add --join to enter the running cluster"
+		if f.certs != "" {
+			advice += ", and --join-token-file with a token from trivet token join"
+		}
+		err = fmt.Errorf("%w: %s", err, advice)
+	}
 	if err != nil {
 		cli.Notify(cli.StatusLine(err.Error()))
 	}
