@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,6 +28,8 @@ type readyFlags struct {
 	api    string
 	wait   time.Duration
 	maxLag uint64
+	// container is set by the image's health check.
+	container bool
 }
 
 // NewReady returns the ready command.
@@ -49,7 +53,15 @@ file in --certs, all listed members must be ready.`,
 	cmd.Flags().StringVar(&f.api, "api", "127.0.0.1:"+connect.APIPort, "the local member's --api address")
 	cmd.Flags().DurationVar(&f.wait, "wait", 0, "maximum time to wait for readiness")
 	cmd.Flags().Uint64Var(&f.maxLag, "max-lag", 0, "maximum lag in committed log entries (default: the member's limit, 1000)")
+	cmd.Flags().BoolVar(&f.container, "container", false, "succeed at once if process 1 is a trivet command that runs no member, such as backup run")
+	cli.NotFromEnv(cmd, "container")
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
+		if f.container {
+			if commandLine, err := os.ReadFile("/proc/1/cmdline"); err == nil && runsNoMember(string(commandLine)) {
+				_, err = fmt.Fprintln(cmd.OutOrStdout(), "this container runs no member")
+				return err
+			}
+		}
 		nodes, err := f.nodes()
 		if err != nil {
 			return err
@@ -75,7 +87,15 @@ file in --certs, all listed members must be ready.`,
 	return cmd
 }
 
-// members returns the URLs of the members to ask.
+// runsNoMember reports whether a command line from /proc is certain not to start a member. It may begin with an init
+// process, as with docker run --init.
+func runsNoMember(commandLine string) bool {
+	args := strings.Split(commandLine, "\x00")
+	isTrivet := slices.ContainsFunc(args, func(arg string) bool { return arg == "trivet" || arg == "/usr/bin/trivet" })
+	return isTrivet && !slices.Contains(args, "serve") && !slices.Contains(args, "dev")
+}
+
+// nodes returns the URLs of the members to ask.
 func (f *readyFlags) nodes() ([]string, error) {
 	// TRIVET_CERTS is often that of the member. Its CA is all that is needed, since readiness is no secret.
 	if f.Certs != "" && f.CA == "" && certs.KindOf(f.Certs) == certs.OfMember {
