@@ -6,6 +6,17 @@ kind: ServiceAccount
 metadata:
   name: trivet-backup
 ---
+# For Prometheus, as a static target of the job trivet-backup: the scrape then fails while there is no pod.
+apiVersion: v1
+kind: Service
+metadata:
+  name: trivet-backup
+  labels: {app.kubernetes.io/name: trivet-backup}
+spec:
+  selector: {app.kubernetes.io/name: trivet-backup}
+  ports:
+    - {name: metrics, port: 7271}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -36,12 +47,15 @@ spec:
             - {name: TRIVET_TO, value: "s3://BUCKET/trivet"}
             - {name: TRIVET_S3_REGION, value: us-east-1} # the bucket's region
             - {name: TRIVET_SPOOL, value: /tmp}
+            - {name: TRIVET_METRICS_LISTEN, value: ":7271"}
             # For the unsecured variant, use http, and delete the two variables below and the volume `credentials`.
             - {name: TRIVET_ENDPOINTS, value: "https://trivet:7071"}
             - {name: TRIVET_CA, value: /credentials/ca.crt}
             - {name: TRIVET_TOKEN_FILE, value: /credentials/token}
           envFrom:
             - secretRef: {name: trivet-backup-s3, optional: true}
+          ports:
+            - {name: metrics, containerPort: 7271}
           # Verifying a snapshot takes as much memory as a member, and the spool holds one snapshot.
           resources:
             requests: {cpu: 100m, memory: 1Gi, ephemeral-storage: 1Gi}

@@ -123,23 +123,33 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "An API token of {{ $labels.job }} expires within a week."}
-      # Remove this rule if you do not use trivet backup run.
+      # Backups are judged by target. A bucket is as recent as the best process that writes to it, but the same directory
+      # name on two machines may be two disks. abs() keeps a timestamp in the future from silencing an alert.
+      - record: target:trivet_backup_covered:age_seconds
+        expr: >-
+          min by (target) (abs(time() - trivet_backup_covered_timestamp_seconds{target=~"s3://.*"}))
+          or min by (instance, target) (abs(time() - trivet_backup_covered_timestamp_seconds{target!~"s3://.*"}))
+      # Remove this rule if you do not use trivet backup run. After you retire a target, silence it for a week.
       - alert: TrivetBackupAbsent
-        expr: absent(trivet_backup_covered_timestamp_seconds)
+        expr: >-
+          (max_over_time(target:trivet_backup_covered:age_seconds{target!=""}[7d]) unless target:trivet_backup_covered:age_seconds)
+          or up{job="trivet-backup"} == 0
+          or on () absent(trivet_backup_covered_timestamp_seconds)
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "No backup process is reporting metrics."}
-      # abs() keeps a timestamp in the future from silencing these two.
+        annotations: {summary: "No backup process is reporting metrics{{ with $labels.target }} for {{ . }}{{ end }}{{ with $labels.instance }} on {{ . }}{{ end }}."}
       - alert: TrivetBackupOld
-        expr: min(abs(time() - trivet_backup_covered_timestamp_seconds)) > 300
+        expr: target:trivet_backup_covered:age_seconds > 300
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "Recent writes cannot be restored from the backup."}
+        annotations: {summary: "Recent writes cannot be restored from the backup{{ with $labels.target }} in {{ . }}{{ end }}{{ with $labels.instance }} on {{ . }}{{ end }}."}
       - alert: TrivetBackupNotVerified
-        expr: min(abs(time() - trivet_backup_last_verified_timestamp_seconds)) > 43200
+        expr: >-
+          (min by (target) (abs(time() - trivet_backup_last_verified_timestamp_seconds{target=~"s3://.*"}))
+          or min by (instance, target) (abs(time() - trivet_backup_last_verified_timestamp_seconds{target!~"s3://.*"}))) > 43200
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "No snapshot from the last twelve hours has been verified."}
+        annotations: {summary: "No snapshot from the last twelve hours has been verified{{ with $labels.target }} in {{ . }}{{ end }}{{ with $labels.instance }} on {{ . }}{{ end }}."}
       # The second term catches a failure before the first scrape.
       - alert: TrivetBackupCheckFailed
         expr: >-

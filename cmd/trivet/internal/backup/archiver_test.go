@@ -477,6 +477,8 @@ func TestMetricsFile(t *testing.T) {
 	require.Contains(t, string(b), "\ntrivet_backup_covered_timestamp_seconds{archive=\"a\"} 1700000000.500\n")
 	require.Contains(t, string(b), "\ntrivet_backup_failures_total{archive=\"a\"} 1\n")
 	require.Contains(t, string(b), "\ntrivet_backup_last_full_timestamp_seconds{archive=\"a\"} 0\n")
+	labeled := Report{Archive: "a", Target: "/é\t\"\\\n\xff"}
+	require.Contains(t, string(labeled.Metrics()), `_total{archive="a",target="/é`+"\t"+`\"\\\n`+"\uFFFD\"} 0\n")
 	page, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "backups.md"))
 	require.NoError(t, err)
 	for _, m := range metrics {

@@ -12,6 +12,8 @@ import (
 
 // Report holds an Archiver's metrics. Counters start at 0 in each process.
 type Report struct {
+	// Target is the label of the target. The Archiver leaves it to its caller.
+	Target string
 	// Archive is the name of the archive being written.
 	Archive string
 	// Covered is the time before which every acknowledged write can be restored from that archive; zero if there is none.
@@ -81,13 +83,25 @@ func seconds(t time.Time) float64 {
 	return float64(t.UnixMilli()) / 1000
 }
 
-// WriteMetrics atomically replaces a file with the report in the Prometheus text format. The textfile collector of
-// node_exporter reads such files if their names end in .prom.
-func WriteMetrics(path string, r Report) error {
+// labelEscaper has the only escapes that the Prometheus text format allows.
+var labelEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
+
+// Metrics returns the report in the Prometheus text format.
+func (r *Report) Metrics() []byte {
+	labels := fmt.Sprintf("archive=%q", r.Archive)
+	if r.Target != "" {
+		labels += `,target="` + labelEscaper.Replace(strings.ToValidUTF8(r.Target, "\uFFFD")) + `"`
+	}
 	var b bytes.Buffer
 	for _, m := range metrics {
-		fmt.Fprintf(&b, "# HELP %s %s\n# TYPE %s %s\n%s{archive=%q} %s\n", m.name, m.help, m.name, m.kind, m.name, r.Archive,
-			strings.TrimSuffix(fmt.Sprintf("%.3f", m.value(&r)), ".000"))
+		fmt.Fprintf(&b, "# HELP %s %s\n# TYPE %s %s\n%s{%s} %s\n", m.name, m.help, m.name, m.kind, m.name, labels,
+			strings.TrimSuffix(fmt.Sprintf("%.3f", m.value(r)), ".000"))
 	}
-	return atomicfile.Write(path, b.Bytes(), atomicfile.Options{Mode: 0o644}) // the collector runs as another user
+	return b.Bytes()
+}
+
+// WriteMetrics atomically replaces a file with the report's metrics. The textfile collector of node_exporter reads such
+// files if their names end in .prom.
+func WriteMetrics(path string, r Report) error {
+	return atomicfile.Write(path, r.Metrics(), atomicfile.Options{Mode: 0o644}) // the collector runs as another user
 }

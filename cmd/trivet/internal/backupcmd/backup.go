@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"trivet/cmd/trivet/internal/backup"
+	"trivet/cmd/trivet/internal/backup/target"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 )
@@ -79,7 +80,8 @@ func addSpool(cmd *cobra.Command, spool *string) {
 type backupRunFlags struct {
 	*connect.Flags
 	targetFlags
-	to, spool, metricsFile string
+	to, spool              string
+	metrics                backupMetrics
 	every, fullEvery, keep time.Duration
 	verify, level, format  *cli.Choice
 }
@@ -112,7 +114,8 @@ starts a new one. Several instances can share a target.`,
 	flags.DurationVar(&f.fullEvery, "full-every", 6*time.Hour, "interval between snapshots, at least 1m")
 	flags.DurationVar(&f.keep, "keep", 30*24*time.Hour, "retention period, at least 1d; 0 keeps everything")
 	f.verify = cli.ChoiceFlag(cmd, "verify", "how to verify snapshots", "replay", "read")
-	flags.StringVar(&f.metricsFile, "metrics-file", "", "write metrics to this .prom file for node_exporter's textfile collector")
+	flags.StringVar(&f.metrics.file, "metrics-file", "", "write metrics to this .prom file for node_exporter's textfile collector")
+	flags.StringVar(&f.metrics.address, "metrics-listen", "", "serve /metrics at this HOST:PORT, over plain HTTP without authentication")
 	addSpool(cmd, &f.spool)
 	f.addWriting(cmd)
 	f.addIdentity(cmd)
@@ -145,16 +148,12 @@ func (f *backupRunFlags) run(cmd *cobra.Command) error {
 		Target: t, Keys: keys, Every: f.every, FullEvery: f.fullEvery, Keep: f.keep,
 		Replay: f.verify.Value == "replay", Spool: f.spool, Logger: logger,
 	}
-	if f.metricsFile != "" {
-		if err := backup.WriteMetrics(f.metricsFile, backup.Report{}); err != nil {
-			return cli.Failf(cli.ExitUsage, "--metrics-file: %w", err)
-		}
-		cfg.Report = func(r backup.Report) {
-			if err := backup.WriteMetrics(f.metricsFile, r); err != nil {
-				logger.Error("cannot write the metrics file", "error", err)
-			}
-		}
+	report, stopMetrics, err := f.metrics.start(target.Label(t), logger)
+	if err != nil {
+		return err
 	}
+	defer stopMetrics()
+	cfg.Report = report
 	c, ctx, end, err := f.Flags.Open(cmd, true)
 	if err != nil {
 		return err
