@@ -4,13 +4,13 @@ import (
 	"context"
 	"crypto"
 	"crypto/rand"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"slices"
-	"syscall"
 	"time"
 )
 
@@ -32,9 +32,24 @@ func (f *Folder) renewAPI(names []string, now time.Time) error {
 	return f.writeAPI(cert, key)
 }
 
+// unsavedError carries a new API certificate that could not be written, as on a full or read-only file system.
+type unsavedError struct {
+	pair  tls.Certificate
+	cause error
+}
+
+func (e *unsavedError) Error() string { return e.cause.Error() }
+func (e *unsavedError) Unwrap() error { return e.cause }
+
 // writeAPI saves the certificate under another name before it replaces the key, so that a crash or a full disk
 // never leaves a key without its certificate. A running member that finds a mismatch tries again.
-func (f *Folder) writeAPI(cert *x509.Certificate, key crypto.Signer) error {
+// The error is an *unsavedError.
+func (f *Folder) writeAPI(cert *x509.Certificate, key crypto.Signer) (err error) {
+	defer func() {
+		if err != nil {
+			err = &unsavedError{tls.Certificate{Certificate: [][]byte{cert.Raw, f.CA.Cert.Raw}, PrivateKey: key, Leaf: cert}, err}
+		}
+	}()
 	secret, err := pemOfKey(key)
 	if err != nil {
 		return err
@@ -71,19 +86,16 @@ func (f *Folder) Renew(names []string, now time.Time) (*x509.Certificate, error)
 	return ReadCert(f.path(apiCertFile))
 }
 
-// ChangeAuthority switches a member to the CA of another directory, which must have the CA key. It
+// ChangeAuthority switches a member to another CA, whose key must be present. It
 // returns a new API certificate for the old names plus the given ones. The member keeps its own
 // key, and gets the new CA key only if it had the old one.
 //
 // It needs only the member's key and certificate, so it can be retried after an interruption.
-func ChangeAuthority(dir string, from *Folder, names []string, now time.Time) (*x509.Certificate, error) {
-	if from.CA.Key == nil {
-		return nil, fmt.Errorf("%s is missing: the new CA needs it for signing", from.path(caKeyFile))
-	}
+func ChangeAuthority(dir string, to *Authority, names []string, now time.Time) (*x509.Certificate, error) {
 	if KindOf(dir) != OfMember {
 		return nil, forMember(dir, "")
 	}
-	f := &Folder{Dir: dir, CA: &Authority{Cert: from.CA.Cert}}
+	f := &Folder{Dir: dir, CA: &Authority{Cert: to.Cert}}
 	defer f.lock(context.Background())()
 	member, err := ReadPair(f.path(memberCertFile), f.path(memberKeyFile))
 	if err != nil {
@@ -95,13 +107,13 @@ func ChangeAuthority(dir string, from *Folder, names []string, now time.Time) (*
 	}
 	f.ID = MemberID(old)
 	if _, err := os.Stat(f.path(caKeyFile)); err == nil {
-		f.CA.Key = from.CA.Key
+		f.CA.Key = to.Key
 	}
 	if old, err := ReadCert(f.path(apiCertFile)); err == nil {
 		names = append(Names(old), names...)
 	}
 	key := member.PrivateKey.(crypto.Signer)
-	cert, err := from.CA.SignMember(f.ID, key.Public(), now)
+	cert, err := to.SignMember(f.ID, key.Public(), now)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +121,7 @@ func ChangeAuthority(dir string, from *Folder, names []string, now time.Time) (*
 	if err != nil {
 		return nil, err
 	}
-	api, err := from.CA.SignAPI(f.ID, names, apiKey.Public(), now)
+	api, err := to.SignAPI(f.ID, names, apiKey.Public(), now)
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +165,10 @@ func (f *Folder) SignRequest(id string, request []byte, now time.Time) ([]byte, 
 
 // Keep renews the API certificate after 60 days or when it lacks a name, until ctx is done.
 // elsewhere, if not nil, signs when the directory has no CA key.
-func (f *Folder) Keep(ctx context.Context, names []string, elsewhere Sign, log *slog.Logger) {
+//
+// A certificate that cannot be saved goes straight to server. The files then remain due, so the renewal is repeated
+// every hour until they can be written.
+func (f *Folder) Keep(ctx context.Context, server *Server, names []string, elsewhere Sign, log *slog.Logger) {
 	const soon, again = time.Second, time.Minute
 	for retry := soon; ; {
 		wait := f.untilRenewal(names, time.Now())
@@ -164,7 +179,16 @@ func (f *Folder) Keep(ctx context.Context, names []string, elsewhere Sign, log *
 				err = f.makeAPI(ctx, names, elsewhere)
 			}
 			unlock()
-			if err == nil {
+			if unsaved, ok := errors.AsType[*unsavedError](err); ok {
+				if wrongDates := server.use(unsaved.pair, time.Now()); wrongDates != nil {
+					log.Warn("cannot save the renewed API certificate, or use it: correct the clocks", "error", errors.Join(err, wrongDates))
+					wait = again
+				} else {
+					log.Warn("cannot save the renewed API certificate; serving it from memory", "error", err)
+					wait = time.Hour
+				}
+				retry = soon
+			} else if err == nil {
 				f.compareClocks(log)
 				// If the clock of the member that signs is days away from this one's, the new certificate is due at once.
 				wait, retry = max(f.untilRenewal(names, time.Now()), again), soon
@@ -252,19 +276,21 @@ func (f *Folder) makeAPI(ctx context.Context, names []string, elsewhere Sign) er
 	return f.writeAPI(cert, key)
 }
 
-// API returns an API certificate for these names, issuing one if necessary and possible.
+// API returns an API certificate for these names, issuing one if necessary and possible. The directory need not be
+// writable: Keep reports that.
 func (f *Folder) API(names []string) (*Server, error) {
 	defer f.lock(context.Background())()
-	if _, err := ReadPair(f.path(nextAPICertFile), f.path(apiKeyFile)); err == nil {
-		if err := f.finishRenewal(); err != nil {
-			return nil, err
-		}
+	certPath, keyPath := f.path(apiCertFile), f.path(apiKeyFile)
+	if pair, err := ReadPair(f.path(nextAPICertFile), keyPath); err == nil && f.finishRenewal() != nil {
+		return newUnsavedServer(certPath, keyPath, pair), nil
 	}
 	if f.CA.Key != nil && f.untilRenewal(names, time.Now()) <= 0 {
-		// On a read-only mount the current certificate is better than none. Keep logs the error.
-		if err := f.makeAPI(context.Background(), names, nil); err != nil && !errors.Is(err, syscall.EROFS) {
+		err := f.makeAPI(context.Background(), names, nil)
+		if unsaved, ok := errors.AsType[*unsavedError](err); ok {
+			return newUnsavedServer(certPath, keyPath, unsaved.pair), nil
+		} else if err != nil {
 			return nil, err
 		}
 	}
-	return NewServer(f.path(apiCertFile), f.path(apiKeyFile))
+	return NewServer(certPath, keyPath)
 }

@@ -1,8 +1,12 @@
 package certs
 
 import (
+	"context"
+	"log/slog"
 	"os"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -24,6 +28,44 @@ func TestMemberStartsAfterAnInterruptedRenewal(t *testing.T) {
 			f.CA.Key = nil // a replica cannot issue another certificate
 			_, err = f.API(nil)
 			require.NoError(t, err)
+		})
+	}
+}
+
+// With or without the CA key, a member that cannot write its directory starts, always serves a valid certificate, and
+// saves one as soon as it can.
+func TestRenewalNeedsNoWritableDirectory(t *testing.T) {
+	for name, hasKey := range map[string]bool{"voter": true, "replica": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				dir := newCluster(t)
+				signer, f := open(t, dir, "n1"), open(t, dir, "n2")
+				if !hasKey {
+					f.CA.Key = nil
+				}
+				require.NoError(t, os.Mkdir(f.path(nextAPICertFile), folderMode)) // permissions would not stop root
+				time.Sleep(time.Until(now.Add(APILifetime - time.Hour)))
+				server, err := f.API(nil)
+				require.NoError(t, err)
+				var log strings.Builder
+				go f.Keep(t.Context(), server, nil, func(_ context.Context, request []byte) ([]byte, error) {
+					return signer.SignRequest("n2", request, time.Now())
+				}, slog.New(slog.NewTextHandler(&log, nil)))
+				go server.Follow(t.Context(), slog.New(slog.DiscardHandler))
+				pass := func(d time.Duration) { time.Sleep(d); synctest.Wait() }
+
+				pass(2 * time.Hour)
+				served := server.Certificate()
+				require.NoError(t, CheckDates(served.Leaf, time.Now().Add(RenewAfter)))
+				require.Equal(t, []string{"fd00::2"}, Names(served.Leaf))
+				require.Equal(t, f.CA.Cert.Raw, served.Certificate[1], "joining members need the CA in the chain")
+				require.Equal(t, 3, strings.Count(log.String(), "serving it from memory"))
+
+				require.NoError(t, os.Remove(f.path(nextAPICertFile)))
+				pass(2 * time.Hour)
+				require.Positive(t, f.untilRenewal(nil, time.Now()))
+				require.Equal(t, 3, strings.Count(log.String(), "WARN"))
+			})
 		})
 	}
 }

@@ -224,7 +224,7 @@ func TestAnotherAuthority(t *testing.T) {
 		if !voter {
 			require.NoError(t, os.Remove(f.path(caKeyFile)))
 		}
-		api, err := ChangeAuthority(f.Dir, from, []string{"new.example"}, now)
+		api, err := ChangeAuthority(f.Dir, from.CA, []string{"new.example"}, now)
 		require.NoError(t, err)
 		require.Contains(t, Names(api), "new.example")
 		changed := open(t, dir, id)
@@ -237,7 +237,7 @@ func TestAnotherAuthority(t *testing.T) {
 	}
 	// If it was interrupted, it is run again.
 	require.NoError(t, os.Rename(newCluster(t)+"/n1/ca.crt", dir+"/n1/ca.crt"))
-	_, err := ChangeAuthority(dir+"/n1", open(t, other, "n2"), nil, now)
+	_, err := ChangeAuthority(dir+"/n1", open(t, other, "n2").CA, nil, now)
 	require.NoError(t, err)
 	require.NotNil(t, open(t, dir, "n1").CA.Key)
 }
@@ -304,7 +304,7 @@ func TestRenewalPausesWhenClocksDiffer(t *testing.T) {
 		for _, off := range []time.Duration{48 * time.Hour, -70 * 24 * time.Hour} {
 			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 			asked := 0
-			replica.Keep(ctx, []string{"n2.example"}, func(_ context.Context, request []byte) ([]byte, error) {
+			replica.Keep(ctx, new(Server), []string{"n2.example"}, func(_ context.Context, request []byte) ([]byte, error) {
 				asked++
 				return voter.SignRequest("n2", request, time.Now().Add(off))
 			}, slog.New(slog.DiscardHandler))

@@ -68,11 +68,15 @@ const (
 )
 
 // ReadCerts returns the certificates in a file; there is at least one.
-func ReadCerts(path string) (list []*x509.Certificate, err error) {
+func ReadCerts(path string) ([]*x509.Certificate, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return nil, explainRead(path, err)
 	}
+	return parseCerts(path, data)
+}
+
+func parseCerts(path string, data []byte) (list []*x509.Certificate, err error) {
 	if data, err = asPEM(path, data); err != nil {
 		return nil, err
 	}
@@ -131,13 +135,10 @@ func ReadPair(certPath, keyPath string) (tls.Certificate, error) {
 	}
 	key, err := readSecret(keyPath)
 	if err == nil {
-		key, err = asPEM(keyPath, key)
+		key, err = keyPEM(keyPath, key)
 	}
 	if err != nil {
 		return tls.Certificate{}, err
-	}
-	if bytes.Contains(key, []byte("BEGIN ENCRYPTED PRIVATE KEY")) || bytes.Contains(key, []byte("Proc-Type: 4,ENCRYPTED")) {
-		return tls.Certificate{}, fmt.Errorf("%s is protected by a passphrase: write it without one, with openssl pkey -in %[1]s -out FILE", keyPath)
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
@@ -149,6 +150,15 @@ func ReadPair(certPath, keyPath string) (tls.Certificate, error) {
 		}
 	}
 	return pair, nil
+}
+
+// keyPEM is asPEM for a private key.
+func keyPEM(path string, data []byte) ([]byte, error) {
+	key, err := asPEM(path, data)
+	if bytes.Contains(key, []byte("BEGIN ENCRYPTED PRIVATE KEY")) || bytes.Contains(key, []byte("Proc-Type: 4,ENCRYPTED")) {
+		return nil, fmt.Errorf("%s is protected by a passphrase: write it without one, with openssl pkey -in %[1]s -out FILE", path)
+	}
+	return key, err
 }
 
 // asPEM returns the content of a file as pem.Decode takes it: in UTF-8, without a byte order mark.

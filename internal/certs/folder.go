@@ -29,13 +29,21 @@ type Host struct {
 // Init creates dir with a new CA and a subdirectory for each host and the admin. It fails if dir is
 // not empty, so that no CA is overwritten.
 func Init(dir string, hosts []Host, now time.Time) error {
+	ca, err := NewAuthority(now)
+	if err != nil {
+		return err
+	}
+	return ca.Init(dir, hosts, now)
+}
+
+// Init is like the function Init for an existing CA, whose clients then trust the new cluster.
+func (a *Authority) Init(dir string, hosts []Host, now time.Time) error {
+	if a.Cert.NotAfter.Before(forever) { // all peer connections would fail on that day
+		return fmt.Errorf("the CA %q expires, so trivet cert init did not create it: to use certificates of your own CA, see trivet serve --tls-cert", a.Cert.Subject.CommonName)
+	}
 	if found, err := os.ReadDir(dir); err == nil && len(found) > 0 {
 		return fmt.Errorf("%s is not empty: choose another directory with --dir, or remove it if its cluster no longer exists; to add a host to a cluster, use trivet token join", dir)
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	ca, err := NewAuthority(now)
-	if err != nil {
 		return err
 	}
 	var random [32]byte
@@ -44,7 +52,7 @@ func Init(dir string, hosts []Host, now time.Time) error {
 	}
 	secret, hash := access.Secret(random)
 	for _, h := range hosts {
-		f := &Folder{Dir: filepath.Join(dir, h.ID), ID: h.ID, CA: ca}
+		f := &Folder{Dir: filepath.Join(dir, h.ID), ID: h.ID, CA: a}
 		if err := f.create(h.Names, now); err != nil {
 			return err
 		}
@@ -62,7 +70,7 @@ func Init(dir string, hosts []Host, now time.Time) error {
 	}
 	return errors.Join(
 		writeFile(filepath.Join(admin, EndpointsFile), []byte(strings.Join(endpoints, "")), publicMode),
-		writeFile(filepath.Join(admin, CAFile), pemOfCert(ca.Cert), publicMode),
+		writeFile(filepath.Join(admin, CAFile), pemOfCert(a.Cert), publicMode),
 		writeFile(filepath.Join(admin, TokenFile), []byte(secret+"\n"), secretMode),
 	)
 }

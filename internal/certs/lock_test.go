@@ -36,7 +36,7 @@ func TestOverlappingRenewals(t *testing.T) {
 // A command or a member that opened the directory before a rotation must not bring back the old CA.
 func TestRenewalAfterTheCAChanged(t *testing.T) {
 	f, from := open(t, newCluster(t), "n1"), open(t, newCluster(t), "n1")
-	_, err := ChangeAuthority(f.Dir, from, nil, time.Now())
+	_, err := ChangeAuthority(f.Dir, from.CA, nil, time.Now())
 	require.NoError(t, err)
 
 	cert, err := f.Renew(nil, time.Now())

@@ -24,6 +24,14 @@ func NewServer(certPath, keyPath string) (*Server, error) {
 	return s, s.reload(time.Now())
 }
 
+// newUnsavedServer is like NewServer, but starts with a certificate that is not in the files.
+func newUnsavedServer(certPath, keyPath string, pair tls.Certificate) *Server {
+	s := &Server{certPath: certPath, keyPath: keyPath}
+	s.read = s.changed()
+	s.current.Store(&pair)
+	return s
+}
+
 // Certificate returns the present certificate.
 func (s *Server) Certificate() *tls.Certificate { return s.current.Load() }
 
@@ -32,19 +40,27 @@ func (s *Server) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) 
 	return s.current.Load(), nil
 }
 
-// reload reads the files. A certificate that is valid now is not replaced by one that is not.
+// reload reads the files.
 func (s *Server) reload(now time.Time) error {
 	changed := s.changed() // before the files are read, so that no change goes unnoticed
 	pair, err := ReadPair(s.certPath, s.keyPath)
 	if err != nil {
 		return err
 	}
-	if old := s.current.Load(); old != nil && CheckDates(old.Leaf, now) == nil {
-		if err := CheckDates(pair.Leaf, now); err != nil {
-			return fmt.Errorf("%s: %w", s.certPath, err)
-		}
+	if err := s.use(pair, now); err != nil {
+		return fmt.Errorf("%s: %w", s.certPath, err)
 	}
 	s.read = changed
+	return nil
+}
+
+// use serves a certificate until the files change. One that is valid now is not replaced by one that is not.
+func (s *Server) use(pair tls.Certificate, now time.Time) error {
+	if old := s.current.Load(); old != nil && CheckDates(old.Leaf, now) == nil {
+		if err := CheckDates(pair.Leaf, now); err != nil {
+			return err
+		}
+	}
 	s.current.Store(&pair)
 	return nil
 }

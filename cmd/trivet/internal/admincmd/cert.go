@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path/filepath"
 	"strings"
@@ -46,7 +47,10 @@ addresses that clients use. Add a port to the first if it is not 7071.
 
 Copy each member's directory to its host over a secure channel, then delete the
 local copy: voters' directories contain the CA key. Add later members with
-trivet token join.`,
+trivet token join.
+
+Keep a copy of ca.crt and ca.key. If all members are lost, pass its directory as
+--authority, and clients trust the new cluster without a change.`,
 		Example: `  trivet cert init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
   scp -r certs/n1 10.0.0.1:/etc/trivet/certs
   trivet serve --id n1 --certs /etc/trivet/certs …         # on 10.0.0.1
@@ -56,13 +60,17 @@ trivet token join.`,
 	var dir string
 	cmd.Flags().StringVar(&dir, "dir", "certs", "directory to create")
 	_ = cmd.MarkFlagDirname("dir")
-	cli.NeedValues(cmd, "dir")
+	var authority string
+	cmd.Flags().StringVar(&authority, "authority", "", "use the CA in this directory's ca.crt and ca.key; - reads both from standard input")
+	_ = cmd.MarkFlagDirname("authority")
+	cli.NotFromEnv(cmd, "authority") // a variable for cert renew would make a rotation keep the old CA
+	cli.NeedValues(cmd, "dir", "authority")
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, args []string) error {
 		hosts, err := parseHosts(args)
 		if err != nil {
 			return cli.WithStatus(cli.ExitUsage, err)
 		}
-		if err := certs.Init(dir, hosts, time.Now()); err != nil {
+		if err := initCerts(cmd.InOrStdin(), dir, authority, hosts); err != nil {
 			return err
 		}
 		out := cmd.OutOrStdout()
@@ -180,7 +188,7 @@ CA key only if it had the old one.`,
 	var names []string
 	cmd.Flags().StringSliceVar(&names, "host", nil, "additional host name or address for the certificate")
 	var authority string
-	cmd.Flags().StringVar(&authority, "authority", "", "directory that contains the CA to switch to")
+	cmd.Flags().StringVar(&authority, "authority", "", "switch to the CA in this directory's ca.crt and ca.key; - reads both from standard input")
 	_ = cmd.MarkFlagDirname("authority")
 	cli.NeedValues(cmd, "authority")
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, args []string) error {
@@ -189,9 +197,12 @@ CA key only if it had the old one.`,
 				return cli.Failf(cli.ExitUsage, "--host: %q %w", name, err)
 			}
 		}
-		cert, err := renew(args[0], authority, names)
+		cert, err := renew(cmd.InOrStdin(), args[0], authority, names)
 		if err != nil {
 			return err
+		}
+		if authority == "-" {
+			authority = "standard input"
 		}
 		if authority != "" {
 			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: %s now has the CA of %s: restart the member\n", args[0], authority)
@@ -203,9 +214,8 @@ CA key only if it had the old one.`,
 	return cmd
 }
 
-// renew makes a new certificate for callers in a member's directory, of the CA in the directory authority if there
-// is one.
-func renew(dir, authority string, names []string) (*x509.Certificate, error) {
+// renew issues a new API certificate in a member's directory, from the CA that --authority names if it is set.
+func renew(stdin io.Reader, dir, authority string, names []string) (*x509.Certificate, error) {
 	if authority == "" {
 		folder, err := certs.Open(dir, "")
 		if err != nil {
@@ -213,9 +223,39 @@ func renew(dir, authority string, names []string) (*x509.Certificate, error) {
 		}
 		return folder.Renew(names, time.Now())
 	}
-	from, err := certs.Open(authority, "")
+	ca, err := readAuthority(stdin, authority)
 	if err != nil {
 		return nil, fmt.Errorf("--authority: %w", err)
 	}
-	return certs.ChangeAuthority(dir, from, names, time.Now())
+	return certs.ChangeAuthority(dir, ca, names, time.Now())
+}
+
+// initCerts creates a cluster's certificates, from the CA that --authority names if it is set.
+func initCerts(stdin io.Reader, dir, authority string, hosts []certs.Host) error {
+	if authority == "" {
+		return certs.Init(dir, hosts, time.Now())
+	}
+	ca, err := readAuthority(stdin, authority)
+	if err != nil {
+		return fmt.Errorf("--authority: %w", err)
+	}
+	return ca.Init(dir, hosts, time.Now())
+}
+
+// maxAuthorityBytes leaves room for a bundle of all public CAs.
+const maxAuthorityBytes = 4 << 20
+
+// readAuthority reads the CA from a directory, or from standard input for "-".
+func readAuthority(stdin io.Reader, from string) (*certs.Authority, error) {
+	if from != "-" {
+		return certs.ReadAuthority(from)
+	}
+	both, err := io.ReadAll(io.LimitReader(stdin, maxAuthorityBytes))
+	if err != nil {
+		return nil, err
+	}
+	if len(both) == 0 {
+		return nil, errors.New("standard input is empty: pipe ca.crt and ca.key into it, and pass -i to kubectl exec or docker exec")
+	}
+	return certs.ParseAuthority("standard input", both)
 }

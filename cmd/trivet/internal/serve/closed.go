@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -164,7 +165,7 @@ func (f *serveFlags) keepSecure(ctx context.Context, node *raftnode.Node, folder
 		if err := certs.CheckDates(s.server.Certificate().Leaf, time.Now()); err != nil {
 			log.Warn("clients cannot connect until a voter renews this member's certificate; requesting renewal", "error", err)
 		}
-		go folder.Keep(ctx, s.hosts, node.Certify, log)
+		go folder.Keep(ctx, s.server, s.hosts, node.Certify, log)
 	}
 }
 
@@ -238,15 +239,26 @@ type joinAccess struct {
 }
 
 // joinToken reads the join token; the zero value if there is none. The token is good for one member, so its
-// file may be gone once that has its certificates.
-func (f *closedFlags) joinToken(log *slog.Logger) (joinAccess, error) {
+// file may be gone once that has its certificates, and may hold anything once its data directory is initialized.
+func (f *serveFlags) joinToken(log *slog.Logger) (joinAccess, error) {
 	if f.joinTokenFile == "" {
 		return joinAccess{}, nil
 	}
-	text, err := connect.ReadWord(f.joinTokenFile)
-	if errors.Is(err, fs.ErrNotExist) && certs.Exists(f.certs) {
-		return joinAccess{}, nil
+	access, err := f.readJoinToken(log)
+	switch {
+	case err == nil || !certs.Exists(f.certs):
+		return access, err
+	case errors.Is(err, fs.ErrNotExist):
+	case connect.Exists(filepath.Join(f.data, "member.json")):
+		log.Warn("ignoring an unusable join token, because the data directory is initialized", "error", err)
+	default:
+		return access, err
 	}
+	return joinAccess{}, nil
+}
+
+func (f *closedFlags) readJoinToken(log *slog.Logger) (joinAccess, error) {
+	text, err := connect.ReadWord(f.joinTokenFile)
 	if err != nil {
 		return joinAccess{}, fmt.Errorf("--join-token-file: %w", err)
 	}
