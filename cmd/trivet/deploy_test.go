@@ -44,14 +44,16 @@ func TestDeploymentsSetWhatThereIs(t *testing.T) {
 }
 
 func TestBackupManifestSetsKnownVariables(t *testing.T) {
-	command, _, err := newRoot().Find([]string{"backup", "run"})
-	require.NoError(t, err)
-	require.NoError(t, command.ParseFlags(nil)) // adds the inherited flags
-	manifest, err := os.ReadFile("../../deploy/kubernetes/backup.yaml")
-	require.NoError(t, err)
-	names := regexp.MustCompile(`TRIVET_\w+`).FindAllString(string(manifest), -1)
-	require.Contains(t, names, "TRIVET_TO")
-	require.Subset(t, slices.Collect(maps.Keys(cli.FlagVariables(command))), names)
+	for _, c := range []struct{ file, command, variable string }{{"backup.yaml", "backup run", "TRIVET_TO"}, {"restore.yaml", "restore", "TRIVET_FROM"}} {
+		command, _, err := newRoot().Find(strings.Fields(c.command))
+		require.NoError(t, err)
+		require.NoError(t, command.ParseFlags(nil)) // adds the inherited flags
+		manifest, err := os.ReadFile("../../deploy/kubernetes/" + c.file)
+		require.NoError(t, err)
+		names := regexp.MustCompile(`TRIVET_\w+`).FindAllString(string(manifest), -1)
+		require.Contains(t, names, c.variable)
+		require.Subset(t, slices.Collect(maps.Keys(cli.FlagVariables(command))), names)
+	}
 }
 
 // The unit stops starting a node exactly at the status that the node is told to end with.

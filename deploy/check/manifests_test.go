@@ -38,7 +38,7 @@ func TestManifestsAreOfTheAPI(t *testing.T) {
 		t.Fatal(err)
 	}
 	requireResources(t, recovery.Spec)
-	for _, file := range []string{"rollout-policy.yaml", "backup.yaml"} {
+	for _, file := range []string{"rollout-policy.yaml", "backup.yaml", "restore.yaml"} {
 		if text, err = os.ReadFile("../kubernetes/" + file); err != nil {
 			t.Fatal(err)
 		}
@@ -49,6 +49,8 @@ func TestManifestsAreOfTheAPI(t *testing.T) {
 			}
 			if backup, ok := object.(*appsv1.Deployment); ok {
 				requireResources(t, backup.Spec.Template.Spec)
+			} else if restore, ok := object.(*corev1.Pod); ok {
+				requireResources(t, restore.Spec)
 			}
 		}
 	}

@@ -66,10 +66,14 @@ var procedures = map[string]func(*site){
 	"pod-replace":     (*site).replacePod,
 	"pod-scale":       (*site).scalePods,
 	"pod-recover":     (*site).recoverPods,
+	"pod-rotate-ca":   (*site).rotatePodCA,
+	"pod-restore":     (*site).restorePods,
+	"total-loss":      (*site).restoreAfterTotalLoss,
+	"read-only-certs": (*site).renewWithoutWriting,
 }
 
 // needTLS lists the procedures that apply only to a secured cluster.
-var needTLS = []string{"rotate-ca", "credentials"}
+var needTLS = []string{"rotate-ca", "credentials", "pod-rotate-ca", "pod-restore", "total-loss", "read-only-certs"}
 
 // A chain is the name of an origin, followed by those of procedures. The cluster is unsecured until
 // "secure", and runs the previous release until "upgrade", if the chain has those steps.

@@ -12,6 +12,7 @@ import (
 func (s *site) createCerts() {
 	s.delete("certs")
 	s.run(certInit.with(exampleHosts, list(s.members, " ", (*machine).namedAPI)))
+	s.run(saveCA.with("n1", s.members[0].id))
 	for _, m := range s.members {
 		s.copy("certs/"+m.id, m.certs())
 	}
@@ -62,6 +63,7 @@ func (s *site) switchCA() {
 	s.run(certInitNew.with(exampleHosts, list(s.members, " ", (*machine).namedAPI)))
 	s.run(trustNewCA)
 	s.distributeCA()
+	s.run(saveNewCA.with("n1", s.members[0].id))
 	for _, m := range s.shuffled() {
 		s.run(s.interrupted(certSwitchCA.with(exampleCerts, m.certs(), "n1", m.id)))
 		if m.role == "voter" && !s.exists(m.certs()+"/ca.key") {

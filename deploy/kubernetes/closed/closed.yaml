@@ -19,6 +19,8 @@ spec:
                 mkdir -p certs
                 tar -xof "/secret/$POD.tar" -C certs
               fi
+              # The kubelet may have opened the keys to fsGroup. If chmod fails and that matters, the member says so.
+              [ ! -d certs ] || chmod -R go= certs || true
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
