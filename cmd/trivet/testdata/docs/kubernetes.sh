@@ -9,6 +9,7 @@ kubectl() {
     case $arg in
     deploy/* | certs/* | join) [ -e "$arg" ] || return ;;
     - | */dev/stdin) [ -n "$(cat)" ] || return ;;
+    --dry-run=client) echo 'kind: Secret' ;;
     esac
   done
 }
