@@ -217,7 +217,7 @@ type snapshotDates struct{ keys, jobs []uint64 }
 // dates may be called once the snapshot is verified.
 func (in *snapshotReader) dates() *snapshotDates {
 	var dates *snapshotDates
-	for _, ttl := range in.ttls {
+	for _, ttl := range in.ttls.all {
 		if ttl.unixMS == 0 {
 			continue
 		}

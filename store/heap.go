@@ -1,6 +1,9 @@
 package store
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // This file is the one estimate of a state's memory. The automatic quota adds what jobs may need later (reserve.go).
 // Restore admission and the decision to drop a state add what no quota counts (heapBytes).
@@ -39,7 +42,7 @@ func (st *state) heapBytes() uint64 {
 func (in *snapshotReader) heapBytes() uint64 {
 	t, dates := in.totals, 0
 	t.ttls, t.indexBytes = in.rest.totals.ttls, in.rest.totals.indexBytes
-	for _, ttl := range in.ttls {
+	for _, ttl := range in.ttls.all {
 		dates += int(bit(ttl.unixMS != 0))
 	}
 	return t.dataHeapBytes(dates, in.queues) + in.rest.otherHeapBytes(in.leaseCount(), &t)
@@ -68,7 +71,8 @@ func (st *state) otherHeapBytes(leases int, t *totals) uint64 {
 func (in *snapshotReader) countJobKey(key string) {
 	if j, part, ok := parseJobKey(key); ok && in.rest.tracks(part) {
 		in.totals.retries.count(j, part, +1)
-		in.queues += int(bit(j.queue != in.lastQueueName))
-		in.lastQueueName = j.queue
+		if j.queue != in.lastQueueName {
+			in.queues, in.lastQueueName = in.queues+1, strings.Clone(j.queue)
+		}
 	}
 }

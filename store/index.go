@@ -109,6 +109,8 @@ type indexed struct {
 
 // indexSource parses a version at most once for all indexes.
 type indexSource struct {
+	// scratch, if set, holds the values that were computed last, for a caller that keeps none.
+	scratch  *[]byte
 	version  *keyindex.Version
 	document *jsondoc.Document
 	budget   *budget
@@ -130,7 +132,7 @@ func (s *indexSource) compute(x *index) indexed {
 	if !s.parsed {
 		s.parsed, s.valid = true, s.document.Parse(s.version.Bytes())
 	}
-	values := x.valuesOf(s.document, s.valid)
+	values := x.valuesIn(s.scratch, s.document, s.valid)
 	return indexed{values, values != absent && s.large()}
 }
 

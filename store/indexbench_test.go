@@ -12,9 +12,11 @@ import (
 const benchOrders = 300_000
 
 // orderEntries returns an import of documents of about 320 bytes.
-func orderEntries() (entries []*trivetpb.Entry) {
+func orderEntries() []*trivetpb.Entry { return orderEntriesOf(benchOrders) }
+
+func orderEntriesOf(orders int) (entries []*trivetpb.Entry) {
 	var txn *trivetpb.TxnOp
-	for i := range uint64(benchOrders) {
+	for i := range uint64(orders) {
 		if i%128 == 0 {
 			txn = &trivetpb.TxnOp{}
 			entries = append(entries, &trivetpb.Entry{Commands: []*trivetpb.Command{opCommand(&trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: txn}})}})

@@ -66,6 +66,11 @@ const (
 
 // valuesOf returns the values of a parsed document's entries (see entriesIn), absent or unindexable.
 func (def *indexDefinition) valuesOf(d *jsondoc.Document, valid bool) string {
+	return def.valuesIn(nil, d, valid)
+}
+
+// valuesIn is valuesOf. If scratch is not nil, the result may use its memory, and is valid until the next call.
+func (def *indexDefinition) valuesIn(scratch *[]byte, d *jsondoc.Document, valid bool) string {
 	if !valid {
 		return unindexable
 	}
@@ -92,6 +97,9 @@ func (def *indexDefinition) valuesOf(d *jsondoc.Document, valid bool) string {
 		return unindexable
 	case !complete:
 		return absent
+	case def.each < 0 && scratch != nil:
+		*scratch = append((*scratch)[:0], encoded...)
+		return keyString(*scratch)
 	case def.each < 0:
 		return string(encoded)
 	case elements == nil:

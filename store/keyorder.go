@@ -16,6 +16,7 @@ type keyOrder struct {
 		version keyindex.VersionApart
 		value   []byte
 	}
+	scratchChain keyindex.ScratchChain
 }
 
 // add returns the version, and the chain of its key. It does not add the version to the chain. m
@@ -43,17 +44,18 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 		return bad("what is there has not expired")
 	}
 	before := k.last
-	if k.chain == nil || key != k.chain.Key() {
-		if before != nil {
-			if key < k.chain.Key() {
-				return bad("the key is not after the one before")
-			}
-			if err := k.finishKey(); err != nil {
-				return nil, nil, err
-			}
-			before = nil
+	if before == nil || key != k.chain.Key() {
+		if k.chain != nil && key <= k.chain.Key() {
+			return bad("the key is not after the one before")
 		}
-		k.chain = keyindex.NewChain(key)
+		if err := k.finishKey(); err != nil {
+			return nil, nil, err
+		}
+		if before = nil; in.keep == keepLeases {
+			k.chain = k.scratchChain.Set(key)
+		} else {
+			k.chain = keyindex.NewChain(key)
+		}
 	}
 	var prev *keyindex.Version
 	if in.keep == keepAll {
@@ -103,6 +105,7 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 // may name leases that have ended since.
 func (k *keyOrder) finishKey() error {
 	if !k.last.Live() {
+		k.last = nil
 		return nil
 	}
 	if _, ok := k.in.rest.stale.get(k.chain.Key()); ok {
@@ -111,15 +114,15 @@ func (k *keyOrder) finishKey() error {
 	bytes := itemBytes(k.chain.Key(), k.last)
 	ends := false
 	if id := k.last.Lease(); id != 0 {
-		l, ok := k.in.findLease(id)
-		if !ok {
+		l, keys := k.in.attach(id, k.chain.Key())
+		if keys == 0 {
 			return corruptf("a key of revision %d has the lease %d, which does not exist", k.last.Mod, id)
 		}
 		most := MaxLeaseKeys
 		if l.pool != "" {
 			most += MaxPartitions + 1 // the instance's own keys, which are allowed beside the others
 		}
-		if k.in.attach(id, l, k.chain.Key()) > most {
+		if keys > most {
 			return corruptf("lease %d has more than %d keys", id, most)
 		}
 		ends = l.holds()

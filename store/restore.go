@@ -183,6 +183,8 @@ type snapshotReader struct {
 	zstd *zstd.Decoder
 	in   *bufio.Reader
 	buf  []byte
+	// pieces is nil unless known frames are skipped.
+	pieces *pieceVerifier
 
 	header    *trivetpb.SnapshotHeader
 	settings  Settings
@@ -291,14 +293,18 @@ func (in *snapshotReader) next(m *trivetpb.SnapshotRecord) error {
 	if err != nil {
 		return err
 	}
-	// The decoder reuses an existing version, and the memory of its key and value. That saves
+	// The decoder reuses an existing version or lease, and the memory of a key and value. That saves
 	// allocating these and the two messages around them for millions of records. Reset would also
 	// prepare the messages for reflection.
-	if version, ok := m.Record.(*trivetpb.SnapshotRecord_Version); ok {
-		v := version.Version
+	switch last := m.Record.(type) {
+	case *trivetpb.SnapshotRecord_Version:
+		v := last.Version
 		*v = trivetpb.SnapshotVersion{Key: v.Key[:0], Value: v.Value[:0]}
-		*m = trivetpb.SnapshotRecord{Record: version}
-	} else {
+		*m = trivetpb.SnapshotRecord{Record: last}
+	case *trivetpb.SnapshotRecord_Lease:
+		*last.Lease = trivetpb.SnapshotLease{}
+		*m = trivetpb.SnapshotRecord{Record: last}
+	default:
 		m.Reset()
 	}
 	// A backup that is nested too deeply is refused from the level on where all members do so.
@@ -376,7 +382,8 @@ func (in *snapshotReader) mostRevision() uint64 {
 
 // readAll reads and checks everything. It gives each version to visit, in the order of the file,
 // with the chain of its key, which is the same for all versions of a key. It
-// does not set the chains' Head. With keepAll it sets the versions' Prev, which visit must keep alive.
+// does not set the chains' Head. With keepAll it sets the versions' Prev, which visit must keep alive. With keepLeases, the
+// chain and the version are valid only during the call.
 func (in *snapshotReader) readAll(visit func(c *keyindex.Chain, v *keyindex.Version)) error {
 	if err := in.readHeader(); err != nil {
 		return err
@@ -384,6 +391,11 @@ func (in *snapshotReader) readAll(visit func(c *keyindex.Chain, v *keyindex.Vers
 	m := &trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Version{Version: &trivetpb.SnapshotVersion{}}}
 	keys := keyOrder{in: in}
 	for {
+		if in.pieces != nil {
+			if err := in.pieces.beforeRecord(&keys); err != nil {
+				return err
+			}
+		}
 		if err := in.next(m); err != nil {
 			return err
 		}

@@ -45,11 +45,12 @@ type restReader struct {
 	leftoversLevel uint64
 	// attached counts the keys of each lease, if the keys are not kept.
 	attached sortedMap[uint64, int]
-	ttls     []ttlSummary // by ID; only with keepLeases
+	ttls     ttlSummaries // only with keepLeases
 	leases   [2]int       // that count toward MaxLeases: without a lock, and with one
 	// indexLoads is parallel to rest.indexes.
 	indexLoads []indexLoad
 	backlog    indexBacklog
+	values     []byte // of one index entry, if the entries are not kept
 	locks      int
 	waiters    int
 
@@ -84,19 +85,24 @@ const (
 	keepAll
 )
 
-// attach counts a key of a lease, and returns how many it has so far.
-func (in *restReader) attach(id uint64, l lease, key string) int {
-	if in.keep != keepLeases {
-		l.run.keys.addLast(key)
-		return l.run.keys.Len()
-	}
-	if ttl := in.findTTL(id); ttl != nil {
+// attach counts a key of a lease, and returns how many it has so far, or 0 if there is no such lease. Of a
+// summarized lease, it returns only that it is a key's own.
+func (in *restReader) attach(id uint64, key string) (_ lease, keys int) {
+	if ttl := in.ttls.find(id); ttl != nil {
 		ttl.keys++
-		return int(ttl.keys)
+		return lease{own: true}, int(ttl.keys)
+	}
+	l, ok := in.rest.leases.get(id)
+	switch {
+	case !ok:
+		return l, 0
+	case in.keep != keepLeases:
+		l.run.keys.addLast(key)
+		return l, l.run.keys.Len()
 	}
 	n, _ := btreeOf(&in.attached).Get(id)
 	btreeOf(&in.attached).Set(id, n+1)
-	return n + 1
+	return l, n + 1
 }
 
 // lockName returns a lock's name in the form in which the reader keeps it: only its hash, unless
@@ -299,7 +305,7 @@ func (in *restReader) addSession(m *trivetpb.SnapshotSession) string {
 	case !in.ownerFine(m.Owner):
 		return "a session's owner"
 	}
-	if _, taken := in.findLease(m.Id); taken && in.refusesLeftover(levelLeftovers) {
+	if in.hasLease(m.Id) && in.refusesLeftover(levelLeftovers) {
 		return "a session has the id of a lease"
 	}
 	in.lastSession, in.lastSeq = m.Id, m.Ack
@@ -416,9 +422,9 @@ func (in *restReader) finishRest() error {
 		}
 		return true
 	})
-	for _, ttl := range in.ttls {
+	for id, ttl := range in.ttls.all {
 		if ttl.keys == 0 {
-			empty = ttl.id
+			empty = id
 		}
 	}
 	switch {

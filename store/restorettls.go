@@ -1,40 +1,74 @@
 package store
 
-import (
-	"cmp"
-	"slices"
-)
+import "slices"
 
 // ttlSummary is what verification keeps of a key's own lease. Every key may have one, and whole leases would
 // amount to most of a second state.
 type ttlSummary struct {
-	id     uint64
 	unixMS uint64 // the deadline if it is dated, or else 0
 	keys   uint32
 	delay  bool
+}
+
+// ttlSummaries holds them by ascending lease ID, in blocks, because a growing slice would allocate five times its size.
+type ttlSummaries struct {
+	blocks   []*ttlBlock
+	firstIDs []uint64 // of each block
+	n        int
+}
+
+const ttlBlockLen = 256
+
+// ttlBlock keeps the IDs apart, so that a search touches few cache lines.
+type ttlBlock struct {
+	ids [ttlBlockLen]uint64
+	of  [ttlBlockLen]ttlSummary
+}
+
+func (t *ttlSummaries) add(id uint64, ttl ttlSummary) {
+	at := t.n % ttlBlockLen
+	if at == 0 {
+		t.blocks, t.firstIDs = append(t.blocks, new(ttlBlock)), append(t.firstIDs, id)
+	}
+	b := t.blocks[len(t.blocks)-1]
+	b.ids[at], b.of[at] = id, ttl
+	t.n++
+}
+
+// find returns the summary of a lease, or nil.
+func (t *ttlSummaries) find(id uint64) *ttlSummary {
+	i, first := slices.BinarySearch(t.firstIDs, id)
+	if !first {
+		i--
+	}
+	if i < 0 {
+		return nil
+	}
+	b := t.blocks[i]
+	if at, ok := slices.BinarySearch(b.ids[:min(ttlBlockLen, t.n-i*ttlBlockLen)], id); ok {
+		return &b.of[at]
+	}
+	return nil
+}
+
+func (t *ttlSummaries) all(yield func(uint64, ttlSummary) bool) {
+	for i := range t.n {
+		if b := t.blocks[i/ttlBlockLen]; !yield(b.ids[i%ttlBlockLen], b.of[i%ttlBlockLen]) {
+			return
+		}
+	}
 }
 
 // addTTL counts an own lease as addLease does, but keeps only its summary.
 func (in *restReader) addTTL(id uint64, l lease) {
 	in.rest.countLease(&l, 1)
 	in.rest.totals.rest += l.hash(id)
-	in.ttls = append(in.ttls, ttlSummary{id: id, unixMS: l.deadlineMS * bit(l.dated), delay: l.delay})
+	in.ttls.add(id, ttlSummary{unixMS: l.deadlineMS * bit(l.dated), delay: l.delay})
 }
 
-// findTTL returns the summary of a lease, or nil.
-func (in *restReader) findTTL(id uint64) *ttlSummary {
-	if i, ok := slices.BinarySearchFunc(in.ttls, id, func(t ttlSummary, id uint64) int { return cmp.Compare(t.id, id) }); ok {
-		return &in.ttls[i]
-	}
-	return nil
+func (in *restReader) hasLease(id uint64) bool {
+	_, ok := in.rest.leases.get(id)
+	return ok || in.ttls.find(id) != nil
 }
 
-// findLease returns a lease that was read. Of a summarized one, it returns only that it is a key's own.
-func (in *restReader) findLease(id uint64) (lease, bool) {
-	if in.findTTL(id) != nil {
-		return lease{own: true}, true
-	}
-	return in.rest.leases.get(id)
-}
-
-func (in *restReader) leaseCount() int { return in.rest.leases.len() + len(in.ttls) }
+func (in *restReader) leaseCount() int { return in.rest.leases.len() + in.ttls.n }

@@ -37,8 +37,28 @@ func (s *Store) verifyOwn(r io.Reader) (err error) {
 			err = fmt.Errorf("%w: panic: %v\n%s", ErrSnapshotUnloadable, cause, debug.Stack())
 		}
 	}()
-	if _, err := verifyState(r, s.level); err != nil {
+	if err := s.verifyChanged(r); err != nil {
 		return fmt.Errorf("%w: %w", ErrSnapshotUnloadable, err)
 	}
+	return nil
+}
+
+// verifyChanged is verifyState, but does not decode the pieces that it verified in the last snapshot.
+func (s *Store) verifyChanged(r io.Reader) error {
+	in, err := openSnapshot(r, s.level)
+	if err != nil {
+		return err
+	}
+	defer in.close()
+	in.asState = true
+	var known verifiedPieces
+	if last := s.verified.Load(); last != nil {
+		known = *last
+	}
+	pieces := in.skipPieces(known)
+	if err := in.readAll(pieces.visit); err != nil {
+		return in.explain(err)
+	}
+	s.verified.Store(new(pieces.found))
 	return nil
 }

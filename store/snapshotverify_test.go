@@ -2,12 +2,17 @@ package store
 
 import (
 	"bytes"
+	"fmt"
 	"io"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/cputime"
+	"trivet/trivetpb"
 )
 
 func TestWriteVerifiedAcceptsExactlyWhatLoads(t *testing.T) {
@@ -37,4 +42,85 @@ func TestAFailedWriteIsNotAFailedVerification(t *testing.T) {
 	err := s.WriteVerified(full, view(t, s, 0).WriteSnapshot)
 	require.ErrorIs(t, err, io.ErrShortWrite)
 	require.NotErrorIs(t, err, ErrSnapshotUnloadable)
+}
+
+// ordersStore has orders with two indexes or a TTL each, and no history.
+func ordersStore(t testing.TB, keys int, ttls bool) *Store {
+	s := storeAt(t, Level)
+	if !ttls {
+		apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{createIndex(indexSpec("ref", "orders/", true, "/ref")), createIndex(timeIndex("customer", "/customer"))}})
+	}
+	for _, e := range orderEntriesOf(keys) {
+		for _, op := range e.Commands[0].GetOp().GetTxn().Then {
+			op.GetPut().TtlMs = 3_600_000 * bit(ttls)
+		}
+		require.Nil(t, apply(t, s, e)[0].Problem)
+	}
+	for s.Stats().CompactRevision < s.Revision() {
+		apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{compactTo(s.Revision())}})
+	}
+	return s
+}
+
+func allocatedBy(f func()) float64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return float64(after.TotalAlloc - before.TotalAlloc)
+}
+
+// Garbage counts: a member near its memory limit is killed before the collector catches up.
+func TestVerificationAllocatesLittlePerTTL(t *testing.T) {
+	allocated := func(keys int) float64 {
+		s := storeAt(t, Level)
+		for i := range keys {
+			do(t, s, ttlPut(fmt.Sprintf("sessions/%032d", i), "", 60_000))
+		}
+		file := snapshotOf(t, s)
+		return allocatedBy(func() {
+			_, err := VerifySnapshot(file)
+			require.NoError(t, err)
+		})
+	}
+	const keys = 5000 // enough to fill the decoder's buffers
+	require.Less(t, (allocated(3*keys)-allocated(keys))/(2*keys), 50.0, "bytes per key, with its retained change")
+}
+
+// BenchmarkVerifiedSnapshot compares the process's CPU time, including garbage collection.
+func BenchmarkVerifiedSnapshot(b *testing.B) {
+	const keys = 250_000
+	for _, kind := range []string{"indexes", "ttls"} {
+		b.Run(kind, func(b *testing.B) {
+			s := ordersStore(b, keys, kind == "ttls")
+			v := view(b, s, 0)
+			var file bytes.Buffer
+			layout, err := v.WriteSnapshotAfter(&file, nil, nil)
+			require.NoError(b, err)
+			for _, changed := range []string{"all", "nothing"} {
+				b.Run("changed="+changed, func(b *testing.B) {
+					write := func(w io.Writer) (err error) {
+						_, err = v.WriteSnapshotAfter(w, map[string]*SnapshotLayout{"nothing": layout}[changed], bytes.NewReader(file.Bytes()))
+						return err
+					}
+					require.NoError(b, s.WriteVerified(io.Discard, write))
+					var cpu, allocated [2]float64
+					for b.Loop() {
+						if changed == "all" {
+							s.verified.Store(nil)
+						}
+						for i, run := range []func() error{func() error { return write(io.Discard) }, func() error { return s.WriteVerified(io.Discard, write) }} {
+							start, _ := cputime.Used()
+							allocated[i] += allocatedBy(func() { require.NoError(b, run()) })
+							end, _ := cputime.Used()
+							cpu[i] += (end - start).Seconds()
+						}
+					}
+					b.ReportMetric(cpu[0]/float64(b.N), "unverified-cpu-s")
+					b.ReportMetric(cpu[1]/cpu[0], "cpu-ratio")
+					b.ReportMetric((allocated[1]-allocated[0])/float64(b.N*keys), "added-B/key")
+				})
+			}
+		})
+	}
 }

@@ -26,3 +26,6 @@ func (x *SnapshotRecord) HasUnknown() bool { return len(x.unknownFields) != 0 }
 
 // HasUnknown is like Command.HasUnknown.
 func (x *SnapshotVersion) HasUnknown() bool { return len(x.unknownFields) != 0 }
+
+// HasUnknown is like Command.HasUnknown.
+func (x *SnapshotLease) HasUnknown() bool { return len(x.unknownFields) != 0 }

@@ -67,7 +67,20 @@ func NewChain(key string) *Chain {
 	return &(&chainApart{Chain: Chain{size: keyApart}, key: strings.Clone(key)}).Chain
 }
 
-// Key returns the chain's key, which remains valid indefinitely.
+// ScratchChain is a chain without versions whose memory is reused. The zero value is ready for Set.
+type ScratchChain struct {
+	chain chainApart
+	key   []byte
+}
+
+// Set returns the chain with a copy of the key. Both are valid until the next call.
+func (s *ScratchChain) Set(key string) *Chain {
+	s.key = append(s.key[:0], key...)
+	s.chain.size, s.chain.key = keyApart, unsafe.String(unsafe.SliceData(s.key), len(key))
+	return &s.chain.Chain
+}
+
+// Key returns the chain's key, which remains valid indefinitely, except that of a ScratchChain.
 func (c *Chain) Key() string {
 	if c.size == keyApart {
 		return (*chainApart)(unsafe.Pointer(c)).key
