@@ -3,6 +3,7 @@ package kvfile
 import (
 	"bufio"
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -72,9 +73,10 @@ func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 		return Pair{}, errors.New(expectedItem)
 	}
 	it := item{Pair: Pair{Line: line}}
-	exported := false
+	exported, hasFlags := false, false
 	for _, m := range jsonobj.Members(text) {
 		exported = exported || m.Name == exportKeyColumn
+		hasFlags = hasFlags || strings.EqualFold(m.Name, "flags")
 		known, err := it.set(strings.ToLower(m.Name), m.Value)
 		if err != nil {
 			return Pair{}, fmt.Errorf("field %q: %w", m.Name, err)
@@ -82,6 +84,9 @@ func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 		if !known {
 			warn(line, fmt.Sprintf("ignored the field %.60q: use --key to load whole objects as documents", m.Name))
 		}
+	}
+	if hasFlags && len(it.Value) > 0 && isBase64(it.Value) {
+		warn(line, "kept a value that looks like base64 as text: if Consul wrote the file, convert the original with "+consulFilter)
 	}
 	if it.Key == nil {
 		it.Key = it.key64
@@ -103,6 +108,11 @@ func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 		return Pair{}, errors.New("missing value: was the file written with --keys-only? Use --key to load whole objects as documents")
 	}
 	return it.Pair, nil
+}
+
+func isBase64(text []byte) bool {
+	_, err := base64.StdEncoding.AppendDecode(nil, text)
+	return err == nil
 }
 
 // item collects the fields of one line.

@@ -45,10 +45,13 @@ func Read(r io.Reader, visit func(Pair) error, warn WarnFunc) error {
 	case opening[0] == '{':
 		return readJSON(in, line, visit, warn)
 	case jsonArray.Match(opening):
-		return fmt.Errorf("line %d: found a JSON array, expected one object per line: use --key to load its elements as documents, or convert it with jq -c '.[]'", line)
+		return fmt.Errorf("line %d: found a JSON array, expected one object per line: use --key to load its elements as documents, or convert it with jq -c '.[]'; if the values are in base64, as those of consul kv export are, use %s", line, consulFilter)
 	}
 	return readCSV(in, line, visit, warn)
 }
+
+// consulFilter converts the output of consul kv export.
+const consulFilter = `jq -c '.[] | {key, value64: (.value // "")}'`
 
 var jsonArray = regexp.MustCompile(`^\[\s*(\{|\]\s*$)`)
 

@@ -167,3 +167,17 @@ func FuzzRead(f *testing.F) {
 		}, ignore)
 	})
 }
+
+func TestConsulsBase64IsNotLoadedSilently(t *testing.T) {
+	const entry = `{"key":"db/port","flags":0,"value":"NTQzMg=="}`
+	_, err := read("[" + entry + "]")
+	require.ErrorContains(t, err, "value64")
+	for file, warns := range map[string]bool{entry: true, `{"key":"a","flags":0,"value":"a b"}`: false, `{"key":"a","value":"NTQzMg=="}`: false} {
+		var warnings string
+		require.NoError(t, Read(strings.NewReader(file), func(p Pair) error {
+			require.Contains(t, file, string(p.Value))
+			return nil
+		}, func(_ int, text string) { warnings += text }))
+		require.Equal(t, warns, strings.Contains(warnings, "base64"), file)
+	}
+}

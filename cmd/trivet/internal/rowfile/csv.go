@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -20,6 +21,8 @@ type table struct {
 	*converter
 	// guessed is set if the file has tabs and no dialect was given. Several dialects use tabs.
 	guessed bool
+	// mayBeEscaped is set if the file is read as CSV by default, but has \N for null, as MySQL writes it.
+	mayBeEscaped bool
 	// firstNull has the text of the first null in each column.
 	firstNull map[string]string
 	// firstNamed is the index of the first column with a name.
@@ -50,6 +53,7 @@ func readCSV(in *bufio.Reader, head []byte, hasBOM bool, o *Options, visit func(
 			if err := cmp.Or(t.checkGuess(rec, r.lines), t.checkTie(rec, r.escaped)); err != nil {
 				return fmt.Errorf("line %d: %w", rec.line, err)
 			}
+			t.warnOfEscapes(rec)
 			row, err := t.row(rec)
 			row.Line, row.Err = rec.line, spanning(err, rec.line, r.lines)
 			if err := visit(row); err != nil {
@@ -100,7 +104,8 @@ func newTable(head []byte, hasBOM bool, o *Options, warn kvfile.WarnFunc) (*tabl
 	c := newConverter(o, l.separator == ',' || l.dialect == Copy, func(name string) string { return l.names[findColumn(l.names, name)] }, warn)
 	return &table{
 		layout: l, converter: c, guessed: o.Dialect == Detected && l.separator == '\t', firstNull: map[string]string{},
-		firstNamed: slices.IndexFunc(l.names, func(name string) bool { return name != "" }),
+		mayBeEscaped: o.Dialect == Detected && l.dialect == CSV && (o.Null == copyNull || nullField.Match(head)),
+		firstNamed:   slices.IndexFunc(l.names, func(name string) bool { return name != "" }),
 	}, nil
 }
 
@@ -143,6 +148,26 @@ func (t *table) checkGuess(rec record, lastLine int) error {
 	return nil
 }
 
+// nullField matches \N as a whole field.
+var nullField = regexp.MustCompile(`(?m)(^|[,;|\t])\\N([,;|\t\r]|$)`)
+
+// mysqlEscape matches what MySQL's INTO OUTFILE escapes. A quote or separator after the backslash may have ended the field.
+var mysqlEscape = regexp.MustCompile(`\\([\\0",;|\t\n]|$)`)
+
+// warnOfEscapes warns if a record has a backslash that may be one of MySQL's escapes. The record may be invalid for that reason.
+func (t *table) warnOfEscapes(rec record) {
+	for i, f := range rec.fields {
+		switch {
+		case !strings.Contains(f.text, `\`):
+		case !f.quoted && f.text == copyNull:
+			t.mayBeEscaped = t.Dialect == Detected && t.dialect == CSV
+		case i < len(t.names) && t.omit[t.names[i]], t.guessed && !f.quoted: // checkGuess covers the latter
+		case t.mayBeEscaped && mysqlEscape.MatchString(f.text):
+			t.warn(rec.line, "kept a backslash as text: if MySQL's INTO OUTFILE wrote the file, export it without a FIELDS clause and use --format copy; otherwise use --format csv")
+		}
+	}
+}
+
 func enclosedInQuotes(text string) (inner string, ok bool) {
 	if len(text) < 2 || text[0] != '"' || text[len(text)-1] != '"' {
 		return "", false
@@ -156,6 +181,10 @@ func (t *table) row(rec record) (Row, error) {
 	switch {
 	case rec.err != nil:
 		return Row{}, rec.err
+	case t.dialect != Copy && len(t.names) == 1 && len(rec.fields) == 1 && rec.fields[0].text == `\.` && !rec.fields[0].quoted && t.Dialect == Detected:
+		t.warn(rec.line, `kept the row \. as data: use --format copy if PostgreSQL's COPY or pg_dump wrote the file`)
+	case t.dialect != Copy && len(t.names) > 1 && len(rec.fields) == 1 && rec.fields[0].text == `\.`:
+		return Row{}, errors.New(`the row is \., which ends the COPY text of PostgreSQL and pg_dump: use --format copy`)
 	case len(rec.fields) > len(t.names):
 		return Row{}, fmt.Errorf("the row has %d columns instead of %d: quote fields that contain %q", len(rec.fields), len(t.names), t.separator)
 	case len(rec.fields) < len(t.names):

@@ -228,3 +228,24 @@ func TestUnannouncedMarksAreNotRemovedSilently(t *testing.T) {
 	assertLines(t, file, Options{Dialect: MarkedCSV}, `2 u/1 {"id":"1","s":"95"}`)
 	assertLines(t, file, Options{Dialect: UnmarkedCSV}, `2 u/1 {"id":"1","s":"'95"}`)
 }
+
+func TestMySQLsEscapesAreNotKeptSilently(t *testing.T) {
+	const file = "1,\"C:\\\\dir\",\\N\n2,\"one\\\ntwo\",3\n"
+	o := Options{Columns: []string{"id", "s", "n"}, Null: `\N`}
+	assertLines(t, file, o, "1 warning: kept a backslash", `1 u/1 {"id":"1","s":"C:\\\\dir"`, "2 warning: kept a backslash", `2 u/2 {"id":"2","s":"one\\\ntwo"`)
+	assertLines(t, `1,"5\" disk",\N`, o, "1 warning: kept a backslash", "1 bad")
+	assertLines(t, `1,C:\dir,\N`, o, `1 u/1`)
+	require.Contains(t, read(file, Options{Columns: o.Columns}), "MySQL")
+	assertLines(t, `1,\\host,2`, Options{Columns: o.Columns}, `1 u/1`)
+	o.Dialect = CSV
+	assertLines(t, file, o, `1 u/1`, `2 u/2`)
+
+	// Its default format has tabs, and escapes a tab or a line break with the character itself.
+	o = Options{Columns: o.Columns, Dialect: Copy}
+	assertLines(t, "1\ta\\\tb\\\nc\\\\d\\0e\t\\N\n", o, `1 u/1 {"id":"1","s":"a\u0009b\nc\\d\u0000e","n":null}`)
+}
+
+func TestTheEndMarkerOfPgDumpNamesItsFormat(t *testing.T) {
+	require.Regexp(t, `2 bad: .*use --format copy`, read("1\tmug\n\\.\n\n\n", Options{Columns: []string{"id", "s"}}))
+	require.Regexp(t, `2 warning: .*use --format copy`, read("1\n\\.\n\n\n", Options{Columns: []string{"id"}}))
+}
