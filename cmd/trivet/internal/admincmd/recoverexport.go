@@ -1,20 +1,14 @@
 package admincmd
 
 import (
-	"bufio"
-	"encoding/json"
 	"fmt"
-	"io"
 	"os"
-	"strings"
-	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/raftnode"
-	"trivet/store"
 )
 
 func newRecoverExport() *cobra.Command {
@@ -43,73 +37,17 @@ The output is complete only if the exit status is 0.`,
 			return err
 		}
 		printReplayed(cmd.ErrOrStderr(), found)
-		keys, err := exportKeys(cmd.OutOrStdout(), state, time.Now())
+		view, err := state.View(0)
+		if err != nil {
+			return err
+		}
+		defer view.Close()
+		exported, err := kvfile.Export(cmd.OutOrStdout(), view, "")
 		if err != nil {
 			return fmt.Errorf("the output is incomplete: %w", err)
 		}
-		fmt.Fprintf(cmd.ErrOrStderr(), "exported %d of %d keys\n", keys, found.Keys)
+		fmt.Fprintf(cmd.ErrOrStderr(), "exported %d of %d keys\n", exported.Keys, found.Keys)
 		return nil
 	})
 	return cmd
-}
-
-// exportedKey is a line that trivet load reads.
-type exportedKey struct {
-	Key     *string `json:"key,omitempty"`
-	Key64   []byte  `json:"key64,omitempty"`
-	Value   *string `json:"value,omitempty"`
-	Value64 []byte  `json:"value64,omitempty"`
-	TTL     string  `json:"ttl,omitempty"`
-
-	ExpiresAt time.Time `json:"trivet_expires_at,omitzero"`
-}
-
-// exportKeys writes the keys that belong to no lock or pool, and returns their number.
-func exportKeys(w io.Writer, state *store.Store, now time.Time) (keys uint64, err error) {
-	view, err := state.View(0)
-	if err != nil {
-		return 0, err
-	}
-	defer view.Close()
-	out, nowMS := bufio.NewWriter(w), uint64(now.UnixMilli())
-	lines := json.NewEncoder(out)
-	lines.SetEscapeHTML(false)
-	for item := range view.Range(store.PrefixRange(nil), store.RangeOptions{}) {
-		lease, leased := state.Lease(item.Lease)
-		if lease.Lock != "" || lease.Pool != "" || belongsToPool(state, item.Key) {
-			continue
-		}
-		var line exportedKey
-		line.Key, line.Key64 = textOrBinary(item.Key)
-		line.Value, line.Value64 = textOrBinary(string(item.Value))
-		if lease.ExpiresAtMS != 0 {
-			line.ExpiresAt = time.UnixMilli(int64(lease.ExpiresAtMS)).UTC()
-		} else if leased { // even if it is overdue, because a delayed job becomes ready only when its key expires
-			endMS := max(view.ExpiresAtMS(item.Lease, nowMS), nowMS+store.MinTTLMS)
-			line.TTL = fmt.Sprintf("%dms", min(endMS-nowMS, store.MaxTTLMS))
-		}
-		if err := lines.Encode(line); err != nil {
-			return keys, err
-		}
-		keys++
-	}
-	return keys, out.Flush()
-}
-
-// belongsToPool reports whether a key is under a pool's prefix, where it would prevent creating the pool again.
-func belongsToPool(state *store.Store, key string) bool {
-	rest, ok := strings.CutPrefix(key, "pools/")
-	name, _, below := strings.Cut(rest, "/")
-	if !ok || !below {
-		return false
-	}
-	_, exists := state.PoolSettings(name)
-	return exists
-}
-
-func textOrBinary(s string) (*string, []byte) {
-	if utf8.ValidString(s) {
-		return &s, nil
-	}
-	return nil, []byte(s)
 }

@@ -54,6 +54,9 @@ two columns and an optional header line "key,value". A file is validated first,
 so malformed input or an oversized key or value changes nothing. Invalid input
 from a pipe may be loaded partially.
 
+The jobs of queues are loaded last, each atomically, so workers may be running.
+A job that the cluster already has keeps its state.
+
 With --from-etcd, copy all keys from a running etcd and follow its changes:
 
   1. Start this command, and wait until it reports that it is following.

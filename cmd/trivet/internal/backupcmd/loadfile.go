@@ -168,7 +168,10 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 			l.count.outside++
 		case r.Lease != 0 && r.TTL == 0 && !l.leased:
 			l.count.withLease++
-		case r.Expired:
+			if _, _, part := parseJobKey(string(r.Key)); part == partDelayed || part == partDead {
+				warn(r.Line, "a delayed or dead job loses its state, because the file has no expiry times: copy queues with trivet restore --prefix")
+			}
+		case r.Expired && (r.ExpiresAt.IsZero() || !isTimer(r.Key)):
 			l.count.expired.add(r.Line)
 		default:
 			if err := l.checkSize(r.Pair); err != nil {

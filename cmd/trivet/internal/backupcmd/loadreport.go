@@ -14,7 +14,7 @@ import (
 // loadCounts counts rows by outcome.
 type loadCounts struct {
 	// The writers update these. unknown counts writes that failed and may have been applied.
-	loaded, kept, ofPool, rejected, unknown atomic.Int64
+	loaded, kept, ofPool, ofKnownJobs, ofBusyGroups, rejected, unknown atomic.Int64
 	// The reader updates these.
 	outside, withLease, bad int64
 	expired, padded         lineCount
@@ -37,6 +37,8 @@ func (c *loadCounts) write(out io.Writer, verb string) error {
 		why  string
 	}{
 		{c.kept.Load(), "already exist"},
+		{c.ofKnownJobs.Load(), "would change the state of jobs that the cluster already has"},
+		{c.ofBusyGroups.Load(), "would let a job run beside another of its group; it waits for its turn instead"},
 		{c.outside, "do not begin with --prefix"},
 		{c.withLease, "had a lease (--leased loads them as permanent keys)"},
 		{c.ofPool.Load(), "are managed by pools"},

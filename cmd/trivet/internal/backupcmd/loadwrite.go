@@ -67,12 +67,22 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 			return ctx.Err()
 		}
 	}
-	err := l.readToWrite(untilDone(ctx, in), func(p kvfile.Pair) error {
+	add := func(p kvfile.Pair) error {
 		if group, bytes = append(group, p), bytes+weight(p); len(group) < groupSize && bytes < groupBytes {
 			return nil
 		}
 		return flush()
+	}
+	jobs := heldQueues{}
+	err := l.readToWrite(untilDone(ctx, in), func(p kvfile.Pair) error {
+		if l.hold(jobs, p) {
+			return nil
+		}
+		return add(p)
 	})
+	if err == nil {
+		err = jobs.releaseFragments(add)
+	}
 	if err == nil && len(group) > 0 {
 		err = flush()
 	}
@@ -80,6 +90,11 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 		close(q)
 	}
 	writers.Wait()
+	if err == nil && ctx.Err() == nil {
+		if err := l.loadJobs(ctx, jobs); err != nil {
+			cancel(fmt.Errorf("%s: writing the jobs: %w", l.log.name, cli.InnerError{Err: err}))
+		}
+	}
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 		if errors.Is(err, context.Canceled) {
@@ -178,11 +193,7 @@ func (l *fileLoad) write(ctx context.Context, group []kvfile.Pair, stop func(err
 	}
 	ops := make([]client.Op, len(group))
 	for i, p := range group {
-		if expiry := expiryOf(p); expiry != nil {
-			ops[i] = client.OpPut(string(p.Key), p.Value, expiry)
-		} else {
-			ops[i] = client.OpPut(string(p.Key), p.Value)
-		}
+		ops[i] = opPut(p)
 	}
 	switch _, err := l.c.Txn().Then(ops...).Commit(ctx); {
 	case err == nil:
@@ -215,6 +226,13 @@ func expiryOf(p kvfile.Pair) expiryOption {
 		return client.WithExpiresAt(p.ExpiresAt)
 	}
 	return nil
+}
+
+func opPut(p kvfile.Pair) client.Op {
+	if expiry := expiryOf(p); expiry != nil {
+		return client.OpPut(string(p.Key), p.Value, expiry)
+	}
+	return client.OpPut(string(p.Key), p.Value)
 }
 
 func (l *fileLoad) put(ctx context.Context, p kvfile.Pair) error {

@@ -1,0 +1,337 @@
+package backupcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/store"
+)
+
+// A job consists of several keys (see store/queue.go). Workers and expiry act on whichever have arrived, so a load
+// cannot write them one by one. Instead:
+//
+//  1. Payloads and settings are written like other keys. Nothing acts on a payload alone.
+//  2. The queue is listed. A job that already has a state keeps it: it may have run since an earlier load.
+//  3. Each other job gets its remaining keys in one transaction, in the order of delivery.
+//  4. Groups with blocked jobs are advanced, because their holder may have finished before those arrived.
+//
+// A load that is interrupted at any point can therefore be repeated.
+
+const (
+	// queueWriters is the number of queues that are written at once.
+	queueWriters = 64
+	// jobTxnOps is the size of a transaction, unless the members accept only smaller ones.
+	jobTxnOps = store.DefaultMaxTxnOps
+)
+
+// jobPart identifies one of a job's keys. It is a single bit, so it also serves as a set.
+type jobPart uint16
+
+const (
+	partData jobPart = 1 << iota
+	partJobs
+	partTaken
+	partTries
+	partDelayed
+	partDead
+	partGroup
+	partError
+	partUnique
+
+	// stateParts give a job a state. With partGroup alone, it is blocked.
+	stateParts = partJobs | partTaken | partDelayed | partDead
+)
+
+var partsByName = map[string]jobPart{
+	"data": partData, "jobs": partJobs, "taken": partTaken, "tries": partTries, "delayed": partDelayed,
+	"dead": partDead, "group": partGroup, "error": partError, "unique": partUnique,
+}
+
+// parseJobKey splits queues/NAME/PART/ID. It returns the part 0 for any other key.
+func parseJobKey(key string) (queue, id string, part jobPart) {
+	rest, ok := strings.CutPrefix(key, "queues/")
+	if !ok {
+		return "", "", 0
+	}
+	queue, rest, _ = strings.Cut(rest, "/")
+	name, id, _ := strings.Cut(rest, "/")
+	if queue == "" || id == "" {
+		return "", "", 0
+	}
+	return queue, id, partsByName[name]
+}
+
+// isTimer reports whether the expiry of a key changes a job's state.
+func isTimer(key []byte) bool {
+	_, _, part := parseJobKey(string(key))
+	return part&(partTaken|partDelayed|partDead) != 0
+}
+
+// heldJob is what the input says about a job.
+type heldJob struct {
+	id string
+	// keys are those other than the payload.
+	keys []heldKey
+	// inInput and inCluster are the parts that exist there.
+	inInput, inCluster jobPart
+}
+
+type heldKey struct {
+	kvfile.Pair
+	part jobPart
+}
+
+func (j *heldJob) group() string {
+	for _, k := range j.keys {
+		if k.part == partGroup {
+			return string(k.Value)
+		}
+	}
+	return ""
+}
+
+// holdsGroup reports whether a grouped job blocks the others: it is ready, in flight or waiting for a retry.
+func (j *heldJob) holdsGroup() bool {
+	const retrying = partDelayed | partTries
+	return j.group() != "" && (j.inInput&(partJobs|partTaken) != 0 || j.inInput&retrying == retrying)
+}
+
+// heldQueues has the jobs of the input, by queue and ID.
+type heldQueues map[string]map[string]*heldJob
+
+// hold records a job's key, and reports whether it is held back for loadJobs.
+func (l *fileLoad) hold(queues heldQueues, p kvfile.Pair) bool {
+	queue, id, part := parseJobKey(string(p.Key))
+	if part == 0 || part != partData && len(p.Value) > store.MaxJobErrorBytes { // no queue writes such a value
+		return false
+	}
+	if queues[queue] == nil {
+		queues[queue] = map[string]*heldJob{}
+	}
+	j := queues[queue][id]
+	if j == nil {
+		j = &heldJob{id: id}
+		queues[queue][id] = j
+	}
+	j.inInput |= part
+	switch earlier := slices.IndexFunc(j.keys, func(k heldKey) bool { return k.part == part }); {
+	case part == partData:
+		return false
+	case earlier < 0:
+		j.keys = append(j.keys, heldKey{p, part})
+	case l.ifAbsent:
+		l.count.kept.Add(1)
+	default:
+		j.keys[earlier].Pair = p
+		l.count.loaded.Add(1)
+	}
+	return true
+}
+
+// releaseFragments removes the jobs whose payload is not in the input, and passes their keys to write.
+func (queues heldQueues) releaseFragments(write func(kvfile.Pair) error) error {
+	for name, jobs := range queues {
+		for id, j := range jobs {
+			if j.inInput&partData != 0 {
+				continue
+			}
+			delete(jobs, id)
+			for _, k := range j.keys {
+				if err := write(k.Pair); err != nil {
+					return err
+				}
+			}
+		}
+		if len(jobs) == 0 {
+			delete(queues, name)
+		}
+	}
+	return nil
+}
+
+// loadJobs writes the keys that were held back. All others must have been written. After a failure, the transactions
+// in flight still complete, so that they are counted.
+func (l *fileLoad) loadJobs(ctx context.Context, queues heldQueues) error {
+	writers, failed := errgroup.WithContext(ctx)
+	writers.SetLimit(queueWriters)
+	for name, jobs := range queues {
+		writers.Go(func() error {
+			if failed.Err() != nil {
+				return nil
+			}
+			return l.loadQueue(ctx, name, jobs)
+		})
+	}
+	return cmp.Or(writers.Wait(), ctx.Err())
+}
+
+func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*heldJob) error {
+	prefix := "queues/" + name + "/"
+	begun, err := l.listJobs(ctx, prefix, jobs)
+	if err != nil {
+		return err
+	}
+	var (
+		batch     [][]client.Op
+		ops       int
+		waiting   = map[string]bool{} // the groups that have blocked jobs
+		stateless int64
+	)
+	for j := range inDeliveryOrder(jobs) {
+		group, skip := j.group(), jobPart(0)
+		if j.holdsGroup() && begun[group] { // another job may hold the group, so this one waits for its turn
+			skip = stateParts
+		}
+		if group != "" && j.inInput&stateParts&^skip == 0 {
+			waiting[group] = true
+		}
+		if j.inCluster&(stateParts|partGroup) != 0 || j.inCluster&partData == 0 { // without a payload, it has just finished
+			l.count.ofKnownJobs.Add(int64(len(j.keys)))
+			continue
+		}
+		if j.holdsGroup() {
+			begun[group] = true
+		} else if j.inInput&(stateParts|partGroup) == 0 {
+			stateless++
+		}
+		var puts []client.Op
+		for _, k := range j.keys {
+			switch {
+			case k.part&skip != 0:
+				l.count.ofBusyGroups.Add(1)
+			case l.ifAbsent && k.part&j.inCluster != 0:
+				l.count.kept.Add(1)
+			default:
+				puts = append(puts, opPut(k.Pair))
+			}
+		}
+		if ops+len(puts) > jobTxnOps {
+			if err := l.commitJobs(ctx, batch); err != nil {
+				return err
+			}
+			batch, ops = batch[:0], 0
+		}
+		if len(puts) > 0 {
+			batch, ops = append(batch, puts), ops+len(puts)
+		}
+	}
+	if err := l.commitJobs(ctx, batch); err != nil {
+		return err
+	}
+	if stateless > 0 {
+		l.log.printf("warning: queue %.200q has %s with a payload but no state: trivet queue retry NAME ID makes such a job ready", name, plural(stateless, "job"))
+	}
+	return l.advanceGroups(ctx, prefix, slices.Sorted(maps.Keys(waiting)))
+}
+
+// listJobs sets inCluster, and returns the groups that have jobs in the cluster. It lists the payloads last, so a job
+// that has one but had no state is out of any worker's reach.
+func (l *fileLoad) listJobs(ctx context.Context, prefix string, jobs map[string]*heldJob) (groups map[string]bool, _ error) {
+	groups = map[string]bool{}
+	for _, list := range []iter.Seq2[client.Item, error]{
+		l.c.List(ctx, client.Between(prefix+"dead/", prefix+"unique0")), // the other parts, in byte order
+		l.c.List(ctx, client.Prefix(prefix+"data/"), client.KeysOnly()),
+	} {
+		for item, err := range list {
+			if err != nil {
+				return nil, err
+			}
+			_, id, part := parseJobKey(item.Key)
+			if part == partGroup {
+				groups[string(item.Value)] = true
+			}
+			if j := jobs[id]; j != nil {
+				j.inCluster |= part
+			}
+		}
+	}
+	return groups, nil
+}
+
+// inDeliveryOrder yields the jobs by ID, except that the holder of a group precedes its other jobs.
+func inDeliveryOrder(jobs map[string]*heldJob) iter.Seq[*heldJob] {
+	return func(yield func(*heldJob) bool) {
+		sorted := slices.SortedFunc(maps.Values(jobs), func(a, b *heldJob) int { return strings.Compare(a.id, b.id) })
+		holders := map[string]*heldJob{}
+		for _, j := range slices.Backward(sorted) {
+			if j.holdsGroup() {
+				holders[j.group()] = j
+			}
+		}
+		begun := map[string]bool{}
+		for _, j := range sorted {
+			holder := holders[j.group()]
+			if holder != nil && !begun[j.group()] {
+				if begun[j.group()] = true; !yield(holder) {
+					return
+				}
+			}
+			if j != holder && !yield(j) {
+				return
+			}
+		}
+	}
+}
+
+// commitJobs writes jobs in order, each atomically, and counts their keys.
+func (l *fileLoad) commitJobs(ctx context.Context, jobs [][]client.Op) error {
+	written, unknown, err := l.commitUnits(ctx, jobs)
+	l.count.unknown.Add(unknown)
+	l.log.progress.Show("loaded %d keys", l.count.loaded.Add(written))
+	return err
+}
+
+// commitUnits commits lists of operations in one transaction or, if that is too large, in several, without splitting
+// a list. It returns how many operations were applied, and how many may have been.
+func (l *fileLoad) commitUnits(ctx context.Context, units [][]client.Op) (applied, unknown int64, _ error) {
+	ops := slices.Concat(units...)
+	if len(ops) == 0 {
+		return 0, 0, nil
+	}
+	switch _, err := l.c.Txn().Then(ops...).Commit(ctx); {
+	case err == nil:
+		return int64(len(ops)), 0, nil
+	case errors.Is(err, client.ErrUnknown):
+		return 0, int64(len(ops)), err
+	case !errors.Is(err, client.ErrTooLarge) || len(units) == 1:
+		return 0, 0, err
+	}
+	first, unknown, err := l.commitUnits(ctx, units[:len(units)/2])
+	if err != nil {
+		return first, unknown, err
+	}
+	second, unknown, err := l.commitUnits(ctx, units[len(units)/2:])
+	return first + second, unknown, err
+}
+
+// advanceGroups makes the next job of each group ready, unless another holds the group. Only the state machine can
+// decide that atomically, and it does so when a holder leaves. So each group briefly gets a holder that no worker can
+// receive: the two keys of a job that was deleted in flight. They expire if the load is interrupted.
+func (l *fileLoad) advanceGroups(ctx context.Context, prefix string, groups []string) error {
+	ttl := client.WithTTL(5 * time.Second)
+	for some := range slices.Chunk(groups, jobTxnOps/2) {
+		var enter, leave [][]client.Op
+		for i, group := range some {
+			taken, member := fmt.Sprint(prefix, "taken/trivet-load-", i), fmt.Sprint(prefix, "group/trivet-load-", i)
+			enter = append(enter, []client.Op{client.OpPut(taken, []byte("deleted:"), ttl), client.OpPut(member, []byte(group), ttl)})
+			leave = append(leave, []client.Op{client.OpDelete(taken), client.OpDelete(member)})
+		}
+		for _, units := range [][][]client.Op{enter, leave} {
+			if _, _, err := l.commitUnits(ctx, units); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,66 @@
+package kvfile
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"time"
+	"unicode/utf8"
+
+	"trivet/store"
+)
+
+// exportedKey is a line that readJSON reads.
+type exportedKey struct {
+	Key     *string `json:"key,omitempty"`
+	Key64   []byte  `json:"key64,omitempty"`
+	Value   *string `json:"value,omitempty"`
+	Value64 []byte  `json:"value64,omitempty"`
+	TTL     string  `json:"ttl,omitempty"`
+
+	ExpiresAt time.Time `json:"trivet_expires_at,omitzero"`
+}
+
+// ExportStart begins the output of Export, unless that is empty.
+const ExportStart = `{"key`
+
+// Exported counts the keys that Export has visited.
+type Exported struct {
+	// Keys were written. LeftOut belong to a lock or a pool.
+	Keys, LeftOut uint64
+}
+
+// Export writes the keys with a prefix as JSON Lines for Read, each with its fixed expiry time or remaining TTL. It
+// leaves out those of locks, and those of pools, which would prevent creating the pool again.
+func Export(w io.Writer, view *store.View, prefix string) (n Exported, err error) {
+	out := bufio.NewWriter(w)
+	lines := json.NewEncoder(out)
+	lines.SetEscapeHTML(false)
+	for item := range view.Range(store.PrefixRange([]byte(prefix)), store.RangeOptions{}) {
+		if view.OfLockOrPool(item) {
+			n.LeftOut++
+			continue
+		}
+		var line exportedKey
+		line.Key, line.Key64 = textOrBinary(item.Key)
+		line.Value, line.Value64 = textOrBinary(string(item.Value))
+		if ms := view.FixedExpiryMS(item.Lease); ms != 0 {
+			line.ExpiresAt = time.UnixMilli(int64(ms)).UTC()
+		} else if view.RenewableTTLMS(item.Lease) != 0 { // even if it is overdue, because a delayed job becomes ready only when its key expires
+			line.TTL = fmt.Sprintf("%dms", min(max(view.ExpiresAtMS(item.Lease, 0), store.MinTTLMS), store.MaxTTLMS))
+		}
+		if err := lines.Encode(line); err != nil {
+			return n, err
+		}
+		n.Keys++
+	}
+	return n, out.Flush()
+}
+
+func textOrBinary(s string) (*string, []byte) {
+	if utf8.ValidString(s) {
+		return &s, nil
+	}
+	return nil, []byte(s)
+}
