@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -34,6 +35,7 @@ type Gate struct {
 	waits         leaderWaits
 	// expiryTurn is held by the one read that may continue to delete its many overdue keys.
 	expiryTurn chan struct{}
+	deletions  deletionLog
 }
 
 // New returns the gate of a node. With requireToken, only callers with an API token pass.
@@ -68,13 +70,25 @@ func (g *Gate) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*tr
 
 // proposeAll is Propose for commands that all members know.
 func (g *Gate) proposeAll(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
+	var before uint64
+	ranged := slices.ContainsFunc(commands, func(c *trivetpb.Command) bool { return deletesRange(c.GetOp()) })
+	if ranged {
+		before = g.node.Store().Revision()
+	}
 	results, err := g.node.Propose(ctx, commands)
 	if err != nil {
-		return nil, g.Problem(err, true)
+		p := g.Problem(err, true)
+		if ranged && p.Unknown {
+			g.logPossibleDeletions(commands, before)
+		}
+		return nil, p
 	}
 	if len(results) != len(commands) {
 		// It is not known which result belongs to which command.
 		return nil, g.Problem(errors.New("the number of results does not match the number of commands"), true)
+	}
+	if ranged {
+		g.logDeletions(commands, results)
 	}
 	if p := g.checkReplays(ctx, commands, results); p != nil {
 		return nil, p

@@ -1,0 +1,95 @@
+package gate
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// storeNode applies proposals to a store, and then returns err.
+type storeNode struct {
+	Node
+	state *store.Store
+	err   error
+}
+
+func (n *storeNode) Store() *store.Store { return n.state }
+
+func (n *storeNode) Propose(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
+	results, err := n.state.Apply(n.state.Index()+1, &trivetpb.Entry{Commands: commands})
+	if err != nil {
+		return nil, err
+	}
+	return results, n.err
+}
+
+type deletionSite struct {
+	node storeNode
+	gate *Gate
+	log  strings.Builder
+}
+
+func newDeletionSite() *deletionSite {
+	s := &deletionSite{node: storeNode{state: store.New()}}
+	s.gate = New(&s.node, false, slog.New(slog.NewTextHandler(&s.log, nil)))
+	return s
+}
+
+func (s *deletionSite) do(op *trivetpb.Op) {
+	_, _ = s.gate.proposeAll(context.Background(), []*trivetpb.Command{{Command: &trivetpb.Command_Op{Op: op}}})
+}
+
+// filled puts keys under a prefix, and returns the operation that deletes them.
+func (s *deletionSite) filled(prefix string, keys int) *trivetpb.Op {
+	for i := range keys {
+		s.do(&trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: fmt.Append(nil, prefix, i)}}})
+	}
+	return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Range: store.PrefixRange([]byte(prefix))}}}
+}
+
+func TestADeletedRangeIsLoggedWithTheRevisionToRestore(t *testing.T) {
+	s := newDeletionSite()
+	s.do(s.filled("empty/", 0))
+	s.do(&trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: &trivetpb.TxnOp{Else: []*trivetpb.Op{s.filled("skipped/", 1)}}}})
+	require.Empty(t, s.log.String())
+
+	deletion := s.filled("a\nlevel=ERROR \x1b[2J\xff/", 2)
+	before := s.node.state.Revision()
+	s.do(&trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: &trivetpb.TxnOp{Then: []*trivetpb.Op{deletion}}}})
+	require.Contains(t, s.log.String(), fmt.Sprintf(`msg="deleted a range of keys" prefix="a\nlevel=ERROR \x1b[2J\xff/" keys=2 revision=%d restore_to=%d`+"\n", before+1, before))
+
+	deletion = s.filled(strings.Repeat("k", 1000), 1)
+	before, s.node.err = s.node.state.Revision(), context.DeadlineExceeded
+	s.do(deletion)
+	require.Regexp(t, fmt.Sprintf(`msg="may have deleted a range of keys" prefix=k{256}… restore_to=%d\n`, before), s.log.String())
+}
+
+func TestRoutineDeletionsNeitherFloodTheLogNorHideOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newDeletionSite()
+		for i := range 100 {
+			s.do(s.filled(fmt.Sprint("carts/", i, "/"), 1))
+		}
+		s.do(s.filled("users/", 1))
+		require.Contains(t, s.log.String(), "prefix=users/ keys=1")
+		for i := range 100 {
+			s.do(s.filled(fmt.Sprint(i, "/"), 1))
+		}
+		require.Equal(t, deletionsPerSize, strings.Count(s.log.String(), "\n"))
+		s.do(s.filled("carts/", 10))
+		require.Contains(t, s.log.String(), "prefix=carts/ keys=10")
+
+		time.Sleep(deletionWindow)
+		s.do(s.filled("carts/later/", 1))
+		require.Regexp(t, `prefix=carts/later/ .* omitted=92\n`, s.log.String())
+	})
+}
