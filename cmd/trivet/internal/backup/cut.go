@@ -22,6 +22,7 @@ type cutter struct {
 	view      *store.View
 	stats     store.Stats
 	heapBytes uint64
+	ancestor  string
 	// passed is set instead if memory cannot hold that state too. rewind then rebuilds it.
 	passed *cutPoint
 }
@@ -41,7 +42,7 @@ func (c *cutter) close() {
 
 // keep makes the current state the one to write.
 func (c *cutter) keep() (err error) {
-	c.stats, c.heapBytes = c.state.Stats(), c.state.HeapBytes()
+	c.stats, c.heapBytes, c.ancestor = c.state.Stats(), c.state.HeapBytes(), last(c.state.Lineage().Ancestors)
 	c.view, err = c.state.View(0)
 	return err
 }
@@ -173,18 +174,18 @@ func (a *Archive) rewind(ctx context.Context, c *cutter, at cutPoint) (err error
 	return a.rewind(ctx, c, cutPoint{entry: at.entry})
 }
 
-// finish writes the state at c's restore point, and closes c.
-func (a *Archive) finish(ctx context.Context, c *cutter, w io.Writer) (Restored, error) {
+// finish passes the state at c's restore point to use, and closes c.
+func (a *Archive) finish(ctx context.Context, c *cutter, use func(*store.View) error) (Restored, error) {
 	if c.passed != nil {
 		if err := a.rewind(ctx, c, *c.passed); err != nil {
 			return c.result, err
 		}
 	}
-	return c.write(w)
+	return c.visit(use)
 }
 
-// write writes the state at the restore point, and closes c.
-func (c *cutter) write(w io.Writer) (Restored, error) {
+// visit passes the state at the restore point to use, and closes c.
+func (c *cutter) visit(use func(*store.View) error) (Restored, error) {
 	defer c.close()
 	r := c.result
 	if c.view == nil {
@@ -192,10 +193,9 @@ func (c *cutter) write(w io.Writer) (Restored, error) {
 			return r, err
 		}
 	}
-	var size byteCounter
-	err := c.view.WriteSnapshot(io.MultiWriter(w, &size))
-	r.Index, r.Revision, r.Keys = c.stats.Index, c.stats.Revision, c.stats.Keys
-	r.DataBytes, r.FileBytes, r.ReservedBytes, r.HeapBytes = c.stats.Bytes, uint64(size), c.stats.ReservedBytes, c.heapBytes
+	err := use(c.view)
+	r.Index, r.Revision, r.Keys, r.Ancestor = c.stats.Index, c.stats.Revision, c.stats.Keys, c.ancestor
+	r.DataBytes, r.ReservedBytes, r.HeapBytes = c.stats.Bytes, c.stats.ReservedBytes, c.heapBytes
 	if c.stats.Settings.Level < store.LevelReserve {
 		r.ReservedBytes = sizing.UnknownReserve
 	}

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"io"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -38,7 +37,7 @@ func TestARestoreToARevisionIsExactAmongOverdueKeys(t *testing.T) {
 		done, err := c.apply(logstream.Entry{Index: 2, Kind: logstream.Command, Data: data})
 		require.NoError(t, err)
 		require.True(t, done)
-		restored, err := c.write(io.Discard)
+		restored, err := c.visit(discardState)
 		require.NoError(t, err)
 		require.Equal(t, c.to.Revision, restored.Revision)
 		require.EqualValues(t, 2, restored.Keys)
@@ -71,9 +70,11 @@ func TestARestoreStopsBeforeTheExpiriesAfterItsRevision(t *testing.T) {
 			c := cutter{replayer: &replayer{state: state}, to: Moment{Revision: state.Revision() + test.revisions}}
 			_, err = c.apply(logstream.Entry{Index: 2, Kind: logstream.Command, Data: data})
 			require.NoError(t, err)
-			restored, err := c.write(io.Discard)
+			restored, err := c.visit(discardState)
 			require.NoError(t, err)
 			require.Equal(t, c.to.Revision, restored.Revision)
 		})
 	}
 }
+
+func discardState(*store.View) error { return nil }

@@ -94,6 +94,17 @@ func (a *Archive) readSnapshot(ctx context.Context, f Full, decode func(io.Reade
 	return a.decodeError(f.name(), err)
 }
 
+// Ancestor returns the ID of the cluster that a snapshot's state was last recovered or restored from, or "". It reads
+// only the start of the snapshot.
+func (a *Archive) Ancestor(ctx context.Context, f Full) (id string, err error) {
+	err = a.readSnapshot(ctx, f, func(r io.Reader) error {
+		header, err := store.ReadSnapshotHeader(r)
+		id = last(header.GetAncestors())
+		return err
+	})
+	return id, err
+}
+
 // checkSnapshot checks a snapshot's integrity without loading it. If it cannot be decrypted, it is compared with its
 // recorded checksum, and passes if there is none.
 func (a *Archive) checkSnapshot(ctx context.Context, f Full) error {

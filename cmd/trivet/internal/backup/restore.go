@@ -9,6 +9,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"trivet/store"
 )
 
 // Moment is a restore point: the last state that exceeds none of its limits. The zero Moment is the latest state.
@@ -48,7 +50,9 @@ type Restored struct {
 	Entries uint64
 	// Index, Revision and Keys describe the restored state.
 	Index, Revision, Keys uint64
-	// DataBytes is what the state counts toward the quota, and FileBytes the size of its snapshot.
+	// Ancestor is the ID of the cluster that the state was last recovered or restored from; empty if none is recorded.
+	Ancestor string
+	// DataBytes is what the state counts toward the quota, and FileBytes the size of its snapshot, if one was written.
 	DataBytes, FileBytes uint64
 	// ReservedBytes is that of store.Stats, or sizing.UnknownReserve.
 	ReservedBytes uint64
@@ -71,6 +75,14 @@ type Restored struct {
 //
 // It needs as much memory as a member. progress, if not nil, is called with the number of entries applied.
 func (a *Archive) Restore(ctx context.Context, m Moment, w io.Writer, progress func(entries uint64)) (Restored, error) {
+	var size byteCounter
+	r, err := a.View(ctx, m, func(v *store.View) error { return v.WriteSnapshot(io.MultiWriter(w, &size)) }, progress)
+	r.FileBytes = uint64(size)
+	return r, err
+}
+
+// View is like Restore, but passes the state to use, which must not retain it.
+func (a *Archive) View(ctx context.Context, m Moment, use func(*store.View) error, progress func(entries uint64)) (Restored, error) {
 	listed, err := a.listSnapshots(ctx)
 	if err != nil {
 		return Restored{}, err
@@ -80,7 +92,7 @@ func (a *Archive) Restore(ctx context.Context, m Moment, w io.Writer, progress f
 		c := &cutter{to: m}
 		err := a.rebuild(ctx, c, listed, max(1, slices.Index(listed.fulls, same[0])), progress)
 		if err == nil && (c.result.DroppedAt != 0 || c.state.Index() >= last(same).Index) {
-			return a.finish(ctx, c, w)
+			return a.finish(ctx, c, use)
 		}
 		c.close()
 	}
@@ -89,7 +101,7 @@ func (a *Archive) Restore(ctx context.Context, m Moment, w io.Writer, progress f
 		c.close()
 		return c.result, err
 	}
-	return a.finish(ctx, c, w)
+	return a.finish(ctx, c, use)
 }
 
 // rebuild brings c to its restore point, starting from the newest suitable one of the first n snapshots.

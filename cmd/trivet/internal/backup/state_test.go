@@ -2,7 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"io"
 	"runtime"
 	"strconv"
 	"strings"
@@ -76,7 +75,7 @@ func TestAReplayHoldsOneLargeState(t *testing.T) {
 		c := &cutter{to: Moment{Revision: w.c.state.Revision() - 1}}
 		require.NoError(t, a.rebuild(t.Context(), c, listed, 1, nil))
 		require.NotNil(t, c.passed, "the state was copied")
-		_, err = a.finish(t.Context(), c, io.Discard)
+		_, err = a.finish(t.Context(), c, discardState)
 		require.NoError(t, err)
 
 		before, freed := liveHeapBytes(), 0

@@ -17,6 +17,8 @@ import (
 // archiveJSON describes an archive.
 type archiveJSON struct {
 	Cluster string `json:"cluster"`
+	// Ancestor is the cluster that the newest snapshot was last recovered or restored from, if that can be read.
+	Ancestor string `json:"ancestor,omitempty"`
 	// Spans are the gapless time ranges, oldest first.
 	Spans []spanJSON `json:"spans"`
 	// EndsInGap is true if the latest state cannot be restored.
@@ -61,7 +63,9 @@ replay if the log from the previous snapshot yields the same state, read if only
 checksums were compared, and failed if the snapshot or the log before it is
 unusable.
 
-Only object names are read. Use trivet backup verify to detect corruption.`,
+Unless it is encrypted, the newest snapshot also names the cluster from which its
+state was recovered or restored. Apart from that, only object names are read.
+Use trivet backup verify to detect corruption.`,
 		Example: `  trivet backup list --from s3://backups/trivet`,
 		Args:    cli.Takes(0, 0),
 	}
@@ -87,7 +91,13 @@ Only object names are read. Use trivet backup verify to detect corruption.`,
 				unreadable = errors.Join(unreadable, err)
 				continue
 			}
-			all = append(all, describe(a.Name, contents))
+			described := describe(a.Name, contents)
+			if n := len(contents.Spans); n > 0 {
+				if newest := contents.Spans[n-1].Fulls[len(contents.Spans[n-1].Fulls)-1]; !newest.Encrypted {
+					described.Ancestor, _ = a.Ancestor(ctx, newest) // a listing needs no permission to read
+				}
+			}
+			all = append(all, described)
 		}
 		if asJSON {
 			return errors.Join(connect.NewJSON(cmd.OutOrStdout()).Encode(all), unreadable)
@@ -116,6 +126,9 @@ func printArchives(out io.Writer, all []archiveJSON) error {
 			fmt.Fprintln(table)
 		}
 		fmt.Fprintf(table, "cluster %s\n", a.Cluster)
+		if a.Ancestor != "" {
+			fmt.Fprintf(table, "descends from cluster %s\n", connect.Printable(a.Ancestor))
+		}
 		for i, s := range a.Spans {
 			if i > 0 {
 				fmt.Fprintln(table, "a gap")

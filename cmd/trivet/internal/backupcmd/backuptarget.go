@@ -78,8 +78,8 @@ func (f *targetFlags) open(flag, name string) (target.Target, backup.Keys, error
 	return t, keys, nil
 }
 
-// series returns the archives that the flags select, and all archives. It fails rather than guess between histories.
-func (f *targetFlags) series(ctx context.Context, stderr io.Writer, from string) (backup.Series, []*backup.Archive, error) {
+// histories returns the histories that the flags select, of which there is at least one, and all archives.
+func (f *targetFlags) histories(ctx context.Context, stderr io.Writer, from string) ([]backup.Series, []*backup.Archive, error) {
 	t, keys, err := f.open("from", from)
 	if err != nil {
 		return nil, nil, err
@@ -98,39 +98,11 @@ func (f *targetFlags) series(ctx context.Context, stderr io.Writer, from string)
 	} else if i := slices.IndexFunc(all, func(a *backup.Archive) bool { return a.Name == name }); i >= 0 {
 		found = []backup.Series{{all[i]}}
 	}
-	switch len(found) {
-	case 0:
+	if len(found) == 0 {
 		return nil, nil, fmt.Errorf("%s has no backup of %s: trivet backup list shows its archives", t, name)
-	case 1:
-		if newer := found[0].Newer(all); newer != nil {
-			fmt.Fprintf(stderr, "trivet: warning: this cluster has a newer archive, %s\n", newer.Name)
-		}
-		return found[0], all, nil
 	}
-	var choices []string
-	for _, s := range found {
-		choices = append(choices, fmt.Sprintf("--cluster %s (%s)", s[0].Name, summarizeArchive(ctx, s[len(s)-1])))
+	if newer := found[0].Newer(all); len(found) == 1 && newer != nil {
+		fmt.Fprintf(stderr, "trivet: warning: this cluster has a newer archive, %s\n", newer.Name)
 	}
-	return nil, nil, cli.Failf(cli.ExitUsage, "%s has backups of several clusters or histories; choose one: %s", t, strings.Join(choices, ", "))
-}
-
-// severalHistories is the error for a --cluster that names more than one.
-func severalHistories(ctx context.Context, archives []*backup.Archive) error {
-	var choices []string
-	for _, a := range archives {
-		choices = append(choices, fmt.Sprintf("--archive %s (%s)", a.Name, summarizeArchive(ctx, a)))
-	}
-	return cli.Failf(cli.ExitUsage, "that cluster was rolled back and has several histories, so nothing was restored; choose one: %s", strings.Join(choices, ", "))
-}
-
-// summarizeArchive says how recent an archive is.
-func summarizeArchive(ctx context.Context, a *backup.Archive) string {
-	switch c, err := a.Contents(ctx); {
-	case err != nil:
-		return "unreadable"
-	case len(c.Spans) == 0:
-		return "no current snapshot"
-	default:
-		return "until " + moment(c.Spans[len(c.Spans)-1].Until)
-	}
+	return found, all, nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -30,6 +31,8 @@ much memory and disk space a cluster needs for it.
 The results are recorded in the backup if it is writable. A running trivet
 backup run sees them, and takes a new snapshot if one is needed.
 
+If the target has several histories, each is verified. --cluster selects one.
+
 The exit status is 1 if verification fails.`,
 		Example: `  trivet backup verify --from s3://backups/trivet --age-identity key.txt`,
 		Args:    cli.Takes(0, 0),
@@ -41,43 +44,61 @@ The exit status is 1 if verification fails.`,
 		ctx, stop := connect.Interruptible(cmd.Context())
 		defer stop()
 		stdout, stderr := cmd.OutOrStdout(), cmd.ErrOrStderr()
-		series, _, err := f.series(ctx, stderr, from)
+		histories, _, err := f.histories(ctx, stderr, from)
 		if err != nil {
 			return err
 		}
-		latest, err := series.For(ctx, backup.Moment{})
-		if err != nil {
-			return err
+		if len(histories) == 1 {
+			return verifyHistory(ctx, stdout, stderr, histories[0], all)
 		}
 		var failed error
-		for _, a := range series {
-			if a.Name == latest.Name {
-				a = latest
-			} else if !all {
-				continue
+		for _, series := range histories {
+			fmt.Fprintf(stdout, "history %s\n", series[0].Name)
+			if err := verifyHistory(ctx, stdout, stderr, series, all); ctx.Err() != nil {
+				return ctx.Err()
+			} else if err != nil {
+				failed = errors.Join(failed, fmt.Errorf("history %s: %w", series[0].Name, err))
 			}
-			fulls, err := a.Fulls(ctx)
-			if err != nil {
-				return errors.Join(failed, err)
-			}
-			if len(fulls) == 0 && a != latest {
-				continue // part of a gap
-			}
-			if !all {
-				fulls = fulls[max(0, len(fulls)-1):]
-			}
-			if len(series) > 1 {
-				fmt.Fprintf(stdout, "archive %s\n", a.Name)
-			}
-			v := a.Verifier()
-			failed = errors.Join(failed, verifyArchive(ctx, stdout, stderr, v, fulls))
-			if err := v.Save(ctx); err != nil && ctx.Err() == nil {
-				fmt.Fprintf(stderr, "trivet: warning: the results were not recorded in the backup: %v\n", err)
-			}
+			debug.FreeOSMemory() // so that the next state takes the place of this one
 		}
 		return failed
 	})
 	return cmd
+}
+
+// verifyHistory verifies the newest snapshot of a history, or all of them, and its latest state.
+func verifyHistory(ctx context.Context, stdout, stderr io.Writer, series backup.Series, all bool) error {
+	latest, err := series.For(ctx, backup.Moment{})
+	if err != nil {
+		return err
+	}
+	var failed error
+	for _, a := range series {
+		if a.Name == latest.Name {
+			a = latest
+		} else if !all {
+			continue
+		}
+		fulls, err := a.Fulls(ctx)
+		if err != nil {
+			return errors.Join(failed, err)
+		}
+		if len(fulls) == 0 && a != latest {
+			continue // part of a gap
+		}
+		if !all {
+			fulls = fulls[max(0, len(fulls)-1):]
+		}
+		if len(series) > 1 {
+			fmt.Fprintf(stdout, "archive %s\n", a.Name)
+		}
+		v := a.Verifier()
+		failed = errors.Join(failed, verifyArchive(ctx, stdout, stderr, v, fulls))
+		if err := v.Save(ctx); err != nil && ctx.Err() == nil {
+			fmt.Fprintf(stderr, "trivet: warning: the results were not recorded in the backup: %v\n", err)
+		}
+	}
+	return failed
 }
 
 // verifyArchive verifies the given snapshots and the latest state. It prints the successes and returns the failures.
@@ -106,6 +127,9 @@ func verifyArchive(ctx context.Context, stdout, stderr io.Writer, v *backup.Veri
 	if err == nil {
 		warnSkipped(stderr, slices.DeleteFunc(last.Skipped, known))
 		_, err = fmt.Fprintf(stdout, "the last state, revision %d of %s, can be restored\n%s", last.Revision, last.At.Format(time.RFC3339), restoreNeeds(last))
+		if last.Keys == 0 {
+			fmt.Fprintf(stderr, "trivet: warning: the last state, revision %d of %s, has no keys\n", last.Revision, last.At.Format(time.RFC3339))
+		}
 	}
 	if err != nil && !known(err) {
 		failures = append(failures, err)

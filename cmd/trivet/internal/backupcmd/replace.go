@@ -46,6 +46,9 @@ func (f *replaceFlags) replaceState(cmd *cobra.Command, file *os.File, name stri
 	if saved.SnapshotInfo == nil {
 		saved.SnapshotInfo = info
 	}
+	if info.Keys == 0 {
+		fmt.Fprintf(stderr, "trivet: warning: %s has no keys, so the restore leaves the cluster empty\n", name)
+	}
 	if keys, jobs := info.Overdue(uint64(time.Now().UnixMilli())); keys+jobs > 0 {
 		fmt.Fprintf(stderr, "trivet: overdue in this backup: %s, which will be deleted at once, and %s, which will be ready at once\n",
 			plural(int64(keys), "key"), plural(int64(jobs), "job"))

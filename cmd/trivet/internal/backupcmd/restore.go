@@ -25,7 +25,7 @@ type restoreFlags struct {
 	replaceFlags
 	targetFlags
 	from, out, spool string
-	to, at           string
+	to, at, prefix   string
 	revision, index  uint64
 	force            bool
 }
@@ -45,12 +45,20 @@ default is the latest state in the backup. If a gap makes the requested state
 unreachable, the command fails and shows how to restore the state before the
 gap. If a wrong clock makes the time ambiguous, it fails and lists the choices.
 
+With --prefix and -o, write only the keys with that prefix, as JSON Lines for
+trivet load. They keep their fixed expiry time or remaining TTL. The keys of
+locks and pools are left out. The exit status is 1 if there are no keys.
+
+If the target has several histories, the command loads each to show its start,
+end, size and ancestor, and exits with status 2. Choose one with --cluster.
+
 After the loss of a secured cluster, --tokens lets services use their old API
 tokens. It takes them from the latest state in the backup, whatever --to says,
 so that those revoked in between stay revoked.`,
 		Example: `  trivet restore --from /mnt/backups --to 2026-12-24T15:04:05Z -o state.snapshot
   trivet restore --from s3://backups --to "2026-12-24 16:04" -o state.snapshot
   trivet restore --from s3://backups/trivet --revision 48211
+  trivet restore --from /mnt/backups --to 48211 --prefix carts/ -o keys.jsonl
   trivet restore --from s3://backups/trivet --tokens`,
 		Args: cli.Takes(0, 0),
 	}
@@ -61,13 +69,15 @@ so that those revoked in between stay revoked.`,
 	flags.StringVar(&f.at, "at", "", "time to restore")
 	flags.Uint64Var(&f.revision, "revision", 0, "last revision to include")
 	flags.Uint64Var(&f.index, "index", 0, "last log entry to include")
-	flags.StringVarP(&f.out, "output", "o", "", "write a snapshot file instead of changing the cluster; - for standard output")
-	flags.BoolVar(&f.force, "force", false, "overwrite the output file even if it is not a snapshot")
+	flags.StringVarP(&f.out, "output", "o", "", "write a file instead of changing the cluster; - for standard output")
+	flags.StringVar(&f.prefix, "prefix", "", "with -o: write only the keys with this prefix, as input for trivet load")
+	cli.NotFromEnv(cmd, "prefix")
+	flags.BoolVar(&f.force, "force", false, "overwrite the output file even if it is of another kind")
 	for _, flag := range []string{"to", "at", "revision", "index"} {
 		cli.NotFromEnv(cmd, flag) // TRIVET_TO belongs to trivet backup run
 	}
 	_ = cmd.MarkFlagFilename("output")
-	cli.NeedValues(cmd, "output")
+	cli.NeedValues(cmd, "output", "prefix")
 	addSpool(cmd, &f.spool)
 	f.addReading(cmd)
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error { return f.run(cmd) })
@@ -123,6 +133,9 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 	if f.from == "" {
 		return cli.Failf(cli.ExitUsage, "--from is missing: specify the directory or bucket that contains the backup")
 	}
+	if f.prefix != "" && f.out == "" {
+		return cli.Failf(cli.ExitUsage, "--prefix requires -o FILE; trivet load FILE --if-absent then adds the keys to a cluster")
+	}
 	if f.tokens && f.out != "" {
 		return cli.Failf(cli.ExitUsage, "--tokens applies to a cluster, not to -o: pass it to trivet snapshot restore")
 	}
@@ -131,19 +144,23 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 		return cli.WithStatus(cli.ExitUsage, err)
 	}
 	if f.out != "" && f.out != "-" && !f.force {
-		if err := mayReplace(f.out); err != nil {
+		if err := f.mayReplaceOutput(); err != nil {
 			return err
 		}
 	}
 	ctx, stop := connect.Interruptible(cmd.Context())
 	defer stop()
-	series, all, err := f.series(ctx, cmd.ErrOrStderr(), f.from)
+	histories, all, err := f.histories(ctx, cmd.ErrOrStderr(), f.from)
 	if err != nil {
 		return err
 	}
-	for _, a := range series {
+	for _, a := range all {
 		a.Spool = f.spool
 	}
+	if len(histories) > 1 {
+		return chooseHistory(ctx, cmd.ErrOrStderr(), f.from, "--cluster", histories)
+	}
+	series := histories[0]
 	archive, err := series.For(ctx, m)
 	if err != nil {
 		return err
@@ -152,21 +169,29 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 		if rivals, err := series.Rivals(ctx, all, m); err != nil {
 			return err
 		} else if len(rivals) > 0 {
-			return severalHistories(ctx, append([]*backup.Archive{archive}, rivals...))
+			choices := []backup.Series{{archive}}
+			for _, a := range rivals {
+				choices = append(choices, backup.Series{a})
+			}
+			return chooseHistory(ctx, cmd.ErrOrStderr(), f.from, "--archive", choices)
 		}
 	}
 	if len(series) > 1 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: using archive %s\n", archive.Name)
+	}
+	if f.prefix != "" {
+		return f.exportPrefix(ctx, cmd, archive, m)
 	}
 	var r backup.Restored
 	write := func(w io.Writer) error {
 		p := cli.NewProgress(cmd.ErrOrStderr(), "")
 		defer p.End()
 		r, err = archive.Restore(ctx, m, w, func(entries uint64) { p.Show("applied %d log entries", entries) })
-		if _, ambiguous := errors.AsType[*backup.AmbiguousError](err); ambiguous {
-			return cli.WithStatus(cli.ExitUsage, err)
+		if err == nil && r.Keys == 0 {
+			p.End()
+			warnEmpty(cmd.ErrOrStderr(), archive, m, len(all) > len(series))
 		}
-		return err
+		return withRestoreStatus(err)
 	}
 	switch f.out {
 	case "-":
@@ -205,6 +230,14 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 	return err
 }
 
+// withRestoreStatus makes an ambiguous restore point a usage error.
+func withRestoreStatus(err error) error {
+	if _, ambiguous := errors.AsType[*backup.AmbiguousError](err); ambiguous {
+		return cli.WithStatus(cli.ExitUsage, err)
+	}
+	return err
+}
+
 // warnSkipped reports the unreadable objects that a restore did without.
 func warnSkipped(w io.Writer, skipped []error) {
 	for _, err := range skipped {
@@ -215,7 +248,7 @@ func warnSkipped(w io.Writer, skipped []error) {
 // notice identifies the restored state, and explains how it may differ from the requested one.
 func (f *restoreFlags) notice(w io.Writer, m backup.Moment, r backup.Restored) {
 	warnSkipped(w, r.Skipped)
-	if f.out == "" || f.out == "-" || f.JSON { // otherwise standard output says it
+	if f.prefix == "" && (f.out == "" || f.out == "-" || f.JSON) { // otherwise standard output says it
 		fmt.Fprintf(w, "trivet: the backup has revision %d, with %d keys, as of %s\n", r.Revision, r.Keys, moment(r.At))
 	}
 	if r.CreatedAt != 0 {

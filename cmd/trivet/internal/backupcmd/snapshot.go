@@ -74,8 +74,11 @@ that is not a snapshot requires --force.`,
 	return cmd
 }
 
-// mayReplace returns an error if the file exists and must not be overwritten.
-func mayReplace(path string) error {
+// mayReplace returns an error if the file exists and must not be overwritten with a snapshot.
+func mayReplace(path string) error { return mayReplaceKind(path, "a snapshot", store.BeginsSnapshot) }
+
+// mayReplaceKind returns an error if the file has content, and is not of the same kind as what will replace it.
+func mayReplaceKind(path, kind string, isKind func(io.Reader) bool) error {
 	switch info, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
@@ -91,8 +94,8 @@ func mayReplace(path string) error {
 		return &cli.ExitError{Status: cli.ExitUsage, Err: err}
 	}
 	defer file.Close()
-	if !store.BeginsSnapshot(file) {
-		return cli.Failf(cli.ExitUsage, "%s exists and is not a snapshot: choose another name, or use --force to overwrite it", path)
+	if !isKind(file) {
+		return cli.Failf(cli.ExitUsage, "%s exists and is not %s: choose another name, or use --force to overwrite it", path, kind)
 	}
 	return nil
 }
