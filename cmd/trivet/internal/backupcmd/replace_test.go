@@ -75,11 +75,11 @@ func (s site) tokens() map[string]client.Token {
 
 func TestARestoreNamesTheClusterThatItReplaces(t *testing.T) {
 	s := newSite(t)
-	file := s.save()
 	for i := range 7 {
 		_, err := s.Put(t.Context(), fmt.Sprint(i), nil)
 		require.NoError(t, err)
 	}
+	file := s.save() // an empty one would draw a warning
 	cluster, err := s.Cluster(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, fmt.Sprintf("trivet: about to replace cluster %s at %s, which has 7 keys\n", cluster.ID, s.endpoint), s.restore(file))
