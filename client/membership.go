@@ -72,7 +72,8 @@ func (c *Client) DemoteMember(ctx context.Context, id string) (bool, error) {
 }
 
 // TransferLeadership transfers leadership to the given voter, or to the most suitable one if the ID
-// is empty. It returns the new leader's ID, or "" if that is not yet known.
+// is empty. It returns the new leader's ID, or "" if that is not yet known. If a response is lost,
+// the call is repeated, and without an ID it may then transfer leadership twice.
 func (c *Client) TransferLeadership(ctx context.Context, to string) (leader string, err error) {
 	document := map[string]string{}
 	if to != "" {
