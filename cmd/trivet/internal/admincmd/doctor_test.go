@@ -1,7 +1,9 @@
 package admincmd
 
 import (
+	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"log"
@@ -50,32 +52,36 @@ func TestDoctorExplainsConnections(t *testing.T) {
 	const day = 24 * time.Hour
 	ca, err := certs.NewAuthority(time.Now().Add(-365 * day))
 	require.NoError(t, err)
-	member := func(remaining time.Duration, status int, body string) string {
+	member := func(lifetime, remaining time.Duration, status int, body string) string {
 		_, key, err := certs.Request("n", nil)
 		require.NoError(t, err)
-		cert, err := ca.SignAPI("n", []string{"127.0.0.1"}, key.Public(), time.Now().Add(remaining-certs.APILifetime))
+		expiry := time.Now().Add(remaining)
+		template := &x509.Certificate{NotBefore: expiry.Add(-lifetime), NotAfter: expiry, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
+		cert, err := x509.CreateCertificate(rand.Reader, template, ca.Cert, key.Public(), ca.Key)
 		require.NoError(t, err)
 		s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(status)
 			fmt.Fprint(w, body)
 		}))
-		s.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{cert.Raw}, PrivateKey: key}}}
+		s.TLS = &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{cert}, PrivateKey: key}}}
 		s.Config.ErrorLog = log.New(io.Discard, "", 0)
 		s.StartTLS()
 		t.Cleanup(s.Close)
 		return s.URL
 	}
 	const ready = `{"ready":true,"node":"n1","cluster":"c","leader":"n1","version":"v1"}`
-	healthy, expired := member(30*day, 200, ready), member(-day, 200, ready)
+	healthy, expired := member(certs.APILifetime, 30*day, 200, ready), member(certs.APILifetime, -day, 200, ready)
 	for _, c := range []struct {
 		endpoints []string
 		says      string
 	}{
 		{[]string{healthy}, `ok +certificates`},
-		{[]string{member(day, 200, ready)}, `warning +certificate of n1 +expires in 24h.*\n.*ca\.key`},
+		{[]string{member(certs.APILifetime, day, 200, ready)}, `warning +certificate of n1 +expires in 24h.*\n.*ca\.key`},
+		{[]string{member(day, 7*time.Hour, 200, ready)}, `ok +certificates`}, // its issuer renews it about now
+		{[]string{member(day, time.Hour, 200, ready)}, `warning +certificate of n1 +expires in 1h`},
 		{[]string{expired}, `problem +connection to .*certificate expired`},
 		{[]string{healthy, expired}, `problem +connection to .*certificate expired`},
-		{[]string{member(30*day, 401, `{"code":"unauthenticated","detail":"unknown token"}`)}, `problem +connection to .*unknown token\n.*--token-file`},
+		{[]string{member(certs.APILifetime, 30*day, 401, `{"code":"unauthenticated","detail":"unknown token"}`)}, `problem +connection to .*unknown token\n.*--token-file`},
 	} {
 		client := connect.NewRawClient(connect.Credentials{TLS: &tls.Config{RootCAs: ca.Pool()}})
 		findings, _ := examineCluster(t.Context(), client, c.endpoints, time.Minute)

@@ -2,6 +2,7 @@ package admincmd
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
@@ -44,35 +45,37 @@ func explainConnection(n nodeRow) (f doctor.Finding, responded bool) {
 	return f, true
 }
 
-// certificateNotice is how long before its expiry a certificate is reported. The alert TrivetCertificateEnds uses the
-// same time.
-const certificateNotice = 14 * 24 * time.Hour
+// certificateNotice returns how long before its expiry a certificate is reported: two weeks, as by the alert
+// TrivetCertificateEnds, or less for a short-lived one, which is usually renewed when a third of its lifetime remains.
+func certificateNotice(cert *x509.Certificate) time.Duration {
+	return min(14*24*time.Hour, cert.NotAfter.Sub(cert.NotBefore)/6)
+}
 
 // examineConnections reports the members that reject this client or that it rejects, and the certificates that expire soon.
 func examineConnections(ctx context.Context, c *connect.RawClient, nodes []nodeRow, timeout time.Duration) (findings []doctor.Finding) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	expiries := make([]time.Time, len(nodes))
+	presented := make([]*x509.Certificate, len(nodes))
 	var all sync.WaitGroup
 	for i, n := range nodes {
 		if n.Status != nil {
-			all.Go(func() { expiries[i] = c.CertificateExpiry(ctx, n.Endpoint) })
+			all.Go(func() { presented[i] = c.Certificate(ctx, n.Endpoint) })
 		} else if f, responded := explainConnection(n); responded && n.Health != healthNotReady { // readiness has its own finding
 			findings = append(findings, f)
 		}
 	}
 	all.Wait()
-	for i, expiry := range expiries {
-		if !expiry.IsZero() && time.Until(expiry) < certificateNotice {
+	for i, cert := range presented {
+		if cert != nil && time.Until(cert.NotAfter) < certificateNotice(cert) {
 			findings = append(findings, doctor.Finding{
 				What: "certificate of " + nodes[i].name(), Level: doctor.Warning,
-				Found:  fmt.Sprintf("expires in %v (at least 14 days)", time.Until(expiry).Round(time.Minute)),
+				Found:  fmt.Sprintf("expires in %v (at least %v)", time.Until(cert.NotAfter).Round(time.Minute), certificateNotice(cert).Round(time.Minute)),
 				Remedy: "renew its --tls-cert, if it has one; otherwise read its log: automatic renewal needs a running voter that has ca.key",
 			})
 		}
 	}
-	if len(findings) == 0 && slices.ContainsFunc(expiries, func(expiry time.Time) bool { return !expiry.IsZero() }) {
-		return []doctor.Finding{{What: "certificates", Level: doctor.OK, Found: "none expires within 14 days"}}
+	if len(findings) == 0 && slices.ContainsFunc(presented, func(cert *x509.Certificate) bool { return cert != nil }) {
+		return []doctor.Finding{{What: "certificates", Level: doctor.OK, Found: "none is about to expire"}}
 	}
 	return findings
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -147,17 +148,17 @@ func (c *RawClient) Ask(ctx context.Context, endpoint string) (nodeAnswer, error
 	return a, err
 }
 
-// CertificateExpiry returns when the certificate of an endpoint expires, or the zero time if it presents none.
-func (c *RawClient) CertificateExpiry(ctx context.Context, endpoint string) time.Time {
+// Certificate returns the certificate of an endpoint, or nil if it presents none.
+func (c *RawClient) Certificate(ctx context.Context, endpoint string) *x509.Certificate {
 	resp, err := c.open(ctx, http.MethodGet, endpoint+"/livez", nil)
 	if err != nil {
-		return time.Time{}
+		return nil
 	}
 	defer resp.Body.Close()
 	if resp.TLS == nil {
-		return time.Time{}
+		return nil
 	}
-	return resp.TLS.PeerCertificates[0].NotAfter
+	return resp.TLS.PeerCertificates[0]
 }
 
 // GetJSON fetches and decodes a document. Any status other than those listed is an error.
