@@ -91,7 +91,10 @@ file in --certs, all listed members must be ready.`,
 // process, as with docker run --init.
 func runsNoMember(commandLine string) bool {
 	args := strings.Split(commandLine, "\x00")
-	isTrivet := slices.ContainsFunc(args, func(arg string) bool { return arg == "trivet" || arg == "/usr/bin/trivet" })
+	if len(args) > 2 && args[1] == "--" {
+		args = args[2:]
+	}
+	isTrivet := args[0] == "trivet" || args[0] == "/usr/bin/trivet" // elsewhere, it may be a user's name
 	return isTrivet && !slices.Contains(args, "serve") && !slices.Contains(args, "dev")
 }
 

@@ -15,7 +15,9 @@ func TestHealthCheckSkipsOnlyContainersWithoutAMember(t *testing.T) {
 		"/sbin/docker-init -- /usr/bin/trivet serve":      false,
 		"/usr/bin/trivet dev":                             false,
 		"/bin/sh /entrypoint.sh":                          false,
-		"/sbin/init":                                      false,
+		"runuser -u trivet -- /entrypoint.sh":             false,
+		"/sbin/tini -- gosu trivet /entrypoint.sh":        false,
+		"/sbin/init": false,
 	} {
 		require.Equal(t, skipped, runsNoMember(strings.ReplaceAll(commandLine+" ", " ", "\x00")), commandLine)
 	}
