@@ -181,7 +181,9 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 				l.count.padded.add(r.Line)
 			}
 			if r.ExpiresAt.IsZero() {
-				r.TTL = cmp.Or(r.TTL, l.ttl)
+				if r.TTL = cmp.Or(r.TTL, l.ttl); r.TTL == 0 && r.Lease != 0 && isTimer(r.Key) {
+					warn(r.Line, "a job stays delayed, in flight or dead indefinitely, because the file has no expiry times: copy queues with trivet restore --prefix")
+				}
 			}
 			return visit(position, r.Pair)
 		}

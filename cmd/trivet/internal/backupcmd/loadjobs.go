@@ -139,22 +139,28 @@ func (l *fileLoad) hold(queues heldQueues, p kvfile.Pair) bool {
 	return true
 }
 
-// releaseFragments removes the jobs whose payload is not in the input, and passes their keys to write.
+// releaseFragments removes the jobs whose payload is not in the input, and passes their keys to write. It keeps the
+// order of the input, because that becomes the order of delivery.
 func (queues heldQueues) releaseFragments(write func(kvfile.Pair) error) error {
+	var fragments []*heldKey
 	for name, jobs := range queues {
 		for id, j := range jobs {
 			if j.inInput&partData != 0 {
 				continue
 			}
 			delete(jobs, id)
-			for _, k := range j.keys {
-				if err := write(k.Pair); err != nil {
-					return err
-				}
+			for i := range j.keys {
+				fragments = append(fragments, &j.keys[i])
 			}
 		}
 		if len(jobs) == 0 {
 			delete(queues, name)
+		}
+	}
+	slices.SortFunc(fragments, func(a, b *heldKey) int { return cmp.Compare(a.Line, b.Line) })
+	for _, k := range fragments {
+		if err := write(k.Pair); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -311,6 +311,13 @@ func TestLoadOfPartialJobs(t *testing.T) {
 	require.Contains(t, stderr, "line 2: a delayed or dead job loses its state")
 	require.Contains(t, stderr, `queue "q" has 1 job with a payload but no state`)
 
+	// With --leased, the timer of a delayed job or one in flight would never end.
+	for _, part := range []string{"delayed", "taken"} {
+		lines := `{"key":"queues/l/data/` + part + `","value":"x"}` + "\n" + `{"key":"queues/l/` + part + `/` + part + `","value":"","lease":5}`
+		_, _, stderr = loadRows(t, cluster, lines, "--leased")
+		require.Contains(t, stderr, "line 2: a job stays delayed, in flight or dead indefinitely")
+	}
+
 	// An expired row of trivet export still ends its job's delay.
 	const rows = `{"trivet_key":"queues/r/data/c","trivet_value":"x"}` + "\n" + `{"trivet_key":"queues/r/delayed/c","trivet_value":"","trivet_expires_at":"2001-01-01T00:00:00Z"}`
 	_, stdout, _ := loadRows(t, cluster, rows, "--key", "{trivet_key}")
@@ -318,4 +325,19 @@ func TestLoadOfPartialJobs(t *testing.T) {
 	job, err := c.Queue("r").Receive(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, job.Done(t.Context()))
+}
+
+// Ready jobs are delivered in the order in which their keys were written, also if an earlier file had the payloads.
+func TestJobKeysWithoutPayloadsKeepTheirOrder(t *testing.T) {
+	var want, got []kvfile.Pair
+	queues := heldQueues{}
+	for line := range 100 {
+		want = append(want, kvfile.Pair{Line: line, Key: fmt.Appendf(nil, "queues/q/jobs/%03d", line)})
+		require.True(t, new(fileLoad).hold(queues, want[line]))
+	}
+	require.NoError(t, queues.releaseFragments(func(p kvfile.Pair) error {
+		got = append(got, p)
+		return nil
+	}))
+	require.Equal(t, want, got)
 }
