@@ -57,9 +57,9 @@ var pages = []page{
 	}},
 	// There is no Kubernetes cluster here, so this checks only commands, flags and the files that they name.
 	{file: "docs/kubernetes.md", begins: `. "$TESTDATA/kubernetes.sh"`},
-	{file: "CHANGELOG.md", begins: "make cluster; trivet put queues/mail/data/1 stranded", scenes: map[string]scene{
-		"trivet list queues/": {after: "trivet get queues/mail/jobs/1"},
-		"trivet backup --to":  {after: "trivet queue receive mail | grep stranded"},
+	{file: "CHANGELOG.md", begins: "make cluster; trivet put 'queues/my mail/data/1' stranded", scenes: map[string]scene{
+		"trivet list queues/": {after: "trivet get 'queues/my mail/jobs/1'"},
+		"trivet backup --to":  {after: "trivet queue receive 'my mail' | grep stranded"},
 	}},
 	{file: "docs/metrics.md"},
 	{file: "docs/operations.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
