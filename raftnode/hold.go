@@ -33,3 +33,15 @@ func (n *Node) awaitRelease(ctx context.Context, c Consistency) error {
 	}
 	return nil
 }
+
+// heldResults is what Propose returns for commands that were never released. NO_LEADER belongs in the results.
+func heldResults(commands int, p *trivetpb.Problem) ([]*trivetpb.Result, error) {
+	if p.Code != trivetpb.Code_NO_LEADER {
+		return nil, p
+	}
+	results := make([]*trivetpb.Result, commands)
+	for i := range results {
+		results[i] = &trivetpb.Result{Problem: p}
+	}
+	return results, nil
+}

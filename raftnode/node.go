@@ -124,13 +124,13 @@ func (n *Node) spawn(f func()) bool { return n.tasks.spawn(f) }
 //
 // A command that did not complete has a Problem in its Result: NO_LEADER, DRAINING or TIMEOUT.
 // Unknown is set if the command was in flight and may have been or may still be applied. If no
-// command was accepted, the error is a *trivetpb.Problem with code OVERLOADED, DRAINING,
-// NO_LEADER or TOO_LARGE.
+// command was accepted, the error is a *trivetpb.Problem with code OVERLOADED, DRAINING or
+// TOO_LARGE.
 //
 // The caller must not modify the results, and may reuse the commands after Propose returns.
 func (n *Node) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 	if err := n.awaitRelease(ctx, Linearizable); err != nil {
-		return nil, err
+		return heldResults(len(commands), err.(*trivetpb.Problem))
 	}
 	if len(commands) == 1 && commands[0].GetRestoreCommit() != nil {
 		return n.proposeRestore(ctx, commands)
