@@ -21,6 +21,8 @@ import (
 const (
 	// probePause is the time between two rounds of probes about one accusation.
 	probePause = 250 * time.Millisecond
+	// accuserTimeout is how long an accuser that has no configured address must be silent to count as gone.
+	accuserTimeout = 10 * time.Second
 	// maxAccusations bounds both the pending and the refuted accusations.
 	maxAccusations = maxMembers
 )
@@ -32,6 +34,7 @@ type accusations struct {
 
 	mu               sync.Mutex
 	pending, refuted []*trivetpb.Accusation
+	heard            map[*trivetpb.Accusation]time.Time // when each pending one was last made
 }
 
 // add reports whether an accusation is new. One of each kind per accuser is enough, because a probe
@@ -42,10 +45,20 @@ func (as *accusations) add(a *trivetpb.Accusation) bool {
 	similar := func(b *trivetpb.Accusation) bool {
 		return a.Member == b.Member && a.Incarnation == b.Incarnation && (a.Fork == nil) == (b.Fork == nil)
 	}
-	if as.wasRefuted(a) || slices.ContainsFunc(as.pending, similar) || len(as.pending) == maxAccusations {
+	if as.wasRefuted(a) {
 		return false
 	}
-	as.pending = append(as.pending, a)
+	if i := slices.IndexFunc(as.pending, similar); i >= 0 {
+		as.heard[as.pending[i]] = time.Now()
+		return false
+	}
+	if len(as.pending) == maxAccusations {
+		return false
+	}
+	if as.heard == nil {
+		as.heard = map[*trivetpb.Accusation]time.Time{}
+	}
+	as.pending, as.heard[a] = append(as.pending, a), time.Now()
 	as.paused.Store(true)
 	return true
 }
@@ -55,12 +68,29 @@ func (as *accusations) wasRefuted(a *trivetpb.Accusation) bool {
 	return slices.ContainsFunc(as.refuted, func(b *trivetpb.Accusation) bool { return proto.Equal(a, b) })
 }
 
+// drop requires mu.
+func (as *accusations) drop(a *trivetpb.Accusation) {
+	as.pending = slices.DeleteFunc(as.pending, func(b *trivetpb.Accusation) bool { return a == b })
+	delete(as.heard, a)
+	as.paused.Store(len(as.pending) > 0)
+}
+
+// expire drops an accusation, without refuting it, if it was not repeated for accuserTimeout.
+func (as *accusations) expire(a *trivetpb.Accusation) bool {
+	as.mu.Lock()
+	defer as.mu.Unlock()
+	silent := time.Since(as.heard[a]) >= accuserTimeout
+	if silent {
+		as.drop(a)
+	}
+	return silent
+}
+
 // refute drops an accusation, and reports whether it was not refuted before.
 func (as *accusations) refute(a *trivetpb.Accusation) bool {
 	as.mu.Lock()
 	defer as.mu.Unlock()
-	as.pending = slices.DeleteFunc(as.pending, func(b *trivetpb.Accusation) bool { return a == b })
-	as.paused.Store(len(as.pending) > 0)
+	as.drop(a)
 	if as.wasRefuted(a) {
 		return false
 	}
@@ -98,24 +128,41 @@ func (n *Node) accuse(a *trivetpb.Accusation, evidence error) {
 	n.log.Warn("pausing until a peer's evidence is confirmed or refuted", "peer", a.Member, "evidence", evidence)
 }
 
-// settle probes the peers until an accusation is confirmed or refuted.
+// finding is the result of one round of probes about an accusation.
+type finding int
+
+const (
+	findingOpen      finding = iota
+	findingConfirmed         // the member is about to stop
+	findingRefuted
+	// findingDoubtful means that no voter knows the accuser. Either it joined a cluster of clones, or a whole quorum was rolled back.
+	findingDoubtful
+)
+
+// settle probes the peers until an accusation is confirmed, refuted or expired.
 func (n *Node) settle(a *trivetpb.Accusation) {
 	for {
-		confirmed, refuted := n.investigate(a)
-		if refuted {
+		switch found := n.investigate(a); {
+		case found == findingConfirmed:
+			return
+		case found == findingRefuted:
 			n.accusations.refute(a)
-			n.witness.saveSoon()
-			n.changed()
 			n.log.Warn("the evidence came from a copy of a member: find that copy and stop it", "peer", a.Member)
-		}
-		if confirmed || refuted || !n.sleep(probePause) {
+		case found == findingDoubtful && n.accusations.expire(a):
+			n.log.Warn("resuming, because the peer that showed the evidence is silent and unknown to all voters", "peer", a.Member)
+		case n.sleep(probePause):
+			continue
+		default:
 			return
 		}
+		n.witness.saveSoon()
+		n.changed()
+		return
 	}
 }
 
-// investigate makes one round of probes. If it confirms an accusation, the member is about to stop.
-func (n *Node) investigate(a *trivetpb.Accusation) (confirmed, refuted bool) {
+// investigate makes one round of probes.
+func (n *Node) investigate(a *trivetpb.Accusation) finding {
 	k := n.confs.Known()
 	voters, agreeing := raftconf.OtherVoters(k.Newest, n.cfg.ID), 0
 	for id, r := range n.probePeers(n.others(), peer.DialTimeout) {
@@ -124,7 +171,7 @@ func (n *Node) investigate(a *trivetpb.Accusation) (confirmed, refuted bool) {
 		}
 		if missing := n.missing(r.Seen); missing != "" {
 			n.condemn(id, missing)
-			return true, false
+			return findingConfirmed
 		}
 		accuser := id == a.Member && r.Incarnation == a.Incarnation
 		if a.Fork != nil && (accuser || k.Votes(id, r.Incarnation)) {
@@ -135,38 +182,51 @@ func (n *Node) investigate(a *trivetpb.Accusation) (confirmed, refuted bool) {
 			if _, err := n.checkFork(id, terms); err != nil {
 				n.sleep(memberTimeout) // a peer that this member's probes have accused needs its confirmation
 				n.fail(err)
-				return true, false
+				return findingConfirmed
 			}
 		}
 		switch {
 		case r.Code != trivetpb.HelloReply_NONE || r.Progress == nil: // it may have dropped its evidence
 		case accuser:
-			return false, true
+			return findingRefuted
 		case k.Votes(id, r.Incarnation) && r.ConfigIndex <= k.NewestIndex:
 			agreeing++
 		}
 	}
-	return false, !k.Has(a.Member, a.Incarnation) && agreeing > 0 && agreeing == len(voters)
+	switch {
+	case k.Has(a.Member, a.Incarnation) || agreeing == 0 || agreeing < len(voters):
+		return findingOpen
+	case a.Fork != nil || a.Seen.GetStart() > n.progress().GetStart(): // what it saw started while this process was running
+		return findingRefuted
+	}
+	return findingDoubtful
 }
 
-// dispute handles evidence of a rollback from a peer that is itself an older copy. One of the two is a clone.
+// dispute handles evidence of a rollback, or the report of a removal, from a peer that is itself an older copy. One of the two is a clone.
 func (n *Node) dispute() {
 	if !n.accusations.disputed.Swap(true) {
 		n.spawn(n.settleDispute)
 	}
 }
 
-// settleDispute stops the member if most voters have evidence against it.
+// settleDispute stops the member if most voters have evidence against it, or have removed it.
 func (n *Node) settleDispute() {
 	defer n.accusations.disputed.Store(false)
 	k, against := n.confs.Known(), 0
 	for id, r := range n.probePeers(raftconf.OtherVoters(k.Newest, n.cfg.ID), peer.DialTimeout) {
-		if missing := n.missing(r.Seen); missing != "" && k.Votes(id, r.Incarnation) {
-			if against++; against > len(raftconf.Voters(k.Newest))/2 {
-				n.condemn(id, missing)
-				return
-			}
+		missing, removal := n.missing(r.Seen), n.reportedRemoval(r)
+		if missing == "" && removal == nil || !k.Votes(id, r.Incarnation) {
+			continue
 		}
+		if against++; against <= len(raftconf.Voters(k.Newest))/2 {
+			continue
+		}
+		if removal != nil {
+			n.fail(removal)
+		} else {
+			n.condemn(id, missing)
+		}
+		return
 	}
 	n.sleep(probePause)
 }

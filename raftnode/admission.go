@@ -184,6 +184,14 @@ func evidence(witness bool, seen *trivetpb.Progress) *trivetpb.Progress {
 	return seen
 }
 
+// reportedRemoval returns an error if a response says that this member was removed.
+func (n *Node) reportedRemoval(r *trivetpb.HelloReply) error {
+	if r.Code != trivetpb.HelloReply_NOT_A_MEMBER || r.ConfigIndex <= n.confs.Claim() {
+		return nil
+	}
+	return fmt.Errorf("member %s %w at log entry %d or before", n.cfg.ID, ErrRemoved, r.ConfigIndex)
+}
+
 // answered takes the answer of a member that this one called in the given round (bootstrapper.round).
 func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
 	k := n.confs.Known()
@@ -197,9 +205,11 @@ func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
 	}
 	// A replica of release 0.5 may have elected itself, and changed a configuration of its own.
 	credible := r.Admitted || k.NewestIndex == 0 || k.Votes(id, r.Incarnation)
-	switch {
-	case r.Code == trivetpb.HelloReply_NOT_A_MEMBER && r.ConfigIndex > n.confs.Claim() && credible:
-		fail(fmt.Errorf("member %s %w at log entry %d or before", n.cfg.ID, ErrRemoved, r.ConfigIndex))
+	switch removal := n.reportedRemoval(r); {
+	case removal != nil && n.isCopy(id, r.Incarnation, r.Starts):
+		n.dispute()
+	case removal != nil && credible:
+		fail(removal)
 	case r.Code == trivetpb.HelloReply_NOT_A_MEMBER && n.forming() && !r.Forming:
 		// A recovered cluster's configuration has index 1, like the initial one.
 		fail(fmt.Errorf("%w: member %s belongs to cluster %s, which does not include %s; start with --join", errOtherCluster, id, r.ClusterId, n.cfg.ID))

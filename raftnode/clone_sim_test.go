@@ -225,3 +225,44 @@ func TestSimMembersMoveWhileTheirOldAddressesStillLeadToThem(t *testing.T) {
 		s.converge()
 	})
 }
+
+func TestSimACloneCannotReportARemoval(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		drill := s.cloneAll("n1", "n2", "n3")
+		drill.makeLead(drill.node("n2"))
+		_, err := drill.node("n2").changeMembers(s.t.Context(), &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_REMOVE, Id: "n1"})
+		require.NoError(s.t, err)
+		time.Sleep(2 * saveInterval) // virtual
+		s.converge()
+		time.Sleep(2 * saveInterval) // virtual
+		s.crash("n3")
+		s.escape(drill, "n3", memnet.Addr("n3"), memnet.Addr("n3"))
+		s.requireKeepsServing()
+		require.Len(s.t, s.up(), 2)
+		require.NoError(s.t, s.node("n1").Err())
+	})
+}
+
+// Nothing tells this from a rollback of n1 and n2 whose only witness fails, so only an operator may end the pause.
+func TestSimARecoveryEndsAPauseByACloneOfALostMember(t *testing.T) {
+	longtest.Skip(t)
+	runSim(t, 3, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {
+		s.makeLead(s.node("n1"))
+		s.converge()
+		s.crash("n3")
+		require.Nil(s.t, simPut(s.node("n1"), "acknowledged", "v", time.Second))
+		for _, n := range s.up() {
+			accuseAs(n, s.members["n3"], falseEvidence(n)["rollback"])
+		}
+		time.Sleep(time.Minute) // virtual
+		for _, n := range s.up() {
+			requirePaused(s.t, n)
+		}
+
+		s.crash("n2")
+		s.recoverAlone("n1")
+		value, err := simGet(s.node("n1"), "acknowledged", 10*time.Second)
+		require.NoError(s.t, err)
+		require.Equal(s.t, "v", value)
+	})
+}

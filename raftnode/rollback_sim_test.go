@@ -240,3 +240,32 @@ func TestSimARemovedMemberIsNoWitness(t *testing.T) {
 		require.True(s.t, NeverAgain(removed.Err()), "%v", removed.Err())
 	})
 }
+
+// No configuration of the older copies has the witness, so they cannot ask it.
+func TestSimOlderCopiesPauseWhileALaterMemberAccusesThem(t *testing.T) {
+	longtest.Skip(t)
+	runSimWith(t, 3, 1, func(c *Config) { c.onApplied, c.onLeading = nil, nil }, func(s *sim) {
+		s.converge()
+		time.Sleep(2 * saveInterval) // virtual
+		rollBacks := []func(){s.copyDisk("n1"), s.copyDisk("n2"), s.copyDisk("n3")}
+		s.join("n4", s.leader(), false)
+		time.Sleep(5 * time.Second) // virtual
+		s.converge()
+		time.Sleep(2 * saveInterval) // virtual
+		for _, rollBack := range rollBacks {
+			rollBack()
+		}
+		for _, id := range s.first {
+			s.start(id)
+		}
+		time.Sleep(time.Minute) // virtual
+		for _, id := range s.first {
+			requirePaused(s.t, s.node(id))
+		}
+
+		// It may have been a member of a cluster of clones, so the pause must not outlast it.
+		s.crash("n4")
+		time.Sleep(time.Minute) // virtual
+		s.requireKeepsServing()
+	})
+}

@@ -7,18 +7,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// recoverN3 makes n3 a cluster of its own.
-func (s *sim) recoverN3() {
-	dir := s.node("n3").cfg.DataDir
-	s.crash("n3")
-	_, err := Recover(dir, s.peers()[2:], testLog(s.t), func(Recovery) error { return nil })
+// recoverAlone makes a member a cluster of its own.
+func (s *sim) recoverAlone(id string) {
+	dir := s.node(id).cfg.DataDir
+	s.crash(id)
+	_, err := Recover(dir, []Peer{{ID: id, Addr: s.members[id].at}}, testLog(s.t), func(Recovery) error { return nil })
 	require.NoError(s.t, err)
 	change := s.change
 	s.change = func(c *Config) {
 		change(c)
 		c.onApplied, c.onLeading = nil, nil // there are two histories
 	}
-	s.start("n3")
+	s.start(id)
 }
 
 func TestSimStartingMembersDoNotServeBesideTheirSuccessor(t *testing.T) {
@@ -44,7 +44,7 @@ func TestSimStartingMembersDoNotServeBesideTheirSuccessor(t *testing.T) {
 				s.converge()
 				s.crash("n1")
 				s.crash("n2")
-				s.recoverN3()
+				s.recoverAlone("n3")
 				arrange(s)
 				returned := []*Node{s.start("n1"), s.start("n2")}
 				require.NotNil(s.t, simPut(returned[0], "k", "v", 20*time.Second))
@@ -76,7 +76,7 @@ func TestSimAMistakenRecoveryStopsNoRunningMember(t *testing.T) {
 		}
 		s.converge()
 		time.Sleep(time.Second) // virtual
-		s.recoverN3()
+		s.recoverAlone("n3")
 		time.Sleep(5 * time.Second) // virtual
 		s.requireKeepsServing()
 		require.Contains(s.t, s.node("n1").Status().Twins, s.node("n3").ClusterID())
