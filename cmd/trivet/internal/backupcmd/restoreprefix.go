@@ -46,6 +46,9 @@ func (f *restoreFlags) exportPrefix(ctx context.Context, cmd *cobra.Command, arc
 		if p.End(); err != nil {
 			return withRestoreStatus(err)
 		}
+		if m.Revision != 0 && !r.Reached { // a later time is normal for a quiet cluster, but a revision was written
+			return fmt.Errorf("the backup ends at revision %d, before revision %d, so nothing was written: check the history, or repeat this after the next upload", r.Revision, m.Revision)
+		}
 		f.notice(stderr, m, r)
 		if exported.LeftOut > 0 {
 			fmt.Fprintf(stderr, "trivet: left out %s of locks and pools\n", plural(int64(exported.LeftOut), "key"))
