@@ -110,7 +110,7 @@ const replaceAdvice = "if trivet status shows a healthy quorum of other members,
 	"otherwise keep its data directory, which trivet recover may need"
 
 func rolledBack(evidence string) error {
-	return fmt.Errorf("%w: %s; %s", ErrRolledBack, evidence, replaceAdvice)
+	return fmt.Errorf("%w: %s; if this machine is a clone, destroy it and leave its original alone; otherwise, %s", ErrRolledBack, evidence, replaceAdvice)
 }
 
 // openProgress loads the record, checks the log against it, and records this start.
