@@ -360,8 +360,8 @@ func TestThePackageIsPure(t *testing.T) {
 		switch name {
 		case "queuewait.go", "watchhub.go", "watchlarge.go": // are not replicated
 			continue
-		case "index.go", "indexsnapshot.go": // may look up in a map
-			require.NotRegexp(t, `range (x\.cached|indexFailures|x\.quotaBytes|load\.\w+Bytes)`, string(source))
+		case "index.go", "indexsnapshot.go", "verifypieces.go": // may look up in a map
+			require.NotRegexp(t, `range (x\.cached|indexFailures|x\.quotaBytes|load\.\w+Bytes|(p\.)?(known|found)\b)`, string(source))
 			continue
 		}
 		require.NotContains(t, string(source), "map[", "%s: the order of a Go map must not reach the state; use a slice or a tree", name)
