@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -64,11 +63,7 @@ func TestProblemsOfTheNode(t *testing.T) {
 			require.Equal(t, code.Info().Status, head.status)
 			require.Equal(t, problemType, head.header.Get("Content-Type"))
 			require.NotEmpty(t, head.header.Get("Content-Length"))
-			logged := d.log.String()
-			if unknown { // an operator may need to undo the deletion of the prefix
-				logged = regexp.MustCompile(`(?m)^.* msg="may have deleted a range of keys" prefix=a .*\n`).ReplaceAllString(logged, "")
-			}
-			require.Empty(t, logged, "a problem is the caller's to know, not the log's")
+			require.Empty(t, d.log.String(), "a problem is the caller's to know, not the log's")
 		}
 	}
 }
