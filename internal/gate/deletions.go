@@ -72,9 +72,13 @@ func deletesRange(op *trivetpb.Op) bool {
 }
 
 // logDeletions logs the ranges in which the commands deleted keys. That includes replayed results, because the first
-// attempt may have ended without one.
-func (g *Gate) logDeletions(commands []*trivetpb.Command, results []*trivetpb.Result) {
+// attempt may have ended without one. before is a revision that precedes the commands.
+func (g *Gate) logDeletions(commands []*trivetpb.Command, results []*trivetpb.Result, before uint64) {
 	for i, c := range commands {
+		if results[i].GetProblem().GetUnknown() {
+			g.logPossibleDeletions(c, c.GetOp(), before)
+			continue
+		}
 		var visit func(*trivetpb.Op, *trivetpb.Result)
 		visit = func(op *trivetpb.Op, r *trivetpb.Result) {
 			if keys := r.GetDelete().GetDeleted(); keys > 0 && op.GetDelete().GetRange() != nil {
@@ -96,19 +100,13 @@ func (g *Gate) logDeletions(commands []*trivetpb.Command, results []*trivetpb.Re
 	}
 }
 
-// logPossibleDeletions logs the ranges of commands whose outcome is unknown. before is a revision that precedes them.
-func (g *Gate) logPossibleDeletions(commands []*trivetpb.Command, before uint64) {
-	for _, c := range commands {
-		var visit func(*trivetpb.Op)
-		visit = func(op *trivetpb.Op) {
-			if r := op.GetDelete().GetRange(); r != nil {
-				g.logRange("may have deleted a range of keys", c, r, 0, slog.Uint64("restore_to", before))
-			}
-			for _, inner := range slices.Concat(op.GetTxn().GetThen(), op.GetTxn().GetElse()) {
-				visit(inner)
-			}
-		}
-		visit(c.GetOp())
+// logPossibleDeletions logs the ranges of an operation whose outcome is unknown.
+func (g *Gate) logPossibleDeletions(c *trivetpb.Command, op *trivetpb.Op, before uint64) {
+	if r := op.GetDelete().GetRange(); r != nil {
+		g.logRange("may have deleted a range of keys", c, r, 0, slog.Uint64("restore_to", before))
+	}
+	for _, inner := range slices.Concat(op.GetTxn().GetThen(), op.GetTxn().GetElse()) {
+		g.logPossibleDeletions(c, inner, before)
 	}
 }
 

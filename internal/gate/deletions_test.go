@@ -15,11 +15,11 @@ import (
 	"trivet/trivetpb"
 )
 
-// storeNode applies proposals to a store, and then returns err.
+// storeNode applies proposals to a store, and reports problem as a member does, in the result.
 type storeNode struct {
 	Node
-	state *store.Store
-	err   error
+	state   *store.Store
+	problem *trivetpb.Problem
 }
 
 func (n *storeNode) Store() *store.Store { return n.state }
@@ -29,7 +29,10 @@ func (n *storeNode) Propose(_ context.Context, commands []*trivetpb.Command) ([]
 	if err != nil {
 		return nil, err
 	}
-	return results, n.err
+	if n.problem != nil {
+		results[0] = &trivetpb.Result{Problem: n.problem}
+	}
+	return results, nil
 }
 
 type deletionSite struct {
@@ -68,7 +71,7 @@ func TestADeletedRangeIsLoggedWithTheRevisionToRestore(t *testing.T) {
 	require.Contains(t, s.log.String(), fmt.Sprintf(`msg="deleted a range of keys" prefix="a\nlevel=ERROR \x1b[2J\xff/" keys=2 revision=%d restore_to=%d`+"\n", before+1, before))
 
 	deletion = s.filled(strings.Repeat("k", 1000), 1)
-	before, s.node.err = s.node.state.Revision(), context.DeadlineExceeded
+	before, s.node.problem = s.node.state.Revision(), &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true}
 	s.do(deletion)
 	require.Regexp(t, fmt.Sprintf(`msg="may have deleted a range of keys" prefix=k{256}… restore_to=%d\n`, before), s.log.String())
 }

@@ -77,18 +77,14 @@ func (g *Gate) proposeAll(ctx context.Context, commands []*trivetpb.Command) ([]
 	}
 	results, err := g.node.Propose(ctx, commands)
 	if err != nil {
-		p := g.Problem(err, true)
-		if ranged && p.Unknown {
-			g.logPossibleDeletions(commands, before)
-		}
-		return nil, p
+		return nil, g.Problem(err, true)
 	}
 	if len(results) != len(commands) {
 		// It is not known which result belongs to which command.
 		return nil, g.Problem(errors.New("the number of results does not match the number of commands"), true)
 	}
 	if ranged {
-		g.logDeletions(commands, results)
+		g.logDeletions(commands, results, before)
 	}
 	if p := g.checkReplays(ctx, commands, results); p != nil {
 		return nil, p
