@@ -76,7 +76,12 @@ func TestWaitsLeaveALaggingMemberThoughChangesArrive(t *testing.T) {
 		require.Len(t, poll, 1)
 		require.Equal(t, http.StatusServiceUnavailable, (<-poll).status)
 		require.Equal(t, "no_leader", text.nextChange().Problem.Code)
-		require.Equal(t, trivetpb.Code_NO_LEADER, protoFrame(t, proto.in).Problem.GetCode())
+		f := protoFrame(t, proto.in)
+		if f.Problem == nil { // the watch's random progress slot came before the lag was noticed
+			require.Equal(t, trivetpb.WatchFrame_PROGRESS, f.Type)
+			f = protoFrame(t, proto.in)
+		}
+		require.Equal(t, trivetpb.Code_NO_LEADER, f.Problem.GetCode())
 	})
 }
 
