@@ -55,8 +55,8 @@ const (
 // last tenth of the context's time, up to 100 ms, is reserved for that response. If it arrives
 // later, as is common with deadlines of a few milliseconds, the error matches [ErrUnknown] and the
 // context's error. The caller does not hold the lock in that case and need not call Resolve. If ctx
-// has no deadline and no member serves the request for Config.Timeout, Lock returns
-// [ErrUnavailable].
+// has no deadline, and for Config.Timeout every member is unreachable or refuses the request, Lock
+// returns [ErrUnavailable].
 //
 // If ctx is done or the client is closed during the wait, the request is removed from the queue in
 // the background, and Close waits for the removal. While any member runs the first release, removal
@@ -117,6 +117,8 @@ type acquisition struct {
 	until time.Time
 	// plain: the cluster is too old for continues, and each request begins at the end of the queue.
 	plain bool
+	// served is request.served.
+	served time.Time
 }
 
 // errContinued ends the wait of a request because the next one takes over its position.
@@ -142,6 +144,9 @@ func (a *acquisition) run(ctx context.Context) (*Lock, error) {
 	_, deadline := ctx.Deadline()
 	var before *ask // the request whose position the next one takes over
 	for round := 0; ; round++ {
+		if before == nil {
+			a.served = time.Now()
+		}
 		ask := a.newAsk(a.nextWait(), deadline, before)
 		lock, err := ask.run(ctx)
 		if before != nil && errors.Is(err, ErrBadRequest) {
@@ -275,7 +280,10 @@ func (k *ask) run(ctx context.Context) (*Lock, error) {
 			defer cancel()
 		}
 	}
-	if err := k.c.do(asking, k.r); err != nil {
+	k.r.served = &k.served
+	err := k.c.do(asking, k.r)
+	k.r.served = nil // undo repeats the request in the background, with a timeout of its own
+	if err != nil {
 		if errors.Is(err, ErrUnknown) && !k.leaves && !errors.Is(err, errContinued) {
 			k.undo()
 		}
@@ -285,7 +293,6 @@ func (k *ask) run(ctx context.Context) (*Lock, error) {
 	if k.continues || time.Since(sent) > k.held.TTL/3 {
 		// The ttl began when the lock's turn came. That may have been long ago, even before this
 		// request.
-		var err error
 		_, sent, err = raceRenewal(ctx, k.held.TTL, func(ctx context.Context, nodeTimeout time.Duration) (struct{}, error) {
 			return struct{}{}, k.c.keepLock(ctx, k.name, k.held.Token, nodeTimeout)
 		})

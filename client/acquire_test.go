@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -541,4 +542,40 @@ func TestLongWaitsInAnOlderCluster(t *testing.T) {
 		require.Len(t, waits, 3)
 		require.Equal(t, 1, refused, "it is not asked again")
 	})
+}
+
+// Dials that time out take as long as requests that wait at a member.
+func TestLockWithoutADeadlineFailsOnlyIfNoMemberCanBeReached(t *testing.T) {
+	for _, ttl := range []time.Duration{time.Second, 10 * time.Second, time.Hour} {
+		alone(t, func(t *testing.T, cluster *trivettest.Cluster, holder *client.Client) {
+			_, err := holder.Lock(t.Context(), "l")
+			require.NoError(t, err)
+			g := &gate{cluster: cluster}
+			cfg := cluster.Config()
+			cfg.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+				conn, err := g.dial(ctx, network, address)
+				if err != nil {
+					<-ctx.Done()
+				}
+				return conn, err
+			}
+			waiter, ended := open(t, cfg), make(chan error, 1)
+			go func() {
+				_, err := waiter.Lock(t.Context(), "l", client.WithTTL(ttl))
+				ended <- err
+			}()
+			for range 3 { // outages that are shorter than Config.Timeout do not add up
+				time.Sleep(13 * time.Second)
+				g.close()
+				time.Sleep(5 * time.Second)
+				g.open()
+			}
+			time.Sleep(13 * time.Second)
+			require.Empty(t, ended)
+			g.close()
+			time.Sleep(15 * time.Second)
+			require.Len(t, ended, 1)
+			require.ErrorIs(t, <-ended, client.ErrUnavailable)
+		})
+	}
 }

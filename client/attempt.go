@@ -28,6 +28,8 @@ type request struct {
 	path   string
 	query  queryOf
 	header http.Header
+	// traceparent is from Config.Traceparent.
+	traceparent string
 	// contentType describes body, which belongs to the caller.
 	contentType string
 	body        []byte
@@ -91,6 +93,9 @@ type request struct {
 	// addedDeadline: the context has a deadline, but not from the caller, so Config.Timeout applies
 	// as for noTimeout.
 	addedDeadline bool
+	// served, if set, is when a member last served the call, which is where Config.Timeout starts. The
+	// consecutive requests of one call share it.
+	served *time.Time
 	// attemptFunc, if set, makes the attempts, and decode is not used. It is for answers that are
 	// read as they arrive.
 	attemptFunc func(ctx context.Context, n *node, timeout time.Duration) *Error
@@ -332,6 +337,9 @@ func (c *Client) headerFor(n *node, r *request, h []h1.Field) []h1.Field {
 	}
 	if r.contentType != "" {
 		add("Content-Type", r.contentType)
+	}
+	if r.traceparent != "" {
+		add("Traceparent", r.traceparent)
 	}
 	return h
 }

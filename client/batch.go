@@ -68,7 +68,7 @@ func (b *batch) send() {
 	ctx.begin(c, b.deadline.Add(answerGrace))
 	defer ctx.end()
 	r := &request{
-		op: "batch", method: http.MethodPost, path: batchPath, contentType: protobufType,
+		op: "batch", method: http.MethodPost, path: batchPath, contentType: protobufType, traceparent: b.traceparent(),
 		write: b.batcher.write, nodeTimeout: batchTimeout, batchSize: b.size, local: b.batcher.fresh.class != linearizable,
 	}
 	if !b.batcher.write {

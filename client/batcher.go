@@ -110,6 +110,7 @@ func (br *batcher) queueAndWait(ctx context.Context, a *call) *Error {
 	if br.c.cfg.Transport != nil {
 		a.values = ctx
 	}
+	a.traceparent = br.c.traceparent(ctx)
 	e := br.submit(a)
 	if e == nil {
 		e = a.wait(ctx)

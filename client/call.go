@@ -31,6 +31,8 @@ type call struct {
 	began      time.Duration // by Client.now
 	// values is the caller's context if there is a Config.Transport to read it.
 	values context.Context
+	// traceparent is from Config.Traceparent.
+	traceparent string
 
 	state atomic.Uint32
 	// unsending is held to change state from sent back to notSent, and while cancel makes the ticket
@@ -135,7 +137,7 @@ func (a *call) free() {
 		wire = nil
 	}
 	a.key, a.keys, a.wire = "", KeyRange{}, wire
-	a.deadline, a.noDeadline, a.values = time.Time{}, false, nil
+	a.deadline, a.noDeadline, a.values, a.traceparent = time.Time{}, false, nil, ""
 	a.session, a.seq, a.unknown, a.maybeSent, a.noRoomAt = nil, 0, false, false, 0
 	if a.past.Load() != nil {
 		a.past.Store(nil)

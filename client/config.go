@@ -63,7 +63,9 @@ type Config struct {
 	// context values of its first call.
 	//
 	// The client cannot tell whether a Transport has sent any data, so the outcome of a failed
-	// write is unknown unless the error is a *net.OpError from dialing.
+	// write is unknown unless the error is a *net.OpError from dialing. It also cannot replace a
+	// Transport's connections, so behind a TCP load balancer it may stay at a member that hangs. For
+	// tracing, use OnCall and Traceparent.
 	Transport http.RoundTripper
 	// DialContext, if non-nil, creates the client's connections, for example through a proxy or a
 	// Unix socket. It is called with "tcp" and HOST:PORT and must return within two seconds. The
@@ -78,13 +80,17 @@ type Config struct {
 	// default of 64 MiB holds the largest page of a list.
 	MaxResponseBytes int64
 	// Logger receives failures that the client handles itself at debug level, and likely
-	// misconfigurations as warnings. If it is nil, only [Queue.Work] logs, to [slog.Default].
+	// misconfigurations as warnings. If it is nil, only [Queue.Work] and [Queue.Every] log, to [slog.Default].
 	Logger *slog.Logger
 	// OnCall, if non-nil, is called after each call with the call's context, for metrics and traces.
 	// Methods such as Update, List and Lock may make several calls, and renewals are reported too.
 	// Watches, cache hits and Status are not. OnCall runs on the calling goroutine, so it must be fast
 	// and safe for concurrent use. It must not use the Client.
 	OnCall func(context.Context, CallInfo)
+	// Traceparent, if non-nil, returns the W3C traceparent header for a call's context, so that the members
+	// continue its trace. An empty or malformed value is not sent. A batch carries the header of its first call
+	// that has one, and watches carry none. The rules of OnCall apply to it.
+	Traceparent func(context.Context) string
 }
 
 var defaultEndpoints = []string{"http://127.0.0.1:7071", "http://127.0.0.1:7072", "http://127.0.0.1:7073"}

@@ -32,6 +32,7 @@ func (c *Client) do(ctx context.Context, r *request) (err error) {
 	if c.cfg.OnCall != nil {
 		defer func(ctx context.Context, start time.Time) { c.observe(ctx, r, start, err) }(ctx, time.Now())
 	}
+	r.traceparent = c.traceparent(ctx)
 	begin := c.begin
 	switch {
 	case r.runsCallerCode:
@@ -99,7 +100,10 @@ func (c *Client) run(ctx context.Context, r *request) error {
 	var past attemptLog
 	_, hasDeadline := ctx.Deadline()
 	hasTimeout := r.addedDeadline || !hasDeadline
-	called := time.Now() // or when an attempt last lasted long enough to count as started
+	served := r.served
+	if served == nil {
+		served = new(time.Now())
+	}
 	for round := 0; ; round++ {
 		var asked time.Duration
 		otherNodes, answered, otherClusters := false, false, true
@@ -111,7 +115,7 @@ func (c *Client) run(ctx context.Context, r *request) error {
 			switch {
 			case ctx.Err() != nil:
 				return r.contextError(context.Cause(ctx), &past)
-			case hasTimeout && began.Sub(called) >= c.cfg.Timeout:
+			case hasTimeout && began.Sub(*served) >= c.cfg.Timeout:
 				return r.contextError(context.DeadlineExceeded, &past)
 			case n == tooSlow:
 				continue
@@ -137,8 +141,10 @@ func (c *Client) run(ctx context.Context, r *request) error {
 					tooSlow = n
 				}
 			}
-			if d := time.Since(began); d > 2*timeout || (r.longPoll && d > readTimeout/2) || errors.Is(e, errElsewhere) {
-				called = time.Now() // the attempt was well under way
+			// A write that was never sent spent its time connecting, not waiting at a member.
+			waited := r.longPoll && time.Since(began) > readTimeout/2 && !(r.write && e.unsent())
+			if waited || time.Since(began) > 2*timeout || errors.Is(e, errElsewhere) {
+				*served = time.Now()
 			}
 			past.add(r, e)
 			answered = answered || e.Status != 0
