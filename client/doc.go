@@ -31,6 +31,7 @@
 //   - Expire a key at a given time: [WithExpiresAt].
 //   - Add a job: [Queue.Enqueue].
 //   - Process jobs: [Queue.Work].
+//   - Add a job once per period, from any number of processes: [Queue.Every].
 //   - Follow changes: [Client.Watch].
 //   - Serve reads from memory: [Client.Cache].
 //   - Exclude other processes: [Client.Lock].

@@ -110,25 +110,6 @@ func Work(ctx context.Context, q *client.Queue, do func(job []byte) (result []by
 	}, client.Concurrency(4), client.MaxAttempts(5))
 }
 
-// Every enqueues one job per period, however many instances call it. The payload is the period's start.
-func Every(ctx context.Context, c *client.Client, queue string, period time.Duration) {
-	for key := "schedules/" + queue; ctx.Err() == nil; {
-		start := time.Now().Truncate(period)
-		value := fmt.Append(nil, start.UnixMilli())
-		_, err := c.Txn().If(client.FieldOf(key, "").GreaterOrEqual(start.UnixMilli())).
-			Else(client.OpPut(key, value), c.Queue(queue).OpEnqueue(value)).Commit(ctx)
-		pause := time.Until(start.Add(period))
-		if err != nil {
-			log.Println(err)
-			pause = time.Second
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
-	}
-}
-
 // Reindex requests a run that starts after the call, and that does not overlap another one for the user.
 func Reindex(ctx context.Context, q *client.Queue, user string) (id string, err error) {
 	return q.Enqueue(ctx, []byte(user), client.Unique(user), client.Group(user))

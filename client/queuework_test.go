@@ -296,7 +296,7 @@ func TestPeriodicAndUniqueJobsAreEnqueuedOnce(t *testing.T) {
 		defer cancel()
 		var instances sync.WaitGroup
 		for range 3 {
-			instances.Go(func() { Every(ctx, c, "ticks", 2*time.Second) })
+			instances.Go(func() { _ = c.Queue("ticks").Every(ctx, 2*time.Second) })
 			instances.Go(func() { _, _ = Reindex(ctx, q, "ann") })
 		}
 		instances.Wait()
