@@ -2,11 +2,6 @@ package client_test
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"errors"
-	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -17,21 +12,13 @@ import (
 // The section on TLS and tokens of docs/client.md. The code there is copied from here; a test compares
 // the two.
 
-// Connect opens a client with a folder for callers, as trivet cert init makes it.
-func Connect(ctx context.Context, folder string, endpoints ...string) (*client.Client, error) {
-	ca, err := os.ReadFile(filepath.Join(folder, "ca.crt"))
+// Connect opens a client with the settings in the environment.
+func Connect(ctx context.Context) (*client.Client, error) {
+	cfg, err := client.ConfigFromEnv()
 	if err != nil {
 		return nil, err
 	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(ca) {
-		return nil, errors.New("ca.crt has no certificate")
-	}
-	return client.Open(ctx, client.Config{
-		Endpoints: endpoints, // https://…
-		TLS:       &tls.Config{RootCAs: roots},
-		TokenFile: filepath.Join(folder, "token"),
-	})
+	return client.Open(ctx, cfg)
 }
 
 // CreateOrdersToken makes a token for a service that has its keys and locks under orders/.
@@ -45,7 +32,8 @@ func CreateOrdersToken(ctx context.Context, admin *client.Client) (string, error
 
 func TestTheDocumentedWayToAClosedCluster(t *testing.T) {
 	r := newClosedRealm(t, 1)
-	admin, err := Connect(t.Context(), r.folder, r.endpoints("https")...)
+	setEnv(t, "CERTS="+r.folder, "ENDPOINTS="+r.endpoints("https")[0])
+	admin, err := Connect(t.Context())
 	require.NoError(t, err)
 	defer admin.Close()
 	secret, err := CreateOrdersToken(within(t), admin)
