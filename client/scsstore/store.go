@@ -1,0 +1,96 @@
+package scsstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"trivet/client"
+)
+
+const (
+	// tombstoneTTL is how long a deleted session refuses commits. It must exceed the duration of a request.
+	tombstoneTTL = time.Hour
+	// maxTokenBytes is far above the 43 bytes of scs's tokens, and far below the limit of a key.
+	maxTokenBytes = 512
+)
+
+// Store implements scs.CtxStore, scs.IterableStore and scs.IterableCtxStore. It is safe for concurrent use.
+type Store struct {
+	client *client.Client
+	prefix string
+}
+
+// New returns a store whose keys begin with prefix, or with sessions/ if that is empty. The prefix must hold no other
+// keys, and the client's token must be able to write it.
+func New(c *client.Client, prefix string) *Store {
+	return &Store{c, cmp.Or(prefix, "sessions/")}
+}
+
+// FindCtx returns a session's data. A token that is unknown, expired, deleted or malformed is not found.
+func (s *Store) FindCtx(ctx context.Context, token string) (data []byte, found bool, err error) {
+	if len(token) > maxTokenBytes { // it comes from a cookie
+		return nil, false, nil
+	}
+	item, err := s.client.Get(ctx, s.prefix+token)
+	if errors.Is(err, client.ErrNotFound) {
+		err = nil
+	}
+	if err != nil || len(item.Value) == 0 {
+		return nil, false, err
+	}
+	return item.Value, true, nil
+}
+
+// CommitCtx stores a session until expiry. It does nothing if the session was deleted within the last hour.
+func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry time.Time) error {
+	if len(token) > maxTokenBytes || len(data) == 0 {
+		return errors.New("scsstore: a session needs data, and a token of at most 512 bytes")
+	}
+	key := s.prefix + token
+	_, err := s.client.Txn().If(client.ValueOf(key).NotEqual([]byte{})).Then(client.OpPut(key, data, client.WithExpiresAt(expiry))).Commit(ctx)
+	return err
+}
+
+// DeleteCtx ends a session. It also succeeds if the store is full.
+func (s *Store) DeleteCtx(ctx context.Context, token string) error {
+	if token == "" || len(token) > maxTokenBytes { // scs also destroys sessions that it never stored
+		return nil
+	}
+	_, err := s.client.Put(ctx, s.prefix+token, nil, client.WithTTL(tombstoneTTL))
+	if errors.Is(err, client.ErrQuota) {
+		_, err = s.client.Delete(ctx, s.prefix+token)
+	}
+	return err
+}
+
+// AllCtx returns the data of all sessions by token. It reads them all into memory.
+func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
+	sessions := map[string][]byte{}
+	for item, err := range s.client.List(ctx, client.Prefix(s.prefix)) {
+		if err != nil {
+			return nil, err
+		}
+		if len(item.Value) > 0 {
+			sessions[item.Key[len(s.prefix):]] = item.Value
+		}
+	}
+	return sessions, nil
+}
+
+// Find is FindCtx with the client's timeout.
+func (s *Store) Find(token string) (data []byte, found bool, err error) {
+	return s.FindCtx(context.Background(), token)
+}
+
+// Commit is CommitCtx with the client's timeout.
+func (s *Store) Commit(token string, data []byte, expiry time.Time) error {
+	return s.CommitCtx(context.Background(), token, data, expiry)
+}
+
+// Delete is DeleteCtx with the client's timeout.
+func (s *Store) Delete(token string) error { return s.DeleteCtx(context.Background(), token) }
+
+// All is AllCtx with the client's timeout.
+func (s *Store) All() (map[string][]byte, error) { return s.AllCtx(context.Background()) }

@@ -1,0 +1,87 @@
+package scsstore_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/client"
+	"trivet/client/scsstore"
+	"trivet/trivettest"
+)
+
+// examples/webservice runs the store in scs itself.
+
+func withStore(t *testing.T, f func(*testing.T, *trivettest.Cluster, *scsstore.Store), opts ...trivettest.Option) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := trivettest.Start(t, append(opts, trivettest.InMemory(), trivettest.Nodes(1))...)
+		f(t, cluster, scsstore.New(cluster.Client(), ""))
+	})
+}
+
+func find(t *testing.T, s *scsstore.Store, token string) string {
+	t.Helper()
+	data, found, err := s.Find(token)
+	require.NoError(t, err)
+	require.Equal(t, data != nil, found)
+	return string(data)
+}
+
+func TestASessionEndsAtItsExpiry(t *testing.T) {
+	withStore(t, func(t *testing.T, _ *trivettest.Cluster, s *scsstore.Store) {
+		require.NoError(t, s.Commit("a", []byte("first"), time.Now().Add(time.Hour)))
+		require.NoError(t, s.Commit("a", []byte("second"), time.Now().Add(5*time.Second)))
+		require.NoError(t, s.Commit("b", []byte("late"), time.Now().Add(-time.Second)))
+		require.Equal(t, "second", find(t, s, "a"))
+		require.Empty(t, find(t, s, "b"))
+		time.Sleep(6 * time.Second)
+		require.Empty(t, find(t, s, "a"))
+	})
+}
+
+func TestACommitAfterTheLogoutHasNoEffect(t *testing.T) {
+	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, s *scsstore.Store) {
+		_, err := cluster.Client().Put(t.Context(), "sessions2", []byte("unrelated"))
+		require.NoError(t, err)
+		for _, token := range []string{"a", "b"} {
+			require.NoError(t, s.Commit(token, []byte("ann"), time.Now().Add(time.Minute)))
+		}
+		require.NoError(t, s.Delete("a"))
+		require.NoError(t, s.Commit("a", []byte("ann"), time.Now().Add(time.Minute)))
+		require.Empty(t, find(t, s, "a"))
+		all, err := s.All()
+		require.NoError(t, err)
+		require.Equal(t, map[string][]byte{"b": []byte("ann")}, all)
+	})
+}
+
+func TestAMalformedTokenIsNoSessionButAnOutageIsAnError(t *testing.T) {
+	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, s *scsstore.Store) {
+		for _, token := range []string{"", "\x00\xff", "../x?y#z%", strings.Repeat("x", 1<<16)} {
+			require.Empty(t, find(t, s, token))
+			require.NoError(t, s.Delete(token))
+		}
+		cluster.Kill(0)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, _, err := s.FindCtx(ctx, "a")
+		require.ErrorIs(t, err, client.ErrUnavailable)
+	})
+}
+
+func TestALogoutSucceedsInAFullStore(t *testing.T) {
+	withStore(t, func(t *testing.T, _ *trivettest.Cluster, s *scsstore.Store) {
+		token := "a"
+		for ; s.Commit(token, []byte("x"), time.Now().Add(time.Minute)) == nil; token += "a" {
+			require.Less(t, len(token), 500)
+		}
+		for ; token != ""; token = token[1:] {
+			require.NoError(t, s.Delete(token))
+			require.Empty(t, find(t, s, token))
+		}
+	}, trivettest.Quota(8<<10))
+}
