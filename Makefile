@@ -186,7 +186,7 @@ compat: ## check compatibility with the released version: names, flags, variable
 
 .PHONY: sdk-check
 sdk-check: trivet ## lint, test and package the TypeScript and Python clients (ARGS="lint tests packages scenarios")
-	GO=$(GO) tools/scripts/sdk-check $(ARGS)
+	GO=$(GO) STATICCHECK=$(STATICCHECK) tools/scripts/sdk-check $(ARGS)
 
 .PHONY: ui-check
 ui-check: trivet ## test the web UI in Chromium

@@ -17,6 +17,7 @@ func TestDocumentedCodeRuns(t *testing.T) {
 	for _, file := range []string{
 		"example_start_test.go", "example_recipes_test.go", "example_data_test.go", "example_pools_test.go", "example_closed_test.go",
 		"../trivettest/example_docs_test.go", "../httpapi/example_inside_test.go", "../examples/shop/guide_test.go",
+		"../examples/webservice/sessions.go", "../examples/webservice/data.go", "../examples/webservice/tracing.go",
 	} {
 		source, err := os.ReadFile(file)
 		require.NoError(t, err)

@@ -153,12 +153,19 @@ func TestGuideToListsAndSchemas(t *testing.T) {
 		require.NoError(t, err)
 	}
 
+	var batch []client.Op
 	for user, err := range users.List(ctx, client.After("")) {
 		require.NoError(t, err)
-		_, err = c.Txn().If(client.FieldOf(user.Item.Key, "/plan").IsNull()).
-			Then(users.OpPatch(user.Key, map[string]any{"plan": "free"})).Commit(ctx)
-		require.NoError(t, err)
+		batch = append(batch, client.OpTxn(c.Txn().If(client.Exists(user.Item.Key), client.FieldOf(user.Item.Key, "/plan").IsNull()).
+			Then(users.OpPatch(user.Key, map[string]any{"plan": "free"}))))
+		if len(batch) == 100 {
+			_, err = c.Txn().Then(batch...).Commit(ctx)
+			require.NoError(t, err)
+			batch = nil
+		}
 	}
+	_, err = c.Txn().Then(batch...).Commit(ctx)
+	require.NoError(t, err)
 	byKey, err := users.GetMany(ctx, []string{"1", "2", "3"}) // omits missing keys
 	require.NoError(t, err)
 	require.Len(t, byKey, 2)

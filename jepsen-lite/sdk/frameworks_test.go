@@ -98,22 +98,26 @@ func TestFrameworks(t *testing.T) {
 	}
 }
 
-// startApplication uses the packages that tools/scripts/sdk-check has installed.
 func (w *world) startApplication(name, endpoint string) *application {
-	installed := os.Getenv("SDK_CHECK_INSTALLED")
-	require.NotEmpty(w, installed, "make sdk-check ARGS=scenarios installs the packages")
-	root, err := filepath.Abs("../..")
-	require.NoError(w, err)
 	address := testports.Address(w)
 	_, port, err := net.SplitHostPort(address)
 	require.NoError(w, err)
 
 	cmd := exec.Command("./serve", name, port)
-	cmd.Dir = filepath.Join(root, "sdk/python/tests/apps")
+	cmd.Dir = "../../sdk/python/tests/apps"
 	if name == "express" {
-		cmd = exec.Command("node", filepath.Join(installed, "app.cjs"), port)
+		cmd = exec.Command("node", filepath.Join(os.Getenv("SDK_CHECK_INSTALLED"), "app.cjs"), port)
 	}
-	cmd.Env = append(w.environment([]string{endpoint}), "APP="+name, "HOME="+w.dir, "PYTHONDONTWRITEBYTECODE=1",
+	return &application{w: w, name: name, url: "http://" + address, process: w.startInstalled(name, cmd, []string{endpoint}, "APP="+name)}
+}
+
+// startInstalled starts a server that uses the packages that tools/scripts/sdk-check has installed.
+func (w *world) startInstalled(name string, cmd *exec.Cmd, endpoints []string, variable string) *cluster.Process {
+	installed := os.Getenv("SDK_CHECK_INSTALLED")
+	require.NotEmpty(w, installed, "make sdk-check ARGS=scenarios installs the packages")
+	root, err := filepath.Abs("../..")
+	require.NoError(w, err)
+	cmd.Env = append(w.environment(endpoints), variable, "HOME="+w.dir, "PYTHONDONTWRITEBYTECODE=1",
 		"PATH="+filepath.Join(root, "bin/sdk/python/bin")+":"+os.Getenv("PATH"),
 		"PYTHONPATH="+filepath.Join(installed, "site"), "NODE_PATH="+filepath.Join(root, "sdk/typescript/node_modules"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -126,7 +130,7 @@ func (w *world) startApplication(name, endpoint string) *application {
 			w.Logf("%s:\n%s", name, process.LogTail())
 		}
 	})
-	return &application{w: w, name: name, url: "http://" + address, process: process}
+	return process
 }
 
 func (a *application) post(path string) ([]byte, error) {
