@@ -12,9 +12,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from unittest import mock
 
 from trivet import Client, TrivetError
+from trivet._attempt import Call
 from trivet._endpoint import Endpoint
 from trivet._gate import LONGEST_TURN, SLOTS, Gate, Ticket
 from trivet._http import H11Response, HttptoolsResponse
+from trivet._outcome import Outcome
 from trivet._renewal import keep_alive
 from trivet._runtime import THREADS, run
 
@@ -43,6 +45,48 @@ class ParserTest(unittest.TestCase):
                     self.assertRaises(ConnectionError, truncated.feed, b"")
 
 
+class OutcomeTest(unittest.TestCase):
+    def test_a_write_is_unknown_while_any_attempt_may_have_been_applied(self) -> None:
+        problems = {
+            "refused": {"outcome": "not_applied"},  # the connection
+            "lost": {"outcome": "unknown"},  # the response
+            "no_leader": {"status": 503, "outcome": "not_applied"},
+            "denied": {"status": 403, "outcome": "not_applied"},
+            "conflict": {"status": 412, "outcome": "not_applied"},
+            "proxy_404": {"status": 404, "outcome": "unknown"},
+        }
+        calls = {
+            "read": Call("GET", "/"),
+            "session": Call("PUT", "/", {"trivet-session": "1"}, write=True),
+            "key": Call("PUT", "/", {"idempotency-key": "1"}, write=True),
+            "anonymous": Call("PUT", "/", write=True),
+        }
+        for events, identified, anonymous in [
+            ("deadline", "not_applied", "not_applied"),
+            ("connecting deadline", "not_applied", "not_applied"),
+            ("refused no_leader deadline", "not_applied", "not_applied"),
+            ("denied", "not_applied", "not_applied"),
+            ("conflict", "not_applied", "not_applied"),
+            ("sent deadline", "unknown", "unknown"),
+            ("lost refused no_leader deadline", "unknown", "unknown"),
+            ("sent connecting deadline", "unknown", "unknown"),
+            ("lost denied", "unknown", "unknown"),
+            ("sent denied", "unknown", "unknown"),
+            ("proxy_404", "unknown", "unknown"),
+            ("lost conflict", "not_applied", "unknown"),
+            ("sent conflict", "not_applied", "unknown"),
+        ]:
+            for kind, call in calls.items():
+                outcome = Outcome(call)
+                for event in events.split():
+                    if event in problems:
+                        outcome.failed(problems[event])
+                    elif event != "deadline":
+                        outcome.unanswered(sent=event == "sent")
+                expected = {"read": "not_applied", "anonymous": anonymous}.get(kind, identified)
+                self.assertEqual(outcome.decide(problems.get(event, {})), expected, (events, kind))
+
+
 class GateTest(unittest.TestCase):
     def setUp(self) -> None:
         self.now, self.gate = 0.0, Gate(THREADS)
@@ -63,6 +107,15 @@ class GateTest(unittest.TestCase):
                 (queued if self.gate.enter(ticket) else sent).append(ticket)
             self.assertEqual(len(sent), SLOTS)
             self.assertLessEqual(max(self.now - t.began for t in sent), 0.5)
+
+    def test_the_newest_call_goes_first_if_callers_have_deadlines_of_their_own(self) -> None:
+        for waited, canceled, expected in ((0.1, False, 0), (0.3, False, 1), (0.1, True, 1)):
+            self.now, gate, tickets = 0, Gate(THREADS), [Ticket(0, 60) for _ in range(SLOTS + 2)]
+            for ticket in tickets:
+                gate.enter(ticket)
+            self.now = waited
+            gate.leave(tickets[0], canceled)
+            self.assertEqual([t for t in tickets if t.admitted], [tickets[SLOTS + expected]])
 
     def test_long_calls_give_up_their_slots(self) -> None:
         tickets = [Ticket(0, 60) for _ in range(SLOTS + 1)]

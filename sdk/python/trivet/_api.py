@@ -1,6 +1,6 @@
 """Encodes requests, queues them, and gives writes an identity."""
 
-import contextlib
+import asyncio
 import math
 import os
 import time
@@ -16,13 +16,15 @@ from ._gate import Gates, Ticket
 from ._http import Response
 from ._json import decoder, encode
 from ._runtime import TICK, Runtime
-from ._session import Session, Sessions
+from ._session import MAX_RETAINED_BYTES, Session, Sessions
 from ._transport import Transport
+from ._turns import Turns
 from ._values import BINARY, Duration, duration, escape, in_seconds
 
 Parameters = Mapping[str, str | int | bool | None]
 NO_BODY = object()
-CLOSE_TIME = 2.0  # how long pending writes and cleanups have after `close`
+CLOSE_TIME = 2.0  # `close` waits for the next pending write or cleanup for a third of the timeout, within these bounds
+LONGEST_CLOSE_TIME = 20.0
 LARGE_RESULT_BYTES = 65536
 
 
@@ -40,6 +42,7 @@ class Process:
         self.transport = Transport(config, runtime)
         self.reads, self.writes = Gates(runtime), Gates(runtime)
         self.sessions = Sessions()
+        self.turns = Turns(runtime)
         self.pending: set[object] = set()  # what `close` waits for
 
 
@@ -93,7 +96,8 @@ class Api:
         content = b"" if body is NO_BODY else bytes(body) if isinstance(body, BINARY) else encode(body)  # the caller may change it later
         process, ticket = self.process, Ticket(monotonic(), self.timeout(timeout))
         gate, deadline = (process.writes if write else process.reads).current(), ticket.began + ticket.timeout
-        try:
+
+        async def in_turn() -> Response:
             if lasting:
                 process.pending.add(ticket)
             if not (wait or urgent) and (bell := gate.enter(ticket)):
@@ -107,22 +111,35 @@ class Api:
             if once and "idempotency-key" not in call.headers:
                 return await self._write(process, call, deadline)
             return (await process.transport.send(call, deadline))[0]
-        finally:
+
+        def leave(canceled: bool = False) -> None:
             process.pending.discard(ticket)
-            gate.leave(ticket)
+            gate.leave(ticket, canceled)
+
+        try:
+            try:
+                return await in_turn()
+            finally:
+                leave()
+        except BaseException as error:  # a signal handler may have raised it in the middle of leaving
+            leave(canceled=not wait and isinstance(error, asyncio.CancelledError))
+            raise
 
     async def _write(self, process: Process, call: Call, deadline: float) -> Response:
         session = process.sessions.take(self.config.token()) or await self._open(process, call, deadline)
-        sent, keep = (monotonic(), time.time()), True
+        sent, keep, retained = (monotonic(), time.time()), True, session.retained_bytes
         try:
+            session.retained_bytes = MAX_RETAINED_BYTES + 1  # until the result is known
             session.identify(call)
             response, _ = await process.transport.send(call, deadline)
-            session.used = sent
-            if process.sessions and sum(map(len, response.chunks)) > LARGE_RESULT_BYTES:  # an idle session retains its last result
+            session.used, session.retained_bytes = sent, sum(map(len, response.chunks))
+            if process.sessions and session.retained_bytes > LARGE_RESULT_BYTES:  # a burst of these must not wait to be trimmed
                 keep = False
-                await self._end(session, min(monotonic() + 0.5, deadline))
+                await session.end(process.transport, min(monotonic() + 0.5, deadline))
             return response
         except TrivetError as error:
+            if error.outcome == "not_applied":  # a refusal replaces the last result only if the cluster remembers it
+                session.retained_bytes = max(retained, len(str(error.problem)))
             overtaken = error.code == "bad_request" and error.outcome == "unknown" and "was acknowledged" in error.problem.get("detail", "")
             if overtaken or error.code == "session_expired":
                 keep = False
@@ -132,7 +149,7 @@ class Api:
             raise
         finally:
             if keep:
-                process.sessions.append(session)
+                process.sessions.give_back(session, self.config)
 
     async def _open(self, process: Process, write: Call, deadline: float) -> Session:
         """Opens a session. If the cluster has no room for one, it takes one that becomes idle."""
@@ -152,20 +169,21 @@ class Api:
                     raise
         return session
 
-    async def _end(self, session: Session, deadline: float) -> None:
-        with contextlib.suppress(TrivetError):  # then it expires
-            await self.process.transport.send(Call("DELETE", f"/v1/sessions/{session.id}", lasting=True), deadline)
-
     async def close(self) -> None:
         if self.closed:
             return
         process, self.closed = self.process, True
-        process.transport.closes_at = monotonic() + CLOSE_TIME
+        patience, least = max(CLOSE_TIME, min(self.config.timeout / 3, LONGEST_CLOSE_TIME)), math.inf
         try:
-            while process.pending and monotonic() < process.transport.closes_at:
+            process.transport.streams.interrupt()
+            while True:
+                if len(process.pending) < least:
+                    least, process.transport.closes_at = len(process.pending), monotonic() + patience
+                if not process.pending or monotonic() >= process.transport.closes_at:
+                    break
                 await self.runtime.sleep(TICK / 10)
             deadline = monotonic() + 0.5
             while session := process.sessions.take(self.config.token()):
-                await self._end(session, deadline)
+                await session.end(process.transport, deadline)
         finally:
             process.transport.close()

@@ -52,6 +52,7 @@ class Attempt:
     result: Response | Problem | None = None
     sent = math.inf  # when the member may first have seen the request
     received = math.inf  # from when a running member is known to have it; only set for a call that is continued
+    reached = False  # whether it has opened a connection, which shows that the address is current
     wanted = True  # if not, it only finishes connecting, or reading its response
     _reusable = False
 
@@ -109,6 +110,7 @@ class Attempt:
             try:
                 self.connection = connection = Connection(family)
                 yield from connection.connect(address)
+                self.reached = True
                 break
             except OSError:
                 if self.connection:

@@ -3,7 +3,8 @@
 import random
 import re
 from base64 import b64encode
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextvars import ContextVar
 from datetime import date, datetime
 from decimal import Decimal
 from time import monotonic
@@ -16,7 +17,8 @@ from ._errors import TrivetError, warn_ignored
 from ._http import Response
 from ._json import Encoder, encode_document
 from ._lock import AsyncLock, Lock
-from ._runtime import Runtime
+from ._runtime import Runtime, T
+from ._turns import Turn
 from ._values import (
     BINARY,
     Counter,
@@ -43,6 +45,7 @@ Guard = Lock | AsyncLock | None
 Scalar = str | int | float | bool | Decimal | UUID | date
 _TOKEN = re.compile(r"[-!#$%&'*+.^_`|~0-9A-Za-z]+")
 _NOT_IN_HEADER = re.compile(r"[^\t -~]")
+_UPDATING = ContextVar("updating", default=False)  # a nested update takes no turn, which its caller may hold
 
 
 def _key_path(key: str) -> str:
@@ -62,10 +65,18 @@ def _content(value: object, encode: Callable[[object], bytes], headers: dict[str
     return (value, headers) if isinstance(value, BINARY) else (encode(value), {**headers, "content-type": "application/json"})
 
 
+def _header_text(text: str | bytes) -> str:
+    return text.decode("latin-1") if isinstance(text, bytes) else text
+
+
 def _get_operation(key: str) -> dict[str, str]:
     if not isinstance(key, str):
         raise TypeError(f"a key must be a str, not {type(key).__name__}")
     return {"op": "get", "key64": b64encode(key.encode(errors="surrogateescape")).decode()}
+
+
+class _Conflict(Exception):
+    """Carries the problem of an update's own write, as opposed to that of a call in its function."""
 
 
 class BaseClient:
@@ -85,6 +96,37 @@ class BaseClient:
         decimals: bool = False,
     ) -> None:
         self._api = Api(Config(endpoints, certs, ca, token, token_file, client_cert, client_key, in_seconds(timeout)), self._runtime, decimals)
+
+    def _reopen(self) -> None:
+        """The watches, locks and workers from before stay closed."""
+        if (api := self._api).closed:
+            self._api = Api(api.config, api.runtime, api.decimals)
+
+    async def _update(self, keys: Sequence[str], attempt: Callable[[float], Awaitable[T]], timeout: Duration | None) -> T:
+        """Repeats an attempt, which takes the deadline, while it raises `_Conflict`."""
+        runtime, turns, limit = self._runtime, self._api.process.turns, self._api.timeout(timeout)
+        turn, deadline, spread = Turn(runtime, () if _UPDATING.get() else keys), monotonic() + limit, 1
+        try:
+            await turns.take(turn, monotonic() + 0.9 * limit)
+            while True:
+                began = monotonic()
+                try:
+                    return await attempt(deadline)
+                except _Conflict as conflict:
+                    took, spread = monotonic() - began, min(2 * spread, 64)
+                    if (spare := deadline - monotonic() - 2 * took) <= 0:
+                        raise TrivetError(*conflict.args) from None
+                await runtime.sleep(random.uniform(0, min(took * spread, 1, spare)))
+        finally:
+            turns.end(turn)
+
+    async def _apply(self, fn: Callable[[Any], object], old: object) -> Any:
+        nested = _UPDATING.get()
+        try:
+            _UPDATING.set(True)
+            return await self._runtime.result(fn(old))
+        finally:
+            _UPDATING.set(nested)
 
     async def _find(self, method: str, key: str, query: str, timeout: Duration | None, guard: Guard = None) -> Response | None:
         try:
@@ -150,27 +192,27 @@ class Calls(BaseClient):
         """Atomically replaces a value with what `fn` returns for it, and returns that. `fn` gets None if the key is missing.
 
         After a conflicting write, `fn` runs again, until the call times out with `precondition_failed`. Numbers that it passes on keep
-        their exact text. The key keeps its TTL; `ttl` applies if this creates it.
+        their exact text. The key keeps its TTL; `ttl` applies if this creates it. A client's updates of one key take turns.
         """
-        api, deadline, spread = self._api, monotonic() + self._api.timeout(timeout), 1
-        while True:
-            began, encoder = monotonic(), Encoder(document=True)
-            found = await self._find("GET", key, "values=json", deadline - began)
+
+        async def attempt(deadline: float) -> Any:
+            api, encoder = self._api, Encoder(document=True)
+            found = await self._find("GET", key, "values=json", deadline - monotonic())
             item = encoder.decode(found.content, api.decimals) if found else None
-            value = await self._runtime.result(fn(value_of(item) if item else None))
+            value = await self._apply(fn, value_of(item) if item else None)
             if value is None:
                 raise TypeError("the function of update must return the new value")
             query: Parameters = {"keep_lease": True} if item else {"ttl": duration(ttl)}
             body, headers = _content(value, encoder.encode, _conditions(guard, item["mod_revision"] if item else 0))
             try:
                 await api.send("PUT", _key_path(key), query, body, headers=headers, timeout=deadline - monotonic())
-                return value
             except TrivetError as error:
-                took, spread = monotonic() - began, min(2 * spread, 64)
-                spare = deadline - monotonic() - 2 * took
-                if error.code != "precondition_failed" or spare <= 0:
-                    raise
-            await self._runtime.sleep(random.uniform(0, min(took * spread, 1, spare)))
+                if error.code == "precondition_failed":
+                    raise _Conflict(error.problem) from None
+                raise
+            return value
+
+        return await self._update([key], attempt, timeout)
 
     async def patch(
         self, key: str, patch: Mapping[str, object], *, if_revision: int | None = None, guard: Guard = None, timeout: Duration | None = None
@@ -276,7 +318,7 @@ class Calls(BaseClient):
         *,
         query: Parameters | None = None,
         body: object = NO_BODY,
-        headers: Mapping[str, str] | None = None,
+        headers: Mapping[str, str | bytes] | None = None,
         wait: Duration = 0,
         repeatable: bool = False,
         guard: Guard = None,
@@ -289,18 +331,22 @@ class Calls(BaseClient):
         """
         if not path.startswith("/"):
             raise ValueError("the path must start with a slash, as in /v1/status")
-        method, given = method.upper(), {**_conditions(guard), **(headers or {})}
+        method, given = method.upper(), {**_conditions(guard), **{_header_text(name): _header_text(value) for name, value in (headers or {}).items()}}
         if not all(map(_TOKEN.fullmatch, (method, *given))) or any(not isinstance(v, str) or _NOT_IN_HEADER.search(v) for v in given.values()):
             raise TrivetError({"code": "bad_request", "detail": "the method or a header is not valid in HTTP"})
-        headers, write = {name.lower(): value for name, value in given.items()}, method not in ("GET", "HEAD")
+        # The result is the decoded content, so a proxy is not invited to compress it.
+        given, write = {name.lower(): value for name, value in given.items() if name.lower() != "accept-encoding"}, method not in ("GET", "HEAD")
         if guard and not write:
             warn_ignored("guard has no effect on a read")
         response = await self._api.send(
-            method, escape_path(path), query, body, headers=headers, wait=in_seconds(wait), repeatable=repeatable, write=write, timeout=timeout
+            method, escape_path(path), query, body, headers=given, wait=in_seconds(wait), repeatable=repeatable, write=write, timeout=timeout
         )
         is_json = response.chunks and response.headers.get(b"content-type", b"").startswith(b"application/json")
         return self._api.decode(response.content) if is_json else response.content
 
     async def close(self) -> None:
-        """Gives pending writes two seconds, and ends all other calls, watches and renewals. Stop workers and release locks first."""
+        """Lets pending writes finish, unless the cluster is unresponsive, and ends all other calls, watches and renewals.
+
+        Stop workers and release locks first. Entering the client as a context manager reopens it.
+        """
         await self._api.close()

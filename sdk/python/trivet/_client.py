@@ -10,7 +10,7 @@ from ._pages import of_index, of_prefix
 from ._runtime import TASKS, THREADS, Flag, blocking, run
 from ._values import Duration, Item, in_seconds
 from ._watch import AsyncWatch, Watch
-from ._worker import Worker
+from ._worker import MAX_ATTEMPTS, Worker
 
 
 class Client(BaseClient):
@@ -71,7 +71,7 @@ class Client(BaseClient):
         *,
         stop: threading.Event | None = None,
         concurrency: int = 1,
-        max_attempts: int = 25,
+        max_attempts: int = MAX_ATTEMPTS,
         visibility: Duration = 30,
         job_timeout: Duration = 1800,
         grace: Duration = 20,
@@ -91,6 +91,7 @@ class Client(BaseClient):
         run(work.run())
 
     def __enter__(self) -> "Client":
+        self._reopen()
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -134,7 +135,7 @@ class AsyncClient(Calls):
         *,
         stop: Flag | None = None,
         concurrency: int = 1,
-        max_attempts: int = 25,
+        max_attempts: int = MAX_ATTEMPTS,
         visibility: Duration = 30,
         job_timeout: Duration = 1800,
         grace: Duration = 20,
@@ -149,6 +150,7 @@ class AsyncClient(Calls):
         ).run()
 
     async def __aenter__(self) -> "AsyncClient":
+        self._reopen()
         return self
 
     async def __aexit__(self, *_: object) -> None:

@@ -4,6 +4,7 @@ import contextlib
 import os
 import socket
 import ssl
+import weakref
 from collections.abc import Generator
 from time import monotonic
 from typing import Any
@@ -15,6 +16,19 @@ Steps = Generator[Interest | None, None, None]  # yields what it waits for, whic
 CHUNK_BYTES = 65536
 
 
+def _inode(sock: socket.socket) -> tuple[int, int] | None:
+    with contextlib.suppress(OSError):
+        status = os.fstat(sock.fileno())
+        return status.st_dev, status.st_ino
+    return None
+
+
+def _disown_if_reused(sock: socket.socket, pid: int, inode: tuple[int, int] | None) -> None:
+    """A daemon closes the descriptors that it inherits, so a socket's number may now belong to a file of the program."""
+    if os.getpid() != pid and _inode(sock) != inode:
+        sock.detach()
+
+
 class Connection:
     """Has one owner at a time. Its methods raise OSError.
 
@@ -24,6 +38,8 @@ class Connection:
 
     def __init__(self, family: int) -> None:
         self._socket = socket.socket(family, socket.SOCK_STREAM)
+        self._origin = os.getpid(), _inode(self._socket)
+        weakref.finalize(self, _disown_if_reused, self._socket, *self._origin)  # runs before the socket's own finalizer, also at exit
         self._socket.setblocking(False)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._tls: ssl.SSLObject | None = None
@@ -104,6 +120,12 @@ class Connection:
         self.active = monotonic()
         return data
 
+    def shut_down(self) -> None:
+        """Wakes an owner that waits for data. It then reads the end of the connection."""
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)
+
     def close(self) -> None:
-        with contextlib.suppress(OSError):  # a daemon may have closed the descriptors that it inherited
+        _disown_if_reused(self._socket, *self._origin)
+        with contextlib.suppress(OSError):
             self._socket.close()

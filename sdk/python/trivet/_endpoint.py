@@ -20,6 +20,7 @@ MAX_IDLE = 100
 IDLE_FOR = 30.0
 RESOLVE_EVERY = 5.0
 SLOW_LOOKUP = 1.0
+LONGEST_LOOKUP = 30.0
 
 
 class Endpoint:
@@ -37,32 +38,34 @@ class Endpoint:
         self._runtime, self._closed = runtime, False
         self._idle: collections.deque[Connection] = collections.deque()  # the most recently used is last
         self._addresses: list[Address] = []
-        self._expires, self._failure = -math.inf, ""  # the addresses never expire during a lookup
+        self._expires, self._failure = -math.inf, ""
+        self._lookup_began = -math.inf  # while one runs
         self._slow = False  # whether the last lookup was slow, in which case no caller blocks on the next
         with contextlib.suppress(ValueError):
             if ipaddress.ip_address(self.host).version == 4:
                 self._addresses, self._expires = [(socket.AF_INET, (self.host, self._port))], math.inf
 
     def addresses(self) -> Generator[None, None, list[Address]]:
-        """Resolves the host. The previous addresses serve while a lookup runs or fails."""
+        """Resolves the host. The previous addresses serve if the lookup fails or is slow."""
         if monotonic() > self._expires:
             self._refresh()
-        while not (addresses := self._addresses):
-            if self._expires < math.inf and not self._addresses:
-                raise OSError(self._failure)
+        while monotonic() - self._lookup_began < (LONGEST_LOOKUP if not self._addresses else 0 if self._slow else SLOW_LOOKUP):
             yield None
+        if not (addresses := self._addresses):
+            raise OSError(self._failure or f"cannot resolve {self.host} in time")
         first = self.turn % len(addresses)
         return addresses[first:] + addresses[:first]
 
     def _refresh(self) -> None:
-        self._expires = math.inf
+        self._lookup_began = monotonic()
+        self._expires = self._lookup_began + LONGEST_LOOKUP
         if self._runtime.may_block() and not self._slow:
             return self._resolve()
         try:
             threading.Thread(target=self._resolve, name="trivet", daemon=True).start()  # an event loop's own pool may be full
         except RuntimeError:  # no thread can be started
             if self._addresses and RENEWING.get():
-                self._expires = monotonic()
+                self._expires = self._lookup_began = -math.inf
             else:
                 self._resolve()
 
@@ -76,6 +79,7 @@ class Endpoint:
         finally:
             took = monotonic() - began
             self._slow, self._expires = took > SLOW_LOOKUP, monotonic() + max(keep, min(10 * took, SLOW_LOOKUP))
+            self._lookup_began = -math.inf
 
     def take(self, avoid: Container[bytes | None] = ()) -> Connection | None:
         """Returns an idle connection to a member that is not to be avoided."""
@@ -91,6 +95,14 @@ class Endpoint:
             else:
                 connection.close()
         return None
+
+    def drop_idle(self, node: bytes | None) -> None:
+        """Closes the idle connections to a member. If the network has dropped one, it has probably dropped them all."""
+        for connection in self._idle.copy():
+            if connection.node == node:
+                with contextlib.suppress(ValueError):  # another thread has taken it
+                    self._idle.remove(connection)
+                    connection.close()
 
     def give_back(self, connection: Connection, preferred: bool) -> None:
         (self._idle.append if preferred else self._idle.appendleft)(connection)

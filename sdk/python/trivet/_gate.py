@@ -2,6 +2,7 @@
 
 import asyncio
 import collections
+import math
 import threading
 from dataclasses import dataclass
 from time import monotonic
@@ -11,6 +12,7 @@ from ._runtime import Bell, Runtime
 
 SLOTS = 32
 LONGEST_TURN = 2.0  # a call that takes longer, such as a long poll, no longer counts
+LONGEST_IN_ORDER = 0.25  # the gate cannot see the deadline of a caller that cancels
 MAX_OVERDUE = 128  # bounds those calls, and so the connections and sessions that an outage costs
 
 
@@ -28,8 +30,9 @@ class Ticket:
 class Gate:
     """Limits the calls in flight.
 
-    Calls are admitted in order until the oldest has used half of its time, and then the newest first. Otherwise every call of an
-    overload would be sent just before its deadline, and applied after it. A call with a tenth of its time left is not sent.
+    Calls are admitted in order until the oldest has waited for 250 ms or half of its time, or calls are being canceled, and then
+    the newest first. Otherwise every call of an overload would be sent just before its deadline, and applied after it.
+    A call with a tenth of its time left is not sent.
     """
 
     def __init__(self, runtime: Runtime[Any]) -> None:
@@ -38,6 +41,7 @@ class Gate:
         self._inside: dict[Ticket, float] = {}  # with the time of admission, oldest first
         self._overdue: set[Ticket] = set()
         self._waiting: collections.OrderedDict[Ticket, None] = collections.OrderedDict()
+        self._canceled = -math.inf  # when a call was last canceled
 
     def enter(self, ticket: Ticket) -> Bell | None:
         """Admits a call, or queues it and returns what to wait for. Either way, it must `leave`."""
@@ -48,7 +52,10 @@ class Gate:
             ticket.bell, self._waiting[ticket] = self._runtime.bell(ticket.timeout), None
             return ticket.bell
 
-    def leave(self, ticket: Ticket) -> None:
+    def leave(self, ticket: Ticket, canceled: bool = False) -> None:
+        """It may be repeated."""
+        if canceled:
+            self._canceled = monotonic()
         if ticket.bell:
             ticket.bell.close()
         with self._mutex:
@@ -68,7 +75,8 @@ class Gate:
                 self._overdue.add(oldest)
             while self._waiting and len(self._inside) < SLOTS:
                 oldest = next(iter(self._waiting))
-                ticket, _ = self._waiting.popitem(last=now - oldest.began > oldest.timeout / 2)
+                late = now - oldest.began > min(oldest.timeout / 2, LONGEST_IN_ORDER) or now - self._canceled < LONGEST_IN_ORDER
+                ticket, _ = self._waiting.popitem(last=late)
                 self._inside[ticket], ticket.admitted = now, True
                 assert ticket.bell
                 ticket.bell.ring()

@@ -16,6 +16,7 @@ LONGEST_PATIENCE = 2.0
 PROBE_EVERY = 0.5
 QUICK_TRIES = 6  # the attempts of a call through a balancer before it slows down: a third of them may reach one hung member
 AVOID_FOR = 5.0
+RECONNECT_AFTER = 1.0  # a connection that was idle, or an address, is then suspected instead of the member
 
 
 class Router:
@@ -59,7 +60,10 @@ class Router:
 
     def _silent(self, attempt: Attempt) -> bool:
         """Reports whether the attempt's member has stopped serving calls."""
-        return monotonic() - attempt.endpoint.heard > self.patience
+        return monotonic() - self._last_heard(attempt) > self.patience
+
+    def _last_heard(self, attempt: Attempt) -> float:
+        return attempt.endpoint.heard
 
     def served(self, winner: Attempt, tried: Sequence[Attempt]) -> None:
         """Learns from the attempt that ended a call."""
@@ -67,6 +71,16 @@ class Router:
         if not winner.call.wait:
             self._latency += (now - winner.began - self._latency) / 8
             self.patience = min(max(4 * self._latency, 0.2), LONGEST_PATIENCE)
+
+    def unanswered(self, attempt: Attempt) -> None:
+        """Learns from a call that timed out or was canceled. It may have been too short for a rival, and so may the next one."""
+        held = attempt.call.wait and attempt.sent < math.inf
+        if not held and self._last_heard(attempt) < attempt.began < monotonic() - max(4 * self._latency, TICK / 5):
+            self._avoid(attempt)
+
+    def _avoid(self, attempt: Attempt) -> None:
+        """Makes the next call take another path than this attempt."""
+        attempt.endpoint.drop_idle(attempt.node)
 
     def close(self) -> None:
         for endpoint in self.endpoints:
@@ -80,17 +94,18 @@ class _Readiness:
         self.confirmed = -math.inf  # when it last reported ready
         self.alive = -math.inf  # when the latest probe was sent that got any response
         self._endpoint, self._ready = endpoint, True
-        self._mutex = threading.Lock()  # guards the fields below; nobody waits for it
+        self._mutex = threading.Lock()  # guards the fields below; a caller that finds it locked skips its check
+        self._closed = False
         self._probe: Attempt | None = None
         self._probed = self._asked = monotonic()
 
     def check(self, patience: float) -> bool:
         """Returns the last known readiness. Each step of a probe may take `patience`."""
         now = monotonic()
-        if now - self._asked > TICK / 10 and self._mutex.acquire(False):
-            try:
+        if now - self._asked > TICK / 10 and not self._mutex.locked():
+            with self._mutex:  # unlike acquire, this survives an exception from a signal handler
                 # A client that is mostly idle would leave its probes unfinished.
-                if not self._probe and now - self._asked < 2 * PROBE_EVERY and now - self._probed > PROBE_EVERY:
+                if not (self._probe or self._closed) and now - self._asked < 2 * PROBE_EVERY and now - self._probed > PROBE_EVERY:
                     self._probe, self._probed = Attempt(self._endpoint, PROBE, "", self._endpoint.take()), now
                 self._asked = now
                 if probe := self._probe:
@@ -103,13 +118,15 @@ class _Readiness:
                         probe.close()
                     elif probe.silence > patience:
                         self._ready = False
-            finally:
-                self._mutex.release()
         return self._ready
 
     def close(self) -> None:
-        if self._mutex.acquire(False) and self._probe:  # it stays locked, which ends the probing
-            self._probe.close()
+        self._closed = True
+        if not self._mutex.locked():
+            with self._mutex:
+                probe, self._probe = self._probe, None
+            if probe:
+                probe.close()
 
 
 class Members(Router):
@@ -124,10 +141,15 @@ class Members(Router):
         self._leave(self._current)
         endpoint = self._current
         if tried:
-            first, busy = self.endpoints.index(endpoint), [a.endpoint for a in tried if a.result is None]
+            first, stalled = self.endpoints.index(endpoint), [a for a in tried if a.result is None]
+            busy = [a.endpoint for a in stalled if a.reached or monotonic() - a.began < RECONNECT_AFTER + call.wait * (a.sent < math.inf)]
             if not (free := [e for e in self.endpoints[first:] + self.endpoints[:first] if e not in busy]):
                 return None
-            endpoint = min(free, key=[a.endpoint for a in tried].count)
+            endpoint = min(free, key=lambda e: (any(a.endpoint is e for a in stalled), sum(a.endpoint is e for a in tried)))
+            if earlier := next((a for a in stalled if a.endpoint is endpoint), None):
+                if self._silent(earlier):
+                    endpoint.drop_idle(earlier.node)
+                return Attempt(endpoint, call, self.config.token(), None)
         return Attempt(endpoint, call, self.config.token(), endpoint.take())
 
     def should_leave(self, attempt: Attempt) -> bool:
@@ -135,6 +157,11 @@ class Members(Router):
 
     def is_alive(self, attempt: Attempt) -> bool:
         return self._readiness[attempt.endpoint].alive > attempt.sent
+
+    def _avoid(self, attempt: Attempt) -> None:
+        super()._avoid(attempt)
+        if attempt.endpoint is self._current:
+            self._current = self.endpoints[(self.endpoints.index(attempt.endpoint) + 1) % len(self.endpoints)]
 
     def _leave(self, endpoint: Endpoint) -> bool:
         limit = 2 * self.patience
@@ -191,7 +218,10 @@ class Balancer(Router):
         return self.patience if len(tried) < QUICK_TRIES else max(self.patience, 1)
 
     def _silent(self, attempt: Attempt) -> bool:
-        return attempt.silence > self.patience and monotonic() - self._heard.get(attempt.node, -math.inf) > self.patience
+        return attempt.silence > self.patience and super()._silent(attempt)
+
+    def _last_heard(self, attempt: Attempt) -> float:
+        return self._heard.get(attempt.node, -math.inf)
 
     def served(self, winner: Attempt, tried: Sequence[Attempt]) -> None:
         self._heard[winner.node] = now = monotonic()

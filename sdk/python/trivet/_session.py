@@ -6,15 +6,25 @@ A session carries one write at a time, which lets `ack` jump to any number, and 
 """
 
 import collections
+import contextlib
 import hashlib
 import os
+import threading
 import time
 import zlib
 
 from ._attempt import Call
+from ._config import Config
+from ._errors import TrivetError
+from ._runtime import THREADS, run
+from ._transport import Transport
 
 TTL = 120.0
 LAST_TICK = 2**20  # numbers must stay below 2^53
+# Members keep a session's last result until its next write, in room that all clients share.
+MAX_RETAINED_BYTES = 8192  # for all idle sessions of a process
+SMALL_RESULT_BYTES = 256
+SPARE_AFTER = 1.0
 
 
 def _entropy() -> bytes:
@@ -31,6 +41,7 @@ class Session:
         self.id, self.token = id, token
         self._opened, self._tick = time.time(), 0
         self.used = (time.monotonic(), self._opened)  # a suspended machine may advance only one of the clocks
+        self.retained_bytes = 0
 
     def _next_tick(self) -> int:
         """Follows the time, so that a clone that writes later has the higher number, and is not refused."""
@@ -45,9 +56,48 @@ class Session:
         seq = self._tick << 32 | zlib.crc32(call.body, zlib.crc32(_entropy() + (call.method + call.target).encode()))
         call.headers["trivet-session"] = f"{self.id};seq={seq};ack={seq - 1}"
 
+    async def end(self, transport: Transport, deadline: float) -> None:
+        with contextlib.suppress(TrivetError):  # then it expires
+            await transport.send(Call("DELETE", f"/v1/sessions/{self.id}", lasting=True), deadline)
+
 
 class Sessions(collections.deque[Session]):
     """The idle sessions of a process. The most recently used goes first, so that those of a burst expire."""
+
+    _trimmer: threading.Thread | None = None
+
+    def give_back(self, session: Session, config: Config) -> None:
+        self.append(session)
+        if session.retained_bytes > SMALL_RESULT_BYTES and not (self._trimmer and self._trimmer.is_alive()) and self._excess():
+            with contextlib.suppress(RuntimeError):  # without a thread, they expire
+                self._trimmer = threading.Thread(target=self._trim, args=[config], name="trivet", daemon=True)
+                self._trimmer.start()
+
+    def _excess(self) -> list[Session]:
+        """Returns the sessions that must end if they stay idle."""
+        large = [session for session in list(self) if session.retained_bytes > SMALL_RESULT_BYTES]
+        return large if sum(session.retained_bytes for session in large) > MAX_RETAINED_BYTES else []
+
+    def _trim(self, config: Config) -> None:
+        """Has its own thread and connections even for asyncio, because the loop that made the writes may have stopped."""
+        transport = Transport(config, THREADS)
+        try:
+            while True:
+                time.sleep(SPARE_AFTER)
+                if not (excess := self._excess()):
+                    self._trimmer = None
+                    if not self._excess():  # a session may have come back just before
+                        return
+                    self._trimmer = threading.current_thread()
+                for session in excess:
+                    if time.monotonic() - session.used[0] > SPARE_AFTER and os.getpid() == transport.pid:
+                        with contextlib.suppress(ValueError):  # a write has taken it
+                            self.remove(session)
+                            run(session.end(transport, time.monotonic() + 5))
+                if os.getpid() != transport.pid:  # greenlets survive a fork
+                    return
+        finally:
+            transport.close()
 
     def take(self, token: str) -> Session | None:
         while True:

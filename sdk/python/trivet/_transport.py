@@ -12,11 +12,11 @@ from ._attempt import LONGEST_COMMIT, Attempt, Call
 from ._config import Config
 from ._errors import CLOSED, Problem, TrivetError, describe
 from ._http import Response
+from ._outcome import Outcome
 from ._router import Balancer, Members
 from ._runtime import TICK, Runtime
+from ._streams import Streams
 
-# The cluster remembers these refusals under the write's identity, so they hold for all its attempts.
-REMEMBERED = (404, 409, 412, 422, 423)
 MAX_OPEN = 3  # attempts of a call at one endpoint
 MAX_TRIED = 64  # attempts that a call remembers
 MAX_STRAGGLERS = 128
@@ -25,6 +25,7 @@ MAX_STRAGGLERS = 128
 class Transport:
     def __init__(self, config: Config, runtime: Runtime[Any]) -> None:
         self.router = (Members if len(config.endpoints) > 1 else Balancer)(config, runtime)
+        self.streams = Streams(self.router, runtime)
         self.pid = os.getpid()
         self.closes_at = math.inf  # once the client is closed, the end of its lasting calls
         self._config, self._runtime, self._swept, self._closed = config, runtime, -math.inf, False
@@ -33,12 +34,12 @@ class Transport:
 
     async def send(self, call: Call, deadline: float) -> tuple[Response, Attempt]:
         """Returns the first success. A stalled attempt gets a rival, and stays in the race."""
-        router = self.router
+        router, outcome = self.router, Outcome(call)
         tried: list[Attempt] = []
         racing: list[Attempt] = []
         deadline += call.wait
         call.commit_timeout = usual_commit = min(call.wait / 3, LONGEST_COMMIT)  # leaves time for a retry before the wait ends
-        last, failures, not_before, doubt, applied = "", 0, 0.0, False, False
+        last, failures, not_before, applied, answered = "", 0, 0.0, False, False
         try:
             while True:
                 self.sweep()
@@ -60,7 +61,7 @@ class Transport:
                 if (router.stalled(tried) if waiting else now >= not_before) and (attempt := router.start(call, tried)):
                     if tried:
                         tried[-1].endpoint.turn += 1
-                        doubt |= self._make_room(attempt, tried, racing)
+                        outcome.unanswered(sent=self._make_room(attempt, tried, racing))
                     tried.append(attempt)
                     racing.append(attempt)
                     attempt.advance()
@@ -70,15 +71,17 @@ class Transport:
                 racing.remove(attempt)
                 if isinstance(result := attempt.result, Response):
                     router.served(attempt, tried)
+                    answered = True
                     if not call.stream:
                         attempt.close()
                     return result, attempt
                 assert result is not None
                 problem, retry = result, self._retries(attempt, result)
-                doubt |= problem.get("outcome") == "unknown"
+                outcome.failed(problem)
                 attempt.close(preferred=not retry)
                 if not retry:
                     router.served(attempt, tried)
+                    answered = True
                     break
                 slow = problem["code"] == "timeout" and monotonic() - attempt.sent >= call.commit_timeout  # unlike an outage
                 call.commit_timeout = min(2 * call.commit_timeout, LONGEST_COMMIT) if slow else usual_commit
@@ -86,11 +89,11 @@ class Transport:
                 rounds = min(failures // max(len(router.endpoints), 2) + (problem["code"] == "overloaded"), 5)
                 not_before = monotonic() + min(0.025 * 2**rounds, 0.5) * random.uniform(0.5, 1.5) if rounds else 0
                 last = f"; the last error was {describe(problem)}"
-            identified = "trivet-session" in call.headers or "idempotency-key" in call.headers
-            settled = identified and problem.get("status") in REMEMBERED and problem.get("outcome") != "unknown"
-            doubt |= os.getpid() != self.pid or any(a.sent < math.inf for a in racing)
-            raise TrivetError({**problem, "outcome": "unknown" if call.write and doubt and not settled else "not_applied"})
+            outcome.unanswered(sent=os.getpid() != self.pid or any(a.sent < math.inf for a in racing))  # a parent goes on sending
+            raise TrivetError({**problem, "outcome": outcome.decide(problem)})
         finally:
+            if racing and not answered:
+                router.unanswered(racing[0])
             for attempt in racing:
                 self._abandon(attempt)
 

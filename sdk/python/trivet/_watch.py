@@ -105,8 +105,8 @@ class _BaseWatch:
     async def _receive(self, stream: _Stream) -> bool:
         """Waits for data, and reports whether the stream is still of use."""
         attempt = stream.attempt
-        if attempt.connection and not (stream.response.chunks or stream.response.complete):
-            await self._api.runtime.poll([attempt.connection.readable], TICK)
+        if not (stream.response.chunks or stream.response.complete):
+            await stream.transport.streams.wait(attempt, self._silence - attempt.silence, lambda: self._closed or self._api.closed)
         if stream.transport.pid != os.getpid():
             return False
         with contextlib.suppress(OSError):
@@ -143,9 +143,11 @@ class _BaseWatch:
 
     def _close(self) -> None:
         self._closed = True
-        if self._reading.acquire(False):  # otherwise the reader disconnects
+        if self._reading.acquire(False):
             self._disconnect()
             self._reading.release()
+        elif stream := self._stream:  # the reader disconnects
+            stream.transport.streams.interrupt(stream.attempt)
 
 
 class Watch(_BaseWatch):
