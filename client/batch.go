@@ -168,6 +168,7 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 		if e == nil {
 			if b.session != nil {
 				b.session.noteContact(began)
+				b.session.noteResponse(r.received)
 			}
 			if worst != nil {
 				b.batcher.dispatch() // the other calls are done

@@ -88,7 +88,8 @@
 // snapshot. Writes in flight then fail with [ErrSessionExpired], which matches ErrUnknown and
 // cannot be resolved. So can the first writes after a restore, since the client cannot tell whether
 // they preceded it. Unsent and later writes use a new session. The client renews its session
-// while a write is in flight or unresolved, and closes it after 30 seconds without writes.
+// while a write is in flight or unresolved, and closes it after 30 seconds without writes, or after
+// a second if it has had a large response.
 //
 // If the cluster is recovered after a loss of quorum (trivet recover), the client moves to the
 // recovered cluster. Watches and caches restart as they do after a restore.

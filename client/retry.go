@@ -69,6 +69,7 @@ func (c *Client) runInSession(ctx context.Context, r *request) error {
 		a.result = &trivetpb.Result{}
 	}
 	if a.session != nil {
+		a.session.noteResponse(r.received)
 		a.session.conclude([]*call{a})
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"trivet/trivetpb"
@@ -62,6 +63,8 @@ type session struct {
 	timeline *timeline // of the cluster that has the session
 	// credential is the token that opened the session. The session belongs to its name.
 	credential keptCredential
+	// closesWhenIdle is set once closeWhenIdle runs.
+	closesWhenIdle atomic.Bool
 
 	mu sync.Mutex
 	// All seqs up to acked are done. next is the first one that was not given out yet. For those in

@@ -1,0 +1,27 @@
+package client
+
+import "time"
+
+// The cluster keeps a session's results until a later write acknowledges them, in memory that all clients
+// share. So a session that has had a large response is closed as soon as the client stops writing. The next
+// write then takes an extra commit.
+const (
+	maxIdleResponseBytes = 16 << 10
+	largeSessionIdle     = time.Second
+)
+
+// noteResponse records the size of a response to the session's writes.
+func (s *session) noteResponse(bytes int) {
+	if bytes > maxIdleResponseBytes && !s.closesWhenIdle.Swap(true) {
+		_ = s.client.background(s.closeWhenIdle) // otherwise Close closes it
+	}
+}
+
+func (s *session) closeWhenIdle() {
+	for sleep(s.client.ctx, largeSessionIdle) {
+		if s.sinceContact() >= largeSessionIdle && s.retire() {
+			s.client.closeSession(s.client.ctx, s)
+			return
+		}
+	}
+}
