@@ -4,11 +4,13 @@
 /** @import { RequestOptions } from './types.js' */
 /** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'optional' | 'probed' | 'commitTimeout' | 'attempted' | 'unused'>} ApiOptions */
 import { bytesOf, parse, segment, stringify } from './encoding.js';
-import { closedError } from './errors.js';
+import { closedError, hasCode } from './errors.js';
 import { Gate } from './gate.js';
+import { given } from './options.js';
 import { Sessions } from './sessions.js';
 import { Bell, now } from './time.js';
 import { Transport } from './transport.js';
+import { Turns } from './turns.js';
 
 const slots = 32;
 /** `close` waits for the next pending write for a third of the timeout, up to this. */
@@ -26,6 +28,7 @@ export class Api {
   #closing;
   /** Called by `close`. @type {Set<() => void>} */
   closers = new Set();
+  turns = new Turns();
 
   /** @param {Config} config */
   constructor(config) {
@@ -46,6 +49,10 @@ export class Api {
     const gate = wait || call.stream ? undefined : this.#gates[urgent ? 'urgent' : write ? 'writes' : 'reads'], drained = gate && (write || urgent);
     if (drained) this.#pending++;
     const turn = gate?.enter(timeout, call.signal), result = turn ? turn.then(() => this.#run(call, repeatable, gate)) : this.#run(call, repeatable, gate);
+    if (turn && call.signal) {
+      const began = now();
+      result.catch((error) => hasCode(error, 'aborted') && gate?.aborted(began));
+    }
     if (drained) result.then(this.#settled, this.#settled);
     return result;
   }
@@ -100,7 +107,7 @@ export class Api {
 function encode(method, path, options, write, deadline) {
   const { query, guard, wait, signal, urgent, stream, optional, probed, commitTimeout, attempted, unused } = options;
   for (const name in query) {
-    if (query[name] !== undefined) path += `${path.includes('?') ? '&' : '?'}${name}=${encodeURIComponent(String(query[name]))}`;
+    if (given(name, query[name])) path += `${path.includes('?') ? '&' : '?'}${name}=${encodeURIComponent(String(query[name]))}`;
   }
   /** @type {Record<string, string>} */
   const headers = {};
@@ -112,6 +119,6 @@ function encode(method, path, options, write, deadline) {
     headers['content-type'] = bytes ? 'application/octet-stream' : 'application/json';
   }
   if (guard) headers['trivet-guard'] = `${segment(guard.name)}=${guard.token}`;
-  if (options.headers) for (const [name, value] of Object.entries(options.headers)) headers[name.toLowerCase()] = value;
+  if (options.headers) for (const [name, value] of Object.entries(options.headers)) if (value !== null || given(name, value)) headers[name.toLowerCase()] = value;
   return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, optional, probed, commitTimeout, attempted, unused };
 }

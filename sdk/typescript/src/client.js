@@ -1,10 +1,11 @@
 /** @import * as t from './types.js' */
+import { gunzipSync } from 'node:zlib';
 import { Api } from './api.js';
 import { Config } from './config.js';
-import { bytesOf, duration, encodeValue, itemOf, parse, segment } from './encoding.js';
+import { bytesOf, duration, encodeValue, itemOf, parse, segment, withDurations } from './encoding.js';
 import { hasCode, orMissing, TrivetError } from './errors.js';
 import { lock } from './lock.js';
-import { common, warnOfUnknown, warnUnlessObject } from './options.js';
+import { common, warnOfUnknown, warnUnlessObject, withoutNulls } from './options.js';
 import { now, pause } from './time.js';
 import { update } from './update.js';
 import { watch } from './watch.js';
@@ -26,7 +27,7 @@ export class Trivet {
    */
   constructor(settings = {}, more) {
     const named = typeof settings === 'string' || Array.isArray(settings) || settings instanceof URL ? { endpoints: String(settings) || undefined } : settings;
-    const options = more ? { ...named, ...more } : named;
+    const options = withoutNulls(more ? { ...named, ...withoutNulls(more) } : named);
     warnOfUnknown('Trivet', options, 'endpoints', 'certs', 'ca', 'token', 'tokenFile', 'clientCert', 'clientKey', 'timeout');
     this.#api = new Api(new Config(options));
   }
@@ -163,7 +164,7 @@ export class Trivet {
    * @returns {Promise<t.TxnResult>}
    */
   async txn(txn, options = {}) {
-    return this.#api.json('POST', '/v1/txn', { ...common(options), query: { values }, body: txn });
+    return this.#api.json('POST', '/v1/txn', { ...common(options), query: { values }, body: withDurations(txn) });
   }
 
   /**
@@ -174,7 +175,8 @@ export class Trivet {
    * @returns {AsyncGenerator<t.Item<T>, void, undefined>}
    */
   async *list(prefix, options = {}) {
-    for (let { limit = Infinity, after } = options, after64; limit > 0;) {
+    if (prefix === null) throw new TypeError('the prefix is null');
+    for (let { limit = Infinity, after } = withoutNulls(options), after64; limit > 0;) {
       /** @type {t.RequestOptions['query']} */
       const query = { prefix, after, after64, values, reverse: options.reverse || undefined, limit: Math.min(limit, pageSize) };
       /** @type {{items: t.RawItem[], next?: string}} */
@@ -211,7 +213,7 @@ export class Trivet {
    */
   async queryPage(index, query = {}) {
     warnUnlessObject('a query', query);
-    const { timeout, signal, startAfter, endAt, ...rest } = query;
+    const { timeout, signal, startAfter, endAt, ...rest } = withoutNulls(query);
     const body = { start_after: startAfter, end_at: endAt, ...rest };
     /** @type {Omit<t.Page, 'items'> & {items: t.RawItem[]}} */
     const page = await this.#api.json('POST', `/v1/indexes/${segment(index)}/query`, { timeout, signal, query: { values }, body, repeatable: true });
@@ -227,7 +229,7 @@ export class Trivet {
    */
   async *query(index, query = {}) {
     warnUnlessObject('a query', query);
-    for (let { limit = Infinity, after } = query; limit > 0;) {
+    for (let { limit = Infinity, after } = withoutNulls(query); limit > 0;) {
       /** @type {t.Page<T>} */
       const { items, next } = await this.queryPage(index, { ...query, after, limit: Math.min(limit, pageSize) });
       yield* items;
@@ -245,7 +247,7 @@ export class Trivet {
    */
   watch(options) {
     warnOfUnknown('watch', options, 'key', 'prefix', 'after', 'signal', 'onError');
-    return watch(this.#api, options);
+    return watch(this.#api, withoutNulls(options));
   }
 
   /**
@@ -256,7 +258,7 @@ export class Trivet {
    */
   async lock(name, options = {}) {
     warnOfUnknown('lock', options, 'ttl', 'wait', 'owner', 'timeout', 'signal');
-    return lock(this.#api, name, options);
+    return lock(this.#api, name, withoutNulls(options));
   }
 
   /**
@@ -284,7 +286,7 @@ export class Trivet {
    */
   async work(queue, handler, options = {}) {
     warnOfUnknown('work', options, 'signal', 'concurrency', 'maxAttempts', 'visibility', 'jobTimeout', 'grace', 'backoff', 'maxBackoff', 'ordered', 'onError');
-    return new Worker(this.#api, queue, handler, options).run();
+    return new Worker(this.#api, queue, handler, withoutNulls(options)).run();
   }
 
   /**
@@ -298,8 +300,9 @@ export class Trivet {
   async request(method, path, options = {}) {
     if (!path.startsWith('/')) throw new TypeError('the path must start with a slash, as in /v1/status');
     warnOfUnknown('request', options, 'query', 'headers', 'body', 'wait', 'repeatable', 'guard', 'timeout', 'signal');
-    const { response, body } = await this.#api.send(method.toUpperCase(), path, { ...options, write: !/^(GET|HEAD)$/i.test(method) });
-    return body.length > 0 && response?.headers['content-type']?.startsWith('application/json') ? parse(body.toString()) : /** @type {T} */ (body);
+    const { response, body } = await this.#api.send(method.toUpperCase(), path, { ...withoutNulls(options), body: options.body, write: !/^(GET|HEAD)$/i.test(method) });
+    if (body.length === 0 || !response?.headers['content-type']?.startsWith('application/json')) return /** @type {T} */ (body);
+    return parse((response.headers['content-encoding'] === 'gzip' ? gunzipSync(body) : body).toString());
   }
 
   /** Lets pending writes finish, and ends all other calls, watches and renewals. Stop workers and release locks first. */

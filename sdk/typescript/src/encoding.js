@@ -1,4 +1,4 @@
-/** @import { Item, Payload, RawItem } from './types.js' */
+/** @import { Item, Op, Payload, RawItem, Txn } from './types.js' */
 /** @typedef {(holder: object, name: string, value: unknown) => string | undefined} NumberText Sees each value, parents first, and may give a number its text. */
 import { randomUUID } from 'node:crypto';
 import { types } from 'node:util';
@@ -81,8 +81,19 @@ export function segment(name) {
   return encodeURIComponent(name).replace(/^\.\.?$/, (dots) => '%2E'.repeat(dots.length));
 }
 
-/** @param {number | undefined} ms */
-export const duration = (ms) => (ms === undefined ? undefined : `${Math.ceil(ms)}ms`);
+/** @param {number | null | undefined} ms */
+export const duration = (ms) => (ms === undefined || ms === null ? undefined : `${Math.ceil(ms)}ms`);
+
+/** Converts a transaction's durations from milliseconds to the API's strings. @type {<T extends Txn | Op>(part: T) => T} */
+export function withDurations(part) {
+  if (typeof part !== 'object' || part === null || 'toJSON' in part) return part;
+  const converted = /** @type {Record<string, unknown>} */ ({ ...part });
+  for (const [name, value] of Object.entries(converted)) {
+    if (typeof value === 'number' && (name === 'ttl' || name === 'delay' || name === 'visibility')) converted[name] = duration(value);
+    if (Array.isArray(value) && (name === 'then' || name === 'else')) converted[name] = value.map(withDurations);
+  }
+  return /** @type {never} */ (converted);
+}
 
 /** @type {<T>(payload: Payload) => T} */
 export function valueOf({ json, value, value64 }) {

@@ -3,6 +3,7 @@ import { now, tick } from './time.js';
 
 /**
  * @typedef {object} Waiter
+ * @property {number} began
  * @property {number} half When it has used half of its time.
  * @property {number} last When too little time is left to send it.
  * @property {AbortSignal | undefined} signal
@@ -14,10 +15,15 @@ import { now, tick } from './time.js';
 const longestTurn = 2000;
 /** Bounds those calls, and so the connections and sessions that an outage costs. */
 const maxOverdue = 128;
+/** Bounds the effect of a signal that is aborted early, for another reason than a deadline. */
+const shortestSignal = 500;
 
 /**
  * Limits the calls in flight. Once the oldest waiting call has used half of its time, the newest go first. Otherwise
  * every call of an overload would be sent just before its deadline, and end with an unknown outcome.
+ *
+ * A signal does not tell when it will be aborted, so its time is taken from the last call that was. Turning to the newest
+ * early in every case would starve some of a fixed number of busy callers, all of whom can be served in order.
  */
 export class Gate {
   #free;
@@ -32,6 +38,8 @@ export class Gate {
   #sweeper;
   /** Calls that expire together share an error, which costs more to create than the rest of their wait. @type {TrivetError | undefined} */
   #expired;
+  /** How long the last aborted call had lasted, and until when that predicts the others. */
+  #aborted = { after: Infinity, until: 0 };
 
   /** @param {number} slots */
   constructor(slots) {
@@ -43,7 +51,7 @@ export class Gate {
     if (this.#free > 0) return void this.#free--;
     this.#sweeper ??= setInterval(() => { this.#endLongTurns(); this.#sweep(); }, tick);
     const time = now();
-    return new Promise((admit, refuse) => this.#waiting.push({ half: time + timeout / 2, last: time + timeout * 0.9, signal, admit, refuse }));
+    return new Promise((admit, refuse) => this.#waiting.push({ began: time, half: time + timeout / 2, last: time + timeout * 0.9, signal, admit, refuse }));
   }
 
   /** Keeps a slot until a call has settled or is overdue. @param {Promise<unknown>} call */
@@ -51,6 +59,17 @@ export class Gate {
     const end = () => (this.#turns.delete(call) ? this.leave() : this.#overdue--);
     this.#turns.set(call, now());
     call.then(end, end);
+  }
+
+  /** Notes that a call which had to wait was aborted, in the queue or in flight. @param {number} began */
+  aborted(began) {
+    const after = Math.max(now() - began, shortestSignal);
+    this.#aborted = { after, until: now() + Math.min(after, longestTurn) };
+  }
+
+  /** @type {(waiter: Waiter, time: number) => boolean} */
+  #late({ began, half, signal }, time) {
+    return time > half || (signal !== undefined && time < this.#aborted.until && time - began > this.#aborted.after / 2);
   }
 
   #endLongTurns() {
@@ -64,7 +83,7 @@ export class Gate {
 
   leave() {
     for (let oldest; (oldest = this.#waiting[this.#first]);) {
-      const time = now(), next = time > oldest.half ? this.#waiting.pop() : this.#waiting[this.#first++];
+      const time = now(), next = this.#late(oldest, time) ? this.#waiting.pop() : this.#waiting[this.#first++];
       if (next && this.#keep(next, time)) return next.admit();
     }
     this.#free++;

@@ -28,6 +28,10 @@ export class Member {
   newest = -Infinity;
   /** Attempts that outlive their calls, oldest first. @type {Set<Attempt>} */
   abandoned = new Set();
+  /** When its connections were last presumed dead. */
+  dropped = -Infinity;
+  /** When the first two responses since its last one were due. Both are NaN once that has led to `dropped`. */
+  #due = { first: Infinity, second: Infinity };
   #ready = true;
   #probed = -Infinity;
   #probing = false;
@@ -48,6 +52,29 @@ export class Member {
   /** Asks for its readiness. The next attempt reuses the connection of a probe that has just succeeded. @param {(probe: Attempt) => void} report */
   probe(report) {
     new Attempt(this, { method: 'GET', path: '/readyz', headers: {}, deadline: Infinity }, '', report).abandon();
+  }
+
+  /** @param {number} time when a request's response is due */
+  expect(time) {
+    const due = this.#due;
+    due.second = Math.min(due.second, Math.max(due.first, time));
+    due.first = Math.min(due.first, time);
+  }
+
+  responded() {
+    this.#due.first = this.#due.second = Infinity;
+  }
+
+  /**
+   * Closes the idle connections if two responses are late and no other has arrived, once per silence. A firewall may have
+   * dropped them all, or the address may have changed, and each would cost an attempt.
+   * @param {number} patience
+   */
+  dropIfSilent(patience) {
+    if (!(now() - this.#due.second > patience)) return;
+    this.dropped = now();
+    this.#due.first = this.#due.second = NaN;
+    this.pool.closeIdle(() => true);
   }
 
   /** Closes the idle connections that a balancer has given to one member. @param {unknown} node */
@@ -118,6 +145,7 @@ export class Attempt {
     Object.assign(headers, call.headers);
     const { host, port, agent } = member.pool, path = member.base + call.path + (call.commitTimeout ? `?timeout=${call.commitTimeout}ms` : '');
     const request = this.#request = member.protocol.request({ host, port, agent, method: call.method, path, headers });
+    member.expect(this.began + this.#wait);
     request.on('error', broken);
     request.on('socket', (socket) => {
       this.node = nodes.get(socket);
@@ -128,6 +156,7 @@ export class Attempt {
     });
     request.on('response', (response) => {
       this.response = response.on('error', broken);
+      member.responded();
       const status = response.statusCode ?? 0, ok = status < 300 || status === 304;
       const { socket } = response;
       if (member.balanced) nodes.set(socket, this.node = response.headers['trivet-node']);

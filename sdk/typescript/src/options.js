@@ -20,13 +20,25 @@ export function warnOfUnknown(call, options, ...known) {
   for (const name of Object.keys(options)) if (!known.includes(name)) warn(`${call} ignores the unknown option ${name}`);
 }
 
+/** Null is passed on for these, and the cluster refuses it. Leaving it out would remove a bound or a condition. */
+const strict = /^(add|min|max|ifRevision|if[-_].*)$/i;
+
+/** Reports whether an option, parameter or header is set. Null means absent, as in the HTTP API. @type {(name: string, value: unknown) => boolean} */
+export const given = (name, value) => value !== undefined && (value !== null || strict.test(name));
+
+/** Returns options without their nulls, so that the defaults apply. @type {<T extends object>(options: T) => T} */
+export function withoutNulls(options) {
+  if (!Object.values(options).includes(null)) return options;
+  return /** @type {never} */ (Object.fromEntries(Object.entries(options).filter(([name, value]) => given(name, value))));
+}
+
 const shared = ['timeout', 'signal', 'guard', 'ifRevision'];
 
 /** Keeps the options that all calls share, and rejects unknown ones. @type {(options: ConditionOptions, ...own: string[]) => RequestOptions} */
 export function common(options, ...own) {
   warnUnlessObject('a call', options);
   for (const name of Object.keys(options)) if (!shared.includes(name) && !own.includes(name)) throw new TypeError(`unknown option ${name}`);
-  const { timeout, signal, guard, ifRevision } = options;
+  const { timeout, signal, guard, ifRevision } = withoutNulls(options);
   if (ifRevision === undefined) return { timeout, signal, guard };
   return { timeout, signal, guard, headers: ifRevision === 0 ? { 'if-none-match': '*' } : { 'if-match': `"${ifRevision}"` } };
 }

@@ -8,17 +8,25 @@
  * @property {number} used
  * @property {number} usedMonotonic The same moment, for a wall clock that is set back or frozen.
  * @property {number} step The upper bits of the last seq.
+ * @property {boolean} [laden] Its last response may be more than small.
+ * @property {NodeJS.Timeout} [ending] Ends it while it is idle and laden.
  */
 import { createHash } from 'node:crypto';
 import { parse } from './encoding.js';
 import { hasCode, TrivetError } from './errors.js';
 import { now } from './time.js';
+import { longestCommit } from './transport.js';
 
 const ttl = 120_000;
 /** Keeps a seq below 2^53. */
 const lastStep = 2 ** 20;
-/** An idle session retains its last response in the cluster's memory. */
+/**
+ * An idle session retains its last response, in room that all clients share: as little as 24 MiB. That holds a small response
+ * for each of 32 sessions of 500 clients. A session with more ends unless it is reused soon, and with a large one at once if it is spare.
+ */
+const smallResponseBytes = 1024;
 const largeResponseBytes = 64 * 1024;
+const ladenIdleTime = 1000;
 
 /** Returns a hash that differs between clones of a process, whose random numbers may not. */
 export const nonce = () => createHash('sha256').update(`${process.hrtime.bigint()} ${Date.now()} ${process.pid} ${Math.random()}`);
@@ -52,15 +60,28 @@ export class Sessions {
     try {
       const attempt = await this.#transport.send(call);
       [session.used, session.usedMonotonic] = [sent, sentMonotonic];
-      if (attempt.body.length > largeResponseBytes && pool.length > 0) void this.#end(session);
-      else pool.push(session);
+      session.laden = attempt.body.length > smallResponseBytes;
+      if (attempt.body.length > largeResponseBytes && pool.length > 0) void this.#end(session, longestCommit);
+      else this.#keep(session, pool);
       return attempt;
     } catch (error) {
       const overtaken = error instanceof TrivetError && error.code === 'bad_request' && error.outcome === 'unknown' && error.message.includes('was acknowledged');
-      if (!overtaken && !hasCode(error, 'session_expired')) pool.push(session);
+      session.laden ||= error instanceof TrivetError && error.outcome === 'unknown';
+      if (!overtaken && !hasCode(error, 'session_expired')) this.#keep(session, pool);
       else if (pool === this.#idle) this.#idle = [];
       throw overtaken ? new TrivetError({ code: 'session_expired', detail: 'a clone of this process used its session', outcome: 'unknown' }, { cause: error }) : error;
     }
+  }
+
+  /** @type {(session: Session, pool: Session[]) => void} */
+  #keep(session, pool) {
+    pool.push(session);
+    if (!session.laden) return;
+    session.ending = setTimeout(() => {
+      if (pool.includes(session)) pool.splice(pool.indexOf(session), 1);
+      void this.#end(session, longestCommit);
+    }, ladenIdleTime);
+    session.ending.unref?.(); // a browser-like test environment has numbers for timers
   }
 
   /** Returns an idle session that is far from its expiry, and belongs to the current token. */
@@ -68,7 +89,9 @@ export class Sessions {
     const token = this.#transport.config.token();
     for (let session; (session = this.#idle.pop());) {
       const idle = Math.max(Date.now() - session.used, now() - session.usedMonotonic);
-      if (session.token === token && idle < ttl / 2 && session.step < lastStep) return session;
+      if (session.token !== token || idle >= ttl / 2 || session.step >= lastStep) continue;
+      clearTimeout(session.ending);
+      return session;
     }
     return undefined;
   }
@@ -85,12 +108,13 @@ export class Sessions {
     return { id, token, opened: Date.now(), used: Date.now(), usedMonotonic: now(), step: 0 };
   }
 
-  /** A session that cannot be closed expires. @param {Session} session */
-  async #end({ id }) {
-    await this.#transport.send({ method: 'DELETE', path: `/v1/sessions/${id}`, headers: {}, deadline: now() + 500 }).catch(() => {});
+  /** A session that cannot be closed expires. @type {(session: Session, timeout: number) => Promise<void>} */
+  async #end({ id, ending }, timeout) {
+    clearTimeout(ending);
+    await this.#transport.send({ method: 'DELETE', path: `/v1/sessions/${id}`, headers: {}, deadline: now() + timeout }).catch(() => {});
   }
 
   async close() {
-    await Promise.all(this.#idle.splice(0).map((session) => this.#end(session)));
+    await Promise.all(this.#idle.splice(0).map((session) => this.#end(session, 500)));
   }
 }

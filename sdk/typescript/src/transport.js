@@ -30,6 +30,7 @@ const maxBalanced = 3;
 const maxUnready = 3;
 /** Bounds the memory of a call that outlasts a long outage. */
 const maxRemembered = 16;
+const checkEvery = 250;
 /** The members' default timeout. */
 export const longestCommit = 5000;
 /** The cluster remembers these refusals under the write's identity, so they hold for all its attempts. */
@@ -44,6 +45,10 @@ export class Transport {
   #rivaled = -Infinity;
   /** The member behind a balancer that last failed a call which another then served. @type {{node: unknown, time: number} | undefined} */
   #failed;
+  /** One timer runs the checks of all streams, so that idle ones cost almost nothing. @type {Set<() => void>} */
+  #checks = new Set();
+  /** @type {NodeJS.Timeout | undefined} */
+  #checker;
 
   /** @param {Config} config */
   constructor(config) {
@@ -60,6 +65,17 @@ export class Transport {
   /** Reports whether an open attempt or a stream is at a member that should be left. @param {Attempt} attempt */
   misplaced({ member, node, began }) {
     return this.balanced ? this.#failed !== undefined && this.#failed.node === node && this.#failed.time > began : this.#shouldLeave(member);
+  }
+
+  /** Calls a stream's check regularly, until the result is called. @type {(check: () => void) => () => void} */
+  supervise(check) {
+    this.#checks.add(check);
+    this.#checker ??= setInterval(() => this.#checks.forEach((each) => each()), checkEvery);
+    return () => {
+      if (!this.#checks.delete(check) || this.#checks.size > 0) return;
+      clearInterval(this.#checker);
+      this.#checker = undefined;
+    };
   }
 
   /** Reports whether a member is not ready while another is, which then takes its calls. @param {Member} member */
@@ -111,11 +127,13 @@ export class Transport {
           return attempt;
         }
         if (this.closed) throw error({ code: 'closed', detail: 'the client is closed' });
-        if (signal?.aborted) throw error({ code: 'aborted', detail: 'the call was aborted' });
         const time = now(), latest = attempts.at(-1);
+        if (signal?.aborted || !(time < deadline)) this.#unanswered(attempts, open, wait);
+        if (signal?.aborted) throw error({ code: 'aborted', detail: 'the call was aborted' });
         if (!(time < deadline)) {
           throw error({ code: 'unavailable', detail: `no member served the call in time${last ? `; the last error was ${last.code}: ${last.detail ?? last.title}` : ''}` });
         }
+        if (latest) for (const each of this.#members) each.dropIfSilent(this.#patience);
         const member = (!latest || (latest.done ? time >= notBefore : answered || this.#stalled(latest, call))) && this.#choose(attempts, open);
         // Any number of connections may lead to one hung member. Probes find another, without repeating an expensive call.
         if (member && (!this.balanced || answered || (open.size < maxBalanced - 1 && !call.probed))) {
@@ -159,6 +177,17 @@ export class Transport {
     }
   }
 
+  /**
+   * Learns from a call that gives up. It may have been too short for a rival, and the next may come too late to use a probe.
+   * @type {(attempts: Attempt[], open: Set<Attempt>, wait: number) => void}
+   */
+  #unanswered(attempts, open, wait) {
+    const member = this.#current;
+    if (wait || !this.#silent(member) || !attempts.some((attempt) => attempt.member === member)) return;
+    member.dropIfSilent(tick / 2);
+    this.#current = this.#choose(attempts, open) ?? member;
+  }
+
   /** @type {(call: Call, attempt: Attempt, problem: Problem) => boolean} */
   #retries(call, attempt, { code, retryable = false }) {
     if (code === 'unauthenticated') return this.config.token(true) !== attempt.token;
@@ -185,13 +214,13 @@ export class Transport {
     return true;
   }
 
-  /** Returns the least tried member that has no open attempt. @type {(attempts: Attempt[], open: Set<Attempt>) => Member | undefined} */
+  /** Returns the least tried member that has no open attempt, except on a connection that is presumed dead. @type {(attempts: Attempt[], open: Set<Attempt>) => Member | undefined} */
   #choose(attempts, open) {
     if (this.balanced) return [...open].filter(({ sent }) => sent).length < maxBalanced ? this.#current : undefined;
     this.#shouldLeave(this.#current);
     if (attempts.length === 0) return this.#current;
     const tries = (/** @type {Member} */ member) => attempts.filter((attempt) => attempt.member === member).length;
-    const first = this.#members.indexOf(this.#current), busy = [...open].map(({ member }) => member);
+    const first = this.#members.indexOf(this.#current), busy = [...open].filter(({ member, began }) => began > member.dropped).map(({ member }) => member);
     return [...this.#members.slice(first), ...this.#members.slice(0, first)]
       .filter((member) => !busy.includes(member))
       .sort((a, b) => tries(a) - tries(b))[0];

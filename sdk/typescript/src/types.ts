@@ -1,4 +1,4 @@
-// The package's types. Durations are in milliseconds, except in the API's own JSON, where they are strings such as "30s".
+// The package's types. Durations are in milliseconds, except in the bodies of `request`, where they are strings such as "30s".
 export * from './index.js';
 
 /** An integer is a bigint if a number would round it. */
@@ -94,6 +94,8 @@ export interface Payload { json?: unknown; value?: string; value64?: string }
 export interface RawItem extends Payload {
   key?: string; key64?: string; version: number; create_revision: number; mod_revision: number;
 }
+/** Milliseconds, or a string such as "30s". */
+type Duration = number | string;
 type Key = { key: string } | { key64: string };
 type Range = { prefix: string } | { start: string; end?: string };
 export type Compare = (Key | { prefix: string }) & Payload & {
@@ -104,14 +106,14 @@ export type Compare = (Key | { prefix: string }) & Payload & {
 };
 export type Op =
   | ({ op: 'get' } & Key)
-  | ({ op: 'put'; ttl?: string; expires_at?: Date | string; lease?: number; keep_lease?: boolean; prev?: boolean } & Key & Payload)
+  | ({ op: 'put'; ttl?: Duration; expires_at?: Date | string; lease?: number; keep_lease?: boolean; prev?: boolean } & Key & Payload)
   | ({ op: 'delete'; prev?: boolean } & (Key | Range))
-  | ({ op: 'add'; delta: Integer; min?: Integer; max?: Integer; ttl?: string } & Key)
-  | ({ op: 'touch'; ttl?: string } & Key)
+  | ({ op: 'add'; delta: Integer; min?: Integer; max?: Integer; ttl?: Duration } & Key)
+  | ({ op: 'touch'; ttl?: Duration } & Key)
   | ({ op: 'patch'; json?: object; add?: { field: string; delta: Integer; min?: Integer; max?: Integer }[] } & Key)
-  | ({ op: 'enqueue'; queue: string; delay?: string; run_at?: Date | string; group?: string; unique?: string } & Payload)
+  | ({ op: 'enqueue'; queue: string; delay?: Duration; run_at?: Date | string; group?: string; unique?: string } & Payload)
   | { op: 'ack' | 'extend'; queue: string; id: string; receipt: string }
-  | { op: 'nack'; queue: string; id: string; receipt: string; delay?: string; error?: string; dead?: boolean; refund?: boolean }
+  | { op: 'nack'; queue: string; id: string; receipt: string; delay?: Duration; error?: string; dead?: boolean; refund?: boolean }
   | { op: 'retry' | 'delete_job'; queue: string; id: string }
   | ({ op: 'range'; limit?: number; all?: boolean; keys_only?: boolean; count_only?: boolean; sort?: string; order?: 'asc' | 'desc'; revision?: number } & Range)
   | ({ op: 'txn' } & Txn);

@@ -11,23 +11,25 @@ export async function update(api, path, change, options) {
   const { timeout = api.transport.config.timeout, signal, guard, headers } = common(options, 'ttl'), deadline = now() + timeout;
   if (headers) throw new TypeError('update takes no ifRevision');
   for (let conflicts = 0; ; conflicts++) {
-    const began = now();
-    const text = (await api.send('GET', path, { query: { values: 'json' }, timeout: deadline - began, signal }).catch(orMissing))?.body.toString();
-    const item = text === undefined ? undefined : /** @type {RawItem} */ (parse(text));
-    const numberText = text === undefined ? undefined : originalNumbers(item?.json, /** @type {RawItem} */ (parseNumbersAsText(text)).json);
-    const value = await change(item && valueOf(item));
-    if (value === undefined) throw new TypeError('the function of an update must return the new value');
+    const turn = await api.turns.take([path], deadline, signal), began = now();
+    let conflict;
     try {
-      await api.send('PUT', path, {
+      const text = (await api.send('GET', path, { query: { values: 'json' }, timeout: deadline - began, signal }).catch(orMissing))?.body.toString();
+      const item = text === undefined ? undefined : /** @type {RawItem} */ (parse(text));
+      const numberText = text === undefined ? undefined : originalNumbers(item?.json, /** @type {RawItem} */ (parseNumbersAsText(text)).json);
+      const value = await turn.run(() => change(item && valueOf(item)));
+      if (value === undefined) throw new TypeError('the function of an update must return the new value');
+      conflict = await api.send('PUT', path, {
         ...common({ timeout: deadline - now(), signal, guard, ifRevision: item?.mod_revision ?? 0 }),
         query: item ? { keep_lease: true } : { ttl: duration(options.ttl) }, body: encodeValue(value, numberText),
-      });
-      return value;
-    } catch (error) {
-      const backoff = Math.random() * Math.min(10 * 2 ** conflicts, 1000), round = now() - began;
-      if (!hasCode(error, 'precondition_failed') || now() + backoff + round >= deadline) throw error;
-      await pause(backoff, signal);
+      }).then(() => undefined, (error) => { if (!hasCode(error, 'precondition_failed')) throw error; return error; });
+      if (!conflict) return value;
+    } finally {
+      turn.end();
     }
+    const backoff = Math.random() * Math.min(10 * 2 ** conflicts, 1000), round = now() - began;
+    if (now() + backoff + round >= deadline) throw conflict;
+    await pause(backoff, signal);
   }
 }
 

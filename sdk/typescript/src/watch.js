@@ -77,11 +77,15 @@ async function* follow(api, { key, prefix, after, signal, onError = (error) => c
 async function* lines({ transport }, attempt, signal) {
   const { response } = attempt;
   if (!response) return;
-  let rest = '', heard = now(), over = false; // heard is Infinity while the consumer is busy
-  void (async () => {
-    while (!over && !signal?.aborted && now() - heard < silence && !transport.misplaced(attempt) && !transport.closed) await pause(tick);
-    response.destroy();
-  })();
+  let rest = '', heard = now(); // heard is Infinity while the consumer is busy
+  const end = () => void response.destroy();
+  const unsupervise = transport.supervise(() => {
+    if (!response.destroyed && now() - heard < silence && !transport.misplaced(attempt) && !transport.closed) return;
+    end();
+    unsupervise(); // the consumer may never ask for the next line
+  });
+  signal?.addEventListener('abort', end);
+  if (signal?.aborted) end();
   try {
     for await (const text of response.setEncoding('utf8')) {
       const parts = /** @type {string} */ (text).split('\n');
@@ -93,6 +97,8 @@ async function* lines({ transport }, attempt, signal) {
   } catch {
     // The watch resumes.
   } finally {
-    over = true;
+    signal?.removeEventListener('abort', end);
+    unsupervise();
+    end();
   }
 }

@@ -3,7 +3,7 @@
 /** @typedef {Payload & {id: string, receipt: string, attempt: number, group?: string, suspect?: boolean}} Delivery */
 import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
-import { duration, parse, segment, valueOf } from './encoding.js';
+import { duration, parse, segment, valueOf, withDurations } from './encoding.js';
 import { describe, hasCode, PermanentError } from './errors.js';
 import { keepAlive } from './renewal.js';
 import { Bell, now, pause } from './time.js';
@@ -181,7 +181,7 @@ export class Worker {
       try {
         /** @type {TxnResult} */
         const result = await this.api.json('POST', '/v1/txn', {
-          query: { values: 'json' }, body: { then: [...ops, { op: 'ack', queue: this.queue, id, receipt }] }, timeout: Infinity, signal: this.#ending.signal,
+          query: { values: 'json' }, body: { then: [...ops.map(withDurations), { op: 'ack', queue: this.queue, id, receipt }] }, timeout: Infinity, signal: this.#ending.signal,
         });
         ended = true;
         return { ...result, results: result.results.slice(0, -1) };

@@ -8,6 +8,7 @@ import { json } from 'node:stream/consumers';
 import { after, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import tls from 'node:tls';
+import { gzipSync } from 'node:zlib';
 import { Config } from '../src/config.js';
 import { Gate } from '../src/gate.js';
 import { Trivet } from '../src/index.js';
@@ -57,6 +58,30 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     const { value, remaining } = await trivet.get(key);
     assert.deepEqual([value.sort(), remaining > 0], [all, true]);
     assert.equal(await trivet.update(key, async (list) => (list ? trivet.delete(key) : 'new')), 'new');
+  });
+
+  test('does not deadlock when two updates each contain the other', async () => {
+    const keys = [randomUUID(), randomUUID()], entered = new Set();
+    await Promise.all(keys.map((key, i) => trivet.update(key, async (n = 0) => {
+      if (entered.has(key)) return n + 1;
+      entered.add(key);
+      await until(() => entered.size === 2);
+      await trivet.update(keys[1 - i], (m = 0) => m + 1);
+      return n + 1;
+    })));
+    assert.deepEqual((await trivet.getMany(keys)).map(({ value }) => value), [2, 2]);
+  });
+
+  test('takes durations in a transaction as milliseconds, but leaves values alone', async () => {
+    const key = randomUUID(), json = { ttl: 5, then: [{ delay: 1 }] };
+    await trivet.txn({ then: [{ op: 'txn', then: [{ op: 'put', key, json, ttl: 600_000 }, { op: 'enqueue', queue: key, json, delay: 600_000 }] }] });
+    const { value, remaining } = await trivet.get(key), { delayed } = await trivet.request('GET', `/v1/queues/${key}`);
+    assert.deepEqual([value, remaining > 300_000, delayed], [json, true, 1]);
+  });
+
+  test('reads a response that a proxy has compressed on request', async (t) => {
+    const client = await mocked(t, (_, response) => response.writeHead(200, { 'content-type': 'application/json', 'content-encoding': 'gzip' }).end(gzipSync('[1]')));
+    assert.deepEqual(await client.request('GET', '/v1/status', { headers: { 'accept-encoding': 'gzip' } }), [1]);
   });
 
   test('keeps the digits of numbers that an update does not change', async () => {
@@ -165,6 +190,49 @@ test('the queue serves the oldest call, then the newest, and refuses the rest un
   for (time of [100, 600, 950]) gate.leave();
   await Promise.all(calls);
   assert.deepEqual([events, gate.enter(1000)], [[0, 3, 'not_applied', 'not_applied'], undefined]);
+});
+
+test('the queue turns to the newest call early only while calls are being aborted', async (t) => {
+  let time = 0;
+  t.mock.method(performance, 'now', () => time);
+  const gate = new Gate(0), { signal } = new AbortController(), order = [];
+  const calls = [0, 1, 2, 3, 4].map((n) => gate.enter(60_000, signal).then(() => order.push(n)));
+  time = 2000;
+  gate.leave();
+  gate.aborted(0);
+  for (time of [2100, 2200, 9000, 9000]) gate.leave();
+  await Promise.all(calls);
+  assert.deepEqual(order, [0, 4, 3, 1, 2]);
+});
+
+test('idle watches share one timer', async (t) => {
+  const own = new Trivet({ timeout }), watches = Array.from({ length: 20 }, () => own.watch({ key: randomUUID() }));
+  t.after(() => own.close());
+  await Promise.all(watches.map((watch) => watch.next()));
+  const timers = t.mock.method(globalThis, 'setTimeout').mock, waiting = watches.map((watch) => watch.next());
+  await sleep(500);
+  assert.ok(timers.callCount() < watches.length, `${timers.callCount()} timers`);
+  await Promise.all([...waiting, ...watches.map((watch) => watch.return())]);
+});
+
+test('a call gets through when the idle connections to all members are dead', { timeout: 120_000 }, async (t) => {
+  const used = new Set(), hung = [];
+  let dropped = false;
+  const server = createServer((request, response) => {
+    if (dropped && used.has(request.socket)) return hung.push(request);
+    if (!dropped) used.add(request.socket);
+    if (dropped || used.size === 8) for (const each of [response, ...hung.splice(0, dropped ? 0 : Infinity)]) each.end('{"json":1}');
+    else hung.push(response);
+  }).listen(0, '127.0.0.1');
+  server.keepAliveTimeout = 0;
+  await once(server, 'listening');
+  const transport = new Transport(new Config({ endpoints: ['a', 'b'].map((base) => `http://127.0.0.1:${server.address().port}/${base}`) }));
+  t.after(() => { transport.close(); server.close().closeAllConnections(); });
+  const get = () => transport.send({ method: 'GET', path: '/v1/kv/k', headers: {}, deadline: Infinity });
+  await Promise.all([get(), get(), get()]); // they stall, and so connect to both members
+  dropped = true;
+  await get();
+  assert.ok(hung.every(({ socket }) => !socket.destroyed), 'it waited for an attempt to time out');
 });
 
 test('a suspect excludes others for a limited time, unless its attempt is the last', async (t) => {
