@@ -28,6 +28,8 @@ const (
 // Command is a request to a driver. Op is one of:
 //
 //	get, put, add  the client's call on Key; add adds 1
+//	touch          restart the TTL of Key
+//	update         add 1 to Key with update; if Value is set, the function's first call does the same
 //	enqueue        add a job to the queue Key; its handler adds 1 to Key/jobs with the acknowledgment
 //	lock           wait for the lock Key, and release it
 //	hold           watch Key/, take the lock Key, and work on the queue Key, with a job that waits for finish
@@ -42,6 +44,8 @@ type Command struct {
 	// DeadlineMS is a Unix time, so that a command that has waited for the driver is not run late.
 	DeadlineMS int64 `json:"deadline_ms,omitempty"`
 	TTLMS      int64 `json:"ttl_ms,omitempty"`
+	// CancelMS is when the caller cancels an add, by an AbortSignal or asyncio.wait_for.
+	CancelMS int64 `json:"cancel_ms,omitempty"`
 }
 
 // State is what a driver has observed since hold.
@@ -53,6 +57,8 @@ type State struct {
 	Snapshots int
 	// Runs counts the handler's calls by job.
 	Runs map[string]int
+	// Updates counts the calls of update's function.
+	Updates int
 	// Failures are the errors that ended the watch or the worker.
 	Failures    []string
 	LockLost    bool `json:"lock_lost"`

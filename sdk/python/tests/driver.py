@@ -1,5 +1,6 @@
 """Runs the commands of jepsen-lite/sdk, which describes them, with this client."""
 
+import asyncio
 import json
 import math
 import os
@@ -8,10 +9,10 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from trivet import Client, Snapshot
+from trivet import AsyncClient, Client, Snapshot
 
 client = Client(timeout=60)
-state = {"mirror": {}, "changes": [], "snapshots": 0, "runs": {}, "failures": []}
+state = {"mirror": {}, "changes": [], "snapshots": 0, "runs": {}, "updates": 0, "failures": []}
 holdings = {}
 finished, mutex = threading.Event(), threading.Lock()
 
@@ -48,7 +49,20 @@ def handle(name, job):
     job.done([{"op": "add", "key": f"{name}/{job.value}", "delta": 1}])
 
 
-def execute(op, key=None, value=None, timeout_ms=None, deadline_ms=None, ttl_ms=None):
+def update(key, nested):
+    inner = [key] if nested else []
+
+    def change(n):
+        with mutex:
+            state["updates"] += 1
+        if inner:
+            update(inner.pop(), False)
+        return (n or 0) + 1
+
+    client.update(key, change)
+
+
+def execute(op, key=None, value=None, timeout_ms=None, deadline_ms=None, ttl_ms=None, cancel_ms=None):
     timeout = deadline_ms / 1000 - time.time() if deadline_ms else timeout_ms and timeout_ms / 1000
     match op:
         case "get":
@@ -56,6 +70,12 @@ def execute(op, key=None, value=None, timeout_ms=None, deadline_ms=None, ttl_ms=
                 raise KeyError(key)
         case "put":
             client.put(key, value, timeout=timeout)
+        case "touch":
+            client.touch(key)
+        case "update":
+            update(key, value)
+        case "add" if cancel_ms:
+            asyncio.run_coroutine_threadsafe(asyncio.wait_for(async_client.add(key), cancel_ms / 1000), loop).result()
         case "add":
             client.add(key, timeout=timeout)
         case "enqueue":
@@ -85,7 +105,9 @@ def respond(command):
         print(json.dumps(response), flush=True)
 
 
-threads = ThreadPoolExecutor(128)
+async_client, loop = AsyncClient(timeout=60), asyncio.new_event_loop()
+background(loop.run_forever)
+threads = ThreadPoolExecutor(512)
 for line in sys.stdin:
     threads.submit(respond, json.loads(line))
 os._exit(0)

@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline';
 import { Trivet } from '../src/index.js';
 
 const trivet = new Trivet({ timeout: 60_000 });
-const state = { mirror: {}, changes: [], snapshots: 0, runs: {}, failures: [] };
+const state = { mirror: {}, changes: [], snapshots: 0, runs: {}, updates: 0, failures: [] };
 const finish = new AbortController();
 let lock, held;
 
@@ -29,7 +29,15 @@ async function handle(name, job) {
 const commands = {
   async get({ key, timeout_ms: timeout }) { if (!await trivet.get(key, { timeout })) throw new Error(`${key} is missing`); },
   put: ({ key, value, timeout_ms: timeout }) => trivet.put(key, value, { timeout }),
-  add: ({ key, timeout_ms: timeout }) => trivet.add(key, 1, { timeout }),
+  add: ({ key, timeout_ms: timeout, cancel_ms: cancel }) => trivet.add(key, 1, { timeout, signal: cancel && AbortSignal.timeout(cancel) }),
+  touch: ({ key }) => trivet.touch(key),
+  update({ key, value: nested }) {
+    return trivet.update(key, async (n = 0) => {
+      state.updates++;
+      if (nested) nested = void await commands.update({ key });
+      return n + 1;
+    });
+  },
   enqueue: ({ key }) => trivet.enqueue(key, 'jobs'),
   async lock({ key }) { await (await trivet.lock(key, { wait: Infinity, ttl: 60_000 })).release(); },
   async hold({ key, ttl_ms: ttl }) {

@@ -1,0 +1,100 @@
+//go:build linux
+
+package sdk
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"path"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// startIdle starts a driver that holds nothing, so it sends only what it is told to.
+func (w *world) startIdle(language Language, endpoints []string) {
+	root, err := filepath.Abs("../..")
+	require.NoError(w, err)
+	d, err := Start(root, language, w.environment(endpoints), w.Output())
+	require.NoError(w, err)
+	w.Cleanup(d.Close)
+	w.subjects = append(w.subjects, &subject{Driver: d, name: string(language)})
+}
+
+// A call that is too short for a second attempt still moves the next one away from a silent member.
+func TestRareCallsWithAShortTimeout(t *testing.T) {
+	w := newWorld(t, false)
+	_, err := w.admin.Put(w.ctx, "later", nil)
+	require.NoError(t, err)
+	silent, repeated := map[string]*proxy{}, map[string]*atomic.Bool{}
+	for _, language := range []Language{TypeScript, Python} {
+		name, seen := string(language), new(atomic.Bool)
+		repeated[name], silent[name] = seen, w.intercept(func(r *http.Request) {
+			if path.Base(r.URL.Path) == "later" {
+				seen.Store(true)
+			} else {
+				<-r.Context().Done()
+			}
+		})
+		// The silent member is also the last choice of a later call that stalls.
+		w.startIdle(language, append([]string{silent[name].url}, w.endpoints(w.leader)...))
+	}
+	w.each(func(s *subject) error {
+		// On a loaded machine, the time can be over before the first attempt.
+		for silent[s.name].accepted.Load() == 0 && w.ctx.Err() == nil {
+			_, _ = s.Do(w.ctx, Command{Op: "get", Key: "first", TimeoutMS: 100})
+			time.Sleep(2500 * time.Millisecond) // the results of probes expire
+		}
+		if err := s.Get(w.ctx, "later"); err != nil || !repeated[s.name].Load() {
+			return err
+		}
+		return errors.New("the next call went to the silent member again")
+	})
+}
+
+// A firewall forgets all connections to the only endpoint. The clients must not try the idle ones one by one.
+func TestDroppedIdleConnections(t *testing.T) {
+	const burst = 32 // reads, and as many writes
+	w := newWorld(t, false)
+	var arrived, tried sync.Map
+	var inBurst, dropped, wasted atomic.Int64
+	complete := make(chan struct{})
+	p := w.intercept(func(r *http.Request) {
+		switch {
+		case connection(r) <= dropped.Load():
+			if _, again := tried.LoadOrStore(connection(r), true); !again {
+				wasted.Add(1)
+			}
+			<-r.Context().Done()
+		case strings.Contains(r.URL.Path, "burst"): // each call needs a connection of its own
+			if _, again := arrived.LoadOrStore(r.Method+r.URL.Path, true); !again && inBurst.Add(1) == 4*burst {
+				close(complete)
+			}
+			select {
+			case <-complete:
+			case <-r.Context().Done():
+			}
+		}
+	})
+	w.start([]string{p.url}, longTTL)
+	key := func(s *subject, i int) string { return fmt.Sprint("burst/", s.name, i/2) }
+	for _, s := range w.subjects {
+		for i := range burst {
+			_, err := w.admin.Put(w.ctx, key(s, 2*i), []byte("0"))
+			require.NoError(t, err)
+		}
+	}
+	w.each(func(s *subject) error {
+		return w.atOnce(s, 2*burst, func(i int) Command { return Command{Op: []string{"get", "add"}[i%2], Key: key(s, i)} })
+	})
+	dropped.Store(p.accepted.Load())
+	w.each(w.traffic(1, 1))
+	require.Less(t, wasted.Load(), int64(burst), "attempts on the %d dropped connections", dropped.Load())
+	w.verify()
+}
