@@ -6,6 +6,7 @@
 import { bytesOf, parse, segment, stringify } from './encoding.js';
 import { closedError, hasCode } from './errors.js';
 import { Gate } from './gate.js';
+import { observe, trace } from './hooks.js';
 import { given } from './options.js';
 import { Sessions } from './sessions.js';
 import { Bell, now } from './time.js';
@@ -46,6 +47,8 @@ export class Api {
     const { timeout = this.transport.config.timeout, repeatable = method === 'GET' || method === 'HEAD', write = !repeatable, urgent, wait } = options;
     if (this.#closing && !urgent) throw closedError();
     const call = encode(method, path, options, write, now() + timeout + (wait ?? 0));
+    const { onCall, traceparent } = this.transport.config;
+    if (traceparent && !call.stream) trace(call, traceparent);
     const gate = wait || call.stream ? undefined : this.#gates[urgent ? 'urgent' : write ? 'writes' : 'reads'], drained = gate && (write || urgent);
     if (drained) this.#pending++;
     const turn = gate?.enter(timeout, call.signal), result = turn ? turn.then(() => this.#run(call, repeatable, gate)) : this.#run(call, repeatable, gate);
@@ -53,6 +56,7 @@ export class Api {
       const began = now();
       result.catch((error) => hasCode(error, 'aborted') && gate?.aborted(began));
     }
+    if (onCall && !call.stream) observe(call, result, onCall);
     if (drained) result.then(this.#settled, this.#settled);
     return result;
   }

@@ -4,10 +4,11 @@ import { Api } from './api.js';
 import { Config } from './config.js';
 import { bytesOf, duration, encodeValue, itemOf, parse, segment, withDurations } from './encoding.js';
 import { hasCode, orMissing, TrivetError } from './errors.js';
+import { every } from './every.js';
 import { lock } from './lock.js';
 import { common, warnOfUnknown, warnUnlessObject, withoutNulls } from './options.js';
 import { now, pause } from './time.js';
-import { update } from './update.js';
+import { update, updateMany } from './update.js';
 import { watch } from './watch.js';
 import { Worker } from './worker.js';
 
@@ -28,7 +29,7 @@ export class Trivet {
   constructor(settings = {}, more) {
     const named = typeof settings === 'string' || Array.isArray(settings) || settings instanceof URL ? { endpoints: String(settings) || undefined } : settings;
     const options = withoutNulls(more ? { ...named, ...withoutNulls(more) } : named);
-    warnOfUnknown('Trivet', options, 'endpoints', 'certs', 'ca', 'token', 'tokenFile', 'clientCert', 'clientKey', 'timeout');
+    warnOfUnknown('Trivet', options, 'endpoints', 'certs', 'ca', 'token', 'tokenFile', 'clientCert', 'clientKey', 'timeout', 'onCall', 'traceparent');
     this.#api = new Api(new Config(options));
   }
 
@@ -103,7 +104,19 @@ export class Trivet {
    * @returns {Promise<T>}
    */
   async update(key, change, options = {}) {
-    return update(this.#api, keyPath(key), change, options);
+    return update(this.#api, key, change, options);
+  }
+
+  /**
+   * Is `update` for up to 512 keys, which change together or not at all. The function gets their values in order, and returns as many.
+   * @template [T=unknown]
+   * @param {readonly string[]} keys
+   * @param {(values: (T | undefined)[]) => T[] | Promise<T[]>} change
+   * @param {t.UpdateOptions} [options]
+   * @returns {Promise<T[]>}
+   */
+  async updateMany(keys, change, options = {}) {
+    return updateMany(this.#api, keys, change, options);
   }
 
   /**
@@ -271,7 +284,7 @@ export class Trivet {
   async enqueue(queue, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
     const bytes = bytesOf(value), payload = bytes ? { value64: Buffer.from(bytes).toString('base64') } : { json: value };
-    const body = { ...payload, delay: duration(options.delay || undefined), run_at: options.runAt?.toISOString(), group: options.group, unique: options.unique };
+    const body = { ...payload, delay: duration(options.delay || undefined), run_at: options.runAt?.toISOString(), group: options.group ?? undefined, unique: options.unique ?? undefined };
     return this.#api.json('POST', `/v1/queues/${segment(queue)}/jobs`, { ...common(options, 'delay', 'runAt', 'group', 'unique'), body });
   }
 
@@ -287,6 +300,19 @@ export class Trivet {
   async work(queue, handler, options = {}) {
     warnOfUnknown('work', options, 'signal', 'concurrency', 'maxAttempts', 'visibility', 'jobTimeout', 'grace', 'backoff', 'maxBackoff', 'ordered', 'onError');
     return new Worker(this.#api, queue, handler, withoutNulls(options)).run();
+  }
+
+  /**
+   * Enqueues one job per period, however many instances call it, until the signal is aborted. A job's value is the start of its
+   * period in Unix milliseconds. It rejects if the client is closed, or if its first requests are refused.
+   * @param {string} queue
+   * @param {number} period at least 1000
+   * @param {t.EveryOptions} [options]
+   * @returns {Promise<void>}
+   */
+  async every(queue, period, options = {}) {
+    warnOfUnknown('every', options, 'signal', 'onError');
+    return every(this, this.#api, queue, period, withoutNulls(options));
   }
 
   /**

@@ -7,6 +7,9 @@ import { now } from './time.js';
 const defaultEndpoints = 'http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073';
 const reloadEvery = 3000;
 
+/** An internal option, which replaces `process.env`. */
+export const environment = Symbol('environment');
+
 /** Reads UTF-8, or UTF-16 with a byte order mark. @param {string} path */
 function readText(path) {
   const bytes = readFileSync(path);
@@ -36,9 +39,9 @@ export class Config {
   #file = '';
   #loaded = now();
 
-  /** @param {Options} options */
+  /** @param {Options & {[environment]?: NodeJS.ProcessEnv}} options */
   constructor(options) {
-    const env = (/** @type {string} */ name) => process.env[`TRIVET_${name}`] || undefined;
+    const env = (/** @type {string} */ name) => (options[environment] ?? process.env)[`TRIVET_${name}`] || undefined;
     const certs = options.certs || env('CERTS');
     const inCerts = (/** @type {string} */ name) => (certs && existsSync(join(certs, name)) ? join(certs, name) : undefined);
     // A directory may rely on the system's CAs. One with none of the files is a mistake, which reading ca.crt reports.
@@ -61,6 +64,9 @@ export class Config {
     if (this.endpoints.length === 0) throw new TypeError('there are no endpoints');
     this.timeout = options.timeout ?? 10_000;
     if (!(this.timeout > 0)) throw new RangeError('the timeout must be positive');
+    this.onCall = options.onCall;
+    this.traceparent = options.traceparent;
+    if ([this.onCall, this.traceparent].some((hook) => hook && typeof hook !== 'function')) throw new TypeError('onCall and traceparent must be functions');
   }
 
   /** Returns the token, or '' if there is none. */

@@ -3,9 +3,9 @@
 /** @type {Set<string>} */
 const warned = new Set();
 
-/** Reports a mistake once, where throwing would stop programs that earlier releases ran. @param {string} message */
-function warn(message) {
-  if (!warned.has(message)) process.emitWarning(message, 'TrivetWarning');
+/** Reports a mistake once, where throwing would stop programs that earlier releases ran. @type {(message: string, detail?: string) => void} */
+export function warn(message, detail) {
+  if (!warned.has(message)) process.emitWarning(message, { type: 'TrivetWarning', detail });
   warned.add(message);
 }
 

@@ -97,12 +97,16 @@ export class Sessions {
   }
 
   /** Returns nothing if the cluster has no room for a session, and another has become idle. @type {(call: Call) => Promise<Session | undefined>} */
-  async #open({ deadline, wait = 0, signal }) {
-    const token = this.#transport.config.token();
-    const opened = await this.#transport.send({
+  async #open(call) {
+    const { deadline, wait = 0, signal } = call, token = this.#transport.config.token();
+    /** @type {Call} */
+    const opening = {
       method: 'POST', path: '/v1/sessions', headers: { 'content-type': 'application/json' }, body: Buffer.from(`{"ttl":"${ttl}ms"}`), deadline: deadline - wait, signal,
       avoidable: () => this.#idle.length > 0,
-    }).catch((error) => { if (!hasCode(error, 'overloaded') || !error.problem.retryable) throw error; });
+    };
+    const opened = await this.#transport.send(opening)
+      .finally(() => { call.failedAttempts = (call.failedAttempts ?? 0) + (opening.failedAttempts ?? 0); })
+      .catch((error) => { if (!hasCode(error, 'overloaded') || !error.problem.retryable) throw error; });
     if (!opened) return undefined;
     const { session: id } = /** @type {{session: number}} */ (parse(opened.body.toString()));
     return { id, token, opened: Date.now(), used: Date.now(), usedMonotonic: now(), step: 0 };

@@ -22,6 +22,7 @@ import { Bell, now, tick } from './time.js';
  * @property {boolean} [stream] The caller reads the response's body.
  * @property {boolean} [optional] It does not wait for an upgrade of the cluster.
  * @property {(attempt: Attempt) => void} [unused] Receives the successes that the call does not return.
+ * @property {number} [failedAttempts] Once it has ended, the number of its attempts that were retried or left unanswered.
  */
 
 /** The most open attempts of one call at a balancer. */
@@ -153,6 +154,7 @@ export class Transport {
       }
     } finally {
       over = true;
+      call.failedAttempts = (call.failedAttempts ?? 0) + failures + open.size;
       for (const attempt of open) {
         if (attempt.done) report(attempt);
         else if (!attempt.sent) attempt.cancel(); // the caller may have been told that it was not applied

@@ -1,4 +1,6 @@
 // The package's types. Durations are in milliseconds, except in the bodies of `request`, where they are strings such as "30s".
+import type { TrivetError } from './errors.js';
+
 export * from './index.js';
 
 /** An integer is a bigint if a number would round it. */
@@ -20,6 +22,21 @@ export interface Options {
   clientKey?: string;
   /** The time limit of a call, including retries. The default is 10,000. */
   timeout?: number;
+  /** Runs after each call, in the caller's async context. An update, a lock or a worker makes several calls. Watches are not reported. */
+  onCall?: (call: CallInfo) => void;
+  /** Returns the W3C `traceparent` header for a call, if any. It runs in the caller's async context. */
+  traceparent?: () => string | null | undefined;
+}
+export interface CallInfo {
+  /** Such as `get`, `txn` or `POST /v1/locks`. It never contains a key. */
+  op: string;
+  start: Date;
+  /** Includes queueing and retries. */
+  duration: number;
+  /** The attempts that were retried or left unanswered. */
+  failedAttempts: number;
+  /** A missing key is no error. The message may contain the key. */
+  error?: TrivetError;
 }
 
 export interface CallOptions { timeout?: number; signal?: AbortSignal }
@@ -168,6 +185,12 @@ export interface Job<T = unknown> {
   readonly signal: AbortSignal;
   /** Acknowledges the job and applies the operations in one transaction, at most once per job. It outlasts outages. */
   done(ops?: Op[]): Promise<TxnResult>;
+}
+export interface EveryOptions {
+  /** Ends this instance's part in the schedule. */
+  signal?: AbortSignal;
+  /** Receives failures of the cluster. The default prints them. */
+  onError?: (error: unknown) => void;
 }
 export interface WorkOptions {
   /** Starts the shutdown. */

@@ -1,34 +1,81 @@
 /** @import { Api } from './api.js' */
 /** @import { NumberText } from './encoding.js' */
-/** @import { RawItem, UpdateOptions } from './types.js' */
-import { duration, encodeValue, parse, parseNumbersAsText, valueOf } from './encoding.js';
-import { hasCode, orMissing } from './errors.js';
+/** @import { Turn } from './turns.js' */
+/** @import { RawItem, TxnResult, UpdateOptions } from './types.js' */
+import { duration, encodeValue, parse, parseNumbersAsText, segment, valueOf } from './encoding.js';
+import { hasCode, orMissing, TrivetError } from './errors.js';
 import { common } from './options.js';
 import { now, pause } from './time.js';
 
-/** @type {<T>(api: Api, path: string, change: (value: T | undefined) => T | Promise<T>, options: UpdateOptions) => Promise<T>} */
-export async function update(api, path, change, options) {
-  const { timeout = api.transport.config.timeout, signal, guard, headers } = common(options, 'ttl'), deadline = now() + timeout;
+const query = { values: 'json' };
+
+/** @type {<T>(api: Api, key: string, change: (value: T | undefined) => T | Promise<T>, options: UpdateOptions) => Promise<T>} */
+export function update(api, key, change, options) {
+  const path = `/v1/kv/${segment(key)}`, { signal, guard } = common(options, 'ttl');
+  return retryConflicts(api, [key], options, async (turn, left) => {
+    const text = (await api.send('GET', path, { query, timeout: left(), signal }).catch(orMissing))?.body.toString();
+    const item = text === undefined ? undefined : /** @type {RawItem} */ (parse(text));
+    const numberText = text === undefined ? undefined : originalNumbers(item?.json, /** @type {RawItem} */ (parseNumbersAsText(text)).json);
+    const value = await turn.run(() => change(item && valueOf(item)));
+    if (value === undefined) throw new TypeError('the function of an update must return the new value');
+    return api.send('PUT', path, {
+      ...common({ timeout: left(), signal, guard, ifRevision: item?.mod_revision ?? 0 }),
+      query: item ? { keep_lease: true } : { ttl: duration(options.ttl) }, body: encodeValue(value, numberText),
+    }).then(() => ({ value }), (error) => { if (hasCode(error, 'precondition_failed')) return { conflict: error }; throw error; });
+  });
+}
+
+/** @type {<T>(api: Api, keys: readonly string[], change: (values: (T | undefined)[]) => T[] | Promise<T[]>, options: UpdateOptions) => Promise<T[]>} */
+export function updateMany(api, given, change, options) {
+  if (!Array.isArray(given) || given.some((key) => typeof key !== 'string')) throw new TypeError('the keys must be an array of strings');
+  const keys = /** @type {string[]} */ ([...given]), { signal, guard } = common(options, 'ttl');
+  if (new Set(keys).size < keys.length) throw new TypeError('the keys of an update must be distinct');
+  return retryConflicts(api, keys, options, async (turn, left) => {
+    const read = { then: keys.map((key) => ({ op: 'get', key })) };
+    const text = (await api.send('POST', '/v1/txn', { query, body: read, repeatable: true, timeout: left(), signal })).body.toString();
+    const texts = /** @type {TxnResult} */ (parseNumbersAsText(text)).results;
+    const items = /** @type {TxnResult} */ (parse(text)).results.map((result, i) => {
+      if (result.status === 404) return undefined;
+      const value = valueOf(/** @type {RawItem} */ (result)), numberText = originalNumbers(result.json, texts[i]?.json);
+      // The function may change the value in place.
+      return { value, numberText, before: base64(value, numberText), revision: result.mod_revision };
+    });
+    const values = await turn.run(() => change(items.map((item) => /** @type {never} */ (item?.value))));
+    if (!Array.isArray(values) || values.length !== keys.length || values.includes(/** @type {never} */ (undefined))) {
+      throw new TypeError('the function of an update must return an array with the new value of each key');
+    }
+    const then = keys.flatMap((key, i) => {
+      const item = items[i], value64 = base64(values[i], item?.numberText);
+      return value64 === item?.before ? [] : [{ op: 'put', key, value64, ...(item ? { keep_lease: true } : { ttl: duration(options.ttl) }) }];
+    });
+    const unchanged = keys.map((key, i) => ({ key, target: 'mod_revision', op: '==', number: items[i]?.revision ?? 0 }));
+    /** @type {TxnResult} */
+    const { succeeded } = await api.json('POST', '/v1/txn', { body: { if: unchanged, then }, timeout: left(), signal, guard });
+    return succeeded ? { value: values } : { conflict: new TrivetError({ code: 'precondition_failed', detail: 'other writes changed the keys of the update until its timeout' }) };
+  });
+}
+
+/** @type {(value: unknown, numberText?: NumberText) => string} */
+const base64 = (value, numberText) => Buffer.from(encodeValue(value, numberText)).toString('base64');
+
+/**
+ * Repeats an attempt, each time in its turn, until it has no conflict or too little time is left.
+ * @template T
+ * @param {Api} api
+ * @param {string[]} keys
+ * @param {UpdateOptions} options
+ * @param {(turn: Turn, left: () => number) => Promise<{value: T} | {conflict: unknown}>} attempt
+ * @returns {Promise<T>}
+ */
+async function retryConflicts(api, keys, options, attempt) {
+  const { timeout = api.transport.config.timeout, signal, headers } = common(options, 'ttl'), deadline = now() + timeout;
   if (headers) throw new TypeError('update takes no ifRevision');
   for (let conflicts = 0; ; conflicts++) {
-    const turn = await api.turns.take([path], deadline, signal), began = now();
-    let conflict;
-    try {
-      const text = (await api.send('GET', path, { query: { values: 'json' }, timeout: deadline - began, signal }).catch(orMissing))?.body.toString();
-      const item = text === undefined ? undefined : /** @type {RawItem} */ (parse(text));
-      const numberText = text === undefined ? undefined : originalNumbers(item?.json, /** @type {RawItem} */ (parseNumbersAsText(text)).json);
-      const value = await turn.run(() => change(item && valueOf(item)));
-      if (value === undefined) throw new TypeError('the function of an update must return the new value');
-      conflict = await api.send('PUT', path, {
-        ...common({ timeout: deadline - now(), signal, guard, ifRevision: item?.mod_revision ?? 0 }),
-        query: item ? { keep_lease: true } : { ttl: duration(options.ttl) }, body: encodeValue(value, numberText),
-      }).then(() => undefined, (error) => { if (!hasCode(error, 'precondition_failed')) throw error; return error; });
-      if (!conflict) return value;
-    } finally {
-      turn.end();
-    }
+    const turn = await api.turns.take(keys, deadline, signal), began = now();
+    const result = await attempt(turn, () => deadline - now()).finally(turn.end);
+    if ('value' in result) return result.value;
     const backoff = Math.random() * Math.min(10 * 2 ** conflicts, 1000), round = now() - began;
-    if (now() + backoff + round >= deadline) throw conflict;
+    if (now() + backoff + round >= deadline) throw result.conflict;
     await pause(backoff, signal);
   }
 }

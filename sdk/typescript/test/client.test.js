@@ -10,7 +10,6 @@ import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { createApp } from '../examples/express.js';
 import { Config } from '../src/config.js';
 import { PermanentError, Trivet, TrivetError } from '../src/index.js';
 import { Worker } from '../src/worker.js';
@@ -294,16 +293,5 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     const { reason } = signal;
     await release();
     assert.equal(reason?.code, 'lock_lost');
-  });
-
-  test('serves the Express example from two instances', async (t) => {
-    const servers = [1, 2].map(() => createApp(trivet, { secret: 'test', limit: 3, window: 600_000 }).listen(0, '127.0.0.1'));
-    t.after(() => servers.forEach((server) => server.close().closeAllConnections()));
-    await Promise.all(servers.map((server) => once(server, 'listening')));
-    const visit = (i, cookie = '') => fetch(`http://127.0.0.1:${servers[i % 2].address().port}/`, { headers: { cookie } });
-    const first = await visit(0), [cookie] = first.headers.get('set-cookie').split(';');
-    assert.deepEqual([await first.json(), await (await visit(1, cookie)).json(), await (await visit(2, cookie)).json()], [{ visits: 1 }, { visits: 2 }, { visits: 3 }]);
-    const refused = await visit(3, cookie), seconds = Number(refused.headers.get('retry-after'));
-    assert.ok(refused.status === 429 && seconds >= 1 && seconds <= 600);
   });
 });

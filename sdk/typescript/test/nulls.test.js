@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, test } from 'node:test';
 import { Config } from '../src/config.js';
-import { Trivet } from '../src/index.js';
+import { Trivet, TrivetError } from '../src/index.js';
 import { Transport } from '../src/transport.js';
 import { Worker } from '../src/worker.js';
 
@@ -19,6 +19,7 @@ const calls = [
   [read, (c, o) => c.getBytes('k', o)],
   [[...write, 'ttl', 'expiresAt', 'keepTtl'], (c, o) => c.put('k', 1, o)],
   [[...write, 'ttl'], (c, o) => c.update('k', () => 1, o)],
+  [[...write, 'ttl'], (c, o) => c.updateMany(['k'], () => [1], o)],
   [write, (c, o) => c.patch('k', {}, o)],
   [write, (c, o) => c.delete('k', o)],
   [[...write, 'ttl'], (c, o) => c.add('k', 1, o)],
@@ -41,10 +42,12 @@ test('a null option sends the same request as a missing one', async (t) => {
   t.mock.method(performance, 'now', () => 0);
   const sent = [], end = new Error('recorded');
   t.mock.method(Transport.prototype, 'send', async ({ method, path, headers, body, deadline, wait, signal }) => {
+    if (String(body).includes('continues')) throw end; // a failed lock call withdraws
     if (path.startsWith('/v1/sessions')) return { body: '{"session":1}' };
-    if (method === 'GET' && path.startsWith('/v1/kv/k?')) sent.push(deadline);
-    if (method === 'GET' && path.startsWith('/v1/kv/k?')) return { body: '{"json":1,"mod_revision":1}' };
-    sent.push([method, path, Object.keys(headers), String(body).replace(/"continues":".*?"/, ''), deadline, wait, Boolean(signal)]);
+    sent.push([method, path, Object.keys(headers), String(body), deadline, wait, Boolean(signal)]);
+    // Updates go on to create their keys.
+    if (method === 'GET' && path.startsWith('/v1/kv/k?')) throw new TrivetError({ code: 'key_not_found' });
+    if (String(body).includes('"op":"get"')) return { body: '{"results":[{"status":404}]}' };
     throw end;
   });
   const record = async (call, options) => {
@@ -62,7 +65,7 @@ test('a null option sends the same request as a missing one', async (t) => {
 
 test('null settings of a client and a worker have their defaults', async (t) => {
   const tokens = t.mock.method(Config.prototype, 'token').mock, runs = t.mock.method(Worker.prototype, 'run', async () => {}).mock;
-  for (const name of ['endpoints', 'certs', 'ca', 'token', 'tokenFile', 'clientCert', 'clientKey', 'timeout']) {
+  for (const name of ['endpoints', 'certs', 'ca', 'token', 'tokenFile', 'clientCert', 'clientKey', 'timeout', 'onCall', 'traceparent']) {
     const client = new Trivet({ [name]: null });
     assert.equal(await client.get(randomUUID(), { timeout: 60_000 }), undefined, name);
     assert.equal(tokens.calls.at(-1).this.timeout, 10_000);

@@ -1,5 +1,6 @@
 // Compiled against the installed package, to check its declarations.
 import { Trivet, TrivetError, type Item } from 'trivet-client';
+import { startServer } from 'trivet-client/testing';
 
 export async function usage(trivet: Trivet): Promise<number> {
   const item: Item<{ stock: number }> | undefined = await trivet.get<{ stock: number }>('item');
@@ -15,5 +16,9 @@ export async function usage(trivet: Trivet): Promise<number> {
   // @ts-expect-error The key may be missing.
   await trivet.update<number>('n', (n) => n + 1);
   total += await trivet.update<number>('n', (n = 0) => n + 1);
+  const [first = 0] = await trivet.updateMany<number>(['a', 'b'], ([a = 0, b = 0]) => [a - 1, b + 1]);
+  await trivet.txn({ then: [{ op: 'put', key: 'n', json: first, ttl: 60_000 }] });
+  await (await startServer()).trivet.every('q', 60_000, { onError: console.error });
+  new Trivet({ onCall: ({ op, error }) => console.log(op, error?.code), traceparent: () => undefined });
   return total + (await trivet.add('n')).value + (await trivet.add('n', 2)).value + ((await trivet.getMany<number>(['n']))[0]?.value ?? 0);
 }
