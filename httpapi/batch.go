@@ -335,7 +335,7 @@ func (b *batchRun) proposePart(c *call, from, to int) {
 	var results []*trivetpb.Result
 	var p *trivetpb.Problem
 	if len(b.ops) == 1 && c.id.Key != "" {
-		results, p = c.proposeSole(b.commands[0])
+		results, p = c.proposeTryingFingerprints(b.commands[0])
 	} else {
 		results, p = c.propose(b.commands[from:to])
 	}

@@ -85,7 +85,7 @@ func proposeIndex(c *call, command *trivetpb.Command) (bool, *trivetpb.Problem) 
 	if p := firstProblem(c.refuseGuards(), store.CheckCommand(command, c.srv.limits)); p != nil {
 		return false, p
 	}
-	result, p := c.proposeOne(command)
+	result, p := c.stampAndPropose(command)
 	changed := result.GetIndex().GetChanged()
 	if p == nil {
 		c.audit().describeChanged(changed)

@@ -171,7 +171,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	}
 	put.Value = body.bytes
 	expires, ttlMS := mayExpire(put), put.TtlMs
-	result, p := c.proposeOne(&m.command)
+	result, p := c.stampAndPropose(&m.command)
 	// Neither the node nor its answer points into the command now (Node.Propose).
 	m.release()
 	body.release()

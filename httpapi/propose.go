@@ -42,15 +42,15 @@ func (s *Server) nodeStopped() *trivetpb.Problem {
 // errWrongResult means that the node returned a result of another kind than the command has.
 var errWrongResult = errors.New("the member returned a result of an unexpected type")
 
-// proposeOne proposes a single command, with the guards and the identity of the request. It returns
+// stampAndPropose proposes a single command, with the guards and the identity of the request. It returns
 // the problem of the command as its own.
-func (c *call) proposeOne(command *trivetpb.Command) (*trivetpb.Result, *trivetpb.Problem) {
-	return c.proposeStamped(c.stamp(command))
+func (c *call) stampAndPropose(command *trivetpb.Command) (*trivetpb.Result, *trivetpb.Problem) {
+	return c.authorizeAndPropose(c.stamp(command))
 }
 
-// proposeFor is proposeOne for a command whose result get returns.
+// proposeFor is stampAndPropose for a command whose result get returns.
 func proposeFor[R any](c *call, get func(*trivetpb.Result) *R, command *trivetpb.Command) (*R, *trivetpb.Problem) {
-	result, p := c.proposeOne(command)
+	result, p := c.stampAndPropose(command)
 	if p != nil {
 		return nil, p
 	}
@@ -60,12 +60,12 @@ func proposeFor[R any](c *call, get func(*trivetpb.Result) *R, command *trivetpb
 	return get(result), nil
 }
 
-// proposeStamped is proposeOne for a command that already has its guards and identity.
-func (c *call) proposeStamped(command *trivetpb.Command) (*trivetpb.Result, *trivetpb.Problem) {
+// authorizeAndPropose is stampAndPropose for a command that already has its guards and identity.
+func (c *call) authorizeAndPropose(command *trivetpb.Command) (*trivetpb.Result, *trivetpb.Problem) {
 	if p := c.may(func(t *access.Token) *trivetpb.Problem { return t.Command(command) }); p != nil {
 		return nil, p
 	}
-	results, p := c.proposeSole(command)
+	results, p := c.proposeTryingFingerprints(command)
 	if p != nil {
 		return nil, p
 	}
@@ -81,9 +81,9 @@ func (c *call) useResult(result *trivetpb.Result) *trivetpb.Problem {
 	return result.Problem
 }
 
-// proposeOp is proposeOne for an operation.
+// proposeOp is stampAndPropose for an operation.
 func (c *call) proposeOp(op *trivetpb.Op) (*trivetpb.Result, *trivetpb.Problem) {
-	return c.proposeOne(&trivetpb.Command{Command: &trivetpb.Command_Op{Op: op}})
+	return c.stampAndPropose(&trivetpb.Command{Command: &trivetpb.Command_Op{Op: op}})
 }
 
 // problemOf converts an error of the node to the problem for the answer. write must be set if the
@@ -92,12 +92,12 @@ func (s *Server) problemOf(err error, write bool) *trivetpb.Problem {
 	return s.gate.Problem(err, write)
 }
 
-// proposeSole proposes the only command of a request.
+// proposeTryingFingerprints proposes the only command of a request.
 //
 // An operation is the same write whether it is sent alone or as a batch of one, but the two forms have
 // different fingerprints, which released members compute too. So if the idempotency key is taken, the
 // command is proposed again in its other forms. A rejected proposal changes nothing.
-func (c *call) proposeSole(command *trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
+func (c *call) proposeTryingFingerprints(command *trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
 	commands := []*trivetpb.Command{command}
 	results, p := c.propose(commands)
 	taken := func() bool {

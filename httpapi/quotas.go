@@ -40,7 +40,7 @@ func setQuota(c *call, set *trivetpb.QuotaSet) *trivetpb.Problem {
 	if p := firstProblem(c.refuseGuards(), store.CheckCommand(command, c.srv.limits)); p != nil {
 		return p
 	}
-	if _, p := c.proposeOne(command); p != nil {
+	if _, p := c.stampAndPropose(command); p != nil {
 		return p
 	}
 	c.answer(http.StatusOK, media.JSON, encode.Quota(prefix, set.LimitBytes))

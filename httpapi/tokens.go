@@ -51,7 +51,7 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// proposeToken is proposeOne for commands on API tokens.
+// proposeToken is stampAndPropose for commands on API tokens.
 func proposeToken(c *call, command *trivetpb.Command) (*trivetpb.APIToken, *trivetpb.Problem) {
 	if p := store.CheckCommand(command, c.srv.limits); p != nil {
 		return nil, p

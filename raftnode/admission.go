@@ -59,41 +59,41 @@ type foundCluster struct{ error }
 
 func (e foundCluster) Unwrap() []error { return []error{e.error, ErrFoundCluster} }
 
-// errRefusedFolder is wrapped by why a node took itself out of service whose id is
+// errDataDirRejected is wrapped by why a node took itself out of service whose id is
 // that of a member with another data folder.
-var errRefusedFolder = errors.New("the cluster rejected this data directory")
+var errDataDirRejected = errors.New("the cluster rejected this data directory")
 
-// errOtherFolder is wrapped by why a member's folder is not the one it was.
-var errOtherFolder = errors.New("returned with a different data directory")
+// errDataDirChanged is wrapped by why a member's folder is not the one it was.
+var errDataDirChanged = errors.New("returned with a different data directory")
 
 // errOtherCluster is wrapped by why a first member took itself out of service
 // whose list of first members leads to another cluster.
 var errOtherCluster = errors.New("the initial members belong to another cluster")
 
-// errNotItsFolder is the end of a call to a folder that is not the one by which
+// errIncarnationMismatch is the end of a call to a folder that is not the one by which
 // this node knows the member.
-var errNotItsFolder = errors.New("its data directory differs from the one in this member's configuration")
+var errIncarnationMismatch = errors.New("its data directory differs from the one in this member's configuration")
 
-// errLaterFolder is the same, if that configuration has no folders (raftconf/folder.go):
+// errIncarnationTooNew is the same, if that configuration has no folders (raftconf/folder.go):
 // this one was let in after it.
-var errLaterFolder = errors.New("its data directory is newer than this member's configuration")
+var errIncarnationTooNew = errors.New("its data directory is newer than this member's configuration")
 
 // errPaused ends the calls of a paused member (accusations.go).
 var errPaused = errors.New("this member is paused")
 
-// foreignFolderError is the error of a member that was started over another one's data folder.
-type foreignFolderError struct{ folder, owner, cluster, id string }
+// foreignDirError is the error of a member that was started over another one's data folder.
+type foreignDirError struct{ dir, owner, cluster, id string }
 
-func (e *foreignFolderError) Error() string {
-	return fmt.Sprintf("data directory %s belongs to member %s of cluster %s, not to %s", e.folder, e.owner, e.cluster, e.id)
+func (e *foreignDirError) Error() string {
+	return fmt.Sprintf("data directory %s belongs to member %s of cluster %s, not to %s", e.dir, e.owner, e.cluster, e.id)
 }
 
 // NeverAgain reports whether an error from Open or Node.Err is permanent, so that a restart cannot
 // help: the member was removed, or its data directory is unknown to the cluster, an older copy, or
 // another member's, or a recovery has replaced its cluster. Other errors, such as a full disk, may be temporary.
 func NeverAgain(err error) bool {
-	foreign := (*foreignFolderError)(nil)
-	return errors.Is(err, ErrRemoved) || errors.Is(err, ErrRolledBack) || errors.Is(err, errRefusedFolder) || errors.Is(err, errSucceeded) ||
+	foreign := (*foreignDirError)(nil)
+	return errors.Is(err, ErrRemoved) || errors.Is(err, ErrRolledBack) || errors.Is(err, errDataDirRejected) || errors.Is(err, errClusterReplaced) ||
 		errors.As(err, &foreign)
 }
 
@@ -103,7 +103,7 @@ type peerAdmission struct{ *Node }
 var _ peer.Members = peerAdmission{}
 
 // Introduce says who this member is, and returns what takes the answer.
-func (n peerAdmission) Introduce(id string, h *trivetpb.Hello) (answered func(*trivetpb.HelloReply) error) {
+func (n peerAdmission) Introduce(id string, h *trivetpb.Hello) (handleHelloReply func(*trivetpb.HelloReply) error) {
 	h.Incarnation, h.JoinedAt = n.storage.incarnation, n.storage.joinedAt
 	h.ConfigIndex = n.confs.Claim()
 	h.Address, h.Forming = n.cfg.AdvertisePeer, n.forming()
@@ -111,14 +111,14 @@ func (n peerAdmission) Introduce(id string, h *trivetpb.Hello) (answered func(*t
 	h.Level, h.Seen, h.Terms = n.store.KnownLevel(), n.witness.seen(id), n.witness.terms()
 	h.Introductions, h.Starts = n.witness.introductions(), n.witness.starts
 	round := n.bootstrapper.currentRound()
-	return func(r *trivetpb.HelloReply) error { return n.answered(id, round, r) }
+	return func(r *trivetpb.HelloReply) error { return n.handleHelloReply(id, round, r) }
 }
 
 // refuseOtherCluster implements peer.Port.OtherCluster.
 func (n *Node) refuseOtherCluster(h *trivetpb.Hello, r *trivetpb.HelloReply) bool {
 	// The bootstrapper deals with initial members. Any other caller proves that a cluster runs.
 	if !h.Forming && (!n.forming() || n.storage.peers[h.From] == "") {
-		n.metCluster(h.ClusterId, h.From, h.Address)
+		n.observeCluster(h.ClusterId, h.From, h.Address)
 	}
 	same := n.sameCluster(h)
 	if r.ClusterId = n.ClusterID(); !same {
@@ -144,12 +144,12 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 		r.Refused = err.Error()
 		return
 	}
-	known, there := raftconf.ServerOf(k.Newest, h.From)
+	known, listed := raftconf.ServerOf(k.Newest, h.From)
 	if at := n.storage.peers[h.From]; r.Forming && at != "" {
-		known, there = raft.Server{Address: raft.ServerAddress(at)}, true
+		known, listed = raft.Server{Address: raft.ServerAddress(at)}, true
 	}
 	switch {
-	case r.Forming && !there, !r.Forming && !k.Lets(h.From, h.Incarnation, h.ConfigIndex) && !h.Forming:
+	case r.Forming && !listed, !r.Forming && !k.Admits(h.From, h.Incarnation, h.ConfigIndex) && !h.Forming:
 		r.Code = trivetpb.HelloReply_NOT_A_MEMBER
 		r.Refused = fmt.Sprintf("%s is not a member of the cluster as of log entry %d", h.From, k.Index)
 		if raftconf.HasServer(k.Certain, h.From) {
@@ -158,7 +158,7 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	case !r.Admitted && h.ConfigIndex < n.storage.joinedAt && n.storage.peers[h.From] == "":
 		r.Refused = fmt.Sprintf("%s was not a member of the cluster when %s joined it", h.From, n.cfg.ID)
 	case h.Forming:
-		n.answerForming(k, h, r)
+		n.respondToForming(k, h, r)
 	case witness:
 		if err := n.checkHistory(k, h); err != nil {
 			r.Refused = err.Error()
@@ -167,7 +167,7 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	if why := n.pauseReason(); why != "" && r.Refused == "" {
 		r.Refused = fmt.Sprintf("member %s is paused: %s", n.cfg.ID, why)
 	}
-	if r.Refused == "" && there && raftconf.IsFolder(known, h.Incarnation) && raftconf.PeerOf(known) != h.Address && raftconf.IsAddress(h.Address) {
+	if r.Refused == "" && listed && raftconf.MatchesIncarnation(known, h.Incarnation) && raftconf.PeerOf(known) != h.Address && raftconf.IsAddress(h.Address) {
 		if err := n.checkMove(h); err != nil {
 			r.Refused = err.Error()
 		} else {
@@ -192,8 +192,8 @@ func (n *Node) reportedRemoval(r *trivetpb.HelloReply) error {
 	return fmt.Errorf("member %s %w at log entry %d or before", n.cfg.ID, ErrRemoved, r.ConfigIndex)
 }
 
-// answered takes the answer of a member that this one called in the given round (bootstrapper.round).
-func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
+// handleHelloReply takes the answer of a member that this one called in the given round (bootstrapper.round).
+func (n *Node) handleHelloReply(id string, round uint64, r *trivetpb.HelloReply) error {
 	k := n.confs.Known()
 	witness := k.Witnesses(id, r.Incarnation, r.ConfigIndex)
 	if err := n.checkProgress(id, r.Incarnation, r.Starts, evidence(witness, r.Seen)); err != nil {
@@ -220,21 +220,21 @@ func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
 	case r.Code == trivetpb.HelloReply_OTHER_CLUSTER:
 		address, _ := n.peerAddress(id) // empty if the member has just been removed
 		n.checkSuccessor(id, r)
-		n.metCluster(r.ClusterId, id, address)
+		n.observeCluster(r.ClusterId, id, address)
 	case r.Code == trivetpb.HelloReply_OTHER_FOLDER:
-		fail(fmt.Errorf("%w: %s", errRefusedFolder, r.Refused))
+		fail(fmt.Errorf("%w: %s", errDataDirRejected, r.Refused))
 	case r.Refused != "":
 	case n.accusations.paused.Load():
 		return errPaused
 	case n.forming():
-		n.bootstrapper.addAnswer(id, round, r)
+		n.bootstrapper.addResponse(id, round, r)
 	default:
-		s, there := raftconf.ServerOf(k.Newest, id)
+		s, listed := raftconf.ServerOf(k.Newest, id)
 		switch {
 		case !k.Counts(id, r.Incarnation):
-			return errNotItsFolder
-		case there && raftconf.FolderOf(s) == "" && r.JoinedAt > max(k.Index, 1):
-			return fmt.Errorf("%w: it joined at entry %d, and the configuration is from entry %d", errLaterFolder, r.JoinedAt, k.Index)
+			return errIncarnationMismatch
+		case listed && raftconf.IncarnationOf(s) == "" && r.JoinedAt > max(k.Index, 1):
+			return fmt.Errorf("%w: it joined at entry %d, and the configuration is from entry %d", errIncarnationTooNew, r.JoinedAt, k.Index)
 		}
 		n.witness.observe(id, r.Progress)
 	}

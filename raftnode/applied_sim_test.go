@@ -42,9 +42,9 @@ func entriesAfter(t *testing.T, leader *Node, index uint64) *raft.AppendEntriesR
 	return request
 }
 
-func sendEntries(from, to *Node, request *raft.AppendEntriesRequest) (answer raft.AppendEntriesResponse, err error) {
-	err = from.transport.NetworkTransport.AppendEntries("", raft.ServerAddress(to.ID()), request, &answer)
-	return answer, err
+func sendEntries(from, to *Node, request *raft.AppendEntriesRequest) (response raft.AppendEntriesResponse, err error) {
+	err = from.transport.NetworkTransport.AppendEntries("", raft.ServerAddress(to.ID()), request, &response)
+	return response, err
 }
 
 // A snapshot that was given up for lost may arrive after all, when the member is further. It does not set the member's state back.
@@ -61,9 +61,9 @@ func TestSimLateSnapshot(t *testing.T) {
 					snapshotAndEmptyLog(s.t, follower)
 				}
 
-				answer, err := late.deliver(follower)
+				response, err := late.deliver(follower)
 				require.NoError(s.t, err)
-				require.True(s.t, answer.Success, "the member has all of it")
+				require.True(s.t, response.Success, "the member has all of it")
 				value, err := simGet(follower, "k", time.Second)
 				require.NoError(s.t, err)
 				require.Equal(s.t, "new", value)
@@ -86,10 +86,10 @@ func TestSimLateSnapshotOfAnOldTerm(t *testing.T) {
 		late.request.Size = int64(len(late.state))
 		for _, ahead := range []uint64{0, 100} {
 			late.request.LastLogIndex += ahead
-			answer, err := late.deliver(follower)
+			response, err := late.deliver(follower)
 			require.NoError(s.t, err)
-			require.False(s.t, answer.Success)
-			require.Equal(s.t, leader.Term(), answer.Term)
+			require.False(s.t, response.Success)
+			require.Equal(s.t, leader.Term(), response.Term)
 		}
 		require.NotContains(s.t, logged(), "receiving a snapshot")
 	})
@@ -113,9 +113,9 @@ func TestSimSnapshotOfWhatIsAppliedButNotSynced(t *testing.T) {
 			close(hang)
 		})
 
-		answer, err := held.deliver(follower)
+		response, err := held.deliver(follower)
 		require.NoError(s.t, err)
-		require.True(s.t, answer.Success)
+		require.True(s.t, response.Success)
 		s.onDisk(follower.ID(), func(d *simDisk) { require.Equal(s.t, held.request.LastLogIndex, d.Last) })
 		require.Zero(s.t, follower.Stats().SnapshotsRestored)
 	})
@@ -142,9 +142,9 @@ func TestSimSnapshotThatTheLogHas(t *testing.T) {
 		s.net.Set(s.ids, func(from, to string) bool {
 			return from == leader.ID() && to == follower.ID() || from == follower.ID() && to == leader.ID()
 		})
-		answer, err := late.deliver(follower)
+		response, err := late.deliver(follower)
 		require.NoError(s.t, err)
-		require.True(s.t, answer.Success)
+		require.True(s.t, response.Success)
 		s.heal()
 		s.converge()
 		require.True(s.t, raftconf.HasServer(leader.configuration(), "n4"))
@@ -266,9 +266,9 @@ func TestSimEntriesAcrossTheEndOfASnapshot(t *testing.T) {
 		end, term := follower.logs.SnapshotEnd()
 		request := entriesAfter(s.t, leader, end-1)
 		request.Entries = append(request.Entries, memdisk.Entry(end+1, term, term, "new"))
-		answer, err := sendEntries(leader, follower, request)
+		response, err := sendEntries(leader, follower, request)
 		require.NoError(s.t, err)
-		require.True(s.t, answer.Success)
+		require.True(s.t, response.Success)
 		s.onDisk(follower.ID(), func(d *simDisk) { require.Equal(s.t, end+1, d.Last) })
 	})
 }
@@ -324,9 +324,9 @@ func TestSimWhichCompactedEntriesAreAcknowledged(t *testing.T) {
 			if change != nil {
 				change(request)
 			}
-			answer, err := sendEntries(leader, follower, request)
+			response, err := sendEntries(leader, follower, request)
 			require.NoError(s.t, err)
-			return answer.Success
+			return response.Success
 		}
 		require.True(s.t, acknowledges(end-1, end-1, nil), "committed")
 		require.False(s.t, acknowledges(end-1, end-2, nil), "not known as committed")

@@ -23,13 +23,13 @@ import (
 // docs/design/bootstrap.md has the rules and the proof that no two members bootstrap with
 // different configurations.
 type bootstrapper struct {
-	self, folder string   // this member's id and data directory
-	ids          []string // of all initial members, in order
-	origin       string
+	self, incarnation string   // this member's id and data directory
+	ids               []string // of all initial members, in order
+	origin            string
 
 	mu sync.Mutex
-	// answers has the last response of each other initial member, by id.
-	answers map[string]firstAnswer
+	// responses has the last response of each other initial member, by id.
+	responses map[string]bootstrapResponse
 	// proposal is the data directory of each initial member, by id, as far as this member knows.
 	// The map is replaced, never changed.
 	proposal map[string]string
@@ -46,24 +46,24 @@ type bootstrapper struct {
 	cluster string
 }
 
-// firstAnswer is the response of another initial member.
-type firstAnswer struct {
-	round    uint64 // this member's, when it made the call
-	folder   string // the other member's
-	forming  bool
-	proposal map[string]string
+// bootstrapResponse is the response of another initial member.
+type bootstrapResponse struct {
+	round       uint64 // this member's, when it made the call
+	incarnation string // the other member's
+	forming     bool
+	proposal    map[string]string
 }
 
 func newBootstrapper(self string, s *storage) *bootstrapper {
-	b := &bootstrapper{origin: s.cluster, self: self, folder: s.incarnation, ids: slices.Sorted(maps.Keys(s.peers)), answers: map[string]firstAnswer{}}
+	b := &bootstrapper{origin: s.cluster, self: self, incarnation: s.incarnation, ids: slices.Sorted(maps.Keys(s.peers)), responses: map[string]bootstrapResponse{}}
 	b.updateProposal()
 	if s.formed {
-		b.proposal, b.final = s.folders, true
+		b.proposal, b.final = s.incarnations, true
 	}
 	return b
 }
 
-// currentRound is to be read before a member is called, and passed to addAnswer with its response.
+// currentRound is to be read before a member is called, and passed to addResponse with its response.
 func (b *bootstrapper) currentRound() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -87,37 +87,37 @@ func (b *bootstrapper) finalProposal() map[string]string {
 	return b.proposal
 }
 
-// addAnswer takes another initial member's response to a call of the given round.
-func (b *bootstrapper) addAnswer(id string, round uint64, r *trivetpb.HelloReply) {
+// addResponse takes another initial member's response to a call of the given round.
+func (b *bootstrapper) addResponse(id string, round uint64, r *trivetpb.HelloReply) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
-	case b.final || round < b.answers[id].round:
+	case b.final || round < b.responses[id].round:
 		return
 	case r.Named:
 		b.inCluster, b.cluster = true, cmp.Or(r.ClusterId, b.origin)
 		return
-	case len(r.Folders) == 0 || !raftconf.IsFolderName(r.Incarnation):
+	case len(r.Folders) == 0 || !raftconf.ValidIncarnation(r.Incarnation):
 		return // from a version or a cluster whose configurations have no directories
 	}
-	b.answers[id] = firstAnswer{round, r.Incarnation, r.Forming, r.Folders}
+	b.responses[id] = bootstrapResponse{round, r.Incarnation, r.Forming, r.Folders}
 	b.updateProposal()
 }
 
 // updateProposal derives the proposal from the responses. The caller holds mu.
 func (b *bootstrapper) updateProposal() {
-	proposal := map[string]string{b.self: b.folder}
+	proposal := map[string]string{b.self: b.incarnation}
 	b.adopted = false
 	for _, id := range b.ids {
-		a, ok := b.answers[id]
+		a, ok := b.responses[id]
 		if !ok {
 			continue
 		}
-		if !a.forming && a.proposal[b.self] == b.folder && a.proposal[id] == a.folder {
+		if !a.forming && a.proposal[b.self] == b.incarnation && a.proposal[id] == a.incarnation {
 			proposal, b.adopted = a.proposal, true
 			break
 		}
-		proposal[id] = a.folder
+		proposal[id] = a.incarnation
 	}
 	if b.round == 0 || !maps.Equal(proposal, b.proposal) {
 		b.proposal = proposal
@@ -135,13 +135,13 @@ func (b *bootstrapper) pending() (absent, disagreeing []string) {
 
 func (b *bootstrapper) pendingLocked() (absent, disagreeing []string) {
 	for _, id := range b.ids {
-		a, ok := b.answers[id]
+		a, ok := b.responses[id]
 		switch {
 		case id == b.self:
 		case !ok:
 			absent = append(absent, id)
-		case a.round == b.round && a.folder == b.proposal[id] && maps.Equal(a.proposal, b.proposal):
-		case a.round == b.round && a.forming && a.folder != b.proposal[id] && b.adopted:
+		case a.round == b.round && a.incarnation == b.proposal[id] && maps.Equal(a.proposal, b.proposal):
+		case a.round == b.round && a.forming && a.incarnation != b.proposal[id] && b.adopted:
 			// It lost the directory that the proposal has, and cannot bootstrap with it: waiting
 			// for it would never end.
 		default:
@@ -185,7 +185,7 @@ func (b *bootstrapper) expects(cluster string) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, a := range b.answers {
+	for _, a := range b.responses {
 		if cluster == bootstrapID(b.origin, a.proposal) {
 			return true
 		}
@@ -196,20 +196,20 @@ func (b *bootstrapper) expects(cluster string) bool {
 // forming reports whether this initial member has not bootstrapped yet.
 func (n *Node) forming() bool { return !n.formed.Load() }
 
-// answerForming responds to an initial member that has not bootstrapped yet.
-func (n *Node) answerForming(k raftconf.Known, h *trivetpb.Hello, r *trivetpb.HelloReply) {
-	s, there := raftconf.ServerOf(k.Certain, h.From)
-	established := !r.Forming && !n.storage.waits.Load() // if not, a majority may not have bootstrapped yet
+// respondToForming responds to an initial member that has not bootstrapped yet.
+func (n *Node) respondToForming(k raftconf.Known, h *trivetpb.Hello, r *trivetpb.HelloReply) {
+	s, listed := raftconf.ServerOf(k.Certain, h.From)
+	established := !r.Forming && !n.storage.awaitsConfiguration.Load() // if not, a majority may not have bootstrapped yet
 	switch {
-	case established && there && raftconf.FolderOf(s) != "" && raftconf.IsFolder(s, h.Incarnation):
+	case established && listed && raftconf.IncarnationOf(s) != "" && raftconf.MatchesIncarnation(s, h.Incarnation):
 		r.Named = true
-	case established && there:
+	case established && listed:
 		r.Code = trivetpb.HelloReply_OTHER_FOLDER
-		r.Refused = fmt.Sprintf("member %s %v: remove it and add it again", h.From, errOtherFolder)
+		r.Refused = fmt.Sprintf("member %s %v: remove it and add it again", h.From, errDataDirChanged)
 	case established:
 		r.Code = trivetpb.HelloReply_NOT_A_MEMBER
 		r.Refused = fmt.Sprintf("%s is not a member of the cluster as of log entry %d", h.From, k.Index)
-	case h.Level < raftconf.LevelFolders:
+	case h.Level < raftconf.LevelIncarnations:
 		// It would bootstrap without the others, with a configuration that has no directories.
 		r.Refused = fmt.Sprintf("member %s is too old to bootstrap with this version: run the same version on all initial members", h.From)
 	case r.Forming:
@@ -235,10 +235,10 @@ func (n *Node) absent() []string {
 
 // initialConfiguration returns the configuration of the initial members with the directories on which
 // they agreed. folders is nil if the members agreed under an earlier version, which had none.
-func (n *Node) initialConfiguration(folders map[string]string) raft.Configuration {
+func (n *Node) initialConfiguration(incarnations map[string]string) raft.Configuration {
 	var conf raft.Configuration
 	for _, id := range n.bootstrapper.ids {
-		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Address: raftconf.ServerAddress(n.storage.peers[id], folders[id], "")})
+		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Address: raftconf.ServerAddress(n.storage.peers[id], incarnations[id], "")})
 	}
 	return conf
 }
@@ -248,7 +248,7 @@ func (n *Node) initialConfiguration(folders map[string]string) raft.Configuratio
 // configuration.
 func (n *Node) bootstrap(rc *raft.Config) error {
 	s := n.storage
-	if s.joins || !s.waits.Load() {
+	if s.joins || !s.awaitsConfiguration.Load() {
 		n.formed.Store(true)
 		return nil
 	}
@@ -256,8 +256,8 @@ func (n *Node) bootstrap(rc *raft.Config) error {
 		return nil // form does it, once the others agree
 	}
 	if !s.formed {
-		s.folders = n.bootstrapper.currentProposal()
-		if err := n.setFormed(s.folders); err != nil {
+		s.incarnations = n.bootstrapper.currentProposal()
+		if err := n.setFormed(s.incarnations); err != nil {
 			return err
 		}
 	}
@@ -268,7 +268,7 @@ func (n *Node) bootstrap(rc *raft.Config) error {
 	if metas, err := n.snaps.List(); err != nil || len(metas) > 0 {
 		return err
 	}
-	conf := n.initialConfiguration(s.folders)
+	conf := n.initialConfiguration(s.incarnations)
 	var err error
 	if n.stable.Term == 1 {
 		// The process ended between raft's two writes, of the term and of the entry.
@@ -285,9 +285,9 @@ func (n *Node) bootstrap(rc *raft.Config) error {
 }
 
 // setFormed records the agreed data directories and the cluster ID that follows from them.
-func (n *Node) setFormed(folders map[string]string) error {
+func (n *Node) setFormed(incarnations map[string]string) error {
 	cluster := n.bootstrapper.clusterID()
-	err := n.storage.setFormed(cluster, folders)
+	err := n.storage.setFormed(cluster, incarnations)
 	if err == nil {
 		n.cluster.Store(&cluster)
 	}
@@ -330,7 +330,7 @@ func (n *Node) form() {
 			return
 		}
 		if agreed && n.bootstrapper.decide() {
-			n.begin()
+			n.writeInitialConfiguration()
 			return
 		}
 		if n.bootstrapper.foundInCluster() {
@@ -346,7 +346,7 @@ func (n *Node) form() {
 		} else {
 			pause = min(pause*5/4, maxFormPause)
 		}
-		n.callFirstMembers()
+		n.callInitialMembers()
 		select {
 		case <-time.After(pause):
 		case <-n.ctx.Done():
@@ -355,9 +355,9 @@ func (n *Node) form() {
 	}
 }
 
-// callFirstMembers calls the initial members for which this one waits. Each call needs a new
+// callInitialMembers calls the initial members for which this one waits. Each call needs a new
 // connection, because the response is in the handshake.
-func (n *Node) callFirstMembers() {
+func (n *Node) callInitialMembers() {
 	ctx, cancel := context.WithTimeout(n.ctx, memberTimeout)
 	defer cancel()
 	absent, disagreeing := n.bootstrapper.pending()
@@ -376,17 +376,17 @@ func (n *Node) callFirstMembers() {
 	calls.Wait()
 }
 
-// begin writes the directories on which the initial members agreed, and then the configuration.
-func (n *Node) begin() {
-	folders := n.bootstrapper.currentProposal()
+// writeInitialConfiguration writes the directories on which the initial members agreed, and then the configuration.
+func (n *Node) writeInitialConfiguration() {
+	incarnations := n.bootstrapper.currentProposal()
 	// This must come before the configuration, which lets the member vote: after a crash, a
 	// directory that is not in the state "formed" is recreated, and its votes would be lost.
-	if err := n.setFormed(folders); err != nil {
+	if err := n.setFormed(incarnations); err != nil {
 		n.fail(fmt.Errorf("recording the bootstrap: %w", err))
 		return
 	}
 	done := make(chan error, 1)
-	go func() { done <- n.raft.BootstrapCluster(n.initialConfiguration(folders)).Error() }() // may hang once the node has stopped
+	go func() { done <- n.raft.BootstrapCluster(n.initialConfiguration(incarnations)).Error() }() // may hang once the node has stopped
 	select {
 	case err := <-done:
 		if err != nil {
@@ -404,7 +404,7 @@ func (n *Node) begin() {
 // follow makes this member wait for the leader, because a majority has bootstrapped without it.
 func (n *Node) follow() {
 	cluster := n.bootstrapper.clusterID()
-	if err := n.storage.follows(cluster); err != nil {
+	if err := n.storage.setJoinedCluster(cluster); err != nil {
 		n.fail(fmt.Errorf("recording the bootstrap by the other members: %w", err))
 		return
 	}

@@ -59,7 +59,7 @@ func TestSimWipedMajorityDoesNotBeginAnew(t *testing.T) {
 		}
 		s.start("n1")
 		for _, id := range []string{"n2", "n3"} {
-			require.ErrorIs(t, s.awaitFailure(s.node(id)), errRefusedFolder)
+			require.ErrorIs(t, s.awaitFailure(s.node(id)), errDataDirRejected)
 			s.crash(id)
 		}
 		require.Nil(t, s.node("n1").Err())
@@ -122,11 +122,11 @@ func TestSimCrashInTheMiddleOfTheBeginning(t *testing.T) {
 			s.wipe(id)
 		}
 		disk := s.members["n3"].disk
-		disk.boot, disk.formed, disk.folders = true, true, map[string]string{}
+		disk.boot, disk.formed, disk.incarnations = true, true, map[string]string{}
 		for _, id := range s.ids {
-			disk.folders[id] = s.members[id].disk.incarnation
+			disk.incarnations[id] = s.members[id].disk.incarnation
 		}
-		disk.cluster = bootstrapID(originOf(s.peers(), ""), disk.folders)
+		disk.cluster = bootstrapID(originOf(s.peers(), ""), disk.incarnations)
 		stable, err := raftstore.NewStable(disk, "simulated stable store", nil)
 		require.NoError(t, err)
 		require.NoError(t, stable.Claim("n3", true))

@@ -14,14 +14,14 @@ import (
 // A model of the first members' agreement (bootstrapper) without a network: calls that take any
 // time, crashes and lost folders, in any order.
 
-type firstMember struct {
+type initialMember struct {
 	id string
 	// The member's disk.
-	folder  string
-	folders map[string]string // with which it has begun
-	follows bool
-	knows   bool // it knows a committed configuration
-	stopped bool // it was told that its folder was replaced
+	incarnation  string
+	incarnations map[string]string // with which it has begun
+	follows      bool
+	knows        bool // it knows a committed configuration
+	stopped      bool // it was told that its folder was replaced
 	// The member's process, nil while it is down. run counts the processes.
 	f   *bootstrapper
 	run int
@@ -29,23 +29,23 @@ type firstMember struct {
 	decided bool
 }
 
-func (m *firstMember) begun() bool { return m.folders != nil || m.follows }
+func (m *initialMember) begun() bool { return m.incarnations != nil || m.follows }
 
-type firstQuestion struct {
-	from, to *firstMember
+type bootstrapCall struct {
+	from, to *initialMember
 	run      int
 	asked    uint64
-	answer   *trivetpb.HelloReply // nil while the question is on its way
+	response *trivetpb.HelloReply // nil while the question is on its way
 }
 
-type firstModel struct {
-	t       *testing.T
-	rnd     *random
-	members []*firstMember
-	peers   map[string]string
-	under   []*firstQuestion
-	folder  int
-	wipes   int // how many folders may still be lost
+type bootstrapModel struct {
+	t           *testing.T
+	rnd         *random
+	members     []*initialMember
+	peers       map[string]string
+	under       []*bootstrapCall
+	incarnation int
+	wipes       int // how many folders may still be lost
 	// established is the proposal with which a majority has begun. That majority may have committed
 	// entries.
 	established map[string]string
@@ -53,27 +53,27 @@ type firstModel struct {
 	verbose     bool
 }
 
-func (w *firstModel) tell(format string, args ...any) {
+func (w *bootstrapModel) tell(format string, args ...any) {
 	if w.verbose {
 		w.t.Logf(format, args...)
 	}
 }
 
-func (w *firstModel) wipe(m *firstMember) {
-	w.folder++
-	*m = firstMember{id: m.id, folder: fmt.Sprint("f", w.folder), run: m.run + 1}
-	w.tell("%s has the new folder %s", m.id, m.folder)
+func (w *bootstrapModel) wipe(m *initialMember) {
+	w.incarnation++
+	*m = initialMember{id: m.id, incarnation: fmt.Sprint("f", w.incarnation), run: m.run + 1}
+	w.tell("%s has the new folder %s", m.id, m.incarnation)
 }
 
-func (w *firstModel) start(m *firstMember) {
+func (w *bootstrapModel) start(m *initialMember) {
 	m.run++
-	m.f = newBootstrapper(m.id, &storage{incarnation: m.folder, peers: w.peers, formed: m.folders != nil, folders: m.folders})
+	m.f = newBootstrapper(m.id, &storage{incarnation: m.incarnation, peers: w.peers, formed: m.incarnations != nil, incarnations: m.incarnations})
 	w.tell("%s starts", m.id)
 }
 
-// answer returns the same answer as peerAdmission.Admit.
-func (w *firstModel) answer(m *firstMember, q *firstQuestion, asker string) *trivetpb.HelloReply {
-	r := &trivetpb.HelloReply{Incarnation: m.folder}
+// response returns the same answer as peerAdmission.Admit.
+func (w *bootstrapModel) response(m *initialMember, q *bootstrapCall, asker string) *trivetpb.HelloReply {
+	r := &trivetpb.HelloReply{Incarnation: m.incarnation}
 	switch {
 	case !m.begun():
 		r.Forming, r.Folders = true, m.f.currentProposal()
@@ -88,32 +88,32 @@ func (w *firstModel) answer(m *firstMember, q *firstQuestion, asker string) *tri
 }
 
 // step lets one random event happen.
-func (w *firstModel) step(faults bool) {
+func (w *bootstrapModel) step(faults bool) {
 	m := w.members[w.rnd.Intn(len(w.members))]
 	what := w.rnd.Intn(20)
 	switch {
 	case what < 8 && len(w.under) > 0:
 		i := w.rnd.Intn(len(w.under))
 		q := w.under[i]
-		if q.answer == nil && q.to.f != nil && q.from.run == q.run {
-			q.answer = w.answer(q.to, q, q.from.folder)
-			w.tell("%s (%s) answers %s: %v", q.to.id, q.to.folder, q.from.id, q.answer)
+		if q.response == nil && q.to.f != nil && q.from.run == q.run {
+			q.response = w.response(q.to, q, q.from.incarnation)
+			w.tell("%s (%s) answers %s: %v", q.to.id, q.to.incarnation, q.from.id, q.response)
 			return
 		}
 		w.under = append(w.under[:i], w.under[i+1:]...)
-		if q.answer == nil || q.from.run != q.run || q.from.f == nil || q.from.begun() {
+		if q.response == nil || q.from.run != q.run || q.from.f == nil || q.from.begun() {
 			return // lost
 		}
-		w.tell("%s (%s) hears %s", q.from.id, q.from.folder, q.to.id)
-		if q.answer.Code == trivetpb.HelloReply_OTHER_FOLDER {
+		w.tell("%s (%s) hears %s", q.from.id, q.from.incarnation, q.to.id)
+		if q.response.Code == trivetpb.HelloReply_OTHER_FOLDER {
 			q.from.stopped, q.from.f = true, nil
 			return
 		}
-		q.from.f.addAnswer(q.to.id, q.asked, q.answer)
+		q.from.f.addResponse(q.to.id, q.asked, q.response)
 	case what < 14:
 		to := w.members[w.rnd.Intn(len(w.members))]
 		if m.f != nil && !m.begun() && to != m && len(w.under) < 20 {
-			w.under = append(w.under, &firstQuestion{from: m, to: to, run: m.run, asked: m.f.currentRound()})
+			w.under = append(w.under, &bootstrapCall{from: m, to: to, run: m.run, asked: m.f.currentRound()})
 		}
 	case what < 17:
 		switch {
@@ -121,15 +121,15 @@ func (w *firstModel) step(faults bool) {
 			w.start(m)
 		case m.f == nil || m.begun():
 		case m.decided:
-			m.folders, m.decided = m.f.currentProposal(), false
-			w.tell("%s (%s) begins with %v", m.id, m.folder, m.folders)
+			m.incarnations, m.decided = m.f.currentProposal(), false
+			w.tell("%s (%s) begins with %v", m.id, m.incarnation, m.incarnations)
 		case m.f.foundInCluster():
 			m.follows = true
 		default:
 			m.decided = m.f.decide()
 		}
 	case what < 18: // a member hears of a committed configuration
-		if m.f != nil && m.begun() && w.established != nil && w.established[m.id] == m.folder {
+		if m.f != nil && m.begun() && w.established != nil && w.established[m.id] == m.incarnation {
 			m.knows = true
 		}
 	case what < 19 && faults && w.rnd.Intn(3) == 0:
@@ -143,7 +143,7 @@ func (w *firstModel) step(faults bool) {
 }
 
 // ended reports whether every member has begun, or was told that it cannot.
-func (w *firstModel) ended() bool {
+func (w *bootstrapModel) ended() bool {
 	for _, m := range w.members {
 		if !m.begun() && !m.stopped {
 			return false
@@ -152,35 +152,35 @@ func (w *firstModel) ended() bool {
 	return true
 }
 
-func (w *firstModel) check() {
+func (w *bootstrapModel) check() {
 	var with map[string]string
 	var who string
 	for _, m := range w.members {
 		switch {
-		case m.folders == nil:
+		case m.incarnations == nil:
 			continue
 		case with == nil:
-			with, who = m.folders, m.id
-		case !maps.Equal(with, m.folders):
-			w.fail("%s has begun with %v, %s with %v", who, with, m.id, m.folders)
+			with, who = m.incarnations, m.id
+		case !maps.Equal(with, m.incarnations):
+			w.fail("%s has begun with %v, %s with %v", who, with, m.id, m.incarnations)
 		}
-		if w.established != nil && !maps.Equal(w.established, m.folders) {
-			w.fail("a majority has begun with %v, %s with %v", w.established, m.id, m.folders)
+		if w.established != nil && !maps.Equal(w.established, m.incarnations) {
+			w.fail("a majority has begun with %v, %s with %v", w.established, m.id, m.incarnations)
 		}
 		begun := 0
 		for _, other := range w.members {
-			if other.folders != nil && other.folder == m.folders[other.id] {
+			if other.incarnations != nil && other.incarnation == m.incarnations[other.id] {
 				begun++
 			}
 		}
 		if w.established == nil && begun > len(w.members)/2 {
-			w.established = m.folders
-			w.tell("a majority has begun with %v", m.folders)
+			w.established = m.incarnations
+			w.tell("a majority has begun with %v", m.incarnations)
 		}
 	}
 }
 
-func (w *firstModel) fail(format string, args ...any) {
+func (w *bootstrapModel) fail(format string, args ...any) {
 	if w.wrong == "" {
 		w.wrong = fmt.Sprintf(format, args...)
 		w.tell("WRONG: %s", w.wrong)
@@ -200,7 +200,7 @@ func TestFirstMembersAgree(t *testing.T) {
 			t.Fatalf("seed %d: %s", seed, w.wrong)
 		}
 		for _, m := range w.members {
-			if w.established[m.id] != m.folder {
+			if w.established[m.id] != m.incarnation {
 				late++
 				require.True(t, m.stopped)
 			}
@@ -209,14 +209,14 @@ func TestFirstMembersAgree(t *testing.T) {
 	require.Greater(t, late, 10, "members wiped after the beginning")
 }
 
-func runFirstMembers(t *testing.T, seed int64, verbose bool) *firstModel {
+func runFirstMembers(t *testing.T, seed int64, verbose bool) *bootstrapModel {
 	n := 3
 	if seed%4 == 0 {
 		n = 2 + int(seed/4%4)
 	}
-	w := &firstModel{t: t, rnd: newRandom(seed), peers: map[string]string{}, wipes: (n - 1) / 2, verbose: verbose}
+	w := &bootstrapModel{t: t, rnd: newRandom(seed), peers: map[string]string{}, wipes: (n - 1) / 2, verbose: verbose}
 	for i := range n {
-		m := &firstMember{id: fmt.Sprint("n", i+1)}
+		m := &initialMember{id: fmt.Sprint("n", i+1)}
 		w.peers[m.id] = m.id + ":1"
 		w.members = append(w.members, m)
 		w.wipe(m)
@@ -244,27 +244,27 @@ func TestFirstMemberAsksAgain(t *testing.T) {
 	f := newBootstrapper("n1", &storage{incarnation: "a", peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
 	lost := map[string]string{"n1": "a", "n2": "b", "n3": "c"}
 	kept := map[string]string{"n1": "a", "n2": "d", "n3": "c"}
-	forming := func(folder string, holds map[string]string) *trivetpb.HelloReply {
-		return &trivetpb.HelloReply{Incarnation: folder, Forming: true, Folders: holds}
+	forming := func(incarnation string, holds map[string]string) *trivetpb.HelloReply {
+		return &trivetpb.HelloReply{Incarnation: incarnation, Forming: true, Folders: holds}
 	}
-	begun := func(folder string, with map[string]string) *trivetpb.HelloReply {
-		return &trivetpb.HelloReply{Incarnation: folder, Folders: with}
+	begun := func(incarnation string, with map[string]string) *trivetpb.HelloReply {
+		return &trivetpb.HelloReply{Incarnation: incarnation, Folders: with}
 	}
-	f.addAnswer("n3", f.currentRound(), forming("c", lost))
+	f.addResponse("n3", f.currentRound(), forming("c", lost))
 	asked := f.currentRound() // twice: n2 answered, lost its folder, and answered again
-	f.addAnswer("n2", asked, forming("d", kept))
+	f.addResponse("n2", asked, forming("d", kept))
 	require.Equal(t, kept, f.currentProposal())
-	f.addAnswer("n2", asked, forming("b", lost)) // the first answer
+	f.addResponse("n2", asked, forming("b", lost)) // the first answer
 	require.Equal(t, lost, f.currentProposal())
 	require.False(t, f.decide())
-	f.addAnswer("n3", f.currentRound(), begun("c", kept))
+	f.addResponse("n3", f.currentRound(), begun("c", kept))
 	require.Equal(t, kept, f.currentProposal())
 	require.False(t, f.decide())
-	f.addAnswer("n2", f.currentRound(), forming("d", kept))
+	f.addResponse("n2", f.currentRound(), forming("d", kept))
 	require.False(t, f.decide(), "n3 answered before")
-	f.addAnswer("n3", f.currentRound(), begun("c", kept))
+	f.addResponse("n3", f.currentRound(), begun("c", kept))
 	require.True(t, f.decide())
-	f.addAnswer("n2", f.currentRound(), forming("e", lost))
+	f.addResponse("n2", f.currentRound(), forming("e", lost))
 	require.Equal(t, kept, f.currentProposal(), "for ever")
 }
 
@@ -273,13 +273,13 @@ func TestFirstMemberAsksAgain(t *testing.T) {
 func TestFirstMemberBetweenTwoThatHaveBegun(t *testing.T) {
 	f := newBootstrapper("n3", &storage{incarnation: "c", peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
 	for range 3 {
-		f.addAnswer("n1", f.currentRound(), &trivetpb.HelloReply{Incarnation: "a", Folders: map[string]string{"n1": "a", "n2": "b", "n3": "c"}})
-		f.addAnswer("n2", f.currentRound(), &trivetpb.HelloReply{Incarnation: "e", Folders: map[string]string{"n1": "d", "n2": "e", "n3": "c"}})
+		f.addResponse("n1", f.currentRound(), &trivetpb.HelloReply{Incarnation: "a", Folders: map[string]string{"n1": "a", "n2": "b", "n3": "c"}})
+		f.addResponse("n2", f.currentRound(), &trivetpb.HelloReply{Incarnation: "e", Folders: map[string]string{"n1": "d", "n2": "e", "n3": "c"}})
 		require.False(t, f.decide())
 	}
 	f = newBootstrapper("n3", &storage{incarnation: "x", peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
 	for _, id := range []string{"n1", "n2", "n1", "n2"} {
-		f.addAnswer(id, f.currentRound(), &trivetpb.HelloReply{Incarnation: map[string]string{"n1": "a", "n2": "b"}[id],
+		f.addResponse(id, f.currentRound(), &trivetpb.HelloReply{Incarnation: map[string]string{"n1": "a", "n2": "b"}[id],
 			Folders: map[string]string{"n1": "a", "n2": "b", "n3": "c"}})
 		require.False(t, f.decide())
 	}

@@ -23,7 +23,7 @@ import (
 //     last entry. While anything has a deadline, the leader therefore writes an
 //     entry from time to time though nothing is due: no later than a twentieth
 //     of what is left until the nearest deadline after the last entry, within
-//     tickLeast and tickMost. So the death of a leader puts off a lease of ten
+//     minTickMS and maxTickMS. So the death of a leader puts off a lease of ten
 //     seconds by half a second at most.
 //
 // The clock counts whole milliseconds, so a deadline is rounded down. Nothing
@@ -32,27 +32,27 @@ import (
 // A cluster in which nothing has a deadline writes nothing.
 
 const (
-	tickLeast = 250 // ms
-	tickMost  = 10_000
+	minTickMS = 250 // ms
+	maxTickMS = 10_000
 )
 
 // nextTick is when, by the replicated clock, an entry is due whose own clock is
 // at, and whose nearest deadline is deadline.
 func nextTick(clock, deadline uint64) uint64 {
 	left := deadline - min(deadline, clock)
-	return min(deadline, clock+min(max(left/20, tickLeast), tickMost))
+	return min(deadline, clock+min(max(left/20, minTickMS), maxTickMS))
 }
 
-// tickDue returns the replicated clock at which keepTime proposes its next entry, or false if nothing
+// tickDue returns the replicated clock at which runClock proposes its next entry, or false if nothing
 // has a deadline.
 func (n *Node) tickDue() (clockMS uint64, ok bool) {
 	deadline, ok := n.store.NextDeadline()
 	return nextTick(n.store.ClockMS(), deadline) + 1, ok // when that millisecond is over
 }
 
-// keepTime proposes the clock's entries while this node leads. It runs until the
+// runClock proposes the clock's entries while this node leads. It runs until the
 // node stops.
-func (n *Node) keepTime() {
+func (n *Node) runClock() {
 	var pace stepPace
 	for {
 		wait := make(<-chan time.Time)
@@ -62,7 +62,7 @@ func (n *Node) keepTime() {
 				if n.tick(lead, &pace) {
 					continue // there may be more to end
 				}
-				ms = tickLeast
+				ms = minTickMS
 			}
 			if ms != math.MaxUint64 {
 				wait = time.After(time.Duration(ms) * time.Millisecond)
@@ -77,7 +77,7 @@ func (n *Node) keepTime() {
 	}
 }
 
-// untilTick returns the milliseconds until keepTime has to look again: 0 if an entry is due, and the
+// untilTick returns the milliseconds until runClock has to look again: 0 if an entry is due, and the
 // maximum if nothing has a deadline.
 func (n *Node) untilTick(lead *groupcommit.Leadership) uint64 {
 	ms := uint64(math.MaxUint64)
@@ -85,7 +85,7 @@ func (n *Node) untilTick(lead *groupcommit.Leadership) uint64 {
 		ms = due - min(due, lead.Now())
 	}
 	if date, ok := n.store.NextDate(); ok {
-		ms = min(ms, date-min(date, n.unixMS()), tickLeast) // wall clocks can jump
+		ms = min(ms, date-min(date, n.unixMS()), minTickMS) // wall clocks can jump
 	}
 	return ms
 }
@@ -106,7 +106,7 @@ func (n *Node) wallClock() time.Time {
 	return time.Now()
 }
 
-// wakeClock has keepTime look again.
+// wakeClock has runClock look again.
 func (n *Node) wakeClock() {
 	select {
 	case n.clockWake <- struct{}{}:

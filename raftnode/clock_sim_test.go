@@ -217,7 +217,7 @@ func TestSimAnIdleClusterIsQuiet(t *testing.T) {
 			LeaseGrant: &trivetpb.LeaseGrant{TtlMs: 24 * 3_600_000},
 		}}, time.Second)
 		time.Sleep(5 * time.Minute) // virtual
-		require.LessOrEqual(t, n.store.Index()-before, uint64(5*60*1000/tickMost+3))
+		require.LessOrEqual(t, n.store.Index()-before, uint64(5*60*1000/maxTickMS+3))
 	})
 }
 

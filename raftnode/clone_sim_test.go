@@ -220,7 +220,7 @@ func TestSimMembersMoveWhileTheirOldAddressesStillLeadToThem(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second) // virtual
 		for _, n := range s.up() {
-			require.Equal(s.t, s.members[n.ID()].at, n.knownAt())
+			require.Equal(s.t, s.members[n.ID()].at, n.configuredAddress())
 		}
 		s.converge()
 	})

@@ -9,12 +9,12 @@ import (
 
 // Whoever ignores ErrNoSuccessor from Close must not miss a failure with it.
 func TestNoSuccessorHidesNoFailure(t *testing.T) {
-	require.NoError(t, graver(nil, nil))
-	require.Equal(t, ErrNoSuccessor, graver(ErrNoSuccessor, nil))
-	require.Equal(t, ErrNoSuccessor, graver(nil, ErrNoSuccessor))
-	require.Equal(t, context.Canceled, graver(ErrNoSuccessor, context.Canceled))
-	require.Equal(t, context.Canceled, graver(context.Canceled, ErrNoSuccessor))
-	both := graver(context.Canceled, errStopped)
+	require.NoError(t, joinCloseErrors(nil, nil))
+	require.Equal(t, ErrNoSuccessor, joinCloseErrors(ErrNoSuccessor, nil))
+	require.Equal(t, ErrNoSuccessor, joinCloseErrors(nil, ErrNoSuccessor))
+	require.Equal(t, context.Canceled, joinCloseErrors(ErrNoSuccessor, context.Canceled))
+	require.Equal(t, context.Canceled, joinCloseErrors(context.Canceled, ErrNoSuccessor))
+	both := joinCloseErrors(context.Canceled, errStopped)
 	require.ErrorIs(t, both, context.Canceled)
 	require.ErrorIs(t, both, errStopped)
 }

@@ -110,10 +110,10 @@ func TestSimNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
 		time.Sleep(time.Second) // virtual: idle
 		asked, last := asksOf(f), f[0].raft.LastIndex()
 		f[0].reads.Stored(last + 1)
-		time.Sleep(2 * readindex.NewsPause) // virtual
+		time.Sleep(2 * readindex.CommitPollPause) // virtual
 		require.Equal(t, asked+1, asksOf(f))
 		f[0].reads.Stored(last)
-		time.Sleep(10 * readindex.MaxNewsPause) // virtual
+		time.Sleep(10 * readindex.MaxCommitPollPause) // virtual
 		require.Equal(t, asked+1, asksOf(f))
 	})
 }

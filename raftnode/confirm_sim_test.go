@@ -62,7 +62,7 @@ func TestSimWhoseAckCounts(t *testing.T) {
 		require.NoError(t, leader.raft.DemoteVoter(raft.ServerID(g.ID()), 0, time.Second).Error())
 		require.NoError(t, leader.raft.AddVoter("n9", "n9:1#abc", 0, 0).Error()) // votes, and never runs
 		term := leader.leads()
-		is := func(n *Node) peer.Caller { return peer.Caller{ID: n.ID(), Folder: n.storage.incarnation} }
+		is := func(n *Node) peer.Caller { return peer.Caller{ID: n.ID(), Incarnation: n.storage.incarnation} }
 		counts := func(who peer.Caller, term uint64) bool {
 			return leader.reads.ReadIndexAtOnce(who, &trivetpb.ReadIndexRequest{Term: term}) != nil
 		}
@@ -72,9 +72,9 @@ func TestSimWhoseAckCounts(t *testing.T) {
 		require.False(t, counts(is(f), term-1))
 		require.False(t, counts(is(f), term+1))
 		require.False(t, counts(is(g), term), "it does not vote")
-		require.False(t, counts(peer.Caller{ID: f.ID(), Folder: "f00d"}, term), "another folder is another voter")
-		require.False(t, counts(peer.Caller{ID: f.ID(), Folder: ""}, term), "nor does nobody know whose it is")
-		require.False(t, counts(peer.Caller{ID: "n8", Folder: is(f).Folder}, term), "no member")
+		require.False(t, counts(peer.Caller{ID: f.ID(), Incarnation: "f00d"}, term), "another folder is another voter")
+		require.False(t, counts(peer.Caller{ID: f.ID(), Incarnation: ""}, term), "nor does nobody know whose it is")
+		require.False(t, counts(peer.Caller{ID: "n8", Incarnation: is(f).Incarnation}, term), "no member")
 		require.False(t, f.reads.ReadIndexAtOnce(is(leader), &trivetpb.ReadIndexRequest{Term: term}) != nil, "it does not lead")
 
 		q := leader.proposer
@@ -115,7 +115,7 @@ func (s *sim) electBehind(old, f *Node) {
 			next = n
 		}
 	}
-	require.True(t, next.failover.StandNow(old.ID()))
+	require.True(t, next.failover.CampaignNow(old.ID()))
 	time.Sleep(50 * time.Millisecond) // virtual
 	require.Nil(t, simPut(next, "k", "new", time.Second))
 	require.Equal(t, raft.Leader, old.raft.State(), "the scenario: it does not know yet")
@@ -149,7 +149,7 @@ func TestSimAnAckIsForItsReadsAlone(t *testing.T) {
 		}()
 		time.Sleep(50 * time.Millisecond) // virtual
 		s.net.Set(s.ids, func(from, _ string) bool { return from == old.ID() })
-		require.True(t, next.failover.StandNow(old.ID()))
+		require.True(t, next.failover.CampaignNow(old.ID()))
 		time.Sleep(50 * time.Millisecond) // virtual
 		require.Nil(t, simPut(next, "k", "new", time.Second))
 		time.Sleep(2020*time.Millisecond - time.Since(asked)) // virtual
@@ -185,7 +185,7 @@ func TestSimReadJoinsNoRoundUnderWay(t *testing.T) {
 			simGet(f, "k", 5*time.Second)
 		}()
 		time.Sleep(50 * time.Millisecond) // virtual
-		require.True(t, next.failover.StandNow(old.ID()))
+		require.True(t, next.failover.CampaignNow(old.ID()))
 		time.Sleep(50 * time.Millisecond) // virtual
 		require.Nil(t, simPut(next, "k", "new", time.Second))
 		// It has the entry, and does not hear that it is committed.

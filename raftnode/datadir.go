@@ -88,8 +88,8 @@ type identity struct {
 	Peers map[string]string `json:"peers,omitempty"`
 	// Keys are the pinned keys of Peers, in the state "joined".
 	Keys map[string]string `json:"keys,omitempty"`
-	// Folders are those of all first members, in the state "formed".
-	Folders map[string]string `json:"folders,omitempty"`
+	// Incarnations are those of all first members, in the state "formed".
+	Incarnations map[string]string `json:"folders,omitempty"`
 	// BecomesVoter is set until the member has become the voter that it was
 	// started to be.
 	BecomesVoter bool `json:"becomes_voter,omitempty"`
@@ -248,7 +248,7 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 		id = nil
 	}
 	if id != nil && id.ID != c.ID {
-		return nil, false, &foreignFolderError{d.path, id.ID, id.Cluster, c.ID}
+		return nil, false, &foreignDirError{d.path, id.ID, id.Cluster, c.ID}
 	}
 	if id != nil && id.TLSOnly && c.PeerTLS == nil {
 		return nil, false, fmt.Errorf("member %s requires TLS, according to its data directory %s: start it with --certs", c.ID, d.path)

@@ -37,7 +37,7 @@ func TestSimDelayedAcksConfirmNoRead(t *testing.T) {
 			}
 			time.Sleep(50 * time.Millisecond) // virtual
 			s.net.Set(s.ids, func(from, to string) bool { return from == old.ID() })
-			require.True(t, next.failover.StandNow(old.ID()))
+			require.True(t, next.failover.CampaignNow(old.ID()))
 			time.Sleep(50 * time.Millisecond) // virtual
 			require.Nil(t, simPut(next, "k", "new", time.Second))
 			require.Equal(t, raft.Leader, old.raft.State(), "the scenario: it does not know yet")

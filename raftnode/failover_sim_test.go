@@ -399,7 +399,7 @@ func TestSimLoneWriteLeavesASilentLeader(t *testing.T) {
 		done := make(chan *trivetpb.Problem)
 		go func() { done <- simPut(f, "k", "v", 5*time.Second) }()
 		time.Sleep(10 * time.Millisecond) // virtual: it is under way
-		require.True(t, g.failover.StandNow(old.ID()))
+		require.True(t, g.failover.CampaignNow(old.ID()))
 		began := time.Now()
 		require.Nil(t, <-done)
 		require.Less(t, time.Since(began), atOnce)

@@ -24,7 +24,7 @@ func upgradeFalseLeader(t *testing.T, laterTerm bool) {
 		}
 		s.makeLead(leader)
 		require.Nil(s.t, simPut(leader, "k", "acknowledged", time.Second))
-		n.failover.StandNow("n2")
+		n.failover.CampaignNow("n2")
 		for range 50 { // beyond the end of the real log
 			require.Nil(s.t, simPut(n, "k", "lost", time.Second))
 		}

@@ -293,8 +293,8 @@ func TestSimAForwardTellsOfItsCommit(t *testing.T) {
 			_, err := f.AwaitRead(ctx, read)
 			cancel()
 			require.NoError(t, err)
-			require.Less(t, time.Since(start), readindex.NewsPause) // virtual
-			time.Sleep(200 * time.Millisecond)                      // virtual
+			require.Less(t, time.Since(start), readindex.CommitPollPause) // virtual
+			time.Sleep(200 * time.Millisecond)                            // virtual
 		}
 	})
 }

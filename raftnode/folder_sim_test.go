@@ -20,25 +20,25 @@ import (
 
 // Folders, as parts of the configuration, in virtual time.
 
-// requireFolders checks that configurations have the folders that there are, and
+// requireIncarnations checks that configurations have the folders that there are, and
 // that nobody is shown one.
-func (s *sim) requireFolders(conf raft.Configuration) {
+func (s *sim) requireIncarnations(conf raft.Configuration) {
 	s.t.Helper()
 	for _, srv := range conf.Servers {
-		folder := raftconf.FolderOf(srv)
+		incarnation := raftconf.IncarnationOf(srv)
 		if s.node(string(srv.ID)) != nil {
-			require.Equal(s.t, s.members[string(srv.ID)].disk.incarnation, folder, "of %s in %v", srv.ID, conf)
+			require.Equal(s.t, s.members[string(srv.ID)].disk.incarnation, incarnation, "of %s in %v", srv.ID, conf)
 		}
-		require.True(s.t, folder != "" || srv.Suffrage != raft.Voter, "%s votes without a folder: %v", srv.ID, conf)
+		require.True(s.t, incarnation != "" || srv.Suffrage != raft.Voter, "%s votes without a folder: %v", srv.ID, conf)
 	}
 }
 
-// awaitFolders waits until the configuration has a folder for each of so many
+// awaitIncarnations waits until the configuration has a folder for each of so many
 // members.
-func (s *sim) awaitFolders(members int) {
+func (s *sim) awaitIncarnations(members int) {
 	s.t.Helper()
 	for range 10_000 {
-		if conf, _, _ := s.leader().confs.Now(); len(conf.Servers) == members && len(raftconf.FoldersOf(conf)) == members {
+		if conf, _, _ := s.leader().confs.Now(); len(conf.Servers) == members && len(raftconf.IncarnationsOf(conf)) == members {
 			return
 		}
 		time.Sleep(5 * time.Millisecond) // virtual
@@ -146,15 +146,15 @@ func TestSimFoldersComeWithTheirLevel(t *testing.T) {
 		s.leader()
 		s.requireLevel(0)
 		s.join("n4", s.leader(), true)
-		require.Empty(t, raftconf.FoldersOf(s.leader().configuration()))
+		require.Empty(t, raftconf.IncarnationsOf(s.leader().configuration()))
 		for _, id := range s.ids {
 			s.requireLevel(0)
-			require.Empty(t, raftconf.FoldersOf(s.leader().configuration()))
-			knows(id, raftconf.LevelFolders)
+			require.Empty(t, raftconf.IncarnationsOf(s.leader().configuration()))
+			knows(id, raftconf.LevelIncarnations)
 		}
-		s.awaitLevel(s.leader(), raftconf.LevelFolders)
-		s.awaitFolders(4)
-		s.requireFolders(s.leader().configuration())
+		s.awaitLevel(s.leader(), raftconf.LevelIncarnations)
+		s.awaitIncarnations(4)
+		s.requireIncarnations(s.leader().configuration())
 		s.awaitRole("n4", "replica")
 		s.awaitRole("n1", "voter")
 		s.converge()
@@ -162,7 +162,7 @@ func TestSimFoldersComeWithTheirLevel(t *testing.T) {
 		id := s.followers()[0].ID()
 		kept := s.members[id].disk
 		s.wipe(id)
-		require.ErrorIs(t, s.awaitFailure(s.start(id)), errRefusedFolder)
+		require.ErrorIs(t, s.awaitFailure(s.start(id)), errDataDirRejected)
 		s.crash(id)
 		s.members[id].disk = kept
 		s.start(id)
@@ -185,7 +185,7 @@ func TestSimWipedVoterOfAnEarlierVersion(t *testing.T) {
 		s.leader()
 		s.requireLevel(0)
 		s.wipe("n3")
-		require.ErrorIs(t, s.awaitFailure(s.start("n3")), errRefusedFolder)
+		require.ErrorIs(t, s.awaitFailure(s.start("n3")), errDataDirRejected)
 		s.crash("n3")
 		ctx, cancel := within(5 * time.Second)
 		defer cancel()
@@ -195,7 +195,7 @@ func TestSimWipedVoterOfAnEarlierVersion(t *testing.T) {
 		s.join("n3", s.leader(), false)
 		s.awaitRole("n3", "voter")
 		knows("n1", 1)
-		s.awaitFolders(3)
+		s.awaitIncarnations(3)
 		s.converge()
 	})
 }
@@ -210,7 +210,7 @@ func TestSimMemberAddedBeforeItHasAFolder(t *testing.T) {
 		c, err := leader.AddMember(ctx, NewMember{ID: "n4", Peer: "n4:1", Replica: true})
 		require.NoError(t, err)
 		srv, _ := raftconf.ServerOf(leader.configuration(), "n4")
-		require.Empty(t, raftconf.FolderOf(srv))
+		require.Empty(t, raftconf.IncarnationOf(srv))
 		m := s.members["n4"]
 		m.disk.joined = &Joined{Cluster: s.leader().ClusterID(), Index: c.Index, Members: s.peers()}
 		m.in = true
@@ -305,14 +305,14 @@ func TestSimFolderOfAConnection(t *testing.T) {
 		leader := s.leader()
 		s.converge()
 		id := s.followers()[0].ID()
-		folder := s.members[id].disk.incarnation
+		incarnation := s.members[id].disk.incarnation
 		with := map[string]peer.Conn{
-			"called":            {ID: id, Folder: folder, Met: true},
-			"called, other":     {ID: id, Folder: "other", Met: true},
+			"called":            {ID: id, Incarnation: incarnation, Met: true},
+			"called, other":     {ID: id, Incarnation: "other", Met: true},
 			"called, under way": {ID: id},
-			"calls":             {ID: id, Folder: folder, Met: true, Incoming: true, Claim: 1},
-			"calls, removed":    {ID: id, Folder: "other", Met: true, Incoming: true, Claim: 1},
-			"calls, later":      {ID: id, Folder: "other", Met: true, Incoming: true, Claim: 1 << 40},
+			"calls":             {ID: id, Incarnation: incarnation, Met: true, Incoming: true, Claim: 1},
+			"calls, removed":    {ID: id, Incarnation: "other", Met: true, Incoming: true, Claim: 1},
+			"calls, later":      {ID: id, Incarnation: "other", Met: true, Incoming: true, Claim: 1 << 40},
 		}
 		conns := map[string]net.Conn{}
 		for name, c := range with {
@@ -341,11 +341,11 @@ func TestSimFolderOfAConnection(t *testing.T) {
 func TestSimALateRemovalSparesTheNextFolder(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
-		s.awaitFolders(3)
+		s.awaitIncarnations(3)
 		id := s.followers()[0].ID()
 		conf, _, _ := leader.confs.Now()
 		server, _ := raftconf.ServerOf(conf, id)
-		late := &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_REMOVE, Id: id, Incarnation: raftconf.FolderOf(server)}
+		late := &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_REMOVE, Id: id, Incarnation: raftconf.IncarnationOf(server)}
 		ctx, cancel := within(time.Minute)
 		defer cancel()
 		_, err := leader.RemoveMember(ctx, id)
@@ -356,7 +356,7 @@ func TestSimALateRemovalSparesTheNextFolder(t *testing.T) {
 		s.awaitRole(id, "voter")
 
 		leader = s.leader()
-		require.Equal(t, trivetpb.Code_MEMBER_CONFLICT, leader.changeHere(ctx, late).GetProblem().GetCode())
+		require.Equal(t, trivetpb.Code_MEMBER_CONFLICT, leader.changeAsLeader(ctx, late).GetProblem().GetCode())
 		conf, _, _ = leader.confs.Now()
 		require.True(t, raftconf.HasServer(conf, id))
 		_, err = leader.RemoveMember(ctx, id)

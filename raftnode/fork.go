@@ -51,7 +51,7 @@ func (n *Node) checkSelfElection() error {
 		return nil
 	}
 	return fmt.Errorf("%w: member %s elected itself under an earlier release, and has writes that the cluster lacks; %s",
-		errRefusedFolder, n.cfg.ID, replaceAdvice)
+		errDataDirRejected, n.cfg.ID, replaceAdvice)
 }
 
 // mayLead reports whether a caller could overwrite this member's history. Only then is a fork a reason to pause; any other

@@ -44,7 +44,7 @@ func TestMemberFilesAreGolden(t *testing.T) {
 	id := &identity{
 		Format: 1, Cluster: "5e1f", ID: "n1", State: stateJoined, LogStore: LogStoreWAL, Incarnation: "0a1b", JoinedAt: 7,
 		Peers: map[string]string{"n1": "127.0.0.1:7171", "n2": "127.0.0.1:7172"}, BecomesVoter: true,
-		Folders: map[string]string{"n1": "0a1b", "n2": "0c1d"},
+		Incarnations: map[string]string{"n1": "0a1b", "n2": "0c1d"},
 	}
 	require.NoError(t, d.setIdentity(id))
 	require.Equal(t, goldenMember, read("member.json"))

@@ -54,9 +54,9 @@ func (n *Node) AwaitForwarded(ctx context.Context) bool {
 	return n.reads.AwaitOverheard(ctx, 150*time.Millisecond) // clients may retry after 200 ms
 }
 
-// maxForwardAnswer keeps the results of one forward well within a frame. The follower is told to send
+// maxForwardResponseBytes keeps the results of one forward well within a frame. The follower is told to send
 // the remaining commands again, and then gets their remembered results.
-const maxForwardAnswer = peer.MaxFrame * 3 / 4
+const maxForwardResponseBytes = peer.MaxFrame * 3 / 4
 
 // serveForward answers another member's forward. The commands are looked at
 // before they go into the log: one that this version does not know, from a
@@ -95,7 +95,7 @@ func (n *Node) serveForward(ctx context.Context, from string, r *trivetpb.Forwar
 		}
 		result := results[0]
 		results = results[1:]
-		if size += result.SizeVT(); size > maxForwardAnswer {
+		if size += result.SizeVT(); size > maxForwardResponseBytes {
 			size -= result.SizeVT()
 			result = &trivetpb.Result{Problem: &trivetpb.Problem{
 				Code: trivetpb.Code_NO_LEADER, Unknown: true, Detail: "the result did not fit in the response to a follower",

@@ -178,21 +178,21 @@ func TestSimABoundIsCheckedOnceTheRevisionIsThere(t *testing.T) {
 			proof := time.Now()
 			_, err := simGet(f, "end", time.Second)
 			require.NoError(t, err)
-			type answer struct {
+			type response struct {
 				p   Proof
 				err error
 			}
-			answers := make(chan answer)
+			responses := make(chan response)
 			revision := leader.store.Revision() + 1
 			ctx, cancel := within(5 * time.Second)
 			defer cancel()
 			go func() {
 				p, err := f.AwaitRead(ctx, ReadOptions{Consistency: c, MaxStaleness: 200 * time.Millisecond, MinRevision: revision})
-				answers <- answer{p, err}
+				responses <- response{p, err}
 			}()
 			time.Sleep(500 * time.Millisecond) // virtual
 			require.Nil(t, simPut(leader, "k", "v", time.Second))
-			a := <-answers
+			a := <-responses
 			require.NoError(t, a.err)
 			require.GreaterOrEqual(t, f.store.Revision(), revision)
 			if c == Bounded {

@@ -178,7 +178,7 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 		if n.leads() != term {
 			return nil
 		}
-		if err := n.promote(ready, term, id, required()); err != nil {
+		if err := n.requestCampaign(ready, term, id, required()); err != nil {
 			lastErr = fmt.Errorf("%w: %w", ErrNotCaughtUp, err)
 			continue
 		}
@@ -209,7 +209,7 @@ func (n *Node) rankVoters(ctx context.Context, term uint64, voters []string) (id
 		last uint64
 		gone bool
 	}
-	answers := make(chan end, len(voters))
+	responses := make(chan end, len(voters))
 	for _, id := range voters {
 		if !n.spawn(func() {
 			reply, err := n.peers.Call(ctx, id, &trivetpb.PeerRequest{
@@ -217,16 +217,16 @@ func (n *Node) rankVoters(ctx context.Context, term uint64, voters []string) (id
 			})
 			switch m := reply.GetMember(); {
 			case err != nil:
-				answers <- end{gone: errors.Is(err, syscall.ECONNREFUSED)}
+				responses <- end{gone: errors.Is(err, syscall.ECONNREFUSED)}
 			case m.GetFailed() != "" || m.GetResigned():
-				answers <- end{gone: true}
+				responses <- end{gone: true}
 			case m.GetTerm() != term || m.GetLostElection():
-				answers <- end{}
+				responses <- end{}
 			default:
-				answers <- end{id: id, last: m.GetLastIndex()}
+				responses <- end{id: id, last: m.GetLastIndex()}
 			}
 		}) {
-			answers <- end{}
+			responses <- end{}
 		}
 	}
 	var ends []end
@@ -234,7 +234,7 @@ func (n *Node) rankVoters(ctx context.Context, term uint64, voters []string) (id
 collect:
 	for range voters {
 		select {
-		case e := <-answers:
+		case e := <-responses:
 			switch {
 			case e.gone:
 				gone++
@@ -261,9 +261,9 @@ collect:
 	return ids, gone
 }
 
-// promote asks a voter to stand for election, and returns nil once it does, or may
+// requestCampaign asks a voter to stand for election, and returns nil once it does, or may
 // do so: if its answer is lost.
-func (n *Node) promote(ctx context.Context, term uint64, id string, lastIndex uint64) error {
+func (n *Node) requestCampaign(ctx context.Context, term uint64, id string, lastIndex uint64) error {
 	wait := n.cfg.Timing.Election
 	ctx, cancel := context.WithTimeout(ctx, wait+wait/2)
 	defer cancel()
@@ -307,7 +307,7 @@ func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.Promot
 				return refuse("does not follow %s in term %d", from, r.Term)
 			}
 		case last >= r.LastIndex:
-			if !n.failover.StandNow(from) {
+			if !n.failover.CampaignNow(from) {
 				return refuse("is stopping")
 			}
 			return &trivetpb.PromoteReply{}

@@ -26,15 +26,15 @@ type raftLog struct {
 	// quiet, once set, makes everything debugging: raft complains of every
 	// connection that a stopping node closes.
 	quiet *atomic.Bool
-	// said is when each warning was written last: a member that is away would
+	// lastLogged is when each warning was written last: a member that is away would
 	// otherwise fill the log with ten lines a second.
-	said *sync.Map // of warning and subject to time.Time
-	name string
-	args []any
+	lastLogged *sync.Map // of warning and subject to time.Time
+	name       string
+	args       []any
 }
 
 func newRaftLog(to *slog.Logger, quiet *atomic.Bool) hclog.Logger {
-	return &raftLog{to: to.With("part", "raft"), quiet: quiet, said: new(sync.Map)}
+	return &raftLog{to: to.With("part", "raft"), quiet: quiet, lastLogged: new(sync.Map)}
 }
 
 func (l *raftLog) level(level hclog.Level) slog.Level {
@@ -57,37 +57,37 @@ func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
 	to := l.level(level)
 	switch {
 	case to != slog.LevelWarn:
-	case l.repeats(msg, args):
+	case l.isRepeat(msg, args):
 		to = slog.LevelDebug
-	case missesEntry(msg, args), len(args) > 0 && args[len(args)-1] == any(transport.ErrSnapshotNotNeeded):
+	case isMissingEntry(msg, args), len(args) > 0 && args[len(args)-1] == any(transport.ErrSnapshotNotNeeded):
 		to = slog.LevelInfo
 	}
 	if !l.to.Enabled(context.Background(), to) {
 		return
 	}
 	for i, a := range args {
-		args[i] = withoutFolders(a)
+		args[i] = simplifyLogArg(a)
 		if f, ok := a.(hclog.Format); ok { // hclog.Fmt: a format and its arguments
 			for j := range f {
-				f[j] = withoutFolders(f[j])
+				f[j] = simplifyLogArg(f[j])
 			}
 			args[i] = fmt.Sprintf(f[0].(string), f[1:]...)
 		}
-		if name, ok := a.(string); ok && i%2 == 0 && taken(name) {
+		if name, ok := a.(string); ok && i%2 == 0 && isReservedKey(name) {
 			args[i] = "raft_" + name
 		}
 	}
 	l.to.Log(context.Background(), to, msg, args...)
 }
 
-// missesEntry reports whether raft says that an entry is not in the log. That is usual for a follower that is behind and gets a snapshot. But it
+// isMissingEntry reports whether raft says that an entry is not in the log. That is usual for a follower that is behind and gets a snapshot. But it
 // is also raft's last line before it panics over a gap, and the only one that names the entry.
-func missesEntry(msg string, args []any) bool {
+func isMissingEntry(msg string, args []any) bool {
 	return msg == "failed to get log" && len(args) > 0 && args[len(args)-1] == any(raft.ErrLogNotFound)
 }
 
-// withoutFolders is what of an argument is of use to a reader of the log.
-func withoutFolders(a any) any {
+// simplifyLogArg is what of an argument is of use to a reader of the log.
+func simplifyLogArg(a any) any {
 	switch a := a.(type) {
 	case raft.ServerAddress:
 		peer, _, _ := raftconf.SplitAddress(a)
@@ -97,16 +97,16 @@ func withoutFolders(a any) any {
 	case []raft.Server:
 		var texts []string
 		for _, s := range a {
-			texts = append(texts, withoutFolders(s).(string))
+			texts = append(texts, simplifyLogArg(s).(string))
 		}
 		return texts
 	}
 	return a
 }
 
-// taken says that a line has something else under that name already: two fields
+// isReservedKey says that a line has something else under that name already: two fields
 // of one name in a JSON document are read as either.
-func taken(name string) bool {
+func isReservedKey(name string) bool {
 	switch name {
 	case slog.TimeKey, slog.LevelKey, slog.MessageKey, "node", "part":
 		return true
@@ -117,22 +117,22 @@ func taken(name string) bool {
 // warnEvery is how often one warning about one subject is written.
 const warnEvery = 5 * time.Second
 
-// repeats reports whether a warning was written a moment ago. Its subject is its
+// isRepeat reports whether a warning was written a moment ago. Its subject is its
 // first argument: the peer or the index, as raft writes them.
-func (l *raftLog) repeats(msg string, args []any) bool {
+func (l *raftLog) isRepeat(msg string, args []any) bool {
 	if len(args) > 1 {
 		msg = fmt.Sprint(msg, args[1])
 	}
 	now := time.Now()
-	if last, ok := l.said.Load(msg); ok && now.Sub(last.(time.Time)) < warnEvery {
+	if last, ok := l.lastLogged.Load(msg); ok && now.Sub(last.(time.Time)) < warnEvery {
 		return true
 	}
-	for old, last := range l.said.Range {
+	for old, last := range l.lastLogged.Range {
 		if now.Sub(last.(time.Time)) >= warnEvery {
-			l.said.Delete(old)
+			l.lastLogged.Delete(old)
 		}
 	}
-	l.said.Store(msg, now)
+	l.lastLogged.Store(msg, now)
 	return false
 }
 
@@ -155,7 +155,7 @@ func (l *raftLog) IsError() bool { return l.enabled(hclog.Error) }
 func (l *raftLog) ImpliedArgs() []any { return l.args }
 
 func (l *raftLog) With(args ...any) hclog.Logger {
-	return &raftLog{to: l.to.With(args...), quiet: l.quiet, said: l.said, name: l.name, args: append(l.args[:len(l.args):len(l.args)], args...)}
+	return &raftLog{to: l.to.With(args...), quiet: l.quiet, lastLogged: l.lastLogged, name: l.name, args: append(l.args[:len(l.args):len(l.args)], args...)}
 }
 
 func (l *raftLog) Name() string { return l.name }
@@ -168,7 +168,7 @@ func (l *raftLog) Named(name string) hclog.Logger {
 }
 
 func (l *raftLog) ResetNamed(name string) hclog.Logger {
-	return &raftLog{to: l.to, quiet: l.quiet, said: l.said, name: name, args: l.args}
+	return &raftLog{to: l.to, quiet: l.quiet, lastLogged: l.lastLogged, name: name, args: l.args}
 }
 
 // SetLevel does nothing: the slog.Logger decides.

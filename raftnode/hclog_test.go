@@ -49,7 +49,7 @@ func TestRaftLog(t *testing.T) {
 		time.Sleep(warnEvery) // virtual
 		l.Error("failed to heartbeat to", "peer", "n2", "error", "refused")
 		require.Equal(t, 3, lines())
-		require.Len(t, maps.Collect(l.(*raftLog).said.Range), 1, "old warnings are forgotten")
+		require.Len(t, maps.Collect(l.(*raftLog).lastLogged.Range), 1, "old warnings are forgotten")
 		out.Reset()
 		server := raft.Server{ID: "n2", Address: raftconf.ServerAddress("host:7171", "0a1b", raftconf.KeyOf(nil))}
 		l.Error("failed to send snapshot to", "peer", server, "error", "refused")

@@ -66,7 +66,7 @@ func (n *Node) introduced(k raftconf.Known, c peer.Conn) string {
 	n.introduce.mu.Lock()
 	conf, index := n.introduce.conf, n.introduce.index
 	n.introduce.mu.Unlock()
-	if s, there := raftconf.ServerOf(conf, c.ID); there && index > k.Index && raftconf.IsFolder(s, c.Folder) {
+	if s, listed := raftconf.ServerOf(conf, c.ID); listed && index > k.Index && raftconf.MatchesIncarnation(s, c.Incarnation) {
 		if pin := raftconf.PinOf(s); pin == "" || pin == c.Key {
 			return ""
 		}

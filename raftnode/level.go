@@ -40,8 +40,8 @@ const (
 	finalizeTimeout = 3 * time.Second
 )
 
-// keepLevel runs until the node stops.
-func (n *Node) keepLevel() {
+// runLevelUpgrades runs until the node stops.
+func (n *Node) runLevelUpgrades() {
 	tick := time.NewTicker(levelEvery)
 	defer tick.Stop()
 	said := ""
@@ -82,7 +82,7 @@ func (n *Node) commonLevel(ctx context.Context, timeout time.Duration, ignoreHol
 	}
 	wg.Wait()
 	level = n.store.KnownLevel()
-	for i, r := range replies { // in a fixed order, because keepLevel logs each new reason
+	for i, r := range replies { // in a fixed order, because runLevelUpgrades logs each new reason
 		id := servers[i].ID
 		if r == nil {
 			return 0, fmt.Sprintf("member %s is not responding", id)
@@ -127,8 +127,8 @@ func (n *Node) checkUpgraded(ctx context.Context) *trivetpb.Problem {
 	return nil
 }
 
-// finalizeHere is the leader's part of FinalizeUpgrade.
-func (n *Node) finalizeHere(ctx context.Context) *trivetpb.Problem {
+// finalizeAsLeader is the leader's part of FinalizeUpgrade.
+func (n *Node) finalizeAsLeader(ctx context.Context) *trivetpb.Problem {
 	lead, level := n.proposer.Leading(), n.store.KnownLevel()
 	switch {
 	case n.store.Level() >= level:

@@ -35,16 +35,16 @@ import (
 // raft's future is one thing that is waited for; the others are the time, and
 // the node's end, after which a future may never answer.
 
-// changeHere makes a change if this node leads, and else answers NO_LEADER: look
+// changeAsLeader makes a change if this node leads, and else answers NO_LEADER: look
 // again.
-func (n *Node) changeHere(ctx context.Context, req *trivetpb.MembershipRequest) *trivetpb.MembershipReply {
-	maybe, changed := false, false
+func (n *Node) changeAsLeader(ctx context.Context, req *trivetpb.MembershipRequest) *trivetpb.MembershipReply {
+	maybeApplied, changed := false, false
 	refuse := func(p *trivetpb.Problem) *trivetpb.MembershipReply {
 		// A voter is added in two steps, and a refusal of the second must not deny the first.
-		return &trivetpb.MembershipReply{Problem: withOutcome(p, maybe || changed)}
+		return &trivetpb.MembershipReply{Problem: withOutcome(p, maybeApplied || changed)}
 	}
 	if req.Change == trivetpb.MembershipRequest_FINALIZE {
-		return &trivetpb.MembershipReply{Problem: n.finalizeHere(ctx)}
+		return &trivetpb.MembershipReply{Problem: n.finalizeAsLeader(ctx)}
 	}
 	if req.Change == trivetpb.MembershipRequest_TRANSFER {
 		if p := n.transferTo(ctx, req.Id); p != nil {
@@ -96,7 +96,7 @@ func (n *Node) changeHere(ctx context.Context, req *trivetpb.MembershipRequest) 
 			// it would lead a cluster that it is no member of until then, and leave
 			// one without a leader, that waits for an election timeout. Handed over
 			// first, it is removed like any other, and writes go on.
-			if p := n.transferTo(ctx, ""); p != nil && !groupcommit.LookAgain(p) {
+			if p := n.transferTo(ctx, ""); p != nil && !groupcommit.IsNotLeader(p) {
 				// Whoever leads now, nothing of the change itself was made.
 				return refuse(&trivetpb.Problem{Code: p.Code, Detail: "cannot transfer leadership before the change: " + p.Detail})
 			}
@@ -116,10 +116,10 @@ func (n *Node) changeHere(ctx context.Context, req *trivetpb.MembershipRequest) 
 		case err == nil:
 			changed = true
 		case errors.Is(err, errChangeUnknown):
-			maybe = true
+			maybeApplied = true
 			return refuse(&trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true, Detail: "the change timed out while in flight"})
 		case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
-			maybe = true
+			maybeApplied = true
 			return refuse(&trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "the leader was lost while the change was in flight"})
 		default:
 			// Not made: another change came first, leadership is gone, or nobody
@@ -159,26 +159,26 @@ type changeStep struct {
 // is as the change wants it.
 func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) (*changeStep, *trivetpb.Problem) {
 	id := raft.ServerID(req.Id)
-	s, there := raftconf.ServerOf(conf, req.Id)
-	votes := there && s.Suffrage == raft.Voter
-	peer, folder, pin := raftconf.SplitAddress(s.Address)
+	s, listed := raftconf.ServerOf(conf, req.Id)
+	votes := listed && s.Suffrage == raft.Voter
+	peer, incarnation, pin := raftconf.SplitAddress(s.Address)
 	if len(req.Key) > 0 {
 		key := hex.EncodeToString(req.Key)
-		if pin != "" && pin != key && (req.Incarnation == "" || folder == req.Incarnation) {
+		if pin != "" && pin != key && (req.Incarnation == "" || incarnation == req.Incarnation) {
 			return nil, conflict("member %s %v: %s", req.Id, errOtherKey, otherKeyHint(req.Id))
 		}
 		pin = key
 	}
-	names := n.store.Level() >= raftconf.LevelFolders
-	address := func(folder string) raft.ServerAddress {
+	recordsIncarnations := n.store.Level() >= raftconf.LevelIncarnations
+	address := func(incarnation string) raft.ServerAddress {
 		pin := pin
-		if !names {
-			folder = ""
+		if !recordsIncarnations {
+			incarnation = ""
 		}
 		if n.store.Level() < raftconf.LevelKeys {
 			pin = ""
 		}
-		return raftconf.ServerAddress(req.Peer, folder, pin)
+		return raftconf.ServerAddress(req.Peer, incarnation, pin)
 	}
 	if req.Change == trivetpb.MembershipRequest_ADD || req.Change == trivetpb.MembershipRequest_MOVE {
 		for _, other := range conf.Servers {
@@ -194,30 +194,30 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 			return r.AddVoter(id, s.Address, prev, timeout)
 		},
 	}
-	if names && folder == "" {
+	if recordsIncarnations && incarnation == "" {
 		promote.do = nil
 	}
 	left := without(raftconf.Voters(conf), req.Id)
 	switch req.Change {
 	case trivetpb.MembershipRequest_ADD:
 		switch {
-		case there && peer != req.Peer && folder != "" && folder == req.Incarnation:
+		case listed && peer != req.Peer && incarnation != "" && incarnation == req.Incarnation:
 			// It was let in, did not hear of that, and asks again from elsewhere. It
 			// cannot say so as a member: it does not run before it is let in.
-			return moved(s, address(folder)), nil
-		case there && peer != req.Peer:
+			return moveStep(s, address(incarnation)), nil
+		case listed && peer != req.Peer:
 			return nil, conflict("member %s is at %s; to move it to %s, start it there with its data directory", req.Id, peer, req.Peer)
-		case there && req.Incarnation != "" && folder != req.Incarnation && (folder != "" || votes):
+		case listed && req.Incarnation != "" && incarnation != req.Incarnation && (incarnation != "" || votes):
 			// A voter without a known folder has one that acknowledged and voted, and
 			// does not ask to be let in.
-			return nil, conflict("member %s %v: remove it and add it again", req.Id, errOtherFolder)
-		case there && votes && !req.Voter:
+			return nil, conflict("member %s %v: remove it and add it again", req.Id, errDataDirChanged)
+		case listed && votes && !req.Voter:
 			return nil, conflict("member %s is a voter: demote it, or remove it first", req.Id)
-		case there && names && folder == "" && req.Incarnation != "":
-			return moved(s, address(req.Incarnation)), nil
-		case there && !votes && req.Voter:
+		case listed && recordsIncarnations && incarnation == "" && req.Incarnation != "":
+			return moveStep(s, address(req.Incarnation)), nil
+		case listed && !votes && req.Voter:
 			return promote, nil
-		case there:
+		case listed:
 			return nil, nil
 		case len(conf.Servers) >= maxMembers:
 			return nil, conflict("the cluster already has the maximum of %d members", maxMembers)
@@ -228,9 +228,9 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 
 	case trivetpb.MembershipRequest_REMOVE:
 		switch {
-		case !there:
+		case !listed:
 			return nil, nil
-		case req.Incarnation != "" && folder != "" && folder != req.Incarnation:
+		case req.Incarnation != "" && incarnation != "" && incarnation != req.Incarnation:
 			return nil, conflict("member %s was replaced since its removal was requested: retry to remove the replacement", req.Id)
 		}
 		step := &changeStep{do: func(r *raft.Raft, prev uint64, timeout time.Duration) raft.IndexFuture {
@@ -243,7 +243,7 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 
 	case trivetpb.MembershipRequest_PROMOTE:
 		switch {
-		case !there:
+		case !listed:
 			return nil, noMember(req.Id)
 		case votes:
 			return nil, nil
@@ -252,7 +252,7 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 
 	case trivetpb.MembershipRequest_DEMOTE:
 		switch {
-		case !there:
+		case !listed:
 			return nil, noMember(req.Id)
 		case !votes:
 			return nil, nil
@@ -263,24 +263,24 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 
 	case trivetpb.MembershipRequest_MOVE:
 		switch {
-		case !there:
+		case !listed:
 			return nil, noMember(req.Id)
-		case folder != "" && req.Incarnation != "" && folder != req.Incarnation:
-			return nil, conflict("member %s %v: remove it and add it again", req.Id, errOtherFolder)
+		case incarnation != "" && req.Incarnation != "" && incarnation != req.Incarnation:
+			return nil, conflict("member %s %v: remove it and add it again", req.Id, errDataDirChanged)
 		}
-		if folder == "" {
-			folder = req.Incarnation
+		if incarnation == "" {
+			incarnation = req.Incarnation
 		}
-		if s.Address == address(folder) {
+		if s.Address == address(incarnation) {
 			return nil, nil
 		}
-		return moved(s, address(folder)), nil
+		return moveStep(s, address(incarnation)), nil
 	}
 	return nil, &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: "unknown membership change"}
 }
 
-// moved gives a member another address, or its folder, and leaves its role.
-func moved(s raft.Server, to raft.ServerAddress) *changeStep {
+// moveStep gives a member another address, or its folder, and leaves its role.
+func moveStep(s raft.Server, to raft.ServerAddress) *changeStep {
 	return &changeStep{do: func(r *raft.Raft, prev uint64, timeout time.Duration) raft.IndexFuture {
 		if s.Suffrage == raft.Voter {
 			return r.AddVoter(s.ID, to, prev, timeout)
@@ -398,7 +398,7 @@ func (n *Node) checkQuorum(ctx context.Context, voters []string) *trivetpb.Probl
 	defer cancel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	well := 0
+	healthy := 0
 	var silent []string
 	for _, id := range voters {
 		wg.Go(func() {
@@ -406,7 +406,7 @@ func (n *Node) checkQuorum(ctx context.Context, voters []string) *trivetpb.Probl
 			mu.Lock()
 			defer mu.Unlock()
 			if r != nil && r.Failed == "" {
-				well++
+				healthy++
 			} else {
 				silent = append(silent, id)
 			}
@@ -414,8 +414,8 @@ func (n *Node) checkQuorum(ctx context.Context, voters []string) *trivetpb.Probl
 	}
 	wg.Wait()
 	slices.Sort(silent)
-	if well <= len(voters)/2 {
-		return conflict("the change would leave %d voters, only %d healthy, which is not a quorum; start %s first, or add voters", len(voters), well, strings.Join(silent, ", "))
+	if healthy <= len(voters)/2 {
+		return conflict("the change would leave %d voters, only %d healthy, which is not a quorum; start %s first, or add voters", len(voters), healthy, strings.Join(silent, ", "))
 	}
 	return nil
 }
@@ -443,7 +443,7 @@ const catchUpPause = 10 * time.Millisecond
 // last one was short. If its folder is not known yet, that is waited for too: it
 // asks for it to be written down as it is let in, or once it runs. It answers in
 // time for its caller to say so.
-func (n *Node) awaitCaughtUp(ctx context.Context, id string, named bool) bool {
+func (n *Node) awaitCaughtUp(ctx context.Context, id string, needsIncarnation bool) bool {
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)*9/10)
@@ -455,7 +455,7 @@ func (n *Node) awaitCaughtUp(ctx context.Context, id string, named bool) bool {
 		r := n.askMember(ask, id)
 		cancel()
 		if r != nil && r.Failed == "" && r.Leader == n.cfg.ID && r.AppliedIndex >= target {
-			if time.Since(round) <= n.cfg.Timing.Election && (!named || n.named(id)) {
+			if time.Since(round) <= n.cfg.Timing.Election && (!needsIncarnation || n.hasKnownIncarnation(id)) {
 				return true
 			}
 			round, target = time.Now(), n.raft.CommitIndex()
@@ -473,11 +473,11 @@ func (n *Node) awaitCaughtUp(ctx context.Context, id string, named bool) bool {
 	}
 }
 
-// named says whether a member's folder is known, by the newest applied configuration.
-func (n *Node) named(id string) bool {
+// needsIncarnation says whether a member's folder is known, by the newest applied configuration.
+func (n *Node) hasKnownIncarnation(id string) bool {
 	conf, _, _ := n.confs.Now()
 	s, ok := raftconf.ServerOf(conf, id)
-	return !ok || raftconf.FolderOf(s) != ""
+	return !ok || raftconf.IncarnationOf(s) != ""
 }
 
 // transferTo is TransferLeadership with its errors as problems: NO_LEADER if

@@ -127,7 +127,7 @@ func CheckID(id string) error {
 func (n *Node) RemoveMember(ctx context.Context, id string) (MemberChange, error) {
 	conf, _, _ := n.confs.Now()
 	s, _ := raftconf.ServerOf(conf, id)
-	return n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_REMOVE, Id: id, Incarnation: raftconf.FolderOf(s)})
+	return n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_REMOVE, Id: id, Incarnation: raftconf.IncarnationOf(s)})
 }
 
 // PromoteMember makes a replica a voter once it has caught up. It returns MEMBER_CONFLICT if ctx is
@@ -171,7 +171,7 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 		return MemberChange{}, err
 	}
 	before, _, _ := n.confs.Now()
-	maybe := false // an attempt may have got through
+	maybeApplied := false // an attempt may have got through
 	ask := n.askForChange
 	if req.Change == trivetpb.MembershipRequest_TRANSFER && req.Id == "" {
 		ask = (&openTransfer{n: n}).ask
@@ -181,31 +181,31 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 			if req.Change == trivetpb.MembershipRequest_REMOVE && req.Id == n.cfg.ID && errors.Is(n.Err(), ErrRemoved) {
 				return MemberChange{Changed: true}, nil // the answer was cut off with it
 			}
-			return MemberChange{}, withOutcome(err.(*trivetpb.Problem), maybe)
+			return MemberChange{}, withOutcome(err.(*trivetpb.Problem), maybeApplied)
 		}
 		signal := n.changes()
 		r, lost := ask(ctx, req, n.leaderID())
-		maybe = maybe || lost
+		maybeApplied = maybeApplied || lost
 		p := r.GetProblem()
 		switch {
 		case p == nil:
-			if maybe && !r.Changed && !r.UnknownMember {
+			if maybeApplied && !r.Changed && !r.UnknownMember {
 				// The leader may have found done what an attempt without an answer did.
 				step, _ := n.decide(req, before)
 				r.Changed = step != nil && !(step.catchUp && r.CatchingUp) // or that step is still to come
 			}
 			n.awaitConfiguration(ctx, r.Index)
 			return memberChange(r), nil
-		case !groupcommit.LookAgain(p):
-			return MemberChange{}, withOutcome(p, maybe)
+		case !groupcommit.IsNotLeader(p):
+			return MemberChange{}, withOutcome(p, maybeApplied)
 		}
 		n.awaitChange(ctx, signal)
 		if ctx.Err() != nil {
 			code := trivetpb.Code_NO_LEADER
-			if maybe {
+			if maybeApplied {
 				code = trivetpb.Code_TIMEOUT
 			}
-			return MemberChange{}, &trivetpb.Problem{Code: code, Unknown: maybe,
+			return MemberChange{}, &trivetpb.Problem{Code: code, Unknown: maybeApplied,
 				Detail: "the membership change timed out waiting for a leader: " + p.Detail}
 		}
 	}
@@ -234,8 +234,8 @@ func (n *Node) awaitConfiguration(ctx context.Context, index uint64) {
 
 // withOutcome is p after attempts that may have got through: a refusal then says
 // nothing about them.
-func withOutcome(p *trivetpb.Problem, maybe bool) *trivetpb.Problem {
-	if maybe && !p.Unknown {
+func withOutcome(p *trivetpb.Problem, maybeApplied bool) *trivetpb.Problem {
+	if maybeApplied && !p.Unknown {
 		p = proto.Clone(p).(*trivetpb.Problem)
 		p.Unknown = true
 	}
@@ -248,7 +248,7 @@ func withOutcome(p *trivetpb.Problem, maybe bool) *trivetpb.Problem {
 // was asked which gave no final answer, and may have acted.
 func (n *Node) askForChange(ctx context.Context, req *trivetpb.MembershipRequest, leader string) (_ *trivetpb.MembershipReply, lost bool) {
 	if leader == n.cfg.ID {
-		r := n.changeHere(ctx, req)
+		r := n.changeAsLeader(ctx, req)
 		return r, r.GetProblem().GetUnknown()
 	}
 	targets := []string{leader}
@@ -260,7 +260,7 @@ func (n *Node) askForChange(ctx context.Context, req *trivetpb.MembershipRequest
 	for _, id := range targets {
 		r, err := n.callChange(ctx, id, req, passOn)
 		switch {
-		case err == nil && !groupcommit.LookAgain(r.GetProblem()):
+		case err == nil && !groupcommit.IsNotLeader(r.GetProblem()):
 			return r, lost
 		case err == nil:
 			problem = r.Problem
@@ -338,7 +338,7 @@ func (n *Node) serveMembership(ctx context.Context, from string, req *trivetpb.M
 	defer cancel()
 	leader := n.leaderID()
 	if leader == n.cfg.ID || leader == "" || leader == from || !req.PassOn {
-		return n.changeHere(ctx, req)
+		return n.changeAsLeader(ctx, req)
 	}
 	r, err := n.callChange(ctx, leader, req, false)
 	if err != nil {
@@ -363,7 +363,7 @@ func checkMembership(req *trivetpb.MembershipRequest) *trivetpb.Problem {
 		return bad("%v", CheckID(req.Id))
 	case withAddress && !raftconf.IsAddress(req.Peer):
 		return bad("peer %.100q is not HOST:PORT", req.Peer)
-	case req.Incarnation != "" && !raftconf.IsFolderName(req.Incarnation):
+	case req.Incarnation != "" && !raftconf.ValidIncarnation(req.Incarnation):
 		return bad("%.100q is not a valid incarnation (1 to 64 of a-z, A-Z, 0-9)", req.Incarnation)
 	case len(req.Key) != 0 && len(req.Key) != sha256.Size:
 		return bad("the key of member %s has %d bytes; a SHA-256 hash has %d", req.Id, len(req.Key), sha256.Size)

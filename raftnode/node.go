@@ -49,7 +49,7 @@ type Node struct {
 	counters     *counters
 	activity     atomic.Pointer[ActivitySource]
 	proposer     *groupcommit.Queue
-	beganLeading chan struct{} // one notice for keepLevel
+	beganLeading chan struct{} // one notice for runLevelUpgrades
 	confs        *raftconf.Configurations
 	bootstrapper *bootstrapper
 	changing     chan struct{} // holds a place for each change of the membership that waits
@@ -58,7 +58,7 @@ type Node struct {
 	accusations  accusations
 	moves        moveProbes
 	successor    successorSearch
-	twins        twins
+	duplicates   duplicateClusters
 	introduce    introductions
 	disksFull    atomic.Bool // a copy of store.Capacity.DiskFull
 	health       *health.Judge
@@ -232,15 +232,15 @@ func (n *Node) Close(ctx context.Context) error {
 		// leader, and so does what comes.
 		err = n.Resign(ctx)
 		n.proposer.Close(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member is stopping"})
-		err = graver(err, n.drain(ctx))
+		err = joinCloseErrors(err, n.drain(ctx))
 		// Nobody else may have been able to lead meanwhile.
 		if n.leads() != 0 && len(n.otherVoters()) > 0 {
-			err = graver(err, n.handOver(ctx))
+			err = joinCloseErrors(err, n.handOver(ctx))
 		}
 	}
 	n.end.closeErr = err
 	if n.Err() == nil {
-		n.snapshotLast(ctx)
+		n.snapshotBeforeStop(ctx)
 	}
 
 	n.proposer.Abandon(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has stopped"})
@@ -264,13 +264,13 @@ func (n *Node) Close(ctx context.Context) error {
 	select {
 	case <-stopped:
 	case <-hung.C:
-		n.end.closeErr = graver(n.end.closeErr, errors.New("raftnode: the member did not stop; its disk appears to be unresponsive"))
+		n.end.closeErr = joinCloseErrors(n.end.closeErr, errors.New("raftnode: the member did not stop; its disk appears to be unresponsive"))
 	}
 	return n.end.closeErr
 }
 
-// graver returns the errors of two steps of a stop as one. ErrNoSuccessor is in it only if there is no other.
-func graver(first, then error) error {
+// joinCloseErrors returns the errors of two steps of a stop as one. ErrNoSuccessor is in it only if there is no other.
+func joinCloseErrors(first, then error) error {
 	switch {
 	case then == nil || first != nil && errors.Is(then, ErrNoSuccessor):
 		return first

@@ -12,12 +12,12 @@ const (
 	paceRest = 3
 	// pacePiece is the minimum amount of work between two sleeps.
 	pacePiece = 200 * time.Microsecond
-	// paceLongest caps the time that counts as work, which may include waiting for I/O.
-	paceLongest = 4 * time.Millisecond
+	// maxPaceWork caps the time that counts as work, which may include waiting for I/O.
+	maxPaceWork = 4 * time.Millisecond
 	// paceBusy is how long a member counts as busy after it served a request.
 	paceBusy = 250 * time.Millisecond
-	// paceMost caps the total time that one snapshot sleeps.
-	paceMost = 2 * time.Minute
+	// maxPaceSleep caps the total time that one snapshot sleeps.
+	maxPaceSleep = 2 * time.Minute
 )
 
 // pacer is a writer that throttles its caller. It is not safe for concurrent use.
@@ -56,10 +56,10 @@ func (p *pacer) throttle() {
 	if served := p.served(); served != p.seen {
 		p.seen, p.moved = served, now
 	}
-	if p.moved.IsZero() || now.Sub(p.moved) >= paceBusy || p.rested >= paceMost || (p.hurry != nil && p.hurry()) {
+	if p.moved.IsZero() || now.Sub(p.moved) >= paceBusy || p.rested >= maxPaceSleep || (p.hurry != nil && p.hurry()) {
 		return
 	}
-	rest := time.NewTimer(paceRest * min(worked, paceLongest))
+	rest := time.NewTimer(paceRest * min(worked, maxPaceWork))
 	select {
 	case <-rest.C:
 	case <-p.done:

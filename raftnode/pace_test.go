@@ -79,8 +79,8 @@ func TestPacedWorkEnds(t *testing.T) {
 			require.NoError(t, err)
 		}
 		rests := time.Since(start) - pieces*each
-		require.GreaterOrEqual(t, rests, paceMost)
-		require.Less(t, rests, paceMost+paceRest*paceLongest)
+		require.GreaterOrEqual(t, rests, maxPaceSleep)
+		require.Less(t, rests, maxPaceSleep+paceRest*maxPaceWork)
 	})
 }
 

@@ -29,26 +29,26 @@ func (n *Node) reconcile() {
 	for {
 		pause := reconcilePause
 		conf, index, changed := n.confs.Now()
-		s, there := raftconf.ServerOf(conf, n.cfg.ID)
+		s, listed := raftconf.ServerOf(conf, n.cfg.ID)
 		var req *trivetpb.MembershipRequest
 		switch {
 		case n.forming(): // nobody knows anything yet
-		case there && key != "" && raftconf.FolderOf(s) == n.storage.incarnation && raftconf.PinOf(s) != "" && raftconf.PinOf(s) != key:
+		case listed && key != "" && raftconf.IncarnationOf(s) == n.storage.incarnation && raftconf.PinOf(s) != "" && raftconf.PinOf(s) != key:
 			n.fail(fmt.Errorf("member %s %w: %s", n.cfg.ID, errOtherKey, otherKeyHint(n.cfg.ID)))
 			return
-		case n.knownAt() != n.advertise,
+		case n.configuredAddress() != n.advertise,
 			// As a version that knew no folders has left it. By what is applied, so not
 			// if this folder is not the member's.
-			there && raftconf.FolderOf(s) == "" && n.store.Level() >= raftconf.LevelFolders && !n.storage.waits.Load(),
+			listed && raftconf.IncarnationOf(s) == "" && n.store.Level() >= raftconf.LevelIncarnations && !n.storage.awaitsConfiguration.Load(),
 			// It was started with a certificate for the first time, or the state has just got the level.
-			there && raftconf.PinOf(s) == "" && key != "" && n.store.Level() >= raftconf.LevelKeys && !n.storage.waits.Load():
+			listed && raftconf.PinOf(s) == "" && key != "" && n.store.Level() >= raftconf.LevelKeys && !n.storage.awaitsConfiguration.Load():
 			req = &trivetpb.MembershipRequest{
 				Change: trivetpb.MembershipRequest_MOVE, Id: n.cfg.ID, Peer: n.advertise, Incarnation: n.storage.incarnation, Key: n.cfg.PeerTLS.keyBytes(),
 			}
-		case there && s.Suffrage != raft.Voter && n.storage.becomesVoter.Load():
+		case listed && s.Suffrage != raft.Voter && n.storage.becomesVoter.Load():
 			req = &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_PROMOTE, Id: n.cfg.ID}
 		}
-		if n.leaderID() == "" || !n.confs.Admitted() || (index > 0 && !there) {
+		if n.leaderID() == "" || !n.confs.Admitted() || (index > 0 && !listed) {
 			alone++
 		} else {
 			alone = 0
@@ -63,7 +63,7 @@ func (n *Node) reconcile() {
 			switch {
 			case err == nil:
 				if req.Change == trivetpb.MembershipRequest_PROMOTE {
-					n.becameVoter()
+					n.recordPromotion()
 				}
 				if c.Changed {
 					n.log.Info("updated this member's entry in the cluster configuration", "change", req.Change.String(), "address", cmp.Or(req.Peer, n.advertise), "index", c.Index)
@@ -85,26 +85,26 @@ func (n *Node) reconcile() {
 	}
 }
 
-// becameVoter notes that this member votes, or did: it does not ask for that again,
+// recordPromotion notes that this member votes, or did: it does not ask for that again,
 // so that it can be demoted. It hears of it from the answer or from the log; only
 // if a crash loses the first, and a snapshot passes over the second and over a
 // demotion, it asks once more than it should.
-func (n *Node) becameVoter() {
+func (n *Node) recordPromotion() {
 	if !n.storage.becomesVoter.Load() {
 		return
 	}
-	if err := n.storage.settled(); err != nil {
+	if err := n.storage.setPromoted(); err != nil {
 		n.log.Warn("cannot record the promotion to voter", "error", err)
 	}
 	n.storage.becomesVoter.Store(false)
 }
 
-// knownAt returns where the others look for this member, as far as is known here,
+// configuredAddress returns where the others look for this member, as far as is known here,
 // committed or not: one that has moved may hear of nothing that is, before the
 // others know where it is.
-func (n *Node) knownAt() string {
+func (n *Node) configuredAddress() string {
 	conf := n.configuration()
-	if s, there := raftconf.ServerOf(conf, n.cfg.ID); there {
+	if s, listed := raftconf.ServerOf(conf, n.cfg.ID); listed {
 		return raftconf.PeerOf(s)
 	}
 	if at := n.storage.peers[n.cfg.ID]; at != "" && len(conf.Servers) == 0 {

@@ -17,19 +17,19 @@ func (n *Node) committedConfiguration(index uint64, conf raft.Configuration, thr
 		return
 	}
 	conf, _, _ = n.confs.Now() // empty before this member's admission
-	self, there := raftconf.ServerOf(conf, n.cfg.ID)
-	there = there && raftconf.IsFolder(self, n.storage.incarnation)
-	if n.storage.waits.Load() && there {
-		if err := n.storage.arrived(); err != nil {
+	self, listed := raftconf.ServerOf(conf, n.cfg.ID)
+	listed = listed && raftconf.MatchesIncarnation(self, n.storage.incarnation)
+	if n.storage.awaitsConfiguration.Load() && listed {
+		if err := n.storage.setReady(); err != nil {
 			n.fail(fmt.Errorf("marking the data directory as initialized: %w", err))
 			return
 		}
-		n.storage.waits.Store(false)
+		n.storage.awaitsConfiguration.Store(false)
 	}
-	if there && self.Suffrage == raft.Voter {
-		n.becameVoter()
+	if listed && self.Suffrage == raft.Voter {
+		n.recordPromotion()
 	}
-	n.closes(conf)
+	n.requireTLSOncePinned(conf)
 	n.reconfigured()
 	if n.running() {
 		n.changed()
@@ -43,7 +43,7 @@ func (n *Node) reconfigured() {
 		return // at the start: nobody is connected yet
 	}
 	n.gateCampaigns()
-	n.port.CutOff()
+	n.port.CloseUnauthorized()
 }
 
 // mayTakeVote implements transport.Transport.MayTakeVote. Only the latest configuration can be uncommitted.
@@ -52,14 +52,14 @@ func (n *Node) mayTakeVote(l *raft.Log, id string) bool {
 	return l.Index > max(k.Index, n.raft.CommitIndex()) && raftconf.IsVoter(k.Certain, id) && !raftconf.IsVoter(raft.DecodeConfiguration(l.Data), id)
 }
 
-// Keeps says whether a connection is one that the configuration allows.
-func (n peerAdmission) Keeps(c peer.Conn) bool {
+// StillAuthorized says whether a connection is one that the configuration allows.
+func (n peerAdmission) StillAuthorized(c peer.Conn) bool {
 	if n.accusations.paused.Load() || n.Distrusts(c) != "" {
 		return false
 	}
 	k := n.confs.Known()
 	if c.Incoming {
-		return k.Lets(c.ID, c.Folder, c.Claim)
+		return k.Admits(c.ID, c.Incarnation, c.Claim)
 	}
-	return (k.NewestIndex == 0 || raftconf.HasServer(k.Newest, c.ID) || raftconf.HasServer(k.Certain, c.ID)) && k.Counts(c.ID, c.Folder)
+	return (k.NewestIndex == 0 || raftconf.HasServer(k.Newest, c.ID) || raftconf.HasServer(k.Certain, c.ID)) && k.Counts(c.ID, c.Incarnation)
 }

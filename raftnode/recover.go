@@ -202,7 +202,7 @@ type recovery struct {
 	last    uint64
 	term    uint64
 	before  raft.Configuration
-	// stale says that the log behind the snapshot is of another history (leaveOutStaleLog).
+	// stale says that the log behind the snapshot is of another history (detectStaleLog).
 	stale  bool
 	failed error // the first failure of a store
 }
@@ -239,15 +239,15 @@ func (r *recovery) open(c *Config) error {
 	if _, err := checkLog(s, r.logs, r.snaps); err != nil || len(metas) == 0 {
 		return err
 	}
-	return r.leaveOutStaleLog(metas[0])
+	return r.detectStaleLog(metas[0])
 }
 
-// leaveOutStaleLog looks whether the entries behind a snapshot are a deposed leader's. They stay in the log until the next leader sends an entry
+// detectStaleLog looks whether the entries behind a snapshot are a deposed leader's. They stay in the log until the next leader sends an entry
 // (raftstore/snapshot.go). Terms never fall, so if they are of an earlier term than the snapshot, they were never committed. And raft would
 // take a snapshot that ends with them for the older one.
 //
 // Stale entries of a later term are not recognised. They are replayed without those that led to them; none of them was acknowledged.
-func (r *recovery) leaveOutStaleLog(snapshot *raft.SnapshotMeta) error {
+func (r *recovery) detectStaleLog(snapshot *raft.SnapshotMeta) error {
 	next, err := r.logs.TermOf(snapshot.Index + 1)
 	if r.stale = next != 0 && next < snapshot.Term; r.stale {
 		r.before = snapshot.Configuration
@@ -291,7 +291,7 @@ func (r *recovery) recover(id *identity, peers []Peer) error {
 		return err
 	}
 	const configurationIndex = 1
-	sink, err := r.snaps.Create(raft.SnapshotVersionMax, r.last, r.term, recovered(r.before, id, peers), configurationIndex, nil)
+	sink, err := r.snaps.Create(raft.SnapshotVersionMax, r.last, r.term, recoveredConfiguration(r.before, id, peers), configurationIndex, nil)
 	if err != nil {
 		return err
 	}
@@ -325,22 +325,22 @@ func (r *recovery) deleteLogFrom(index uint64) error {
 	return r.logs.DeleteRange(max(first, index), last)
 }
 
-// recovered is the new configuration. It has the folders that the old one had, so
+// recoveredConfiguration is the new configuration. It has the folders that the old one had, so
 // that all survivors come to the same: if that had none (raftconf/folder.go), each has its
 // own written down later, once the level allows it. A survivor with another folder
 // than it had holds nothing, and is no survivor; alone, it is who it is.
 //
 // It has no public keys: each member has its own written down again. So a cluster whose
 // certificates are lost can be recovered with new ones.
-func recovered(before raft.Configuration, id *identity, peers []Peer) raft.Configuration {
+func recoveredConfiguration(before raft.Configuration, id *identity, peers []Peer) raft.Configuration {
 	var conf raft.Configuration
-	folders := raftconf.FoldersOf(before)
+	incarnations := raftconf.IncarnationsOf(before)
 	for _, p := range peers {
-		folder := folders[p.ID]
-		if folder != "" && p.ID == id.ID {
-			folder = id.Incarnation
+		incarnation := incarnations[p.ID]
+		if incarnation != "" && p.ID == id.ID {
+			incarnation = id.Incarnation
 		}
-		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(p.ID), Address: raftconf.ServerAddress(p.Addr, folder, "")})
+		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(p.ID), Address: raftconf.ServerAddress(p.Addr, incarnation, "")})
 	}
 	return conf
 }

@@ -53,7 +53,7 @@ func TestRecoverKeepsWhatWasThere(t *testing.T) {
 				require.Equal(t, r.NewCluster, n.ClusterID())
 				awaitApplied(t, n)
 				require.Greater(t, n.store.Stats().CompactRevision, max(before.Revision, 1<<48))
-				require.Equal(t, map[string]string{"n1": n.storage.incarnation}, raftconf.FoldersOf(n.configuration()))
+				require.Equal(t, map[string]string{"n1": n.storage.incarnation}, raftconf.IncarnationsOf(n.configuration()))
 				write(t, n, 1)
 				before = n.store.Stats()
 				cluster = n.ClusterID()
@@ -102,11 +102,11 @@ func TestRecoveredClustersAreOneOnlyWithOneState(t *testing.T) {
 // not: of the two that there are, only one is written down.
 func TestRecoveredConfigurationIsTheSameForAll(t *testing.T) {
 	peers := []Peer{{"n1", "a:1"}, {"n2", "b:2"}, {"n9", "c:3"}}
-	before := func(folders ...string) raft.Configuration {
+	before := func(incarnations ...string) raft.Configuration {
 		var conf raft.Configuration
-		for i, folder := range folders {
+		for i, incarnation := range incarnations {
 			id := fmt.Sprint("n", i+1)
-			conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Address: raftconf.ServerAddress(id+":1", folder, "")})
+			conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Address: raftconf.ServerAddress(id+":1", incarnation, "")})
 		}
 		return conf
 	}
@@ -120,8 +120,8 @@ func TestRecoveredConfigurationIsTheSameForAll(t *testing.T) {
 		{before("f1"), map[string]string{"n1": "f1"}},
 	} {
 		for _, id := range []*identity{{ID: "n1", Incarnation: "f1"}, {ID: "n2", Incarnation: "f2"}} {
-			conf := recovered(c.before, id, peers)
-			require.Equal(t, c.want, raftconf.FoldersOf(conf), "%v by %s", c.before, id.ID)
+			conf := recoveredConfiguration(c.before, id, peers)
+			require.Equal(t, c.want, raftconf.IncarnationsOf(conf), "%v by %s", c.before, id.ID)
 			for i, s := range conf.Servers {
 				require.Equal(t, peers[i], Peer{string(s.ID), raftconf.PeerOf(s)})
 			}

@@ -287,9 +287,9 @@ func TestSimAnotherFolderIsNoVoterOfAnOlderConfiguration(t *testing.T) {
 		require.Nil(t, away.proposer.Leading(), "%s is elected by a folder that is no voter", away.ID())
 		require.NotNil(t, simPut(away, "k", "w", time.Second))
 		_, err = away.peers.Call(ctx, wiped, &trivetpb.PeerRequest{Request: &trivetpb.PeerRequest_Member{Member: &trivetpb.MemberRequest{}}})
-		require.ErrorIs(t, err, errNotItsFolder)
-		for _, folder := range []string{s.members[wiped].disk.incarnation, raftconf.FoldersOf(away.configuration())[wiped]} {
-			require.NotContains(t, err.Error(), folder, "what users are shown has no folder")
+		require.ErrorIs(t, err, errIncarnationMismatch)
+		for _, incarnation := range []string{s.members[wiped].disk.incarnation, raftconf.IncarnationsOf(away.configuration())[wiped]} {
+			require.NotContains(t, err.Error(), incarnation, "what users are shown has no folder")
 		}
 		s.heal()
 		s.converge()

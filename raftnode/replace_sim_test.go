@@ -103,9 +103,9 @@ func TestSimAReplacementLearnsOfItsRemovalWhileCatchingUp(t *testing.T) {
 
 func TestSimAReplacementRefusesEarlierMembers(t *testing.T) {
 	runSecuredSim(t, 1, 3, true, nil, func(s *securedSim) {
-		key, folder := s.certs.of("n1"), s.members["n1"].disk.incarnation
+		key, incarnation := s.certs.of("n1"), s.members["n1"].disk.incarnation
 		s.replaceHalfway("n4")
-		require.ErrorContains(s.t, s.call("n4", "n1", key, liar{folder, 1}), "n1 was not a member")
+		require.ErrorContains(s.t, s.call("n4", "n1", key, liar{incarnation, 1}), "n1 was not a member")
 	})
 }
 
@@ -114,7 +114,7 @@ func TestSimAFalseLeaderStopsNobodyElse(t *testing.T) {
 	unchecked := func(c *Config) { c.onApplied, c.onLeading = nil, nil }
 	runSecuredSim(t, 1, 2, false, unchecked, func(s *securedSim) {
 		n := s.replaceHalfway("n1")
-		n.failover.StandNow("n2")
+		n.failover.CampaignNow("n2")
 		for range 50 { // beyond the end of the real log
 			require.Nil(s.t, simPut(n, "k", "lost", time.Second))
 		}

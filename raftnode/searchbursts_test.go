@@ -156,7 +156,7 @@ func (r *search) silenceSome(id string) {
 func (r *search) campaign(id string) {
 	r.attempt(id, func(_ context.Context, n *Node) {
 		if n.leads() == 0 && n.store.Index() >= n.storage.joinedAt && raftconf.IsVoter(n.configuration(), id) {
-			n.failover.StandNow(n.leaderID())
+			n.failover.CampaignNow(n.leaderID())
 		}
 	})
 }

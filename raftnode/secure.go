@@ -74,7 +74,7 @@ func (t *PeerTLS) check(id string) error {
 		t.Certificate.Leaf = leaf
 	}
 	proof := peer.Proof{Signed: t.Certificate.Leaf.CheckSignatureFrom(t.CA) == nil, CertID: certs.MemberID(t.Certificate.Leaf)}
-	if why := notVouched(id, proof); why != "" {
+	if why := caRejection(id, proof); why != "" {
 		return errors.New(why)
 	}
 	return nil
@@ -95,8 +95,8 @@ func (n peerAdmission) Distrusts(c peer.Conn) string {
 	k := n.trusted()
 	why := ""
 	for _, conf := range [...]raft.Configuration{k.Newest, k.Certain} {
-		s, there := raftconf.ServerOf(conf, c.ID)
-		if !there {
+		s, listed := raftconf.ServerOf(conf, c.ID)
+		if !listed {
 			continue
 		}
 		if why = n.distrusts(c, raftconf.PinOf(s)); why == "" || !c.Incoming {
@@ -110,7 +110,7 @@ func (n peerAdmission) Distrusts(c peer.Conn) string {
 		return why
 	}
 	// A member by a later entry, or another one with this id.
-	if k.Introduced(n.ClusterID(), c.Introductions, c.ID, c.Folder, c.Key) {
+	if k.Introduced(n.ClusterID(), c.Introductions, c.ID, c.Incarnation, c.Key) {
 		return ""
 	}
 	if why := n.distrusts(c, ""); why != "" {
@@ -131,11 +131,11 @@ func (n peerAdmission) distrusts(c peer.Conn, pin string) string {
 	case pin != "":
 		return fmt.Sprintf("member %s %v: %s", c.ID, errOtherKey, otherKeyHint(c.ID))
 	}
-	return notVouched(c.ID, c.Proof)
+	return caRejection(c.ID, c.Proof)
 }
 
-// notVouched says why the CA does not answer for a member, "" if it does.
-func notVouched(id string, p peer.Proof) string {
+// caRejection says why the CA does not answer for a member, "" if it does.
+func caRejection(id string, p peer.Proof) string {
 	switch {
 	case !p.Signed:
 		return fmt.Sprintf("the certificate of member %s was signed by another CA: start it with a --certs directory issued by this cluster's CA", id)
@@ -179,13 +179,13 @@ func (n *Node) awaitPins(ctx context.Context) {
 	}
 }
 
-// closes notes that the cluster has the keys of all members by a committed configuration: from here on this
+// requireTLSOncePinned notes that the cluster has the keys of all members by a committed configuration: from here on this
 // member talks to others under TLS only.
-func (n *Node) closes(conf raft.Configuration) {
+func (n *Node) requireTLSOncePinned(conf raft.Configuration) {
 	if n.cfg.PeerTLS == nil || n.storage.tlsOnly.Load() || !raftconf.AllPinned(conf) {
 		return
 	}
-	if err := n.storage.closed(); err != nil {
+	if err := n.storage.setTLSOnly(); err != nil {
 		n.log.Warn("cannot record that all members use TLS; will retry at the next start", "error", err)
 	}
 	n.storage.tlsOnly.Store(true)

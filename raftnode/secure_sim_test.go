@@ -108,7 +108,7 @@ func skipUnderTLS(t *testing.T) {
 func secureConfig(t testing.TB, c *Config, with *PeerTLS) {
 	c.PeerTLS = with
 	if c.storage.fresh && with != nil {
-		require.NoError(t, c.storage.closed())
+		require.NoError(t, c.storage.setTLSOnly())
 		c.storage.tlsOnly.Store(true)
 	}
 }
@@ -234,15 +234,15 @@ func TestSimSecuredClusterBegins(t *testing.T) {
 
 // liar is a stranger that says of itself what it likes.
 type liar struct {
-	folder string
-	claim  uint64
+	incarnation string
+	claim       uint64
 }
 
 func (l liar) Distrusts(peer.Conn) string                  { return "" }
 func (l liar) Admit(*trivetpb.Hello, *trivetpb.HelloReply) {}
-func (l liar) Keeps(peer.Conn) bool                        { return true }
+func (l liar) StillAuthorized(peer.Conn) bool              { return true }
 func (l liar) Introduce(_ string, h *trivetpb.Hello) func(*trivetpb.HelloReply) error {
-	h.Incarnation, h.ConfigIndex = l.folder, l.claim
+	h.Incarnation, h.ConfigIndex = l.incarnation, l.claim
 	return func(*trivetpb.HelloReply) error { return nil }
 }
 
@@ -272,7 +272,7 @@ const late = 1 << 40
 func TestSimWhoIsNoMemberIsRefused(t *testing.T) {
 	runSecuredSim(t, 3, 0, true, nil, func(s *securedSim) {
 		s.converge()
-		folder := s.members["n2"].disk.incarnation
+		incarnation := s.members["n2"].disk.incarnation
 		elsewhere := newTestCerts(t)
 		for _, row := range []struct {
 			name, as string
@@ -280,12 +280,12 @@ func TestSimWhoIsNoMemberIsRefused(t *testing.T) {
 			says     liar
 			want     string
 		}{
-			{"no TLS", "n2", nil, liar{folder, late}, "member n1 requires TLS, and member n2 does not use it: start n2 with --certs"},
+			{"no TLS", "n2", nil, liar{incarnation, late}, "member n1 requires TLS, and member n2 does not use it: start n2 with --certs"},
 			{"no TLS, unknown", "n4", nil, liar{"f", late}, "start n4 with --certs"},
 			{"another CA", "n4", elsewhere.of("n4"), liar{"f", late}, "the certificate of member n4 was signed by another CA: start it with a --certs directory issued by this cluster's CA"},
 			{"another member's certificate", "n4", s.certs.of("n3"), liar{"f", late}, "member n4 presented the certificate of member n3: start it with the --certs directory of n4"},
-			{"another key", "n2", s.certs.another("n2"), liar{folder, 1}, "member n2 presented a key that differs from its pinned key: start n2 with its original --certs directory, or remove it and add it again"},
-			{"another key, and a lie", "n2", s.certs.another("n2"), liar{folder, late}, "member n1 does not know member n2 yet"},
+			{"another key", "n2", s.certs.another("n2"), liar{incarnation, 1}, "member n2 presented a key that differs from its pinned key: start n2 with its original --certs directory, or remove it and add it again"},
+			{"another key, and a lie", "n2", s.certs.another("n2"), liar{incarnation, late}, "member n1 does not know member n2 yet"},
 			{"no member", "n4", s.certs.of("n4"), liar{"f", 0}, "n4 is not a member of the cluster as of log entry"},
 			{"no member, and a lie", "n4", s.certs.of("n4"), liar{"f", late}, "member n1 does not know member n4 yet and is checking with its peers; will retry"},
 		} {
@@ -294,7 +294,7 @@ func TestSimWhoIsNoMemberIsRefused(t *testing.T) {
 				time.Sleep(200 * time.Millisecond) // virtual
 			}
 		}
-		require.NoError(t, s.call("n1", "n2", s.certs.of("n2"), liar{folder, 1}), "the way to call works")
+		require.NoError(t, s.call("n1", "n2", s.certs.of("n2"), liar{incarnation, 1}), "the way to call works")
 		s.converge()
 	})
 }
@@ -310,7 +310,7 @@ func TestSimPinsFollowTheConfiguration(t *testing.T) {
 		s.requirePins()
 		s.converge()
 
-		gone, folder := s.node("n4"), s.members["n4"].disk.incarnation
+		gone, incarnation := s.node("n4"), s.members["n4"].disk.incarnation
 		ctx, cancel := within(30 * time.Second)
 		defer cancel()
 		_, err := s.leader().RemoveMember(ctx, "n4")
@@ -319,7 +319,7 @@ func TestSimPinsFollowTheConfiguration(t *testing.T) {
 		s.crash("n4")
 		s.awaitRole("n4", "")
 		for _, id := range s.first {
-			require.ErrorContains(t, s.call(id, "n4", s.certs.of("n4"), liar{folder, late}), "does not know member n4")
+			require.ErrorContains(t, s.call(id, "n4", s.certs.of("n4"), liar{incarnation, late}), "does not know member n4")
 		}
 
 		// It comes again as another one, with a key of its own, which is pinned as it is added.
@@ -563,7 +563,7 @@ func TestSimARestartedOrJoiningMemberRefusesARemovedOne(t *testing.T) {
 		s.converge()
 		s.join("n4", s.leader(), true)
 		s.converge()
-		folder, lastClaim := s.members["n4"].disk.incarnation, s.node("n4").confs.Claim()
+		incarnation, lastClaim := s.members["n4"].disk.incarnation, s.node("n4").confs.Claim()
 		s.crash("n4")
 		_, err := s.leader().RemoveMember(s.t.Context(), "n4")
 		require.NoError(s.t, err)
@@ -576,8 +576,8 @@ func TestSimARestartedOrJoiningMemberRefusesARemovedOne(t *testing.T) {
 
 		for _, to := range []string{"n1", "n5"} {
 			for _, claim := range []uint64{lastClaim, joining.storage.joinedAt, late} {
-				require.Error(s.t, s.call(to, "n4", s.certs.of("n4"), liar{folder, claim}), "%s, claim %d", to, claim)
-				require.Error(s.t, s.call(to, "n2", s.certs.another("n2"), liar{folder, claim}), "a predecessor of n2 at %s, claim %d", to, claim)
+				require.Error(s.t, s.call(to, "n4", s.certs.of("n4"), liar{incarnation, claim}), "%s, claim %d", to, claim)
+				require.Error(s.t, s.call(to, "n2", s.certs.another("n2"), liar{incarnation, claim}), "a predecessor of n2 at %s, claim %d", to, claim)
 			}
 			require.NoError(s.t, s.call(to, "n2", s.certs.of("n2"), liar{s.members["n2"].disk.incarnation, joining.storage.joinedAt}), to)
 		}

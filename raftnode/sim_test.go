@@ -484,8 +484,8 @@ func (s *sim) converge() {
 		require.Equal(s.t, a.Hash, b.Hash, "at entries %d and %d", a.Index, b.Index)
 		require.Equal(s.t, a.Revision, b.Revision)
 		require.Zero(s.t, n.Stats().HashMismatches, "a false alarm")
-		if conf, _, _ := n.confs.Now(); n.store.Level() >= raftconf.LevelFolders {
-			s.requireFolders(conf)
+		if conf, _, _ := n.confs.Now(); n.store.Level() >= raftconf.LevelIncarnations {
+			s.requireIncarnations(conf)
 		}
 	}
 }

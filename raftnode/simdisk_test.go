@@ -11,10 +11,10 @@ type simDisk struct {
 	incarnation  string
 	joined       *Joined
 	formed       bool
-	arrived      bool
+	setReady     bool
 	becomesVoter bool
 	tlsOnly      bool
-	folders      map[string]string
+	incarnations map[string]string
 }
 
 func newSimDisk() *simDisk { return &simDisk{Disk: memdisk.New(), incarnation: newIncarnation()} }
@@ -43,21 +43,21 @@ func (d *simDisk) storage(cluster string, peers []Peer) *storage {
 		snapshots: memdisk.Snapshots{Disk: d.Disk}, fresh: !d.boot,
 		close:       func() {},
 		incarnation: d.incarnation, joinedAt: 1,
-		joins:   d.joined != nil,
-		joined:  func() error { return nil },
-		formed:  d.formed,
-		folders: d.folders,
+		joins:        d.joined != nil,
+		joined:       func() error { return nil },
+		formed:       d.formed,
+		incarnations: d.incarnations,
 		setFormed: func(id string, f map[string]string) error {
-			return locked(func() { d.formed, d.cluster, d.folders = true, id, f })
+			return locked(func() { d.formed, d.cluster, d.incarnations = true, id, f })
 		},
-		follows: func(id string) error {
+		setJoinedCluster: func(id string) error {
 			return locked(func() { d.joined = &Joined{Cluster: id, Index: 1, Members: peers} })
 		},
-		arrived: func() error { return locked(func() { d.arrived = true }) },
-		settled: func() error { return locked(func() { d.becomesVoter = false }) },
-		closed:  func() error { return locked(func() { d.tlsOnly = true }) },
+		setReady:    func() error { return locked(func() { d.setReady = true }) },
+		setPromoted: func() error { return locked(func() { d.becomesVoter = false }) },
+		setTLSOnly:  func() error { return locked(func() { d.tlsOnly = true }) },
 	}
-	s.waits.Store(!d.arrived)
+	s.awaitsConfiguration.Store(!d.setReady)
 	s.tlsOnly.Store(d.tlsOnly)
 	d.boot = true
 	s.peers = addresses(peers)

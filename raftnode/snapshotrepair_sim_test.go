@@ -13,8 +13,8 @@ import (
 	"trivet/internal/longtest"
 )
 
-// snapshotDamages each make the snapshot in a directory unreadable.
-var snapshotDamages = map[string]func(dir string) error{
+// snapshotCorruptions each make the snapshot in a directory unreadable.
+var snapshotCorruptions = map[string]func(dir string) error{
 	"corrupt": func(dir string) error {
 		state, err := os.ReadFile(filepath.Join(dir, "state.bin"))
 		if err != nil {
@@ -29,8 +29,8 @@ var snapshotDamages = map[string]func(dir string) error{
 	"all deleted":      func(dir string) error { return os.RemoveAll(filepath.Dir(dir)) },
 }
 
-func (s *sim) damageSnapshot(n *Node, damage string) {
-	require.NoError(s.t, snapshotDamages[damage](filepath.Join(n.snaps.where, n.snaps.newestMeta().ID)))
+func (s *sim) corruptSnapshot(n *Node, damage string) {
+	require.NoError(s.t, snapshotCorruptions[damage](filepath.Join(n.snaps.where, n.snaps.newestMeta().ID)))
 }
 
 // leaveBehind stops a follower, and compacts the entries that it needs.
@@ -47,7 +47,7 @@ func (s *sim) leaveBehind() (leader *Node, behind, third string) {
 
 // The only quorum needs a follower that needs the unreadable snapshot, so nothing commits before the repair.
 func TestSimAnUnreadableSnapshotIsReplacedWithoutAQuorum(t *testing.T) {
-	for damage := range snapshotDamages {
+	for damage := range snapshotCorruptions {
 		for _, since := range []string{"nothing", "a write", "a restart"} {
 			t.Run(damage+" after "+since, func(t *testing.T) {
 				if damage != "corrupt" {
@@ -63,7 +63,7 @@ func TestSimAnUnreadableSnapshotIsReplacedWithoutAQuorum(t *testing.T) {
 						s.crash(leader.ID())
 						leader = s.start(leader.ID())
 					}
-					s.damageSnapshot(leader, damage)
+					s.corruptSnapshot(leader, damage)
 					value, err := simGet(s.start(behind), "k", 10*time.Second)
 					require.NoError(s.t, err)
 					require.Equal(s.t, "1", value)
@@ -89,13 +89,13 @@ func TestSimAMissingSnapshotIsReplacedBeforeItIsNeeded(t *testing.T) {
 		require.True(s.t, n.snaps.isNewest(intact))
 		require.Zero(s.t, n.Stats().SnapshotFailures)
 
-		s.damageSnapshot(n, "all deleted")
+		s.corruptSnapshot(n, "all deleted")
 		time.Sleep(snapshotListInterval + time.Second) // virtual
 		s.crash(n.ID())
 		n = s.start(n.ID())
 		s.converge()
 
-		s.damageSnapshot(n, "truncated")
+		s.corruptSnapshot(n, "truncated")
 		require.NoError(s.t, n.Close(s.t.Context()))
 		value, err := simGet(s.start(n.ID()), "end", 10*time.Second)
 		require.NoError(s.t, err)

@@ -222,7 +222,7 @@ func (n *Node) Stats() Stats {
 		Term: n.raft.CurrentTerm(), CommitIndex: n.raft.CommitIndex(), AppliedIndex: n.store.Index(), LastIndex: n.raft.LastIndex(),
 		HasLeader:     n.leaderID() != "",
 		LeaderChanges: c.leaderChanges.Load(), Elections: c.elections.Load(), Replacements: n.failover.Replacements(), Wins: c.wins.Load(),
-		Failed: n.Err() != nil, Diverged: c.diverged.Load(), SplitBrain: n.describeTwins() != "", Slow: n.health.Fault().CauseName(),
+		Failed: n.Err() != nil, Diverged: c.diverged.Load(), SplitBrain: n.describeDuplicates() != "", Slow: n.health.Fault().CauseName(),
 		EntryCommands: c.entryCommands.read(1), EntryBytes: c.entryBytes.read(1),
 		AppendSeconds: c.appends.seconds(), AppendedEntries: c.appendedEntries.Load(), AppendedBytes: c.appendedBytes.Load(),
 		ApplySeconds: c.applies.seconds(), AppliedCommands: c.appliedCommands.Load(),

@@ -46,7 +46,7 @@ func (n *Node) Status() Status {
 		StateHash:    s.Hash,
 		Version:      n.cfg.Version,
 		Uptime:       time.Since(n.started),
-		Twins:        n.describeTwins(),
+		Twins:        n.describeDuplicates(),
 	}
 	if err := n.Err(); err != nil {
 		st.Failed = err.Error()

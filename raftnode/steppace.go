@@ -35,7 +35,7 @@ type stepCost struct {
 	work uint64
 }
 
-// stepPace sizes the steps of background work. It belongs to keepTime.
+// stepPace sizes the steps of background work. It belongs to runClock.
 type stepPace struct {
 	index   uint64 // of the last step, unless other entries came first
 	latency time.Duration

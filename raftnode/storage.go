@@ -48,21 +48,21 @@ type storage struct {
 	joined func() error
 	// formed is set once a first member has agreed with all others on folders, which
 	// setFormed says; follows, if it finds that they have begun with it.
-	formed    bool
-	folders   map[string]string
-	setFormed func(cluster string, folders map[string]string) error
-	follows   func(cluster string) error
-	// waits is set while the member has applied no configuration that has it;
+	formed           bool
+	incarnations     map[string]string
+	setFormed        func(cluster string, incarnations map[string]string) error
+	setJoinedCluster func(cluster string) error
+	// awaitsConfiguration is set while the member has applied no configuration that has it;
 	// arrived is called when it has.
-	waits   atomic.Bool
-	arrived func() error
+	awaitsConfiguration atomic.Bool
+	setReady            func() error
 	// becomesVoter is set until a member that joins votes, if it is to; settled
 	// is called when it does.
 	becomesVoter atomic.Bool
-	settled      func() error
+	setPromoted  func() error
 	// tlsOnly is that of member.json; closed sets it there.
-	tlsOnly atomic.Bool
-	closed  func() error
+	tlsOnly    atomic.Bool
+	setTLSOnly func() error
 	// reuseLogFiles raises the folder's format, and has the log write over its old files from then
 	// on. It is nil if the log has no such files, and once that is done.
 	reuseLogFiles func() error
@@ -149,19 +149,19 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 		peers:       id.Peers,
 		keys:        id.Keys,
 
-		joins:   id.State == stateJoining || id.State == stateJoined,
-		joined:  func() error { return change(func() { id.State = stateJoined }) },
-		formed:  id.State != stateNew,
-		folders: id.Folders,
-		setFormed: func(cluster string, folders map[string]string) error {
-			return change(func() { id.State, id.Cluster, id.Folders = stateFormed, cluster, folders })
+		joins:        id.State == stateJoining || id.State == stateJoined,
+		joined:       func() error { return change(func() { id.State = stateJoined }) },
+		formed:       id.State != stateNew,
+		incarnations: id.Incarnations,
+		setFormed: func(cluster string, incarnations map[string]string) error {
+			return change(func() { id.State, id.Cluster, id.Incarnations = stateFormed, cluster, incarnations })
 		},
-		follows: func(cluster string) error { return change(func() { id.State, id.Cluster = stateJoined, cluster }) },
-		arrived: func() error { return change(func() { id.State, id.Folders, id.Keys = stateReady, nil, nil }) },
-		settled: func() error { return change(func() { id.BecomesVoter = false }) },
-		closed:  func() error { return change(func() { id.TLSOnly = true }) },
+		setJoinedCluster: func(cluster string) error { return change(func() { id.State, id.Cluster = stateJoined, cluster }) },
+		setReady:         func() error { return change(func() { id.State, id.Incarnations, id.Keys = stateReady, nil, nil }) },
+		setPromoted:      func() error { return change(func() { id.BecomesVoter = false }) },
+		setTLSOnly:       func() error { return change(func() { id.TLSOnly = true }) },
 	}
-	s.waits.Store(id.State != stateReady)
+	s.awaitsConfiguration.Store(id.State != stateReady)
 	s.becomesVoter.Store(id.BecomesVoter)
 	s.tlsOnly.Store(id.TLSOnly)
 

@@ -105,7 +105,7 @@ func newestSnapshot(leader *Node, term uint64) (*heldSnapshot, error) {
 	}}, err
 }
 
-func (h *heldSnapshot) deliver(to *Node) (answer raft.InstallSnapshotResponse, err error) {
-	err = h.from.transport.InstallSnapshot(raft.ServerID(to.ID()), "", &h.request, &answer, bytes.NewReader(h.state))
-	return answer, err
+func (h *heldSnapshot) deliver(to *Node) (response raft.InstallSnapshotResponse, err error) {
+	err = h.from.transport.InstallSnapshot(raft.ServerID(to.ID()), "", &h.request, &response, bytes.NewReader(h.state))
+	return response, err
 }

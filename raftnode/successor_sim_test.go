@@ -50,7 +50,7 @@ func TestSimStartingMembersDoNotServeBesideTheirSuccessor(t *testing.T) {
 				require.NotNil(s.t, simPut(returned[0], "k", "v", 20*time.Second))
 				time.Sleep(5 * time.Second) // virtual
 				for _, n := range returned {
-					require.ErrorIs(s.t, n.Err(), errSucceeded)
+					require.ErrorIs(s.t, n.Err(), errClusterReplaced)
 					require.ErrorContains(s.t, n.Err(), s.node("n3").ClusterID())
 					require.True(s.t, NeverAgain(n.Err()))
 				}

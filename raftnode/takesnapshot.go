@@ -78,9 +78,9 @@ func (n *Node) neededByFollowers() (oldest uint64) {
 	return oldest
 }
 
-// snapshotLast takes a node's last snapshot, until the context ends. Without it the next start
+// snapshotBeforeStop takes a node's last snapshot, until the context ends. Without it the next start
 // applies more of the log, or fails if the newest snapshot is unreadable.
-func (n *Node) snapshotLast(ctx context.Context) {
+func (n *Node) snapshotBeforeStop(ctx context.Context) {
 	if !n.disk.SnapshotBeforeStop() && !n.snaps.knownUnreadable() {
 		return
 	}

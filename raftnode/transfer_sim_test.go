@@ -145,9 +145,9 @@ func TestSimTransferToOneThatJustLost(t *testing.T) {
 		}
 		s.net.Mu.Unlock()
 		term := old.leads()
-		require.True(t, target.failover.StandNow(old.ID()))
+		require.True(t, target.failover.CampaignNow(old.ID()))
 		time.Sleep(5 * time.Millisecond) // virtual
-		leader.failover.StandNow(old.ID())
+		leader.failover.CampaignNow(old.ID())
 		require.Equal(t, leader.ID(), s.leaderAfter(term).ID())
 		time.Sleep(5 * time.Millisecond) // virtual
 		require.Equal(t, raft.Candidate, target.raft.State())
@@ -179,7 +179,7 @@ func TestSimTransferOvertakenByAnElection(t *testing.T) {
 		}()
 		time.Sleep(10 * time.Millisecond) // virtual
 		term := old.leads()
-		require.True(t, winner.failover.StandNow(old.ID()))
+		require.True(t, winner.failover.CampaignNow(old.ID()))
 		s.leaderAfter(term)
 		time.Sleep(2 * old.cfg.Timing.Election) // virtual: the old leader gives up on the target
 		s.heal()
@@ -234,7 +234,7 @@ func TestSimTransferWhoseAnswerIsLost(t *testing.T) {
 		ctx, cancel := within(5 * time.Second)
 		defer cancel()
 		term := leader.leads()
-		require.NoError(t, leader.promote(ctx, term, f.ID(), leader.raft.LastIndex()))
+		require.NoError(t, leader.requestCampaign(ctx, term, f.ID(), leader.raft.LastIndex()))
 		for f.raft.CurrentTerm() == term { // it does stand
 			time.Sleep(time.Millisecond) // virtual
 		}

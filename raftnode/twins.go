@@ -19,44 +19,44 @@ import (
 // which of the two has the data that matters.
 
 const (
-	// twinMemory is how long a twin is reported after the last contact. Members redial their
+	// duplicateRetention is how long a twin is reported after the last contact. Members redial their
 	// peers every second.
-	twinMemory = 5 * time.Second
-	maxTwins   = 16
+	duplicateRetention = 5 * time.Second
+	maxDuplicates      = 16
 	// findTimeout bounds a call of Config.FindClusters.
 	findTimeout = 3 * time.Second
 )
 
-// twins holds the recent contacts with twins, by cluster ID.
-type twins struct {
+// duplicateClusters holds the recent contacts with twins, by cluster ID.
+type duplicateClusters struct {
 	mu       sync.Mutex
-	contacts map[string]twinContact
+	contacts map[string]duplicateContact
 }
 
-type twinContact struct {
+type duplicateContact struct {
 	member string
 	at     time.Time
 }
 
 // add records a contact, and reports whether the cluster is new.
-func (t *twins) add(cluster, member string) bool {
+func (t *duplicateClusters) add(cluster, member string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.expire()
 	_, known := t.contacts[cluster]
-	if !known && len(t.contacts) >= maxTwins {
+	if !known && len(t.contacts) >= maxDuplicates {
 		return false
 	}
-	t.contacts[cluster] = twinContact{member, time.Now()}
+	t.contacts[cluster] = duplicateContact{member, time.Now()}
 	return !known
 }
 
-func (t *twins) expire() {
-	maps.DeleteFunc(t.contacts, func(_ string, c twinContact) bool { return time.Since(c.at) > twinMemory })
+func (t *duplicateClusters) expire() {
+	maps.DeleteFunc(t.contacts, func(_ string, c duplicateContact) bool { return time.Since(c.at) > duplicateRetention })
 }
 
 // recent returns one member of each twin, by cluster ID.
-func (t *twins) recent() map[string]string {
+func (t *duplicateClusters) recent() map[string]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.expire()
@@ -77,28 +77,28 @@ func (n *Node) sameCluster(h *trivetpb.Hello) bool {
 	return h.ClusterId == own || h.Forming && SameOrigin(h.ClusterId, own)
 }
 
-// metCluster records a contact with a member of the given cluster, if that is a twin.
-func (n *Node) metCluster(cluster, member, address string) {
-	if !SameOrigin(cluster, n.storage.cluster) || !n.isTwin(cluster) || !peer.ValidID(cluster) || !peer.ValidID(member) {
+// observeCluster records a contact with a member of the given cluster, if that is a twin.
+func (n *Node) observeCluster(cluster, member, address string) {
+	if !SameOrigin(cluster, n.storage.cluster) || !n.isDuplicate(cluster) || !peer.ValidID(cluster) || !peer.ValidID(member) {
 		return
 	}
-	if n.twins.add(cluster, fmt.Sprintf("member %s at %.260q", member, address)) && !n.forming() {
+	if n.duplicates.add(cluster, fmt.Sprintf("member %s at %.260q", member, address)) && !n.forming() {
 		n.log.Error("split brain: another cluster with the same initial members is running; stop the one that should not exist",
 			"cluster", n.ClusterID(), "other_cluster", cluster, "peer", member, "address", address)
 	}
 }
 
-// isTwin excludes the clusters that this one has replaced on purpose. Their members report this
+// isDuplicate excludes the clusters that this one has replaced on purpose. Their members report this
 // one as a twin instead.
-func (n *Node) isTwin(cluster string) bool {
+func (n *Node) isDuplicate(cluster string) bool {
 	return cluster != n.ClusterID() && !slices.Contains(n.RecoveredFrom(), cluster)
 }
 
-// describeTwins lists the twins for users; "" if there are none.
-func (n *Node) describeTwins() string {
+// describeDuplicates lists the twins for users; "" if there are none.
+func (n *Node) describeDuplicates() string {
 	var all []string
-	for cluster, member := range n.twins.recent() {
-		if !n.forming() && n.isTwin(cluster) {
+	for cluster, member := range n.duplicates.recent() {
+		if !n.forming() && n.isDuplicate(cluster) {
 			all = append(all, fmt.Sprintf("cluster %s (%s)", cluster, member))
 		}
 	}
@@ -114,9 +114,9 @@ func (n *Node) findRunningCluster() error {
 		defer cancel()
 		maps.Copy(found, n.cfg.FindClusters(ctx))
 	}
-	maps.Copy(found, n.twins.recent())
+	maps.Copy(found, n.duplicates.recent())
 	if len(found) > 0 {
-		n.callFirstMembers() // one of them may have bootstrapped since it last responded
+		n.callInitialMembers() // one of them may have bootstrapped since it last responded
 	}
 	for cluster, where := range found {
 		if !n.bootstrapper.expects(cluster) {

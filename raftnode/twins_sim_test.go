@@ -70,17 +70,17 @@ func TestSimTwinsReportEachOther(t *testing.T) {
 					change(c)
 					c.onApplied, c.onLeading = nil, nil // it has a history of its own
 				}
-				twin := s.start("n1")
-				require.Nil(s.t, simPut(twin, "k", "v", 5*time.Second))
-				require.NotEqual(s.t, cluster, twin.ClusterID())
-				require.True(s.t, SameOrigin(cluster, twin.ClusterID()))
+				duplicate := s.start("n1")
+				require.Nil(s.t, simPut(duplicate, "k", "v", 5*time.Second))
+				require.NotEqual(s.t, cluster, duplicate.ClusterID())
+				require.True(s.t, SameOrigin(cluster, duplicate.ClusterID()))
 				s.heal()
 				time.Sleep(time.Minute) // virtual
-				require.Contains(s.t, twin.Status().Twins, cluster)
-				require.Contains(s.t, s.node("n2").Status().Twins, twin.ClusterID())
+				require.Contains(s.t, duplicate.Status().Twins, cluster)
+				require.Contains(s.t, s.node("n2").Status().Twins, duplicate.ClusterID())
 				require.True(s.t, s.node("n3").Stats().SplitBrain)
 				s.crash("n1")
-				time.Sleep(2 * twinMemory) // virtual
+				time.Sleep(2 * duplicateRetention) // virtual
 				require.Empty(s.t, s.node("n2").Status().Twins)
 				s.converge()
 			})

@@ -22,7 +22,7 @@ func (n *Node) introduceVoter(ctx context.Context, conf raft.Configuration, inde
 	server, _ := raftconf.ServerOf(conf, id)
 	conns := n.port.Connections()
 	at := slices.IndexFunc(conns, func(c peer.Conn) bool {
-		return c.Met && !c.Incoming && c.ID == id && raftconf.IsFolder(server, c.Folder)
+		return c.Met && !c.Incoming && c.ID == id && raftconf.MatchesIncarnation(server, c.Incarnation)
 	})
 	if at < 0 {
 		return fmt.Errorf("member %s is not connected", id)
@@ -30,7 +30,7 @@ func (n *Node) introduceVoter(ctx context.Context, conf raft.Configuration, inde
 	if conns[at].Key == "" {
 		return nil // the cluster is being secured
 	}
-	next := &trivetpb.Introduction{Id: id, Incarnation: conns[at].Folder, Key: conns[at].Key, ConfigIndex: index}
+	next := &trivetpb.Introduction{Id: id, Incarnation: conns[at].Incarnation, Key: conns[at].Key, ConfigIndex: index}
 	chain, err := raftconf.Introduce(n.ClusterID(), n.witness.introductions(), next, n.cfg.PeerTLS.Certificate)
 	if err != nil {
 		return err

@@ -201,7 +201,7 @@ func TestSimEntriesOfADeposedLeader(t *testing.T) {
 		require.Equal(t, last+1, old.raft.LastIndex())
 		// It hears of the election late, and goes on leading until then.
 		s.net.Set(s.ids, func(from, to string) bool { return to == old.ID() })
-		require.True(t, next.failover.StandNow(old.ID()))
+		require.True(t, next.failover.CampaignNow(old.ID()))
 		require.Equal(t, next, s.leaderAfter(term))
 		require.Nil(t, simPut(next, "k", "new", 5*time.Second))
 		require.Equal(t, raft.Leader, old.raft.State(), "the scenario: it does not know yet")

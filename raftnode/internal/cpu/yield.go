@@ -14,16 +14,16 @@ import (
 // gained few items.
 type Yielder struct {
 	Shared int // in the last one
-	rest   int // how many are made without
+	skip   int // how many are made without
 	// GiveWay yields the processor. Nil means runtime.Gosched.
 	GiveWay func()
 }
 
 const (
-	// yieldEach is how long a yield may take for each who came meanwhile, and once more;
-	// yieldRest is how many times there is none after one that took longer.
-	yieldEach = 200 * time.Microsecond
-	yieldRest = 100
+	// yieldBudgetPerItem is how long a yield may take for each who came meanwhile, and once more;
+	// yieldsToSkip is how many times there is none after one that took longer.
+	yieldBudgetPerItem = 200 * time.Microsecond
+	yieldsToSkip       = 100
 )
 
 // Before is called before a batch is formed. waiting returns the number of pending items.
@@ -44,16 +44,16 @@ func (y *Yielder) due() bool {
 	if y.Shared < 2 {
 		return false
 	}
-	if y.rest > 0 {
-		y.rest--
+	if y.skip > 0 {
+		y.skip--
 		return false
 	}
 	return true
 }
 
 // took notes how long a yield took, and how many came meanwhile.
-func (y *Yielder) took(d time.Duration, came int) {
-	if d > yieldEach*time.Duration(1+max(came, 0)) {
-		y.rest = yieldRest
+func (y *Yielder) took(d time.Duration, arrived int) {
+	if d > yieldBudgetPerItem*time.Duration(1+max(arrived, 0)) {
+		y.skip = yieldsToSkip
 	}
 }

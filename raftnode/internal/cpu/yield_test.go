@@ -17,15 +17,15 @@ func TestYielding(t *testing.T) {
 	require.False(t, y.due(), "a lone caller")
 	y.Shared = 2
 	require.True(t, y.due())
-	y.took(yieldEach, 0)
+	y.took(yieldBudgetPerItem, 0)
 	require.True(t, y.due())
-	y.took(100*yieldEach, 99)
+	y.took(100*yieldBudgetPerItem, 99)
 	require.True(t, y.due(), "as long as those who came may take")
 	y.took(10*time.Millisecond, 3)
-	for range yieldRest {
+	for range yieldsToSkip {
 		require.False(t, y.due(), "something else took long")
 	}
 	require.True(t, y.due())
-	y.took(yieldEach+1, -1) // of a queue whose callers have given up
+	y.took(yieldBudgetPerItem+1, -1) // of a queue whose callers have given up
 	require.False(t, y.due())
 }

@@ -8,20 +8,20 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// RecoverDamage converts bolt's panic on a corrupt page into an error.
-func RecoverDamage(path string, err *error) {
+// RecoverCorruption converts bolt's panic on a corrupt page into an error.
+func RecoverCorruption(path string, err *error) {
 	if r := recover(); r != nil {
 		*err = fmt.Errorf("%s is corrupt: %v", path, r)
 	}
 }
 
-// lockedAtMost is how long bolt's lock is waited for. The folder is locked already, so only a process that has just ended can
+// lockTimeout is how long bolt's lock is waited for. The folder is locked already, so only a process that has just ended can
 // still have it: the kernel keeps it until that process's memory is freed, which takes up to 2 s for 20 GiB.
-const lockedAtMost = 15 * time.Second
+const lockTimeout = 15 * time.Second
 
 // OpenBolt opens a bolt file. It fails if a file that should exist is missing.
 func OpenBolt(path string, fresh bool) (b *boltstore.BoltStore, err error) {
-	defer RecoverDamage(path, &err)
+	defer RecoverCorruption(path, &err)
 	if !fresh {
 		if err := CheckBolt(path); err != nil {
 			return nil, err
@@ -32,7 +32,7 @@ func OpenBolt(path string, fresh bool) (b *boltstore.BoltStore, err error) {
 		// The free list stays on disk: without it bolt looks for free pages at
 		// every start, in a goroutine of its own, where a damaged page is a
 		// panic that nobody can recover.
-		BoltOptions: &bbolt.Options{Timeout: lockedAtMost, FreelistType: bbolt.FreelistMapType},
+		BoltOptions: &bbolt.Options{Timeout: lockTimeout, FreelistType: bbolt.FreelistMapType},
 		// Known to every version of this program: times are of no interest here.
 		MsgpackUseNewTimeFormat: true,
 	})

@@ -16,7 +16,7 @@ import (
 
 // CheckBolt verifies a bolt file's structure and makes it durable (rewriteBolt) before use.
 // Otherwise a truncated file would cause SIGBUS, and a corrupt page a panic.
-func CheckBolt(path string) error { return checkBolt(path, lockedAtMost) }
+func CheckBolt(path string) error { return checkBolt(path, lockTimeout) }
 
 // checkBolt is CheckBolt with how long bolt's lock is waited for.
 func checkBolt(path string, locked time.Duration) (err error) {
@@ -46,7 +46,7 @@ func checkBolt(path string, locked time.Duration) (err error) {
 		return fmt.Errorf("%s is corrupt: %w", path, err)
 	}
 	defer db.Close()
-	if err := db.View(func(tx *bbolt.Tx) error { return cmp.Or(touch(tx), checkPages(tx)) }); err != nil {
+	if err := db.View(func(tx *bbolt.Tx) error { return cmp.Or(readAllPages(tx), checkPages(tx)) }); err != nil {
 		return fmt.Errorf("%s is corrupt: %w", path, err)
 	}
 	return nil
@@ -63,8 +63,8 @@ func checkPages(tx *bbolt.Tx) (first error) {
 	return first
 }
 
-// touch reads every page that holds data.
-func touch(tx *bbolt.Tx) error {
+// readAllPages reads every page that holds data.
+func readAllPages(tx *bbolt.Tx) error {
 	return tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
 		if b == nil {
 			return fmt.Errorf("bucket %q cannot be read", name)

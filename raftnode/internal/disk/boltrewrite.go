@@ -22,7 +22,7 @@ func rewriteBolt(path string, pageBytes, used int64) error {
 	if err != nil {
 		return err
 	}
-	err = settlePages(f, pageBytes, used)
+	err = rewritePages(f, pageBytes, used)
 	if cerr := f.Close(); err == nil {
 		err = cerr
 	}
@@ -36,7 +36,7 @@ type pagedFile interface {
 	Sync() error
 }
 
-func settlePages(f pagedFile, pageBytes, used int64) error {
+func rewritePages(f pagedFile, pageBytes, used int64) error {
 	b := make([]byte, 1<<20)
 	for _, part := range [][2]int64{{2 * pageBytes, used}, {0, 2 * pageBytes}} {
 		for at := part[0]; at < part[1]; {

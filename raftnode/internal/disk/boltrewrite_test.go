@@ -82,7 +82,7 @@ func TestSettleBoltLosesNothing(t *testing.T) {
 	whole := false
 	for writes := 1; !whole; writes++ {
 		d := &lostDisk{memory: memory, disk: bytes.Clone(old), writes: writes}
-		require.NoError(t, settlePages(d, int64(os.Getpagesize()), int64(len(memory))))
+		require.NoError(t, rewritePages(d, int64(os.Getpagesize()), int64(len(memory))))
 		whole = d.writes > 0
 		require.NoError(t, os.WriteFile(path, d.disk, 0o600))
 		got := state()

@@ -5,8 +5,8 @@ import (
 	"runtime"
 )
 
-// SyncFolder makes renames and new files in a directory durable.
-func SyncFolder(dir string) error {
+// SyncDir makes renames and new files in a directory durable.
+func SyncDir(dir string) error {
 	if runtime.GOOS == "windows" { // cannot sync a directory
 		return nil
 	}

@@ -9,8 +9,8 @@ import (
 	"trivet/internal/fsspace"
 )
 
-// answerTime is how long Bytes waits for a file system. One on a machine that is gone may never answer.
-const answerTime = 100 * time.Millisecond
+// statfsTimeout is how long Bytes waits for a file system. One on a machine that is gone may never answer.
+const statfsTimeout = 100 * time.Millisecond
 
 // Space reports a file system's free space. It is safe for concurrent use.
 type Space struct {
@@ -42,7 +42,7 @@ func (s *Space) Bytes() (free, size uint64) {
 	}
 	done := s.reading
 	s.mu.Unlock()
-	late := time.NewTimer(answerTime)
+	late := time.NewTimer(statfsTimeout)
 	defer late.Stop()
 	select {
 	case <-done:

@@ -16,9 +16,9 @@ func TestSpaceOfAFolder(t *testing.T) {
 // A file system that hangs holds nobody up, and is asked by one goroutine alone.
 func TestSpaceOfAFileSystemThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		asked, answer := 0, make(chan uint64)
-		s := &Space{read: func(string) (uint64, uint64) { asked++; return <-answer, 100 }}
-		go func() { answer <- 7 }()
+		asked, response := 0, make(chan uint64)
+		s := &Space{read: func(string) (uint64, uint64) { asked++; return <-response, 100 }}
+		go func() { response <- 7 }()
 		free, size := s.Bytes()
 		require.Equal(t, []uint64{7, 100}, []uint64{free, size})
 		for range 3 {
@@ -26,9 +26,9 @@ func TestSpaceOfAFileSystemThatHangs(t *testing.T) {
 			require.EqualValues(t, 7, free, "what was read last")
 		}
 		require.Equal(t, 2, asked)
-		answer <- 8
+		response <- 8
 		synctest.Wait()
-		go func() { answer <- 9 }()
+		go func() { response <- 9 }()
 		free, _ = s.Bytes()
 		require.EqualValues(t, 9, free)
 	})

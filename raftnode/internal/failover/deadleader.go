@@ -67,11 +67,11 @@ import (
 
 // Waits, as parts of the heartbeat timeout.
 const (
-	// deadWait is how long a voter that is asked waits for its own verdict, and an
+	// deadWaitDivisor is how long a voter that is asked waits for its own verdict, and an
 	// asker for answers.
-	deadWait = 5
-	// deadPause is how long it takes until the next round.
-	deadPause = 10
+	deadWaitDivisor = 5
+	// deadPauseDivisor is how long it takes until the next round.
+	deadPauseDivisor = 10
 )
 
 // deadRounds is how many rounds the first in rank has before the second stands,
@@ -80,7 +80,7 @@ const deadRounds = 4
 
 // replaceDeadLeader runs until the member stops.
 func (f *Monitor) replaceDeadLeader() {
-	pause := f.cfg.Heartbeat / deadPause
+	pause := f.cfg.Heartbeat / deadPauseDivisor
 	var leader string
 	var term uint64
 	var round int
@@ -95,7 +95,7 @@ func (f *Monitor) replaceDeadLeader() {
 			leader, term, round, next = l, t, 0, time.Time{}
 			fallthrough
 		case !time.Now().Before(next):
-			f.standForDead(leader, term, round)
+			f.campaignIfLeaderDead(leader, term, round)
 			// If there is no majority for long, ask less and less often.
 			next = time.Now().Add(pause << min(max(round-2*deadRounds, 0), 5))
 			round++
@@ -203,10 +203,10 @@ func (f *Monitor) tiesAfter(leader string) string {
 	return leader
 }
 
-// standForDead asks the voters once, and stands for election if a majority
+// campaignIfLeaderDead asks the voters once, and stands for election if a majority
 // sees the leader dead and it is this one's turn.
-func (f *Monitor) standForDead(leader string, term uint64, round int) {
-	ctx, cancel := context.WithTimeout(f.ctx, 2*f.cfg.Heartbeat/deadWait)
+func (f *Monitor) campaignIfLeaderDead(leader string, term uint64, round int) {
+	ctx, cancel := context.WithTimeout(f.ctx, 2*f.cfg.Heartbeat/deadWaitDivisor)
 	defer cancel()
 	mine, ok := f.logEnd(ctx)
 	if !ok {
@@ -217,7 +217,7 @@ func (f *Monitor) standForDead(leader string, term uint64, round int) {
 	f.silence.mu.Unlock()
 	silent = silent || f.leaderLink.brokenIn.Load() == term // a voter that hears nothing of it cannot test its link
 	others := f.otherVoters()
-	answers := make(chan *logEnd, len(others)) // nil: does not see it dead
+	responses := make(chan *logEnd, len(others)) // nil: does not see it dead
 	for _, id := range others {
 		if id == leader || !f.member.Spawn(func() {
 			reply, err := f.cfg.Peers.Call(ctx, id, &trivetpb.PeerRequest{
@@ -228,17 +228,17 @@ func (f *Monitor) standForDead(leader string, term uint64, round int) {
 			r := reply.GetLeaderDead()
 			if err != nil || !r.GetDead() {
 				f.cfg.Log.Debug("a voter still considers the leader alive", "voter", id, "leader", leader, "term", term, "error", err)
-				answers <- nil
+				responses <- nil
 				return
 			}
-			answers <- &logEnd{r.LastTerm, r.LastIndex, id}
+			responses <- &logEnd{r.LastTerm, r.LastIndex, id}
 		}) {
-			answers <- nil
+			responses <- nil
 		}
 	}
 	agree, rank := 1, 0
 	for range others {
-		theirs := <-answers // each comes by the time that the context ends
+		theirs := <-responses // each comes by the time that the context ends
 		if theirs == nil {
 			continue
 		}
@@ -266,12 +266,12 @@ func (f *Monitor) standForDead(leader string, term uint64, round int) {
 		}, nil)
 	}
 	f.replacements.Add(1)
-	f.StandNow(leader)
+	f.CampaignNow(leader)
 }
 
 // LeaderDead answers another voter's question.
 func (f *Monitor) LeaderDead(ctx context.Context, from string, r *trivetpb.LeaderDeadRequest) *trivetpb.LeaderDeadReply {
-	ctx, cancel := context.WithTimeout(ctx, f.cfg.Heartbeat/deadWait)
+	ctx, cancel := context.WithTimeout(ctx, f.cfg.Heartbeat/deadWaitDivisor)
 	defer cancel()
 	no := &trivetpb.LeaderDeadReply{}
 	f.leaderLink.suspect() // this member may have sent nothing large lately
@@ -298,7 +298,7 @@ func (f *Monitor) LeaderDead(ctx context.Context, from string, r *trivetpb.Leade
 				return no // raft hangs: it would not vote
 			}
 			if (logEnd{r.LastTerm, r.LastIndex, from}).before(end, f.tiesAfter(r.Leader)) {
-				f.concededUntil.Store(int64(time.Since(f.started) + f.cfg.Heartbeat/deadPause))
+				f.concededUntil.Store(int64(time.Since(f.started) + f.cfg.Heartbeat/deadPauseDivisor))
 			}
 			f.heardOfTimeout(r)
 			return &trivetpb.LeaderDeadReply{Dead: true, LastTerm: end.term, LastIndex: end.index}
@@ -317,12 +317,12 @@ func (f *Monitor) LeaderDead(ctx context.Context, from string, r *trivetpb.Leade
 func (f *Monitor) heardOfTimeout(r *trivetpb.LeaderDeadRequest) {
 	s := &f.silence
 	s.mu.Lock()
-	news := r.Silent && s.term == r.Term && s.leader == r.Leader && s.passed < r.Term
-	if news {
+	changed := r.Silent && s.term == r.Term && s.leader == r.Leader && s.passed < r.Term
+	if changed {
 		s.passed = r.Term
 	}
 	s.mu.Unlock()
-	if news {
+	if changed {
 		f.member.Changed()
 	}
 }
@@ -370,11 +370,11 @@ func (f *Monitor) logEnd(ctx context.Context) (logEnd, bool) {
 	return end, true
 }
 
-// StandNow makes raft stand for election now, as if the member named had asked
+// CampaignNow makes raft stand for election now, as if the member named had asked
 // for it; false if the transport has closed. raft asks nobody beforehand
 // (pre-vote) and the voters grant though they know a leader: the vote requests
 // say that it is a transfer.
-func (f *Monitor) StandNow(from string) bool {
+func (f *Monitor) CampaignNow(from string) bool {
 	return f.cfg.Transport.Inject(&raft.TimeoutNowRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from), Addr: []byte(from)},
 	}, nil)

@@ -28,8 +28,8 @@ import (
 // that may cost is argued in deadleader.go.
 type liveness struct {
 	port *peer.Port
-	// fresh is how long a refusal counts: a member may have come back since.
-	fresh time.Duration
+	// refusalTTL is how long a refusal counts: a member may have come back since.
+	refusalTTL time.Duration
 
 	mu      sync.Mutex
 	peers   map[string]*livePeer
@@ -46,14 +46,14 @@ type livePeer struct {
 }
 
 const (
-	// A member that cannot be reached is dialled again after redialLeast, and less
-	// often with time, down to once in redialMost.
-	redialLeast = time.Millisecond
-	redialMost  = time.Second
+	// A member that cannot be reached is dialled again after minRedialPause, and less
+	// often with time, down to once in maxRedialPause.
+	minRedialPause = time.Millisecond
+	maxRedialPause = time.Second
 )
 
-func newLiveness(port *peer.Port, fresh time.Duration) *liveness {
-	return &liveness{port: port, fresh: fresh, peers: map[string]*livePeer{}, changed: make(chan struct{})}
+func newLiveness(port *peer.Port, refusalTTL time.Duration) *liveness {
+	return &liveness{port: port, refusalTTL: refusalTTL, peers: map[string]*livePeer{}, changed: make(chan struct{})}
 }
 
 // keep makes streams to the members listed, and ends those to all others. Each
@@ -85,22 +85,22 @@ func (l *liveness) keep(ctx context.Context, ids []string, spawn func(func()) bo
 
 // watch keeps a stream to one member until the context ends.
 func (l *liveness) watch(ctx context.Context, id string, p *livePeer) {
-	pause := redialLeast
+	pause := minRedialPause
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := l.follow(ctx, id, p)
-		if err == nil && time.Since(began) >= redialLeast {
+		if err == nil && time.Since(began) >= minRedialPause {
 			// It was there, so this may be its end: look at once. One that ends
 			// every stream as it begins is left alone for a while.
-			pause = redialLeast
+			pause = minRedialPause
 			continue
 		}
 		timer := time.NewTimer(pause)
-		pause = min(2*pause, redialMost)
+		pause = min(2*pause, maxRedialPause)
 		select {
 		case <-timer.C:
 		case <-p.wake:
-			pause = redialLeast
+			pause = minRedialPause
 		case <-ctx.Done():
 		}
 		timer.Stop()
@@ -113,7 +113,7 @@ func (l *liveness) follow(ctx context.Context, id string, p *livePeer) error {
 	dial, cancel := context.WithTimeout(ctx, peer.DialTimeout)
 	conn, err := l.port.Dial(dial, peer.StreamRequests, id)
 	cancel()
-	l.verdict(p, err)
+	l.recordDial(p, err)
 	if err != nil {
 		return err
 	}
@@ -129,8 +129,8 @@ func (l *liveness) follow(ctx context.Context, id string, p *livePeer) error {
 	return nil
 }
 
-// verdict takes what became of a dial.
-func (l *liveness) verdict(p *livePeer, err error) {
+// recordDial takes what became of a dial.
+func (l *liveness) recordDial(p *livePeer, err error) {
 	refused := errors.Is(err, syscall.ECONNREFUSED)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -155,10 +155,10 @@ func (l *liveness) dead(id string) bool {
 	switch {
 	case p == nil || p.refused.IsZero():
 		return false
-	case time.Since(p.refused) <= l.fresh:
+	case time.Since(p.refused) <= l.refusalTTL:
 		return true
 	}
-	p.look()
+	p.redial()
 	return false
 }
 
@@ -168,11 +168,11 @@ func (l *liveness) seen(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if p := l.peers[id]; p != nil && !p.connected {
-		p.look()
+		p.redial()
 	}
 }
 
-func (p *livePeer) look() {
+func (p *livePeer) redial() {
 	select {
 	case p.wake <- struct{}{}:
 	default:
@@ -186,9 +186,9 @@ func (l *liveness) changes() <-chan struct{} {
 	return l.changed
 }
 
-// membersEvery is how often it is looked whether there are other members than
+// membersInterval is how often it is looked whether there are other members than
 // before; every change of leader has it looked too.
-const membersEvery = time.Second
+const membersInterval = time.Second
 
 // keepLiveness keeps the streams until the member stops.
 func (f *Monitor) keepLiveness() {
@@ -201,7 +201,7 @@ func (f *Monitor) keepLiveness() {
 			}
 		}
 		f.liveness.keep(f.ctx, ids, f.member.Spawn)
-		timer := time.NewTimer(membersEvery)
+		timer := time.NewTimer(membersInterval)
 		select {
 		case <-signal:
 		case <-timer.C:

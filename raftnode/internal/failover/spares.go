@@ -10,13 +10,13 @@ import (
 	"trivet/raftnode/internal/raftconf"
 )
 
-// sparesEvery is the pause between two looks for missing spare streams. They are missing after an election,
+// sparesInterval is the pause between two looks for missing spare streams. They are missing after an election,
 // and the new leader needs the processor for better things then.
-const sparesEvery = time.Second
+const sparesInterval = time.Second
 
 // keepSpares has spare streams from each voter to the others (peer/spares.go), while there is a leader.
 func (f *Monitor) keepSpares() {
-	tick := time.NewTicker(sparesEvery)
+	tick := time.NewTicker(sparesInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -25,7 +25,7 @@ func (f *Monitor) keepSpares() {
 			return
 		}
 		conf := f.member.Configuration()
-		if self, there := raftconf.ServerOf(conf, f.cfg.ID); !there || self.Suffrage != raft.Voter || f.member.Forming() {
+		if self, listed := raftconf.ServerOf(conf, f.cfg.ID); !listed || self.Suffrage != raft.Voter || f.member.Forming() {
 			continue
 		}
 		for _, s := range conf.Servers {

@@ -62,16 +62,16 @@ func TestSmallWritesStayWithinTheSessionOfAnUnansweredForward(t *testing.T) {
 	const maxOpenSeqs = 65_536 // store.MaxOpenSeqs
 	d := newFakeQueue()
 	d.Queue.InFlight, d.MaxBytes, d.leaderIs = MaxInFlight, 1<<30, "n2"
-	small, answered := commandsOf(bulkCommands-1, 10), 1
+	small, delivered := commandsOf(bulkCommands-1, 10), 1
 	submit := func(commands [][]byte) *Proposal {
 		p, problem := d.submit(commands, false)
 		require.Nil(t, problem)
 		d.dispatchAll()
 		return p
 	}
-	answerSmall := func() {
-		for ; answered < len(d.sent); answered++ {
-			d.Forwarded(d.sent[answered], okResults(d.sent[answered].count), nil, nil)
+	respondToSmall := func() {
+		for ; delivered < len(d.sent); delivered++ {
+			d.Forwarded(d.sent[delivered], okResults(d.sent[delivered].count), nil, nil)
 			d.dispatchAll()
 		}
 	}
@@ -80,12 +80,12 @@ func TestSmallWritesStayWithinTheSessionOfAnUnansweredForward(t *testing.T) {
 	for i := range maxOpenSeqs/len(small) + 2 {
 		last = submit(small)
 		require.LessOrEqual(t, d.session.last-d.session.acked, uint64(maxOpenSeqs))
-		if answerSmall(); i < 50 {
+		if respondToSmall(); i < 50 {
 			require.Zero(t, last.open, "small writes pass the large one")
 		}
 	}
 	d.Forwarded(d.sent[0], okResults(1), nil, nil)
 	d.dispatchAll()
-	answerSmall()
+	respondToSmall()
 	require.Zero(t, last.open)
 }

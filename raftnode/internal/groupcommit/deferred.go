@@ -64,7 +64,7 @@ func (d *deferredQueue) endTurn(p *Proposal) {
 // for one that was forwarded alone, which might otherwise arrive second every time. One that was first in its
 // entry returns to its origin, whose other writes need the forward.
 func goesFirst(p *Proposal, position int, r *trivetpb.Result) bool {
-	return position > 0 && p.hop && len(p.commands) == 1 && r.Problem.IsDeferral()
+	return position > 0 && p.forwarded && len(p.commands) == 1 && r.Problem.IsDeferral()
 }
 
 // settle concludes a command with its result from the state machine, or queues it if it was deferred.
@@ -73,11 +73,11 @@ func (q *Queue) settle(p *Proposal, i int, r *trivetpb.Result) {
 	if p.turn == 0 || !r.Problem.IsDeferral() {
 		d.endTurn(p)
 	}
-	if !r.Problem.IsDeferral() || p.hop || p.gaveUp || q.ended || c.state == concluded {
+	if !r.Problem.IsDeferral() || p.forwarded || p.gaveUp || q.ended || c.state == concluded {
 		q.conclude(p, i, r)
 		return
 	}
-	if c.session != nil && !c.maybe {
+	if c.session != nil && !c.maybeApplied {
 		// An open seq would keep the state from forgetting the results of all later commands.
 		c.session.finish(c.seq)
 		c.stamp = stamp{}

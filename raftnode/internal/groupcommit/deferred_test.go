@@ -73,7 +73,7 @@ func TestADeferredCommandThatMayHaveACopyKeepsItsIdentity(t *testing.T) {
 	d := newFakeQueue()
 	d.lead(3)
 	p, _ := d.submit(commandsOf(1, 30), false)
-	p.commands[0].maybe = true
+	p.commands[0].maybeApplied = true
 	d.dispatchAll()
 	d.commitWith(0, 6, deferring(1, 0))
 	d.dispatchAll()

@@ -45,12 +45,12 @@ type session struct {
 // (clock.go), and a write after it costs one more entry.
 const SessionTTLMS = 10 * 60 * 1000
 
-// afterCallers is the seq before the first one of a node's session. Callers' seqs are below it (the API takes
+// maxCallerSeq is the seq before the first one of a node's session. Callers' seqs are below it (the API takes
 // numbers up to 2^53-1). So the state refuses a caller who names a node's session as his own: those seqs are
 // done with, and he gets none of the answers to others.
-const afterCallers = 1<<53 - 1
+const maxCallerSeq = 1<<53 - 1
 
-func newSession(id uint64) *session { return &session{id: id, last: afterCallers, acked: afterCallers} }
+func newSession(id uint64) *session { return &session{id: id, last: maxCallerSeq, acked: maxCallerSeq} }
 
 func (s *session) next() uint64 {
 	s.last++
@@ -132,11 +132,11 @@ func (q *Queue) openSession() *Batch {
 		panic(err) // two numbers
 	}
 	q.opening = true
-	q.bytes.Add("", held(data))
+	q.bytes.Add("", chargedBytes(data))
 	p := &Proposal{
 		// To repeat it is harmless and needs no identity: a session that nobody
 		// knows of ends by itself.
-		commands: []Command{{Data: data, Kind: bare, state: underWay}},
+		commands: []Command{{Data: data, Kind: anonymous, state: inBatch}},
 		done:     make(chan struct{}),
 		results:  make([]*trivetpb.Result, 1),
 		open:     1,
@@ -180,25 +180,25 @@ func (c *Command) sessionEnded(r *trivetpb.Result) bool {
 	return c.Kind == own && p.GetCode() == trivetpb.Code_SESSION_EXPIRED && p.Unknown
 }
 
-// expired says whether the answer to a command is that the node's own session
+// retryAfterExpiry says whether the answer to a command is that the node's own session
 // has ended. The command goes out again with another stamp, if it was never
 // out before with this one: then it was certainly not applied.
-func (q *Queue) expired(c *Command, r *trivetpb.Result) (again bool) {
+func (q *Queue) retryAfterExpiry(c *Command, r *trivetpb.Result) (again bool) {
 	if !c.sessionEnded(r) {
 		return false
 	}
 	if q.session == c.session {
 		q.session = nil
 	}
-	if c.maybe {
+	if c.maybeApplied {
 		return false
 	}
 	c.stamp = stamp{}
 	return true
 }
 
-// told is what the caller of a command is told, of what was found out about it.
-func (c *Command) told(r *trivetpb.Result) *trivetpb.Result {
+// callerResult is what the caller of a command is told, of what was found out about it.
+func (c *Command) callerResult(r *trivetpb.Result) *trivetpb.Result {
 	switch p := r.Problem; {
 	case c.sessionEnded(r):
 		// Not the caller's session.
@@ -206,15 +206,15 @@ func (c *Command) told(r *trivetpb.Result) *trivetpb.Result {
 	case c.Kind == own && r.Replayed:
 		// The repeat was the node's, not the caller's.
 		return &trivetpb.Result{Revision: r.Revision, Problem: r.Problem, Result: r.Result}
-	case c.maybe && p != nil && !p.Unknown && fleeting(p.Code):
+	case c.maybeApplied && p != nil && !p.Unknown && isTransient(p.Code):
 		return UnknownResult("the leader was lost while the write was in flight, and then: " + p.Error())
 	}
 	return r
 }
 
-// fleeting says that the state machine does not remember such an answer, or did
+// isTransient says that the state machine does not remember such an answer, or did
 // not give it: it speaks of one attempt alone.
-func fleeting(c trivetpb.Code) bool {
+func isTransient(c trivetpb.Code) bool {
 	switch c {
 	case trivetpb.Code_OVERLOADED, trivetpb.Code_QUOTA_EXCEEDED,
 		trivetpb.Code_NO_LEADER, trivetpb.Code_DRAINING, trivetpb.Code_TIMEOUT:

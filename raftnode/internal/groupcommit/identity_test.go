@@ -21,16 +21,16 @@ func TestTheOpeningOfASessionNeverWaitsBehindItsCommands(t *testing.T) {
 			d.dispatchAll()
 		}
 		require.Len(t, d.sent, 2)
-		expired := []*trivetpb.Result{{Problem: &trivetpb.Problem{Code: trivetpb.Code_SESSION_EXPIRED, Unknown: true}}}
+		retryAfterExpiry := []*trivetpb.Result{{Problem: &trivetpb.Problem{Code: trivetpb.Code_SESSION_EXPIRED, Unknown: true}}}
 		dispatch := func() {
 			time.Sleep(RetryPause) // virtual
 			d.dispatchAll()
 		}
-		d.Forwarded(d.sent[0], expired, nil, nil)
+		d.Forwarded(d.sent[0], retryAfterExpiry, nil, nil)
 		dispatch()
 		require.Len(t, d.sent, 3, "it opens a session")
 		d.Forwarded(d.sent[2], nil, nil, peer.ErrNotSent)
-		d.Forwarded(d.sent[1], expired, nil, nil)
+		d.Forwarded(d.sent[1], retryAfterExpiry, nil, nil)
 		dispatch()
 		require.Len(t, d.sent, 4, "it tries again")
 	})

@@ -80,7 +80,7 @@ func (q *Queue) releaseExpire(now uint64) {
 func (q *Queue) makeReady(command []byte, clockMS uint64, done chan struct{}) {
 	p := &Proposal{commands: []Command{{Data: command}}}
 	g := &Batch{tick: done, segments: []segment{{p, 0, 1}}, count: 1, bytes: len(command)}
-	q.note(g, q.lead.Term)
+	q.track(g, q.lead.Term)
 	q.stamped = clockMS
 	q.ready = append(q.ready, q.entry(g, clockMS))
 	g.segments = nil // nobody waits for its result

@@ -10,9 +10,9 @@ import (
 
 // Proposal holds one caller's pending commands.
 type Proposal struct {
-	// hop marks commands that another member forwarded: they are never
+	// forwarded marks commands that another member forwarded: they are never
 	// forwarded again but answered NO_LEADER, and their origin looks anew.
-	hop bool
+	forwarded bool
 	// bulk marks a proposal that waits in the bulkQueue.
 	bulk bool
 	// name is the token name that the commands are charged to. It is empty for forwarded commands,
@@ -37,9 +37,9 @@ type Command struct {
 	Data  []byte
 	Kind  commandKind
 	state commandState
-	// maybe is set once an attempt ended that may have been applied, or may yet
+	// maybeApplied is set once an attempt ended that may have been applied, or may yet
 	// be: from then on "it was not applied" is true only if the state says so.
-	maybe bool
+	maybeApplied bool
 	stamp
 }
 
@@ -49,35 +49,35 @@ type commandKind uint8
 const (
 	own        commandKind = iota // this member does, from its session
 	Identified                    // the caller did, or the member that forwarded it
-	bare                          // nobody: it goes out only once
+	anonymous                     // nobody: it goes out only once
 )
 
 type commandState uint8
 
 const (
 	queued    commandState = iota
-	underWay               // in a batch: what becomes of it is not known here
+	inBatch                // in a batch: what becomes of it is not known here
 	concluded              // has its result, or was withdrawn from the queue
 )
 
 // Submit queues commands or rejects them immediately. hop is true if another member forwarded them.
-func (q *Queue) Submit(commands []Command, hop bool) (*Proposal, *trivetpb.Problem) {
-	return q.submitAs("", commands, hop)
+func (q *Queue) Submit(commands []Command, forwarded bool) (*Proposal, *trivetpb.Problem) {
+	return q.submitAs("", commands, forwarded)
 }
 
-func (q *Queue) submitAs(name string, commands []Command, hop bool) (*Proposal, *trivetpb.Problem) {
+func (q *Queue) submitAs(name string, commands []Command, forwarded bool) (*Proposal, *trivetpb.Problem) {
 	p := &Proposal{
-		name:     name,
-		commands: commands,
-		hop:      hop,
-		done:     make(chan struct{}),
-		results:  make([]*trivetpb.Result, len(commands)),
-		open:     len(commands),
+		name:      name,
+		commands:  commands,
+		forwarded: forwarded,
+		done:      make(chan struct{}),
+		results:   make([]*trivetpb.Result, len(commands)),
+		open:      len(commands),
 	}
 	var size int64
 	bytes := 0
 	for i := range commands {
-		size += held(commands[i].Data)
+		size += chargedBytes(commands[i].Data)
 		bytes += len(commands[i].Data)
 	}
 	p.bulk = len(commands) >= bulkCommands || bytes >= bulkBytes
@@ -85,14 +85,14 @@ func (q *Queue) submitAs(name string, commands []Command, hop bool) (*Proposal, 
 	defer q.mu.Unlock()
 	switch {
 	case q.closed != nil:
-		if !hop {
+		if !forwarded {
 			q.stats.Failed[failedDraining] += uint64(len(commands))
 		}
 		return nil, q.closed
-	case hop && q.lead == nil && q.Leader() != q.Self:
+	case forwarded && q.lead == nil && q.Leader() != q.Self:
 		return nil, notLeading.Problem
 	case q.bytes.Total() > 0 && !q.bytes.Allows(name, size, q.MaxBytes):
-		if !hop {
+		if !forwarded {
 			q.stats.Failed[failedOverloaded] += uint64(len(commands))
 		}
 		return nil, &trivetpb.Problem{
@@ -102,7 +102,7 @@ func (q *Queue) submitAs(name string, commands []Command, hop bool) (*Proposal, 
 	}
 	q.bytes.Add(name, size)
 	q.pending += int64(len(commands))
-	if hop {
+	if forwarded {
 		q.stats.Received += uint64(len(commands))
 	}
 	queue := q.queueOf(p)
@@ -212,7 +212,7 @@ func (q *Queue) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*t
 	case <-p.done:
 		// Each command is concluded, and what is has left every queue and batch for good:
 		// its bytes were copied into the entry or the forward, and no attempt
-		// follows (take, putBack). If the caller gives up before, what became of
+		// follows (take, requeue). If the caller gives up before, what became of
 		// the commands may yet need them.
 		q.encodings.Put(buffer)
 	default:

@@ -37,15 +37,15 @@ func newFakeQueue() *fakeQueue {
 }
 
 // submit submits commands as this node's callers do, or as another member does.
-func (d *fakeQueue) submit(commands [][]byte, hop bool) (*Proposal, *trivetpb.Problem) {
+func (d *fakeQueue) submit(commands [][]byte, forwarded bool) (*Proposal, *trivetpb.Problem) {
 	p := make([]Command, len(commands))
 	for i, c := range commands {
 		p[i].Data = c
-		if hop {
+		if forwarded {
 			p[i].Kind = Identified
 		}
 	}
-	return d.Queue.Submit(p, hop)
+	return d.Queue.Submit(p, forwarded)
 }
 
 func (d *fakeQueue) lead(term uint64) {
@@ -201,7 +201,7 @@ func TestWhatBecomesOfAnEntryOfADeposedLeader(t *testing.T) {
 			case "ok":
 				require.Nil(t, d.Wait(over, p)[0].Problem)
 			case "maybe", "again":
-				require.Equal(t, c.result == "maybe", p.commands[0].maybe)
+				require.Equal(t, c.result == "maybe", p.commands[0].maybeApplied)
 				first := d.command(t, 0, 0)
 				d.lead(4)
 				d.dispatchAll()
@@ -282,8 +282,8 @@ func TestAForwardThatMayBeStoredIsOfUnknownOutcome(t *testing.T) {
 			d.Storing([]*raft.Log{&l})
 			happens(d)
 			<-p.done
-			require.Equal(t, gone, p.results[0])
-			require.True(t, LookAgain(p.results[0].Problem) && p.results[0].Problem.Unknown)
+			require.Equal(t, leaderLost, p.results[0])
+			require.True(t, IsNotLeader(p.results[0].Problem) && p.results[0].Problem.Unknown)
 			require.True(t, d.Idle())
 		})
 	}
@@ -296,7 +296,7 @@ func TestForwardsGoOutAgainUntilTheyAreAnswered(t *testing.T) {
 	d.dispatchAll()
 	require.Equal(t, []string{"n2"}, d.sentTo)
 	d.Forwarded(d.sent[0], []*trivetpb.Result{
-		{Revision: 9}, notLeading, gone, UnknownResult("the answer was too large"),
+		{Revision: 9}, notLeading, leaderLost, UnknownResult("the answer was too large"),
 	}, nil, nil)
 	require.Positive(t, d.dispatchAll(), "not at once to the same leader")
 	d.leaderIs = "n3"
@@ -327,13 +327,13 @@ func TestForwardsGoOutAgainUntilTheyAreAnswered(t *testing.T) {
 // only if no attempt before may have been.
 func TestWhoGivesUpAfterAnAttempt(t *testing.T) {
 	for name, c := range map[string]struct {
-		answer  *trivetpb.Result
+		respond *trivetpb.Result
 		err     error
 		unknown bool
 	}{
 		"the leader never had it":         {notLeading, nil, false},
 		"it was never sent":               {nil, peer.ErrNotSent, false},
-		"the leader ceased to lead":       {gone, nil, true},
+		"the leader ceased to lead":       {leaderLost, nil, true},
 		"the connection was lost with it": {nil, peer.ErrPeerLost, true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -343,7 +343,7 @@ func TestWhoGivesUpAfterAnAttempt(t *testing.T) {
 			d.dispatchAll()
 			var results []*trivetpb.Result
 			if c.err == nil {
-				results = []*trivetpb.Result{c.answer}
+				results = []*trivetpb.Result{c.respond}
 			}
 			d.Forwarded(d.sent[0], results, nil, c.err)
 			over, cancel := context.WithCancel(t.Context())
@@ -411,8 +411,8 @@ func TestACommandThatMayHaveBeenAppliedGetsNoSecondStamp(t *testing.T) {
 		d.dispatchAll()
 		require.Len(t, d.entries, 5)
 		require.EqualValues(t, 78, d.command(t, 4, 0).Session)
-		require.EqualValues(t, afterCallers+1, d.command(t, 4, 0).Seq, "a caller may name this seq")
-		require.EqualValues(t, afterCallers, d.command(t, 4, 0).Ack, "a caller may name an earlier seq")
+		require.EqualValues(t, maxCallerSeq+1, d.command(t, 4, 0).Seq, "a caller may name this seq")
+		require.EqualValues(t, maxCallerSeq, d.command(t, 4, 0).Ack, "a caller may name an earlier seq")
 		d.commitWith(4, 14, okResults(1))
 		<-first.done
 		require.Nil(t, first.results[0].Problem)

@@ -109,7 +109,7 @@ func (p *Port) open(ctx context.Context, id, address string, secure bool) (net.C
 	}
 	c.SetDeadline(deadline)
 	if secure {
-		secured, err := p.callTLS(c, id)
+		secured, err := p.dialTLS(c, id)
 		if err != nil {
 			p.Release(c)
 			if distrusted := (*errDistrusted)(nil); errors.As(err, &distrusted) {
@@ -122,7 +122,7 @@ func (p *Port) open(ctx context.Context, id, address string, secure bool) (net.C
 	return c, nil
 }
 
-func (p *Port) introduce(id string) (hello *trivetpb.Hello, answered func(*trivetpb.HelloReply) error) {
+func (p *Port) introduce(id string) (hello *trivetpb.Hello, handleReply func(*trivetpb.HelloReply) error) {
 	hello = &trivetpb.Hello{Protocol: peerProtocol, ClusterId: p.cluster, From: p.ID, To: id}
 	if p.Members == nil {
 		return hello, func(*trivetpb.HelloReply) error { return nil }
@@ -136,7 +136,7 @@ func (p *Port) dialAt(ctx context.Context, kind byte, id, address string) (net.C
 	if err != nil {
 		return nil, err
 	}
-	hello, answered := p.introduce(id)
+	hello, handleReply := p.introduce(id)
 	var reply trivetpb.HelloReply
 	if err = writeHello(c, hello, kind); err == nil {
 		err = readHello(c, &reply)
@@ -144,8 +144,8 @@ func (p *Port) dialAt(ctx context.Context, kind byte, id, address string) (net.C
 	if err == nil {
 		p.noteRefusal(id, address, reply.Refused)
 		// First, so that a configuration that comes after answered looked finds it.
-		p.met(c, &reply)
-		err = answered(&reply)
+		p.recordPeer(c, &reply)
+		err = handleReply(&reply)
 		if reply.Refused != "" {
 			err = fmt.Errorf("%w: %s", errRefused, reply.Refused)
 		}
@@ -157,7 +157,7 @@ func (p *Port) dialAt(ctx context.Context, kind byte, id, address string) (net.C
 		p.Release(c)
 		return nil, fmt.Errorf("member %s at %s: %w", id, address, err)
 	}
-	p.leaveOldAddresses(Conn{ID: id, Folder: reply.Incarnation, address: address})
+	p.leaveOldAddresses(Conn{ID: id, Incarnation: reply.Incarnation, address: address})
 	return c, nil
 }
 
@@ -201,12 +201,12 @@ func (p *Port) Refusals() []string {
 	return reasons
 }
 
-// met notes who answered on a connection.
-func (p *Port) met(c net.Conn, reply *trivetpb.HelloReply) {
+// recordPeer notes who answered on a connection.
+func (p *Port) recordPeer(c net.Conn, reply *trivetpb.HelloReply) {
 	p.Mu.Lock()
 	defer p.Mu.Unlock()
 	if with, ok := p.Conns[socketOf(c)]; ok {
-		with.Folder, with.Met, with.Proof, with.appendFrames = reply.Incarnation, true, proofOf(c), reply.AppendFrames
+		with.Incarnation, with.Met, with.Proof, with.appendFrames = reply.Incarnation, true, proofOf(c), reply.AppendFrames
 		with.notices = reply.ProgressNotices
 		p.Conns[socketOf(c)] = with
 	}

@@ -116,17 +116,17 @@ func greet(t *testing.T, hello []byte) (*trivetpb.HelloReply, error) {
 	a, c := net.Pipe()
 	defer a.Close()
 	p.Conns[c] = Conn{}
-	answered := make(chan error, 1)
+	handleReply := make(chan error, 1)
 	go func() {
-		_, _, _, err := p.answer(c)
-		answered <- err
+		_, _, _, err := p.acceptHandshake(c)
+		handleReply <- err
 	}()
 	b := binary.BigEndian.AppendUint16([]byte{StreamRequests}, uint16(len(hello)))
 	_, err := a.Write(append(b, hello...))
 	require.NoError(t, err)
 	reply := new(trivetpb.HelloReply)
 	require.NoError(t, readHello(a, reply))
-	return reply, <-answered
+	return reply, <-handleReply
 }
 
 // A member of a later version that says more is let in; one that speaks another

@@ -67,19 +67,19 @@ type Port struct {
 
 // Caller identifies who opened a connection: its member ID, data directory and, with TLS, public
 // key.
-type Caller struct{ ID, Folder, Key string }
+type Caller struct{ ID, Incarnation, Key string }
 
 // Conn describes the remote end of a connection.
 type Conn struct {
-	ID       string // empty until it is known
-	Folder   string
-	Incoming bool
+	ID          string // empty until it is known
+	Incarnation string
+	Incoming    bool
 	// Claim identifies the configuration by which an incoming peer claims membership.
 	Claim uint64
 	// Introductions is its evidence for that, not verified yet.
 	Introductions []*trivetpb.Introduction
-	// stranger: it is a member by what it showed alone.
-	stranger bool
+	// unlisted: it is a member by what it showed alone.
+	unlisted bool
 	// Met is true once the handshake is complete and the data directory is known.
 	Met bool
 	// appendFrames: the one that was called has said that it serves streams of entries.
@@ -99,11 +99,11 @@ type Members interface {
 	// otherwise.
 	Distrusts(Conn) string
 	// Introduce identifies this member to a peer. The returned function validates the peer's response.
-	Introduce(id string, h *trivetpb.Hello) (answered func(*trivetpb.HelloReply) error)
+	Introduce(id string, h *trivetpb.Hello) (handleReply func(*trivetpb.HelloReply) error)
 	// Admit decides whether to accept an incoming connection.
 	Admit(*trivetpb.Hello, *trivetpb.HelloReply)
-	// Keeps reports whether a connection is still authorized.
-	Keeps(Conn) bool
+	// StillAuthorized reports whether a connection is still authorized.
+	StillAuthorized(Conn) bool
 }
 
 const (
@@ -122,17 +122,17 @@ const (
 	// maxConnsPerPeer bounds the connections of one member: raft's transport pools
 	// three, plus one for peer requests, and a snapshot takes one of its own.
 	maxConnsPerPeer = 32
-	// maxStrangers bounds the connections of all that are not known as members
+	// maxUnlistedConns bounds the connections of all that are not known as members
 	// here yet: a few, in a cluster that adds one at a time.
-	maxStrangers = 2 * maxConnsPerPeer
+	maxUnlistedConns = 2 * maxConnsPerPeer
 )
 
 // errRefused is wrapped by what dial returns if the other side said no.
 var errRefused = errors.New("refused by the peer")
 
-// errPlaceLost is of a handshake that was closed for a newer one just when it
+// errSlotLost is of a handshake that was closed for a newer one just when it
 // was through: the member dials again.
-var errPlaceLost = errors.New("closed for a newer connection")
+var errSlotLost = errors.New("closed for a newer connection")
 
 func NewPort(ln net.Listener, cluster, id string, log *slog.Logger) *Port {
 	return &Port{
@@ -164,7 +164,7 @@ func (p *Port) Start() {
 }
 
 func (p *Port) accept() {
-	strangers := newHandshakes(maxHandshakes)
+	pending := newHandshakes(maxHandshakes)
 	for {
 		c, err := p.Ln.Accept()
 		if err != nil {
@@ -180,15 +180,15 @@ func (p *Port) accept() {
 			c.Close()
 			return
 		}
-		place, ok := strangers.begin(c, p.Stop)
+		slot, ok := pending.begin(c, p.Stop)
 		if !ok {
 			p.Release(c)
 			return
 		}
 		ok = p.spawn(func() {
-			c, kind, from, err := p.answer(c)
-			if !strangers.end(place) && err == nil {
-				err = errPlaceLost
+			c, kind, from, err := p.acceptHandshake(c)
+			if !pending.end(slot) && err == nil {
+				err = errSlotLost
 			}
 			if err != nil {
 				p.log.Debug("peer connection refused", "remote", c.RemoteAddr(), "error", err)
@@ -212,9 +212,9 @@ func (p *Port) accept() {
 	}
 }
 
-// answer is the accepting side of the handshake. It returns the connection that is to be used, which is
+// acceptHandshake is the accepting side of the handshake. It returns the connection that is to be used, which is
 // another one under TLS.
-func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err error) {
+func (p *Port) acceptHandshake(socket net.Conn) (c net.Conn, kind byte, from Caller, err error) {
 	c = socket
 	c.SetDeadline(time.Now().Add(helloTimeout))
 	var head [1]byte
@@ -222,7 +222,7 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 		return c, 0, Caller{}, err
 	}
 	if head[0] == recordHandshake {
-		secured, err := p.answerTLS(c)
+		secured, err := p.acceptTLS(c)
 		if err != nil {
 			return c, 0, Caller{}, err
 		}
@@ -239,7 +239,7 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 		return c, 0, Caller{}, err
 	}
 	with := Conn{
-		ID: hello.From, Folder: hello.Incarnation, Incoming: true, Claim: hello.ConfigIndex, Introductions: hello.Introductions,
+		ID: hello.From, Incarnation: hello.Incarnation, Incoming: true, Claim: hello.ConfigIndex, Introductions: hello.Introductions,
 		Met: true, Proof: proofOf(c), address: hello.Address,
 	}
 	if head[0] == StreamRequests {
@@ -274,9 +274,9 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 		}
 		switch {
 		case refused != "":
-		case !p.name(socket, with):
+		case !p.registerPeer(socket, with):
 			refused = fmt.Sprintf("member %s has too many open connections", hello.From)
-		case p.Members != nil && !hello.Forming && !p.Members.Keeps(with):
+		case p.Members != nil && !hello.Forming && !p.Members.StillAuthorized(with):
 			// A configuration came after admit looked and before name, so that neither
 			// saw to it; the next try is told what it says. One that is forming only
 			// asks.
@@ -315,7 +315,7 @@ func (p *Port) leaveOldAddresses(now Conn) {
 	conns := maps.Clone(p.Conns)
 	p.Mu.Unlock()
 	for c, with := range conns {
-		if with.Met && with.ID == now.ID && with.Folder == now.Folder && with.Incoming == now.Incoming && with.address != now.address {
+		if with.Met && with.ID == now.ID && with.Incarnation == now.Incarnation && with.Incoming == now.Incoming && with.address != now.address {
 			p.Release(c)
 		}
 	}
@@ -343,14 +343,14 @@ func (p *Port) evictAbandoned(id string) {
 	}
 }
 
-// CutOff closes connections that are no longer authorized. Those still in their handshake are
+// CloseUnauthorized closes connections that are no longer authorized. Those still in their handshake are
 // checked when it completes.
-func (p *Port) CutOff() {
+func (p *Port) CloseUnauthorized() {
 	p.Mu.Lock()
 	conns := maps.Clone(p.Conns)
 	p.Mu.Unlock()
 	for c, with := range conns {
-		if with.Met && !p.Members.Keeps(with) {
+		if with.Met && !p.Members.StillAuthorized(with) {
 			p.Moved(with.ID, "")
 			p.Release(c)
 		}
@@ -411,21 +411,21 @@ func (p *Port) Track(c net.Conn, with Conn) bool {
 	return true
 }
 
-// name notes who is at the other end; false if that one has too many.
-func (p *Port) name(c net.Conn, with Conn) bool {
-	with.stranger = !p.member(with.ID)
+// registerPeer notes who is at the other end; false if that one has too many.
+func (p *Port) registerPeer(c net.Conn, with Conn) bool {
+	with.unlisted = !p.member(with.ID)
 	p.Mu.Lock()
 	defer p.Mu.Unlock()
-	n, strangers := 0, 0
+	n, unlisted := 0, 0
 	for _, other := range p.Conns {
 		if other.ID == with.ID {
 			n++
 		}
-		if other.stranger {
-			strangers++
+		if other.unlisted {
+			unlisted++
 		}
 	}
-	if n >= maxConnsPerPeer || with.stranger && strangers >= maxStrangers {
+	if n >= maxConnsPerPeer || with.unlisted && unlisted >= maxUnlistedConns {
 		return false
 	}
 	p.Conns[c] = with

@@ -149,7 +149,7 @@ func (m anyMembers) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 
 func (m anyMembers) Distrusts(Conn) string { return "" }
 
-func (m anyMembers) Keeps(c Conn) bool { return c.ID == "n2" || c.Claim > m.claim }
+func (m anyMembers) StillAuthorized(c Conn) bool { return c.ID == "n2" || c.Claim > m.claim }
 
 // changingMembers lets a member in just before a configuration without it comes.
 type changingMembers struct {
@@ -161,10 +161,10 @@ type changingMembers struct {
 func (m *changingMembers) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	m.anyMembers.Admit(h, r)
 	m.removed.Store(true)
-	m.port.CutOff()
+	m.port.CloseUnauthorized()
 }
 
-func (m *changingMembers) Keeps(Conn) bool { return !m.removed.Load() }
+func (m *changingMembers) StillAuthorized(Conn) bool { return !m.removed.Load() }
 
 // A configuration that comes in the middle of a handshake, behind the look at who
 // is a member and before the connection is known as that one's, is not missed.
@@ -213,15 +213,15 @@ func TestPortBoundsThoseThatAreNotKnownYet(t *testing.T) {
 				require.ErrorContains(t, err, "too many open connections")
 			}
 		}
-		require.Equal(t, maxStrangers, let)
+		require.Equal(t, maxUnlistedConns, let)
 		_, err = dial("n2", 6)
 		require.NoError(t, err)
 
 		n1.Members = anyMembers{9}
-		n1.CutOff()
-		require.Len(t, n1.Connections(), maxStrangers+1)
+		n1.CloseUnauthorized()
+		require.Len(t, n1.Connections(), maxUnlistedConns+1)
 		n1.Members = anyMembers{10}
-		n1.CutOff()
+		n1.CloseUnauthorized()
 		synctest.Wait()
 		require.Len(t, n1.Connections(), 1)
 		_, err = dial("x", 11)
@@ -400,7 +400,7 @@ func FuzzPeerPort(f *testing.F) {
 			a.Write(b)
 			a.Close()
 		}()
-		_, kind, from, err := p.answer(c)
+		_, kind, from, err := p.acceptHandshake(c)
 		if err == nil && (from.ID != "n2" && !ValidID(from.ID) || kind != StreamRaft && kind != StreamRequests) {
 			t.Errorf("let in %q as %q", b, from)
 		}

@@ -167,7 +167,7 @@ func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 		wg.Wait()
 		w.end()
 	}()
-	answering := context.WithoutCancel(ctx) // a stopping member still responds
+	responding := context.WithoutCancel(ctx) // a stopping member still responds
 	slots := make(chan struct{}, maxServing)
 	frames := NewFrames(c)
 	var noticed time.Time
@@ -191,14 +191,14 @@ func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 		}
 		switch q := req.Request.(type) {
 		case *trivetpb.PeerRequest_Confirm:
-			w.send(answering, &trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_Confirm{Confirm: s.Confirm(q.Confirm)}})
+			w.send(responding, &trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_Confirm{Confirm: s.Confirm(q.Confirm)}})
 			continue
 		case *trivetpb.PeerRequest_Health:
-			w.send(answering, &trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_Health{Health: s.Health()}})
+			w.send(responding, &trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_Health{Health: s.Health()}})
 			continue
 		case *trivetpb.PeerRequest_ReadIndex:
 			if reply := s.ReadIndexAtOnce(caller, q.ReadIndex); reply != nil {
-				w.send(answering, &trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_ReadIndex{ReadIndex: reply}})
+				w.send(responding, &trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_ReadIndex{ReadIndex: reply}})
 				continue
 			}
 		}
@@ -225,7 +225,7 @@ func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 			case *trivetpb.PeerRequest_Certify:
 				reply.Reply = &trivetpb.PeerReply_Certify{Certify: s.Certify(caller, q.Certify)}
 			}
-			if !w.send(answering, reply) {
+			if !w.send(responding, reply) {
 				c.Close() // too large for a frame: the asker shall not wait for it
 			}
 			<-slots
@@ -258,7 +258,7 @@ func (p *Clients) Call(ctx context.Context, id string, req *trivetpb.PeerRequest
 // Begin sends a request without blocking. Unless the call is dropped, its outcome is delivered once
 // to the channel, which must have capacity. Begin returns false and delivers nothing if the
 // connection is missing or full.
-func (p *Clients) Begin(id string, req *trivetpb.PeerRequest, to chan<- Answer) (Call, bool) {
+func (p *Clients) Begin(id string, req *trivetpb.PeerRequest, to chan<- Response) (Call, bool) {
 	c := p.client(id)
 	c.mu.Lock()
 	s := c.stream
@@ -315,15 +315,15 @@ type stream struct {
 
 	mu      sync.Mutex
 	lastID  uint64
-	pending map[uint64]chan<- Answer // each with room for what becomes of it
-	// unheard is when the first request was sent that nothing at all has been heard
+	pending map[uint64]chan<- Response // each with room for what becomes of it
+	// silentSince is when the first request was sent that nothing at all has been heard
 	// since; zero for none.
-	unheard time.Time
-	ended   bool
+	silentSince time.Time
+	ended       bool
 }
 
-// Answer holds a request's reply, which is nil if the connection was lost.
-type Answer struct {
+// Response holds a request's reply, which is nil if the connection was lost.
+type Response struct {
 	From  string
 	Reply *trivetpb.PeerReply
 }
@@ -337,7 +337,7 @@ type Call struct {
 // begin sends a request, and waits for room in the queue until ctx is done. An error
 // says that it was certainly not sent: ErrNotSent that nothing goes to the
 // channel, ErrPeerLost that the end of the connection has.
-func (s *stream) begin(ctx context.Context, req *trivetpb.PeerRequest, to chan<- Answer) (Call, error) {
+func (s *stream) begin(ctx context.Context, req *trivetpb.PeerRequest, to chan<- Response) (Call, error) {
 	s.mu.Lock()
 	if s.ended {
 		s.mu.Unlock()
@@ -346,8 +346,8 @@ func (s *stream) begin(ctx context.Context, req *trivetpb.PeerRequest, to chan<-
 	s.lastID++
 	call := Call{s, s.lastID}
 	s.pending[call.id] = to
-	if s.unheard.IsZero() {
-		s.unheard = time.Now()
+	if s.silentSince.IsZero() {
+		s.silentSince = time.Now()
 	}
 	s.mu.Unlock()
 	req.Id = call.id
@@ -379,7 +379,7 @@ func (c Call) Drop() {
 // drop needs mu.
 func (s *stream) drop(id uint64) {
 	delete(s.pending, id)
-	if !s.ended && !s.unheard.IsZero() && time.Since(s.unheard) >= s.silence {
+	if !s.ended && !s.silentSince.IsZero() && time.Since(s.silentSince) >= s.silence {
 		s.ended = true
 		s.conn.Close() // the reading side does the rest
 	}
@@ -390,13 +390,13 @@ func (c *client) call(ctx context.Context, req *trivetpb.PeerRequest) (*trivetpb
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotSent, err)
 	}
-	answer := make(chan Answer, 1)
-	call, err := s.begin(ctx, req, answer)
+	response := make(chan Response, 1)
+	call, err := s.begin(ctx, req, response)
 	if err != nil {
 		return nil, ErrNotSent
 	}
 	select {
-	case a := <-answer:
+	case a := <-response:
 		if a.Reply == nil {
 			return nil, ErrPeerLost
 		}
@@ -455,7 +455,7 @@ func (c *client) connect(d *dialing) {
 		close(d.done)
 		return
 	}
-	s := &stream{id: c.id, conn: conn, w: newFrameWriter(conn), silence: c.port.Silence, pending: map[uint64]chan<- Answer{}}
+	s := &stream{id: c.id, conn: conn, w: newFrameWriter(conn), silence: c.port.Silence, pending: map[uint64]chan<- Response{}}
 	c.set(s, nil)
 	close(d.done)
 	s.read()
@@ -476,7 +476,7 @@ func (s *stream) read() {
 	frames.onArriving(func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.unheard = time.Time{}
+		s.silentSince = time.Time{}
 	})
 	for {
 		reply := new(trivetpb.PeerReply)
@@ -484,18 +484,18 @@ func (s *stream) read() {
 			break
 		}
 		s.mu.Lock()
-		answer := s.pending[reply.Id]
+		response := s.pending[reply.Id]
 		delete(s.pending, reply.Id)
-		s.unheard = time.Time{}
+		s.silentSince = time.Time{}
 		s.mu.Unlock()
-		if answer != nil {
-			answer <- Answer{s.id, reply}
+		if response != nil {
+			response <- Response{s.id, reply}
 		}
 	}
 	s.mu.Lock()
 	s.ended = true
-	for _, answer := range s.pending {
-		answer <- Answer{From: s.id}
+	for _, response := range s.pending {
+		response <- Response{From: s.id}
 	}
 	s.pending = nil
 	s.mu.Unlock()

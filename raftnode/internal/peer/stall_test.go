@@ -17,7 +17,7 @@ func TestACallDoesNotOutwaitItsContextForRoomInTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
-		s := &stream{conn: near, w: newFrameWriter(near), silence: time.Second, pending: map[uint64]chan<- Answer{}}
+		s := &stream{conn: near, w: newFrameWriter(near), silence: time.Second, pending: map[uint64]chan<- Response{}}
 		defer s.w.end()
 		defer near.Close()
 		for range sendQueue + 1 {

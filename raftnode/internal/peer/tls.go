@@ -94,8 +94,8 @@ type errDistrusted struct{ why string }
 
 func (e *errDistrusted) Error() string { return e.why }
 
-// callTLS puts a connection to a member under TLS.
-func (p *Port) callTLS(socket net.Conn, id string) (net.Conn, error) {
+// dialTLS puts a connection to a member under TLS.
+func (p *Port) dialTLS(socket net.Conn, id string) (net.Conn, error) {
 	config := p.TLS.config()
 	c := &tlsConn{socket: socket}
 	config.VerifyConnection = func(s tls.ConnectionState) error {
@@ -119,8 +119,8 @@ func (p *Port) callTLS(socket net.Conn, id string) (net.Conn, error) {
 	return nil, err
 }
 
-// answerTLS is callTLS for the side that was called, which has read the first byte.
-func (p *Port) answerTLS(socket net.Conn) (net.Conn, error) {
+// acceptTLS is dialTLS for the side that was called, which has read the first byte.
+func (p *Port) acceptTLS(socket net.Conn) (net.Conn, error) {
 	if p.TLS == nil {
 		return nil, refuseTLS(socket, p.ID)
 	}

@@ -53,8 +53,8 @@ func TestTLSHandshakeBoundsStrangers(t *testing.T) {
 		n1, other := portPair(t, sn)
 		of := certificates(t)
 		n1.TLS = of("n1")
-		stranger := of("x")
-		hello := firstFlight(t, stranger)
+		unlisted := of("x")
+		hello := firstFlight(t, unlisted)
 		var conns []net.Conn
 		for i := range 1000 {
 			c, err := sn.Dial(t.Context(), "stranger", memnet.Addr("n1"))
@@ -68,7 +68,7 @@ func TestTLSHandshakeBoundsStrangers(t *testing.T) {
 			case 2:
 				c.Write(hello)
 			case 3: // through it, and silent after it
-				go tls.Client(c, stranger.config()).Handshake()
+				go tls.Client(c, unlisted.config()).Handshake()
 			}
 			require.LessOrEqual(t, len(n1.Connections()), maxHandshakes+1)
 		}
@@ -125,19 +125,19 @@ func TestTLSCloseWaitsForNobody(t *testing.T) {
 		of := certificates(t)
 		a, b := net.Pipe() // which takes nothing that is not read
 		n1, n2 := &Port{ID: "n1", TLS: of("n1")}, &Port{ID: "n2", TLS: of("n2")}
-		met := make(chan net.Conn)
+		recordPeer := make(chan net.Conn)
 		go func() {
 			var first [1]byte
 			io.ReadFull(b, first[:])
-			c, err := n1.answerTLS(b)
+			c, err := n1.acceptTLS(b)
 			if err != nil {
 				t.Error(err)
 			}
-			met <- c
+			recordPeer <- c
 		}()
-		c, err := n2.callTLS(a, "n1")
+		c, err := n2.dialTLS(a, "n1")
 		require.NoError(t, err)
-		<-met
+		<-recordPeer
 		began := time.Now()
 		c.Close()
 		require.Zero(t, time.Since(began))
@@ -157,7 +157,7 @@ func FuzzTLSPort(f *testing.F) {
 				a.Write(b)
 				a.Close()
 			}()
-			if _, err := (&Port{ID: "n1", TLS: with}).answerTLS(c); err == nil {
+			if _, err := (&Port{ID: "n1", TLS: with}).acceptTLS(c); err == nil {
 				t.Errorf("a handshake with %q", b)
 			}
 			c.Close()
@@ -180,7 +180,7 @@ func BenchmarkTLSHandshake(b *testing.B) {
 				return
 			}
 			io.ReadFull(socket, make([]byte, 1))
-			if c, err := n1.answerTLS(socket); err == nil {
+			if c, err := n1.acceptTLS(socket); err == nil {
 				c.Write([]byte{1})
 			}
 			socket.Close()
@@ -189,7 +189,7 @@ func BenchmarkTLSHandshake(b *testing.B) {
 	for b.Loop() {
 		socket, err := net.Dial("tcp", ln.Addr().String())
 		require.NoError(b, err)
-		c, err := n2.callTLS(socket, "n1")
+		c, err := n2.dialTLS(socket, "n1")
 		require.NoError(b, err)
 		io.ReadFull(c, make([]byte, 1))
 		c.Close()

@@ -18,9 +18,9 @@ import (
 // A member that joins replays configurations from before its admission. Their members may be long gone, and its own ID in
 // them is a predecessor's. So they are tracked, but never returned.
 type Configurations struct {
-	id, folder string // this member's
-	joinedAt   uint64
-	admitted   atomic.Bool // written under mu
+	id, incarnation string // this member's
+	joinedAt        uint64
+	admitted        atomic.Bool // written under mu
 
 	mu sync.Mutex
 	// first is the index from which configurations count, or the maximum until one has included this member.
@@ -44,8 +44,8 @@ type storedConfiguration struct {
 
 // NewConfigurations returns the tracker of a member that was admitted no earlier than entry joinedAt. arrived says that
 // it has applied a configuration that includes it.
-func NewConfigurations(id, folder string, joinedAt uint64, arrived bool) *Configurations {
-	c := &Configurations{id: id, folder: folder, joinedAt: joinedAt, first: math.MaxUint64, has: joinedAt, changed: make(chan struct{})}
+func NewConfigurations(id, incarnation string, joinedAt uint64, arrived bool) *Configurations {
+	c := &Configurations{id: id, incarnation: incarnation, joinedAt: joinedAt, first: math.MaxUint64, has: joinedAt, changed: make(chan struct{})}
 	if arrived {
 		c.first = max(joinedAt, 1)
 	}
@@ -62,7 +62,7 @@ func (c *Configurations) newest() storedConfiguration {
 
 // noteAdmission follows every change, with the configuration that it added, if any. The caller holds mu.
 func (c *Configurations) noteAdmission(added storedConfiguration) {
-	if added.index >= c.joinedAt && hasFolder(added.conf, c.id, c.folder) {
+	if added.index >= c.joinedAt && hasIncarnation(added.conf, c.id, c.incarnation) {
 		c.first = min(c.first, added.index)
 	}
 	c.admitted.Store(c.newest().index >= c.first)
@@ -117,7 +117,7 @@ func (c *Configurations) Commit(index uint64, conf raft.Configuration, through u
 		return len(c.stored) < before
 	}
 	c.committed, c.index = conf.Clone(), index
-	if hasFolder(conf, c.id, c.folder) {
+	if hasIncarnation(conf, c.id, c.incarnation) {
 		c.has = max(c.has, index)
 	}
 	close(c.changed)
@@ -142,7 +142,7 @@ func (c *Configurations) Claim() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range slices.Backward(c.stored) {
-		if s.index >= c.first && hasFolder(s.conf, c.id, c.folder) {
+		if s.index >= c.first && hasIncarnation(s.conf, c.id, c.incarnation) {
 			return s.index
 		}
 	}
@@ -181,25 +181,25 @@ func (c *Configurations) Known() Known {
 	return k
 }
 
-// Lets reports whether to admit a peer with the given data directory. It must be in the latest
+// Admits reports whether to admit a peer with the given data directory. It must be in the latest
 // configuration or the committed one (its removal may still fail), or claim a later one that this
 // member has not seen.
-func (k Known) Lets(id, folder string, claim uint64) bool {
-	return hasFolder(k.Newest, id, folder) || hasFolder(k.Certain, id, folder) || claim > k.Index
+func (k Known) Admits(id, incarnation string, claim uint64) bool {
+	return hasIncarnation(k.Newest, id, incarnation) || hasIncarnation(k.Certain, id, incarnation) || claim > k.Index
 }
 
 // Witnesses reports whether a peer's evidence of a rollback counts. It must be in the latest
 // configuration, or know of a later one. Removing a member gives up whatever only it holds.
-func (k Known) Witnesses(id, folder string, claim uint64) bool {
-	return k.NewestIndex == 0 || hasFolder(k.Newest, id, folder) || claim > k.NewestIndex
+func (k Known) Witnesses(id, incarnation string, claim uint64) bool {
+	return k.NewestIndex == 0 || hasIncarnation(k.Newest, id, incarnation) || claim > k.NewestIndex
 }
 
 // Has reports whether a data directory is a member in the latest configuration.
-func (k Known) Has(id, folder string) bool { return hasFolder(k.Newest, id, folder) }
+func (k Known) Has(id, incarnation string) bool { return hasIncarnation(k.Newest, id, incarnation) }
 
 // Votes reports whether a data directory is a voter in the latest configuration.
-func (k Known) Votes(id, folder string) bool {
-	return IsVoter(k.Newest, id) && hasFolder(k.Newest, id, folder)
+func (k Known) Votes(id, incarnation string) bool {
+	return IsVoter(k.Newest, id) && hasIncarnation(k.Newest, id, incarnation)
 }
 
 // NeverVoted reports whether a peer knows of no configuration that includes it since the one that admitted it as a replica. If it
@@ -208,12 +208,12 @@ func NeverVoted(joinedAt, claim uint64) bool { return joinedAt > 1 && claim <= j
 
 // Counts reports whether responses from a data directory count for a member in the latest
 // configuration. A member outside it only receives final messages.
-func (k Known) Counts(id, folder string) bool {
+func (k Known) Counts(id, incarnation string) bool {
 	s, ok := ServerOf(k.Newest, id)
 	if !ok {
 		s, ok = ServerOf(k.Certain, id)
 	}
-	return !ok || IsFolder(s, folder)
+	return !ok || MatchesIncarnation(s, incarnation)
 }
 
 func ServerOf(conf raft.Configuration, id string) (raft.Server, bool) {

@@ -40,7 +40,7 @@ import (
 // does not vote (it gets its folder when it asks to be let in, and is promoted
 // after that), and all of a configuration of a version before there were folders
 // in it. Those cannot take an address with a folder for one, so nothing writes
-// folders before the state has LevelFolders; the first members of a new cluster
+// folders before the state has LevelIncarnations; the first members of a new cluster
 // tell each other that they know it (bootstrap.go). From that level on each member
 // that has no folder asks to have its own written down (reconcile.go). Until then any
 // folder counts for it that was let in no later than this member knows
@@ -49,9 +49,9 @@ import (
 // the same: it is one of the first of a new cluster or one that joins, and neither
 // takes part before a configuration has it.
 
-// IsFolderName reports whether s is a valid incarnation: 1 to 64 ASCII letters or digits. This version generates 20 hex
+// ValidIncarnation reports whether s is a valid incarnation: 1 to 64 ASCII letters or digits. This version generates 20 hex
 // digits. It avoids a regular expression because the leader calls it for follower reads.
-func IsFolderName(s string) bool {
+func ValidIncarnation(s string) bool {
 	if len(s) < 1 || len(s) > 64 {
 		return false
 	}
@@ -65,14 +65,14 @@ func IsFolderName(s string) bool {
 
 // ServerAddress encodes a member's address for a configuration. The incarnation and key are
 // optional, but a key requires an incarnation.
-func ServerAddress(peer, folder, key string) raft.ServerAddress {
+func ServerAddress(peer, incarnation, key string) raft.ServerAddress {
 	switch {
-	case folder == "":
+	case incarnation == "":
 		return raft.ServerAddress(peer)
 	case key == "":
-		return raft.ServerAddress(peer + "#" + folder)
+		return raft.ServerAddress(peer + "#" + incarnation)
 	}
-	return raft.ServerAddress(peer + "#" + folder + "." + key)
+	return raft.ServerAddress(peer + "#" + incarnation + "." + key)
 }
 
 // PeerOf is a server's peer address.
@@ -81,50 +81,50 @@ func PeerOf(s raft.Server) string {
 	return peer
 }
 
-// FolderOf returns a server's incarnation, or "" if it is unknown.
-func FolderOf(s raft.Server) string {
-	_, folder, _ := SplitAddress(s.Address)
-	return folder
+// IncarnationOf returns a server's incarnation, or "" if it is unknown.
+func IncarnationOf(s raft.Server) string {
+	_, incarnation, _ := SplitAddress(s.Address)
+	return incarnation
 }
 
 // SplitAddress is the reverse of ServerAddress.
-func SplitAddress(a raft.ServerAddress) (peer, folder, key string) {
+func SplitAddress(a raft.ServerAddress) (peer, incarnation, key string) {
 	peer = string(a)
 	i := strings.LastIndexByte(peer, '#')
 	if i < 0 || i < strings.LastIndexByte(peer, ':') {
 		return peer, "", ""
 	}
-	folder, key, keyed := strings.Cut(peer[i+1:], ".")
-	if !IsFolderName(folder) || keyed && !isKey(key) {
+	incarnation, key, keyed := strings.Cut(peer[i+1:], ".")
+	if !ValidIncarnation(incarnation) || keyed && !isKey(key) {
 		return peer, "", ""
 	}
-	return peer[:i], folder, key
+	return peer[:i], incarnation, key
 }
 
-// FoldersOf returns the incarnations in a configuration, or nil if it has none.
-func FoldersOf(conf raft.Configuration) map[string]string {
-	var folders map[string]string
+// IncarnationsOf returns the incarnations in a configuration, or nil if it has none.
+func IncarnationsOf(conf raft.Configuration) map[string]string {
+	var incarnations map[string]string
 	for _, s := range conf.Servers {
-		if folder := FolderOf(s); folder != "" {
-			if folders == nil {
-				folders = map[string]string{}
+		if incarnation := IncarnationOf(s); incarnation != "" {
+			if incarnations == nil {
+				incarnations = map[string]string{}
 			}
-			folders[string(s.ID)] = folder
+			incarnations[string(s.ID)] = incarnation
 		}
 	}
-	return folders
+	return incarnations
 }
 
-// IsFolder reports whether a configured server matches a member's incarnation.
-func IsFolder(s raft.Server, folder string) bool {
-	of := FolderOf(s)
-	return of == "" || of == folder
+// MatchesIncarnation reports whether a configured server matches a member's incarnation.
+func MatchesIncarnation(s raft.Server, incarnation string) bool {
+	of := IncarnationOf(s)
+	return of == "" || of == incarnation
 }
 
-// hasFolder says whether a configuration has a member with this folder.
-func hasFolder(conf raft.Configuration, id, folder string) bool {
+// hasIncarnation says whether a configuration has a member with this folder.
+func hasIncarnation(conf raft.Configuration, id, incarnation string) bool {
 	s, ok := ServerOf(conf, id)
-	return ok && IsFolder(s, folder)
+	return ok && MatchesIncarnation(s, incarnation)
 }
 
 // IsAddress reports whether peers could dial an address.

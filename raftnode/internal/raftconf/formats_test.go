@@ -34,13 +34,13 @@ func TestConfigurationIsGolden(t *testing.T) {
 	require.Equal(t, conf, got)
 	for i, want := range [][2]string{{"host:7171", "0a1b"}, {"[::1]:7171", "0c1d"}, {"h#st:7171", ""}} {
 		require.Equal(t, want[0], PeerOf(got.Servers[i]))
-		require.Equal(t, want[1], FolderOf(got.Servers[i]))
+		require.Equal(t, want[1], IncarnationOf(got.Servers[i]))
 	}
-	require.Equal(t, map[string]string{"n1": "0a1b", "n2": "0c1d"}, FoldersOf(got))
+	require.Equal(t, map[string]string{"n1": "0a1b", "n2": "0c1d"}, IncarnationsOf(got))
 
 	got = raft.DecodeConfiguration(unhex(t, older))
 	require.Equal(t, "host:7171", PeerOf(got.Servers[0]))
-	require.Nil(t, FoldersOf(got))
+	require.Nil(t, IncarnationsOf(got))
 }
 
 // From LevelKeys on, a member's public key goes with its folder.
@@ -56,7 +56,7 @@ func TestConfigurationWithKeysIsGolden(t *testing.T) {
 	got := raft.DecodeConfiguration(unhex(t, golden))
 	require.Equal(t, conf, got)
 	require.Equal(t, "host:7171", PeerOf(got.Servers[0]))
-	require.Equal(t, "0a1b", FolderOf(got.Servers[0]))
+	require.Equal(t, "0a1b", IncarnationOf(got.Servers[0]))
 	require.Equal(t, key, PinOf(got.Servers[0]))
 	require.Empty(t, PinOf(got.Servers[1]))
 }
@@ -69,24 +69,24 @@ func FuzzServerAddress(f *testing.F) {
 	f.Add("a#b:1", "", false)
 	f.Add("a#b.c:1", "", true)
 	f.Add("[fe80::1%eth#0]:7171", "0", true)
-	f.Fuzz(func(t *testing.T, peer, folder string, keyed bool) {
-		if !IsAddress(peer) || folder != "" && !IsFolderName(folder) {
+	f.Fuzz(func(t *testing.T, peer, incarnation string, keyed bool) {
+		if !IsAddress(peer) || incarnation != "" && !ValidIncarnation(incarnation) {
 			return
 		}
 		key := ""
-		if keyed && folder != "" {
+		if keyed && incarnation != "" {
 			key = KeyOf([]byte(peer))
 		}
-		gotPeer, gotFolder, gotKey := SplitAddress(ServerAddress(peer, folder, key))
+		gotPeer, gotIncarnation, gotKey := SplitAddress(ServerAddress(peer, incarnation, key))
 		require.Equal(t, peer, gotPeer)
-		require.Equal(t, folder, gotFolder)
+		require.Equal(t, incarnation, gotIncarnation)
 		require.Equal(t, key, gotKey)
 	})
 }
 
 func TestNamesOfFoldersAndKeys(t *testing.T) {
 	for name, ok := range map[string]bool{"0": true, "09azAZ": true, strings.Repeat("f", 64): true, "": false, strings.Repeat("f", 65): false, "a.b": false, "é": false, "a\n": false} {
-		require.Equal(t, ok, IsFolderName(name), "%q", name)
+		require.Equal(t, ok, ValidIncarnation(name), "%q", name)
 	}
 	for pin, ok := range map[string]bool{KeyOf(nil): true, strings.Repeat("F", 64): false, strings.Repeat("f", 63): false, strings.Repeat("f", 65): false, strings.Repeat("g", 64): false, "": false} {
 		require.Equal(t, ok, isKey(pin), "%q", pin)

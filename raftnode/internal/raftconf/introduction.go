@@ -45,7 +45,7 @@ func Introduce(cluster string, chain []*trivetpb.Introduction, next *trivetpb.In
 }
 
 // Introduced reports whether a chain leads from a pinned member to the one with this ID, data directory and key.
-func (k Known) Introduced(cluster string, chain []*trivetpb.Introduction, id, folder, key string) bool {
+func (k Known) Introduced(cluster string, chain []*trivetpb.Introduction, id, incarnation, key string) bool {
 	trusted := map[string]bool{}
 	for _, s := range slices.Concat(k.Newest.Servers, k.Certain.Servers) {
 		trusted[PinOf(s)] = true
@@ -55,7 +55,7 @@ func (k Known) Introduced(cluster string, chain []*trivetpb.Introduction, id, fo
 		case i.ConfigIndex < k.Index || !trusted[KeyOf(i.Signer)]:
 		case !verifies(cluster, i):
 			return false
-		case i.Id == id && i.Incarnation == folder && i.Key == key:
+		case i.Id == id && i.Incarnation == incarnation && i.Key == key:
 			return true
 		default:
 			trusted[i.Key] = true

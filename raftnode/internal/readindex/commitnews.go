@@ -17,17 +17,17 @@ import (
 // for its watches as it does for stale reads: when entries have stopped coming.
 
 const (
-	// NewsPause is how long raft has to bring the news by itself if somebody waits for it. While it does
+	// CommitPollPause is how long raft has to bring the news by itself if somebody waits for it. While it does
 	// not come, it is asked for again, less and less often: the entry may not be committed yet.
-	NewsPause    = time.Millisecond
-	MaxNewsPause = 32 * time.Millisecond
+	CommitPollPause    = time.Millisecond
+	MaxCommitPollPause = 32 * time.Millisecond
 	// QuietPause is how long after it has synced an entry a node that follows closely waits for another, before it asks. Under load one comes
 	// sooner, unless the leader is that far away, or its disk that much slower.
 	QuietPause = 5 * time.Millisecond
 )
 
-// commitNews has a follower ask for commits that raft is slow to tell of.
-type commitNews struct {
+// commitPoller has a follower ask for commits that raft is slow to tell of.
+type commitPoller struct {
 	wanted chan struct{} // has room for one
 	// waiting counts those that wait for a revision.
 	waiting atomic.Int64
@@ -41,50 +41,50 @@ type commitNews struct {
 }
 
 // FollowClosely makes a follower poll for commits even if nothing waits for them.
-func (rd *Reader) FollowClosely() { rd.news.closely.Store(true) }
+func (rd *Reader) FollowClosely() { rd.commitPoll.closely.Store(true) }
 
 // WatchPauses records that a busy watch will buffer its events for the given duration.
 func (rd *Reader) WatchPauses(left time.Duration) {
 	if left >= QuietPause {
-		rd.news.paused.Store(int64(time.Since(rd.started) + left))
+		rd.commitPoll.paused.Store(int64(time.Since(rd.started) + left))
 	}
 }
 
-// newsWanted says whether anybody waits for changes of the state here.
-func (rd *Reader) newsWanted() bool {
-	return rd.news.waiting.Load() > 0 || rd.cfg.Store.JobWaiters() > 0 || rd.cfg.Store.Watchers() > 0 && time.Since(rd.started) >= time.Duration(rd.news.paused.Load())
+// hasWaiters says whether anybody waits for changes of the state here.
+func (rd *Reader) hasWaiters() bool {
+	return rd.commitPoll.waiting.Load() > 0 || rd.cfg.Store.JobWaiters() > 0 || rd.cfg.Store.Watchers() > 0 && time.Since(rd.started) >= time.Duration(rd.commitPoll.paused.Load())
 }
 
-// storedNews notes that entries were stored which are not committed yet, for all that is known.
-func (rd *Reader) storedNews() {
-	if !rd.newsWanted() {
+// wakeCommitPoll notes that entries were stored which are not committed yet, for all that is known.
+func (rd *Reader) wakeCommitPoll() {
+	if !rd.hasWaiters() {
 		return
 	}
 	select {
-	case rd.news.wanted <- struct{}{}:
+	case rd.commitPoll.wanted <- struct{}{}:
 	default:
 	}
 }
 
 // Synced notes that the entries up to an index are synced.
 func (rd *Reader) Synced(last uint64) {
-	if rd.news.closely.Load() || rd.cfg.Store.Watchers() > 0 {
-		rd.news.synced.Store(last)
-		rd.news.quiet.Reset(QuietPause)
+	if rd.commitPoll.closely.Load() || rd.cfg.Store.Watchers() > 0 {
+		rd.commitPoll.synced.Store(last)
+		rd.commitPoll.quiet.Reset(QuietPause)
 	}
 }
 
-// askForNews runs until the member stops.
-func (rd *Reader) askForNews() {
-	defer rd.news.quiet.Stop()
+// pollCommits runs until the member stops.
+func (rd *Reader) pollCommits() {
+	defer rd.commitPoll.quiet.Stop()
 	for {
 		select {
-		case <-rd.news.wanted:
+		case <-rd.commitPoll.wanted:
 			rd.askWhileWanted()
-		case <-rd.news.quiet.C:
+		case <-rd.commitPoll.quiet.C:
 			// If another entry has come, the timer is set when that is synced. Raft may not have counted this one yet.
-			if last := rd.news.synced.Load(); last >= rd.member.LastIndex() && !rd.askOnce(min(last, rd.lastStored())) {
-				rd.news.quiet.Reset(QuietPause)
+			if last := rd.commitPoll.synced.Load(); last >= rd.member.LastIndex() && !rd.askOnce(min(last, rd.lastStored())) {
+				rd.commitPoll.quiet.Reset(QuietPause)
 			}
 		case <-rd.ctx.Done():
 			return
@@ -95,14 +95,14 @@ func (rd *Reader) askForNews() {
 // askWhileWanted asks until what is stored now is known to be committed, or nobody waits any more.
 func (rd *Reader) askWhileWanted() {
 	last := rd.lastStored()
-	for pause := NewsPause; ; pause = min(2*pause, MaxNewsPause) {
+	for pause := CommitPollPause; ; pause = min(2*pause, MaxCommitPollPause) {
 		select {
 		case <-time.After(pause):
 		case <-rd.ctx.Done():
 			return
 		}
 		last = min(last, rd.lastStored()) // a new leader may have replaced the entries by fewer
-		if !rd.newsWanted() || rd.askOnce(last) {
+		if !rd.hasWaiters() || rd.askOnce(last) {
 			return
 		}
 	}
@@ -119,5 +119,5 @@ func (rd *Reader) askOnce(entry uint64) (settled bool) {
 	return err == nil && ri.Index >= entry
 }
 
-// lastStored returns the index of the log's last entry. Raft counts an entry only after storedNews has told of it.
+// lastStored returns the index of the log's last entry. Raft counts an entry only after wakeCommitPoll has told of it.
 func (rd *Reader) lastStored() uint64 { return max(rd.member.LastIndex(), rd.commits.lastHeld()) }

@@ -142,5 +142,5 @@ func (rd *Reader) Overhear(leader string, term, index uint64) {
 // Stored must be called with the log's last index at the start, and whenever the log store accepts entries.
 func (rd *Reader) Stored(last uint64) {
 	rd.commits.stored(last)
-	rd.storedNews()
+	rd.wakeCommitPoll()
 }

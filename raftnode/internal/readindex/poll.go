@@ -19,9 +19,9 @@ import (
 //
 // One round at a time uses it, in the goroutine of its lane.
 type poll struct {
-	line     []*voter // the other voters
-	answers  int      // of this round
-	askedAll time.Time
+	order     []*voter // the other voters
+	responses int      // of this round
+	askedAll  time.Time
 	// average is how long rounds take, of the last few.
 	average time.Duration
 	timer   *time.Timer // one for all rounds; it runs only during one
@@ -42,7 +42,7 @@ const (
 	voterIdle                     // not asked
 	voterAsked                    // no answer yet
 	voterLate                     // the same, for longer than rounds take
-	voterSaid                     // its ack
+	voterAcked                    // its ack
 	voterFailed                   // it does not ack, or it cannot be reached
 )
 
@@ -57,8 +57,8 @@ const (
 // begin makes the line that of a configuration. It returns how many voters that
 // has, and whether this member is one, which has given its word.
 func (p *poll) begin(conf raft.Configuration, self string) (own, voters int) {
-	p.answers = 0
-	for _, v := range p.line {
+	p.responses = 0
+	for _, v := range p.order {
 		v.state, v.call = voterGone, peer.Call{}
 	}
 	for _, s := range conf.Servers {
@@ -71,15 +71,15 @@ func (p *poll) begin(conf raft.Configuration, self string) (own, voters int) {
 		} else if v := p.find(string(s.ID)); v != nil {
 			v.state = voterIdle
 		} else {
-			p.line = append(p.line, &voter{id: string(s.ID), state: voterIdle})
+			p.order = append(p.order, &voter{id: string(s.ID), state: voterIdle})
 		}
 	}
-	p.line = slices.DeleteFunc(p.line, func(v *voter) bool { return v.state == voterGone })
+	p.order = slices.DeleteFunc(p.order, func(v *voter) bool { return v.state == voterGone })
 	return own, voters
 }
 
 func (p *poll) find(id string) *voter {
-	for _, v := range p.line {
+	for _, v := range p.order {
 		if v.id == id {
 			return v
 		}
@@ -90,10 +90,10 @@ func (p *poll) find(id string) *voter {
 // first is how many of the line a round asks at once that needs some words.
 func (p *poll) first(need int, now time.Time) int {
 	if now.Sub(p.askedAll) < AskAllEvery {
-		return min(need, len(p.line))
+		return min(need, len(p.order))
 	}
 	p.askedAll = now
-	return len(p.line)
+	return len(p.order)
 }
 
 // wait is how long they may take until the others are asked.
@@ -110,15 +110,15 @@ func (p *poll) alarm(d time.Duration) {
 	p.timer.Reset(d)
 }
 
-// answered notes that a voter has given its word.
-func (p *poll) answered(v *voter) {
-	p.answers++
-	v.state, v.place = voterSaid, p.answers
+// acked notes that a voter has given its word.
+func (p *poll) acked(v *voter) {
+	p.responses++
+	v.state, v.place = voterAcked, p.responses
 }
 
 // late notes that those that have not answered take long.
 func (p *poll) late() {
-	for _, v := range p.line {
+	for _, v := range p.order {
 		if v.state == voterAsked {
 			v.state = voterLate
 		}
@@ -128,8 +128,8 @@ func (p *poll) late() {
 // open is how many may still give their word.
 func (p *poll) open() int {
 	n := 0
-	for _, v := range p.line {
-		if v.state != voterSaid && v.state != voterFailed {
+	for _, v := range p.order {
+		if v.state != voterAcked && v.state != voterFailed {
 			n++
 		}
 	}
@@ -144,25 +144,25 @@ func (p *poll) took(d time.Duration) {
 // end gives up on who has not answered, and makes the line for the next round.
 func (p *poll) end() {
 	p.timer.Stop()
-	for _, v := range p.line {
+	for _, v := range p.order {
 		if v.state == voterAsked || v.state == voterLate {
 			v.call.Drop()
 		}
 		switch v.state {
-		case voterSaid:
+		case voterAcked:
 		case voterLate, voterFailed:
-			v.place = len(p.line) + 2
+			v.place = len(p.order) + 2
 		default:
-			v.place = len(p.line) + 1
+			v.place = len(p.order) + 1
 		}
 	}
-	slices.SortStableFunc(p.line, func(a, b *voter) int { return cmp.Compare(a.place, b.place) })
+	slices.SortStableFunc(p.order, func(a, b *voter) int { return cmp.Compare(a.place, b.place) })
 }
 
 // PollOrder returns the other voters in the order in which the first lane asks them. It is for simulations, and must
 // not be called during a round.
 func (rd *Reader) PollOrder() (ids []string) {
-	for _, v := range rd.polls[0].line {
+	for _, v := range rd.polls[0].order {
 		ids = append(ids, v.id)
 	}
 	return ids

@@ -34,7 +34,7 @@ func TestTheLineFollowsTheConfiguration(t *testing.T) {
 		return raft.Server{ID: raft.ServerID(id), Suffrage: s}
 	}
 	ids := func() (ids []string) {
-		for _, v := range p.line {
+		for _, v := range p.order {
 			ids = append(ids, v.id)
 		}
 		return ids
@@ -46,7 +46,7 @@ func TestTheLineFollowsTheConfiguration(t *testing.T) {
 	require.Equal(t, []int{1, 3}, []int{own, voters})
 	require.Equal(t, []string{"b", "c"}, ids())
 	p.alarm(time.Hour)
-	p.answered(p.find("c"))
+	p.acked(p.find("c"))
 	p.end()
 	p.begin(conf, "a")
 	require.Equal(t, []string{"c", "b"}, ids())

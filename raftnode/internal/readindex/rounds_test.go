@@ -141,12 +141,12 @@ func TestRoundsWaitForWhoCanRun(t *testing.T) {
 		r := &rounds{ctx: life}
 		r.spawn = func(f func()) bool { go f(); return true }
 		r.f = func(context.Context, int) (Index, error) { return Index{}, nil }
-		var answered atomic.Int32
+		var acked atomic.Int32
 		ask := func(callers int) {
 			for range callers {
 				go func() {
 					if _, err := r.join(life); err == nil {
-						answered.Add(1)
+						acked.Add(1)
 					}
 				}()
 			}
@@ -159,7 +159,7 @@ func TestRoundsWaitForWhoCanRun(t *testing.T) {
 		}
 		ask(1)
 		time.Sleep(time.Second) // virtual
-		require.EqualValues(t, 8, answered.Load())
+		require.EqualValues(t, 8, acked.Load())
 		require.EqualValues(t, 1, r.done.Load(), "a round for all eight")
 	})
 }

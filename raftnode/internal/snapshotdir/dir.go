@@ -62,7 +62,7 @@ func Open(path string, log *slog.Logger) (*Dir, error) {
 		return nil, fmt.Errorf("snapshots cannot be written: %w", err)
 	}
 	// The last process may have ended before it synced the newest one's name.
-	return d, syncFolder(path)
+	return d, syncDir(path)
 }
 
 // tidy removes unfinished snapshots, and looks for one that is newer than the newest and has lost its name.
@@ -72,19 +72,19 @@ func (d *Dir) tidy(newest name) error {
 		return err
 	}
 	for _, e := range entries {
-		folder := d.folder(e.Name())
+		dirPath := d.pathOf(e.Name())
 		if unfinishedName.MatchString(e.Name()) {
-			d.log.Info("removing an unfinished snapshot", "path", folder)
+			d.log.Info("removing an unfinished snapshot", "path", dirPath)
 			remove := os.Remove // the probe of Open
 			if e.IsDir() {
 				remove = removeFiles
 			}
-			if err := remove(folder); err != nil {
+			if err := remove(dirPath); err != nil {
 				return err
 			}
 			continue
 		}
-		m, err := readMeta(folder)
+		m, err := readMeta(dirPath)
 		if err != nil {
 			continue // no snapshot, or an older one, on which nothing rests
 		}
@@ -92,13 +92,13 @@ func (d *Dir) tidy(newest name) error {
 		n, ok := parseName(m.ID)
 		if ok && n.term == m.Term && n.index == m.Index && n.compare(newest) > 0 {
 			return fmt.Errorf("snapshot %s is the newest, but its directory has another name: rename it to %s, or move it elsewhere if it is another member's",
-				folder, d.folder(m.ID))
+				dirPath, d.pathOf(m.ID))
 		}
 	}
 	return nil
 }
 
-func (d *Dir) folder(id string) string { return filepath.Join(d.path, id) }
+func (d *Dir) pathOf(id string) string { return filepath.Join(d.path, id) }
 
 // List returns the newest snapshot, if there is one. It does not read its state.
 func (d *Dir) List() ([]*raft.SnapshotMeta, error) {
@@ -106,10 +106,10 @@ func (d *Dir) List() ([]*raft.SnapshotMeta, error) {
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
-	folder := d.folder(names[0].String())
-	m, err := checkedMeta(folder)
+	dirPath := d.pathOf(names[0].String())
+	m, err := checkedMeta(dirPath)
 	if err != nil {
-		return nil, fmt.Errorf("snapshot %s: %w", folder, err)
+		return nil, fmt.Errorf("snapshot %s: %w", dirPath, err)
 	}
 	return []*raft.SnapshotMeta{&m.SnapshotMeta}, nil
 }
@@ -119,13 +119,13 @@ func (d *Dir) List() ([]*raft.SnapshotMeta, error) {
 func (d *Dir) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m, state, err := d.open(id)
 	if err != nil {
-		return nil, nil, fmt.Errorf("snapshot %s: %w", d.folder(id), err)
+		return nil, nil, fmt.Errorf("snapshot %s: %w", d.pathOf(id), err)
 	}
 	return &m.SnapshotMeta, state, nil
 }
 
 func (d *Dir) open(id string) (*meta, *State, error) {
-	m, err := checkedMeta(d.folder(id))
+	m, err := checkedMeta(d.pathOf(id))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -135,7 +135,7 @@ func (d *Dir) open(id string) (*meta, *State, error) {
 	}
 	sum := newChecksum()
 	if _, err = io.Copy(sum, io.NewSectionReader(state, 0, m.Size)); err == nil && !bytes.Equal(sum.Sum(nil), m.CRC) {
-		err = damaged("its state.bin does not match its checksum")
+		err = corruptionError("its state.bin does not match its checksum")
 	}
 	if err != nil {
 		state.Close()
@@ -148,7 +148,7 @@ func (d *Dir) open(id string) (*meta, *State, error) {
 func (d *Dir) OpenUnchecked(id string) (*State, error) {
 	d.mu.Lock() // so that remove sees everybody who has the file
 	defer d.mu.Unlock()
-	file, err := os.Open(filepath.Join(d.folder(id), stateName))
+	file, err := os.Open(filepath.Join(d.pathOf(id), stateName))
 	if err != nil {
 		return nil, err
 	}

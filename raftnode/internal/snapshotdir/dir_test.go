@@ -87,7 +87,7 @@ func requireNewest(t *testing.T, s raft.SnapshotStore, id string, state []byte) 
 	require.True(t, bytes.Equal(state, got), "the state differs")
 }
 
-func folders(t *testing.T, d *Dir) (names []string) {
+func dirNames(t *testing.T, d *Dir) (names []string) {
 	entries, err := os.ReadDir(d.path)
 	require.NoError(t, err)
 	for _, e := range entries {
@@ -118,7 +118,7 @@ func TestBothStoresReadWhatEitherWrote(t *testing.T) {
 			requireNewest(t, rafts, id, state)
 		}
 	}
-	require.Len(t, folders(t, d), Retained)
+	require.Len(t, dirNames(t, d), Retained)
 }
 
 // The file is of the first build that wrote a checksum, with a field that a later one might add.
@@ -139,7 +139,7 @@ func TestEachBitOfAMeta(t *testing.T) {
 		id := take(t, writer, 70, []byte("newer"))
 		want, _, err := newest(d)
 		require.NoError(t, err)
-		file, err := os.OpenFile(filepath.Join(d.folder(id), metaName), os.O_RDWR, 0)
+		file, err := os.OpenFile(filepath.Join(d.pathOf(id), metaName), os.O_RDWR, 0)
 		require.NoError(t, err)
 		defer file.Close()
 		sound, err := io.ReadAll(file)
@@ -151,7 +151,7 @@ func TestEachBitOfAMeta(t *testing.T) {
 			require.NoError(t, err)
 			got, _, err := newest(d)
 			if err != nil {
-				require.ErrorContains(t, err, d.folder(id))
+				require.ErrorContains(t, err, d.pathOf(id))
 				continue
 			}
 			if !checksum {
@@ -165,7 +165,7 @@ func TestEachBitOfAMeta(t *testing.T) {
 func TestAMetaThatAnEditorHasSaved(t *testing.T) {
 	d := open(t, t.TempDir())
 	id := take(t, d, 1, nil)
-	path := filepath.Join(d.folder(id), metaName)
+	path := filepath.Join(d.pathOf(id), metaName)
 	b, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(path, append([]byte("\ufeff"), bytes.ReplaceAll(b, []byte(","), []byte(",\r\n  "))...), 0o600))
@@ -174,7 +174,7 @@ func TestAMetaThatAnEditorHasSaved(t *testing.T) {
 
 func TestADamagedStateIsNamed(t *testing.T) {
 	d := open(t, t.TempDir())
-	path := filepath.Join(d.folder(take(t, d, 1, []byte("state"))), stateName)
+	path := filepath.Join(d.pathOf(take(t, d, 1, []byte("state"))), stateName)
 	for content, want := range map[string]string{"stale": "does not match its checksum", "stat": "has 4 bytes", "states": "has 6 bytes"} {
 		require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
 		_, _, err := newest(d)
@@ -190,7 +190,7 @@ func TestADamagedStateIsNamed(t *testing.T) {
 func TestNothingRestsOnAnOlderSnapshot(t *testing.T) {
 	for old, damage := range map[string]string{`"ID"`: `"IE"`, `"ID":"3`: `"ID":"7`, `"Term":3`: `"Term":7`, `{`: `[`} {
 		d, rafts := openBoth(t)
-		path := filepath.Join(d.folder(take(t, rafts, 1, nil)), metaName)
+		path := filepath.Join(d.pathOf(take(t, rafts, 1, nil)), metaName)
 		second := take(t, rafts, 2, nil)
 		b, err := os.ReadFile(path)
 		require.NoError(t, err)
@@ -198,23 +198,23 @@ func TestNothingRestsOnAnOlderSnapshot(t *testing.T) {
 		require.NoError(t, os.WriteFile(path, bytes.Replace(b, []byte(old), []byte(damage), 1), 0o600))
 		d = open(t, d.path)
 		requireNewest(t, d, second, nil)
-		require.Equal(t, []string{second, take(t, d, 3, nil)}, folders(t, d), damage)
+		require.Equal(t, []string{second, take(t, d, 3, nil)}, dirNames(t, d), damage)
 	}
 }
 
 func TestACopyIsLeftAloneButARenamedSnapshotIsMissed(t *testing.T) {
 	d := open(t, t.TempDir())
 	first := take(t, d, 5, nil)
-	require.NoError(t, os.CopyFS(d.folder(first+".bak"), os.DirFS(d.folder(first))))
+	require.NoError(t, os.CopyFS(d.pathOf(first+".bak"), os.DirFS(d.pathOf(first))))
 	d = open(t, d.path)
 	second, third := take(t, d, 7, nil), take(t, d, 7, nil) // as two recoveries leave them
-	require.Equal(t, []string{first + ".bak", second, third}, folders(t, d))
+	require.Equal(t, []string{first + ".bak", second, third}, dirNames(t, d))
 	for _, wrong := range []string{third + ".bak", "3-1-1", "3-9-1"} {
-		require.NoError(t, os.Rename(d.folder(third), d.folder(wrong)))
+		require.NoError(t, os.Rename(d.pathOf(third), d.pathOf(wrong)))
 		_, err := Open(d.path, quiet)
-		require.ErrorContains(t, err, d.folder(wrong))
+		require.ErrorContains(t, err, d.pathOf(wrong))
 		require.ErrorContains(t, err, "move it elsewhere")
-		require.NoError(t, os.Rename(d.folder(wrong), d.folder(third)))
+		require.NoError(t, os.Rename(d.pathOf(wrong), d.pathOf(third)))
 	}
 }
 
@@ -251,7 +251,7 @@ func TestASnapshotThatFailsLeavesNothing(t *testing.T) {
 		require.ErrorIs(t, broken.Close(), os.ErrClosed)
 		require.ErrorIs(t, broken.Close(), os.ErrClosed)
 	}
-	require.Equal(t, []string{kept.ID()}, folders(t, d))
+	require.Equal(t, []string{kept.ID()}, dirNames(t, d))
 }
 
 func TestAFailedSnapshotIsNotKeptOpenToShrink(t *testing.T) {
@@ -275,15 +275,15 @@ func TestOnlyRemovedSnapshotsThatNobodyReadsLoseTheirSpace(t *testing.T) {
 		state := make([]byte, 9<<20)
 		_, reader, err := d.Open(take(t, d, 1, state))
 		require.NoError(t, err)
-		unread, err := os.Open(filepath.Join(d.folder(take(t, d, 2, state)), stateName))
+		unread, err := os.Open(filepath.Join(d.pathOf(take(t, d, 2, state)), stateName))
 		require.NoError(t, err)
 		defer unread.Close()
 		kept := []string{take(t, d, 3, state), take(t, d, 4, state)}
 		time.Sleep(time.Second) // virtual
 
-		require.Equal(t, kept, folders(t, d))
+		require.Equal(t, kept, dirNames(t, d))
 		for _, id := range kept {
-			_, err := checkedMeta(d.folder(id))
+			_, err := checkedMeta(d.pathOf(id))
 			require.NoError(t, err)
 		}
 		n, err := io.Copy(io.Discard, reader)
@@ -307,15 +307,15 @@ func TestAnAddressThatIsNotUTF8IsNoDamage(t *testing.T) {
 }
 
 func TestAllIsSyncedBeforeASnapshotHasItsName(t *testing.T) {
-	defer func(file func(*os.File) error, folder func(string) error) { syncFile, syncFolder = file, folder }(syncFile, syncFolder)
+	defer func(file func(*os.File) error, dirPath func(string) error) { syncFile, syncDir = file, dirPath }(syncFile, syncDir)
 	d := open(t, t.TempDir())
 	sink := begin(t, d, 1)
 	var synced []string
-	syncFolder = func(path string) error {
-		synced = append(synced, fmt.Sprint(filepath.Base(path), " ", slices.Contains(folders(t, d), sink.ID())))
+	syncDir = func(path string) error {
+		synced = append(synced, fmt.Sprint(filepath.Base(path), " ", slices.Contains(dirNames(t, d), sink.ID())))
 		return nil
 	}
-	syncFile = func(f *os.File) error { return syncFolder(f.Name()) }
+	syncFile = func(f *os.File) error { return syncDir(f.Name()) }
 	want := []string{"state.bin false", "state.bin false", "meta.json false", sink.ID() + ".tmp false", filepath.Base(d.path) + " true"}
 	finish(t, sink, noise(stepBytes+1))
 	require.Equal(t, want, synced)
@@ -332,7 +332,7 @@ func TestOpenKeepsForeignTemporaryFiles(t *testing.T) {
 
 func TestRemovingASnapshotKeepsForeignFilesInIt(t *testing.T) {
 	d := open(t, t.TempDir())
-	dirs := []string{d.folder(take(t, d, 1, nil)), d.folder("3-1-1" + unfinished)}
+	dirs := []string{d.pathOf(take(t, d, 1, nil)), d.pathOf("3-1-1" + unfinished)}
 	for _, dir := range dirs {
 		require.NoError(t, os.MkdirAll(dir, 0o700))
 		require.NoError(t, os.WriteFile(filepath.Join(dir, stateName), nil, 0o600))

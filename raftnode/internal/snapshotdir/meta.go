@@ -42,9 +42,9 @@ func (m *meta) checksum() string {
 func asInJSON(s string) string { return string([]rune(s)) }
 
 // write writes and syncs the meta.json of a folder.
-func (m *meta) write(folder string) error {
+func (m *meta) write(dirPath string) error {
 	m.Checksum = m.checksum()
-	file, err := createFile(filepath.Join(folder, metaName))
+	file, err := createFile(filepath.Join(dirPath, metaName))
 	if err != nil {
 		return err
 	}
@@ -56,48 +56,48 @@ func createFile(path string) (*os.File, error) {
 }
 
 // readMeta reads the meta.json of a folder, and checks it against its checksum if it has one. An editor may have added a byte order mark.
-func readMeta(folder string) (*meta, error) {
+func readMeta(dirPath string) (*meta, error) {
 	m := &meta{}
-	b, err := os.ReadFile(filepath.Join(folder, metaName))
+	b, err := os.ReadFile(filepath.Join(dirPath, metaName))
 	if err != nil {
 		return nil, err
 	}
 	if err := json.Unmarshal(bytes.TrimPrefix(b, []byte("\ufeff")), m); err != nil {
-		return nil, damaged("its meta.json cannot be read (%v)", err)
+		return nil, corruptionError("its meta.json cannot be read (%v)", err)
 	}
 	if m.Checksum != "" && m.Checksum != m.checksum() {
-		return nil, damaged("its meta.json does not match its checksum")
+		return nil, corruptionError("its meta.json does not match its checksum")
 	}
 	return m, nil
 }
 
 // checkedMeta is readMeta, and compares the file with its folder. For one without a checksum that finds all damage but some to the members.
-func checkedMeta(folder string) (*meta, error) {
-	m, err := readMeta(folder)
-	state, statErr := os.Stat(filepath.Join(folder, stateName))
+func checkedMeta(dirPath string) (*meta, error) {
+	m, err := readMeta(dirPath)
+	state, statErr := os.Stat(filepath.Join(dirPath, stateName))
 	if err = cmp.Or(err, statErr); errors.Is(err, os.ErrNotExist) {
-		return nil, damaged("a file is missing (%v)", err)
+		return nil, corruptionError("a file is missing (%v)", err)
 	} else if err != nil {
 		return nil, err
 	}
-	n, _ := parseName(filepath.Base(folder))
+	n, _ := parseName(filepath.Base(dirPath))
 	switch {
-	case m.Checksum != "" && m.ID != filepath.Base(folder):
+	case m.Checksum != "" && m.ID != filepath.Base(dirPath):
 		return nil, fmt.Errorf("it was written as %s: restore that name, or move it elsewhere if it is a copy", m.ID)
 	case m.Term != n.term || m.Index != n.index:
-		return nil, damaged("its meta.json has term %d and index %d, which do not match its name", m.Term, m.Index)
-	case m.ID != filepath.Base(folder):
-		return nil, damaged("its meta.json has a different name, %q", m.ID)
+		return nil, corruptionError("its meta.json has term %d and index %d, which do not match its name", m.Term, m.Index)
+	case m.ID != filepath.Base(dirPath):
+		return nil, corruptionError("its meta.json has a different name, %q", m.ID)
 	case m.Size != state.Size():
-		return nil, damaged("its state.bin has %d bytes, but its meta.json records %d", state.Size(), m.Size)
+		return nil, corruptionError("its state.bin has %d bytes, but its meta.json records %d", state.Size(), m.Size)
 	case m.Term == 0 || m.Version != raft.SnapshotVersionMax || len(m.Configuration.Servers) == 0 || m.ConfigurationIndex > m.Index:
-		return nil, damaged("its meta.json is invalid")
+		return nil, corruptionError("its meta.json is invalid")
 	}
 	return m, nil
 }
 
-// damaged returns the error for files that are not as they were written.
-func damaged(format string, args ...any) error {
+// corruptionError returns the error for files that are not as they were written.
+func corruptionError(format string, args ...any) error {
 	return fmt.Errorf(format+advice, args...)
 }
 

@@ -25,9 +25,9 @@ type name struct {
 
 func (n name) String() string { return fmt.Sprintf(nameFormat, n.term, n.index, n.millis) }
 
-func parseName(folder string) (n name, ok bool) {
-	_, err := fmt.Sscanf(folder, nameFormat, &n.term, &n.index, &n.millis)
-	return n, err == nil && folder == n.String()
+func parseName(dirPath string) (n name, ok bool) {
+	_, err := fmt.Sscanf(dirPath, nameFormat, &n.term, &n.index, &n.millis)
+	return n, err == nil && dirPath == n.String()
 }
 
 // compare is positive if n is the newer one.

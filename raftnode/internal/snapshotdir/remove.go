@@ -29,8 +29,8 @@ func (d *Dir) removeOld(keep int) error {
 
 // remove removes a folder. Its space is given back a little at a time (disk.Shrinker), unless somebody still reads it, as for a slow follower.
 func (d *Dir) remove(id string) error {
-	state, unopened := disk.OpenToRemove(filepath.Join(d.folder(id), stateName))
-	err := removeFiles(d.folder(id))
+	state, unopened := disk.OpenToRemove(filepath.Join(d.pathOf(id), stateName))
+	err := removeFiles(d.pathOf(id))
 	unused := err == nil && !d.markReaders(id)
 	switch {
 	case unopened != nil:

@@ -24,7 +24,7 @@ type Sink struct {
 }
 
 // Tests replace these, to see what is synced when.
-var syncFile, syncFolder = (*os.File).Sync, disk.SyncFolder
+var syncFile, syncDir = (*os.File).Sync, disk.SyncDir
 
 var errCancelled = errors.New("the snapshot was cancelled")
 
@@ -38,13 +38,13 @@ func (d *Dir) Create(version raft.SnapshotVersion, index, term uint64, c raft.Co
 	d.millis = max(d.millis+1, uint64(max(0, time.Now().UnixMilli())))
 	id := name{term, index, d.millis}.String()
 	d.mu.Unlock()
-	folder := d.folder(id + unfinished)
-	if err := os.MkdirAll(folder, 0o700); err != nil {
+	dirPath := d.pathOf(id + unfinished)
+	if err := os.MkdirAll(dirPath, 0o700); err != nil {
 		return nil, err
 	}
-	file, err := createFile(filepath.Join(folder, stateName))
+	file, err := createFile(filepath.Join(dirPath, stateName))
 	if err != nil {
-		return nil, errors.Join(err, os.Remove(folder))
+		return nil, errors.Join(err, os.Remove(dirPath))
 	}
 	m := raft.SnapshotMeta{Version: version, ID: id, Index: index, Term: term, Configuration: c, ConfigurationIndex: cIndex}
 	return &Sink{dir: d, meta: meta{SnapshotMeta: m}, state: newStateFile(file), sum: newChecksum()}, nil
@@ -88,21 +88,21 @@ func (s *Sink) Close() error {
 }
 
 func (s *Sink) publish() error {
-	folder := s.dir.folder(s.ID())
+	dirPath := s.dir.pathOf(s.ID())
 	if err := s.state.finish(); err != nil {
 		return err
 	}
 	s.meta.CRC = s.sum.Sum(nil)
-	if err := s.meta.write(folder + unfinished); err != nil {
+	if err := s.meta.write(dirPath + unfinished); err != nil {
 		return err
 	}
-	if err := syncFolder(folder + unfinished); err != nil {
+	if err := syncDir(dirPath + unfinished); err != nil {
 		return err
 	}
-	if err := os.Rename(folder+unfinished, folder); err != nil {
+	if err := os.Rename(dirPath+unfinished, dirPath); err != nil {
 		return err
 	}
-	return syncFolder(s.dir.path)
+	return syncDir(s.dir.path)
 }
 
 // Cancel discards the snapshot. It does nothing after Close or Cancel.
@@ -113,7 +113,7 @@ func (s *Sink) Cancel() error {
 	s.ended = true
 	s.state.file.Close()
 	if s.err != nil { // the disk may be full, and the log needs the space at once
-		return removeFiles(s.dir.folder(s.ID() + unfinished))
+		return removeFiles(s.dir.pathOf(s.ID() + unfinished))
 	}
 	s.err = errCancelled
 	return s.dir.remove(s.ID() + unfinished)

@@ -86,10 +86,10 @@ func (ck *Checker) compared(with string, mine hashAt, theirs uint64) {
 func (ck *Checker) judge(mine hashAt) {
 	// By id. What a member has said stays: under load it knows nothing of the index
 	// any more a few seconds later.
-	said := map[string]uint64{}
+	hashes := map[string]uint64{}
 	for attempt := 1; ck.ctx.Err() == nil; attempt++ {
-		ck.askForHashes(mine, said)
-		count := ck.countHashes(said)
+		ck.askForHashes(mine, hashes)
+		count := ck.countHashes(hashes)
 		switch verdict, why := count.verdict(mine.hash, attempt >= judgeAttempts); verdict {
 		case isRight:
 			ck.cfg.Log.Warn("this member's state matches the cluster's; continuing", "index", mine.index, "why", why)
@@ -106,17 +106,17 @@ func (ck *Checker) judge(mine hashAt) {
 }
 
 // askForHashes asks all voters, and the leader, that have not said yet.
-func (ck *Checker) askForHashes(mine hashAt, said map[string]uint64) {
+func (ck *Checker) askForHashes(mine hashAt, hashes map[string]uint64) {
 	ctx, cancel := context.WithTimeout(ck.ctx, 2*Interval)
 	defer cancel()
-	said[ck.cfg.ID] = mine.hash
+	hashes[ck.cfg.ID] = mine.hash
 	leader := ck.member.LeaderID()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, s := range ck.member.Configuration().Servers {
 		id := string(s.ID)
 		mu.Lock()
-		_, ok := said[id]
+		_, ok := hashes[id]
 		mu.Unlock()
 		if ok || (s.Suffrage != raft.Voter && id != leader) {
 			continue
@@ -128,7 +128,7 @@ func (ck *Checker) askForHashes(mine hashAt, said map[string]uint64) {
 			if err == nil && reply.GetHash().GetKnown() {
 				mu.Lock()
 				defer mu.Unlock()
-				said[id] = reply.GetHash().Hash
+				hashes[id] = reply.GetHash().Hash
 			}
 		})
 	}
@@ -136,15 +136,15 @@ func (ck *Checker) askForHashes(mine hashAt, said map[string]uint64) {
 }
 
 // countHashes counts what the voters, and the leader, have said.
-func (ck *Checker) countHashes(said map[string]uint64) *hashCount {
+func (ck *Checker) countHashes(hashes map[string]uint64) *hashCount {
 	leader := ck.member.LeaderID()
 	c := &hashCount{members: map[uint64]int{}, leads: leader == ck.cfg.ID}
-	c.leader, c.known = said[leader]
+	c.leader, c.known = hashes[leader]
 	for _, id := range raftconf.Voters(ck.member.Configuration()) {
 		c.voters++
-		if hash, ok := said[id]; ok {
+		if hash, ok := hashes[id]; ok {
 			c.members[hash]++
-			c.answers++
+			c.responses++
 		}
 	}
 	return c

@@ -4,12 +4,12 @@ import "fmt"
 
 // hashCount is what the voters said of one index.
 type hashCount struct {
-	voters  int
-	members map[uint64]int // how many voters have which hash
-	answers int
-	leads   bool   // this member leads
-	leader  uint64 // the leader's hash; see known
-	known   bool   // the leader's
+	voters    int
+	members   map[uint64]int // how many voters have which hash
+	responses int
+	leads     bool   // this member leads
+	leader    uint64 // the leader's hash; see known
+	known     bool   // the leader's
 }
 
 type verdict int
@@ -33,7 +33,7 @@ func (c *hashCount) verdict(mine uint64, late bool) (verdict, string) {
 		return isWrong, fmt.Sprintf("%d of %d voters have %s", members, c.voters, hexHash(hash))
 	}
 	switch {
-	case c.answers < c.voters && !late:
+	case c.responses < c.voters && !late:
 		return isOpen, ""
 	case c.leads:
 		return isRight, "no quorum agrees on a hash, and this member is the leader"

@@ -18,7 +18,7 @@ const StallFactor = 4
 
 // InstallSnapshot logs only successes, because raft retries and logs failures itself.
 func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if err := t.awaitBegin(); err != nil {
+	if err := t.awaitStart(); err != nil {
 		return err
 	}
 	r := t.begin(id, req.Term)
@@ -86,7 +86,7 @@ func (t *Transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotReque
 }
 
 func (t *Transport) install(req *raft.InstallSnapshotRequest, data *io.PipeReader) (*raft.InstallSnapshotResponse, error) {
-	if err := t.awaitBegin(); err != nil {
+	if err := t.awaitStart(); err != nil {
 		return nil, err
 	}
 	decision := &snapshotDecision{t: t, req: req}
@@ -121,13 +121,13 @@ func (t *Transport) install(req *raft.InstallSnapshotRequest, data *io.PipeReade
 		return nil, raft.ErrTransportShutdown
 	}
 	select {
-	case answer := <-reply:
-		resp := answer.Response.(*raft.InstallSnapshotResponse)
-		if errors.Is(answer.Error, ErrSnapshotNotNeeded) {
-			answer.Error = t.log.AwaitSynced(req.LastLogIndex)
-			resp.Success = answer.Error == nil
+	case response := <-reply:
+		resp := response.Response.(*raft.InstallSnapshotResponse)
+		if errors.Is(response.Error, ErrSnapshotNotNeeded) {
+			response.Error = t.log.AwaitSynced(req.LastLogIndex)
+			resp.Success = response.Error == nil
 		}
-		return resp, answer.Error
+		return resp, response.Error
 	case <-t.Stop:
 		return nil, raft.ErrTransportShutdown
 	}

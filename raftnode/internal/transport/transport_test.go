@@ -171,11 +171,11 @@ func TestHeartbeatsThatMayBypassRaftsMainGoroutine(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n1, n2 := heartbeatPair(t)
 				n1.SetState(func() raft.RaftState { return c.state }, func() uint64 { return 0 }, nil)
-				answer := func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Term: 5}, nil) }
+				response := func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Term: 5}, nil) }
 				bypassed := false
 				n1.SetHeartbeatHandler(func(rpc raft.RPC) {
 					bypassed = true
-					answer(rpc)
+					response(rpc)
 				})
 				queued := false
 				ended := make(chan struct{})
@@ -184,7 +184,7 @@ func TestHeartbeatsThatMayBypassRaftsMainGoroutine(t *testing.T) {
 					select {
 					case rpc := <-n1.Consumer():
 						queued = true
-						answer(rpc)
+						response(rpc)
 					case <-n1.Stop:
 					}
 				}()

@@ -79,7 +79,7 @@ func (l *Log) AcceptLoss() error {
 	if err := os.Rename(l.begun.lostPath, l.begun.lostPath+".damaged"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := disk.SyncFolder(l.dir); err != nil { // under its old name, the next Open would write over it
+	if err := disk.SyncDir(l.dir); err != nil { // under its old name, the next Open would write over it
 		return err
 	}
 	if err := l.Set(keyBegunSegment, nil); err != nil {
@@ -98,15 +98,15 @@ func (lostSegment) LastIndex() uint64                          { return 0 }
 func (lostSegment) GetLog(uint64) (*types.PooledBuffer, error) { return nil, types.ErrNotFound }
 func (lostSegment) Close() error                               { return nil }
 
-// notedSegment is a segment that is written to, and is noted as begun.
-type notedSegment struct {
+// recordedSegment is a segment that is written to, and is noted as begun.
+type recordedSegment struct {
 	types.SegmentWriter
 	id    uint64
 	begun *begunSegment
 }
 
 // Append returns once the batch is synced.
-func (s notedSegment) Append(entries []types.LogEntry) error {
+func (s recordedSegment) Append(entries []types.LogEntry) error {
 	if err := s.SegmentWriter.Append(entries); err != nil || len(entries) == 0 {
 		return err
 	}

@@ -54,7 +54,7 @@ type uringParams struct {
 		head, tail, mask, _, _, _, array, _ uint32
 		_                                   uint64
 	}
-	answer struct {
+	completion struct {
 		head, tail, mask, _, _, events, _, _ uint32
 		_                                    uint64
 	}
@@ -124,7 +124,7 @@ func (d *asyncIO) init() (err error) {
 		return fmt.Errorf("%w: the kernel's io_uring is too old", errNoDirectIO)
 	}
 	o := &d.offsets
-	size := max(o.request.array+o.requests*4, o.answer.events+o.results*uint32(unsafe.Sizeof(uringResult{})))
+	size := max(o.request.array+o.requests*4, o.completion.events+o.results*uint32(unsafe.Sizeof(uringResult{})))
 	const both = unix.PROT_READ | unix.PROT_WRITE
 	for _, m := range []struct {
 		memory *[]byte
@@ -182,16 +182,16 @@ func (d *asyncIO) Close() error {
 func (d *asyncIO) open(path string) (directFile, error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|unix.O_DIRECT, 0)
 	if err != nil {
-		return nil, noDirectIO(err)
+		return nil, wrapNoDirectIO(err)
 	}
 	return &asyncFile{File: f, io: d}, nil
 }
 
-// noDirectIO makes errNoDirectIO of what says that a write cannot be one of these: it
+// wrapNoDirectIO makes errNoDirectIO of what says that a write cannot be one of these: it
 // is not taken so by the file system (EINVAL, EOPNOTSUPP), the process may not
 // (ENOSYS, EPERM), the kernel has no memory for it now (EAGAIN, ENOMEM), or it was broken
 // off, by a signal (EINTR) or the end of the thread that asked for it (ECANCELED).
-func noDirectIO(err error) error {
+func wrapNoDirectIO(err error) error {
 	for _, errno := range []syscall.Errno{unix.EINVAL, unix.EOPNOTSUPP, unix.ENOSYS, unix.EPERM, unix.EAGAIN, unix.ENOMEM, unix.EINTR, unix.ECANCELED} {
 		if errors.Is(err, errno) {
 			return fmt.Errorf("%w: %w", errNoDirectIO, err)
@@ -231,7 +231,7 @@ func (f *asyncFile) write(at, end int64, parts ...[]byte) error {
 			return nil
 		}
 		if err := d.writeBlocks(f.File, at, d.memory[:whole], d.zeros[:zeros]); err != nil {
-			return noDirectIO(err)
+			return wrapNoDirectIO(err)
 		}
 		if at += int64(whole + zeros); at == end {
 			return nil
@@ -334,7 +334,7 @@ func (d *asyncIO) enter(request uringRequest) syscall.Errno {
 
 // reap takes the result, if it is there.
 func (d *asyncIO) reap() bool {
-	at := &d.offsets.answer
+	at := &d.offsets.completion
 	head := d.word(at.head).Load()
 	if d.word(at.tail).Load() == head {
 		return false

@@ -87,7 +87,7 @@ func TestDirectWriteErrors(t *testing.T) {
 // What says nothing about the disk has the batch written another way.
 func TestErrorsThatAreNotTheDisks(t *testing.T) {
 	for errno, direct := range map[unix.Errno]bool{unix.EINTR: false, unix.ECANCELED: false, unix.ENOMEM: false, unix.EIO: true, unix.ENOSPC: true} {
-		err := noDirectIO(&fs.PathError{Op: "write", Path: "x", Err: errno})
+		err := wrapNoDirectIO(&fs.PathError{Op: "write", Path: "x", Err: errno})
 		require.ErrorIs(t, err, errno)
 		require.Equal(t, !direct, errors.Is(err, errNoDirectIO), "%v", errno)
 	}

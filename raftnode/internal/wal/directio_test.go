@@ -224,10 +224,10 @@ func TestWALDirectFails(t *testing.T) {
 	for _, err := range []error{errNoDirectIO, disk} {
 		dir := t.TempDir()
 		syncs := 0
-		var notDirect []error
+		var onFallback []error
 		files := segmentFiles{
 			VFS: fs.New(), syncData: func(f segmentFile) error { syncs++; return fdatasync(f) },
-			notDirect: func(err error) { notDirect = append(notDirect, err) },
+			onFallback: func(err error) { onFallback = append(onFallback, err) },
 		}
 		var failing *failingDirect
 		files.direct = directFunc(func(path string) (directFile, error) {
@@ -249,10 +249,10 @@ func TestWALDirectFails(t *testing.T) {
 		}
 		if err == disk {
 			require.Zero(t, syncs)
-			require.Empty(t, notDirect)
+			require.Empty(t, onFallback)
 		} else {
 			require.Equal(t, 10, syncs)
-			require.Equal(t, []error{errNoDirectIO}, notDirect, "it is told once")
+			require.Equal(t, []error{errNoDirectIO}, onFallback, "it is told once")
 		}
 		require.NoError(t, l.Close())
 		l = openWALFiles(t, dir, files, 8<<20)
@@ -274,7 +274,7 @@ func TestWALDirectOpens(t *testing.T) {
 	require.ErrorIs(t, err, broken)
 	files.direct = directFunc(func(string) (directFile, error) { return nil, errNoDirectIO })
 	told := 0
-	files.notDirect = func(err error) {
+	files.onFallback = func(err error) {
 		require.ErrorIs(t, err, errNoDirectIO)
 		told++
 	}
@@ -299,7 +299,7 @@ func TestWALSaysWhetherItIsDirect(t *testing.T) {
 	}
 	require.True(t, l.Direct())
 	files := l.files.(markedFiles).VFS.(segmentFiles)
-	files.notDirect(errNoDirectIO) // as a file does that falls back
+	files.onFallback(errNoDirectIO) // as a file does that falls back
 	require.False(t, l.Direct())
 	f, err := files.Create(t.TempDir(), "next.wal", zeroStep)
 	require.NoError(t, err)

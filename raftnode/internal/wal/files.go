@@ -45,9 +45,9 @@ type segmentFiles struct {
 	syncData func(segmentFile) error
 	// direct writes files past the page cache (directio.go); nil: none are.
 	direct direct
-	// notDirect is told why a file is not, or no longer, and isDirect of each that is when it is opened; they may be nil.
-	notDirect func(error)
-	isDirect  func()
+	// onFallback is told why a file is not, or no longer, and onDirect of each that is when it is opened; they may be nil.
+	onFallback func(error)
+	onDirect   func()
 	// spares are used before a file is made; nil: there are none.
 	spares *spareFiles
 }
@@ -121,14 +121,14 @@ func (v segmentFiles) open(dir, name string, f types.WritableFile, err error) (*
 		file.Close()
 		return nil, err
 	}
-	p := &preparedFile{segmentFile: file, dir: dir, size: info.Size(), syncData: v.syncData, notDirect: v.notDirect}
+	p := &preparedFile{segmentFile: file, dir: dir, size: info.Size(), syncData: v.syncData, onFallback: v.onFallback}
 	if v.direct != nil {
 		d, err := v.direct.open(filepath.Join(dir, name))
 		switch {
 		case err == nil:
 			p.blocks = &blocks{directFile: d, was: file}
-			if v.isDirect != nil {
-				v.isDirect()
+			if v.onDirect != nil {
+				v.onDirect()
 			}
 		case !errors.Is(err, errNoDirectIO):
 			file.Close()
@@ -148,8 +148,8 @@ type preparedFile struct {
 	size     int64 // as it was made; a segment's last batch may go beyond
 	syncData func(segmentFile) error
 	blocks   *blocks // writes it; nil if the page cache does
-	// notDirect is that of segmentFiles.
-	notDirect func(error)
+	// onFallback is that of segmentFiles.
+	onFallback func(error)
 
 	written int64 // zeros or more were written up to here; 0: not known
 	// lastDurable: the last write is on the disk already.
@@ -203,7 +203,7 @@ func (f *preparedFile) Sync() error {
 	}
 	// A process may have died between making the file and its first sync, so it
 	// is not only new files whose folder was never synced.
-	if err := disk.SyncFolder(f.dir); err != nil {
+	if err := disk.SyncDir(f.dir); err != nil {
 		return err
 	}
 	f.wholeSynced = true
@@ -217,8 +217,8 @@ func (f *preparedFile) Close() error {
 
 // fallBack has the page cache write the file from here on.
 func (f *preparedFile) fallBack(why error) {
-	if f.notDirect != nil {
-		f.notDirect(why)
+	if f.onFallback != nil {
+		f.onFallback(why)
 	}
 	f.closeBlocks()
 }

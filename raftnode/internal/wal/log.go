@@ -100,8 +100,8 @@ func (r *rotation) note(err error) error {
 	return err
 }
 
-// instead returns what failed before, for an error that is only its consequence.
-func (r *rotation) instead(err error) error {
+// rootCause returns what failed before, for an error that is only its consequence.
+func (r *rotation) rootCause(err error) error {
 	if !errors.Is(err, types.ErrSealed) {
 		return err
 	}
@@ -116,7 +116,7 @@ func (r *rotation) instead(err error) error {
 func (l *Log) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
 func (l *Log) StoreLogs(logs []*raft.Log) error {
-	return l.rotation.instead(l.encoder.store(logs, l.WAL.StoreLogs))
+	return l.rotation.rootCause(l.encoder.store(logs, l.WAL.StoreLogs))
 }
 
 // GetLog reads an entry, or returns raft.ErrLogNotFound. raft-wal itself still returns deleted ones while they are in the newest
@@ -181,16 +181,16 @@ func OpenToRecover(dir string, log hclog.Logger) (*Log, error) {
 func open(dir string, log hclog.Logger, begun *begunSegment) (*Log, error) {
 	files := segmentFiles{VFS: fs.New(), syncData: fdatasync}
 	fellBack := new(atomic.Bool)
-	files.notDirect = func(err error) {
+	files.onFallback = func(err error) {
 		fellBack.Store(true)
 		log.Info("the log is written through the page cache", "reason", err)
 	}
-	files.isDirect = func() { fellBack.Store(false) }
+	files.onDirect = func() { fellBack.Store(false) }
 	direct, err := newDirectIO(dir)
 	if err == nil {
 		files.direct = direct
 	} else {
-		files.notDirect(err)
+		files.onFallback(err)
 	}
 	l, err := openOver(dir, log, &metadb.BoltMetaDB{}, files, wal.DefaultSegmentSize, begun)
 	if files.direct == nil {
@@ -207,7 +207,7 @@ func open(dir string, log hclog.Logger, begun *begunSegment) (*Log, error) {
 // openOver is Open for tests, with segments of a size in bytes.
 func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VFS, segmentBytes int, begun *begunSegment) (l *Log, err error) {
 	begun.path = filepath.Join(dir, "wal-meta.db")
-	defer disk.RecoverDamage(begun.path, &err)
+	defer disk.RecoverCorruption(begun.path, &err)
 	r, encoder, marks := &rotation{}, &batchEncoder{}, &batchMarks{}
 	spares, allocator := newSpareFiles(dir, marks, int64(segmentBytes)), &allocator{}
 	if own, ok := files.(segmentFiles); ok { // tests also run on raft-wal's
@@ -272,7 +272,7 @@ func (f filer) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 		// What preallocates does not say which file.
 		return nil, f.rotation.note(fmt.Errorf("%s: %w", filepath.Join(f.dir, walsegment.FileName(info)), err))
 	}
-	return encodedSegment{notedSegment{w, info.ID, f.begun}, f.encoder}, nil
+	return encodedSegment{recordedSegment{w, info.ID, f.begun}, f.encoder}, nil
 }
 
 func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
@@ -283,7 +283,7 @@ func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) 
 	if err != nil {
 		return nil, err
 	}
-	return encodedSegment{notedSegment{w, info.ID, f.begun}, f.encoder}, nil
+	return encodedSegment{recordedSegment{w, info.ID, f.begun}, f.encoder}, nil
 }
 
 // metaStore is what is kept in wal-meta.db: which segments there are.
