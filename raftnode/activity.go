@@ -7,8 +7,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// What a member does is counted by whoever serves its callers (httpapi). The node only passes it on between the members, so that one
-// of them can show all.
+// The API layer (httpapi) records a member's activity. The Node only relays it, so that any member can show the
+// whole cluster's.
 
 // ActivitySource returns the samples taken after the given time, oldest first. It must not block.
 type ActivitySource func(after uint64) []*trivetpb.ActivitySample

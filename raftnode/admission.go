@@ -13,37 +13,29 @@ import (
 	"trivet/trivetpb"
 )
 
-// How a member and the others know each other.
+// Peer admission
 //
-// In the handshake each side says who it is: its data folder (raftconf/folder.go) and, for
-// the one that called, the newest configuration known to it that has that (its
-// claim). There are two questions, and they differ.
+// In the handshake, each side sends its incarnation (raftconf/incarnation.go). The caller also sends its claim:
+// the index of the latest configuration it knows that includes it. Two separate decisions follow.
 //
-// Whom to let in. The one that was called lets a folder in if it is a member by a
-// configuration that either knows: the newest one in the log here, committed or
-// not, or the claim, if that is newer than what is known to be committed here. So
-// a member that has fallen behind lets in those that came after: it may need them
-// to hear of it. If neither holds, the caller is told so, with the index of the
-// committed configuration that does not have it. One that knows of no newer one
-// that does has been removed: it stops. One that does know tries again later.
-// What is asked of a member is answered without regard to its own configuration
-// (Raft dissertation §4.1): a candidate or a leader counts by its own, and is one
-// only by the log that it has.
+// Which callers to accept. A caller is accepted if it is in the receiver's latest or committed configuration,
+// or if its claim is newer than that committed configuration. A lagging member thus accepts members that joined
+// later, which it may need in order to catch up. Any other caller is refused, and is told the index of the
+// committed configuration that lacks it. If the caller's claim is older than that, it has been removed and
+// stops; otherwise it retries. Once accepted, its requests are served regardless of the receiver's
+// configuration (Raft dissertation §4.1), because a candidate or leader counts by its own.
 //
-// Whose answers to count. Who calls counts what it hears by the newest
-// configuration in its log, so it talks to nobody but the folder that has there.
-// If that is a removed one, the answers are good in the configuration that they are
-// counted by. If another one has come in its place, of which the caller has not
-// heard, that one's votes and acknowledgements must not be counted: a member that
-// was away could else be elected by one that has forgotten who was, or commit with
-// it what the others never hear of. It may call meanwhile, and be answered.
+// Whose responses to count. A caller counts votes and acknowledgments by the latest configuration in its log,
+// so it talks only to the incarnations listed there. Responses from a listed incarnation are valid for that
+// configuration even if it has since been removed. Responses from its replacement are not: the replacement
+// remembers no earlier votes or entries, so it could help a stale member win an election, or commit entries
+// that the others never see. The replacement may still call this member.
 //
-// Both are asked again when a configuration comes or goes, and connections that
-// it does not allow any more are closed before anything is counted by it
-// (reconfigured).
+// Both decisions are repeated whenever a configuration is added or truncated. Connections that are no longer
+// allowed are closed before raft uses the new configuration (reconfigured).
 //
-// A removed member disturbs nobody: it is let in by nobody who has heard of its
-// removal, and raft's pre-vote keeps it from raising terms before it has heard.
+// A removed member cannot disrupt the cluster: peers that know of the removal refuse it, and pre-vote keeps it
+// from raising their terms until it learns of it.
 
 // ErrRemoved is wrapped by the error of a member that stopped because it was removed from its
 // cluster.
@@ -54,34 +46,34 @@ var ErrRemoved = errors.New("was removed from the cluster")
 // Config.Join.
 var ErrFoundCluster = errors.New("found a running cluster")
 
-// foundCluster gives err that reason, and keeps its text.
+// foundCluster makes an error match ErrFoundCluster without changing its text.
 type foundCluster struct{ error }
 
 func (e foundCluster) Unwrap() []error { return []error{e.error, ErrFoundCluster} }
 
-// errDataDirRejected is wrapped by why a node took itself out of service whose id is
-// that of a member with another data folder.
+// errDataDirRejected is wrapped by the error of a member that stopped because the cluster knows its ID under
+// another incarnation, or because its log has diverged (checkSelfElection).
 var errDataDirRejected = errors.New("the cluster rejected this data directory")
 
-// errDataDirChanged is wrapped by why a member's folder is not the one it was.
+// errDataDirChanged describes a member whose incarnation differs from its configured one.
 var errDataDirChanged = errors.New("returned with a different data directory")
 
-// errOtherCluster is wrapped by why a first member took itself out of service
-// whose list of first members leads to another cluster.
+// errOtherCluster is wrapped by the error of an initial member that stopped because its peers belong to another
+// cluster.
 var errOtherCluster = errors.New("the initial members belong to another cluster")
 
-// errIncarnationMismatch is the end of a call to a folder that is not the one by which
-// this node knows the member.
+// errIncarnationMismatch fails a call to a peer whose incarnation differs from the one in this member's
+// configuration.
 var errIncarnationMismatch = errors.New("its data directory differs from the one in this member's configuration")
 
-// errIncarnationTooNew is the same, if that configuration has no folders (raftconf/folder.go):
-// this one was let in after it.
+// errIncarnationTooNew fails a call to a peer that joined after this member's configuration, if that
+// configuration records no incarnation for it (raftconf/incarnation.go).
 var errIncarnationTooNew = errors.New("its data directory is newer than this member's configuration")
 
 // errPaused ends the calls of a paused member (accusations.go).
 var errPaused = errors.New("this member is paused")
 
-// foreignDirError is the error of a member that was started over another one's data folder.
+// foreignDirError is returned when a member is started on another member's data directory.
 type foreignDirError struct{ dir, owner, cluster, id string }
 
 func (e *foreignDirError) Error() string {
@@ -97,12 +89,12 @@ func NeverAgain(err error) bool {
 		errors.As(err, &foreign)
 }
 
-// peerAdmission decides for the peer port who is a member.
+// peerAdmission implements peer.Members for a Node.
 type peerAdmission struct{ *Node }
 
 var _ peer.Members = peerAdmission{}
 
-// Introduce says who this member is, and returns what takes the answer.
+// Introduce fills in this member's identity, and returns the handler for the peer's response.
 func (n peerAdmission) Introduce(id string, h *trivetpb.Hello) (handleHelloReply func(*trivetpb.HelloReply) error) {
 	h.Incarnation, h.JoinedAt = n.storage.incarnation, n.storage.joinedAt
 	h.ConfigIndex = n.confs.Claim()
@@ -128,7 +120,7 @@ func (n *Node) refuseOtherCluster(h *trivetpb.Hello, r *trivetpb.HelloReply) boo
 	return !same
 }
 
-// Admit says in r whether the caller may stay.
+// Admit decides whether to accept a caller, and records any refusal in r.
 func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	k := n.confs.Known()
 	r.ConfigIndex, r.Admitted = k.Index, k.Index > 0
@@ -192,7 +184,8 @@ func (n *Node) reportedRemoval(r *trivetpb.HelloReply) error {
 	return fmt.Errorf("member %s %w at log entry %d or before", n.cfg.ID, ErrRemoved, r.ConfigIndex)
 }
 
-// handleHelloReply takes the answer of a member that this one called in the given round (bootstrapper.round).
+// handleHelloReply processes the handshake response of a member that was called in the given bootstrap round.
+// An error closes the connection.
 func (n *Node) handleHelloReply(id string, round uint64, r *trivetpb.HelloReply) error {
 	k := n.confs.Known()
 	witness := k.Witnesses(id, r.Incarnation, r.ConfigIndex)
@@ -214,8 +207,8 @@ func (n *Node) handleHelloReply(id string, round uint64, r *trivetpb.HelloReply)
 		// A recovered cluster's configuration has index 1, like the initial one.
 		fail(fmt.Errorf("%w: member %s belongs to cluster %s, which does not include %s; start with --join", errOtherCluster, id, r.ClusterId, n.cfg.ID))
 	case r.Code == trivetpb.HelloReply_OTHER_CLUSTER && n.forming():
-		// One that has begun goes on, whatever an address of its cluster leads to by
-		// now: the others may have moved, and look for it where it is.
+		// Only a member that has not bootstrapped stops. For any other, the address may just have been reused:
+		// its peers may have moved, and can still call it.
 		fail(fmt.Errorf("%w: %s", errOtherCluster, r.Refused))
 	case r.Code == trivetpb.HelloReply_OTHER_CLUSTER:
 		address, _ := n.peerAddress(id) // empty if the member has just been removed

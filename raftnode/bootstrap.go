@@ -23,15 +23,15 @@ import (
 // docs/design/bootstrap.md has the rules and the proof that no two members bootstrap with
 // different configurations.
 type bootstrapper struct {
-	self, incarnation string   // this member's id and data directory
-	ids               []string // of all initial members, in order
+	self, incarnation string   // this member's ID and incarnation
+	ids               []string // of all initial members, sorted
 	origin            string
 
 	mu sync.Mutex
-	// responses has the last response of each other initial member, by id.
+	// responses has the latest response of each other initial member, by ID.
 	responses map[string]bootstrapResponse
-	// proposal is the data directory of each initial member, by id, as far as this member knows.
-	// The map is replaced, never changed.
+	// proposal maps the ID of each initial member to its incarnation, as far as this member knows. The map is
+	// replaced, never modified.
 	proposal map[string]string
 	// round counts the proposals, from 1. Only responses to calls of the current round count
 	// as agreement.
@@ -48,8 +48,8 @@ type bootstrapper struct {
 
 // bootstrapResponse is the response of another initial member.
 type bootstrapResponse struct {
-	round       uint64 // this member's, when it made the call
-	incarnation string // the other member's
+	round       uint64 // this member's round when it made the call
+	incarnation string // of the responding member
 	forming     bool
 	proposal    map[string]string
 }
@@ -87,7 +87,7 @@ func (b *bootstrapper) finalProposal() map[string]string {
 	return b.proposal
 }
 
-// addResponse takes another initial member's response to a call of the given round.
+// addResponse records another initial member's response to a call of the given round.
 func (b *bootstrapper) addResponse(id string, round uint64, r *trivetpb.HelloReply) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -253,7 +253,7 @@ func (n *Node) bootstrap(rc *raft.Config) error {
 		return nil
 	}
 	if !s.formed && (len(s.peers) > 1 || n.cfg.FindClusters != nil) {
-		return nil // form does it, once the others agree
+		return nil // form bootstraps once the others agree
 	}
 	if !s.formed {
 		s.incarnations = n.bootstrapper.currentProposal()
@@ -376,7 +376,7 @@ func (n *Node) callInitialMembers() {
 	calls.Wait()
 }
 
-// writeInitialConfiguration writes the directories on which the initial members agreed, and then the configuration.
+// writeInitialConfiguration records the agreed incarnations, and then writes the configuration.
 func (n *Node) writeInitialConfiguration() {
 	incarnations := n.bootstrapper.currentProposal()
 	// This must come before the configuration, which lets the member vote: after a crash, a
@@ -386,7 +386,7 @@ func (n *Node) writeInitialConfiguration() {
 		return
 	}
 	done := make(chan error, 1)
-	go func() { done <- n.raft.BootstrapCluster(n.initialConfiguration(incarnations)).Error() }() // may hang once the node has stopped
+	go func() { done <- n.raft.BootstrapCluster(n.initialConfiguration(incarnations)).Error() }() // may never return after a shutdown
 	select {
 	case err := <-done:
 		if err != nil {

@@ -11,7 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// ErrNotCertified is wrapped by the error of Certify if no member signed.
+// ErrNotCertified is wrapped by the error of Certify if no member signed the request.
 var ErrNotCertified = errors.New("no member signed the certificate request")
 
 // Certify obtains a certificate for this member's API from a DER-encoded PKCS #10 request. It tries
@@ -42,7 +42,7 @@ func (n *Node) Certify(ctx context.Context, request []byte) ([]byte, error) {
 	return nil, errors.Join(reasons...)
 }
 
-// certifyAt asks one member, for as long as any that lives takes.
+// certifyAt asks one member to sign, within the RPC timeout.
 func (n *Node) certifyAt(ctx context.Context, id string, request []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timing.RPC)
 	defer cancel()
@@ -61,8 +61,8 @@ func (n *Node) certifyAt(ctx context.Context, id string, request []byte) ([]byte
 	return r.Certificate, nil
 }
 
-// serveCertify answers another member's Certify. Without TLS nobody has proven to be that member, and the
-// certificate would be anybody's.
+// serveCertify signs another member's certificate request. It requires TLS, because otherwise anyone could
+// obtain a certificate in that member's name.
 func (n *Node) serveCertify(from peer.Caller, r *trivetpb.CertifyRequest) *trivetpb.CertifyReply {
 	switch {
 	case n.cfg.Sign == nil:

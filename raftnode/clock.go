@@ -9,35 +9,33 @@ import (
 	"trivet/store"
 )
 
-// The replicated clock. Whatever ends by itself (a lease, a session, somebody's
-// wait for a lock, a remembered answer, history) ends by an entry of the log,
-// when the clock that its leader wrote into it has come to the deadline. The
-// clock is the leader's monotonic time since its term's marker was applied,
-// added to the clock of the state at that moment (groupcommit.Leadership.Now). So
+// The replicated clock
 //
-//   - it never runs ahead of the time that passed under leaders: nothing ends
-//     early, whatever wall clocks say, and time without a leader is not counted;
-//   - it stops while the leader's entries are overdue, because nobody can renew
-//     then either (groupcommit/clock.go);
-//   - it falls behind, when a leader dies, by what has passed since that leader's
-//     last entry. While anything has a deadline, the leader therefore writes an
-//     entry from time to time though nothing is due: no later than a twentieth
-//     of what is left until the nearest deadline after the last entry, within
-//     minTickMS and maxTickMS. So the death of a leader puts off a lease of ten
-//     seconds by half a second at most.
+// Leases, sessions, lock waits, cached results and history all expire through the log, when an entry's clock
+// reaches their deadline. The leader computes that clock as the state's clock at its term-start entry plus the
+// monotonic time since then (groupcommit.Leadership.Now). Therefore:
 //
-// The clock counts whole milliseconds, so a deadline is rounded down. Nothing
-// ends before the millisecond of its deadline is over (groupcommit.Queue.ProposeExpire).
+//   - It never runs faster than real time, and does not run without a leader. Nothing expires early, whatever
+//     the wall clocks say.
+//   - It stops while the leader's entries are overdue, because renewals cannot commit then either
+//     (groupcommit/clock.go).
+//   - When a leader dies, it loses the time since that leader's last entry. To bound the loss, the leader
+//     writes ticks while anything has a deadline. Their interval is a twentieth of the time to the nearest
+//     deadline, clamped to [minTickMS, maxTickMS]. The lost time thus extends a ten-second lease by at most
+//     half a second.
 //
-// A cluster in which nothing has a deadline writes nothing.
+// The clock counts whole milliseconds, so deadlines are rounded down. Nothing expires until its deadline's
+// millisecond has fully elapsed (groupcommit.Queue.ProposeExpire).
+//
+// A cluster without deadlines writes no ticks.
 
 const (
-	minTickMS = 250 // ms
+	minTickMS = 250
 	maxTickMS = 10_000
 )
 
-// nextTick is when, by the replicated clock, an entry is due whose own clock is
-// at, and whose nearest deadline is deadline.
+// nextTick returns the replicated clock at which the next entry is due, given the last entry's clock and the
+// nearest deadline.
 func nextTick(clock, deadline uint64) uint64 {
 	left := deadline - min(deadline, clock)
 	return min(deadline, clock+min(max(left/20, minTickMS), maxTickMS))
@@ -47,11 +45,10 @@ func nextTick(clock, deadline uint64) uint64 {
 // has a deadline.
 func (n *Node) tickDue() (clockMS uint64, ok bool) {
 	deadline, ok := n.store.NextDeadline()
-	return nextTick(n.store.ClockMS(), deadline) + 1, ok // when that millisecond is over
+	return nextTick(n.store.ClockMS(), deadline) + 1, ok // once that millisecond has elapsed
 }
 
-// runClock proposes the clock's entries while this node leads. It runs until the
-// node stops.
+// runClock proposes ticks and background work while this member leads. It runs until the member stops.
 func (n *Node) runClock() {
 	var pace stepPace
 	for {
@@ -60,7 +57,7 @@ func (n *Node) runClock() {
 			ms := n.untilTick(lead)
 			if ms == 0 {
 				if n.tick(lead, &pace) {
-					continue // there may be more to end
+					continue // more may be due
 				}
 				ms = minTickMS
 			}
@@ -106,7 +103,7 @@ func (n *Node) wallClock() time.Time {
 	return time.Now()
 }
 
-// wakeClock has runClock look again.
+// wakeClock makes runClock recompute its next deadline.
 func (n *Node) wakeClock() {
 	select {
 	case n.clockWake <- struct{}{}:
@@ -114,7 +111,8 @@ func (n *Node) wakeClock() {
 	}
 }
 
-// awaitProposed waits for a command of the leader's own, by what the proposer returned for it; false if it was not proposed.
+// awaitProposed waits until a leader command is applied or abandoned, or the member stops. It returns false if
+// done is nil, which means that the command was not proposed.
 func (n *Node) awaitProposed(done <-chan struct{}) bool {
 	if done == nil {
 		return false

@@ -111,10 +111,9 @@ type Config struct {
 	// Logger receives the member's and raft's log messages. Default slog.Default().
 	Logger *slog.Logger
 
-	// For tests in virtual time. storage is used instead of DataDir; the hooks
-	// are called with each applied index and its state hash, when a term's marker
-	// has been applied here, and with each entry before it is applied, to be
-	// changed.
+	// Hooks for tests in virtual time. storage replaces DataDir. onApplied receives each applied index and
+	// state hash, onLeading each term whose term-start entry this leader has applied, and onEntry each entry
+	// before it is applied, which it may modify.
 	storage   *storage
 	onApplied func(index, hash uint64)
 	onLeading func(term uint64)
@@ -122,15 +121,14 @@ type Config struct {
 	onEntry   func(index uint64, entry *trivetpb.Entry)
 	// changeLoad adjusts how large states are replaced.
 	changeLoad func(*Node, *store.LoadOptions)
-	// inFlight is most entries, and most forwards, that are under way at one
-	// time: see groupcommit.MaxInFlight.
+	// inFlight limits the entries, and the forwards, in flight; see groupcommit.MaxInFlight.
 	inFlight int
 	// space, if it is set, replaces the free space and size of the data directory's file system.
 	space func() (free, size uint64)
-	// knownLevel, if it is set, makes this an earlier or a later version.
+	// knownLevel, if set, simulates a version that supports this feature level.
 	knownLevel *uint64
-	// firstLevel is a level that a new cluster has from its first marker on, as all
-	// members are known to know it: nothing is written for it later.
+	// firstLevel is a feature level that a new cluster gets with its first term-start entry, so that no later
+	// entry has to raise it.
 	firstLevel uint64
 }
 
@@ -199,7 +197,7 @@ var (
 // never deferred.
 const DefaultSnapshotBytes = diskguard.DefaultLogBytes
 
-// Names of the log stores.
+// Values of Config.LogStore.
 const (
 	LogStoreWAL    = "wal"
 	LogStoreBoltDB = "boltdb"
@@ -223,7 +221,7 @@ func ParseInitialCluster(s string) ([]Peer, error) {
 	return peers, checkPeers(peers)
 }
 
-// addresses are the peers by id.
+// addresses maps the peers' IDs to their addresses.
 func addresses(peers []Peer) map[string]string {
 	m := make(map[string]string, len(peers))
 	for _, p := range peers {
@@ -252,7 +250,7 @@ func checkPeers(peers []Peer) error {
 	return nil
 }
 
-// withDefaults fills in the defaults and checks the whole.
+// withDefaults fills in the defaults and validates the result.
 func (c Config) withDefaults() (Config, error) {
 	if !peer.ValidID(c.ID) {
 		return c, fmt.Errorf("%q is not a valid member ID (1 to 64 of a-z, A-Z, 0-9, '.', '-', '_')", c.ID)
@@ -323,8 +321,7 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// settings are what the leader's configuration contributes to the replicated
-// state, carried by its term's marker.
+// settings returns the part of the configuration that a leader replicates in its term-start entry.
 func (c Config) settings() *trivetpb.Settings {
 	return &trivetpb.Settings{
 		HistoryMs:        uint64(c.History.Milliseconds()),

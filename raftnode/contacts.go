@@ -28,7 +28,7 @@ func (c *contacts) heard(id string, r *trivetpb.MemberReply) {
 	c.byID[id] = contact{time.Now(), r.GetApi(), r.GetEtcd(), r.GetVersion()}
 }
 
-// spoke records a contact that said nothing about the member itself.
+// spoke updates the time of the last contact with a member, and keeps its other details.
 func (c *contacts) spoke(id string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -18,45 +18,39 @@ import (
 	"trivet/store"
 )
 
-// The data folder of a member:
+// A member's data directory holds:
 //
-//	LOCK          held by the process that uses the folder
-//	member.json   which member of which cluster this is (identity)
-//	raft/         term and vote (stable.db), the log (wal/ or log.db)
+//	LOCK          locked by the process that uses the directory
+//	member.json   the member's identity and cluster
+//	raft/         term and vote (stable.db), and the log (wal/ or log.db)
 //	snapshots/    see package snapshotdir
 //
-// Making one is done in steps, each of which a crash may end:
+// An initial member creates it in these steps, and may crash after any of them:
 //
-//  1. member.json with "state":"new" and the folder's incarnation. Found at a
-//     start, the member's other files are removed and made again: it has taken part
-//     in nothing, so it has promised nothing. Any foreign file stops the start.
-//  2. Empty stores.
-//  3. member.json with "state":"formed" and the folders of all first members, once
-//     they have agreed on those (bootstrap.go). If the others have begun without
-//     waiting for this one's word, it goes on as one that joins, at step 3 below.
-//  4. The initial configuration as log entry 1 of term 1; made again at a start
-//     if it is missing. The member votes after that.
-//  5. member.json with "state":"ready", when the first configuration is applied.
-//     From here on a log or snapshot that is missing is a fault, never a fresh
-//     start.
+//   1. Write member.json with the state "new" and the incarnation. A start that finds this state recreates the
+//      member's other files, which is safe because it has not voted or acknowledged anything. A foreign file
+//      fails the start.
+//   2. Create empty stores.
+//   3. Once all initial members agree (bootstrap.go), write the state "formed" and their incarnations. If the
+//      others have already bootstrapped with this member, continue like a joining member at its step 3.
+//   4. Write the initial configuration as entry 1 of term 1; a start rewrites it if it is missing. The member
+//      can now vote.
+//   5. Write the state "ready" once that configuration is applied. From now on, a missing log or snapshot is an
+//      error, never a fresh start.
 //
-// That of a member that joins a running cluster is made in these:
+// A joining member creates it in these steps:
 //
-//  1. member.json with "state":"joining" and the folder's incarnation. Found at
-//     a start, the cluster is asked again to let this very incarnation in, which
-//     changes nothing if it was let in before, but its address if it has
-//     another one by now.
-//  2. The cluster lets it in (Config.Join): an entry of its log says so.
-//  3. Empty stores, and member.json with "state":"joined" and the cluster. The
-//     member now waits for the leader to find it. It is no voter of any
-//     configuration that counts it (admission.go), so that a log that is empty
-//     can have lost nothing.
-//  4. member.json with "state":"ready", when the first configuration that has
-//     the member is applied. It is made a voter after that only, once it has
-//     caught up (memberchange.go).
+//   1. Write member.json with the state "joining" and the incarnation. A start that finds this state asks to
+//      join again with the same incarnation. If it was already admitted, that at most updates its address.
+//   2. The cluster admits it with a configuration entry (Config.Join).
+//   3. Create empty stores, and write the state "joined" and the cluster ID. The member now waits for the
+//      leader. Its incarnation is not a voter in any configuration (admission.go), so an empty log cannot have
+//      lost anything that counted.
+//   4. Write the state "ready" once a configuration that includes it is applied. Only after that, and once it
+//      has caught up, is it promoted to voter (memberchange.go).
 //
-// A members.json is of an earlier version, which kept there what configurations
-// hold now (raftconf/folder.go). It is neither read nor written.
+// A members.json is left over from a version that kept incarnations outside the configuration. It is neither
+// read nor written.
 
 // identity is the content of member.json.
 type identity struct {
@@ -69,37 +63,34 @@ type identity struct {
 	Sized bool `json:"sized,omitempty"`
 	// FirstLevel is the feature level of the release that created the directory; 0 before level 8.
 	FirstLevel uint64 `json:"first_level,omitempty"`
-	// RecoveredFrom are the clusters that this one is what was left of (Recover), the last
-	// one last. Members that join have it from those that let them in.
+	// RecoveredFrom lists the clusters that this one was recovered from, oldest first. A joining member gets
+	// the list in the join response.
 	RecoveredFrom []string `json:"recovered_from,omitempty"`
 	State         string   `json:"state"`
 	// RecoverySalt makes the new cluster ID unique, in the state "recovering".
 	RecoverySalt string `json:"recovery_salt,omitempty"`
-	// LogStore is what the log was made with; another kind cannot read it.
+	// LogStore is the kind of store that created the log. The other kind cannot read it.
 	LogStore string `json:"log_store"`
-	// Incarnation names this data folder, drawn at random when it was made; empty
-	// in a folder of a version that had none.
+	// Incarnation is the directory's random ID. It is empty if the directory predates incarnations.
 	Incarnation string `json:"incarnation,omitempty"`
-	// JoinedAt is the log entry by which this folder was let in: 1 for a first
-	// member.
+	// JoinedAt is the index of the configuration that admitted this incarnation; 1 for an initial member.
 	JoinedAt uint64 `json:"joined_at,omitempty"`
-	// Peers are the members and their addresses when this one was let in, or the
-	// first members.
+	// Peers maps member IDs to addresses as of the bootstrap or this member's admission.
 	Peers map[string]string `json:"peers,omitempty"`
 	// Keys are the pinned keys of Peers, in the state "joined".
 	Keys map[string]string `json:"keys,omitempty"`
-	// Incarnations are those of all first members, in the state "formed".
+	// Incarnations are those of all initial members, in the state "formed".
 	Incarnations map[string]string `json:"folders,omitempty"`
-	// BecomesVoter is set until the member has become the voter that it was
-	// started to be.
+	// BecomesVoter is set while a member that joined as a voter awaits its promotion.
 	BecomesVoter bool `json:"becomes_voter,omitempty"`
-	// TLSOnly is set if the member talks to nobody without TLS: the folder was made with a certificate
-	// (Config.PeerTLS), or all members have had one since.
+	// TLSOnly makes the member refuse peers without TLS. It is set if the directory was created with a
+	// certificate (Config.PeerTLS), or once all members have one.
 	TLSOnly bool `json:"tls_only,omitempty"`
 }
 
-// The formats of a data folder. It is made with the first, and gets the second before files of its log are used again: the
-// first release would take old batches in those for new ones, and write that down before it looks at the level.
+// Data directory formats. A directory starts at identityFormat, and moves to formatReusedFiles before any log
+// file is recycled. That locks out the first release, which would mistake the stale batches in such a file for
+// new ones, and persist the mistake before it checks the feature level.
 const (
 	identityFormat    = 1
 	formatReusedFiles = 2
@@ -111,18 +102,17 @@ const (
 	stateJoining = "joining"
 	stateJoined  = "joined"
 	stateReady   = "ready"
-	// stateRecovering is that of a folder which Recover did not come to the end
-	// with.
+	// stateRecovering marks a directory whose recovery has begun but not completed.
 	stateRecovering = "recovering"
 )
 
-// dataDir is a locked data folder.
+// dataDir is a locked data directory.
 type dataDir struct {
 	path string
 	lock *os.File
 }
 
-// openDataDir makes and locks the folder.
+// openDataDir creates the directory if necessary, and locks it.
 func openDataDir(path string) (*dataDir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
@@ -147,7 +137,7 @@ func (d *dataDir) file(parts ...string) string {
 	return filepath.Join(append([]string{d.path}, parts...)...)
 }
 
-// identity reads member.json; nil if there is none.
+// identity reads member.json. It returns nil if the file does not exist.
 func (d *dataDir) identity() (*identity, error) {
 	path := d.file("member.json")
 	b, err := os.ReadFile(path)
@@ -177,7 +167,7 @@ func (d *dataDir) identity() (*identity, error) {
 	return nil, fmt.Errorf("%s: incomplete", path)
 }
 
-// setIdentity writes member.json, whole or not at all.
+// setIdentity atomically replaces member.json.
 func (d *dataDir) setIdentity(id *identity) error { return d.writeJSON("member.json", id) }
 
 // writeJSON atomically replaces a file in the data directory.
@@ -194,8 +184,7 @@ func (d *dataDir) writeJSON(name string, v any) error {
 	return nil
 }
 
-// others lists what is in the folder beside LOCK, an unfinished member.json, and what a file
-// system has of its own if the folder is its root.
+// others lists the directory's entries except LOCK, member.json, temporary files and lost+found.
 func (d *dataDir) others() ([]string, error) {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
@@ -233,8 +222,8 @@ func (d *dataDir) foreign() (string, error) {
 	return "", nil
 }
 
-// claim decides which member of which cluster this folder is, and whether it
-// has to be made. The second result is true if it has.
+// claim returns the directory's identity, after checking it against the configuration. An uninitialized
+// directory gets a new member.json, and the second result then reports that its stores must be created.
 func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 	id, err := d.identity()
 	if err != nil {
@@ -242,9 +231,9 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 	}
 	unclaimed := id == nil
 	if id != nil && id.ID != c.ID && id.State == stateJoining {
-		// No cluster has let it in, as far as it knows: most often since the id is
-		// in use. It holds nothing. Its name is not used again, since it may have
-		// been let in as the other one without hearing of it.
+		// An unfinished join under another ID, usually one that was in use. The directory holds no data, so
+		// start over. Use a new incarnation, because the old one may have been admitted without its response
+		// arriving.
 		id = nil
 	}
 	if id != nil && id.ID != c.ID {
@@ -260,7 +249,7 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 		if c.LogStore != "" && id.LogStore != c.LogStore {
 			return nil, false, fmt.Errorf("data directory %s has a log of kind %q, not %q", d.path, id.LogStore, c.LogStore)
 		}
-		if id.Incarnation == "" { // of a version that had none
+		if id.Incarnation == "" { // created before incarnations existed
 			id.Incarnation, id.JoinedAt = newIncarnation(), 1
 			return id, false, d.setIdentity(id)
 		}
@@ -293,13 +282,14 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 			return nil, false, err
 		}
 		made.State, made.JoinedAt = stateNew, 1
-		// It may have been let in as one that joins, without hearing of that (Config.Join): then it still wants its vote.
+		// An earlier join may have succeeded without its response arriving. The member then still needs its
+		// promotion.
 		made.BecomesVoter = id != nil && id.BecomesVoter
 		made.Origin = originOf(c.InitialCluster, c.ClusterToken)
 		made.Cluster = made.Origin
 		made.Peers = addresses(c.InitialCluster)
 	}
-	for _, name := range others { // of a member that has never run
+	for _, name := range others { // left by a start that never completed
 		if err := os.RemoveAll(d.file(name)); err != nil {
 			return nil, false, err
 		}
@@ -310,15 +300,14 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 // incarnationBytes was 8 in releases that do not derive cluster IDs from incarnations.
 const incarnationBytes = 10
 
-// newIncarnation draws the name of a data folder.
+// newIncarnation returns a random ID for a data directory.
 func newIncarnation() string {
 	var b [incarnationBytes]byte
 	rand.Read(b[:]) // never fails
 	return hex.EncodeToString(b[:])
 }
 
-// checkInitialCluster checks that this member is in the list of the first
-// members of its cluster, under the address that it goes by.
+// checkInitialCluster checks that InitialCluster lists this member at its advertised address.
 func (c *Config) checkInitialCluster() error {
 	for _, p := range c.InitialCluster {
 		if p.ID != c.ID {

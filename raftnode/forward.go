@@ -13,10 +13,10 @@ import (
 	"trivet/trivetpb"
 )
 
-// maxForwardWait bounds a forward whose leader neither answers nor goes away.
+// maxForwardWait bounds a forward to a leader that neither responds nor is replaced.
 const maxForwardWait = 60 * time.Second
 
-// forward sends a group to the leader, in a goroutine of its own.
+// forward sends a batch to the leader in a new goroutine.
 func (n *Node) forward(leader string, g *groupcommit.Batch) {
 	commands := g.Commands
 	if !n.spawn(func() {
@@ -27,7 +27,7 @@ func (n *Node) forward(leader string, g *groupcommit.Batch) {
 		}
 		n.proposer.Forwarded(g, results, refused, err)
 	}) {
-		n.proposer.Forwarded(g, nil, nil, peer.ErrNotSent) // stopped: it goes no further
+		n.proposer.Forwarded(g, nil, nil, peer.ErrNotSent) // the member has stopped
 	}
 }
 
@@ -55,12 +55,11 @@ func (n *Node) AwaitForwarded(ctx context.Context) bool {
 }
 
 // maxForwardResponseBytes keeps the results of one forward well within a frame. The follower is told to send
-// the remaining commands again, and then gets their remembered results.
+// the remaining commands again, and then gets their cached results.
 const maxForwardResponseBytes = peer.MaxFrame * 3 / 4
 
-// serveForward answers another member's forward. The commands are looked at
-// before they go into the log: one that this version does not know, from a
-// member of a later one, would stop every member that has to apply it.
+// serveForward proposes another member's commands. It validates them first, because a command that this version
+// does not know would stop every member that cannot apply it.
 func (n *Node) serveForward(ctx context.Context, from string, r *trivetpb.ForwardRequest) *trivetpb.ForwardReply {
 	reply := &trivetpb.ForwardReply{Results: make([]*trivetpb.Result, len(r.Commands))}
 	good := make([]groupcommit.Command, 0, len(r.Commands))
@@ -106,10 +105,10 @@ func (n *Node) serveForward(ctx context.Context, from string, r *trivetpb.Forwar
 	return reply
 }
 
-// forwardDecoders decode commands to look at them, and no longer.
+// forwardDecoders are only used for validation, so nothing retains what they decode.
 var forwardDecoders = sync.Pool{New: func() any { return new(trivetpb.Decoder) }}
 
-// checkCommand says what is wrong with an encoded command, nil for nothing.
+// checkCommand decodes and validates a command. It returns nil if the command is valid.
 func checkCommand(d *trivetpb.Decoder, b []byte) *trivetpb.Problem {
 	c, err := d.Command(b)
 	if err != nil {

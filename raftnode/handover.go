@@ -17,30 +17,25 @@ import (
 	"trivet/trivetpb"
 )
 
-// Leadership is handed over by a request of our own: the leader asks a voter
-// whose log is as long as its own to stand for election now, which makes that
-// one give its raft a TimeoutNow (Raft dissertation §3.10). raft's own transfer
-// picks a peer that may be dead and can stay stuck, refusing every write (its
-// issue 696); this one changes nothing here until the other has won.
+// Leadership transfer
 //
-// In order, for the term that this node leads:
+// The leader asks an up-to-date voter to campaign, and that voter injects a TimeoutNow into its own raft (Raft
+// dissertation §3.10). raft's built-in transfer is not used: it may pick a dead peer, and can get stuck
+// rejecting every write (raft issue 696). Here the leader's raft is untouched until the target has won.
 //
-//  1. The other voters are asked where their logs end. The longest goes first;
-//     one that does not answer is not chosen.
-//  2. The proposer pauses: what comes from here on waits in the queue. What is
-//     under way is awaited. From then on this log grows no more, so that the
-//     chosen one's can become as long, and stays so: otherwise, under load, it
-//     would stand with a log that is an entry short, and get no vote from here.
-//  3. The chosen one is told this log's end. It answers once its own is as long,
-//     having put a TimeoutNow before its raft.
-//  4. It wins, and this node steps down: what waits goes to it. Or it does not
-//     within an election timeout: the proposer goes on.
+//   1. Ask the other voters where their logs end. Prefer the longest log, and skip voters that do not respond.
+//   2. Pause the proposer, so that new writes queue up, and wait for the entries in flight. The log now stops
+//      growing. Otherwise the target would always be an entry behind under load, and this member would deny it
+//      its vote.
+//   3. Send the last index to the target. It campaigns and responds once its log is that long.
+//   4. If the target wins, this member steps down and forwards the queued writes. If it has not won within an
+//      election timeout, the proposer resumes.
 //
-// A slow leader (slow.go) may never commit what is in flight. It waits only briefly in step 2, and
-// names its commit index in step 3: a quorum elects the successor without it.
+// A slow leader (slow.go) may never commit what is in flight. It waits only briefly in step 2, and sends its
+// commit index in step 3: a quorum elects the successor without it.
 //
-// No safety rests on any of it: whoever wins has won an election of Raft's. The
-// pause lasts two election timeouts at most (2 and 3), and one more (4).
+// Safety does not depend on any of this, because the winner has won an ordinary Raft election. Writes pause for
+// at most two election timeouts in steps 2 and 3, and one more in step 4.
 
 // Errors of TransferLeadership.
 var (
@@ -101,7 +96,7 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	if to == "" {
 		return nil
 	}
-	// The term is over here; who won the next is heard from its first message.
+	// This member's term has ended. The winner is known once its first message arrives.
 	ctx, cancel := context.WithTimeout(ctx, 2*n.cfg.Timing.Election)
 	defer cancel()
 	for {
@@ -124,14 +119,13 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 // otherVoters lists the voters except this member.
 func (n *Node) otherVoters() []string { return raftconf.OtherVoters(n.configuration(), n.cfg.ID) }
 
-// transferLag is how far behind, in entries, a target may be when the proposer
-// pauses for it: what is sent in one message or two.
+// transferLag is how many entries a target may be behind when writes pause for it: about two AppendEntries
+// requests.
 const transferLag = 128
 
-// transfer hands the term over to one of the voters, and returns nil once this
-// node does not lead it any more.
+// transfer hands leadership to one of the voters. It returns nil once this member no longer leads the term.
 func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error {
-	// One that is far behind is let catch up first, with nobody waiting.
+	// Let a lagging target catch up before writes are paused.
 	var ranked []string
 	for {
 		// A slow voter becomes eligible again when the quorum needs it.
@@ -191,16 +185,15 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 		if n.leads() != term {
 			return nil
 		}
-		// Not the next one at once: this one may yet be at it.
+		// Do not try the next voter yet: this one may still be campaigning.
 		return fmt.Errorf("%w: member %s", ErrNotElected, id)
 	}
 	return lastErr
 }
 
-// rankVoters asks voters where their logs end, and returns those that follow
-// this node in the term and are not far behind, the longest log first; and how
-// many are dead or take no leadership. It waits for all of them, but not long for
-// some once others have answered.
+// rankVoters returns the voters that are in this term and nearly caught up, longest log first, and the number
+// that are down, failed or declining leadership. Once it has a candidate, it waits only briefly for the
+// remaining responses.
 func (n *Node) rankVoters(ctx context.Context, term uint64, voters []string) (ids []string, gone int) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timing.Election)
 	defer cancel()
@@ -261,8 +254,8 @@ collect:
 	return ids, gone
 }
 
-// requestCampaign asks a voter to stand for election, and returns nil once it does, or may
-// do so: if its answer is lost.
+// requestCampaign asks a voter to start an election. It returns nil if the voter has, or may have because its
+// response was lost.
 func (n *Node) requestCampaign(ctx context.Context, term uint64, id string, lastIndex uint64) error {
 	wait := n.cfg.Timing.Election
 	ctx, cancel := context.WithTimeout(ctx, wait+wait/2)
@@ -283,8 +276,8 @@ func (n *Node) requestCampaign(ctx context.Context, term uint64, id string, last
 	return nil
 }
 
-// servePromote stands for election if the asking leader is this member's, and
-// this member's log is as long as that leader's, or is so within the wait.
+// servePromote starts an election if the caller is this member's leader, and this member's log reaches the
+// requested index within the requested wait.
 func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.PromoteRequest) *trivetpb.PromoteReply {
 	refuse := func(format string, args ...any) *trivetpb.PromoteReply {
 		return &trivetpb.PromoteReply{Refused: fmt.Sprintf(format, args...)}
@@ -314,7 +307,7 @@ func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.Promot
 		case expired:
 			return refuse("its log ends at %d, not %d", last, r.LastIndex)
 		}
-		time.Sleep(time.Millisecond) // an entry takes about as long
+		time.Sleep(time.Millisecond) // about the time to replicate an entry
 	}
 }
 
@@ -326,16 +319,16 @@ func (n *Node) Resign(ctx context.Context) error {
 		n.awaitPins(ctx)
 	}
 	if len(n.otherVoters()) == 0 {
-		return nil // there is nobody to take over
+		return nil // no successor is possible
 	}
 	return n.handOver(ctx)
 }
 
-// leaving reports whether the node stands for no election that it can help.
+// leaving reports whether Resign or Close was called. The member then avoids campaigning.
 func (n *Node) leaving() bool { return n.end.resigned.Load() || n.end.stopping.Load() }
 
-// handOver gives leadership to whoever can have it, and returns once this node
-// does not lead any more.
+// handOver retries a transfer to any voter until this member no longer leads, no successor is possible, or ctx
+// is done.
 func (n *Node) handOver(ctx context.Context) error {
 	for {
 		err := n.TransferLeadership(ctx, "")
@@ -350,7 +343,7 @@ func (n *Node) handOver(ctx context.Context) error {
 	}
 }
 
-// drain waits until nothing waits to be written and nothing is under way.
+// drain waits until no writes are queued or in flight.
 func (n *Node) drain(ctx context.Context) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()

@@ -17,18 +17,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftLog is raft's own log (an hclog.Logger) written to a slog.Logger, one
-// level lower than raft sees it: what raft calls information is of interest to
-// who debugs raft, and what it calls an error (a peer that cannot be reached)
-// is daily life in a cluster.
+// raftLog adapts a slog.Logger to raft's hclog.Logger. It lowers each message by one level, because raft's
+// information matters only for debugging, and its errors, such as an unreachable peer, are routine in a
+// cluster.
 type raftLog struct {
 	to *slog.Logger
-	// quiet, once set, makes everything debugging: raft complains of every
-	// connection that a stopping node closes.
+	// quiet demotes all messages to debug. It is set during shutdown, when raft reports every closed
+	// connection.
 	quiet *atomic.Bool
-	// lastLogged is when each warning was written last: a member that is away would
-	// otherwise fill the log with ten lines a second.
-	lastLogged *sync.Map // of warning and subject to time.Time
+	// lastLogged rate-limits warnings. One unreachable member would otherwise cause ten lines a second.
+	lastLogged *sync.Map // message and subject to time.Time
 	name       string
 	args       []any
 }
@@ -80,13 +78,13 @@ func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
 	l.to.Log(context.Background(), to, msg, args...)
 }
 
-// isMissingEntry reports whether raft says that an entry is not in the log. That is usual for a follower that is behind and gets a snapshot. But it
-// is also raft's last line before it panics over a gap, and the only one that names the entry.
+// isMissingEntry recognizes raft's message about an entry that is not in the log. It is routine when a follower
+// needs a snapshot. It must stay visible, though: if raft panics over a gap, no other line names the entry.
 func isMissingEntry(msg string, args []any) bool {
 	return msg == "failed to get log" && len(args) > 0 && args[len(args)-1] == any(raft.ErrLogNotFound)
 }
 
-// simplifyLogArg is what of an argument is of use to a reader of the log.
+// simplifyLogArg strips incarnations and keys from the addresses in a log argument.
 func simplifyLogArg(a any) any {
 	switch a := a.(type) {
 	case raft.ServerAddress:
@@ -104,8 +102,8 @@ func simplifyLogArg(a any) any {
 	return a
 }
 
-// isReservedKey says that a line has something else under that name already: two fields
-// of one name in a JSON document are read as either.
+// isReservedKey reports whether log records already have an attribute with this name. Duplicate keys are
+// ambiguous in JSON.
 func isReservedKey(name string) bool {
 	switch name {
 	case slog.TimeKey, slog.LevelKey, slog.MessageKey, "node", "part":
@@ -114,11 +112,11 @@ func isReservedKey(name string) bool {
 	return false
 }
 
-// warnEvery is how often one warning about one subject is written.
+// warnEvery is the minimum interval between equal warnings about the same subject.
 const warnEvery = 5 * time.Second
 
-// isRepeat reports whether a warning was written a moment ago. Its subject is its
-// first argument: the peer or the index, as raft writes them.
+// isRepeat reports whether the same warning was logged within warnEvery. Its subject is the value of its first
+// attribute, usually a peer or an index.
 func (l *raftLog) isRepeat(msg string, args []any) bool {
 	if len(args) > 1 {
 		msg = fmt.Sprint(msg, args[1])
@@ -171,7 +169,7 @@ func (l *raftLog) ResetNamed(name string) hclog.Logger {
 	return &raftLog{to: l.to, quiet: l.quiet, lastLogged: l.lastLogged, name: name, args: l.args}
 }
 
-// SetLevel does nothing: the slog.Logger decides.
+// SetLevel does nothing, because the slog.Logger determines the level.
 func (l *raftLog) SetLevel(hclog.Level) {}
 
 func (l *raftLog) GetLevel() hclog.Level {

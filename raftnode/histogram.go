@@ -16,11 +16,10 @@ type Histogram struct {
 	Sum   float64
 }
 
-// histogram counts whole numbers by size. observe takes two atomic additions and
-// a look at some twenty numbers; any number of goroutines may call it.
+// histogram counts integers in fixed buckets. It is lock-free and safe for concurrent use.
 type histogram struct {
 	bounds []uint64
-	counts []atomic.Uint64 // by bound; one more for what is beyond
+	counts []atomic.Uint64 // one per bound, and one for larger values
 	sum    atomic.Uint64
 }
 
@@ -28,7 +27,7 @@ func newHistogram(bounds ...uint64) histogram {
 	return histogram{bounds: bounds, counts: make([]atomic.Uint64, len(bounds)+1)}
 }
 
-// newDurations is a histogram of durations.
+// newDurations returns a histogram for durations from 10 µs to 10 s.
 func newDurations() histogram {
 	const µs, ms, s = uint64(time.Microsecond), uint64(time.Millisecond), uint64(time.Second)
 	return newHistogram(10*µs, 25*µs, 50*µs, 100*µs, 250*µs, 500*µs, ms, 5*ms/2, 5*ms, 10*ms, 25*ms, 50*ms, 100*ms,
@@ -47,7 +46,7 @@ func (h *histogram) observe(v uint64) {
 // took observes the time since start.
 func (h *histogram) took(start time.Time) { h.observe(uint64(max(0, time.Since(start)))) }
 
-// read returns what was counted, each value times unit.
+// read returns a snapshot, with the bounds and the sum multiplied by unit.
 func (h *histogram) read(unit float64) Histogram {
 	r := Histogram{Bounds: make([]float64, len(h.bounds)), Counts: make([]uint64, len(h.bounds))}
 	for i := range h.counts {
@@ -60,7 +59,7 @@ func (h *histogram) read(unit float64) Histogram {
 	return r
 }
 
-// seconds is read of a histogram of durations.
+// seconds returns a snapshot of a histogram of durations, in seconds.
 func (h *histogram) seconds() Histogram {
 	r := h.read(1)
 	for i := range r.Bounds {

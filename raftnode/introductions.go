@@ -13,18 +13,18 @@ import (
 	"trivet/trivetpb"
 )
 
-// introductions is what others have told this member of configurations that its own log does not have yet. It
-// decides whether a caller that this member does not know is let in (secure.go), and nothing else.
+// introductions caches a configuration that peers have reported and this member's log may lack. It is used only
+// to authenticate callers that this member does not know yet (secure.go).
 type introductions struct {
-	wanted chan struct{} // has room for one: somebody is to be asked
+	wanted chan struct{} // requests a round of queries; capacity 1
 
 	mu sync.Mutex
-	// conf is the newest configuration that a pinned member has told, of the entry index.
+	// conf is the latest configuration reported by a pinned member, and index is its log index.
 	conf  raft.Configuration
 	index uint64
 }
 
-// introductionPause is the least time between two rounds of questions, however many strangers call.
+// introductionPause is the minimum time between two rounds of queries, however many unknown peers call.
 const introductionPause = 50 * time.Millisecond
 
 // pinnedKeys returns MemberChange.Keys. While a voter is not pinned, it may be the only one that can introduce a caller.
@@ -57,11 +57,12 @@ func (n *Node) trusted() raftconf.Known {
 	return raftconf.Known{Newest: conf, NewestIndex: s.joinedAt - 1, Certain: conf, Index: s.joinedAt - 1}
 }
 
-// introduced says why a caller is not let in that says to be a member by an entry that is not known here. If
-// nobody has told of that yet, the others are asked, and the caller tries again.
+// introduced checks a caller that claims membership by a configuration unknown to this member. It returns "" to
+// accept the caller. Otherwise it starts a query of the peers, and returns a refusal that the caller will
+// retry.
 func (n *Node) introduced(k raftconf.Known, c peer.Conn) string {
 	if !n.pinnedVoters(k) {
-		return "" // the cluster or this member is new: the CA's word is all that there is
+		return "" // a new cluster or member can rely only on the CA
 	}
 	n.introduce.mu.Lock()
 	conf, index := n.introduce.conf, n.introduce.index
@@ -78,8 +79,8 @@ func (n *Node) introduced(k raftconf.Known, c peer.Conn) string {
 	return fmt.Sprintf("member %s does not know member %s yet and is checking with its peers; will retry", n.cfg.ID, c.ID)
 }
 
-// pinnedVoters reports whether this member has a configuration, and the keys of all voters in it. Before that, those
-// who could introduce a caller may be the very ones that are not pinned.
+// pinnedVoters reports whether this member has a configuration in which all other voters are pinned. Until
+// then, the only members that could introduce a caller may be unpinned ones.
 func (n *Node) pinnedVoters(k raftconf.Known) bool {
 	for _, s := range k.Newest.Servers {
 		if s.Suffrage == raft.Voter && string(s.ID) != n.cfg.ID && raftconf.PinOf(s) == "" {
@@ -89,7 +90,7 @@ func (n *Node) pinnedVoters(k raftconf.Known) bool {
 	return len(k.Newest.Servers) > 0
 }
 
-// introducers lists the members whose word counts: those whose keys are pinned.
+// introducers lists the other members that are trusted to introduce a caller: those with pinned keys.
 func (n *Node) introducers(k raftconf.Known) (ids []string) {
 	for _, s := range k.Newest.Servers {
 		if string(s.ID) != n.cfg.ID && raftconf.PinOf(s) != "" {
@@ -99,7 +100,7 @@ func (n *Node) introducers(k raftconf.Known) (ids []string) {
 	return ids
 }
 
-// askForIntroductions asks the others for their configurations whenever that is wanted, until the node stops.
+// askForIntroductions fetches the peers' configurations on request, until the member stops.
 func (n *Node) askForIntroductions() {
 	for {
 		select {
@@ -145,7 +146,7 @@ func (n *Node) askForIntroduction(ctx context.Context, id string) {
 	}
 }
 
-// decodeConfiguration is raft's, which panics.
+// decodeConfiguration is raft.DecodeConfiguration, but returns an error instead of panicking.
 func decodeConfiguration(b []byte) (conf raft.Configuration, err error) {
 	defer func() {
 		if p := recover(); p != nil {

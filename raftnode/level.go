@@ -12,22 +12,20 @@ import (
 	"trivet/trivetpb"
 )
 
-// The level of the cluster is what its state machine may do (store/level.go).
-// Each member says which level its version knows (MemberReply). While the leader
-// knows a later one than the state has, it asks all members of the configuration,
-// replicas too: when it begins to lead, and once a second. When every one has
-// answered that it knows a later level, the least of what they said goes into the
-// log, in the settings of a Marker.
+// Feature levels
 //
-// One that does not answer keeps the level down: nobody knows what it will be
-// started as. An older version that comes to the cluster after that, because it
-// joins or because somebody put it back, meets the Marker or a snapshot of that
-// level, and stops (fsm.apply, fsm.Restore). As it then votes for nobody, a
-// majority put back would leave the cluster without a leader, but with all of its
-// data.
+// The cluster's feature level determines what its state machine may do (store/level.go). Each member reports
+// the level that it supports (MemberReply). While the leader supports a higher level than the cluster has, it
+// polls all members, including replicas: when it takes office, and then every second. Once all report a higher
+// level, it replicates the lowest of them in a Marker's settings.
 //
-// A member with Config.HoldLevel reports that level instead, so a leader of any
-// version respects the hold. Only FinalizeUpgrade looks past it.
+// A member that does not respond blocks the upgrade, because it may restart with any version. An older version
+// that joins later, or is rolled back to, stops when it reaches that Marker or a snapshot of that level
+// (fsm.apply, fsm.Restore). It then no longer votes, so rolling back a majority leaves the cluster without a
+// leader, but loses no data.
+//
+// A member with Config.HoldLevel reports that level instead, so a leader of any version respects the hold. Only
+// FinalizeUpgrade overrides it.
 
 // levelRemovals is the first level at which every member records a removal before making it
 // (memberchange.go).
@@ -40,7 +38,8 @@ const (
 	finalizeTimeout = 3 * time.Second
 )
 
-// runLevelUpgrades runs until the node stops.
+// runLevelUpgrades raises the feature level whenever this member leads and all members allow it. It runs until
+// the member stops.
 func (n *Node) runLevelUpgrades() {
 	tick := time.NewTicker(levelEvery)
 	defer tick.Stop()
@@ -62,15 +61,15 @@ func (n *Node) runLevelUpgrades() {
 		}
 		select {
 		case <-tick.C:
-		case <-n.beganLeading: // a new cluster should not wait for a second
+		case <-n.beganLeading: // a new cluster should not wait for the ticker
 		case <-n.ctx.Done():
 			return
 		}
 	}
 }
 
-// commonLevel is the newest level that all members know, and who keeps it there;
-// 0 if somebody does not answer. It respects holds unless ignoreHolds is set.
+// commonLevel returns the highest level that all members support, and which member limits it. The level is 0 if
+// any member does not respond. It respects holds unless ignoreHolds is set.
 func (n *Node) commonLevel(ctx context.Context, timeout time.Duration, ignoreHolds bool) (level uint64, why string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -149,8 +148,8 @@ func (n *Node) finalizeAsLeader(ctx context.Context) *trivetpb.Problem {
 	return nil
 }
 
-// raiseLevel puts the level into the log, with the settings of this leader, and
-// waits until that is applied or given up.
+// raiseLevel replicates the level with this leader's settings, and waits until the entry is applied or
+// abandoned.
 func (n *Node) raiseLevel(lead *groupcommit.Leadership, level uint64) error {
 	settings := n.cfg.settings()
 	settings.Level = level

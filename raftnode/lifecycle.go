@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// ending records how a member's life ends.
+// ending holds a member's failure and shutdown state.
 type ending struct {
 	failure            atomic.Pointer[error] // why it took itself out of service; set once
 	failed             chan struct{}         // closed once the failure has taken effect
@@ -14,7 +14,7 @@ type ending struct {
 	closeErr           error                 // owned by the first Close until then
 }
 
-// tasks is a set of goroutines that takes no more once it is joined. It is safe for concurrent use.
+// tasks is a set of goroutines that accepts no new ones after join. It is safe for concurrent use.
 type tasks struct {
 	mu     sync.Mutex // orders Go before Wait
 	joined bool

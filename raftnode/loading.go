@@ -78,7 +78,7 @@ func (n *Node) awaitLoaded(ctx context.Context, c Consistency) error {
 	return cmp.Or[error](n.stopped(), store.NotLoaded())
 }
 
-// openedSnapshot is a snapshot that can be read once more.
+// openedSnapshot carries a snapshot's ID along with its reader, so that it can be reopened.
 type openedSnapshot struct {
 	io.ReadCloser
 	id string

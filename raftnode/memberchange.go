@@ -20,27 +20,25 @@ import (
 	"trivet/trivetpb"
 )
 
-// A change of the membership, on the leader.
+// Membership changes on the leader
 //
-// It is decided on the newest committed configuration, and made on that one or
-// not at all: raft takes a change with the entry (prevIndex) that its
-// configuration must be. So nothing here needs to hold others up: of two changes
-// that were decided on the same configuration one is made, and the other decided
-// anew. raft itself takes none while one is not committed, which makes them one
-// at a time (Raft dissertation §4.1), and none before something of its own term
-// is committed, as that is not safe (Ongaro, "bug in single-server membership
-// changes", raft-dev, 2015). Nor does this before the term's marker is applied:
-// until then the committed configuration known here may be an old one.
+// A change is planned against the latest committed configuration, and raft applies it only if that is still
+// current (prevIndex). No lock is needed: of two changes planned against the same configuration, one succeeds
+// and the other is planned again.
 //
-// raft's future is one thing that is waited for; the others are the time, and
-// the node's end, after which a future may never answer.
+// raft accepts one uncommitted change at a time (Raft dissertation §4.1), and none before an entry of its own
+// term is committed (Ongaro, "bug in single-server membership changes", raft-dev, 2015). This code also waits
+// until the term-start entry is applied, because until then its committed configuration may be stale.
+//
+// Every wait for a raft future also ends at the deadline or at shutdown, after which a future may never
+// complete.
 
-// changeAsLeader makes a change if this node leads, and else answers NO_LEADER: look
-// again.
+// changeAsLeader performs a membership change. If this member is not the leader, it returns NO_LEADER, and the
+// caller retries.
 func (n *Node) changeAsLeader(ctx context.Context, req *trivetpb.MembershipRequest) *trivetpb.MembershipReply {
 	maybeApplied, changed := false, false
 	refuse := func(p *trivetpb.Problem) *trivetpb.MembershipReply {
-		// A voter is added in two steps, and a refusal of the second must not deny the first.
+		// Adding a voter takes two steps. If the second fails, the outcome must not be "not applied".
 		return &trivetpb.MembershipReply{Problem: withOutcome(p, maybeApplied || changed)}
 	}
 	if req.Change == trivetpb.MembershipRequest_FINALIZE {
@@ -79,7 +77,7 @@ func (n *Node) changeAsLeader(ctx context.Context, req *trivetpb.MembershipReque
 			return refuse(conflict("member %s has not caught up in time; it remains a replica", req.Id))
 		}
 		if step.do == nil {
-			continue // its folder is known now
+			continue // plan again, now that its incarnation is known
 		}
 		if step.catchUp {
 			if err := n.capacity.CheckPromotion(ctx, req.Id); err != nil {
@@ -92,12 +90,11 @@ func (n *Node) changeAsLeader(ctx context.Context, req *trivetpb.MembershipReque
 			}
 		}
 		if step.self {
-			// The leader that removes itself could commit that and then step down:
-			// it would lead a cluster that it is no member of until then, and leave
-			// one without a leader, that waits for an election timeout. Handed over
-			// first, it is removed like any other, and writes go on.
+			// A leader that removed itself would lead a cluster it no longer belongs to, and then leave it
+			// leaderless for an election timeout. After a transfer, it is removed like any follower while
+			// writes continue.
 			if p := n.transferTo(ctx, ""); p != nil && !groupcommit.IsNotLeader(p) {
-				// Whoever leads now, nothing of the change itself was made.
+				// Whatever the outcome of the transfer, the change itself was not applied.
 				return refuse(&trivetpb.Problem{Code: p.Code, Detail: "cannot transfer leadership before the change: " + p.Detail})
 			}
 			return refuse(&trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "leadership was transferred so that this member can be removed or demoted"})
@@ -122,8 +119,7 @@ func (n *Node) changeAsLeader(ctx context.Context, req *trivetpb.MembershipReque
 			maybeApplied = true
 			return refuse(&trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "the leader was lost while the change was in flight"})
 		default:
-			// Not made: another change came first, leadership is gone, or nobody
-			// took it in time.
+			// Not applied: another change won, leadership was lost, or raft did not accept it in time.
 			n.log.Debug("a membership change failed", "error", err)
 			select {
 			case <-ctx.Done():
@@ -138,25 +134,24 @@ func conflict(format string, args ...any) *trivetpb.Problem {
 	return &trivetpb.Problem{Code: trivetpb.Code_MEMBER_CONFLICT, Detail: fmt.Sprintf(format, args...)}
 }
 
-// maxMembers bounds a cluster; each is in every configuration and is sent every
-// entry by the leader.
+// maxMembers limits the cluster size. Every configuration lists all members, and the leader sends each of them
+// every entry.
 const maxMembers = 64
 
-// changeStep is one change of raft's configuration, and what has to hold first.
+// changeStep is one change of raft's configuration, with its preconditions.
 type changeStep struct {
-	// catchUp: the member has to have caught up.
+	// catchUp requires the member to catch up first.
 	catchUp bool
-	// Voters are those that vote after it, of whom a majority must answer; nil
-	// where they stay who they are.
+	// voters are the voters after the change, a quorum of which must be healthy. It is nil if they do not
+	// change.
 	voters []string
-	// self: it takes the leader's own vote.
+	// self is set if the change removes or demotes the leader.
 	self bool
-	// do makes the change; nil if that takes a folder that is not known yet.
+	// do submits the change. It is nil if the member's incarnation is needed but not known yet.
 	do func(r *raft.Raft, prev uint64, timeout time.Duration) raft.IndexFuture
 }
 
-// decide says what is to be done to a configuration next: nothing (nil) if it
-// is as the change wants it.
+// decide returns the next step toward the requested membership, or nil if conf already satisfies the request.
 func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) (*changeStep, *trivetpb.Problem) {
 	id := raft.ServerID(req.Id)
 	s, listed := raftconf.ServerOf(conf, req.Id)
@@ -202,14 +197,14 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 	case trivetpb.MembershipRequest_ADD:
 		switch {
 		case listed && peer != req.Peer && incarnation != "" && incarnation == req.Incarnation:
-			// It was let in, did not hear of that, and asks again from elsewhere. It
-			// cannot say so as a member: it does not run before it is let in.
+			// The member was admitted, missed the response, and retries from a new address. It cannot request a
+			// move instead, because it does not run until it has joined.
 			return moveStep(s, address(incarnation)), nil
 		case listed && peer != req.Peer:
 			return nil, conflict("member %s is at %s; to move it to %s, start it there with its data directory", req.Id, peer, req.Peer)
 		case listed && req.Incarnation != "" && incarnation != req.Incarnation && (incarnation != "" || votes):
-			// A voter without a known folder has one that acknowledged and voted, and
-			// does not ask to be let in.
+			// A voter without a recorded incarnation has already voted from some directory, and that directory
+			// would not ask to join.
 			return nil, conflict("member %s %v: remove it and add it again", req.Id, errDataDirChanged)
 		case listed && votes && !req.Voter:
 			return nil, conflict("member %s is a voter: demote it, or remove it first", req.Id)
@@ -279,7 +274,7 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 	return nil, &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: "unknown membership change"}
 }
 
-// moveStep gives a member another address, or its folder, and leaves its role.
+// moveStep changes a member's configured address, which includes its incarnation and key, and keeps its role.
 func moveStep(s raft.Server, to raft.ServerAddress) *changeStep {
 	return &changeStep{do: func(r *raft.Raft, prev uint64, timeout time.Duration) raft.IndexFuture {
 		if s.Suffrage == raft.Voter {
@@ -310,13 +305,12 @@ func without(ids []string, id string) []string {
 	return kept
 }
 
-// errChangeUnknown says that a change was under way when its time was up.
+// errChangeUnknown means that the wait ended while the change was in flight.
 var errChangeUnknown = errors.New("raftnode: the change was in flight")
 
-// makeChange gives raft a change, on the configuration of an entry, and returns
-// nil once it is applied here. errChangeUnknown, raft.ErrLeadershipLost and
-// raft.ErrRaftShutdown leave open what became of it; after any other error it
-// was not made.
+// makeChange submits a change that is conditional on the configuration at index on, and returns nil once it is
+// applied locally. After errChangeUnknown, raft.ErrLeadershipLost or raft.ErrRaftShutdown, the outcome is
+// unknown. After any other error, the change was not applied.
 func (n *Node) makeChange(ctx context.Context, step *changeStep, on uint64) error {
 	timeout := maxMembershipWait
 	if deadline, ok := ctx.Deadline(); ok {
@@ -336,24 +330,23 @@ func (n *Node) makeChange(ctx context.Context, step *changeStep, on uint64) erro
 	return errChangeUnknown
 }
 
-// Whoever removes a member that is not there may have removed it before, and not know; or
-// has mistyped its id. The configuration does not tell the two apart, so the leader notes
-// each removal before it makes it: it comes before the configuration in the log, and a
-// note of one that was not made is not looked for while the member is there. The note is
-// the remembered answer of a command that does nothing, which all versions know. It lasts
-// as long as any (store.IdempotencyMS); a state that is restored from a backup has those
-// of the backup, and one that is full of them takes none.
+// A request to remove an unknown member is either a retry or a mistyped ID, and the configuration cannot tell
+// which. So the leader records each removal in the log before making it. A record of a removal that then failed
+// is harmless, because records are consulted only for IDs that are not members.
+//
+// The record is the cached result of a no-op command that all versions support. Like any cached result, it
+// lasts store.IdempotencyMS, is replaced by a restore, and is not stored if the cache is full.
 
-// removalKey is what the idempotency keys of the notes of a member's removals begin with.
-// Callers' own are visible characters (docs/http-api.md).
+// removalKey returns the prefix of the idempotency keys that record a member's removals. Clients' keys cannot
+// collide with it, because they contain only visible characters (docs/http-api.md).
 func removalKey(id string) string { return "\x00removed " + id + " " }
 
-// noteRemoval notes that a member is about to be removed. After an error the term is over,
-// or being handed over, or ctx has ended.
+// noteRemoval records that a member is about to be removed. An error means that the term has ended, leadership
+// is being transferred, or ctx is done.
 func (n *Node) noteRemoval(ctx context.Context, lead *groupcommit.Leadership, id string) error {
 	command, err := (&trivetpb.Command{
-		Command: &trivetpb.Command_RestoreAbort{RestoreAbort: &trivetpb.RestoreAbort{}}, // of no upload
-		// A key of its own for each, as a repeat is not remembered for longer than the first.
+		Command: &trivetpb.Command_RestoreAbort{RestoreAbort: &trivetpb.RestoreAbort{}}, // a no-op: it names no upload
+		// Each record has a unique key, because a replay would not extend the first one's lifetime.
 		IdempotencyKey: strconv.AppendUint([]byte(removalKey(id)), lead.Now(), 10),
 		Fingerprint:    make([]byte, store.FingerprintBytes),
 	}).MarshalVT()
@@ -377,22 +370,21 @@ func (n *Node) noteRemoval(ctx context.Context, lead *groupcommit.Leadership, id
 	}
 }
 
-// neverRemoved says, of an id that is no member's, that no removal of one is remembered.
-// It is false if this node cannot tell.
+// neverRemoved reports whether there is no record of a removal of id, which is not a member. It returns false
+// if this member cannot tell.
 func (n *Node) neverRemoved(ctx context.Context, id string) bool {
 	if n.store.Level() < levelRemovals {
 		return false
 	}
-	// A leader that was deposed may not know of the removal, nor that there was such a member.
+	// A deposed leader may have missed both the member and its removal.
 	if _, err := n.reads.ConfirmLeadership(ctx); err != nil || n.store.Loading() {
 		return false
 	}
 	return !n.store.HasIdempotencyKey(removalKey(id))
 }
 
-// checkQuorum refuses a change after which too few of the voters answer: it could
-// not even be committed, as its own configuration counts for that (Raft
-// dissertation §4.1), and nothing after it.
+// checkQuorum refuses a change if fewer than a quorum of the resulting voters are healthy. A configuration
+// takes effect before it commits (Raft dissertation §4.1), so neither it nor any later entry could commit.
 func (n *Node) checkQuorum(ctx context.Context, voters []string) *trivetpb.Problem {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
@@ -420,7 +412,7 @@ func (n *Node) checkQuorum(ctx context.Context, voters []string) *trivetpb.Probl
 	return nil
 }
 
-// askMember asks a member about itself; nil if it does not answer.
+// askMember returns a member's status, or nil if it does not respond.
 func (n *Node) askMember(ctx context.Context, id string) *trivetpb.MemberReply {
 	if id == n.cfg.ID {
 		return n.serveMember(nil)
@@ -433,16 +425,15 @@ func (n *Node) askMember(ctx context.Context, id string) *trivetpb.MemberReply {
 	return reply.GetMember()
 }
 
-// catchUpPause is how often a member that catches up is asked how far it is.
+// catchUpPause is the interval for polling a member that is catching up.
 const catchUpPause = 10 * time.Millisecond
 
-// awaitCaughtUp waits until a member has applied all that is committed, but for
-// what came within an election timeout: a voter that is farther behind would
-// keep the others from committing (Raft dissertation §4.2.1). It goes by rounds:
-// in each the member applies what was committed when the round began, and the
-// last one was short. If its folder is not known yet, that is waited for too: it
-// asks for it to be written down as it is let in, or once it runs. It answers in
-// time for its caller to say so.
+// awaitCaughtUp waits until a member is within an election timeout of the commit index. A voter further behind
+// could delay commits (Raft dissertation §4.2.1). In each round, the member must apply what was committed when
+// the round began, and it has caught up once a round is that short.
+//
+// With needsIncarnation, it also waits until the member's incarnation is recorded, which the member requests
+// when it joins or starts. It gives up shortly before ctx's deadline, so that the caller can still respond.
 func (n *Node) awaitCaughtUp(ctx context.Context, id string, needsIncarnation bool) bool {
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
@@ -473,15 +464,16 @@ func (n *Node) awaitCaughtUp(ctx context.Context, id string, needsIncarnation bo
 	}
 }
 
-// needsIncarnation says whether a member's folder is known, by the newest applied configuration.
+// hasKnownIncarnation reports whether the latest applied configuration records a member's incarnation, or no
+// longer lists the member.
 func (n *Node) hasKnownIncarnation(id string) bool {
 	conf, _, _ := n.confs.Now()
 	s, ok := raftconf.ServerOf(conf, id)
 	return !ok || raftconf.IncarnationOf(s) != ""
 }
 
-// transferTo is TransferLeadership with its errors as problems: NO_LEADER if
-// this node does not lead.
+// transferTo calls TransferLeadership and converts its error to a Problem: NO_LEADER if this member is not the
+// leader.
 func (n *Node) transferTo(ctx context.Context, to string) *trivetpb.Problem {
 	err := n.TransferLeadership(ctx, to)
 	switch {
@@ -495,12 +487,11 @@ func (n *Node) transferTo(ctx context.Context, to string) *trivetpb.Problem {
 	if p := n.stopped(); p != nil {
 		return p.(*trivetpb.Problem)
 	}
-	// The other may win yet.
+	// The target may still win.
 	return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true, Detail: err.Error()}
 }
 
-// awaitLeader waits a moment until this node has heard who leads; "" if it
-// has not.
+// awaitLeader waits briefly for a leader to be known, and returns its ID or "".
 func (n *Node) awaitLeader(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, 2*n.cfg.Timing.Election)
 	defer cancel()
@@ -513,7 +504,7 @@ func (n *Node) awaitLeader(ctx context.Context) string {
 	}
 }
 
-// stillLeads says to look again if a leadership is over.
+// stillLeads returns NO_LEADER if the given leadership has ended.
 func (n *Node) stillLeads(lead *groupcommit.Leadership) *trivetpb.Problem {
 	if n.proposer.Leading() != lead {
 		return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: readindex.ErrNotLeading.Error()}

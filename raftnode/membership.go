@@ -17,15 +17,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// Members come and go one at a time (Raft dissertation §4.1 to §4.3), by entries
-// of the log that hold the whole configuration. Any node takes a change and sends
-// it to the leader (this file); the leader decides and makes it (memberchange.go).
-// A change is a statement of how things shall be: it may be asked for again, by
-// whoever does not know what became of it, and is a success if it is so
-// already. That is why a change that may have been made goes out again without
-// an identity.
+// Membership changes one member at a time (Raft dissertation §4.1 to §4.3), through log entries that hold the
+// whole configuration. Any member accepts a request and sends it to the leader (this file), which validates and
+// performs it (memberchange.go). A request describes the desired state and succeeds if that already holds, so
+// it can be retried after an unknown outcome without an idempotency key.
 
-// NewMember is a member to be added.
+// NewMember describes a member to add.
 type NewMember struct {
 	ID   string
 	Peer string // HOST:PORT of its peer port
@@ -149,13 +146,11 @@ func (n *Node) Transfer(ctx context.Context, to string) (leader string, err erro
 	return c.leader, err
 }
 
-// maxChanging bounds the changes that wait at one node, this one's own included:
-// one that waits for a member to catch up holds a place among the requests that
-// the leader answers on a connection (peer.maxServing), which are for writes and reads.
+// maxChanging limits the pending changes that one member requests. A change that waits for a catch-up occupies
+// one of the leader's request slots for that connection (peer.maxServing), which writes and reads also need.
 const maxChanging = 8
 
-// changeMembers takes a change to the leader, again and again until it has an
-// answer or the time is up.
+// changeMembers sends a change to the leader, and retries until it has a final response or ctx is done.
 func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipRequest) (MemberChange, error) {
 	if p := checkMembership(req); p != nil {
 		return MemberChange{}, p
@@ -171,7 +166,7 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 		return MemberChange{}, err
 	}
 	before, _, _ := n.confs.Now()
-	maybeApplied := false // an attempt may have got through
+	maybeApplied := false
 	ask := n.askForChange
 	if req.Change == trivetpb.MembershipRequest_TRANSFER && req.Id == "" {
 		ask = (&openTransfer{n: n}).ask
@@ -179,7 +174,7 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 	for {
 		if err := n.stopped(); err != nil {
 			if req.Change == trivetpb.MembershipRequest_REMOVE && req.Id == n.cfg.ID && errors.Is(n.Err(), ErrRemoved) {
-				return MemberChange{Changed: true}, nil // the answer was cut off with it
+				return MemberChange{Changed: true}, nil // the removal closed the connection before the response
 			}
 			return MemberChange{}, withOutcome(err.(*trivetpb.Problem), maybeApplied)
 		}
@@ -190,9 +185,9 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 		switch {
 		case p == nil:
 			if maybeApplied && !r.Changed && !r.UnknownMember {
-				// The leader may have found done what an attempt without an answer did.
+				// An earlier attempt, whose response was lost, may have made the change.
 				step, _ := n.decide(req, before)
-				r.Changed = step != nil && !(step.catchUp && r.CatchingUp) // or that step is still to come
+				r.Changed = step != nil && !(step.catchUp && r.CatchingUp) // unless that step is still pending
 			}
 			n.awaitConfiguration(ctx, r.Index)
 			return memberChange(r), nil
@@ -211,9 +206,8 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 	}
 }
 
-// awaitConfiguration waits until this node, too, has applied the configuration of
-// an entry, so that who asks it next is told of it: for a moment at most, as the
-// change is made whether or not this node has heard.
+// awaitConfiguration waits briefly until this member has applied the configuration at index, so that the
+// caller's next request sees it. The change has succeeded even if the wait times out.
 func (n *Node) awaitConfiguration(ctx context.Context, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
@@ -232,8 +226,7 @@ func (n *Node) awaitConfiguration(ctx context.Context, index uint64) {
 	}
 }
 
-// withOutcome is p after attempts that may have got through: a refusal then says
-// nothing about them.
+// withOutcome marks p's outcome as unknown if an earlier attempt may have been applied.
 func withOutcome(p *trivetpb.Problem, maybeApplied bool) *trivetpb.Problem {
 	if maybeApplied && !p.Unknown {
 		p = proto.Clone(p).(*trivetpb.Problem)
@@ -242,10 +235,9 @@ func withOutcome(p *trivetpb.Problem, maybeApplied bool) *trivetpb.Problem {
 	return p
 }
 
-// askForChange makes one attempt: here, at the leader, or through any member
-// that knows the leader if this one does not. One that has moved may be
-// unknown to all but those that it calls (admission.go). lost says that a member
-// was asked which gave no final answer, and may have acted.
+// askForChange makes one attempt, locally or at the leader. If no leader is known, it asks the other members to
+// relay the request, because a member that has moved may be unreachable for the leader (admission.go). lost
+// reports that some member may have acted without returning a final response.
 func (n *Node) askForChange(ctx context.Context, req *trivetpb.MembershipRequest, leader string) (_ *trivetpb.MembershipReply, lost bool) {
 	if leader == n.cfg.ID {
 		r := n.changeAsLeader(ctx, req)
@@ -266,7 +258,7 @@ func (n *Node) askForChange(ctx context.Context, req *trivetpb.MembershipRequest
 			problem = r.Problem
 		case errors.Is(err, peer.ErrNotSent):
 			problem = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: err.Error()}
-		default: // it may have been acted on
+		default: // the request may have been executed
 			problem = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Unknown: true, Detail: err.Error()}
 		}
 		lost = lost || problem.Unknown
@@ -281,7 +273,7 @@ func (n *Node) askForChange(ctx context.Context, req *trivetpb.MembershipRequest
 type openTransfer struct {
 	n    *Node
 	from string // the first leader that was asked
-	lost bool   // an attempt may have got through
+	lost bool   // an attempt may have been applied
 }
 
 // ask is askForChange, but asks no other leader than the first.
@@ -306,8 +298,8 @@ func (t *openTransfer) ask(ctx context.Context, req *trivetpb.MembershipRequest,
 	return r, lost
 }
 
-// callChange asks another member, which has a little less time than there is, so
-// that its answer still arrives.
+// callChange sends a change to another member, with a slightly shorter timeout so that the response arrives
+// before ctx is done.
 func (n *Node) callChange(ctx context.Context, id string, req *trivetpb.MembershipRequest, passOn bool) (*trivetpb.MembershipReply, error) {
 	req = proto.Clone(req).(*trivetpb.MembershipRequest)
 	req.PassOn, req.TimeoutMs = passOn, uint64(maxMembershipWait.Milliseconds())
@@ -326,10 +318,10 @@ func (n *Node) callChange(ctx context.Context, id string, req *trivetpb.Membersh
 	return reply.GetMembership(), nil
 }
 
-// maxMembershipWait bounds a change that another member asks for.
+// maxMembershipWait limits a change that another member requests.
 const maxMembershipWait = 60 * time.Second
 
-// serveMembership answers another member's request for a change.
+// serveMembership performs another member's request, or relays it to the leader.
 func (n *Node) serveMembership(ctx context.Context, from string, req *trivetpb.MembershipRequest) *trivetpb.MembershipReply {
 	if p := checkMembership(req); p != nil {
 		return &trivetpb.MembershipReply{Problem: p}
@@ -349,7 +341,7 @@ func (n *Node) serveMembership(ctx context.Context, from string, req *trivetpb.M
 	return r
 }
 
-// checkMembership says what is wrong with a change whatever the membership is.
+// checkMembership validates a request without regard to the current membership.
 func checkMembership(req *trivetpb.MembershipRequest) *trivetpb.Problem {
 	bad := func(format string, args ...any) *trivetpb.Problem {
 		return &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: fmt.Sprintf(format, args...)}
@@ -380,8 +372,8 @@ func memberChange(r *trivetpb.MembershipReply) MemberChange {
 	return c
 }
 
-// others lists the other members as far as this one knows them: by its log or,
-// if that holds none yet, as they were when it was let in.
+// others lists the other members of the latest configuration or, if it has none, those known at the bootstrap
+// or join.
 func (n *Node) others() []string {
 	var ids []string
 	for _, s := range n.configuration().Servers {

@@ -34,7 +34,7 @@ type Node struct {
 	cluster atomic.Pointer[string] // nil before the bootstrap
 	log     *slog.Logger
 	started time.Time
-	// advertise is where the others are to look for this member.
+	// advertise is the peer address at which other members should reach this one.
 	advertise string
 
 	storage      *storage
@@ -49,10 +49,10 @@ type Node struct {
 	counters     *counters
 	activity     atomic.Pointer[ActivitySource]
 	proposer     *groupcommit.Queue
-	beganLeading chan struct{} // one notice for runLevelUpgrades
+	beganLeading chan struct{} // wakes runLevelUpgrades; capacity 1
 	confs        *raftconf.Configurations
 	bootstrapper *bootstrapper
-	changing     chan struct{} // holds a place for each change of the membership that waits
+	changing     chan struct{} // semaphore for pending membership changes
 	formed       atomic.Bool
 	witness      *witness
 	accusations  accusations
@@ -76,18 +76,18 @@ type Node struct {
 	capacity *capacity.Planner
 	disk     *diskguard.Guard
 
-	ctx         context.Context // ends when the node stops
+	ctx         context.Context // done when the member stops
 	cancel      context.CancelFunc
-	raftStopped chan struct{} // closed when raft has ended
+	raftStopped chan struct{} // closed once raft has shut down
 	raftRuns    atomic.Bool
 	raftQuiet   atomic.Bool
 
-	transferring chan struct{} // taken by the transfer of leadership under way
+	transferring chan struct{} // held during a leadership transfer
 	snapshotting chan struct{} // taken by a scheduled snapshot or a repair
 
 	reloadMu sync.Mutex // for reloadRaft
 
-	clockWake chan struct{} // has room for one: look at the next deadline again
+	clockWake chan struct{} // wakes runClock; capacity 1
 	// lastStep is the cost of the last step of background work that was applied.
 	lastStep atomic.Pointer[stepCost]
 	// lastRestore is the last restore that was applied since the start; nil for none.
@@ -98,18 +98,18 @@ type Node struct {
 	end          ending
 }
 
-// errStopped is the end of what was waiting when the node stopped.
+// errStopped fails operations that are pending when the member stops.
 var errStopped = errors.New("raftnode: the member has stopped")
 
-// peerAddress finds where a member's peer port is. A member that was let in and
-// has not reached that entry yet looks where the others were then.
+// peerAddress returns a member's peer address. Until the log has a configuration that includes this member, it
+// uses the addresses known at the bootstrap or join.
 func (n *Node) peerAddress(id string) (string, error) {
 	conf := n.configuration()
 	if s, ok := raftconf.ServerOf(conf, id); ok {
 		return raftconf.PeerOf(s), nil
 	}
 	if at := n.storage.peers[id]; at != "" && len(conf.Servers) == 0 {
-		return at, nil // let in, or to be one of the first, and no entry yet
+		return at, nil // joining or bootstrapping
 	}
 	return "", fmt.Errorf("%q is not a member of the cluster", id)
 }
@@ -170,12 +170,12 @@ func (n *Node) Err() error {
 	return nil
 }
 
-// running says whether raft's goroutines are at work: before, an error can be
-// returned from Open.
+// running reports whether raft has started. Until then, errors can be returned from Open instead of failing the
+// member.
 func (n *Node) running() bool { return n.raftRuns.Load() }
 
-// stopped says why the node takes nothing any more, nil if it does. It
-// returns an error that is nil, not a nil *Problem.
+// stopped returns a DRAINING problem if the member has failed or stopped. Its result type is error, so that a
+// running member returns an untyped nil.
 func (n *Node) stopped() error {
 	if err := n.Err(); err != nil {
 		return &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has failed: " + err.Error()}
@@ -186,9 +186,8 @@ func (n *Node) stopped() error {
 	return nil
 }
 
-// fail takes the node out of service: nobody can reach it and it reaches
-// nobody from here on, so that others take over at once, whatever raft's main
-// goroutine hangs in. It waits only for the logger, and acts before that.
+// fail takes the member out of service. It closes all peer connections, so that the others take over at once
+// even if raft's main goroutine hangs. Only the logger can block it, and that does not delay the disconnect.
 func (n *Node) fail(err error) {
 	if !n.end.failure.CompareAndSwap(nil, &err) {
 		return
@@ -202,7 +201,7 @@ func (n *Node) fail(err error) {
 		if n.proposer != nil {
 			n.proposer.Abandon(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has failed: " + err.Error()})
 		}
-		n.cancel() // whoever waits for anything
+		n.cancel() // wakes all waiters
 		select {   // the process may exit next
 		case <-logged:
 		case <-time.After(time.Second):
@@ -228,12 +227,12 @@ func (n *Node) Close(ctx context.Context) error {
 
 	err := n.Err()
 	if err == nil {
-		// First leadership, while all is still taken: what waits goes to the next
-		// leader, and so does what comes.
+		// Transfer leadership while writes are still accepted, so that queued and new ones go to the next
+		// leader.
 		err = n.Resign(ctx)
 		n.proposer.Close(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member is stopping"})
 		err = joinCloseErrors(err, n.drain(ctx))
-		// Nobody else may have been able to lead meanwhile.
+		// The member may have been elected again, or may still lead, if no other voter could take over.
 		if n.leads() != 0 && len(n.otherVoters()) > 0 {
 			err = joinCloseErrors(err, n.handOver(ctx))
 		}
@@ -246,7 +245,7 @@ func (n *Node) Close(ctx context.Context) error {
 	n.proposer.Abandon(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has stopped"})
 	n.cancel()
 	n.raftQuiet.Store(true)
-	n.port.Cut() // ends every request under way, raft's too
+	n.port.Cut() // aborts all requests in flight, including raft's
 	shutdown := n.raft.Shutdown()
 	stopped := make(chan struct{})
 	go func() {
@@ -255,7 +254,7 @@ func (n *Node) Close(ctx context.Context) error {
 		n.transport.Close()
 		n.port.Close()
 		n.tasks.join()
-		n.logs.Close(errStopped) // for callers of ReadLog
+		n.logs.Close(errStopped) // fails later calls of ReadLog
 		n.storage.close()
 		close(stopped)
 	}()
@@ -269,7 +268,8 @@ func (n *Node) Close(ctx context.Context) error {
 	return n.end.closeErr
 }
 
-// joinCloseErrors returns the errors of two steps of a stop as one. ErrNoSuccessor is in it only if there is no other.
+// joinCloseErrors combines the errors of two shutdown steps. It keeps ErrNoSuccessor only if there is no other
+// error.
 func joinCloseErrors(first, then error) error {
 	switch {
 	case then == nil || first != nil && errors.Is(then, ErrNoSuccessor):

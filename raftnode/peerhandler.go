@@ -7,18 +7,17 @@ import (
 	"trivet/trivetpb"
 )
 
-// peerHandler answers what other members ask this one: each request of the peer port, and
-// where it is served.
+// peerHandler routes the requests of the peer port to the code that serves them.
 type peerHandler struct{ *Node }
 
 var _ peer.Handler = peerHandler{}
 
-// Forward takes writes for the leader: forward.go.
+// Forward proposes a follower's writes (forward.go).
 func (h peerHandler) Forward(ctx context.Context, from string, r *trivetpb.ForwardRequest) *trivetpb.ForwardReply {
 	return h.serveForward(ctx, from, r)
 }
 
-// ReadIndexAtOnce and ReadIndex prove a follower's read.
+// ReadIndexAtOnce and ReadIndex return the read index for a follower's reads.
 func (h peerHandler) ReadIndexAtOnce(from peer.Caller, r *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply {
 	h.counters.peerReads.Add(1)
 	return h.reads.ReadIndexAtOnce(from, r)
@@ -29,18 +28,18 @@ func (h peerHandler) ReadIndex(ctx context.Context, r *trivetpb.ReadIndexRequest
 	return h.reads.ReadIndex(ctx, r)
 }
 
-// Confirm tells a leader whether its term is still this member's.
+// Confirm returns this member's term to a leader that is confirming reads.
 func (h peerHandler) Confirm(r *trivetpb.ConfirmRequest) *trivetpb.ConfirmReply {
 	h.counters.peerReads.Add(1)
 	return h.reads.Confirm(r)
 }
 
-// Promote has this member stand for election, for a leader that is to go: handover.go.
+// Promote starts an election for a leader that is transferring leadership (handover.go).
 func (h peerHandler) Promote(ctx context.Context, from string, r *trivetpb.PromoteRequest) *trivetpb.PromoteReply {
 	return h.servePromote(ctx, from, r)
 }
 
-// Member says how this member is: status.go.
+// Member reports this member's status (status.go), and stores introductions or tests the disk on request.
 func (h peerHandler) Member(r *trivetpb.MemberRequest) *trivetpb.MemberReply {
 	reply := h.serveMember(r)
 	switch {
@@ -52,17 +51,17 @@ func (h peerHandler) Member(r *trivetpb.MemberRequest) *trivetpb.MemberReply {
 	return reply
 }
 
-// Membership adds, removes, promotes and demotes: membership.go.
+// Membership performs or relays a membership change (membership.go).
 func (h peerHandler) Membership(ctx context.Context, from string, r *trivetpb.MembershipRequest) *trivetpb.MembershipReply {
 	return h.serveMembership(ctx, from, r)
 }
 
-// LeaderDead finds out with the others whether the leader's process is dead.
+// LeaderDead reports whether this member also considers the leader dead.
 func (h peerHandler) LeaderDead(ctx context.Context, from string, r *trivetpb.LeaderDeadRequest) *trivetpb.LeaderDeadReply {
 	return h.failover.LeaderDead(ctx, from, r)
 }
 
-// Certify signs a certificate for another member's API: certify.go.
+// Certify signs a certificate for another member's API (certify.go).
 func (h peerHandler) Certify(from peer.Caller, r *trivetpb.CertifyRequest) *trivetpb.CertifyReply {
 	return h.serveCertify(from, r)
 }

@@ -13,7 +13,7 @@ import (
 // it.
 var ErrLogGone = raftstore.ErrGone
 
-// LogEntry is an entry of the log that this member has applied.
+// LogEntry is a log entry that this member has applied.
 type LogEntry struct {
 	Index uint64
 	// At is the leader's wall-clock time when it appended the entry, or zero if unknown. It can
@@ -21,7 +21,7 @@ type LogEntry struct {
 	At time.Time
 	// Command reports whether Data is an encoded trivetpb.Entry. Other entries are internal to Raft.
 	Command bool
-	// Data belongs to the log, and must not be changed.
+	// Data is shared with the log, and must not be modified.
 	Data []byte
 }
 

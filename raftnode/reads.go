@@ -9,17 +9,17 @@ import (
 	"trivet/trivetpb"
 )
 
-// Consistency is how fresh a read must be (docs/http-api.md).
+// Consistency specifies how fresh a read must be (docs/http-api.md).
 type Consistency int
 
 const (
 	// Linearizable sees every write acknowledged before the read began.
 	Linearizable Consistency = iota
-	// Bounded sees every write acknowledged more than MaxStaleness before.
+	// Bounded sees every write acknowledged more than MaxStaleness before the read began.
 	Bounded
-	// Session sees MinRevision and all before it.
+	// Session sees every write up to MinRevision.
 	Session
-	// Stale sees some past state.
+	// Stale sees the local state, however old.
 	Stale
 )
 
@@ -90,7 +90,7 @@ func (n *Node) awaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
 		if err := n.stopped(); err != nil {
 			return Proof{}, err
 		}
-		// It is about to fail for that (diverge).
+		// The member is about to fail (member.Diverge).
 		return Proof{}, &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "this member's state has diverged"}
 	}
 	if o.Consistency == Linearizable {
@@ -103,11 +103,11 @@ func (n *Node) awaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
 		}
 		return proof, nil
 	}
-	// The revision first: a proof grows older while it is waited for.
+	// Wait for the revision first, because the freshness proof ages during the wait.
 	if err := n.reads.AwaitRevision(ctx, o.MinRevision); err != nil {
 		return Proof{}, err
 	}
-	if o.Consistency != Bounded { // which is confirmed below, if nothing was proven yet
+	if o.Consistency != Bounded { // a bounded read without a proof is confirmed below
 		if err := n.awaitState(ctx, o.Consistency); err != nil {
 			return Proof{}, err
 		}
@@ -117,16 +117,16 @@ func (n *Node) awaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
 	if !p.Proven {
 		p.Staleness = 0
 	}
-	// The bound counts from when the read began, which was before.
+	// Staleness is measured after the read began, so this check is conservative.
 	if o.Consistency != Bounded || (p.Proven && p.Staleness <= o.MaxStaleness) {
 		return p, nil
 	}
 	return n.confirmRead(ctx)
 }
 
-// awaitState refuses a read before the member has applied anything. It may have a log, and does
-// not know what of that is committed before it hears of a leader: an empty state would say that
-// keys do not exist. A stale read waits for nothing.
+// awaitState refuses a read until the member has applied an entry. After a start, it may not know which entries
+// are committed until it hears from a leader, and its empty state would report keys as missing. A stale read
+// fails without waiting.
 func (n *Node) awaitState(ctx context.Context, c Consistency) error {
 	if n.store.Index() > 0 {
 		return nil

@@ -7,7 +7,7 @@ import (
 	"trivet/raftnode/internal/health"
 )
 
-// defaultMaxLag is how many committed entries a ready node may be behind.
+// defaultMaxLag is how many committed entries a ready member may have left to apply.
 const defaultMaxLag = 1000
 
 // Ready returns the reasons why the member cannot serve requests, or nil if it can. A ready member
@@ -68,11 +68,11 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 		add("loading a snapshot", "")
 	case snapshot > applied && n.snaps.partial.Load() >= 1<<20:
 		add("receiving a snapshot from the leader", fmt.Sprintf(": %d MiB so far", n.snaps.partial.Load()>>20))
-	case snapshot > applied: // raft tells it of no commit meanwhile
+	case snapshot > applied: // raft learns of no commits during the transfer
 		add("receiving a snapshot from the leader", "")
 	case applied == 0:
 		add("nothing has been applied yet", "")
-	case commit == 0: // heartbeats name the leader, and do not say how far the log is
+	case commit == 0: // heartbeats identify the leader, but carry no commit index
 		add("the commit index is not known yet", "")
 	case lag > maxLag:
 		add(fmt.Sprintf("%d committed entries are not applied yet; the limit is %d", lag, maxLag), "")

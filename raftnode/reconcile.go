@@ -12,18 +12,18 @@ import (
 	"trivet/trivetpb"
 )
 
-// reconcilePause is how often a member compares the configuration with itself.
+// reconcilePause is how often a member checks its own entry in the configuration.
 const reconcilePause = 250 * time.Millisecond
 
-// reconcileWait is how long one attempt to change that may take.
+// reconcileWait limits one attempt to correct that entry.
 const reconcileWait = 10 * time.Second
 
-// reconcile keeps this member's entry in the cluster's configuration correct: its address, its data folder, its
-// public key, and its vote if it joined to become a voter. The member has to do this itself, because a request to the leader can be lost,
-// and no other member remembers that a change is due.
+// reconcile keeps this member's entry in the configuration correct: its address, incarnation and public key,
+// and its role if it joined as a voter. The member must do this itself, because a request to the leader can be
+// lost, and no other member remembers that a change is due.
 //
-// If it hears of no leader, or is no member by what it has applied, it calls the others: they tell it if it was removed,
-// and learn where it is now.
+// If it knows no leader, or is not in its applied configuration, it calls the other members. The handshake
+// tells it whether it was removed, and tells them its current address.
 func (n *Node) reconcile() {
 	alone, told, key := 0, "", n.cfg.PeerTLS.key()
 	for {
@@ -32,15 +32,15 @@ func (n *Node) reconcile() {
 		s, listed := raftconf.ServerOf(conf, n.cfg.ID)
 		var req *trivetpb.MembershipRequest
 		switch {
-		case n.forming(): // nobody knows anything yet
+		case n.forming(): // there is no configuration yet
 		case listed && key != "" && raftconf.IncarnationOf(s) == n.storage.incarnation && raftconf.PinOf(s) != "" && raftconf.PinOf(s) != key:
 			n.fail(fmt.Errorf("member %s %w: %s", n.cfg.ID, errOtherKey, otherKeyHint(n.cfg.ID)))
 			return
 		case n.configuredAddress() != n.advertise,
-			// As a version that knew no folders has left it. By what is applied, so not
-			// if this folder is not the member's.
+			// The entry predates incarnations. Only a directory that has applied its own admission may claim
+			// it.
 			listed && raftconf.IncarnationOf(s) == "" && n.store.Level() >= raftconf.LevelIncarnations && !n.storage.awaitsConfiguration.Load(),
-			// It was started with a certificate for the first time, or the state has just got the level.
+			// The member has just got a certificate, or the cluster has just reached the level that pins keys.
 			listed && raftconf.PinOf(s) == "" && key != "" && n.store.Level() >= raftconf.LevelKeys && !n.storage.awaitsConfiguration.Load():
 			req = &trivetpb.MembershipRequest{
 				Change: trivetpb.MembershipRequest_MOVE, Id: n.cfg.ID, Peer: n.advertise, Incarnation: n.storage.incarnation, Key: n.cfg.PeerTLS.keyBytes(),
@@ -85,10 +85,9 @@ func (n *Node) reconcile() {
 	}
 }
 
-// recordPromotion notes that this member votes, or did: it does not ask for that again,
-// so that it can be demoted. It hears of it from the answer or from the log; only
-// if a crash loses the first, and a snapshot passes over the second and over a
-// demotion, it asks once more than it should.
+// recordPromotion records that this member has become a voter, so that it does not undo a later demotion. It is
+// called for both the leader's response and the applied configuration. The member requests a second promotion
+// only if a crash loses the response, and a snapshot skips both the promotion and a demotion.
 func (n *Node) recordPromotion() {
 	if !n.storage.becomesVoter.Load() {
 		return
@@ -99,22 +98,21 @@ func (n *Node) recordPromotion() {
 	n.storage.becomesVoter.Store(false)
 }
 
-// configuredAddress returns where the others look for this member, as far as is known here,
-// committed or not: one that has moved may hear of nothing that is, before the
-// others know where it is.
+// configuredAddress returns the address at which the others look for this member. It uses the latest
+// configuration, even if uncommitted, because a member that has moved may learn of no commit until the others
+// know its new address.
 func (n *Node) configuredAddress() string {
 	conf := n.configuration()
 	if s, listed := raftconf.ServerOf(conf, n.cfg.ID); listed {
 		return raftconf.PeerOf(s)
 	}
 	if at := n.storage.peers[n.cfg.ID]; at != "" && len(conf.Servers) == 0 {
-		return at // as it was let in
+		return at // as of the bootstrap or join
 	}
 	return n.cfg.AdvertisePeer
 }
 
-// callOthers asks each other member for nothing that matters: the handshake is
-// what counts.
+// callOthers contacts every other member, only for the effects of the handshake.
 func (n *Node) callOthers() { n.call(n.others()) }
 
 func (n *Node) call(ids []string) {

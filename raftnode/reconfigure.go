@@ -9,9 +9,8 @@ import (
 	"trivet/raftnode/internal/raftconf"
 )
 
-// committedConfiguration takes a configuration that was applied, or that a
-// snapshot holds that ends at the entry through. Called by the state machine, in the
-// order of the log.
+// committedConfiguration handles a configuration that was applied, or restored from a snapshot that ends at
+// index through. The state machine calls it in log order.
 func (n *Node) committedConfiguration(index uint64, conf raft.Configuration, through uint64) {
 	if !n.confs.Commit(index, conf, through) {
 		return
@@ -36,11 +35,11 @@ func (n *Node) committedConfiguration(index uint64, conf raft.Configuration, thr
 	}
 }
 
-// reconfigured closes the connections that a configuration which has just come or
-// gone does not allow. In the log that is before raft counts by it.
+// reconfigured closes the connections that are no longer allowed after a configuration was added or truncated.
+// The log store calls it before raft uses the new configuration.
 func (n *Node) reconfigured() {
 	if !n.running() {
-		return // at the start: nobody is connected yet
+		return // there are no connections yet
 	}
 	n.gateCampaigns()
 	n.port.CloseUnauthorized()
@@ -52,7 +51,7 @@ func (n *Node) mayTakeVote(l *raft.Log, id string) bool {
 	return l.Index > max(k.Index, n.raft.CommitIndex()) && raftconf.IsVoter(k.Certain, id) && !raftconf.IsVoter(raft.DecodeConfiguration(l.Data), id)
 }
 
-// StillAuthorized says whether a connection is one that the configuration allows.
+// StillAuthorized reports whether the current configuration allows a connection.
 func (n peerAdmission) StillAuthorized(c peer.Conn) bool {
 	if n.accusations.paused.Load() || n.Distrusts(c) != "" {
 		return false

@@ -91,7 +91,7 @@ func RecoverWith(dir string, peers []Peer, o RecoverOptions, confirm func(Recove
 	if err != nil || plan.Lost == "" {
 		return plan, err
 	}
-	// The loss is accepted, so the log can be opened for writing now.
+	// The loss was accepted, so the log can now be opened for writing.
 	_, err = recoverStores(d, o, id, peers, func(Recovery) error { return nil })
 	return plan, err
 }
@@ -155,7 +155,8 @@ func openRecovery(d *dataDir, o RecoverOptions, id *identity) (*recovery, Recove
 	return r, found, nil
 }
 
-// recoverStores is Recover for a directory that is checked. If a file of the log is lost, it ends once that is confirmed and accepted.
+// recoverStores recovers a directory whose identity has been checked. If a log file is lost, it only confirms
+// and accepts that loss, and must be called again.
 func recoverStores(d *dataDir, o RecoverOptions, id *identity, peers []Peer, confirm func(Recovery) error) (Recovery, error) {
 	r, plan, err := openRecovery(d, o, id)
 	if err != nil {
@@ -172,8 +173,7 @@ func recoverStores(d *dataDir, o RecoverOptions, id *identity, peers []Peer, con
 	if err := confirm(plan); err != nil {
 		return plan, err
 	}
-	// From here on the folder is no member of the old cluster, and not yet one of
-	// the new.
+	// From here on, the directory has left the old cluster, and is not yet part of the new one.
 	id.State = stateRecovering
 	if err := d.setIdentity(id); err != nil {
 		return plan, err
@@ -184,14 +184,14 @@ func recoverStores(d *dataDir, o RecoverOptions, id *identity, peers []Peer, con
 	if err := r.recover(id, peers); err != nil {
 		return plan, err
 	}
-	// Callers of the old cluster learn by it that they are to go on with this one.
+	// This tells clients of the old cluster to continue with the new one.
 	id.RecoveredFrom = append(id.RecoveredFrom, id.Cluster)
 	id.State, id.Cluster, id.JoinedAt = stateReady, plan.NewCluster, 1
 	id.Peers, id.BecomesVoter, id.RecoverySalt = addresses(peers), false, ""
 	return plan, d.setIdentity(id)
 }
 
-// recovery is the work on one data folder.
+// recovery holds the state of one data directory's recovery.
 type recovery struct {
 	options RecoverOptions
 	storage *storage
@@ -202,12 +202,12 @@ type recovery struct {
 	last    uint64
 	term    uint64
 	before  raft.Configuration
-	// stale says that the log behind the snapshot is of another history (detectStaleLog).
+	// stale is set if the entries after the snapshot are from a deposed leader (detectStaleLog).
 	stale  bool
 	failed error // the first failure of a store
 }
 
-// open puts the guards around the stores and makes the checks of a start.
+// open wraps the stores, and verifies them as a normal start would.
 func (r *recovery) open(c *Config) error {
 	s := r.storage
 	fail := func(err error) { r.failed = cmp.Or(r.failed, err) }
@@ -242,11 +242,13 @@ func (r *recovery) open(c *Config) error {
 	return r.detectStaleLog(metas[0])
 }
 
-// detectStaleLog looks whether the entries behind a snapshot are a deposed leader's. They stay in the log until the next leader sends an entry
-// (raftstore/snapshot.go). Terms never fall, so if they are of an earlier term than the snapshot, they were never committed. And raft would
-// take a snapshot that ends with them for the older one.
+// detectStaleLog checks whether the entries after a snapshot are from a deposed leader. Such entries stay in
+// the log until the next leader sends one (raftstore/snapshot.go). Terms never decrease along a log, so entries
+// with a lower term than the snapshot's were never committed. Replaying them would also give the recovered
+// snapshot a lower term, which would make it sort before the old one.
 //
-// Stale entries of a later term are not recognised. They are replayed without those that led to them; none of them was acknowledged.
+// Stale entries with a higher term are not detected, and are replayed without their predecessors. None of them
+// was acknowledged.
 func (r *recovery) detectStaleLog(snapshot *raft.SnapshotMeta) error {
 	next, err := r.logs.TermOf(snapshot.Index + 1)
 	if r.stale = next != 0 && next < snapshot.Term; r.stale {
@@ -255,7 +257,7 @@ func (r *recovery) detectStaleLog(snapshot *raft.SnapshotMeta) error {
 	return err
 }
 
-// plan replays everything, and says what is there.
+// plan replays the snapshot and the log, and describes the resulting state.
 func (r *recovery) plan(id *identity) (Recovery, error) {
 	if err := r.replay(); err != nil {
 		return Recovery{}, err
@@ -325,13 +327,14 @@ func (r *recovery) deleteLogFrom(index uint64) error {
 	return r.logs.DeleteRange(max(first, index), last)
 }
 
-// recoveredConfiguration is the new configuration. It has the folders that the old one had, so
-// that all survivors come to the same: if that had none (raftconf/folder.go), each has its
-// own written down later, once the level allows it. A survivor with another folder
-// than it had holds nothing, and is no survivor; alone, it is who it is.
+// recoveredConfiguration returns the new cluster's configuration. It copies the incarnations from the old one,
+// so that all survivors compute the same result. Where the old one has none, each member has its own recorded
+// later, once the feature level allows it. The recovering member's entry gets its actual incarnation, which
+// differs only if its directory was replaced. Other survivors would then compute another configuration, so such
+// a directory should be recovered alone.
 //
-// It has no public keys: each member has its own written down again. So a cluster whose
-// certificates are lost can be recovered with new ones.
+// Public keys are dropped, and each member pins its own again. A cluster that has lost its certificates can
+// thus be recovered with new ones.
 func recoveredConfiguration(before raft.Configuration, id *identity, peers []Peer) raft.Configuration {
 	var conf raft.Configuration
 	incarnations := raftconf.IncarnationsOf(before)

@@ -96,7 +96,7 @@ func (r *recovery) apply(l *raft.Log) (err error) {
 			err = panicAt(l, cause)
 		}
 	}()
-	var decoder trivetpb.Decoder // as in fsm.apply: it takes what UnmarshalVT refuses as too deep
+	var decoder trivetpb.Decoder // as in fsm.apply; UnmarshalVT would reject deeply nested entries
 	entry, err := decoder.Entry(l.Data)
 	if err == nil {
 		if r.options.onEntry != nil {

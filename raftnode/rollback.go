@@ -191,7 +191,7 @@ func (n *Node) checkProgress(id, incarnation string, starts []*trivetpb.Progress
 	return err
 }
 
-// condemn has the member stop, and never start on this directory again.
+// condemn makes the member stop, and marks its data directory so that it never starts again.
 func (n *Node) condemn(id, missing string) {
 	w := n.witness
 	w.mu.Lock()

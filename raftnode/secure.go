@@ -16,25 +16,24 @@ import (
 	"trivet/raftnode/internal/raftconf"
 )
 
-// Connections between members under TLS: whose key is believed to be a member's.
+// Peer authentication
 //
-// A member whose public key is in the configuration (it is pinned: raftconf/key.go) is believed with that
-// very key. For one that is not pinned the CA answers: it must have signed a certificate with the member's
-// id. Dates mean nothing in either case, so that no clock keeps a member out.
+// A member whose public key is in the configuration is pinned (raftconf/key.go), and must present that key. An
+// unpinned member must present a certificate for its ID that the cluster's CA has signed. Validity periods are
+// ignored in both cases, so that no clock can lock a member out.
 //
-// Without TLS, nobody proves anything. So that a cluster can be closed member by member while it runs, a
-// member with a certificate goes on without TLS with those that are not pinned, as long as its own data
-// folder allows that (storage.tlsOnly): one that was made with a certificate never does, and any other does
-// until a committed configuration has had the keys of all members.
+// Without TLS, peers are not authenticated. So that a running cluster can be secured one member at a time, a
+// member with a certificate still talks to unpinned members without TLS, unless its data directory forbids it
+// (storage.tlsOnly). That is the case if the directory was created with a certificate, or once a committed
+// configuration has pinned all members.
 //
-// The configurations by which a key is judged are those by which a folder is (admission.go): for a caller,
-// the newest one and the one that is committed for certain; for a member that is called, the one by which its
-// answers count.
+// Keys are checked against the same configurations as incarnations (admission.go): a caller against the latest
+// and the committed one, and a called member against the one by which its responses count.
 //
-// A caller may say that it became a member by an entry that is not known here yet, and this member may need it
-// (admission.go). But anybody can say so who has a certificate of the CA: a member that was removed has one for
-// ever. So such a caller is let in only on the word of a member whose key is pinned here: signed, and carried
-// by the caller (voterintroduction.go), or else given on request (introductions.go).
+// A caller may claim to have joined by a configuration that this member has not seen, and this member may need
+// it (admission.go). But anyone with a certificate from the CA can claim that, including a removed member. So a
+// pinned member must vouch for such a caller, either with a signature that the caller presents
+// (voterintroduction.go) or on request (introductions.go).
 
 // PeerTLS holds the credentials with which members authenticate each other.
 type PeerTLS struct {
@@ -44,7 +43,7 @@ type PeerTLS struct {
 	CA *x509.Certificate
 }
 
-// key returns the member's public key as configurations have it, "" if it has no certificate.
+// key returns the member's pin as it appears in configurations, or "" without a certificate.
 func (t *PeerTLS) key() string {
 	if t == nil {
 		return ""
@@ -52,13 +51,13 @@ func (t *PeerTLS) key() string {
 	return raftconf.KeyOf(t.Certificate.Leaf.RawSubjectPublicKeyInfo)
 }
 
-// keyBytes is key as requests have it.
+// keyBytes returns the pin in the binary form that requests use.
 func (t *PeerTLS) keyBytes() []byte {
-	b, _ := hex.DecodeString(t.key()) // it was encoded just now
+	b, _ := hex.DecodeString(t.key()) // key returns valid hex
 	return b
 }
 
-// check fills in Certificate.Leaf, and says what is wrong with the certificate of the member with this id.
+// check fills in Certificate.Leaf, and verifies that the CA signed the certificate for this member ID.
 func (t *PeerTLS) check(id string) error {
 	if t == nil {
 		return nil
@@ -80,14 +79,14 @@ func (t *PeerTLS) check(id string) error {
 	return nil
 }
 
-// errOtherKey is wrapped by why a member is not believed that has another key than it had.
+// errOtherKey describes a member whose key differs from its pin.
 var errOtherKey = errors.New("presented a key that differs from its pinned key")
 
 func otherKeyHint(id string) string {
 	return fmt.Sprintf("start %s with its original --certs directory, or remove it and add it again", id)
 }
 
-// Distrusts judges a connection by its key. It gives the reason in one sentence, with what to do.
+// Distrusts authenticates a peer. It returns "" on success, and otherwise the reason and a remedy.
 func (n peerAdmission) Distrusts(c peer.Conn) string {
 	if n.cfg.PeerTLS == nil {
 		return ""
@@ -104,12 +103,12 @@ func (n peerAdmission) Distrusts(c peer.Conn) string {
 		}
 	}
 	if !c.Incoming || c.Claim <= k.Index || c.Key == "" {
-		if why == "" { // no member: it is told so (Admit)
+		if why == "" { // not a member, which Admit will tell it
 			why = n.distrusts(c, "")
 		}
 		return why
 	}
-	// A member by a later entry, or another one with this id.
+	// The caller claims a later configuration, as a new member or as the replacement of a listed one.
 	if k.Introduced(n.ClusterID(), c.Introductions, c.ID, c.Incarnation, c.Key) {
 		return ""
 	}
@@ -119,7 +118,7 @@ func (n peerAdmission) Distrusts(c peer.Conn) string {
 	return n.introduced(k, c)
 }
 
-// distrusts is Distrusts for a member with this pin, "" for none.
+// distrusts checks a connection against a pin, or against the CA if pin is empty.
 func (n peerAdmission) distrusts(c peer.Conn, pin string) string {
 	switch {
 	case c.Key == "" && n.storage.tlsOnly.Load():
@@ -134,7 +133,7 @@ func (n peerAdmission) distrusts(c peer.Conn, pin string) string {
 	return caRejection(c.ID, c.Proof)
 }
 
-// caRejection says why the CA does not answer for a member, "" if it does.
+// caRejection returns why a certificate is not one that the CA issued to member id, or "" if it is.
 func caRejection(id string, p peer.Proof) string {
 	switch {
 	case !p.Signed:
@@ -179,8 +178,7 @@ func (n *Node) awaitPins(ctx context.Context) {
 	}
 }
 
-// requireTLSOncePinned notes that the cluster has the keys of all members by a committed configuration: from here on this
-// member talks to others under TLS only.
+// requireTLSOncePinned makes TLS mandatory for good once a committed configuration pins all members.
 func (n *Node) requireTLSOncePinned(conf raft.Configuration) {
 	if n.cfg.PeerTLS == nil || n.storage.tlsOnly.Load() || !raftconf.AllPinned(conf) {
 		return

@@ -15,12 +15,12 @@ import (
 	"trivet/raftnode/internal/snapshotdir"
 )
 
-// snapshotStore stands between raft and the snapshots on disk (snapshotdir). It tells the log of each snapshot (raftstore/snapshot.go says
-// why), and keeps what raft does not pass on: sizes, members and errors.
+// snapshotStore wraps the snapshots on disk (snapshotdir) for raft. It reports each snapshot to the log store
+// (see raftstore/snapshot.go), and records the sizes, configurations and errors that raft does not expose.
 type snapshotStore struct {
 	raft.SnapshotStore
 	where string
-	// taken is called with the end of each snapshot that is on disk.
+	// taken is called with the last index and term of each durable snapshot.
 	taken func(index, term uint64)
 	// unopened is called if the newest cannot be opened; nil if there is no node.
 	unopened func(error)
@@ -29,14 +29,14 @@ type snapshotStore struct {
 	running func() bool
 	// disk frees space for what is written; nil if there is no node.
 	disk *diskguard.Guard
-	// stopped is closed when the node stops: what is being written then ends, and
-	// holds up no stop.
+	// stopped is closed when the member stops. Writes then fail, so that they cannot delay the shutdown.
 	stopped <-chan struct{}
-	// bytes is the size of the newest one's state; 0 for none.
+	// bytes is the size of the newest snapshot, or 0.
 	bytes atomic.Int64
-	// begun is the greatest index of one that was begun. Beyond what is applied, it is the leader's. It changes under mu.
+	// begun is the highest index of any snapshot that was started. If it exceeds the applied index, that
+	// snapshot is from the leader. It is written under mu.
 	begun atomic.Uint64
-	// writing counts those that were begun and are neither closed nor cancelled.
+	// writing counts the snapshots that are being written.
 	writing atomic.Int32
 	// partial is how many bytes of those are written.
 	partial atomic.Int64
@@ -45,8 +45,8 @@ type snapshotStore struct {
 	received atomic.Pointer[receivedSink]
 
 	mu     sync.Mutex
-	err    error                // the last failure, for Open's message: raft logs it and drops it
-	opened []*raft.SnapshotMeta // of the last ones opened
+	err    error                // the last failure to open one, which raft only logs
+	opened []*raft.SnapshotMeta // the most recently opened ones
 	// newest describes the one with the greatest index, whatever has become of its files. It is zero if there is none.
 	newest raft.SnapshotMeta
 	// reopenAt is when the newest is read again after a failure. raft retries many times a second.
@@ -71,7 +71,7 @@ func (s *snapshotStore) list() ([]*raft.SnapshotMeta, error) {
 	return metas, err
 }
 
-// Open checks the whole snapshot against its checksum and opens it.
+// Open verifies a snapshot's checksum and opens it.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	start := time.Now()
 	s.mu.Lock()
@@ -147,7 +147,7 @@ func (s *snapshotStore) newestMeta() raft.SnapshotMeta {
 
 func (s *snapshotStore) isNewest(id string) bool { return id == s.newestMeta().ID }
 
-// openState opens the file of a snapshot without checking it; nil if there is none.
+// openState opens a snapshot's state without verifying it. It returns nil if that fails.
 func (s *snapshotStore) openState(id string) *snapshotdir.State {
 	dir, ok := s.SnapshotStore.(*snapshotdir.Dir)
 	if !ok || id == "" {
@@ -157,9 +157,8 @@ func (s *snapshotStore) openState(id string) *snapshotdir.State {
 	return state
 }
 
-// openedAt returns what the meta.json of a snapshot says that was opened lately
-// and ends at index; nil if none was. Lately, since one may be restored while
-// another is sent.
+// openedAt returns the metadata of a recently opened snapshot that ends at index, or nil. The last one opened
+// is not enough, because one snapshot may be restored while another is sent.
 func (s *snapshotStore) openedAt(index uint64) *raft.SnapshotMeta {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -204,8 +203,8 @@ func (*receivedSink) Write([]byte) (int, error) {
 	return 0, errors.New("the leader's snapshot ends at the same entry")
 }
 
-// Create begins a snapshot, taken here or sent by the leader. Once it is whole
-// and on disk, the log is told where it ends.
+// Create starts a snapshot, either local or from the leader. Once it is durable, its end is reported to the log
+// store.
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
 	if r := s.received.Load(); r != nil && r.index == index && r.term == term {
 		return r, nil
@@ -222,7 +221,7 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 		s.adopt(raft.SnapshotMeta{Version: version, ID: sink.ID(), Index: index, Term: term, Configuration: c, ConfigurationIndex: cIndex, Size: size})
 		s.taken(index, term)
 	}}
-	counted.ended = sync.OnceFunc(func() { // raft closes or cancels a sink once more
+	counted.ended = sync.OnceFunc(func() { // raft may close or cancel a sink twice
 		s.writing.Add(-1)
 		s.partial.Add(-counted.size)
 	})
@@ -234,8 +233,8 @@ type snapshotSink struct {
 	store    *snapshotStore
 	size     int64
 	prepared int64            // the size up to which space was freed
-	ended    func()           // after Close and Cancel, whatever came of them
-	closed   func(size int64) // after a Close that has succeeded
+	ended    func()           // called after Close or Cancel, even if it fails
+	closed   func(size int64) // called after a successful Close
 }
 
 func (s *snapshotSink) Write(p []byte) (int, error) {
@@ -271,7 +270,7 @@ func (s *snapshotSink) Close() error {
 	return err
 }
 
-// lastError returns why Open failed, nil if it did not.
+// lastError returns the error of the last failed Open, or nil.
 func (s *snapshotStore) lastError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

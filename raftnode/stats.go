@@ -92,15 +92,14 @@ type Stats struct {
 	// Reads counts AwaitRead calls by the consistency served, and ReadsFailed by error code.
 	Reads       map[Consistency]uint64
 	ReadsFailed map[trivetpb.Code]uint64
-	// BoundedStaleness is how old the state was, in seconds, when bounded reads
-	// were served from it without a confirmation.
+	// BoundedStaleness is the age of the state, in seconds, at bounded reads that needed no confirmation.
 	BoundedStaleness Histogram
 	// Staleness is an upper bound on the age of the state, valid only if Proven is set.
 	Staleness time.Duration
 	Proven    bool
 
-	// HashComparisons counts the comparisons of this node's state hash with the
-	// leader's, HashMismatches those that differed.
+	// HashComparisons counts the comparisons of this member's state hash with another member's, and
+	// HashMismatches those that differed.
 	HashComparisons, HashMismatches uint64
 }
 
@@ -130,8 +129,7 @@ func (f ProposalFailure) String() string {
 	return [...]string{"overloaded", "no_leader", "timeout", "draining", "unknown"}[f]
 }
 
-// counters is what the node counts where it happens. All of it may be used by any
-// goroutine.
+// counters holds the member's metrics. It is safe for concurrent use.
 type counters struct {
 	leaderChanges, elections, wins       atomic.Uint64
 	appends, applies, snapshots, bounded histogram
@@ -146,7 +144,7 @@ type counters struct {
 	diverged                             atomic.Bool
 
 	mu          sync.Mutex
-	leader      string // the last one known
+	leader      string // the last known leader
 	readsFailed map[trivetpb.Code]uint64
 }
 
@@ -159,7 +157,7 @@ func newCounters() *counters {
 	}
 }
 
-// observed counts what raft says of leaders and elections.
+// observed counts the leader changes and elections in a raft observation.
 func (c *counters) observed(data any) {
 	switch d := data.(type) {
 	case raft.LeaderObservation:
@@ -181,14 +179,14 @@ func (c *counters) observed(data any) {
 	}
 }
 
-// appended counts a write to the log that has succeeded.
+// appended counts a successful log write.
 func (c *counters) appended(start time.Time, logs []*raft.Log) {
 	c.appends.took(start)
 	c.appendedEntries.Add(uint64(len(logs)))
 	c.appendedBytes.Add(uint64(raftstore.Bytes(logs)))
 }
 
-// read counts a read that was let through or refused.
+// read counts the outcome of an AwaitRead.
 func (c *counters) read(p Proof, err error) {
 	if err != nil {
 		code := trivetpb.Code_INTERNAL
@@ -265,7 +263,7 @@ func (n *Node) Stats() Stats {
 		s.LeaderRoundTrip = n.states.RoundTrip()
 	}
 	s.ProposalsCommitted = st.Committed
-	var failed [FailedUnknown + 1]uint64 = st.Failed // a reason more or less does not compile
+	var failed [FailedUnknown + 1]uint64 = st.Failed // fails to compile if the two lists of reasons differ in length
 	failed[FailedOverloaded] += c.refused.Load()
 	for f, count := range failed {
 		s.ProposalsFailed[ProposalFailure(f)] = count

@@ -98,7 +98,7 @@ type ClusterStatus struct {
 	Members         []Member // sorted by ID
 }
 
-// memberTimeout bounds the question to one member.
+// memberTimeout limits a status request to one member.
 const memberTimeout = 500 * time.Millisecond
 
 // Cluster queries all members concurrently. Those that time out are listed as unhealthy. The error
@@ -111,7 +111,7 @@ func (n *Node) Cluster(ctx context.Context) (ClusterStatus, error) {
 	}
 	servers := n.configuration().Servers
 	if len(servers) == 0 {
-		for id, at := range n.storage.peers { // as far as it was told
+		for id, at := range n.storage.peers { // as of the bootstrap or join
 			servers = append(servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(at)})
 		}
 	}
@@ -165,7 +165,7 @@ func (n *Node) Cluster(ctx context.Context) (ClusterStatus, error) {
 	return cs, nil
 }
 
-// serveMember answers another member's question about this one.
+// serveMember returns this member's status for a peer. req may be nil.
 func (n *Node) serveMember(req *trivetpb.MemberRequest) *trivetpb.MemberReply {
 	s := n.store.Stats()
 	r := &trivetpb.MemberReply{

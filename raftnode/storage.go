@@ -16,62 +16,58 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// storage is what raft keeps its things in, still unguarded.
+// storage holds raft's stores, before package raftstore wraps them, and the member's persistent identity.
 type storage struct {
 	// cluster is the ID in member.json at the start: the origin, if the member had not bootstrapped.
 	cluster, origin string
-	// recoveredFrom is that of member.json.
-	recoveredFrom []string
-	log           raft.LogStore
-	logWhere      string // file or folder, for errors
-	stable        raft.StableStore
-	where         string // of stable
-	snapshots     raft.SnapshotStore
-	snapWhere     string
+	recoveredFrom   []string
+	log             raft.LogStore
+	logWhere        string // the log's path, for errors
+	stable          raft.StableStore
+	where           string // the stable store's path, for errors
+	snapshots       raft.SnapshotStore
+	snapWhere       string
 	// sized and firstLevel are those of member.json.
 	sized      bool
 	firstLevel uint64
-	// fresh is set if the stores were just made.
+	// fresh is set if the stores were just created.
 	fresh bool
 	close func()
 
-	// Of member.json (datadir.go says what its states mean). incarnation is the
-	// folder's, joinedAt by which entry it was let in, peers who the others were
-	// then.
+	// These come from member.json; see identity.
 	incarnation string
 	joinedAt    uint64
 	peers       map[string]string
 	keys        map[string]string // Joined.Keys
-	// joins is set for one that joins, in place of being one of the first; joined
-	// is called once its stores are made.
+	// joins is set for a member that joins instead of bootstrapping. joined records that its stores exist.
 	joins  bool
 	joined func() error
-	// formed is set once a first member has agreed with all others on folders, which
-	// setFormed says; follows, if it finds that they have begun with it.
+	// formed is set once the initial members have agreed on their incarnations, which setFormed records.
+	// setJoinedCluster records instead that the others have already bootstrapped with this member.
 	formed           bool
 	incarnations     map[string]string
 	setFormed        func(cluster string, incarnations map[string]string) error
 	setJoinedCluster func(cluster string) error
-	// awaitsConfiguration is set while the member has applied no configuration that has it;
-	// arrived is called when it has.
+	// awaitsConfiguration is set until the member applies a configuration that includes it, which setReady
+	// records.
 	awaitsConfiguration atomic.Bool
 	setReady            func() error
-	// becomesVoter is set until a member that joins votes, if it is to; settled
-	// is called when it does.
+	// becomesVoter is set while a member that joined as a voter awaits its promotion, which setPromoted
+	// records.
 	becomesVoter atomic.Bool
 	setPromoted  func() error
-	// tlsOnly is that of member.json; closed sets it there.
+	// tlsOnly mirrors identity.TLSOnly, which setTLSOnly sets.
 	tlsOnly    atomic.Bool
 	setTLSOnly func() error
-	// reuseLogFiles raises the folder's format, and has the log write over its old files from then
-	// on. It is nil if the log has no such files, and once that is done.
+	// reuseLogFiles raises the directory's format, and makes the log recycle its segment files. It is nil once
+	// that is done, or if the log has no segments.
 	reuseLogFiles func() error
 	// wal and snapshotDir are log and snapshots if those are of these types, and otherwise nil.
 	wal         *wal.Log
 	snapshotDir *snapshotdir.Dir
 }
 
-// openStorage opens the data folder, or makes it.
+// openStorage opens or creates the data directory.
 func openStorage(c *Config, log hclog.Logger) (s *storage, err error) {
 	if c.storage != nil {
 		return c.storage, nil
@@ -109,7 +105,7 @@ func openStorage(c *Config, log hclog.Logger) (s *storage, err error) {
 	return s, nil
 }
 
-// openStores opens what is in a data folder, or makes it. openWAL opens the log, unless that is in bolt.
+// openStores opens or creates the stores in a data directory. openWAL is not used if the log is in bolt.
 func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(string, hclog.Logger) (*wal.Log, error), log hclog.Logger) (s *storage, err error) {
 	var closers []func()
 	closeAll := func() {
@@ -125,8 +121,7 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 	if err := os.MkdirAll(dir.file("raft", "wal"), 0o700); err != nil {
 		return nil, err
 	}
-	// member.json is written in Open, and later by the state machine, by the
-	// one that settles the membership and by the one that takes snapshots.
+	// After Open, the state machine, reconcile and the snapshot goroutine may update member.json concurrently.
 	var writing sync.Mutex
 	change := func(f func()) error {
 		writing.Lock()
@@ -212,7 +207,7 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 	return s, nil
 }
 
-// join has the cluster let the member in.
+// join asks the cluster to admit this member, and copies the response into id.
 func (id *identity) join(c *Config) error {
 	if !raftconf.IsAddress(c.AdvertisePeer) {
 		return fmt.Errorf("joining a cluster requires a peer address that other members can reach, not %q", c.AdvertisePeer)

@@ -33,8 +33,8 @@ func (n *Node) countSnapshot(take func() error) error {
 	return err
 }
 
-// snapshot takes one now, and drops the log before it but for a quarter of
-// SnapshotBytes, so that a follower that was away shortly needs no snapshot.
+// snapshot takes a snapshot and compacts the log. It keeps up to a quarter of SnapshotBytes, so that a follower
+// that was briefly down needs no snapshot.
 func (n *Node) snapshot() error {
 	budget := n.disk.Budget()
 	trailing := n.logs.Trailing(int64(sizing.Least(uint64(n.cfg.SnapshotBytes), budget.LogBytes) / 4))
@@ -58,7 +58,7 @@ func (n *Node) snapshot() error {
 	case err := <-done:
 		return err
 	case <-n.raftStopped:
-		return errStopped // the future may hang
+		return errStopped // the future may never complete
 	}
 }
 
@@ -78,15 +78,15 @@ func (n *Node) neededByFollowers() (oldest uint64) {
 	return oldest
 }
 
-// snapshotBeforeStop takes a node's last snapshot, until the context ends. Without it the next start
-// applies more of the log, or fails if the newest snapshot is unreadable.
+// snapshotBeforeStop takes a last snapshot if that is worthwhile, and waits for it until ctx is done. Without
+// it, the next start replays more of the log, or fails if the newest snapshot is unreadable.
 func (n *Node) snapshotBeforeStop(ctx context.Context) {
 	if !n.disk.SnapshotBeforeStop() && !n.snaps.knownUnreadable() {
 		return
 	}
 	taken := make(chan error, 1)
 	start := time.Now()
-	go func() { taken <- n.snapshot() }() // ends with raft, if not before
+	go func() { taken <- n.snapshot() }() // ends at the latest when raft shuts down
 	select {
 	case err := <-taken:
 		if err != nil {
@@ -99,8 +99,8 @@ func (n *Node) snapshotBeforeStop(ctx context.Context) {
 	}
 }
 
-// reuseLogFiles has the log keep the files that the next snapshots free, once the level says that nobody can go back to the
-// first release anyway.
+// reuseLogFiles enables the recycling of log files, once the feature level rules out a downgrade to the first
+// release.
 func (n *Node) reuseLogFiles() {
 	if n.storage.reuseLogFiles == nil || n.store.Level() < store.LevelEtcd {
 		return

@@ -13,21 +13,21 @@ import (
 	"trivet/trivetpb"
 )
 
-// A twin is another running cluster with the same origin (clusterid.go): usually the result of a
-// wiped initial member that bootstrapped again. A member does not bootstrap while it knows of one.
-// If it learns of one later, it reports it and keeps running, because only an operator can tell
-// which of the two has the data that matters.
+// A duplicate is another running cluster with the same origin (clusterid.go), usually because a wiped initial
+// member bootstrapped again. Status.Twins lists them. A member does not bootstrap while it knows of one. If it
+// learns of one later, it reports a split brain and keeps running, because only an operator can tell which
+// cluster has the data that matters.
 
 const (
-	// duplicateRetention is how long a twin is reported after the last contact. Members redial their
-	// peers every second.
+	// duplicateRetention is how long a duplicate is reported after the last contact. Members redial their peers
+	// every second.
 	duplicateRetention = 5 * time.Second
 	maxDuplicates      = 16
 	// findTimeout bounds a call of Config.FindClusters.
 	findTimeout = 3 * time.Second
 )
 
-// duplicateClusters holds the recent contacts with twins, by cluster ID.
+// duplicateClusters holds the recent contacts with duplicates, by cluster ID.
 type duplicateClusters struct {
 	mu       sync.Mutex
 	contacts map[string]duplicateContact
@@ -55,7 +55,7 @@ func (t *duplicateClusters) expire() {
 	maps.DeleteFunc(t.contacts, func(_ string, c duplicateContact) bool { return time.Since(c.at) > duplicateRetention })
 }
 
-// recent returns one member of each twin, by cluster ID.
+// recent returns one member of each duplicate, by cluster ID.
 func (t *duplicateClusters) recent() map[string]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,7 +77,7 @@ func (n *Node) sameCluster(h *trivetpb.Hello) bool {
 	return h.ClusterId == own || h.Forming && SameOrigin(h.ClusterId, own)
 }
 
-// observeCluster records a contact with a member of the given cluster, if that is a twin.
+// observeCluster records a contact with a member of the given cluster, if that is a duplicate.
 func (n *Node) observeCluster(cluster, member, address string) {
 	if !SameOrigin(cluster, n.storage.cluster) || !n.isDuplicate(cluster) || !peer.ValidID(cluster) || !peer.ValidID(member) {
 		return
@@ -88,13 +88,13 @@ func (n *Node) observeCluster(cluster, member, address string) {
 	}
 }
 
-// isDuplicate excludes the clusters that this one has replaced on purpose. Their members report this
-// one as a twin instead.
+// isDuplicate excludes the clusters that this one has replaced on purpose. Their members report this one as a
+// duplicate instead.
 func (n *Node) isDuplicate(cluster string) bool {
 	return cluster != n.ClusterID() && !slices.Contains(n.RecoveredFrom(), cluster)
 }
 
-// describeDuplicates lists the twins for users; "" if there are none.
+// describeDuplicates lists the duplicates for users; "" if there are none.
 func (n *Node) describeDuplicates() string {
 	var all []string
 	for cluster, member := range n.duplicates.recent() {

@@ -13,15 +13,15 @@ import (
 // therefore skipped if the last batch had a single caller, and for a while after a slow yield that
 // gained few items.
 type Yielder struct {
-	Shared int // in the last one
-	skip   int // how many are made without
+	Shared int // callers in the last batch
+	skip   int // upcoming batches that do not yield
 	// GiveWay yields the processor. Nil means runtime.Gosched.
 	GiveWay func()
 }
 
 const (
-	// yieldBudgetPerItem is how long a yield may take for each who came meanwhile, and once more;
-	// yieldsToSkip is how many times there is none after one that took longer.
+	// A yield may take yieldBudgetPerItem for each item that it gains, plus one. After a slower yield, the next
+	// yieldsToSkip are skipped.
 	yieldBudgetPerItem = 200 * time.Microsecond
 	yieldsToSkip       = 100
 )
@@ -51,7 +51,7 @@ func (y *Yielder) due() bool {
 	return true
 }
 
-// took notes how long a yield took, and how many came meanwhile.
+// took records a yield's duration, and how many items arrived during it.
 func (y *Yielder) took(d time.Duration, arrived int) {
 	if d > yieldBudgetPerItem*time.Duration(1+max(arrived, 0)) {
 		y.skip = yieldsToSkip

@@ -15,8 +15,9 @@ func RecoverCorruption(path string, err *error) {
 	}
 }
 
-// lockTimeout is how long bolt's lock is waited for. The folder is locked already, so only a process that has just ended can
-// still have it: the kernel keeps it until that process's memory is freed, which takes up to 2 s for 20 GiB.
+// lockTimeout is how long to wait for bolt's file lock. The data directory is already locked, so only a process
+// that is exiting can hold it. The kernel releases it after freeing that process's memory, which takes up to 2
+// s for 20 GiB.
 const lockTimeout = 15 * time.Second
 
 // OpenBolt opens a bolt file. It fails if a file that should exist is missing.
@@ -29,11 +30,10 @@ func OpenBolt(path string, fresh bool) (b *boltstore.BoltStore, err error) {
 	}
 	b, err = boltstore.New(boltstore.Options{
 		Path: path,
-		// The free list stays on disk: without it bolt looks for free pages at
-		// every start, in a goroutine of its own, where a damaged page is a
-		// panic that nobody can recover.
+		// Keep the free list on disk. Otherwise bolt rebuilds it at every start in its own goroutine, where a
+		// corrupt page causes a panic that cannot be recovered.
 		BoltOptions: &bbolt.Options{Timeout: lockTimeout, FreelistType: bbolt.FreelistMapType},
-		// Known to every version of this program: times are of no interest here.
+		// Every Trivet version can read this format.
 		MsgpackUseNewTimeFormat: true,
 	})
 	if err != nil {

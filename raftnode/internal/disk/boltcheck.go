@@ -18,7 +18,7 @@ import (
 // Otherwise a truncated file would cause SIGBUS, and a corrupt page a panic.
 func CheckBolt(path string) error { return checkBolt(path, lockTimeout) }
 
-// checkBolt is CheckBolt with how long bolt's lock is waited for.
+// checkBolt is CheckBolt with a timeout for bolt's file lock.
 func checkBolt(path string, locked time.Duration) (err error) {
 	if _, err := os.Stat(path); err != nil {
 		return fmt.Errorf("%w: a file is missing from the data directory", err)
@@ -30,8 +30,7 @@ func checkBolt(path string, locked time.Duration) (err error) {
 	if err := rewriteBolt(path, pageBytes, used); err != nil {
 		return fmt.Errorf("%s cannot be written: %w", path, err)
 	}
-	// A fault in this goroutine becomes a panic, and is recovered; bolt's own
-	// Check works in another one.
+	// Turn memory faults into recoverable panics. This covers only the current goroutine, not bolt's Check.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
@@ -52,18 +51,17 @@ func checkBolt(path string, locked time.Duration) (err error) {
 	return nil
 }
 
-// checkPages finds a page that is both free and in use, or neither. bolt would take the one
-// for new content, or end the process with a panic some writes later. touch has been through
-// all that is in use: bolt checks in a goroutine of its own, where a fault is nobody's to
-// recover.
+// checkPages finds pages that are both free and in use, which bolt would overwrite, or neither. Such corruption
+// can also cause a panic several writes later. readAllPages must run first, because Check reads in its own
+// goroutine, where a fault cannot be recovered.
 func checkPages(tx *bbolt.Tx) (first error) {
-	for err := range tx.Check() { // to the end: its goroutine waits for a reader
+	for err := range tx.Check() { // drain the channel, or bolt's goroutine leaks
 		first = cmp.Or(first, err)
 	}
 	return first
 }
 
-// readAllPages reads every page that holds data.
+// readAllPages visits every key and value, so that a bad page faults in the calling goroutine.
 func readAllPages(tx *bbolt.Tx) error {
 	return tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
 		if b == nil {
@@ -78,10 +76,9 @@ func readAllPages(tx *bbolt.Tx) error {
 	})
 }
 
-// checkBoltSize compares the file's length with what bolt's newest valid meta page says is
-// in use, and returns the length of a page, and of all in use. The first two pages of a
-// bolt file are meta pages, of which the one with the higher transaction id counts if its
-// checksum holds (bbolt, internal/common/meta.go; the byte order is the machine's own).
+// checkBoltSize verifies that the file is as long as its latest valid meta page says, and returns the page size
+// and the bytes in use. A bolt file starts with two meta pages in native byte order. Of those with a valid
+// checksum, the one with the higher transaction ID applies (bbolt, internal/common/meta.go).
 func checkBoltSize(path string) (pageBytes, used int64, err error) {
 	f, err := os.Open(path)
 	if err != nil {

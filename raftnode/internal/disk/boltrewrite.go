@@ -8,15 +8,13 @@ import (
 	"trivet/internal/fsspace"
 )
 
-// rewriteBolt writes a bolt file once more, the same bytes, before it is opened. After a sync
-// that failed the system takes what it could not write for written, and a start would go by a
-// term, a vote or a list of segments that is in memory alone, until the power is lost
-// (wal/tail.go has the same for the log).
+// rewriteBolt makes a bolt file durable by rewriting its pages in place. After a failed sync, the kernel marks
+// unwritten pages as clean. A restarted member could then rely on a term, vote or segment list that exists only
+// in the page cache (wal/tail.go does the same for the log).
 //
-// bolt never writes over a page that the last transaction on the disk needs, and names the
-// pages of the next one in a meta page, at last. So the two meta pages come last here too: if
-// the power is lost in between, what was on the disk still holds. What is beyond the pages in use is
-// left alone.
+// bolt never overwrites a page of its last durable transaction, and commits by writing a meta page last. The
+// two meta pages are written last here too, so a power loss in between leaves the previous state valid. Pages
+// beyond those in use are not touched.
 func rewriteBolt(path string, pageBytes, used int64) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -29,7 +27,7 @@ func rewriteBolt(path string, pageBytes, used int64) error {
 	return err
 }
 
-// pagedFile is an *os.File.
+// pagedFile is the part of *os.File that rewritePages uses.
 type pagedFile interface {
 	io.ReaderAt
 	io.WriterAt
@@ -62,8 +60,8 @@ func rewritePages(f pagedFile, pageBytes, used int64) error {
 	return nil
 }
 
-// writePages writes the pages that are not all zeros, those that follow each other at once. The
-// others may be free pages that never had room, and a full disk is to keep no member from starting.
+// writePages writes each run of non-zero pages. Zero pages may be holes that would need new space, and a full
+// disk must not prevent a start.
 func writePages(f io.WriterAt, b []byte, at int64, pageBytes int) error {
 	none := make([]byte, pageBytes)
 	for from := 0; from < len(b); {
@@ -80,7 +78,7 @@ func writePages(f io.WriterAt, b []byte, at int64, pageBytes int) error {
 				return err
 			}
 		}
-		from = to + pageBytes // the one that is zeros
+		from = to + pageBytes // skip the zero page
 	}
 	return nil
 }

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// If a large file is removed, ext4 frees all of its space in one piece. That keeps the writes to other files waiting, those
-// to the log too: 35 to 40 ms for 64 MiB, and longer for a large snapshot. So a large file is opened before it is removed,
-// which keeps its space, and the space is given back a little at a time after that.
+// ext4 frees a removed file's space all at once, which stalls writes to other files, including the log: 35 to
+// 40 ms for 64 MiB, and longer for a large snapshot. So a large file is kept open while it is unlinked, and
+// then truncated in small steps.
 const (
-	// shrinkStep is given back at a time, and takes some 2 ms.
+	// shrinkStep is how much is freed at a time, in about 2 ms.
 	shrinkStep = 4 << 20
-	// shrinkPause is left to others after each step.
+	// shrinkPause lets other writes proceed between steps.
 	shrinkPause = 10 * time.Millisecond
 )
 

@@ -4,5 +4,5 @@ package disk
 
 import "os"
 
-// removed says no: elsewhere it cannot be told.
+// removed returns false, because link counts are not available on this platform.
 func removed(os.FileInfo) bool { return false }

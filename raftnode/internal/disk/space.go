@@ -9,7 +9,7 @@ import (
 	"trivet/internal/fsspace"
 )
 
-// statfsTimeout is how long Bytes waits for a file system. One on a machine that is gone may never answer.
+// statfsTimeout is how long Bytes waits. A network file system whose server is down may never respond.
 const statfsTimeout = 100 * time.Millisecond
 
 // Space reports a file system's free space. It is safe for concurrent use.
@@ -19,7 +19,7 @@ type Space struct {
 
 	mu         sync.Mutex
 	free, size uint64
-	reading    chan struct{} // closed when the read that is under way has ended; nil if none is
+	reading    chan struct{} // closed when the read in flight ends; nil if there is none
 }
 
 // SpaceOf returns the Space of an existing directory.

@@ -16,17 +16,17 @@ import (
 // Members apply the same entries, and would all take their snapshots at once. So each lowers its threshold by up to a
 // quarter at random.
 type schedule struct {
-	wake  chan struct{} // has room for one
+	wake  chan struct{} // capacity 1
 	limit int64
 
 	mu       sync.Mutex
-	patient  bool  // a large state may wait for more than the limit
+	patient  bool  // a large state may defer its snapshot beyond limit
 	bound    int64 // Budget.LogBytes; 0 for none
-	size     int64 // of the newest snapshot
-	next     int64 // of span, for the next snapshot
-	bytes    int64 // applied since the last snapshot, also one that has failed
-	unsaved  int64 // applied before that, since the last one that has not failed
-	putOff   int64 // how many of bytes were applied between being due and the lull
+	size     int64 // of the latest snapshot
+	next     int64 // span minus this member's jitter
+	bytes    int64 // applied since the last attempt
+	unsaved  int64 // applied between the last success and the last attempt
+	putOff   int64 // the part of bytes applied while waiting for a lull
 	stopping bool  // the snapshot that is taken is the member's last
 }
 
@@ -39,11 +39,11 @@ func newSchedule(limit int64) *schedule {
 // DefaultLogBytes is the default log between snapshots. With less, snapshots are never deferred.
 const DefaultLogBytes = 256 << 20
 
-// largeSnapshot is the size above which a snapshot puts off the next. Below it is as
-// the configuration says: that is two million keys or more, and soon written.
+// largeSnapshot is the size above which a snapshot delays the next one. Up to this size, about two million keys
+// or more, a snapshot is quick enough to follow the configured limit.
 const largeSnapshot = 256 << 20
 
-// span is how much is applied at most until the next snapshot is due.
+// span returns the bytes of log between two snapshots, before jitter.
 func (s *schedule) span() int64 {
 	if s.patient && s.size > largeSnapshot {
 		return max(s.limit, s.size)
@@ -51,7 +51,7 @@ func (s *schedule) span() int64 {
 	return s.limit
 }
 
-// draw draws when the next snapshot is due, after one of size bytes.
+// draw picks a random threshold for the next snapshot, given the size of the latest.
 func (s *schedule) draw(size int64) {
 	s.size, s.putOff = size, 0
 	s.next = s.span() - rand.N(s.span()/4+1)
@@ -98,7 +98,7 @@ func (s *schedule) dueAfter(bytes int64) {
 	s.applied(0)
 }
 
-// restored is told when the state was replaced by a snapshot of size bytes.
+// restored resets the schedule after the state was replaced by a snapshot of size bytes.
 func (s *schedule) restored(size int64) {
 	s.mu.Lock()
 	s.bytes, s.unsaved = 0, 0
@@ -106,11 +106,11 @@ func (s *schedule) restored(size int64) {
 	s.mu.Unlock()
 }
 
-// ended resets the count to what was applied since a snapshot began. The newest has size bytes now.
+// ended records an attempt that began when the count was before. size is that of the latest snapshot.
 func (s *schedule) ended(before, size int64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before = min(before, s.bytes) // the state may have been replaced meanwhile
+	before = min(before, s.bytes) // a restore may have reset the count
 	s.bytes -= before
 	if s.unsaved += before; err == nil {
 		s.unsaved = 0
@@ -118,22 +118,22 @@ func (s *schedule) ended(before, size int64, err error) {
 	s.draw(size)
 }
 
-// behind returns what was applied since the newest snapshot.
+// behind returns the bytes applied since the latest successful snapshot.
 func (s *schedule) behind() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.unsaved + s.bytes
 }
 
-// late says, while a snapshot is taken, that there is no time to give way: the log has grown by the limit
-// beyond the span, not counting the wait for a lull that came. Or the member waits for it to stop.
+// late reports whether the snapshot being written must no longer be throttled: the member is stopping, or the
+// log has grown by limit beyond span, not counting a successful wait for a lull.
 func (s *schedule) late() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.stopping || s.bytes-s.putOff >= s.span()+s.limit
 }
 
-// last says whether a member that stops is to take a snapshot first.
+// last reports whether a stopping member should take a snapshot first.
 func (s *schedule) last(stateBytes uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -141,8 +141,7 @@ func (s *schedule) last(stateBytes uint64) bool {
 	return s.stopping
 }
 
-// due returns what was applied since the last snapshot, and whether that is
-// enough for another.
+// due returns the bytes applied since the last attempt, and whether a snapshot is due.
 func (s *schedule) due() (bytes int64, due bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,15 +153,14 @@ func (s *schedule) isDue() bool {
 	return due
 }
 
-// A member that stops takes a snapshot if that is soon done and saves the next
-// start more: to apply a log takes three times as long as to read a snapshot of
-// what came of it, and whoever stops a member is mostly about to start it again.
+// A stopping member takes a snapshot if that is quick and shortens the next start. Replaying a log takes about
+// three times as long as loading the resulting snapshot, and a stop is usually followed by a restart.
 const (
-	// StopShare is how much of SnapshotBytes must have been applied since the last
-	// one: less is applied again in a moment.
+	// At least 1/StopShare of SnapshotBytes must have been applied since the last snapshot. Less is replayed
+	// quickly.
 	StopShare = 16
-	// maxStopBytes is the largest state, by Stats.Bytes, that is written: a second
-	// or two. A larger one would not be written in the time that a stop has.
+	// maxStopBytes is the largest state, by Stats.Bytes, that is written at a stop, in a second or two. A
+	// larger one would exceed the shutdown timeout.
 	maxStopBytes = 512 << 20
 )
 

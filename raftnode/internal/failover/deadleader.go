@@ -11,71 +11,57 @@ import (
 	"trivet/trivetpb"
 )
 
-// The fast path for a leader whose process is dead (liveness.go). Raft would
-// wait for its timeouts; here the followers agree that there is nobody to wait
-// for, and one of them stands for election at once.
+// Fast failover
 //
-//   - A voter that sees its leader dead asks the other voters whether they do
-//     too, in a term that is not over, and where their logs end. One that has not
-//     noticed yet waits a little before it says no: the streams of a process end
-//     all at once, and word of it comes in any order.
-//   - With a majority of all voters that see it dead, itself included, the voter
-//     whose log is the longest (last term, last index, then by ID: tiesAfter) gives
-//     its own raft a TimeoutNow. So two do not stand at a time and split the
-//     vote, nor one that would not get it.
-//   - The others wait, and ask again, as often as it takes. Whoever is second in
-//     rank stands if nothing has come of the first for some rounds, and so on.
+// Raft would wait for its timeouts after the leader's process has died (liveness.go). Instead, the followers
+// agree that it is dead, and one of them campaigns at once:
 //
-// Logs may grow while this goes on, by what the leader sent last and what waits
-// in the network or in raft. Then two may take each other for the first, and
-// nobody stands until they ask again, a moment later. Or two may take themselves
-// for the first: one of them has told the other where its log ended, and it grew
-// since. So a voter that has answered one whose log was longer does not stand
-// for a moment, whatever it is told then.
+//   - A voter that sees the leader dead asks the other voters whether they do too in that term, and where their
+//     logs end. One that has not noticed yet waits briefly before it disagrees, because the closed connections
+//     are noticed in any order.
+//   - If a quorum agrees, the voter with the best log (last term, last index, then ID: tiesAfter) injects a
+//     TimeoutNow into its own raft. This avoids split votes, and candidates that cannot win.
+//   - The others keep asking. If the first in rank has not won after some rounds, the second campaigns, and so
+//     on.
 //
-// A leader that is silent (stopped, cut off) is found out by raft: the first
-// member whose timeout passes stands for election. But the others refuse it
-// their pre-votes until their own timeouts, which are drawn at random, have
-// passed too, and then it has to wait for another one, or they stand against each
-// other. So from the first timeout on the same is done for a leader of which a
-// majority has heard nothing for as long as the shortest timeout. A leader that
-// a majority does not hear has lost its lease, or is about to.
+// Logs may still grow meanwhile, from messages that were in flight. Two voters may then each defer to the
+// other, which delays the election by one round. Or both may rank themselves first, because one log grew after
+// it was reported. So a voter that has responded to one with a better log does not campaign for a moment,
+// whatever it learns next.
+//
+// Only raft's timeout detects a silent leader, such as a paused or partitioned one. But the first voter to time
+// out is denied its pre-votes until the others' random timeouts have passed too. It must then wait for another
+// timeout, or compete with them. So after the first timeout, the same protocol runs if a quorum has not heard
+// from the leader for the minimum timeout. Such a leader has lost its lease, or is about to.
 //
 // A leader that no request reaches (leaderlink.go) counts as dead.
 //
-// Safety. A TimeoutNow is a message that raft must bear at any time, from any
-// leader: it makes a candidate, which needs a majority's votes in a new term
-// like every other. No entry is lost, no term has two leaders and no read is old,
-// whatever is wrong here. raft asks for no pre-vote after a TimeoutNow, and
-// voters grant although they know a leader, since the vote request is marked as
-// a transfer's. That is wanted: pre-vote and the refusal protect a leader that
-// lives from a member that has lost it, and here a majority has found that it
-// does not live. They protect a leader for its followers' sake, not for safety
-// (Raft dissertation §4.2.3).
+// Safety. Raft tolerates a TimeoutNow at any time: it only creates a candidate, which needs a quorum of votes
+// in a new term. So no mistake here can lose an entry, elect two leaders in a term, or serve a stale read.
+// After a TimeoutNow, raft skips the pre-vote, and voters grant their vote even if they know a leader. That is
+// intended. Both checks only protect a live leader from disruption (Raft dissertation §4.2.3), and a quorum has
+// found this one dead.
 //
-// What a wrong verdict costs. A leader that lives, while a majority cannot dial
-// it and has lost the streams that it had, is deposed: an election, some
-// milliseconds without writes. A minority that is wrong has no effect. A leader
-// that was restarted leads nothing any more, whether it was refused just before
-// or is back already. Refusals count for a short time only, so that a member
-// that came back and leads is not taken for dead by what it was.
+// False positives. A live leader is deposed if a quorum has lost its connections to it and is refused new ones.
+// That costs an election, and a few milliseconds without writes. A mistaken minority has no effect. A leader
+// that has restarted no longer leads in any case. Refusals expire quickly, so that a member that returns and is
+// elected is not judged by them.
 //
-// Liveness. Raft's own timeouts go on all the while, and do what this does not:
-// if the leader is silent rather than dead, if no majority sees it dead, or
-// if whoever stood died of it. Nonvoters are not asked, do not count and never
-// stand: raft would make a candidate of one that is told TimeoutNow.
+// Liveness. Raft's own timeouts keep running, and cover the cases in which no quorum agrees or the candidate
+// fails. Replicas are not asked, do not count and never campaign, although raft would let one campaign after a
+// TimeoutNow.
 
-// Waits, as parts of the heartbeat timeout.
+// Divisors of the heartbeat timeout.
 const (
-	// deadWaitDivisor is how long a voter that is asked waits for its own verdict, and an
-	// asker for answers.
+	// deadWaitDivisor gives how long a voter waits to see the leader dead before it disagrees. The asker waits
+	// twice as long for responses.
 	deadWaitDivisor = 5
-	// deadPauseDivisor is how long it takes until the next round.
+	// deadPauseDivisor gives the pause between rounds.
 	deadPauseDivisor = 10
 )
 
-// deadRounds is how many rounds the first in rank has before the second stands,
-// and so on: long enough for an election on a slow disk.
+// deadRounds is how many rounds each rank gets before the next one campaigns: enough for an election on a slow
+// disk.
 const deadRounds = 4
 
 // replaceDeadLeader runs until the member stops.
@@ -96,7 +82,7 @@ func (f *Monitor) replaceDeadLeader() {
 			fallthrough
 		case !time.Now().Before(next):
 			f.campaignIfLeaderDead(leader, term, round)
-			// If there is no majority for long, ask less and less often.
+			// Back off if no quorum agrees for a long time.
 			next = time.Now().Add(pause << min(max(round-2*deadRounds, 0), 5))
 			round++
 			continue
@@ -113,23 +99,22 @@ func (f *Monitor) replaceDeadLeader() {
 	}
 }
 
-// silence is what this voter knows of a leader that may be silent.
+// silence tracks election timeouts against the current leader.
 type silence struct {
 	mu sync.Mutex
-	// The last leader that was known, and its term.
+	// leader is the last known leader, and term its term.
 	leader string
 	term   uint64
-	// passed is the last term in which a voter's timeout has passed.
+	// passed is the last term in which some voter's election timeout expired, or 0.
 	passed uint64
 }
 
-// noteTimeout notes whom this voter follows, and that its own timeout has passed
-// if it does not any more: raft forgets the leader then, and asks for
-// pre-votes in the same term.
+// noteTimeout records the current leader, or that this voter's timeout has expired. In that case raft has
+// forgotten the leader, and requests pre-votes without leaving the term.
 func (f *Monitor) noteTimeout() {
 	term, leader := f.member.CurrentTerm(), f.member.LeaderID()
 	if f.member.CurrentTerm() != term {
-		return // it changes: there is another notice
+		return // another notification follows the change
 	}
 	s := &f.silence
 	s.mu.Lock()
@@ -142,20 +127,20 @@ func (f *Monitor) noteTimeout() {
 	}
 }
 
-// silent reports whether nothing was heard of the leader for a heartbeat timeout, or longer
-// during an overload, and how much of that time is left.
+// silent reports whether the leader has been silent for a heartbeat timeout, or longer during an overload, and
+// how much of that time is left.
 func (f *Monitor) silent(leader string) (bool, time.Duration) {
 	left := max(f.cfg.Heartbeat, f.cfg.Health.Patience(leader)) - time.Since(f.member.LastContact())
 	return left <= 0, left
 }
 
-// DeadLeader returns the leader of this voter's term that it sees dead, or
-// silent if somebody's timeout has passed; "" if there is none.
+// DeadLeader returns the leader of this voter's term if it is dead, or if it is silent and some voter's timeout
+// has expired. Otherwise it returns "".
 func (f *Monitor) DeadLeader() (leader string, term uint64) {
 	s := &f.silence
 	s.mu.Lock()
 	if quiet, _ := f.silent(s.leader); !quiet {
-		s.passed = 0 // it was heard of since, whoever's timeout had passed
+		s.passed = 0 // later contact overrides any voter's timeout
 	}
 	leader, term = s.leader, s.term
 	passed := s.passed == term
@@ -170,13 +155,13 @@ func (f *Monitor) DeadLeader() (leader string, term uint64) {
 	return leader, term
 }
 
-// logEnd is where a log ends, and whose it is.
+// logEnd is the last entry of a member's log.
 type logEnd struct {
 	term, index uint64
 	id          string
 }
 
-// before reports whether a goes before b in standing for election. Equal logs go in the order of their IDs, starting
+// before reports whether a ranks before b as a candidate. Equal logs go in the order of their IDs, starting
 // after the given one and wrapping around.
 func (a logEnd) before(b logEnd, after string) bool {
 	switch {
@@ -203,21 +188,21 @@ func (f *Monitor) tiesAfter(leader string) string {
 	return leader
 }
 
-// campaignIfLeaderDead asks the voters once, and stands for election if a majority
-// sees the leader dead and it is this one's turn.
+// campaignIfLeaderDead polls the voters once, and campaigns if a quorum considers the leader dead and it is
+// this voter's turn.
 func (f *Monitor) campaignIfLeaderDead(leader string, term uint64, round int) {
 	ctx, cancel := context.WithTimeout(f.ctx, 2*f.cfg.Heartbeat/deadWaitDivisor)
 	defer cancel()
 	mine, ok := f.logEnd(ctx)
 	if !ok {
-		return // raft hangs: it could not stand either
+		return // raft is stuck, so it could not campaign either
 	}
 	f.silence.mu.Lock()
 	silent := f.silence.passed == term
 	f.silence.mu.Unlock()
 	silent = silent || f.leaderLink.brokenIn.Load() == term // a voter that hears nothing of it cannot test its link
 	others := f.otherVoters()
-	responses := make(chan *logEnd, len(others)) // nil: does not see it dead
+	responses := make(chan *logEnd, len(others)) // nil if the voter disagrees or fails
 	for _, id := range others {
 		if id == leader || !f.member.Spawn(func() {
 			reply, err := f.cfg.Peers.Call(ctx, id, &trivetpb.PeerRequest{
@@ -238,7 +223,7 @@ func (f *Monitor) campaignIfLeaderDead(leader string, term uint64, round int) {
 	}
 	agree, rank := 1, 0
 	for range others {
-		theirs := <-responses // each comes by the time that the context ends
+		theirs := <-responses // every call returns once ctx is done
 		if theirs == nil {
 			continue
 		}
@@ -251,15 +236,15 @@ func (f *Monitor) campaignIfLeaderDead(leader string, term uint64, round int) {
 	if agree <= (len(others)+1)/2 || (rank > 0 && round <= rank*deadRounds) || time.Since(f.started) < time.Duration(f.concededUntil.Load()) {
 		return
 	}
-	// As late as can be: raft takes a TimeoutNow in any state. What changes from
-	// here until it does costs an election.
+	// Recheck just before campaigning, because raft accepts TimeoutNow in any state. A change after this point
+	// costs an unnecessary election.
 	if l, t := f.DeadLeader(); l != leader || t != term {
 		return
 	}
 	f.cfg.Log.Info("starting an election: the leader is down or unresponsive", "leader", leader, "term", term, "silent", silent, "agree", agree)
 	if f.member.State() == raft.Candidate {
-		// It asks for pre-votes, and would not begin anew before its timer says
-		// so. A heartbeat of the leader that it had makes it a follower again.
+		// A candidate that is collecting pre-votes would not restart before its timer expires. A heartbeat in
+		// the old leader's name first makes it a follower again.
 		f.cfg.Transport.Inject(&raft.AppendEntriesRequest{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader), Addr: []byte(leader)},
 			Term:      term,
@@ -269,7 +254,7 @@ func (f *Monitor) campaignIfLeaderDead(leader string, term uint64, round int) {
 	f.CampaignNow(leader)
 }
 
-// LeaderDead answers another voter's question.
+// LeaderDead tells another voter whether this one also considers the leader dead, and where its log ends.
 func (f *Monitor) LeaderDead(ctx context.Context, from string, r *trivetpb.LeaderDeadRequest) *trivetpb.LeaderDeadReply {
 	ctx, cancel := context.WithTimeout(ctx, f.cfg.Heartbeat/deadWaitDivisor)
 	defer cancel()
@@ -277,7 +262,7 @@ func (f *Monitor) LeaderDead(ctx context.Context, from string, r *trivetpb.Leade
 	f.leaderLink.suspect() // this member may have sent nothing large lately
 	for {
 		verdicts := f.liveness.changes()
-		// One that lags in its term knows no later leader either.
+		// A voter in an earlier term can still agree, since it knows no later leader either.
 		if f.member.CurrentTerm() > r.Term || r.Leader == f.cfg.ID || !f.votes() {
 			return no
 		}
@@ -295,7 +280,7 @@ func (f *Monitor) LeaderDead(ctx context.Context, from string, r *trivetpb.Leade
 		if dead {
 			end, ok := f.logEnd(ctx)
 			if !ok {
-				return no // raft hangs: it would not vote
+				return no // raft is stuck, so it could not vote
 			}
 			if (logEnd{r.LastTerm, r.LastIndex, from}).before(end, f.tiesAfter(r.Leader)) {
 				f.concededUntil.Store(int64(time.Since(f.started) + f.cfg.Heartbeat/deadPauseDivisor))
@@ -312,8 +297,8 @@ func (f *Monitor) LeaderDead(ctx context.Context, from string, r *trivetpb.Leade
 	}
 }
 
-// heardOfTimeout notes that another voter's timeout has passed: this one may be
-// the one to stand.
+// heardOfTimeout records that another voter's timeout has expired, because this voter may be the best
+// candidate.
 func (f *Monitor) heardOfTimeout(r *trivetpb.LeaderDeadRequest) {
 	s := &f.silence
 	s.mu.Lock()
@@ -361,7 +346,7 @@ func (f *Monitor) logEnd(ctx context.Context) (logEnd, bool) {
 	end := logEnd{id: f.cfg.ID}
 	stats := f.member.RaftStats()
 	for _, of := range []string{"last_log", "last_snapshot"} {
-		index, _ := strconv.ParseUint(stats[of+"_index"], 10, 64) // raft wrote them
+		index, _ := strconv.ParseUint(stats[of+"_index"], 10, 64) // formatted by raft, so always valid
 		term, _ := strconv.ParseUint(stats[of+"_term"], 10, 64)
 		if index > end.index {
 			end.index, end.term = index, term
@@ -370,10 +355,9 @@ func (f *Monitor) logEnd(ctx context.Context) (logEnd, bool) {
 	return end, true
 }
 
-// CampaignNow makes raft stand for election now, as if the member named had asked
-// for it; false if the transport has closed. raft asks nobody beforehand
-// (pre-vote) and the voters grant though they know a leader: the vote requests
-// say that it is a transfer.
+// CampaignNow makes raft start an election, as if member from had sent a TimeoutNow. raft then skips the
+// pre-vote, and voters grant their vote even if they know a leader. It returns false if the transport is
+// closed.
 func (f *Monitor) CampaignNow(from string) bool {
 	return f.cfg.Transport.Inject(&raft.TimeoutNowRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from), Addr: []byte(from)},

@@ -10,44 +10,38 @@ import (
 	"trivet/raftnode/internal/peer"
 )
 
-// liveness tells which members' processes are dead, long before a timeout does.
+// liveness detects crashed members long before a timeout would.
 //
-// A stream is kept open to every other member, on which nothing is ever said.
-// If the process at the other end dies, however it dies, its kernel ends the
-// stream at once; and if that was no more than a stream that ended, a redial
-// gets through. So a member is dead, to this one, when it cannot be dialled
-// because its host says that nobody listens there (ECONNREFUSED).
+// It keeps an idle connection to every other member. When a process dies, its kernel closes that connection at
+// once. If only the connection broke, a redial succeeds. So a member counts as dead if dialing it fails with
+// ECONNREFUSED.
 //
-// Nothing else is. A member that is stopped, a host that has lost its power, and
-// a link that is cut, answer nothing: the stream stays as it is, or its redial
-// waits. Those are found out by raft's timeouts.
+// Nothing else counts. With a paused process, a host without power or a partition, the connection stays open or
+// the dial hangs, and raft's timeouts apply.
 //
-// A member whose port is closed while its process lives (it has failed) is dead too.
-// It cannot lead, so that is as it should be. One whose host refuses for it (a
-// firewall) is taken for dead, if the stream that it had is ended as well; what
-// that may cost is argued in deadleader.go.
+// A failed member has closed its port, and rightly counts as dead because it cannot lead. So does a live member
+// behind a firewall that resets and refuses connections; deadleader.go discusses what that costs.
 type liveness struct {
 	port *peer.Port
-	// refusalTTL is how long a refusal counts: a member may have come back since.
+	// refusalTTL is how long a refusal counts, since the member may have restarted.
 	refusalTTL time.Duration
 
 	mu      sync.Mutex
 	peers   map[string]*livePeer
-	changed chan struct{} // closed at each verdict
+	changed chan struct{} // closed and replaced when a refusal is recorded or cleared
 }
 
-// livePeer is what is known of one member.
+// livePeer is the connection state of one member.
 type livePeer struct {
 	end  context.CancelFunc
-	wake chan struct{} // has room for one: dial again now
-	// Under liveness.mu.
+	wake chan struct{} // requests an immediate redial; capacity 1
+	// Guarded by liveness.mu.
 	connected bool
 	refused   time.Time // when the last dial was refused; zero if it was not
 }
 
 const (
-	// A member that cannot be reached is dialled again after minRedialPause, and less
-	// often with time, down to once in maxRedialPause.
+	// Redials back off exponentially from minRedialPause to maxRedialPause.
 	minRedialPause = time.Millisecond
 	maxRedialPause = time.Second
 )
@@ -56,8 +50,7 @@ func newLiveness(port *peer.Port, refusalTTL time.Duration) *liveness {
 	return &liveness{port: port, refusalTTL: refusalTTL, peers: map[string]*livePeer{}, changed: make(chan struct{})}
 }
 
-// keep makes streams to the members listed, and ends those to all others. Each
-// is kept by one goroutine, which spawn starts and ctx ends.
+// keep watches exactly the given members, each in a goroutine that spawn starts and ctx ends.
 func (l *liveness) keep(ctx context.Context, ids []string, spawn func(func()) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -83,15 +76,15 @@ func (l *liveness) keep(ctx context.Context, ids []string, spawn func(func()) bo
 	}
 }
 
-// watch keeps a stream to one member until the context ends.
+// watch keeps a connection to one member until ctx is done.
 func (l *liveness) watch(ctx context.Context, id string, p *livePeer) {
 	pause := minRedialPause
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := l.follow(ctx, id, p)
 		if err == nil && time.Since(began) >= minRedialPause {
-			// It was there, so this may be its end: look at once. One that ends
-			// every stream as it begins is left alone for a while.
+			// The member may just have died, so redial at once. Back off only if it closes connections
+			// immediately.
 			pause = minRedialPause
 			continue
 		}
@@ -107,8 +100,7 @@ func (l *liveness) watch(ctx context.Context, id string, p *livePeer) {
 	}
 }
 
-// follow dials a member and waits until the stream ends; its error says why
-// there was none.
+// follow dials a member and blocks until the connection closes. It returns an error only if the dial fails.
 func (l *liveness) follow(ctx context.Context, id string, p *livePeer) error {
 	dial, cancel := context.WithTimeout(ctx, peer.DialTimeout)
 	conn, err := l.port.Dial(dial, peer.StreamRequests, id)
@@ -122,21 +114,21 @@ func (l *liveness) follow(ctx context.Context, id string, p *livePeer) error {
 	defer l.port.Release(conn)
 	defer l.port.DropSpares(id)
 	var b [1]byte
-	conn.Read(b[:]) // nothing comes but the end
+	conn.Read(b[:]) // the peer sends nothing, so this returns at the close
 	l.mu.Lock()
 	p.connected = false
 	l.mu.Unlock()
 	return nil
 }
 
-// recordDial takes what became of a dial.
+// recordDial records the outcome of a dial.
 func (l *liveness) recordDial(p *livePeer, err error) {
 	refused := errors.Is(err, syscall.ECONNREFUSED)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p.connected = err == nil
 	if !refused && p.refused.IsZero() {
-		return // alive, or silent, as before
+		return // not refused, before or now
 	}
 	p.refused = time.Time{}
 	if refused {
@@ -146,8 +138,8 @@ func (l *liveness) recordDial(p *livePeer, err error) {
 	l.changed = make(chan struct{})
 }
 
-// dead reports whether a member refused to be dialled a moment ago. If it did
-// so some time ago it is dialled again: changes tells of the outcome.
+// dead reports whether a member has recently refused a connection. An expired refusal triggers a redial, whose
+// outcome is signaled through changes.
 func (l *liveness) dead(id string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,8 +154,7 @@ func (l *liveness) dead(id string) bool {
 	return false
 }
 
-// seen notes that a member has connected to this one: if it could not be
-// dialled before, it can by now.
+// seen redials a disconnected member that has just connected to this one, since it is evidently up.
 func (l *liveness) seen(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -179,15 +170,14 @@ func (p *livePeer) redial() {
 	}
 }
 
-// changes returns a channel that is closed at the next verdict.
+// changes returns a channel that is closed when a refusal is next recorded or cleared.
 func (l *liveness) changes() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.changed
 }
 
-// membersInterval is how often it is looked whether there are other members than
-// before; every change of leader has it looked too.
+// membersInterval is how often the set of watched members is refreshed. A leader change also refreshes it.
 const membersInterval = time.Second
 
 // keepLiveness keeps the streams until the member stops.
@@ -214,7 +204,7 @@ func (f *Monitor) keepLiveness() {
 	}
 }
 
-// isConnected reports whether the stream to a member is open.
+// isConnected reports whether the idle connection to a member is open.
 func (l *liveness) isConnected(id string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

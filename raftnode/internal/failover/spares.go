@@ -10,11 +10,11 @@ import (
 	"trivet/raftnode/internal/raftconf"
 )
 
-// sparesInterval is the pause between two looks for missing spare streams. They are missing after an election,
-// and the new leader needs the processor for better things then.
+// sparesInterval is how often spare streams are replenished. An election uses them up, and refilling them at
+// once would compete with the new leader for CPU.
 const sparesInterval = time.Second
 
-// keepSpares has spare streams from each voter to the others (peer/spares.go), while there is a leader.
+// keepSpares maintains spare streams from this voter to the others (peer/spares.go) while a leader is known.
 func (f *Monitor) keepSpares() {
 	tick := time.NewTicker(sparesInterval)
 	defer tick.Stop()
@@ -36,10 +36,10 @@ func (f *Monitor) keepSpares() {
 				enough, err = f.cfg.Port.AddSpare(ctx, id)
 				cancel()
 				if !f.liveness.isConnected(id) {
-					f.cfg.Port.DropSpares(id) // its process has died, perhaps after it was dialled
+					f.cfg.Port.DropSpares(id) // the process may have died after the dial
 				}
 				if err != nil {
-					break // the liveness stream, or the next look, finds out more
+					break // retry at the next tick
 				}
 			}
 		}

@@ -4,8 +4,7 @@ import (
 	"context"
 )
 
-// A batch is full at the first of these bounds. A command that is larger than maxBatchBytes is a batch
-// of its own.
+// A batch is full when it reaches either limit. A command larger than maxBatchBytes forms its own batch.
 const (
 	maxBatchCommands = 1024
 	maxBatchBytes    = 256 << 10
@@ -22,7 +21,7 @@ const (
 	MaxInFlightFar = 4
 )
 
-// segment is some commands of a proposal that follow each other.
+// segment is the range [from, to) of a proposal's commands.
 type segment struct {
 	p        *Proposal
 	from, to int
@@ -34,16 +33,15 @@ type Batch struct {
 	count    int // commands
 	bytes    int
 	bulk     bool // it is from the bulkQueue
-	// Of an entry of ours:
-	seq    uint64 // names it in its logentry.Meta
+	// Set if the batch is a log entry:
+	seq    uint64 // identifies it in logentry.Meta
 	term   uint64
-	index  uint64 // where it may be stored; 0 until then
-	marker bool   // the term's marker, which has no segments
-	// tick is closed when the entry of a command of the leader's own, which has no segments either,
-	// is applied or given up; nil for others.
+	index  uint64 // where it may have been stored; 0 before Storing
+	marker bool   // it is the term-start entry, which has no segments
+	// tick is closed when the entry of a leader command is applied or abandoned. It is nil for other batches.
 	tick chan struct{}
-	// Of a forward: whose slots it holds, what ends when they are given to
-	// another leader's, and the commands with their stamps.
+	// Set if the batch is forwarded. epoch is the Queue.epoch whose slot it occupies, Ctx is canceled when that
+	// epoch ends, and Commands include their stamps.
 	epoch    uint64
 	Ctx      context.Context
 	Commands [][]byte
@@ -56,11 +54,11 @@ func (q *Queue) mustWait(inFlight, largestProposals int) bool {
 	return inFlight > 0 && (inFlight >= q.InFlight || len(q.queue) < largestProposals)
 }
 
-// encode copies the commands, with their stamps, into what a forward sends. It needs Queue.mu, which guards the
+// encode copies the commands and their stamps into g.Commands. The caller must hold Queue.mu, which guards the
 // stamps.
 func (g *Batch) encode() {
 	g.Commands = make([][]byte, 0, g.count)
-	all := make([]byte, 0, g.bytes) // never grows, so that what is cut from it stays
+	all := make([]byte, 0, g.bytes) // large enough never to be reallocated
 	for _, s := range g.segments {
 		for i := s.from; i < s.to; i++ {
 			c := &s.p.commands[i]

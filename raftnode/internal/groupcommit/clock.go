@@ -15,10 +15,10 @@ const (
 	maxEntryWait = 5 * time.Second
 )
 
-// Leadership is a term that this member leads, from when the term's marker is applied.
+// Leadership is a term that this member leads, from the time its term-start entry is applied.
 type Leadership struct {
 	Term  uint64
-	Start uint64 // index of the marker: everything before it is applied
+	Start uint64 // index of the term-start entry; all earlier ones are applied
 	// The replicated clock advances from the state's value at start, using only the monotonic clock.
 	ClockMS uint64
 	Since   time.Time

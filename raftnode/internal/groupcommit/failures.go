@@ -2,8 +2,8 @@ package groupcommit
 
 import "trivet/trivetpb"
 
-// failure is why a command got no answer of the state machine. raftnode.ProposalFailure has
-// the same values, with their meaning.
+// failure is why a command got no result from the state machine. Its values match raftnode.ProposalFailure,
+// which documents them.
 type failure uint8
 
 const (
@@ -15,7 +15,7 @@ const (
 	failures
 )
 
-// failureOf says why a result is none of the state machine's; false if it is.
+// failureOf classifies a problem. It returns false for nil, and for ordinary results of the state machine.
 func failureOf(p *trivetpb.Problem) (failure, bool) {
 	switch {
 	case p == nil:

@@ -7,47 +7,45 @@ import (
 	"trivet/trivetpb"
 )
 
-// Exactly once. A command whose outcome is not known goes out again, to
-// whoever leads by then, until it has an answer or its caller gives up. It is
-// applied once all the same, because it has an identity: the state machine
-// remembers the answer to each, and gives a repeat that answer (store/answers.go).
+// Exactly-once writes
 //
-// If the caller gave none, the node does. It has a session of its own in the
-// replicated state, opened with its first write and again when it has ended,
-// and stamps each command with the session's id and the next seq. (RIFL calls
-// these completion records: Lee et al., SOSP 2015; sessions are in §6.3 of the
-// Raft dissertation.) A stamp also carries ack, up to which every seq is done
-// with: the state forgets those answers.
+// A command with an unknown outcome is retried at the current leader until it has a result or its caller gives
+// up. It is still applied only once, because it has an identity: the state machine caches the result for each
+// identity, and returns it to duplicates (store/answers.go).
 //
-// Three things make that safe.
+// If the caller supplies no identity, the member does. It opens a replicated session at its first write, and
+// again after that expires, and stamps each command with the session ID and the next seq. (See Raft
+// dissertation §6.3, and RIFL's completion records: Lee et al., SOSP 2015.) A stamp also carries an ack, up to
+// which the state machine may discard the session's cached results.
 //
-//   - A seq is acked only when it has its answer or will never go out again. A
-//     copy of it that is still on its way somewhere (a log that may yet be
-//     committed, a frame in a network) is refused, once the ack is there, and
-//     before that is applied as the first or told to be a repeat.
-//   - A command gets a new stamp only if it was certainly not applied under
-//     the old one: its session had ended before it first went out, or it was deferred.
-//   - What went out once and may have been applied is never reported as not
-//     applied because of what somebody outside the state machine says, or
-//     because it happens to wait in the queue again (Command.maybe).
+// Three rules make this safe:
+//
+//   - A seq is acked only once it has its result or will never be sent again. A copy that is still in some log
+//     or in the network is rejected after the ack. Before the ack, it is either the first to be applied or a
+//     duplicate.
+//   - A command gets a new stamp only if it was certainly not applied under the old one: its session had
+//     expired before the first attempt, or it was deferred.
+//   - Once an attempt may have been applied (Command.maybeApplied), only the state machine can report the
+//     command as not applied. A later rejection elsewhere, or a timeout in the queue, leaves the outcome
+//     unknown.
 
-// session is this node's session. It is used under Queue.mu.
+// session is this member's own session. It is guarded by Queue.mu.
 type session struct {
 	id    uint64
-	last  uint64 // the last seq given
-	acked uint64 // every seq up to here is done with
-	// done says it of acked+1 and those after it.
+	last  uint64 // the last seq assigned
+	acked uint64 // all seqs up to here are finished
+	// done[i] reports whether seq acked+1+i is finished.
 	done []bool
 }
 
-// sessionTTL is how long a node's session outlives its last write, by the
-// replicated clock. It costs an entry every few seconds while it lasts
-// (clock.go), and a write after it costs one more entry.
+// SessionTTLMS is how long a member's session outlives its last write, on the replicated clock. While it
+// exists, the leader writes a tick at least every ten seconds (raftnode/clock.go). After it expires, the next
+// write needs an extra entry to open a new one.
 const SessionTTLMS = 10 * 60 * 1000
 
-// maxCallerSeq is the seq before the first one of a node's session. Callers' seqs are below it (the API takes
-// numbers up to 2^53-1). So the state refuses a caller who names a node's session as his own: those seqs are
-// done with, and he gets none of the answers to others.
+// maxCallerSeq is the highest seq that the API accepts. A member's session starts above it, with all lower seqs
+// acked. A client that names such a session is therefore rejected, and cannot read other callers' cached
+// results.
 const maxCallerSeq = 1<<53 - 1
 
 func newSession(id uint64) *session { return &session{id: id, last: maxCallerSeq, acked: maxCallerSeq} }
@@ -71,27 +69,27 @@ func (s *session) finish(seq uint64) {
 	s.done = s.done[n:]
 }
 
-// stamp is a command's identity in a session of this node; the zero value is
-// none.
+// stamp is a command's identity in this member's session. The zero value means none.
 type stamp struct {
 	session *session
 	seq     uint64
-	// ack is the session's acked as the command left the queue, so that an entry can be made without Queue.mu.
+	// ack is a copy of session.acked from when the command left the queue, so that encoding does not need
+	// Queue.mu.
 	ack uint64
 }
 
-// maxStampBytes bounds an encoded stamp.
+// maxStampBytes is the maximum size of an encoded stamp.
 const maxStampBytes = 3 * (1 + binary.MaxVarintLen64)
 
-// The fields of trivetpb.Command, all varints.
+// Protobuf tags of the stamp's varint fields in trivetpb.Command.
 const (
 	tagSession = 3 << 3
 	tagSeq     = 4 << 3
 	tagAck     = 5 << 3
 )
 
-// appendStamp appends the stamp to an encoded command. Fields of a message may
-// come in any order, so that is the command with an identity.
+// appendStamp appends the stamp to an encoded command. The result is a valid message, because protobuf allows
+// fields in any order.
 func (s *stamp) appendStamp(b []byte) []byte {
 	if s.session == nil {
 		return b
@@ -109,8 +107,8 @@ func (s *stamp) stampBytes() int {
 	return len(s.appendStamp(b[:0]))
 }
 
-// identify stamps a command of this node's callers that has no stamp yet; false
-// if there is no session.
+// identify stamps a local caller's command unless it has a stamp, and updates its ack. It returns false if a
+// session must be opened first.
 func (q *Queue) identify(c *Command) bool {
 	if c.session == nil {
 		if q.session == nil {
@@ -122,20 +120,18 @@ func (q *Queue) identify(c *Command) bool {
 	return true
 }
 
-// openSession returns a batch that opens a session; what needs one waits in the
-// queue.
+// openSession returns a batch that opens a session. Commands that need one stay queued meanwhile.
 func (q *Queue) openSession() *Batch {
 	data, err := (&trivetpb.Command{Command: &trivetpb.Command_SessionOpen{
 		SessionOpen: &trivetpb.SessionOpen{TtlMs: SessionTTLMS, Node: true},
 	}}).MarshalVT()
 	if err != nil {
-		panic(err) // two numbers
+		panic(err) // encoding two scalars cannot fail
 	}
 	q.opening = true
 	q.bytes.Add("", chargedBytes(data))
 	p := &Proposal{
-		// To repeat it is harmless and needs no identity: a session that nobody
-		// knows of ends by itself.
+		// This needs no identity: a duplicate only opens an unused session, which expires.
 		commands: []Command{{Data: data, Kind: anonymous, state: inBatch}},
 		done:     make(chan struct{}),
 		results:  make([]*trivetpb.Result, 1),
@@ -145,7 +141,7 @@ func (q *Queue) openSession() *Batch {
 	return &Batch{segments: []segment{{p, 0, 1}}, count: 1, bytes: len(data) + maxStampBytes}
 }
 
-// opened takes what became of that.
+// opened handles the result of opening a session.
 func (q *Queue) opened(r *trivetpb.Result) {
 	q.opening = false
 	problem := r.Problem
@@ -154,9 +150,9 @@ func (q *Queue) opened(r *trivetpb.Result) {
 	case problem == nil:
 		q.session = newSession(r.GetSession().GetSession())
 	case problem.Unknown, problem.Code == trivetpb.Code_NO_LEADER, problem.Code == trivetpb.Code_DRAINING:
-		// Once more, with the next dispatch.
+		// The next dispatch retries.
 	default:
-		// The state has no room for another. Who waits is told so.
+		// The session table is full. Fail the commands that need a session.
 		for _, s := range slices.Concat(q.queue, q.bulk.queue, q.deferred.queue) {
 			for i := s.from; i < s.to; i++ {
 				if c := &s.p.commands[i]; c.Kind == own && c.session == nil && c.state == queued {
@@ -168,21 +164,17 @@ func (q *Queue) opened(r *trivetpb.Result) {
 	q.Kick()
 }
 
-// sessionEnded says whether the answer to a command is that the node's own
-// session, which it was stamped with, has ended. A command may also be about
-// another session, a caller's, that has: that is an answer like any other, and
-// the state machine tells the two apart. What it says of a command's identity
-// has outcome unknown, since without the session nobody knows if the command
-// was applied before; what a command finds out about a session that it keeps or
-// closes is certain.
+// sessionEnded reports whether a result means that the member's own session, which stamped the command, has
+// expired. A command that renews or closes a client's session can also get SESSION_EXPIRED, as an ordinary
+// result. The state machine distinguishes the two by Unknown: without the stamping session, it cannot tell
+// whether the command was applied before.
 func (c *Command) sessionEnded(r *trivetpb.Result) bool {
 	p := r.GetProblem()
 	return c.Kind == own && p.GetCode() == trivetpb.Code_SESSION_EXPIRED && p.Unknown
 }
 
-// retryAfterExpiry says whether the answer to a command is that the node's own session
-// has ended. The command goes out again with another stamp, if it was never
-// out before with this one: then it was certainly not applied.
+// retryAfterExpiry handles the expiry of the member's own session, and reports whether to retry the command
+// with a new stamp. That is safe only if no earlier attempt may have been applied.
 func (q *Queue) retryAfterExpiry(c *Command, r *trivetpb.Result) (again bool) {
 	if !c.sessionEnded(r) {
 		return false
@@ -197,14 +189,14 @@ func (q *Queue) retryAfterExpiry(c *Command, r *trivetpb.Result) (again bool) {
 	return true
 }
 
-// callerResult is what the caller of a command is told, of what was found out about it.
+// callerResult converts the result of a command's last attempt into the result for its caller.
 func (c *Command) callerResult(r *trivetpb.Result) *trivetpb.Result {
 	switch p := r.Problem; {
 	case c.sessionEnded(r):
-		// Not the caller's session.
+		// The caller knows nothing of this session.
 		return UnknownResult("the member's session expired while the write was in flight")
 	case c.Kind == own && r.Replayed:
-		// The repeat was the node's, not the caller's.
+		// The member retried, not the caller, so clear Replayed.
 		return &trivetpb.Result{Revision: r.Revision, Problem: r.Problem, Result: r.Result}
 	case c.maybeApplied && p != nil && !p.Unknown && isTransient(p.Code):
 		return UnknownResult("the leader was lost while the write was in flight, and then: " + p.Error())
@@ -212,8 +204,8 @@ func (c *Command) callerResult(r *trivetpb.Result) *trivetpb.Result {
 	return r
 }
 
-// isTransient says that the state machine does not remember such an answer, or did
-// not give it: it speaks of one attempt alone.
+// isTransient reports whether a code describes only one attempt, because the state machine did not produce it
+// or does not cache it.
 func isTransient(c trivetpb.Code) bool {
 	switch c {
 	case trivetpb.Code_OVERLOADED, trivetpb.Code_QUOTA_EXCEEDED,
@@ -223,7 +215,7 @@ func isTransient(c trivetpb.Code) bool {
 	return false
 }
 
-// SessionID is the id of this member's session; 0 for none.
+// SessionID returns the ID of this member's session, or 0.
 func (q *Queue) SessionID() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -6,15 +6,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The leader's own commands get an entry each, and wait for no batch. The dispatcher gives raft these too, so
-// entries reach the log in the order of their clocks. Only the term's marker, which has no clock, goes another way (Mark).
+// Each leader command gets its own entry, and waits for no batch. The dispatcher submits these too, so entries
+// reach the log in clock order. Only the term-start entry, which has no clock, bypasses it (Mark).
 //
-// An Expire needs that order. The clock counts whole milliseconds: a lease of 1000 ms that is granted at 7.9 has the
-// deadline 1007, but its ttl is not over until 1007.9. An Expire ends what is due by the greatest clock
-// in the log up to it. So it must be the first entry of its millisecond, and it carries the millisecond before.
-// If another entry was first, it waits for the next millisecond. No other write waits meanwhile.
+// Expire depends on that order. The clock counts whole milliseconds: a 1000 ms lease granted at 7.9 has the
+// deadline 1007, but must last until 1007.9. An Expire removes what is due by the highest clock in the log so
+// far. So it must be the first entry of its millisecond, and it carries the previous millisecond. If another
+// entry came first, it waits for the next millisecond, without delaying other writes.
 
-// waitingExpire is an Expire that has no entry yet.
+// waitingExpire is an Expire that is waiting for the next millisecond.
 type waitingExpire struct {
 	lead    *Leadership
 	command []byte
@@ -57,13 +57,13 @@ func (q *Queue) ProposeExpire(lead *Leadership, command []byte) <-chan struct{} 
 	return done
 }
 
-// proposes says whether entries of this term are made.
+// proposes reports whether new entries may be proposed under this leadership.
 func (q *Queue) proposes(lead *Leadership) bool {
 	return q.lead == lead && !q.ended && q.paused != lead.Term
 }
 
-// releaseExpire makes the entry of an Expire that waits, unless one with the clock now was made already.
-// It must be called before each entry with that clock is made.
+// releaseExpire creates the waiting Expire's entry, unless an entry with the clock now already exists. It must
+// be called before creating any entry with that clock.
 func (q *Queue) releaseExpire(now uint64) {
 	switch e := q.expire; {
 	case e == nil:
@@ -76,17 +76,17 @@ func (q *Queue) releaseExpire(now uint64) {
 	}
 }
 
-// makeReady makes the entry of one command, for the dispatcher to give to raft.
+// makeReady creates the entry of a leader command, for the dispatcher to submit.
 func (q *Queue) makeReady(command []byte, clockMS uint64, done chan struct{}) {
 	p := &Proposal{commands: []Command{{Data: command}}}
 	g := &Batch{tick: done, segments: []segment{{p, 0, 1}}, count: 1, bytes: len(command)}
 	q.track(g, q.lead.Term)
 	q.stamped = clockMS
 	q.ready = append(q.ready, q.entry(g, clockMS))
-	g.segments = nil // nobody waits for its result
+	g.segments = nil // no caller waits for a result
 }
 
-// takeReady returns the entries of the leader's own commands that raft must get before any with the clock now.
+// takeReady returns the leader commands that must be submitted before any batch with the clock now.
 func (q *Queue) takeReady(now uint64) (ready []raft.Log) {
 	q.releaseExpire(now)
 	ready, q.ready = q.ready, nil

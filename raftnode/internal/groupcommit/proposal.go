@@ -10,8 +10,8 @@ import (
 
 // Proposal holds one caller's pending commands.
 type Proposal struct {
-	// forwarded marks commands that another member forwarded: they are never
-	// forwarded again but answered NO_LEADER, and their origin looks anew.
+	// forwarded marks commands from another member. They are never forwarded again: they fail with NO_LEADER,
+	// and their origin retries at the new leader.
 	forwarded bool
 	// bulk marks a proposal that waits in the bulkQueue.
 	bulk bool
@@ -19,14 +19,14 @@ type Proposal struct {
 	// which their origin has charged.
 	name string
 	done chan struct{} // closed when every command has its result
-	// then, if it is set, is called with the result of each command, under Queue.mu.
+	// then, if set, is called with each command's result, with Queue.mu held.
 	then func(*trivetpb.Result)
 
 	// Guarded by Queue.mu.
 	commands []Command
-	results  []*trivetpb.Result // by command; nil while open
+	results  []*trivetpb.Result // one per command; nil while pending
 	open     int                // commands without a result
-	gaveUp   bool               // nobody reads the results any more
+	gaveUp   bool               // the caller has stopped waiting
 	turn     uint64             // its position in the deferredQueue
 }
 
@@ -37,26 +37,26 @@ type Command struct {
 	Data  []byte
 	Kind  commandKind
 	state commandState
-	// maybeApplied is set once an attempt ended that may have been applied, or may yet
-	// be: from then on "it was not applied" is true only if the state says so.
+	// maybeApplied is set once an attempt has ended with an unknown outcome. After that, only the state machine
+	// can report the command as not applied.
 	maybeApplied bool
 	stamp
 }
 
-// commandKind says who gave the command the identity by which a repeat is recognised.
+// commandKind says who provides the identity by which a command's retries are deduplicated.
 type commandKind uint8
 
 const (
-	own        commandKind = iota // this member does, from its session
-	Identified                    // the caller did, or the member that forwarded it
-	anonymous                     // nobody: it goes out only once
+	own        commandKind = iota // this member, from its session
+	Identified                    // the caller, or the member that forwarded it
+	anonymous                     // nobody, so it is not retried once it may have been applied
 )
 
 type commandState uint8
 
 const (
 	queued    commandState = iota
-	inBatch                // in a batch: what becomes of it is not known here
+	inBatch                // sent, and its outcome is not known yet
 	concluded              // has its result, or was withdrawn from the queue
 )
 
@@ -130,8 +130,7 @@ func (q *Queue) Wait(ctx context.Context, p *Proposal) []*trivetpb.Result {
 	for i, r := range p.results {
 		c := &p.commands[i]
 		if r == nil && c.state == queued {
-			// Withdrawn. If an attempt was made before, conclude says that
-			// the outcome is unknown.
+			// Withdraw it. conclude reports an unknown outcome if an earlier attempt may have been applied.
 			withdrawn = true
 			problem := &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the write timed out in the queue"}
 			if q.lead == nil && q.Leader() == "" {
@@ -153,7 +152,8 @@ func (q *Queue) Wait(ctx context.Context, p *Proposal) []*trivetpb.Result {
 	return results
 }
 
-// sweep removes what callers have given up once that is most of the queue. Without a leader nothing else would.
+// sweep removes abandoned proposals once they make up half of the queue. Without a leader, the dispatcher would
+// never reach them.
 func (q *Queue) sweep() {
 	q.stale++
 	if q.stale < 64 || q.stale < (len(q.queue)+len(q.bulk.queue))/2 {
@@ -168,7 +168,7 @@ func UnknownResult(detail string) *trivetpb.Result {
 	return &trivetpb.Result{Problem: &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true, Detail: detail}}
 }
 
-// Propose encodes commands, queues them, and waits for their results: see raftnode.Node.Propose.
+// Propose encodes and queues commands, and waits for their results. See raftnode.Node.Propose.
 func (q *Queue) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 	encoded := make([]Command, len(commands))
 	size := 0
@@ -183,10 +183,10 @@ func (q *Queue) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*t
 	if len(commands) == 0 {
 		return nil, nil
 	}
-	// They wait together and mostly leave together, so they lie together.
+	// The commands are queued together and usually sent together, so they share one buffer.
 	buffer := q.encodings.Get(size)
 	all := buffer.B
-	for i := len(commands) - 1; i >= 0; i-- { // each is written from its end
+	for i := len(commands) - 1; i >= 0; i-- { // MarshalToSizedBufferVT fills a buffer from its end
 		c := commands[i]
 		bytes, err := c.MarshalToSizedBufferVT(all)
 		if err != nil {
@@ -204,21 +204,20 @@ func (q *Queue) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*t
 	}
 	p, problem := q.submitAs(name, encoded, false)
 	if problem != nil {
-		q.encodings.Put(buffer) // nothing was taken
+		q.encodings.Put(buffer) // nothing was queued
 		return nil, problem
 	}
 	results := q.Wait(ctx, p)
 	select {
 	case <-p.done:
-		// Each command is concluded, and what is has left every queue and batch for good:
-		// its bytes were copied into the entry or the forward, and no attempt
-		// follows (take, requeue). If the caller gives up before, what became of
-		// the commands may yet need them.
+		// All commands are concluded, so the buffer can be reused: entries and forwards hold copies, and a
+		// concluded command is never sent again (takeFrom, requeue). If the caller gave up earlier, commands in
+		// flight may still need it.
 		q.encodings.Put(buffer)
 	default:
 	}
 	return results, nil
 }
 
-// maxCommand bounds one encoded command: raft-wal takes no entry over 64 MiB.
+// maxCommand limits an encoded command, well below raft-wal's limit of 64 MiB per entry.
 const maxCommand = 32 << 20

@@ -33,7 +33,7 @@ const (
 	MetaBytes   = 29
 )
 
-// Castagnoli has hardware support on amd64 and arm64.
+// Castagnoli is the CRC-32C table. The polynomial has hardware support on amd64 and arm64.
 var Castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var (
@@ -42,7 +42,7 @@ var (
 	ErrChecksum = errors.New("does not match its checksum")
 )
 
-// Encode returns the extensions for an entry with that data.
+// Encode returns the raft.Log.Extensions for an entry with the given data.
 func (m Meta) Encode(data []byte) []byte {
 	b := make([]byte, MetaBytes)
 	b[0] = metaVersion
@@ -54,7 +54,7 @@ func (m Meta) Encode(data []byte) []byte {
 	return b
 }
 
-// Decode reads the extensions of an entry and checks its data.
+// Decode parses an entry's metadata and verifies its checksum.
 func Decode(l *raft.Log) (Meta, error) {
 	b := l.Extensions
 	switch {

@@ -25,8 +25,8 @@ type Disk struct {
 	Last    uint64
 	Kv      map[string][]byte
 	Snaps   []*simSnapshot
-	Delay   func() time.Duration // of each sync
-	Failing error                // what the next writes answer
+	Delay   func() time.Duration // duration of each sync
+	Failing error                // if set, writes fail with it
 	Hang    chan struct{}        // if set, writes wait until it is closed
 	Writes  int
 }
@@ -45,7 +45,7 @@ func (d *Disk) Clone() *Disk {
 	return &Disk{Entries: maps.Clone(d.Entries), First: d.First, Last: d.Last, Kv: maps.Clone(d.Kv), Snaps: slices.Clone(d.Snaps), Delay: d.Delay}
 }
 
-// sync is what every write goes through.
+// sync applies the configured delay and faults to a write.
 func (d *Disk) sync() error {
 	d.Mu.Lock()
 	d.Writes++
@@ -54,7 +54,7 @@ func (d *Disk) sync() error {
 	if hang != nil {
 		<-hang
 	}
-	time.Sleep(delay) // virtual
+	time.Sleep(delay)
 	return err
 }
 
@@ -190,7 +190,7 @@ func (s *simSink) Close() error {
 	defer s.d.Mu.Unlock()
 	s.meta.Size = int64(s.buf.Len())
 	s.d.Snaps = append(s.d.Snaps, &simSnapshot{s.meta, s.buf.Bytes()})
-	slices.SortFunc(s.d.Snaps, func(a, b *simSnapshot) int { // as raft's file store orders them
+	slices.SortFunc(s.d.Snaps, func(a, b *simSnapshot) int { // the order of raft.FileSnapshotStore
 		return cmp.Or(cmp.Compare(a.Meta.Term, b.Meta.Term), cmp.Compare(a.Meta.Index, b.Meta.Index))
 	})
 	return nil

@@ -21,7 +21,7 @@ type pipe struct {
 	chunks []chunk
 	unread int // bytes in chunks
 	closed bool
-	wake   chan struct{} // closed at each change
+	wake   chan struct{} // closed and replaced at each change
 }
 
 // chunk is what is left of one write.
@@ -52,7 +52,7 @@ type Conn struct {
 	other         *Conn
 	Local, Remote string
 	Dialled       bool
-	Kind          byte // the first byte that was written, if it was dialled; under net.mu
+	Kind          byte // the first byte written; guarded by Net.Mu
 
 	mu              sync.Mutex
 	readBy, writeBy time.Time
@@ -161,7 +161,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 			c.Close()
 			return 0, errBrokenPipe
 		case Last:
-			defer c.Close() // the bytes are in the pipe, which is read to its end
+			defer c.Close() // the reader still gets the bytes before EOF
 		}
 	}
 	for sent := 0; ; {
@@ -192,7 +192,7 @@ func (n *Net) send(p *pipe, b []byte, latency time.Duration) (_ int, wake <-chan
 	if len(b) > 0 {
 		due := time.Now().Add(latency)
 		if last := len(p.chunks) - 1; last >= 0 && p.chunks[last].due.After(due) {
-			due = p.chunks[last].due // in order
+			due = p.chunks[last].due // preserve the order
 		}
 		p.chunks = append(p.chunks, chunk{due: due, data: bytes.Clone(b)})
 		p.unread += len(b)

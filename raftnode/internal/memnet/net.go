@@ -15,16 +15,16 @@ import (
 // partition, resume when it heals, and are reset when a member crashes.
 type Net struct {
 	Mu        sync.Mutex
-	Listeners map[string]*Listener // by address, which is the member's id
-	cut       map[[2]string]bool   // by direction: from, to
-	Latency   func() time.Duration // of one way; called under mu
-	changed   chan struct{}        // closed at each change of cut
+	Listeners map[string]*Listener // by address
+	cut       map[[2]string]bool   // partitioned links, by {from, to}
+	Latency   func() time.Duration // one-way; called with Mu held
+	changed   chan struct{}        // closed and replaced when a link changes
 	conns     map[*Conn]bool
 	// OnWrite, if set, decides the outcome of each write.
 	OnWrite func(c *Conn) WriteFate
-	// Delay, if set, returns a link's extra latency. It is called with mu held.
+	// Delay, if set, returns a link's extra latency. It is called with Mu held.
 	Delay func(from, to string) time.Duration
-	// Refuse, if set, reports whether a dial is refused. It is called with mu held.
+	// Refuse, if set, reports whether a dial is refused. It is called with Mu held.
 	Refuse func(from, to string) bool
 	// Window, if not 0, is how many unread bytes a stream holds before writes block.
 	Window int
@@ -35,8 +35,8 @@ type WriteFate int
 
 const (
 	Delivered WriteFate = iota
-	Lost                // it goes nowhere, and the stream breaks
-	Last                // it arrives, and then the stream breaks
+	Lost                // the write is dropped, and the stream breaks
+	Last                // the write arrives, and then the stream breaks
 )
 
 func New() *Net {
@@ -50,7 +50,7 @@ func New() *Net {
 	}
 }
 
-// Addr is the address of a member: HOST:PORT in form only.
+// Addr returns a member's fake HOST:PORT address.
 func Addr(id string) string { return id + ":1" }
 
 type Listener struct {
@@ -94,7 +94,7 @@ func (l *Listener) Close() error {
 	return nil
 }
 
-// reset ends what was connected and not accepted yet.
+// reset closes the connections that have not been accepted yet.
 func (l *Listener) reset() {
 	for {
 		select {
@@ -134,7 +134,7 @@ func (n *Net) Dial(ctx context.Context, from, address string) (net.Conn, error) 
 		}
 		n.Mu.Unlock()
 		if blocked {
-			select { // the SYN is sent again and again
+			select { // like a retransmitted SYN
 			case <-changed:
 				continue
 			case <-ctx.Done():
@@ -160,7 +160,7 @@ func (n *Net) Dial(ctx context.Context, from, address string) (net.Conn, error) 
 		case l.accepted <- b:
 			select {
 			case <-l.closed:
-				l.reset() // it may have closed just before
+				l.reset() // the listener may have closed just before the send
 			default:
 			}
 			return a, nil
@@ -170,7 +170,7 @@ func (n *Net) Dial(ctx context.Context, from, address string) (net.Conn, error) 
 	}
 }
 
-// Set cuts or heals links; f decides for each direction between two members.
+// Set partitions or heals the links between members. f reports whether a direction is cut.
 func (n *Net) Set(members []string, f func(from, to string) bool) {
 	n.Mu.Lock()
 	defer n.Mu.Unlock()
@@ -216,7 +216,7 @@ func (n *Net) Crash(id string) {
 func (n *Net) Reset(from, to string) {
 	n.Mu.Lock()
 	var conns []*Conn
-	for c := range n.conns { // 'P': see package peer
+	for c := range n.conns { // 'P' is peer.StreamRequests
 		if c.Local == from && c.Remote == to && c.Dialled && c.Kind == 'P' {
 			conns = append(conns, c)
 		}
@@ -242,7 +242,7 @@ func (n *Net) Flood(ctx context.Context, from, address string, connections int) 
 					c.Close()
 				}
 				select {
-				case <-time.After(time.Duration(rnd.IntN(int(100 * time.Millisecond)))): // virtual
+				case <-time.After(time.Duration(rnd.IntN(int(100 * time.Millisecond)))):
 				case <-ctx.Done():
 				}
 			}

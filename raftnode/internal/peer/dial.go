@@ -101,8 +101,6 @@ func (p *Port) open(ctx context.Context, id, address string, secure bool) (net.C
 		c.Close()
 		return nil, net.ErrClosed
 	}
-	// Held under one write: a peer must not see half a handshake in two packets
-	// just because it is slow to be sent.
 	deadline := time.Now().Add(helloTimeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		deadline = d
@@ -143,7 +141,8 @@ func (p *Port) dialAt(ctx context.Context, kind byte, id, address string) (net.C
 	}
 	if err == nil {
 		p.noteRefusal(id, address, reply.Refused)
-		// First, so that a configuration that comes after answered looked finds it.
+		// Record the peer first, so that a configuration change after handleReply's check still finds this
+		// connection.
 		p.recordPeer(c, &reply)
 		err = handleReply(&reply)
 		if reply.Refused != "" {
@@ -161,7 +160,7 @@ func (p *Port) dialAt(ctx context.Context, kind byte, id, address string) (net.C
 	return c, nil
 }
 
-// noteRefusal logs why a member refuses this one, once for each reason; "" if it does not.
+// noteRefusal records why a peer refused this member, or "" if it did not, and logs each new reason.
 func (p *Port) noteRefusal(id, address, reason string) {
 	sentence := ""
 	if reason != "" {
@@ -172,7 +171,7 @@ func (p *Port) noteRefusal(id, address, reason string) {
 	}
 }
 
-// noteDistrust logs why this member does not talk to another one, once for each reason.
+// noteDistrust records why this member refuses to talk to a peer, and logs each new reason.
 func (p *Port) noteDistrust(id, address, why string) {
 	if p.newRefusal(id, why) {
 		p.log.Warn("refusing to connect to a peer", "peer", id, "address", address, "reason", why)
@@ -201,7 +200,7 @@ func (p *Port) Refusals() []string {
 	return reasons
 }
 
-// recordPeer notes who answered on a connection.
+// recordPeer stores the identity and capabilities from a peer's handshake response.
 func (p *Port) recordPeer(c net.Conn, reply *trivetpb.HelloReply) {
 	p.Mu.Lock()
 	defer p.Mu.Unlock()

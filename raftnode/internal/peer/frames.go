@@ -13,7 +13,7 @@ import (
 // message.
 const MaxFrame = 64 << 20
 
-// Frames reads and writes the frames of a connection, for one goroutine at a time.
+// Frames reads and writes length-prefixed messages on a connection. It is not safe for concurrent use.
 type Frames struct {
 	conn     net.Conn
 	r        *bufio.Reader
@@ -30,7 +30,7 @@ func (f *Frames) onArriving(arriving func()) {
 	whileArriving(f.conn, arriving)
 }
 
-// Write sends a message in one write.
+// Write sends a message with a single write to the connection.
 func (f *Frames) Write(m frameMessage) error {
 	frame, err := encodeFrame(f.buf, m)
 	if err == nil {
@@ -50,13 +50,13 @@ func (f *Frames) Read(m vtMessage) error {
 	return err
 }
 
-// frameMessage is what a frame holds.
+// frameMessage is a message that can be encoded into a frame.
 type frameMessage interface {
 	SizeVT() int
 	MarshalToSizedBufferVT([]byte) (int, error)
 }
 
-// encodeFrame returns the frame of a message, in buf if that has room.
+// encodeFrame encodes a message as a frame, reusing buf if it is large enough.
 func encodeFrame(buf []byte, m frameMessage) ([]byte, error) {
 	n := m.SizeVT()
 	if n > MaxFrame {
@@ -68,7 +68,7 @@ func encodeFrame(buf []byte, m frameMessage) ([]byte, error) {
 	return buf, err
 }
 
-// readFrame reads the next frame into buf, grown as needed.
+// readFrame reads the next frame into buf, growing it as needed.
 func (f *Frames) readFrame(buf []byte) ([]byte, error) {
 	var head [4]byte
 	if _, err := io.ReadFull(f.r, head[:]); err != nil {
@@ -78,8 +78,8 @@ func (f *Frames) readFrame(buf []byte) ([]byte, error) {
 	if n > MaxFrame {
 		return buf, fmt.Errorf("a frame of %d bytes is too large", n)
 	}
-	// Grown as bytes arrive, not as they are announced: a stranger's length
-	// costs nothing.
+	// Beyond 1 MiB, grow the buffer only as bytes arrive, so that a false length cannot force a large
+	// allocation.
 	if cap(buf) < n {
 		buf = make([]byte, min(n, 1<<20))
 	}
@@ -102,7 +102,7 @@ func (f *Frames) readFrame(buf []byte) ([]byte, error) {
 	return buf, nil
 }
 
-// keepSmall lets go of a buffer that one large frame has made.
+// keepSmall drops a buffer that has grown beyond 1 MiB.
 func keepSmall(buf []byte) []byte {
 	if cap(buf) > 1<<20 {
 		return nil

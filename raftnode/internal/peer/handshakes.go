@@ -7,45 +7,38 @@ import (
 	"sync"
 )
 
-// handshakes are the connections to the peer port of those that have not said
-// who they are. There are so many slots and no more; whoever comes when all are
-// taken gets the slot of another, and that one's connection is closed.
+// handshakes limits the incoming connections that have not identified themselves. When all slots are taken, a
+// new connection evicts an older one.
 //
-// To turn the newcomer away instead would give the port to whoever holds the
-// slots: a thousand connections that say nothing, opened again whenever they
-// are closed, would keep a member that was restarted out for as long as they
-// like, and a second one that dies then costs the cluster its majority. A member
-// says who it is as soon as it is connected. So it needs its slot for a moment,
-// and who has had one the longest is the least likely to be one.
+// Rejecting the new connection instead would let idle connections lock out a restarted member indefinitely, and
+// one more failure would then cost the quorum. A real member identifies itself at once, so the oldest
+// connection is the least likely to be one.
 //
-// The slot comes from among those of the source that holds the most, the oldest
-// of them. So a flood from one address costs members at other addresses nothing,
-// and one from the address of a member (all of a cluster on one machine) has to
-// open as many connections as there are slots within the moment of a handshake.
+// The victim is the oldest connection of the source that holds the most slots. A flood from one address thus
+// does not affect members at other addresses. A flood from a member's own address must fill all slots within
+// the duration of one handshake.
 type handshakes struct {
 	mu sync.Mutex
-	// waiting has them by age, the oldest first; from counts them by source.
+	// waiting lists the connections, oldest first, and from counts them by source.
 	waiting list.List // of *handshake
 	from    map[string]int
-	// slots has one token for each goroutine that answers one.
+	// slots holds one token for each goroutine that is serving a handshake.
 	slots chan struct{}
 }
 
-// handshake is one connection that has a slot.
+// handshake is a connection that holds a slot.
 type handshake struct {
 	conn   net.Conn
 	source string
-	at     *list.Element // nil once it has lost or left its slot; under handshakes.mu
+	at     *list.Element // nil once evicted or finished; guarded by handshakes.mu
 }
 
 func newHandshakes(slots int) *handshakes {
 	return &handshakes{from: map[string]int{}, slots: make(chan struct{}, slots)}
 }
 
-// begin gives a connection a slot, and closes another one for it if there is
-// none. It waits until that one's goroutine has left, which its closing makes
-// it do at once: there are never more goroutines than slots. false if stop
-// was closed meanwhile.
+// begin gives a connection a slot, evicting another if necessary. It waits for the evicted connection's
+// goroutine to release its slot, so goroutines never outnumber slots. It returns false if stop is closed first.
 func (h *handshakes) begin(c net.Conn, stop <-chan struct{}) (*handshake, bool) {
 	select {
 	case h.slots <- struct{}{}:
@@ -65,8 +58,8 @@ func (h *handshakes) begin(c net.Conn, stop <-chan struct{}) (*handshake, bool) 
 	return s, true
 }
 
-// end gives a slot back. The connection stays as it is; false if it has lost
-// its slot, and is closed.
+// end releases a slot without closing the connection. It returns false if the connection was evicted, and so is
+// already closed.
 func (h *handshakes) end(s *handshake) bool {
 	h.mu.Lock()
 	had := h.leave(s)
@@ -75,8 +68,8 @@ func (h *handshakes) end(s *handshake) bool {
 	return had
 }
 
-// evict closes the oldest connection of the source that has the most. Where none
-// waits, all are about to give their slots back.
+// evict closes the oldest connection of the source with the most slots. If none is waiting, all slots are about
+// to be released anyway.
 func (h *handshakes) evict() {
 	h.mu.Lock()
 	var oldest *handshake
@@ -90,12 +83,12 @@ func (h *handshakes) evict() {
 	}
 	h.mu.Unlock()
 	if oldest != nil {
-		oldest.conn.Close() // its goroutine does the rest
+		oldest.conn.Close() // its goroutine releases the slot
 	}
 }
 
-// leave takes one from those that can lose their slots; false if it was none
-// of them any more. The caller holds the lock.
+// leave removes a connection from the candidates for eviction, and reports whether it was one. The caller must
+// hold mu.
 func (h *handshakes) leave(s *handshake) bool {
 	if s.at == nil {
 		return false
@@ -108,8 +101,8 @@ func (h *handshakes) leave(s *handshake) bool {
 	return true
 }
 
-// source is where a connection comes from, as far as one host can choose it
-// freely: an IPv4 address, or the network of 64 bits of an IPv6 address.
+// source identifies the host of a connection: its IPv4 address, or its IPv6 /64, within which one host can
+// choose addresses freely.
 func source(c net.Conn) string {
 	remote := c.RemoteAddr().String()
 	if a, err := netip.ParseAddrPort(remote); err == nil {
@@ -117,7 +110,7 @@ func source(c net.Conn) string {
 		if ip.Is4() {
 			return ip.String()
 		}
-		p, _ := ip.WithZone("").Prefix(64) // of a valid address, and so many bits it has
+		p, _ := ip.WithZone("").Prefix(64) // cannot fail for a valid IPv6 address
 		return p.String()
 	}
 	host, _, err := net.SplitHostPort(remote)

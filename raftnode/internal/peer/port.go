@@ -32,9 +32,10 @@ type Port struct {
 	DialTo  func(ctx context.Context, address string) (net.Conn, error)
 	// Address returns a member's current address.
 	Address func(id string) (string, error)
-	// Serve runs a stream of peer requests until the connection ends.
+	// Serve handles a stream of peer requests until the connection closes.
 	Serve func(from Caller, c net.Conn)
-	// ServeAppends runs a stream of entries (DialAppends) until the connection ends; nil if they are left to raft's transport.
+	// ServeAppends handles a stream of entries (DialAppends) until the connection closes. If it is nil, raft's
+	// transport receives the entries.
 	ServeAppends func(from Caller, c net.Conn)
 	// Members identifies this member and authorizes peers. Nil accepts every peer that Address knows.
 	Members Members
@@ -43,7 +44,7 @@ type Port struct {
 	OtherCluster func(*trivetpb.Hello, *trivetpb.HelloReply) bool
 	// TLS holds this member's credentials. Nil disables TLS.
 	TLS *TLS
-	// Seen, if it is set, is called when a member has connected.
+	// Seen, if set, is called when a member has connected.
 	Seen func(id string)
 	// Silence is how long a peer may send nothing with a request in flight before an abandoned request
 	// also closes the connection. TCP's own timeout would far outlast a partition.
@@ -57,10 +58,10 @@ type Port struct {
 	wg   sync.WaitGroup
 
 	Mu    sync.Mutex
-	Conns map[net.Conn]Conn // all open ones, in and out
+	Conns map[net.Conn]Conn // all open connections, incoming and outgoing
 	// At holds the addresses that peers announced, where they differ from Address.
 	At      map[string]string
-	refused map[string]string // why a member and this one do not talk to each other, by its id
+	refused map[string]string // the latest reason for a refusal, by member ID
 	spares  map[string][]net.Conn
 	closed  bool
 }
@@ -78,13 +79,13 @@ type Conn struct {
 	Claim uint64
 	// Introductions is its evidence for that, not verified yet.
 	Introductions []*trivetpb.Introduction
-	// unlisted: it is a member by what it showed alone.
+	// unlisted is set if the peer was accepted on its claim alone, and is not in this member's configuration.
 	unlisted bool
 	// Met is true once the handshake is complete and the data directory is known.
 	Met bool
-	// appendFrames: the one that was called has said that it serves streams of entries.
+	// appendFrames is set if the called peer serves streams of entries.
 	appendFrames bool
-	// notices: it can report its progress (progress.go).
+	// notices is set if the called peer can report its progress (progress.go).
 	notices bool
 	// address is the one that was dialed, or that an incoming peer announced.
 	address string
@@ -111,27 +112,25 @@ const (
 	StreamRequests = 'P'
 
 	peerProtocol = 1
-	// maxHello has room for the folders of maxMembers first members.
+	// maxHello leaves room for the incarnations of the maximum number of initial members.
 	maxHello = 16 << 10
-	// helloTimeout bounds a handshake, so that idle strangers hold nothing for long.
+	// helloTimeout limits a handshake, so that an idle connection cannot hold its slot for long.
 	helloTimeout = 3 * time.Second
-	// maxHandshakes bounds connections that have not said who they are
-	// (handshakes.go), each a goroutine and a few KiB. A member that is slow to be
-	// scheduled has to say who it is before that many others have come.
+	// maxHandshakes limits the unidentified connections (handshakes.go), each of which costs a goroutine and a
+	// few KiB. A member must complete its handshake before this many newer connections arrive.
 	maxHandshakes = 256
-	// maxConnsPerPeer bounds the connections of one member: raft's transport pools
-	// three, plus one for peer requests, and a snapshot takes one of its own.
+	// maxConnsPerPeer limits the connections with one member. It leaves ample room for raft's pool, entries,
+	// snapshots, spares and peer requests.
 	maxConnsPerPeer = 32
-	// maxUnlistedConns bounds the connections of all that are not known as members
-	// here yet: a few, in a cluster that adds one at a time.
+	// maxUnlistedConns limits the connections of all unlisted peers together. There are few of those, because
+	// members are added one at a time.
 	maxUnlistedConns = 2 * maxConnsPerPeer
 )
 
-// errRefused is wrapped by what dial returns if the other side said no.
+// errRefused is wrapped by the error of Dial if the peer rejected the handshake.
 var errRefused = errors.New("refused by the peer")
 
-// errSlotLost is of a handshake that was closed for a newer one just when it
-// was through: the member dials again.
+// errSlotLost means that a connection was evicted just as its handshake completed. The peer redials.
 var errSlotLost = errors.New("closed for a newer connection")
 
 func NewPort(ln net.Listener, cluster, id string, log *slog.Logger) *Port {
@@ -171,7 +170,7 @@ func (p *Port) accept() {
 			select {
 			case <-p.Stop:
 				return
-			case <-time.After(20 * time.Millisecond): // out of files, most likely
+			case <-time.After(20 * time.Millisecond): // most likely out of file descriptors
 				p.log.Warn("cannot accept a peer", "error", err)
 				continue
 			}
@@ -212,8 +211,8 @@ func (p *Port) accept() {
 	}
 }
 
-// acceptHandshake is the accepting side of the handshake. It returns the connection that is to be used, which is
-// another one under TLS.
+// acceptHandshake is the accepting side of the handshake. It returns the connection to use, which wraps socket
+// if the peer uses TLS.
 func (p *Port) acceptHandshake(socket net.Conn) (c net.Conn, kind byte, from Caller, err error) {
 	c = socket
 	c.SetDeadline(time.Now().Add(helloTimeout))
@@ -245,7 +244,7 @@ func (p *Port) acceptHandshake(socket net.Conn) (c net.Conn, kind byte, from Cal
 	if head[0] == StreamRequests {
 		with.requestsSince = time.Now()
 	}
-	refused := p.distrusts(with) // first: nothing else is said to strangers
+	refused := p.distrusts(with) // first, so that an unauthenticated peer learns nothing else
 	var reply trivetpb.HelloReply
 	switch {
 	case (refused == "" || with.Signed && with.CertID == hello.From) && hello.Protocol == peerProtocol && p.OtherCluster(&hello, &reply):
@@ -277,9 +276,9 @@ func (p *Port) acceptHandshake(socket net.Conn) (c net.Conn, kind byte, from Cal
 		case !p.registerPeer(socket, with):
 			refused = fmt.Sprintf("member %s has too many open connections", hello.From)
 		case p.Members != nil && !hello.Forming && !p.Members.StillAuthorized(with):
-			// A configuration came after admit looked and before name, so that neither
-			// saw to it; the next try is told what it says. One that is forming only
-			// asks.
+			// The configuration changed between Admit and registerPeer, so CloseUnauthorized missed this
+			// connection. The peer's retry gets the precise reason. A peer that is bootstrapping only wants the
+			// response.
 			refused = fmt.Sprintf("the membership just changed, and %s may no longer be a member", hello.From)
 		}
 	}
@@ -294,7 +293,7 @@ func (p *Port) acceptHandshake(socket net.Conn) (c net.Conn, kind byte, from Cal
 	return c, head[0], Caller{hello.From, hello.Incarnation, with.Key}, c.SetDeadline(time.Time{})
 }
 
-// distrusts is Members.Distrusts.
+// distrusts calls Members.Distrusts, and trusts every peer if Members is nil.
 func (p *Port) distrusts(c Conn) string {
 	if p.Members == nil {
 		return ""
@@ -302,7 +301,7 @@ func (p *Port) distrusts(c Conn) string {
 	return p.Members.Distrusts(c)
 }
 
-// member reports whether somebody is a member, as far as this node knows.
+// member reports whether this member knows an address for id.
 func (p *Port) member(id string) bool {
 	_, err := p.Address(id)
 	return err == nil
@@ -369,7 +368,7 @@ func (p *Port) Disconnect() {
 	}
 }
 
-// vtMessage is a message with vtprotobuf's methods.
+// vtMessage is a message with vtprotobuf's generated methods.
 type vtMessage interface {
 	MarshalVT() ([]byte, error)
 	UnmarshalVT([]byte) error
@@ -411,7 +410,8 @@ func (p *Port) Track(c net.Conn, with Conn) bool {
 	return true
 }
 
-// registerPeer notes who is at the other end; false if that one has too many.
+// registerPeer records the peer of an incoming connection. It returns false if that would exceed a connection
+// limit.
 func (p *Port) registerPeer(c net.Conn, with Conn) bool {
 	with.unlisted = !p.member(with.ID)
 	p.Mu.Lock()
@@ -439,8 +439,7 @@ func (p *Port) Connections() []Conn {
 	return slices.Collect(maps.Values(p.Conns))
 }
 
-// spawn runs f in a goroutine that close waits for; false, and f is not run,
-// if the port is closed.
+// spawn runs f in a goroutine that Close waits for. It returns false, without running f, if the port is closed.
 func (p *Port) spawn(f func()) bool {
 	p.Mu.Lock()
 	defer p.Mu.Unlock()
@@ -451,7 +450,7 @@ func (p *Port) spawn(f func()) bool {
 	return true
 }
 
-// Release closes a connection and forgets it.
+// Release closes a connection and stops tracking it.
 func (p *Port) Release(c net.Conn) {
 	p.Mu.Lock()
 	delete(p.Conns, socketOf(c))
@@ -459,8 +458,8 @@ func (p *Port) Release(c net.Conn) {
 	c.Close()
 }
 
-// Close stops listening, closes every connection (raft's transport keeps its
-// pooled ones open, and its handlers with them) and waits for all handlers.
+// Close stops listening, closes every connection, and waits for the port's goroutines. raft's transport would
+// leave its pooled connections open, and their handlers running.
 func (p *Port) Close() {
 	p.Cut()
 	p.wg.Wait()
@@ -478,7 +477,7 @@ func (p *Port) Cut() {
 	for c := range p.Conns {
 		conns = append(conns, c)
 	}
-	clear(p.Conns) // raft's handlers, which nobody waits for, release theirs when they notice
+	clear(p.Conns) // raft's handlers are not joined, and may call Release later
 	p.Mu.Unlock()
 	close(p.Stop)
 	p.Ln.Close()

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// RaftStreams is the part of the port that raft's transport sees.
+// RaftStreams adapts a Port to raft.StreamLayer.
 type RaftStreams struct{ *Port }
 
 func (s RaftStreams) Accept() (net.Conn, error) {
@@ -34,7 +34,7 @@ type DialError struct{ error }
 // Unwrap returns the cause.
 func (e DialError) Unwrap() error { return e.error }
 
-// Dial returns a spare stream to a member, or opens one. Its errors are DialErrors.
+// Dial returns a spare stream to a member, or opens a new one. Any error is a DialError.
 func (s RaftStreams) Dial(id raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if c := s.takeSpare(string(id)); c != nil {
 		return trackedConn{c, s.Port, string(id)}, nil
@@ -48,8 +48,9 @@ func (s RaftStreams) Dial(id raft.ServerAddress, timeout time.Duration) (net.Con
 	return trackedConn{c, s.Port, string(id)}, nil
 }
 
-// beginAppends is the first byte of a stream of raft's that carries entries in Frames. raft's transport begins with the type of
-// a message, 0 to 4. The handshake does not tell the two apart, so that a spare stream can become either.
+// beginAppends is the first byte of a Raft stream that carries entries in Frames. raft's transport starts with
+// a message type from 0 to 4 instead. The handshake is the same for both, so that a spare stream can serve as
+// either.
 const beginAppends = 'A'
 
 // DialAppends opens a stream for entries, on which a request fails once it has made no progress for timeout.
@@ -88,7 +89,7 @@ func (s RaftStreams) dialExchange(id string, timeout, stall time.Duration, appen
 	return e, nil
 }
 
-// serveRaft passes a stream of raft's on, once its first bytes say to whom.
+// serveRaft reads the first bytes of a Raft stream, and passes it to ServeAppends or to raft's transport.
 func (p *Port) serveRaft(from Caller, c net.Conn) {
 	first := make([]byte, 1)
 	_, err := io.ReadFull(c, first) // a spare stream is idle for any time
@@ -134,7 +135,7 @@ func (p *Port) isOpen(c net.Conn) bool {
 	return open
 }
 
-// trackedConn tells the port when raft's transport closes it.
+// trackedConn releases its connection from the port when it is closed.
 type trackedConn struct {
 	net.Conn
 	port *Port

@@ -13,14 +13,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// Peer requests: what members ask each other beside Raft (forward, read index,
-// confirm, promote, member). One connection a pair and direction carries any
-// number of them at once; each frame (frames.go) is a
-// PeerRequest or PeerReply, whose id says what belongs together.
+// Peer requests are all messages between members other than Raft's, such as forwarded writes and read
+// confirmations. One connection multiplexes any number of them. Each frame (frames.go) is a PeerRequest or a
+// PeerReply, matched by ID.
 
 const (
-	// sendQueue bounds the frames that wait for one connection; whoever has one
-	// more to send waits, so the bound on bytes is that of their makers.
+	// sendQueue limits the frames queued for one connection. Senders block when it is full, and are responsible
+	// for limiting the bytes.
 	sendQueue = 256
 	// A connection is closed if the peer takes no writePiece, or sends no more of a request, for frameStall. That is generous,
 	// because Linux wakes a writer only when a third of the socket's buffer is free. A caller that waits for a response gives up sooner.
@@ -37,8 +36,8 @@ var (
 	ErrPeerLost = errors.New("raftnode: the connection to the peer was lost")
 )
 
-// frameWriter sends frames on a connection: whoever queues one does not wait
-// for the network, and frames that queue up together leave in one write.
+// frameWriter writes frames in the background, so that senders do not wait for the network. Frames that queue
+// up are coalesced into one write.
 type frameWriter struct {
 	frames chan []byte
 	stop   chan struct{} // closed by end
@@ -60,7 +59,7 @@ func (w *frameWriter) run(c net.Conn) {
 		case f := <-w.frames:
 			for more := true; more; {
 				if _, err := b.Write(f); err != nil {
-					c.Close() // the reading side notices and ends the stream
+					c.Close() // the reader notices, and ends the stream
 					return
 				}
 				select {
@@ -122,7 +121,7 @@ func (w *frameWriter) send(ctx context.Context, m frameMessage) bool {
 	}
 }
 
-// atOnce is a context that waits for nothing.
+// atOnce is an already canceled context, for sends that must not block.
 var atOnce = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -137,7 +136,7 @@ func (w *frameWriter) end() {
 // Handler serves peer requests. Each call has its own goroutine, except for Confirm, Health and
 // ReadIndexAtOnce, which must not block.
 type Handler interface {
-	// ReadIndexAtOnce returns nil if ReadIndex has to be asked.
+	// ReadIndexAtOnce returns nil if the request needs ReadIndex instead.
 	ReadIndexAtOnce(from Caller, r *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply
 	Forward(ctx context.Context, from string, r *trivetpb.ForwardRequest) *trivetpb.ForwardReply
 	ReadIndex(ctx context.Context, r *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply
@@ -151,8 +150,7 @@ type Handler interface {
 	Certify(from Caller, r *trivetpb.CertifyRequest) *trivetpb.CertifyReply
 }
 
-// maxServing bounds the requests of one connection that are being answered;
-// past it the connection is not read until one is done.
+// maxServing limits the concurrent requests of one connection. At the limit, the connection is not read.
 const maxServing = 64
 
 // Serve handles requests on a stream until the connection closes.
@@ -226,7 +224,7 @@ func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 				reply.Reply = &trivetpb.PeerReply_Certify{Certify: s.Certify(caller, q.Certify)}
 			}
 			if !w.send(responding, reply) {
-				c.Close() // too large for a frame: the asker shall not wait for it
+				c.Close() // the response cannot be sent, so do not leave the caller waiting
 			}
 			<-slots
 		}()
@@ -281,43 +279,41 @@ func (p *Clients) client(id string) *client {
 	return c
 }
 
-// client keeps one connection to a member, opened when it is needed.
+// client holds one connection to a member, opened on demand.
 type client struct {
 	port *Port
 	id   string
 
 	mu     sync.Mutex
 	stream *stream
-	dial   *dialing // the present attempt, or the last one if that failed
+	dial   *dialing // the current attempt, or the last one if it failed
 }
 
-// dialing is an attempt to connect. It goes on whoever stops waiting for it:
-// the rounds of the read index end with the nearest majority, and the farther
-// members would never be reached.
+// dialing is an attempt to connect. It continues even if its callers give up. Otherwise distant members would
+// never be connected, because read rounds end once the nearest quorum has responded.
 type dialing struct {
 	done  chan struct{}
 	err   error     // set before done is closed
-	retry time.Time // not before; set with err
+	retry time.Time // earliest time of the next attempt; set with err
 }
 
 const (
 	DialTimeout = 2 * time.Second
-	// dialPause is how long a member that could not be reached is left alone.
+	// dialPause is the minimum time between a failed dial and the next.
 	dialPause = 25 * time.Millisecond
 )
 
-// stream is one connection and what is under way on it.
+// stream is one connection and its requests in flight.
 type stream struct {
-	id      string // the member at the other end
+	id      string // the peer's ID
 	conn    net.Conn
 	w       *frameWriter
-	silence time.Duration // the port's
+	silence time.Duration // Port.Silence
 
 	mu      sync.Mutex
 	lastID  uint64
-	pending map[uint64]chan<- Response // each with room for what becomes of it
-	// silentSince is when the first request was sent that nothing at all has been heard
-	// since; zero for none.
+	pending map[uint64]chan<- Response // by request ID; each channel has capacity for the response
+	// silentSince is when the first request was sent since the peer was last heard, or zero.
 	silentSince time.Time
 	ended       bool
 }
@@ -334,9 +330,9 @@ type Call struct {
 	id uint64
 }
 
-// begin sends a request, and waits for room in the queue until ctx is done. An error
-// says that it was certainly not sent: ErrNotSent that nothing goes to the
-// channel, ErrPeerLost that the end of the connection has.
+// begin sends a request, and waits for room in the queue until ctx is done. After an error, the request was
+// certainly not sent. With ErrNotSent, nothing is delivered to the channel; with ErrPeerLost, the loss of the
+// connection already was.
 func (s *stream) begin(ctx context.Context, req *trivetpb.PeerRequest, to chan<- Response) (Call, error) {
 	s.mu.Lock()
 	if s.ended {
@@ -354,7 +350,7 @@ func (s *stream) begin(ctx context.Context, req *trivetpb.PeerRequest, to chan<-
 	if s.w.send(ctx, req) {
 		return call, nil
 	}
-	// Never given to the connection.
+	// The request was never queued.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, waits := s.pending[call.id]; !waits {
@@ -381,7 +377,7 @@ func (s *stream) drop(id uint64) {
 	delete(s.pending, id)
 	if !s.ended && !s.silentSince.IsZero() && time.Since(s.silentSince) >= s.silence {
 		s.ended = true
-		s.conn.Close() // the reading side does the rest
+		s.conn.Close() // the reader fails the other requests
 	}
 }
 
@@ -407,7 +403,7 @@ func (c *client) call(ctx context.Context, req *trivetpb.PeerRequest) (*trivetpb
 	}
 }
 
-// open returns the present stream, or a new one.
+// open returns the current stream, dialing if necessary.
 func (c *client) open(ctx context.Context) (*stream, error) {
 	c.mu.Lock()
 	if s := c.stream; s != nil {
@@ -439,11 +435,10 @@ func (c *client) open(ctx context.Context) (*stream, error) {
 	case d.err != nil:
 		return nil, d.err
 	}
-	return nil, ErrPeerLost // connected, and gone again
+	return nil, ErrPeerLost // the new connection is already closed
 }
 
-// connect makes one attempt, and then reads what comes until the connection
-// ends.
+// connect dials once, and then reads responses until the connection closes.
 func (c *client) connect(d *dialing) {
 	ctx, cancel := context.WithTimeout(context.Background(), DialTimeout)
 	conn, err := c.port.Dial(ctx, StreamRequests, c.id)
@@ -470,7 +465,7 @@ func (c *client) set(s *stream, d *dialing) {
 	c.mu.Unlock()
 }
 
-// read hands out replies until the connection ends, then loses what waits.
+// read delivers responses until the connection closes, and then fails the pending requests.
 func (s *stream) read() {
 	frames := NewFrames(s.conn)
 	frames.onArriving(func() {

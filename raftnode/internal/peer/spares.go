@@ -6,18 +6,18 @@ import (
 	"slices"
 )
 
-// Spare streams: to each member that it may soon have to ask for a vote, a member has streams of raft's
-// that nobody uses yet. A new leader needs two to each follower at once, one for its heartbeats and one for
-// entries. It would make them while nobody can write, and under TLS that takes longer than the election.
+// Spare streams are idle Raft streams that a voter opens to the other voters in advance. A new leader
+// immediately needs two per follower, for heartbeats and for entries. Dialing them would prolong the write
+// outage, and with TLS takes longer than the election itself.
 //
-// A spare stream to a process that is dead would cost the vote that goes over it. So they end with the
-// stream that is watched (DropSpares, failover/liveness.go). Those that the port itself has closed are no
-// longer in Port.Conns.
+// A spare stream to a dead process would lose the vote request sent on it. So spares are dropped when the
+// liveness connection closes (DropSpares, failover/liveness.go). Spares that the port itself has closed are
+// recognized by their absence from Port.Conns.
 
-// SparesPerMember is how many spare streams there are to one member.
+// SparesPerMember is the number of spare streams kept to each member.
 const SparesPerMember = 2
 
-// AddSpare opens a spare stream to a member, unless there are enough; it reports whether there are enough now.
+// AddSpare opens a spare stream to a member if one is missing, and reports whether there are now enough.
 func (p *Port) AddSpare(ctx context.Context, id string) (enough bool, err error) {
 	if p.spareCount(id) >= SparesPerMember {
 		return true, nil
@@ -45,7 +45,7 @@ func (p *Port) spareCount(id string) int {
 	return len(p.spares[id])
 }
 
-// takeSpare returns a spare stream to a member, which is the caller's from then on; nil if there is none.
+// takeSpare hands a spare stream over to the caller. It returns nil if there is none.
 func (p *Port) takeSpare(id string) net.Conn {
 	if p.spareCount(id) == 0 {
 		return nil

@@ -18,29 +18,29 @@ import (
 	"trivet/trivetpb"
 )
 
-// Connections under TLS come to the same port as those without. A connection that begins with the first
-// byte of a TLS handshake is one; after it, the same handshake between members follows as without TLS.
+// TLS and plaintext connections share one port, and are told apart by their first byte. The member handshake is
+// the same for both, and follows the TLS handshake.
 //
-// TLS proves that the other side has the private key of the certificate that it shows. Whether that key is
-// the member's is decided by Members.Distrusts. The one that calls decides during the TLS handshake. The one
-// that is called decides after it, when the caller has said who it is: so the refusal is a HelloReply, which
-// says what is wrong, and not one of TLS's few numbers. The caller has got nothing else until then.
+// TLS only proves that the peer holds its certificate's private key. Members.Distrusts decides whether that key
+// belongs to the member. The caller decides during the TLS handshake. The receiver decides after the caller's
+// Hello, so that it can refuse with a descriptive HelloReply instead of a TLS alert. It sends nothing else
+// before then.
 
 // TLS holds a port's TLS credentials.
 type TLS struct {
 	Certificate tls.Certificate
 	CA          *x509.Certificate
-	// signed has the SHA-256 of each certificate that was found to be signed by the CA. That takes a tenth of
-	// a handshake, and members connect again and again. Strangers cannot add to it.
+	// signed caches the SHA-256 of each certificate whose CA signature was verified. Verification is a tenth of
+	// a handshake, and members reconnect often. Only certificates of the CA can grow the cache.
 	signed sync.Map
 }
 
 // Proof describes a peer's certificate. It is zero without TLS.
 type Proof struct {
-	// Key is its public key (raftconf.KeyOf).
+	// Key is the hash of its public key (raftconf.KeyOf).
 	Key string
-	// Signed is set if the CA signed its certificate, whatever the dates in that are. CertID is the member
-	// that the certificate names, "" for none.
+	// Signed is set if the CA signed the certificate, regardless of its validity period. CertID is the member
+	// ID in the certificate, or "".
 	Signed bool
 	CertID string
 }
@@ -65,36 +65,36 @@ func (t *TLS) isSigned(cert *x509.Certificate) bool {
 	return true
 }
 
-// config returns the settings that both sides share.
+// config returns the settings common to clients and servers.
 func (t *TLS) config() *tls.Config {
 	return &tls.Config{
 		Certificates: []tls.Certificate{t.Certificate},
 		MinVersion:   tls.VersionTLS13,
-		// A session that is resumed proves nothing about the present key.
+		// A resumed session would not prove possession of the current key.
 		SessionTicketsDisabled: true,
-		// Else a connection that was idle for a second begins with small records, each a write.
+		// Otherwise a connection starts with small records, each of which costs a write.
 		DynamicRecordSizingDisabled: true,
 		ClientAuth:                  tls.RequireAnyClientCert,
-		InsecureSkipVerify:          true, // names and dates mean nothing here: see Members.Distrusts
+		InsecureSkipVerify:          true, // Members.Distrusts verifies the peer instead
 	}
 }
 
 // recordHandshake is the first byte of a TLS connection.
 const recordHandshake = 0x16
 
-// errNoTLS is wrapped by the end of a TLS handshake with a member that said that it has no certificate.
+// errNoTLS means that the peer responded to a TLS handshake in plaintext, because it has no certificate.
 var errNoTLS = errors.New("it does not use TLS")
 
-// errMaybeNoTLS is wrapped by the end of one that the other side just closed. Versions that know no TLS do
-// so.
+// errMaybeNoTLS means that the peer closed the connection during the TLS handshake, as versions without TLS
+// support do.
 var errMaybeNoTLS = errors.New("the connection was closed in the TLS handshake")
 
-// errDistrusted is the end of a TLS handshake with somebody who is not the member that was called.
+// errDistrusted aborts a TLS handshake with a peer that cannot prove to be the called member.
 type errDistrusted struct{ why string }
 
 func (e *errDistrusted) Error() string { return e.why }
 
-// dialTLS puts a connection to a member under TLS.
+// dialTLS performs the client side of the TLS handshake with a member.
 func (p *Port) dialTLS(socket net.Conn, id string) (net.Conn, error) {
 	config := p.TLS.config()
 	c := &tlsConn{socket: socket}
@@ -119,7 +119,7 @@ func (p *Port) dialTLS(socket net.Conn, id string) (net.Conn, error) {
 	return nil, err
 }
 
-// acceptTLS is dialTLS for the side that was called, which has read the first byte.
+// acceptTLS performs the server side of the TLS handshake, whose first byte has already been read.
 func (p *Port) acceptTLS(socket net.Conn) (net.Conn, error) {
 	if p.TLS == nil {
 		return nil, refuseTLS(socket, p.ID)
@@ -133,11 +133,11 @@ func (p *Port) acceptTLS(socket net.Conn) (net.Conn, error) {
 	return c, nil
 }
 
-// refuseTLS answers the first message of a TLS handshake with what is no TLS, by which the caller knows
-// that this member has no certificate. The message is read to its end, as a connection that is closed over
-// unread bytes may lose the answer.
+// refuseTLS responds to a TLS ClientHello in plaintext, which tells the caller that this member has no
+// certificate. It first reads the whole record, because closing a connection with unread data may discard the
+// response.
 func refuseTLS(socket net.Conn, id string) error {
-	var head [4]byte // of the record, behind its first byte
+	var head [4]byte // the rest of the record header
 	if _, err := io.ReadFull(socket, head[:]); err != nil {
 		return err
 	}
@@ -151,11 +151,11 @@ func refuseTLS(socket net.Conn, id string) error {
 	return errors.New(refused)
 }
 
-// tlsConn is a connection under TLS.
+// tlsConn is a TLS connection with an authenticated peer's proof.
 type tlsConn struct {
 	*tlsconn.Conn
 	socket net.Conn
-	proof  Proof // of the other side
+	proof  Proof
 	below  sensedConn
 }
 
@@ -193,12 +193,11 @@ func whileArriving(c net.Conn, f func()) {
 	}
 }
 
-// Close says no goodbye, as that may wait for a member that does not read: connections are closed by
-// goroutines that must not wait. What is read from a connection has its length before it, so nobody takes a
-// part for the whole.
+// Close closes the socket without a close_notify alert, which could block on a peer that is not reading.
+// Messages carry their length, so a truncated one is still detected.
 func (c *tlsConn) Close() error { return c.socket.Close() }
 
-// socketOf returns the connection below TLS, by which the port knows it.
+// socketOf returns the connection below TLS, which is its key in Port.Conns.
 func socketOf(c net.Conn) net.Conn {
 	if c, ok := c.(*tlsConn); ok {
 		return c.socket
@@ -206,7 +205,7 @@ func socketOf(c net.Conn) net.Conn {
 	return c
 }
 
-// proofOf returns what the other side of a connection has proven.
+// proofOf returns the peer's proof, which is zero without TLS.
 func proofOf(c net.Conn) Proof {
 	if c, ok := c.(*tlsConn); ok {
 		return c.proof
@@ -214,7 +213,7 @@ func proofOf(c net.Conn) Proof {
 	return Proof{}
 }
 
-// unread is a connection of which the first bytes were read already.
+// unread replays bytes that were already read from a connection.
 type unread struct {
 	net.Conn
 	first []byte

@@ -18,23 +18,22 @@ import (
 // A member that joins replays configurations from before its admission. Their members may be long gone, and its own ID in
 // them is a predecessor's. So they are tracked, but never returned.
 type Configurations struct {
-	id, incarnation string // this member's
+	id, incarnation string // of this member
 	joinedAt        uint64
 	admitted        atomic.Bool // written under mu
 
 	mu sync.Mutex
 	// first is the index from which configurations count, or the maximum until one has included this member.
 	first     uint64
-	committed raft.Configuration // the newest applied
-	index     uint64             // its entry; 0 while none is known
-	// stored are the configurations in the log behind committed, oldest first.
+	committed raft.Configuration // the latest applied one
+	index     uint64             // its log index; 0 if there is none
+	// stored has the configurations in the log after committed, oldest first.
 	stored []storedConfiguration
 	// recorded is an entry that was committed before this start.
 	recorded uint64
-	// has is the newest committed configuration that has this member, or the
-	// entry by which it was let in.
+	// has is the index of the latest committed configuration that includes this member, or of its admission.
 	has     uint64
-	changed chan struct{} // closed at the next committed configuration
+	changed chan struct{} // closed and replaced when committed changes
 }
 
 type storedConfiguration struct {

@@ -8,46 +8,38 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A member whose data folder is gone has forgotten its vote and what it has
-// acknowledged. Started over an empty folder under its old id, it could vote
-// again in the same term, or help to elect a leader that lacks what it once
-// helped to commit. So each data folder has a name of its own, its incarnation,
-// drawn at random when it is made; members tell each other in the handshake; and
-// the configuration says which folder of each id is the member. It comes with
-// every entry and every snapshot that makes a member one, so nobody can know of
-// a member without its folder, nor of a removal and an addition of its id without
-// the new one.
+// Incarnations
 //
-// An acknowledgement or a vote is counted by a configuration, and only from the
-// folder that this one has (admission.go). Then the folder is a part of the
-// member's name as far as Raft is concerned, and what Raft proves of servers that
-// lose nothing holds: a folder that was replaced is another server, that was
-// removed, and the one in its place a new one, that was added.
+// A member that loses its data directory forgets its vote and the entries that it acknowledged. Restarted under
+// the same ID, it could vote twice in a term, or help elect a leader that lacks committed entries. So each data
+// directory gets a random ID, its incarnation. Members exchange incarnations in the handshake, and the
+// configuration records one for each member. Since it is part of the configuration, nobody can learn of a
+// member, or of its replacement, without also learning its incarnation.
 //
-// raft has no room for that in a server but its address, which it passes on, and
-// compares, and does not use: this program finds the address of an id by itself
-// (transport/transport.go). So a configuration's address is
+// Votes and acknowledgments count only from the incarnation in the configuration (raftnode/admission.go). To
+// Raft, a replaced directory is thus a different server, and its proofs for servers with durable storage hold.
 //
-//	HOST:PORT             of a member without a known folder
-//	HOST:PORT#FOLDER      of any other; FOLDER is 1 to 64 of 0-9, a-z, A-Z
-//	HOST:PORT#FOLDER.KEY  of one that is known by its public key too (key.go)
+// raft.Server has no field for this, so it is encoded in the address. raft only stores and compares addresses,
+// because the transport resolves IDs itself (transport/transport.go). The forms are:
 //
-// A port is a number, so that there is a '#' behind the last ':' in the second
-// form alone. raft keeps addresses apart as it sees them, with their folders; that
-// two members do not have the same HOST:PORT is seen to in memberchange.go.
+//	HOST:PORT                   the incarnation is unknown
+//	HOST:PORT#INCARNATION       INCARNATION is 1 to 64 of 0-9, a-z, A-Z
+//	HOST:PORT#INCARNATION.KEY   the member's public key is pinned too (key.go)
 //
-// What has no folder is a member that somebody added before it ever ran, which
-// does not vote (it gets its folder when it asks to be let in, and is promoted
-// after that), and all of a configuration of a version before there were folders
-// in it. Those cannot take an address with a folder for one, so nothing writes
-// folders before the state has LevelIncarnations; the first members of a new cluster
-// tell each other that they know it (bootstrap.go). From that level on each member
-// that has no folder asks to have its own written down (reconcile.go). Until then any
-// folder counts for it that was let in no later than this member knows
-// (raftnode's errLaterFolder). That is less than a named one gives: who upgrades from such a
-// version is not to start removed folders again meanwhile. A wiped one is safe all
-// the same: it is one of the first of a new cluster or one that joins, and neither
-// takes part before a configuration has it.
+// A port is numeric, so a '#' after the last ':' is unambiguous. raft checks only whole addresses for
+// duplicates; raftnode/memberchange.go keeps HOST:PORT unique.
+//
+// The incarnation is unknown in two cases:
+//
+//   - The member was added before it first ran. It does not vote until it has joined, which records its
+//     incarnation.
+//   - The configuration is from a version without incarnations. Such versions cannot parse the longer forms, so
+//     those are written only from LevelIncarnations on, or at a bootstrap whose members all support it
+//     (raftnode/bootstrap.go). Each member then has its own recorded (raftnode/reconcile.go).
+//
+// Until then, any incarnation counts that did not join after the caller's configuration (errIncarnationTooNew
+// in raftnode). That is weaker, so removed directories must not be restarted during such an upgrade. A wiped
+// member is still safe: it must bootstrap or join, and takes no part until a configuration includes it.
 
 // ValidIncarnation reports whether s is a valid incarnation: 1 to 64 ASCII letters or digits. This version generates 20 hex
 // digits. It avoids a regular expression because the leader calls it for follower reads.
@@ -75,7 +67,7 @@ func ServerAddress(peer, incarnation, key string) raft.ServerAddress {
 	return raft.ServerAddress(peer + "#" + incarnation + "." + key)
 }
 
-// PeerOf is a server's peer address.
+// PeerOf returns a server's HOST:PORT.
 func PeerOf(s raft.Server) string {
 	peer, _, _ := SplitAddress(s.Address)
 	return peer
@@ -87,7 +79,7 @@ func IncarnationOf(s raft.Server) string {
 	return incarnation
 }
 
-// SplitAddress is the reverse of ServerAddress.
+// SplitAddress is the inverse of ServerAddress.
 func SplitAddress(a raft.ServerAddress) (peer, incarnation, key string) {
 	peer = string(a)
 	i := strings.LastIndexByte(peer, '#')
@@ -121,7 +113,7 @@ func MatchesIncarnation(s raft.Server, incarnation string) bool {
 	return of == "" || of == incarnation
 }
 
-// hasIncarnation says whether a configuration has a member with this folder.
+// hasIncarnation reports whether a configuration includes the member with this ID and incarnation.
 func hasIncarnation(conf raft.Configuration, id, incarnation string) bool {
 	s, ok := ServerOf(conf, id)
 	return ok && MatchesIncarnation(s, incarnation)
@@ -137,5 +129,5 @@ func IsAddress(s string) bool {
 	return err == nil && number != 0
 }
 
-// maxAddress bounds HOST:PORT: a name of the DNS has at most 253 characters.
+// maxAddress limits the length of HOST:PORT. A DNS name has at most 253 characters.
 const maxAddress = 260

@@ -7,16 +7,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A member that speaks TLS has a key pair, and the configuration has the SHA-256 of its public key: the
-// member is pinned. From that entry on, nobody else is taken for it, whatever certificate he shows, and
-// the dates in its certificate mean nothing: a member that was off for a year comes back. The entry that
-// removes a member takes its pin away.
+// A member is pinned once the configuration holds the SHA-256 of its TLS public key. From that entry on, only
+// that key authenticates it, whatever certificate a peer presents. The certificate's validity period is
+// ignored, so a member can return after a year offline. Removing the member removes its pin.
 //
-// A member has no pin before the state has LevelKeys, or before it was started with a certificate. Each
-// member asks to have its own written down (raftnode/reconcile.go). Until then, the CA of the cluster
-// answers for it: raftnode/secure.go.
+// A member has no pin until the cluster reaches LevelKeys and the member runs with a certificate. It then
+// requests its own (raftnode/reconcile.go). Until then, the cluster's CA authenticates it (raftnode/secure.go).
 
-// isKey reports whether s has the form of a pin: a SHA-256 in hex, in lower case.
+// isKey reports whether s is a valid pin: a SHA-256 hash in lowercase hex.
 func isKey(s string) bool {
 	if len(s) != 64 {
 		return false
@@ -29,19 +27,19 @@ func isKey(s string) bool {
 	return true
 }
 
-// KeyOf returns the pin of a public key, given as the SubjectPublicKeyInfo in DER that certificates have.
+// KeyOf returns the pin for a DER-encoded SubjectPublicKeyInfo.
 func KeyOf(spki []byte) string {
 	sum := sha256.Sum256(spki)
 	return hex.EncodeToString(sum[:])
 }
 
-// PinOf returns the public key by which a server of a configuration is known, "" if there is none.
+// PinOf returns a server's pin, or "" if it has none.
 func PinOf(s raft.Server) string {
 	_, _, key := SplitAddress(s.Address)
 	return key
 }
 
-// AllPinned reports whether a configuration has the public keys of all its members.
+// AllPinned reports whether a configuration has members, and all are pinned.
 func AllPinned(conf raft.Configuration) bool {
 	for _, s := range conf.Servers {
 		if PinOf(s) == "" {

@@ -8,22 +8,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// entryCache holds the newest entries, contiguous, bounded by bytes, count and age: whoever
-// is a few seconds behind reads from the disk.
+// entryCache holds a contiguous range of the newest entries, bounded by bytes, count and age. Readers more than
+// a second or two behind use the disk.
 type entryCache struct {
-	entries [cacheEntries]*raft.Log // by index modulo its length
-	first   uint64                  // index of the oldest held; next if none is
-	next    uint64                  // index after the newest held
+	entries [cacheEntries]*raft.Log // ring buffer, by log index
+	first   uint64                  // oldest cached index; equals next if the cache is empty
+	next    uint64                  // one past the newest cached index
 	bytes   int
-	// aged is next as it was when age was last called.
+	// aged is the value of next at the last call of age.
 	aged uint64
 }
 
 const (
 	cacheEntries = 1024
 	cacheBytes   = 16 << 20
-	// cacheAge is how long an entry is held at least if there is room, and half of how
-	// long at most.
+	// cacheAge is the interval of age. If there is room, an entry stays for one to two intervals.
 	cacheAge = time.Second
 )
 
@@ -60,8 +59,8 @@ func (c *entryCache) clear() {
 	}
 }
 
-// age forgets what was there when it was last called, but for the newest entry, whose term
-// is asked for with the next.
+// age evicts the entries that were already cached at its previous call. It keeps the newest entry, whose term
+// is needed to replicate the next one.
 func (c *entryCache) age() {
 	for ; c.first < c.aged && c.first+1 < c.next; c.first++ {
 		c.drop(c.first)
@@ -69,8 +68,7 @@ func (c *entryCache) age() {
 	c.aged = c.next
 }
 
-// remove forgets everything if a held entry is among those removed at the
-// log's end, and what is removed if it is at the front.
+// remove evicts a deleted range. Unless that is a prefix of the cache or outside it, it clears the whole cache.
 func (c *entryCache) remove(from, to uint64) {
 	switch {
 	case to < c.first || from >= c.next:
@@ -83,9 +81,8 @@ func (c *entryCache) remove(from, to uint64) {
 	}
 }
 
-// sizeIndex knows how large the log's entries are, sampled: a mark for every
-// markBytes. raft counts entries when it decides how many to keep after a
-// snapshot; entries here hold from one byte to 256 KiB and more.
+// sizeIndex samples the log's cumulative size, with one mark per markBytes. It converts bytes to entries,
+// because raft retains a number of entries after a snapshot, and their sizes vary from bytes to megabytes.
 type sizeIndex struct {
 	marks []sizeMark // ascending
 	last  uint64
@@ -94,7 +91,7 @@ type sizeIndex struct {
 
 type sizeMark struct {
 	index uint64
-	total int64 // up to and with index
+	total int64 // cumulative bytes, including the entry at index
 }
 
 const markBytes = 256 << 10

@@ -32,28 +32,26 @@ import (
 // A poisoned store fails all further calls and stops the member (Node.fail).
 type Log struct {
 	Inner raft.LogStore
-	Where string // the file or folder, for errors
+	Where string // the log's path, for errors
 	limit time.Duration
 
-	// fail takes the node out of service. Called at most once, from any
-	// goroutine, and returns without waiting for the node to have stopped.
+	// fail takes the member out of service. It is called at most once, from any goroutine, and must not wait
+	// for the member to stop.
 	fail func(error)
-	// Storing is called in raft's main goroutine before entries are written:
-	// from here on they may be on disk, whatever the write answers. stored is
-	// called once raft can read them.
+	// Storing is called on raft's main goroutine before entries are written. From then on they may be on disk,
+	// even if the write fails. stored is called once raft can read them.
 	Storing, stored func([]*raft.Log)
 	// MayQueue reports that this member alone is not a quorum, so StoreLogs need not wait for the disk
 	// (writebehind.go). If it is nil, StoreLogs always waits.
 	MayQueue func() bool
-	// Applied returns the index of the last entry that was applied.
+	// Applied returns the index of the last applied entry.
 	Applied func() uint64
 	// Committed is the last entry that was known to be committed before this start.
 	Committed uint64
 	// Counted is called with the start time of each write once it is synced.
 	Counted func(start time.Time, logs []*raft.Log)
-	// Configured is called with each configuration that the log holds, once it is
-	// synced or found at the start, and truncated if the log was cut off from
-	// an entry on. Either may be nil.
+	// Configured is called for each configuration entry, once it is synced or found at startup. Truncated is
+	// called when the log's tail is deleted from an index on. Either may be nil.
 	Configured func(l *raft.Log)
 	Truncated  func(from uint64)
 
@@ -71,18 +69,18 @@ type Log struct {
 
 	mu     sync.Mutex
 	broken error
-	next   uint64 // the index after the last entry stored; 0: not known
-	// running says that raft's goroutines are at work: see abandon.
+	next   uint64 // one past the last stored index; 0 if unknown
+	// running is set once raft has started; see abandon.
 	running bool
 	cache   entryCache
 	sizes   sizeIndex
 	large   largeEntries
-	// unsynced has the entries that are queued or being written, without a gap. writing says that
-	// WriteQueued runs. It waits for queued, and AwaitSynced for synced.
+	// unsynced holds the contiguous entries that are queued or being written. writing is set while WriteQueued
+	// runs. WriteQueued waits on queued, and AwaitSynced on synced.
 	unsynced       []*raft.Log
 	writing        bool
 	queued, synced sync.Cond
-	// The end of the newest snapshot; 0 for none.
+	// The last entry of the newest snapshot; 0 if there is none.
 	snapshotIndex, snapshotTerm uint64
 }
 
@@ -102,8 +100,8 @@ func (g *Log) Start() {
 	g.mu.Unlock()
 }
 
-// Close poisons the store without failing the node, before the store below is closed. raft must have stopped. Later
-// calls of Read fail with why.
+// Close makes later calls fail with why, without failing the member. Call it after raft has stopped, and before
+// closing Inner.
 func (g *Log) Close(why error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -111,7 +109,7 @@ func (g *Log) Close(why error) {
 	g.synced.Broadcast()
 }
 
-// poison makes every later call fail with err and takes the node out.
+// poison makes every later call fail with err, and takes the member out of service.
 func (g *Log) poison(err error) {
 	g.mu.Lock()
 	first := g.broken == nil
@@ -131,10 +129,9 @@ func (g *Log) err() error {
 	return g.broken
 }
 
-// abandon ends the calling goroutine of raft in an orderly way: its deferred
-// calls run, so that Shutdown can wait for it. If raft cannot read an entry
-// that it needs, its own answer is a panic, which would take down a process
-// that merely embeds the node. The node has been failed before.
+// abandon terminates the calling raft goroutine after the member has failed. Its deferred calls run, so
+// Shutdown can still join it. Returning an error would make raft panic, and crash a program that embeds the
+// member. Before raft has started, abandon does nothing.
 func (g *Log) abandon() {
 	g.mu.Lock()
 	running := g.running
@@ -160,15 +157,15 @@ func (g *Log) LastIndex() (uint64, error) {
 
 func (g *Log) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs writes and syncs entries, or queues them: see AwaitSynced. Raft calls it from one goroutine.
+// StoreLogs writes and syncs entries, or queues them (see AwaitSynced). raft calls it from one goroutine.
 func (g *Log) StoreLogs(logs []*raft.Log) error {
 	if err := g.err(); err != nil {
 		return err
 	}
 	for _, l := range logs {
 		if len(l.Extensions) == 0 {
-			// Raft's own entry (a no-op or a configuration), fresh: its leader
-			// stamps it here. What a follower stores was stamped by its leader.
+			// A no-op or configuration that raft has just created on the leader. Followers receive it with its
+			// metadata.
 			l.Extensions = logentry.Meta{Term: l.Term}.Encode(l.Data)
 			continue
 		}
@@ -176,7 +173,7 @@ func (g *Log) StoreLogs(logs []*raft.Log) error {
 		if err != nil {
 			err = fmt.Errorf("raftnode: entry %d of term %d, not stored: %w", l.Index, l.Term, err)
 			if errors.Is(err, logentry.ErrVersion) {
-				g.poison(err) // it would be refused again and again
+				g.poison(err) // every retry would fail too
 			}
 			return err
 		}
@@ -211,7 +208,7 @@ func (g *Log) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// add notes entries that raft can read from here on. mu must be held.
+// add makes entries readable by raft. The caller must hold mu.
 func (g *Log) add(logs []*raft.Log) {
 	g.next = logs[len(logs)-1].Index + 1
 	for _, l := range logs {
@@ -221,7 +218,7 @@ func (g *Log) add(logs []*raft.Log) {
 	}
 }
 
-// write writes and syncs entries, or poisons the store.
+// write writes and syncs entries. A failure poisons the store.
 func (g *Log) write(logs []*raft.Log) error {
 	stop := g.watch(len(logs))
 	start := time.Now()
@@ -235,7 +232,7 @@ func (g *Log) write(logs []*raft.Log) error {
 		return err
 	}
 	if err := g.err(); err != nil {
-		return err // too late: the node is already on its way out
+		return err // poisoned during the write, as by the watchdog
 	}
 	if g.Counted != nil {
 		g.Counted(start, logs)
@@ -265,7 +262,7 @@ func Bytes(logs []*raft.Log) (size int) {
 	return size
 }
 
-// Forget empties the cache, so that the next reads are from disk.
+// Forget empties the cache, so that later reads go to the disk.
 func (g *Log) Forget() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -301,7 +298,7 @@ func (g *Log) Retain(first func() uint64) (release func()) {
 	return func() { g.retained.CompareAndSwap(&first, nil) }
 }
 
-// DeleteRange removes entries from either end.
+// DeleteRange removes a prefix or a suffix of the log.
 func (g *Log) DeleteRange(from, to uint64) error {
 	g.mu.Lock()
 	covered := g.snapshotIndex
@@ -324,7 +321,7 @@ func (g *Log) deleteRange(from, to uint64) error {
 	}
 	last, err := g.Inner.LastIndex()
 	if err == nil && last == 0 {
-		return nil // raft compacts an empty log too
+		return nil // raft also compacts an empty log
 	}
 	g.mu.Lock()
 	if to+1 >= g.next {
@@ -350,7 +347,7 @@ func (g *Log) deleteRange(from, to uint64) error {
 	return nil
 }
 
-// Trailing returns how many of the newest entries hold at most bytes of data.
+// Trailing estimates how many of the newest entries fit in the given number of bytes.
 func (g *Log) Trailing(bytes int64) uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -51,7 +51,7 @@ func (g *Log) Read(index uint64, l *raft.Log) error {
 	err := g.Inner.GetLog(index, l)
 	if errors.Is(err, raft.ErrLogNotFound) {
 		if first, ferr := g.Inner.FirstIndex(); ferr != nil {
-			return cmp.Or(g.err(), ferr) // it may have been closed meanwhile
+			return cmp.Or(g.err(), ferr) // the store may have been closed meanwhile
 		} else if index < first || index <= covered {
 			return ErrGone
 		}
@@ -60,7 +60,7 @@ func (g *Log) Read(index uint64, l *raft.Log) error {
 	return g.check(index, l, err)
 }
 
-// read reads one entry from the store below and checks it.
+// read reads an entry from Inner and verifies it.
 func (g *Log) read(index uint64, l *raft.Log) error {
 	err := g.Inner.GetLog(index, l)
 	if errors.Is(err, raft.ErrLogNotFound) {
@@ -72,7 +72,8 @@ func (g *Log) read(index uint64, l *raft.Log) error {
 	return err
 }
 
-// check poisons the store, and returns why, if the read of an entry has failed with err or has returned another than was written.
+// check verifies the outcome of reading an entry. A read error, a bad checksum or a wrong index poisons the
+// store.
 func (g *Log) check(index uint64, l *raft.Log, err error) error {
 	if err == nil {
 		if _, err = logentry.Decode(l); err == nil && l.Index != index {
@@ -82,12 +83,12 @@ func (g *Log) check(index uint64, l *raft.Log, err error) error {
 	if err != nil {
 		err = fmt.Errorf("log entry %d in %s: %w", index, g.Where, err)
 		g.poison(err)
-		return g.err() // the first failure, or why it was closed meanwhile
+		return g.err() // the first failure, which may be a concurrent Close
 	}
 	return nil
 }
 
-// TermOf returns the term of an entry; 0 if it is not in the log. An error is as for Read.
+// TermOf returns an entry's term, or 0 if it is not in the log. Other errors are those of Read.
 func (g *Log) TermOf(index uint64) (uint64, error) {
 	var l raft.Log
 	err := g.Read(index, &l)
@@ -142,7 +143,7 @@ type Scanner interface {
 	Scan(first, last uint64, visit func(*raft.Log) error) error
 }
 
-// scan is for log stores that are no Scanner.
+// scan is the fallback for stores that do not implement Scanner.
 func (g *Log) scan(first, last uint64, visit func(*raft.Log) error) error {
 	for i := first; i <= last; i++ {
 		var l raft.Log

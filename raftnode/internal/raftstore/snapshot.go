@@ -56,9 +56,9 @@ func (g *Log) Snapshot(index, term uint64) {
 	}
 	var l raft.Log
 	if g.Inner.GetLog(index, &l) == nil && l.Term == term {
-		return // Log Matching: all before it is what the snapshot holds
+		return // by Log Matching, the earlier entries match the snapshot too
 	}
-	_ = g.deleteRange(first, min(index, last)) // poisons if it fails
+	_ = g.deleteRange(first, min(index, last)) // a failure poisons the store
 }
 
 // SnapshotUnopened handles a failure to open the latest snapshot. If that came from the leader and
@@ -97,8 +97,8 @@ func (g *Log) readSnapshotEnd(index, term uint64, l *raft.Log) error {
 	return nil
 }
 
-// closeGap deletes the whole log if next does not follow its last entry, and
-// a snapshot covers what is missing.
+// closeGap prepares for appending at index next. If that would leave a gap that the snapshot covers, it deletes
+// the whole log. Any other gap is an error.
 func (g *Log) closeGap(next uint64) error {
 	g.mu.Lock()
 	follows, covered := next == g.next, g.snapshotIndex

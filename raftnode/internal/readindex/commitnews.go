@@ -6,35 +6,36 @@ import (
 	"time"
 )
 
-// A follower learns of a commit with raft's next message. While others write that is the next
-// entry, a moment later; after the last write it takes up to twice CommitTimeout, and for as long
-// watches here are behind, and so is whoever has written elsewhere and reads here. So if
-// somebody waits for news, the follower asks the leader, as a read does (commits.learn).
+// A follower learns of a commit from raft's next message. Under load that comes at once, but after the last
+// write it takes up to twice CommitTimeout. Watches lag for that long, as do clients that wrote elsewhere and
+// read here. So while anything waits for changes, the follower polls the leader's commit index, as a read does
+// (commits.learn).
 //
-// A stale read waits for nobody, so it cannot ask. A node that follows closely asks for it beforehand.
+// A stale read never waits, so it cannot trigger a poll. FollowClosely polls ahead of such reads.
 //
-// While many watches pause between their answers, most questions after an entry would bring them nothing sooner. The member then asks
-// for its watches as it does for stale reads: when entries have stopped coming.
+// While busy watches buffer their events, a poll after each entry would rarely deliver anything sooner. The
+// member then polls as it does for stale reads: only once entries stop arriving.
 
 const (
-	// CommitPollPause is how long raft has to bring the news by itself if somebody waits for it. While it does
-	// not come, it is asked for again, less and less often: the entry may not be committed yet.
+	// CommitPollPause is how long a follower with waiters lets raft deliver a commit before it polls. The entry
+	// may not be committed yet, so it repeats the poll with a backoff of up to MaxCommitPollPause.
 	CommitPollPause    = time.Millisecond
 	MaxCommitPollPause = 32 * time.Millisecond
-	// QuietPause is how long after it has synced an entry a node that follows closely waits for another, before it asks. Under load one comes
-	// sooner, unless the leader is that far away, or its disk that much slower.
+	// QuietPause is how long a follower without waiters waits for another entry after a sync, before it polls.
+	// Under load the next entry comes sooner, unless the leader is distant or its disk much slower.
 	QuietPause = 5 * time.Millisecond
 )
 
-// commitPoller has a follower ask for commits that raft is slow to tell of.
+// commitPoller holds the state of a follower's polling for commits.
 type commitPoller struct {
-	wanted chan struct{} // has room for one
-	// waiting counts those that wait for a revision.
+	wanted chan struct{} // requests a poll; capacity 1
+	// waiting counts the callers that wait for a revision or a forwarded write.
 	waiting atomic.Int64
 	// paused is when the watches' pause ends, as a time.Duration since Reader.started.
 	paused atomic.Int64
 
-	// If closely is set or anybody watches, quiet expires QuietPause after the entry with the index synced was synced.
+	// If closely is set or there are watches, quiet fires QuietPause after the entry at index synced was
+	// synced.
 	closely atomic.Bool
 	synced  atomic.Uint64
 	quiet   *time.Timer
@@ -50,12 +51,13 @@ func (rd *Reader) WatchPauses(left time.Duration) {
 	}
 }
 
-// hasWaiters says whether anybody waits for changes of the state here.
+// hasWaiters reports whether a reader, a job consumer or an unpaused watch is waiting for changes.
 func (rd *Reader) hasWaiters() bool {
 	return rd.commitPoll.waiting.Load() > 0 || rd.cfg.Store.JobWaiters() > 0 || rd.cfg.Store.Watchers() > 0 && time.Since(rd.started) >= time.Duration(rd.commitPoll.paused.Load())
 }
 
-// wakeCommitPoll notes that entries were stored which are not committed yet, for all that is known.
+// wakeCommitPoll starts polling if anything is waiting. It is called when the log may hold entries that are not
+// known to be committed.
 func (rd *Reader) wakeCommitPoll() {
 	if !rd.hasWaiters() {
 		return
@@ -82,7 +84,8 @@ func (rd *Reader) pollCommits() {
 		case <-rd.commitPoll.wanted:
 			rd.askWhileWanted()
 		case <-rd.commitPoll.quiet.C:
-			// If another entry has come, the timer is set when that is synced. Raft may not have counted this one yet.
+			// If a later entry has arrived, its sync resets the timer. raft's last index may still be below the
+			// synced one.
 			if last := rd.commitPoll.synced.Load(); last >= rd.member.LastIndex() && !rd.askOnce(min(last, rd.lastStored())) {
 				rd.commitPoll.quiet.Reset(QuietPause)
 			}
@@ -92,7 +95,7 @@ func (rd *Reader) pollCommits() {
 	}
 }
 
-// askWhileWanted asks until what is stored now is known to be committed, or nobody waits any more.
+// askWhileWanted polls until the entries stored so far are known to be committed, or nothing is waiting.
 func (rd *Reader) askWhileWanted() {
 	last := rd.lastStored()
 	for pause := CommitPollPause; ; pause = min(2*pause, MaxCommitPollPause) {
@@ -101,14 +104,15 @@ func (rd *Reader) askWhileWanted() {
 		case <-rd.ctx.Done():
 			return
 		}
-		last = min(last, rd.lastStored()) // a new leader may have replaced the entries by fewer
+		last = min(last, rd.lastStored()) // a new leader may have truncated the log
 		if !rd.hasWaiters() || rd.askOnce(last) {
 			return
 		}
 	}
 }
 
-// askOnce asks the leader, unless the entry is known to be committed or there is nobody to ask. It returns false if that is to be repeated.
+// askOnce polls the leader, unless the entry is known to be committed or no other leader is known. It returns
+// false if another poll is needed.
 func (rd *Reader) askOnce(entry uint64) (settled bool) {
 	if leader := rd.member.LeaderID(); rd.member.CommitIndex() >= entry || leader == "" || leader == rd.cfg.ID {
 		return true
@@ -119,5 +123,5 @@ func (rd *Reader) askOnce(entry uint64) (settled bool) {
 	return err == nil && ri.Index >= entry
 }
 
-// lastStored returns the index of the log's last entry. Raft counts an entry only after wakeCommitPoll has told of it.
+// lastStored returns the log's last index. raft updates its own only after Stored has been called.
 func (rd *Reader) lastStored() uint64 { return max(rd.member.LastIndex(), rd.commits.lastHeld()) }

@@ -10,52 +10,50 @@ import (
 	"trivet/raftnode/internal/peer"
 )
 
-// poll is whom a leader's rounds (confirm) ask, and how long they wait for them.
-// Each message is processor time at both ends, so a round asks no more voters than
-// it needs. They stand in a line: who answered the last round is at its front, the
-// first to answer first, and who failed or was late at its end, so that one that
-// hangs holds up one round and not the next. Now and then a round asks all: a
-// member that has become well or quick is found by that.
+// poll chooses which voters a leader asks in a round (confirm), and how long it waits for them. Each message
+// costs CPU at both ends, so a round asks only as many as a quorum needs. Voters that acked the last round come
+// first, fastest first, and those that failed or were late come last. A hung voter thus delays only one round.
+// Occasionally a round asks all voters, to discover those that have recovered or become faster.
 //
-// One round at a time uses it, in the goroutine of its lane.
+// Each lane has its own poll, which only that lane's goroutine uses.
 type poll struct {
-	order     []*voter // the other voters
-	responses int      // of this round
+	order     []*voter // the other voters, in the order they are asked
+	responses int      // acks in this round
 	askedAll  time.Time
-	// average is how long rounds take, of the last few.
+	// average is a moving average of the rounds' duration.
 	average time.Duration
-	timer   *time.Timer // one for all rounds; it runs only during one
+	timer   *time.Timer // reused; it runs only during a round
 }
 
-// voter is one that can be asked, and how it stands with it in this round.
+// voter is another voter's state in the current round.
 type voter struct {
 	id    string
 	state voterState
-	place int // among those that answered
+	place int // its rank among those that acked
 	call  peer.Call
 }
 
 type voterState int
 
 const (
-	voterGone   voterState = iota // no voter any more
+	voterGone   voterState = iota // no longer a voter
 	voterIdle                     // not asked
-	voterAsked                    // no answer yet
-	voterLate                     // the same, for longer than rounds take
-	voterAcked                    // its ack
-	voterFailed                   // it does not ack, or it cannot be reached
+	voterAsked                    // awaiting its response
+	voterLate                     // awaiting it for longer than usual
+	voterAcked                    // it confirmed the term
+	voterFailed                   // it is in another term, or unreachable
 )
 
 const (
-	// AskAllEvery is how often a round asks all voters, if there are so many.
+	// AskAllEvery is how often a round asks all voters.
 	AskAllEvery = time.Second
-	// MinPollWait is what a voter that is asked may take before others are asked
-	// too: less than that is nothing but a processor that is busy.
+	// MinPollWait is the minimum wait before the remaining voters are asked. Shorter delays are just scheduling
+	// noise.
 	MinPollWait = 2 * time.Millisecond
 )
 
-// begin makes the line that of a configuration. It returns how many voters that
-// has, and whether this member is one, which has given its word.
+// begin starts a round with the voters of conf. It returns this member's own ack, 1 if it is a voter and
+// otherwise 0, and the number of voters.
 func (p *poll) begin(conf raft.Configuration, self string) (own, voters int) {
 	p.responses = 0
 	for _, v := range p.order {
@@ -87,7 +85,7 @@ func (p *poll) find(id string) *voter {
 	return nil
 }
 
-// first is how many of the line a round asks at once that needs some words.
+// first returns how many voters to ask initially in a round that lacks need acks.
 func (p *poll) first(need int, now time.Time) int {
 	if now.Sub(p.askedAll) < AskAllEvery {
 		return min(need, len(p.order))
@@ -96,12 +94,12 @@ func (p *poll) first(need int, now time.Time) int {
 	return len(p.order)
 }
 
-// wait is how long they may take until the others are asked.
+// wait returns how long to wait for the first voters before asking the rest.
 func (p *poll) wait(heartbeat time.Duration) time.Duration {
 	return min(max(MinPollWait, 4*p.average), max(MinPollWait, heartbeat/2))
 }
 
-// alarm sets the timer.
+// alarm starts or resets the timer.
 func (p *poll) alarm(d time.Duration) {
 	if p.timer == nil {
 		p.timer = time.NewTimer(d)
@@ -110,13 +108,13 @@ func (p *poll) alarm(d time.Duration) {
 	p.timer.Reset(d)
 }
 
-// acked notes that a voter has given its word.
+// acked records a voter's ack.
 func (p *poll) acked(v *voter) {
 	p.responses++
 	v.state, v.place = voterAcked, p.responses
 }
 
-// late notes that those that have not answered take long.
+// late marks the voters that have yet to respond as late.
 func (p *poll) late() {
 	for _, v := range p.order {
 		if v.state == voterAsked {
@@ -125,7 +123,7 @@ func (p *poll) late() {
 	}
 }
 
-// open is how many may still give their word.
+// open returns the number of voters that may still ack.
 func (p *poll) open() int {
 	n := 0
 	for _, v := range p.order {
@@ -136,12 +134,12 @@ func (p *poll) open() int {
 	return n
 }
 
-// took notes how long a round has taken.
+// took adds a round's duration to the average.
 func (p *poll) took(d time.Duration) {
 	p.average += (d - p.average) / 8
 }
 
-// end gives up on who has not answered, and makes the line for the next round.
+// end drops the unanswered requests, and orders the voters for the next round.
 func (p *poll) end() {
 	p.timer.Stop()
 	for _, v := range p.order {

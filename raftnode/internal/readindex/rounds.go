@@ -70,7 +70,7 @@ func (o *round) conclude(ri Index, err error) {
 	}
 }
 
-// join waits for the outcome of a round that begins after the call.
+// join returns the outcome of a round that begins after the call.
 func (r *rounds) join(ctx context.Context) (Index, error) {
 	r.mu.Lock()
 	if r.next == nil {

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// waiters wait for a number that only grows.
+// waiters lets goroutines wait until a monotonic counter reaches a target.
 type waiters struct {
 	mu   sync.Mutex
 	at   uint64
@@ -19,7 +19,7 @@ type waiter struct {
 	place  int // in the heap; -1 once out of it
 }
 
-// advance says that the number has reached at.
+// advance raises the counter to at, and wakes the waiters whose target it has reached.
 func (w *waiters) advance(at uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -29,8 +29,8 @@ func (w *waiters) advance(at uint64) {
 	}
 }
 
-// wait returns once the number has reached target, or with the context's error,
-// or with the cause of the end of life.
+// wait blocks until the counter reaches target. It returns ctx's error, or life's cause, if either is done
+// first.
 func (w *waiters) wait(ctx, life context.Context, target uint64) error {
 	w.mu.Lock()
 	if w.at >= target {

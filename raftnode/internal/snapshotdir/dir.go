@@ -24,7 +24,7 @@ type Dir struct {
 	removed disk.Shrinker
 
 	mu sync.Mutex
-	// millis is the time in the last name that was given, or in the newest one that was found.
+	// millis is the timestamp in the last name that was assigned, or in the newest name found by Open.
 	millis uint64
 	// readers has the open states.
 	readers map[*State]struct{}
@@ -53,7 +53,8 @@ func Open(path string, log *slog.Logger) (*Dir, error) {
 	if err := d.tidy(newest); err != nil {
 		return nil, err
 	}
-	// Otherwise a folder that takes no snapshots would only show when the log has filled the disk. An empty file needs no room on a full one.
+	// Check that the directory is writable, or that would show only once the log had filled the disk. An empty
+	// file can be created even on a full disk.
 	probe, err := os.CreateTemp(path, "*"+unfinished)
 	if err == nil {
 		err = errors.Join(probe.Close(), os.Remove(probe.Name()))
@@ -61,11 +62,12 @@ func Open(path string, log *slog.Logger) (*Dir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("snapshots cannot be written: %w", err)
 	}
-	// The last process may have ended before it synced the newest one's name.
+	// The previous process may have died before it synced the newest snapshot's name.
 	return d, syncDir(path)
 }
 
-// tidy removes unfinished snapshots, and looks for one that is newer than the newest and has lost its name.
+// tidy removes unfinished snapshots. It fails if a directory with another name holds a snapshot newer than
+// newest.
 func (d *Dir) tidy(newest name) error {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
@@ -86,9 +88,10 @@ func (d *Dir) tidy(newest name) error {
 		}
 		m, err := readMeta(dirPath)
 		if err != nil {
-			continue // no snapshot, or an older one, on which nothing rests
+			continue // not a snapshot, or an older one that nothing depends on
 		}
-		// No single damage makes both its id and its end newer. If it ends where the newest does, it may still have other members.
+		// Require the ID, term and index to agree, so that one corrupt field cannot make a snapshot look newer.
+		// One that ends at the same entry as the newest may still have another configuration.
 		n, ok := parseName(m.ID)
 		if ok && n.term == m.Term && n.index == m.Index && n.compare(newest) > 0 {
 			return fmt.Errorf("snapshot %s is the newest, but its directory has another name: rename it to %s, or move it elsewhere if it is another member's",
@@ -100,7 +103,7 @@ func (d *Dir) tidy(newest name) error {
 
 func (d *Dir) pathOf(id string) string { return filepath.Join(d.path, id) }
 
-// List returns the newest snapshot, if there is one. It does not read its state.
+// List returns only the newest snapshot, if there is one. It does not read the state.
 func (d *Dir) List() ([]*raft.SnapshotMeta, error) {
 	names, err := d.names()
 	if err != nil || len(names) == 0 {
@@ -144,7 +147,7 @@ func (d *Dir) open(id string) (*meta, *State, error) {
 	return m, state, nil
 }
 
-// OpenUnchecked opens the state of a snapshot, for a caller with checksums of its own.
+// OpenUnchecked opens a snapshot's state without verifying it, for a caller that has its own checksums.
 func (d *Dir) OpenUnchecked(id string) (*State, error) {
 	d.mu.Lock() // so that remove sees everybody who has the file
 	defer d.mu.Unlock()
@@ -157,7 +160,7 @@ func (d *Dir) OpenUnchecked(id string) (*State, error) {
 	return s, nil
 }
 
-// State is the open state.bin of a snapshot. Reads are not buffered.
+// State is a snapshot's open state.bin. Reads are not buffered.
 type State struct {
 	io.Reader
 	io.ReaderAt

@@ -17,18 +17,19 @@ import (
 
 const metaName, stateName = "meta.json", "state.bin"
 
-// meta is a meta.json. Peers is written empty: raft reads it only in snapshots of version 0.
+// meta is the content of meta.json. Peers stays empty, because raft reads it only in version 0 snapshots.
 type meta struct {
 	raft.SnapshotMeta
 	// CRC is the checksum of state.bin.
 	CRC []byte
-	// Checksum is that of the other fields. raft's store neither writes nor reads it.
+	// Checksum covers the other fields. raft.FileSnapshotStore neither writes nor reads it.
 	Checksum string
 }
 
 func newChecksum() hash.Hash64 { return crc64.New(crc64.MakeTable(crc64.ECMA)) }
 
-// checksum is part of the format. It covers values and not their JSON, which would change if raft's types got another field.
+// checksum is part of the on-disk format. It covers the values rather than their JSON, which would change if
+// raft's types gained a field.
 func (m *meta) checksum() string {
 	sum := newChecksum()
 	fmt.Fprintf(sum, "%d %x %d %d %d %d %x\n", m.Version, m.ID, m.Term, m.Index, m.ConfigurationIndex, m.Size, m.CRC)
@@ -38,10 +39,10 @@ func (m *meta) checksum() string {
 	return fmt.Sprintf("%016x", sum.Sum64())
 }
 
-// asInJSON returns a string as it is read back: package json writes U+FFFD for each byte that is not UTF-8.
+// asInJSON returns s as it is after a JSON round trip, which replaces each invalid UTF-8 byte with U+FFFD.
 func asInJSON(s string) string { return string([]rune(s)) }
 
-// write writes and syncs the meta.json of a folder.
+// write creates and syncs the meta.json in a directory.
 func (m *meta) write(dirPath string) error {
 	m.Checksum = m.checksum()
 	file, err := createFile(filepath.Join(dirPath, metaName))
@@ -55,7 +56,8 @@ func createFile(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 }
 
-// readMeta reads the meta.json of a folder, and checks it against its checksum if it has one. An editor may have added a byte order mark.
+// readMeta reads a directory's meta.json, and verifies its checksum if it has one. It ignores a byte order
+// mark, which an editor may have added.
 func readMeta(dirPath string) (*meta, error) {
 	m := &meta{}
 	b, err := os.ReadFile(filepath.Join(dirPath, metaName))
@@ -71,7 +73,8 @@ func readMeta(dirPath string) (*meta, error) {
 	return m, nil
 }
 
-// checkedMeta is readMeta, and compares the file with its folder. For one without a checksum that finds all damage but some to the members.
+// checkedMeta is readMeta, but also checks the metadata against the directory's name and the state's size.
+// Without a checksum, corruption of the configuration can still go undetected.
 func checkedMeta(dirPath string) (*meta, error) {
 	m, err := readMeta(dirPath)
 	state, statErr := os.Stat(filepath.Join(dirPath, stateName))
@@ -96,7 +99,7 @@ func checkedMeta(dirPath string) (*meta, error) {
 	return m, nil
 }
 
-// corruptionError returns the error for files that are not as they were written.
+// corruptionError returns an error about a corrupt snapshot, with advice for the operator.
 func corruptionError(format string, args ...any) error {
 	return fmt.Errorf(format+advice, args...)
 }

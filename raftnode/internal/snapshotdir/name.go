@@ -10,17 +10,17 @@ import (
 
 const (
 	nameFormat = "%d-%d-%d"
-	// unfinished ends the name of a folder that is being written.
+	// unfinished is the suffix of a snapshot directory that is being written.
 	unfinished = ".tmp"
 )
 
 // unfinishedName matches an unfinished snapshot or the probe of Open, but not an operator's file with that suffix.
 var unfinishedName = regexp.MustCompile(`^\d+(-\d+-\d+)?\.tmp$`)
 
-// name is that of a snapshot's folder, and its id for raft.
+// name is a snapshot's parsed directory name, which is also its ID in raft.
 type name struct {
 	term, index uint64 // of its last entry
-	millis      uint64 // about when it was begun, in Unix time
+	millis      uint64 // approximate creation time, in Unix milliseconds
 }
 
 func (n name) String() string { return fmt.Sprintf(nameFormat, n.term, n.index, n.millis) }
@@ -30,12 +30,12 @@ func parseName(dirPath string) (n name, ok bool) {
 	return n, err == nil && dirPath == n.String()
 }
 
-// compare is positive if n is the newer one.
+// compare returns a positive number if n is newer than o.
 func (n name) compare(o name) int {
 	return cmp.Or(cmp.Compare(n.term, o.term), cmp.Compare(n.index, o.index), cmp.Compare(n.millis, o.millis))
 }
 
-// names returns those of the whole snapshots, newest first. It leaves out other folders, such as somebody's copy.
+// names lists the complete snapshots, newest first. It ignores other directories, such as an operator's copy.
 func (d *Dir) names() ([]name, error) {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {

@@ -27,7 +27,8 @@ func (d *Dir) removeOld(keep int) error {
 	return err
 }
 
-// remove removes a folder. Its space is given back a little at a time (disk.Shrinker), unless somebody still reads it, as for a slow follower.
+// remove removes a snapshot's directory. Its space is freed gradually (disk.Shrinker), unless it is still being
+// read, as for a slow follower.
 func (d *Dir) remove(id string) error {
 	state, unopened := disk.OpenToRemove(filepath.Join(d.pathOf(id), stateName))
 	err := removeFiles(d.pathOf(id))

@@ -13,17 +13,17 @@ import (
 	"trivet/raftnode/internal/disk"
 )
 
-// Sink is a snapshot that is being written. One goroutine uses it at a time, and ends it with Close or Cancel.
+// Sink is a snapshot being written. It is not safe for concurrent use, and must be ended with Close or Cancel.
 type Sink struct {
 	dir   *Dir
 	meta  meta
 	state *stateFile
 	sum   hash.Hash64
 	ended bool
-	err   error // why it has not become a snapshot
+	err   error // the first failure, or errCancelled
 }
 
-// Tests replace these, to see what is synced when.
+// Tests replace these to observe the order of syncs.
 var syncFile, syncDir = (*os.File).Sync, disk.SyncDir
 
 var errCancelled = errors.New("the snapshot was cancelled")
@@ -50,7 +50,7 @@ func (d *Dir) Create(version raft.SnapshotVersion, index, term uint64, c raft.Co
 	return &Sink{dir: d, meta: meta{SnapshotMeta: m}, state: newStateFile(file), sum: newChecksum()}, nil
 }
 
-// ID returns the name that the snapshot gets.
+// ID returns the snapshot's final name.
 func (s *Sink) ID() string { return s.meta.ID }
 
 // Write appends to the snapshot. After an error, Close also fails.
@@ -77,7 +77,7 @@ func (s *Sink) Close() error {
 		s.err = s.publish()
 	}
 	if s.err != nil {
-		_ = s.Cancel() // the first error is the one to tell
+		_ = s.Cancel() // report the first error
 		return s.err
 	}
 	s.ended = true
@@ -112,7 +112,7 @@ func (s *Sink) Cancel() error {
 	}
 	s.ended = true
 	s.state.file.Close()
-	if s.err != nil { // the disk may be full, and the log needs the space at once
+	if s.err != nil { // the disk may be full, so free the space for the log at once
 		return removeFiles(s.dir.pathOf(s.ID() + unfinished))
 	}
 	s.err = errCancelled

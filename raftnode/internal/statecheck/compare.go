@@ -16,8 +16,8 @@ import (
 const (
 	// Interval is the time between two comparisons.
 	Interval = time.Second
-	// judgeAttempts is how often all voters are asked, Interval apart, before
-	// those that did not answer are done without.
+	// judgeAttempts is how many times the voters are asked, Interval apart, before deciding without the silent
+	// ones.
 	judgeAttempts = 5
 )
 
@@ -57,12 +57,12 @@ func (ck *Checker) compareWithLeader() {
 		ck.member.Spoke(leader)
 	}
 	if err != nil || !reply.GetHash().GetKnown() {
-		return // the next one will do
+		return // retry at the next interval
 	}
 	ck.compared(leader, mine, reply.GetHash().Hash)
 }
 
-// compared takes another member's hash at an index where this one's is known.
+// compared compares this member's hash with another's at the same index, and starts judge after a mismatch.
 func (ck *Checker) compared(with string, mine hashAt, theirs uint64) {
 	ck.comparisons.Add(1)
 	if theirs == mine.hash {
@@ -82,10 +82,9 @@ func (ck *Checker) compared(with string, mine hashAt, theirs uint64) {
 	}
 }
 
-// judge finds out whether this member is the one that is wrong.
+// judge determines whether this member's state is the wrong one, and stops the member if so.
 func (ck *Checker) judge(mine hashAt) {
-	// By id. What a member has said stays: under load it knows nothing of the index
-	// any more a few seconds later.
+	// Keep responses across attempts, by member ID: under load, a member forgets the index within seconds.
 	hashes := map[string]uint64{}
 	for attempt := 1; ck.ctx.Err() == nil; attempt++ {
 		ck.askForHashes(mine, hashes)
@@ -105,7 +104,7 @@ func (ck *Checker) judge(mine hashAt) {
 	}
 }
 
-// askForHashes asks all voters, and the leader, that have not said yet.
+// askForHashes requests the hash from each voter, and the leader, that has not reported it yet.
 func (ck *Checker) askForHashes(mine hashAt, hashes map[string]uint64) {
 	ctx, cancel := context.WithTimeout(ck.ctx, 2*Interval)
 	defer cancel()
@@ -135,7 +134,7 @@ func (ck *Checker) askForHashes(mine hashAt, hashes map[string]uint64) {
 	wg.Wait()
 }
 
-// countHashes counts what the voters, and the leader, have said.
+// countHashes tallies the hashes of the voters and the leader.
 func (ck *Checker) countHashes(hashes map[string]uint64) *hashCount {
 	leader := ck.member.LeaderID()
 	c := &hashCount{members: map[uint64]int{}, leads: leader == ck.cfg.ID}
@@ -152,7 +151,8 @@ func (ck *Checker) countHashes(hashes map[string]uint64) *hashCount {
 
 func hexHash(h uint64) string { return fmt.Sprintf("%016x", h) }
 
-// Hash answers another member's question, and notes how far it is.
+// Hash returns this member's hash at the requested index. If the request includes the caller's progress and
+// hash, it records and compares them.
 func (ck *Checker) Hash(ctx context.Context, from string, r *trivetpb.HashRequest) *trivetpb.HashReply {
 	told := r.AppliedIndex != 0
 	if told {

@@ -2,10 +2,10 @@ package statecheck
 
 import "sync"
 
-// hashRing is the state hashes at the last indexes that were applied.
+// hashRing holds the state hashes at recently applied indexes.
 type hashRing struct {
 	mu    sync.Mutex
-	slots [RingSlots]hashAt // by index modulo their number
+	slots [RingSlots]hashAt // by index modulo RingSlots
 	last  hashAt
 }
 
@@ -27,8 +27,8 @@ func (r *hashRing) newest() hashAt {
 	return r.last
 }
 
-// at returns the hash at an index, false if it is not known (any more). An
-// index whose entry never reached the state machine has none.
+// at returns the hash at an index. It returns false if that was overwritten, or if the entry has not reached
+// the state machine.
 func (r *hashRing) at(index uint64) (hash uint64, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -2,14 +2,14 @@ package statecheck
 
 import "fmt"
 
-// hashCount is what the voters said of one index.
+// hashCount tallies the voters' hashes at one index.
 type hashCount struct {
 	voters    int
-	members   map[uint64]int // how many voters have which hash
+	members   map[uint64]int // number of voters, by hash
 	responses int
 	leads     bool   // this member leads
-	leader    uint64 // the leader's hash; see known
-	known     bool   // the leader's
+	leader    uint64 // the leader's hash, if known
+	known     bool   // the leader has responded
 }
 
 type verdict int
@@ -20,8 +20,8 @@ const (
 	isWrong
 )
 
-// verdict says of the member with the hash mine whether it is wrong. late is set
-// if those that have not answered are done without.
+// verdict judges the member whose hash is mine. If late is set, it decides without waiting for missing
+// responses.
 func (c *hashCount) verdict(mine uint64, late bool) (verdict, string) {
 	for hash, members := range c.members {
 		if members <= c.voters/2 {
@@ -44,5 +44,5 @@ func (c *hashCount) verdict(mine uint64, late bool) (verdict, string) {
 	case c.known:
 		return isWrong, fmt.Sprintf("no quorum agrees on a hash, and the leader has %s", hexHash(c.leader))
 	}
-	return isRight, "no voter responded; will retry" // the next comparison
+	return isRight, "no voter responded; will retry" // at the next comparison
 }

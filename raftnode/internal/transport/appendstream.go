@@ -20,19 +20,20 @@ type appendStreams struct {
 	timeout time.Duration
 
 	mu sync.Mutex
-	// idle has those without a request under way. So a request of an ended term that hangs holds up none of the next.
+	// idle holds the streams without a request in flight. A busy stream is not listed, so a hung request of an
+	// old term cannot block the next term's.
 	idle map[raft.ServerID]*appendStream
 }
 
-// appendStream carries one request at a time to one follower, of one term: one of an earlier term may lead to a process that has
-// died since.
+// appendStream carries one request at a time to one follower. It is used in only one term, because an older
+// stream may lead to a process that has since died.
 type appendStream struct {
 	*peer.Exchange
 	appendCodec
 	term uint64
 }
 
-// append sends a request and waits for the answer.
+// append sends a request and waits for the response.
 func (a *appendStreams) append(r call, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	s, err := a.take(r.id, req.Term)
 	if err != nil {
@@ -43,7 +44,7 @@ func (a *appendStreams) append(r call, req *raft.AppendEntriesRequest, resp *raf
 		err = s.receive(resp)
 	}
 	if err != nil {
-		s.Close() // a late answer would be taken for that of the next request
+		s.Close() // a late response would be mistaken for the next request's
 		return err
 	}
 	if other := a.swap(r.id, s); other != nil {
@@ -52,7 +53,7 @@ func (a *appendStreams) append(r call, req *raft.AppendEntriesRequest, resp *raf
 	return nil
 }
 
-// take returns a stream to a follower, which is the caller's alone.
+// take returns a stream to a follower for the caller's exclusive use.
 func (a *appendStreams) take(id raft.ServerID, term uint64) (*appendStream, error) {
 	if s := a.swap(id, nil); s != nil {
 		if s.term == term {
@@ -71,7 +72,7 @@ func (a *appendStreams) take(id raft.ServerID, term uint64) (*appendStream, erro
 	return &appendStream{conn, newMsgpackCodec(conn), term}, nil
 }
 
-// swap makes s the idle stream to a follower, and returns the one before. Either may be nil.
+// swap makes s the idle stream to a follower, and returns the previous one. Either may be nil.
 func (a *appendStreams) swap(id raft.ServerID, s *appendStream) *appendStream {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -80,7 +81,7 @@ func (a *appendStreams) swap(id raft.ServerID, s *appendStream) *appendStream {
 	return before
 }
 
-// forgetFormerMembers lets go of the streams to those that the port has no connection to any more.
+// forgetFormerMembers drops the idle streams of members to which the port has no connection left.
 func (a *appendStreams) forgetFormerMembers() {
 	a.mu.Lock()
 	defer a.mu.Unlock()

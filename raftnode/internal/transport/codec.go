@@ -14,15 +14,15 @@ import (
 	"trivet/trivetpb"
 )
 
-// appendCodec writes a leader's requests to a connection, and reads the answers.
+// appendCodec encodes a leader's requests on a connection, and decodes the responses.
 type appendCodec interface {
 	send(*raft.AppendEntriesRequest) error
-	// receive returns the follower's error as well as the connection's.
+	// receive fails if the connection does, or if the follower returned an error.
 	receive(*raft.AppendEntriesResponse) error
 }
 
-// frameCodec uses generated protobuf code. raft's own encoding finds each field by its name and by reflection, which is a tenth
-// of what a small entry costs the members.
+// frameCodec uses generated protobuf code. raft's encoding uses reflection and field names, which accounts for
+// a tenth of a small entry's cost.
 type frameCodec struct{ frames *peer.Frames }
 
 func (c frameCodec) send(req *raft.AppendEntriesRequest) error {
@@ -51,7 +51,7 @@ func (c frameCodec) receive(resp *raft.AppendEntriesResponse) error {
 	return nil
 }
 
-// receiveRequest is the other end of send. leader is the id of who sends.
+// receiveRequest decodes what send has written. leader is the sender's ID.
 func (c frameCodec) receiveRequest(leader []byte) (*raft.AppendEntriesRequest, error) {
 	var m trivetpb.AppendRequest
 	if err := c.frames.Read(&m); err != nil {
@@ -71,7 +71,7 @@ func (c frameCodec) receiveRequest(leader []byte) (*raft.AppendEntriesRequest, e
 	return req, nil
 }
 
-// sendReply is the other end of receive.
+// sendReply encodes what receive reads.
 func (c frameCodec) sendReply(resp *raft.AppendEntriesResponse, err error) error {
 	if err != nil {
 		return c.frames.Write(&trivetpb.AppendReply{Error: err.Error()})
@@ -95,8 +95,8 @@ func newMsgpackCodec(conn net.Conn) msgpackCodec {
 }
 
 func (c msgpackCodec) send(req *raft.AppendEntriesRequest) error {
-	boundCommit(req)                // as that release does
-	c.w.WriteByte(rpcAppendEntries) // an error of it stays, for Flush
+	boundCommit(req)                // the first release leaves this to the sender
+	c.w.WriteByte(rpcAppendEntries) // Flush reports any error
 	if err := c.enc.Encode(req); err != nil {
 		return err
 	}

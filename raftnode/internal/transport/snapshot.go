@@ -69,7 +69,8 @@ type reception struct {
 	done chan struct{}
 }
 
-// receiveSnapshot has raft install a leader's snapshot, unless this member is that far. It returns once it has responded.
+// receiveSnapshot has raft install a leader's snapshot, unless this member already has its entries. It returns
+// once it has responded.
 func (t *Transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
 	data, arriving := io.Pipe() // unlike the connection, it can be closed from here
 	consumed := make(chan struct{})

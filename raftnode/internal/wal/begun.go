@@ -12,22 +12,24 @@ import (
 	"trivet/raftnode/internal/disk"
 )
 
-// begunSegment is the newest segment that is known to have a batch on the disk.
+// begunSegment records the newest segment that is known to have a durable batch.
 //
-// raft-wal lists a segment in wal-meta.db before it makes the file. So if a start finds the newest file gone or empty, raft-wal takes
-// that for a crash in between, and goes on without it. If somebody has removed the file, the member would forget what it had
-// acknowledged, and could elect a leader that lacks it. So wal-meta.db also gets the number of a segment, once its first batch and the
-// file's name are synced, and before that batch is acknowledged. That is one more write of wal-meta.db for each segment.
+// raft-wal lists a segment in wal-meta.db before it creates the file. If the newest file is missing or empty at
+// startup, it assumes a crash in between, and continues. But if the file was deleted, the member would forget
+// acknowledged entries, and could elect a leader that lacks them. So the segment's ID is also written to
+// wal-meta.db, after its first batch and its directory entry are synced, and before that batch is acknowledged.
+// This costs one extra write per segment.
 //
-// Earlier versions ignore the number. A segment that one of them has begun is noted by the next start.
+// Earlier versions ignore the record. A segment that they began is recorded at the next start.
 //
-// It is used while the log is opened, and then only by appends, which raft-wal makes one at a time.
+// It is used only while the log is opened and by appends, which raft-wal serializes.
 type begunSegment struct {
 	meta  types.MetaStore
-	path  string // of meta's file, for errors
+	path  string // of wal-meta.db, for errors
 	known bool
 	id    uint64
-	// tolerant lets the log open without the segment's entries. lost then says that they are gone, and lostPath is their file.
+	// tolerant lets the log open even if that segment's entries are gone. lost is then the reason, and lostPath
+	// the segment's file.
 	tolerant bool
 	lost     error
 	lostPath string
@@ -45,7 +47,7 @@ func (b *begunSegment) load(meta types.MetaStore) error {
 
 func (b *begunSegment) is(id uint64) bool { return b.known && b.id == id }
 
-// missing returns the error for a segment without a batch that has had one, at path. It is nil if the loss is tolerated.
+// missing handles the loss of the recorded segment at path. It returns why, or nil if the loss is tolerated.
 func (b *begunSegment) missing(path string, why error) error {
 	if b.tolerant {
 		b.lost, b.lostPath = why, path
@@ -54,7 +56,7 @@ func (b *begunSegment) missing(path string, why error) error {
 	return why
 }
 
-// note writes down that a segment has a synced batch, unless that is known.
+// note durably records that a segment has a synced batch, unless it is already recorded.
 func (b *begunSegment) note(id uint64) error {
 	if b.is(id) {
 		return nil
@@ -79,7 +81,7 @@ func (l *Log) AcceptLoss() error {
 	if err := os.Rename(l.begun.lostPath, l.begun.lostPath+".damaged"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := disk.SyncDir(l.dir); err != nil { // under its old name, the next Open would write over it
+	if err := disk.SyncDir(l.dir); err != nil { // if a crash undid the rename, the next Open would overwrite the file
 		return err
 	}
 	if err := l.Set(keyBegunSegment, nil); err != nil {
@@ -88,7 +90,7 @@ func (l *Log) AcceptLoss() error {
 	return nil
 }
 
-// lostSegment stands in for the segment that is lost, so that raft-wal neither makes its file nor writes to it.
+// lostSegment is a placeholder that keeps raft-wal from creating or writing the lost segment's file.
 type lostSegment struct{ why error }
 
 func (s lostSegment) Append([]types.LogEntry) error            { return s.why }
@@ -98,7 +100,7 @@ func (lostSegment) LastIndex() uint64                          { return 0 }
 func (lostSegment) GetLog(uint64) (*types.PooledBuffer, error) { return nil, types.ErrNotFound }
 func (lostSegment) Close() error                               { return nil }
 
-// recordedSegment is a segment that is written to, and is noted as begun.
+// recordedSegment is an active segment that updates begunSegment after its first batch.
 type recordedSegment struct {
 	types.SegmentWriter
 	id    uint64

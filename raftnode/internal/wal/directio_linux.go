@@ -17,26 +17,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// asyncIO writes by io_uring (io_uring_setup(2)), one request at a time, and learns of
-// the end of a write from an eventfd, which Go's runtime waits for as it does for sockets.
+// asyncIO writes through io_uring (io_uring_setup(2)), one request at a time. Completions signal an eventfd,
+// which Go's runtime polls like a socket.
 //
-// The older interface (io_submit) does the same, in more containers; but the kernel waits for
-// it for some 35 ms when a process is killed, before it closes the process's
-// sockets, by which the others know that their leader is dead.
+// The older io_submit is allowed in more containers. But when a process is killed, the kernel spends about 35
+// ms tearing it down before it closes the sockets, which delays the detection of a dead leader.
 //
-// Memory that the kernel reads while Go runs on is not Go's: it is mapped. What Go
-// allocates is given to system calls that are over with it when they return.
+// Buffers that the kernel reads asynchronously are mapped outside the Go heap. Go memory is passed only to
+// system calls that are done with it when they return.
 type asyncIO struct {
 	mu     sync.Mutex
-	ring   int // its file descriptor
+	ring   int // the io_uring file descriptor
 	done   *os.File
 	wait   syscall.RawConn // of done
 	closed bool
 
-	memory []byte // a batch on its way, in whole blocks
-	zeros  []byte // zeroStep of them
+	memory []byte // staging buffer for a batch, in whole blocks
+	zeros  []byte // zeroStep bytes of zeros
 
-	queues   []byte // of requests and of results, as the kernel lays them out
+	queues   []byte // the submission and completion rings, shared with the kernel
 	requests []byte
 	offsets  uringParams
 
@@ -46,7 +45,7 @@ type asyncIO struct {
 
 // uringParams is struct io_uring_params.
 type uringParams struct {
-	requests, results uint32 // entries
+	requests, results uint32 // number of entries
 	_                 [3]uint32
 	features          uint32
 	_                 [4]uint32
@@ -76,7 +75,7 @@ type uringRequest struct {
 // uringResult is struct io_uring_cqe.
 type uringResult struct {
 	_      uint64
-	result int32 // bytes written, or an error number below 0
+	result int32 // bytes written, or a negative errno
 	_      uint32
 }
 
@@ -88,16 +87,15 @@ const (
 	registerEventfd = 4          // IORING_REGISTER_EVENTFD
 	enterForResults = 1          // IORING_ENTER_GETEVENTS
 
-	// directMemory is how much of a batch is written at once: a longer one is in parts.
+	// directMemory is the size of the staging buffer. A larger batch takes several writes.
 	directMemory = 1 << 20
 
 	xfsMagic = 0x58465342
 )
 
-// newDirectIO is for files in a folder on ext4 or XFS, of which it is known that they
-// write in place, at once, and sync. Others may take such writes and do them some other
-// way: FUSE does without the sync, tmpfs has no disk, and those that never overwrite gain
-// nothing.
+// newDirectIO supports only directories on ext4 and XFS, which are known to write in place and to sync. Other
+// file systems may accept direct writes but treat them differently: FUSE skips the sync, tmpfs has no disk, and
+// copy-on-write file systems gain nothing.
 func newDirectIO(dir string) (direct, error) {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil {
@@ -158,8 +156,7 @@ func (d *asyncIO) init() (err error) {
 	return nil
 }
 
-// Close waits for a write under way. Files that are open may be closed later, and can
-// be written no more.
+// Close waits for a write in flight. Open files can no longer be written, and may be closed later.
 func (d *asyncIO) Close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -187,10 +184,9 @@ func (d *asyncIO) open(path string) (directFile, error) {
 	return &asyncFile{File: f, io: d}, nil
 }
 
-// wrapNoDirectIO makes errNoDirectIO of what says that a write cannot be one of these: it
-// is not taken so by the file system (EINVAL, EOPNOTSUPP), the process may not
-// (ENOSYS, EPERM), the kernel has no memory for it now (EAGAIN, ENOMEM), or it was broken
-// off, by a signal (EINTR) or the end of the thread that asked for it (ECANCELED).
+// wrapNoDirectIO wraps in errNoDirectIO the errors that call for a fallback to buffered I/O: the write is
+// unsupported (EINVAL, EOPNOTSUPP), forbidden (ENOSYS, EPERM), short of kernel memory (EAGAIN, ENOMEM), or
+// aborted by a signal (EINTR) or by the exit of the submitting thread (ECANCELED).
 func wrapNoDirectIO(err error) error {
 	for _, errno := range []syscall.Errno{unix.EINVAL, unix.EOPNOTSUPP, unix.ENOSYS, unix.EPERM, unix.EAGAIN, unix.ENOMEM, unix.EINTR, unix.ECANCELED} {
 		if errors.Is(err, errno) {
@@ -239,7 +235,7 @@ func (f *asyncFile) write(at, end int64, parts ...[]byte) error {
 	}
 }
 
-// writeBlocks writes two pieces of mapped memory. Once it returns nil they are synced to the disk (RWF_DSYNC).
+// writeBlocks writes two buffers of mapped memory. On success they are durable (RWF_DSYNC).
 func (d *asyncIO) writeBlocks(f *os.File, at int64, blocks, zeros []byte) error {
 	n := 0
 	for _, b := range [][]byte{blocks, zeros} {
@@ -254,7 +250,7 @@ func (d *asyncIO) writeBlocks(f *os.File, at int64, blocks, zeros []byte) error 
 		return err
 	}
 	var res int32
-	cerr := conn.Control(func(fd uintptr) { // keeps it open
+	cerr := conn.Control(func(fd uintptr) { // keeps the descriptor open
 		request := uringRequest{
 			opcode: opWritev, rwFlags: unix.RWF_DSYNC, fd: int32(fd), offset: uint64(at),
 			parts: uint64(uintptr(unsafe.Pointer(&d.parts[0]))), count: uint32(n),
@@ -267,22 +263,20 @@ func (d *asyncIO) writeBlocks(f *os.File, at int64, blocks, zeros []byte) error 
 	case res < 0:
 		return &fs.PathError{Op: "write", Path: f.Name(), Err: syscall.Errno(-res)}
 	case int(res) != len(blocks)+len(zeros):
-		// A full disk, or a signal: what is written another way shows which.
+		// The disk is full, or a signal arrived. The buffered retry shows which.
 		return fmt.Errorf("%w: %w", errNoDirectIO, &fs.PathError{Op: "write", Path: f.Name(), Err: io.ErrShortWrite})
 	}
 	return nil
 }
 
-// submit has a request done and returns its result. When it returns the kernel reads
-// the memory no more.
+// submit executes a request and returns its result. By then, the kernel no longer reads the buffers.
 func (d *asyncIO) submit(request uringRequest) int32 {
 	submitted := false
 	var refused syscall.Errno
 	err := d.wait.Read(func(uintptr) bool {
-		// The runtime has forgotten what it had heard of the eventfd right before the
-		// first time, and remembers what it hears from then on: the end of the write
-		// cannot be missed. Nobody reads the eventfd: it is told of each time that it is
-		// added to (epoll, edge-triggered), and it takes 2⁶⁴ writes to be full.
+		// Submit inside the callback. The runtime resets the eventfd's readiness just before the first call and
+		// records every later event, so the completion cannot be missed. The eventfd is never read:
+		// edge-triggered epoll reports each increment, and the counter overflows only after 2⁶⁴ writes.
 		if !submitted {
 			refused = d.enter(request)
 			submitted = refused == 0
@@ -291,7 +285,8 @@ func (d *asyncIO) submit(request uringRequest) int32 {
 		return d.reap()
 	})
 	for err != nil && submitted && !d.reap() {
-		// It cannot be waited for, which does not happen; it is under way all the same.
+		// The poller failed, which should not happen. The write is still in flight, so block until it
+		// completes.
 		unix.Syscall6(unix.SYS_IO_URING_ENTER, uintptr(d.ring), 0, 1, enterForResults, 0, 0)
 	}
 	runtime.KeepAlive(d)
@@ -304,12 +299,12 @@ func (d *asyncIO) submit(request uringRequest) int32 {
 	return d.result
 }
 
-// word is a number in the queues, which the kernel reads or writes as well.
+// word returns a field of the rings, which the kernel accesses concurrently.
 func (d *asyncIO) word(offset uint32) *atomic.Uint32 {
 	return (*atomic.Uint32)(unsafe.Pointer(&d.queues[offset]))
 }
 
-// enter gives the kernel a request. There is none under way, so the queue is empty.
+// enter submits a request. No other is in flight, so the submission queue is empty.
 func (d *asyncIO) enter(request uringRequest) syscall.Errno {
 	at := &d.offsets.request
 	tail := d.word(at.tail).Load()
@@ -321,18 +316,18 @@ func (d *asyncIO) enter(request uringRequest) syscall.Errno {
 		_, _, errno := unix.Syscall6(unix.SYS_IO_URING_ENTER, uintptr(d.ring), 1, 0, 0, 0, 0)
 		switch {
 		case d.word(at.head).Load() != tail:
-			return 0 // taken, whatever it says
+			return 0 // the kernel consumed it, whatever errno says
 		case errno == unix.EINTR:
 			continue
 		case errno == 0:
 			errno = unix.EAGAIN
 		}
-		d.word(at.tail).Store(tail) // nobody is to take it later
+		d.word(at.tail).Store(tail) // withdraw it, so that a later call does not submit it
 		return errno
 	}
 }
 
-// reap takes the result, if it is there.
+// reap stores the completion in d.result, and reports whether there was one.
 func (d *asyncIO) reap() bool {
 	at := &d.offsets.completion
 	head := d.word(at.head).Load()

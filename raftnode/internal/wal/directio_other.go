@@ -2,5 +2,5 @@
 
 package wal
 
-// newDirectIO is for systems that have them.
+// newDirectIO always fails on this platform.
 func newDirectIO(string) (direct, error) { return nil, errNoDirectIO }

@@ -11,39 +11,35 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// batchEncoder encodes the entries of a batch into memory that is used again for
-// the next. raft-wal makes a buffer for each entry and lets it grow, and an entry
-// of many puts is tens of kilobytes: that was a third of all that a put allocated
-// on a follower. Its codec cannot be another one for the format in use.
+// batchEncoder encodes each batch into one reusable buffer. raft-wal grows a new buffer for every entry, which
+// accounted for a third of a follower's allocations per put, and its codec cannot be replaced without changing
+// the format.
 //
-// So raft-wal is given the entries without their data, which it encodes to a few
-// bytes (Log.StoreLogs), and what it then asks a segment to append
-// (encodedSegment.Append) is replaced by the entries as they are, encoded by
-// raft-wal's own codec: the format stays the library's.
+// So raft-wal is given the entries without their data (Log.StoreLogs). When it appends those stubs to a segment
+// (encodedSegment.Append), they are replaced by the full entries, encoded with raft-wal's own codec. The format
+// is unchanged.
 //
-// # Who has the memory
+// # Ownership
 //
-// The entries are raft's, and are only read. buf and what is cut from it are the
-// encoder's, between two batches nobody else's: a segment that appends copies the
-// data into a buffer of its own before it writes (segment.Writer.appendFrame),
-// and what it keeps of an entry is where in the file it is. raft-wal in turn keeps
-// nothing of the entries that it encodes.
+// The entries belong to raft, and are only read. buf can be reused after each batch, because the segment copies
+// the data before writing (segment.Writer.appendFrame) and keeps only offsets. raft-wal retains nothing of the
+// stubs.
 type batchEncoder struct {
 	codec wal.BinaryCodec
 
-	// storing says that raft-wal stores a batch: whoever appends meanwhile is that call.
-	// raft stores from one goroutine, so a second batch at the same time is a mistake.
+	// storing is set while raft-wal stores a batch, so any Append in that time belongs to it. raft stores from
+	// one goroutine, so a concurrent batch is a bug.
 	storing atomic.Bool
-	// Of the batch that is stored:
-	batch  []*raft.Log // nil if there is none, or it was appended
-	bare   []raft.Log  // the same without data
+	// The batch being stored:
+	batch  []*raft.Log // nil if there is none, or once it is appended
+	bare   []raft.Log  // its stubs, without data
 	bares  []*raft.Log
 	buf    bytes.Buffer
-	record []types.LogEntry // cut from buf
+	record []types.LogEntry // its encoded entries, which alias buf
 }
 
-// keptBatchBytes is how large buf may be between two batches. An entry of group
-// commit has 256 KiB at most; a batch of those, or of larger commands, is rare.
+// keptBatchBytes is the largest buffer kept between batches. Group commit fills an entry up to 256 KiB, so
+// larger batches are rare.
 const keptBatchBytes = 1 << 20
 
 var (
@@ -52,7 +48,7 @@ var (
 	errNotEncoded = errors.New("raftnode: raft-wal accepted entries without appending them")
 )
 
-// store has raft-wal store a batch.
+// store passes a batch's stubs to raft-wal's store function.
 func (e *batchEncoder) store(logs []*raft.Log, store func([]*raft.Log) error) error {
 	if !e.storing.CompareAndSwap(false, true) {
 		return errTwoBatches
@@ -68,12 +64,12 @@ func (e *batchEncoder) store(logs []*raft.Log, store func([]*raft.Log) error) er
 	}
 	err := store(e.bares)
 	if err == nil && e.batch != nil && len(logs) > 0 {
-		return errNotEncoded // they may be in a file without their data
+		return errNotEncoded // the stubs may have been written instead
 	}
 	return err
 }
 
-// release forgets the batch.
+// release drops the references to the batch.
 func (e *batchEncoder) release() {
 	clear(e.record)
 	e.batch, e.bare, e.bares, e.record = nil, e.bare[:0], e.bares[:0], e.record[:0]
@@ -82,18 +78,17 @@ func (e *batchEncoder) release() {
 	}
 }
 
-// encode returns what is to be written in the place of the batch's entries without
-// their data. They are the encoder's, until the batch is stored. An error if
-// those are not the batch's, one by one: nothing is to be written then.
+// encode returns the full entries to write in place of the stubs, valid until store returns. It fails if the
+// stubs do not match the current batch, and nothing must be written then.
 func (e *batchEncoder) encode(bare []types.LogEntry) ([]types.LogEntry, error) {
 	logs := e.batch
-	e.batch = nil // appended once
+	e.batch = nil // a batch is appended only once
 	if len(bare) != len(logs) {
 		return nil, fmt.Errorf("%w: %d, and not %d", errOtherBatch, len(bare), len(logs))
 	}
 	size := 0
 	for _, l := range logs {
-		size += len(l.Data) + len(l.Extensions) + 64 // more than all the rest
+		size += len(l.Data) + len(l.Extensions) + 64 // an upper bound for the other fields
 	}
 	e.buf.Grow(size)
 	for i, l := range logs {
@@ -108,7 +103,7 @@ func (e *batchEncoder) encode(bare []types.LogEntry) ([]types.LogEntry, error) {
 		if err := e.codec.Encode(l, &e.buf); err != nil {
 			return nil, err
 		}
-		// Cut below: buf may move as it grows.
+		// Only the length is final, because buf may be reallocated. Data is resliced below.
 		e.record = append(e.record, types.LogEntry{Index: l.Index, Data: e.buf.Bytes()[from:]})
 	}
 	from := 0
@@ -120,7 +115,7 @@ func (e *batchEncoder) encode(bare []types.LogEntry) ([]types.LogEntry, error) {
 	return e.record, nil
 }
 
-// encodedSegment is the segment that is written to.
+// encodedSegment is an active segment that replaces stubs with the full entries.
 type encodedSegment struct {
 	types.SegmentWriter
 	encoder *batchEncoder

@@ -6,15 +6,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fdatasync syncs a file's data, and of its inode what it takes to read the
-// data back.
+// fdatasync syncs a file's data, and only the metadata needed to read it back.
 func fdatasync(f segmentFile) error {
 	conn, err := f.SyscallConn()
 	if err != nil {
 		return err
 	}
 	cerr := conn.Control(func(fd uintptr) {
-		for { // as os.File.Sync does
+		for { // retry on EINTR, as os.File.Sync does
 			if err = unix.Fdatasync(int(fd)); err != unix.EINTR {
 				return
 			}

@@ -2,6 +2,6 @@
 
 package wal
 
-// fdatasync syncs a file whole: not every system has less, and macOS has nothing
-// that reaches the disk but what Sync does there.
+// fdatasync falls back to a full sync. Not every platform has fdatasync, and on macOS only what Sync does
+// reaches the disk.
 func fdatasync(f segmentFile) error { return f.Sync() }

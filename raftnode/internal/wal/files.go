@@ -12,47 +12,38 @@ import (
 	"trivet/raftnode/internal/disk"
 )
 
-// segmentFiles is the files of the log's segments, with cheaper syncs than
-// raft-wal's own, which cost most of what a small batch costs. raft-wal makes a
-// segment's file at its full length (fallocate) and syncs each batch with fsync.
-// A file system then has its journal written for every batch: it keeps
-// for each extent whether it was ever written, so that what was allocated
-// reads as zeros, and a batch changes that; and fsync syncs the time of the
-// last change. Here
+// segmentFiles provides segment files with cheaper syncs than raft-wal's, which dominate the cost of a small
+// batch. raft-wal preallocates a file (fallocate) and calls fsync after each batch. Every batch then forces a
+// journal write, both to mark its extent as written and to update the modification time. Two changes avoid
+// that:
 //
-//   - a batch is synced with fdatasync, which leaves out of the inode only what
-//     is not needed to read the data back: the size and where the data is are
-//     synced with it (POSIX, fdatasync and "synchronized I/O data integrity
-//     completion"; fdatasync(2)). Except for the first time, when the file itself
-//     and its folder are synced whole, as the file may be new;
-//   - zeros are written ahead of the batches, a step at a time, with the batch that
-//     reaches the end of what was written before, and the sync of that batch covers both. The
-//     batches that follow overwrite: nothing but their data changes, and no
-//     journal is written.
+//   - Batches are synced with fdatasync, which skips only the metadata that is not needed to read the data back
+//     (POSIX, "synchronized I/O data integrity completion"). The first sync is a full one and includes the
+//     directory, because the file may be new.
+//   - Zeros are written ahead of the batches, one step at a time, along with the batch that passes the previous
+//     step. Later batches only overwrite data, which needs no journal write.
 //
-// Each byte of the log is thus written twice (as in PostgreSQL, wal_init_zero).
-// The batch that pays for a step takes somewhat longer; all others gain more. Long
-// batches gain nothing, as there the second writing costs more than the journal: they
-// go without zeros. A file system that never overwrites in place gains nothing either,
-// and loses nothing but that.
+// Each byte is thus written twice, as with PostgreSQL's wal_init_zero. The batch that writes a step is somewhat
+// slower, and all others are faster. Large batches write no zeros, which would cost more than the journal. A
+// copy-on-write file system gains nothing, and only pays for the zeros.
 //
-// If the system has them, direct writes do both at once, for less (directio.go).
-//
-// A file that is used again needs no zeros (reuse.go).
+// Where supported, one direct write replaces the write and the sync (directio.go). A recycled file needs no
+// zeros (reuse.go).
 type segmentFiles struct {
 	types.VFS
-	// syncData syncs a file's data: fdatasync, but in tests.
+	// syncData is fdatasync, except in tests.
 	syncData func(segmentFile) error
-	// direct writes files past the page cache (directio.go); nil: none are.
+	// direct bypasses the page cache (directio.go). If it is nil, all writes are buffered.
 	direct direct
-	// onFallback is told why a file is not, or no longer, and onDirect of each that is when it is opened; they may be nil.
+	// onFallback is called with the reason when a file falls back to buffered I/O, and onDirect when one is
+	// opened for direct I/O. Either may be nil.
 	onFallback func(error)
 	onDirect   func()
-	// spares are used before a file is made; nil: there are none.
+	// spares are recycled before a new file is created. It may be nil.
 	spares *spareFiles
 }
 
-// segmentFile is an *os.File, or raft-wal's around one.
+// segmentFile is an *os.File, or raft-wal's wrapper of one.
 type segmentFile interface {
 	types.WritableFile
 	syscall.Conn
@@ -62,11 +53,10 @@ type segmentFile interface {
 }
 
 const (
-	// zeroStep is how far ahead zeros are written: far enough that few batches pay for
-	// it, and little enough that those few take a millisecond longer. The members of a
-	// cluster have the same log, so if they share a disk they pay at the same time.
+	// zeroStep is how far ahead zeros are written: enough that few batches pay for it, and only about a
+	// millisecond each. Members have the same log, so those that share a disk pay at the same time.
 	zeroStep = 256 << 10
-	// zeroBatch is the longest batch that zeros are written for.
+	// zeroBatch is the largest batch that writes zeros ahead.
 	zeroBatch = 32 << 10
 )
 
@@ -85,16 +75,15 @@ func (v segmentFiles) Create(dir, name string, size uint64) (types.WritableFile,
 	}
 	p, err := v.open(dir, name, f, err)
 	if err != nil {
-		return nil, err // and no *preparedFile that is nil
+		return nil, err // avoid a typed nil in the interface
 	}
-	if p.size > int64(size) { // a full segment ends beyond its size, so all of this file was written
+	if p.size > int64(size) { // only a full segment exceeds its nominal size, so the whole file has been written
 		p.written = p.size
 	}
 	return p, nil
 }
 
-// OpenWriter returns once nothing that a dead process began to write can reach the file any
-// more (awaitLateWrites).
+// OpenWriter opens a file, and waits until no write of a dead process can still reach it (awaitLateWrites).
 func (v segmentFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 	f, err := v.VFS.OpenWriter(dir, name)
 	p, err := v.open(dir, name, f, err)
@@ -140,27 +129,26 @@ func (v segmentFiles) open(dir, name string, f types.WritableFile, err error) (*
 	return p, nil
 }
 
-// preparedFile is a segment's file that is written to. raft-wal writes and syncs
-// it from one goroutine at a time, forwards but for a batch that failed.
+// preparedFile is the file of an active segment. raft-wal writes and syncs it from one goroutine at a time, at
+// increasing offsets except after a failed batch.
 type preparedFile struct {
 	segmentFile
-	dir      string
-	size     int64 // as it was made; a segment's last batch may go beyond
-	syncData func(segmentFile) error
-	blocks   *blocks // writes it; nil if the page cache does
-	// onFallback is that of segmentFiles.
+	dir        string
+	size       int64 // at open; a segment's last batch may exceed it
+	syncData   func(segmentFile) error
+	blocks     *blocks // nil with buffered I/O
 	onFallback func(error)
 
-	written int64 // zeros or more were written up to here; 0: not known
-	// lastDurable: the last write is on the disk already.
+	written int64 // data or zeros were written up to here; 0 if unknown
+	// lastDurable is set if the last write needs no sync.
 	lastDurable bool
-	// wholeSynced: the whole file and its folder were synced once, as a new file needs.
+	// wholeSynced is set once the file's metadata and its directory have been synced.
 	wholeSynced bool
 }
 
 func (f *preparedFile) WriteAt(b []byte, at int64) (int, error) {
 	end := at + int64(len(b))
-	// Where zeros are to be written up to, never below end, where the batch is.
+	// zeros is the offset up to which to write zeros after the batch, or 0.
 	zeros := int64(0)
 	if end > f.written && len(b) <= zeroBatch {
 		zeros = min(end-end%zeroStep+zeroStep, f.size)
@@ -201,8 +189,7 @@ func (f *preparedFile) Sync() error {
 	if err := f.segmentFile.Sync(); err != nil {
 		return err
 	}
-	// A process may have died between making the file and its first sync, so it
-	// is not only new files whose folder was never synced.
+	// Sync the directory for an existing file too: its creator may have died before the first sync.
 	if err := disk.SyncDir(f.dir); err != nil {
 		return err
 	}
@@ -215,7 +202,7 @@ func (f *preparedFile) Close() error {
 	return f.segmentFile.Close()
 }
 
-// fallBack has the page cache write the file from here on.
+// fallBack switches the file to buffered I/O.
 func (f *preparedFile) fallBack(why error) {
 	if f.onFallback != nil {
 		f.onFallback(why)
@@ -225,7 +212,7 @@ func (f *preparedFile) fallBack(why error) {
 
 func (f *preparedFile) closeBlocks() {
 	if f.blocks != nil {
-		f.blocks.Close() // nothing is left to write: each write is durable
+		f.blocks.Close() // every write is already durable
 		f.blocks = nil
 	}
 }

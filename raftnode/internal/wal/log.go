@@ -23,17 +23,16 @@ import (
 
 // Log wraps raft-wal and handles failures during segment rotation.
 //
-// The last batch that fits seals the segment: its index is written and synced
-// with the batch. Then, in a goroutine of its own, raft-wal writes down in
-// wal-meta.db that the segment is sealed, and makes the file of the next one.
+// The last batch that fits seals the segment: its index is written and synced with the batch. A raft-wal
+// goroutine then marks the segment as sealed in wal-meta.db, and creates the next file.
 //
-//   - raft-wal only logs a rotation error, usually a full disk, and later writes fail with "segment
-//     is sealed". Log returns the original error instead.
-//   - After a failed or interrupted rotation, raft-wal would reopen the sealed segment for writing
-//     and fail permanently. Open completes the rotation (finishRotation).
+//   - raft-wal only logs a rotation error, usually a full disk, and later writes fail with "segment is sealed".
+//     Log returns the original error instead.
+//   - After a failed or interrupted rotation, raft-wal would reopen the sealed segment for writing and fail
+//     permanently. Open completes the rotation (finishRotation).
 //
-// Log also checks that the active segment exists (begun.go) and ends with a complete batch
-// (tail.go), marks batches (marks.go), and reuses encoding buffers (encode.go).
+// Log also checks that the active segment exists (begun.go) and ends with a complete batch (tail.go), marks
+// batches (marks.go), and reuses encoding buffers (encode.go).
 type Log struct {
 	*wal.WAL
 	logger    hclog.Logger
@@ -46,15 +45,15 @@ type Log struct {
 	allocator *allocator
 	encoder   *batchEncoder
 	begun     *begunSegment
-	direct    direct // what its files are written with; nil: none
-	// fellBack says that the newest file is not, or no longer, written with direct.
+	direct    direct // nil if direct I/O is not available
+	// fellBack is set while the newest file uses buffered I/O.
 	fellBack *atomic.Bool
-	// closing keeps readers from DeleteRange and Close. raft-wal may close a file under its reader, which would look like damage,
-	// and panics if it is closed during FirstIndex or LastIndex.
+	// closing excludes readers during DeleteRange and Close. raft-wal may close a file that is being read,
+	// which would look like corruption, and it panics if it is closed during FirstIndex or LastIndex.
 	closing sync.RWMutex
 }
 
-// Direct reports whether the log is written by io_uring, and not through the page cache.
+// Direct reports whether the log is written with io_uring, bypassing the page cache.
 func (l *Log) Direct() bool { return l.direct != nil && !l.fellBack.Load() }
 
 func (l *Log) Close() error {
@@ -68,7 +67,7 @@ func (l *Log) Close() error {
 	return err
 }
 
-// segmentList is what wal-meta.db says of the segments.
+// segmentList mirrors the list of segments in wal-meta.db.
 type segmentList struct {
 	mu       sync.Mutex
 	segments []types.SegmentInfo
@@ -87,7 +86,7 @@ func (l *segmentList) now() []types.SegmentInfo {
 	return l.segments
 }
 
-// rotation remembers why the last change of segments failed.
+// rotation remembers why the last segment rotation failed.
 type rotation struct {
 	mu  sync.Mutex
 	err error
@@ -100,7 +99,7 @@ func (r *rotation) note(err error) error {
 	return err
 }
 
-// rootCause returns what failed before, for an error that is only its consequence.
+// rootCause replaces ErrSealed with the rotation failure that caused it.
 func (r *rotation) rootCause(err error) error {
 	if !errors.Is(err, types.ErrSealed) {
 		return err
@@ -119,8 +118,9 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	return l.rotation.rootCause(l.encoder.store(logs, l.WAL.StoreLogs))
 }
 
-// GetLog reads an entry, or returns raft.ErrLogNotFound. raft-wal itself still returns deleted ones while they are in the newest
-// segment (state.getLog, v0.4.2), and those that the leader's snapshot has replaced may never have been committed.
+// GetLog reads an entry, or returns raft.ErrLogNotFound. raft-wal itself still returns deleted entries from the
+// newest segment (state.getLog, v0.4.2). They must stay hidden, because those replaced by the leader's snapshot
+// may never have been committed.
 func (l *Log) GetLog(index uint64, entry *raft.Log) error {
 	l.closing.RLock()
 	defer l.closing.RUnlock()
@@ -148,8 +148,8 @@ func (l *Log) LastIndex() (uint64, error) {
 	return l.WAL.LastIndex()
 }
 
-// DeleteRange removes entries from either end. It does nothing while a segment is Lost: raft-wal could replace that one by a new one,
-// and the next Open would miss nothing.
+// DeleteRange removes a prefix or a suffix of the log. It does nothing while a segment is Lost, because
+// raft-wal could replace that segment, and the next Open would not notice the loss.
 func (l *Log) DeleteRange(from, to uint64) error {
 	if l.Lost() != nil {
 		return nil
@@ -204,13 +204,13 @@ func open(dir string, log hclog.Logger, begun *begunSegment) (*Log, error) {
 	return l, nil
 }
 
-// openOver is Open for tests, with segments of a size in bytes.
+// openOver opens a log on the given metadata store and file system, with the given segment size.
 func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VFS, segmentBytes int, begun *begunSegment) (l *Log, err error) {
 	begun.path = filepath.Join(dir, "wal-meta.db")
 	defer disk.RecoverCorruption(begun.path, &err)
 	r, encoder, marks := &rotation{}, &batchEncoder{}, &batchMarks{}
 	spares, allocator := newSpareFiles(dir, marks, int64(segmentBytes)), &allocator{}
-	if own, ok := files.(segmentFiles); ok { // tests also run on raft-wal's
+	if own, ok := files.(segmentFiles); ok { // tests also use raft-wal's own VFS
 		allocator.VFS = own.VFS
 		own.VFS, own.spares = allocator, spares
 		files = own
@@ -232,7 +232,7 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 	return l, nil
 }
 
-// filer makes and opens segment files.
+// filer creates, opens and deletes segment files.
 type filer struct {
 	types.SegmentFiler
 	rotation *rotation
@@ -245,7 +245,7 @@ type filer struct {
 	spares   *spareFiles
 }
 
-// Delete removes a segment's file, or keeps it for another segment. raft-wal keeps others from writing meanwhile.
+// Delete removes or recycles a segment's file. raft-wal blocks writes meanwhile.
 func (f filer) Delete(baseIndex, id uint64) error {
 	name := walsegment.FileName(types.SegmentInfo{BaseIndex: baseIndex, ID: id})
 	if f.spares.keep(name) {
@@ -265,11 +265,11 @@ func (f filer) Delete(baseIndex, id uint64) error {
 	return err
 }
 
-// Create and RecoverTail are where raft-wal gets what it appends to.
+// Create wraps a new segment's writer. raft-wal gets all its writers from Create and RecoverTail.
 func (f filer) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	w, err := f.SegmentFiler.Create(info)
 	if err != nil {
-		// What preallocates does not say which file.
+		// A preallocation error does not name the file.
 		return nil, f.rotation.note(fmt.Errorf("%s: %w", filepath.Join(f.dir, walsegment.FileName(info)), err))
 	}
 	return encodedSegment{recordedSegment{w, info.ID, f.begun}, f.encoder}, nil
@@ -286,14 +286,14 @@ func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) 
 	return encodedSegment{recordedSegment{w, info.ID, f.begun}, f.encoder}, nil
 }
 
-// metaStore is what is kept in wal-meta.db: which segments there are.
+// metaStore wraps wal-meta.db, which lists the segments.
 type metaStore struct {
 	types.MetaStore
 	filer    filer
 	segments *segmentList
 }
 
-// Load is the first that raft-wal does with a folder.
+// Load is raft-wal's first call when it opens a directory, so the checks and repairs happen here.
 func (m metaStore) Load(dir string) (types.PersistentState, error) {
 	s, err := m.MetaStore.Load(dir)
 	if err == nil {
@@ -314,8 +314,8 @@ func (m metaStore) Load(dir string) (types.PersistentState, error) {
 	return s, err
 }
 
-// checkSegments looks whether segments follow each other: the list has no checksum. What it
-// says of a segment by itself is compared with the file.
+// checkSegments verifies that the segments are contiguous, because the list has no checksum. Each segment's own
+// fields are checked against its file later.
 func checkSegments(segments []types.SegmentInfo) error {
 	for i, s := range segments {
 		sealed := !s.SealTime.IsZero()
@@ -337,10 +337,9 @@ func (m metaStore) CommitState(s types.PersistentState) error {
 	return nil
 }
 
-// finishRotation looks whether the segment to write to is sealed, once it ends as it
-// should (settleTail). If it is, what raft-wal would have written down is
-// (rotateSegmentLocked); the next segment's file is made by raft-wal, as after a crash in
-// between.
+// finishRotation repairs the active segment's end (settleTail), and completes an interrupted rotation if the
+// segment turns out to be sealed. It commits the state that raft-wal's rotateSegmentLocked would have. raft-wal
+// then creates the next file, as after a crash between those two steps.
 func (m metaStore) finishRotation(s *types.PersistentState) error {
 	if len(s.Segments) == 0 {
 		return nil
@@ -354,7 +353,7 @@ func (m metaStore) finishRotation(s *types.PersistentState) error {
 	}
 	w, err := m.filer.RecoverTail(*tail)
 	if err != nil {
-		return nil // raft-wal makes it, or says what is wrong with it
+		return nil // raft-wal creates the file, or reports the error
 	}
 	defer w.Close()
 	sealed, indexStart, err := w.Sealed()

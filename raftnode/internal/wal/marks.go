@@ -10,34 +10,33 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// batchMarks tell a commit frame, with which each batch of the log ends, from stored bytes
-// that look like one. A start searches what follows the last whole batch for such frames, to
-// tell damage from a crash (tail.go). A value may hold any bytes: eight of them that are
-// the number 3, as 64 bits in little endian, are a commit frame of an empty batch.
+// batchMarks distinguishes the commit frame that ends each batch from stored data that looks like one. At
+// startup, the bytes after the last valid batch are searched for commit frames, to tell corruption from a torn
+// write (tail.go). But values are arbitrary: the number 3 as a little-endian uint64 is the commit frame of an
+// empty batch.
 //
-// So three bytes of a commit frame that raft-wal leaves at zero, and never looks at, hold a
-// mark, which is made of where the frame is and of a secret of the data folder. Nobody who
-// stores a value knows either. The checksum of the batch does not cover its commit frame.
+// So each commit frame carries a mark, in three bytes that raft-wal leaves zero and never reads. The mark is a
+// hash of the frame's position and a per-directory secret, which clients cannot know. The batch's checksum does
+// not cover its commit frame.
 //
-// Frames without a mark are of an earlier version, in segments that were begun before the folder
-// had a secret. There a batch proves damage by what is in it: entries with checksums of their own,
-// behind the last that there is (unmarkedBatch).
+// Segments that were begun before the directory had a secret may have unmarked frames. There a later batch is
+// recognized by the checksums and indexes of its entries (unmarkedBatch).
 type batchMarks struct {
 	secret [16]byte
-	from   uint64 // the number of the first segment in which all batches are marked
-	// required is the number of the first segment that may lie over another one (reuse.go). From there on a batch counts
-	// only with its mark. It is math.MaxUint64 if there is none yet.
+	from   uint64 // ID of the first segment in which all batches are marked
+	// required is the ID of the first segment that may be in a recycled file (reuse.go), or math.MaxUint64.
+	// From there on, a batch is valid only with its mark.
 	required uint64
 	meta     types.MetaStore
 }
 
-// Where wal-meta.db keeps the secret with from, and required.
+// Keys in wal-meta.db. The first holds secret and from, and the second required.
 var (
 	keyBatchSecret   = []byte("TrivetBatchSecret")
 	keyMarksRequired = []byte("TrivetMarksRequired")
 )
 
-// load reads the secret, or draws one. next is the number of the next segment.
+// load reads the secret, or generates and stores one. next is the ID of the next segment.
 func (m *batchMarks) load(meta types.MetaStore, next uint64) error {
 	b, err := meta.GetStable(keyBatchSecret)
 	if err != nil {
@@ -59,7 +58,7 @@ func (m *batchMarks) load(meta types.MetaStore, next uint64) error {
 	return err
 }
 
-// requireFrom writes down that batches need their marks from a segment on, unless that is known.
+// requireFrom durably records that marks are required from a segment on, unless they already are.
 func (m *batchMarks) requireFrom(segment uint64) error {
 	if segment >= m.required {
 		return nil
@@ -71,7 +70,7 @@ func (m *batchMarks) requireFrom(segment uint64) error {
 	return nil
 }
 
-// segmentMarks makes the marks of one segment: the secret, and the segment's number.
+// segmentMarks computes the marks of one segment. It holds the secret and the segment's ID.
 type segmentMarks [24]byte
 
 func (m *batchMarks) of(segment uint64) (s segmentMarks) {
@@ -80,7 +79,7 @@ func (m *batchMarks) of(segment uint64) (s segmentMarks) {
 	return s
 }
 
-// at is the mark of a commit frame at an offset of the segment; never zeros.
+// at returns the mark of a commit frame at an offset. It is never all zeros.
 func (s segmentMarks) at(offset int64) [3]byte {
 	var b [len(s) + 8]byte
 	copy(b[:], s[:])
@@ -89,12 +88,12 @@ func (s segmentMarks) at(offset int64) [3]byte {
 	return [3]byte{sum[0] | 1, sum[1], sum[2]}
 }
 
-// marks says whether a commit frame at an offset has its mark.
+// marks reports whether the frame at an offset carries the correct mark.
 func (s segmentMarks) marks(frame []byte, offset int64) bool {
 	return [3]byte(frame[1:4]) == s.at(offset)
 }
 
-// markedFiles are segment files whose batches are marked as they are written.
+// markedFiles provides segment files that mark each batch as it is written.
 type markedFiles struct {
 	types.VFS
 	marks *batchMarks
@@ -122,8 +121,7 @@ func (v markedFiles) open(name string, f types.WritableFile, err error) (types.W
 	return markedFile{f, v.marks.of(number)}, nil
 }
 
-// segmentNumbers reads from the name of a segment file its first index, and its number among
-// all segments ever made.
+// segmentNumbers parses a segment's first index and its ID from its file name.
 func segmentNumbers(name string) (first, number uint64, err error) {
 	if _, err := fmt.Sscanf(name, "%020d-%016x.wal", &first, &number); err != nil {
 		return 0, 0, fmt.Errorf("%s is not a log segment", name)
@@ -136,8 +134,8 @@ type markedFile struct {
 	marks segmentMarks
 }
 
-// WriteAt writes a batch, which ends with its commit frame, or zeros. It writes the mark into
-// b, which raft-wal does not read again.
+// WriteAt writes either zeros or a batch that ends with its commit frame. It stores the mark in b itself, which
+// raft-wal does not read again.
 func (f markedFile) WriteAt(b []byte, at int64) (int, error) {
 	if end := len(b) - frameHeader; end >= 0 && b[end] == frameCommit {
 		mark := f.marks.at(at + int64(end))

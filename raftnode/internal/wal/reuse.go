@@ -7,21 +7,22 @@ import (
 	"sync"
 )
 
-// spareFiles are files of segments that the log does not need any more, and that new segments are written over.
+// spareFiles holds the files of deleted segments, for reuse by new ones.
 //
-// All of a full segment was written before. So a batch changes nothing but its data, as it does over zeros (files.go), and
-// nobody has to write the zeros. Nor does the file system have to free the space and to find it again.
+// A full segment's file is entirely written, so a new batch only overwrites data, without any zeros written
+// ahead (files.go). The file system also need not free and reallocate the space.
 //
-// What follows the last batch is then no zeros, but whole batches of the former segment, and any values. A start knows the
-// segment's own batches by their marks (marks.go, tail.go).
+// The last batch is then followed by stale batches instead of zeros. Recovery recognizes the segment's own
+// batches by their marks (marks.go, tail.go).
 //
-// A spare file keeps its old name until it is used, so raft-wal removes it at the next start, like any segment that
-// wal-meta.db does not list. A crash may undo the new name until the first batch is synced, as it may undo a new file.
+// A spare keeps its old name until it is used, so raft-wal deletes it at the next start, like any segment that
+// wal-meta.db does not list. Until the first batch is synced, a crash may undo the rename, just as it may undo
+// the creation of a file.
 type spareFiles struct {
 	dir          string
 	marks        *batchMarks
 	segmentBytes int64
-	// rename is os.Rename, but in tests.
+	// rename is os.Rename, except in tests.
 	rename func(from, to string) error
 
 	mu      sync.Mutex
@@ -29,8 +30,8 @@ type spareFiles struct {
 	names   []string
 }
 
-// maxSpares is as many segments as are written between two snapshots by default. So the log takes no more room than it does
-// right before a snapshot.
+// maxSpares is the number of segments written between two snapshots by default, so spares do not raise the
+// log's peak size.
 const maxSpares = 4
 
 func newSpareFiles(dir string, marks *batchMarks, segmentBytes int64) *spareFiles {
@@ -59,7 +60,7 @@ func (l *Log) RemoveSpares() (err error) {
 	return err
 }
 
-// keep takes over a file that nobody reads any more. It returns false if the file is to be removed instead.
+// keep retains the file of a deleted segment as a spare. It returns false if the caller should remove the file.
 func (s *spareFiles) keep(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -73,7 +74,7 @@ func (s *spareFiles) keep(name string) bool {
 	return true
 }
 
-// take gives a spare file the name of a new segment. It returns false if a file has to be made.
+// take renames a spare file for a new segment. It returns false if the caller must create a file.
 func (s *spareFiles) take(name string) (bool, error) {
 	if s == nil {
 		return false, nil
@@ -93,7 +94,7 @@ func (s *spareFiles) take(name string) (bool, error) {
 	spare := s.names[0]
 	s.names = s.names[1:]
 	err = s.rename(filepath.Join(s.dir, spare), filepath.Join(s.dir, name))
-	if os.IsNotExist(err) { // somebody has made room
+	if os.IsNotExist(err) { // deleted by an operator to free space
 		return false, nil
 	}
 	return err == nil, err

@@ -38,22 +38,21 @@ func (l *Log) Scan(first, last uint64, visit func(*raft.Log) error) error {
 }
 
 const (
-	// scanBuffer is what is read at a time. Most entries fit: a group of commands
-	// has 256 KiB.
+	// scanBuffer is the read size. Most entries fit, because group commit fills them up to 256 KiB.
 	scanBuffer = 1 << 20
 
-	// What a segment file begins with, and a frame.
+	// The sizes of a segment file's header and of a frame's header.
 	segmentHeader, frameHeader = 32, 8
 )
 
-// The kinds of frames (raft-wal, segment/format.go).
+// Frame types (raft-wal, segment/format.go).
 const (
 	frameEntry = 1 + iota
 	frameIndex
 	frameCommit
 )
 
-// lastOf is the last entry that a segment can have.
+// lastOf returns the highest index that a segment may hold.
 func lastOf(s types.SegmentInfo) uint64 {
 	if s.SealTime.IsZero() {
 		return math.MaxUint64
@@ -70,7 +69,7 @@ func (l *Log) scanSegment(in *bufio.Reader, s types.SegmentInfo, first, last uin
 	defer f.Close()
 	w := segmentWalk{in: in, file: f, next: s.BaseIndex, at: segmentHeader}
 	if !s.SealTime.IsZero() {
-		// What is before the first entry was deleted, and need not make sense.
+		// Seek to the first entry. Earlier ones are deleted, so their corruption does not matter.
 		if w.index, err = readSegmentIndex(f, s, first, last); err != nil {
 			return fmt.Errorf("index of log segment %s: %w", filepath.Join(l.dir, name), err)
 		}
@@ -97,7 +96,7 @@ func (l *Log) scanSegment(in *bufio.Reader, s types.SegmentInfo, first, last uin
 	return nil
 }
 
-// readSegmentIndex reads where a sealed segment's entries are, of 4 bytes each.
+// readSegmentIndex reads the 4-byte offsets of entries first to last from a sealed segment's index.
 func readSegmentIndex(f io.ReaderAt, s types.SegmentInfo, first, last uint64) ([]byte, error) {
 	b := make([]byte, 4*(last-first+1))
 	_, err := f.ReadAt(b, int64(s.IndexStart+4*(first-s.BaseIndex)))
@@ -107,17 +106,17 @@ func readSegmentIndex(f io.ReaderAt, s types.SegmentInfo, first, last uint64) ([
 	return b, err
 }
 
-// segmentWalk goes through a segment file, from frame to frame.
+// segmentWalk iterates over the frames of a segment file.
 type segmentWalk struct {
 	in    *bufio.Reader
 	file  io.ReaderAt
-	next  uint64 // the next entry
-	at    int64  // where in comes from
-	index []byte // what is left of it, from next on; nil if there is none
-	large []byte // for what does not fit into in's buffer
+	next  uint64 // index of the next entry
+	at    int64  // file offset of in
+	index []byte // the offsets of the entries from next on; nil if the segment has no index
+	large []byte // holds an entry that exceeds in's buffer
 }
 
-// entry returns the next entry as it is in the file, until it is called again.
+// entry returns the next encoded entry, which is valid until the next call.
 func (w *segmentWalk) entry() ([]byte, error) {
 	for {
 		head, err := w.in.Peek(frameHeader)
@@ -149,8 +148,7 @@ func (w *segmentWalk) entry() ([]byte, error) {
 	}
 }
 
-// payload returns what follows the header of a frame, and goes on behind it. The
-// bytes stay as they are until more is asked for.
+// payload returns the current frame's payload, and advances past it. The bytes are valid until the next read.
 func (w *segmentWalk) payload(size int) ([]byte, error) {
 	padded := frameHeader + (size+7)&^7
 	if padded > w.in.Size() {
@@ -175,7 +173,7 @@ func (w *segmentWalk) skip(n int) error {
 	return unexpected(err)
 }
 
-// unexpected makes the end of a file what it is where an entry should be.
+// unexpected converts io.EOF to io.ErrUnexpectedEOF.
 func unexpected(err error) error {
 	if err == io.EOF {
 		return io.ErrUnexpectedEOF
@@ -185,8 +183,7 @@ func unexpected(err error) error {
 
 var errEntryShort = errors.New("is truncated")
 
-// decodeInPlace is raft-wal's BinaryCodec.Decode, but that the entry's Data and
-// Extensions are part of b.
+// decodeInPlace is raft-wal's BinaryCodec.Decode, except that Data and Extensions alias b.
 func decodeInPlace(b []byte, l *raft.Log) error {
 	var numbers [3]uint64
 	for i := range numbers {

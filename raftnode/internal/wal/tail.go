@@ -44,7 +44,7 @@ func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batc
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && begun.is(info.ID):
 		return begun.missing(path, fmt.Errorf("log segment %s is missing", path))
-	case errors.Is(err, fs.ErrNotExist): // raft-wal makes it
+	case errors.Is(err, fs.ErrNotExist): // raft-wal creates it
 		return nil
 	case err != nil:
 		return err
@@ -64,7 +64,7 @@ func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batc
 
 var errEmptied = errors.New("is empty or corrupt")
 
-// settle is settleTail for an open file. Its error completes a sentence about the file.
+// settle is settleTail for an open file. The caller prefixes its error with the file's path.
 func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, begun *begunSegment) error {
 	var required *segmentMarks
 	if info.ID >= marks.required {
@@ -97,7 +97,7 @@ func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, beg
 	if err := rewrite(f, whole, rest.end); err != nil {
 		return fmt.Errorf("cannot be written: %w", err)
 	}
-	if whole.entries > 0 { // which raft may acknowledge without another append
+	if whole.entries > 0 { // raft may acknowledge them without another append
 		if err := begun.note(info.ID); err != nil {
 			return fmt.Errorf("cannot be recorded in %w", err)
 		}
@@ -126,21 +126,20 @@ func rewrite(f types.WritableFile, b batches, zeros int64) error {
 // batches describes the valid batches at the start of a segment file.
 type batches struct {
 	entries   uint64
-	last, end int64 // where the last of them is; 0 if there is none
+	last, end int64 // start and end offsets of the last batch; 0 if there is none
 }
 
-// readBatches reads batches up to the one that has the given number of entries before its
-// end, or all. If marks are required, a batch without its own counts only if the next one has one: then the mark alone is corrupt.
+// readBatches reads valid batches until it has at least the given number of entries. If marks are required, a
+// batch with a wrong mark counts only if the next one's is right, which shows that only the mark is corrupt.
 //
-// The format of a segment file (raft-wal, segment/format.go): a header of 32 bytes, then
-// frames, each 8 bytes of header (type, three bytes of zeros, length or CRC, little endian)
-// and a payload padded to 8 bytes. A commit frame has no payload; its CRC-32C covers
-// everything since the previous commit frame. Its three bytes are not looked at by raft-wal
-// (marks.go).
+// The format of a segment file (raft-wal, segment/format.go): a header of 32 bytes, then frames, each 8 bytes
+// of header (type, three bytes of zeros, length or CRC, little endian) and a payload padded to 8 bytes. A
+// commit frame has no payload; its CRC-32C covers everything since the previous commit frame. raft-wal ignores
+// its three reserved bytes (marks.go).
 func readBatches(f io.ReaderAt, entries uint64, required *segmentMarks) (b batches, err error) {
 	in := bufio.NewReaderSize(io.NewSectionReader(f, 0, math.MaxInt64), scanBuffer)
 	at, crc, count := int64(0), uint32(0), uint64(0)
-	begin := int64(0) // of the batch that is read
+	begin := int64(0) // start of the current batch
 	// take adds the next n bytes to the checksum. It returns false if the file ends first.
 	take := func(n int64) (bool, error) {
 		for n > 0 {
@@ -194,16 +193,16 @@ func readBatches(f io.ReaderAt, entries uint64, required *segmentMarks) (b batch
 	return b, err
 }
 
-// remains is what follows the last whole batch of a segment file.
+// remains describes the bytes after a segment's last valid batch.
 type remains struct {
-	end   int64 // nothing but zeros from here on
-	whole bool  // it has a whole batch
+	end   int64 // only zeros follow this offset
+	whole bool  // they include a complete batch
 }
 
 // readRemains reads a segment file from an offset on, a multiple of 8. It calls proof at each possible
 // frame offset, in order, to find a complete batch.
 func readRemains(f io.ReaderAt, from int64, proof func(frame []byte, at int64) (bool, error)) (r remains, err error) {
-	const chunk = 256 << 10 // a multiple of 8
+	const chunk = 256 << 10 // must be a multiple of 8, the frame alignment
 	read, none := make([]byte, chunk), make([]byte, chunk)
 	r.end = from
 	for at := from; ; at += chunk {
@@ -227,17 +226,18 @@ func readRemains(f io.ReaderAt, from int64, proof func(frame []byte, at int64) (
 	}
 }
 
-// markedBatches finds a batch between two commit frames with their marks.
+// markedBatches searches for a valid batch between two marked commit frames.
 type markedBatches struct {
 	f     io.ReaderAt
 	marks segmentMarks
-	end   int64 // of the last such frame that was met; 0 before the first
+	end   int64 // end of the last marked frame found; 0 before the first
 }
 
-// endsAt is the proof for readRemains.
+// endsAt reports whether a valid batch ends with the frame at this offset. It is a proof function for
+// readRemains.
 func (m *markedBatches) endsAt(frame []byte, at int64) (bool, error) {
-	// To compute the marks of all places of a file would take millions of hashes.
-	// A frame whose type is corrupt has an entry after it, if it matters.
+	// Hashing every offset would take millions of hashes, so check only commit frames and whatever precedes an
+	// entry frame. The latter finds a commit frame whose type is corrupt.
 	if frame[0] != frameCommit && len(frame) > frameHeader && frame[frameHeader] != frameEntry || !m.marks.marks(frame, at) {
 		return false, nil
 	}
@@ -283,7 +283,7 @@ func unmarkedBatch(f io.ReaderAt, last uint64) func(frame []byte, at int64) (boo
 	}
 }
 
-// checksumOf is the CRC-32C of a part of a file.
+// checksumOf returns the CRC-32C of the range [from, to) of a file.
 func checksumOf(f io.ReaderAt, from, to int64) (uint32, error) {
 	h := crc32.New(logentry.Castagnoli)
 	_, err := io.Copy(h, io.NewSectionReader(f, from, to-from))
