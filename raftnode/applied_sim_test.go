@@ -15,7 +15,7 @@ import (
 	"trivet/raftnode/internal/raftconf"
 )
 
-// snapshotAndEmptyLog has a member take a snapshot, and keep no log behind it.
+// snapshotAndEmptyLog makes a member take a snapshot and compact its whole log.
 func snapshotAndEmptyLog(t *testing.T, n *Node) {
 	config := n.raft.ReloadableConfig()
 	config.TrailingLogs = 0
@@ -23,7 +23,7 @@ func snapshotAndEmptyLog(t *testing.T, n *Node) {
 	require.NoError(t, n.raft.Snapshot().Error())
 }
 
-// holdSnapshot has the leader take a snapshot, and returns its request to install that.
+// holdSnapshot makes the leader take a snapshot, and returns its undelivered InstallSnapshot request.
 func holdSnapshot(t *testing.T, leader *Node) *heldSnapshot {
 	require.NoError(t, leader.snapshot())
 	held, err := newestSnapshot(leader, leader.Term())
@@ -31,7 +31,8 @@ func holdSnapshot(t *testing.T, leader *Node) *heldSnapshot {
 	return held
 }
 
-// entriesAfter returns a request with the leader's entries after one of its present term. It commits nothing.
+// entriesAfter returns a request with the leader's entries after an index of its current term. It commits
+// nothing.
 func entriesAfter(t *testing.T, leader *Node, index uint64) *raft.AppendEntriesRequest {
 	request := &raft.AppendEntriesRequest{RPCHeader: headerOf(leader), Term: leader.Term(), PrevLogEntry: index, PrevLogTerm: leader.Term()}
 	for index++; index <= leader.raft.LastIndex(); index++ {
@@ -47,7 +48,7 @@ func sendEntries(from, to *Node, request *raft.AppendEntriesRequest) (response r
 	return response, err
 }
 
-// A snapshot that was given up for lost may arrive after all, when the member is further. It does not set the member's state back.
+// An abandoned snapshot may arrive after the member has moved past it. It must not roll back the state.
 func TestSimLateSnapshot(t *testing.T) {
 	for name, compacted := range map[string]bool{"the log has what follows it": false, "the log is compacted beyond it": true} {
 		t.Run(name, func(t *testing.T) {
@@ -74,7 +75,8 @@ func TestSimLateSnapshot(t *testing.T) {
 	}
 }
 
-// A deposed leader's snapshot is refused, whether it is needed or not. Its sender is told the term, though it first sends more than buffers hold.
+// A deposed leader's snapshot is refused, whether or not it is needed. The sender learns the current term, even
+// though it first sends more than the buffers hold.
 func TestSimLateSnapshotOfAnOldTerm(t *testing.T) {
 	logger, logged := logToFile(t)
 	runSim(t, 3, func(c *Config) { c.Logger = logger }, func(s *sim) {
@@ -95,7 +97,8 @@ func TestSimLateSnapshotOfAnOldTerm(t *testing.T) {
 	})
 }
 
-// The leader sends its snapshot again if the answer was lost. It is acknowledged, once the member's disk has all of it.
+// The leader resends its snapshot if the response was lost. The member acknowledges it only once all its
+// entries are synced.
 func TestSimSnapshotOfWhatIsAppliedButNotSynced(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
@@ -152,7 +155,7 @@ func TestSimSnapshotThatTheLogHas(t *testing.T) {
 	})
 }
 
-// What contradicts the entries that a member has applied stops that member, also if only its snapshot is left of them.
+// A request that contradicts applied entries stops the member, even if only its snapshot still covers them.
 func TestSimAnotherHistory(t *testing.T) {
 	for name, c := range map[string]struct {
 		compacted, asEntries bool
@@ -191,7 +194,8 @@ func TestSimAnotherHistory(t *testing.T) {
 	}
 }
 
-// A member that finds its log damaged when it looks for a snapshot's last entry stops, and leaves no snapshot half written.
+// A member that finds its log corrupt while looking up a snapshot's last entry stops, and leaves no partial
+// snapshot.
 func TestSimSnapshotEndsAtADamagedEntry(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
@@ -212,7 +216,7 @@ func TestSimSnapshotEndsAtADamagedEntry(t *testing.T) {
 	})
 }
 
-// unopenable is a snapshot store whose Open fails while fails says so.
+// unopenable is a snapshot store whose Open fails on demand.
 type unopenable struct {
 	raft.SnapshotStore
 	fails func() bool
@@ -225,7 +229,8 @@ func (u unopenable) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return u.SnapshotStore.Open(id)
 }
 
-// A member that has stored the leader's snapshot and cannot open it stops, and goes on from it after a start. A leader that cannot open its own does not stop.
+// A member that has stored the leader's snapshot but cannot open it stops, and resumes from it after a restart.
+// A leader that cannot open its own keeps running.
 func TestSimSnapshotThatCannotBeOpened(t *testing.T) {
 	var at atomic.Value
 	configure := func(c *Config) {
@@ -256,7 +261,7 @@ func TestSimSnapshotThatCannotBeOpened(t *testing.T) {
 	})
 }
 
-// Entries behind the end of a member's snapshot are stored, when they come with some that it has compacted.
+// Entries after a member's snapshot are stored even if their request begins with compacted ones.
 func TestSimEntriesAcrossTheEndOfASnapshot(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
@@ -273,7 +278,7 @@ func TestSimEntriesAcrossTheEndOfASnapshot(t *testing.T) {
 	})
 }
 
-// A member applies entries and compacts them away, but the leader has missed its answer and sends them again.
+// The leader misses a response, and resends entries that the member has since applied and compacted.
 func TestSimResentEntriesThatAreCompacted(t *testing.T) {
 	for name, more := range map[string]int{"only those": 0, "and newer ones": 2} {
 		t.Run(name, func(t *testing.T) {

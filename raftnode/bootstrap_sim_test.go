@@ -11,10 +11,10 @@ import (
 	"trivet/internal/longtest"
 )
 
-// A new cluster begins when all first members have met, not before.
+// A cluster bootstraps only once all initial members have met.
 func TestSimClusterBeginsWithAll(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
-		for _, id := range s.ids { // with new folders, one after the other
+		for _, id := range s.ids { // with new directories, one at a time
 			s.wipe(id)
 		}
 		s.start("n1")
@@ -39,8 +39,8 @@ func TestSimClusterBeginsWithAll(t *testing.T) {
 	})
 }
 
-// Two of three members that lost their folders do not begin a new cluster while the third, which
-// has all data, is down. Nor do they when it is back.
+// Two of three members that lost their directories do not bootstrap a new cluster, whether the third, which has
+// the data, is down or back.
 func TestSimWipedMajorityDoesNotBeginAnew(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		require.Nil(t, simPut(s.leader(), "k", "v", time.Second))
@@ -66,7 +66,7 @@ func TestSimWipedMajorityDoesNotBeginAnew(t *testing.T) {
 	})
 }
 
-// The first members can crash at any point of their agreement, and continue from there.
+// Initial members can crash at any point of their agreement, and resume it.
 func TestSimCrashesWhileTheFirstMembersMeet(t *testing.T) {
 	longtest.Skip(t)
 	for seed := range int64(20) {
@@ -96,7 +96,7 @@ func TestSimCrashesWhileTheFirstMembersMeet(t *testing.T) {
 	}
 }
 
-// A folder that is lost before the cluster has begun does no harm.
+// Losing a data directory before the bootstrap is harmless.
 func TestSimWipedBeforeTheBeginning(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for _, id := range s.ids {
@@ -139,8 +139,7 @@ func TestSimCrashInTheMiddleOfTheBeginning(t *testing.T) {
 	})
 }
 
-// If the list of a first member leads to another cluster, which exists already, the member is told
-// so and stops. That cluster is not disturbed.
+// An initial member whose peers belong to an existing cluster stops, and does not disturb that cluster.
 func TestSimFirstMemberOfAnotherClusterStops(t *testing.T) {
 	other := false
 	change := func(c *Config) {

@@ -11,21 +11,21 @@ import (
 	"trivet/trivetpb"
 )
 
-// A model of the first members' agreement (bootstrapper) without a network: calls that take any
-// time, crashes and lost folders, in any order.
+// A model of the initial members' agreement (bootstrapper), with arbitrary delays, crashes and wiped
+// directories instead of a network.
 
 type initialMember struct {
 	id string
 	// The member's disk.
 	incarnation  string
-	incarnations map[string]string // with which it has begun
+	incarnations map[string]string // with which it has bootstrapped
 	follows      bool
 	knows        bool // it knows a committed configuration
-	stopped      bool // it was told that its folder was replaced
+	stopped      bool // it was told that its directory was replaced
 	// The member's process, nil while it is down. run counts the processes.
 	f   *bootstrapper
 	run int
-	// decided is set if it has decided to begin, and has not written that yet.
+	// decided is set between the decision to bootstrap and its write.
 	decided bool
 }
 
@@ -35,7 +35,7 @@ type bootstrapCall struct {
 	from, to *initialMember
 	run      int
 	asked    uint64
-	response *trivetpb.HelloReply // nil while the question is on its way
+	response *trivetpb.HelloReply // nil while the call is in flight
 }
 
 type bootstrapModel struct {
@@ -45,8 +45,8 @@ type bootstrapModel struct {
 	peers       map[string]string
 	under       []*bootstrapCall
 	incarnation int
-	wipes       int // how many folders may still be lost
-	// established is the proposal with which a majority has begun. That majority may have committed
+	wipes       int // how many directories may still be wiped
+	// established is the proposal with which a majority has bootstrapped. That majority may have committed
 	// entries.
 	established map[string]string
 	wrong       string // the first fault that check found
@@ -71,7 +71,7 @@ func (w *bootstrapModel) start(m *initialMember) {
 	w.tell("%s starts", m.id)
 }
 
-// response returns the same answer as peerAdmission.Admit.
+// response models peerAdmission.Admit.
 func (w *bootstrapModel) response(m *initialMember, q *bootstrapCall, asker string) *trivetpb.HelloReply {
 	r := &trivetpb.HelloReply{Incarnation: m.incarnation}
 	switch {
@@ -142,7 +142,7 @@ func (w *bootstrapModel) step(faults bool) {
 	}
 }
 
-// ended reports whether every member has begun, or was told that it cannot.
+// ended reports whether every member has bootstrapped, or was told that it cannot.
 func (w *bootstrapModel) ended() bool {
 	for _, m := range w.members {
 		if !m.begun() && !m.stopped {
@@ -187,9 +187,8 @@ func (w *bootstrapModel) fail(format string, args ...any) {
 	}
 }
 
-// As long as only a minority loses its folders, no two members begin with different proposals, and
-// none with another one than a majority has. In the end every member has begun, except for those
-// that lost their folders too late.
+// While only a minority is wiped, no two members bootstrap with different proposals, and none with another than
+// the majority's. Eventually all bootstrap, except those that were wiped too late.
 func TestFirstMembersAgree(t *testing.T) {
 	longtest.Skip(t)
 	late := 0
@@ -238,8 +237,8 @@ func runFirstMembers(t *testing.T, seed int64, verbose bool) *bootstrapModel {
 	return w
 }
 
-// An answer from an earlier round is no agreement, because this member had another proposal then,
-// and may have told the others so.
+// A response from an earlier round is not agreement, because this member had another proposal then, and may
+// have sent it to the others.
 func TestFirstMemberAsksAgain(t *testing.T) {
 	f := newBootstrapper("n1", &storage{incarnation: "a", peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
 	lost := map[string]string{"n1": "a", "n2": "b", "n3": "c"}
@@ -251,10 +250,10 @@ func TestFirstMemberAsksAgain(t *testing.T) {
 		return &trivetpb.HelloReply{Incarnation: incarnation, Folders: with}
 	}
 	f.addResponse("n3", f.currentRound(), forming("c", lost))
-	asked := f.currentRound() // twice: n2 answered, lost its folder, and answered again
+	asked := f.currentRound() // twice: n2 responded, was wiped, and responded again
 	f.addResponse("n2", asked, forming("d", kept))
 	require.Equal(t, kept, f.currentProposal())
-	f.addResponse("n2", asked, forming("b", lost)) // the first answer
+	f.addResponse("n2", asked, forming("b", lost)) // the first response
 	require.Equal(t, lost, f.currentProposal())
 	require.False(t, f.decide())
 	f.addResponse("n3", f.currentRound(), begun("c", kept))
@@ -268,8 +267,8 @@ func TestFirstMemberAsksAgain(t *testing.T) {
 	require.Equal(t, kept, f.currentProposal(), "for ever")
 }
 
-// A member that finds two members with different final proposals begins with neither. A member that
-// has begun without this folder is no reason to begin.
+// A member that finds two different final proposals adopts neither. Nor does it adopt one that lacks its own
+// incarnation.
 func TestFirstMemberBetweenTwoThatHaveBegun(t *testing.T) {
 	f := newBootstrapper("n3", &storage{incarnation: "c", peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
 	for range 3 {

@@ -14,12 +14,11 @@ import (
 	"trivet/internal/longtest"
 )
 
-// No false alarm: under full load, with every message delayed by up to 100 ms,
-// nobody stands for election, and the leader never ceases to lead. A message and
-// its answer then take up to 200 ms, heartbeats go out up to 50 ms after the
-// answer to the last: up to 250 ms pass between two, at either end.
+// Under full load, with every message delayed by up to 100 ms, no member campaigns and the leader never steps
+// down. A round trip then takes up to 200 ms, and the next heartbeat follows within 50 ms, so either side sees
+// gaps of up to 250 ms.
 //
-// `make calm` runs an hour of it (TRIVET_SIM_CALM), `make test` some minutes.
+// `make calm` simulates an hour (TRIVET_SIM_CALM), and `make test` a few minutes.
 func TestSimSlowNetworkElectsNobody(t *testing.T) {
 	longtest.Skip(t)
 	last := 5 * time.Minute
@@ -42,8 +41,7 @@ func TestSimSlowNetworkElectsNobody(t *testing.T) {
 			ctx, cancel := context.WithTimeout(context.Background(), last)
 			defer cancel()
 			var wg sync.WaitGroup
-			// Enough that each entry's successor waits for it: all slots for
-			// entries are taken all the time, on the leader and at the others.
+			// Enough writers to keep all in-flight slots busy, on the leader and on the followers.
 			for i := range 24 {
 				n := s.up()[i%3]
 				wg.Go(func() {

@@ -30,13 +30,13 @@ func keepAlive(t *testing.T, n *Node, lease uint64) {
 	}}, 10*time.Second)
 }
 
-// led is how long something took, and how much of that somebody led.
+// led is an elapsed time, and the part of it during which there was a leader.
 type led struct {
 	since, with time.Duration
 }
 
-// untilGone waits for a key to go, and calls meanwhile all the time. It looks
-// every millisecond, whatever meanwhile does.
+// untilGone polls every millisecond until a key has expired, and keeps calling meanwhile, which cannot delay
+// the polling.
 func (s *sim) untilGone(key string, meanwhile func(at time.Duration)) led {
 	s.t.Helper()
 	var l led
@@ -74,7 +74,7 @@ func (s *sim) untilGone(key string, meanwhile func(at time.Duration)) led {
 	}
 }
 
-// The clock is asleep for the long one.
+// The clock's timer is set for the long lease when the short one is granted.
 func TestSimShortLeaseEndsBesideALongOne(t *testing.T) {
 	runSim(t, 3, func(*Config) {}, func(s *sim) {
 		leaseWithKey(t, s.leader(), 24*time.Hour, "long")
@@ -93,9 +93,8 @@ func TestSimNewLeaderExpiresALeaseWithoutAWrite(t *testing.T) {
 	})
 }
 
-// A lease of ten seconds ends between ten and twelve after its last keepalive,
-// whatever happens to leaders, time without one added: never early, never
-// started again.
+// A ten-second lease expires ten to twelve seconds after its last keepalive, plus any time without a leader.
+// Leader changes neither shorten nor restart it.
 func TestSimLeaseEndsOnTime(t *testing.T) {
 	longtest.Skip(t)
 	const ttl = 10 * time.Second
@@ -166,8 +165,8 @@ func TestSimLeaseEndsOnTime(t *testing.T) {
 	}
 }
 
-// Ten thousand leases that end at once end in several entries, at revisions of
-// their own, the same everywhere; writes go in between.
+// Ten thousand simultaneous expiries are spread over several entries, at the same revisions on all members, and
+// other writes commit in between.
 func TestSimManyLeasesEndAtOnce(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		const leases = 10_000
@@ -202,8 +201,7 @@ func TestSimManyLeasesEndAtOnce(t *testing.T) {
 	})
 }
 
-// While nothing has a deadline, nothing is written; while something has, hardly
-// anything is.
+// An idle cluster writes no entries without deadlines, and few with them.
 func TestSimAnIdleClusterIsQuiet(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, nil, func(s *sim) {
@@ -221,7 +219,7 @@ func TestSimAnIdleClusterIsQuiet(t *testing.T) {
 	})
 }
 
-// History grows old while nobody writes.
+// History is compacted by age even without writes.
 func TestSimHistoryIsCompactedByAge(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.History = time.Minute }, func(s *sim) {
 		n := s.leader()
@@ -236,8 +234,8 @@ func TestSimHistoryIsCompactedByAge(t *testing.T) {
 	})
 }
 
-// The clock counts whole milliseconds, and a lease is granted at some point within one. It lasts its ttl all the same,
-// also if writes carry the clock on and other leases end a millisecond before it.
+// The clock counts whole milliseconds, but a lease granted within one still lasts its full TTL. That holds even
+// if writes advance the clock, and other leases expire a millisecond earlier.
 func TestSimLeaseLastsToTheMicrosecond(t *testing.T) {
 	const ttl, step = time.Second, 110 * time.Microsecond
 	for _, writes := range []bool{false, true} {

@@ -12,7 +12,8 @@ import (
 	"trivet/raftnode/internal/readindex"
 )
 
-// After the last write, a stale read on any follower that follows closely soon sees it, though nobody watches or waits there. That costs one question of each.
+// Soon after the last write, stale reads see it on every follower that follows closely, even without waiters.
+// That costs one poll per follower.
 func TestSimIdleFollowersSoonHaveTheLastWrite(t *testing.T) {
 	for _, voters := range []int{3, 5} {
 		t.Run(fmt.Sprint(voters, " voters and a replica"), func(t *testing.T) {
@@ -37,7 +38,8 @@ func TestSimIdleFollowersSoonHaveTheLastWrite(t *testing.T) {
 	}
 }
 
-// While entries follow each other, each brings the news of the one before, and nobody asks, however long the disks take for one.
+// Under steady writes, each entry carries the previous one's commit, so no follower polls, however slow the
+// disks are.
 func TestSimBusyFollowersAskForNoNews(t *testing.T) {
 	for _, sync := range []time.Duration{0, 2 * readindex.QuietPause} {
 		runSim(t, 3, nil, func(s *sim) {
@@ -54,7 +56,8 @@ func TestSimBusyFollowersAskForNoNews(t *testing.T) {
 	}
 }
 
-// While watches pause, their follower asks only after the last of many writes. Whoever waits for a revision is served as always.
+// While its watches pause, a follower polls only after the last of many writes. Waiting for a revision is
+// unaffected.
 func TestSimPausingWatchesAskForNoNews(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[:1]
@@ -81,7 +84,7 @@ func TestSimPausingWatchesAskForNoNews(t *testing.T) {
 	})
 }
 
-// If the leader's disk is slow, the first questions come before the commit.
+// If the leader's disk is slow, the first polls precede the commit.
 func TestSimFollowersAskAgainUntilTheCommit(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, closely, watched := s.leader(), s.followers()[0], s.followers()[1]
@@ -102,7 +105,7 @@ func TestSimFollowersAskAgainUntilTheCommit(t *testing.T) {
 	})
 }
 
-// The log store tells of an entry before raft counts it, and a new leader may take it away again.
+// The log store reports an entry before raft's last index includes it, and a new leader may truncate it again.
 func TestSimNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[:1]
@@ -118,7 +121,7 @@ func TestSimNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
 	})
 }
 
-// The same holds for an entry that is synced, after which no other comes.
+// The same holds for a synced entry that no other follows.
 func TestSimQuietNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := followClosely(s.followers()[:1])
@@ -134,7 +137,7 @@ func TestSimQuietNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
 	})
 }
 
-// A node that does not follow closely, and on which nobody waits, leaves it to raft.
+// A follower without waiters that does not follow closely leaves commits to raft.
 func TestSimOtherFollowersAskForNoNews(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, followers := s.leader(), s.followers()
@@ -154,7 +157,7 @@ func followClosely(nodes []*Node) []*Node {
 	return nodes
 }
 
-// asksOf returns how often the nodes have asked a leader what is committed.
+// asksOf returns how often the members have polled a leader's commit index.
 func asksOf(nodes []*Node) (asks uint64) {
 	for _, n := range nodes {
 		asks += n.reads.Stats().Asks.Done + n.reads.Stats().Asks.Failed

@@ -13,10 +13,10 @@ import (
 	"trivet/trivetpb"
 )
 
-// Members whose state differs from the others', by a fault that no checksum sees.
+// Members whose state diverges through a fault that no checksum detects.
 
-// corrupting makes a cluster of n in which writes of the key "corrupt" go wrong on
-// the members that corrupt names, each in its own way.
+// corrupting runs a cluster of n members. Those passed to corrupt each misapply writes of the key "corrupt"
+// differently.
 func corrupting(t *testing.T, n int, f func(s *sim, corrupt func(ids ...string))) {
 	var victims sync.Map // by id
 	runSim(t, n, func(c *Config) {
@@ -49,12 +49,12 @@ func corrupting(t *testing.T, n int, f func(s *sim, corrupt func(ids ...string))
 					time.Sleep(time.Millisecond) // virtual
 				}
 			}
-			victims.Clear() // what is read back from the log is right
+			victims.Clear() // a replay of the log applies them correctly
 		})
 	})
 }
 
-// out waits until a member has taken itself out of service, and checks how.
+// out waits until a member has taken itself out of service, and checks the reason.
 func (s *sim) out(n *Node) {
 	s.t.Helper()
 	select {
@@ -117,18 +117,18 @@ func TestSimAFollowerWhoseStateDiffersStops(t *testing.T) {
 		s.out(bad)
 		require.Less(t, time.Since(start), 3*time.Second)
 		s.goOn(others(s.up(), bad)...)
-		// Started again, it makes its state from the log, and is right.
+		// After a restart, it rebuilds a correct state from the log.
 		s.crash(bad.ID())
 		s.goOn(others(s.up(), s.start(bad.ID()))...)
 		s.goOn(s.up()...)
 	})
 }
 
-// No read gets between the finding and the failure.
+// No read is served between detecting the divergence and failing.
 func TestSimNoReadOfAStateThatDiffers(t *testing.T) {
 	runSim(t, 1, nil, func(s *sim) {
 		n := s.leader()
-		n.counters.diverged.Store(true) // the first half of diverge
+		n.counters.diverged.Store(true) // the first half of Diverge
 		ctx, cancel := within(time.Second)
 		defer cancel()
 		for _, c := range []Consistency{Linearizable, Bounded, Session, Stale} {
@@ -154,8 +154,8 @@ func TestSimALeaderWhoseStateDiffersStops(t *testing.T) {
 	})
 }
 
-// With a third member that is away, nobody can say who is wrong: the two wait for
-// it for a while. If it comes, it decides.
+// While the third member is down, the other two cannot tell who is wrong, and wait for it. It decides when it
+// returns.
 func TestSimAMemberThatReturnsDecides(t *testing.T) {
 	corrupting(t, 3, func(s *sim, corrupt func(...string)) {
 		bad := s.leader()
@@ -172,8 +172,8 @@ func TestSimAMemberThatReturnsDecides(t *testing.T) {
 	})
 }
 
-// If nobody decides, what differs from the leader stops: here that leaves no
-// majority, and nothing is confirmed any more.
+// Without a quorum for either hash, the member that differs from the leader stops. Here that leaves no quorum,
+// so no read is confirmed.
 func TestSimWithoutAMajorityTheLeaderIsBelieved(t *testing.T) {
 	for _, members := range []int{2, 3} {
 		corrupting(t, members, func(s *sim, corrupt func(...string)) {
@@ -192,8 +192,7 @@ func TestSimWithoutAMajorityTheLeaderIsBelieved(t *testing.T) {
 	}
 }
 
-// What a voter has said counts though it has forgotten it by the time that the
-// others are done without: under load that is soon.
+// A voter's hash still counts after the voter has forgotten that index, which happens quickly under load.
 func TestSimWhatWasSaidOfAForgottenIndexCounts(t *testing.T) {
 	corrupting(t, 3, func(s *sim, corrupt func(...string)) {
 		leader := s.leader()
@@ -224,7 +223,7 @@ func TestSimTwoOfFiveWhoseStatesDifferStop(t *testing.T) {
 	})
 }
 
-// A replica compares itself too, and its hash counts for nothing.
+// A replica also compares its state, but its hash does not count.
 func TestSimAReplicaWhoseStateDiffersStops(t *testing.T) {
 	corrupting(t, 4, func(s *sim, corrupt func(...string)) {
 		bad := s.followers()[0]
@@ -235,8 +234,7 @@ func TestSimAReplicaWhoseStateDiffersStops(t *testing.T) {
 	})
 }
 
-// Restarts, snapshots sent and taken, changes of leader: no false alarm, and the
-// leader knows how far the others are.
+// Restarts, snapshots and leader changes cause no false alarm, and the leader knows each follower's progress.
 func TestSimStatesThatAreTheSame(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 4 << 10 }, func(s *sim) {

@@ -11,22 +11,20 @@ import (
 	"trivet/trivetpb"
 )
 
-// How a leader proves that it leads: by the ack of who asks, or by a round.
+// A leader confirms its term either with the requesting follower's ack, or with a round.
 
-// farTiming has nobody stand for election, nor a leader step down, by itself while
-// a scenario goes on.
+// farTiming sets timeouts so long that no member campaigns or steps down by itself during a scenario.
 func farTiming(c *Config) {
 	c.Timing = Timing{Heartbeat: 10 * time.Second, Election: 10 * time.Second, Lease: 10 * time.Second, RPC: 10 * time.Second}
 }
 
-// toldBy returns how many read indexes a leader has told without a round, and by one.
+// toldBy returns how many read indexes a leader has served without a round, and with one.
 func toldBy(n *Node) (ack, round uint64) {
 	s := n.Stats()
 	return s.ConfirmedByAsker, s.Confirmations
 }
 
-// A follower's read takes no round if the follower's ack and the leader's are a
-// majority of the voters, and one if they are not.
+// A follower's read needs a round only if its ack and the leader's are not a quorum.
 func TestSimAskersAckSavesTheRound(t *testing.T) {
 	for _, members := range []int{2, 3, 4, 5} {
 		runSim(t, members, nil, func(s *sim) {
@@ -53,8 +51,7 @@ func TestSimAskersAckSavesTheRound(t *testing.T) {
 	}
 }
 
-// Whose ack it is, in which term, and of which folder: all has to be as the leader
-// knows it.
+// An ack counts only with the member ID, term and incarnation that the leader expects.
 func TestSimWhoseAckCounts(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f, g := s.leader(), s.followers()[0], s.followers()[1]
@@ -79,7 +76,7 @@ func TestSimWhoseAckCounts(t *testing.T) {
 
 		q := leader.proposer
 		lead := q.Leading()
-		q.Serve(nil) // as between winning and the marker
+		q.Serve(nil) // as between the election and the term-start entry
 		require.False(t, counts(is(f), term), "the term's marker is not applied")
 		q.Serve(lead)
 		require.True(t, counts(is(f), term))
@@ -87,8 +84,8 @@ func TestSimWhoseAckCounts(t *testing.T) {
 	})
 }
 
-// Somebody is elected whom the leader and one that asks it have not heard of: the
-// two are two of three, but one of them does not vote.
+// A new leader is elected without the old one and its follower noticing. Those are two of three members, but
+// the follower is not a voter.
 func TestSimAckOfANonvoter(t *testing.T) {
 	runSim(t, 4, farTiming, func(s *sim) {
 		old, f := s.leader(), s.followers()[0]
@@ -102,8 +99,8 @@ func TestSimAckOfOneOfFive(t *testing.T) {
 	runSim(t, 5, farTiming, func(s *sim) { s.electBehind(s.leader(), s.followers()[0]) })
 }
 
-// electBehind cuts a leader and a follower off from the others, which elect another
-// leader and write; then it reads through the follower.
+// electBehind isolates a leader and a follower, lets the others elect a leader and write, and then reads
+// through the follower.
 func (s *sim) electBehind(old, f *Node) {
 	t := s.t
 	require.Nil(t, simPut(old, "k", "old", time.Second))
@@ -131,9 +128,8 @@ func (s *sim) electBehind(old, f *Node) {
 	require.Equal(t, "new", v)
 }
 
-// A follower asks, and votes for another leader while its question is under way,
-// which comes late. Its ack is good for what it asked. It is not for a read of the
-// deposed leader's own, which began after that vote.
+// A follower votes for another leader while its read request is delayed. Its ack is valid for that request, but
+// not for a read of the deposed leader's that began after the vote.
 func TestSimAnAckIsForItsReadsAlone(t *testing.T) {
 	runSim(t, 3, farTiming, func(s *sim) {
 		old, next, f := s.leader(), s.followers()[0], s.followers()[1]
@@ -170,8 +166,8 @@ func TestSimAnAckIsForItsReadsAlone(t *testing.T) {
 	})
 }
 
-// The same, and the next read is of the same follower: it waits for a round of its
-// own, and takes nothing from the one that was under way when it began.
+// The same, but the later read is the follower's. It must wait for a new round, and not share the one in
+// flight.
 func TestSimReadJoinsNoRoundUnderWay(t *testing.T) {
 	runSim(t, 3, farTiming, func(s *sim) {
 		old, next, f := s.leader(), s.followers()[0], s.followers()[1]
@@ -206,7 +202,7 @@ func TestSimReadJoinsNoRoundUnderWay(t *testing.T) {
 	})
 }
 
-// slowTo has all that is sent to a member take longer.
+// slowTo delays everything that is sent to a member.
 func (s *sim) slowTo(n *Node, d time.Duration) {
 	s.net.Mu.Lock()
 	defer s.net.Mu.Unlock()

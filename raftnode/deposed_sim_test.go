@@ -8,12 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Answers to a leader are two seconds under way. It is cut off, another one is
-// elected and written to, and then the old one is asked for a read, while the
-// answers to what it asked before are still to come. They say that it led then.
-// It must not take them for a proof that it leads now, as raft's VerifyLeader
-// does; neither those to its heartbeats nor those to a round that an earlier
-// read began.
+// Responses to the leader take two seconds. It is isolated, a new leader commits a write, and the old one then
+// gets a read while earlier responses are still arriving. Those prove only that it used to lead. Unlike raft's
+// VerifyLeader, it must not count them, whether they respond to heartbeats or to an earlier read's round.
 func TestSimDelayedAcksConfirmNoRead(t *testing.T) {
 	slow := Timing{Heartbeat: 10 * time.Second, Election: 10 * time.Second, Lease: 10 * time.Second, RPC: 10 * time.Second}
 	for _, round := range []bool{false, true} {

@@ -10,7 +10,7 @@ import (
 	"trivet/internal/longtest"
 )
 
-// diskFaults are ways for a disk to go wrong, and a pattern of what the member says of it.
+// diskFaults lists disk failures, each with a pattern for the member's error.
 var diskFaults = []struct {
 	name, says string
 	set        func(*simDisk) (undo func(*simDisk))
@@ -37,9 +37,8 @@ func (s *sim) onDisk(id string, f func(*simDisk)) {
 	f(d)
 }
 
-// Whatever is wrong with one member's disk, under load: leadership moves on,
-// reads go on at the others all the time, nothing acknowledged is lost or done
-// twice, and with a good disk again the member is back.
+// Under load, any fault of one member's disk moves leadership away, and never interrupts reads on the others.
+// No acknowledged write is lost or applied twice, and the member returns once its disk is repaired.
 func TestSimDiskFaultsStayTheMembersOwn(t *testing.T) {
 	longtest.Skip(t)
 	for _, fault := range diskFaults {
@@ -96,8 +95,8 @@ func TestSimDiskFaultsStayTheMembersOwn(t *testing.T) {
 	}
 }
 
-// All disks are full at once: nothing is acknowledged, nothing that was is lost,
-// and with space again, and every member started again, writes go on.
+// While all disks are full, no write is acknowledged and none is lost. Writes resume after space is freed and
+// the members are restarted.
 func TestSimAllDisksFull(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		ctx, cancel := within(20 * time.Second)
@@ -109,8 +108,8 @@ func TestSimAllDisksFull(t *testing.T) {
 			s.onDisk(id, func(d *simDisk) { d.Failing = syscall.ENOSPC })
 		}
 		require.NotNil(t, simPut(s.node("n1"), "full", "1", 3*time.Second))
-		// Who had something to write has stopped. One that is left alone stands for
-		// nothing, as nobody pre-votes for it, and writes nothing.
+		// Members that tried to write have stopped. A lone survivor gets no pre-votes, so it never writes a
+		// term.
 		stopped := 0
 		for range 100 {
 			stopped = 0

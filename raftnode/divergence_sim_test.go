@@ -21,11 +21,10 @@ import (
 	"trivet/trivetpb"
 )
 
-// Interleavings in which members would come to differ, a write would be applied
-// twice, or its caller would be told something untrue. Each needs several rare
-// things at once; here they are arranged.
+// Rare interleavings that could make members diverge, apply a write twice, or report a wrong outcome. These
+// tests arrange them deterministically.
 
-// another waits until somebody else leads.
+// another waits until a different member leads.
 func (s *sim) another(not *Node) *Node {
 	n := s.leader()
 	for n == not {
@@ -35,7 +34,7 @@ func (s *sim) another(not *Node) *Node {
 	return n
 }
 
-// makeLead has a member stand for election until it leads.
+// makeLead makes a member campaign until it leads.
 func (s *sim) makeLead(n *Node) {
 	s.t.Helper()
 	for range 100 {
@@ -49,7 +48,7 @@ func (s *sim) makeLead(n *Node) {
 	s.t.Fatalf("%s does not come to lead", n.ID())
 }
 
-// lose makes the leader store entries that nobody else will ever have.
+// lose makes the leader store entries that are never replicated.
 func (s *sim) lose(leader *Node) {
 	s.t.Helper()
 	s.isolate(leader.ID())
@@ -58,15 +57,15 @@ func (s *sim) lose(leader *Node) {
 	}
 }
 
-// A message commits nothing beyond the entries that it covers, though the
-// follower's log goes on behind them with those of a deposed leader.
+// A request commits nothing beyond its own entries, even if the follower's log continues with a deposed
+// leader's.
 func TestSimNoCommitBeyondTheMessage(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := s.leader()
 		require.Nil(t, simPut(old, "k", "v", time.Second))
 		s.converge()
-		// The next leader's first write is slow, so that its replication to the
-		// one that is away sleeps a backoff while its commit index moves on.
+		// Slow the next leader's first write, so that its commit index advances while its replication to the
+		// absent member backs off.
 		for _, n := range s.followers() {
 			d, slow := s.members[n.ID()].disk, true
 			d.Mu.Lock()
@@ -94,8 +93,8 @@ func TestSimNoCommitBeyondTheMessage(t *testing.T) {
 	})
 }
 
-// What a member's log has of a deposed leader below the end of a snapshot that
-// it was sent, it does not send to others when it comes to lead.
+// A member that becomes leader never replicates a deposed leader's entries that precede a snapshot it has
+// installed.
 func TestSimNoStaleEntriesBelowASnapshot(t *testing.T) {
 	longtest.Skip(t)
 	// The snapshot ends before the stale entries do, with them, and after them.
@@ -145,7 +144,7 @@ func (k keepsAndFails) StoreLogs(l []*raft.Log) error {
 	return errors.New("input/output error")
 }
 
-// slowListener makes the node's end take a moment longer than raft's.
+// slowListener delays the member's shutdown slightly beyond raft's.
 type slowListener struct{ net.Listener }
 
 func (l slowListener) Close() error {
@@ -171,7 +170,7 @@ func TestSimFailedSyncIsNoProof(t *testing.T) {
 	})
 }
 
-// stallingLog is a log whose sink stalls on one message.
+// stallingLog is a log handler that stalls on one message.
 type stallingLog struct {
 	slog.Handler
 	message string
@@ -188,15 +187,15 @@ func (h stallingLog) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// The end of an earlier term, noticed late, puts no entry of the present one
-// back: it would be applied twice.
+// A late notice of an earlier term's end must not requeue entries of the current term, which would be applied
+// twice.
 func TestSimLateNoticeAppliesNothingTwice(t *testing.T) {
 	var stall atomic.Int64
 	runSim(t, 3, func(c *Config) {
 		c.Logger = slog.New(stallingLog{message: "leadership ended", stall: &stall})
 	}, func(s *sim) {
 		a, b := s.leader(), s.followers()[0]
-		s.awaitLevel(a, store.Level) // or its entry comes in between, and who is promoted has less than others
+		s.awaitLevel(a, store.Level) // or that entry intervenes, and the transfer's target falls behind
 		s.awaitKeys()
 		take := func(n, from *Node) {
 			for range 400 {
@@ -236,13 +235,13 @@ func TestSimLateNoticeAppliesNothingTwice(t *testing.T) {
 	})
 }
 
-// A term that is over before its marker's application was noticed is not served.
+// A leadership does not start if its term ended before the term-start entry was handled.
 func TestSimNoServiceOfATermThatIsOver(t *testing.T) {
 	var once atomic.Bool
 	var cluster atomic.Pointer[sim]
 	runSim(t, 3, func(c *Config) {
 		id, led := c.ID, c.onLeading
-		c.onLeading = func(term uint64) { // between the look and the service
+		c.onLeading = func(term uint64) { // between the check of the term and Serve
 			led(term)
 			if once.CompareAndSwap(false, true) {
 				cluster.Load().isolate(id)
@@ -263,7 +262,7 @@ func TestSimNoServiceOfATermThatIsOver(t *testing.T) {
 	})
 }
 
-// A voter that is farther than a majority is reached all the same, once.
+// A voter that is more distant than the quorum still gets connected, with a single dial.
 func TestSimFarVoterIsDialledOnce(t *testing.T) {
 	var far atomic.Pointer[string]
 	var dials atomic.Int64
@@ -293,7 +292,7 @@ func TestSimFarVoterIsDialledOnce(t *testing.T) {
 	})
 }
 
-// A round ends when no majority can come together any more.
+// A round fails as soon as a quorum is impossible.
 func TestSimConfirmEndsWithTheLastAnswer(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		l := s.leader()
@@ -309,7 +308,7 @@ func TestSimConfirmEndsWithTheLastAnswer(t *testing.T) {
 	})
 }
 
-// Results that do not fit into one answer between members are fetched again.
+// Results that do not fit into one response to a follower are fetched again.
 func TestSimAnswerTooLargeToForward(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.QueueBytes = 1 << 30 }, func(s *sim) {
 		l, f := s.leader(), s.followers()[0]
@@ -335,8 +334,8 @@ func TestSimAnswerTooLargeToForward(t *testing.T) {
 	})
 }
 
-// A forwarded command that the leader does not know is refused there, before it
-// can stop every member; those beside it are not.
+// The leader rejects an unknown forwarded command before it can stop every member, and accepts the rest of the
+// batch.
 func TestSimUnknownForwardedCommandIsRefused(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		l, f := s.leader(), s.followers()[0]

@@ -21,7 +21,7 @@ func addOne(key string) *trivetpb.Command {
 	}}}}
 }
 
-// simDo proposes one command, which must have an answer without a problem.
+// simDo proposes one command, which must succeed.
 func simDo(t *testing.T, n *Node, c *trivetpb.Command, d time.Duration) *trivetpb.Result {
 	t.Helper()
 	ctx, cancel := within(d)
@@ -32,7 +32,7 @@ func simDo(t *testing.T, n *Node, c *trivetpb.Command, d time.Duration) *trivetp
 	return rs[0]
 }
 
-// counterIs waits for a node to know all, and compares a counter there.
+// counterIs checks a counter's value on a member, once that is up to date.
 func counterIs(t *testing.T, n *Node, key string, want int) {
 	t.Helper()
 	v, err := simGet(n, key, 10*time.Second)
@@ -40,9 +40,8 @@ func counterIs(t *testing.T, n *Node, key string, want int) {
 	require.Equal(t, fmt.Sprint(want), v)
 }
 
-// One message after the other is lost, or is the last of its connection, or the
-// last of its leader: through a node that stays up every write has an answer,
-// and was done once.
+// Each message in turn is lost, or is the last of its connection or its leader. Every write through a surviving
+// member gets a result, and is applied once.
 func TestSimExactlyOnceWhateverMessageIsLost(t *testing.T) {
 	step := longtest.Size(17, 1)
 	for _, how := range []string{"lost", "last", "the leader dies"} {
@@ -111,9 +110,8 @@ func TestSimExactlyOnceWhateverMessageIsLost(t *testing.T) {
 	}
 }
 
-// A leader that is cut off holds forwards that it cannot commit. They go out
-// again, are applied under the next leader, and what the old one still has in
-// its log is not applied when it comes back.
+// An isolated leader holds forwarded writes that it cannot commit. They are retried at the next leader, and the
+// old leader's copies are not applied when it returns.
 func TestSimWritesOutliveTheirLeader(t *testing.T) {
 	runSim(t, 5, nil, func(s *sim) {
 		old := s.leader()
@@ -124,7 +122,7 @@ func TestSimWritesOutliveTheirLeader(t *testing.T) {
 			wg.Go(func() { simDo(t, follower, addOne("n"), 30*time.Second) })
 			wg.Go(func() { simDo(t, old, addOne("n"), 30*time.Second) })
 		}
-		time.Sleep(150 * time.Microsecond) // virtual: the first are under way
+		time.Sleep(150 * time.Microsecond) // virtual: the first are in flight
 		s.isolate(old.ID())
 		s.another(old)
 		time.Sleep(3 * time.Second) // virtual
@@ -135,9 +133,8 @@ func TestSimWritesOutliveTheirLeader(t *testing.T) {
 	})
 }
 
-// The identities that callers bring are kept as the node's own are: a repeat
-// through another node, after the death of the leader that applied the first and
-// a restart of everybody, is told what the first was.
+// Callers' own identities deduplicate too: a retry through another member gets the original result, even after
+// the leader has died and all members have restarted.
 func TestSimRepeatsOfCallers(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 4 << 10 }, func(s *sim) {
 		opened := simDo(t, s.leader(), &trivetpb.Command{Command: &trivetpb.Command_SessionOpen{
@@ -176,7 +173,7 @@ func TestSimRepeatsOfCallers(t *testing.T) {
 		for _, n := range s.up() {
 			check(n)
 		}
-		// A member with an empty log catches up by a snapshot, and knows as much.
+		// A member that catches up from a snapshot has the cached results too.
 		late := s.followers()[0]
 		s.crash(late.ID())
 		for i := range 400 {
@@ -189,8 +186,7 @@ func TestSimRepeatsOfCallers(t *testing.T) {
 	})
 }
 
-// A node whose session ended while it was idle opens another; the write that
-// finds out is none the worse.
+// If a member's session expired while it was idle, the next write opens another, and still succeeds.
 func TestSimIdleNodeOpensAnotherSession(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, nil, func(s *sim) {
@@ -206,10 +202,8 @@ func TestSimIdleNodeOpensAnotherSession(t *testing.T) {
 	})
 }
 
-// A caller's session that is not there is no word about the node's own: the
-// caller is told, and the node goes on with the session it has. (It once took
-// another, and sent the command again, until the state had no room for sessions
-// of nodes and nobody's plain writes were taken.)
+// A caller's expired session must not be mistaken for the member's own. Otherwise the member would open
+// sessions and retry until the session table is full.
 func TestSimCallersSessionIsNotTheNodes(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for _, n := range s.up() {
@@ -234,8 +228,7 @@ func TestSimCallersSessionIsNotTheNodes(t *testing.T) {
 	})
 }
 
-// The state is replaced by a backup while writes are under way: sessions end,
-// and nobody is told anything untrue.
+// A restore during writes ends all sessions, and no caller is told a wrong outcome.
 func TestSimWritesBesideARestore(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]

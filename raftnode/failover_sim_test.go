@@ -15,11 +15,11 @@ import (
 	"trivet/trivetpb"
 )
 
-// Far less than any timeout, and some more than the messages of an election and
-// a marker take, in virtual time; a second round of questions included.
+// atOnce is far below any timeout. It allows for an election, the term-start entry and a second round of
+// polling.
 const atOnce = 60 * time.Millisecond
 
-// If the leader's process dies, another leads at once.
+// If the leader's process dies, another member takes over at once.
 func TestSimKilledLeaderIsReplacedAtOnce(t *testing.T) {
 	for _, members := range []int{3, 5} {
 		t.Run(fmt.Sprint("members=", members), func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestSimKilledLeaderIsReplacedAtOnce(t *testing.T) {
 	}
 }
 
-// Three of five are a majority, with another member dead before.
+// Three of five are still a quorum after another member has died.
 func TestSimKilledLeaderWithAnotherMemberDead(t *testing.T) {
 	runSim(t, 5, nil, func(s *sim) {
 		s.crash(s.followers()[0].ID())
@@ -57,8 +57,7 @@ func TestSimKilledLeaderWithAnotherMemberDead(t *testing.T) {
 	})
 }
 
-// The voter with the longest log goes first, and so none stands that would not
-// win.
+// The voter with the longest log campaigns first, so no candidate loses.
 func TestSimLongestLogGoesFirst(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for round := range 6 {
@@ -92,7 +91,7 @@ func TestSimLongestLogGoesFirst(t *testing.T) {
 	})
 }
 
-// still fails the test if anything of an election happens while f runs.
+// still fails the test if there is any sign of an election while f runs.
 func (s *sim) still(f func()) {
 	s.t.Helper()
 	var mu sync.Mutex
@@ -130,7 +129,7 @@ func (s *sim) still(f func()) {
 	}
 }
 
-// awaitDead waits until a member takes another one for dead.
+// awaitDead waits until a member considers another dead.
 func (s *sim) awaitDead(n *Node, id string) {
 	s.t.Helper()
 	for range 1000 {
@@ -142,15 +141,14 @@ func (s *sim) awaitDead(n *Node, id string) {
 	s.t.Fatalf("member %s does not take %s for dead", n.ID(), id)
 }
 
-// A leader that lives is not deposed because one follower takes it for dead.
+// One follower that wrongly considers the leader dead cannot depose it.
 func TestSimOneWrongVerdictElectsNobody(t *testing.T) {
 	skipUnderTLS(t)
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0]
 		s.converge()
 		s.still(func() {
-			// It cannot dial the leader any more, and its stream to it ends; what
-			// raft has goes on.
+			// It loses its liveness connection and cannot redial, while raft's connections keep working.
 			s.net.Mu.Lock()
 			s.net.Refuse = func(from, to string) bool { return from == f.ID() && to == leader.ID() }
 			s.net.Mu.Unlock()
@@ -178,8 +176,7 @@ func TestSimOneWrongVerdictElectsNobody(t *testing.T) {
 	})
 }
 
-// A leader that nobody can dial, and whose streams have ended, is as good as
-// dead; that it lives costs an election and no more.
+// A live leader whose connections are closed and refused counts as dead, which costs only an election.
 func TestSimLeaderThatRefusesAllIsReplaced(t *testing.T) {
 	skipUnderTLS(t)
 	runSim(t, 3, nil, func(s *sim) {
@@ -222,7 +219,7 @@ func TestSimFailedLeaderIsReplacedAtOnce(t *testing.T) {
 	})
 }
 
-// A partition ends no stream: nobody is dead, raft's timeouts decide.
+// A partition closes no connection, so raft's timeouts decide.
 func TestSimPartitionedLeaderIsNotDead(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := s.leader()
@@ -245,8 +242,8 @@ func TestSimPartitionedLeaderIsNotDead(t *testing.T) {
 	})
 }
 
-// From the first timeout on, a leader that fell silent is replaced without
-// waiting for those of the others, whoever has the longest log.
+// After the first timeout, a silent leader is replaced without waiting for the others' timeouts, whoever has
+// the longest log.
 func TestSimSilentLeaderIsReplacedSoon(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, nil, func(s *sim) {
@@ -276,7 +273,7 @@ func TestSimSilentLeaderIsReplacedSoon(t *testing.T) {
 	})
 }
 
-// Followers that die, and come back at once or later, disturb nobody.
+// Followers that die and return, at once or later, cause no election.
 func TestSimRestartOfAFollowerDisturbsNobody(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0].ID()
@@ -297,8 +294,7 @@ func TestSimRestartOfAFollowerDisturbsNobody(t *testing.T) {
 	})
 }
 
-// A leader whose process is replaced so fast that hardly anybody notices: it
-// does not lead any more, and somebody does soon.
+// A leader that restarts almost unnoticed has still lost its leadership, and is soon replaced.
 func TestSimLeaderRestartsQuickly(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for _, away := range []time.Duration{0, 100 * time.Microsecond, 300 * time.Microsecond, time.Millisecond, 5 * time.Millisecond} {
@@ -317,7 +313,7 @@ func TestSimLeaderRestartsQuickly(t *testing.T) {
 	})
 }
 
-// A nonvoter is not asked, does not count, and never stands.
+// A non-voter is not asked, does not count, and never campaigns.
 func TestSimNonvotersDoNotStand(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f, g := s.leader(), s.followers()[0], s.followers()[1]
@@ -343,8 +339,8 @@ func TestSimNonvotersDoNotStand(t *testing.T) {
 	})
 }
 
-// Killing one leader after the other under load: no write lost or done twice,
-// no old read, and every leader is replaced at once.
+// Leaders are killed repeatedly under load. No write is lost or applied twice, no read is stale, and each
+// leader is replaced at once.
 func TestSimManyKills(t *testing.T) {
 	longtest.Skip(t)
 	for _, members := range []int{3, 5} {
@@ -389,8 +385,8 @@ func TestSimManyKills(t *testing.T) {
 	}
 }
 
-// A lone write that hangs with a leader that fell silent goes to the next one as
-// soon as that is known, whether or not anything else waits.
+// A single write that hangs at a silent leader goes to the next one as soon as that is known, even if nothing
+// else is queued.
 func TestSimLoneWriteLeavesASilentLeader(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old, f, g := s.leader(), s.followers()[0], s.followers()[1]
@@ -398,7 +394,7 @@ func TestSimLoneWriteLeavesASilentLeader(t *testing.T) {
 		s.isolate(old.ID())
 		done := make(chan *trivetpb.Problem)
 		go func() { done <- simPut(f, "k", "v", 5*time.Second) }()
-		time.Sleep(10 * time.Millisecond) // virtual: it is under way
+		time.Sleep(10 * time.Millisecond) // virtual: it is in flight
 		require.True(t, g.failover.CampaignNow(old.ID()))
 		began := time.Now()
 		require.Nil(t, <-done)

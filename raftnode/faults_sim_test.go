@@ -18,16 +18,15 @@ import (
 	"trivet/trivetpb"
 )
 
-// What is known of hashicorp/raft and guarded against, each in the place where
-// it would show.
+// Known hazards of hashicorp/raft, each in a scenario that would expose it.
 
-// A leader that was deposed without noticing, because its main goroutine hangs
-// in a write, must not answer a read with what it has.
+// A leader whose main goroutine hangs in a write does not notice that it was deposed. It must not serve a read
+// from its state.
 func TestSimDeposedLeaderConfirmsNoRead(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.DiskTimeout = time.Hour }, func(s *sim) {
 		old := s.leader()
 		require.Nil(t, simPut(old, "k", "old", time.Second))
-		old.logs.MayQueue = nil // raft's main goroutine writes by itself, as it does a configuration
+		old.logs.MayQueue = nil // raft's main goroutine writes synchronously, as for a configuration
 		hang := make(chan struct{})
 		d := s.members[old.ID()].disk
 		d.Mu.Lock()
@@ -60,15 +59,15 @@ func TestSimDeposedLeaderConfirmsNoRead(t *testing.T) {
 	})
 }
 
-// The newly elected leader knows what earlier leaders committed only once
-// something of its own term is committed: until then it confirms no read.
+// A new leader confirms no read until an entry of its own term is committed, because it does not know the
+// commit index before that.
 func TestSimNoReadBeforeTheTermsMarker(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		n := s.leader()
 		q := n.proposer
 		lead := q.Leading()
 		require.NotNil(t, lead)
-		q.Serve(nil) // as between winning and the marker
+		q.Serve(nil) // as between the election and the term-start entry
 		_, err := n.reads.ConfirmLeadership(n.ctx)
 		require.ErrorIs(t, err, readindex.ErrNotLeading)
 		q.Serve(lead)
@@ -79,9 +78,8 @@ func TestSimNoReadBeforeTheTermsMarker(t *testing.T) {
 	})
 }
 
-// A write that was acknowledged just before its leader died is seen by the very
-// first read of the next one, which holds it without knowing that it is
-// committed.
+// A new leader's first read sees a write that was acknowledged just before its predecessor died, although it
+// did not know that entry to be committed.
 func TestSimFirstReadOfANewLeader(t *testing.T) {
 	runSim(t, 5, nil, func(s *sim) {
 		for round := range 5 {
@@ -108,7 +106,7 @@ func TestSimFirstReadOfANewLeader(t *testing.T) {
 	})
 }
 
-// The answers of nonvoters prove nothing.
+// Non-voters' acks do not count.
 func TestSimNonvotersConfirmNothing(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		n := s.leader()
@@ -116,7 +114,7 @@ func TestSimNonvotersConfirmNothing(t *testing.T) {
 			require.NoError(t, n.raft.DemoteVoter(raft.ServerID(f.ID()), 0, time.Second).Error())
 			break
 		}
-		// Two voters: this one and one that is cut off; the nonvoter answers.
+		// Of two voters, the other is isolated. Only the non-voter responds.
 		for _, f := range s.followers() {
 			if f.role() == "follower" {
 				s.isolate(f.ID())
@@ -158,7 +156,7 @@ func TestSimDiskThatHangsLosesTheLeadership(t *testing.T) {
 	})
 }
 
-// A failed sync stops the member, nothing else, and is never tried again.
+// A failed sync stops only that member, and is never retried.
 func TestSimFailedSyncStopsTheMember(t *testing.T) {
 	for _, who := range []string{"leader", "follower"} {
 		t.Run(who, func(t *testing.T) {
@@ -195,8 +193,7 @@ func TestSimFailedSyncStopsTheMember(t *testing.T) {
 	}
 }
 
-// An entry that reads back otherwise stops the member while it runs; the
-// process goes on, and Close leaves nothing behind.
+// A corrupt entry stops a running member, but not its process, and Close leaks nothing.
 func TestSimDamagedEntryStopsARunningMember(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[0]
@@ -223,7 +220,7 @@ func TestSimDamagedEntryStopsARunningMember(t *testing.T) {
 		}
 		s.crash(leader.ID())
 		require.Nil(t, simPut(s.leader(), "k", "after", 10*time.Second))
-		// A damaged log is refused at the start, by name.
+		// Open rejects the corrupt log, and names it.
 		_, err := Open(Config{
 			ID: leader.ID(), storage: ld.storage(originOf(s.peers(), ""), s.peers()), PeerListener: s.net.Listen(leader.ID()),
 			Logger: testLog(t), InitialCluster: s.peers(),
@@ -251,8 +248,8 @@ func TestSimFollowerLearnsOfACommitByAsking(t *testing.T) {
 	})
 }
 
-// After the last write, watches on followers need not wait for raft's next message either, nor does
-// who has written elsewhere.
+// After the last write, neither watches on followers nor clients that wrote elsewhere wait for raft's next
+// message.
 func TestSimWatchesOnFollowersAreInTime(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f, other := s.leader(), s.followers()[0], s.followers()[1]
@@ -277,7 +274,8 @@ func TestSimWatchesOnFollowersAreInTime(t *testing.T) {
 	})
 }
 
-// Whoever writes through a follower and then reads there does not wait for news of the commit: it came with the answer.
+// A client that writes and then reads through a follower does not wait for a poll, because the forward's
+// response carried the commit index.
 func TestSimAForwardTellsOfItsCommit(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[0]
@@ -287,7 +285,7 @@ func TestSimAForwardTellsOfItsCommit(t *testing.T) {
 			start := time.Now()
 			read := ReadOptions{Consistency: Session, MinRevision: s.leader().store.Revision()}
 			if i%2 == 1 {
-				read = ReadOptions{} // linearizable: it asks the leader, who says the same again
+				read = ReadOptions{} // linearizable: the leader reports the same index again
 			}
 			ctx, cancel := within(time.Second)
 			_, err := f.AwaitRead(ctx, read)
@@ -322,7 +320,7 @@ func TestSimBurstEndsWithoutWaiting(t *testing.T) {
 	})
 }
 
-// Whatever is under way when a node closes, every caller gets an answer.
+// Every caller gets a result, whatever is in flight when the member closes.
 func TestSimCloseAnswersEveryCaller(t *testing.T) {
 	for round := range 10 {
 		runSim(t, 3, nil, func(s *sim) {
@@ -349,8 +347,8 @@ func TestSimCloseAnswersEveryCaller(t *testing.T) {
 	}
 }
 
-// A graceful stop of the leader hands leadership to a member that has
-// everything, though another is dead, and fails no write that goes elsewhere.
+// A graceful stop transfers leadership to an up-to-date member, even if another is dead, and fails no write
+// through other members.
 func TestSimLeaderHandsOver(t *testing.T) {
 	longtest.Skip(t)
 	for _, dead := range []bool{false, true} {
@@ -392,8 +390,7 @@ func TestSimLeaderHandsOver(t *testing.T) {
 	}
 }
 
-// A member promotes itself for nobody but its leader, and not while it lacks
-// entries.
+// A member campaigns only at its own leader's request, and not while it lacks entries.
 func TestSimPromoteIsRefused(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
@@ -410,7 +407,7 @@ func TestSimPromoteIsRefused(t *testing.T) {
 	})
 }
 
-// A member that was away for long is served as soon as it is back.
+// Replication resumes at once when a member returns after a long absence.
 func TestSimReturnOfALongLostMember(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		away := s.followers()[0].ID()
@@ -428,7 +425,7 @@ func TestSimReturnOfALongLostMember(t *testing.T) {
 	})
 }
 
-// Leadership that changes all the time blocks nobody.
+// Constant leader changes block no caller.
 func TestSimManyLeaderChanges(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for i := range 40 {
@@ -445,7 +442,7 @@ func TestSimManyLeaderChanges(t *testing.T) {
 	})
 }
 
-// Reads that ask for less get what they asked for, and the proof says so.
+// Weaker reads get the requested consistency, and their proofs report it.
 func TestSimWeakerReads(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0]
@@ -491,8 +488,7 @@ func TestSimWeakerReads(t *testing.T) {
 	})
 }
 
-// A member that starts alone does not know what of its log is committed: it says so, and not that
-// there are no keys.
+// A member that starts alone does not know its commit index. Reads must fail rather than report missing keys.
 func TestSimNoReadsBeforeThereIsAState(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		require.Nil(t, simPut(s.leader(), "k", "v", time.Second))
@@ -520,8 +516,7 @@ func TestSimNoReadsBeforeThereIsAState(t *testing.T) {
 	})
 }
 
-// Without a leader, what waits is told that it certainly was not applied; and
-// leaves nothing in the queue.
+// Without a leader, a queued write fails as not applied, and leaves the queue empty.
 func TestSimNoLeaderIsCertain(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.leader()
@@ -539,7 +534,7 @@ func TestSimNoLeaderIsCertain(t *testing.T) {
 	})
 }
 
-// A leader that loses its followers under a write does not claim to know.
+// A leader that is isolated during a write reports an unknown outcome.
 func TestSimIsolatedLeaderDoesNotKnow(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := s.leader()
@@ -547,8 +542,7 @@ func TestSimIsolatedLeaderDoesNotKnow(t *testing.T) {
 		s.isolate(old.ID())
 		p := simPut(old, "k", "v", 50*time.Millisecond)
 		require.True(t, p.GetUnknown(), "it is in a log, and may yet be committed")
-		// It was not: the write is put back once another entry is in its place,
-		// and its caller, who waits long enough, gets through after all.
+		// A caller that waits long enough succeeds: the write is requeued once another entry has replaced it.
 		done := make(chan *trivetpb.Problem)
 		go func() { done <- simPut(old, "k", "w", 30*time.Second) }()
 		time.Sleep(2 * time.Second) // virtual

@@ -12,9 +12,10 @@ import (
 	"trivet/raftnode/internal/memnet"
 )
 
-// Simulations over real files. The disks in memory do what a store should; these show what the real ones do.
+// Simulations on real files, which check the real stores where the in-memory disks are idealized.
 
-// onFiles has each member keep its data in a folder below dir, before it does what change does. Writes then take no virtual time, and a crash loses nothing.
+// onFiles gives each member a data directory below dir, and then applies change. Writes take no virtual time,
+// and a crash loses nothing.
 func onFiles(dir, logStore string, change func(*Config)) func(*Config) {
 	return func(c *Config) {
 		c.storage, c.DataDir, c.LogStore = nil, filepath.Join(dir, c.ID), logStore
@@ -79,7 +80,8 @@ func runWithDeposed(t *testing.T, f func(s *sim, old deposed)) {
 	}
 }
 
-// The entries that the leader's snapshot has replaced are not read any more: by a backup, or to be compared with the leader's.
+// Entries that the leader's snapshot has replaced can no longer be read, by a backup or for a comparison with
+// the leader's.
 func TestSimReplacedEntriesAreGone(t *testing.T) {
 	runWithDeposed(t, func(s *sim, old deposed) {
 		_, err := old.ReadLog(old.snapshot.request.LastLogIndex, func(LogEntry) bool { return false })
@@ -94,7 +96,7 @@ func TestSimReplacedEntriesAreGone(t *testing.T) {
 	})
 }
 
-// A survivor with stale entries behind its snapshot is recovered from the snapshot.
+// Recovery ignores the stale entries after a survivor's snapshot.
 func TestSimRecoverLeavesOutAStaleLog(t *testing.T) {
 	longtest.Skip(t)
 	runWithDeposed(t, func(s *sim, old deposed) {
@@ -115,7 +117,7 @@ func TestSimRecoverLeavesOutAStaleLog(t *testing.T) {
 	})
 }
 
-// restartRecovered starts a member whose folder is of a new cluster.
+// restartRecovered starts a member whose directory now belongs to a new cluster.
 func (s *sim) restartRecovered(id string) *Node {
 	before := s.change
 	s.change = func(c *Config) {

@@ -12,9 +12,8 @@ import (
 	"trivet/internal/longtest"
 )
 
-// A voter that is killed and started again is back at once, whoever floods the
-// ports of all members; so the next one may be killed, and nobody else stands for
-// election.
+// A restarted voter rejoins at once although all peer ports are flooded. So the next one can be killed, and no
+// other member campaigns.
 func TestSimVotersComeBackDuringAFlood(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, nil, func(s *sim) {

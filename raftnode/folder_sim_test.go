@@ -18,10 +18,10 @@ import (
 	"trivet/trivetpb"
 )
 
-// Folders, as parts of the configuration, in virtual time.
+// Incarnations as part of the configuration, in virtual time.
 
-// requireIncarnations checks that configurations have the folders that there are, and
-// that nobody is shown one.
+// requireIncarnations checks that a configuration has the members' actual incarnations, and that users never
+// see them.
 func (s *sim) requireIncarnations(conf raft.Configuration) {
 	s.t.Helper()
 	for _, srv := range conf.Servers {
@@ -33,8 +33,7 @@ func (s *sim) requireIncarnations(conf raft.Configuration) {
 	}
 }
 
-// awaitIncarnations waits until the configuration has a folder for each of so many
-// members.
+// awaitIncarnations waits until the configuration has an incarnation for this many members.
 func (s *sim) awaitIncarnations(members int) {
 	s.t.Helper()
 	for range 10_000 {
@@ -47,10 +46,9 @@ func (s *sim) awaitIncarnations(members int) {
 	s.t.Fatalf("not %d members with folders in 50 seconds: %v", members, conf)
 }
 
-// A member was away while an id was removed and added again, and hears of both by
-// a snapshot alone. The removed folder, which calls it before the new one has, is
-// nobody to it: with its vote it would lead without what the new one has
-// acknowledged.
+// A member is down while an ID is removed and added again, and learns of both only from a snapshot. It must
+// refuse the removed incarnation, which calls first. With that vote, it could lead without the entries that the
+// replacement acknowledged.
 func TestSimRemovedFolderIsNoVoterAfterASnapshot(t *testing.T) {
 	runSimWith(t, 3, 2, func(c *Config) { c.SnapshotBytes = 4 << 10 }, func(s *sim) {
 		leader := s.leader()
@@ -80,7 +78,7 @@ func TestSimRemovedFolderIsNoVoterAfterASnapshot(t *testing.T) {
 		}
 		require.True(t, simCompacted(leader), "the scenario: the log was compacted")
 
-		// It comes back while the new folder is down.
+		// It returns while the replacement is down.
 		s.crash(id)
 		s.heal()
 		require.Nil(t, simPut(leader, "k", "v", 10*time.Second))
@@ -88,7 +86,7 @@ func TestSimRemovedFolderIsNoVoterAfterASnapshot(t *testing.T) {
 		require.NoError(t, err)
 		require.Positive(t, s.node(away).Stats().SnapshotsRestored, "the scenario: it came by a snapshot")
 
-		// What it does not have, the new folder acknowledged.
+		// The replacement has acknowledged entries that this member lacks.
 		s.isolate(away)
 		s.start(id)
 		require.Nil(t, simPut(leader, "k", "w", 10*time.Second))
@@ -128,9 +126,8 @@ func (s *sim) awaitVoter(id string, n *Node) {
 	s.t.Fatalf("%s is no voter in 50 seconds", id)
 }
 
-// A cluster of a version that knew no folders in configurations gets them once all
-// members know them, each by its own word; a wiped member is none of it, before and
-// after.
+// An upgraded cluster records incarnations once all members support them, each at its own request. A wiped
+// member is refused before and after.
 func TestSimFoldersComeWithTheirLevel(t *testing.T) {
 	longtest.Skip(t)
 	simVersions(t, 3, 4, func(s *sim, knows func(string, uint64)) {
@@ -170,8 +167,7 @@ func TestSimFoldersComeWithTheirLevel(t *testing.T) {
 	})
 }
 
-// While configurations have no folders yet, a wiped voter takes no part, whether it
-// comes as one of the first or asks to be let in.
+// Before incarnations are recorded, a wiped voter takes no part, whether it bootstraps or joins.
 func TestSimWipedVoterOfAnEarlierVersion(t *testing.T) {
 	simVersions(t, 3, 3, func(s *sim, knows func(string, uint64)) {
 		for i, id := range s.first {
@@ -200,8 +196,8 @@ func TestSimWipedVoterOfAnEarlierVersion(t *testing.T) {
 	})
 }
 
-// Somebody added a member before it had a folder. It has that written down itself
-// when it runs, and votes only after that.
+// A member that was added before it first ran has its incarnation recorded when it starts, and votes only after
+// that.
 func TestSimMemberAddedBeforeItHasAFolder(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		leader := s.leader()
@@ -220,7 +216,7 @@ func TestSimMemberAddedBeforeItHasAFolder(t *testing.T) {
 		s.awaitRole("n4", "voter")
 		s.converge()
 
-		// Its role and its address change, and its folder does not.
+		// Its role and address change, but its incarnation does not.
 		_, err = leader.DemoteMember(ctx, "n4")
 		require.NoError(t, err)
 		s.converge()
@@ -243,9 +239,8 @@ func TestSimMemberAddedBeforeItHasAFolder(t *testing.T) {
 	})
 }
 
-// A member that was let in ended before it heard of that, and asks again from
-// another address. It is the same one, by its folder; another folder is not, and
-// nobody takes an address that is in use.
+// A member crashes before it learns of its admission, and asks again from another address. Its incarnation
+// identifies it. Another incarnation is refused, as is an address that is in use.
 func TestSimMemberJoinsFromElsewhere(t *testing.T) {
 	skipUnderTLS(t)
 	runSimWith(t, 3, 1, nil, func(s *sim) {
@@ -268,8 +263,8 @@ func TestSimMemberJoinsFromElsewhere(t *testing.T) {
 	})
 }
 
-// A removed folder that comes back under an id that was added again is told so, by
-// members that know it from the log, and stops; it can move nothing either.
+// A removed incarnation that returns after its ID was reused is told of its removal and stops. It cannot move
+// its replacement either.
 func TestSimRemovedFolderUnderANewMembersID(t *testing.T) {
 	runSimWith(t, 3, 0, nil, func(s *sim) {
 		leader := s.leader()
@@ -297,8 +292,8 @@ func TestSimRemovedFolderUnderANewMembersID(t *testing.T) {
 	})
 }
 
-// A configuration that comes closes the connections with folders that are no members
-// by it, in either direction, and leaves those of others.
+// A new configuration closes the connections, in both directions, with the incarnations that it excludes, and
+// no others.
 func TestSimFolderOfAConnection(t *testing.T) {
 	skipUnderTLS(t)
 	runSimWith(t, 3, 1, nil, func(s *sim) {
@@ -336,8 +331,7 @@ func TestSimFolderOfAConnection(t *testing.T) {
 	})
 }
 
-// A removal that is carried out late, when the member was removed and has joined anew, spares the
-// one that came in its place.
+// A delayed removal does not remove the member's replacement.
 func TestSimALateRemovalSparesTheNextFolder(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()

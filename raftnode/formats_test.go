@@ -8,8 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What members write and say, as bytes that never change:
-// docs/design/compatibility.md. The state's formats are in package store.
+// Golden bytes of members' files (docs/design/compatibility.md). The state's formats are in package store.
 
 const goldenMember = `{
   "format": 1,
@@ -52,8 +51,7 @@ func TestMemberFilesAreGolden(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, id, got)
 
-	// A later version's: another format is refused by name, fields of the same one
-	// are passed over.
+	// From a later version, an unknown format is refused, and unknown fields are ignored.
 	write("member.json", `{"format": 3, "id": "n1"}`)
 	_, err = d.identity()
 	require.EqualError(t, err, filepath.Join(d.path, "member.json")+": the data directory has format 3; this version supports up to 2")

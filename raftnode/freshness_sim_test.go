@@ -12,9 +12,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// How fresh reads are, held against when writes were acknowledged.
+// The freshness of reads, checked against the times at which writes were acknowledged.
 
-// acks is the acknowledged writes: when, and at which revision.
+// acks records the time and revision of acknowledged writes.
 type acks struct {
 	mu       sync.Mutex
 	at       []time.Time // ascending
@@ -41,9 +41,8 @@ func (a *acks) before(t time.Time) uint64 {
 	return a.revision[i-1]
 }
 
-// Members are cut off, one after the other, while others write: each read that is
-// let through holds what it promises, and the age that is told of the state is
-// never less than it is.
+// Members are isolated in turn while others write. Every successful read meets its consistency, and never
+// understates its staleness.
 func TestSimReadsAreAsFreshAsTheySay(t *testing.T) {
 	const bound = 300 * time.Millisecond
 	runSim(t, 3, nil, func(s *sim) {
@@ -134,8 +133,8 @@ func TestSimReadsAreAsFreshAsTheySay(t *testing.T) {
 	})
 }
 
-// A proof is of the process that got it: a member that was started again has
-// none, however much it has, until it has confirmed once.
+// Proofs do not survive a restart: a member has none until its first confirmation, however current its state
+// is.
 func TestSimARestartedMemberProvesNothing(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[0]
@@ -205,7 +204,7 @@ func TestSimABoundIsCheckedOnceTheRevisionIsThere(t *testing.T) {
 	}
 }
 
-// What cannot be made as fresh as asked says which part of it could not.
+// A read that cannot be served reports which requirement failed.
 func TestSimReadsThatCannotBeServed(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[0]

@@ -14,8 +14,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// How many entries are under way at one time follows from how far the members are
-// from each other, and is kept.
+// The limit on entries in flight follows the timing, and is enforced.
 func TestEntriesInFlight(t *testing.T) {
 	for timing, most := range map[Timing]int{{}: 2, TimingLAN: 2, TimingWAN: 4} {
 		cfg, err := Config{ID: "n1", DataDir: "d", Timing: timing, InitialCluster: []Peer{{"n1", "x:1"}}}.withDefaults()
@@ -24,9 +23,8 @@ func TestEntriesInFlight(t *testing.T) {
 	}
 }
 
-// BenchmarkInFlight compares how many entries may be under way, by how many
-// callers spread over three members each wait for the answer to their last put.
-// What is to be weighed is puts/s and cpu-us/put.
+// BenchmarkInFlight compares limits on entries in flight, for various numbers of closed-loop callers on three
+// members. Compare puts/s and cpu-us/put.
 func BenchmarkInFlight(b *testing.B) {
 	for _, callers := range []int{1, 4, 16, 64, 256} {
 		for _, most := range []int{2, 3, 4} {

@@ -36,9 +36,8 @@ func openFiles(t *testing.T) []string {
 	return open
 }
 
-// Close leaves no goroutine and no open file behind, in the middle of a load, with
-// either log store, whether the members stop gracefully, at once, or after they
-// failed.
+// Close leaks no goroutine or file under load, with either log store, after a graceful stop, an immediate one
+// or a failure.
 func TestCloseLeavesNothingBehind(t *testing.T) {
 	longtest.Skip(t)
 	for _, kind := range []string{LogStoreWAL, LogStoreBoltDB} {
@@ -100,7 +99,7 @@ func TestCloseLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-// An Open that fails leaves nothing behind either, wherever it does.
+// A failed Open leaks nothing either, wherever it fails.
 func TestAnOpenThatFailsLeavesNothingBehind(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{ID: "n1", DataDir: dir, PeerAddr: "127.0.0.1:0", AdvertisePeer: "127.0.0.1:1", Logger: testLog(t)}

@@ -13,7 +13,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// next is the level of a version that is still to come.
+// next is the level of a future version.
 const next = uint64(store.Level + 1)
 
 // simVersions makes a cluster whose members can be of later versions.
@@ -72,9 +72,8 @@ func (s *sim) awaitLevel(n *Node, level uint64) {
 	s.t.Fatalf("member %s has level %d, not %d", n.ID(), n.store.Level(), level)
 }
 
-// An upgrade, one member after the other: the level stays until all know the
-// next, whoever leads, and is raised then. It never goes back, and a member put
-// back to the older version stops rather than skip what it does not know.
+// In a rolling upgrade, the level rises only once all members support it, whoever leads. It never falls, and a
+// member that is downgraded stops instead of skipping what it does not know.
 func TestSimLevelWaitsForAllMembers(t *testing.T) {
 	longtest.Skip(t)
 	simVersions(t, 3, 3, func(s *sim, knows func(string, uint64)) {
@@ -110,7 +109,7 @@ func TestSimLevelWaitsForAllMembers(t *testing.T) {
 		require.ErrorContains(t, err, fmt.Sprintf("level %d, and this version", next))
 		require.ErrorContains(t, err, fmt.Sprintf("knows up to %d", store.Level))
 		s.goOn(s.up()...)
-		// With a version that knows it, it is back.
+		// It returns with a version that supports the level.
 		s.start("n2")
 		s.requireLevel(next)
 		// All at once, from their disks.
@@ -124,8 +123,8 @@ func TestSimLevelWaitsForAllMembers(t *testing.T) {
 	})
 }
 
-// The level is the least that anybody knows, replicas included, and an older
-// version that joins afterwards is let in and stops by itself.
+// The level is the lowest that any member supports, including replicas. An older version that joins later is
+// admitted, and then stops itself.
 func TestSimLevelIsTheLeastOfAllMembers(t *testing.T) {
 	simVersions(t, 3, 5, func(s *sim, knows func(string, uint64)) {
 		knows("n1", next+1)
@@ -153,8 +152,7 @@ func TestSimLevelIsTheLeastOfAllMembers(t *testing.T) {
 	})
 }
 
-// A member of a version from before there were levels says nothing of them, and
-// its state's hash is what it was.
+// A version that predates levels reports none, and its state hash is unchanged.
 func TestSimLevelOfAVersionWithoutLevels(t *testing.T) {
 	var r trivetpb.MemberReply
 	require.NoError(t, r.UnmarshalVT([]byte{0x12, 3, 'd', 'e', 'v'}))

@@ -20,8 +20,7 @@ func (s *sim) isIn(id string) bool {
 	return s.members[id].in
 }
 
-// removeForGood removes a member whatever it takes, and gives its machine an
-// empty disk.
+// removeForGood retries a member's removal until it succeeds, and wipes its disk.
 func (s *sim) removeForGood(id string) {
 	s.t.Helper()
 	refusals := map[string]error{}
@@ -61,7 +60,7 @@ func (s *sim) settleAll() {
 		if len(conf.Servers) == len(s.up()) {
 			return
 		}
-		for _, srv := range conf.Servers { // let in, and not known to be
+		for _, srv := range conf.Servers { // admitted without the simulation knowing
 			if !s.isIn(string(srv.ID)) {
 				s.removeForGood(string(srv.ID))
 			}
@@ -71,8 +70,9 @@ func (s *sim) settleAll() {
 	s.t.Error("the configuration is not that of those who run")
 }
 
-// requireOneConfiguration fails unless raft comes to use the leader's configuration at every member. One that has just joined
-// may ask for its vote at any moment, so a change can be on its way. Waiting alone does not bring back a configuration that was forgotten.
+// requireOneConfiguration fails unless raft eventually uses the leader's configuration on every member. It must
+// wait, because a new member may request its promotion at any moment. Waiting cannot hide a forgotten
+// configuration.
 func (s *sim) requireOneConfiguration() {
 	s.t.Helper()
 	for _, n := range s.up() {
@@ -85,8 +85,7 @@ func (s *sim) requireOneConfiguration() {
 	}
 }
 
-// join lets the member of a machine with an empty disk in, through another one,
-// and starts it.
+// join adds the member of a machine with an empty disk through another member, and starts it.
 func (s *sim) join(id string, via *Node, replica bool) *Node {
 	s.t.Helper()
 	m := s.members[id]
@@ -99,7 +98,7 @@ func (s *sim) join(id string, via *Node, replica bool) *Node {
 	return s.start(id)
 }
 
-// letIn is what a member does before it runs.
+// letIn requests a member's admission, as it does itself before it starts.
 func (s *sim) letIn(ctx context.Context, id string, via *Node, replica bool) error {
 	m := s.members[id]
 	member := NewMember{ID: id, Peer: m.at, Replica: true, Incarnation: m.disk.incarnation}
@@ -120,7 +119,7 @@ func (s *sim) letIn(ctx context.Context, id string, via *Node, replica bool) err
 	return nil
 }
 
-// wipe takes a member's machine away and puts an empty one in its place.
+// wipe replaces a member's machine with an empty one.
 func (s *sim) wipe(id string) {
 	s.crash(id)
 	s.members[id].disk = newSimDisk()

@@ -62,7 +62,7 @@ func TestSimMembersJoin(t *testing.T) {
 	})
 }
 
-// An addition says that it has added the member, although another leader answers it. Its repetition says that nothing was left to change.
+// An addition reports Changed even if another leader completes it. Repeating it reports no change.
 func TestSimAnAdditionIsToldThoughTheLeaderChanges(t *testing.T) {
 	longtest.Skip(t)
 	for name, replace := range map[string]func(*sim, *Node){
@@ -271,8 +271,7 @@ func voteForAnUnknownMember(t *testing.T, s *sim) {
 	s.converge()
 }
 
-// A member that joins gets a snapshot if the log no longer has its first entries. It can crash at
-// any time meanwhile.
+// A joining member gets a snapshot if the log is compacted, and may crash at any time meanwhile.
 func TestSimJoinBySnapshot(t *testing.T) {
 	runSimWith(t, 3, 1, func(c *Config) { c.SnapshotBytes = 4 << 10 }, func(s *sim) {
 		leader := s.leader()

@@ -24,7 +24,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// alone is the configuration of a cluster of one on a real disk.
+// alone returns the configuration of a single-member cluster on a real disk.
 func alone(t *testing.T, dir string) Config {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -45,7 +45,7 @@ func openAlone(t *testing.T, dir string, change func(*Config)) (*Node, error) {
 	return Open(c)
 }
 
-// written makes a data folder with some writes in it and returns it closed.
+// written returns a closed data directory with some writes.
 func written(t *testing.T, writes int, change func(*Config)) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "data")
@@ -56,8 +56,7 @@ func written(t *testing.T, writes int, change func(*Config)) string {
 	return dir
 }
 
-// snapshotted makes a data folder with two snapshots, and hardly any log before
-// the newer one.
+// snapshotted returns a data directory with two snapshots, and little log before the newer one.
 func snapshotted(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "data")
@@ -145,7 +144,7 @@ func valueIn(t *testing.T, segment string) int64 {
 	return int64(at)
 }
 
-// frameIn returns where the frame of that write begins, which Open says if the frame is damaged.
+// frameIn returns the offset of that write's frame, which Open reports if the frame is corrupt.
 func frameIn(t *testing.T, dir string) int64 {
 	t.Helper()
 	segment := tailSegment(t, dir)
@@ -306,7 +305,7 @@ func TestOpenRefusesAPortInUse(t *testing.T) {
 	require.NoDirExists(t, dir, "nothing was touched")
 }
 
-// A crash while a folder is made leaves one that is made again.
+// After a crash during its creation, a data directory is recreated.
 func TestOpenMakesAnUnfinishedFolderAgain(t *testing.T) {
 	dir := unfinishedDir(t)
 	require.NoError(t, os.Truncate(filepath.Join(dir, "raft", "stable.db"), 5000))
@@ -316,9 +315,8 @@ func TestOpenMakesAnUnfinishedFolderAgain(t *testing.T) {
 	write(t, n, 1)
 }
 
-// A folder that was begun for a member which no cluster has let in yet holds
-// nothing, and may become another member's; but not under the name by which the
-// first one may have been let in without hearing of it.
+// The directory of an unfinished join holds no data, so another member may use it. It gets a new incarnation,
+// because the old one may have been admitted.
 func TestOpenTakesAFolderThatNeverJoined(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	incarnations := map[string]bool{}
@@ -333,12 +331,12 @@ func TestOpenTakesAFolderThatNeverJoined(t *testing.T) {
 		require.ErrorContains(t, err, "the id is in use")
 	}
 	require.Len(t, incarnations, 2)
-	n, err := openAlone(t, dir, nil) // a first member, n1
+	n, err := openAlone(t, dir, nil) // an initial member, n1
 	require.NoError(t, err)
 	closeNode(t, n)
 }
 
-// Damage of any file is found at the start, and the file is named.
+// Open detects the corruption of any file, and names it.
 func TestOpenNamesADamagedFile(t *testing.T) {
 	wal, bolt := func(*Config) {}, func(c *Config) { c.LogStore = LogStoreBoltDB }
 	for _, c := range []struct {
@@ -441,7 +439,7 @@ func bothSnapshots(t *testing.T, dir string) (newer, older *raft.SnapshotMeta) {
 	return metas[0], metas[1]
 }
 
-// snapshotDir is where the newer of them is.
+// snapshotDir returns the newer snapshot's directory.
 func snapshotDir(t *testing.T, dir string) string {
 	t.Helper()
 	newer, _ := bothSnapshots(t, dir)
@@ -460,14 +458,14 @@ func replaceInMeta(t *testing.T, dir, old, new string) {
 	require.NoError(t, os.WriteFile(path, changed, 0o600))
 }
 
-// renameSnapshot gives the snapshot in a folder another name, also in its meta.json.
+// renameSnapshot renames a data directory's snapshot, including in its meta.json.
 func renameSnapshot(t *testing.T, dir, name string) {
 	t.Helper()
 	replaceInMeta(t, dir, filepath.Base(dir), name)
 	require.NoError(t, os.Rename(dir, filepath.Join(filepath.Dir(dir), name)))
 }
 
-// mislabelSnapshot has all but the state of a member's newest snapshot say that it ends at entry 999.
+// mislabelSnapshot changes the newest snapshot's name and metadata, but not its state, to end at entry 999.
 func mislabelSnapshot(t *testing.T, dir string) {
 	t.Helper()
 	newest := snapshotDir(t, dir)
@@ -476,8 +474,7 @@ func mislabelSnapshot(t *testing.T, dir string) {
 	renameSnapshot(t, newest, term+"-999-1")
 }
 
-// What a crash leaves of a snapshot that was being written is removed, and the
-// member starts.
+// Open removes a snapshot that a crash left unfinished.
 func TestOpenRemovesUnfinishedSnapshots(t *testing.T) {
 	dir := snapshotted(t)
 	tmp := filepath.Join(dir, "snapshots", "2-99-1790000000000.tmp")
@@ -489,8 +486,8 @@ func TestOpenRemovesUnfinishedSnapshots(t *testing.T) {
 	require.NoDirExists(t, tmp)
 }
 
-// A member whose snapshot came from a deposed leader may have seen no term as late as that of the snapshot's last
-// entry. It starts, and knows the term from then on.
+// A snapshot from a deposed leader may have a higher term than the member has stored. The member starts, and
+// adopts that term.
 func TestOpenTakesASnapshotOfALaterTerm(t *testing.T) {
 	dir := snapshotted(t)
 	path := snapshotDir(t, dir)
@@ -505,7 +502,7 @@ func TestOpenTakesASnapshotOfALaterTerm(t *testing.T) {
 	write(t, n, 1)
 }
 
-// A torn last write is what a crash leaves, unless the member had recorded it as committed.
+// A torn last write is accepted as the result of a crash, unless the member had recorded it as committed.
 func TestOpenTakesATornLastWrite(t *testing.T) {
 	dir := written(t, 1, nil)
 	n, err := openAlone(t, dir, nil)

@@ -12,9 +12,8 @@ import (
 	"trivet/store"
 )
 
-// A snapshot gives way to other work, and to nothing else: it takes four times
-// as long on a busy node, and no longer than it must on one that is idle, that is
-// to stop, or if there is no time.
+// A snapshot takes four times as long on a busy member. It is not throttled on an idle or stopping one, or when
+// it is late.
 func TestPacedWorkGivesWay(t *testing.T) {
 	const pieces = 1000 // of a millisecond
 	for _, c := range []struct {
@@ -64,8 +63,7 @@ func TestPacedWorkGivesWay(t *testing.T) {
 	}
 }
 
-// However long a node is busy, and however slow what it writes to: a snapshot
-// ends.
+// A snapshot completes however long the member is busy, and however slow the writer is.
 func TestPacedWorkEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var served uint64

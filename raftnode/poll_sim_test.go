@@ -14,9 +14,9 @@ import (
 	"trivet/raftnode/internal/readindex"
 )
 
-// Whom a leader's rounds ask, and when. Times are virtual: a round trip is 0.2 ms.
+// Which voters a leader's rounds ask, and when. Times are virtual: a round trip is 0.2 ms.
 
-// questions counts the peer requests that a node sends to each other one.
+// questions counts the peer requests that a member sends to each other member.
 func (s *sim) questions(n *Node) map[string]*atomic.Int64 {
 	counts := map[string]*atomic.Int64{}
 	for _, id := range s.ids {
@@ -75,8 +75,8 @@ func TestSimARoundAsksNoMoreThanItNeeds(t *testing.T) {
 	}
 }
 
-// Whoever stands at the front of the line and says nothing any more holds up one
-// round, for as long as the others are left in peace, and none that come after.
+// If the first voter in the order falls silent, it delays one round until the others are asked, and no later
+// round.
 func TestSimASilentVoterHoldsUpOneRound(t *testing.T) {
 	for _, members := range []int{3, 5} {
 		runSim(t, members, farTiming, func(s *sim) {
@@ -92,7 +92,7 @@ func TestSimASilentVoterHoldsUpOneRound(t *testing.T) {
 			for range 10 {
 				require.Less(t, s.read(leader), time.Millisecond)
 			}
-			for range 5 { // those that ask all wait for it no more than others
+			for range 5 { // rounds that ask all voters do not wait for it either
 				time.Sleep(readindex.AskAllEvery) // virtual
 				require.Less(t, s.read(leader), time.Millisecond)
 			}
@@ -107,7 +107,7 @@ func TestSimASilentVoterHoldsUpOneRound(t *testing.T) {
 	}
 }
 
-// A voter that is dead is no wait at all: the others are asked at once.
+// A dead voter causes no delay, because the others are asked at once.
 func TestSimADeadVoterHoldsUpNoRound(t *testing.T) {
 	runSim(t, 3, farTiming, func(s *sim) {
 		leader := s.leader()
@@ -122,7 +122,7 @@ func TestSimADeadVoterHoldsUpNoRound(t *testing.T) {
 	})
 }
 
-// Who is nearer is found, although a round needs nobody but the other.
+// A closer voter is discovered, although the current one is enough for a quorum.
 func TestSimANearerVoterComesToTheFront(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
@@ -139,14 +139,14 @@ func TestSimANearerVoterComesToTheFront(t *testing.T) {
 	})
 }
 
-// Who waits for a round when the node ends is told; so is who comes later.
+// Stopping the member fails the waiting readers, and later ones.
 func TestSimRoundsEndWithTheNode(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		s.converge()
 		s.isolate(leader.ID())
 		errs := make(chan error)
-		for range 2 { // one is under way, one waits for the next
+		for range 2 { // one is in flight, and one waits for the next round
 			go func() {
 				_, err := leader.reads.ConfirmLeadership(context.Background())
 				errs <- err

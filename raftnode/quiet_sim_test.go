@@ -19,9 +19,9 @@ import (
 	"trivet/raftnode/internal/raftconf"
 )
 
-// Under load, the next entry mends a member's log within a millisecond, and a new leader is soon far ahead of what a deposed one left behind. So
-// TestSimSearch hardly sees a snapshot in the middle of a stale log, or a member that stays in such a state. Here writes are rare, and
-// each fault is one step, after which everything is looked at.
+// Under load, the next entry repairs a member's log within a millisecond, and a new leader soon passes a
+// deposed one's entries. So TestSimSearch rarely sees a snapshot in the middle of a stale log, or a member that
+// stays in that state. Here writes are rare, and everything is checked after each fault.
 
 // Random steps on a cluster with few writes, over each kind of disk in turn. Over files, every other run ends with a recovery of each member.
 func TestSimQuietNemesis(t *testing.T) {
@@ -66,7 +66,7 @@ func TestSimQuietNemesis(t *testing.T) {
 type quiet struct {
 	*sim
 	rnd *random
-	// held are requests that the network still has.
+	// held are the requests that the network has yet to deliver.
 	held       []func(to *Node)
 	delivering sync.WaitGroup
 	// slowSnapshot is for slowNextSnapshot; on files, snapshots take no time.
@@ -154,7 +154,8 @@ func (q *quiet) step() {
 	q.pause()
 }
 
-// depose leaves the leader, perhaps with a follower, with entries that are never committed. It may crash, and then gets nothing of the next leader.
+// depose leaves the leader, and perhaps a follower, with entries that are never committed. It may crash, and
+// then receives nothing from the next leader.
 func (q *quiet) depose() {
 	q.mend()
 	old := q.leader()
@@ -190,7 +191,8 @@ func (q *quiet) reconfigure(n *Node) {
 	}
 }
 
-// compact has a member take a snapshot, and keep up to two entries behind it. Some take so long that the next steps happen meanwhile.
+// compact makes a member take a snapshot and keep up to two entries. Some snapshots are slow enough to overlap
+// the next steps.
 func (q *quiet) compact(n *Node) {
 	config := n.raft.ReloadableConfig()
 	config.TrailingLogs = uint64(q.rnd.Intn(3))
@@ -232,7 +234,8 @@ func (q *quiet) audit() {
 	}
 }
 
-// recoverEach makes a cluster of its own of each member. That takes writes, and has all that the member had applied.
+// recoverEach recovers each member as its own cluster, which must accept writes and hold all that the member
+// had applied.
 func (q *quiet) recoverEach(dir string) {
 	applied := map[string]uint64{}
 	for _, n := range q.up() {

@@ -34,7 +34,7 @@ func replay(t *testing.T, n *Node) *store.Store {
 	return s
 }
 
-// Every member has the log that leads to its state, with the leader's times, until a snapshot takes its place.
+// Every member's log reproduces its state and has the leader's timestamps, until it is compacted.
 func TestSimReadLog(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 64 << 10 }, func(s *sim) {
 		for i := range 20 {

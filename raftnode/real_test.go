@@ -120,7 +120,7 @@ func BenchmarkPropose(b *testing.B) {
 	}
 }
 
-// BenchmarkProposeUnderTLS is what TLS between the members costs, beside none.
+// BenchmarkProposeUnderTLS compares writes with and without TLS between members.
 func BenchmarkProposeUnderTLS(b *testing.B) {
 	for _, callers := range []int{1, 64, 256} {
 		for _, secured := range []bool{false, true} {
@@ -167,18 +167,18 @@ func benchmarkPropose(b *testing.B, callers int, change func(*Config)) {
 	b.ReportMetric(float64((processorTime(b)-before).Nanoseconds())/float64(b.N), "cpu-ns/op")
 }
 
-// processorTime is what this process has used: on a machine that others use too, it tells more than the clock.
+// processorTime returns this process's CPU time, which is more reliable than elapsed time on a shared machine.
 func processorTime(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkReadAfterWrite writes on the leader of an idle cluster and reads,
-// linearizably, on a follower: what is measured is the read.
+// BenchmarkReadAfterWrite measures a linearizable read on a follower after a write on the leader of an idle
+// cluster.
 func BenchmarkReadAfterWrite(b *testing.B) { benchmarkReadAfterWrite(b, nil) }
 
-// BenchmarkReadUnderTLS is the same, beside none.
+// BenchmarkReadUnderTLS compares that read with and without TLS.
 func BenchmarkReadUnderTLS(b *testing.B) {
 	for _, secured := range []bool{false, true} {
 		b.Run(fmt.Sprintf("tls=%v", secured), func(b *testing.B) {
@@ -250,7 +250,7 @@ func benchmarkAfterWrite(b *testing.B, change func(*Config), await func(follower
 	b.ReportMetric(float64(took[len(took)*99/100].Microseconds()), "p99-µs")
 }
 
-// BenchmarkFailover takes the leader out of service, and measures until the others have taken a write.
+// BenchmarkFailover measures the time from the leader's failure until the others accept a write.
 func BenchmarkFailover(b *testing.B) {
 	for _, secured := range []bool{false, true} {
 		b.Run(fmt.Sprintf("tls=%v", secured), func(b *testing.B) {
@@ -263,7 +263,7 @@ func BenchmarkFailover(b *testing.B) {
 					}
 				})
 				require.Nil(b, simPut(nodes[0], "k", "v", 20*time.Second))
-				for nodes[0].store.Level() < store.Level { // the members' keys are written down after that
+				for nodes[0].store.Level() < store.Level { // the members' keys are pinned after that
 					time.Sleep(10 * time.Millisecond)
 				}
 				time.Sleep(2500 * time.Millisecond) // until there are spare streams

@@ -24,8 +24,7 @@ func recoverAlone(t *testing.T, dir string) (Recovery, error) {
 	return Recover(dir, []Peer{{"n1", "127.0.0.1:7171"}}, testLog(t), func(Recovery) error { return nil })
 }
 
-// What a member had is there after a recovery, whatever of it was in the log and
-// whatever in a snapshot, in a cluster with another id; and again after another
+// A recovery keeps the member's data, from the log or a snapshot, under a new cluster ID. So does a second
 // recovery.
 func TestRecoverKeepsWhatWasThere(t *testing.T) {
 	for name, make := range map[string]func(t *testing.T) string{
@@ -63,7 +62,7 @@ func TestRecoverKeepsWhatWasThere(t *testing.T) {
 	}
 }
 
-// awaitApplied waits until a node has applied something of its present term.
+// awaitApplied waits until a member has applied an entry of its current term.
 func awaitApplied(t *testing.T, n *Node) {
 	t.Helper()
 	ctx, cancel := within(20 * time.Second)
@@ -72,8 +71,7 @@ func awaitApplied(t *testing.T, n *Node) {
 	require.NoError(t, err)
 }
 
-// The survivors of a cluster have the same new cluster only if they have the
-// same to bring to it.
+// Survivors get the same new cluster ID only if their states are identical.
 func TestRecoveredClustersAreOneOnlyWithOneState(t *testing.T) {
 	recoverWithN2 := func(dir string) (Recovery, error) {
 		return Recover(dir, []Peer{{"n1", "127.0.0.1:7171"}, {"n2", "127.0.0.1:7172"}}, testLog(t), func(Recovery) error { return nil })
@@ -98,8 +96,7 @@ func TestRecoveredClustersAreOneOnlyWithOneState(t *testing.T) {
 	require.NotEqual(t, a.NewCluster, c.NewCluster)
 }
 
-// All survivors begin with the same configuration, whether the old one had folders or
-// not: of the two that there are, only one is written down.
+// All survivors compute the same configuration, whether or not the old one had incarnations.
 func TestRecoveredConfigurationIsTheSameForAll(t *testing.T) {
 	peers := []Peer{{"n1", "a:1"}, {"n2", "b:2"}, {"n9", "c:3"}}
 	before := func(incarnations ...string) raft.Configuration {
@@ -129,8 +126,8 @@ func TestRecoveredConfigurationIsTheSameForAll(t *testing.T) {
 	}
 }
 
-// A refusal writes nothing; a folder that a crash left in the middle starts no
-// member, and is gone on with.
+// A declined recovery writes nothing. After an interrupted one, the member does not start, and the recovery can
+// be resumed.
 func TestRecoverInSteps(t *testing.T) {
 	dir := written(t, 20, nil)
 	_, err := Recover(dir, []Peer{{"n2", "127.0.0.1:7172"}}, testLog(t), func(Recovery) error { return nil })
@@ -146,7 +143,7 @@ func TestRecoverInSteps(t *testing.T) {
 	_, err = recoverAlone(t, t.TempDir())
 	require.ErrorContains(t, err, "is not initialized")
 
-	// Ended before its last step: what it wrote first is still there.
+	// Simulate a crash before the last step.
 	d, err := openDataDir(dir)
 	require.NoError(t, err)
 	first, err := d.identity()
@@ -172,7 +169,7 @@ func TestRecoverInSteps(t *testing.T) {
 	closeNode(t, n)
 }
 
-// A member without the newest file of its log does not start. If it is the last one, a recovery says what is lost, and goes on.
+// A member does not start without its newest log file. A recovery reports the loss, and continues.
 func TestRecoverWithoutTheNewestLogFile(t *testing.T) {
 	for says, remains := range map[string][]byte{"is missing": nil, "is empty or corrupt": []byte("not a segment")} {
 		t.Run(says, func(t *testing.T) {
@@ -251,7 +248,7 @@ func TestADeclinedRecoveryKeepsAllLogFiles(t *testing.T) {
 	closeNode(t, n)
 }
 
-// A damaged log or snapshot is named, and nothing is made of the rest.
+// A corrupt log or snapshot is named, and fails the recovery.
 func TestRecoverTakesNothingDamaged(t *testing.T) {
 	dir := written(t, 20, nil)
 	flip(t, tailSegment(t, dir), 1600, 1)
@@ -274,7 +271,7 @@ func TestRecoverTakesNothingDamaged(t *testing.T) {
 	d.close()
 }
 
-// Neither somebody's copy of the newest snapshot nor damage to the name in an older one is in the way.
+// Neither a copy of the newest snapshot nor a corrupt name in an older one prevents a recovery.
 func TestRecoverBesideOddSnapshots(t *testing.T) {
 	dir := snapshotted(t)
 	where := filepath.Join(dir, "snapshots")
@@ -291,7 +288,8 @@ func TestRecoverBesideOddSnapshots(t *testing.T) {
 	require.DirExists(t, newest+".bak")
 }
 
-// The folder is recovered on a machine whose clock is behind, and has no log after its snapshot. Each recovery before has left one that ends at the same entry.
+// The machine's clock is behind, and the directory has no log after its snapshot. Each earlier recovery has
+// left a snapshot that ends at the same entry.
 func TestRecoverWithAClockThatIsBehind(t *testing.T) {
 	for rivals := 1; rivals <= snapshotdir.Retained; rivals++ {
 		dir := written(t, 5, nil)

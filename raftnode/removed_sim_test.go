@@ -15,11 +15,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// Members that are removed, and members that lost their data folder and so must be removed, in
-// virtual time.
+// Removed members, and members that must be removed because they lost their data directory, in virtual time.
 
-// Every leader can tell a member that was removed before from an id that never existed, for as long
-// as answers are remembered.
+// Any leader can tell a removed member from an ID that never existed, for as long as results are cached.
 func TestSimRemovalOfNobody(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 4, nil, func(s *sim) {
@@ -59,8 +57,7 @@ func TestSimRemovalOfNobody(t *testing.T) {
 		s.start(old)
 		s.converge()
 
-		// The member is added again, and removed again when half of the time for remembering the
-		// first removal is over.
+		// The member is added again, and removed again halfway through the first record's lifetime.
 		half := store.IdempotencyMS / 2 * time.Millisecond
 		s.allow(4 * half)
 		time.Sleep(half) // virtual
@@ -161,7 +158,7 @@ func TestSimRemovedLeader(t *testing.T) {
 	})
 }
 
-// A removal says that it has removed the member, also if it is its repetition that is answered.
+// A removal reports Changed even if only its retry gets a response.
 func TestSimARemovalIsToldWhateverMessageIsLost(t *testing.T) {
 	for _, self := range []bool{false, true} {
 		for at, more := int64(1), true; more; at++ {
@@ -186,7 +183,7 @@ func TestSimARemovalIsToldWhateverMessageIsLost(t *testing.T) {
 				c, err := via.RemoveMember(ctx, gone.ID())
 				more = writes.Load() >= at
 				if p, _ := err.(*trivetpb.Problem); p.GetCode() == trivetpb.Code_MEMBER_CONFLICT && !p.Unknown {
-					return // the leader has not heard that enough voters are well
+					return // the leader has not heard from enough healthy voters
 				}
 				require.NoError(t, err, "message %d", at)
 				require.True(t, c.Changed, "message %d", at)
@@ -205,7 +202,7 @@ func TestSimWipedMember(t *testing.T) {
 		id := s.followers()[0].ID()
 		old := s.members[id].disk
 		s.wipe(id)
-		n := s.start(id) // as a first member of the cluster, like the first time
+		n := s.start(id) // as an initial member, like the first time
 		require.ErrorContains(t, s.awaitFailure(n), "returned with a different data directory: remove it and add it again")
 		s.crash(id)
 		ctx, cancel := within(10 * time.Second)
@@ -259,9 +256,9 @@ func TestSimWipedMemberMakesNoMajority(t *testing.T) {
 	})
 }
 
-// A new data folder must not count as the folder that it replaced, even for a member that was away
-// and knows only the old configuration. Otherwise these two would be a majority in that
-// configuration, although one of them has forgotten what it acknowledged.
+// A new incarnation must not count as the one that it replaced, even for a member that was down and knows only
+// the old configuration. Otherwise those two would be a quorum there, although one has forgotten what it
+// acknowledged.
 func TestSimAnotherFolderIsNoVoterOfAnOlderConfiguration(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		away := s.leader()
@@ -280,7 +277,7 @@ func TestSimAnotherFolderIsNoVoterOfAnOlderConfiguration(t *testing.T) {
 		require.NoError(t, err)
 		s.wipe(wiped)
 		require.NoError(t, s.letIn(ctx, wiped, leader, true))
-		// The new folder meets the member that was away before it has any log entry.
+		// The replacement meets the returning member before it has any log entry.
 		s.isolate(away.ID(), wiped)
 		s.start(wiped)
 		time.Sleep(10 * time.Second) // virtual
@@ -299,8 +296,8 @@ func TestSimAnotherFolderIsNoVoterOfAnOlderConfiguration(t *testing.T) {
 	})
 }
 
-// The leader refuses another folder for a voter's id even if it has never met the voter, because
-// the lost folder may have acknowledged entries and voted.
+// The leader refuses another incarnation of a voter even if it has never met that voter, which may have voted
+// and acknowledged entries.
 func TestSimWipedVoterThatTheLeaderHasNotMet(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		leader := s.leader()

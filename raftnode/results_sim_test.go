@@ -9,8 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// What was answered stays its caller's, whatever is applied behind it: commands of others,
-// and a change of the configuration, which has no results of its own.
+// A caller's results are not overwritten by later entries, whether those are commands or configurations.
 func TestSimResultsStayTheirCallers(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		leader := s.leader()

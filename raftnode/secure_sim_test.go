@@ -63,7 +63,7 @@ func (c *testCerts) another(id string) *PeerTLS {
 	return &PeerTLS{Certificate: tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key, Leaf: cert}, CA: c.ca.Cert}
 }
 
-// until makes a certificate that ends.
+// until makes a certificate that expires at the given time.
 func (c *testCerts) until(id string, end time.Time) *PeerTLS {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(c.t, err)
@@ -78,15 +78,14 @@ func (c *testCerts) until(id string, end time.Time) *PeerTLS {
 	return with
 }
 
-// forget has of make a new certificate for a member.
+// forget makes the next call of of issue a new certificate for a member.
 func (c *testCerts) forget(id string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.made, id)
 }
 
-// forAll starts all members with certificates, before it does what change does. With TRIVET_SIM_TLS=1, all
-// simulations run like that.
+// forAll gives all members certificates, and then applies change. TRIVET_SIM_TLS=1 does so for all simulations.
 func (c *testCerts) forAll(change func(*Config)) func(*Config) {
 	return func(cfg *Config) {
 		secureConfig(c.t, cfg, c.of(cfg.ID))
@@ -104,7 +103,8 @@ func skipUnderTLS(t *testing.T) {
 	}
 }
 
-// secureConfig starts a member with a certificate, nil for none. A new folder is made as claim makes it.
+// secureConfig gives a member a certificate, or none if with is nil. A new directory then requires TLS, as with
+// dataDir.claim.
 func secureConfig(t testing.TB, c *Config, with *PeerTLS) {
 	c.PeerTLS = with
 	if c.storage.fresh && with != nil {
@@ -121,7 +121,7 @@ type securedSim struct {
 	with  map[string]*PeerTLS // what each member is started with
 }
 
-// secure starts a member with its certificate, or again if it runs.
+// secure starts or restarts a member with its certificate.
 func (s *securedSim) secure(id string) {
 	s.use(id, s.certs.of(id))
 	if s.node(id) != nil {
@@ -160,8 +160,8 @@ func runSecuredSim(t *testing.T, members, more int, secured bool, change func(*C
 	})
 }
 
-// awaitKeys waits until the configuration has the keys of all members that run with a certificate: they ask
-// for that by themselves, and a quiet cluster writes nothing.
+// awaitKeys waits until all members that run with a certificate are pinned, after which an idle cluster writes
+// nothing.
 func (s *sim) awaitKeys() {
 	s.t.Helper()
 	for range 10_000 {
@@ -232,7 +232,7 @@ func TestSimSecuredClusterBegins(t *testing.T) {
 	})
 }
 
-// liar is a stranger that says of itself what it likes.
+// liar is a caller that claims any incarnation and configuration.
 type liar struct {
 	incarnation string
 	claim       uint64
@@ -246,7 +246,7 @@ func (l liar) Introduce(_ string, h *trivetpb.Hello) func(*trivetpb.HelloReply) 
 	return func(*trivetpb.HelloReply) error { return nil }
 }
 
-// call connects to a member as somebody, and returns why it is refused.
+// call connects to a member under the given ID, and returns why it is refused.
 func (s *securedSim) call(to, as string, with *PeerTLS, says liar) error {
 	p := peer.NewPort(s.net.Listen("stranger"), s.up()[0].ClusterID(), as, testLog(s.t))
 	defer p.Close()
@@ -264,11 +264,10 @@ func (s *securedSim) call(to, as string, with *PeerTLS, says liar) error {
 	return err
 }
 
-// late is a configuration that nobody has heard of.
+// late is a configuration index that no member has reached.
 const late = 1 << 40
 
-// Nobody gets in by a certificate of the CA alone, whatever he says of himself, and each refusal says what to
-// do.
+// A certificate of the CA alone admits nobody, whatever the caller claims, and each refusal names a remedy.
 func TestSimWhoIsNoMemberIsRefused(t *testing.T) {
 	runSecuredSim(t, 3, 0, true, nil, func(s *securedSim) {
 		s.converge()
@@ -299,7 +298,7 @@ func TestSimWhoIsNoMemberIsRefused(t *testing.T) {
 	})
 }
 
-// A member's key is in the configuration as long as the member is, and a removed one gets in nowhere.
+// A member's key is pinned for as long as it is a member, and all peers refuse it after its removal.
 func TestSimPinsFollowTheConfiguration(t *testing.T) {
 	runSecuredSim(t, 3, 1, true, nil, func(s *securedSim) {
 		leader := s.leader()
@@ -322,7 +321,7 @@ func TestSimPinsFollowTheConfiguration(t *testing.T) {
 			require.ErrorContains(t, s.call(id, "n4", s.certs.of("n4"), liar{incarnation, late}), "does not know member n4")
 		}
 
-		// It comes again as another one, with a key of its own, which is pinned as it is added.
+		// It returns as a new member, whose new key is pinned when it is added.
 		s.wipe("n4")
 		s.certs.forget("n4")
 		s.use("n4", s.certs.of("n4"))
@@ -340,13 +339,13 @@ func TestSimPinsFollowTheConfiguration(t *testing.T) {
 	})
 }
 
-// A member that was away votes for one that it has not heard of, once another member has confirmed that it is one.
+// A member that was down votes for one that it does not know, once another member has vouched for it.
 func TestSimVoteForAnIntroducedMember(t *testing.T) {
 	runSecuredSim(t, 3, 1, true, nil, func(s *securedSim) { voteForAnUnknownMember(t, s.sim) })
 }
 
-// Dates mean nothing: a member comes back after a year, with a certificate that has ended, and so does the
-// whole cluster.
+// Validity periods are ignored: a member, and then the whole cluster, returns after a year with expired
+// certificates.
 func TestSimMembersComeBackAfterAYear(t *testing.T) {
 	runSecuredSim(t, 3, 0, true, nil, func(s *securedSim) {
 		for _, id := range s.first {
@@ -389,7 +388,7 @@ func TestSimSnapshotUnderTLS(t *testing.T) {
 	})
 }
 
-// Members of another kind of connection do not meet, and both sides say what to do.
+// Members with and without TLS cannot connect, and both name a remedy.
 func TestSimMembersWithAndWithoutCertificates(t *testing.T) {
 	runSecuredSim(t, 3, 0, false, nil, func(s *securedSim) {
 		for _, id := range s.first {
@@ -411,7 +410,7 @@ func TestSimMembersWithAndWithoutCertificates(t *testing.T) {
 	})
 }
 
-// A replica gets a certificate for its API from whoever has the CA's key, and only under TLS.
+// A replica gets its API certificate from a member with the CA's key, and only over TLS.
 func TestSimCertify(t *testing.T) {
 	var refuse atomic.Bool
 	sign := func(c *Config) {
@@ -449,8 +448,8 @@ func TestSimCertify(t *testing.T) {
 	})
 }
 
-// earlierListener is that of a version which knows no TLS: it closes a connection that begins with anything
-// else than its own handshake.
+// earlierListener imitates a version without TLS, which closes a connection that does not begin with its own
+// handshake.
 type earlierListener struct{ net.Listener }
 
 func (l earlierListener) Accept() (net.Conn, error) {
@@ -475,8 +474,8 @@ func (c *earlierConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// A running cluster is closed member by member, with members of an earlier version beside: no write fails, and
-// at its end nobody is talked to without TLS.
+// A running cluster is secured one member at a time, beside members of an earlier version. No write fails, and
+// in the end TLS is required.
 func TestSimClusterIsClosedMemberByMember(t *testing.T) {
 	longtest.Skip(t)
 	var mu sync.Mutex

@@ -11,7 +11,7 @@ import (
 	"trivet/raftnode/internal/raftconf"
 )
 
-// A member that has talked under TLS only does not start without its certificate: nobody would talk to it.
+// A member that requires TLS does not start without its certificate, since no peer would accept it.
 func TestASecuredFolderIsNotOpenedWithoutItsCertificate(t *testing.T) {
 	made := newTestCerts(t)
 	cfg := Config{
@@ -33,7 +33,7 @@ func TestASecuredFolderIsNotOpenedWithoutItsCertificate(t *testing.T) {
 	require.NoError(t, n.Close(t.Context()))
 }
 
-// What is wrong with a certificate is said at the start.
+// Open reports what is wrong with a certificate.
 func TestOpenNamesAWrongCertificate(t *testing.T) {
 	made, others := newTestCerts(t), newTestCerts(t)
 	mixed := *made.of("n1")
@@ -53,7 +53,7 @@ func TestOpenNamesAWrongCertificate(t *testing.T) {
 	}
 }
 
-// The folders of trivet cert init are what PeerTLS takes.
+// PeerTLS accepts the directories that trivet cert init creates.
 func TestFoldersOfCertInitMakeACluster(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	require.NoError(t, certs.Init(dir, []certs.Host{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}, time.Now()))

@@ -29,15 +29,14 @@ import (
 	"trivet/trivetpb"
 )
 
-// A whole cluster in virtual time (testing/synctest): the real node and
-// hashicorp/raft over a network and disks in memory. Thirty seconds of it take
-// hundredths of a second.
+// sim is a cluster in virtual time (testing/synctest): real Nodes and hashicorp/raft, on an in-memory network
+// and disks. Thirty simulated seconds take hundredths of a second.
 
 type sim struct {
 	t       *testing.T
 	net     *memnet.Net
 	ids     []string // of all machines
-	first   []string // of the first members
+	first   []string // of the initial members
 	members map[string]*simMember
 	change  func(*Config)
 	// keyOf, if set, returns the public key that a member presents when it joins.
@@ -60,7 +59,7 @@ type simMember struct {
 	disk *simDisk
 	at   string // its peer port's address
 	node *Node  // nil while it is down
-	in   bool   // it is a member, or may be: it was let in and not removed since
+	in   bool   // it may be a member: it was admitted, and not removed since
 }
 
 // runSim runs f with a cluster of n members, in a bubble of virtual time.
@@ -129,7 +128,7 @@ func (s *sim) peers() []Peer {
 	return peers
 }
 
-// start starts a member that is down, over the disk that it left.
+// start starts a stopped member on its existing disk.
 func (s *sim) start(id string) *Node {
 	s.t.Helper()
 	c := s.config(id)
@@ -144,17 +143,17 @@ func (s *sim) start(id string) *Node {
 	return n
 }
 
-// config is how a member is started.
+// config returns a member's configuration.
 func (s *sim) config(id string) Config {
 	m := s.members[id]
 	c := Config{
 		ID: id, InitialCluster: s.peers(), PeerListener: s.net.ListenAt(id, m.at), AdvertisePeer: m.at,
 		Dial:   func(ctx context.Context, address string) (net.Conn, error) { return s.net.Dial(ctx, id, address) },
 		Logger: testLog(s.t),
-		// A quiet cluster writes nothing by itself: simulations count on it.
+		// Simulations rely on an idle cluster writing nothing.
 		firstLevel: store.Level,
 		storage:    m.disk.storage(originOf(s.peers(), ""), s.peers()),
-		// The harder case: a leader that is deposed leaves more behind.
+		// The harder case: a deposed leader leaves more entries behind.
 		inFlight: groupcommit.MaxInFlightFar,
 		onApplied: func(index, hash uint64) {
 			s.mu.Lock()
@@ -356,8 +355,8 @@ var registerModel = porcupine.Model{
 	},
 }
 
-// load runs clients against all members until the context ends, each a closed
-// loop of reads and writes of few keys, and records what they saw.
+// load runs closed-loop clients against all members until ctx is done. They read and write a few keys, and
+// record the history.
 func (s *sim) load(ctx context.Context, seed int64, clients, keys int) *sync.WaitGroup {
 	var wg sync.WaitGroup
 	pause := s.pause
@@ -382,7 +381,7 @@ func (s *sim) load(ctx context.Context, seed int64, clients, keys int) *sync.Wai
 				if in.write {
 					p := simPut(n, key, in.value, 3*time.Second)
 					if p != nil && !p.Unknown {
-						continue // certainly not applied: as if never asked
+						continue // certainly not applied, so it is left out of the history
 					}
 					op.Return = time.Now().UnixNano()
 					if p != nil {
@@ -440,8 +439,7 @@ func (s *sim) checkCounter() {
 	}
 }
 
-// checkHistory fails the test if what the clients saw is not linearizable,
-// and if too little happened for that to mean anything.
+// checkHistory fails the test if the history is not linearizable, or too short to show anything.
 func (s *sim) checkHistory(least int) {
 	s.t.Helper()
 	if len(s.history) < least {
@@ -505,8 +503,8 @@ func TestSimWriteAndReadEverywhere(t *testing.T) {
 	})
 }
 
-// simSeeds returns the seeds to run: those of the environment, FIRST+COUNT, for
-// `make sim`; else from 0.
+// simSeeds returns the seeds to run: FIRST+COUNT from the environment, as for `make sim`, or else count seeds
+// from 0.
 func simSeeds(t *testing.T, count int) (first, seeds int) {
 	seeds = count
 	if env := os.Getenv("TRIVET_SIM_SEEDS"); env != "" {
@@ -516,7 +514,7 @@ func simSeeds(t *testing.T, count int) (first, seeds int) {
 	return first, seeds
 }
 
-// nemesis does one bad thing for a while, and ends it.
+// nemesis injects one fault for a while, and repairs it.
 func (s *sim) nemesis(rnd *random) {
 	in := s.in()
 	pick := func() string { return in[rnd.Intn(len(in))] }
@@ -531,11 +529,11 @@ func (s *sim) nemesis(rnd *random) {
 		s.isolate(s.leader().ID())
 		hold()
 		s.heal()
-	case 2: // somebody is
+	case 2: // a random member is cut off
 		s.isolate(pick())
 		hold()
 		s.heal()
-	case 3: // one direction is
+	case 3: // one direction of a link is cut
 		a, b := pick(), pick()
 		s.net.Set(s.ids, func(from, to string) bool { return from == a && to == b })
 		hold()

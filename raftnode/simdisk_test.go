@@ -2,7 +2,7 @@ package raftnode
 
 import "trivet/raftnode/internal/memdisk"
 
-// simDisk is a member's data folder in memory, which outlives the member's crashes.
+// simDisk is a member's in-memory data directory, which survives its crashes.
 type simDisk struct {
 	*memdisk.Disk
 	boot bool // has been used

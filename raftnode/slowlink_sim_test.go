@@ -21,8 +21,8 @@ func (s *sim) limitLinks(rate int) {
 	}
 }
 
-// A member that was away while large values were written catches up over a link that takes
-// longer for all of them than a request may take.
+// A member that missed large writes catches up over a link on which they together take longer than a request's
+// timeout.
 func TestSimSlowLinkIsCaughtUpOver(t *testing.T) {
 	const values, size, rate = 40, 256 << 10, 2 << 20
 	runSim(t, 3, nil, func(s *sim) {
@@ -41,7 +41,7 @@ func TestSimSlowLinkIsCaughtUpOver(t *testing.T) {
 	})
 }
 
-// One entry that is longer than a request has the time that it takes.
+// A single entry may take longer than a request's timeout.
 func TestSimSlowLinkTakesALongEntry(t *testing.T) {
 	const size, rate = 4 << 20, 1 << 20
 	runSim(t, 3, nil, func(s *sim) {

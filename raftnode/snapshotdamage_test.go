@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Whichever way the term or the index in the newest snapshot's meta.json is wrong, a start and a recovery refuse the folder. With the file
-// mended, everything is there.
+// Any wrong term or index in the newest snapshot's meta.json fails both a start and a recovery. Once the file
+// is repaired, no data is missing.
 func TestADamagedEndOfASnapshotLosesNothing(t *testing.T) {
 	for _, emptyLog := range []bool{false, true} {
 		t.Run(fmt.Sprint("empty log: ", emptyLog), func(t *testing.T) {
@@ -52,7 +52,8 @@ func TestADamagedEndOfASnapshotLosesNothing(t *testing.T) {
 	}
 }
 
-// raft's store removes an old snapshot by the id in its meta.json. If that is gone, it removes the folder of all snapshots.
+// raft's store removes an old snapshot by the ID in its meta.json. If that ID is empty, it removes all
+// snapshots.
 func TestADamagedOlderSnapshotLosesNothing(t *testing.T) {
 	dir := snapshotted(t)
 	_, older := bothSnapshots(t, dir)

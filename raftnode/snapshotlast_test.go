@@ -16,9 +16,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// TestAStopSparesTheNextStartTheLog: a member that stops gracefully takes a
-// snapshot if it has applied a sixteenth of SnapshotBytes since the last; the
-// start goes on from there. One that has applied less does not.
+// A graceful stop takes a snapshot if a sixteenth of SnapshotBytes was applied since the last one, and
+// otherwise does not.
 func TestAStopSparesTheNextStartTheLog(t *testing.T) {
 	dir := written(t, 20, func(c *Config) { c.SnapshotBytes = 1 << 20 })
 	small := func(c *Config) { c.SnapshotBytes = 1 << 20 }
@@ -48,9 +47,8 @@ func TestAStopSparesTheNextStartTheLog(t *testing.T) {
 	closeNode(t, n)
 }
 
-// TestARestoreOfAStartIsTold: Open tells of the snapshot that it restores, with the
-// size of the file, and of its end, the failure included; and of nothing if there
-// is none.
+// Open calls Config.Restoring with the snapshot's size, and reports the end even after a failure. It does not
+// call it without a snapshot.
 func TestARestoreOfAStartIsTold(t *testing.T) {
 	var told []int64
 	over := 0
@@ -82,7 +80,7 @@ func TestARestoreOfAStartIsTold(t *testing.T) {
 	require.Equal(t, 2, over)
 }
 
-// TestAStopDoesNotWaitForASnapshot: what is being written ends with the node.
+// Stopping the member aborts the snapshot being written.
 func TestAStopDoesNotWaitForASnapshot(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	sink := &snapshotSink{SnapshotSink: discardSink{}, store: &snapshotStore{stopped: ctx.Done()}}

@@ -18,8 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The log is kept short by bytes, and a member that was away for longer is
-// brought up by a snapshot.
+// The log is compacted by size, and a member that was down for too long catches up from a snapshot.
 func TestSimSnapshotByBytes(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 64 << 10 }, func(s *sim) {
 		leader, away := s.leader(), s.followers()[0]
@@ -86,7 +85,7 @@ func TestSimSentSnapshotIsLogged(t *testing.T) {
 
 		s.start(away)
 		s.converge()
-		time.Sleep(time.Second) // virtual: for the answer to reach the leader
+		time.Sleep(time.Second) // virtual: for the response to reach the leader
 		text, index := logged()[before:], strconv.FormatUint(leader.store.Index(), 10)
 		require.Regexp(t, `msg="receiving a snapshot[^"]*" node=`+away+` from=`+leader.ID()+` index=`+index+` bytes=[1-9]`, text)
 		require.Contains(t, text, `msg="restored the leader's snapshot" node=`+away+` index=`+index+` revision=`)
@@ -99,8 +98,8 @@ func TestSimSentSnapshotIsLogged(t *testing.T) {
 	})
 }
 
-// A member whose log ends in entries of a deposed leader gets a snapshot that
-// ends before they do, and goes on from there.
+// A member whose log ends with a deposed leader's entries installs a snapshot that ends before they do, and
+// continues from it.
 func TestSimSnapshotInTheMiddleOfALog(t *testing.T) {
 	// Snapshots after every entry, and no log kept behind them.
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 4 }, func(s *sim) {
@@ -108,7 +107,7 @@ func TestSimSnapshotInTheMiddleOfALog(t *testing.T) {
 		require.Nil(t, simPut(old, "k", "v", time.Second))
 		s.converge()
 		s.isolate(old.ID())
-		for range groupcommit.MaxInFlightFar { // entries that nobody else will ever have
+		for range groupcommit.MaxInFlightFar { // entries that are never replicated
 			require.True(t, simPut(old, "lost", "x", 5*time.Millisecond).GetUnknown())
 		}
 		last := old.raft.LastIndex()
@@ -146,8 +145,7 @@ func TestSimSnapshotInTheMiddleOfALog(t *testing.T) {
 	})
 }
 
-// What a snapshot takes the place of in the log are configurations as well: one of a
-// deposed leader, that nobody else has ever heard of, is none any more.
+// A snapshot also supersedes a deposed leader's unreplicated configuration.
 func TestSimSnapshotOverAConfiguration(t *testing.T) {
 	// Snapshots after every entry, and no log kept behind them.
 	runSimWith(t, 3, 1, func(c *Config) { c.SnapshotBytes = 4 }, func(s *sim) {
@@ -178,7 +176,8 @@ func TestSimSnapshotOverAConfiguration(t *testing.T) {
 	})
 }
 
-// A member is not ready from when the leader's snapshot begins to arrive until it is that far. Its own snapshots do not count.
+// A member is not ready from the first byte of the leader's snapshot until it has applied it. Its own snapshots
+// do not count.
 func TestSimNotReadyWhileASnapshotArrives(t *testing.T) {
 	runSim(t, 3, func(*Config) {}, func(s *sim) {
 		leader, behind := s.leader(), s.followers()[0]
@@ -201,7 +200,7 @@ func TestSimNotReadyWhileASnapshotArrives(t *testing.T) {
 	})
 }
 
-// A member that catches up by the log applies all that it has, and is not ready as long as it has too little.
+// A member that catches up from the log is not ready while it lags, even though it has applied all that it has.
 func TestSimNotReadyWhileTheLogArrives(t *testing.T) {
 	runSim(t, 3, func(*Config) {}, func(s *sim) {
 		const entries, maxLag = 600, 100
@@ -339,7 +338,7 @@ func TestSimCompactionWhileEntriesAreRead(t *testing.T) {
 	})
 }
 
-// slowSnapshots is a store that asks for each snapshot how long it is to take.
+// slowSnapshots is a snapshot store whose snapshots take a configurable time.
 type slowSnapshots struct {
 	raft.SnapshotStore
 	takes func() time.Duration
@@ -381,7 +380,7 @@ func TestSimLeaderThatRemembersAnOlderSnapshot(t *testing.T) {
 		s.isolate(next.ID())
 		slow.Store(int64(5 * time.Second))
 		own := next.raft.Snapshot()
-		time.Sleep(150 * time.Millisecond) // until the network has given up what was under way
+		time.Sleep(150 * time.Millisecond) // until the network has dropped what was in flight
 		require.Nil(s.t, simPut(leader, "k", "1", time.Second))
 		snapshotAndEmptyLog(s.t, leader)
 		s.heal()

@@ -10,7 +10,7 @@ import (
 	"trivet/raftnode/internal/snapshotdir"
 )
 
-// TestASnapshotIsBeingWrittenUntilItsSinkEnds: raft ends a sink that has ended already, and may take the leader's beside its own.
+// raft may end a sink twice, and may receive the leader's snapshot while it writes its own.
 func TestASnapshotIsBeingWrittenUntilItsSinkEnds(t *testing.T) {
 	inner, err := snapshotdir.Open(t.TempDir(), testLog(t))
 	require.NoError(t, err)
@@ -57,7 +57,8 @@ func TestOnlyTheNewestSnapshotIsReportedAsUnopened(t *testing.T) {
 	}
 }
 
-// openState finds the folder by its type. Behind a wrapper it would find none, and each snapshot would be written whole, without an error.
+// openState finds the directory by a type assertion. Behind a wrapper, it would silently find none, and every
+// snapshot would be written in full.
 func TestTheLastSnapshotCanBeOpenedToCopyFrom(t *testing.T) {
 	n, err := openAlone(t, snapshotted(t), nil)
 	require.NoError(t, err)

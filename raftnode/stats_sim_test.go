@@ -9,7 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// What httpapi's tests do not make happen is counted too.
+// This covers the counters that httpapi's tests do not exercise.
 func TestSimStats(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes, c.QueueBytes = 4<<10, 64<<10 }, func(s *sim) {
 		old := s.leader()
@@ -28,7 +28,7 @@ func TestSimStats(t *testing.T) {
 		require.GreaterOrEqual(t, st.AppendSeconds.Sum, 0.03, "a sync takes 300 µs")
 		require.Equal(t, st.AppendSeconds.Count, st.AppendSeconds.Counts[len(st.AppendSeconds.Counts)-1], "all are within the last bound")
 
-		// A write that is too much for the queue.
+		// A write that overflows the queue.
 		hang := make(chan struct{})
 		d := s.members[old.ID()].disk
 		d.Mu.Lock()

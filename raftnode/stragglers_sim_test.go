@@ -11,10 +11,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A request that its sender has given up may still arrive, also after its connection was closed. The simulated network loses those, so
-// stragglers makes some.
+// An abandoned request may still arrive, even after its connection was closed. The simulated network drops
+// those, so stragglers injects some.
 
-// stragglers has members get requests that a leader could have sent up to three seconds before, until the context ends.
+// stragglers delivers requests that a leader could have sent up to three seconds earlier, until ctx is done.
 func (s *sim) stragglers(ctx context.Context, seed int64) *sync.WaitGroup {
 	var wg sync.WaitGroup
 	rnd := newRandom(seed)
@@ -38,8 +38,8 @@ func (s *sim) stragglers(ctx context.Context, seed int64) *sync.WaitGroup {
 	return &wg
 }
 
-// heldRequest returns a function that delivers one of the requests that a member could send now; nil if it does not lead. It goes
-// over a connection of via, which is that member, perhaps started again since.
+// heldRequest returns a function that delivers a request which a member could send now, or nil if it does not
+// lead. via is that member at the time of delivery, perhaps after a restart.
 func heldRequest(from *Node, rnd *random) (deliver func(via, to *Node)) {
 	term := from.leads()
 	if term == 0 {

@@ -15,8 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Leadership goes where it is told to, under load, with no write failed and
-// none kept waiting for longer than an election takes.
+// Leadership moves to the named voter under load. No write fails, or waits longer than an election.
 func TestSimTransferLeadership(t *testing.T) {
 	runSim(t, 5, nil, func(s *sim) {
 		s.leader()
@@ -58,7 +57,7 @@ func TestSimTransferLeadership(t *testing.T) {
 	})
 }
 
-// What cannot be is refused, by name, and changes nothing.
+// An impossible transfer fails with a specific error, and changes nothing.
 func TestSimTransferIsRefused(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f, g := s.leader(), s.followers()[0], s.followers()[1]
@@ -73,7 +72,7 @@ func TestSimTransferIsRefused(t *testing.T) {
 		require.ErrorIs(t, transfer(leader, "nobody"), ErrNotVoter)
 		require.NoError(t, transfer(leader, leader.ID()), "it leads already")
 
-		// One that is cut off is not waited for with writes held up.
+		// Writes are not paused for an isolated target.
 		s.isolate(f.ID())
 		held := time.Now()
 		require.ErrorIs(t, transfer(leader, f.ID()), ErrNotCaughtUp)
@@ -81,7 +80,7 @@ func TestSimTransferIsRefused(t *testing.T) {
 		require.Nil(t, simPut(leader, "k", "v", 10*time.Millisecond))
 		s.heal()
 
-		// One that is on its way out does not take over; the other does.
+		// A stopping member does not take over, so the other does.
 		require.NoError(t, g.Resign(context.Background()))
 		require.NotEmpty(t, g.Ready(0))
 		require.ErrorContains(t, transfer(leader, g.ID()), "all other voters are down")
@@ -90,7 +89,7 @@ func TestSimTransferIsRefused(t *testing.T) {
 		require.NoError(t, transfer(leader, ""))
 		require.Equal(t, f.ID(), s.leaderAfter(term).ID())
 
-		// A nonvoter leads nothing.
+		// A non-voter cannot lead.
 		require.NoError(t, f.raft.DemoteVoter(raft.ServerID(g.ID()), 0, time.Second).Error())
 		require.ErrorIs(t, transfer(f, g.ID()), ErrNotVoter)
 		s.crash(leader.ID())
@@ -127,7 +126,7 @@ func TestSimTransferWaitsUntilTheTargetFollows(t *testing.T) {
 	})
 }
 
-// A voter that was told to stand, and lost, remains a candidate until its election times out.
+// A voter that lost a requested election remains a candidate until that times out.
 func TestSimTransferToOneThatJustLost(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
@@ -188,8 +187,7 @@ func TestSimTransferOvertakenByAnElection(t *testing.T) {
 	})
 }
 
-// A transfer whose target dies in the middle of it gives up, and the leader
-// goes on with what waited.
+// If the target dies during a transfer, the transfer fails and the leader resumes the queued writes.
 func TestSimTransferToOneThatDies(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0]
@@ -197,7 +195,7 @@ func TestSimTransferToOneThatDies(t *testing.T) {
 		defer cancel()
 		time.Sleep(time.Second) // virtual: all is applied everywhere
 		term := leader.leads()
-		// It takes the promotion, and nothing that it says from then on arrives.
+		// It accepts the request, and nothing that it sends arrives from then on.
 		s.net.Mu.Lock()
 		s.net.OnWrite = func(c *memnet.Conn) memnet.WriteFate {
 			if c.Local == f.ID() && f.raft.State() == raft.Candidate {
@@ -217,8 +215,7 @@ func TestSimTransferToOneThatDies(t *testing.T) {
 	})
 }
 
-// A target whose answer is lost may be standing for election: it is waited for, and
-// nobody else is asked to stand against it.
+// A target whose response is lost may be campaigning, so the leader waits for it instead of asking a rival.
 func TestSimTransferWhoseAnswerIsLost(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0]
@@ -235,13 +232,13 @@ func TestSimTransferWhoseAnswerIsLost(t *testing.T) {
 		defer cancel()
 		term := leader.leads()
 		require.NoError(t, leader.requestCampaign(ctx, term, f.ID(), leader.raft.LastIndex()))
-		for f.raft.CurrentTerm() == term { // it does stand
+		for f.raft.CurrentTerm() == term { // it does campaign
 			time.Sleep(time.Millisecond) // virtual
 		}
 	})
 }
 
-// Who resigns is not made the leader again, and goes on serving.
+// A member that has resigned is not elected again, and keeps serving.
 func TestSimResignedMemberServes(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := s.leader()

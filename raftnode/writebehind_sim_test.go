@@ -15,7 +15,7 @@ import (
 	"trivet/internal/longtest"
 )
 
-// slow gives every sync, and every way over the network, its time.
+// slow sets the duration of every sync, and the network's one-way latency.
 func (s *sim) slow(sync, way time.Duration) {
 	for _, id := range s.ids {
 		s.onDisk(id, func(d *simDisk) { d.Delay = func() time.Duration { return sync } })
@@ -25,8 +25,7 @@ func (s *sim) slow(sync, way time.Duration) {
 	s.net.Mu.Unlock()
 }
 
-// A put takes the sync of a follower and the way there and back, and the leader's
-// own sync beside it: not one sync after the other.
+// A put takes one round trip and one sync, because the leader and the followers sync in parallel.
 func TestSimPutWaitsForOneSync(t *testing.T) {
 	const sync, way = 7 * time.Millisecond, 2 * time.Millisecond
 	for _, members := range []int{3, 5} {
@@ -52,7 +51,8 @@ func TestSimPutWaitsForOneSync(t *testing.T) {
 	}
 }
 
-// What is in the memory of all members and on the disks of a minority is neither acknowledged nor applied anywhere.
+// An entry that all members have in memory, but only a minority has synced, is neither acknowledged nor
+// applied.
 func TestSimNoCommitByUnsyncedCopies(t *testing.T) {
 	for name, c := range map[string]struct {
 		members int
@@ -101,17 +101,16 @@ func TestSimRaftGoesOnWhileDisksWrite(t *testing.T) {
 	})
 }
 
-// addOnce adds one to the counter through n, and returns what became of it.
+// addOnce increments the counter through n, and returns the outcome.
 func (s *sim) addOnce(n *Node) (added, maybe bool) {
 	before, beforeMaybe := s.added, s.maybeAdded
 	s.add(n)
 	return s.added > before, s.maybeAdded > beforeMaybe
 }
 
-// The leader cannot write what its followers have by then: its disk fails, or
-// hangs until it gives up or dies. They commit it under another leader. Nobody was
-// told that it was not applied, it is applied once, and the member that comes
-// back takes it from them.
+// The leader's disk fails or hangs on an entry that its followers already have, and they commit it under
+// another leader. The caller is never told "not applied", the write is applied once, and the old leader gets it
+// when it returns.
 func TestSimEntryThatTheLeaderNeverWrote(t *testing.T) {
 	for _, fault := range []string{"fails", "hangs", "dies"} {
 		for _, from := range []string{"leader", "follower"} {
@@ -172,8 +171,8 @@ func TestSimEntryThatTheLeaderNeverWrote(t *testing.T) {
 	}
 }
 
-// Requests of a leader that is deposed arrive after the next leader has
-// written something else: they are refused, and what they held goes out again.
+// A deposed leader's requests arrive after the next leader has written other entries. They are rejected, and
+// their commands are retried.
 func TestSimEntriesOfADeposedLeader(t *testing.T) {
 	slow := Timing{Heartbeat: 10 * time.Second, Election: 10 * time.Second, Lease: 10 * time.Second, RPC: 10 * time.Second}
 	runSim(t, 3, func(c *Config) { c.Timing = slow }, func(s *sim) {
@@ -199,13 +198,13 @@ func TestSimEntriesOfADeposedLeader(t *testing.T) {
 		}()
 		time.Sleep(10 * time.Millisecond) // virtual
 		require.Equal(t, last+1, old.raft.LastIndex())
-		// It hears of the election late, and goes on leading until then.
+		// It learns of the election late, and keeps leading until then.
 		s.net.Set(s.ids, func(from, to string) bool { return to == old.ID() })
 		require.True(t, next.failover.CampaignNow(old.ID()))
 		require.Equal(t, next, s.leaderAfter(term))
 		require.Nil(t, simPut(next, "k", "new", 5*time.Second))
 		require.Equal(t, raft.Leader, old.raft.State(), "the scenario: it does not know yet")
-		time.Sleep(2 * time.Second) // virtual: what it sent has come
+		time.Sleep(2 * time.Second) // virtual: its requests have arrived
 		require.Equal(t, next, s.leader())
 		s.net.Mu.Lock()
 		s.net.Delay = nil
@@ -218,8 +217,8 @@ func TestSimEntriesOfADeposedLeader(t *testing.T) {
 	})
 }
 
-// Connections break all the time, before or after what goes over them has arrived,
-// under load: nothing is lost or done twice, and the logs stay the same.
+// Under load, connections keep breaking before or after their data arrives. Nothing is lost or applied twice,
+// and the logs stay identical.
 func TestSimEntriesAreLostOnTheirWay(t *testing.T) {
 	longtest.Skip(t)
 	first, seeds := simSeeds(t, 4)
@@ -258,8 +257,7 @@ func TestSimEntriesAreLostOnTheirWay(t *testing.T) {
 	}
 }
 
-// checkLogs fails the test if two members have another entry at an index, as
-// far as both have one.
+// checkLogs fails the test if two members have different entries at the same index.
 func (s *sim) checkLogs() {
 	s.t.Helper()
 	type held struct {

@@ -7,8 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Nothing is yielded by who has nothing to gain, nor for a while after it took long and
-// few came.
+// There is no yield without a possible gain, nor for a while after a slow one that gained little.
 func TestYielding(t *testing.T) {
 	var y Yielder
 	require.False(t, y.due())

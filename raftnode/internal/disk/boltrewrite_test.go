@@ -10,8 +10,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// lostDisk is a bolt file of which the disk has an earlier version than memory, and loses
-// its power after a number of writes: a half of the last one is there.
+// lostDisk is a bolt file whose durable content is older than the page cache. It loses power after a number of
+// writes, tearing the last one in half.
 type lostDisk struct {
 	memory, disk []byte
 	writes       int
@@ -37,9 +37,8 @@ func (d *lostDisk) WriteAt(b []byte, at int64) (int, error) {
 
 func (d *lostDisk) Sync() error { return nil }
 
-// A sync failed, so that the disk has the state before the last transactions while memory has
-// the one after. Wherever the power is lost while the file is written again, the disk has one of
-// the two, whole; after all of it, the second.
+// After a failed sync, the disk has the old state and the page cache the new one. A power loss during the
+// rewrite leaves one of them intact, and a complete rewrite leaves the new one.
 func TestSettleBoltLosesNothing(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file.db")
 	state := func() (values map[string]string) {

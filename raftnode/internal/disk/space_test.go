@@ -13,7 +13,7 @@ func TestSpaceOfAFolder(t *testing.T) {
 	require.Greater(t, size, free)
 }
 
-// A file system that hangs holds nobody up, and is asked by one goroutine alone.
+// A hung file system blocks no caller, and only one goroutine waits for it.
 func TestSpaceOfAFileSystemThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked, response := 0, make(chan uint64)

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestALargeSnapshotPutsOffTheNext: until as much was applied as it has bytes, whether this
-// member took it or got it, while one that is less than large has nothing to say.
+// A large snapshot, taken or received, delays the next until as much log was applied as its size. A smaller one
+// has no effect.
 func TestALargeSnapshotPutsOffTheNext(t *testing.T) {
 	const limit, large = DefaultLogBytes, 4 * largeSnapshot
 	after := func(s *schedule) (bytes int64) {
@@ -133,7 +133,7 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 	}
 }
 
-// A process that is stopped applies nothing, however many callers wait.
+// A paused process applies nothing, however many callers wait.
 func TestStandingStillIsNoLull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const state = 2 * DefaultLogBytes
@@ -160,7 +160,7 @@ func TestASnapshotThatIsPutOffKeepsWhatWasDrawn(t *testing.T) {
 	require.False(t, s.mayWait(state))
 }
 
-// What a snapshot has failed to save still counts, so its retry is not put off as long again.
+// The log that a failed snapshot did not save still counts, so the retry is not deferred as long again.
 func TestAFailedSnapshotLeavesTheLogBehind(t *testing.T) {
 	const state = 4 * DefaultLogBytes
 	s := newSchedule(DefaultLogBytes)
@@ -188,7 +188,7 @@ func TestNoSnapshotIsDueBesideTheLast(t *testing.T) {
 	require.False(t, due)
 }
 
-// TestALastSnapshotIsOfWhatIsSoonWritten: a state that takes long to write is not.
+// A state that would take long to write gets no snapshot at a stop.
 func TestALastSnapshotIsOfWhatIsSoonWritten(t *testing.T) {
 	s := newSchedule(1 << 20)
 	s.applied(1 << 20)
@@ -200,8 +200,7 @@ func TestALastSnapshotIsOfWhatIsSoonWritten(t *testing.T) {
 	require.False(t, s.last(0), "nothing was applied since")
 }
 
-// Members that apply the same do not take their snapshots at the same entry, and
-// none later than it was told to.
+// Members with the same log take their snapshots at different entries, and none later than configured.
 func TestSnapshotsAreStaggered(t *testing.T) {
 	const limit, each = 1 << 20, 1 << 10
 	at := map[int]bool{}

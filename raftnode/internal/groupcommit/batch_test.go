@@ -63,8 +63,8 @@ func TestNoMoreThanSomeEntriesAreUnderWay(t *testing.T) {
 	require.Len(t, d.entries, MaxInFlightFar+1)
 }
 
-// Few proposals do not take the slot beside a batch of many, but wait for as many, or
-// until that is completed. So it is with entries and with forwards.
+// A few proposals do not take the slot beside a large batch. They wait until they are as many, or that batch
+// completes. This applies to entries and to forwards.
 func TestFewDoNotGoBesideMany(t *testing.T) {
 	for _, leads := range []bool{true, false} {
 		d := newFakeQueue()
@@ -119,7 +119,7 @@ func TestFewDoNotGoBesideMany(t *testing.T) {
 	}
 }
 
-// If the last batch was shared, the callers that can run propose before the next one is made.
+// If the last batch was shared, runnable callers get to propose before the next one is formed.
 func TestGroupsWaitForWhoCanRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newFakeQueue()
@@ -155,7 +155,7 @@ func TestGroupsWaitForWhoCanRun(t *testing.T) {
 	})
 }
 
-// As many entries are under way at one time as may be, and what waits meanwhile goes together.
+// Entries are in flight up to the limit, and the commands that queue up meanwhile form one batch.
 func TestEntriesUnderWay(t *testing.T) {
 	for most := 1; most < 5; most++ {
 		d := newFakeQueue()

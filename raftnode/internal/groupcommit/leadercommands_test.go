@@ -50,7 +50,7 @@ func TestAnExpireIsTheFirstEntryOfItsMillisecond(t *testing.T) {
 	}
 }
 
-// As a term begins, the state's clock is that of the present millisecond.
+// At the start of a term, the state's clock is that of the current millisecond.
 func TestAnExpireThatWaitsLeavesThoughNobodyWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, applied := newFakeQueue(), make(chan raft.Log, 1)

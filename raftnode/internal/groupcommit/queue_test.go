@@ -14,7 +14,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// fakeQueue is a Queue whose raft and whose way to the leader are lists.
+// fakeQueue is a Queue that appends its entries and forwards to lists.
 type fakeQueue struct {
 	*Queue
 	entries  []raft.Log
@@ -36,7 +36,7 @@ func newFakeQueue() *fakeQueue {
 	return d
 }
 
-// submit submits commands as this node's callers do, or as another member does.
+// submit submits commands as a local caller, or as another member.
 func (d *fakeQueue) submit(commands [][]byte, forwarded bool) (*Proposal, *trivetpb.Problem) {
 	p := make([]Command, len(commands))
 	for i, c := range commands {
@@ -54,7 +54,7 @@ func (d *fakeQueue) lead(term uint64) {
 	d.Serve(&Leadership{Term: term, Start: 5, ClockMS: 1000, Since: time.Now()})
 }
 
-// commandsOf returns commands of about the given size, each another one.
+// commandsOf returns distinct commands of about the given size.
 func commandsOf(n, size int) [][]byte {
 	out := make([][]byte, n)
 	for i := range out {
@@ -85,7 +85,7 @@ func okResults(n int) []*trivetpb.Result {
 	return out
 }
 
-// stored and applied, as raft would.
+// commit stores and applies an entry, as raft would.
 func (d *fakeQueue) commit(t *testing.T, i int, index uint64, n int) {
 	t.Helper()
 	d.commitWith(i, index, okResults(n))
@@ -217,8 +217,8 @@ func TestWhatBecomesOfAnEntryOfADeposedLeader(t *testing.T) {
 	}
 }
 
-// Notices of the end of a term may come late, when the next term of ours is
-// under way, or early, before the marker's.
+// The notice of a term's end may arrive late, during this member's next term, or early, before the term-start
+// entry is applied.
 func TestLateNoticesOfTheEndOfATerm(t *testing.T) {
 	t.Run("entries of the term that is led now are not put back", func(t *testing.T) {
 		d := newFakeQueue()
@@ -263,8 +263,7 @@ func TestForwardsHopOnce(t *testing.T) {
 	require.False(t, p.results[0].Problem.Unknown)
 }
 
-// What another member forwarded, and this one may have stored when it ceased to
-// lead, is never called not applied: that member has the caller.
+// A forwarded command that may have been stored before a step-down is never reported as not applied.
 func TestAForwardThatMayBeStoredIsOfUnknownOutcome(t *testing.T) {
 	for name, happens := range map[string]func(d *fakeQueue){
 		"deposed":    func(d *fakeQueue) { d.leaderIs = ""; d.StepDown(0) },
@@ -306,7 +305,7 @@ func TestForwardsGoOutAgainUntilTheyAreAnswered(t *testing.T) {
 	d.Forwarded(d.sent[1], nil, nil, peer.ErrPeerLost)
 	d.leaderIs = "n4"
 	d.dispatchAll()
-	// Of the first it is known that it was not applied by n2; n3 may have.
+	// n2 certainly did not apply the first; n3 may have.
 	d.Forwarded(d.sent[2], nil, &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED}, nil)
 	d.leaderIs = "n5"
 	d.dispatchAll()
@@ -323,8 +322,8 @@ func TestForwardsGoOutAgainUntilTheyAreAnswered(t *testing.T) {
 	require.EqualValues(t, 4, d.session.acked)
 }
 
-// A command that waits in the queue again when its caller gives up was not applied
-// only if no attempt before may have been.
+// If a caller gives up on a requeued command, it is reported as not applied only if no earlier attempt may have
+// been.
 func TestWhoGivesUpAfterAnAttempt(t *testing.T) {
 	for name, c := range map[string]struct {
 		respond *trivetpb.Result
@@ -354,9 +353,8 @@ func TestWhoGivesUpAfterAnAttempt(t *testing.T) {
 	}
 }
 
-// If the node's session has ended, a command that went out for the first time
-// goes out again under the next session. One that went out before may have been
-// applied under the old one: under a new stamp it would be applied again.
+// After the member's session expires, a command on its first attempt is retried in the next session. One with
+// an earlier attempt may have been applied under the old stamp, so a new stamp could apply it twice.
 func TestACommandThatMayHaveBeenAppliedGetsNoSecondStamp(t *testing.T) {
 	ended := &trivetpb.Result{Problem: &trivetpb.Problem{Code: trivetpb.Code_SESSION_EXPIRED, Unknown: true}}
 	t.Run("forwarded", func(t *testing.T) {
@@ -448,7 +446,7 @@ func withoutAck(t *testing.T, commands [][]byte) [][]byte {
 	return out
 }
 
-// A leader that hangs holds the forwards that it got, and no others.
+// A hung leader blocks only the forwards that it has received.
 func TestAHangingLeaderDoesNotHoldUpTheNext(t *testing.T) {
 	d := newFakeQueue()
 	d.leaderIs = "n2"
@@ -461,7 +459,7 @@ func TestAHangingLeaderDoesNotHoldUpTheNext(t *testing.T) {
 	d.leaderIs = "n3"
 	d.dispatchAll()
 	require.Len(t, d.sent, MaxInFlightFar+2)
-	// What the first one still answers does not free the second one's slots.
+	// Late responses of the first leader do not free the second one's slots.
 	d.Forwarded(d.sent[0], okResults(1), nil, nil)
 	require.Equal(t, 2, d.forwards)
 	d.leaderIs = "n2" // again
@@ -471,7 +469,7 @@ func TestAHangingLeaderDoesNotHoldUpTheNext(t *testing.T) {
 	require.Equal(t, 1, d.forwards)
 }
 
-// What was accepted while this node was about to lead goes to no other.
+// Commands forwarded to a member that was about to lead are not forwarded again.
 func TestForwardsDoNotHopFromANodeThatWasAboutToLead(t *testing.T) {
 	d := newFakeQueue()
 	d.leaderIs = "n1" // the marker is not applied yet

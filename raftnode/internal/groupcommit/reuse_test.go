@@ -14,9 +14,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Commands are encoded into memory that is used again once all have their results,
-// and not before: each attempt reads them, the last as the first. (Buffers are
-// overwritten as they come back: TestMain.)
+// The buffer of a proposal's commands is reused only once all have their results, because every attempt reads
+// it. TestMain overwrites released buffers.
 func TestCommandsAreReadByEachAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 100
@@ -73,8 +72,7 @@ func TestCommandsAreReadByEachAttempt(t *testing.T) {
 		d.commit(t, 1, 11, n)
 		require.Len(t, <-done, n)
 
-		// What left is nobody's but raft's and the peer's: the next is encoded where
-		// those commands were.
+		// raft and the peer have copies, so the next proposal can reuse the buffer.
 		done = propose(t.Context())
 		requireEntry(2)
 		require.Equal(t, want, d.sent[0].Commands)
@@ -82,7 +80,7 @@ func TestCommandsAreReadByEachAttempt(t *testing.T) {
 		require.Len(t, <-done, n)
 		requireEntry(2)
 
-		// A caller that gives up leaves what it proposed to its fate.
+		// A caller gives up while its commands are still in flight.
 		over, cancel := context.WithCancel(t.Context())
 		done = propose(over)
 		cancel()
@@ -96,7 +94,7 @@ func TestCommandsAreReadByEachAttempt(t *testing.T) {
 	})
 }
 
-// Writes are taken while an entry is made. What would give its commands back to their callers waits for it.
+// Writes are accepted while an entry is being encoded. Anything that would release that entry's commands waits.
 func TestAnEntryIsMadeWithoutTheLock(t *testing.T) {
 	for name, end := range map[string]func(*Queue){
 		"StepDown": func(q *Queue) { q.StepDown(0) },

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The bytes beside a stored entry never change.
+// The encoding of an entry's metadata never changes.
 func TestEntryMetaIsGolden(t *testing.T) {
 	const golden = "011dd949f900000000000000010203040506070809000000000000000a"
 	m := Meta{Term: 1, Proposer: 0x0203040506070809, Seq: 10}

@@ -16,8 +16,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// What members say to each other, as bytes that never change:
-// docs/design/compatibility.md.
+// Golden bytes of the peer protocol (docs/design/compatibility.md).
 
 func fromHex(t *testing.T, s string) []byte {
 	t.Helper()
@@ -29,7 +28,7 @@ func fromHex(t *testing.T, s string) []byte {
 const (
 	goldenHello = "0801120263311a026e3222026e31a2010430613162a80105b00107ba0109686f73743a37313731c00101c80106"
 	goldenReply = "0a036e6179a00102a80109b2010430633164b80103c00101d2010a0a026e31120430633164d80101"
-	// What a version adds to goldenReply that takes entries in frames, and those frames.
+	// What a version that accepts entries in frames adds to goldenReply, and those frames.
 	goldenAppendFrames = "e00101"
 	goldenAppend       = "0805100918042003" + "2a0e080a100518052201642a01653007"
 	goldenAppendReply  = "08051009180120012a036e6179"
@@ -37,7 +36,7 @@ const (
 	goldenProgress  = "090a0166100118022003"
 	goldenHelloSeen = "d201" + goldenProgress + "da01" + goldenProgress
 	goldenReplySeen = "ea01026331" + "f201" + goldenProgress + "fa01" + goldenProgress
-	// What a version adds that sends progress notices.
+	// What a version with progress notices adds.
 	goldenNotices = "800201"
 	// What release 0.6 adds.
 	goldenIntroductions = "e201" + "11" + "0a016e" + "120166" + "1a016b" + "2004" + "2a0170" + "320173"
@@ -45,7 +44,7 @@ const (
 	// What release 0.7 adds.
 	goldenHelloStarts = "ea01" + goldenProgress
 	goldenReplyStarts = "9202" + goldenProgress + "9a02" + goldenProgress + "a00201"
-	// Of a version whose members remembered whom they had met, and told (field 25).
+	// From a version that sent the peers it had met (field 25).
 	earlierHello = "0801120263311a026e3222026e31a2010430613162a80105b00107ba0109686f73743a37313731c00101"
 	earlierReply = "0a036e6179a00102a80109b2010430633164b80103c00101c80101"
 )
@@ -94,7 +93,7 @@ func TestHandshakeIsGolden(t *testing.T) {
 	}
 }
 
-// What an earlier version says is what it was, and says nothing of folders.
+// An earlier version's handshake still decodes, and has no incarnations of other members.
 func TestHandshakeWithAnEarlierVersion(t *testing.T) {
 	var h trivetpb.Hello
 	require.NoError(t, h.UnmarshalVT(fromHex(t, earlierHello)))
@@ -108,7 +107,7 @@ func TestHandshakeWithAnEarlierVersion(t *testing.T) {
 	require.False(t, r.Named)
 }
 
-// greet says a hello to member n1 of cluster c1 and returns its answer.
+// greet sends a Hello to member n1 of cluster c1, and returns the response.
 func greet(t *testing.T, hello []byte) (*trivetpb.HelloReply, error) {
 	t.Helper()
 	p := NewPort(nil, "c1", "n1", slog.New(slog.DiscardHandler))
@@ -129,8 +128,7 @@ func greet(t *testing.T, hello []byte) (*trivetpb.HelloReply, error) {
 	return reply, <-handleReply
 }
 
-// A member of a later version that says more is let in; one that speaks another
-// protocol is refused, and told both numbers.
+// A later version's unknown fields are accepted. Another protocol is refused, with both protocol numbers.
 func TestHandshakeWithALaterVersion(t *testing.T) {
 	reply, err := greet(t, fromHex(t, goldenHello))
 	require.NoError(t, err)
@@ -144,15 +142,14 @@ func TestHandshakeWithALaterVersion(t *testing.T) {
 	require.Error(t, err)
 	require.Equal(t, "member n1 speaks peer protocol 1, not 2", reply.Refused)
 
-	// And the other way round: what the answer says more is passed over.
+	// Unknown fields in the response are ignored too.
 	var r trivetpb.HelloReply
 	require.NoError(t, r.UnmarshalVT(append(fromHex(t, goldenReply), 0xfa, 0x06, 3, 'n', 'e', 'w')))
 	require.Equal(t, "nay", r.Refused)
 }
 
-// A request of a later version that this one does not know gets an answer
-// without content, and the connection goes on: its asker knows then that this
-// member does not know it.
+// An unknown request gets an empty response, which tells the caller that it is unsupported. The connection
+// stays open.
 func TestPeerRequestOfALaterVersion(t *testing.T) {
 	a, c := net.Pipe()
 	done := make(chan struct{})

@@ -13,8 +13,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Who floods the port keeps no member out, be it from the member's own address,
-// and however often the flood is renewed.
+// A continuous flood locks no member out, even if it comes from that member's own address.
 func TestAFloodKeepsNoMemberOut(t *testing.T) {
 	for _, from := range []string{"stranger", "n2"} {
 		t.Run("from "+from, func(t *testing.T) {
@@ -40,8 +39,7 @@ func TestAFloodKeepsNoMemberOut(t *testing.T) {
 	}
 }
 
-// The slot of one who comes too late is taken from whose source has the most:
-// a member that is slow keeps its own.
+// Eviction takes a slot from the source with the most, so a slow member keeps its own.
 func TestAFloodTakesItsOwnSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()

@@ -22,8 +22,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// portPair is a peer port of member n1 in a network in memory, and a way to
-// reach it as somebody else.
+// portPair returns the peer port of n1 on an in-memory network, and a function that creates ports to call it
+// from.
 func portPair(t *testing.T, sn *memnet.Net) (*Port, func(cluster, id string) *Port) {
 	port := func(cluster, id string) *Port {
 		p := NewPort(sn.Listen(id), cluster, id, slog.New(slog.DiscardHandler))
@@ -85,8 +85,7 @@ func TestHandshakeLetsMembersIn(t *testing.T) {
 	})
 }
 
-// Random bytes, half a handshake and silence hold nothing for long, and nobody
-// else up.
+// Random bytes, partial handshakes and silence hold no slot for long, and block no member.
 func TestHandshakeBoundsStrangers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()
@@ -133,7 +132,7 @@ func TestPortBoundsTheConnectionsOfOneMember(t *testing.T) {
 	})
 }
 
-// anyMembers lets in whoever shows a configuration.
+// anyMembers accepts any caller that claims a configuration.
 type anyMembers struct{ claim uint64 }
 
 func (m anyMembers) Introduce(_ string, h *trivetpb.Hello) func(*trivetpb.HelloReply) error {
@@ -151,7 +150,7 @@ func (m anyMembers) Distrusts(Conn) string { return "" }
 
 func (m anyMembers) StillAuthorized(c Conn) bool { return c.ID == "n2" || c.Claim > m.claim }
 
-// changingMembers lets a member in just before a configuration without it comes.
+// changingMembers admits a member just before a configuration removes it.
 type changingMembers struct {
 	anyMembers
 	port    *Port
@@ -166,8 +165,7 @@ func (m *changingMembers) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 
 func (m *changingMembers) StillAuthorized(Conn) bool { return !m.removed.Load() }
 
-// A configuration that comes in the middle of a handshake, behind the look at who
-// is a member and before the connection is known as that one's, is not missed.
+// A configuration change between a caller's admission and its registration is not missed.
 func TestPortLetsNobodyInBehindAConfiguration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, other := portPair(t, memnet.New())
@@ -182,9 +180,8 @@ func TestPortLetsNobodyInBehindAConfiguration(t *testing.T) {
 	})
 }
 
-// Those that are not known yet have a bound of their own, all together, and take
-// nothing from the members; when a configuration without them is committed that
-// is newer than what they showed, they are cut off.
+// Unlisted peers share a limit of their own, and take no connections from members. They are disconnected once a
+// configuration newer than their claim is committed without them.
 func TestPortBoundsThoseThatAreNotKnownYet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, other := portPair(t, memnet.New())
@@ -232,7 +229,7 @@ func TestPortBoundsThoseThatAreNotKnownYet(t *testing.T) {
 	})
 }
 
-// echoServer answers peer requests from memory; forwards wait for release.
+// echoServer responds to peer requests from memory. Forwards wait for release.
 type echoServer struct {
 	release chan struct{}
 	Handler
@@ -250,7 +247,7 @@ func (s echoServer) Confirm(r *trivetpb.ConfirmRequest) *trivetpb.ConfirmReply {
 	return &trivetpb.ConfirmReply{Term: r.Term}
 }
 
-// Each has less time than a connection may be silent, and it is silent for longer.
+// Each request's timeout is shorter than Port.Silence, but together they exceed it.
 func TestPeerRequestsOfLittleTimeLeaveASilentConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()
@@ -282,9 +279,8 @@ func TestPeerRequestsOfLittleTimeLeaveASilentConnection(t *testing.T) {
 	})
 }
 
-// Requests overtake each other, each gets its own reply, and what is under way
-// when the connection ends is lost, while what was never sent is known not to
-// be.
+// Concurrent requests each get their own response. When the connection closes, those in flight are lost, and
+// those never sent are reported as not sent.
 func TestPeerRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, other := portPair(t, memnet.New())
@@ -336,8 +332,7 @@ func TestPeerRequests(t *testing.T) {
 	})
 }
 
-// A connection that has gone silent under a request is given up, so that the
-// next request dials anew.
+// A connection that falls silent with a request in flight is closed, so that the next request redials.
 func TestPeerRequestsLeaveASilentConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()

@@ -17,7 +17,7 @@ import (
 	"trivet/raftnode/internal/memnet"
 )
 
-// certificates returns how members of one cluster prove who they are.
+// certificates returns a function that issues the credentials of one cluster's members.
 func certificates(t testing.TB) func(id string) *TLS {
 	ca, err := certs.NewAuthority(time.Now())
 	require.NoError(t, err)
@@ -30,7 +30,7 @@ func certificates(t testing.TB) func(id string) *TLS {
 	}
 }
 
-// firstFlight returns what somebody sends who begins a TLS handshake.
+// firstFlight returns the first bytes that a TLS client sends.
 func firstFlight(t *testing.T, as *TLS) []byte {
 	a, b := net.Pipe()
 	go tls.Client(a, as.config()).Handshake()
@@ -45,8 +45,8 @@ func firstFlight(t *testing.T, as *TLS) []byte {
 	return append(head, rest...)
 }
 
-// Strangers that hang anywhere in the TLS handshake, or behind it, have the places of strangers and no more,
-// and not for long. A member gets in meanwhile.
+// Connections that stall during or after the TLS handshake hold only handshake slots, and not for long. A
+// member can connect meanwhile.
 func TestTLSHandshakeBoundsStrangers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()
@@ -88,7 +88,7 @@ func TestTLSHandshakeBoundsStrangers(t *testing.T) {
 	})
 }
 
-// A member that has no certificate says so, rather than leave the other one waiting.
+// A member without a certificate says so, instead of letting the caller wait.
 func TestTLSIsRefusedWithoutACertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, other := portPair(t, memnet.New())
@@ -109,7 +109,7 @@ func TestTLSIsRefusedWithoutACertificate(t *testing.T) {
 	})
 }
 
-// strictMembers talk to nobody without TLS.
+// strictMembers refuses peers without TLS.
 type strictMembers struct{ anyMembers }
 
 func (strictMembers) Distrusts(c Conn) string {
@@ -119,11 +119,11 @@ func (strictMembers) Distrusts(c Conn) string {
 	return ""
 }
 
-// A connection is closed at once, although the other side does not read: TLS would say goodbye first.
+// Close returns at once even if the peer does not read, where a close_notify alert would block.
 func TestTLSCloseWaitsForNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		of := certificates(t)
-		a, b := net.Pipe() // which takes nothing that is not read
+		a, b := net.Pipe() // unbuffered
 		n1, n2 := &Port{ID: "n1", TLS: of("n1")}, &Port{ID: "n2", TLS: of("n2")}
 		recordPeer := make(chan net.Conn)
 		go func() {
@@ -165,7 +165,7 @@ func FuzzTLSPort(f *testing.F) {
 	})
 }
 
-// BenchmarkTLSHandshake is what a new connection costs both sides.
+// BenchmarkTLSHandshake measures the cost of a new connection to both sides.
 func BenchmarkTLSHandshake(b *testing.B) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(b, err)

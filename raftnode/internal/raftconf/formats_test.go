@@ -16,9 +16,8 @@ func unhex(t *testing.T, s string) []byte {
 	return b
 }
 
-// What a configuration is in the log and in snapshots: raft's own encoding, in
-// which a folder goes with the address. One of a version that knew none reads as
-// what it was.
+// Configurations use raft's encoding in the log and in snapshots, with the incarnation in the address. Those
+// from before incarnations still decode.
 func TestConfigurationIsGolden(t *testing.T) {
 	const (
 		golden = "81a7536572766572739383a741646472657373ae686f73743a373137312330613162a24944a26e31a853756666726167650083a741646472657373af5b3a3a315d3a373137312330633164a24944a26e32a853756666726167650183a741646472657373a9682373743a37313731a24944a26e33a8537566667261676500"
@@ -43,7 +42,7 @@ func TestConfigurationIsGolden(t *testing.T) {
 	require.Nil(t, IncarnationsOf(got))
 }
 
-// From LevelKeys on, a member's public key goes with its folder.
+// From LevelKeys on, a member's public key follows its incarnation.
 func TestConfigurationWithKeysIsGolden(t *testing.T) {
 	const golden = "81a7536572766572739283a741646472657373da004f686f73743a3731373123306131622e65336230633434323938666331633134396166626634633839393666623932343237616534316534363439623933346361343935393931623738353262383535a24944a26e31a853756666726167650083a741646472657373ae686f73743a373137322330633164a24944a26e32a8537566667261676500"
 	key := KeyOf([]byte("")) // the SHA-256 of nothing
@@ -61,8 +60,7 @@ func TestConfigurationWithKeysIsGolden(t *testing.T) {
 	require.Empty(t, PinOf(got.Servers[1]))
 }
 
-// Whatever an address is, its folder and its key are found again, and none is found in it that
-// is not there.
+// For any address, the incarnation and key round-trip, and none is found where there is none.
 func FuzzServerAddress(f *testing.F) {
 	f.Add("host:7171", "0a1b", false)
 	f.Add("host:7171", "0a1b", true)

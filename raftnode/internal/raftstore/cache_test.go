@@ -37,7 +37,7 @@ func TestEntryCacheHoldsTheNewest(t *testing.T) {
 	require.NotNil(t, c.get(4992))
 }
 
-// TestEntryCacheForgetsTheOld: an idle member does not keep what nobody will ask for.
+// An idle member releases its cached entries.
 func TestEntryCacheForgetsTheOld(t *testing.T) {
 	var c entryCache
 	c.age()

@@ -115,8 +115,7 @@ func TestLogGivesUpOnADiskThatHangs(t *testing.T) {
 	})
 }
 
-// A process that was stopped, or a machine that was frozen, has no slow disk: the
-// watch counts its own ticks.
+// The watchdog counts ticks, so a paused process or frozen machine is not mistaken for a slow disk.
 func TestLogWatchCountsTicks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, failed := guarded(memdisk.New())
@@ -147,8 +146,7 @@ func TestLogKeepsWhatWasApplied(t *testing.T) {
 	})
 }
 
-// A member that is sent an entry of a later format stops: to refuse it and go on
-// would be to fall behind in silence.
+// An entry of a later format stops the member, which would otherwise fall behind silently.
 func TestEntryOfALaterFormatStops(t *testing.T) {
 	g, failed := guarded(memdisk.New())
 	l := memdisk.Entry(1, 1, 1, "data")
@@ -159,8 +157,7 @@ func TestEntryOfALaterFormatStops(t *testing.T) {
 	require.ErrorIs(t, *failed, logentry.ErrVersion)
 }
 
-// A read from a store that is poisoned ends raft's goroutine; an error would be
-// a panic of the process.
+// A read from a poisoned store terminates raft's goroutine, because raft would panic on an error.
 func TestLogEndsItsReaderOncePoisoned(t *testing.T) {
 	g := NewLog(memdisk.New(), "the log", time.Second, func(error) {}, nil)
 	require.NoError(t, g.StoreLogs([]*raft.Log{memdisk.Entry(1, 1, 1, "a"), memdisk.Entry(2, 1, 1, "b")}))
@@ -177,7 +174,7 @@ func TestLogEndsItsReaderOncePoisoned(t *testing.T) {
 	require.False(t, returned)
 }
 
-// Others than raft read what was applied, and are told what a snapshot has taken the place of.
+// Readers other than raft get applied entries, and ErrGone for compacted ones.
 func TestLogIsReadBesideRaft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := memdisk.New()

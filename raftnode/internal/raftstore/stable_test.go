@@ -43,12 +43,12 @@ func TestStableKeepsTermAndVote(t *testing.T) {
 	})
 }
 
-// A vote that an earlier version has kept holds, until there is another.
+// A vote stored by an earlier version is valid until the next one.
 func TestStableReadsTheVoteOfAnEarlierVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := NewStable(memdisk.New(), "stable", func(error) {})
 		require.NoError(t, err)
-		// As those did: each by a write of its own.
+		// Those versions wrote the term and the candidate separately.
 		b := binary.BigEndian.AppendUint64(nil, 7)
 		require.NoError(t, s.inner.Set(keyVoteTerm, append(binary.BigEndian.AppendUint32(nil, crc32.Checksum(b, logentry.Castagnoli)), b...)))
 		b = []byte("n2")
@@ -116,8 +116,7 @@ func TestStableFailsTheNodeWhereAWriteFails(t *testing.T) {
 	})
 }
 
-// The gate between heartbeats beside raft's main goroutine and changes of the
-// term by it.
+// The gate excludes fast-path heartbeats while raft's main goroutine changes the term.
 func TestFastPathAndTermExcludeEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := NewStable(memdisk.New(), "stable", func(error) {})
@@ -128,12 +127,12 @@ func TestFastPathAndTermExcludeEachOther(t *testing.T) {
 
 		changed := make(chan struct{})
 		require.True(t, s.FastPath(3, func() {
-			go func() { // the main goroutine stands for election
+			go func() { // the main goroutine starts an election
 				s.SetUint64(KeyTerm, 4)
 				close(changed)
 			}()
-			// The heartbeat meets a candidate, and makes it a follower of the
-			// same term: no change, and no wait.
+			// The heartbeat makes a candidate a follower of the same term, which neither changes the term nor
+			// waits.
 			require.NoError(t, s.SetUint64(KeyTerm, 3))
 			select {
 			case <-changed:

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The wait grows with what rounds take, so that far members are not all asked, and
-// has a bound.
+// The wait follows the duration of rounds, up to a limit, so that a distant cluster does not always ask all
+// voters.
 func TestThePollWaitsAsLongAsTheNetworkTakes(t *testing.T) {
 	for _, row := range []struct{ round, want time.Duration }{
 		{0, MinPollWait},
@@ -27,7 +27,7 @@ func TestThePollWaitsAsLongAsTheNetworkTakes(t *testing.T) {
 	require.Equal(t, MinPollWait, p.wait(time.Millisecond))
 }
 
-// The line has who votes in the configuration, each once, and keeps the order.
+// The order lists each voter of the configuration once, and is stable.
 func TestTheLineFollowsTheConfiguration(t *testing.T) {
 	p := poll{}
 	server := func(id string, s raft.ServerSuffrage) raft.Server {

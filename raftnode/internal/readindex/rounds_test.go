@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// heldRounds are rounds that take what each receives from the channel.
+// heldRounds returns rounds whose durations come from the channel.
 func heldRounds(ctx context.Context) (*rounds, chan time.Duration, *atomic.Uint64) {
 	takes, began := make(chan time.Duration, 16), new(atomic.Uint64)
 	r := &rounds{ctx: ctx}
@@ -38,9 +38,9 @@ func TestRoundsThatTakeLong(t *testing.T) {
 	const never = time.Hour
 	for name, row := range map[string]struct {
 		rounds       []time.Duration // what each takes
-		comes        time.Duration   // behind the begin of the first
+		comes        time.Duration   // after the first round begins
 		timeout      time.Duration   // 0: cancelled
-		cancelled    time.Duration   // behind its coming
+		cancelled    time.Duration   // after it arrives
 		atMost       time.Duration
 		wants        error
 		wantsOutcome uint64
@@ -84,14 +84,14 @@ func TestRoundsThatTakeLong(t *testing.T) {
 				}
 				require.Equal(t, row.wantsOutcome, ri.Index)
 				end()
-				time.Sleep(2 * never) // virtual: what is under way ends
+				time.Sleep(2 * never) // virtual: the rounds in flight end
 				first.Wait()
 			})
 		})
 	}
 }
 
-// unasked is a context that nobody may ask for its end: it would have a timer made.
+// unasked is a context whose Done must not be called, because that would create a timer.
 type unasked struct {
 	context.Context
 	t *testing.T
@@ -102,8 +102,8 @@ func (c unasked) Done() <-chan struct{} {
 	return c.Context.Done()
 }
 
-// All who come while a round is under way share the next one, which begins behind it.
-// Where none is late, none of them asks its context for Done.
+// Readers that arrive during a round share the next one. Unless a round is late, none calls Done on its
+// context.
 func TestRoundsAreShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		life, end := context.WithCancel(t.Context())
@@ -133,7 +133,7 @@ func TestRoundsAreShared(t *testing.T) {
 	})
 }
 
-// If the last round was shared, the callers that can run ask before the next one begins.
+// If the last round was shared, runnable readers get to join before the next one begins.
 func TestRoundsWaitForWhoCanRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		life, end := context.WithCancel(t.Context())

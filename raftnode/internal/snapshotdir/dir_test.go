@@ -30,7 +30,7 @@ func open(t *testing.T, path string) *Dir {
 	return d
 }
 
-// openBoth opens a new folder with this package and with raft's store.
+// openBoth opens a new directory with this package and with raft's store.
 func openBoth(t *testing.T) (*Dir, raft.SnapshotStore) {
 	base := t.TempDir()
 	rafts, err := raft.NewFileSnapshotStore(base, Retained, io.Discard)
@@ -121,14 +121,15 @@ func TestBothStoresReadWhatEitherWrote(t *testing.T) {
 	require.Len(t, dirNames(t, d), Retained)
 }
 
-// The file is of the first build that wrote a checksum, with a field that a later one might add.
+// The file is from the first build that wrote a checksum, plus a field that a later one might add.
 func TestTheChecksumNeverChanges(t *testing.T) {
 	d := open(t, t.TempDir())
 	require.NoError(t, os.CopyFS(d.path, os.DirFS("testdata")))
 	requireNewest(t, d, "3-7-946684800000", []byte("state\n"))
 }
 
-// A flipped bit is an error that names the snapshot, or changes nothing. In a file of raft's store, it may change the members.
+// A flipped bit either causes an error that names the snapshot, or changes nothing. In a file from raft's
+// store, it may change the configuration.
 func TestEachBitOfAMeta(t *testing.T) {
 	for _, checksum := range []bool{true, false} {
 		d, writer := openBoth(t)

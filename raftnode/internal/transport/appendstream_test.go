@@ -13,7 +13,7 @@ import (
 	"trivet/raftnode/internal/memdisk"
 )
 
-// inBothCodecs runs f with a leader and its follower: once of this release, once as with a member of the first.
+// inBothCodecs runs f with a leader and a follower, once with each codec.
 func inBothCodecs(t *testing.T, f func(t *testing.T, leader, follower *Transport)) {
 	for name, codec := range map[string]appendCodec{"frames": frameCodec{}, "msgpack": msgpackCodec{}} {
 		t.Run(name, func(t *testing.T) {
@@ -29,7 +29,7 @@ func inBothCodecs(t *testing.T, f func(t *testing.T, leader, follower *Transport
 	}
 }
 
-// sending sends a request of a term to n1, and returns where its outcome arrives.
+// sending sends a request to n1, and returns a channel for its outcome.
 func sending(leader *Transport, term uint64, entries ...*raft.Log) <-chan raft.RPCResponse {
 	outcome := make(chan raft.RPCResponse, 1)
 	go func() {
@@ -112,7 +112,7 @@ func TestAnAcknowledgementWaitsForBothDisks(t *testing.T) {
 	})
 }
 
-// raft gets no commit beyond a message. Only followers of this release hear of more.
+// raft never sees a commit index beyond the request. HeardCommit does, but only with the frame codec.
 func TestTheCommitThatAFollowerHears(t *testing.T) {
 	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
 		req, sent := request(5), make(chan error, 1)

@@ -21,8 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// heartbeatPair is the transport of n1, with stores of term 5, and one of n2 to
-// send from.
+// heartbeatPair returns the transport of n1, whose stores are at term 5, and one of n2 to send from.
 func heartbeatPair(t *testing.T) (n1 *Transport, n2 *Transport) {
 	sn := memnet.New()
 	port := func(id string) *peer.Port {
@@ -115,8 +114,7 @@ func TestAVoterThatIsDownIsDialedOnce(t *testing.T) {
 	})
 }
 
-// raft runs before NewRaft has returned it. Whatever it sends before the node
-// knows it waits until then: the node asks raft for the address to send it to.
+// raft runs before NewRaft returns. Its messages must wait until then, because resolving an address needs raft.
 func TestNothingIsSentBeforeTheNodeKnowsItsRaft(t *testing.T) {
 	for name, send := range map[string]func(*Transport) error{
 		"pre-vote": func(tr *Transport) error {
@@ -152,8 +150,7 @@ func TestNothingIsSentBeforeTheNodeKnowsItsRaft(t *testing.T) {
 	}
 }
 
-// Only a heartbeat of the present term, met by a follower, may run beside
-// raft's main goroutine; every other waits its turn there.
+// Only a current-term heartbeat to a follower may bypass raft's main goroutine.
 func TestHeartbeatsThatMayBypassRaftsMainGoroutine(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -199,8 +196,7 @@ func TestHeartbeatsThatMayBypassRaftsMainGoroutine(t *testing.T) {
 	}
 }
 
-// Members go by their ids, so that a vote and a leader stay who they are when
-// an address changes.
+// Members are addressed by ID, so that votes and leaders survive a change of address.
 func TestTransportSpeaksOfIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, _ := heartbeatPair(t)
@@ -211,7 +207,7 @@ func TestTransportSpeaksOfIDs(t *testing.T) {
 	})
 }
 
-// A message commits what it covers, whichever way it comes.
+// A request commits only the entries that it covers, over either transport.
 func TestNoMessageCommitsBeyondItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, n2 := heartbeatPair(t)

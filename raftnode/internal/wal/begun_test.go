@@ -15,7 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The newest file of the log must not be gone once it has an entry. Before that a crash may have kept it from being made.
+// The newest segment must exist once it has held an entry. Before that, a crash may have prevented its
+// creation.
 func TestWALWithoutItsNewestSegment(t *testing.T) {
 	with := func(t *testing.T, dir string, use func(*Log)) {
 		l, err := Open(dir, hclog.NewNullLogger())
@@ -89,7 +90,7 @@ func TestWALNotesASegmentOnlyOnceItIsSynced(t *testing.T) {
 	require.NoError(t, openWALFiles(t, dir, files, smallSegment).Close())
 }
 
-// unnotingMeta cannot write the number of the segment that is begun.
+// unnotingMeta fails to write the begunSegment record.
 type unnotingMeta struct{ types.MetaStore }
 
 var errNotNoted = errors.New("not noted")

@@ -14,7 +14,8 @@ import (
 	"trivet/raftnode/internal/memdisk"
 )
 
-// The simulations take memdisk for the log. So the two must answer alike, as entries are stored, and deleted from either end.
+// The simulations use memdisk instead of this log, so both must behave alike for appends and for deletions at
+// either end.
 func TestLogAnswersAsTheSimulatedOne(t *testing.T) {
 	dir, model, rnd := t.TempDir(), memdisk.New(), rand.New(rand.NewPCG(1, 2))
 	l := openSmallWAL(t, dir, &metadb.BoltMetaDB{})
@@ -97,7 +98,8 @@ func (f spiedFile) Close() error {
 	return f.WritableFile.Close()
 }
 
-// A reader whose file was closed would report damage. The race is too rare to wait for, so this looks at the lock.
+// Closing a file under its reader would look like corruption. The race is too rare to provoke, so this checks
+// the lock.
 func TestNoFileIsClosedWhileOneIsRead(t *testing.T) {
 	files := &spiedFiles{VFS: fs.New(), reading: func() {}, closing: func() {}}
 	l, err := openOver(t.TempDir(), hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, smallSegment, &begunSegment{})

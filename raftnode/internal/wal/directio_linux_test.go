@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// directFor returns what writes directly to a new file, and the file's path.
+// directFor opens a new file for direct writes, and also returns its path.
 func directFor(t *testing.T) (*asyncIO, directFile, string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -39,7 +39,7 @@ func directFor(t *testing.T) (*asyncIO, directFile, string) {
 	return d, f, path
 }
 
-// Batches longer than the memory for them are written in parts, and zeros behind.
+// A batch larger than the staging buffer is written in parts, followed by its zeros.
 func TestDirectWriteInParts(t *testing.T) {
 	_, f, path := directFor(t)
 	for _, bytes := range []int{0, 1, blockBytes, directMemory - 1, directMemory, directMemory + 1, 3*directMemory + 5000} {
@@ -56,7 +56,7 @@ func TestDirectWriteInParts(t *testing.T) {
 	}
 }
 
-// A disk's errors are those of the write, and it is known whose they are.
+// A failed write returns the system's error, and names the file.
 func TestDirectWriteErrors(t *testing.T) {
 	d, f, path := directFor(t)
 	err := f.write(1, blockBytes+1, []byte("not at a block"))
@@ -78,13 +78,13 @@ func TestDirectWriteErrors(t *testing.T) {
 	require.ErrorAs(t, err, &pe)
 	require.Equal(t, path, pe.Path)
 
-	// It is as before.
+	// The file is still usable.
 	require.NoError(t, f.write(0, blockBytes, []byte("x")))
 	require.NoError(t, d.Close())
 	require.ErrorIs(t, f.write(0, blockBytes, []byte("x")), os.ErrClosed)
 }
 
-// What says nothing about the disk has the batch written another way.
+// Errors that do not indicate a disk failure cause a fallback to buffered I/O.
 func TestErrorsThatAreNotTheDisks(t *testing.T) {
 	for errno, direct := range map[unix.Errno]bool{unix.EINTR: false, unix.ECANCELED: false, unix.ENOMEM: false, unix.EIO: true, unix.ENOSPC: true} {
 		err := wrapNoDirectIO(&fs.PathError{Op: "write", Path: "x", Err: errno})
@@ -93,7 +93,7 @@ func TestErrorsThatAreNotTheDisks(t *testing.T) {
 	}
 }
 
-// tmpfs takes direct writes, but they are none.
+// tmpfs accepts O_DIRECT, but has no disk to write to.
 func TestDirectNotEverywhere(t *testing.T) {
 	var stat unix.Statfs_t
 	if err := unix.Statfs("/dev/shm", &stat); err != nil || stat.Type != unix.TMPFS_MAGIC {
@@ -104,7 +104,7 @@ func TestDirectNotEverywhere(t *testing.T) {
 	require.ErrorContains(t, err, "/dev/shm")
 }
 
-// Many files are written by one, in turns; the segments of a log are.
+// One ring serves several files in turn, as it does the segments of a log.
 func TestDirectFilesShare(t *testing.T) {
 	d, _, path := directFor(t)
 	var wg sync.WaitGroup
@@ -128,7 +128,7 @@ func TestDirectFilesShare(t *testing.T) {
 	}
 }
 
-// flushes is how many flushes of its cache the disk that a file is on has done.
+// flushes returns the number of cache flushes of the disk that holds a file.
 func flushes(t *testing.T, path string) int {
 	var st unix.Stat_t
 	require.NoError(t, unix.Stat(path, &st))
@@ -153,9 +153,8 @@ func flushes(t *testing.T, path string) int {
 	return n
 }
 
-// Each write has the disk write down what is in its cache. Others have it do so as
-// well, so this could pass if the disk is busy and nothing is synced; it cannot fail
-// if all is.
+// Each write flushes the disk's cache. Other processes flush it too, so a busy disk can cause a false pass, but
+// never a false failure.
 func TestDirectWritesAreSyncs(t *testing.T) {
 	_, f, path := directFor(t)
 	before := flushes(t, path)
@@ -163,5 +162,5 @@ func TestDirectWritesAreSyncs(t *testing.T) {
 	for range writes {
 		require.NoError(t, f.write(0, blockBytes, []byte("batch")))
 	}
-	require.GreaterOrEqual(t, flushes(t, path)-before, writes/2) // two at the same time may be one
+	require.GreaterOrEqual(t, flushes(t, path)-before, writes/2) // concurrent flushes may be merged
 }

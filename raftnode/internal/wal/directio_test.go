@@ -22,7 +22,7 @@ type directFunc func(path string) (directFile, error)
 func (f directFunc) open(path string) (directFile, error) { return f(path) }
 func (f directFunc) Close() error                         { return nil }
 
-// plainDirect writes as a directFile does, through the page cache.
+// plainDirect imitates a directFile with buffered writes.
 type plainDirect struct{ to io.WriterAt }
 
 func (f plainDirect) write(at, end int64, parts ...[]byte) error {
@@ -39,7 +39,7 @@ func (f plainDirect) write(at, end int64, parts ...[]byte) error {
 
 func (f plainDirect) Close() error { return nil }
 
-// plainFile is a file of its own that plainDirect writes to.
+// plainFile is a plainDirect that owns its file.
 type plainFile struct {
 	plainDirect
 	io.Closer
@@ -52,8 +52,8 @@ func openPlain(path string) (directFile, error) {
 	return plainFile{plainDirect{f}, f}, err
 }
 
-// directWays are the ways that batches are written directly: in whole blocks, but
-// through the page cache, and as the system does it, where it does.
+// directWays returns the implementations of direct: a buffered imitation, and the real one where it is
+// supported.
 func directWays(t *testing.T) map[string]direct {
 	ways := map[string]direct{"plain": directFunc(openPlain)}
 	d, err := newDirectIO(t.TempDir())
@@ -66,7 +66,7 @@ func directWays(t *testing.T) map[string]direct {
 	return ways
 }
 
-// unevenEntry has any length from 0 to 40,000 bytes, with all kinds of ends in blocks.
+// unevenEntry has between 0 and 40,000 bytes, so that batches end at all kinds of offsets within a block.
 func unevenEntry(i uint64) *raft.Log {
 	e := &raft.Log{Index: i, Term: 1, Data: make([]byte, (i*i*i*997)%40000)}
 	for k := range e.Data {
@@ -75,9 +75,8 @@ func unevenEntry(i uint64) *raft.Log {
 	return e
 }
 
-// A log that is written directly has the files that it has otherwise, byte for byte,
-// sealed ones and the one that is written to; also if it was closed in the middle.
-// What is in it can be read at any time.
+// Direct and buffered writes produce identical files, sealed or active, even across a reopen. The entries can
+// be read at any time.
 func TestWALDirect(t *testing.T) {
 	for name, direct := range directWays(t) {
 		t.Run(name, func(t *testing.T) {
@@ -114,7 +113,7 @@ func TestWALDirect(t *testing.T) {
 				require.NoError(t, err)
 				got, err := os.ReadFile(filepath.Join(dirs[1], filepath.Base(path)))
 				require.NoError(t, err)
-				// The last batch of a sealed one ends in a whole block.
+				// A sealed segment's last batch is padded to a whole block.
 				n := min(len(want), len(got))
 				require.Less(t, len(got)-n, blockBytes)
 				require.Equal(t, make([]byte, len(got)-n), got[n:])
@@ -125,7 +124,7 @@ func TestWALDirect(t *testing.T) {
 	}
 }
 
-// Zeros are written ahead of batches directly too, once a step.
+// Direct I/O also writes zeros ahead, once per step.
 func TestWALDirectWritesAhead(t *testing.T) {
 	for _, length := range []int{9000, zeroBatch - 3000} {
 		const size = 12*zeroStep - 1000
@@ -160,7 +159,7 @@ func TestWALDirectWritesAhead(t *testing.T) {
 	}
 }
 
-// What is read while the block that it is in is written again is what was written.
+// A read of a block that is being rewritten returns the stored entry.
 func TestWALDirectReads(t *testing.T) {
 	for name, direct := range directWays(t) {
 		t.Run(name, func(t *testing.T) {
@@ -199,7 +198,7 @@ func shortEntry(i uint64) *raft.Log {
 	return &raft.Log{Index: i, Term: 1, Data: unevenEntry(i).Data[:min(300, len(unevenEntry(i).Data))]}
 }
 
-// failingDirect fails from a write on.
+// failingDirect starts failing at a given write.
 type failingDirect struct {
 	directFile
 	left int
@@ -216,9 +215,8 @@ func (f *failingDirect) write(at, end int64, parts ...[]byte) error {
 	return f.directFile.write(at, end, parts...)
 }
 
-// If the file system does not take a direct write after all, the batch is written
-// and synced through the page cache, and all that follow. Any other error is the
-// batch's, and the batch that comes in its place is written as if it had not been.
+// If the file system rejects a direct write, that batch and all later ones use buffered I/O. Any other error
+// fails the batch, and does not affect its replacement.
 func TestWALDirectFails(t *testing.T) {
 	disk := errors.New("a bad disk")
 	for _, err := range []error{errNoDirectIO, disk} {
@@ -265,7 +263,7 @@ func TestWALDirectFails(t *testing.T) {
 	}
 }
 
-// A folder whose file system has no direct writes is no error, another one is.
+// Opening falls back if direct I/O is unsupported, and fails on any other error.
 func TestWALDirectOpens(t *testing.T) {
 	broken := errors.New("no such luck")
 	files := segmentFiles{VFS: fs.New(), syncData: fdatasync}
@@ -288,7 +286,7 @@ func TestWALDirectOpens(t *testing.T) {
 	var _ types.WritableFile = f
 }
 
-// A log says how it is written.
+// Direct reports the mode in use.
 func TestWALSaysWhetherItIsDirect(t *testing.T) {
 	l, err := Open(t.TempDir(), hclog.NewNullLogger())
 	require.NoError(t, err)

@@ -51,7 +51,7 @@ func randomBytes(random *rand.Rand, n int) []byte {
 	return b
 }
 
-// scribble overwrites all that the encoder uses again.
+// scribble overwrites the encoder's reusable memory.
 func (e *batchEncoder) scribble() {
 	b := e.buf.AvailableBuffer()
 	b = b[:cap(b)]
@@ -64,9 +64,8 @@ func (e *batchEncoder) scribble() {
 	}
 }
 
-// TestWALFilesAreRaftWALs writes one log as the node does and by raft-wal alone,
-// over full segments, cuts at both ends, gaps in an empty log and new starts: the
-// files are the same, byte for byte, whatever becomes of the memory in between.
+// The same log is written with the encoder and with plain raft-wal, across full segments, deletions at both
+// ends, gaps and restarts. The files are identical, even though the reused memory is overwritten in between.
 func TestWALFilesAreRaftWALs(t *testing.T) {
 	ours, theirs := t.TempDir(), t.TempDir()
 	drawnSecret(t, ours)
@@ -133,8 +132,7 @@ func TestWALFilesAreRaftWALs(t *testing.T) {
 	shut()
 }
 
-// requireSameSegments compares the segments of two folders, but for the marks that
-// batches have in ours; what is behind the last batch, zeros, may be of different length.
+// requireSameSegments compares the segments of two directories, ignoring our marks and trailing zeros.
 func requireSameSegments(t *testing.T, ours, theirs string) {
 	t.Helper()
 	want, err := filepath.Glob(filepath.Join(theirs, "*.wal"))
@@ -151,7 +149,7 @@ func requireSameSegments(t *testing.T, ours, theirs string) {
 		require.NoError(t, err)
 		_, number, err := segmentNumbers(filepath.Base(got[i]))
 		require.NoError(t, err)
-		marks := new(batchMarks).of(number) // of the secret that is set before
+		marks := new(batchMarks).of(number) // of the secret that was set earlier
 		for at := 0; at+frameHeader <= len(b); at += 8 {
 			if b[at] == frameCommit && marks.marks(b[at:], int64(at)) {
 				clear(b[at+1 : at+4])
@@ -161,7 +159,7 @@ func requireSameSegments(t *testing.T, ours, theirs string) {
 	}
 }
 
-// TestWALAppendsOnlyWhatItWasGiven hands a segment what is not the batch under way.
+// A segment rejects entries that are not the current batch.
 func TestWALAppendsOnlyWhatItWasGiven(t *testing.T) {
 	given := batchOf(1, 3)
 	encoded := func(l raft.Log) types.LogEntry {
@@ -197,7 +195,7 @@ func TestWALAppendsOnlyWhatItWasGiven(t *testing.T) {
 			require.ErrorIs(t, err, errOtherBatch)
 			require.Zero(t, written.appended)
 
-			// What was refused leaves nothing to the next.
+			// A rejected batch does not affect the next.
 			require.NoError(t, e.store(given, func([]*raft.Log) error { return s.Append(asGiven) }))
 			require.Equal(t, 3, written.appended)
 		})
@@ -237,7 +235,7 @@ func (s *countedSegment) Append(entries []types.LogEntry) error {
 	return nil
 }
 
-// TestWALLetsGoOfALargeBatch: one batch of large commands does not stay.
+// The buffer of a large batch is not retained.
 func TestWALLetsGoOfALargeBatch(t *testing.T) {
 	l := openSmallWAL(t, t.TempDir(), &metadb.BoltMetaDB{})
 	defer l.Close()

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// openWALFiles opens a log over files of a kind.
+// openWALFiles opens a log on the given file system.
 func openWALFiles(t testing.TB, dir string, files types.VFS, segmentBytes int) *Log {
 	t.Helper()
 	l, err := openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, segmentBytes, &begunSegment{})
@@ -26,7 +26,7 @@ func openWALFiles(t testing.TB, dir string, files types.VFS, segmentBytes int) *
 	return l
 }
 
-// writtenFiles remember how far their files were written.
+// writtenFiles records how far each file was written.
 type writtenFiles struct {
 	types.VFS
 	ahead, extends int // writes within what was written before, and beyond it
@@ -56,7 +56,7 @@ func (f *writtenFile) WriteAt(b []byte, at int64) (int, error) {
 	return f.segmentFile.WriteAt(b, at)
 }
 
-// Most batches are written over zeros, and no file gets longer by them.
+// Most batches overwrite zeros, and the zeros never extend a file.
 func TestWALWritesAhead(t *testing.T) {
 	const segmentBytes, batches = 8*zeroStep - 1000, 150
 	dir := t.TempDir()
@@ -100,8 +100,8 @@ func TestWALLongBatchesGoWithoutZeros(t *testing.T) {
 	require.Equal(t, 1, written.ahead, "over them")
 }
 
-// BenchmarkSegmentFiles stores each batch in three logs, in turns: over raft-wal's
-// own files, over these, and over these with direct writes where there are any.
+// BenchmarkSegmentFiles stores each batch in three logs in turn: with raft-wal's files, with segmentFiles, and
+// with direct I/O if it is supported.
 func BenchmarkSegmentFiles(b *testing.B) {
 	for _, size := range []int{400, 20 << 10, 80 << 10} {
 		b.Run(fmt.Sprintf("batch=%d", size), func(b *testing.B) {

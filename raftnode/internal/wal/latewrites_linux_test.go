@@ -19,8 +19,8 @@ import (
 	"trivet/jepsen-lite/disk"
 )
 
-// A disk still holds a write to the log when the process that made it is gone. The next one
-// waits for it before it reads the log: else it would land over what that one acknowledges.
+// A write to the log is still pending after its process has died. The next process must wait for it, or it
+// could overwrite acknowledged entries.
 func TestLateWriteOfADeadProcess(t *testing.T) {
 	switch {
 	case os.Getenv("LATE_WRITER") != "":
@@ -29,7 +29,7 @@ func TestLateWriteOfADeadProcess(t *testing.T) {
 		require.NoError(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
 		lateWrite(t)
 	default:
-		// In mounts of its own: nothing of them is left, however it ends.
+		// A private mount namespace leaves nothing behind, however the test ends.
 		inside := exec.Command("/proc/self/exe", "-test.run", "^TestLateWriteOfADeadProcess$", "-test.v")
 		inside.Env = append(os.Environ(), "LATE_WRITE=1")
 		inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
@@ -157,7 +157,7 @@ func waitsForWrites(t *testing.T) bool {
 	return false
 }
 
-// eventually looks until f says yes.
+// eventually polls until f returns true.
 func eventually(t *testing.T, f func() bool) {
 	t.Helper()
 	for begin := time.Now(); !f(); time.Sleep(time.Millisecond) {

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// fullMeta is wal-meta.db on a disk that gets full.
+// fullMeta is a wal-meta.db whose disk fills up.
 type fullMeta struct {
 	metadb.BoltMetaDB
 	full atomic.Bool
@@ -43,8 +43,7 @@ func walEntry(index uint64) *raft.Log {
 	return &raft.Log{Index: index, Term: 1, Data: []byte(strings.Repeat(fmt.Sprint(index%10), 8<<10))}
 }
 
-// fillSegment writes entries from next on until one is refused, and returns the
-// last that was taken.
+// fillSegment writes entries from next on until one fails, and returns the last that succeeded.
 func fillSegment(t *testing.T, l *Log, next uint64) (last uint64, err error) {
 	t.Helper()
 	for ; next < 100; next++ {
@@ -56,8 +55,8 @@ func fillSegment(t *testing.T, l *Log, next uint64) (last uint64, err error) {
 	return 0, nil
 }
 
-// requireGoesOn opens the log again: it holds the entries up to last and takes
-// more, into several segments.
+// requireGoesOn reopens the log, and checks that it holds the entries up to last and accepts several more
+// segments.
 func requireGoesOn(t *testing.T, dir string, last uint64) {
 	t.Helper()
 	for range 2 {
@@ -78,9 +77,8 @@ func requireGoesOn(t *testing.T, dir string, last uint64) {
 	}
 }
 
-// A disk that is full when a segment is: the error says so, and which file. With
-// space again the log goes on, though raft-wal takes the sealed segment for the
-// one to write to.
+// If the disk is full at a rotation, the error says so and names the file. With space again, the log continues,
+// although raft-wal considers the sealed segment active.
 func TestWALSegmentFullAndNoSpace(t *testing.T) {
 	dir := t.TempDir()
 	meta := &fullMeta{}
@@ -95,13 +93,13 @@ func TestWALSegmentFullAndNoSpace(t *testing.T) {
 	requireGoesOn(t, dir, last)
 }
 
-// The next segment's file cannot be made.
+// The next segment's file cannot be created.
 func TestWALNextSegmentCannotBeMade(t *testing.T) {
 	dir := t.TempDir()
 	l := openSmallWAL(t, dir, &metadb.BoltMetaDB{})
 	first := tailSegmentIn(t, dir)
 	require.NoError(t, os.Chmod(dir, 0o700))
-	// What would be its name is taken.
+	// Its name is already taken.
 	var taken []string
 	for base := uint64(2); base < 20; base++ {
 		path := filepath.Join(dir, fmt.Sprintf("%020d-%016x.wal", base, 1))
@@ -119,8 +117,7 @@ func TestWALNextSegmentCannotBeMade(t *testing.T) {
 	requireGoesOn(t, dir, last)
 }
 
-// A crash tears the batch that seals a segment: it is gone, and the segment is
-// written on.
+// If a crash tears the batch that seals a segment, the batch is dropped and the segment stays active.
 func TestWALTornSeal(t *testing.T) {
 	for _, name := range []string{"its entry", "its index", "its end"} {
 		t.Run(name, func(t *testing.T) {
@@ -163,7 +160,7 @@ func tailSegmentIn(t *testing.T, dir string) string {
 	return path
 }
 
-// newestSegment finds the segment file that is written to, "" for none.
+// newestSegment returns the active segment's file, or "".
 func newestSegment(dir string) (path string, base uint64, err error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil {
@@ -182,7 +179,7 @@ func newestSegment(dir string) (path string, base uint64, err error) {
 	return path, base, nil
 }
 
-// drawnSecret makes the secret of a log's marks one that is known, zeros.
+// drawnSecret sets the secret of a log's marks to zeros.
 func drawnSecret(t *testing.T, dir string) {
 	t.Helper()
 	var meta metadb.BoltMetaDB

@@ -18,10 +18,9 @@ import (
 	"trivet/internal/longtest"
 )
 
-// powerFiles is real files that can lose power. What is left then is what was
-// synced, and of each sector that was written since either that or what it was
-// before. A file that was never synced whole is gone. A sync that fails takes what
-// it was for as written, as the system does: the next one does not write it.
+// powerFiles simulates power loss on real files. Synced data survives, and each sector written since is either
+// old or new. A file that never had a full sync disappears. As in the kernel, a failed sync marks its pages
+// clean, so the next one does not write them.
 type powerFiles struct {
 	types.VFS
 	mu    sync.Mutex
@@ -130,7 +129,7 @@ func (f powerDirect) write(at, end int64, parts ...[]byte) error {
 	return f.file.sync()
 }
 
-// lose leaves of the files what a loss of power does.
+// lose applies a power loss to the files.
 func (d *powerFiles) lose(t *testing.T, rng *rand.Rand) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -153,9 +152,8 @@ func (d *powerFiles) lose(t *testing.T, rng *rand.Rand) {
 	}
 }
 
-// Power is lost in the middle of a batch, again and again: the log holds every
-// batch that it took, and of the last one all or nothing, and none of it looks
-// like damage.
+// Power is repeatedly lost during a batch. Every acknowledged batch survives, the last one is atomic, and
+// nothing looks like corruption.
 func TestWALPowerLoss(t *testing.T) {
 	for seed := range longtest.Size[uint64](2, 12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -166,7 +164,7 @@ func TestWALPowerLoss(t *testing.T) {
 			if seed%2 == 1 {
 				files.direct = directFunc(disk.openDirect)
 			}
-			var stored []*raft.Log // without what was under way
+			var stored []*raft.Log // excludes the batch in flight
 			var under []*raft.Log
 			for range 15 {
 				disk.left = 1 << 30
@@ -209,9 +207,8 @@ func TestWALPowerLoss(t *testing.T) {
 	}
 }
 
-// A process ends without the sync of a batch, or with one that failed, and the next one finds
-// the batch: that is there from then on, also if the power is lost before anything else is
-// written.
+// A process dies after a batch's sync failed or never ran. If the next one finds the batch, it must be durable,
+// even if power is lost before any other write.
 func TestWALFoundIsDurable(t *testing.T) {
 	for _, direct := range []bool{false, true} {
 		for seed := range uint64(4) {

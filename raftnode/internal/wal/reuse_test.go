@@ -24,7 +24,8 @@ const (
 	firstEven = 1000
 )
 
-// evenEntry returns entries of one size: so in a file that is used again, a whole old batch begins where the last new one ends.
+// evenEntry returns entries of equal size, so that in a recycled file a complete stale batch follows the last
+// new one.
 func evenEntry(index uint64) *raft.Log {
 	return &raft.Log{Index: index, Term: 1, Data: bytes.Repeat(fmt.Append(nil, index), 1024)}
 }
@@ -117,7 +118,7 @@ func TestPowerLossInFilesThatAreUsedAgain(t *testing.T) {
 	}
 }
 
-// The power fails after the first batch of a file has reached the disk, and before its new name has.
+// Power is lost after a recycled file's first batch is durable, but before its rename is.
 func TestAFileGetsItsOldNameBack(t *testing.T) {
 	dir, files := t.TempDir(), segmentFiles{VFS: fs.New(), syncData: fdatasync}
 	l := openWALFiles(t, dir, files, reusedSegment)
@@ -141,7 +142,7 @@ func TestAFileGetsItsOldNameBack(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-// In such a file too, a flipped bit before the last batch loses no entry silently.
+// In a recycled file too, a flipped bit before the last batch never loses an entry silently.
 func TestDamageInAFileThatIsUsedAgain(t *testing.T) {
 	for name, c := range map[string]struct {
 		before  int64 // the end of the last batch but one

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// requireScans scans the log and finds what reading one entry after the other does.
+// requireScans checks that Scan returns the same entries as GetLog.
 func requireScans(t *testing.T, l *Log) {
 	t.Helper()
 	first, err := l.FirstIndex()
@@ -33,8 +33,8 @@ func requireScans(t *testing.T, l *Log) {
 	require.Equal(t, last+1, next)
 }
 
-// Scanning gives what raft-wal gives, over several segments, with entries deleted
-// at both ends, and with entries that fit no buffer.
+// Scan matches raft-wal across several segments, after deletions at both ends, and for entries larger than its
+// buffer.
 func TestWALScanIsWhatRaftWALReads(t *testing.T) {
 	dir := t.TempDir()
 	reopen := func(l *Log) *Log {
@@ -80,7 +80,7 @@ func TestWALScanIsWhatRaftWALReads(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-// What raft-wal would go by when it reads an entry later is found wrong by a scan.
+// Scan detects corruption of the data that raft-wal's later reads rely on.
 func TestWALScanFindsWhatIsDamaged(t *testing.T) {
 	for name, damage := range map[string]func(b []byte, index int){
 		"the index":          func(b []byte, index int) { b[index+4] ^= 8 },
@@ -107,8 +107,8 @@ func TestWALScanFindsWhatIsDamaged(t *testing.T) {
 	}
 }
 
-// frameOf is where the frame of entry number n begins, of a segment that begins
-// with entry 1, each in a batch of its own.
+// frameOf returns the offset of entry n's frame, in a segment that starts at entry 1 and has one entry per
+// batch.
 func frameOf(b []byte, n int) int {
 	at := segmentHeader
 	for ; n > 1; n-- {

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// numbers is a value that looks like frames of the log: a number, again and again.
+// numbers returns a value that looks like log frames: one number, repeated.
 func numbers(n uint64) []byte {
 	var b []byte
 	for range 200 {
@@ -26,8 +26,8 @@ func numbers(n uint64) []byte {
 	return b
 }
 
-// A crash tears a batch whose values look like frames, wherever a sector can be missing. It is
-// gone, nothing else is, and nothing is left of it.
+// A crash tears, at each possible sector, a batch whose values look like frames. Exactly that batch is dropped,
+// without a trace.
 func TestWALTornNumbers(t *testing.T) {
 	var values []uint64
 	for shift := range 8 { // in one of these a frame begins where frames do
@@ -65,8 +65,8 @@ func TestWALTornNumbers(t *testing.T) {
 	}
 }
 
-// Any batch but the last is missed, whichever of its bytes was damaged; one that is whole but
-// for its mark counts as ever.
+// Corruption of any byte before the last batch is reported, except that a batch with only a corrupt mark still
+// counts.
 func TestWALDamageIsNamed(t *testing.T) {
 	dir := t.TempDir()
 	files := segmentFiles{VFS: fs.New(), syncData: fdatasync}
@@ -104,7 +104,7 @@ func TestWALDamageIsNamed(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-// earlierVersion makes a log of six entries what a version left that marks no batches.
+// earlierVersion writes a log of six entries as a version without marks would.
 func earlierVersion(t *testing.T, dir string) {
 	t.Helper()
 	var meta metadb.BoltMetaDB
@@ -125,9 +125,8 @@ func stamped(index uint64, data []byte) *raft.Log {
 	return &raft.Log{Index: index, Term: 1, Data: data, Extensions: logentry.Meta{Term: 1}.Encode(data)}
 }
 
-// The first start over the log of a version that marks no batches names damage too, and takes a
-// torn batch of numbers for what it is; so do those after it, before and behind what was written
-// since.
+// In a log from a version without marks, corruption is still reported, and a torn batch of frame-like values is
+// still dropped. That holds at the first start and at later ones.
 func TestWALOfAnEarlierVersion(t *testing.T) {
 	for _, torn := range []bool{false, true} {
 		for starts := range 3 {

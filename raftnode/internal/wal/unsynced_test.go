@@ -13,7 +13,7 @@ func (v unsynced) OpenWriter(dir, name string) (types.WritableFile, error) {
 	return unsyncedFile(v.VFS.OpenWriter(dir, name))
 }
 
-// unsyncedFile syncs once: that an empty log is there is not what it is about.
+// unsyncedFile syncs only once, so that the empty log exists.
 func unsyncedFile(f types.WritableFile, err error) (types.WritableFile, error) {
 	return &neverSynced{WritableFile: f}, err
 }
