@@ -49,7 +49,7 @@ func sendEntries(from, to *Node, request *raft.AppendEntriesRequest) (response r
 }
 
 // An abandoned snapshot may arrive after the member has moved past it. It must not roll back the state.
-func TestSimLateSnapshot(t *testing.T) {
+func TestSimLateSnapshotDoesNotRollBackTheState(t *testing.T) {
 	for name, compacted := range map[string]bool{"the log has what follows it": false, "the log is compacted beyond it": true} {
 		t.Run(name, func(t *testing.T) {
 			runSim(t, 3, nil, func(s *sim) {
@@ -77,7 +77,7 @@ func TestSimLateSnapshot(t *testing.T) {
 
 // A deposed leader's snapshot is refused, whether or not it is needed. The sender learns the current term, even
 // though it first sends more than the buffers hold.
-func TestSimLateSnapshotOfAnOldTerm(t *testing.T) {
+func TestSimLateSnapshotOfAnOldTermIsRefused(t *testing.T) {
 	logger, logged := logToFile(t)
 	runSim(t, 3, func(c *Config) { c.Logger = logger }, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
@@ -99,7 +99,7 @@ func TestSimLateSnapshotOfAnOldTerm(t *testing.T) {
 
 // The leader resends its snapshot if the response was lost. The member acknowledges it only once all its
 // entries are synced.
-func TestSimSnapshotOfWhatIsAppliedButNotSynced(t *testing.T) {
+func TestSimResentSnapshotIsAcknowledgedOnlyOnceSynced(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
 		s.converge()
@@ -125,7 +125,7 @@ func TestSimSnapshotOfWhatIsAppliedButNotSynced(t *testing.T) {
 }
 
 // A member has a snapshot's entries in its log, not applied yet, and a configuration after them. It keeps that configuration.
-func TestSimSnapshotThatTheLogHas(t *testing.T) {
+func TestSimRedundantSnapshotKeepsALaterConfiguration(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
 		s.converge()
@@ -156,7 +156,7 @@ func TestSimSnapshotThatTheLogHas(t *testing.T) {
 }
 
 // A request that contradicts applied entries stops the member, even if only its snapshot still covers them.
-func TestSimAnotherHistory(t *testing.T) {
+func TestSimConflictWithAppliedEntriesStopsTheMember(t *testing.T) {
 	for name, c := range map[string]struct {
 		compacted, asEntries bool
 		beforeEnd            uint64
@@ -196,7 +196,7 @@ func TestSimAnotherHistory(t *testing.T) {
 
 // A member that finds its log corrupt while looking up a snapshot's last entry stops, and leaves no partial
 // snapshot.
-func TestSimSnapshotEndsAtADamagedEntry(t *testing.T) {
+func TestSimSnapshotEndingAtACorruptEntryStopsTheMember(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
 		late := holdSnapshot(s.t, leader)
@@ -231,7 +231,7 @@ func (u unopenable) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 
 // A member that has stored the leader's snapshot but cannot open it stops, and resumes from it after a restart.
 // A leader that cannot open its own keeps running.
-func TestSimSnapshotThatCannotBeOpened(t *testing.T) {
+func TestSimUnopenableSnapshotStopsOnlyItsReceiver(t *testing.T) {
 	var at atomic.Value
 	configure := func(c *Config) {
 		c.storage.snapshots = unopenable{c.storage.snapshots, func() bool { return at.Load() == c.ID }}
@@ -262,7 +262,7 @@ func TestSimSnapshotThatCannotBeOpened(t *testing.T) {
 }
 
 // Entries after a member's snapshot are stored even if their request begins with compacted ones.
-func TestSimEntriesAcrossTheEndOfASnapshot(t *testing.T) {
+func TestSimRequestOverlappingASnapshotStoresTheLaterEntries(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
 		s.converge()
@@ -279,7 +279,7 @@ func TestSimEntriesAcrossTheEndOfASnapshot(t *testing.T) {
 }
 
 // The leader misses a response, and resends entries that the member has since applied and compacted.
-func TestSimResentEntriesThatAreCompacted(t *testing.T) {
+func TestSimResentEntriesAreAcknowledgedAfterCompaction(t *testing.T) {
 	for name, more := range map[string]int{"only those": 0, "and newer ones": 2} {
 		t.Run(name, func(t *testing.T) {
 			runSim(t, 3, nil, func(s *sim) {
@@ -311,7 +311,7 @@ func TestSimResentEntriesThatAreCompacted(t *testing.T) {
 }
 
 // Compacted entries cannot be compared. They are acknowledged only if the leader says that they are committed, or they lead to the snapshot's end.
-func TestSimWhichCompactedEntriesAreAcknowledged(t *testing.T) {
+func TestSimCompactedEntriesAreAcknowledgedOnlyIfCommitted(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
 		for range 3 {

@@ -62,7 +62,7 @@ func TestSimReportedCommitSkipsAnotherTermsEntry(t *testing.T) {
 	})
 }
 
-func TestSimSnapshotBringsTheMembership(t *testing.T) {
+func TestSimSnapshotUpdatesTheMembership(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		s.converge()
 		leader, absent := s.leader(), s.followers()[0].ID()

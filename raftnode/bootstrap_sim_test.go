@@ -12,7 +12,7 @@ import (
 )
 
 // A cluster bootstraps only once all initial members have met.
-func TestSimClusterBeginsWithAll(t *testing.T) {
+func TestSimBootstrapWaitsForAllInitialMembers(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for _, id := range s.ids { // with new directories, one at a time
 			s.wipe(id)
@@ -41,7 +41,7 @@ func TestSimClusterBeginsWithAll(t *testing.T) {
 
 // Two of three members that lost their directories do not bootstrap a new cluster, whether the third, which has
 // the data, is down or back.
-func TestSimWipedMajorityDoesNotBeginAnew(t *testing.T) {
+func TestSimWipedMajorityDoesNotBootstrapAgain(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		require.Nil(t, simPut(s.leader(), "k", "v", time.Second))
 		s.converge()
@@ -67,7 +67,7 @@ func TestSimWipedMajorityDoesNotBeginAnew(t *testing.T) {
 }
 
 // Initial members can crash at any point of their agreement, and resume it.
-func TestSimCrashesWhileTheFirstMembersMeet(t *testing.T) {
+func TestSimBootstrapSurvivesCrashes(t *testing.T) {
 	longtest.Skip(t)
 	for seed := range int64(20) {
 		runSim(t, 3, nil, func(s *sim) {
@@ -97,7 +97,7 @@ func TestSimCrashesWhileTheFirstMembersMeet(t *testing.T) {
 }
 
 // Losing a data directory before the bootstrap is harmless.
-func TestSimWipedBeforeTheBeginning(t *testing.T) {
+func TestSimWipeBeforeBootstrapIsHarmless(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for _, id := range s.ids {
 			s.wipe(id)
@@ -116,7 +116,7 @@ func TestSimWipedBeforeTheBeginning(t *testing.T) {
 
 // The term and the first log entry of a new cluster are written separately. A crash may happen in
 // between.
-func TestSimCrashInTheMiddleOfTheBeginning(t *testing.T) {
+func TestSimBootstrapResumesBetweenTermAndFirstEntry(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for _, id := range s.ids {
 			s.wipe(id)
@@ -140,7 +140,7 @@ func TestSimCrashInTheMiddleOfTheBeginning(t *testing.T) {
 }
 
 // An initial member whose peers belong to an existing cluster stops, and does not disturb that cluster.
-func TestSimFirstMemberOfAnotherClusterStops(t *testing.T) {
+func TestSimInitialMemberStopsIfItsPeersAreAnotherCluster(t *testing.T) {
 	other := false
 	change := func(c *Config) {
 		if other {

@@ -189,7 +189,7 @@ func (w *bootstrapModel) fail(format string, args ...any) {
 
 // While only a minority is wiped, no two members bootstrap with different proposals, and none with another than
 // the majority's. Eventually all bootstrap, except those that were wiped too late.
-func TestFirstMembersAgree(t *testing.T) {
+func TestInitialMembersAgreeOnOneProposal(t *testing.T) {
 	longtest.Skip(t)
 	late := 0
 	for seed := range int64(4_000) {
@@ -239,7 +239,7 @@ func runFirstMembers(t *testing.T, seed int64, verbose bool) *bootstrapModel {
 
 // A response from an earlier round is not agreement, because this member had another proposal then, and may
 // have sent it to the others.
-func TestFirstMemberAsksAgain(t *testing.T) {
+func TestBootstrapIgnoresResponsesOfEarlierRounds(t *testing.T) {
 	f := newBootstrapper("n1", &storage{incarnation: "a", peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
 	lost := map[string]string{"n1": "a", "n2": "b", "n3": "c"}
 	kept := map[string]string{"n1": "a", "n2": "d", "n3": "c"}
@@ -269,7 +269,7 @@ func TestFirstMemberAsksAgain(t *testing.T) {
 
 // A member that finds two different final proposals adopts neither. Nor does it adopt one that lacks its own
 // incarnation.
-func TestFirstMemberBetweenTwoThatHaveBegun(t *testing.T) {
+func TestBootstrapAdoptsNeitherOfTwoFinalProposals(t *testing.T) {
 	f := newBootstrapper("n3", &storage{incarnation: "c", peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
 	for range 3 {
 		f.addResponse("n1", f.currentRound(), &trivetpb.HelloReply{Incarnation: "a", Folders: map[string]string{"n1": "a", "n2": "b", "n3": "c"}})

@@ -19,7 +19,7 @@ import (
 // gaps of up to 250 ms.
 //
 // `make calm` simulates an hour (TRIVET_SIM_CALM), and `make test` a few minutes.
-func TestSimSlowNetworkElectsNobody(t *testing.T) {
+func TestSimSlowNetworkCausesNoElection(t *testing.T) {
 	longtest.Skip(t)
 	last := 5 * time.Minute
 	if env := os.Getenv("TRIVET_SIM_CALM"); env != "" {

@@ -202,7 +202,7 @@ func TestSimManyLeasesEndAtOnce(t *testing.T) {
 }
 
 // An idle cluster writes no entries without deadlines, and few with them.
-func TestSimAnIdleClusterIsQuiet(t *testing.T) {
+func TestSimIdleClusterWritesFewEntries(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, nil, func(s *sim) {
 		n := s.leader()

@@ -8,7 +8,7 @@ import (
 )
 
 // Whoever ignores ErrNoSuccessor from Close must not miss a failure with it.
-func TestNoSuccessorHidesNoFailure(t *testing.T) {
+func TestErrNoSuccessorHidesNoOtherCloseError(t *testing.T) {
 	require.NoError(t, joinCloseErrors(nil, nil))
 	require.Equal(t, ErrNoSuccessor, joinCloseErrors(ErrNoSuccessor, nil))
 	require.Equal(t, ErrNoSuccessor, joinCloseErrors(nil, ErrNoSuccessor))

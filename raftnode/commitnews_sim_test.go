@@ -14,7 +14,7 @@ import (
 
 // Soon after the last write, stale reads see it on every follower that follows closely, even without waiters.
 // That costs one poll per follower.
-func TestSimIdleFollowersSoonHaveTheLastWrite(t *testing.T) {
+func TestSimIdleFollowersPollForTheLastWrite(t *testing.T) {
 	for _, voters := range []int{3, 5} {
 		t.Run(fmt.Sprint(voters, " voters and a replica"), func(t *testing.T) {
 			runSimWith(t, voters, 1, nil, func(s *sim) {
@@ -40,7 +40,7 @@ func TestSimIdleFollowersSoonHaveTheLastWrite(t *testing.T) {
 
 // Under steady writes, each entry carries the previous one's commit, so no follower polls, however slow the
 // disks are.
-func TestSimBusyFollowersAskForNoNews(t *testing.T) {
+func TestSimBusyFollowersDoNotPollForCommits(t *testing.T) {
 	for _, sync := range []time.Duration{0, 2 * readindex.QuietPause} {
 		runSim(t, 3, nil, func(s *sim) {
 			leader, followers := s.leader(), followClosely(s.followers())
@@ -58,7 +58,7 @@ func TestSimBusyFollowersAskForNoNews(t *testing.T) {
 
 // While its watches pause, a follower polls only after the last of many writes. Waiting for a revision is
 // unaffected.
-func TestSimPausingWatchesAskForNoNews(t *testing.T) {
+func TestSimPausingWatchesPollOnlyAfterTheLastWrite(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[:1]
 		w, err := f[0].store.Watch(nil, 0)
@@ -85,7 +85,7 @@ func TestSimPausingWatchesAskForNoNews(t *testing.T) {
 }
 
 // If the leader's disk is slow, the first polls precede the commit.
-func TestSimFollowersAskAgainUntilTheCommit(t *testing.T) {
+func TestSimFollowersPollUntilTheCommit(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, closely, watched := s.leader(), s.followers()[0], s.followers()[1]
 		closely.FollowClosely()
@@ -106,7 +106,7 @@ func TestSimFollowersAskAgainUntilTheCommit(t *testing.T) {
 }
 
 // The log store reports an entry before raft's last index includes it, and a new leader may truncate it again.
-func TestSimNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
+func TestSimCommitPollFollowsTheLogStore(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[:1]
 		go f[0].reads.AwaitRevision(s.t.Context(), math.MaxUint64)
@@ -122,7 +122,7 @@ func TestSimNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
 }
 
 // The same holds for a synced entry that no other follows.
-func TestSimQuietNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
+func TestSimIdleCommitPollFollowsTheLogStore(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := followClosely(s.followers()[:1])
 		time.Sleep(time.Second) // virtual: idle
@@ -138,7 +138,7 @@ func TestSimQuietNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
 }
 
 // A follower without waiters that does not follow closely leaves commits to raft.
-func TestSimOtherFollowersAskForNoNews(t *testing.T) {
+func TestSimFollowersWithoutWaitersDoNotPoll(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, followers := s.leader(), s.followers()
 		time.Sleep(time.Second) // virtual: idle

@@ -125,7 +125,7 @@ func TestSimAFollowerWhoseStateDiffersStops(t *testing.T) {
 }
 
 // No read is served between detecting the divergence and failing.
-func TestSimNoReadOfAStateThatDiffers(t *testing.T) {
+func TestSimDivergedMemberServesNoReads(t *testing.T) {
 	runSim(t, 1, nil, func(s *sim) {
 		n := s.leader()
 		n.counters.diverged.Store(true) // the first half of Diverge
@@ -156,7 +156,7 @@ func TestSimALeaderWhoseStateDiffersStops(t *testing.T) {
 
 // While the third member is down, the other two cannot tell who is wrong, and wait for it. It decides when it
 // returns.
-func TestSimAMemberThatReturnsDecides(t *testing.T) {
+func TestSimReturningVoterBreaksAHashTie(t *testing.T) {
 	corrupting(t, 3, func(s *sim, corrupt func(...string)) {
 		bad := s.leader()
 		away := s.followers()[0]
@@ -174,7 +174,7 @@ func TestSimAMemberThatReturnsDecides(t *testing.T) {
 
 // Without a quorum for either hash, the member that differs from the leader stops. Here that leaves no quorum,
 // so no read is confirmed.
-func TestSimWithoutAMajorityTheLeaderIsBelieved(t *testing.T) {
+func TestSimLeadersHashWinsWithoutAQuorum(t *testing.T) {
 	for _, members := range []int{2, 3} {
 		corrupting(t, members, func(s *sim, corrupt func(...string)) {
 			leader := s.leader()
@@ -193,7 +193,7 @@ func TestSimWithoutAMajorityTheLeaderIsBelieved(t *testing.T) {
 }
 
 // A voter's hash still counts after the voter has forgotten that index, which happens quickly under load.
-func TestSimWhatWasSaidOfAForgottenIndexCounts(t *testing.T) {
+func TestSimReportedHashCountsAfterItsIndexIsForgotten(t *testing.T) {
 	corrupting(t, 3, func(s *sim, corrupt func(...string)) {
 		leader := s.leader()
 		bad := s.followers()[0]
@@ -235,7 +235,7 @@ func TestSimAReplicaWhoseStateDiffersStops(t *testing.T) {
 }
 
 // Restarts, snapshots and leader changes cause no false alarm, and the leader knows each follower's progress.
-func TestSimStatesThatAreTheSame(t *testing.T) {
+func TestSimEqualStatesRaiseNoAlarm(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 4 << 10 }, func(s *sim) {
 		s.leader()

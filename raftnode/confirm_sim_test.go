@@ -25,7 +25,7 @@ func toldBy(n *Node) (ack, round uint64) {
 }
 
 // A follower's read needs a round only if its ack and the leader's are not a quorum.
-func TestSimAskersAckSavesTheRound(t *testing.T) {
+func TestSimFollowersAckAvoidsAConfirmationRound(t *testing.T) {
 	for _, members := range []int{2, 3, 4, 5} {
 		runSim(t, members, nil, func(s *sim) {
 			leader := s.leader()
@@ -52,7 +52,7 @@ func TestSimAskersAckSavesTheRound(t *testing.T) {
 }
 
 // An ack counts only with the member ID, term and incarnation that the leader expects.
-func TestSimWhoseAckCounts(t *testing.T) {
+func TestSimAckMustMatchMemberTermAndIncarnation(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f, g := s.leader(), s.followers()[0], s.followers()[1]
 		s.converge()
@@ -86,7 +86,7 @@ func TestSimWhoseAckCounts(t *testing.T) {
 
 // A new leader is elected without the old one and its follower noticing. Those are two of three members, but
 // the follower is not a voter.
-func TestSimAckOfANonvoter(t *testing.T) {
+func TestSimAckOfANonvoterConfirmsNoRead(t *testing.T) {
 	runSim(t, 4, farTiming, func(s *sim) {
 		old, f := s.leader(), s.followers()[0]
 		require.NoError(t, old.raft.DemoteVoter(raft.ServerID(f.ID()), 0, time.Second).Error())
@@ -95,7 +95,7 @@ func TestSimAckOfANonvoter(t *testing.T) {
 }
 
 // The same, and the two are two of five.
-func TestSimAckOfOneOfFive(t *testing.T) {
+func TestSimAckOfOneOfFiveVotersConfirmsNoRead(t *testing.T) {
 	runSim(t, 5, farTiming, func(s *sim) { s.electBehind(s.leader(), s.followers()[0]) })
 }
 
@@ -130,7 +130,7 @@ func (s *sim) electBehind(old, f *Node) {
 
 // A follower votes for another leader while its read request is delayed. Its ack is valid for that request, but
 // not for a read of the deposed leader's that began after the vote.
-func TestSimAnAckIsForItsReadsAlone(t *testing.T) {
+func TestSimAckConfirmsOnlyItsOwnReads(t *testing.T) {
 	runSim(t, 3, farTiming, func(s *sim) {
 		old, next, f := s.leader(), s.followers()[0], s.followers()[1]
 		require.Nil(t, simPut(old, "k", "old", time.Second))
@@ -168,7 +168,7 @@ func TestSimAnAckIsForItsReadsAlone(t *testing.T) {
 
 // The same, but the later read is the follower's. It must wait for a new round, and not share the one in
 // flight.
-func TestSimReadJoinsNoRoundUnderWay(t *testing.T) {
+func TestSimReadJoinsNoRoundInFlight(t *testing.T) {
 	runSim(t, 3, farTiming, func(s *sim) {
 		old, next, f := s.leader(), s.followers()[0], s.followers()[1]
 		require.Nil(t, simPut(old, "k", "old", time.Second))

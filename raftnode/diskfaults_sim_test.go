@@ -39,7 +39,7 @@ func (s *sim) onDisk(id string, f func(*simDisk)) {
 
 // Under load, any fault of one member's disk moves leadership away, and never interrupts reads on the others.
 // No acknowledged write is lost or applied twice, and the member returns once its disk is repaired.
-func TestSimDiskFaultsStayTheMembersOwn(t *testing.T) {
+func TestSimDiskFaultsAffectOnlyTheirMember(t *testing.T) {
 	longtest.Skip(t)
 	for _, fault := range diskFaults {
 		for _, role := range []string{"leader", "follower"} {
@@ -97,7 +97,7 @@ func TestSimDiskFaultsStayTheMembersOwn(t *testing.T) {
 
 // While all disks are full, no write is acknowledged and none is lost. Writes resume after space is freed and
 // the members are restarted.
-func TestSimAllDisksFull(t *testing.T) {
+func TestSimFullDisksLoseNoAcknowledgedWrite(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		ctx, cancel := within(20 * time.Second)
 		defer cancel()

@@ -59,7 +59,7 @@ func (s *sim) lose(leader *Node) {
 
 // A request commits nothing beyond its own entries, even if the follower's log continues with a deposed
 // leader's.
-func TestSimNoCommitBeyondTheMessage(t *testing.T) {
+func TestSimRequestCommitsOnlyEntriesItCovers(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := s.leader()
 		require.Nil(t, simPut(old, "k", "v", time.Second))
@@ -153,7 +153,7 @@ func (l slowListener) Close() error {
 }
 
 // A write whose sync failed may be on disk all the same.
-func TestSimFailedSyncIsNoProof(t *testing.T) {
+func TestSimFailedSyncLeavesTheOutcomeUnknown(t *testing.T) {
 	runSim(t, 1, func(c *Config) { c.PeerListener = slowListener{c.PeerListener} }, func(s *sim) {
 		n := s.leader()
 		require.Nil(t, simPut(n, "k", "before", time.Second))
@@ -189,7 +189,7 @@ func (h stallingLog) Handle(_ context.Context, r slog.Record) error {
 
 // A late notice of an earlier term's end must not requeue entries of the current term, which would be applied
 // twice.
-func TestSimLateNoticeAppliesNothingTwice(t *testing.T) {
+func TestSimLateStepDownNoticeAppliesNothingTwice(t *testing.T) {
 	var stall atomic.Int64
 	runSim(t, 3, func(c *Config) {
 		c.Logger = slog.New(stallingLog{message: "leadership ended", stall: &stall})
@@ -236,7 +236,7 @@ func TestSimLateNoticeAppliesNothingTwice(t *testing.T) {
 }
 
 // A leadership does not start if its term ended before the term-start entry was handled.
-func TestSimNoServiceOfATermThatIsOver(t *testing.T) {
+func TestSimEndedTermIsNeverServed(t *testing.T) {
 	var once atomic.Bool
 	var cluster atomic.Pointer[sim]
 	runSim(t, 3, func(c *Config) {
@@ -263,7 +263,7 @@ func TestSimNoServiceOfATermThatIsOver(t *testing.T) {
 }
 
 // A voter that is more distant than the quorum still gets connected, with a single dial.
-func TestSimFarVoterIsDialledOnce(t *testing.T) {
+func TestSimDistantVoterIsDialedOnce(t *testing.T) {
 	var far atomic.Pointer[string]
 	var dials atomic.Int64
 	runSim(t, 3, func(c *Config) {
@@ -293,7 +293,7 @@ func TestSimFarVoterIsDialledOnce(t *testing.T) {
 }
 
 // A round fails as soon as a quorum is impossible.
-func TestSimConfirmEndsWithTheLastAnswer(t *testing.T) {
+func TestSimConfirmationFailsOnceAQuorumIsImpossible(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		l := s.leader()
 		_, err := l.reads.ConfirmLeadership(l.ctx)
@@ -309,7 +309,7 @@ func TestSimConfirmEndsWithTheLastAnswer(t *testing.T) {
 }
 
 // Results that do not fit into one response to a follower are fetched again.
-func TestSimAnswerTooLargeToForward(t *testing.T) {
+func TestSimOversizedForwardResultsAreFetchedAgain(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.QueueBytes = 1 << 30 }, func(s *sim) {
 		l, f := s.leader(), s.followers()[0]
 		for i := range 7 {

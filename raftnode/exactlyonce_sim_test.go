@@ -112,7 +112,7 @@ func TestSimExactlyOnceWhateverMessageIsLost(t *testing.T) {
 
 // An isolated leader holds forwarded writes that it cannot commit. They are retried at the next leader, and the
 // old leader's copies are not applied when it returns.
-func TestSimWritesOutliveTheirLeader(t *testing.T) {
+func TestSimForwardedWritesSurviveALeaderChange(t *testing.T) {
 	runSim(t, 5, nil, func(s *sim) {
 		old := s.leader()
 		follower := s.followers()[0]
@@ -135,7 +135,7 @@ func TestSimWritesOutliveTheirLeader(t *testing.T) {
 
 // Callers' own identities deduplicate too: a retry through another member gets the original result, even after
 // the leader has died and all members have restarted.
-func TestSimRepeatsOfCallers(t *testing.T) {
+func TestSimCallersRetriesGetTheCachedResult(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 4 << 10 }, func(s *sim) {
 		opened := simDo(t, s.leader(), &trivetpb.Command{Command: &trivetpb.Command_SessionOpen{
 			SessionOpen: &trivetpb.SessionOpen{TtlMs: 3_600_000},
@@ -204,7 +204,7 @@ func TestSimIdleNodeOpensAnotherSession(t *testing.T) {
 
 // A caller's expired session must not be mistaken for the member's own. Otherwise the member would open
 // sessions and retry until the session table is full.
-func TestSimCallersSessionIsNotTheNodes(t *testing.T) {
+func TestSimCallersExpiredSessionDoesNotEndTheMembers(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for _, n := range s.up() {
 			simDo(t, n, addOne("n"), time.Second)
@@ -229,7 +229,7 @@ func TestSimCallersSessionIsNotTheNodes(t *testing.T) {
 }
 
 // A restore during writes ends all sessions, and no caller is told a wrong outcome.
-func TestSimWritesBesideARestore(t *testing.T) {
+func TestSimWritesDuringARestoreReportTrueOutcomes(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
 		simDo(t, follower, addOne("n"), time.Second)

@@ -58,7 +58,7 @@ func TestSimKilledLeaderWithAnotherMemberDead(t *testing.T) {
 }
 
 // The voter with the longest log campaigns first, so no candidate loses.
-func TestSimLongestLogGoesFirst(t *testing.T) {
+func TestSimLongestLogCampaignsFirst(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for round := range 6 {
 			old, f, g := s.leader(), s.followers()[0], s.followers()[1]
@@ -142,7 +142,7 @@ func (s *sim) awaitDead(n *Node, id string) {
 }
 
 // One follower that wrongly considers the leader dead cannot depose it.
-func TestSimOneWrongVerdictElectsNobody(t *testing.T) {
+func TestSimOneMistakenFollowerCausesNoElection(t *testing.T) {
 	skipUnderTLS(t)
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0]
@@ -177,7 +177,7 @@ func TestSimOneWrongVerdictElectsNobody(t *testing.T) {
 }
 
 // A live leader whose connections are closed and refused counts as dead, which costs only an election.
-func TestSimLeaderThatRefusesAllIsReplaced(t *testing.T) {
+func TestSimLeaderThatRefusesConnectionsIsReplaced(t *testing.T) {
 	skipUnderTLS(t)
 	runSim(t, 3, nil, func(s *sim) {
 		old := s.leader()
@@ -295,7 +295,7 @@ func TestSimRestartOfAFollowerDisturbsNobody(t *testing.T) {
 }
 
 // A leader that restarts almost unnoticed has still lost its leadership, and is soon replaced.
-func TestSimLeaderRestartsQuickly(t *testing.T) {
+func TestSimQuicklyRestartedLeaderIsReplaced(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for _, away := range []time.Duration{0, 100 * time.Microsecond, 300 * time.Microsecond, time.Millisecond, 5 * time.Millisecond} {
 			old := s.leader()
@@ -314,7 +314,7 @@ func TestSimLeaderRestartsQuickly(t *testing.T) {
 }
 
 // A non-voter is not asked, does not count, and never campaigns.
-func TestSimNonvotersDoNotStand(t *testing.T) {
+func TestSimNonvotersDoNotCampaign(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f, g := s.leader(), s.followers()[0], s.followers()[1]
 		require.NoError(t, leader.raft.DemoteVoter(raft.ServerID(g.ID()), 0, time.Second).Error())
@@ -341,7 +341,7 @@ func TestSimNonvotersDoNotStand(t *testing.T) {
 
 // Leaders are killed repeatedly under load. No write is lost or applied twice, no read is stale, and each
 // leader is replaced at once.
-func TestSimManyKills(t *testing.T) {
+func TestSimRepeatedLeaderKillsLoseNoWrites(t *testing.T) {
 	longtest.Skip(t)
 	for _, members := range []int{3, 5} {
 		t.Run(fmt.Sprint("members=", members), func(t *testing.T) {
@@ -387,7 +387,7 @@ func TestSimManyKills(t *testing.T) {
 
 // A single write that hangs at a silent leader goes to the next one as soon as that is known, even if nothing
 // else is queued.
-func TestSimLoneWriteLeavesASilentLeader(t *testing.T) {
+func TestSimSingleWriteMovesFromASilentLeaderToTheNext(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old, f, g := s.leader(), s.followers()[0], s.followers()[1]
 		require.Nil(t, simPut(f, "k", "before", time.Second))

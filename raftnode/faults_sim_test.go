@@ -61,7 +61,7 @@ func TestSimDeposedLeaderConfirmsNoRead(t *testing.T) {
 
 // A new leader confirms no read until an entry of its own term is committed, because it does not know the
 // commit index before that.
-func TestSimNoReadBeforeTheTermsMarker(t *testing.T) {
+func TestSimNoReadBeforeTheTermStartEntry(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		n := s.leader()
 		q := n.proposer
@@ -80,7 +80,7 @@ func TestSimNoReadBeforeTheTermsMarker(t *testing.T) {
 
 // A new leader's first read sees a write that was acknowledged just before its predecessor died, although it
 // did not know that entry to be committed.
-func TestSimFirstReadOfANewLeader(t *testing.T) {
+func TestSimFirstReadOfANewLeaderSeesEarlierWrites(t *testing.T) {
 	runSim(t, 5, nil, func(s *sim) {
 		for round := range 5 {
 			old := s.leader()
@@ -194,7 +194,7 @@ func TestSimFailedSyncStopsTheMember(t *testing.T) {
 }
 
 // A corrupt entry stops a running member, but not its process, and Close leaks nothing.
-func TestSimDamagedEntryStopsARunningMember(t *testing.T) {
+func TestSimCorruptEntryStopsARunningMember(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[0]
 		require.Nil(t, simPut(f, "k", "v", time.Second))
@@ -250,7 +250,7 @@ func TestSimFollowerLearnsOfACommitByAsking(t *testing.T) {
 
 // After the last write, neither watches on followers nor clients that wrote elsewhere wait for raft's next
 // message.
-func TestSimWatchesOnFollowersAreInTime(t *testing.T) {
+func TestSimWatchesOnFollowersSeeTheLastWritePromptly(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f, other := s.leader(), s.followers()[0], s.followers()[1]
 		w, err := f.store.Watch(nil, f.store.Revision()+1)
@@ -276,7 +276,7 @@ func TestSimWatchesOnFollowersAreInTime(t *testing.T) {
 
 // A client that writes and then reads through a follower does not wait for a poll, because the forward's
 // response carried the commit index.
-func TestSimAForwardTellsOfItsCommit(t *testing.T) {
+func TestSimForwardResponseCarriesTheCommitIndex(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[0]
 		time.Sleep(time.Second) // virtual: idle
@@ -299,7 +299,7 @@ func TestSimAForwardTellsOfItsCommit(t *testing.T) {
 
 // A burst's last entries are replicated at once: with a pipeline they would
 // wait for CommitTimeout.
-func TestSimBurstEndsWithoutWaiting(t *testing.T) {
+func TestSimBurstsLastEntriesReplicateAtOnce(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		_, err := leader.transport.AppendEntriesPipeline("n2", "n2")
@@ -321,7 +321,7 @@ func TestSimBurstEndsWithoutWaiting(t *testing.T) {
 }
 
 // Every caller gets a result, whatever is in flight when the member closes.
-func TestSimCloseAnswersEveryCaller(t *testing.T) {
+func TestSimCloseReturnsAResultToEveryCaller(t *testing.T) {
 	for round := range 10 {
 		runSim(t, 3, nil, func(s *sim) {
 			n := s.up()[round%3]
@@ -349,7 +349,7 @@ func TestSimCloseAnswersEveryCaller(t *testing.T) {
 
 // A graceful stop transfers leadership to an up-to-date member, even if another is dead, and fails no write
 // through other members.
-func TestSimLeaderHandsOver(t *testing.T) {
+func TestSimGracefulStopTransfersLeadership(t *testing.T) {
 	longtest.Skip(t)
 	for _, dead := range []bool{false, true} {
 		t.Run(fmt.Sprint("dead=", dead), func(t *testing.T) {
@@ -391,7 +391,7 @@ func TestSimLeaderHandsOver(t *testing.T) {
 }
 
 // A member campaigns only at its own leader's request, and not while it lacks entries.
-func TestSimPromoteIsRefused(t *testing.T) {
+func TestSimInvalidCampaignRequestsAreRefused(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		f, g := s.followers()[0], s.followers()[1]
@@ -408,7 +408,7 @@ func TestSimPromoteIsRefused(t *testing.T) {
 }
 
 // Replication resumes at once when a member returns after a long absence.
-func TestSimReturnOfALongLostMember(t *testing.T) {
+func TestSimLongAbsentMemberCatchesUpAtOnce(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		away := s.followers()[0].ID()
 		s.crash(away)
@@ -426,7 +426,7 @@ func TestSimReturnOfALongLostMember(t *testing.T) {
 }
 
 // Constant leader changes block no caller.
-func TestSimManyLeaderChanges(t *testing.T) {
+func TestSimConstantLeaderChangesBlockNoCaller(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for i := range 40 {
 			n := s.leader()
@@ -443,7 +443,7 @@ func TestSimManyLeaderChanges(t *testing.T) {
 }
 
 // Weaker reads get the requested consistency, and their proofs report it.
-func TestSimWeakerReads(t *testing.T) {
+func TestSimWeakerReadsMeetTheirConsistency(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0]
 		read := func(o ReadOptions) (Proof, *trivetpb.Problem) {
@@ -517,7 +517,7 @@ func TestSimNoReadsBeforeThereIsAState(t *testing.T) {
 }
 
 // Without a leader, a queued write fails as not applied, and leaves the queue empty.
-func TestSimNoLeaderIsCertain(t *testing.T) {
+func TestSimWriteWithoutALeaderIsNotApplied(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.leader()
 		n := s.up()[0]
@@ -535,7 +535,7 @@ func TestSimNoLeaderIsCertain(t *testing.T) {
 }
 
 // A leader that is isolated during a write reports an unknown outcome.
-func TestSimIsolatedLeaderDoesNotKnow(t *testing.T) {
+func TestSimIsolatedLeaderReportsAnUnknownOutcome(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := s.leader()
 		require.Nil(t, simPut(old, "k", "u", time.Second))

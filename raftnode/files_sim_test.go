@@ -82,7 +82,7 @@ func runWithDeposed(t *testing.T, f func(s *sim, old deposed)) {
 
 // Entries that the leader's snapshot has replaced can no longer be read, by a backup or for a comparison with
 // the leader's.
-func TestSimReplacedEntriesAreGone(t *testing.T) {
+func TestSimReplacedEntriesAreUnreadableAfterASnapshot(t *testing.T) {
 	runWithDeposed(t, func(s *sim, old deposed) {
 		_, err := old.ReadLog(old.snapshot.request.LastLogIndex, func(LogEntry) bool { return false })
 		require.ErrorIs(s.t, err, ErrLogGone)
@@ -97,7 +97,7 @@ func TestSimReplacedEntriesAreGone(t *testing.T) {
 }
 
 // Recovery ignores the stale entries after a survivor's snapshot.
-func TestSimRecoverLeavesOutAStaleLog(t *testing.T) {
+func TestSimRecoverIgnoresAStaleLog(t *testing.T) {
 	longtest.Skip(t)
 	runWithDeposed(t, func(s *sim, old deposed) {
 		end, term := old.logs.SnapshotEnd()

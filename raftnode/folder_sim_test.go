@@ -49,7 +49,7 @@ func (s *sim) awaitIncarnations(members int) {
 // A member is down while an ID is removed and added again, and learns of both only from a snapshot. It must
 // refuse the removed incarnation, which calls first. With that vote, it could lead without the entries that the
 // replacement acknowledged.
-func TestSimRemovedFolderIsNoVoterAfterASnapshot(t *testing.T) {
+func TestSimRemovedIncarnationCannotVoteAfterASnapshot(t *testing.T) {
 	runSimWith(t, 3, 2, func(c *Config) { c.SnapshotBytes = 4 << 10 }, func(s *sim) {
 		leader := s.leader()
 		s.converge()
@@ -128,7 +128,7 @@ func (s *sim) awaitVoter(id string, n *Node) {
 
 // An upgraded cluster records incarnations once all members support them, each at its own request. A wiped
 // member is refused before and after.
-func TestSimFoldersComeWithTheirLevel(t *testing.T) {
+func TestSimIncarnationsAreRecordedAfterAnUpgrade(t *testing.T) {
 	longtest.Skip(t)
 	simVersions(t, 3, 4, func(s *sim, knows func(string, uint64)) {
 		for _, id := range s.first {
@@ -168,7 +168,7 @@ func TestSimFoldersComeWithTheirLevel(t *testing.T) {
 }
 
 // Before incarnations are recorded, a wiped voter takes no part, whether it bootstraps or joins.
-func TestSimWipedVoterOfAnEarlierVersion(t *testing.T) {
+func TestSimWipedVoterIsRefusedWithoutRecordedIncarnations(t *testing.T) {
 	simVersions(t, 3, 3, func(s *sim, knows func(string, uint64)) {
 		for i, id := range s.first {
 			s.wipe(id)
@@ -198,7 +198,7 @@ func TestSimWipedVoterOfAnEarlierVersion(t *testing.T) {
 
 // A member that was added before it first ran has its incarnation recorded when it starts, and votes only after
 // that.
-func TestSimMemberAddedBeforeItHasAFolder(t *testing.T) {
+func TestSimMemberAddedInAdvanceRecordsItsIncarnation(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		leader := s.leader()
 		ctx, cancel := within(60 * time.Second)
@@ -241,7 +241,7 @@ func TestSimMemberAddedBeforeItHasAFolder(t *testing.T) {
 
 // A member crashes before it learns of its admission, and asks again from another address. Its incarnation
 // identifies it. Another incarnation is refused, as is an address that is in use.
-func TestSimMemberJoinsFromElsewhere(t *testing.T) {
+func TestSimJoinCanBeRetriedFromAnotherAddress(t *testing.T) {
 	skipUnderTLS(t)
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		leader := s.leader()
@@ -265,7 +265,7 @@ func TestSimMemberJoinsFromElsewhere(t *testing.T) {
 
 // A removed incarnation that returns after its ID was reused is told of its removal and stops. It cannot move
 // its replacement either.
-func TestSimRemovedFolderUnderANewMembersID(t *testing.T) {
+func TestSimRemovedIncarnationStopsWhenItsIDIsReused(t *testing.T) {
 	runSimWith(t, 3, 0, nil, func(s *sim) {
 		leader := s.leader()
 		s.converge()
@@ -294,7 +294,7 @@ func TestSimRemovedFolderUnderANewMembersID(t *testing.T) {
 
 // A new configuration closes the connections, in both directions, with the incarnations that it excludes, and
 // no others.
-func TestSimFolderOfAConnection(t *testing.T) {
+func TestSimNewConfigurationDisconnectsOtherIncarnations(t *testing.T) {
 	skipUnderTLS(t)
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		leader := s.leader()
@@ -332,7 +332,7 @@ func TestSimFolderOfAConnection(t *testing.T) {
 }
 
 // A delayed removal does not remove the member's replacement.
-func TestSimALateRemovalSparesTheNextFolder(t *testing.T) {
+func TestSimALateRemovalSparesTheReplacement(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		s.awaitIncarnations(3)

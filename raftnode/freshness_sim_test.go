@@ -43,7 +43,7 @@ func (a *acks) before(t time.Time) uint64 {
 
 // Members are isolated in turn while others write. Every successful read meets its consistency, and never
 // understates its staleness.
-func TestSimReadsAreAsFreshAsTheySay(t *testing.T) {
+func TestSimReadsAreAsFreshAsReported(t *testing.T) {
 	const bound = 300 * time.Millisecond
 	runSim(t, 3, nil, func(s *sim) {
 		rnd := newRandom(1)
@@ -135,7 +135,7 @@ func TestSimReadsAreAsFreshAsTheySay(t *testing.T) {
 
 // Proofs do not survive a restart: a member has none until its first confirmation, however current its state
 // is.
-func TestSimARestartedMemberProvesNothing(t *testing.T) {
+func TestSimRestartedMemberHasNoFreshnessProof(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[0]
 		require.Nil(t, simPut(s.leader(), "k", "v", time.Second))
@@ -169,7 +169,7 @@ func TestSimARestartedMemberProvesNothing(t *testing.T) {
 }
 
 // A proof grows older while a read waits for its revision.
-func TestSimABoundIsCheckedOnceTheRevisionIsThere(t *testing.T) {
+func TestSimStalenessIsCheckedAfterWaitingForTheRevision(t *testing.T) {
 	for _, c := range []Consistency{Bounded, Session} {
 		runSim(t, 3, nil, func(s *sim) {
 			leader, f := s.leader(), s.followers()[0]
@@ -205,7 +205,7 @@ func TestSimABoundIsCheckedOnceTheRevisionIsThere(t *testing.T) {
 }
 
 // A read that cannot be served reports which requirement failed.
-func TestSimReadsThatCannotBeServed(t *testing.T) {
+func TestSimFailedReadsReportTheUnmetRequirement(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[0]
 		require.Nil(t, simPut(f, "k", "v", time.Second))

@@ -125,7 +125,7 @@ func TestSimLevelWaitsForAllMembers(t *testing.T) {
 
 // The level is the lowest that any member supports, including replicas. An older version that joins later is
 // admitted, and then stops itself.
-func TestSimLevelIsTheLeastOfAllMembers(t *testing.T) {
+func TestSimLevelIsTheLowestOfAllMembers(t *testing.T) {
 	simVersions(t, 3, 5, func(s *sim, knows func(string, uint64)) {
 		knows("n1", next+1)
 		knows("n2", next+1)

@@ -63,7 +63,7 @@ func TestSimMembersJoin(t *testing.T) {
 }
 
 // An addition reports Changed even if another leader completes it. Repeating it reports no change.
-func TestSimAnAdditionIsToldThoughTheLeaderChanges(t *testing.T) {
+func TestSimAdditionReportsChangedAcrossALeaderChange(t *testing.T) {
 	longtest.Skip(t)
 	for name, replace := range map[string]func(*sim, *Node){
 		"it crashes":    func(s *sim, leader *Node) { s.crash(leader.ID()) },
@@ -293,7 +293,7 @@ func TestSimJoinBySnapshot(t *testing.T) {
 }
 
 // After a crash at any step of a join, the same command continues it.
-func TestSimJoinGoesOnAfterACrash(t *testing.T) {
+func TestSimJoinResumesAfterACrash(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		leader := s.leader()
 		ctx, cancel := within(20 * time.Second)

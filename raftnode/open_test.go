@@ -162,7 +162,7 @@ func frameIn(t *testing.T, dir string) int64 {
 	return at
 }
 
-func TestOpenGoesOnWithWhatWasWritten(t *testing.T) {
+func TestOpenRestoresEarlierWrites(t *testing.T) {
 	for _, kind := range []string{LogStoreWAL, LogStoreBoltDB} {
 		t.Run(kind, func(t *testing.T) {
 			use := func(c *Config) { c.LogStore = kind }
@@ -283,7 +283,7 @@ func TestAnUnfinishedStartDeletesNoForeignFiles(t *testing.T) {
 	closeNode(t, n)
 }
 
-func TestOpenRefusesAFolderInUse(t *testing.T) {
+func TestOpenRefusesADirectoryInUse(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	n, err := openAlone(t, dir, nil)
 	require.NoError(t, err)
@@ -306,7 +306,7 @@ func TestOpenRefusesAPortInUse(t *testing.T) {
 }
 
 // After a crash during its creation, a data directory is recreated.
-func TestOpenMakesAnUnfinishedFolderAgain(t *testing.T) {
+func TestOpenRecreatesAnUnfinishedDirectory(t *testing.T) {
 	dir := unfinishedDir(t)
 	require.NoError(t, os.Truncate(filepath.Join(dir, "raft", "stable.db"), 5000))
 	n, err := openAlone(t, dir, nil)
@@ -317,7 +317,7 @@ func TestOpenMakesAnUnfinishedFolderAgain(t *testing.T) {
 
 // The directory of an unfinished join holds no data, so another member may use it. It gets a new incarnation,
 // because the old one may have been admitted.
-func TestOpenTakesAFolderThatNeverJoined(t *testing.T) {
+func TestOpenReusesADirectoryThatNeverJoined(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	incarnations := map[string]bool{}
 	for _, id := range []string{"n2", "n3", "n3"} {
@@ -337,7 +337,7 @@ func TestOpenTakesAFolderThatNeverJoined(t *testing.T) {
 }
 
 // Open detects the corruption of any file, and names it.
-func TestOpenNamesADamagedFile(t *testing.T) {
+func TestOpenNamesACorruptFile(t *testing.T) {
 	wal, bolt := func(*Config) {}, func(c *Config) { c.LogStore = LogStoreBoltDB }
 	for _, c := range []struct {
 		name   string
@@ -488,7 +488,7 @@ func TestOpenRemovesUnfinishedSnapshots(t *testing.T) {
 
 // A snapshot from a deposed leader may have a higher term than the member has stored. The member starts, and
 // adopts that term.
-func TestOpenTakesASnapshotOfALaterTerm(t *testing.T) {
+func TestOpenAcceptsASnapshotOfALaterTerm(t *testing.T) {
 	dir := snapshotted(t)
 	path := snapshotDir(t, dir)
 	term, rest, _ := strings.Cut(filepath.Base(path), "-")
@@ -503,7 +503,7 @@ func TestOpenTakesASnapshotOfALaterTerm(t *testing.T) {
 }
 
 // A torn last write is accepted as the result of a crash, unless the member had recorded it as committed.
-func TestOpenTakesATornLastWrite(t *testing.T) {
+func TestOpenAcceptsATornLastWrite(t *testing.T) {
 	dir := written(t, 1, nil)
 	n, err := openAlone(t, dir, nil)
 	require.NoError(t, err)

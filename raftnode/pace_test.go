@@ -14,7 +14,7 @@ import (
 
 // A snapshot takes four times as long on a busy member. It is not throttled on an idle or stopping one, or when
 // it is late.
-func TestPacedWorkGivesWay(t *testing.T) {
+func TestPacerThrottlesOnlyABusyMember(t *testing.T) {
 	const pieces = 1000 // of a millisecond
 	for _, c := range []struct {
 		name    string
@@ -64,7 +64,7 @@ func TestPacedWorkGivesWay(t *testing.T) {
 }
 
 // A snapshot completes however long the member is busy, and however slow the writer is.
-func TestPacedWorkEnds(t *testing.T) {
+func TestPacerSleepsForABoundedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var served uint64
 		p := newPacer(writerFunc(func(b []byte) (int, error) { return len(b), nil }),

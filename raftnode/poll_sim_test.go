@@ -45,7 +45,7 @@ func (s *sim) read(n *Node) time.Duration {
 }
 
 // A round asks one of two others, and two of four.
-func TestSimARoundAsksNoMoreThanItNeeds(t *testing.T) {
+func TestSimAReadRoundAsksOnlyAQuorum(t *testing.T) {
 	skipUnderTLS(t)
 	for _, members := range []int{3, 5} {
 		runSim(t, members, nil, func(s *sim) {
@@ -123,7 +123,7 @@ func TestSimADeadVoterHoldsUpNoRound(t *testing.T) {
 }
 
 // A closer voter is discovered, although the current one is enough for a quorum.
-func TestSimANearerVoterComesToTheFront(t *testing.T) {
+func TestSimACloserVoterIsAskedFirst(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		s.converge()
@@ -140,7 +140,7 @@ func TestSimANearerVoterComesToTheFront(t *testing.T) {
 }
 
 // Stopping the member fails the waiting readers, and later ones.
-func TestSimRoundsEndWithTheNode(t *testing.T) {
+func TestSimStoppingFailsWaitingReads(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		s.converge()

@@ -26,7 +26,7 @@ func recoverAlone(t *testing.T, dir string) (Recovery, error) {
 
 // A recovery keeps the member's data, from the log or a snapshot, under a new cluster ID. So does a second
 // recovery.
-func TestRecoverKeepsWhatWasThere(t *testing.T) {
+func TestRecoverKeepsTheData(t *testing.T) {
 	for name, make := range map[string]func(t *testing.T) string{
 		"log":      func(t *testing.T) string { return written(t, 20, nil) },
 		"bolt":     func(t *testing.T) string { return written(t, 20, func(c *Config) { c.LogStore = LogStoreBoltDB }) },
@@ -72,7 +72,7 @@ func awaitApplied(t *testing.T, n *Node) {
 }
 
 // Survivors get the same new cluster ID only if their states are identical.
-func TestRecoveredClustersAreOneOnlyWithOneState(t *testing.T) {
+func TestSurvivorsShareAClusterIDOnlyWithEqualStates(t *testing.T) {
 	recoverWithN2 := func(dir string) (Recovery, error) {
 		return Recover(dir, []Peer{{"n1", "127.0.0.1:7171"}, {"n2", "127.0.0.1:7172"}}, testLog(t), func(Recovery) error { return nil })
 	}
@@ -128,7 +128,7 @@ func TestRecoveredConfigurationIsTheSameForAll(t *testing.T) {
 
 // A declined recovery writes nothing. After an interrupted one, the member does not start, and the recovery can
 // be resumed.
-func TestRecoverInSteps(t *testing.T) {
+func TestRecoverCanBeDeclinedOrResumed(t *testing.T) {
 	dir := written(t, 20, nil)
 	_, err := Recover(dir, []Peer{{"n2", "127.0.0.1:7172"}}, testLog(t), func(Recovery) error { return nil })
 	require.ErrorContains(t, err, "belongs to member n1, which is not in the list")
@@ -249,7 +249,7 @@ func TestADeclinedRecoveryKeepsAllLogFiles(t *testing.T) {
 }
 
 // A corrupt log or snapshot is named, and fails the recovery.
-func TestRecoverTakesNothingDamaged(t *testing.T) {
+func TestRecoverRefusesCorruptFiles(t *testing.T) {
 	dir := written(t, 20, nil)
 	flip(t, tailSegment(t, dir), 1600, 1)
 	_, err := recoverAlone(t, dir)
@@ -272,7 +272,7 @@ func TestRecoverTakesNothingDamaged(t *testing.T) {
 }
 
 // Neither a copy of the newest snapshot nor a corrupt name in an older one prevents a recovery.
-func TestRecoverBesideOddSnapshots(t *testing.T) {
+func TestRecoverIgnoresCopiedAndCorruptOlderSnapshots(t *testing.T) {
 	dir := snapshotted(t)
 	where := filepath.Join(dir, "snapshots")
 	newer, older := bothSnapshots(t, dir)

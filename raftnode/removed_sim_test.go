@@ -18,7 +18,7 @@ import (
 // Removed members, and members that must be removed because they lost their data directory, in virtual time.
 
 // Any leader can tell a removed member from an ID that never existed, for as long as results are cached.
-func TestSimRemovalOfNobody(t *testing.T) {
+func TestSimRemovalTellsUnknownFromRemovedIDs(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 4, nil, func(s *sim) {
 		for s.leader().store.Level() < levelRemovals {
@@ -138,7 +138,7 @@ func TestSimRemovedMemberIsCutOff(t *testing.T) {
 
 // The leader can be removed like any other member, by a request to itself or to another member.
 // Writes continue.
-func TestSimRemovedLeader(t *testing.T) {
+func TestSimLeaderCanBeRemoved(t *testing.T) {
 	runSim(t, 5, nil, func(s *sim) {
 		for round := range 2 {
 			old := s.leader()
@@ -159,7 +159,7 @@ func TestSimRemovedLeader(t *testing.T) {
 }
 
 // A removal reports Changed even if only its retry gets a response.
-func TestSimARemovalIsToldWhateverMessageIsLost(t *testing.T) {
+func TestSimRemovalReportsChangedWhateverMessageIsLost(t *testing.T) {
 	for _, self := range []bool{false, true} {
 		for at, more := int64(1), true; more; at++ {
 			runSim(t, 3, nil, func(s *sim) {
@@ -195,7 +195,7 @@ func TestSimARemovalIsToldWhateverMessageIsLost(t *testing.T) {
 // A member that lost its disk is refused by the others, because it could vote twice or help to
 // elect a leader with an older log. After it was removed and added again, it is a member like any
 // other. Its old disk stays refused.
-func TestSimWipedMember(t *testing.T) {
+func TestSimWipedMemberIsRefusedUntilReplaced(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		s.converge()
@@ -233,7 +233,7 @@ func TestSimWipedMember(t *testing.T) {
 
 // A wiped member acknowledges nothing. So if another member is down too, there is no majority, and
 // no leader that lacks the write.
-func TestSimWipedMemberMakesNoMajority(t *testing.T) {
+func TestSimWipedMemberCountsTowardNoQuorum(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		s.converge()
@@ -259,7 +259,7 @@ func TestSimWipedMemberMakesNoMajority(t *testing.T) {
 // A new incarnation must not count as the one that it replaced, even for a member that was down and knows only
 // the old configuration. Otherwise those two would be a quorum there, although one has forgotten what it
 // acknowledged.
-func TestSimAnotherFolderIsNoVoterOfAnOlderConfiguration(t *testing.T) {
+func TestSimNewIncarnationCannotVoteInAnOlderConfiguration(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		away := s.leader()
 		require.Nil(t, simPut(away, "k", "v", time.Second))
@@ -298,7 +298,7 @@ func TestSimAnotherFolderIsNoVoterOfAnOlderConfiguration(t *testing.T) {
 
 // The leader refuses another incarnation of a voter even if it has never met that voter, which may have voted
 // and acknowledged entries.
-func TestSimWipedVoterThatTheLeaderHasNotMet(t *testing.T) {
+func TestSimWipedVoterIsRefusedByALeaderThatNeverMetIt(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		leader := s.leader()
 		away := s.followers()[0].ID()

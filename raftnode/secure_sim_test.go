@@ -221,7 +221,7 @@ func (s *securedSim) requireTLS() {
 }
 
 // A new cluster whose members have certificates never uses anything but TLS, and pins each member's key.
-func TestSimSecuredClusterBegins(t *testing.T) {
+func TestSimSecuredClusterBootstrapsWithTLSAndPins(t *testing.T) {
 	runSecuredSim(t, 3, 0, true, nil, func(s *securedSim) {
 		s.leader()
 		s.requireTLS()
@@ -268,7 +268,7 @@ func (s *securedSim) call(to, as string, with *PeerTLS, says liar) error {
 const late = 1 << 40
 
 // A certificate of the CA alone admits nobody, whatever the caller claims, and each refusal names a remedy.
-func TestSimWhoIsNoMemberIsRefused(t *testing.T) {
+func TestSimNonMembersAreRefusedDespiteACertificate(t *testing.T) {
 	runSecuredSim(t, 3, 0, true, nil, func(s *securedSim) {
 		s.converge()
 		incarnation := s.members["n2"].disk.incarnation
@@ -346,7 +346,7 @@ func TestSimVoteForAnIntroducedMember(t *testing.T) {
 
 // Validity periods are ignored: a member, and then the whole cluster, returns after a year with expired
 // certificates.
-func TestSimMembersComeBackAfterAYear(t *testing.T) {
+func TestSimMembersReturnWithExpiredCertificates(t *testing.T) {
 	runSecuredSim(t, 3, 0, true, nil, func(s *securedSim) {
 		for _, id := range s.first {
 			s.wipe(id)
@@ -476,7 +476,7 @@ func (c *earlierConn) Read(b []byte) (int, error) {
 
 // A running cluster is secured one member at a time, beside members of an earlier version. No write fails, and
 // in the end TLS is required.
-func TestSimClusterIsClosedMemberByMember(t *testing.T) {
+func TestSimClusterIsSecuredMemberByMember(t *testing.T) {
 	longtest.Skip(t)
 	var mu sync.Mutex
 	earlier := map[string]bool{"n1": true, "n2": true, "n3": true}

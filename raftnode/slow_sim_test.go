@@ -134,7 +134,7 @@ func TestSimSlownessThatFollowsTheLeaderMovesItRarely(t *testing.T) {
 	})
 }
 
-func TestSimNoMemberIsSlowWithoutAHealthyContrast(t *testing.T) {
+func TestSimNoMemberIsSlowWithoutAHealthyQuorumToCompare(t *testing.T) {
 	longtest.Skip(t)
 	for name, begin := range map[string]func(*sim, *random){
 		"all disks slow": func(s *sim, _ *random) {

@@ -23,7 +23,7 @@ func (s *sim) limitLinks(rate int) {
 
 // A member that missed large writes catches up over a link on which they together take longer than a request's
 // timeout.
-func TestSimSlowLinkIsCaughtUpOver(t *testing.T) {
+func TestSimMemberCatchesUpOverASlowLink(t *testing.T) {
 	const values, size, rate = 40, 256 << 10, 2 << 20
 	runSim(t, 3, nil, func(s *sim) {
 		s.limitLinks(rate)
@@ -42,7 +42,7 @@ func TestSimSlowLinkIsCaughtUpOver(t *testing.T) {
 }
 
 // A single entry may take longer than a request's timeout.
-func TestSimSlowLinkTakesALongEntry(t *testing.T) {
+func TestSimSlowLinkCarriesALargeEntry(t *testing.T) {
 	const size, rate = 4 << 20, 1 << 20
 	runSim(t, 3, nil, func(s *sim) {
 		s.limitLinks(rate)

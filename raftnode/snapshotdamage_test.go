@@ -11,7 +11,7 @@ import (
 
 // Any wrong term or index in the newest snapshot's meta.json fails both a start and a recovery. Once the file
 // is repaired, no data is missing.
-func TestADamagedEndOfASnapshotLosesNothing(t *testing.T) {
+func TestACorruptSnapshotIndexOrTermLosesNothing(t *testing.T) {
 	for _, emptyLog := range []bool{false, true} {
 		t.Run(fmt.Sprint("empty log: ", emptyLog), func(t *testing.T) {
 			dir := snapshotted(t)
@@ -54,7 +54,7 @@ func TestADamagedEndOfASnapshotLosesNothing(t *testing.T) {
 
 // raft's store removes an old snapshot by the ID in its meta.json. If that ID is empty, it removes all
 // snapshots.
-func TestADamagedOlderSnapshotLosesNothing(t *testing.T) {
+func TestACorruptOlderSnapshotLosesNothing(t *testing.T) {
 	dir := snapshotted(t)
 	_, older := bothSnapshots(t, dir)
 	replaceInMeta(t, filepath.Join(dir, "snapshots", older.ID), `"ID"`, `"IE"`)

@@ -18,7 +18,7 @@ import (
 
 // A graceful stop takes a snapshot if a sixteenth of SnapshotBytes was applied since the last one, and
 // otherwise does not.
-func TestAStopSparesTheNextStartTheLog(t *testing.T) {
+func TestAGracefulStopTakesASnapshot(t *testing.T) {
 	dir := written(t, 20, func(c *Config) { c.SnapshotBytes = 1 << 20 })
 	small := func(c *Config) { c.SnapshotBytes = 1 << 20 }
 	newest := func(n *Node) uint64 {
@@ -49,7 +49,7 @@ func TestAStopSparesTheNextStartTheLog(t *testing.T) {
 
 // Open calls Config.Restoring with the snapshot's size, and reports the end even after a failure. It does not
 // call it without a snapshot.
-func TestARestoreOfAStartIsTold(t *testing.T) {
+func TestOpenCallsTheRestoringHook(t *testing.T) {
 	var told []int64
 	over := 0
 	tell := func(c *Config) {

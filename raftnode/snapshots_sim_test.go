@@ -19,7 +19,7 @@ import (
 )
 
 // The log is compacted by size, and a member that was down for too long catches up from a snapshot.
-func TestSimSnapshotByBytes(t *testing.T) {
+func TestSimSnapshotsAreTriggeredByLogSize(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 64 << 10 }, func(s *sim) {
 		leader, away := s.leader(), s.followers()[0]
 		s.crash(away.ID())
@@ -146,7 +146,7 @@ func TestSimSnapshotInTheMiddleOfALog(t *testing.T) {
 }
 
 // A snapshot also supersedes a deposed leader's unreplicated configuration.
-func TestSimSnapshotOverAConfiguration(t *testing.T) {
+func TestSimSnapshotSupersedesAnUncommittedConfiguration(t *testing.T) {
 	// Snapshots after every entry, and no log kept behind them.
 	runSimWith(t, 3, 1, func(c *Config) { c.SnapshotBytes = 4 }, func(s *sim) {
 		old := s.leader()

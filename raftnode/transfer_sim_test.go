@@ -127,7 +127,7 @@ func TestSimTransferWaitsUntilTheTargetFollows(t *testing.T) {
 }
 
 // A voter that lost a requested election remains a candidate until that times out.
-func TestSimTransferToOneThatJustLost(t *testing.T) {
+func TestSimTransferToAVoterThatJustLostAnElection(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		old, followers := s.leader(), s.followers()
@@ -188,7 +188,7 @@ func TestSimTransferOvertakenByAnElection(t *testing.T) {
 }
 
 // If the target dies during a transfer, the transfer fails and the leader resumes the queued writes.
-func TestSimTransferToOneThatDies(t *testing.T) {
+func TestSimTransferFailsIfItsTargetDies(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0]
 		ctx, cancel := within(5 * time.Second)
@@ -216,7 +216,7 @@ func TestSimTransferToOneThatDies(t *testing.T) {
 }
 
 // A target whose response is lost may be campaigning, so the leader waits for it instead of asking a rival.
-func TestSimTransferWhoseAnswerIsLost(t *testing.T) {
+func TestSimTransferAwaitsATargetWhoseResponseIsLost(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0]
 		s.converge()

@@ -59,7 +59,7 @@ func TestSimWipedInitialMembersDoNotBootstrapAgain(t *testing.T) {
 	}
 }
 
-func TestSimTwinsReportEachOther(t *testing.T) {
+func TestSimDuplicateClustersReportEachOther(t *testing.T) {
 	longtest.Skip(t)
 	for name, change := range map[string]func(*Config){"plain": func(*Config) {}, "TLS": newTestCerts(t).forAll(nil)} {
 		t.Run(name, func(t *testing.T) {

@@ -82,7 +82,7 @@ func TestSimNoCommitByUnsyncedCopies(t *testing.T) {
 }
 
 // While the disks write one entry, the one before is committed, and a follower applies it for a read.
-func TestSimRaftGoesOnWhileDisksWrite(t *testing.T) {
+func TestSimRaftDoesNotWaitForLogWrites(t *testing.T) {
 	const sync, way = 40 * time.Millisecond, time.Millisecond
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
@@ -111,7 +111,7 @@ func (s *sim) addOnce(n *Node) (added, maybe bool) {
 // The leader's disk fails or hangs on an entry that its followers already have, and they commit it under
 // another leader. The caller is never told "not applied", the write is applied once, and the old leader gets it
 // when it returns.
-func TestSimEntryThatTheLeaderNeverWrote(t *testing.T) {
+func TestSimEntryLostByTheLeadersDiskIsAppliedOnce(t *testing.T) {
 	for _, fault := range []string{"fails", "hangs", "dies"} {
 		for _, from := range []string{"leader", "follower"} {
 			t.Run(fault+"/"+from, func(t *testing.T) {
@@ -173,7 +173,7 @@ func TestSimEntryThatTheLeaderNeverWrote(t *testing.T) {
 
 // A deposed leader's requests arrive after the next leader has written other entries. They are rejected, and
 // their commands are retried.
-func TestSimEntriesOfADeposedLeader(t *testing.T) {
+func TestSimLateEntriesOfADeposedLeaderAreRejected(t *testing.T) {
 	slow := Timing{Heartbeat: 10 * time.Second, Election: 10 * time.Second, Lease: 10 * time.Second, RPC: 10 * time.Second}
 	runSim(t, 3, func(c *Config) { c.Timing = slow }, func(s *sim) {
 		old, next := s.leader(), s.followers()[0]
@@ -219,7 +219,7 @@ func TestSimEntriesOfADeposedLeader(t *testing.T) {
 
 // Under load, connections keep breaking before or after their data arrives. Nothing is lost or applied twice,
 // and the logs stay identical.
-func TestSimEntriesAreLostOnTheirWay(t *testing.T) {
+func TestSimBrokenConnectionsLoseNoEntries(t *testing.T) {
 	longtest.Skip(t)
 	first, seeds := simSeeds(t, 4)
 	for seed := first; seed < first+seeds; seed++ {

@@ -9,7 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestOnlyAMemberThatAQuorumCanSpareIsShort(t *testing.T) {
+func TestAMemberDropsOutOnlyIfAQuorumCanSpareIt(t *testing.T) {
 	type report = trivetpb.Resources
 	large, small, full := &report{MemoryLimitBytes: 1 << 30}, &report{MemoryLimitBytes: 512 << 20}, &report{DiskFull: true, DiskRoomBytes: 1}
 	for name, c := range map[string]struct {

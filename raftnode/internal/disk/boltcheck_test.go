@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-func TestAFileThatAnotherProcessHasIsNotCalledDamaged(t *testing.T) {
+func TestLockedBoltFileIsNotReportedAsCorrupt(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "stable.db")
 	db, err := bbolt.Open(path, 0o600, nil)
 	require.NoError(t, err)

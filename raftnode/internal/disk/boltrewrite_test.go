@@ -39,7 +39,7 @@ func (d *lostDisk) Sync() error { return nil }
 
 // After a failed sync, the disk has the old state and the page cache the new one. A power loss during the
 // rewrite leaves one of them intact, and a complete rewrite leaves the new one.
-func TestSettleBoltLosesNothing(t *testing.T) {
+func TestBoltRewriteSurvivesPowerLoss(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file.db")
 	state := func() (values map[string]string) {
 		require.NoError(t, CheckBolt(path))

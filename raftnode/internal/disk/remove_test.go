@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSpaceIsGivenBackALittleAtATime(t *testing.T) {
+func TestShrinkerFreesSpaceGradually(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		size := func(f *os.File) int64 {
 			info, err := f.Stat()
@@ -38,7 +38,7 @@ func TestSpaceIsGivenBackALittleAtATime(t *testing.T) {
 	})
 }
 
-func TestAFileWithANameIsLeftWhole(t *testing.T) {
+func TestShrinkerKeepsLinkedFiles(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a")
 	file, err := os.Create(path)
 	require.NoError(t, err)

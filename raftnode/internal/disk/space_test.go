@@ -7,14 +7,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSpaceOfAFolder(t *testing.T) {
+func TestSpaceOfADirectory(t *testing.T) {
 	free, size := SpaceOf(t.TempDir()).Bytes()
 	require.Positive(t, free)
 	require.Greater(t, size, free)
 }
 
 // A hung file system blocks no caller, and only one goroutine waits for it.
-func TestSpaceOfAFileSystemThatHangs(t *testing.T) {
+func TestSpaceDoesNotBlockOnAHungFileSystem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked, response := 0, make(chan uint64)
 		s := &Space{read: func(string) (uint64, uint64) { asked++; return <-response, 100 }}

@@ -48,7 +48,7 @@ func TestDeletingKeysFreesAFullDisk(t *testing.T) {
 	require.True(t, g.schedule.isDue(), "only a new snapshot frees the space of the old one")
 }
 
-func TestOtherFilesInTheDataDirectoryAreNotRoom(t *testing.T) {
+func TestForeignFilesDoNotCountAsAvailableSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, _ := newGuard(t, DefaultLogBytes)
 		for name, bytes := range map[string]int{"raft/wal/1": 200, "snapshots/1/state.bin": 40, "audit.log": 5000} {

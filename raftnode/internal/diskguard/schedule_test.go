@@ -11,7 +11,7 @@ import (
 
 // A large snapshot, taken or received, delays the next until as much log was applied as its size. A smaller one
 // has no effect.
-func TestALargeSnapshotPutsOffTheNext(t *testing.T) {
+func TestALargeSnapshotDelaysTheNext(t *testing.T) {
 	const limit, large = DefaultLogBytes, 4 * largeSnapshot
 	after := func(s *schedule) (bytes int64) {
 		for due := false; !due; bytes, due = s.due() {
@@ -47,7 +47,7 @@ func TestALargeSnapshotPutsOffTheNext(t *testing.T) {
 	require.LessOrEqual(t, after(s), int64(limit/2), "who wants more has more")
 }
 
-func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
+func TestHeavyWritesDeferALargeSnapshot(t *testing.T) {
 	const (
 		limit = DefaultLogBytes
 		heavy = 8 << 20 // a second
@@ -134,7 +134,7 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 }
 
 // A paused process applies nothing, however many callers wait.
-func TestStandingStillIsNoLull(t *testing.T) {
+func TestAPausedProcessSeesNoLull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const state = 2 * DefaultLogBytes
 		s := newSchedule(DefaultLogBytes)
@@ -150,7 +150,7 @@ func TestStandingStillIsNoLull(t *testing.T) {
 }
 
 // Members wait for different amounts under heavy writes too.
-func TestASnapshotThatIsPutOffKeepsWhatWasDrawn(t *testing.T) {
+func TestADeferredSnapshotKeepsItsJitter(t *testing.T) {
 	const state = 8 * DefaultLogBytes
 	s := newSchedule(DefaultLogBytes)
 	s.next = DefaultLogBytes * 3 / 4
@@ -161,7 +161,7 @@ func TestASnapshotThatIsPutOffKeepsWhatWasDrawn(t *testing.T) {
 }
 
 // The log that a failed snapshot did not save still counts, so the retry is not deferred as long again.
-func TestAFailedSnapshotLeavesTheLogBehind(t *testing.T) {
+func TestUnsavedLogCountsAfterAFailedSnapshot(t *testing.T) {
 	const state = 4 * DefaultLogBytes
 	s := newSchedule(DefaultLogBytes)
 	s.applied(state + 1)
@@ -180,7 +180,7 @@ func TestAFailedSnapshotLeavesTheLogBehind(t *testing.T) {
 	require.Zero(t, s.behind())
 }
 
-func TestNoSnapshotIsDueBesideTheLast(t *testing.T) {
+func TestNoSnapshotIsDueWhileStopping(t *testing.T) {
 	s := newSchedule(1 << 20)
 	s.applied(1 << 20)
 	require.True(t, s.last(0))
@@ -189,7 +189,7 @@ func TestNoSnapshotIsDueBesideTheLast(t *testing.T) {
 }
 
 // A state that would take long to write gets no snapshot at a stop.
-func TestALastSnapshotIsOfWhatIsSoonWritten(t *testing.T) {
+func TestALargeStateGetsNoSnapshotAtShutdown(t *testing.T) {
 	s := newSchedule(1 << 20)
 	s.applied(1 << 20)
 	require.False(t, s.last(maxStopBytes+1))

@@ -10,7 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestGroupsHaveBounds(t *testing.T) {
+func TestBatchesAreBounded(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		commands, size int
@@ -47,7 +47,7 @@ func TestGroupsHaveBounds(t *testing.T) {
 	}
 }
 
-func TestNoMoreThanSomeEntriesAreUnderWay(t *testing.T) {
+func TestEntriesInFlightAreLimited(t *testing.T) {
 	d := newFakeQueue()
 	d.lead(3)
 	for range 10 {
@@ -65,7 +65,7 @@ func TestNoMoreThanSomeEntriesAreUnderWay(t *testing.T) {
 
 // A few proposals do not take the slot beside a large batch. They wait until they are as many, or that batch
 // completes. This applies to entries and to forwards.
-func TestFewDoNotGoBesideMany(t *testing.T) {
+func TestSmallBatchWaitsBehindALargerOne(t *testing.T) {
 	for _, leads := range []bool{true, false} {
 		d := newFakeQueue()
 		d.leaderIs = "n2"
@@ -120,7 +120,7 @@ func TestFewDoNotGoBesideMany(t *testing.T) {
 }
 
 // If the last batch was shared, runnable callers get to propose before the next one is formed.
-func TestGroupsWaitForWhoCanRun(t *testing.T) {
+func TestDispatcherYieldsToRunnableCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newFakeQueue()
 		d.lead(3)
@@ -156,7 +156,7 @@ func TestGroupsWaitForWhoCanRun(t *testing.T) {
 }
 
 // Entries are in flight up to the limit, and the commands that queue up meanwhile form one batch.
-func TestEntriesUnderWay(t *testing.T) {
+func TestCommandsAreBatchedWhileEntriesAreInFlight(t *testing.T) {
 	for most := 1; most < 5; most++ {
 		d := newFakeQueue()
 		d.Queue.InFlight = most

@@ -51,7 +51,7 @@ func TestAnExpireIsTheFirstEntryOfItsMillisecond(t *testing.T) {
 }
 
 // At the start of a term, the state's clock is that of the current millisecond.
-func TestAnExpireThatWaitsLeavesThoughNobodyWrites(t *testing.T) {
+func TestAWaitingExpireIsProposedWithoutOtherWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, applied := newFakeQueue(), make(chan raft.Log, 1)
 		d.Apply = func(l raft.Log) { applied <- l }
@@ -66,7 +66,7 @@ func TestAnExpireThatWaitsLeavesThoughNobodyWrites(t *testing.T) {
 	})
 }
 
-func TestAnExpireThatWaitsIsGivenUp(t *testing.T) {
+func TestAWaitingExpireIsAbandonedWithItsLeadership(t *testing.T) {
 	for name, end := range map[string]func(*fakeQueue){
 		"the term ends":           func(d *fakeQueue) { d.StepDown(0) },
 		"the term is handed over": func(d *fakeQueue) { d.Pause(3) },

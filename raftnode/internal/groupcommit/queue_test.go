@@ -128,7 +128,7 @@ func TestQueueIsBoundedByBytes(t *testing.T) {
 	require.False(t, problem.Unknown)
 }
 
-func TestWhoGivesUpIsToldWhatIsKnown(t *testing.T) {
+func TestTimedOutCallerGetsTheKnownOutcome(t *testing.T) {
 	d := newFakeQueue()
 	d.lead(3)
 	under, _ := d.submit(commandsOf(1, 10), false)
@@ -148,7 +148,7 @@ func TestWhoGivesUpIsToldWhatIsKnown(t *testing.T) {
 	require.Zero(t, d.bytes.Total())
 }
 
-func TestWhatBecomesOfAnEntryOfADeposedLeader(t *testing.T) {
+func TestOutcomesOfADeposedLeadersEntry(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		happens func(d *fakeQueue, l raft.Log)
@@ -219,7 +219,7 @@ func TestWhatBecomesOfAnEntryOfADeposedLeader(t *testing.T) {
 
 // The notice of a term's end may arrive late, during this member's next term, or early, before the term-start
 // entry is applied.
-func TestLateNoticesOfTheEndOfATerm(t *testing.T) {
+func TestLateStepDownNoticesSpareTheCurrentTerm(t *testing.T) {
 	t.Run("entries of the term that is led now are not put back", func(t *testing.T) {
 		d := newFakeQueue()
 		d.lead(4)
@@ -244,7 +244,7 @@ func TestLateNoticesOfTheEndOfATerm(t *testing.T) {
 	})
 }
 
-func TestForwardsHopOnce(t *testing.T) {
+func TestCommandsAreForwardedOnlyOnce(t *testing.T) {
 	d := newFakeQueue()
 	d.leaderIs = "n2"
 	_, problem := d.submit(commandsOf(1, 10), true)
@@ -288,7 +288,7 @@ func TestAForwardThatMayBeStoredIsOfUnknownOutcome(t *testing.T) {
 	}
 }
 
-func TestForwardsGoOutAgainUntilTheyAreAnswered(t *testing.T) {
+func TestForwardsAreRetriedUntilTheyHaveResults(t *testing.T) {
 	d := newFakeQueue()
 	d.leaderIs = "n2"
 	p, _ := d.submit(commandsOf(4, 10), false)
@@ -324,7 +324,7 @@ func TestForwardsGoOutAgainUntilTheyAreAnswered(t *testing.T) {
 
 // If a caller gives up on a requeued command, it is reported as not applied only if no earlier attempt may have
 // been.
-func TestWhoGivesUpAfterAnAttempt(t *testing.T) {
+func TestTimeoutAfterARetryReflectsEarlierAttempts(t *testing.T) {
 	for name, c := range map[string]struct {
 		respond *trivetpb.Result
 		err     error
@@ -470,7 +470,7 @@ func TestAHangingLeaderDoesNotHoldUpTheNext(t *testing.T) {
 }
 
 // Commands forwarded to a member that was about to lead are not forwarded again.
-func TestForwardsDoNotHopFromANodeThatWasAboutToLead(t *testing.T) {
+func TestDeposedNewLeaderDoesNotForwardReceivedCommands(t *testing.T) {
 	d := newFakeQueue()
 	d.leaderIs = "n1" // the marker is not applied yet
 	p, problem := d.submit(commandsOf(2, 10), true)
@@ -483,7 +483,7 @@ func TestForwardsDoNotHopFromANodeThatWasAboutToLead(t *testing.T) {
 	require.Zero(t, d.bytes.Total())
 }
 
-func TestTheEndAnswersEverybody(t *testing.T) {
+func TestAbandonFailsAllCommands(t *testing.T) {
 	d := newFakeQueue()
 	d.lead(3)
 	under, _ := d.submit(commandsOf(1, 10), false)
@@ -504,7 +504,7 @@ func putCommand(key, value string) *trivetpb.Command {
 		Put: &trivetpb.PutOp{Key: []byte(key), Value: []byte(value)}}}}}
 }
 
-func TestAFullQueueAcceptsOtherNames(t *testing.T) {
+func TestAFullQueueAcceptsOtherTokenNames(t *testing.T) {
 	d := newFakeQueue()
 	d.TokenName = func(id uint64) string { return []string{1: "shop", 2: "bank"}[id] }
 	_, problem := d.submitAs("shop", []Command{{Data: make([]byte, d.MaxBytes)}}, false)

@@ -16,7 +16,7 @@ import (
 
 // The buffer of a proposal's commands is reused only once all have their results, because every attempt reads
 // it. TestMain overwrites released buffers.
-func TestCommandsAreReadByEachAttempt(t *testing.T) {
+func TestCommandBuffersAreReusedOnlyAfterTheLastAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 100
 		commands := make([]*trivetpb.Command, n)
@@ -95,7 +95,7 @@ func TestCommandsAreReadByEachAttempt(t *testing.T) {
 }
 
 // Writes are accepted while an entry is being encoded. Anything that would release that entry's commands waits.
-func TestAnEntryIsMadeWithoutTheLock(t *testing.T) {
+func TestAnEntryIsEncodedWithoutTheLock(t *testing.T) {
 	for name, end := range map[string]func(*Queue){
 		"StepDown": func(q *Queue) { q.StepDown(0) },
 		"Abandon":  func(q *Queue) { q.Abandon(notLeading.Problem) },

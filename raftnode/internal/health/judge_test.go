@@ -101,7 +101,7 @@ func TestLargeWritesAreNotSlowness(t *testing.T) {
 	require.Empty(t, newCluster(3).run(100, machine{write: 200 * ms, writeBytes: 8 << 20}))
 }
 
-func TestSnapshotIsAnExcuseForALimitedTime(t *testing.T) {
+func TestSnapshotExcusesSlownessForALimitedTime(t *testing.T) {
 	c, snapshot := newCluster(3), machine{write: 300 * ms, snapshotting: true}
 	require.Empty(t, c.run(50, snapshot))
 	require.Empty(t, c.run(50))

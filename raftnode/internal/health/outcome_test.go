@@ -70,7 +70,7 @@ func (s *subject) run(ticks int, before func()) {
 func (s *subject) peersAdvance() { s.peers[0].AppliedIndex++; s.peers[1].AppliedIndex++ }
 func (s *subject) keepUp()       { s.peersAdvance(); s.state.Applied = s.peers[0].AppliedIndex }
 
-func TestOnePeerCannotPutAMemberBehind(t *testing.T) {
+func TestOnePeerCannotMarkAMemberAsBehind(t *testing.T) {
 	s := newSubject()
 	s.state.Leader = "1"
 	s.run(100, func() { s.peers[0].AppliedIndex += 1000 })
@@ -127,7 +127,7 @@ func TestRelapsesLengthenTheTimeThatAMemberMustKeepUp(t *testing.T) {
 	}
 }
 
-func TestLagThatRecursPutsAMemberBehind(t *testing.T) {
+func TestRecurringLagMarksAMemberAsBehind(t *testing.T) {
 	s := newSubject()
 	for range occasionalTicks {
 		require.Nil(t, s.Behind())
@@ -150,13 +150,13 @@ func TestCatchingUpIsNoFaultAndEndsAtOnce(t *testing.T) {
 	require.Nil(t, s.Behind())
 }
 
-func TestReportsOfEarlierReleasesAreAContrast(t *testing.T) {
+func TestReportsOfEarlierReleasesServeAsABaseline(t *testing.T) {
 	s := newSubject()
 	s.run(10, func() { s.Wrote(200*ms, 0) })
 	require.Equal(t, "disk", s.Verdict().CauseName())
 }
 
-func TestLeaderLosesATrialOnlyToAQuorumThatIsMuchFaster(t *testing.T) {
+func TestLeadersLinksAreSlowOnlyIfAQuorumsAreMuchFaster(t *testing.T) {
 	const timeout = 500 * ms
 	for name, c := range map[string]struct {
 		own   time.Duration

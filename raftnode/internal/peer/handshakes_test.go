@@ -40,7 +40,7 @@ func TestAFloodKeepsNoMemberOut(t *testing.T) {
 }
 
 // Eviction takes a slot from the source with the most, so a slow member keeps its own.
-func TestAFloodTakesItsOwnSlots(t *testing.T) {
+func TestAFloodEvictsItsOwnConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()
 		portPair(t, sn)
@@ -60,7 +60,7 @@ func TestAFloodTakesItsOwnSlots(t *testing.T) {
 	})
 }
 
-func TestSourcesOfConnections(t *testing.T) {
+func TestConnectionSourceIsAnAddressOrIPv6Prefix(t *testing.T) {
 	for remote, want := range map[string]string{
 		"192.0.2.7:80":            "192.0.2.7",
 		"[::ffff:192.0.2.7]:80":   "192.0.2.7",

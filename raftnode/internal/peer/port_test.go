@@ -39,7 +39,7 @@ func portPair(t *testing.T, sn *memnet.Net) (*Port, func(cluster, id string) *Po
 	return n1, port
 }
 
-func TestHandshakeRefusesStrangers(t *testing.T) {
+func TestHandshakeRefusesNonMembers(t *testing.T) {
 	for _, c := range []struct{ name, cluster, id, to, reason string }{
 		{"another cluster", "c2", "n2", "n1", "belongs to cluster c1, not c2"},
 		{"a member that meant another", "c1", "n2", "n3", "this is member n1, not n3"},
@@ -66,7 +66,7 @@ func TestHandshakeRefusesStrangers(t *testing.T) {
 	}
 }
 
-func TestHandshakeLetsMembersIn(t *testing.T) {
+func TestHandshakeAcceptsMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, other := portPair(t, memnet.New())
 		n2 := other("c1", "n2")
@@ -86,7 +86,7 @@ func TestHandshakeLetsMembersIn(t *testing.T) {
 }
 
 // Random bytes, partial handshakes and silence hold no slot for long, and block no member.
-func TestHandshakeBoundsStrangers(t *testing.T) {
+func TestHandshakeLimitsUnidentifiedConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()
 		n1, other := portPair(t, sn)
@@ -166,7 +166,7 @@ func (m *changingMembers) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 func (m *changingMembers) StillAuthorized(Conn) bool { return !m.removed.Load() }
 
 // A configuration change between a caller's admission and its registration is not missed.
-func TestPortLetsNobodyInBehindAConfiguration(t *testing.T) {
+func TestPortRefusesAPeerRemovedDuringItsHandshake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, other := portPair(t, memnet.New())
 		n1.Members = &changingMembers{port: n1}
@@ -182,7 +182,7 @@ func TestPortLetsNobodyInBehindAConfiguration(t *testing.T) {
 
 // Unlisted peers share a limit of their own, and take no connections from members. They are disconnected once a
 // configuration newer than their claim is committed without them.
-func TestPortBoundsThoseThatAreNotKnownYet(t *testing.T) {
+func TestPortLimitsUnlistedPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, other := portPair(t, memnet.New())
 		n1.Members = anyMembers{5}
@@ -248,7 +248,7 @@ func (s echoServer) Confirm(r *trivetpb.ConfirmRequest) *trivetpb.ConfirmReply {
 }
 
 // Each request's timeout is shorter than Port.Silence, but together they exceed it.
-func TestPeerRequestsOfLittleTimeLeaveASilentConnection(t *testing.T) {
+func TestShortRequestsTogetherCloseASilentConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()
 		n1, other := portPair(t, sn)
@@ -333,7 +333,7 @@ func TestPeerRequests(t *testing.T) {
 }
 
 // A connection that falls silent with a request in flight is closed, so that the next request redials.
-func TestPeerRequestsLeaveASilentConnection(t *testing.T) {
+func TestPeerRequestsCloseASilentConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()
 		n1, other := portPair(t, sn)

@@ -13,7 +13,7 @@ import (
 )
 
 // The peer reads nothing, and the queue fills before any request has been pending long enough to close the connection.
-func TestACallDoesNotOutwaitItsContextForRoomInTheQueue(t *testing.T) {
+func TestCallOnAFullQueueEndsWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()

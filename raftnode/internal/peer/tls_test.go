@@ -47,7 +47,7 @@ func firstFlight(t *testing.T, as *TLS) []byte {
 
 // Connections that stall during or after the TLS handshake hold only handshake slots, and not for long. A
 // member can connect meanwhile.
-func TestTLSHandshakeBoundsStrangers(t *testing.T) {
+func TestTLSHandshakeLimitsUnidentifiedConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()
 		n1, other := portPair(t, sn)
@@ -120,7 +120,7 @@ func (strictMembers) Distrusts(c Conn) string {
 }
 
 // Close returns at once even if the peer does not read, where a close_notify alert would block.
-func TestTLSCloseWaitsForNobody(t *testing.T) {
+func TestTLSCloseDoesNotBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		of := certificates(t)
 		a, b := net.Pipe() // unbuffered

@@ -82,7 +82,7 @@ func FuzzServerAddress(f *testing.F) {
 	})
 }
 
-func TestNamesOfFoldersAndKeys(t *testing.T) {
+func TestIncarnationAndKeySyntax(t *testing.T) {
 	for name, ok := range map[string]bool{"0": true, "09azAZ": true, strings.Repeat("f", 64): true, "": false, strings.Repeat("f", 65): false, "a.b": false, "é": false, "a\n": false} {
 		require.Equal(t, ok, ValidIncarnation(name), "%q", name)
 	}

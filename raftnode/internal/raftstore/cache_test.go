@@ -38,7 +38,7 @@ func TestEntryCacheHoldsTheNewest(t *testing.T) {
 }
 
 // An idle member releases its cached entries.
-func TestEntryCacheForgetsTheOld(t *testing.T) {
+func TestEntryCacheEvictsOldEntries(t *testing.T) {
 	var c entryCache
 	c.age()
 	for i := uint64(5); i < 10; i++ {

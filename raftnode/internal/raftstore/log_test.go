@@ -43,7 +43,7 @@ func TestLogStampsRaftsOwnEntries(t *testing.T) {
 	})
 }
 
-func TestLogNamesAnEntryThatReadsBackOtherwise(t *testing.T) {
+func TestLogNamesACorruptEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, damage := range []func(*raft.Log){
 			func(l *raft.Log) { l.Data[0] ^= 1 },
@@ -75,7 +75,7 @@ func TestLogNamesAnEntryThatReadsBackOtherwise(t *testing.T) {
 	})
 }
 
-func TestLogRefusesAnEntryThatWasAlteredOnItsWay(t *testing.T) {
+func TestLogRefusesAnEntryCorruptedInTransit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := memdisk.New()
 		g, _ := guarded(d)
@@ -86,7 +86,7 @@ func TestLogRefusesAnEntryThatWasAlteredOnItsWay(t *testing.T) {
 	})
 }
 
-func TestLogNeverTriesAFailedSyncAgain(t *testing.T) {
+func TestLogNeverRetriesAFailedSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := memdisk.New()
 		g, failed := guarded(d)
@@ -116,7 +116,7 @@ func TestLogGivesUpOnADiskThatHangs(t *testing.T) {
 }
 
 // The watchdog counts ticks, so a paused process or frozen machine is not mistaken for a slow disk.
-func TestLogWatchCountsTicks(t *testing.T) {
+func TestLogWatchdogCountsTicks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, failed := guarded(memdisk.New())
 		stop := g.watch(1)
@@ -132,7 +132,7 @@ func TestLogWatchCountsTicks(t *testing.T) {
 	})
 }
 
-func TestLogKeepsWhatWasApplied(t *testing.T) {
+func TestLogNeverTruncatesAppliedEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, failed := guarded(memdisk.New())
 		require.NoError(t, g.StoreLogs([]*raft.Log{memdisk.Entry(1, 1, 1, "a"), memdisk.Entry(2, 1, 1, "b"), memdisk.Entry(3, 1, 1, "c"), memdisk.Entry(4, 1, 1, "d")}))
@@ -147,7 +147,7 @@ func TestLogKeepsWhatWasApplied(t *testing.T) {
 }
 
 // An entry of a later format stops the member, which would otherwise fall behind silently.
-func TestEntryOfALaterFormatStops(t *testing.T) {
+func TestEntryOfALaterFormatStopsTheMember(t *testing.T) {
 	g, failed := guarded(memdisk.New())
 	l := memdisk.Entry(1, 1, 1, "data")
 	l.Extensions[0] = 2
@@ -158,7 +158,7 @@ func TestEntryOfALaterFormatStops(t *testing.T) {
 }
 
 // A read from a poisoned store terminates raft's goroutine, because raft would panic on an error.
-func TestLogEndsItsReaderOncePoisoned(t *testing.T) {
+func TestPoisonedLogTerminatesRaftsReader(t *testing.T) {
 	g := NewLog(memdisk.New(), "the log", time.Second, func(error) {}, nil)
 	require.NoError(t, g.StoreLogs([]*raft.Log{memdisk.Entry(1, 1, 1, "a"), memdisk.Entry(2, 1, 1, "b")}))
 	g.Start()
@@ -175,7 +175,7 @@ func TestLogEndsItsReaderOncePoisoned(t *testing.T) {
 }
 
 // Readers other than raft get applied entries, and ErrGone for compacted ones.
-func TestLogIsReadBesideRaft(t *testing.T) {
+func TestLogReadServesCallersOtherThanRaft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := memdisk.New()
 		g, failed := guarded(d)
@@ -220,7 +220,7 @@ func (d beforeDelete) DeleteRange(from, to uint64) error {
 }
 
 // Entries that the leader's snapshot is about to replace are no evidence against the leader.
-func TestLogComparesOnlyWhatWasApplied(t *testing.T) {
+func TestLogComparesOnlyAppliedEntries(t *testing.T) {
 	d := memdisk.New()
 	g, failed := guarded(d)
 	g.Applied = func() uint64 { return 2 }
@@ -249,7 +249,7 @@ func (c closedMeanwhile) GetLog(uint64, *raft.Log) error {
 	return errors.New("file already closed")
 }
 
-func TestLogTakesAReadBesideItsCloseForNoDamage(t *testing.T) {
+func TestLogReadDuringCloseIsNotCorruption(t *testing.T) {
 	g, failed := guarded(memdisk.New())
 	stopped := errors.New("stopped")
 	g.Inner = closedMeanwhile{g.Inner, func() { g.Close(stopped) }}

@@ -83,7 +83,7 @@ func TestStableBelongsToOneMember(t *testing.T) {
 	})
 }
 
-func TestStableNamesAFlippedBit(t *testing.T) {
+func TestStableDetectsAFlippedBit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := memdisk.New()
 		s, err := NewStable(d, "stable.db", func(error) {})
@@ -95,7 +95,7 @@ func TestStableNamesAFlippedBit(t *testing.T) {
 	})
 }
 
-func TestStableFailsTheNodeWhereAWriteFails(t *testing.T) {
+func TestStableWriteFailureStopsTheMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := memdisk.New()
 		var failed error

@@ -10,7 +10,7 @@ import (
 
 // The wait follows the duration of rounds, up to a limit, so that a distant cluster does not always ask all
 // voters.
-func TestThePollWaitsAsLongAsTheNetworkTakes(t *testing.T) {
+func TestPollWaitFollowsTheRoundTrip(t *testing.T) {
 	for _, row := range []struct{ round, want time.Duration }{
 		{0, MinPollWait},
 		{100 * time.Microsecond, MinPollWait},
@@ -28,7 +28,7 @@ func TestThePollWaitsAsLongAsTheNetworkTakes(t *testing.T) {
 }
 
 // The order lists each voter of the configuration once, and is stable.
-func TestTheLineFollowsTheConfiguration(t *testing.T) {
+func TestPollOrderFollowsTheConfiguration(t *testing.T) {
 	p := poll{}
 	server := func(id string, s raft.ServerSuffrage) raft.Server {
 		return raft.Server{ID: raft.ServerID(id), Suffrage: s}

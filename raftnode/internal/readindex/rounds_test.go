@@ -34,7 +34,7 @@ func heldRounds(ctx context.Context) (*rounds, chan time.Duration, *atomic.Uint6
 }
 
 // A reader returns exactly at its deadline, and within lateAfter of a cancellation.
-func TestRoundsThatTakeLong(t *testing.T) {
+func TestSlowRoundsHonorDeadlinesAndCancellation(t *testing.T) {
 	const never = time.Hour
 	for name, row := range map[string]struct {
 		rounds       []time.Duration // what each takes
@@ -134,7 +134,7 @@ func TestRoundsAreShared(t *testing.T) {
 }
 
 // If the last round was shared, runnable readers get to join before the next one begins.
-func TestRoundsWaitForWhoCanRun(t *testing.T) {
+func TestRoundsYieldToRunnableReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		life, end := context.WithCancel(t.Context())
 		defer end()
@@ -165,7 +165,7 @@ func TestRoundsWaitForWhoCanRun(t *testing.T) {
 }
 
 // Readers arrive at random, two per round trip, and rounds complete out of order.
-func TestRoundsOverlapOnlyOverADistance(t *testing.T) {
+func TestRoundsOverlapOnlyWithLongRoundTrips(t *testing.T) {
 	for roundTrip, overlaps := range map[time.Duration]bool{200 * time.Microsecond: false, 2 * time.Millisecond: true, 50 * time.Millisecond: true} {
 		synctest.Test(t, func(t *testing.T) {
 			life, end := context.WithCancel(t.Context())

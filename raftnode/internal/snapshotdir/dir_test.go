@@ -130,7 +130,7 @@ func TestTheChecksumNeverChanges(t *testing.T) {
 
 // A flipped bit either causes an error that names the snapshot, or changes nothing. In a file from raft's
 // store, it may change the configuration.
-func TestEachBitOfAMeta(t *testing.T) {
+func TestEveryBitFlipInMetaIsDetectedOrHarmless(t *testing.T) {
 	for _, checksum := range []bool{true, false} {
 		d, writer := openBoth(t)
 		if checksum {
@@ -163,7 +163,7 @@ func TestEachBitOfAMeta(t *testing.T) {
 	}
 }
 
-func TestAMetaThatAnEditorHasSaved(t *testing.T) {
+func TestMetaSavedByAnEditorIsAccepted(t *testing.T) {
 	d := open(t, t.TempDir())
 	id := take(t, d, 1, nil)
 	path := filepath.Join(d.pathOf(id), metaName)
@@ -173,7 +173,7 @@ func TestAMetaThatAnEditorHasSaved(t *testing.T) {
 	requireNewest(t, d, id, nil)
 }
 
-func TestADamagedStateIsNamed(t *testing.T) {
+func TestACorruptStateIsNamed(t *testing.T) {
 	d := open(t, t.TempDir())
 	path := filepath.Join(d.pathOf(take(t, d, 1, []byte("state"))), stateName)
 	for content, want := range map[string]string{"stale": "does not match its checksum", "stat": "has 4 bytes", "states": "has 6 bytes"} {
@@ -188,7 +188,7 @@ func TestADamagedStateIsNamed(t *testing.T) {
 	require.Empty(t, d.readers)
 }
 
-func TestNothingRestsOnAnOlderSnapshot(t *testing.T) {
+func TestNothingDependsOnAnOlderSnapshot(t *testing.T) {
 	for old, damage := range map[string]string{`"ID"`: `"IE"`, `"ID":"3`: `"ID":"7`, `"Term":3`: `"Term":7`, `{`: `[`} {
 		d, rafts := openBoth(t)
 		path := filepath.Join(d.pathOf(take(t, rafts, 1, nil)), metaName)
@@ -203,7 +203,7 @@ func TestNothingRestsOnAnOlderSnapshot(t *testing.T) {
 	}
 }
 
-func TestACopyIsLeftAloneButARenamedSnapshotIsMissed(t *testing.T) {
+func TestACopyIsIgnoredButARenamedSnapshotIsReported(t *testing.T) {
 	d := open(t, t.TempDir())
 	first := take(t, d, 5, nil)
 	require.NoError(t, os.CopyFS(d.pathOf(first+".bak"), os.DirFS(d.pathOf(first))))
@@ -219,7 +219,7 @@ func TestACopyIsLeftAloneButARenamedSnapshotIsMissed(t *testing.T) {
 	}
 }
 
-func TestTheLaterOfTwoWithOneEndIsTheNewer(t *testing.T) {
+func TestLaterSnapshotWinsAtTheSameIndex(t *testing.T) {
 	path := t.TempDir()
 	for i, clock := range []time.Duration{time.Hour, 0, 0} {
 		synctest.Test(t, func(t *testing.T) {
@@ -298,7 +298,7 @@ func TestOnlyRemovedSnapshotsThatNobodyReadsLoseTheirSpace(t *testing.T) {
 	})
 }
 
-func TestAnAddressThatIsNotUTF8IsNoDamage(t *testing.T) {
+func TestNonUTF8AddressIsNotCorruption(t *testing.T) {
 	d := open(t, t.TempDir())
 	sink, err := d.Create(1, 1, 1, raft.Configuration{Servers: []raft.Server{{ID: "n\xff", Address: "\xa0\xe2\x82a:1"}}}, 1, nil)
 	require.NoError(t, err)
@@ -307,7 +307,7 @@ func TestAnAddressThatIsNotUTF8IsNoDamage(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func TestAllIsSyncedBeforeASnapshotHasItsName(t *testing.T) {
+func TestSnapshotIsSyncedBeforeItsRename(t *testing.T) {
 	defer func(file func(*os.File) error, dirPath func(string) error) { syncFile, syncDir = file, dirPath }(syncFile, syncDir)
 	d := open(t, t.TempDir())
 	sink := begin(t, d, 1)

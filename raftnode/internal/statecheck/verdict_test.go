@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestWhoIsWrong(t *testing.T) {
+func TestVerdictIdentifiesTheDivergedMember(t *testing.T) {
 	const mine, other, third = 1, 2, 3
 	for name, row := range map[string]struct {
 		count hashCount

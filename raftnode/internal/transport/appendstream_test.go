@@ -47,7 +47,7 @@ func request(term uint64, entries ...*raft.Log) *raft.AppendEntriesRequest {
 	}
 }
 
-func TestRequestsAndAnswersArriveAsTheyWereSent(t *testing.T) {
+func TestRequestsAndResponsesRoundTrip(t *testing.T) {
 	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
 		dated := memdisk.Entry(11, 5, 5, "c")
 		dated.Type, dated.AppendedAt = raft.LogConfiguration, time.Unix(1_800_000_000, 7).UTC()
@@ -65,7 +65,7 @@ func TestRequestsAndAnswersArriveAsTheyWereSent(t *testing.T) {
 	})
 }
 
-func TestNoRequestGetsTheAnswerToAnother(t *testing.T) {
+func TestNoRequestGetsAnothersResponse(t *testing.T) {
 	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
 		outcome := sending(leader, 5)
 		rpc := <-follower.Consumer()
@@ -113,7 +113,7 @@ func TestAnAcknowledgementWaitsForBothDisks(t *testing.T) {
 }
 
 // raft never sees a commit index beyond the request. HeardCommit does, but only with the frame codec.
-func TestTheCommitThatAFollowerHears(t *testing.T) {
+func TestOnlyHeardCommitExceedsTheRequest(t *testing.T) {
 	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
 		req, sent := request(5), make(chan error, 1)
 		req.LeaderCommitIndex = 50

@@ -59,7 +59,7 @@ func transportsOver(t *testing.T, p1, p2 *peer.Port) (n1 *Transport, n2 *Transpo
 }
 
 // As when the voter was restarted since the last election.
-func TestAVoteIsAskedForPastDeadConnections(t *testing.T) {
+func TestVoteRequestIsRetriedOnDeadConnections(t *testing.T) {
 	for name, ask := range map[string]func(*Transport) error{
 		"pre-vote": func(tr *Transport) error {
 			return tr.RequestPreVote("n1", "", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{})
@@ -115,7 +115,7 @@ func TestAVoterThatIsDownIsDialedOnce(t *testing.T) {
 }
 
 // raft runs before NewRaft returns. Its messages must wait until then, because resolving an address needs raft.
-func TestNothingIsSentBeforeTheNodeKnowsItsRaft(t *testing.T) {
+func TestNothingIsSentBeforeSetState(t *testing.T) {
 	for name, send := range map[string]func(*Transport) error{
 		"pre-vote": func(tr *Transport) error {
 			return tr.RequestPreVote("n2", "", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{})
@@ -197,7 +197,7 @@ func TestHeartbeatsThatMayBypassRaftsMainGoroutine(t *testing.T) {
 }
 
 // Members are addressed by ID, so that votes and leaders survive a change of address.
-func TestTransportSpeaksOfIDs(t *testing.T) {
+func TestTransportAddressesMembersByID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, _ := heartbeatPair(t)
 		require.EqualValues(t, "n1", n1.LocalAddr())
@@ -208,7 +208,7 @@ func TestTransportSpeaksOfIDs(t *testing.T) {
 }
 
 // A request commits only the entries that it covers, over either transport.
-func TestNoMessageCommitsBeyondItself(t *testing.T) {
+func TestNoMessageCommitsBeyondItsLastEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, n2 := heartbeatPair(t)
 		n1.SetState(func() raft.RaftState { return raft.Follower }, func() uint64 { return 0 }, nil)

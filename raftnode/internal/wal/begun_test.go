@@ -17,7 +17,7 @@ import (
 
 // The newest segment must exist once it has held an entry. Before that, a crash may have prevented its
 // creation.
-func TestWALWithoutItsNewestSegment(t *testing.T) {
+func TestWALDetectsALostNewestSegment(t *testing.T) {
 	with := func(t *testing.T, dir string, use func(*Log)) {
 		l, err := Open(dir, hclog.NewNullLogger())
 		require.NoError(t, err)
@@ -76,7 +76,7 @@ func TestWALWithoutItsNewestSegment(t *testing.T) {
 
 // A process is killed before it has synced a segment's first batch, and the power fails while the next start syncs it. The batch
 // was never acknowledged, so the start after that must not miss it.
-func TestWALNotesASegmentOnlyOnceItIsSynced(t *testing.T) {
+func TestWALRecordsASegmentOnlyOnceItIsSynced(t *testing.T) {
 	dir := t.TempDir()
 	disk := &powerFiles{VFS: fs.New(), files: map[string]*powerFile{}}
 	files := segmentFiles{VFS: disk, syncData: disk.syncData}
@@ -102,7 +102,7 @@ func (m unnotingMeta) SetStable(key, value []byte) error {
 	return m.MetaStore.SetStable(key, value)
 }
 
-func TestWALDoesNotAcknowledgeABatchOfASegmentThatIsNotNoted(t *testing.T) {
+func TestWALFailsABatchIfItsSegmentCannotBeRecorded(t *testing.T) {
 	l, err := openOver(t.TempDir(), hclog.NewNullLogger(), unnotingMeta{&metadb.BoltMetaDB{}}, fs.New(), smallSegment, &begunSegment{})
 	require.NoError(t, err)
 	defer l.Close()

@@ -16,7 +16,7 @@ import (
 
 // The simulations use memdisk instead of this log, so both must behave alike for appends and for deletions at
 // either end.
-func TestLogAnswersAsTheSimulatedOne(t *testing.T) {
+func TestLogBehavesLikeMemdisk(t *testing.T) {
 	dir, model, rnd := t.TempDir(), memdisk.New(), rand.New(rand.NewPCG(1, 2))
 	l := openSmallWAL(t, dir, &metadb.BoltMetaDB{})
 	defer func() { l.Close() }()

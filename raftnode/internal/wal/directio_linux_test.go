@@ -85,7 +85,7 @@ func TestDirectWriteErrors(t *testing.T) {
 }
 
 // Errors that do not indicate a disk failure cause a fallback to buffered I/O.
-func TestErrorsThatAreNotTheDisks(t *testing.T) {
+func TestNonDiskErrorsFallBackToBufferedIO(t *testing.T) {
 	for errno, direct := range map[unix.Errno]bool{unix.EINTR: false, unix.ECANCELED: false, unix.ENOMEM: false, unix.EIO: true, unix.ENOSPC: true} {
 		err := wrapNoDirectIO(&fs.PathError{Op: "write", Path: "x", Err: errno})
 		require.ErrorIs(t, err, errno)
@@ -94,7 +94,7 @@ func TestErrorsThatAreNotTheDisks(t *testing.T) {
 }
 
 // tmpfs accepts O_DIRECT, but has no disk to write to.
-func TestDirectNotEverywhere(t *testing.T) {
+func TestDirectIOIsRefusedOnTmpfs(t *testing.T) {
 	var stat unix.Statfs_t
 	if err := unix.Statfs("/dev/shm", &stat); err != nil || stat.Type != unix.TMPFS_MAGIC {
 		t.Skip("no tmpfs at /dev/shm")
@@ -105,7 +105,7 @@ func TestDirectNotEverywhere(t *testing.T) {
 }
 
 // One ring serves several files in turn, as it does the segments of a log.
-func TestDirectFilesShare(t *testing.T) {
+func TestDirectFilesShareOneRing(t *testing.T) {
 	d, _, path := directFor(t)
 	var wg sync.WaitGroup
 	for i := range 4 {
@@ -155,7 +155,7 @@ func flushes(t *testing.T, path string) int {
 
 // Each write flushes the disk's cache. Other processes flush it too, so a busy disk can cause a false pass, but
 // never a false failure.
-func TestDirectWritesAreSyncs(t *testing.T) {
+func TestDirectWritesFlushTheDiskCache(t *testing.T) {
 	_, f, path := directFor(t)
 	before := flushes(t, path)
 	const writes = 200

@@ -77,7 +77,7 @@ func unevenEntry(i uint64) *raft.Log {
 
 // Direct and buffered writes produce identical files, sealed or active, even across a reopen. The entries can
 // be read at any time.
-func TestWALDirect(t *testing.T) {
+func TestWALDirectIOWritesIdenticalFiles(t *testing.T) {
 	for name, direct := range directWays(t) {
 		t.Run(name, func(t *testing.T) {
 			files := segmentFiles{VFS: fs.New(), syncData: fdatasync}
@@ -125,7 +125,7 @@ func TestWALDirect(t *testing.T) {
 }
 
 // Direct I/O also writes zeros ahead, once per step.
-func TestWALDirectWritesAhead(t *testing.T) {
+func TestWALDirectIOWritesZerosAhead(t *testing.T) {
 	for _, length := range []int{9000, zeroBatch - 3000} {
 		const size = 12*zeroStep - 1000
 		dir := t.TempDir()
@@ -160,7 +160,7 @@ func TestWALDirectWritesAhead(t *testing.T) {
 }
 
 // A read of a block that is being rewritten returns the stored entry.
-func TestWALDirectReads(t *testing.T) {
+func TestWALDirectIOAllowsConcurrentReads(t *testing.T) {
 	for name, direct := range directWays(t) {
 		t.Run(name, func(t *testing.T) {
 			l := openWALFiles(t, t.TempDir(), segmentFiles{VFS: fs.New(), syncData: fdatasync, direct: direct}, 8<<20)
@@ -217,7 +217,7 @@ func (f *failingDirect) write(at, end int64, parts ...[]byte) error {
 
 // If the file system rejects a direct write, that batch and all later ones use buffered I/O. Any other error
 // fails the batch, and does not affect its replacement.
-func TestWALDirectFails(t *testing.T) {
+func TestWALDirectIOFallsBackOrFailsTheBatch(t *testing.T) {
 	disk := errors.New("a bad disk")
 	for _, err := range []error{errNoDirectIO, disk} {
 		dir := t.TempDir()
@@ -264,7 +264,7 @@ func TestWALDirectFails(t *testing.T) {
 }
 
 // Opening falls back if direct I/O is unsupported, and fails on any other error.
-func TestWALDirectOpens(t *testing.T) {
+func TestWALOpensWithoutDirectIOSupport(t *testing.T) {
 	broken := errors.New("no such luck")
 	files := segmentFiles{VFS: fs.New(), syncData: fdatasync}
 	files.direct = directFunc(func(string) (directFile, error) { return nil, broken })
@@ -287,7 +287,7 @@ func TestWALDirectOpens(t *testing.T) {
 }
 
 // Direct reports the mode in use.
-func TestWALSaysWhetherItIsDirect(t *testing.T) {
+func TestWALReportsWhetherItUsesDirectIO(t *testing.T) {
 	l, err := Open(t.TempDir(), hclog.NewNullLogger())
 	require.NoError(t, err)
 	defer l.Close()

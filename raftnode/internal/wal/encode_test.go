@@ -66,7 +66,7 @@ func (e *batchEncoder) scribble() {
 
 // The same log is written with the encoder and with plain raft-wal, across full segments, deletions at both
 // ends, gaps and restarts. The files are identical, even though the reused memory is overwritten in between.
-func TestWALFilesAreRaftWALs(t *testing.T) {
+func TestWALFilesMatchRaftWALsFormat(t *testing.T) {
 	ours, theirs := t.TempDir(), t.TempDir()
 	drawnSecret(t, ours)
 	var l *Log
@@ -236,7 +236,7 @@ func (s *countedSegment) Append(entries []types.LogEntry) error {
 }
 
 // The buffer of a large batch is not retained.
-func TestWALLetsGoOfALargeBatch(t *testing.T) {
+func TestWALReleasesALargeBatchsBuffer(t *testing.T) {
 	l := openSmallWAL(t, t.TempDir(), &metadb.BoltMetaDB{})
 	defer l.Close()
 	large := &raft.Log{Index: 1, Term: 1, Data: make([]byte, 3*keptBatchBytes)}

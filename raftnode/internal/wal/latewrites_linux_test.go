@@ -21,7 +21,7 @@ import (
 
 // A write to the log is still pending after its process has died. The next process must wait for it, or it
 // could overwrite acknowledged entries.
-func TestLateWriteOfADeadProcess(t *testing.T) {
+func TestOpenWaitsForADeadProcessesWrite(t *testing.T) {
 	switch {
 	case os.Getenv("LATE_WRITER") != "":
 		lateWriter(t)
@@ -30,7 +30,7 @@ func TestLateWriteOfADeadProcess(t *testing.T) {
 		lateWrite(t)
 	default:
 		// A private mount namespace leaves nothing behind, however the test ends.
-		inside := exec.Command("/proc/self/exe", "-test.run", "^TestLateWriteOfADeadProcess$", "-test.v")
+		inside := exec.Command("/proc/self/exe", "-test.run", "^TestOpenWaitsForADeadProcessesWrite$", "-test.v")
 		inside.Env = append(os.Environ(), "LATE_WRITE=1")
 		inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
 		out, err := inside.CombinedOutput()
@@ -55,7 +55,7 @@ func lateWrite(t *testing.T) {
 	wal := filepath.Join(dir, "wal")
 	require.NoError(t, os.Mkdir(wal, 0o700))
 
-	writer := exec.Command("/proc/self/exe", "-test.run", "^TestLateWriteOfADeadProcess$")
+	writer := exec.Command("/proc/self/exe", "-test.run", "^TestOpenWaitsForADeadProcessesWrite$")
 	writer.Env = append(os.Environ(), "LATE_WRITER="+wal)
 	writer.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	in, err := writer.StdinPipe()

@@ -94,7 +94,7 @@ func TestWALSegmentFullAndNoSpace(t *testing.T) {
 }
 
 // The next segment's file cannot be created.
-func TestWALNextSegmentCannotBeMade(t *testing.T) {
+func TestWALReportsAFailedSegmentCreation(t *testing.T) {
 	dir := t.TempDir()
 	l := openSmallWAL(t, dir, &metadb.BoltMetaDB{})
 	first := tailSegmentIn(t, dir)
@@ -118,7 +118,7 @@ func TestWALNextSegmentCannotBeMade(t *testing.T) {
 }
 
 // If a crash tears the batch that seals a segment, the batch is dropped and the segment stays active.
-func TestWALTornSeal(t *testing.T) {
+func TestWALDropsATornSealingBatch(t *testing.T) {
 	for _, name := range []string{"its entry", "its index", "its end"} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

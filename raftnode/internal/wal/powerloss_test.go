@@ -209,7 +209,7 @@ func TestWALPowerLoss(t *testing.T) {
 
 // A process dies after a batch's sync failed or never ran. If the next one finds the batch, it must be durable,
 // even if power is lost before any other write.
-func TestWALFoundIsDurable(t *testing.T) {
+func TestWALMakesRecoveredBatchesDurable(t *testing.T) {
 	for _, direct := range []bool{false, true} {
 		for seed := range uint64(4) {
 			dir := t.TempDir()

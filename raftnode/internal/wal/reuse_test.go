@@ -51,7 +51,7 @@ func requireEven(t *testing.T, l *Log) uint64 {
 	return last
 }
 
-func TestFilesAreUsedAgainOnceThatIsAllowed(t *testing.T) {
+func TestFilesAreRecycledOnlyOnceEnabled(t *testing.T) {
 	for allowed, spares := range map[bool]int{false: 0, true: maxSpares} {
 		dir, files := t.TempDir(), segmentFiles{VFS: fs.New(), syncData: fdatasync}
 		count := func() int {
@@ -77,7 +77,7 @@ func TestFilesAreUsedAgainOnceThatIsAllowed(t *testing.T) {
 }
 
 // As TestWALPowerLoss, in files that are full of old batches.
-func TestPowerLossInFilesThatAreUsedAgain(t *testing.T) {
+func TestPowerLossInRecycledFiles(t *testing.T) {
 	for seed := range uint64(6) {
 		rng, dir := rand.New(rand.NewPCG(seed, 2)), t.TempDir()
 		disk := &powerFiles{VFS: fs.New(), files: map[string]*powerFile{}}
@@ -119,7 +119,7 @@ func TestPowerLossInFilesThatAreUsedAgain(t *testing.T) {
 }
 
 // Power is lost after a recycled file's first batch is durable, but before its rename is.
-func TestAFileGetsItsOldNameBack(t *testing.T) {
+func TestPowerLossUndoesARecycledFilesRename(t *testing.T) {
 	dir, files := t.TempDir(), segmentFiles{VFS: fs.New(), syncData: fdatasync}
 	l := openWALFiles(t, dir, files, reusedSegment)
 	storeEven(t, l, firstEven, firstEven+10)
@@ -143,7 +143,7 @@ func TestAFileGetsItsOldNameBack(t *testing.T) {
 }
 
 // In a recycled file too, a flipped bit before the last batch never loses an entry silently.
-func TestDamageInAFileThatIsUsedAgain(t *testing.T) {
+func TestCorruptionInARecycledFileIsDetected(t *testing.T) {
 	for name, c := range map[string]struct {
 		before  int64 // the end of the last batch but one
 		refused bool

@@ -35,7 +35,7 @@ func requireScans(t *testing.T, l *Log) {
 
 // Scan matches raft-wal across several segments, after deletions at both ends, and for entries larger than its
 // buffer.
-func TestWALScanIsWhatRaftWALReads(t *testing.T) {
+func TestWALScanMatchesRaftWAL(t *testing.T) {
 	dir := t.TempDir()
 	reopen := func(l *Log) *Log {
 		if l != nil {
@@ -81,7 +81,7 @@ func TestWALScanIsWhatRaftWALReads(t *testing.T) {
 }
 
 // Scan detects corruption of the data that raft-wal's later reads rely on.
-func TestWALScanFindsWhatIsDamaged(t *testing.T) {
+func TestWALScanDetectsCorruption(t *testing.T) {
 	for name, damage := range map[string]func(b []byte, index int){
 		"the index":          func(b []byte, index int) { b[index+4] ^= 8 },
 		"a frame's type":     func(b []byte, _ int) { b[frameOf(b, 2)] = frameCommit },

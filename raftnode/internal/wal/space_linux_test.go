@@ -105,7 +105,7 @@ func TestASegmentWhoseAllocationFailedIsReservedLater(t *testing.T) {
 }
 
 // statfs does not show a user's quota, and a failed fallocate keeps what it has allocated.
-func TestASegmentThatExceedsTheUserQuotaLeavesTheRestOfIt(t *testing.T) {
+func TestAFailedReservationDoesNotConsumeTheUserQuota(t *testing.T) {
 	dir := t.TempDir()
 	l := openLimited(t, dir, 1, syscall.EDQUOT)
 	defer l.Close()

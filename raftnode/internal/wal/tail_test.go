@@ -28,7 +28,7 @@ func numbers(n uint64) []byte {
 
 // A crash tears, at each possible sector, a batch whose values look like frames. Exactly that batch is dropped,
 // without a trace.
-func TestWALTornNumbers(t *testing.T) {
+func TestWALDropsATornBatchOfFrameLikeValues(t *testing.T) {
 	var values []uint64
 	for shift := range 8 { // in one of these a frame begins where frames do
 		for _, n := range []uint64{frameEntry | 64<<32, frameIndex, frameCommit} {
@@ -67,7 +67,7 @@ func TestWALTornNumbers(t *testing.T) {
 
 // Corruption of any byte before the last batch is reported, except that a batch with only a corrupt mark still
 // counts.
-func TestWALDamageIsNamed(t *testing.T) {
+func TestWALCorruptionIsNamed(t *testing.T) {
 	dir := t.TempDir()
 	files := segmentFiles{VFS: fs.New(), syncData: fdatasync}
 	l := openWALFiles(t, dir, files, 1<<20)
@@ -127,7 +127,7 @@ func stamped(index uint64, data []byte) *raft.Log {
 
 // In a log from a version without marks, corruption is still reported, and a torn batch of frame-like values is
 // still dropped. That holds at the first start and at later ones.
-func TestWALOfAnEarlierVersion(t *testing.T) {
+func TestWALRecoversUnmarkedSegments(t *testing.T) {
 	for _, torn := range []bool{false, true} {
 		for starts := range 3 {
 			dir := t.TempDir()
