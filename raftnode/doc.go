@@ -18,7 +18,7 @@
 //     done: groupcommit/identity.go.
 //  5. Leases and sessions expire by the replicated clock, and never early: clock.go.
 //  6. A member whose data directory was wiped, or that a peer knows to be rolled back, neither votes
-//     nor acknowledges entries: raftconf/folder.go, rollback.go.
+//     nor acknowledges entries: raftconf/incarnation.go, rollback.go.
 //  7. A member stops, and names the file, if its disk fails, hangs or returns corrupt data.
 //
 // # Parts
@@ -63,7 +63,7 @@
 // reconfigure.go reacts to it. admission.go and secure.go decide which peers to accept.
 // reconcile.go keeps this member's own entry current.
 //
-// Cluster identity: bootstrap.go, clusterid.go, twins.go, successor.go and recover.go. rollback.go and
+// Cluster identity: bootstrap.go, clusterid.go, splitbrain.go, successor.go and recover.go. rollback.go and
 // fork.go find evidence of a lost history, and accusations.go confirms it.
 //
 // Memory and disk space: resources.go and fulldisks.go.

@@ -1,5 +1,5 @@
 // Package raftconf tracks Raft configurations (configurations.go), and encodes each member's data
-// directory incarnation (folder.go) and public key (key.go) in its address.
+// directory incarnation (incarnation.go) and public key (key.go) in its address.
 //
 // A member is identified by its ID and incarnation together. One that lost its directory has
 // forgotten its vote, so Raft must treat it as a different server.

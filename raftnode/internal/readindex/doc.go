@@ -14,7 +14,7 @@
 //  3. The age of a proof counts from the request, not from the response (await.go).
 //  4. Raft is told of a commit only with a message that the leader could have sent (commits.go).
 //
-// None of these depends on a clock. Timers only choose whom to ask (poll.go) and when (commitnews.go).
+// None of these depends on a clock. Timers only choose whom to ask (poll.go) and when (commitpoll.go).
 //
 // The member must call [Reader.Stored], [Reader.Synced] and [Reader.Applied] as entries reach those stages.
 package readindex
