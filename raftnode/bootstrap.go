@@ -233,8 +233,8 @@ func (n *Node) absent() []string {
 	return absent
 }
 
-// initialConfiguration returns the configuration of the initial members with the directories on which
-// they agreed. folders is nil if the members agreed under an earlier version, which had none.
+// initialConfiguration returns the configuration of the initial members with the incarnations on which they
+// agreed. incarnations is nil if the members agreed under an earlier version, which had none.
 func (n *Node) initialConfiguration(incarnations map[string]string) raft.Configuration {
 	var conf raft.Configuration
 	for _, id := range n.bootstrapper.ids {

@@ -35,8 +35,8 @@ func (n *Node) checkMove(h *trivetpb.Hello) error {
 	return nil
 }
 
-// probeOldAddress shares one probe among concurrent callers. Otherwise two members that both respond at
-// an old and a new address would answer each probe with another.
+// probeOldAddress shares one probe among concurrent callers. Otherwise two members that both respond at an old
+// and a new address would keep probing each other.
 func (n *Node) probeOldAddress(id string) *trivetpb.HelloReply {
 	m := &n.moves
 	m.mu.Lock()
