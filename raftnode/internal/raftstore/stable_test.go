@@ -23,6 +23,10 @@ func TestStableKeepsTermAndVote(t *testing.T) {
 		_, err = s.GetUint64([]byte("LastVoteTerm"))
 		require.EqualError(t, err, "not found")
 		require.NoError(t, s.SetUint64(KeyTerm, 7))
+		s, err = NewStable(d, "stable", func(error) {})
+		require.NoError(t, err)
+		require.EqualValues(t, 7, s.CurrentTerm(), "a term without a vote must survive a restart")
+
 		require.NoError(t, s.SetUint64([]byte("LastVoteTerm"), 7)) // as raft does
 		_, err = NewStable(d, "stable", func(error) {})
 		require.NoError(t, err)
