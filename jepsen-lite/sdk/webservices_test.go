@@ -59,7 +59,7 @@ func newSite(w *world, stack string) *site {
 	for prefix := range strings.FieldsSeq("sessions cache rate schedules queues orders accounts ticks") {
 		args = append(args, "--write", prefix+"/")
 	}
-	if stack == "express" {
+	if stack != "go" {
 		args = append(args, "--index", "sessions")
 	}
 	require.NoError(w, os.WriteFile(w.path("token"), []byte(w.trivet(args...)), 0o600))
@@ -216,7 +216,7 @@ func (s *site) loadThroughALeaderKill() int {
 						return err
 					}
 				}
-				for _, request := range []string{"GET /me", fmt.Sprint("POST /orders/ann/", id), "POST /transfer/a/b"} {
+				for _, request := range []string{"GET /me", "GET /price/pen", fmt.Sprint("POST /orders/ann/", id), "POST /transfer/a/b"} {
 					if _, _, err := b.try(request, 200); err != nil {
 						return err
 					}

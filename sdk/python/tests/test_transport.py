@@ -109,13 +109,15 @@ class GateTest(unittest.TestCase):
             self.assertLessEqual(max(self.now - t.began for t in sent), 0.5)
 
     def test_the_newest_call_goes_first_if_callers_have_deadlines_of_their_own(self) -> None:
-        for waited, canceled, expected in ((0.1, False, 0), (0.3, False, 1), (0.1, True, 1)):
-            self.now, gate, tickets = 0, Gate(THREADS), [Ticket(0, 60) for _ in range(SLOTS + 2)]
+        for canceled, later, newest_first in ((False, 0, False), (True, 0, True), (True, 0.6, False)):
+            self.now, gate, tickets = 0, Gate(THREADS), [Ticket(0, 60) for _ in range(SLOTS + 3)]
             for ticket in tickets:
                 gate.enter(ticket)
-            self.now = waited
-            gate.leave(tickets[0], canceled)
-            self.assertEqual([t for t in tickets if t.admitted], [tickets[SLOTS + expected]])
+            self.now = 0.5
+            gate.leave(tickets.pop(), canceled)
+            self.now += later
+            gate.leave(tickets[0])
+            self.assertEqual([t for t in tickets if t.admitted], [tickets[SLOTS + newest_first]])
 
     def test_long_calls_give_up_their_slots(self) -> None:
         tickets = [Ticket(0, 60) for _ in range(SLOTS + 1)]

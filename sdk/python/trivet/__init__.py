@@ -2,6 +2,7 @@
 
 from ._client import AsyncClient, Client
 from ._errors import PermanentError, TrivetError
+from ._hooks import CallInfo
 from ._job import AsyncJob, Job
 from ._lock import AsyncLock, Lock
 from ._values import Change, Counter, Deleted, Item, Page, Snapshot, TxnResult, Written
@@ -12,6 +13,7 @@ __all__ = [
     "AsyncJob",
     "AsyncLock",
     "AsyncWatch",
+    "CallInfo",
     "Change",
     "Client",
     "Counter",

@@ -13,6 +13,7 @@ from ._attempt import Call
 from ._config import Config
 from ._errors import CLOSED, TrivetError
 from ._gate import Gates, Ticket
+from ._hooks import Hooks
 from ._http import Response
 from ._json import decoder, encode
 from ._runtime import TICK, Runtime
@@ -47,9 +48,9 @@ class Process:
 
 
 class Api:
-    def __init__(self, config: Config, runtime: Runtime[Any], decimals: bool) -> None:
+    def __init__(self, config: Config, runtime: Runtime[Any], decimals: bool, hooks: Hooks) -> None:
         self.config, self.runtime, self.decimals, self.decode = config, runtime, decimals, decoder(decimals)
-        self.closed = False
+        self.hooks, self.closed = hooks, False
         self._processes: dict[int, Process] = {}
 
     @property
@@ -96,6 +97,11 @@ class Api:
         content = b"" if body is NO_BODY else bytes(body) if isinstance(body, BINARY) else encode(body)  # the caller may change it later
         process, ticket = self.process, Ticket(monotonic(), self.timeout(timeout))
         gate, deadline = (process.writes if write else process.reads).current(), ticket.began + ticket.timeout
+        call = Call(method, target(path, query), dict(headers or ()), content, wait, write, urgent, lasting, optional)
+        call.continued_at, call.stop, call.unused, call.tick = continued_at, stop, unused, gate.admit
+        if body is not NO_BODY:
+            call.headers.setdefault("content-type", "application/octet-stream" if isinstance(body, BINARY) else "application/json")
+        self.hooks.trace(call)
 
         async def in_turn() -> Response:
             if lasting:
@@ -104,10 +110,6 @@ class Api:
                 await bell.wait()
                 if not ticket.may_send():
                     raise TrivetError({"code": "unavailable", "detail": "the call timed out behind other calls of this client, and was not sent"})
-            call = Call(method, target(path, query), dict(headers or ()), content, wait, write, urgent, lasting, optional)
-            call.continued_at, call.stop, call.unused, call.tick = continued_at, stop, unused, gate.admit
-            if body is not NO_BODY:
-                call.headers.setdefault("content-type", "application/octet-stream" if isinstance(body, BINARY) else "application/json")
             if once and "idempotency-key" not in call.headers:
                 return await self._write(process, call, deadline)
             return (await process.transport.send(call, deadline))[0]
@@ -118,12 +120,15 @@ class Api:
 
         try:
             try:
-                return await in_turn()
+                response = await in_turn()
             finally:
                 leave()
         except BaseException as error:  # a signal handler may have raised it in the middle of leaving
             leave(canceled=not wait and isinstance(error, asyncio.CancelledError))
+            self.hooks.report(call, ticket.began, error)
             raise
+        self.hooks.report(call, ticket.began, None)
+        return response
 
     async def _write(self, process: Process, call: Call, deadline: float) -> Response:
         session = process.sessions.take(self.config.token()) or await self._open(process, call, deadline)
@@ -167,6 +172,8 @@ class Api:
             except TrivetError as error:
                 if error.code != "aborted" or process.transport.interruption(write):
                     raise
+            finally:
+                write.failed_attempts = call.failed_attempts
         return session
 
     async def close(self) -> None:

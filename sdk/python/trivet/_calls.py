@@ -1,5 +1,6 @@
 """The calls that return one result. `AsyncClient` inherits them, and `Client` runs them to completion."""
 
+import os
 import random
 import re
 from base64 import b64encode
@@ -14,6 +15,7 @@ from uuid import UUID
 from ._api import NO_BODY, Api, Parameters
 from ._config import Config, FilePath
 from ._errors import TrivetError, warn_ignored
+from ._hooks import CallInfo, Hooks
 from ._http import Response
 from ._json import Encoder, encode_document
 from ._lock import AsyncLock, Lock
@@ -81,6 +83,7 @@ class _Conflict(Exception):
 
 class BaseClient:
     _runtime: ClassVar[Runtime[Any]]
+    _environment: ClassVar[Mapping[str, str] | None] = None  # replaces that of the process
 
     def __init__(
         self,
@@ -94,13 +97,17 @@ class BaseClient:
         client_key: FilePath | None = None,
         timeout: Duration = 10,
         decimals: bool = False,
+        on_call: Callable[[CallInfo], object] | None = None,
+        traceparent: Callable[[], str | None] | None = None,
     ) -> None:
-        self._api = Api(Config(endpoints, certs, ca, token, token_file, client_cert, client_key, in_seconds(timeout)), self._runtime, decimals)
+        environment = os.environ if self._environment is None else self._environment
+        config = Config(endpoints, certs, ca, token, token_file, client_cert, client_key, in_seconds(timeout), environment)
+        self._api = Api(config, self._runtime, decimals, Hooks(on_call, traceparent))
 
     def _reopen(self) -> None:
         """The watches, locks and workers from before stay closed."""
         if (api := self._api).closed:
-            self._api = Api(api.config, api.runtime, api.decimals)
+            self._api = Api(api.config, api.runtime, api.decimals, api.hooks)
 
     async def _update(self, keys: Sequence[str], attempt: Callable[[float], Awaitable[T]], timeout: Duration | None) -> T:
         """Repeats an attempt, which takes the deadline, while it raises `_Conflict`."""
@@ -213,6 +220,50 @@ class Calls(BaseClient):
             return value
 
         return await self._update([key], attempt, timeout)
+
+    async def update_many(
+        self,
+        keys: Iterable[str],
+        fn: Callable[[list[Any]], object],
+        *,
+        ttl: Duration | None = None,
+        guard: Guard = None,
+        timeout: Duration | None = None,
+    ) -> list[Any]:
+        """Like `update`, for up to 512 distinct keys at once. `fn` gets a list of their values, and returns as many.
+
+        The result is committed only if none of the keys has changed. A value that stays the same is not written.
+        """
+        if isinstance(keys, str):
+            raise TypeError("update_many takes a list of keys, not one key")
+        names = list(keys)
+        gets = [_get_operation(key) for key in names]
+        if len({get["key64"] for get in gets}) < len(gets):
+            raise ValueError("the keys of an update must be distinct")
+
+        async def attempt(deadline: float) -> list[Any]:
+            api, encoder = self._api, Encoder(document=True)
+
+            def value64(value: object) -> str:
+                return b64encode(value if isinstance(value, BINARY) else encoder.encode(value)).decode()
+
+            read = await api.send("POST", "/v1/txn?values=json", None, {"then": gets}, repeatable=True, timeout=deadline - monotonic())
+            items = [None if item["status"] == 404 else item for item in encoder.decode(read.content, api.decimals)["results"]]
+            before = [item and value64(value_of(item)) for item in items]  # the function may change them in place
+            values = await self._apply(fn, [item and value_of(item) for item in items])
+            if not isinstance(values, list | tuple) or len(values) != len(items) or any(value is None for value in values):
+                raise TypeError("the function of update_many must return a list with the new value of each key")
+            unchanged, puts = [], []
+            for get, item, old, new in zip(gets, items, before, map(value64, values), strict=True):
+                unchanged.append({"key64": get["key64"], "target": "mod_revision", "op": "==", "number": item["mod_revision"] if item else 0})
+                if new != old:
+                    puts.append(get | {"op": "put", "value64": new} | ({"keep_lease": True} if item else present(ttl=duration(ttl))))
+            body = {"if": unchanged, "then": puts}
+            if not (await api.json("POST", "/v1/txn", None, body, headers=_conditions(guard), timeout=deadline - monotonic()))["succeeded"]:
+                raise _Conflict({"code": "precondition_failed", "detail": "other writes changed the keys of the update until its timeout"})
+            return list(values)
+
+        return await self._update(names, attempt, timeout)
 
     async def patch(
         self, key: str, patch: Mapping[str, object], *, if_revision: int | None = None, guard: Guard = None, timeout: Duration | None = None

@@ -8,6 +8,7 @@ from ._job import AsyncJob, Job
 from ._lock import Acquisition, AsyncLock, Lock, PendingLock
 from ._pages import of_index, of_prefix
 from ._runtime import TASKS, THREADS, Flag, blocking, run
+from ._schedule import Schedule
 from ._values import Duration, Item, in_seconds
 from ._watch import AsyncWatch, Watch
 from ._worker import MAX_ATTEMPTS, Worker
@@ -20,6 +21,9 @@ class Client(BaseClient):
     of the CLI. `timeout` limits a call, including its retries. A write with a `guard` is applied only while that lock is held, and
     one with `if_revision` only if the key has that `mod_revision`. With `decimals`, fractions are read as `Decimal` instead of `float`.
     Calls raise `TrivetError`.
+
+    Two hooks run in the caller's context. `on_call` gets a `CallInfo` after each request, except those of watches. `traceparent`
+    returns the W3C header of that name for a request, or None.
     """
 
     _runtime = THREADS
@@ -29,6 +33,7 @@ class Client(BaseClient):
     get_bytes = blocking(Calls.get_bytes)
     put = blocking(Calls.put)
     update = blocking(Calls.update)
+    update_many = blocking(Calls.update_many)
     patch = blocking(Calls.patch)
     delete = blocking(Calls.delete)
     add = blocking(Calls.add)
@@ -90,6 +95,15 @@ class Client(BaseClient):
         work = Worker(self._api, Job, queue, handler, stop, concurrency, max_attempts, visibility, job_timeout, grace, backoff, max_backoff, ordered)
         run(work.run())
 
+    def every(self, queue: str, period: Duration, *, stop: threading.Event | None = None) -> None:
+        """Enqueues one job per period, however many processes call it, until `stop` is set.
+
+        Periods are aligned to the Unix epoch, by the cluster's clock. A job's value is the start of its period, in Unix milliseconds.
+        The current period is enqueued at once, and those that pass entirely in an outage are skipped. Failures go to the logger
+        `trivet`. This call fails if the client is closed, or if its first round is refused.
+        """
+        run(Schedule(self._api, queue, period, stop).run())
+
     def __enter__(self) -> "Client":
         self._reopen()
         return self
@@ -148,6 +162,10 @@ class AsyncClient(Calls):
         await Worker(
             self._api, AsyncJob, queue, handler, stop, concurrency, max_attempts, visibility, job_timeout, grace, backoff, max_backoff, ordered
         ).run()
+
+    async def every(self, queue: str, period: Duration, *, stop: Flag | None = None) -> None:
+        """Like `Client.every`. Canceling it also stops it."""
+        await Schedule(self._api, queue, period, stop).run()
 
     async def __aenter__(self) -> "AsyncClient":
         self._reopen()

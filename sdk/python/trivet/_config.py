@@ -2,7 +2,7 @@ import contextlib
 import os
 import re
 import ssl
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from time import monotonic
 from urllib.parse import urlsplit
@@ -12,10 +12,6 @@ from ._errors import warn_ignored
 FilePath = str | os.PathLike[str]
 DEFAULT_ENDPOINTS = "http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073"
 RELOAD_EVERY = 3.0
-
-
-def _env(name: str) -> str | None:
-    return os.environ.get(f"TRIVET_{name}") or None
 
 
 def _read_text(path: FilePath) -> str:
@@ -52,21 +48,25 @@ class Config:
         client_cert: FilePath | None,
         client_key: FilePath | None,
         timeout: float,
+        environment: Mapping[str, str],
     ) -> None:
-        certs = certs or _env("CERTS")
+        def env(name: str) -> str | None:
+            return environment.get(f"TRIVET_{name}") or None
+
+        certs = certs or env("CERTS")
 
         def in_certs(name: str) -> Path | None:
             return Path(certs, name) if certs and Path(certs, name).exists() else None
 
-        ca = ca or _env("CA") or in_certs("ca.crt")
+        ca = ca or env("CA") or in_certs("ca.crt")
         if certs and not (ca or in_certs("token") or in_certs("endpoints")):
             raise FileNotFoundError(f"{certs} has no ca.crt, token or endpoints")
         bundle = re.findall("(?s)-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", _read_text(ca)) if ca else []
         if ca and not bundle:
             raise ValueError(f"{ca} has no PEM certificate")
         self.tls = ssl.create_default_context(cadata="\n".join(bundle) or None)
-        if client_cert := client_cert or _env("CLIENT_CERT"):
-            self.tls.load_cert_chain(client_cert, client_key or _env("CLIENT_KEY"))
+        if client_cert := client_cert or env("CLIENT_CERT"):
+            self.tls.load_cert_chain(client_cert, client_key or env("CLIENT_KEY"))
         elif client_key:
             warn_ignored("client_key has no effect without client_cert")
         self.secured = bool(ca or client_cert)
@@ -74,8 +74,8 @@ class Config:
         if token and token_file:
             warn_ignored("token has no effect, because token_file is set")
         if token is None and token_file is None:
-            token = _env("TOKEN")
-            token_file = _env("TOKEN_FILE") or (None if token else in_certs("token"))
+            token = env("TOKEN")
+            token_file = env("TOKEN_FILE") or (None if token else in_certs("token"))
         self._token = _check_token(token.strip(), "the token setting") if token and not token_file else ""
         if token_file:
             self._token = _check_token(_read_text(token_file), token_file)
@@ -84,7 +84,7 @@ class Config:
 
         if endpoints is None:
             listed = in_certs("endpoints")
-            endpoints = _env("ENDPOINTS") or (re.sub("#.*", "", _read_text(listed)) if listed else DEFAULT_ENDPOINTS)
+            endpoints = env("ENDPOINTS") or (re.sub("#.*", "", _read_text(listed)) if listed else DEFAULT_ENDPOINTS)
         names = re.findall(r"[^\s,]+", endpoints if isinstance(endpoints, str) else ",".join(endpoints))
         self.endpoints = [_parse_endpoint(name, self.secured) for name in names]
         if not self.endpoints:

@@ -12,7 +12,6 @@ from ._runtime import Bell, Runtime
 
 SLOTS = 32
 LONGEST_TURN = 2.0  # a call that takes longer, such as a long poll, no longer counts
-LONGEST_IN_ORDER = 0.25  # the gate cannot see the deadline of a caller that cancels
 MAX_OVERDUE = 128  # bounds those calls, and so the connections and sessions that an outage costs
 
 
@@ -30,9 +29,9 @@ class Ticket:
 class Gate:
     """Limits the calls in flight.
 
-    Calls are admitted in order until the oldest has waited for 250 ms or half of its time, or calls are being canceled, and then
-    the newest first. Otherwise every call of an overload would be sent just before its deadline, and applied after it.
-    A call with a tenth of its time left is not sent.
+    Calls are admitted in order until the oldest has used half of its time, and then the newest first. Otherwise every call of an
+    overload would be sent just before its deadline, and applied after it. A call with a tenth of its time left is not sent.
+    While queued calls are being canceled, their age counts as the time that calls have. A fixed limit would starve patient callers.
     """
 
     def __init__(self, runtime: Runtime[Any]) -> None:
@@ -41,7 +40,7 @@ class Gate:
         self._inside: dict[Ticket, float] = {}  # with the time of admission, oldest first
         self._overdue: set[Ticket] = set()
         self._waiting: collections.OrderedDict[Ticket, None] = collections.OrderedDict()
-        self._canceled = -math.inf  # when a call was last canceled
+        self._canceled_age, self._canceled_until = math.inf, -math.inf  # of the last canceled call, and how long that counts
 
     def enter(self, ticket: Ticket) -> Bell | None:
         """Admits a call, or queues it and returns what to wait for. Either way, it must `leave`."""
@@ -54,8 +53,9 @@ class Gate:
 
     def leave(self, ticket: Ticket, canceled: bool = False) -> None:
         """It may be repeated."""
-        if canceled:
-            self._canceled = monotonic()
+        if canceled and ticket.bell:
+            self._canceled_age = monotonic() - ticket.began
+            self._canceled_until = monotonic() + min(self._canceled_age, LONGEST_TURN)
         if ticket.bell:
             ticket.bell.close()
         with self._mutex:
@@ -75,8 +75,8 @@ class Gate:
                 self._overdue.add(oldest)
             while self._waiting and len(self._inside) < SLOTS:
                 oldest = next(iter(self._waiting))
-                late = now - oldest.began > min(oldest.timeout / 2, LONGEST_IN_ORDER) or now - self._canceled < LONGEST_IN_ORDER
-                ticket, _ = self._waiting.popitem(last=late)
+                allowed = min(oldest.timeout, self._canceled_age if now < self._canceled_until else math.inf)
+                ticket, _ = self._waiting.popitem(last=now - oldest.began > allowed / 2)
                 self._inside[ticket], ticket.admitted = now, True
                 assert ticket.bell
                 ticket.bell.ring()

@@ -92,6 +92,7 @@ class Transport:
             outcome.unanswered(sent=os.getpid() != self.pid or any(a.sent < math.inf for a in racing))  # a parent goes on sending
             raise TrivetError({**problem, "outcome": outcome.decide(problem)})
         finally:
+            call.failed_attempts += failures + len(racing)
             if racing and not answered:
                 router.unanswered(racing[0])
             for attempt in racing:
