@@ -34,12 +34,15 @@ const (
 //	lock           wait for the lock Key, and release it
 //	hold           watch Key/, take the lock Key, and work on the queue Key, with a job that waits for finish
 //	finish         let that job add 1 to Key/hold, and write Key/guarded under the lock
+//	resolve        make every host name resolve to Value
+//	close          start Count adds on a second client, close it, and wait for them
 //	state          report the State
 type Command struct {
 	ID        int    `json:"id"`
 	Op        string `json:"op"`
 	Key       string `json:"key,omitempty"`
 	Value     string `json:"value,omitempty"`
+	Count     int    `json:"count,omitempty"`
 	TimeoutMS int64  `json:"timeout_ms,omitempty"`
 	// DeadlineMS is a Unix time, so that a command that has waited for the driver is not run late.
 	DeadlineMS int64 `json:"deadline_ms,omitempty"`

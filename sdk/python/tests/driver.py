@@ -4,6 +4,7 @@ import asyncio
 import json
 import math
 import os
+import socket
 import sys
 import threading
 import time
@@ -62,7 +63,14 @@ def update(key, nested):
     client.update(key, change)
 
 
-def execute(op, key=None, value=None, timeout_ms=None, deadline_ms=None, ttl_ms=None, cancel_ms=None):
+async def close_after_adds(key: str, count: int) -> None:
+    async with AsyncClient(timeout=60) as other:
+        adds = asyncio.gather(*(other.add(key) for _ in range(count)))
+        await asyncio.sleep(0)
+    await adds
+
+
+def execute(op, key=None, value=None, timeout_ms=None, deadline_ms=None, ttl_ms=None, cancel_ms=None, count=None):
     timeout = deadline_ms / 1000 - time.time() if deadline_ms else timeout_ms and timeout_ms / 1000
     match op:
         case "get":
@@ -87,6 +95,10 @@ def execute(op, key=None, value=None, timeout_ms=None, deadline_ms=None, ttl_ms=
             holdings["lock"] = client.lock(key, ttl=ttl_ms / 1000)
             client.enqueue(key, "hold", group="held")
             background(lambda: client.work(key, lambda job: handle(key, job), concurrency=4, visibility=ttl_ms / 1000))
+        case "resolve":
+            socket.getaddrinfo = lambda _, port, **__: time.sleep(0.01) or [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (value, port))]
+        case "close":
+            asyncio.run(close_after_adds(key, count))
         case "finish":
             finished.set()
             client.put(f"{key}/guarded", 1, guard=holdings["lock"])

@@ -1,4 +1,5 @@
 // Runs the commands of jepsen-lite/sdk, which describes them, with this client.
+import dns from 'node:dns';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { Trivet } from '../src/index.js';
@@ -46,6 +47,14 @@ const commands = {
     lock = await trivet.lock(key, { ttl });
     await trivet.enqueue(key, 'hold', { group: 'held' });
     trivet.work(key, (job) => handle(key, job), { concurrency: 4, visibility: ttl }).catch(record);
+  },
+  resolve({ value }) {
+    const { lookup } = dns;
+    dns.lookup = (_, ...rest) => lookup(value, ...rest);
+  },
+  async close({ key, count }) {
+    const other = new Trivet({ timeout: 60_000 });
+    await Promise.all([...Array.from({ length: count }, () => other.add(key)), other.close()]);
   },
   async finish({ key }) {
     finish.abort();
