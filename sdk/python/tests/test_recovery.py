@@ -33,7 +33,7 @@ def until(condition: Callable[[], object]) -> None:
         time.sleep(0.02)
 
 
-class Interrupt(BaseException):
+class Interrupt(Exception):
     pass
 
 
@@ -57,7 +57,7 @@ class RecoveryTest(unittest.TestCase):
             call()
             for step in itertools.count():
                 steps = itertools.count()
-                with mock.patch("sys.unraisablehook"), contextlib.suppress(Interrupt):
+                with mock.patch("sys.unraisablehook"), self.assertNoLogs("trivet"), contextlib.suppress(Interrupt):
                     sys.setprofile(interrupt)
                     call()
                     sys.setprofile(None)

@@ -58,8 +58,10 @@ class Hooks:
                 raise TypeError(f"{name} must be a plain function")
 
     def trace(self, call: Call) -> None:
+        if not self.traceparent:  # the handler below would swallow an exception from a signal handler
+            return
         try:
-            if self.traceparent and isinstance(value := self.traceparent(), str) and _TRACEPARENT.fullmatch(value):
+            if isinstance(value := self.traceparent(), str) and _TRACEPARENT.fullmatch(value):
                 call.headers.setdefault("traceparent", value)
         except Exception:
             log.exception("the hook traceparent has failed")
