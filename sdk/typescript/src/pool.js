@@ -8,6 +8,9 @@ import { now, tick } from './time.js';
 
 const maxIdle = 128;
 const idleTime = 30_000;
+/** A member with 1 GiB accepts 4,096 connections, so hundreds of clients cannot each keep those of their last burst. */
+const keptIdle = 4;
+const spareIdleTime = 5000;
 const connectTime = 15_000;
 const maxHandshakes = 4;
 
@@ -30,6 +33,8 @@ export class Pool {
   #handshakeTime = 0;
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
+  /** @type {NodeJS.Timeout | undefined} */
+  #trimmer;
 
   /**
    * @param {URL} url
@@ -102,6 +107,14 @@ export class Pool {
     if (socket.timeout) socket.setTimeout(0);
     if (request && this.#waiting.delete(request)) request.onSocket(socket.ref());
     else if (this.#idle.push({ socket: socket.unref(), since: now() }) > maxIdle) this.#idle.shift()?.socket.destroy();
+    if (!this.#trimmer) this.#trim();
+  }
+
+  /** Closes the spare connections that have not been needed for a while, and runs again while there are others. */
+  #trim() {
+    while (this.#idle.length > keptIdle && this.#idle[0] && now() - this.#idle[0].since > spareIdleTime) this.#idle.shift()?.socket.destroy();
+    this.#trimmer = this.#idle.length > keptIdle ? setTimeout(() => this.#trim(), spareIdleTime / 5) : undefined;
+    this.#trimmer?.unref?.();
   }
 
   /** Fails a request. A handshake that it has started continues, for later ones. @type {(request: http.ClientRequest, error?: Error) => void} */
@@ -117,6 +130,7 @@ export class Pool {
   }
 
   close() {
+    clearTimeout(this.#trimmer);
     for (const request of this.#waiting.keys()) this.cancel(request);
     for (const socket of this.#all) socket.destroy();
   }

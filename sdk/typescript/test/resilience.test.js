@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { createServer } from 'node:http';
+import { createServer, get } from 'node:http';
 import https from 'node:https';
 import { json } from 'node:stream/consumers';
 import { after, describe, test } from 'node:test';
@@ -203,6 +203,22 @@ test('the queue turns to the newest call early only while calls are being aborte
   for (time of [2100, 2200, 9000, 9000]) gate.leave();
   await Promise.all(calls);
   assert.deepEqual(order, [0, 4, 3, 1, 2]);
+});
+
+test('an idle client keeps only a few connections of a burst', { timeout: 120_000 }, async (t) => {
+  const held = [], server = createServer({ keepAliveTimeout: 0 }, (_, response) => {
+    if (held.push(response) === 20) for (const each of held) each.end();
+  }).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const url = new URL(`http://127.0.0.1:${server.address().port}`), pool = new Pool(url), clock = performance.now.bind(performance);
+  t.after(() => { pool.close(); server.close(); });
+  const sockets = await Promise.all(Array.from({ length: 20 }, async () => {
+    const [response] = await once(get(url, { agent: pool.agent }), 'response'), { socket } = response;
+    await once(response.resume(), 'end');
+    return socket;
+  }));
+  t.mock.method(performance, 'now', () => clock() + 6000);
+  await until(() => sockets.filter(({ destroyed }) => !destroyed).length === 4);
 });
 
 test('idle watches share one timer', async (t) => {
