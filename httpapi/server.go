@@ -216,7 +216,7 @@ func (c *call) serve() {
 		c.setReadDeadline(c.start.Add(c.srv.cfg.BodyTimeout))
 	}
 	if p := c.srv.handle(c); p != nil {
-		c.writeProblem(p)
+		c.reject(p)
 	}
 }
 

@@ -211,7 +211,7 @@ func (s *FastConn) respond() (keepAlive bool) {
 	if !s.out.finish(s) {
 		return false
 	}
-	if s.out.close {
+	if s.out.close || s.body.left > 0 {
 		s.linger()
 		return false
 	}

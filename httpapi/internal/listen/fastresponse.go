@@ -16,6 +16,8 @@ type fastResponse struct {
 	// headWritten is set once there is a status line, chunked if the body is sent in chunks, close
 	// if the connection is closed after the response, deadlineSet if the handler has set a deadline.
 	headWritten, chunked, close, deadlineSet bool
+	// fullDuplex is set if the handler reads the rest of the body itself, after it has responded.
+	fullDuplex bool
 	// start is when the handler began.
 	start time.Time
 	// writes counts the writes to the connection.
@@ -27,7 +29,7 @@ type fastResponse struct {
 
 func (a *fastResponse) begin() {
 	a.buf = takeBuffer()
-	a.headWritten, a.chunked, a.close, a.deadlineSet = false, false, false, false
+	a.headWritten, a.chunked, a.close, a.deadlineSet, a.fullDuplex = false, false, false, false, false
 }
 
 func (a *fastResponse) end() {
@@ -37,7 +39,7 @@ func (a *fastResponse) end() {
 
 // WriteHead writes the status line and the header fields. Without a Content-Length, the body is
 // sent in chunks. First it reads the rest of the request's body, as net/http does, because the next
-// request follows it. It does not if the connection will be closed.
+// request follows it. It does not if the connection will be closed, or after EnableFullDuplex.
 //
 // start is when the handler began. It sets the Date and the write deadline.
 func (s *FastConn) WriteHead(status int, fields []Field, start time.Time) {
@@ -49,7 +51,7 @@ func (s *FastConn) WriteHead(status int, fields []Field, start time.Time) {
 	for _, f := range fields {
 		a.close = a.close || (f.Name == "Connection" && f.Value == "close")
 	}
-	cut := !a.close && !s.body.discard()
+	cut := !a.close && !a.fullDuplex && !s.body.discard()
 	a.close = a.close || cut
 	b := append(a.buf.b, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(status), 10)
@@ -77,6 +79,13 @@ func (s *FastConn) WriteHead(status int, fields []Field, start time.Time) {
 		b = append(b, "\r\nConnection: close"...)
 	}
 	a.buf.b = append(b, "\r\n\r\n"...)
+}
+
+// EnableFullDuplex lets the response precede the rest of the body. The handler must then read all of it,
+// or the connection is closed.
+func (s *FastConn) EnableFullDuplex() error {
+	s.out.fullDuplex = true
+	return nil
 }
 
 // Header is part of http.ResponseWriter. Its fields are not sent: use WriteHead.
