@@ -35,24 +35,24 @@ func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Pro
 		lease = a.grantTTL(op.TtlMs, false)
 	}
 	a.write(key, c, strconv.AppendInt(nil, sum, 10), lease)
-	answer := a.memory.adds.next(a.left)
-	answer.add.Value = sum
-	answer.oneof.Add = &answer.add
-	result.Result = &answer.oneof
+	out := a.memory.adds.next(a.left)
+	out.add.Value = sum
+	out.oneof.Add = &out.add
+	result.Result = &out.oneof
 	return nil
 }
 
 // boundedSum returns n+delta. A bound restricts only a move towards it, so that a counter outside its
 // bounds can return.
-func boundedSum(n, delta int64, least, most *int64) (int64, *trivetpb.Problem) {
+func boundedSum(n, delta int64, lower, upper *int64) (int64, *trivetpb.Problem) {
 	var p *trivetpb.Problem
 	switch sum := n + delta; {
 	case delta > 0 && sum < n, delta < 0 && sum > n:
 		return 0, problemf(trivetpb.Code_OVERFLOW, "%d%+d is out of the range of a 64-bit integer", n, delta)
-	case delta < 0 && least != nil && sum < *least:
-		p = problemf(trivetpb.Code_OUT_OF_BOUNDS, "%d%+d is below the minimum of %d", n, delta, *least)
-	case delta > 0 && most != nil && sum > *most:
-		p = problemf(trivetpb.Code_OUT_OF_BOUNDS, "%d%+d is above the maximum of %d", n, delta, *most)
+	case delta < 0 && lower != nil && sum < *lower:
+		p = problemf(trivetpb.Code_OUT_OF_BOUNDS, "%d%+d is below the minimum of %d", n, delta, *lower)
+	case delta > 0 && upper != nil && sum > *upper:
+		p = problemf(trivetpb.Code_OUT_OF_BOUNDS, "%d%+d is above the maximum of %d", n, delta, *upper)
 	default:
 		return sum, nil
 	}
@@ -72,9 +72,9 @@ func checkAdd(op *trivetpb.AddOp, l bounds) *trivetpb.Problem {
 	return checkKey(op.Key)
 }
 
-func checkBounds(least, most *int64) *trivetpb.Problem {
-	if least != nil && most != nil && *least > *most {
-		return problemf(trivetpb.Code_BAD_REQUEST, "min (%d) is greater than max (%d)", *least, *most)
+func checkBounds(lower, upper *int64) *trivetpb.Problem {
+	if lower != nil && upper != nil && *lower > *upper {
+		return problemf(trivetpb.Code_BAD_REQUEST, "min (%d) is greater than max (%d)", *lower, *upper)
 	}
 	return nil
 }

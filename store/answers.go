@@ -7,72 +7,72 @@ import (
 	"trivet/trivetpb"
 )
 
-// answers is the remembered answers of a session by seq, in pages. Seqs mostly come in order, and
+// resultCache is the remembered answers of a session by seq, in pages. Seqs mostly come in order, and
 // are acknowledged in order. So answers are mostly added to the last page and removed from the
 // first. Other orders and gaps are possible, and cost up to a page for each answer. Pages are
 // sorted by number, and none is empty.
-type answers struct {
-	pages []*answerPage
+type resultCache struct {
+	pages []*resultPage
 	count uint32
 	// bytes is the size of the answers as their limit counts it, sum their part of the state's sum
 	// of hashes.
 	bytes, sum uint64
 }
 
-const pageAnswers = 16
+const resultsPerPage = 16
 
-// answerPage has the answers to pageAnswers seqs, from number*pageAnswers on.
-type answerPage struct {
+// resultPage has the answers to resultsPerPage seqs, from number*resultsPerPage on.
+type resultPage struct {
 	number     uint64
 	generation uint64
 	used       int
-	of         [pageAnswers]answer
+	of         [resultsPerPage]cachedResult
 	// text has the plain answers, encoded. Bytes that a View can see never change: only a page that
 	// belongs to the writer is appended to or emptied.
 	text []byte
-	next *answerPage // in the list of free pages
+	next *resultPage // in the list of free pages
 }
 
-// answer is one result, or where a plain one is in the page's text. The zero value is for none.
+// cachedResult is one result, or where a plain one is in the page's text. The zero value is for none.
 //
 // Every member remembers the answer to every write of a client with a session. As messages, the
 // answer to a put is three allocations, and that to a txn with two puts nine, which was most of
 // what applying them allocated. Encoded, they take ten bytes and thirty.
-type answer struct {
+type cachedResult struct {
 	result   *trivetpb.Result
 	at, size uint16 // in the page's text; size is 0 if it is not there
 	bytes    uint64
 }
 
-// longestText is the longest answer that is kept as text, so that the offsets of a whole page fit
+// maxEncodedBytes is the longest answer that is kept as text, so that the offsets of a whole page fit
 // into answer.at. It also decides the charge of idempotency keys (keyed.go), and so must never change.
-const longestText = 1 << 10
+const maxEncodedBytes = 1 << 10
 
-// textOf returns a result as text; nil if it is not kept as text. It is valid until the next call, which uses its memory again. The limits
+// encodePlain returns a result as text; nil if it is not kept as text. It is valid until the next call, which uses its memory again. The limits
 // of a txn bound that memory.
-func (st *state) textOf(r *trivetpb.Result) []byte {
-	text, plain := r.AppendPlain(st.answerText[:0])
-	if st.answerText = text; !plain || len(text) > longestText {
+func (st *state) encodePlain(r *trivetpb.Result) []byte {
+	text, plain := r.AppendPlain(st.encodeBuffer[:0])
+	if st.encodeBuffer = text; !plain || len(text) > maxEncodedBytes {
 		return nil
 	}
 	return text
 }
 
-// answer returns the i-th answer of the page, nil if there is none.
-func (p *answerPage) answer(i uint64) *trivetpb.Result {
+// cachedResult returns the i-th answer of the page, nil if there is none.
+func (p *resultPage) cachedResult(i uint64) *trivetpb.Result {
 	a := &p.of[i]
 	if a.size == 0 {
 		return a.result
 	}
 	r := &trivetpb.Result{}
 	if err := r.UnmarshalVT(p.text[a.at : a.at+a.size]); err != nil {
-		panic(err) // cannot happen: textOf has encoded it
+		panic(err) // cannot happen: encodePlain has encoded it
 	}
 	return r
 }
 
-// put remembers a result as the i-th answer, which must be free. text is from textOf.
-func (p *answerPage) put(i uint64, r *trivetpb.Result, bytes uint64, text []byte) {
+// put remembers a result as the i-th answer, which must be free. text is from encodePlain.
+func (p *resultPage) put(i uint64, r *trivetpb.Result, bytes uint64, text []byte) {
 	a := &p.of[i]
 	a.bytes = bytes
 	if text == nil {
@@ -88,71 +88,71 @@ func (p *answerPage) put(i uint64, r *trivetpb.Result, bytes uint64, text []byte
 // the state. The overhead is about what a small answer takes in memory beside its content. These
 // are part of the state machine and must never change.
 const (
-	answerOverheadBytes = 192
-	// smallAnswerBytes stands for the content of the answer to a put without prev or to an add.
+	resultOverheadBytes = 192
+	// smallResultBytes stands for the content of the answer to a put without prev or to an add.
 	// Every plain write has one, and need not be measured.
-	smallAnswerBytes = 32
+	smallResultBytes = 32
 )
 
-// answerBytes returns the size of an answer. For a problem it counts only the key or lock owner that
+// resultBytes returns the size of an answer. For a problem it counts only the key or lock owner that
 // it names: the text depends on the version that writes it, and members of two versions must count
 // the same.
-func answerBytes(r *trivetpb.Result) uint64 {
+func resultBytes(r *trivetpb.Result) uint64 {
 	if r.Problem != nil {
-		return answerOverheadBytes + uint64(len(r.Problem.GetHolder().GetOwner())+len(r.Problem.Key))
+		return resultOverheadBytes + uint64(len(r.Problem.GetHolder().GetOwner())+len(r.Problem.Key))
 	}
-	return answerBytesWithDetail(r)
+	return resultBytesWithDetail(r)
 }
 
-// answerBytesWithDetail is answerBytes below levelDetailUncounted. There the text of a problem is
-// part of the state, so those texts must never change (TestProblemTextsOfTheFirstLevelsStay).
-func answerBytesWithDetail(r *trivetpb.Result) uint64 {
+// resultBytesWithDetail is resultBytes below levelDetailUncounted. There the text of a problem is
+// part of the state, so those texts must never change (TestEarlyProblemTextsAreUnchanged).
+func resultBytesWithDetail(r *trivetpb.Result) uint64 {
 	if r.Problem == nil {
 		switch o := r.Result.(type) {
 		case *trivetpb.Result_Put:
 			if o.Put.Prev == nil {
-				return answerOverheadBytes + smallAnswerBytes
+				return resultOverheadBytes + smallResultBytes
 			}
 		case *trivetpb.Result_Add:
-			return answerOverheadBytes + smallAnswerBytes
+			return resultOverheadBytes + smallResultBytes
 		}
 	}
-	return answerOverheadBytes + uint64(r.SizeVT())
+	return resultOverheadBytes + uint64(r.SizeVT())
 }
 
-// countOf returns the size of an answer at the state's level.
-func (st *state) countOf(r *trivetpb.Result) uint64 {
+// chargeOf returns the size of an answer at the state's level.
+func (st *state) chargeOf(r *trivetpb.Result) uint64 {
 	if st.settings.Level < levelDetailUncounted {
-		return answerBytesWithDetail(r)
+		return resultBytesWithDetail(r)
 	}
-	return answerBytes(r)
+	return resultBytes(r)
 }
 
-// countOfText is countOf for an answer whose text is known: that of a txn is not measured again.
-func (st *state) countOfText(r *trivetpb.Result, text []byte) uint64 {
+// chargeOfEncoded is chargeOf for an answer whose text is known: that of a txn is not measured again.
+func (st *state) chargeOfEncoded(r *trivetpb.Result, text []byte) uint64 {
 	if text != nil && r.GetTxn() != nil {
-		return answerOverheadBytes + uint64(len(text))
+		return resultOverheadBytes + uint64(len(text))
 	}
-	return st.countOf(r)
+	return st.chargeOf(r)
 }
 
-// answerHash covers which answer is remembered and its size, but not its content: that follows from
+// resultHash covers which answer is remembered and its size, but not its content: that follows from
 // the entries, as the items do, which are hashed.
-func answerHash(session, seq, bytes uint64) uint64 {
-	return scramble(scramble(session^hashAnswer<<idBits) + seq*goldenRatio ^ bytes)
+func resultHash(session, seq, bytes uint64) uint64 {
+	return scramble(scramble(session^hashResult<<idBits) + seq*goldenRatio ^ bytes)
 }
 
 // find returns the answer to the seq, nil if there is none.
-func (s *answers) find(seq uint64) *trivetpb.Result {
-	i := s.page(seq / pageAnswers)
-	if i == len(s.pages) || s.pages[i].number != seq/pageAnswers {
+func (s *resultCache) find(seq uint64) *trivetpb.Result {
+	i := s.page(seq / resultsPerPage)
+	if i == len(s.pages) || s.pages[i].number != seq/resultsPerPage {
 		return nil
 	}
-	return s.pages[i].answer(seq % pageAnswers)
+	return s.pages[i].cachedResult(seq % resultsPerPage)
 }
 
 // page returns the index of the first page whose number is at least number.
-func (s *answers) page(number uint64) int {
+func (s *resultCache) page(number uint64) int {
 	n := len(s.pages)
 	switch {
 	case n == 0 || s.pages[n-1].number < number:
@@ -163,9 +163,9 @@ func (s *answers) page(number uint64) int {
 	return sort.Search(n, func(i int) bool { return s.pages[i].number >= number })
 }
 
-// addAnswer remembers the answer to a seq that has none; text is from textOf. The session must belong to the writer.
-func (st *state) addAnswer(s *session, seq uint64, r *trivetpb.Result, bytes uint64, text []byte) {
-	number := seq / pageAnswers
+// addResult remembers the answer to a seq that has none; text is from encodePlain. The session must belong to the writer.
+func (st *state) addResult(s *session, seq uint64, r *trivetpb.Result, bytes uint64, text []byte) {
+	number := seq / resultsPerPage
 	i := s.page(number)
 	switch {
 	case i == len(s.pages):
@@ -178,13 +178,13 @@ func (st *state) addAnswer(s *session, seq uint64, r *trivetpb.Result, bytes uin
 		st.ownPage(&s.pages[i])
 	}
 	p := s.pages[i]
-	p.put(seq%pageAnswers, r, bytes, text)
+	p.put(seq%resultsPerPage, r, bytes, text)
 	p.used++
 	s.count++
 	s.bytes += bytes
-	hash := answerHash(s.id, seq, bytes)
+	hash := resultHash(s.id, seq, bytes)
 	s.sum += hash
-	st.countAnswers(s, 1, bytes, hash)
+	st.countResults(s, 1, bytes, hash)
 }
 
 // forget sets the session's ack, which must be greater than the present one, and drops the answers
@@ -194,16 +194,16 @@ func (st *state) forget(s *session, ack uint64) {
 	s.ack = ack
 	var count int
 	var bytes, sum uint64
-	for len(s.pages) > 0 && s.pages[0].number <= ack/pageAnswers {
+	for len(s.pages) > 0 && s.pages[0].number <= ack/resultsPerPage {
 		st.ownPage(&s.pages[0])
 		p := s.pages[0]
-		first := p.number * pageAnswers
-		for i := max(next, first) - first; i < pageAnswers && first+i <= ack; i++ {
-			if a := &p.of[i]; *a != (answer{}) {
+		first := p.number * resultsPerPage
+		for i := max(next, first) - first; i < resultsPerPage && first+i <= ack; i++ {
+			if a := &p.of[i]; *a != (cachedResult{}) {
 				count++
 				bytes += a.bytes
-				sum += answerHash(s.id, first+i, a.bytes)
-				*a = answer{}
+				sum += resultHash(s.id, first+i, a.bytes)
+				*a = cachedResult{}
 				p.used--
 			}
 		}
@@ -217,11 +217,11 @@ func (st *state) forget(s *session, ack uint64) {
 	s.count -= uint32(count)
 	s.bytes -= bytes
 	s.sum -= sum
-	st.countAnswers(s, -count, -bytes, -sum)
+	st.countResults(s, -count, -bytes, -sum)
 }
 
 // ownPage replaces the page by a copy if a View may have it.
-func (st *state) ownPage(p **answerPage) {
+func (st *state) ownPage(p **resultPage) {
 	if (*p).generation == st.generation {
 		return
 	}
@@ -232,10 +232,10 @@ func (st *state) ownPage(p **answerPage) {
 }
 
 // newPage returns an empty page that belongs to the writer.
-func (st *state) newPage(number uint64) *answerPage {
+func (st *state) newPage(number uint64) *resultPage {
 	p := st.freePages
 	if p == nil {
-		return &answerPage{number: number, generation: st.generation}
+		return &resultPage{number: number, generation: st.generation}
 	}
 	st.freePages, p.next = p.next, nil
 	st.freeCount--
@@ -246,12 +246,12 @@ func (st *state) newPage(number uint64) *answerPage {
 // maxFreePages is the number of pages for the full window of a node's session.
 const maxFreePages = 4096
 
-// maxFreeText is the longest text that a free page keeps: enough for sixteen answers to small txns.
-const maxFreeText = 512
+// maxFreeBufferBytes is the longest text that a free page keeps: enough for sixteen answers to small txns.
+const maxFreeBufferBytes = 512
 
 // freePage keeps an empty page of the writer for newPage.
-func (st *state) freePage(p *answerPage) {
-	if p.text = p.text[:0]; cap(p.text) > maxFreeText {
+func (st *state) freePage(p *resultPage) {
+	if p.text = p.text[:0]; cap(p.text) > maxFreeBufferBytes {
 		p.text = nil
 	}
 	if st.freeCount < maxFreePages {
@@ -260,18 +260,18 @@ func (st *state) freePage(p *answerPage) {
 	}
 }
 
-// keepAnswer returns a copy of the result to remember, if it is not kept as text. It must be a
+// cloneResult returns a copy of the result to remember, if it is not kept as text. It must be a
 // copy. The results of an entry share arrays: keeping one would keep all, a hundred kilobytes for
 // an idle session's last answer; and Reuse gives the memory to the next entry.
-func keepAnswer(r *trivetpb.Result) *trivetpb.Result {
+func cloneResult(r *trivetpb.Result) *trivetpb.Result {
 	kept := new(trivetpb.Result)
-	copyAnswer(kept, r, new(slab[putAnswer]), 1)
+	copyResult(kept, r, new(slab[putMessages]), 1)
 	return kept
 }
 
-// copyAnswer copies a result, after which up to left-1 more are copied. Those of a txn's operations lie together: thousands of small
+// copyResult copies a result, after which up to left-1 more are copied. Those of a txn's operations lie together: thousands of small
 // messages would share pages with the keys that the txn has made, and leave holes in them when they are forgotten.
-func copyAnswer(kept, r *trivetpb.Result, puts *slab[putAnswer], left int) {
+func copyResult(kept, r *trivetpb.Result, puts *slab[putMessages], left int) {
 	kept.Revision, kept.Problem, kept.Result = r.Revision, r.Problem, r.Result
 	switch o := r.Result.(type) {
 	case *trivetpb.Result_Put:
@@ -285,7 +285,7 @@ func copyAnswer(kept, r *trivetpb.Result, puts *slab[putAnswer], left int) {
 		each, results := make([]trivetpb.Result, n), make([]*trivetpb.Result, n)
 		for i, r := range o.Txn.Results {
 			results[i] = &each[i]
-			copyAnswer(results[i], r, puts, n-i)
+			copyResult(results[i], r, puts, n-i)
 		}
 		kept.Result = &trivetpb.Result_Txn{Txn: &trivetpb.TxnResult{Succeeded: o.Txn.Succeeded, Results: results}}
 	}

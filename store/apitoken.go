@@ -99,9 +99,9 @@ func (t *APITokens) Ever() bool { return t.ever }
 // revocation up to that entry, so reads must be authorized again after the data is read.
 func (s *Store) APITokens() *APITokens { return s.apiTokens.Load() }
 
-// showAPITokens publishes the state's API tokens. The caller must hold s.mu, and show the rest of the
+// publishAPITokens publishes the state's API tokens. The caller must hold s.mu, and show the rest of the
 // state after it.
-func (s *Store) showAPITokens() {
+func (s *Store) publishAPITokens() {
 	st := s.state
 	if old := s.apiTokens.Load(); old != nil && old.ever == st.hadAPITokens && st.apiTokens.frozen != nil && old.tokens == st.apiTokens.frozen {
 		return
@@ -291,7 +291,7 @@ func (a *applier) tokenCreate(c *trivetpb.TokenCreate, result *trivetpb.Result) 
 			}
 			return problemf(trivetpb.Code_PRECONDITION_FAILED, "there is another token with the id %s: revoke it first", access.FormatID(id))
 		}
-		answerToken(result, found)
+		setTokenResult(result, found)
 		return nil
 	}
 	switch {
@@ -300,7 +300,7 @@ func (a *applier) tokenCreate(c *trivetpb.TokenCreate, result *trivetpb.Result) 
 	case a.apiTokens.len() >= MaxAPITokens:
 		return problemf(trivetpb.Code_OVERLOADED, "the cluster already has the maximum of %d tokens: revoke unused ones", a.apiTokens.len())
 	}
-	answerToken(result, a.issueToken(c))
+	setTokenResult(result, a.issueToken(c))
 	return nil
 }
 
@@ -314,7 +314,7 @@ func (a *applier) rebind(old apiToken, c *trivetpb.TokenCreate, result *trivetpb
 		a.removeAPIToken(old)
 		old = a.issueToken(c)
 	}
-	answerToken(result, old)
+	setTokenResult(result, old)
 	return nil
 }
 
@@ -343,7 +343,7 @@ func (a *applier) tokenRevoke(c *trivetpb.TokenRevoke, result *trivetpb.Result) 
 		return problemf(trivetpb.Code_NOT_FOUND, "there is no token %s", access.FormatID(c.Id))
 	}
 	a.endAPIToken(found)
-	answerToken(result, found)
+	setTokenResult(result, found)
 	return nil
 }
 
@@ -362,11 +362,11 @@ func (a *applier) tokenUse(c *trivetpb.TokenUse, result *trivetpb.Result) *trive
 	case string(found.UsedBy) != string(c.By):
 		return problemf(trivetpb.Code_UNAUTHENTICATED, "the join token %s was used by another member: create another with trivet token join", access.FormatID(c.Id))
 	}
-	answerToken(result, found)
+	setTokenResult(result, found)
 	return nil
 }
 
-func answerToken(result *trivetpb.Result, t apiToken) {
+func setTokenResult(result *trivetpb.Result, t apiToken) {
 	result.Result = &trivetpb.Result_Token{Token: &trivetpb.TokenResult{Token: t.APIToken}}
 }
 
@@ -511,7 +511,7 @@ func (in *restReader) addAPIToken(m *trivetpb.APIToken) string {
 		return "a token"
 	case m.Id <= in.lastAPIToken:
 		return "a token's id is not after the one before"
-	case m.CreatedMs > in.rest.clockMS || !in.deadlineFine(m.DeadlineMs, MaxTTLMS):
+	case m.CreatedMs > in.rest.clockMS || !in.validDeadline(m.DeadlineMs, MaxTTLMS):
 		return "a token's times"
 	case in.rest.apiTokens.len() >= MaxAPITokens:
 		return "there are too many tokens"

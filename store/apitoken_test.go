@@ -88,7 +88,7 @@ func TestNoWriteAfterItsTokenWasRevoked(t *testing.T) {
 	refused(t, s, 1001, trivetpb.Code_NOT_FOUND, revokeToken(tokenID(1)))
 }
 
-func TestTokensEndAtTheirDeadline(t *testing.T) {
+func TestTokensExpireAtTheirDeadline(t *testing.T) {
 	s := withTokens(t)
 	c := createToken("svc", 1, mayWrite(""))
 	c.GetTokenCreate().TtlMs = 5000
@@ -103,7 +103,7 @@ func TestTokensEndAtTheirDeadline(t *testing.T) {
 
 // A repeat of a write that was applied gets the answer of then: it does nothing, and its sender has to
 // know.
-func TestARepeatAfterTheTokenWasRevoked(t *testing.T) {
+func TestRetryAfterRevocationGetsCachedResult(t *testing.T) {
 	s := withTokens(t)
 	session := fine(t, s, 1000, createToken("svc", 1, mayWrite("")), by(1, openSession(9000, false))).GetSession().Session
 	write := func() *trivetpb.Command { return by(1, in(opCommand(addOp("n", 1)), session, 1, 0)) }
@@ -121,7 +121,7 @@ func TestARepeatAfterTheTokenWasRevoked(t *testing.T) {
 
 // A command that was under way when its token was revoked does nothing to a session: it neither keeps it alive,
 // nor has it forget answers.
-func TestARevokedTokenKeepsNoSession(t *testing.T) {
+func TestRevokedTokenDoesNotRenewSession(t *testing.T) {
 	s := withTokens(t)
 	session := fine(t, s, 1000, createToken("svc", 1, mayWrite("")), createToken("svc", 2, mayWrite("")), by(1, openSession(9000, false))).GetSession().Session
 	fine(t, s, 1000, by(1, in(opCommand(addOp("n", 1)), session, 1, 0)), revokeToken(tokenID(1)))
@@ -134,7 +134,7 @@ func TestARevokedTokenKeepsNoSession(t *testing.T) {
 
 // What a token has made belongs to its name: another name may not use it, another token of the name
 // may.
-func TestLeasesAndSessionsBelongToAName(t *testing.T) {
+func TestLeasesAndSessionsBelongToTokenName(t *testing.T) {
 	s := withTokens(t)
 	fine(t, s, 1000, createToken("svc", 1, mayWrite("")), createToken("svc", 2, mayWrite("")), createToken("other", 3, mayWrite("")), createAdmin(4))
 	lease := fine(t, s, 1000, by(1, grant(9000))).GetLease().Lease
@@ -184,7 +184,7 @@ func TestLeasesAndSessionsBelongToAName(t *testing.T) {
 
 // The end of a lease deletes its keys. So it takes the right to write them, also if the lease was made before the
 // cluster had tokens and is for everybody.
-func TestTheEndOfAnOldLeaseNeedsTheRightForItsKeys(t *testing.T) {
+func TestRevokingUnownedLeaseNeedsPermissionForItsKeys(t *testing.T) {
 	s := withTokens(t)
 	lease := fine(t, s, 0, grant(9000)).GetLease().Lease
 	fine(t, s, 0, opCommand(leasePut("a/1", "", lease)), createToken("reader", 1, mayWrite("b/")), createToken("writer", 2, mayWrite("a/")))
@@ -315,7 +315,7 @@ func TestARestoreKeepsTheTokens(t *testing.T) {
 }
 
 // Readers find the tokens of the state that they see, or later ones.
-func TestReadersSeeARevocationWithWhatCameAfterIt(t *testing.T) {
+func TestReadersSeeRevocationBeforeLaterWrites(t *testing.T) {
 	s := withTokens(t)
 	fine(t, s, 0, createToken("svc", 1, mayWrite("")))
 	done := make(chan struct{})
@@ -334,7 +334,7 @@ func TestReadersSeeARevocationWithWhatCameAfterIt(t *testing.T) {
 }
 
 // Watchers take no lock, so they can see an event while its entry is still being applied.
-func TestWatchersSeeARevocationWithWhatCameAfterIt(t *testing.T) {
+func TestWatchersSeeRevocationBeforeLaterWrites(t *testing.T) {
 	for range 500 {
 		s := withTokens(t)
 		fine(t, s, 0, createToken("svc", 1, mayWrite("")))
@@ -359,9 +359,9 @@ func TestWatchersSeeARevocationWithWhatCameAfterIt(t *testing.T) {
 	}
 }
 
-// TestTokensByTheirOrder applies random commands of several tokens, and compares with a list of what is
+// TestTokenPermissionsFollowLogOrder applies random commands of several tokens, and compares with a list of what is
 // allowed at that place in the log.
-func TestTokensByTheirOrder(t *testing.T) {
+func TestTokenPermissionsFollowLogOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := New()
 		index := uint64(0)

@@ -62,7 +62,7 @@ func (a *applier) overLeases() *trivetpb.Problem {
 	if len(a.granted) == 0 || a.settings.Level < levelShares || a.settings.Level >= LevelData {
 		return nil
 	}
-	if n := a.leasesLike(false); n <= MaxLeases || n-a.endingOrphans() <= MaxLeases {
+	if n := a.leasesSharingLimit(false); n <= MaxLeases || n-a.endingOrphans() <= MaxLeases {
 		return nil
 	}
 	return tooManyLeases(MaxLeases)

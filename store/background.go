@@ -103,7 +103,7 @@ func (a *applier) end(d due) (keys int) {
 		a.closeSession(s)
 	case dueKeyed:
 		_, k, _ := btreeOf(a.keyed.m).Min()
-		a.forgetKeyed(k)
+		a.removeKeyed(k)
 	case dueUpload:
 		a.upload = nil
 	case dueAPIToken:

@@ -12,15 +12,15 @@ import (
 // file says little: a hundred kilobytes can contain gigabytes of keys. The zero value has no
 // limits.
 type backupBounds struct {
-	// strict limits the retained history too, to mostChanges.
+	// strict limits the retained history too, to maxRetainedChanges.
 	strict bool
 	// quota limits the live keys, as Stats.Bytes counts them. memory limits the leases, which even
 	// verification keeps. 0 is for no limit.
 	quota, memory uint64
 }
 
-// mostChanges is more changes than are ever retained: each counts at least as a key of one byte.
-const mostChanges = MaxHistoryBytes / ItemOverheadBytes
+// maxRetainedChanges is more changes than are ever retained: each counts at least as a key of one byte.
+const maxRetainedChanges = MaxHistoryBytes / ItemOverheadBytes
 
 // MaxBackupRevision is the greatest revision, and the greatest lock token, in a backup that can be
 // restored: half of what every JSON parser represents exactly. The wall clock, to which revisions
@@ -157,7 +157,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		return true
 	})
 	for _, k, ok := btreeOf(in.rest.keyed.m).Min(); ok; _, k, ok = btreeOf(in.rest.keyed.m).Min() {
-		in.rest.forgetKeyed(k)
+		in.rest.removeKeyed(k)
 		st.addKeyed(st.renewedKeyed(k, after(clockMS, IdempotencyMS))) // the file may be from another level
 	}
 	return st, nil

@@ -51,23 +51,23 @@ func quotaEntry(level, quota uint64) *trivetpb.Entry {
 
 // If a file is larger than the quota, it is read only up to the first key beyond that, by the node
 // that gets the file and by all members.
-func TestABackupIsReadUpToTheQuota(t *testing.T) {
+func TestOversizedBackupIsReadOnlyUpToQuota(t *testing.T) {
 	const quota = 1 << 20
 	file := largeBackup(t)
 	s := NewOfLevel(Level)
 	apply(t, s, quotaEntry(levelBounded, quota))
 	// The keys of the lock do not count, because they are not restored.
-	least, most := 20*100_000, 20*100_000+1<<20
+	lower, upper := 20*100_000, 20*100_000+1<<20
 
 	c := &readCounter{r: bytes.NewReader(file)}
 	_, err := s.CheckBackup(c, 0)
 	require.Equal(t, trivetpb.Code_QUOTA_EXCEEDED, problemOf(t, err).Code)
-	require.True(t, c.bytes > least && c.bytes < most, "%d bytes were read", c.bytes)
+	require.True(t, c.bytes > lower && c.bytes < upper, "%d bytes were read", c.bytes)
 
 	c = &readCounter{r: bytes.NewReader(file)}
 	_, err = readBackup(c, 1, levelBounded, quota)
 	require.Equal(t, trivetpb.Code_QUOTA_EXCEEDED, problemOf(t, err).Code)
-	require.True(t, c.bytes > least && c.bytes < most, "%d bytes were read", c.bytes)
+	require.True(t, c.bytes > lower && c.bytes < upper, "%d bytes were read", c.bytes)
 
 	fine(t, s, 1, chunksOf(5, file)...)
 	p := refused(t, s, 1, trivetpb.Code_QUOTA_EXCEEDED, restoreCommit(5, uint64(len(file))))
@@ -91,7 +91,7 @@ func chunksOf(upload uint64, file []byte) (chunks []*trivetpb.Command) {
 
 // The first releases read the whole file, and say how large it is, or what is wrong with it after
 // the key beyond the quota. This version does the same at their levels, without building the state.
-func TestABackupBeyondTheQuotaBelowLevelBounded(t *testing.T) {
+func TestOversizedBackupIsReadFullyBelowLevelBounded(t *testing.T) {
 	file := largeBackup(t)
 	st, err := readBackup(bytes.NewReader(file), 1, 1, 1<<20)
 	require.NoError(t, err)
@@ -119,7 +119,7 @@ func TestABackupBeyondTheMemoryIsRefused(t *testing.T) {
 
 // A file whose level the cluster has not reached yet is refused before the commit, which would
 // refuse it too.
-func TestABackupOfALaterLevelIsRefusedBeforeIt(t *testing.T) {
+func TestCheckBackupRejectsHigherLevel(t *testing.T) {
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(Level))
 	file := snapshotOf(t, s).Bytes()
@@ -130,7 +130,7 @@ func TestABackupOfALaterLevelIsRefusedBeforeIt(t *testing.T) {
 }
 
 // Verifying a file keeps nothing of which a file can have a very large number.
-func TestVerifyingKeepsNoAnswersAndNoLocks(t *testing.T) {
+func TestVerificationRetainsNoResultsOrLocks(t *testing.T) {
 	s := fullStore(t)
 	for i := range 50 {
 		fine(t, s, 6000, acquire(strings.Repeat("n", i+1), "owner", 60_000, 0))
@@ -152,13 +152,13 @@ func TestVerifyingKeepsNoAnswersAndNoLocks(t *testing.T) {
 			return true
 		})
 		require.Nil(t, in.rest.upload.chunks)
-		require.Equal(t, s.Stats().Answers, in.rest.answerCount)
+		require.Equal(t, s.Stats().Answers, in.rest.resultCount)
 	}
 }
 
 // A backup may claim to have the greatest possible revision. From levelBounded on it is refused.
 // Below that level it is restored, and the snapshots of that state can be read.
-func TestABackupAtTheEndOfAllRevisions(t *testing.T) {
+func TestBackupWithHugeRevision(t *testing.T) {
 	fileAt := func(revision, token uint64) []byte {
 		src := New()
 		src.state.revision, src.state.compactRevision, src.state.nextToken = revision, revision, token

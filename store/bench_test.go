@@ -153,17 +153,17 @@ func BenchmarkRange100(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer v.Close()
-	var answer []byte
+	var response []byte
 	r := rand.New(rand.NewPCG(1, 2))
 	b.ReportAllocs()
 	for b.Loop() {
-		answer = answer[:0]
+		response = response[:0]
 		start := r.IntN(keys - count)
 		for it := range v.Range(&trivetpb.KeyRange{Start: benchKey(start), End: benchKey(start + count)}, RangeOptions{}) {
-			answer = append(append(answer, it.Key...), it.Value...)
+			response = append(append(response, it.Key...), it.Value...)
 		}
-		if len(answer) != count*(32+256) {
-			b.Fatal(len(answer))
+		if len(response) != count*(32+256) {
+			b.Fatal(len(response))
 		}
 	}
 }

@@ -11,11 +11,11 @@ import (
 const MaxWalkedKeys = 1_000_000
 
 // All commands of an entry together delay everything else too. Once they have looked at entryWalk
-// keys, each further command may look at only leastWalk. One that needs more fails and is told to
+// keys, each further command may look at only minWalk. One that needs more fails and is told to
 // try again: it will then be in another entry. This is part of the state machine below levelWork.
 const (
 	entryWalk = 2 * MaxWalkedKeys
-	leastWalk = 4096
+	minWalk   = 4096
 )
 
 // budget limits one command or read.
@@ -24,7 +24,7 @@ type budget struct {
 	// prev, has an answer too large to be sent.
 	spent uint64
 	// walked is how many keys were looked at, most how many may be; 0 for no limit.
-	walked, most uint64
+	walked, maxWalked uint64
 	// stale is how many chains were passed that are not charged: see charge.
 	stale uint64
 	// work includes walked. If light is set, the command is deferred beyond lightWork.
@@ -46,17 +46,17 @@ func newBudget(level, walked, work uint64) budget {
 	case level < levelBounded:
 		return budget{}
 	case level >= levelWork:
-		return budget{most: MaxWalkedKeys, light: work >= EntryWork, metered: level >= LevelMeter}
+		return budget{maxWalked: MaxWalkedKeys, light: work >= EntryWork, metered: level >= LevelMeter}
 	}
-	return budget{most: min(MaxWalkedKeys, max(entryWalk-min(walked, entryWalk), leastWalk))}
+	return budget{maxWalked: min(MaxWalkedKeys, max(entryWalk-min(walked, entryWalk), minWalk))}
 }
 
 // newBudget returns the budget of one read of the View (Do). A read delays nobody, so it may always
 // look at everything once, and beyond that at as much as a command.
 func (v *View) newBudget() budget {
 	b := newBudget(v.stats.Settings.Level, 0, 0)
-	if b.most > 0 {
-		b.most += uint64(v.tree.Len() + v.newer.n)
+	if b.maxWalked > 0 {
+		b.maxWalked += uint64(v.tree.Len() + v.newer.n)
 	}
 	return b
 }
@@ -74,7 +74,7 @@ func (b *budget) walk(keys uint64) bool {
 		b.between()
 	}
 	b.deferred = b.light && b.work > lightWork
-	return !b.deferred && (b.most == 0 || b.walked <= b.most)
+	return !b.deferred && (b.maxWalked == 0 || b.walked <= b.maxWalked)
 }
 
 // walkedTooFar returns the problem if too many keys were looked at.
@@ -85,7 +85,7 @@ func (b *budget) walkedTooFar() *trivetpb.Problem {
 	if b.deferred {
 		return trivetpb.NewDeferral()
 	}
-	if b.most < MaxWalkedKeys {
+	if b.maxWalked < MaxWalkedKeys {
 		return problemf(trivetpb.Code_OVERLOADED, "other requests are reading large ranges or documents: retry")
 	}
 	p := problemf(trivetpb.Code_TOO_LARGE,
@@ -94,15 +94,15 @@ func (b *budget) walkedTooFar() *trivetpb.Problem {
 	return p
 }
 
-// answerItemBytes is more than the numbers and the framing of an item take.
-const answerItemBytes = 64
+// resultItemBytes is more than the numbers and the framing of an item take.
+const resultItemBytes = 64
 
 func (b *budget) item(key string, v *keyindex.Version) *trivetpb.Problem {
 	return b.spend(key, uint64(v.ValueLen()))
 }
 
 func (b *budget) spend(key string, valueBytes uint64) *trivetpb.Problem {
-	b.spent += uint64(len(key)) + valueBytes + answerItemBytes
+	b.spent += uint64(len(key)) + valueBytes + resultItemBytes
 	if b.spent <= MaxResultBytes {
 		return nil
 	}

@@ -23,7 +23,7 @@ func walkedBy(s *Store, op *trivetpb.Op) (uint64, *trivetpb.Problem) {
 
 // A small txn with many ranges may look at no more keys than any other command. At the levels of
 // the first releases there is no limit.
-func TestACommandWalksSoManyKeys(t *testing.T) {
+func TestCommandScanLimit(t *testing.T) {
 	longtest.Skip(t)
 	const keys = 5000
 	all := func(c *trivetpb.Compare) *trivetpb.Op {
@@ -101,7 +101,7 @@ func TestACommandWalksSoManyKeys(t *testing.T) {
 }
 
 // A delete looks only as far as there are keys to delete, not at tombstones after the last one.
-func TestADeleteWalksAsFarAsThereAreKeys(t *testing.T) {
+func TestDeleteScanStopsAtLastLiveKey(t *testing.T) {
 	s := New()
 	e := entryOf(1)
 	for i := range 5000 {
@@ -117,7 +117,7 @@ func TestADeleteWalksAsFarAsThereAreKeys(t *testing.T) {
 
 // The commands of one entry together may look at a limited number of keys. Commands that need few
 // are done whatever else is in the entry.
-func TestTheCommandsOfAnEntryWalkSoManyKeys(t *testing.T) {
+func TestEntryScanLimit(t *testing.T) {
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(levelBounded))
 	e := entryOf(1)
@@ -257,7 +257,7 @@ func TestABudgetIsTheSameOnAllMembers(t *testing.T) {
 }
 
 // A page at an old revision can be read however much was written since.
-func TestAPageOfAnOldRevision(t *testing.T) {
+func TestOldRevisionStaysReadableAfterManyWrites(t *testing.T) {
 	longtest.Skip(t)
 	s := NewOfLevel(Level)
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryMs: 600_000, HistoryRevisions: 10_000_000, Level: Level}))
@@ -283,7 +283,7 @@ func TestAPageOfAnOldRevision(t *testing.T) {
 }
 
 // What takes time in a range is paid for, not only the keys: versions after an earlier revision, and long values to sort by.
-func TestARangePaysForWhatItGoesThrough(t *testing.T) {
+func TestRangeIsChargedForVersionsAndSorting(t *testing.T) {
 	s := NewOfLevel(Level)
 	e := levelEntry(Level)
 	e.Commands[0].GetMarker().Settings.HistoryRevisions, e.Commands[0].GetMarker().Settings.HistoryMs = 100_000, 300_000
@@ -309,7 +309,7 @@ func TestARangePaysForWhatItGoesThrough(t *testing.T) {
 }
 
 // Keys that were deleted are paid for until they can be gone on every member, which is not before the entry after a compaction.
-func TestACompactionMakesNothingFreeInItsEntry(t *testing.T) {
+func TestTombstonesAreChargedUntilEntryAfterCompaction(t *testing.T) {
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(Level))
 	for i := range 100 {

@@ -95,9 +95,9 @@ func TestViewsSeeNothingNewer(t *testing.T) {
 	requireSound(t, s, true)
 }
 
-// TestUndoPutsTheHeadsBack does so with an open View, and for keys whose newest version is a value,
+// TestUndoRestoresChainHeads does so with an open View, and for keys whose newest version is a value,
 // a tombstone, or missing.
-func TestUndoPutsTheHeadsBack(t *testing.T) {
+func TestUndoRestoresChainHeads(t *testing.T) {
 	s := New()
 	do(t, s, putOp("text", "none"), putOp("value", "1"), putOp("gone", "1"), deleteOp("gone"))
 	v := view(t, s, 0)
@@ -133,9 +133,9 @@ func TestUndoPutsTheHeadsBack(t *testing.T) {
 	require.Equal(t, map[string]string{"text": "none", "value": "3", "new": "3"}, contents(view(t, s, 0)))
 }
 
-// TestAViewCatchesAHeadThatIsUndone does by hand what happens rarely by chance: it reads in the
+// TestViewReadsThroughUndoneVersion does by hand what happens rarely by chance: it reads in the
 // middle of a command, and continues from a head that was undone meanwhile.
-func TestAViewCatchesAHeadThatIsUndone(t *testing.T) {
+func TestViewReadsThroughUndoneVersion(t *testing.T) {
 	s := New()
 	do(t, s, putOp("a", "1"), putOp("b", "1"))
 	do(t, s, putOp("a", "2"))
@@ -153,8 +153,8 @@ func TestAViewCatchesAHeadThatIsUndone(t *testing.T) {
 	requireSound(t, s, false)
 }
 
-// TestAKeyComesBackUnderOpenViews: a key is deleted, compacted, and created again.
-func TestAKeyComesBackUnderOpenViews(t *testing.T) {
+// TestRecreatedKeyWithOpenViews: a key is deleted, compacted, and created again.
+func TestRecreatedKeyWithOpenViews(t *testing.T) {
 	s := New()
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryRevisions: 1}))
 	do(t, s, putOp("a", "first"), putOp("other", "1"))

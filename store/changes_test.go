@@ -36,9 +36,9 @@ func firstOther(want []change, got *changeList) int {
 	return -1
 }
 
-// TestChangeListIsASlice compares the list with a slice, over many blocks, while changes are
+// TestChangeListMatchesSlice compares the list with a slice, over many blocks, while changes are
 // pushed, popped and truncated, and parts of the list are kept. Keys are written again never, seldom and often.
-func TestChangeListIsASlice(t *testing.T) {
+func TestChangeListMatchesSlice(t *testing.T) {
 	type taken struct {
 		list changeList
 		want []change
@@ -129,7 +129,7 @@ func TestNewKeysTakeAPointerEachInTheHistory(t *testing.T) {
 }
 
 // The blocks of a command that was undone stay for later changes, and still say where they began.
-func TestBlocksThatWereTruncatedAreNotTakenForAKeysOwn(t *testing.T) {
+func TestChangeListIgnoresTruncatedBlocks(t *testing.T) {
 	var list changeList
 	for sub := range uint32(3 * changeBlockLen) {
 		pushChange(&list, nil, 1, sub)
@@ -141,7 +141,7 @@ func TestBlocksThatWereTruncatedAreNotTakenForAKeysOwn(t *testing.T) {
 }
 
 // A restore sets the changes when all heads are there: a block of new keys may have one that a later block writes again.
-func TestASetChangeNeedNotBeItsChainsHead(t *testing.T) {
+func TestChangeListSetAcceptsOlderVersion(t *testing.T) {
 	var written changeList
 	var want []change
 	for sub := range uint32(2 * changeBlockLen) {
@@ -158,7 +158,7 @@ func TestASetChangeNeedNotBeItsChainsHead(t *testing.T) {
 }
 
 // A part of the list is read without a lock while the heads by which it finds its versions are replaced.
-func TestAPartOfTheListKeepsItsVersionsBesideTheWriter(t *testing.T) {
+func TestChangeListSuffixIsStableDuringWrites(t *testing.T) {
 	for range 200 {
 		var list changeList
 		want := []change{pushChange(&list, nil, 1, 0)}

@@ -93,7 +93,7 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 		if txns > 0 && op.GetTxn() != nil {
 			return problemf(trivetpb.Code_BAD_REQUEST, "a txn cannot hold a txn")
 		}
-		if what := etcdsInOne(op); what != "" {
+		if what := etcdFeatureInOne(op); what != "" {
 			return unknownBefore(what)
 		}
 	}

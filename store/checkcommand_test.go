@@ -198,8 +198,8 @@ func TestCheckCommand(t *testing.T) {
 	require.Equal(t, trivetpb.Code_TOO_LARGE, CheckCommand(opCommand(putOp("a", "abcd")), Limits{MaxValueBytes: 3}).GetCode())
 }
 
-// TestProblemsNameWhatIsWrong: each problem is one sentence without a full stop.
-func TestProblemsNameWhatIsWrong(t *testing.T) {
+// TestProblemDetailsAreWellFormed: each problem is one sentence without a full stop.
+func TestProblemDetailsAreWellFormed(t *testing.T) {
 	s := fullStore(t)
 	for i, c := range []*trivetpb.Command{
 		grant(1), keepAlive(9), acquire("lock/a", "", 1000, 0), release("lock/a", 9), guarded(opCommand(getOp("a")), "x", 1),

@@ -11,9 +11,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// TestKeysOutliveCollections: keys are found after any number of garbage collections, although
+// TestKeysSurviveGarbageCollection: keys are found after any number of garbage collections, although
 // others come and go and free memory is written again.
-func TestKeysOutliveCollections(t *testing.T) {
+func TestKeysSurviveGarbageCollection(t *testing.T) {
 	s := New()
 	apply := func(commands ...*trivetpb.Command) {
 		_, err := s.Apply(s.Index()+1, &trivetpb.Entry{Commands: commands})

@@ -26,7 +26,7 @@ func idle(t *testing.T, s *Store) (entries int) {
 
 // Deleted and compacted keys are removed from memory even if nobody writes any more, and reads do
 // not pass them.
-func TestAnIdleStoreDropsWhatWasDeleted(t *testing.T) {
+func TestIdleStoreFreesTombstones(t *testing.T) {
 	const keys = 20_000
 	s := New()
 	e := entryOf(1)
@@ -51,7 +51,7 @@ func TestAnIdleStoreDropsWhatWasDeleted(t *testing.T) {
 }
 
 // While others write all the time, a leader need not propose anything for that.
-func TestABusyStoreDropsWhatWasDeletedByTheWay(t *testing.T) {
+func TestBusyStoreFreesTombstonesWithoutExpire(t *testing.T) {
 	s := New()
 	keepRevisions(t, s, 1)
 	e := entryOf(1)

@@ -140,7 +140,7 @@ func TestAKeyThatIsWrittenOverdueDoesNotOutlastItsEntry(t *testing.T) {
 	require.Equal(t, s.Stats(), restored(t, s).Stats())
 }
 
-func TestAWrongTimeIsNotRemembered(t *testing.T) {
+func TestWrongUnixTimeHasNoLastingEffect(t *testing.T) {
 	s := storeAt(t, LevelDated)
 	atUnix(t, s, MaxUnixMS, putOp("a", ""))
 	atUnix(t, s, 10, datedPut("k", "v", 20))

@@ -136,17 +136,17 @@ func (h *dueHeap) up(i int) {
 
 func (h *dueHeap) down(i int) {
 	for {
-		least := i
+		smallest := i
 		for child := 2*i + 1; child <= 2*i+2 && child < len(h.of); child++ {
-			if h.of[child].before(h.of[least]) {
-				least = child
+			if h.of[child].before(h.of[smallest]) {
+				smallest = child
 			}
 		}
-		if least == i {
+		if smallest == i {
 			return
 		}
-		h.swap(i, least)
-		i = least
+		h.swap(i, smallest)
+		i = smallest
 	}
 }
 

@@ -8,10 +8,10 @@ import (
 // delete deletes a key, or all keys of a range in byte order. Deleting a key that does not exist
 // succeeds and changes nothing.
 func (a *applier) delete(op *trivetpb.DeleteOp, result *trivetpb.Result) *trivetpb.Problem {
-	answer := &trivetpb.DeleteResult{}
-	result.Result = &trivetpb.Result_Delete{Delete: answer}
+	out := &trivetpb.DeleteResult{}
+	result.Result = &trivetpb.Result_Delete{Delete: out}
 	if op.Range != nil {
-		return a.deleteRange(op, answer)
+		return a.deleteRange(op, out)
 	}
 	c := a.table.Find(keyString(op.Key))
 	old := c.Newest()
@@ -21,15 +21,15 @@ func (a *applier) delete(op *trivetpb.DeleteOp, result *trivetpb.Result) *trivet
 	if !old.Live() {
 		return nil
 	}
-	return a.deleteOne(op, answer, c, old)
+	return a.deleteOne(op, out, c, old)
 }
 
-func (a *applier) deleteOne(op *trivetpb.DeleteOp, answer *trivetpb.DeleteResult, c *keyindex.Chain, old *keyindex.Version) *trivetpb.Problem {
+func (a *applier) deleteOne(op *trivetpb.DeleteOp, out *trivetpb.DeleteResult, c *keyindex.Chain, old *keyindex.Version) *trivetpb.Problem {
 	if p := a.writable(c.Key(), c); p != nil {
 		return p
 	}
 	a.erase(c, old)
-	answer.Deleted++
+	out.Deleted++
 	if !op.Prev {
 		return nil
 	}
@@ -38,13 +38,13 @@ func (a *applier) deleteOne(op *trivetpb.DeleteOp, answer *trivetpb.DeleteResult
 	}
 	item := &trivetpb.Item{}
 	old.Fill(item, c.Key())
-	answer.Prev = append(answer.Prev, item)
+	out.Prev = append(out.Prev, item)
 	return nil
 }
 
 // deleteRange works in steps. The tree must not change during a scan, and for a large range a list
 // of all its keys would be large.
-func (a *applier) deleteRange(op *trivetpb.DeleteOp, answer *trivetpb.DeleteResult) *trivetpb.Problem {
+func (a *applier) deleteRange(op *trivetpb.DeleteOp, out *trivetpb.DeleteResult) *trivetpb.Problem {
 	const step = 1024
 	r := a.reading()
 	// Count first, so that a range that is refused, or has only deleted keys, costs next to
@@ -72,7 +72,7 @@ func (a *applier) deleteRange(op *trivetpb.DeleteOp, answer *trivetpb.DeleteResu
 			if p := a.limitArrayEntries(h.chain); p != nil {
 				return p
 			}
-			if p := a.deleteOne(op, answer, h.chain, h.v); p != nil {
+			if p := a.deleteOne(op, out, h.chain, h.v); p != nil {
 				return p
 			}
 		}

@@ -44,7 +44,7 @@
 // recomputes all derived data after each step. TestDataOperationsMatchTheModel does the same for
 // counters, documents, queues and indexes. TestEveryReachableStateCanBeLoaded mixes all commands on
 // the same keys, and reloads a snapshot after each entry. TestEveryCommand and TestSnapshotHoldsEveryField
-// fail until a new command or field is handled everywhere. TestWatchersAreGivenTheLog compares
+// fail until a new command or field is handled everywhere. TestWatchersMatchChangeLog compares
 // watchers with a complete log. TestReadersWhileApplying checks lock-free reads under the race
 // detector.
 package store

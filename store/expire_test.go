@@ -9,8 +9,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// TestNothingEndsEarly: not even by a millisecond.
-func TestNothingEndsEarly(t *testing.T) {
+// TestNothingExpiresEarly: not even by a millisecond.
+func TestNothingExpiresEarly(t *testing.T) {
 	s := New()
 	fine(t, s, 1000, grant(1000), opCommand(ttlPut("k", "", 2000)), acquire("lock", "", 3000, 0), acquire("lock", "", 9000, 1500),
 		openSession(2500, false), under(opCommand(putOp("a", "")), "key", "put"), restoreChunk(1, 0, []byte("x")))
@@ -49,8 +49,8 @@ func TestNothingEndsEarly(t *testing.T) {
 	require.Zero(t, s.Stats().HistoryRevisions, "the history was compacted by age at last")
 }
 
-// TestWhoWaitsToTheVeryEndGetsTheLock: the lease ends before the wait.
-func TestWhoWaitsToTheVeryEndGetsTheLock(t *testing.T) {
+// TestWaiterGetsLockThatExpiresAtItsDeadline: the lease ends before the wait.
+func TestWaiterGetsLockThatExpiresAtItsDeadline(t *testing.T) {
 	s := New()
 	fine(t, s, 0, acquire("lock", "first", 1000, 0), acquire("lock", "too short", 1000, 999), acquire("lock", "just right", 1000, 1000), acquire("lock", "longer", 1000, 5000))
 	fine(t, s, 30_000, expire())
@@ -153,7 +153,7 @@ func TestAnIdleClusterCompactsInSteps(t *testing.T) {
 	require.GreaterOrEqual(t, steps, 10)
 }
 
-func TestDeadlinesAtTheEndOfTime(t *testing.T) {
+func TestDeadlinesDoNotOverflow(t *testing.T) {
 	s := New()
 	fine(t, s, never-10, grant(1000), acquire("lock", "", 1000, 0), openSession(1000, false))
 	fine(t, s, never-1, expire())

@@ -10,7 +10,7 @@ import (
 
 const timeOrNullFeature = "comparisons of times and is_null"
 
-func ofField(c *trivetpb.Compare) bool {
+func isFieldCompare(c *trivetpb.Compare) bool {
 	return c.Target == trivetpb.Compare_FIELD || c.Target == trivetpb.Compare_TIME
 }
 
@@ -31,11 +31,11 @@ func comparesTimeOrNull(op *trivetpb.Op) bool {
 // checkFieldCompare checks what a comparison says about a field.
 func checkFieldCompare(c *trivetpb.Compare) *trivetpb.Problem {
 	switch {
-	case testsNull(c) && (!ofField(c) || len(c.Value) > 0):
+	case testsNull(c) && (!isFieldCompare(c) || len(c.Value) > 0):
 		return problemf(trivetpb.Code_BAD_REQUEST, `is_null and is_not_null require the target "field", and take no operand`)
-	case !ofField(c) && c.Field == "":
+	case !isFieldCompare(c) && c.Field == "":
 		return nil
-	case !ofField(c):
+	case !isFieldCompare(c):
 		return problemf(trivetpb.Code_BAD_REQUEST, `a field requires the target "field"`)
 	case c.Range != nil:
 		return problemf(trivetpb.Code_BAD_REQUEST, "a field comparison takes one key, not a range")

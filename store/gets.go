@@ -21,7 +21,7 @@ func (s *Store) Gets(keys [][]byte, items []Item) (revision uint64) {
 	}
 	s.mu.RLock()
 	table := &s.state.table
-	table.LikeAll(hashes[:len(keys)], chains[:len(keys)])
+	table.FindAllByHash(hashes[:len(keys)], chains[:len(keys)])
 	for i, key := range keys {
 		c := chains[i]
 		if c != nil && c.Key() != keyString(key) { // another key has the same hash

@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestGetsAreAsGet: Gets returns the same as Get, for any number of keys, also missing, deleted and
+// TestGetsMatchesGet: Gets returns the same as Get, for any number of keys, also missing, deleted and
 // repeated ones, and keys with the same hash.
-func TestGetsAreAsGet(t *testing.T) {
+func TestGetsMatchesGet(t *testing.T) {
 	s := New()
 	name := func(i int) string { return fmt.Sprint("key", i) }
 	for i := range 300 {
@@ -29,7 +29,7 @@ func TestGetsAreAsGet(t *testing.T) {
 	shard.Take(uint32(hash), own)
 	shard.Put(uint32(hash), other)
 	shard.Put(uint32(hash), own)
-	require.Same(t, other, shard.Like(hash))
+	require.Same(t, other, shard.FindByHash(hash))
 
 	for n := range Together + 1 {
 		keys := make([][]byte, n)

@@ -23,19 +23,19 @@ import (
 
 // Every kind of hash begins with a byte of its own, so that one kind never equals another.
 const (
-	hashState   = 'S'
-	hashItem    = 'I'
-	hashLease   = 'L'
-	hashLock    = 'K'
-	hashWaiter  = 'W'
-	hashSession = 'N'
-	hashAnswer  = 'A'
-	hashKeyed   = 'D'
-	hashUpload  = 'U'
-	hashChunk   = 'C'
-	hashDraws   = 'R'
-	hashOwner   = 'O'
-	hashLineage = 'G'
+	hashState    = 'S'
+	hashItem     = 'I'
+	hashLease    = 'L'
+	hashLock     = 'K'
+	hashWaiter   = 'W'
+	hashSession  = 'N'
+	hashResult   = 'A'
+	hashKeyed    = 'D'
+	hashUpload   = 'U'
+	hashChunk    = 'C'
+	hashCounters = 'R'
+	hashOwner    = 'O'
+	hashLineage  = 'G'
 
 	hashCapacity    = 'c'
 	hashPrefixQuota = 'Q'
@@ -121,7 +121,7 @@ func (st *state) restHash() uint64 {
 		rest += st.upload.hash()
 	}
 	if st.seed|st.nextID|st.nextToken != 0 {
-		rest += mix(hashDraws, st.seed, st.nextID, st.nextToken)
+		rest += mix(hashCounters, st.seed, st.nextID, st.nextToken)
 	}
 	if st.hadAPITokens {
 		rest += mix(hashHadTokens)

@@ -60,7 +60,7 @@ func (st *state) otherHeapBytes(leases int, t *totals) uint64 {
 		sorted = append(sorted, x.count-min(x.count, t.keys)/2)
 	}
 	slices.Sort(sorted)
-	bytes := uint64(leases-t.ttls)*ttlHeapBytes + st.answerBytes + uint64(t.retries.groups)*groupLoadBytes
+	bytes := uint64(leases-t.ttls)*ttlHeapBytes + st.resultBytes + uint64(t.retries.groups)*groupLoadBytes
 	for _, entries := range sorted[len(sorted)-indexSorters:] {
 		bytes += entries * sortHeapBytes
 	}

@@ -11,11 +11,11 @@ const idBits = 52
 
 const goldenRatio = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
 
-// drawID returns the next id for a lease or a session. It is SplitMix64 (Steele, Lea and Flood,
+// generateID returns the next id for a lease or a session. It is SplitMix64 (Steele, Lea and Flood,
 // "Fast splittable pseudorandom number generators"), starting from the cluster's seed. So the state
 // machine determines the ids, and still an id from one cluster most likely means nothing in
 // another, even if that was restored from the same backup.
-func (st *state) drawID() uint64 {
+func (st *state) generateID() uint64 {
 	for {
 		if id, ok := st.tryID(scramble(st.seed + st.nextID*goldenRatio)); ok {
 			return id
@@ -23,9 +23,9 @@ func (st *state) drawID() uint64 {
 	}
 }
 
-// drawLeaseID is drawID, except that the delays of jobs get ascending IDs. Leases with the same deadline
+// generateLeaseID is generateID, except that the delays of jobs get ascending IDs. Leases with the same deadline
 // end in the order of their IDs, so jobs that are due together become ready in commit order.
-func (st *state) drawLeaseID(l *lease) uint64 {
+func (st *state) generateLeaseID(l *lease) uint64 {
 	const first = 1 << 40 // above the IDs that people type
 	if l.delay && st.settings.Level >= LevelGroups {
 		for range 4 { // a caller may have chosen a long run of these IDs
@@ -34,7 +34,7 @@ func (st *state) drawLeaseID(l *lease) uint64 {
 			}
 		}
 	}
-	return st.drawID()
+	return st.generateID()
 }
 
 // tryID uses up one draw, and reports whether the ID that n stands for is free.

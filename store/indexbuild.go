@@ -89,9 +89,9 @@ func (st *state) building() *index {
 // stepEnd reports whether a step ends before its next key. keys counts the earlier ones, and bytes includes the next.
 type stepEnd func(keys, bytes int) bool
 
-func afterKeys(most int) stepEnd {
+func afterKeys(limit int) stepEnd {
 	return func(keys, bytes int) bool {
-		return keys >= most || keys > 0 && bytes > most*buildStepBytes/buildStepKeys
+		return keys >= limit || keys > 0 && bytes > limit*buildStepBytes/buildStepKeys
 	}
 }
 
@@ -165,8 +165,8 @@ func checkIndexCount(indexes []*index) *trivetpb.Problem {
 }
 
 func checkIndexName(name string) *trivetpb.Problem {
-	if name == "" || len(name) > MaxIndexNameBytes || !onlySigns(keyBytes(name), nameSigns) || name[0] == '.' {
-		return problemf(trivetpb.Code_BAD_REQUEST, "an index name must have 1 to %d letters, digits or %s, and not start with a dot", MaxIndexNameBytes, nameSigns)
+	if name == "" || len(name) > MaxIndexNameBytes || !onlyAlnumOr(keyBytes(name), namePunctuation) || name[0] == '.' {
+		return problemf(trivetpb.Code_BAD_REQUEST, "an index name must have 1 to %d letters, digits or %s, and not start with a dot", MaxIndexNameBytes, namePunctuation)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func finishBackground(t testing.TB, s *Store) {
 	}
 }
 
-func TestLargeDeletesLeaveTheirIndexUpkeep(t *testing.T) {
+func TestLargeDeletesDeferIndexUpkeep(t *testing.T) {
 	longtest.Skip(t)
 	const documents, tags = 9000, 64 // more entries than a range delete could remove below LevelMeter
 	s, lease := taggedStore(t, documents, tags)
@@ -199,7 +199,7 @@ func TestAPrefixQuotaCanCountIndexEntries(t *testing.T) {
 	refused(t, storeAt(t, LevelMeter-1), 0, trivetpb.Code_BAD_REQUEST, quotaWithIndexes("d/", 1, true))
 }
 
-func TestAQuotaMakesNoLargeDeleteRemoveAllItsEntries(t *testing.T) {
+func TestQuotaDoesNotForceEagerIndexUpkeep(t *testing.T) {
 	longtest.Skip(t)
 	const documents, tags = 2000, 64
 	s, _ := taggedStore(t, documents, tags)

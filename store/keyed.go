@@ -40,9 +40,9 @@ const deadlineBytes = 8
 // newKeyed returns an entry without a fingerprint and a token. It keeps no reference to the
 // arguments, except to a result that is not encodable. compact selects the charge, where both exist.
 func (st *state) newKeyed(key, owner string, deadlineMS uint64, r *trivetpb.Result, compact bool) *keyed {
-	k := &keyed{bytes: keyedBytes(key, st.countOf(r))}
+	k := &keyed{bytes: keyedBytes(key, st.chargeOf(r))}
 	size := r.SizeVT()
-	if size > longestText || nestsTxns(r) {
+	if size > maxEncodedBytes || nestsTxns(r) {
 		k.large, size = r, 0
 	}
 	key = escapeNUL(key)
@@ -111,23 +111,23 @@ func (k *keyed) hash() uint64 {
 
 func (st *state) addKeyed(k *keyed) {
 	if old := st.keyedOf(k.key(), k.owner()); old != nil {
-		st.forgetKeyed(old) // the same command has restored a state that has this key
+		st.removeKeyed(old) // the same command has restored a state that has this key
 	}
 	byDeadline, byKey := k.order()
 	btreeOf(&st.keys).Set(byKey, k)
 	st.keyed.set(byDeadline, k)
-	st.answerCount++
-	st.answerBytes += k.bytes
+	st.resultCount++
+	st.resultBytes += k.bytes
 	st.shares[sharedKeyedBytes].Add(k.owner(), int64(k.bytes))
 	st.totals.rest += k.hash()
 }
 
-func (st *state) forgetKeyed(k *keyed) {
+func (st *state) removeKeyed(k *keyed) {
 	byDeadline, byKey := k.order()
 	btreeOf(&st.keys).Delete(byKey)
 	st.keyed.remove(byDeadline)
-	st.answerCount--
-	st.answerBytes -= k.bytes
+	st.resultCount--
+	st.resultBytes -= k.bytes
 	st.shares[sharedKeyedBytes].Add(k.owner(), -int64(k.bytes))
 	st.totals.rest -= k.hash()
 }

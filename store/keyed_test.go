@@ -47,7 +47,7 @@ func TestChargeOfIdempotencyKeysCoversTheHeap(t *testing.T) {
 			st.addKeyed(st.newKeyed(c.key(i), c.owner, uint64(i), c.result, true))
 			if i >= retained {
 				_, oldest, _ := btreeOf(st.keyed.m).Min()
-				st.forgetKeyed(oldest)
+				st.removeKeyed(oldest)
 			}
 		}
 		heap, charge := (liveHeap()-before)/retained, st.shares[sharedKeyedBytes].Total()/retained
@@ -60,7 +60,7 @@ func TestChargeOfIdempotencyKeysCoversTheHeap(t *testing.T) {
 // Keys from before the upgrade keep their charge, also in a snapshot, and every result is replayed intact.
 func TestIdempotencyKeysAcrossTheCompactLevel(t *testing.T) {
 	s := storeAt(t, levelCompactKeyed-1)
-	fine(t, s, 1, opCommand(putOp("large", strings.Repeat("x", 2*longestText))), opCommand(putOp("text", "x")), opCommand(putOp("k", "")))
+	fine(t, s, 1, opCommand(putOp("large", strings.Repeat("x", 2*maxEncodedBytes))), opCommand(putOp("text", "x")), opCommand(putOp("k", "")))
 	ops := []*trivetpb.Op{addOp("n", 1), getOp("large"), addOp("text", 1)}
 	send := func(s *Store, round string, i int) *trivetpb.Result {
 		op := ops[i]

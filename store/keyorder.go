@@ -13,7 +13,7 @@ type keyOrder struct {
 	last  *keyindex.Version // nil before the first, and after the last version of each key
 	// A reader that keeps no versions needs only the last two, and reuses their memory in turn.
 	scratch [2]struct {
-		version keyindex.VersionApart
+		version keyindex.OutOfLineVersion
 		value   []byte
 	}
 	scratchChain keyindex.ScratchChain
@@ -71,7 +71,7 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 		v = s.version.Set(m.ModRevision, m.Sub, numbers, s.value)
 	default:
 		v = keyindex.NewVersion(prev, m.ModRevision, m.Sub, numbers, m.Value)
-		if v.Flags&keyindex.IsApart != 0 {
+		if v.Flags&keyindex.IsOutOfLine != 0 {
 			m.Value = nil // it belongs to the version now
 		}
 	}
@@ -90,7 +90,7 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 	case !before.Live() && !m.Deleted && retained && !created:
 		return bad("its creation is missing")
 	}
-	if retained && in.bounds.strict && in.positions.n >= mostChanges {
+	if retained && in.bounds.strict && in.positions.n >= maxRetainedChanges {
 		return bad("there is more history than is ever retained")
 	}
 	if retained && !in.positions.add(v.Mod-in.header.CompactRevision, v.Sub) {
@@ -118,12 +118,12 @@ func (k *keyOrder) finishKey() error {
 		if keys == 0 {
 			return corruptf("a key of revision %d has the lease %d, which does not exist", k.last.Mod, id)
 		}
-		most := MaxLeaseKeys
+		limit := MaxLeaseKeys
 		if l.pool != "" {
-			most += MaxPartitions + 1 // the instance's own keys, which are allowed beside the others
+			limit += MaxPartitions + 1 // the instance's own keys, which are allowed beside the others
 		}
-		if keys > most {
-			return corruptf("lease %d has more than %d keys", id, most)
+		if keys > limit {
+			return corruptf("lease %d has more than %d keys", id, limit)
 		}
 		ends = l.holds()
 	}

@@ -77,12 +77,12 @@ func (a *applier) leaseGrant(c *trivetpb.LeaseGrant, result *trivetpb.Result) *t
 	a.meter(deadlineWork)
 	id := c.Id
 	if id == 0 {
-		id = a.drawID()
+		id = a.generateID()
 	} else if _, taken := a.leases.get(id); taken {
 		return problemf(trivetpb.Code_LEASE_EXISTS, "lease %d already exists", id)
 	}
 	a.addLease(id, lease{ttlMS: c.TtlMs, deadlineMS: after(a.clockMS, c.TtlMs), owner: a.ownerName()})
-	answerLease(result, id, c.TtlMs, 0)
+	setLeaseResult(result, id, c.TtlMs, 0)
 	return nil
 }
 
@@ -95,7 +95,7 @@ func (a *applier) leaseKeepAlive(c *trivetpb.LeaseKeepAlive, result *trivetpb.Re
 		return problemf(trivetpb.Code_NO_TTL, "the lease ends at a fixed time, and cannot be renewed")
 	}
 	a.renew(c.Lease, l)
-	answerLease(result, c.Lease, l.ttlMS, 0)
+	setLeaseResult(result, c.Lease, l.ttlMS, 0)
 	return nil
 }
 
@@ -109,11 +109,11 @@ func (a *applier) leaseRevoke(c *trivetpb.LeaseRevoke, result *trivetpb.Result) 
 	if p := a.budget.afford(uint64(l.run.keys.Len()) * keyWork); p != nil {
 		return p
 	}
-	answerLease(result, c.Lease, l.ttlMS, a.endLease(c.Lease, l))
+	setLeaseResult(result, c.Lease, l.ttlMS, a.endLease(c.Lease, l))
 	return nil
 }
 
-func answerLease(result *trivetpb.Result, id, ttlMS, deleted uint64) {
+func setLeaseResult(result *trivetpb.Result, id, ttlMS, deleted uint64) {
 	result.Result = &trivetpb.Result_Lease{Lease: &trivetpb.LeaseResult{Lease: id, TtlMs: ttlMS, Deleted: deleted}}
 }
 
@@ -132,15 +132,15 @@ func (a *applier) roomForLease(ofLock bool) *trivetpb.Problem {
 	if ofLock {
 		r = sharedLocks
 	}
-	n := a.leasesLike(ofLock)
+	n := a.leasesSharingLimit(ofLock)
 	if a.fits(r, a.account, 1) && (n < MaxLeases || a.settings.Level >= levelFair) {
 		return nil
 	}
 	return a.blame(r, a.account, tooManyLeases(n))
 }
 
-// leasesLike returns the number of leases that share the limit with such a lease.
-func (st *state) leasesLike(ofLock bool) int {
+// leasesSharingLimit returns the number of leases that share the limit with such a lease.
+func (st *state) leasesSharingLimit(ofLock bool) int {
 	switch {
 	case st.settings.Level < levelShares:
 		return st.leases.len()
@@ -158,7 +158,7 @@ func tooManyLeases(n int) *trivetpb.Problem {
 
 // grant makes a lease. The caller must have checked the limit.
 func (st *state) grant(l lease) (id uint64) {
-	if id = st.drawLeaseID(&l); !l.dated {
+	if id = st.generateLeaseID(&l); !l.dated {
 		l.deadlineMS = after(st.clockMS, l.ttlMS)
 	}
 	st.addLease(id, l)

@@ -17,7 +17,7 @@ func lastChange(s *Store) *keyindex.Version {
 	return changes.at(changes.n - 1).v
 }
 
-func TestALeaseEndsByACommandAlone(t *testing.T) {
+func TestLeaseExpiresOnlyByCommand(t *testing.T) {
 	s := New()
 	lease := fine(t, s, 1000, grant(5000)).GetLease()
 	require.EqualValues(t, 5000, lease.TtlMs)
@@ -71,9 +71,9 @@ func TestRevokingALease(t *testing.T) {
 	require.Equal(t, revision+1, r.Revision, "without a key it makes no revision")
 }
 
-// TestWhatAKeyIsAttachedTo: the rows are what happens to the key "k", which is first attached to
+// TestWritesChangeLeaseAttachment: the rows are what happens to the key "k", which is first attached to
 // lease 1 of two. own is the lease of a put's ttl.
-func TestWhatAKeyIsAttachedTo(t *testing.T) {
+func TestWritesChangeLeaseAttachment(t *testing.T) {
 	prev := leasePut("k", "", 0)
 	prev.GetPut().Prev = true
 	for name, c := range map[string]struct {
@@ -144,8 +144,8 @@ func TestWhatAKeyIsAttachedTo(t *testing.T) {
 	}
 }
 
-// TestATxnThatFailsTakesItsLeasesBack, and the ids that it has drawn are drawn again.
-func TestATxnThatFailsTakesItsLeasesBack(t *testing.T) {
+// TestFailedTxnUndoesItsLeases, and the ids that it has drawn are drawn again.
+func TestFailedTxnUndoesItsLeases(t *testing.T) {
 	s, other := New(), New()
 	for _, s := range []*Store{s, other} {
 		fine(t, s, 0, seedMarker(1), opCommand(putOp("text", "none")), opCommand(ttlPut("a", "", 1000)))
@@ -167,7 +167,7 @@ func TestATxnThatFailsTakesItsLeasesBack(t *testing.T) {
 	require.Equal(t, fine(t, other, 0, grant(1000)).GetLease().Lease, fine(t, s, 0, grant(1000)).GetLease().Lease)
 }
 
-func TestALeaseHoldsSoManyKeys(t *testing.T) {
+func TestKeysPerLeaseLimit(t *testing.T) {
 	longtest.Skip(t)
 	s := New()
 	lease, other := fine(t, s, 0, grant(5000)).GetLease().Lease, fine(t, s, 0, grant(5000)).GetLease().Lease
@@ -210,7 +210,7 @@ func TestALeaseHoldsSoManyKeys(t *testing.T) {
 	requireSound(t, s, false) // there is much to cut
 }
 
-func TestThereAreSoManyLeases(t *testing.T) {
+func TestLeaseCountLimit(t *testing.T) {
 	longtest.Skip(t)
 	s := New()
 	fine(t, s, 0, acquire("held", "", 1000, 0), acquire("held", "next", 1000, 1000))
@@ -255,7 +255,7 @@ func TestThereAreSoManyLeases(t *testing.T) {
 }
 
 // A snapshot may have as many leases as a state at its level.
-func TestASnapshotHasSoManyLeases(t *testing.T) {
+func TestSnapshotLeaseCountLimit(t *testing.T) {
 	for _, row := range []struct {
 		level uint64
 		there [2]int // without a lock, and with one
@@ -275,7 +275,7 @@ func TestASnapshotHasSoManyLeases(t *testing.T) {
 	}
 }
 
-func TestLeasesInPages(t *testing.T) {
+func TestLeasePagination(t *testing.T) {
 	s := New()
 	var ids []uint64
 	for range 25 {
@@ -300,8 +300,8 @@ func TestLeasesInPages(t *testing.T) {
 	require.False(t, ok)
 }
 
-// TestIdsAreDrawnFromTheSeed: two clusters have different ids, and the first seed is kept.
-func TestIdsAreDrawnFromTheSeed(t *testing.T) {
+// TestIDsDeriveFromSeed: two clusters have different ids, and the first seed is kept.
+func TestIDsDeriveFromSeed(t *testing.T) {
 	draw := func(seeds ...uint64) (ids []uint64) {
 		s := New()
 		for _, seed := range seeds {

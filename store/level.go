@@ -191,22 +191,22 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	if usesIndexOptions(c) {
 		return levelIndexOptions, indexOptionsFeature
 	}
-	if ofIndexes(c) {
+	if isIndexCommand(c) {
 		return LevelData, "indexes"
 	}
 	if what := dataIn(c.GetOp()); what != "" {
 		return LevelData, what
 	}
-	if what := etcdsIn(c); what != "" {
+	if what := etcdFeatureIn(c); what != "" {
 		return LevelEtcd, what
 	}
-	if c.Token != 0 || ofTokens(c) {
+	if c.Token != 0 || isTokenCommand(c) {
 		return LevelTokens, "API tokens"
 	}
-	if longestIn(c) > dayMS {
+	if longestTTLIn(c) > dayMS {
 		return levelYears, "a ttl of more than 24h"
 	}
-	if ofPools(c) || slices.ContainsFunc(c.Guards, func(g *trivetpb.Guard) bool { return len(g.GetPool()) > 0 }) {
+	if isPoolCommand(c) || slices.ContainsFunc(c.Guards, func(g *trivetpb.Guard) bool { return len(g.GetPool()) > 0 }) {
 		return LevelPools, "pools"
 	}
 	return 0, ""
@@ -234,7 +234,9 @@ func jumps(c *trivetpb.Command) bool {
 	return c.GetAdvance() != nil || r.GetUnixMicros() != 0 || r.GetSource() != ""
 }
 
-func ofIndexes(c *trivetpb.Command) bool { return c.GetIndexCreate() != nil || c.GetIndexDrop() != nil }
+func isIndexCommand(c *trivetpb.Command) bool {
+	return c.GetIndexCreate() != nil || c.GetIndexDrop() != nil
+}
 
 // dataIn returns what in the operation needs LevelData; "" if nothing does.
 func dataIn(op *trivetpb.Op) string {
@@ -277,8 +279,8 @@ func unknownBefore(what string) *trivetpb.Problem {
 	return problemf(trivetpb.Code_BAD_REQUEST, "the cluster supports %s only after all members are upgraded: complete the upgrade, run trivet cluster finalize if it is held, and retry", what)
 }
 
-// etcdsIn returns what in the command needs LevelEtcd; "" if nothing does.
-func etcdsIn(c *trivetpb.Command) string {
+// etcdFeatureIn returns what in the command needs LevelEtcd; "" if nothing does.
+func etcdFeatureIn(c *trivetpb.Command) string {
 	switch c := c.Command.(type) {
 	case *trivetpb.Command_Compact:
 		return "compaction on demand"
@@ -287,13 +289,13 @@ func etcdsIn(c *trivetpb.Command) string {
 			return "a chosen lease id"
 		}
 	case *trivetpb.Command_Op:
-		return etcdsInOp(c.Op)
+		return etcdFeatureInOp(c.Op)
 	}
 	return ""
 }
 
-func etcdsInOp(op *trivetpb.Op) string {
-	if what := etcdsInOne(op); what != "" {
+func etcdFeatureInOp(op *trivetpb.Op) string {
+	if what := etcdFeatureInOne(op); what != "" {
 		return what
 	}
 	txn := op.GetTxn()
@@ -302,7 +304,7 @@ func etcdsInOp(op *trivetpb.Op) string {
 			if o.GetTxn() != nil {
 				return "a txn in a txn"
 			}
-			if what := etcdsInOne(o); what != "" {
+			if what := etcdFeatureInOne(o); what != "" {
 				return what
 			}
 		}
@@ -310,8 +312,8 @@ func etcdsInOp(op *trivetpb.Op) string {
 	return ""
 }
 
-// etcdsInOne is etcdsInOp without the operations of a txn.
-func etcdsInOne(op *trivetpb.Op) string {
+// etcdFeatureInOne is etcdFeatureInOp without the operations of a txn.
+func etcdFeatureInOne(op *trivetpb.Op) string {
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Put:
 		if op.Put.KeepValue || op.Put.KeepLease {
@@ -331,11 +333,11 @@ func etcdsInOne(op *trivetpb.Op) string {
 	return ""
 }
 
-// longestIn returns the longest ttl in the command, in milliseconds.
-func longestIn(c *trivetpb.Command) uint64 {
+// longestTTLIn returns the longest ttl in the command, in milliseconds.
+func longestTTLIn(c *trivetpb.Command) uint64 {
 	switch c := c.Command.(type) {
 	case *trivetpb.Command_Op:
-		return longestInOp(c.Op)
+		return longestTTLInOp(c.Op)
 	case *trivetpb.Command_LeaseGrant:
 		return c.LeaseGrant.TtlMs
 	case *trivetpb.Command_LockAcquire:
@@ -346,12 +348,12 @@ func longestIn(c *trivetpb.Command) uint64 {
 	return 0
 }
 
-func longestInOp(op *trivetpb.Op) uint64 {
+func longestTTLInOp(op *trivetpb.Op) uint64 {
 	longest := op.GetPut().GetTtlMs()
 	if txn := op.GetTxn(); txn != nil {
 		for _, ops := range [...][]*trivetpb.Op{txn.Then, txn.Else} {
 			for _, op := range ops {
-				longest = max(longest, longestInOp(op))
+				longest = max(longest, longestTTLInOp(op))
 			}
 		}
 	}

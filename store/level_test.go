@@ -26,7 +26,7 @@ func leveled(t *testing.T) *Store {
 	return s
 }
 
-func TestLevelNeverGoesBack(t *testing.T) {
+func TestLevelNeverDecreases(t *testing.T) {
 	s := leveled(t)
 	require.EqualValues(t, 1, s.Level())
 	before := s.Stats().Hash
@@ -42,7 +42,7 @@ func TestLevelNeverGoesBack(t *testing.T) {
 
 // A version that does not know a level stops at the entry that raises the state to it, and applies
 // nothing of that entry.
-func TestLevelThatIsNotKnownStops(t *testing.T) {
+func TestUnsupportedLevelFailsApply(t *testing.T) {
 	s := NewOfLevel(1)
 	apply(t, s, levelEntry(1))
 	before := s.Stats()
@@ -54,7 +54,7 @@ func TestLevelThatIsNotKnownStops(t *testing.T) {
 	require.Equal(t, before, s.Stats())
 }
 
-func TestSnapshotOfALevel(t *testing.T) {
+func TestSnapshotNeedsSupportedLevelAndFormat(t *testing.T) {
 	s := leveled(t)
 	file := snapshotOf(t, s).Bytes()
 	again := NewOfLevel(1)
@@ -85,7 +85,7 @@ func TestSnapshotOfALevel(t *testing.T) {
 
 // Members of two versions make the same of a backup, because the state's level decides and not what
 // each version knows.
-func TestRestoreOfALaterLevelIsRefusedByAll(t *testing.T) {
+func TestAllVersionsRejectBackupOfHigherLevel(t *testing.T) {
 	file := snapshotOf(t, leveled(t)).Bytes()
 	restore := []*trivetpb.Command{restoreChunk(7, 0, file), restoreCommit(7, uint64(len(file)))}
 	older, newer := NewOfLevel(0), NewOfLevel(later)
@@ -125,7 +125,7 @@ func TestGoldenSnapshotOfFormat3(t *testing.T) {
 
 // If echo or an editor has added a line break to a number, the problem says so, at levels where its
 // text may change.
-func TestANumberWithALineBreak(t *testing.T) {
+func TestAddExplainsTrailingNewline(t *testing.T) {
 	s := New()
 	do(t, s, putOp("n", "5\n"), putOp("text", "five\n"))
 	require.Contains(t, do(t, s, addOp("n", 1)).Problem.GetDetail(), "is not the decimal text")
@@ -135,7 +135,7 @@ func TestANumberWithALineBreak(t *testing.T) {
 }
 
 // A command needs the level of the newest thing in it, whoever sends it.
-func TestTheLevelOfACommandWithAToken(t *testing.T) {
+func TestLevelOfCommandWithToken(t *testing.T) {
 	for _, c := range []*trivetpb.Command{
 		{Command: &trivetpb.Command_Compact{Compact: &trivetpb.Compact{Revision: 2}}},
 		{Command: &trivetpb.Command_LeaseGrant{LeaseGrant: &trivetpb.LeaseGrant{TtlMs: 5000, Id: 7}}},

@@ -123,7 +123,7 @@ func (s *Store) Detach(from Lineage) {
 	a.raiseLevel(LevelLineage)
 	a.rehash()
 	a.lineage = (&Lineage{Cluster: from.Cluster}).inherit(from.Ancestors...).inherit(a.lineage.Ancestors...)
-	s.show()
+	s.updateAtomics()
 }
 
 // SkipDraws raises the counters of IDs and fencing tokens to at least recoveries × 2^32.

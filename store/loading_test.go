@@ -241,7 +241,7 @@ func TestASmallStateIsNotDropped(t *testing.T) {
 	}
 }
 
-func TestABadFileDropsNothing(t *testing.T) {
+func TestInvalidSnapshotKeepsOldState(t *testing.T) {
 	good := snapshotOf(t, fullStore(t)).Bytes()
 	altered := bytes.Clone(good)
 	altered[len(altered)-1]++ // only the end of the file shows it
@@ -271,7 +271,7 @@ func TestAReadErrorAfterTheDropShowsNoEmptyStore(t *testing.T) {
 }
 
 // The other members accept the file, so this one must not conclude that it is corrupt.
-func TestACorruptSpoolIsNoVerdict(t *testing.T) {
+func TestCorruptSpoolIsNotACorruptBackup(t *testing.T) {
 	file := snapshotOf(t, fullStore(t)).Bytes()
 	for _, step := range []string{"repeated chunk", "verification", "load"} {
 		s, spool := storeAt(t, Level), new(memorySpool)
@@ -349,7 +349,7 @@ func fieldValues(m protoreflect.Message, visit func(protoreflect.Message, protor
 }
 
 // The files have the checksum, record count and state hash of their altered content, so that the deeper checks decide.
-func TestWhatIsVerifiedLoads(t *testing.T) {
+func TestVerifyAndLoadAgree(t *testing.T) {
 	longtest.Skip(t)
 	stale, _ := taggedStore(t, 6, 2)
 	stale.eagerWork = 0

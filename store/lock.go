@@ -66,7 +66,7 @@ func (a *applier) lockAcquire(c *trivetpb.LockAcquire, result *trivetpb.Result) 
 		}
 		a.nextToken++
 		l = a.hold(name, lock{}, a.nextToken, c.Owner, a.account, c.TtlMs)
-		a.answerHolder(result, l)
+		a.setHolderResult(result, l)
 		return nil
 	case c.WaitMs == 0:
 		p := problemf(trivetpb.Code_LOCKED, "the lock is held with token %d", l.token)
@@ -82,7 +82,7 @@ func (a *applier) lockAcquire(c *trivetpb.LockAcquire, result *trivetpb.Result) 
 	w := waiter{lock: name, owner: c.Owner, account: a.account, ttlMS: c.TtlMs, deadlineMS: after(a.clockMS, c.WaitMs)}
 	a.addWaiter(name, l, a.nextToken, w)
 	a.changedTokens = append(a.changedTokens, a.nextToken)
-	a.answerWaiter(result, a.nextToken, &w)
+	a.setWaiterResult(result, a.nextToken, &w)
 	return nil
 }
 
@@ -104,7 +104,7 @@ func (a *applier) continueWait(c *trivetpb.LockAcquire, name string, l lock, res
 	}
 	token := earlier.result().GetLock().GetHolder().GetToken()
 	if token != 0 && l.token == token {
-		a.answerHolder(result, l)
+		a.setHolderResult(result, l)
 		return true
 	}
 	w, waits := a.waiters.get(token)
@@ -114,7 +114,7 @@ func (a *applier) continueWait(c *trivetpb.LockAcquire, name string, l lock, res
 	a.dropWaiter(token, w, l)
 	w.deadlineMS = after(a.clockMS, c.WaitMs)
 	a.addWaiter(name, l, token, w)
-	a.answerWaiter(result, token, &w)
+	a.setWaiterResult(result, token, &w)
 	return true
 }
 
@@ -122,15 +122,15 @@ func (a *applier) continueWait(c *trivetpb.LockAcquire, name string, l lock, res
 // be proposed before.
 func (s *Store) Continues() bool { return s.Level() >= levelContinues }
 
-func (a *applier) answerWaiter(result *trivetpb.Result, token uint64, w *waiter) {
-	answer := &trivetpb.LockResult{
+func (a *applier) setWaiterResult(result *trivetpb.Result, token uint64, w *waiter) {
+	out := &trivetpb.LockResult{
 		Holder:  &trivetpb.LockHolder{Token: token, Owner: w.owner, TtlMs: w.ttlMS},
 		Waiting: true,
 	}
 	if a.settings.Level >= levelContinues {
-		answer.DeadlineMs = w.deadlineMS
+		out.DeadlineMs = w.deadlineMS
 	}
-	result.Result = &trivetpb.Result_Lock{Lock: answer}
+	result.Result = &trivetpb.Result_Lock{Lock: out}
 }
 
 func (a *applier) lockKeepAlive(c *trivetpb.LockKeepAlive, result *trivetpb.Result) *trivetpb.Problem {
@@ -140,7 +140,7 @@ func (a *applier) lockKeepAlive(c *trivetpb.LockKeepAlive, result *trivetpb.Resu
 	}
 	held, _ := a.leases.get(l.lease)
 	a.renew(l.lease, held)
-	a.answerHolder(result, l)
+	a.setHolderResult(result, l)
 	return nil
 }
 
@@ -173,7 +173,7 @@ func (a *applier) lockCancel(c *trivetpb.LockCancel, result *trivetpb.Result) *t
 	if p != nil {
 		return p
 	}
-	a.answerHolder(result, l)
+	a.setHolderResult(result, l)
 	return nil
 }
 
@@ -182,9 +182,9 @@ func (st *state) heldWith(name []byte, token uint64) (lock, *trivetpb.Problem) {
 	l, held := st.locks.get(keyString(name))
 	switch {
 	case !held:
-		return l, problemf(trivetpb.Code_GUARD_FAILED, "nobody holds the lock %q", st.short(name))
+		return l, problemf(trivetpb.Code_GUARD_FAILED, "nobody holds the lock %q", st.nameForDetail(name))
 	case l.token != token:
-		return l, problemf(trivetpb.Code_GUARD_FAILED, "the lock %q is held with token %d, not %d", st.short(name), l.token, token)
+		return l, problemf(trivetpb.Code_GUARD_FAILED, "the lock %q is held with token %d, not %d", st.nameForDetail(name), l.token, token)
 	}
 	return l, nil
 }
@@ -193,8 +193,8 @@ func (st *state) heldWith(name []byte, token uint64) (lock, *trivetpb.Problem) {
 // and its size is not counted.
 const maxNameInDetail = 64
 
-// short returns a lock's name for the text of a problem.
-func (st *state) short(name []byte) []byte {
+// nameForDetail returns a lock's name for the text of a problem.
+func (st *state) nameForDetail(name []byte) []byte {
 	if st.settings.Level < levelDetailUncounted || len(name) <= maxNameInDetail {
 		return name
 	}
@@ -206,7 +206,7 @@ func (st *state) holder(l lock) *trivetpb.LockHolder {
 	return &trivetpb.LockHolder{Token: l.token, Lease: l.lease, Owner: l.owner, TtlMs: held.ttlMS}
 }
 
-func (a *applier) answerHolder(result *trivetpb.Result, l lock) {
+func (a *applier) setHolderResult(result *trivetpb.Result, l lock) {
 	result.Result = &trivetpb.Result_Lock{Lock: &trivetpb.LockResult{Holder: a.holder(l)}}
 }
 

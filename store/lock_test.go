@@ -62,7 +62,7 @@ func TestALockIsFirstComeFirstServed(t *testing.T) {
 	require.Greater(t, d.Holder.Token, c.Holder.Token, "a later holder's token is greater")
 }
 
-func TestTheKeysOfALocksLease(t *testing.T) {
+func TestKeysEndWithLockLease(t *testing.T) {
 	s := New()
 	h := fine(t, s, 0, acquire("lock", "", 5000, 0)).GetLock().Holder
 	fine(t, s, 0, opCommand(leasePut("b", "", h.Lease)), opCommand(leasePut("a", "", h.Lease)))
@@ -72,8 +72,8 @@ func TestTheKeysOfALocksLease(t *testing.T) {
 	require.False(t, lastChange(s).Expired())
 }
 
-// TestCancelling: the rows are the tokens that are cancelled.
-func TestCancelling(t *testing.T) {
+// TestLockCancel: the rows are the tokens that are cancelled.
+func TestLockCancel(t *testing.T) {
 	for name, c := range map[string]struct {
 		token   uint64 // 1 holds the lock, 2 and 3 wait, 4 holds another lock
 		lock    string
@@ -113,7 +113,7 @@ func TestCancelling(t *testing.T) {
 	}
 }
 
-func TestATokenThatDoesNotHoldTheLock(t *testing.T) {
+func TestLockCommandsRejectWrongToken(t *testing.T) {
 	s := New()
 	fine(t, s, 0, acquire("lock", "", 5000, 0), acquire("lock", "", 5000, 5000))
 	for _, c := range []*trivetpb.Command{
@@ -124,13 +124,13 @@ func TestATokenThatDoesNotHoldTheLock(t *testing.T) {
 	}
 }
 
-func TestSoManyMayWait(t *testing.T) {
+func TestLockWaiterLimit(t *testing.T) {
 	s := New()
 	fine(t, s, 0, acquire("lock", "", 5000, 0), acquire("other", "", 5000, 0))
 	e := &trivetpb.Entry{}
 	owner := strings.Repeat("o", MaxOwnerBytes)
 	for i := range MaxWaiters {
-		if i == 10*queueRecord {
+		if i == 10*waitersPerRecord {
 			owner = ""
 		}
 		e.Commands = append(e.Commands, acquire("lock", owner, 5000, 5000))
@@ -197,9 +197,9 @@ func TestGuards(t *testing.T) {
 	}
 }
 
-// TestAGuardOutlivesNoLock: if a holder was suspended for too long, its write is refused in the
+// TestGuardFailsOnceLockIsLost: if a holder was suspended for too long, its write is refused in the
 // first step after the lock went to the next.
-func TestAGuardOutlivesNoLock(t *testing.T) {
+func TestGuardFailsOnceLockIsLost(t *testing.T) {
 	s := New()
 	fine(t, s, 0, acquire("lock", "slow", 1000, 0), acquire("lock", "next", 9000, 9000))
 	fine(t, s, 5000, guarded(opCommand(putOp("a", "late, but nobody else has it")), "lock", 1))
@@ -229,23 +229,23 @@ func TestAwaitLock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := New()
-				type answer struct {
+				type outcome struct {
 					holder LockHolder
 					err    error
 				}
-				answers := make(chan answer, 3)
+				outcomes := make(chan outcome, 3)
 				// One call comes before the token was given out, because another node has answered
 				// first; one comes while the token waits; one has the wrong name.
 				await := func() {
 					h, err := s.AwaitLock(t.Context(), "lock", 2)
-					answers <- answer{h, err}
+					outcomes <- outcome{h, err}
 				}
 				go await()
 				synctest.Wait()
 				fine(t, s, 0, acquire("lock", "one", 5000, 0), acquire("lock", "two", 5000, 7000))
 				go await()
 				synctest.Wait()
-				require.Empty(t, answers)
+				require.Empty(t, outcomes)
 				_, err := s.AwaitLock(t.Context(), "another", 2)
 				require.Equal(t, trivetpb.Code_LOCKED, err.(*trivetpb.Problem).Code)
 
@@ -253,7 +253,7 @@ func TestAwaitLock(t *testing.T) {
 					apply(t, s, &trivetpb.Entry{ClockMs: c.clock, Commands: []*trivetpb.Command{command}})
 				}
 				for range 2 {
-					a := <-answers
+					a := <-outcomes
 					if c.holds {
 						require.NoError(t, a.err)
 						require.Equal(t, "two", a.holder.Owner)

@@ -10,7 +10,7 @@ import (
 
 // A request for a lock takes over the position of an earlier one, with a wait of its own. If there
 // is no such position it begins at the end, like any other.
-func TestARequestContinuesAnother(t *testing.T) {
+func TestLockRequestTakesOverEarlierWait(t *testing.T) {
 	going := func(lock, after string) *trivetpb.Command {
 		c := acquire(lock, "B again", 2000, 5000)
 		c.GetLockAcquire().Continues = []byte(after)
@@ -53,7 +53,7 @@ func TestARequestContinuesAnother(t *testing.T) {
 
 // Cancelling a wait names the request: if a later one has taken over the position, that goes on
 // waiting.
-func TestAWaitEndsWithItsOwnRequest(t *testing.T) {
+func TestLockCancelIgnoresTakenOverWait(t *testing.T) {
 	s := New()
 	apply(t, s, levelEntry(levelContinues))
 	a := fine(t, s, 0, acquire("l", "A", 60_000, 0)).GetLock().Holder

@@ -12,8 +12,8 @@ import (
 const (
 	// lockShare: the share is 1/lockShare of the quota.
 	lockShare = 8
-	// leastLockQuota is the share for locks if the quota is very small: enough for some thousands.
-	leastLockQuota = 1 << 20
+	// minLockQuota is the share for locks if the quota is very small: enough for some thousands.
+	minLockQuota = 1 << 20
 	// lockOverheadBytes is the size of a lock or a waiter beside name and owner: about what it
 	// takes in memory, with its lease.
 	lockOverheadBytes = 256
@@ -41,7 +41,7 @@ func (st *state) lockQuota() int64 {
 		return unlimited
 	}
 	if st.settings.reserves() {
-		quota = st.settings.quotaBeside(sizing.UnknownReserve) // only the live data has more room from LevelReserve
+		quota = st.settings.quotaAfterReserve(sizing.UnknownReserve) // only the live data has more room from LevelReserve
 	}
-	return int64(max(quota/lockShare, leastLockQuota))
+	return int64(max(quota/lockShare, minLockQuota))
 }

@@ -11,7 +11,7 @@ import (
 
 // Until all members know them, ttls of more than a day are refused by every command, in the same
 // words as by versions that do not know them. After that they are exact to the millisecond.
-func TestTTLsBeyondADayAreOfALevel(t *testing.T) {
+func TestTTLsBeyondADayNeedTheirLevel(t *testing.T) {
 	const long = dayMS + 1
 	pool := putPool("b", 1)
 	pool.GetPoolPut().TtlMs = long

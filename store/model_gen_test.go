@@ -177,7 +177,7 @@ func genCommand(t *rapid.T, m *model) *trivetpb.Command {
 		var ack, last uint64
 		if s := m.rest.sessions[id]; s != nil {
 			ack, last = s.ack, s.ack
-			for seq := range s.answers {
+			for seq := range s.resultCache {
 				last = max(last, seq)
 			}
 		}

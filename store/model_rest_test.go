@@ -42,7 +42,7 @@ type modelWaiter struct {
 type modelSession struct {
 	ttl, deadline, ack uint64
 	node               bool
-	answers            map[uint64]*trivetpb.Result
+	resultCache        map[uint64]*trivetpb.Result
 }
 
 type modelKey struct {
@@ -80,7 +80,7 @@ func (r *modelRest) clone() *modelRest {
 	}
 	for id, s := range r.sessions {
 		copied := *s
-		copied.answers = maps.Clone(s.answers)
+		copied.resultCache = maps.Clone(s.resultCache)
 		c.sessions[id] = &copied
 	}
 	c.locks, c.keys, c.waiters = maps.Clone(r.locks), maps.Clone(r.keys), slices.Clone(r.waiters)
@@ -257,7 +257,7 @@ func (w *modelWork) plain(c *trivetpb.Command) *trivetpb.Result {
 		return lockResult(rest.holder(name), false)
 	case *trivetpb.Command_SessionOpen:
 		id, o := rest.draw(), c.SessionOpen
-		rest.sessions[id] = &modelSession{ttl: o.TtlMs, deadline: w.clock + o.TtlMs, node: o.Node, answers: map[uint64]*trivetpb.Result{}}
+		rest.sessions[id] = &modelSession{ttl: o.TtlMs, deadline: w.clock + o.TtlMs, node: o.Node, resultCache: map[uint64]*trivetpb.Result{}}
 		return sessionResult(id, o.TtlMs)
 	case *trivetpb.Command_SessionKeepAlive:
 		s := rest.sessions[c.SessionKeepAlive.Session]
@@ -325,7 +325,7 @@ func (m *model) command(c *trivetpb.Command) *trivetpb.Result {
 		if c.Session == 0 {
 			m.rest.keys[string(c.IdempotencyKey)] = &modelKey{string(c.Fingerprint), m.clock + 600_000, r}
 		} else if s := m.rest.sessions[c.Session]; s != nil {
-			s.answers[c.Seq] = r
+			s.resultCache[c.Seq] = r
 		}
 	}
 	return r
@@ -377,8 +377,8 @@ func (m *model) recall(c *trivetpb.Command) (r *trivetpb.Result, replayed, remem
 		return unknown(trivetpb.Code_BAD_REQUEST)
 	}
 	s.ack = max(s.ack, c.Ack)
-	maps.DeleteFunc(s.answers, func(seq uint64, _ *trivetpb.Result) bool { return seq <= s.ack })
-	if first := s.answers[c.Seq]; first != nil {
+	maps.DeleteFunc(s.resultCache, func(seq uint64, _ *trivetpb.Result) bool { return seq <= s.ack })
+	if first := s.resultCache[c.Seq]; first != nil {
 		return again(first)
 	}
 	if c.Seq-s.ack > 65_536 {

@@ -230,12 +230,12 @@ func (mc *machine) check(t *rapid.T) {
 // checkRest compares leases, locks and sessions, and the next deadline.
 func (mc *machine) checkRest(t *rapid.T, s *Store) {
 	m, st := mc.m, s.Stats()
-	var answers uint64
+	var resultCache uint64
 	for _, one := range m.rest.sessions {
-		answers += uint64(len(one.answers))
+		resultCache += uint64(len(one.resultCache))
 	}
 	require.Equal(t,
-		[]int{len(m.rest.leases), len(m.rest.locks), len(m.rest.waiters), len(m.rest.sessions), int(answers) + len(m.rest.keys)},
+		[]int{len(m.rest.leases), len(m.rest.locks), len(m.rest.waiters), len(m.rest.sessions), int(resultCache) + len(m.rest.keys)},
 		[]int{int(st.Leases), int(st.Locks), int(st.Waiters), int(st.Sessions), int(st.Answers)})
 	remaining := func(deadline uint64) uint64 { return max(deadline, m.clock) - m.clock }
 	infos, more := s.Leases(0, 1000)
@@ -274,7 +274,7 @@ func (mc *machine) checkRest(t *rapid.T, s *Store) {
 		got, ok := s.state.sessions.get(id)
 		require.True(t, ok && s.HasSession(id))
 		require.Equal(t, []uint64{want.ttl, want.deadline, want.ack}, []uint64{got.ttlMS, got.deadlineMS, got.ack})
-		for seq, r := range want.answers {
+		for seq, r := range want.resultCache {
 			require.NotNil(t, got.find(seq), "seq %d", seq)
 			requireResult(t, r, got.find(seq), seq)
 		}

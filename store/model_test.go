@@ -245,7 +245,7 @@ func (w *modelWork) simple(op *trivetpb.Op) *trivetpb.Result {
 		if op.Put.TtlMs != 0 {
 			lease = w.grant(op.Put.TtlMs, true, "")
 		}
-		answer, value := &trivetpb.PutResult{}, op.Put.Value
+		out, value := &trivetpb.PutResult{}, op.Put.Value
 		old, ok := w.state[key]
 		if !ok && (op.Put.KeepValue || op.Put.KeepLease) {
 			return fail(trivetpb.Code_KEY_NOT_FOUND)
@@ -257,11 +257,11 @@ func (w *modelWork) simple(op *trivetpb.Op) *trivetpb.Result {
 			lease = old.Lease
 		}
 		if ok && op.Put.Prev {
-			answer.Prev = old.Proto()
+			out.Prev = old.Proto()
 		}
 		w.put(key, value, lease)
-		answer.Version, answer.Created = w.state[key].Version, w.state[key].Version == 1
-		return &trivetpb.Result{Result: &trivetpb.Result_Put{Put: answer}}
+		out.Version, out.Created = w.state[key].Version, w.state[key].Version == 1
+		return &trivetpb.Result{Result: &trivetpb.Result_Put{Put: out}}
 	case *trivetpb.Op_Delete:
 		keys := []string{string(op.Delete.Key)}
 		if op.Delete.Range != nil {
@@ -269,26 +269,26 @@ func (w *modelWork) simple(op *trivetpb.Op) *trivetpb.Result {
 		} else if r := w.precondition(op.Delete.Precondition, keys[0]); r != nil {
 			return r
 		}
-		answer := &trivetpb.DeleteResult{}
+		out := &trivetpb.DeleteResult{}
 		for _, key := range keys {
 			old, ok := w.state[key]
 			if !ok {
 				continue
 			}
-			answer.Deleted++
+			out.Deleted++
 			if op.Delete.Prev {
-				answer.Prev = append(answer.Prev, old.Proto())
+				out.Prev = append(out.Prev, old.Proto())
 			}
 			delete(w.state, key)
 			w.changed = true
 		}
-		return &trivetpb.Result{Result: &trivetpb.Result_Delete{Delete: answer}}
+		return &trivetpb.Result{Result: &trivetpb.Result_Delete{Delete: out}}
 	case *trivetpb.Op_Get:
-		answer := &trivetpb.GetResult{}
+		out := &trivetpb.GetResult{}
 		if item, ok := w.state[string(op.Get.Key)]; ok {
-			answer.Item = item.Proto()
+			out.Item = item.Proto()
 		}
-		return &trivetpb.Result{Result: &trivetpb.Result_Get{Get: answer}}
+		return &trivetpb.Result{Result: &trivetpb.Result_Get{Get: out}}
 	case *trivetpb.Op_Range:
 		return w.rangeOp(op.Range)
 	case *trivetpb.Op_Add:
@@ -324,8 +324,8 @@ func (w *modelWork) rangeOp(op *trivetpb.RangeOp) *trivetpb.Result {
 		state = w.states[op.Revision]
 	}
 	keys := modelKeys(state, op.Range)
-	answer := &trivetpb.RangeResult{Count: uint64(len(keys))}
-	result := &trivetpb.Result{Result: &trivetpb.Result_Range{Range: answer}}
+	out := &trivetpb.RangeResult{Count: uint64(len(keys))}
+	result := &trivetpb.Result{Result: &trivetpb.Result_Range{Range: out}}
 	if op.CountOnly {
 		return result
 	}
@@ -357,13 +357,13 @@ func (w *modelWork) rangeOp(op *trivetpb.RangeOp) *trivetpb.Result {
 	case limit == 0:
 		limit = 1000
 	}
-	answer.More = len(items) > limit
+	out.More = len(items) > limit
 	for _, i := range items[:min(len(items), limit)] {
 		item := i.Proto()
 		if op.KeysOnly {
 			item.Value = nil
 		}
-		answer.Items = append(answer.Items, item)
+		out.Items = append(out.Items, item)
 	}
 	return result
 }
@@ -402,7 +402,7 @@ func (w *modelWork) txn(t *trivetpb.TxnOp, before map[string]Item) *trivetpb.Res
 	if succeeded {
 		ops = t.Then
 	}
-	answer := &trivetpb.TxnResult{Succeeded: succeeded}
+	out := &trivetpb.TxnResult{Succeeded: succeeded}
 	for i, op := range ops {
 		var r *trivetpb.Result
 		if inner := op.GetTxn(); inner != nil {
@@ -415,9 +415,9 @@ func (w *modelWork) txn(t *trivetpb.TxnOp, before map[string]Item) *trivetpb.Res
 			r.Problem.Detail = fmt.Sprintf("%s[%d]: ", map[bool]string{true: "then", false: "else"}[succeeded], i) + r.Problem.Detail
 			return r
 		}
-		answer.Results = append(answer.Results, r)
+		out.Results = append(out.Results, r)
 	}
-	return &trivetpb.Result{Result: &trivetpb.Result_Txn{Txn: answer}}
+	return &trivetpb.Result{Result: &trivetpb.Result_Txn{Txn: out}}
 }
 
 // anyClash reports whether two operations of a branch, at any depth, write the same key, or one deletes what the

@@ -9,9 +9,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// nestedAnswer returns an answer to a txn whose result is again one to a txn, and so on; each has
+// nestedResult returns an answer to a txn whose result is again one to a txn, and so on; each has
 // two levels.
-func nestedAnswer(txns int) *trivetpb.Result {
+func nestedResult(txns int) *trivetpb.Result {
 	nested := &trivetpb.Result{}
 	for range txns {
 		nested = &trivetpb.Result{Result: &trivetpb.Result_Txn{Txn: &trivetpb.TxnResult{Results: []*trivetpb.Result{nested}}}}
@@ -19,22 +19,22 @@ func nestedAnswer(txns int) *trivetpb.Result {
 	return nested
 }
 
-// withAnswer returns a snapshot at a level in which an idempotency key has the answer.
-func withAnswer(t *testing.T, level uint64, answer *trivetpb.Result) []byte {
+// withCachedResult returns a snapshot at a level in which an idempotency key has the answer.
+func withCachedResult(t *testing.T, level uint64, result *trivetpb.Result) []byte {
 	t.Helper()
 	s := New()
 	apply(t, s, levelEntry(level))
 	at(t, s, 1, opCommand(putOp("k", "v")))
-	s.state.addKeyed(s.state.newKeyed("once", "", 1+IdempotencyMS, answer, false))
+	s.state.addKeyed(s.state.newKeyed("once", "", 1+IdempotencyMS, result, false))
 	return snapshotOf(t, s).Bytes()
 }
 
 // A file may have nested answers. As a backup it is refused, because a decoder that follows them to
 // the end could end the process. But below levelBounded, members of the first releases restore it,
 // and so all do. Then the state can be read again, also at a later level.
-func TestABackupWithANestedAnswer(t *testing.T) {
+func TestBackupWithDeeplyNestedResult(t *testing.T) {
 	for _, level := range []uint64{0, 1, levelBounded} {
-		file := withAnswer(t, min(level, 1), nestedAnswer(60))
+		file := withCachedResult(t, min(level, 1), nestedResult(60))
 		_, err := New().CheckBackup(bytes.NewReader(file), 0)
 		require.ErrorIs(t, err, ErrSnapshotCorrupt)
 		require.ErrorIs(t, err, trivetpb.ErrTooDeep)
@@ -52,7 +52,7 @@ func TestABackupWithANestedAnswer(t *testing.T) {
 		apply(t, s, levelEntry(levelBounded))
 		restored(t, s)
 	}
-	require.ErrorIs(t, New().Restore(bytes.NewReader(withAnswer(t, 0, nestedAnswer(60_000)))), trivetpb.ErrTooDeep)
+	require.ErrorIs(t, New().Restore(bytes.NewReader(withCachedResult(t, 0, nestedResult(60_000)))), trivetpb.ErrTooDeep)
 }
 
 // A txn inside a txn is always refused with the same text, however deep it is, and stops no member.

@@ -13,7 +13,7 @@ import (
 
 // The store keeps no memory of an entry's operations: that memory is overwritten right after Apply,
 // and the state is still the same as that of another store.
-func TestApplyKeepsNothingOfOperations(t *testing.T) {
+func TestApplyDoesNotAliasOperations(t *testing.T) {
 	var d trivetpb.Decoder
 	again, anew := New(), New()
 	var kept, want []*trivetpb.Result

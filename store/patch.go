@@ -58,8 +58,8 @@ func (a *applier) patch(op *trivetpb.PatchOp, result *trivetpb.Result) *trivetpb
 			return p
 		}
 	}
-	if most := cmp.Or(int(op.MaxValueBytes), DefaultMaxValueBytes); len(value) > max(most, old.ValueLen()) {
-		return tooLarge(most, "the patched document would have %d bytes; the maximum is %d", len(value))
+	if limit := cmp.Or(int(op.MaxValueBytes), DefaultMaxValueBytes); len(value) > max(limit, old.ValueLen()) {
+		return tooLarge(limit, "the patched document would have %d bytes; the maximum is %d", len(value))
 	}
 	a.unaffected = a.unaffectedBy(op, &merge)
 	patched.Version = a.write(key, c, owned(value), old.Lease()).Number()

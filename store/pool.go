@@ -23,20 +23,20 @@ import (
 
 // Limits of pools. Apply enforces them, so they must never change.
 const (
-	MaxPools          = 1000
-	MaxPartitions     = 4096
-	DefaultPartitions = 256 // if the pool is created without a number
-	MaxPoolInstances  = 10_000
-	MaxWeight         = 256
-	MaxSettleMS       = 60 * 1000
-	MinHandoverMS     = 1000
-	MaxHandoverMS     = 10 * 60 * 1000
-	MaxPoolNameBytes  = 64
-	MaxInstanceBytes  = 128
-	MaxAddressBytes   = 255
-	MaxReleaseAtOnce  = MaxPartitions
-	maxPartitionsEver = 1 << 18 // of all pools together
-	maxInstancesEver  = 100_000
+	MaxPools           = 1000
+	MaxPartitions      = 4096
+	DefaultPartitions  = 256 // if the pool is created without a number
+	MaxPoolInstances   = 10_000
+	MaxWeight          = 256
+	MaxSettleMS        = 60 * 1000
+	MinHandoverMS      = 1000
+	MaxHandoverMS      = 10 * 60 * 1000
+	MaxPoolNameBytes   = 64
+	MaxInstanceBytes   = 128
+	MaxAddressBytes    = 255
+	MaxReleaseAtOnce   = MaxPartitions
+	maxTotalPartitions = 1 << 18 // of all pools together
+	maxTotalInstances  = 100_000
 )
 
 // defaultPool has the settings of a new pool for which none are given. It is part of the state
@@ -279,29 +279,29 @@ func (a *applier) poolPut(c *trivetpb.PoolPut, result *trivetpb.Result) *trivetp
 			p = a.changePool(p)
 			p.settings, p.run.settings = s, true
 		}
-		answerPool(result, &trivetpb.PoolResult{TtlMs: s.TTLMS})
+		setPoolResult(result, &trivetpb.PoolResult{TtlMs: s.TTLMS})
 		return nil
 	}
 	s := poolSettings(c, defaultPool)
 	switch {
 	case a.pools.len() >= MaxPools:
 		return problemf(trivetpb.Code_OVERLOADED, "the cluster already has the maximum of %d pools", a.pools.len())
-	case a.partitions+s.Partitions > maxPartitionsEver:
-		return problemf(trivetpb.Code_OVERLOADED, "too many partitions: existing pools have %d, and the limit for the cluster is %d", a.partitions, maxPartitionsEver)
+	case a.partitions+s.Partitions > maxTotalPartitions:
+		return problemf(trivetpb.Code_OVERLOADED, "too many partitions: existing pools have %d, and the limit for the cluster is %d", a.partitions, maxTotalPartitions)
 	}
 	// Partitions without an owner have no keys yet. Those must find room later, whatever else is in
 	// the store then.
 	if quota := a.quota(a.totals); quota != 0 && a.charged(a.totals)+uint64(a.partitions+s.Partitions)*partitionBytes > quota {
 		return a.unlessStale("", problemf(trivetpb.Code_QUOTA_EXCEEDED, "there is no room for %d partitions: the store holds %d bytes, and its quota is %d", s.Partitions, a.charged(a.totals), quota))
 	}
-	if key := a.keyInTheWay(c.Name); key != "" {
+	if key := a.conflictingKey(c.Name); key != "" {
 		return problemf(trivetpb.Code_POOL_CONFLICT, "key %q already exists under the pool's prefix: delete it, or give the pool another name", key)
 	}
 	a.nextToken++
 	p := newPool(string(c.Name), a.nextToken, s)
 	a.addPool(p)
 	a.changePool(p).run.settings = true
-	answerPool(result, &trivetpb.PoolResult{Created: true, TtlMs: s.TTLMS})
+	setPoolResult(result, &trivetpb.PoolResult{Created: true, TtlMs: s.TTLMS})
 	return nil
 }
 
@@ -332,11 +332,11 @@ func (a *applier) poolDelete(c *trivetpb.PoolDelete, result *trivetpb.Result) *t
 	a.partitions -= len(p.parts)
 	btreeOf(&a.poolByID).Delete(p.id)
 	a.pools.remove(p.name)
-	answerPool(result, &trivetpb.PoolResult{})
+	setPoolResult(result, &trivetpb.PoolResult{})
 	return nil
 }
 
-func answerPool(result *trivetpb.Result, r *trivetpb.PoolResult) {
+func setPoolResult(result *trivetpb.Result, r *trivetpb.PoolResult) {
 	result.Result = &trivetpb.Result_Pool{Pool: r}
 }
 

@@ -150,7 +150,7 @@ func TestAnOwnerThatDoesNotReleaseLosesThePartition(t *testing.T) {
 
 // An instance that cannot hear of a request relies on the handover time that it was told when it
 // joined.
-func TestASettingIsForThoseWhoJoin(t *testing.T) {
+func TestPoolSettingsApplyOnlyToNewInstances(t *testing.T) {
 	s := pooled(t, 2)
 	one := fine(t, s, 0, join("b", "one", "h:1")).GetPool()
 	less := putPool("b", 2)
@@ -166,7 +166,7 @@ func TestASettingIsForThoseWhoJoin(t *testing.T) {
 	require.Equal(t, "one=2", shares(s, "b"), "it has three seconds, and two was not heard of for one")
 }
 
-func TestADrainedInstance(t *testing.T) {
+func TestDrainingInstanceHandsOverPartitions(t *testing.T) {
 	s := pooled(t, 8)
 	fine(t, s, 0, join("b", "one", "h:1"))
 	two := fine(t, s, 0, join("b", "two", "h:2")).GetPool()
@@ -207,7 +207,7 @@ func TestADrainedInstance(t *testing.T) {
 	require.Equal(t, "three=8 two=0", shares(s, "b"))
 }
 
-func TestAnInstanceThatIsGone(t *testing.T) {
+func TestExpiredInstanceLosesPartitions(t *testing.T) {
 	for name, end := range map[string]func(r *trivetpb.PoolResult) *trivetpb.Command{
 		"its lease is over":    func(*trivetpb.PoolResult) *trivetpb.Command { return expire() },
 		"its lease is revoked": func(r *trivetpb.PoolResult) *trivetpb.Command { return revoke(r.Lease) },
@@ -235,7 +235,7 @@ func TestAnInstanceThatIsGone(t *testing.T) {
 	}
 }
 
-func TestWhoMayJoin(t *testing.T) {
+func TestPoolJoinWithDuplicateIDOrAddress(t *testing.T) {
 	s := pooled(t, 4)
 	one := fine(t, s, 0, join("b", "one", "h:1")).GetPool()
 	refused(t, s, 0, trivetpb.Code_POOL_NOT_FOUND, join("other", "one", "h:1"))
@@ -271,7 +271,7 @@ func TestWhoMayJoin(t *testing.T) {
 	require.Equal(t, "five=1 two=3", shares(s, "b"), "by weight")
 }
 
-func TestKeysOfAPoolAreItsOwn(t *testing.T) {
+func TestPoolKeysAreReadOnly(t *testing.T) {
 	s := pooled(t, 2)
 	fine(t, s, 0, join("b", "one", "h:1"))
 	own := "pools/b/instances/one"
@@ -300,8 +300,8 @@ func TestKeysOfAPoolAreItsOwn(t *testing.T) {
 	restored(t, s)
 }
 
-// TestAFullStoreHasPools: a pool goes on even if the store is full of keys.
-func TestAFullStoreHasPools(t *testing.T) {
+// TestPoolsWorkInFullStore: a pool goes on even if the store is full of keys.
+func TestPoolsWorkInFullStore(t *testing.T) {
 	s := pooled(t, 4)
 	apply(t, s, settingsEntry(&trivetpb.Settings{QuotaBytes: 1, Level: LevelPools}))
 	refused(t, s, 0, trivetpb.Code_QUOTA_EXCEEDED, opCommand(putOp("k", "")))
@@ -334,7 +334,7 @@ func TestPoolsAfterARestore(t *testing.T) {
 }
 
 // If two clients change a pool at the same time, each changes only the settings that it names.
-func TestSettingsThatAreNotNamedStay(t *testing.T) {
+func TestPoolPutKeepsOmittedSettings(t *testing.T) {
 	s := pooled(t, 12)
 	put := func(change func(c *trivetpb.PoolPut)) PoolSettings {
 		c := &trivetpb.PoolPut{Name: []byte("b")}
@@ -351,7 +351,7 @@ func TestSettingsThatAreNotNamedStay(t *testing.T) {
 }
 
 // One command ends a limited number of partitions, however many pools are due.
-func TestManyPoolsAreDueInParts(t *testing.T) {
+func TestExpireBoundsPoolWork(t *testing.T) {
 	s := New()
 	apply(t, s, levelEntry(LevelPools))
 	const pools, partitions = 6, MaxPartitions
@@ -371,14 +371,14 @@ func TestManyPoolsAreDueInParts(t *testing.T) {
 	}
 }
 
-func TestPoolsAreOfALevel(t *testing.T) {
+func TestPoolsNeedTheirLevel(t *testing.T) {
 	s := New()
 	refused(t, s, 0, trivetpb.Code_BAD_REQUEST, putPool("b", 1))
 	apply(t, s, levelEntry(LevelPools))
 	fine(t, s, 0, putPool("b", 1))
 }
 
-func TestWhatAPoolIsRefusedFor(t *testing.T) {
+func TestInvalidPoolCommands(t *testing.T) {
 	long := strings.Repeat("x", 300)
 	for name, change := range map[string]func(c *trivetpb.PoolJoin){
 		"the pool's name must be":             func(c *trivetpb.PoolJoin) { c.Pool = []byte("a/b") },

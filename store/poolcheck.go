@@ -12,15 +12,15 @@ import (
 // characters escaped.
 
 const (
-	nameSigns     = "._-"
-	instanceSigns = "._-:[]"
-	addressSigns  = "._-:[]%"
+	namePunctuation     = "._-"
+	instancePunctuation = "._-:[]"
+	addressPunctuation  = "._-:[]%"
 )
 
-func onlySigns(b []byte, signs string) bool {
+func onlyAlnumOr(b []byte, punctuation string) bool {
 	for _, c := range b {
 		letter := 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9'
-		if !letter && strings.IndexByte(signs, c) < 0 {
+		if !letter && strings.IndexByte(punctuation, c) < 0 {
 			return false
 		}
 	}
@@ -28,15 +28,15 @@ func onlySigns(b []byte, signs string) bool {
 }
 
 func checkPoolName(name []byte) *trivetpb.Problem {
-	if n := len(name); n == 0 || n > MaxPoolNameBytes || !onlySigns(name, nameSigns) || name[0] == '.' {
-		return problemf(trivetpb.Code_BAD_REQUEST, "the pool's name must be 1 to %d letters, digits and %s, and must not begin with a dot", MaxPoolNameBytes, nameSigns)
+	if n := len(name); n == 0 || n > MaxPoolNameBytes || !onlyAlnumOr(name, namePunctuation) || name[0] == '.' {
+		return problemf(trivetpb.Code_BAD_REQUEST, "the pool's name must be 1 to %d letters, digits and %s, and must not begin with a dot", MaxPoolNameBytes, namePunctuation)
 	}
 	return nil
 }
 
 func checkInstanceID(id []byte) *trivetpb.Problem {
-	if n := len(id); n == 0 || n > MaxInstanceBytes || !onlySigns(id, instanceSigns) || id[0] == '.' {
-		return problemf(trivetpb.Code_BAD_REQUEST, "the instance's id must be 1 to %d letters, digits and %s, and must not begin with a dot", MaxInstanceBytes, instanceSigns)
+	if n := len(id); n == 0 || n > MaxInstanceBytes || !onlyAlnumOr(id, instancePunctuation) || id[0] == '.' {
+		return problemf(trivetpb.Code_BAD_REQUEST, "the instance's id must be 1 to %d letters, digits and %s, and must not begin with a dot", MaxInstanceBytes, instancePunctuation)
 	}
 	return nil
 }
@@ -44,7 +44,7 @@ func checkInstanceID(id []byte) *trivetpb.Problem {
 // checkAddress accepts HOST:PORT, as net.Dial does, with a port on which a process can listen.
 func checkAddress(address []byte) *trivetpb.Problem {
 	colon := strings.LastIndexByte(keyString(address), ':')
-	if colon > 0 && len(address) <= MaxAddressBytes && onlySigns(address, addressSigns) {
+	if colon > 0 && len(address) <= MaxAddressBytes && onlyAlnumOr(address, addressPunctuation) {
 		host, port := keyString(address[:colon]), keyString(address[colon+1:])
 		n, err := strconv.ParseUint(port, 10, 16)
 		bracketed := strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") && len(host) > 2
@@ -87,8 +87,8 @@ func checkPoolJoin(c *trivetpb.PoolJoin) *trivetpb.Problem {
 	switch {
 	case c.Weight == 0 || c.Weight > MaxWeight:
 		return problemf(trivetpb.Code_BAD_REQUEST, "the weight is %d; it must be 1 to %d (to stop an instance's traffic, drain it)", c.Weight, MaxWeight)
-	case len(c.Zone) > MaxPoolNameBytes || !onlySigns(c.Zone, nameSigns):
-		return problemf(trivetpb.Code_BAD_REQUEST, "the zone must be at most %d letters, digits and %s", MaxPoolNameBytes, nameSigns)
+	case len(c.Zone) > MaxPoolNameBytes || !onlyAlnumOr(c.Zone, namePunctuation):
+		return problemf(trivetpb.Code_BAD_REQUEST, "the zone must be at most %d letters, digits and %s", MaxPoolNameBytes, namePunctuation)
 	}
 	return nil
 }

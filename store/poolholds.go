@@ -48,7 +48,7 @@ func (a *applier) undrain(p *pool, c *trivetpb.PoolDrain, result *trivetpb.Resul
 		return missing
 	}
 	a.publishKey(holdKey(p.name, string(c.Id)), nil, 0)
-	answerPool(result, &trivetpb.PoolResult{Token: in.token, Lease: in.lease})
+	setPoolResult(result, &trivetpb.PoolResult{Token: in.token, Lease: in.lease})
 	if in.draining {
 		p = a.changePool(p)
 		in.draining = false

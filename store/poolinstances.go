@@ -16,7 +16,7 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 		return a.renewInstance(p, c, result)
 	}
 	if poolFull := btreeOf(p.instances).Len() >= MaxPoolInstances; poolFull || !a.fits(sharedInstances, a.account, 1) {
-		problem := problemf(trivetpb.Code_OVERLOADED, "too many instances: pool %q has %d and the cluster has %d; the limits are %d and %d", c.Pool, btreeOf(p.instances).Len(), a.instances, MaxPoolInstances, maxInstancesEver)
+		problem := problemf(trivetpb.Code_OVERLOADED, "too many instances: pool %q has %d and the cluster has %d; the limits are %d and %d", c.Pool, btreeOf(p.instances).Len(), a.instances, MaxPoolInstances, maxTotalInstances)
 		if poolFull {
 			return problem
 		}
@@ -43,14 +43,14 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 	a.nextToken++
 	in := instance{
 		id: string(c.Id), address: string(c.Address), zone: string(c.Zone), weight: c.Weight,
-		token: a.nextToken, lease: a.drawID(), handoverMS: p.settings.HandoverMS,
+		token: a.nextToken, lease: a.generateID(), handoverMS: p.settings.HandoverMS,
 		draining: c.Drained || a.held(p.name, keyString(c.Id)),
 	}
 	ttl := p.settings.TTLMS
 	a.addLease(in.lease, lease{ttlMS: ttl, deadlineMS: after(a.clockMS, ttl), pool: p.name, instance: in.token, owner: a.account})
 	a.addInstance(p, in)
 	a.balanceLater(p)
-	answerPool(result, &trivetpb.PoolResult{Created: true, Token: in.token, Lease: in.lease, TtlMs: ttl})
+	setPoolResult(result, &trivetpb.PoolResult{Created: true, Token: in.token, Lease: in.lease, TtlMs: ttl})
 	return nil
 }
 
@@ -79,7 +79,7 @@ func (a *applier) renewInstance(p *pool, c *trivetpb.PoolJoin, result *trivetpb.
 		p.setInstance(in)
 		a.balanceLater(p)
 	}
-	answerPool(result, &trivetpb.PoolResult{Token: in.token, Lease: in.lease, TtlMs: l.ttlMS})
+	setPoolResult(result, &trivetpb.PoolResult{Token: in.token, Lease: in.lease, TtlMs: l.ttlMS})
 	return nil
 }
 
@@ -137,7 +137,7 @@ func (a *applier) poolLeave(c *trivetpb.PoolLeave, result *trivetpb.Result) *tri
 		return problem
 	}
 	a.endInstance(p, in.token)
-	answerPool(result, &trivetpb.PoolResult{Token: in.token})
+	setPoolResult(result, &trivetpb.PoolResult{Token: in.token})
 	return nil
 }
 
@@ -157,7 +157,7 @@ func (a *applier) poolDrain(c *trivetpb.PoolDrain, result *trivetpb.Result) *tri
 	if problem != nil {
 		return problem
 	}
-	answerPool(result, &trivetpb.PoolResult{Token: in.token, Lease: in.lease})
+	setPoolResult(result, &trivetpb.PoolResult{Token: in.token, Lease: in.lease})
 	if in.draining {
 		return nil
 	}
@@ -194,8 +194,8 @@ func (a *applier) poolRelease(c *trivetpb.PoolRelease, result *trivetpb.Result) 
 		}
 		held = held || p.heldWith(n, c.Tokens[i])
 	}
-	answer := &trivetpb.PoolResult{}
-	answerPool(result, answer)
+	out := &trivetpb.PoolResult{}
+	setPoolResult(result, out)
 	if !held {
 		return nil
 	}
@@ -203,7 +203,7 @@ func (a *applier) poolRelease(c *trivetpb.PoolRelease, result *trivetpb.Result) 
 	for i, n := range c.Partitions {
 		if p.heldWith(n, c.Tokens[i]) {
 			p.free(int(n))
-			answer.Released++
+			out.Released++
 		}
 	}
 	return nil

@@ -175,9 +175,9 @@ func (a *applier) reserved(key string) *trivetpb.Problem {
 	return problemf(trivetpb.Code_POOL_CONFLICT, "the key belongs to the pool %q and is read-only: change the pool, or delete it", name)
 }
 
-// keyInTheWay returns an existing key that would belong to a pool with this name; empty if there is
+// conflictingKey returns an existing key that would belong to a pool with this name; empty if there is
 // none.
-func (a *applier) keyInTheWay(pool []byte) (key string) {
+func (a *applier) conflictingKey(pool []byte) (key string) {
 	prefix := poolPrefix + string(pool) + "/"
 	r := a.reading()
 	for _, keys := range []*trivetpb.KeyRange{

@@ -15,9 +15,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// TestPoolsKeepTheirRules runs random histories on two stores, with instances that join, drain, die
+// TestPoolInvariantsUnderRandomHistories runs random histories on two stores, with instances that join, drain, die
 // and are suspended. One of the stores is sometimes restored from a snapshot of the other.
-func TestPoolsKeepTheirRules(t *testing.T) {
+func TestPoolInvariantsUnderRandomHistories(t *testing.T) {
 	seeds := longtest.Size[uint64](4, 40)
 	if n, err := strconv.ParseUint(os.Getenv("TRIVET_POOL_SEEDS"), 10, 64); err == nil {
 		seeds = n
@@ -210,7 +210,7 @@ func requirePublished(t *testing.T, s *Store, pool string) {
 }
 
 // From 2 to 20 and back to 2 instances, no more partitions move than an even balance needs.
-func TestMovesAreTheLeast(t *testing.T) {
+func TestPartitionMovesAreMinimal(t *testing.T) {
 	s := pooled(t, 256)
 	clock := uint64(0)
 	settle := func() int {

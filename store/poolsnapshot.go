@@ -47,9 +47,9 @@ func (in *restReader) addPool(m *trivetpb.SnapshotPool) string {
 		return "a pool's name is not after the one before"
 	case len(m.Owners) != int(s.Partitions) || len(m.Tokens) != len(m.Owners) || len(m.Deadlines) != len(m.Owners):
 		return "a pool's partitions"
-	case in.rest.pools.len() >= MaxPools || in.rest.partitions+len(m.Owners) > maxPartitionsEver:
+	case in.rest.pools.len() >= MaxPools || in.rest.partitions+len(m.Owners) > maxTotalPartitions:
 		return "there are too many pools"
-	case !in.token(m.Id) || !in.deadlineFine(m.BalanceMs, MaxSettleMS):
+	case !in.token(m.Id) || !in.validDeadline(m.BalanceMs, MaxSettleMS):
 		return "a pool's id or deadline"
 	}
 	p := newPool(keyString(s.Name), m.Id, poolSettings(s, PoolSettings{}))
@@ -59,7 +59,7 @@ func (in *restReader) addPool(m *trivetpb.SnapshotPool) string {
 		switch {
 		case x.Owner == 0 && x != (partitions.Ownership{}):
 			return "a partition of nobody has a token or a deadline"
-		case x.Owner != 0 && !in.token(x.Token), !in.deadlineFine(x.DeadlineMS, MaxHandoverMS):
+		case x.Owner != 0 && !in.token(x.Token), !in.validDeadline(x.DeadlineMS, MaxHandoverMS):
 			return "a partition's token or deadline"
 		}
 		p.parts[i] = x
@@ -121,7 +121,7 @@ func (in *restReader) finishPool() {
 	}
 	for _, x := range p.parts {
 		if _, ok := btreeOf(p.instances).Get(x.Owner); x.Owner != 0 && !ok {
-			in.stranger = p.name
+			in.badOwnerPool = p.name
 		}
 	}
 	p.run.changedInstances = nil // its keys are already in the file

@@ -45,8 +45,8 @@ func TestGoldenSnapshotOfFormat4(t *testing.T) {
 	require.EqualValues(t, 4, file[8])
 }
 
-// TestAWrongPoolIsRefused: each row changes the records of a good file.
-func TestAWrongPoolIsRefused(t *testing.T) {
+// TestSnapshotWithInvalidPoolIsRejected: each row changes the records of a good file.
+func TestSnapshotWithInvalidPoolIsRejected(t *testing.T) {
 	raw := rawRecords(t, view(t, fullPools(t), 0))
 	type records = []*trivetpb.SnapshotRecord
 	at := func(r records, of func(*trivetpb.SnapshotRecord) bool) int { return slices.IndexFunc(r, of) }

@@ -21,7 +21,7 @@ import (
 // those levels; other texts may only be added beside them, for a later level. The golden file has
 // the texts and formats of all problems that can be remembered, and of everything that can be wrong
 // with a restored file.
-func TestProblemTextsOfTheFirstLevelsStay(t *testing.T) {
+func TestEarlyProblemTextsAreUnchanged(t *testing.T) {
 	texts := map[string]bool{}
 	files, err := filepath.Glob("*.go")
 	require.NoError(t, err)
@@ -120,7 +120,7 @@ func TestProblemTextsCountUpToTheEntryThatRaisesTheLevel(t *testing.T) {
 }
 
 // A backup from an earlier level has the old sizes; the restored state has the new ones.
-func TestARestoredBackupCountsAsTheStateDoes(t *testing.T) {
+func TestRestoreRecountsResultsAtCurrentLevel(t *testing.T) {
 	file := snapshotOf(t, refuser(t, 1)).Bytes()
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(levelDetailUncounted))
@@ -145,7 +145,7 @@ func TestGoldenRefusals(t *testing.T) {
 
 // A damaged file is refused by all members, and they remember that in the same way, although the
 // decompressor's errors depend on the processor.
-func TestADamagedFileIsRefusedAlike(t *testing.T) {
+func TestCorruptBackupErrorIsDeterministic(t *testing.T) {
 	src := New()
 	for i := range 24 {
 		do(t, src, putOp("key"+strconv.Itoa(i), strings.Repeat(strconv.Itoa(i), i%7+3)))
@@ -169,7 +169,7 @@ func TestADamagedFileIsRefusedAlike(t *testing.T) {
 }
 
 // A long name appears in the text of a problem only in part, because the text does not count.
-func TestALongNameInAProblemIsCutShort(t *testing.T) {
+func TestLongNameInProblemIsTruncated(t *testing.T) {
 	s := NewOfLevel(Level)
 	name := strings.Repeat("n", MaxLockNameBytes)
 	require.Contains(t, refused(t, s, 0, trivetpb.Code_GUARD_FAILED, release(name, 1)).Detail, name)

@@ -35,18 +35,18 @@ func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Pro
 		lease = c.Newest().Lease()
 	}
 	v := a.write(key, c, value, lease)
-	answer := a.memory.puts.next(a.left)
-	answer.put.Version = v.Number()
-	answer.put.Created = answer.put.Version == 1
+	out := a.memory.puts.next(a.left)
+	out.put.Version = v.Number()
+	out.put.Created = out.put.Version == 1
 	if op.Prev && v.Prev().Live() {
 		key := c.Key() // not op.Key, whose memory must not be kept
 		if p := a.budget.item(key, v.Prev()); p != nil {
 			return p
 		}
-		answer.put.Prev = &trivetpb.Item{}
-		v.Prev().Fill(answer.put.Prev, key)
+		out.put.Prev = &trivetpb.Item{}
+		v.Prev().Fill(out.put.Prev, key)
 	}
-	answer.oneof.Put = &answer.put
-	result.Result = &answer.oneof
+	out.oneof.Put = &out.put
+	result.Result = &out.oneof
 	return nil
 }

@@ -23,8 +23,8 @@ type retryTotals struct {
 	jobs, tried, delayed int
 	// timed counts the keys that may have a job's TTL, and the others the jobs with a group or a unique key.
 	timed, groups, uniques int
-	// mostBytes is what the jobs' keys would grow by if all were retried, triedBytes what they grew by.
-	mostBytes, triedBytes int64
+	// maxBytes is what the jobs' keys would grow by if all were retried, triedBytes what they grew by.
+	maxBytes, triedBytes int64
 }
 
 // count records that a job's key was created (+1) or deleted (-1).
@@ -35,7 +35,7 @@ func (r *retryTotals) count(j job, part jobPart, change int) {
 	switch part {
 	case partData:
 		r.jobs += change
-		r.mostBytes += bytes
+		r.maxBytes += bytes
 	case partTries:
 		r.tried += change
 		r.triedBytes += bytes
@@ -62,7 +62,7 @@ func (st *state) retryAllowance(t totals) uint64 {
 		return 0
 	}
 	undelayed.ttls -= min(r.jobs, r.tried, r.delayed)
-	return uint64(min(r.mostBytes, r.triedBytes)) + st.usage(t) - st.usage(undelayed)
+	return uint64(min(r.maxBytes, r.triedBytes)) + st.usage(t) - st.usage(undelayed)
 }
 
 // charged returns the bytes that count toward the quota.

@@ -35,33 +35,33 @@ func (r *reading) rangeOp(result *trivetpb.Result, op *trivetpb.RangeOp) *trivet
 		at.revision, at.newer, at.past = op.Revision, changeList{}, true
 		r = &at
 	}
-	answer := &trivetpb.RangeResult{}
-	result.Result = &trivetpb.Result_Range{Range: answer}
+	out := &trivetpb.RangeResult{}
+	result.Result = &trivetpb.Result_Range{Range: out}
 	if op.CountOnly {
-		answer.Count = r.count(op.Range)
+		out.Count = r.count(op.Range)
 		return r.budget.walkedTooFar()
 	}
 	var found []hit
 	var problem *trivetpb.Problem
 	if op.Sort == trivetpb.RangeOp_KEY {
-		found, problem = r.byKey(op, answer)
+		found, problem = r.byKey(op, out)
 	} else {
-		found, problem = r.sorted(op, answer)
+		found, problem = r.sorted(op, out)
 	}
 	if problem != nil {
 		return problem
 	}
 	slab := make([]trivetpb.Item, len(found))
-	answer.Items = make([]*trivetpb.Item, len(found))
+	out.Items = make([]*trivetpb.Item, len(found))
 	for i, h := range found {
 		h.v.Fill(&slab[i], h.chain.Key())
 		if op.KeysOnly {
 			slab[i].Value = nil
 		}
-		answer.Items[i] = &slab[i]
+		out.Items[i] = &slab[i]
 	}
-	if answer.More {
-		answer.Count = r.count(op.Range)
+	if out.More {
+		out.Count = r.count(op.Range)
 	}
 	return r.budget.walkedTooFar()
 }
@@ -78,19 +78,19 @@ func limitOf(op *trivetpb.RangeOp) int {
 }
 
 // byKey returns the items in the order of their keys, and sets the answer's count if it has seen all.
-func (r *reading) byKey(op *trivetpb.RangeOp, answer *trivetpb.RangeResult) ([]hit, *trivetpb.Problem) {
+func (r *reading) byKey(op *trivetpb.RangeOp, out *trivetpb.RangeResult) ([]hit, *trivetpb.Problem) {
 	var problem *trivetpb.Problem
 	limit, found := limitOf(op), make([]hit, 0, 16)
 	r.scan(op.Range, op.Descending, func(c *keyindex.Chain, v *keyindex.Version) bool {
 		if !within(op, v) {
-			answer.Count++
+			out.Count++
 			return true
 		}
 		if len(found) == limit {
-			answer.More = true
+			out.More = true
 			return false
 		}
-		answer.Count++
+		out.Count++
 		problem = r.spend(op, c, v)
 		found = append(found, hit{c, v})
 		return problem == nil
@@ -103,18 +103,18 @@ func (r *reading) byKey(op *trivetpb.RangeOp, answer *trivetpb.RangeResult) ([]h
 
 // sorted is byKey for a range that is sorted by something else. It has to look at every item, and keeps no more than
 // twice as many as it returns.
-func (r *reading) sorted(op *trivetpb.RangeOp, answer *trivetpb.RangeResult) ([]hit, *trivetpb.Problem) {
+func (r *reading) sorted(op *trivetpb.RangeOp, out *trivetpb.RangeResult) ([]hit, *trivetpb.Problem) {
 	limit, found := limitOf(op), make([]hit, 0, 16)
 	cut := func() {
 		slices.SortStableFunc(found, func(a, b hit) int { return compareBy(op, a.v, b.v) })
 		if len(found) > limit {
-			answer.More = true
+			out.More = true
 			clear(found[limit:])
 			found = found[:limit]
 		}
 	}
 	r.scan(op.Range, false, func(c *keyindex.Chain, v *keyindex.Version) bool {
-		answer.Count++
+		out.Count++
 		if !within(op, v) {
 			return true
 		}

@@ -76,9 +76,9 @@ func (r *reading) charge(c *keyindex.Chain) bool {
 // staleWalk is how many chains can be passed in the time that it takes to drop one.
 const staleWalk = 8
 
-// tidy drops some of the chains that the command has passed for free. It takes about as long as
+// sweepPassed drops some of the chains that the command has passed for free. It takes about as long as
 // passing them did. So later ranges of the same command do not meet them again and again.
-func (r *reading) tidy() {
+func (r *reading) sweepPassed() {
 	if r.writer != nil && r.budget.stale >= staleWalk {
 		r.writer.sweep(r.budget.stale / staleWalk)
 		r.budget.stale = 0
@@ -89,7 +89,7 @@ func (r *reading) tidy() {
 // false or the budget is used up. The caller must check for the latter. A nil range is for all
 // keys. The tree must not change meanwhile.
 func (r *reading) scan(keys *trivetpb.KeyRange, reverse bool, visit func(c *keyindex.Chain, v *keyindex.Version) bool) {
-	defer r.tidy()
+	defer r.sweepPassed()
 	if !reverse {
 		r.walk(keys, func(c *keyindex.Chain) bool {
 			if !r.charge(c) {
@@ -124,25 +124,25 @@ func (r *reading) scan(keys *trivetpb.KeyRange, reverse bool, visit func(c *keyi
 
 // scanAhead is scan in byte order, for a visit that does much work with each item.
 func (r *reading) scanAhead(keys *trivetpb.KeyRange, visit func(c *keyindex.Chain, v *keyindex.Version) bool) {
-	var a ahead
+	var a lookahead
 	r.walk(keys, func(c *keyindex.Chain) bool { return !a.add(c) || a.visit(r.at, visit) })
 	a.visit(r.at, visit)
 }
 
-// aheadKeys is how many keys are looked up before the first of them is visited.
-const aheadKeys = 16
+// lookaheadKeys is how many keys are looked up before the first of them is visited.
+const lookaheadKeys = 16
 
-// ahead is the next few chains of a scan, whose versions are looked up together before any of them
+// lookahead is the next few chains of a scan, whose versions are looked up together before any of them
 // is visited. Keys and versions are spread over the memory. Looked up together, the processor waits
 // for several loads at the same time, instead of for each one after the work on the previous item.
 // The price is that some are looked up and not visited.
-type ahead struct {
-	found [aheadKeys]hit
+type lookahead struct {
+	found [lookaheadKeys]hit
 	n     int
 }
 
 // add adds a chain, and returns true if the chains should be visited now.
-func (a *ahead) add(c *keyindex.Chain) (full bool) {
+func (a *lookahead) add(c *keyindex.Chain) (full bool) {
 	a.found[a.n].chain = c
 	a.n++
 	return a.n == len(a.found)
@@ -150,7 +150,7 @@ func (a *ahead) add(c *keyindex.Chain) (full bool) {
 
 // visit visits those chains for which at returns a version, until visit returns false; then it
 // returns false too. Afterwards the list is empty.
-func (a *ahead) visit(at func(*keyindex.Chain) *keyindex.Version, visit func(c *keyindex.Chain, v *keyindex.Version) bool) bool {
+func (a *lookahead) visit(at func(*keyindex.Chain) *keyindex.Version, visit func(c *keyindex.Chain, v *keyindex.Version) bool) bool {
 	found := a.found[:a.n]
 	a.n = 0
 	for i := range found {
@@ -169,16 +169,16 @@ func (a *ahead) visit(at func(*keyindex.Chain) *keyindex.Version, visit func(c *
 func (r *reading) op(result *trivetpb.Result, op any) *trivetpb.Problem {
 	switch op := op.(type) {
 	case *trivetpb.Op_Get:
-		answer := &trivetpb.GetResult{}
-		result.Result = &trivetpb.Result_Get{Get: answer}
+		out := &trivetpb.GetResult{}
+		result.Result = &trivetpb.Result_Get{Get: out}
 		key := keyString(op.Get.Key)
 		v := r.get(key)
 		if v == nil {
 			return nil
 		}
-		answer.Item = &trivetpb.Item{}
+		out.Item = &trivetpb.Item{}
 		// This needs a copy: in a View, the operation belongs to the caller.
-		v.Fill(answer.Item, string(op.Get.Key))
+		v.Fill(out.Item, string(op.Get.Key))
 		return r.budget.item(key, v)
 	case *trivetpb.Op_Range:
 		return r.rangeOp(result, op.Range)

@@ -10,7 +10,7 @@ import (
 // SetMemoryLimit sizes what this Store holds beside the replicated state: frames for watchers, and
 // compacted versions for slow readers. It must be called before the Store is used.
 func (s *Store) SetMemoryLimit(bytes uint64) {
-	s.watches.ring.mostBytes = int64(sizing.Scale(ringBytes, bytes))
+	s.watches.ring.maxBytes = int64(sizing.Scale(ringBytes, bytes))
 	s.readers.limit = bytes / 8
 }
 

@@ -8,7 +8,7 @@ package store
 func (st *state) recount() {
 	var sessions []*session // a copy, because own changes the map
 	btreeOf(st.sessions.m).Scan(func(_ uint64, s *session) bool {
-		if s.refusals() {
+		if s.hasProblems() {
 			sessions = append(sessions, s)
 		}
 		return true
@@ -25,17 +25,17 @@ func (st *state) recount() {
 	})
 	for _, k := range keys {
 		again := *k // a copy, because Views may have it
-		again.bytes = keyedBytes(k.key(), st.countOf(k.result()))
-		st.forgetKeyed(k)
+		again.bytes = keyedBytes(k.key(), st.chargeOf(k.result()))
+		st.removeKeyed(k)
 		st.addKeyed(&again)
 	}
 }
 
-// refusals reports whether the session remembers any problem.
-func (s *answers) refusals() bool {
+// hasProblems reports whether the session remembers any problem.
+func (s *resultCache) hasProblems() bool {
 	for _, p := range s.pages {
 		for i := range p.of {
-			if p.of[i].refusal() {
+			if p.of[i].isProblem() {
 				return true
 			}
 		}
@@ -43,8 +43,8 @@ func (s *answers) refusals() bool {
 	return false
 }
 
-// refusal reports whether the answer is a problem. Those are never kept as text.
-func (a *answer) refusal() bool { return a.result != nil && a.result.Problem != nil }
+// isProblem reports whether the answer is a problem. Those are never kept as text.
+func (a *cachedResult) isProblem() bool { return a.result != nil && a.result.Problem != nil }
 
 // recountSession does that for a session, which must belong to the writer.
 func (st *state) recountSession(s *session) {
@@ -53,16 +53,16 @@ func (st *state) recountSession(s *session) {
 		p := s.pages[i]
 		for j := range p.of {
 			a := &p.of[j]
-			if !a.refusal() {
+			if !a.isProblem() {
 				continue
 			}
-			seq, before := p.number*pageAnswers+uint64(j), a.bytes
-			a.bytes = st.countOf(a.result)
+			seq, before := p.number*resultsPerPage+uint64(j), a.bytes
+			a.bytes = st.chargeOf(a.result)
 			bytes := a.bytes - before
-			sum := answerHash(s.id, seq, a.bytes) - answerHash(s.id, seq, before)
+			sum := resultHash(s.id, seq, a.bytes) - resultHash(s.id, seq, before)
 			s.bytes += bytes
 			s.sum += sum
-			st.countAnswers(s, 0, bytes, sum)
+			st.countResults(s, 0, bytes, sum)
 		}
 	}
 }

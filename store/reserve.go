@@ -46,7 +46,7 @@ func padding(size int) uint64 {
 func (st *state) reserve(t totals) uint64 {
 	r := t.retries
 	laterTTLs := r.jobs - min(r.jobs, t.ttls, r.timed)
-	later := uint64(max(r.mostBytes-r.triedBytes, 0)) + uint64(laterTTLs)*ttlHeapBytes + uint64(r.uniques)*(groupHeapBytes-uniqueHeapBytes)
+	later := uint64(max(r.maxBytes-r.triedBytes, 0)) + uint64(laterTTLs)*ttlHeapBytes + uint64(r.uniques)*(groupHeapBytes-uniqueHeapBytes)
 	return t.dataHeapBytes(len(st.dates.of), btreeOf(&st.queues).Len()) + later - st.charged(t)
 }
 
@@ -55,7 +55,7 @@ func (st *state) quota(t totals) uint64 {
 	if !st.settings.reserves() {
 		return st.settings.Quota()
 	}
-	return st.settings.quotaBeside(st.reserve(t))
+	return st.settings.quotaAfterReserve(st.reserve(t))
 }
 
 // reserves reports whether the reserve can lower the quota.
@@ -63,7 +63,7 @@ func (s *Settings) reserves() bool {
 	return s.Level >= LevelReserve && s.Capacity.Automatic && s.Capacity.MemoryBytes > 0
 }
 
-func (s *Settings) quotaBeside(reserved uint64) uint64 {
+func (s *Settings) quotaAfterReserve(reserved uint64) uint64 {
 	if !s.reserves() {
 		return s.Quota()
 	}
@@ -72,7 +72,7 @@ func (s *Settings) quotaBeside(reserved uint64) uint64 {
 
 // Quota returns the effective limit of Bytes; 0 for none. It is Settings.Quota, unless ReservedBytes
 // lowers that.
-func (s Stats) Quota() uint64 { return s.Settings.quotaBeside(s.ReservedBytes) }
+func (s Stats) Quota() uint64 { return s.Settings.quotaAfterReserve(s.ReservedBytes) }
 
 // CapacityOf returns the live data that a member with the given memory limit and disk size can hold
 // beside ReservedBytes. A size of 0 limits nothing.

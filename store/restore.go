@@ -96,7 +96,7 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 		Bytes:     in.totals.bytes + in.rest.usage(in.rest.totals), // the latter has no keys
 		Versions:  in.versions,
 		Leases:    uint64(in.leaseCount()),
-		Answers:   in.rest.answerCount,
+		Answers:   in.rest.resultCount,
 		FileBytes: in.file.bytes,
 		HeapBytes: in.heapBytes(),
 		tokens:    tokens,
@@ -340,7 +340,7 @@ func (in *snapshotReader) readHeader() error {
 		return corruptf("the header has a field that is not known")
 	case h.CompactRevision < 1 || h.CompactRevision > h.Revision:
 		return corruptf("compact revision %d and revision %d", h.CompactRevision, h.Revision)
-	case max(h.Revision, h.NextToken) > in.mostRevision():
+	case max(h.Revision, h.NextToken) > in.maxRevision():
 		return corruptf("revision %d and token %d", h.Revision, h.NextToken)
 	case in.format < 2 && h.Seed|h.NextId|h.NextToken != 0:
 		return corruptf("the header has what format %d has not", in.format)
@@ -366,10 +366,10 @@ func (in *snapshotReader) readHeader() error {
 	return nil
 }
 
-// mostRevision returns the greatest revision and token that a file may have. No cluster ever
+// maxRevision returns the greatest revision and token that a file may have. No cluster ever
 // reaches it, but a backup may claim to. Counting on from there must not begin at 0 again, and
 // clients must be able to send back the numbers.
-func (in *snapshotReader) mostRevision() uint64 {
+func (in *snapshotReader) maxRevision() uint64 {
 	switch {
 	case in.bounds.strict:
 		return MaxBackupRevision

@@ -68,9 +68,9 @@ func (a *applier) loadVerified(u *upload) (*state, error) {
 	return readBackup(u.file(), a.clockMS, a.settings.Level, 0)
 }
 
-// giveUp fails an entry whose outcome this member cannot determine. Nobody may see the part of it that
+// failEntry fails an entry whose outcome this member cannot determine. Nobody may see the part of it that
 // was applied, so the state is dropped, and the returned problem reaches no caller.
-func (a *applier) giveUp(err error) *trivetpb.Problem {
+func (a *applier) failEntry(err error) *trivetpb.Problem {
 	a.dropState()
 	a.failure = fmt.Errorf("%w: %w", ErrStateLost, err)
 	return NotLoaded()
@@ -100,7 +100,7 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 		ready = a.store.prepareUpload(a.state, u, a.clockMS)
 	}
 	if errors.Is(ready.err, errSpool) {
-		return a.giveUp(ready.err)
+		return a.failEntry(ready.err)
 	}
 	var refused *trivetpb.Problem
 	if errors.As(ready.err, &refused) {
@@ -118,7 +118,7 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 	if st == nil {
 		var err error
 		if st, err = a.loadVerified(u); err != nil {
-			return a.giveUp(err)
+			return a.failEntry(err)
 		}
 	}
 	if quota := a.settings.restoreQuota(); quota != 0 && a.usage(st.totals) > quota {

@@ -128,8 +128,8 @@ func TestRestoringThroughTheLog(t *testing.T) {
 	})
 }
 
-// TestARestoreThatFails: the state does not change, and nothing is staged any more.
-func TestARestoreThatFails(t *testing.T) {
+// TestFailedRestoreChangesNothing: the state does not change, and nothing is staged any more.
+func TestFailedRestoreChangesNothing(t *testing.T) {
 	file := snapshotOf(t, fullStore(t)).Bytes()
 	broken := bytes.Clone(file)
 	broken[len(broken)/2]++
@@ -169,8 +169,8 @@ func TestARestoreThatFails(t *testing.T) {
 	}
 }
 
-// TestChunks: the rows are applied to the same store, one after the other.
-func TestChunks(t *testing.T) {
+// TestRestoreChunkValidation: the rows are applied to the same store, one after the other.
+func TestRestoreChunkValidation(t *testing.T) {
 	s := New()
 	huge := restoreChunk(1, 0, make([]byte, MaxChunkBytes+1))
 	for _, c := range []struct {
@@ -244,9 +244,9 @@ func TestARestoreEndsAwaitLock(t *testing.T) {
 	})
 }
 
-// TestReadsGoOnDuringARestore: the file is decoded while nobody waits for a lock. The race detector
+// TestReadsContinueDuringRestore: the file is decoded while nobody waits for a lock. The race detector
 // checks that too.
-func TestReadsGoOnDuringARestore(t *testing.T) {
+func TestReadsContinueDuringRestore(t *testing.T) {
 	s := New()
 	e := &trivetpb.Entry{}
 	for i := range 2000 {

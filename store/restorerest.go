@@ -66,10 +66,10 @@ type restReader struct {
 	lastKeyed, lastStale   string
 	// pool is the last one; its instances may follow. stranger is the name of a pool in which a
 	// partition's owner is not an instance; empty if there is none.
-	pool               *pool
-	lastPool, stranger string
-	tokens             sortedMap[uint64, struct{}]
-	lastAPIToken       uint64
+	pool                   *pool
+	lastPool, badOwnerPool string
+	tokens                 sortedMap[uint64, struct{}]
+	lastAPIToken           uint64
 }
 
 // keeping says what a reader keeps of these records.
@@ -146,7 +146,7 @@ func (in *snapshotReader) addRest(m *trivetpb.SnapshotRecord) error {
 		if r.Answer.GetSession() == 0 {
 			at = sectionKeyed
 		}
-		bad = in.addAnswer(r.Answer)
+		bad = in.addResult(r.Answer)
 	case *trivetpb.SnapshotRecord_Upload:
 		at, bad = sectionUpload, in.addUpload(r.Upload)
 	case *trivetpb.SnapshotRecord_Token:
@@ -172,24 +172,24 @@ func (in *snapshotReader) enter(at section) error {
 	return nil
 }
 
-// ttlFine reports whether the ttl is possible at the file's level.
-func (in *restReader) ttlFine(ttlMS uint64) bool {
+// validTTL reports whether the ttl is possible at the file's level.
+func (in *restReader) validTTL(ttlMS uint64) bool {
 	return checkTTL(ttlMS, longestTTL(in.rest.settings.Level)) == nil
 }
 
-// deadlineFine reports whether the deadline can have been set for at most this many ms.
-func (in *restReader) deadlineFine(deadlineMS, mostMS uint64) bool {
-	return deadlineMS <= after(in.rest.clockMS, mostMS)
+// validDeadline reports whether the deadline can have been set for at most this many ms.
+func (in *restReader) validDeadline(deadlineMS, maxMS uint64) bool {
+	return deadlineMS <= after(in.rest.clockMS, maxMS)
 }
 
-// ownerFine reports whether a lease or a session can have that owner.
-func (in *restReader) ownerFine(owner string) bool {
+// validOwner reports whether a lease or a session can have that owner.
+func (in *restReader) validOwner(owner string) bool {
 	return owner == "" || in.rest.settings.Level >= LevelTokens && len(owner) <= MaxAPITokenNameBytes && isPlainText(owner)
 }
 
-// accountFine is ownerFine for what has an owner only from levelFair on.
-func (in *restReader) accountFine(name string) bool {
-	return name == "" || in.rest.settings.Level >= levelFair && in.ownerFine(name)
+// validAccount is validOwner for what has an owner only from levelFair on.
+func (in *restReader) validAccount(name string) bool {
+	return name == "" || in.rest.settings.Level >= levelFair && in.validOwner(name)
 }
 
 func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
@@ -201,13 +201,13 @@ func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 	case m.Id <= in.lastLease || m.Id >= 1<<idBits && in.rest.settings.Level < LevelEtcd: // callers may choose it
 		return "a lease's id is not after the one before"
 	case m.Dated && (m.TtlMs != 0 || m.DeadlineMs == 0 || m.DeadlineMs > MaxUnixMS),
-		!m.Dated && (!in.ttlFine(m.TtlMs) || !in.deadlineFine(m.DeadlineMs, m.TtlMs)):
+		!m.Dated && (!in.validTTL(m.TtlMs) || !in.validDeadline(m.DeadlineMs, m.TtlMs)):
 		return "a lease's ttl or deadline"
 	case len(m.Lock) > MaxLockNameBytes || (m.Own && len(m.Lock) > 0):
 		return "a lease's lock"
 	case len(m.Pool) > 0 && (m.Own || len(m.Lock) > 0 || checkPoolName(m.Pool) != nil || in.rest.settings.Level < LevelPools):
 		return "a lease's pool"
-	case !in.ownerFine(m.Owner) || (m.Own || len(m.Lock) > 0 || len(m.Pool) > 0) && !in.accountFine(m.Owner):
+	case !in.validOwner(m.Owner) || (m.Own || len(m.Lock) > 0 || len(m.Pool) > 0) && !in.validAccount(m.Owner):
 		return "a lease's owner"
 	case limited && int64(in.leases[bit(len(m.Lock) > 0)]) >= in.rest.ceiling(sharedLeases), in.rest.settings.Level < levelShares && in.leaseCount() >= MaxLeases:
 		return "there are too many leases"
@@ -235,7 +235,7 @@ func (in *restReader) addLock(m *trivetpb.SnapshotLock) string {
 	name := keyString(m.Name)
 	h := m.Holder
 	if h == nil {
-		if len(m.Queue) == 0 || name != in.lastLock || in.lastQueue != queueRecord {
+		if len(m.Queue) == 0 || name != in.lastLock || in.lastQueue != waitersPerRecord {
 			return "a lock has no holder"
 		}
 	} else {
@@ -264,7 +264,7 @@ func (in *restReader) addLock(m *trivetpb.SnapshotLock) string {
 			return "one who waits has a field that is not known"
 		case w.Waiter.Token <= in.lastToken:
 			return "one who waits came before the one before him"
-		case w.Waiter.Lease != 0 || !in.ttlFine(w.Waiter.TtlMs) || !in.deadlineFine(w.DeadlineMs, MaxWaitMS) || !in.validHolder(w.Waiter), !in.accountFine(w.Account):
+		case w.Waiter.Lease != 0 || !in.validTTL(w.Waiter.TtlMs) || !in.validDeadline(w.DeadlineMs, MaxWaitMS) || !in.validHolder(w.Waiter), !in.validAccount(w.Account):
 			return "one who waits"
 		case int64(in.waiters) >= in.rest.ceiling(sharedWaiters):
 			return "there are too many who wait"
@@ -297,12 +297,12 @@ func (in *restReader) addSession(m *trivetpb.SnapshotSession) string {
 		return "a session has a field that is not known"
 	case m.Id <= in.lastSession || m.Id >= 1<<idBits:
 		return "a session's id is not after the one before"
-	case checkTTL(m.TtlMs, MaxSessionTTLMS) != nil || !in.deadlineFine(m.DeadlineMs, m.TtlMs):
+	case checkTTL(m.TtlMs, MaxSessionTTLMS) != nil || !in.validDeadline(m.DeadlineMs, m.TtlMs):
 		return "a session's ttl or deadline"
 	case m.Node && in.rest.nodeSessions >= MaxNodeSessions,
 		!m.Node && in.rest.exceeds(sharedSessions, 1):
 		return "there are too many sessions"
-	case !in.ownerFine(m.Owner):
+	case !in.validOwner(m.Owner):
 		return "a session's owner"
 	}
 	if in.hasLease(m.Id) && in.refusesLeftover(levelLeftovers) {
@@ -314,7 +314,7 @@ func (in *restReader) addSession(m *trivetpb.SnapshotSession) string {
 	return ""
 }
 
-func (in *restReader) addAnswer(m *trivetpb.SnapshotAnswer) string {
+func (in *restReader) addResult(m *trivetpb.SnapshotAnswer) string {
 	switch {
 	case m == nil || m.Result == nil || validate.AnyUnknown(m.ProtoReflect()):
 		return "an answer has a field that is not known"
@@ -330,17 +330,17 @@ func (in *restReader) addAnswer(m *trivetpb.SnapshotAnswer) string {
 		return "an answer has two identities"
 	}
 	in.lastSeq = m.Seq
-	s, bytes := in.session, in.rest.countOf(m.Result)
+	s, bytes := in.session, in.rest.chargeOf(m.Result)
 	if s.node && s.bytes+bytes > MaxNodeAnswerBytes ||
-		!s.node && (s.bytes+bytes > MaxSessionAnswerBytes || in.rest.exceeds(sharedAnswerBytes, bytes)) {
+		!s.node && (s.bytes+bytes > MaxSessionAnswerBytes || in.rest.exceeds(sharedResultBytes, bytes)) {
 		return "the answers are too large"
 	}
 	if in.keep != keepAll {
 		s.bytes += bytes
-		in.rest.countAnswers(s, 1, bytes, answerHash(s.id, m.Seq, bytes))
+		in.rest.countResults(s, 1, bytes, resultHash(s.id, m.Seq, bytes))
 		return ""
 	}
-	in.rest.addAnswer(s, m.Seq, m.Result, bytes, in.rest.textOf(m.Result))
+	in.rest.addResult(s, m.Seq, m.Result, bytes, in.rest.encodePlain(m.Result))
 	return ""
 }
 
@@ -351,9 +351,9 @@ func (in *restReader) addKeyed(m *trivetpb.SnapshotAnswer) string {
 	switch {
 	case len(key) == 0 || len(key) > MaxIdempotencyKeyBytes || len(m.Fingerprint) != FingerprintBytes || m.Seq != 0:
 		return "an answer's idempotency key or fingerprint"
-	case !in.ownerFine(m.Owner), m.Token != 0 && (m.Owner == "" || !in.accountFine(m.Owner)):
+	case !in.validOwner(m.Owner), m.Token != 0 && (m.Owner == "" || !in.validAccount(m.Owner)):
 		return "an idempotency key's owner"
-	case !in.deadlineFine(m.DeadlineMs, IdempotencyMS):
+	case !in.validDeadline(m.DeadlineMs, IdempotencyMS):
 		return "an idempotency key's deadline"
 	case order <= in.lastKeyed || taken:
 		return "an idempotency key is not after the one before"
@@ -368,15 +368,15 @@ func (in *restReader) addKeyed(m *trivetpb.SnapshotAnswer) string {
 	in.lastKeyed = order
 	k.token = m.Token
 	if in.keep == keepLeases {
-		k.record, k.large = order, nothing
+		k.record, k.large = order, resultPlaceholder
 	}
 	copy(k.fingerprint[:], m.Fingerprint)
 	in.rest.addKeyed(k)
 	return ""
 }
 
-// nothing stands for an answer of which only the size matters.
-var nothing = &trivetpb.Result{}
+// resultPlaceholder stands for an answer of which only the size matters.
+var resultPlaceholder = &trivetpb.Result{}
 
 func (in *restReader) addUpload(m *trivetpb.SnapshotUpload) string {
 	u := in.rest.upload
@@ -391,7 +391,7 @@ func (in *restReader) addUpload(m *trivetpb.SnapshotUpload) string {
 		return "the size of an upload's chunk"
 	case m.Upload != u.id || m.DeadlineMs != u.deadlineMS || m.Offset != u.size:
 		return "an upload's chunk is not that after the one before"
-	case !in.deadlineFine(m.DeadlineMs, UploadMS):
+	case !in.validDeadline(m.DeadlineMs, UploadMS):
 		return "an upload's deadline"
 	}
 	u.add(m.Data)
@@ -432,8 +432,8 @@ func (in *restReader) finishRest() error {
 		return corruptf("%d leases are of locks, and there are %d locks", locks, in.locks)
 	case instances != in.rest.instances:
 		return corruptf("leases are of instances that are not there")
-	case in.stranger != "":
-		return corruptf("a partition of the pool %q is owned by no instance of it", in.stranger)
+	case in.badOwnerPool != "":
+		return corruptf("a partition of the pool %q is owned by no instance of it", in.badOwnerPool)
 	case empty != 0 && in.refusesLeftover(levelLeftovers):
 		return corruptf("lease %d is of a single put, and has no key", empty)
 	}

@@ -55,7 +55,7 @@ func resultItems(op *trivetpb.Op, keysIn func(keys *trivetpb.KeyRange, past bool
 }
 
 // maxResultItems is the number of items at which a result exceeds MaxResultBytes.
-const maxResultItems = MaxResultBytes / answerItemBytes
+const maxResultItems = MaxResultBytes / resultItemBytes
 
 // keysIn returns the number of keys in a range. For an earlier revision, it includes the deleted ones.
 func (r *reading) keysIn(keys *trivetpb.KeyRange, past bool) int64 {

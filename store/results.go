@@ -9,23 +9,23 @@ import "trivet/trivetpb"
 type resultMemory struct {
 	results slab[*trivetpb.Result]
 	of      slab[trivetpb.Result]
-	puts    slab[putAnswer]
-	adds    slab[addAnswer]
-	txns    slab[txnAnswer]
+	puts    slab[putMessages]
+	adds    slab[addMessages]
+	txns    slab[txnMessages]
 }
 
-type putAnswer struct {
+type putMessages struct {
 	oneof trivetpb.Result_Put
 	put   trivetpb.PutResult
 }
 
-type addAnswer struct {
+type addMessages struct {
 	oneof trivetpb.Result_Add
 	add   trivetpb.AddResult
 }
 
-// txnAnswer is the answer to a txn, with room for the usual number of operations.
-type txnAnswer struct {
+// txnMessages is the answer to a txn, with room for the usual number of operations.
+type txnMessages struct {
 	oneof   trivetpb.Result_Txn
 	txn     trivetpb.TxnResult
 	slab    [2]trivetpb.Result
@@ -42,23 +42,23 @@ func (s *Store) Reuse() {
 	m.puts.reset()
 	m.adds.reset()
 	m.txns.reset()
-	s.takenBack = true
+	s.resultsReleased = true
 }
 
-// resultsOfNext returns memory for the results of the next entry: that which was returned, or new
+// nextResultMemory returns memory for the results of the next entry: that which was returned, or new
 // memory.
-func (s *Store) resultsOfNext() *resultMemory {
-	s.leaveResults()
-	s.takenBack = false
+func (s *Store) nextResultMemory() *resultMemory {
+	s.disownResults()
+	s.resultsReleased = false
 	return &s.memory
 }
 
-// leaveResults gives up the results of the last Apply: they now belong to its caller for good.
-func (s *Store) leaveResults() {
-	if !s.takenBack {
+// disownResults gives up the results of the last Apply: they now belong to its caller for good.
+func (s *Store) disownResults() {
+	if !s.resultsReleased {
 		s.memory = resultMemory{}
 	}
-	s.takenBack = true
+	s.resultsReleased = true
 }
 
 // slab hands out zero values from arrays, so that many are allocated together.

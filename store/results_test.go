@@ -11,7 +11,7 @@ import (
 
 // Results that were returned with Reuse are used for later entries. What a session or an
 // idempotency key remembers must not be among them.
-func TestReuseTakesNothingThatIsRemembered(t *testing.T) {
+func TestReuseLeavesCachedResultsIntact(t *testing.T) {
 	put := func(key, value string) *trivetpb.Op {
 		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte(key), Value: []byte(value), Prev: true}}}
 	}
@@ -123,7 +123,7 @@ func TestReusedResultsAreEmpty(t *testing.T) {
 
 // After anything else than an Apply, Reuse does nothing: the results of the Apply before that
 // belong to its caller.
-func TestReuseBehindAnAdvance(t *testing.T) {
+func TestReuseAfterAdvanceDoesNothing(t *testing.T) {
 	s := New()
 	results, err := s.Apply(1, benchEntry(3, 10, 8))
 	require.NoError(t, err)

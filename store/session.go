@@ -37,7 +37,7 @@ type session struct {
 	node bool
 	// owner is the name of the API token that opened the session; empty if there was none.
 	owner string
-	answers
+	resultCache
 
 	generation uint64
 	// hash is the session's part of the state's sum of hashes, without its answers. It is updated
@@ -59,35 +59,35 @@ func (a *applier) sessionOpen(c *trivetpb.SessionOpen, result *trivetpb.Result) 
 	} else if !a.fits(sharedSessions, a.account, 1) {
 		return a.blame(sharedSessions, a.account, problemf(trivetpb.Code_OVERLOADED, "too many sessions are open (%d)", a.shares[sharedSessions].Total()))
 	}
-	id := a.drawID()
+	id := a.generateID()
 	a.addSession(&session{id: id, ttlMS: c.TtlMs, deadlineMS: after(a.clockMS, c.TtlMs), node: c.Node, owner: a.ownerName()})
-	answerSession(result, id, c.TtlMs)
+	setSessionResult(result, id, c.TtlMs)
 	return nil
 }
 
 func (a *applier) sessionKeepAlive(c *trivetpb.SessionKeepAlive, result *trivetpb.Result) *trivetpb.Problem {
-	s, p := a.openSession(c.Session)
+	s, p := a.useSession(c.Session)
 	if p == nil {
-		answerSession(result, s.id, s.ttlMS)
+		setSessionResult(result, s.id, s.ttlMS)
 	}
 	return p
 }
 
 // sessionClose ends a session and forgets its answers.
 func (a *applier) sessionClose(c *trivetpb.SessionClose, result *trivetpb.Result) *trivetpb.Problem {
-	s, p := a.openSession(c.Session)
+	s, p := a.useSession(c.Session)
 	if p == nil && s.node && a.caller != nil {
 		// It has no owner, as writes of all callers go through it.
 		p = a.caller.NotOwner("session " + strconv.FormatUint(c.Session, 10))
 	}
 	if p == nil {
 		a.closeSession(s)
-		answerSession(result, s.id, s.ttlMS)
+		setSessionResult(result, s.id, s.ttlMS)
 	}
 	return p
 }
 
-func answerSession(result *trivetpb.Result, id, ttlMS uint64) {
+func setSessionResult(result *trivetpb.Result, id, ttlMS uint64) {
 	result.Result = &trivetpb.Result_Session{Session: &trivetpb.SessionResult{Session: id, TtlMs: ttlMS}}
 }
 
@@ -99,7 +99,7 @@ func (st *state) addSession(s *session) {
 	st.sessions.set(s.id, s)
 	s.hash = s.hashNow()
 	st.totals.rest += s.hash
-	st.countAnswers(s, int(s.count), s.bytes, s.sum)
+	st.countResults(s, int(s.count), s.bytes, s.sum)
 	if s.node {
 		st.nodeSessions++
 	} else {
@@ -117,7 +117,7 @@ func (a *applier) closeSession(s *session) {
 	a.dues.remove(s.due)
 	a.sessions.remove(s.id)
 	a.totals.rest -= s.hash
-	a.countAnswers(s, -int(s.count), -s.bytes, -s.sum)
+	a.countResults(s, -int(s.count), -s.bytes, -s.sum)
 	if s.node {
 		a.nodeSessions--
 	} else {
@@ -125,8 +125,8 @@ func (a *applier) closeSession(s *session) {
 	}
 }
 
-// openSession returns the session, as one that belongs to the writer, and starts its ttl again.
-func (a *applier) openSession(id uint64) (*session, *trivetpb.Problem) {
+// useSession returns the session, as one that belongs to the writer, and starts its ttl again.
+func (a *applier) useSession(id uint64) (*session, *trivetpb.Problem) {
 	s, same := a.session, a.session != nil && a.session.id == id // as the previous command
 	if !same {
 		var ok bool
@@ -156,7 +156,7 @@ func (st *state) own(s *session) *session {
 	}
 	c := *s
 	c.generation = st.generation
-	c.pages = append(make([]*answerPage, 0, len(s.pages)+8), s.pages...)
+	c.pages = append(make([]*resultPage, 0, len(s.pages)+8), s.pages...)
 	st.sessions.set(c.id, &c)
 	return &c
 }
@@ -176,13 +176,13 @@ func (a *applier) rehash() {
 	a.namedBefore = a.named[:0]
 }
 
-// countAnswers adds to the totals of remembered answers. To subtract, count is negative, and bytes
+// countResults adds to the totals of remembered answers. To subtract, count is negative, and bytes
 // and sum are the negated numbers, modulo 2^64.
-func (st *state) countAnswers(s *session, count int, bytes, sum uint64) {
-	st.answerCount += uint64(count)
-	st.answerBytes += bytes
+func (st *state) countResults(s *session, count int, bytes, sum uint64) {
+	st.resultCount += uint64(count)
+	st.resultBytes += bytes
 	if !s.node {
-		st.shares[sharedAnswerBytes].Add(s.owner, int64(bytes))
+		st.shares[sharedResultBytes].Add(s.owner, int64(bytes))
 	}
 	st.totals.rest += sum
 }

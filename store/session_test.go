@@ -21,9 +21,9 @@ func opened(t testing.TB, s *Store, ttlMS uint64, node bool) uint64 {
 	return r.Session
 }
 
-// TestARepeatGetsTheFirstAnswer: for every command, with both kinds of identity, and also if the
+// TestRetryGetsCachedResult: for every command, with both kinds of identity, and also if the
 // store was restored in between.
-func TestARepeatGetsTheFirstAnswer(t *testing.T) {
+func TestRetryGetsCachedResult(t *testing.T) {
 	prev := putOp("a", "3")
 	prev.GetPut().Prev = true
 	for name, c := range map[string]*trivetpb.Command{
@@ -88,23 +88,23 @@ func manyPuts(n int) (ops []*trivetpb.Op) {
 	return ops
 }
 
-// TestWhatIsRefusedForNowIsNotRemembered, because it may succeed when it is tried again.
+// TestTransientErrorsAreNotCached, because it may succeed when it is tried again.
 // Only short answers are kept as text. That changes neither what they count nor what a repeat gets, also in a page that is full of them.
-func TestAnswersAroundTheLongestText(t *testing.T) {
+func TestCachedResultsAroundEncodingLimit(t *testing.T) {
 	longtest.Skip(t)
 	s := New()
 	session := opened(t, s, 60_000, false)
 	var first []*trivetpb.Result
 	command := func(i int) *trivetpb.Command {
-		return in(opCommand(txnOp(manyPuts(longestText/8-pageAnswers+i)...)), session, uint64(i+1), 0)
+		return in(opCommand(txnOp(manyPuts(maxEncodedBytes/8-resultsPerPage+i)...)), session, uint64(i+1), 0)
 	}
-	for i := range 2 * pageAnswers {
-		before := s.state.answerBytes
+	for i := range 2 * resultsPerPage {
+		before := s.state.resultBytes
 		first = append(first, proto.CloneOf(fine(t, s, 0, command(i))))
-		require.EqualValues(t, answerOverheadBytes+first[i].SizeVT(), s.state.answerBytes-before)
+		require.EqualValues(t, resultOverheadBytes+first[i].SizeVT(), s.state.resultBytes-before)
 	}
-	require.Less(t, first[1].SizeVT(), longestText)
-	require.Greater(t, first[len(first)-1].SizeVT(), longestText)
+	require.Less(t, first[1].SizeVT(), maxEncodedBytes)
+	require.Greater(t, first[len(first)-1].SizeVT(), maxEncodedBytes)
 	for _, s := range []*Store{s, restored(t, s)} {
 		for i, want := range first {
 			want.Replayed = true
@@ -113,7 +113,7 @@ func TestAnswersAroundTheLongestText(t *testing.T) {
 	}
 }
 
-func TestWhatIsRefusedForNowIsNotRemembered(t *testing.T) {
+func TestTransientErrorsAreNotCached(t *testing.T) {
 	s := New()
 	session := opened(t, s, 60_000, false)
 	quota := settingsEntry(&trivetpb.Settings{QuotaBytes: 10})
@@ -129,9 +129,9 @@ func TestWhatIsRefusedForNowIsNotRemembered(t *testing.T) {
 	require.True(t, fine(t, s, 0, put()).Replayed)
 }
 
-// TestIdentities: the rows are identities of commands to a session whose ack is 10 and which
+// TestSessionIdentityValidation: the rows are identities of commands to a session whose ack is 10 and which
 // remembers the seqs 12 and 20.
-func TestIdentities(t *testing.T) {
+func TestSessionIdentityValidation(t *testing.T) {
 	fp := strings.Repeat("f", FingerprintBytes)
 	const known = 1 << 60 // stands for the session's id
 	for name, c := range map[string]struct {
@@ -193,8 +193,8 @@ func TestIdentities(t *testing.T) {
 	}
 }
 
-// TestASessionLivesAsLongAsItIsNamed: by any command, applied or not.
-func TestASessionLivesAsLongAsItIsNamed(t *testing.T) {
+// TestAnyCommandRenewsItsSession: by any command, applied or not.
+func TestAnyCommandRenewsItsSession(t *testing.T) {
 	for name, command := range map[string]func(session uint64) *trivetpb.Command{
 		"a write":      func(id uint64) *trivetpb.Command { return in(opCommand(putOp("a", "")), id, 5, 3) },
 		"a repeat":     func(id uint64) *trivetpb.Command { return in(opCommand(putOp("a", "")), id, 4, 3) },
@@ -255,7 +255,7 @@ func TestAnIdempotencyKeyIsRememberedForTenMinutes(t *testing.T) {
 
 // Nobody can list sessions, or close one whose id is lost. So abandoned ones must not take up room
 // for years.
-func TestSessionsLeftBehindEndWithinADay(t *testing.T) {
+func TestAbandonedSessionsExpireWithinADay(t *testing.T) {
 	s := New()
 	apply(t, s, levelEntry(Level))
 	for range MaxSessions {
@@ -265,7 +265,7 @@ func TestSessionsLeftBehindEndWithinADay(t *testing.T) {
 	fine(t, s, dayMS, openSession(dayMS, false))
 }
 
-func TestThereAreSoManySessions(t *testing.T) {
+func TestSessionCountLimit(t *testing.T) {
 	s := New()
 	for i := range MaxSessions {
 		fineFast(t, s, openSession(1000+uint64(i%5), false))
@@ -304,8 +304,8 @@ func largeStore(t *testing.T) *Store {
 	return s
 }
 
-// TestAFullSessionRefusesAndForgetsNothing, and accepts more after an ack.
-func TestAFullSessionRefusesAndForgetsNothing(t *testing.T) {
+// TestFullSessionRejectsInsteadOfEvicting, and accepts more after an ack.
+func TestFullSessionRejectsInsteadOfEvicting(t *testing.T) {
 	s := largeStore(t)
 	session, other, node := opened(t, s, 60_000, false), opened(t, s, 60_000, false), opened(t, s, 60_000, true)
 	n, p := fullOf(t, s, func(c *trivetpb.Command, n uint64) *trivetpb.Command { return in(c, session, n, 0) })
@@ -333,8 +333,8 @@ func TestAFullSessionRefusesAndForgetsNothing(t *testing.T) {
 	require.Equal(t, s.Stats(), again.Stats())
 }
 
-// TestAPlainCommandNeedsRoomForItsAnswerToo: otherwise it is refused before it is applied.
-func TestAPlainCommandNeedsRoomForItsAnswerToo(t *testing.T) {
+// TestNonKeyCommandNeedsResultCacheSpace: otherwise it is refused before it is applied.
+func TestNonKeyCommandNeedsResultCacheSpace(t *testing.T) {
 	s := New()
 	session := opened(t, s, 60_000, false)
 	large := strings.Repeat("x", HardMaxValueBytes-300)
@@ -352,9 +352,9 @@ func TestAPlainCommandNeedsRoomForItsAnswerToo(t *testing.T) {
 	fine(t, s, 0, in(grant(1000), session, 9, 1))
 }
 
-// TestAFailureNeedsRoomToo: if a failure is not remembered, its code must say so. Otherwise a
+// TestFailedCommandNeedsResultCacheSpace: if a failure is not remembered, its code must say so. Otherwise a
 // repeat, when there is room, could do what was called certainly not applied.
-func TestAFailureNeedsRoomToo(t *testing.T) {
+func TestFailedCommandNeedsResultCacheSpace(t *testing.T) {
 	s := New()
 	session := opened(t, s, 60_000, false)
 	apply(t, s, entryOf(0, putOp("large", strings.Repeat("x", HardMaxValueBytes-300)), putOp("a", "text")))
@@ -379,9 +379,9 @@ func TestAFailureNeedsRoomToo(t *testing.T) {
 	requireSound(t, s, true)
 }
 
-// TestTheAnswersOfAllClientsHaveABound: the answers of nodes and of idempotency keys do not count
+// TestTotalResultCacheLimit: the answers of nodes and of idempotency keys do not count
 // towards it; idempotency keys have their own limit.
-func TestTheAnswersOfAllClientsHaveABound(t *testing.T) {
+func TestTotalResultCacheLimit(t *testing.T) {
 	s := largeStore(t)
 	var total uint64
 	var last *trivetpb.Problem
@@ -404,9 +404,9 @@ func TestTheAnswersOfAllClientsHaveABound(t *testing.T) {
 	fine(t, s, IdempotencyMS, expire(), under(opCommand(getOp("large")), "1", "get"))
 }
 
-// TestAnswersInAnyOrder compares the pages with a map: seqs come out of order and with gaps, and
+// TestResultCacheMatchesMap compares the pages with a map: seqs come out of order and with gaps, and
 // Views are opened in between.
-func TestAnswersInAnyOrder(t *testing.T) {
+func TestResultCacheMatchesMap(t *testing.T) {
 	for seed := range uint64(10) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		s := New()
@@ -478,29 +478,29 @@ func TestSnapshotsWhileSessionsWrite(t *testing.T) {
 	}
 }
 
-// TestAViewKeepsItsAnswers: they do not change when the writer forgets answers or writes new ones
+// TestViewKeepsItsCachedResults: they do not change when the writer forgets answers or writes new ones
 // to the same memory. Answers get longer over time, and Views have only a part of some pages.
-func TestAViewKeepsItsAnswers(t *testing.T) {
+func TestViewKeepsItsCachedResults(t *testing.T) {
 	s := New()
 	session := opened(t, s, 60_000, false)
 	seq := uint64(0)
 	put := func(n int) {
 		for range n {
 			seq++
-			at(t, s, 0, in(opCommand(txnOp(putOp("a", ""), putOp("b", ""))), session, seq, max(seq, 2*pageAnswers)-2*pageAnswers))
+			at(t, s, 0, in(opCommand(txnOp(putOp("a", ""), putOp("b", ""))), session, seq, max(seq, 2*resultsPerPage)-2*resultsPerPage))
 		}
 	}
-	put(3 * pageAnswers / 2)
+	put(3 * resultsPerPage / 2)
 	for range 4 {
 		v := view(t, s, 0)
 		before := rawRecords(t, v)
-		put(5 * pageAnswers / 2)
+		put(5 * resultsPerPage / 2)
 		require.Equal(t, before, rawRecords(t, v))
 		v.Close()
 	}
 }
 
-func TestAResultKeepsNoOthers(t *testing.T) {
+func TestCachedResultDoesNotPinOthers(t *testing.T) {
 	s := New()
 	id := opened(t, s, 60_000, false)
 	put := putOp("a", "")

@@ -12,7 +12,7 @@ type resource int
 
 const (
 	sharedSessions resource = iota
-	sharedAnswerBytes
+	sharedResultBytes
 	sharedKeyedBytes
 	sharedLeases
 	sharedLocks
@@ -25,7 +25,7 @@ const (
 // resourceNames appear in errors and metrics.
 var resourceNames = [resourceCount]string{
 	sharedSessions:    "sessions",
-	sharedAnswerBytes: "unacknowledged_bytes",
+	sharedResultBytes: "unacknowledged_bytes",
 	sharedKeyedBytes:  "idempotency_bytes",
 	sharedLeases:      "leases",
 	sharedLocks:       "locks",
@@ -38,7 +38,7 @@ var resourceNames = [resourceCount]string{
 func (st *state) limit(r resource) int64 {
 	full := st.fullLimit(r)
 	switch r {
-	case sharedAnswerBytes:
+	case sharedResultBytes:
 		return int64(max(st.scaled(uint64(full)), MaxSessionAnswerBytes*3/2)) // one full session must not block its name
 	case sharedKeyedBytes, sharedLeases:
 		return int64(st.scaled(uint64(full)))
@@ -51,7 +51,7 @@ func (st *state) fullLimit(r resource) int64 {
 	switch r {
 	case sharedSessions:
 		return MaxSessions
-	case sharedAnswerBytes:
+	case sharedResultBytes:
 		return MaxAnswerBytes
 	case sharedKeyedBytes:
 		if st.settings.Level < levelShares {
@@ -63,7 +63,7 @@ func (st *state) fullLimit(r resource) int64 {
 	case sharedWaiters:
 		return MaxWaiters
 	case sharedInstances:
-		return maxInstancesEver
+		return maxTotalInstances
 	default: // leases and locks
 		return MaxLeases
 	}

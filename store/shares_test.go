@@ -62,7 +62,7 @@ func TestOnlyTheNameThatExhaustsAResourceIsRejected(t *testing.T) {
 			}
 			take := func(team int) *trivetpb.Problem {
 				c := [resourceCount]*trivetpb.Command{
-					sharedSessions: openSession(9000, false), sharedAnswerBytes: in(putText("k", ""), sessions[team], 1, 0),
+					sharedSessions: openSession(9000, false), sharedResultBytes: in(putText("k", ""), sessions[team], 1, 0),
 					sharedKeyedBytes: under(putText("k", ""), "new", "put"), sharedLeases: grant(9000),
 					sharedLocks: acquire("new", "", 9000, 0), sharedLockBytes: acquire("new", "", 9000, 0),
 					sharedWaiters: acquire("l", "", 9000, 9000), sharedInstances: join("p", "new", "h:9"),
@@ -92,7 +92,7 @@ func TestTheReserveOpensWithItsLevelAndSurvivesASnapshot(t *testing.T) {
 	require.Nil(t, open(bank, 1))
 }
 
-func TestReleasesFreeOneName(t *testing.T) {
+func TestReleasesFreeOnlyOneTokenName(t *testing.T) {
 	full := fullShares(t)
 	s := restored(t, full)
 	require.Equal(t, full.state.shares, s.state.shares)

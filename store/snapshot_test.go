@@ -184,9 +184,9 @@ func encodeRecords(t testing.TB, records []*trivetpb.SnapshotRecord) []byte {
 	return out.Bytes()
 }
 
-// TestAWrongStateIsRefused: the files have a correct checksum and wrong content, as after a bug in
+// TestSnapshotWithInvalidKeysIsRejected: the files have a correct checksum and wrong content, as after a bug in
 // a writer.
-func TestAWrongStateIsRefused(t *testing.T) {
+func TestSnapshotWithInvalidKeysIsRejected(t *testing.T) {
 	raw := rawRecords(t, view(t, sampleStore(t), 0))
 	require.NoError(t, New().Restore(bytes.NewReader(fileOf(t, raw))))
 	type records = []*trivetpb.SnapshotRecord
@@ -268,8 +268,8 @@ func TestAWrongStateIsRefused(t *testing.T) {
 	require.ErrorIs(t, New().Restore(bytes.NewReader(file)), ErrSnapshotCorrupt)
 }
 
-// TestAWrongRestIsRefused is the same for records that are not about keys and their history.
-func TestAWrongRestIsRefused(t *testing.T) {
+// TestSnapshotWithInvalidNonKeyRecordsIsRejected is the same for records that are not about keys and their history.
+func TestSnapshotWithInvalidNonKeyRecordsIsRejected(t *testing.T) {
 	raw := rawRecords(t, view(t, fullStore(t), 0))
 	require.NoError(t, New().Restore(bytes.NewReader(fileOf(t, raw))))
 	type records = []*trivetpb.SnapshotRecord
@@ -295,7 +295,7 @@ func TestAWrongRestIsRefused(t *testing.T) {
 	sessionAt := func(r records, n int) int {
 		return find(r, n, func(m *trivetpb.SnapshotRecord) bool { return m.GetSession() != nil })
 	}
-	answerAt := func(r records, n int) int {
+	resultAt := func(r records, n int) int {
 		return find(r, n, func(m *trivetpb.SnapshotRecord) bool { return m.GetAnswer().GetSession() != 0 })
 	}
 	keyedAt := func(r records, n int) int {
@@ -321,7 +321,7 @@ func TestAWrongRestIsRefused(t *testing.T) {
 	}
 	lock := func(r records, n int) *trivetpb.SnapshotLock { return r[lockAt(r, n)].GetLock() }
 	session := func(r records, n int) *trivetpb.SnapshotSession { return r[sessionAt(r, n)].GetSession() }
-	answer := func(r records, n int) *trivetpb.SnapshotAnswer { return r[answerAt(r, n)].GetAnswer() }
+	cachedResult := func(r records, n int) *trivetpb.SnapshotAnswer { return r[resultAt(r, n)].GetAnswer() }
 	keyed := func(r records, n int) *trivetpb.SnapshotAnswer { return r[keyedAt(r, n)].GetAnswer() }
 	upload := func(r records, n int) *trivetpb.SnapshotUpload { return r[uploadAt(r, n)].GetUpload() }
 	without := func(r records, i int) records { return slices.Delete(r, i, i+1) }
@@ -397,23 +397,23 @@ func TestAWrongRestIsRefused(t *testing.T) {
 		"a session's ack":              func(r records) records { session(r, 0).Ack++; return r },
 		"a session's kind":             func(r records) records { session(r, 0).Node = !session(r, 0).Node; return r },
 		"a session's new field":        func(r records) records { withUnknown(session(r, 0)); return r },
-		"an answer less":               func(r records) records { return without(r, answerAt(r, 0)) },
-		"an answer twice":              func(r records) records { return slices.Insert(r, answerAt(r, 0), r[answerAt(r, 0)]) },
-		"an answer of another session": func(r records) records { answer(r, 0).Session++; return r },
-		"an answer before its session": func(r records) records { return moved(r, answerAt(r, 0), sessionAt(r, 0)) },
-		"an answer's seq":              func(r records) records { answer(r, 0).Seq++; return r },
-		"an acknowledged answer":       func(r records) records { answer(r, 0).Seq = 0; return r },
-		"an answer past the window":    func(r records) records { answer(r, 0).Seq += MaxOpenSeqs; return r },
-		"an answer of two identities":  func(r records) records { answer(r, 0).IdempotencyKey = []byte("key"); return r },
-		"an answer that ends":          func(r records) records { answer(r, 0).DeadlineMs = 1; return r },
-		"an answer without a result":   func(r records) records { answer(r, 0).Result = nil; return r },
-		"an answer of a repeat":        func(r records) records { answer(r, 0).Result.Replayed = true; return r },
+		"an answer less":               func(r records) records { return without(r, resultAt(r, 0)) },
+		"an answer twice":              func(r records) records { return slices.Insert(r, resultAt(r, 0), r[resultAt(r, 0)]) },
+		"an answer of another session": func(r records) records { cachedResult(r, 0).Session++; return r },
+		"an answer before its session": func(r records) records { return moved(r, resultAt(r, 0), sessionAt(r, 0)) },
+		"an answer's seq":              func(r records) records { cachedResult(r, 0).Seq++; return r },
+		"an acknowledged answer":       func(r records) records { cachedResult(r, 0).Seq = 0; return r },
+		"an answer past the window":    func(r records) records { cachedResult(r, 0).Seq += MaxOpenSeqs; return r },
+		"an answer of two identities":  func(r records) records { cachedResult(r, 0).IdempotencyKey = []byte("key"); return r },
+		"an answer that ends":          func(r records) records { cachedResult(r, 0).DeadlineMs = 1; return r },
+		"an answer without a result":   func(r records) records { cachedResult(r, 0).Result = nil; return r },
+		"an answer of a repeat":        func(r records) records { cachedResult(r, 0).Result.Replayed = true; return r },
 		"another answer": func(r records) records {
-			answer(r, 0).Result = &trivetpb.Result{Problem: &trivetpb.Problem{Detail: "longer or shorter"}}
+			cachedResult(r, 0).Result = &trivetpb.Result{Problem: &trivetpb.Problem{Detail: "longer or shorter"}}
 			return r
 		},
-		"an answer's new field":     func(r records) records { withUnknown(answer(r, 0)); return r },
-		"a result's new field":      func(r records) records { withUnknown(answer(r, 0).Result); return r },
+		"an answer's new field":     func(r records) records { withUnknown(cachedResult(r, 0)); return r },
+		"a result's new field":      func(r records) records { withUnknown(cachedResult(r, 0).Result); return r },
 		"a key less":                func(r records) records { return without(r, keyedAt(r, 0)) },
 		"a key twice":               func(r records) records { return slices.Insert(r, keyedAt(r, 0), r[keyedAt(r, 0)]) },
 		"keys in another order":     func(r records) records { return moved(r, keyedAt(r, 0), keyedAt(r, 1)) },

@@ -32,8 +32,8 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"keys":       "keyed, by idempotency key",
 			"dues":       "the deadlines of leases, waits and sessions",
 			"shares":     "sums by owner", "nodeSessions": "counts sessions",
-			"answerCount":      "counts answers",
-			"answerBytes":      "a sum over answers",
+			"resultCount":      "counts cached results",
+			"resultBytes":      "a sum over cached results",
 			"poolByID":         "pools, by id",
 			"poolGeneration":   "of Views, no state",
 			"partitions":       "a sum over pools",
@@ -41,7 +41,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"generation":       "of Views, no state",
 			"freePages":        "memory to use again, no state",
 			"freeCount":        "as freePages",
-			"answerText":       "as freePages",
+			"encodeBuffer":     "as freePages",
 			"namedBefore":      "as freePages",
 			"frozenTree":       "a copy of tree",
 			"frozenTombstones": "a copy of tombstones",
@@ -65,10 +65,10 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"obsolete": "a sum over changes",
 		}},
 		{reflect.TypeFor[keyindex.Version](), "Mod Sub Flags", nil},
-		{reflect.TypeFor[keyindex.VersionApart](), "lease value", map[string]string{"linked": "see below"}},
-		{reflect.TypeFor[keyindex.VersionApart]().Field(0).Type, "create number", map[string]string{
-			"following": "a Version, and the one before in the file",
-			"hash":      "of the item",
+		{reflect.TypeFor[keyindex.OutOfLineVersion](), "lease value", map[string]string{"linked": "see below"}},
+		{reflect.TypeFor[keyindex.OutOfLineVersion]().Field(0).Type, "create number", map[string]string{
+			"withPrev": "a Version, and the one before in the file",
+			"hash":     "of the item",
 		}},
 		{reflect.TypeFor[keyindex.Numbers](), "Create Number Lease", nil},
 		{reflect.TypeFor[index](), "indexDefinition indexStatus", map[string]string{"entries": "the documents", "cached": "as entries", "quotaBytes": "as entries", "frozen": "a copy"}},
@@ -102,19 +102,19 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		}},
 		{reflect.TypeFor[lock](), "token lease owner", map[string]string{"queue": "the waiters of the lock"}},
 		{reflect.TypeFor[waiter](), "lock owner account ttlMS deadlineMS", map[string]string{"due": "deadlineMS and the token"}},
-		{reflect.TypeFor[session](), "id ttlMS deadlineMS ack node owner answers", map[string]string{
+		{reflect.TypeFor[session](), "id ttlMS deadlineMS ack node owner resultCache", map[string]string{
 			"generation": "of Views, no state",
 			"hash":       "of the numbers",
 			"closed":     "false: it is in the state",
 			"due":        "deadlineMS and the id",
 		}},
-		{reflect.TypeFor[answers](), "pages", map[string]string{
-			"count": "counts the answers", "bytes": "a sum over them", "sum": "a sum over them",
+		{reflect.TypeFor[resultCache](), "pages", map[string]string{
+			"count": "counts the cached results", "bytes": "a sum over them", "sum": "a sum over them",
 		}},
-		{reflect.TypeFor[answerPage](), "number of text", map[string]string{
-			"generation": "of Views, no state", "used": "counts the answers", "next": "nil in a session",
+		{reflect.TypeFor[resultPage](), "number of text", map[string]string{
+			"generation": "of Views, no state", "used": "counts the cached results", "next": "nil in a session",
 		}},
-		{reflect.TypeFor[answer](), "result at size", map[string]string{"bytes": "a function of the result"}},
+		{reflect.TypeFor[cachedResult](), "result at size", map[string]string{"bytes": "a function of the result"}},
 		{reflect.TypeFor[keyed](), "record fingerprint large token compact", map[string]string{
 			"bytes": "a function of the others", "ownerAt": "a position in record", "resultAt": "a position in record",
 		}},

@@ -56,8 +56,8 @@ func (v *View) WriteSnapshotInHaste(w io.Writer, last *SnapshotLayout, file io.R
 	return v.WriteSnapshotAfter(w, last, file)
 }
 
-func (v *View) writePieces(w io.Writer, last *SnapshotLayout, file io.ReaderAt, most int) (*SnapshotLayout, error) {
-	p := &pieceWriter{view: v, most: most, layout: &SnapshotLayout{state: weak.Make(v.state), revision: v.stats.Revision}}
+func (v *View) writePieces(w io.Writer, last *SnapshotLayout, file io.ReaderAt, limit int) (*SnapshotLayout, error) {
+	p := &pieceWriter{view: v, limit: limit, layout: &SnapshotLayout{state: weak.Make(v.state), revision: v.stats.Revision}}
 	if last == nil || file == nil || last.state != p.layout.state || last.revision > p.layout.revision {
 		last = &SnapshotLayout{}
 	}
@@ -76,7 +76,7 @@ func (v *View) writePieces(w io.Writer, last *SnapshotLayout, file io.ReaderAt, 
 // pieceWriter writes versions in pieces. Its errors are in out.
 type pieceWriter struct {
 	view   *View
-	most   int
+	limit  int
 	layout *SnapshotLayout
 	// Records go through out and enc to file.
 	out  recordWriter
@@ -137,7 +137,7 @@ func (p *pieceWriter) encode(start, end string) {
 		}
 		p.now.last = key
 		p.now.records += uint64(len(versions))
-		if p.out.writeVersions(key, versions); p.out.bytes >= p.most {
+		if p.out.writeVersions(key, versions); p.out.bytes >= p.limit {
 			p.endPiece()
 		}
 		return p.out.err == nil
@@ -152,7 +152,7 @@ func (p *pieceWriter) endPiece() {
 	p.out.err = p.enc.Close()
 	p.enc.Reset(&p.file)
 	// A tombstone is retained with the version before it, so a single record is of a live one.
-	p.endFrame(p.now, p.now.keys > 0 && p.now.records == p.now.keys && p.out.bytes >= p.most/4)
+	p.endFrame(p.now, p.now.keys > 0 && p.now.records == p.now.keys && p.out.bytes >= p.limit/4)
 	p.now, p.out.bytes = piece{}, 0
 }
 

@@ -29,7 +29,7 @@ func (v *View) writeRest(out *recordWriter) {
 		return out.err == nil
 	})
 	btreeOf(v.rest.keyed).Scan(func(_ string, k *keyed) bool {
-		writeAnswer(out, &trivetpb.SnapshotAnswer{
+		writeCachedResult(out, &trivetpb.SnapshotAnswer{
 			IdempotencyKey: keyBytes(k.key()), Fingerprint: k.fingerprint[:], DeadlineMs: k.deadlineMS(), Result: k.result(), Owner: k.owner(), Token: k.token,
 			Compact: k.compact,
 		})
@@ -50,8 +50,8 @@ func (v *View) writeRest(out *recordWriter) {
 	v.writeAPITokens(out)
 }
 
-// queueRecord is how many waiters one record has. A queue can be a hundred megabytes long.
-const queueRecord = 1000
+// waitersPerRecord is how many waiters one record has. A queue can be a hundred megabytes long.
+const waitersPerRecord = 1000
 
 // writeLocks writes each lock, with its queue in as many records as it needs.
 func (v *View) writeLocks(out *recordWriter) {
@@ -74,7 +74,7 @@ func (v *View) writeLocks(out *recordWriter) {
 			Holder: &trivetpb.LockHolder{Token: l.token, Lease: l.lease, Owner: l.owner, TtlMs: held.ttlMS},
 		}
 		for ; len(waiting) > 0 && waiting[0].lock == name; waiting = waiting[1:] {
-			if len(m.Queue) == queueRecord {
+			if len(m.Queue) == waitersPerRecord {
 				out.write(lockRecord(m))
 				m = &trivetpb.SnapshotLock{Name: m.Name}
 			}
@@ -100,14 +100,14 @@ func writeSession(out *recordWriter, s *session) {
 		Id: s.id, TtlMs: s.ttlMS, DeadlineMs: s.deadlineMS, Ack: s.ack, Node: s.node, Owner: s.owner,
 	}}})
 	for _, p := range s.pages {
-		for i := range uint64(pageAnswers) {
-			if r := p.answer(i); r != nil {
-				writeAnswer(out, &trivetpb.SnapshotAnswer{Session: s.id, Seq: p.number*pageAnswers + i, Result: r})
+		for i := range uint64(resultsPerPage) {
+			if r := p.cachedResult(i); r != nil {
+				writeCachedResult(out, &trivetpb.SnapshotAnswer{Session: s.id, Seq: p.number*resultsPerPage + i, Result: r})
 			}
 		}
 	}
 }
 
-func writeAnswer(out *recordWriter, m *trivetpb.SnapshotAnswer) {
+func writeCachedResult(out *recordWriter, m *trivetpb.SnapshotAnswer) {
 	out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Answer{Answer: m}})
 }

@@ -109,21 +109,21 @@ func requireRestSound(t require.TestingT, st *state) {
 		require.False(t, s.closed)
 		rest += s.hash
 		dues[s.due] = s.deadlineMS
-		own := answers{}
+		own := resultCache{}
 		for i, p := range s.pages {
 			require.True(t, i == 0 || s.pages[i-1].number < p.number)
 			used := 0
 			for n, a := range p.of {
-				r := p.answer(uint64(n))
+				r := p.cachedResult(uint64(n))
 				if r == nil {
 					continue
 				}
-				seq := p.number*pageAnswers + uint64(n)
+				seq := p.number*resultsPerPage + uint64(n)
 				require.Greater(t, seq, s.ack)
-				require.Equal(t, st.countOf(r), a.bytes)
+				require.Equal(t, st.chargeOf(r), a.bytes)
 				used++
 				own.bytes += a.bytes
-				own.sum += answerHash(id, seq, a.bytes)
+				own.sum += resultHash(id, seq, a.bytes)
 			}
 			require.Positive(t, used)
 			require.Equal(t, used, p.used)
@@ -148,7 +148,7 @@ func requireRestSound(t require.TestingT, st *state) {
 		return true
 	})
 	require.Equal(t, btreeOf(&st.keys).Len(), st.keyed.len())
-	require.Equal(t, []uint64{count, bytes, client, ofKeys}, []uint64{st.answerCount, st.answerBytes, uint64(st.shares[sharedAnswerBytes].Total()), uint64(st.shares[sharedKeyedBytes].Total())})
+	require.Equal(t, []uint64{count, bytes, client, ofKeys}, []uint64{st.resultCount, st.resultBytes, uint64(st.shares[sharedResultBytes].Total()), uint64(st.shares[sharedKeyedBytes].Total())})
 	for r, n := range map[resource]int{
 		sharedSessions: st.sessions.len() - nodes, sharedLeases: st.leases.len() - locks - st.totals.ttls,
 		sharedLocks: locks, sharedWaiters: queued, sharedInstances: instances,
@@ -232,9 +232,9 @@ func recomputedRest(v *View) uint64 {
 	btreeOf(v.rest.sessions).Scan(func(id uint64, s *session) bool {
 		sum += s.hashNow()
 		for _, p := range s.pages {
-			for i := range uint64(pageAnswers) {
-				if r := p.answer(i); r != nil {
-					sum += answerHash(id, p.number*pageAnswers+i, of.countOf(r))
+			for i := range uint64(resultsPerPage) {
+				if r := p.cachedResult(i); r != nil {
+					sum += resultHash(id, p.number*resultsPerPage+i, of.chargeOf(r))
 				}
 			}
 		}
@@ -250,7 +250,7 @@ func recomputedRest(v *View) uint64 {
 		sum += u.hash()
 	}
 	if v.rest.seed|v.rest.nextID|v.rest.nextToken != 0 {
-		sum += mix(hashDraws, v.rest.seed, v.rest.nextID, v.rest.nextToken)
+		sum += mix(hashCounters, v.rest.seed, v.rest.nextID, v.rest.nextToken)
 	}
 	return sum
 }

@@ -92,7 +92,7 @@ func contents(v *View) map[string]string {
 	return m
 }
 
-func TestOpsThatFailWithoutEffect(t *testing.T) {
+func TestFailedOpsChangeNothing(t *testing.T) {
 	large := strings.Repeat("x", 3<<20)
 	prepare := []*trivetpb.Op{
 		putOp("text", "abc"), putOp("padded", "007"), putOp("max", "9223372036854775807"), putOp("min", "-9223372036854775808"),
@@ -139,7 +139,7 @@ func TestOpsThatFailWithoutEffect(t *testing.T) {
 	}
 }
 
-func TestSmallestAnswers(t *testing.T) {
+func TestResultsOfTrivialCommands(t *testing.T) {
 	s := New()
 	require.EqualValues(t, 1, s.Revision())
 	// Deleting nothing makes no revision, nor do reads and markers.
@@ -184,7 +184,7 @@ func withUnknown[M proto.Message](m M) M {
 	return m
 }
 
-func TestWhatIsUnknownIsNotApplied(t *testing.T) {
+func TestEntryWithUnknownFieldsIsNotApplied(t *testing.T) {
 	op := func(op *trivetpb.Op) *trivetpb.Entry { return entryOf(9, putOp("a", "2"), op) }
 	pre := func(kind trivetpb.Precondition_Kind) *trivetpb.Op {
 		o := putOp("b", "1")
@@ -250,7 +250,7 @@ func TestWhatIsUnknownIsNotApplied(t *testing.T) {
 	}
 }
 
-func TestIndexesOnlyGrow(t *testing.T) {
+func TestLogIndexMustIncrease(t *testing.T) {
 	s := New()
 	_, err := s.Apply(0, &trivetpb.Entry{})
 	require.ErrorIs(t, err, ErrIndex)
@@ -336,8 +336,8 @@ type discard struct{}
 
 func (discard) Write(p []byte) (int, error) { return len(p), nil }
 
-// TestThePackageIsPure enforces rule 1 of doc.go.
-func TestThePackageIsPure(t *testing.T) {
+// TestPackageHasNoNondeterminism enforces rule 1 of doc.go.
+func TestPackageHasNoNondeterminism(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	require.NoError(t, err)
 	for _, name := range files {

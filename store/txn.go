@@ -53,7 +53,7 @@ func (r *reading) txn(result *trivetpb.Result, op *trivetpb.TxnOp) *trivetpb.Pro
 
 func (r *reading) branch(op *trivetpb.TxnOp, path *[]bool, result *trivetpb.Result) *trivetpb.Problem {
 	succeeded := next(path)
-	ops, results := new(txnAnswer).of(op, succeeded, result)
+	ops, results := new(txnMessages).of(op, succeeded, result)
 	for i, o := range ops {
 		var p *trivetpb.Problem
 		if inner := o.GetTxn(); inner != nil {
@@ -95,12 +95,12 @@ func next(path *[]bool) bool {
 
 // of makes answer the result. It returns the operations of the branch to do, and an empty result
 // for each.
-func (answer *txnAnswer) of(op *trivetpb.TxnOp, succeeded bool, result *trivetpb.Result) ([]*trivetpb.Op, []*trivetpb.Result) {
+func (out *txnMessages) of(op *trivetpb.TxnOp, succeeded bool, result *trivetpb.Result) ([]*trivetpb.Op, []*trivetpb.Result) {
 	ops := op.Else
 	if succeeded {
 		ops = op.Then
 	}
-	slab, results := answer.slab[:], answer.results[:]
+	slab, results := out.slab[:], out.results[:]
 	if len(ops) > len(slab) {
 		slab, results = make([]trivetpb.Result, len(ops)), make([]*trivetpb.Result, len(ops))
 	}
@@ -108,9 +108,9 @@ func (answer *txnAnswer) of(op *trivetpb.TxnOp, succeeded bool, result *trivetpb
 	for i := range slab {
 		results[i] = &slab[i]
 	}
-	answer.txn.Succeeded, answer.txn.Results = succeeded, results
-	answer.oneof.Txn = &answer.txn
-	result.Result = &answer.oneof
+	out.txn.Succeeded, out.txn.Results = succeeded, results
+	out.oneof.Txn = &out.txn
+	result.Result = &out.oneof
 	return ops, results
 }
 
@@ -147,7 +147,7 @@ func locateWrite(p *trivetpb.Problem, txn *trivetpb.TxnOp, result *trivetpb.TxnR
 // nothing, and the caller must check for that.
 func (r *reading) compare(all []*trivetpb.Compare) bool {
 	for _, c := range all {
-		if ofField(c) {
+		if isFieldCompare(c) {
 			if !r.compareField(c) {
 				return false
 			}

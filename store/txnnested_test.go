@@ -19,7 +19,7 @@ func txnsIn(depth int, op *trivetpb.Op) *trivetpb.Op {
 	return op
 }
 
-func TestLimitsOfTxnsInATxn(t *testing.T) {
+func TestNestedTxnLimits(t *testing.T) {
 	require.Nil(t, Check(txnsIn(MaxTxnDepth, putOp("k", "v")), Limits{}))
 	for _, deeper := range []int{1, 2, 100, 100_000} {
 		require.NotNil(t, Check(txnsIn(MaxTxnDepth+deeper, putOp("k", "v")), Limits{}), "%d deeper", deeper)
@@ -34,7 +34,7 @@ func TestLimitsOfTxnsInATxn(t *testing.T) {
 }
 
 // Of an inner txn, one branch is done: so both may write a key, and nothing else may.
-func TestAKeyIsWrittenOnceInAllTxns(t *testing.T) {
+func TestNestedTxnsRejectDuplicateWrites(t *testing.T) {
 	either := txnOp(putOp("k", "then"))
 	either.GetTxn().Else = []*trivetpb.Op{putOp("k", "else")}
 	require.Nil(t, Check(txnOp(either, putOp("l", "")), Limits{}))
@@ -49,7 +49,7 @@ func TestAKeyIsWrittenOnceInAllTxns(t *testing.T) {
 }
 
 // A sorted range keeps few of many items, and those are the first ones.
-func TestASortedRangeOfManyKeys(t *testing.T) {
+func TestSortedRangeReturnsFirstItems(t *testing.T) {
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(Level))
 	const keys = 500

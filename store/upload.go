@@ -88,7 +88,7 @@ func (a *applier) restoreChunk(c *trivetpb.RestoreChunk) *trivetpb.Problem {
 	if u != nil && u.id == c.Upload {
 		switch has, err := u.has(c.Offset, c.Data); {
 		case err != nil:
-			return a.giveUp(err)
+			return a.failEntry(err)
 		case has:
 			u.deadlineMS = after(a.clockMS, UploadMS)
 			return nil

@@ -17,9 +17,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// TestTheHistoryKeepsWhatIsBehindAVersion: the garbage collector does not see the previous version
+// TestHistoryKeepsPreviousVersionsAlive: the garbage collector does not see the previous version
 // there. It stays while it is retained, also after a restart, and no longer.
-func TestTheHistoryKeepsWhatIsBehindAVersion(t *testing.T) {
+func TestHistoryKeepsPreviousVersionsAlive(t *testing.T) {
 	s := New()
 	do(t, s, putOp("text", "none"), putOp("rewritten", "0"), putOp("deleted", "0"), putOp("rewritten", "1"), deleteOp("deleted"), putOp("rewritten", "2"),
 		putOp("deleted", "1"), putOp("long", strings.Repeat("x", 2*keyindex.MaxRecord)), putOp("long", "1"), deleteOp("long"))
@@ -33,7 +33,7 @@ func TestTheHistoryKeepsWhatIsBehindAVersion(t *testing.T) {
 	restored := New()
 	require.NoError(t, restored.Restore(&file))
 	for _, s := range []*Store{s, restored} {
-		behind := versionsBehind(s)
+		behind := olderVersions(s)
 		require.Len(t, behind, 6)
 		requireKept := func() {
 			runtime.GC()
@@ -55,7 +55,7 @@ func TestTheHistoryKeepsWhatIsBehindAVersion(t *testing.T) {
 		forgotten := behind
 		// Versions that can still be read need not be retained changes themselves: they may be the
 		// ones before those.
-		behind = versionsBehind(s)
+		behind = olderVersions(s)
 		require.Len(t, behind, 2)
 		requireKept()
 		for _, v := range forgotten {
@@ -66,7 +66,7 @@ func TestTheHistoryKeepsWhatIsBehindAVersion(t *testing.T) {
 		restored := New()
 		require.NoError(t, restored.Restore(&file))
 		for _, s := range []*Store{s, restored} {
-			behind = versionsBehind(s)
+			behind = olderVersions(s)
 			require.Len(t, behind, 2)
 			requireKept()
 			then := contents(view(t, s, s.Stats().CompactRevision))
@@ -75,8 +75,8 @@ func TestTheHistoryKeepsWhatIsBehindAVersion(t *testing.T) {
 	}
 }
 
-// versionsBehind returns all versions that are not the newest of their key.
-func versionsBehind(s *Store) (behind []weak.Pointer[keyindex.Version]) {
+// olderVersions returns all versions that are not the newest of their key.
+func olderVersions(s *Store) (behind []weak.Pointer[keyindex.Version]) {
 	s.state.tree.Scan(func(c *keyindex.Chain) bool {
 		for v := c.Newest().Prev(); v != nil; v = v.Prev() {
 			behind = append(behind, weak.Make(v))
@@ -86,10 +86,10 @@ func versionsBehind(s *Store) (behind []weak.Pointer[keyindex.Version]) {
 	return behind
 }
 
-// TestARestoreKeepsWhatIsBehindAVersion, even before the history exists that will keep it. Here the
+// TestRestoreKeepsPreviousVersionsAlive, even before the history exists that will keep it. Here the
 // garbage collector runs in the middle of the restore, and memory that it frees is used for
 // something else.
-func TestARestoreKeepsWhatIsBehindAVersion(t *testing.T) {
+func TestRestoreKeepsPreviousVersionsAlive(t *testing.T) {
 	const size = 448
 	s := New()
 	random := rand.NewChaCha8([32]byte{})

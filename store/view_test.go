@@ -54,7 +54,7 @@ func TestViewsShareACopyUntilSomethingChanges(t *testing.T) {
 	require.NotSame(t, three.tombstones, view(t, s, 0).tombstones)
 }
 
-func TestRevisionsOutOfReach(t *testing.T) {
+func TestViewRejectsCompactedAndFutureRevisions(t *testing.T) {
 	s := New()
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryRevisions: 2}))
 	for i := range 5 {
@@ -94,7 +94,7 @@ func TestAClosedViewPanics(t *testing.T) {
 	})
 }
 
-func TestAViewOnlyReads(t *testing.T) {
+func TestViewExecutesOnlyReads(t *testing.T) {
 	s := New()
 	do(t, s, putOp("a", "1"))
 	do(t, s, putOp("a", "2"))
@@ -137,8 +137,8 @@ func TestLargeCounts(t *testing.T) {
 
 // A range has the same items in reverse order, whatever its length and wherever the iteration
 // stops: keys are looked up several at a time.
-func TestRangeOfAnyLength(t *testing.T) {
-	const keys = 3*aheadKeys + 1
+func TestReverseRangeMatchesForwardRange(t *testing.T) {
+	const keys = 3*lookaheadKeys + 1
 	s := New()
 	e := &trivetpb.Entry{}
 	for i := range keys {
@@ -158,14 +158,14 @@ func TestRangeOfAnyLength(t *testing.T) {
 		want := slices.Collect(v.Range(r, RangeOptions{Reverse: true}))
 		slices.Reverse(want)
 		require.Equal(t, want, slices.Collect(v.Range(r, RangeOptions{})))
-		for most := 1; most <= len(want); most++ {
+		for limit := 1; limit <= len(want); limit++ {
 			var got []Item
 			for it := range v.Range(r, RangeOptions{}) {
-				if got = append(got, it); len(got) == most {
+				if got = append(got, it); len(got) == limit {
 					break
 				}
 			}
-			require.Equal(t, want[:most], got)
+			require.Equal(t, want[:limit], got)
 		}
 	}
 }

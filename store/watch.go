@@ -78,7 +78,7 @@ func (w *Watcher) Next() (*Frame, error) {
 			w.backlog[0] = nil
 			w.backlog = w.backlog[1:]
 			w.through = f.Revision
-			if len(f.whole().Events) == 0 { // a large revision that did not change the range
+			if len(f.withEvents().Events) == 0 { // a large revision that did not change the range
 				continue
 			}
 			return f, nil
@@ -109,7 +109,7 @@ func (w *Watcher) Next() (*Frame, error) {
 		default:
 			w.at = f.after
 			w.through = f.Revision
-			return f.whole(), nil
+			return f.withEvents(), nil
 		}
 	}
 }

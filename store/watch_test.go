@@ -96,7 +96,7 @@ func isReady(w *Watcher) bool {
 	}
 }
 
-func TestWatchGivesWhatChanges(t *testing.T) {
+func TestWatchReturnsChanges(t *testing.T) {
 	s := New()
 	mustApply(t, s, putText("a/1", "x"), putText("b", "y")) // 2, 3
 	from2 := mustWatch(t, s, PrefixRange([]byte("a/")), 2)
@@ -175,7 +175,7 @@ func requireNoWatches(t testing.TB, s *Store) {
 	require.Zero(t, h.ring.bytes.Load())
 }
 
-func TestWatchFromWhereItCannot(t *testing.T) {
+func TestWatchRejectsUnavailableRevision(t *testing.T) {
 	s := New()
 	keepRevisions(t, s, 3)
 	for i := range 9 {
@@ -212,7 +212,7 @@ func TestWatchKeepsUpWithAShortHistory(t *testing.T) {
 // ends with COMPACTED, for good.
 func TestWatchThatFallsBehind(t *testing.T) {
 	s := New()
-	s.watches.ring.mostFrames = 2
+	s.watches.ring.maxFrames = 2
 	keepRevisions(t, s, 10)
 	slow, slower := mustWatch(t, s, PrefixRange([]byte("k")), 0), mustWatch(t, s, PrefixRange([]byte("k")), 0)
 	other := mustWatch(t, s, keyAlone("other"), 0)
@@ -244,12 +244,12 @@ func TestWatchThatFallsBehind(t *testing.T) {
 }
 
 // A watcher goes on where another one is, whether that one has kept up, reads the history, or has failed.
-func TestAWatcherSkipsWhatAnotherHasReturned(t *testing.T) {
+func TestWatcherSkipTo(t *testing.T) {
 	const kept = 8
 	for writes := 1; writes <= kept+1; writes++ {
 		for taken := 1; taken <= writes; taken++ {
 			s := New()
-			s.watches.ring.mostFrames, s.watches.readChanges = 2, 5
+			s.watches.ring.maxFrames, s.watches.readChanges = 2, 5
 			keepRevisions(t, s, kept)
 			first, second := mustWatch(t, s, nil, 0), mustWatch(t, s, nil, 0)
 			require.False(t, first.Abreast(mustWatch(t, s, keyAlone("a"), 0)))
@@ -280,7 +280,7 @@ func TestAWatcherSkipsWhatAnotherHasReturned(t *testing.T) {
 // The frames and encodings for one range are made once, and not kept for long.
 func TestWatchersOfOneRangeShareFrames(t *testing.T) {
 	s := New()
-	s.watches.ring.mostBytes = 10_000
+	s.watches.ring.maxBytes = 10_000
 	a, b, late := mustWatch(t, s, nil, 0), mustWatch(t, s, nil, 0), mustWatch(t, s, nil, 0)
 	encodings := 0
 	encode := func(f *Frame) []byte {
@@ -324,7 +324,7 @@ func TestWatchersOfOneRangeShareFrames(t *testing.T) {
 }
 
 // A revision that is larger than what is read at once still comes as one frame.
-func TestWatchReadsALargeRevisionWhole(t *testing.T) {
+func TestWatchReturnsLargeRevisionAsOneFrame(t *testing.T) {
 	s := New()
 	s.watches.readChanges = 7
 	for i := range 50 {
@@ -426,7 +426,7 @@ func TestWatchAcrossARestoredBackup(t *testing.T) {
 }
 
 // A cluster never sets a store back. If it happens, a watcher that is ahead of the store ends.
-func TestWatchOfAStoreThatIsSetBack(t *testing.T) {
+func TestWatchFailsAfterRollback(t *testing.T) {
 	s := New()
 	mustApply(t, s, putText("k", "1"))
 	w := mustWatch(t, s, nil, 0)
@@ -436,7 +436,7 @@ func TestWatchOfAStoreThatIsSetBack(t *testing.T) {
 }
 
 // When a lease ends, its keys are deleted as expired.
-func TestWatchSeesWhatExpires(t *testing.T) {
+func TestWatchSeesExpiredKeys(t *testing.T) {
 	s := New()
 	mustApply(t, s, opCommand(ttlPut("k", "v", 1000)), grant(1000))
 	w := mustWatch(t, s, nil, 0)

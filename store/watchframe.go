@@ -136,7 +136,7 @@ const maxSmallFrameBytes = 64 << 10
 // Small reports whether the frame is shared, and small enough to be encoded without reserving memory. No
 // frame is while the encodings of all frames take too much.
 func (f *Frame) Small() bool {
-	return f.Shared() && f.late == nil && f.bytes <= maxSmallFrameBytes && f.ring.bytes.Load()/2 <= f.ring.mostBytes
+	return f.Shared() && f.late == nil && f.bytes <= maxSmallFrameBytes && f.ring.bytes.Load()/2 <= f.ring.maxBytes
 }
 
 // link connects two frames of a group. A watcher keeps only the link after the last frame that it

@@ -52,8 +52,8 @@ type watches struct {
 	ring   frameRing
 	// large has the events of large revisions, for as long as any frame refers to them.
 	large map[uint64]weak.Pointer[revisionEvents]
-	// readChanges and eventsApart are the constants with these names; tests change them.
-	readChanges, eventsApart int
+	// readChanges and maxSeparateEvents are the constants with these names; tests change them.
+	readChanges, maxSeparateEvents int
 	// published is the last revision whose frames were made, if there are groups.
 	published uint64
 	// touched has the groups whose frames are being made. found is a buffer.
@@ -61,15 +61,15 @@ type watches struct {
 	found   []*watchGroup
 
 	// woken has the channels that wake will close, and roused whom it will call. They belong to the writer.
-	woken  []chan struct{}
-	roused [][]sleeper
+	woken    []chan struct{}
+	toNotify [][]sleeper
 }
 
 func newWatches() watches {
 	return watches{
 		catchingUp:  make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
 		large:       map[uint64]weak.Pointer[revisionEvents]{},
-		readChanges: readChanges, eventsApart: eventsApart, ring: frameRing{mostFrames: ringFrames, mostBytes: ringBytes},
+		readChanges: readChanges, maxSeparateEvents: maxSeparateEvents, ring: frameRing{maxFrames: ringFrames, maxBytes: ringBytes},
 	}
 }
 
@@ -91,7 +91,7 @@ type watchGroup struct {
 	// the next frame will be. It has all frames newer than gone.
 	oldest, tail *link
 	gone         uint64
-	making       *Frame // of the revision that publish is working on
+	pending      *Frame // of the revision that publish is working on
 
 	// mu guards who waits for the next frame: ready is closed then (nil while nobody waits), and sleepers are called.
 	mu       sync.Mutex
@@ -182,16 +182,16 @@ func (h *watches) publish(st *state) {
 		for ; i < changes.n && changes.at(i).v.Mod == revision; i++ {
 			c := changes.at(i)
 			h.found = h.index.find(c.chain.Key(), h.found[:0])
-			if events += len(h.found); events > h.eventsApart+int(h.present.Load())*groupEvents {
-				i = h.together(changes, first)
+			if events += len(h.found); events > h.maxSeparateEvents+int(h.present.Load())*groupEvents {
+				i = h.publishLarge(changes, first)
 				break
 			}
 			for _, g := range h.found {
-				if g.making == nil {
-					g.making = newFrame(revision)
+				if g.pending == nil {
+					g.pending = newFrame(revision)
 					h.touched = append(h.touched, g)
 				}
-				g.making.add(newEvent(c))
+				g.pending.add(newEvent(c))
 			}
 		}
 		h.link()
@@ -203,20 +203,20 @@ func (h *watches) publish(st *state) {
 // link adds the finished frames to their groups' chains.
 func (h *watches) link() {
 	for i, g := range h.touched {
-		f := g.making
+		f := g.pending
 		f.after, f.ring = new(link), &h.ring
 		at := g.tail
-		g.tail, g.making = f.after, nil
+		g.tail, g.pending = f.after, nil
 		at.frame.Store(f)
 		h.ring.push(g, f)
-		h.rouse(g)
+		h.queueWake(g)
 		h.touched[i] = nil
 	}
 	h.touched = h.touched[:0]
 }
 
-// rouse records that the waiting watchers of the group must be woken.
-func (h *watches) rouse(g *watchGroup) {
+// queueWake records that the waiting watchers of the group must be woken.
+func (h *watches) queueWake(g *watchGroup) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.ready != nil {
@@ -224,7 +224,7 @@ func (h *watches) rouse(g *watchGroup) {
 		g.ready = nil
 	}
 	if len(g.sleepers) > 0 {
-		h.roused = append(h.roused, g.sleepers)
+		h.toNotify = append(h.toNotify, g.sleepers)
 		g.sleepers = nil
 	}
 }
@@ -236,13 +236,13 @@ func (h *watches) wake() {
 		close(ready)
 		h.woken[i] = nil
 	}
-	for i, sleepers := range h.roused {
+	for i, sleepers := range h.toNotify {
 		for _, s := range sleepers {
 			s.wake()
 		}
-		h.roused[i] = nil
+		h.toNotify[i] = nil
 	}
-	h.woken, h.roused = h.woken[:0], h.roused[:0]
+	h.woken, h.toNotify = h.woken[:0], h.toNotify[:0]
 }
 
 // jump is called when st replaces another state, under the write lock. No chain of frames continues
@@ -262,7 +262,7 @@ func (h *watches) jump(st *state) {
 		g.tail.lose(h.published + 1)
 		g.tail = new(link)
 		g.oldest, g.gone = g.tail, st.revision
-		h.rouse(g)
+		h.queueWake(g)
 		return true
 	})
 	h.published = st.revision

@@ -22,7 +22,7 @@ func keyAlone(key string) *trivetpb.KeyRange {
 
 // The index finds exactly the groups whose range has the key, whatever was added and removed
 // before, and keeps nothing of removed groups.
-func TestWatchIndexFindsWhatHoldsTheKey(t *testing.T) {
+func TestWatchIndexFindsRangesContainingKey(t *testing.T) {
 	key := rapid.StringOfN(rapid.SampledFrom([]rune("ab\x00\u00ff")), 0, 5, -1)
 	rapid.Check(t, func(t *rapid.T) {
 		var x watchIndex
@@ -113,7 +113,7 @@ func requireIndexSound(t require.TestingT, x *watchIndex, groups int) {
 		for _, below := range []*rangeNode{n.left, n.right} {
 			if below != nil {
 				require.LessOrEqual(t, below.priority, n.priority)
-				require.True(t, n.endless || (!below.endless && below.reach <= n.reach))
+				require.True(t, n.unbounded || (!below.unbounded && below.reach <= n.reach))
 			}
 		}
 		down(n.right)

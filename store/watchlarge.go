@@ -15,20 +15,20 @@ import (
 // there is one list of its events, and the frame of each range is a part of that. Watchers that
 // read such a revision from the history share the same list.
 
-// Up to eventsApart events of a revision, and groupEvents for each watched range, are made one by
+// Up to maxSeparateEvents events of a revision, and groupEvents for each watched range, are made one by
 // one. Beyond that the other way is faster.
 const (
-	eventsApart = 1024
-	groupEvents = 8
+	maxSeparateEvents = 1024
+	groupEvents       = 8
 )
 
-// together makes the frames of one revision, whose changes begin at first, and replaces those that
+// publishLarge makes the frames of one revision, whose changes begin at first, and replaces those that
 // were already begun. It returns where the next revision begins. The part for a range is found with
 // two searches among the keys. Range deletes and the end of leases already have their changes in
 // the order of the keys.
-func (h *watches) together(changes *changeList, first int) (next int) {
+func (h *watches) publishLarge(changes *changeList, first int) (next int) {
 	for i, g := range h.touched {
-		g.making, h.touched[i] = nil, nil
+		g.pending, h.touched[i] = nil, nil
 	}
 	h.touched = h.touched[:0]
 
@@ -40,8 +40,8 @@ func (h *watches) together(changes *changeList, first int) (next int) {
 	var parts int64
 	btreeOf(&h.groups).Scan(func(_ string, g *watchGroup) bool {
 		if n := int64(len(g.partOf(byKey))); n > 0 {
-			g.making = all.frameFor(g)
-			g.making.bytes = n
+			g.pending = all.frameFor(g)
+			g.pending.bytes = n
 			parts += n
 			h.touched = append(h.touched, g)
 		}
@@ -49,7 +49,7 @@ func (h *watches) together(changes *changeList, first int) (next int) {
 	})
 	for _, g := range h.touched {
 		// All frames together count as much as the list, and a little more for each.
-		g.making.bytes = eventBytes + int64(float64(all.bytes)*float64(g.making.bytes)/float64(parts))
+		g.pending.bytes = eventBytes + int64(float64(all.bytes)*float64(g.pending.bytes)/float64(parts))
 	}
 	return first + len(all.events)
 }
@@ -138,8 +138,8 @@ type lateEvents struct {
 	group *watchGroup
 }
 
-// whole returns the frame with its events.
-func (f *Frame) whole() *Frame {
+// withEvents returns the frame with its events.
+func (f *Frame) withEvents() *Frame {
 	if l := f.late; l != nil {
 		l.once.Do(func() { f.Events = l.of.in(l.group) })
 	}

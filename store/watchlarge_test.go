@@ -12,7 +12,7 @@ import (
 
 // If one delete removes many keys that are in many watched ranges, one list of events is made, not
 // one for each range.
-func TestALargeRevisionIsMadeOnceForAllRanges(t *testing.T) {
+func TestLargeRevisionSharesEventsAcrossRanges(t *testing.T) {
 	const keys, ranges = 20_000, 100
 	s := New()
 	for i := 0; i < keys; i += 1000 {

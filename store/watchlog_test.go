@@ -93,10 +93,10 @@ type heldWatcher struct {
 	over bool
 }
 
-// TestWatchersAreGivenTheLog: whenever watchers are opened and read, and whatever is compacted and
+// TestWatchersMatchChangeLog: whenever watchers are opened and read, and whatever is compacted and
 // restored meanwhile, each returns exactly the changes of the log in its range from its position
 // on, or COMPACTED at the end.
-func TestWatchersAreGivenTheLog(t *testing.T) {
+func TestWatchersMatchChangeLog(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &watchMachine{log: newChangeLog(), leader: New(), s: New(), m: newModel()}
 		defer func() {
@@ -106,9 +106,9 @@ func TestWatchersAreGivenTheLog(t *testing.T) {
 			require.Zero(t, m.s.Watchers())
 		}()
 		// Small limits, so that everything happens that is rare otherwise.
-		m.s.watches.ring.mostFrames = rapid.SampledFrom([]int{1, 3, 8, 1000}).Draw(t, "frames")
+		m.s.watches.ring.maxFrames = rapid.SampledFrom([]int{1, 3, 8, 1000}).Draw(t, "frames")
 		m.s.watches.readChanges = rapid.SampledFrom([]int{1, 2, 5, 1000}).Draw(t, "read")
-		m.s.watches.eventsApart = rapid.SampledFrom([]int{-1000, 0, eventsApart}).Draw(t, "apart")
+		m.s.watches.maxSeparateEvents = rapid.SampledFrom([]int{-1000, 0, maxSeparateEvents}).Draw(t, "apart")
 		t.Repeat(map[string]func(*rapid.T){
 			"apply":   m.apply,
 			"apply2":  m.apply,
@@ -225,8 +225,8 @@ func (m *watchMachine) read(t *rapid.T) {
 	m.readSome(t, w, rapid.SampledFrom([]int{1, 2, 5, 1000}).Draw(t, "frames"))
 }
 
-func (m *watchMachine) readSome(t *rapid.T, w *heldWatcher, most int) {
-	for range most {
+func (m *watchMachine) readSome(t *rapid.T, w *heldWatcher, limit int) {
+	for range limit {
 		ready := isReady(w.Watcher)
 		f, err := w.Next()
 		want, revision := m.log.next(w.group, w.at, m.s.Revision())
@@ -258,11 +258,11 @@ func (m *watchMachine) readSome(t *rapid.T, w *heldWatcher, most int) {
 
 // For the race detector: readers at any speed, while a writer goes on. Each reads the log, or is
 // told that it is too late and begins again.
-func TestWatchersBesideAWriter(t *testing.T) {
+func TestWatchersWithConcurrentWriter(t *testing.T) {
 	log, s := newChangeLog(), New()
-	s.watches.ring.mostFrames = 40
+	s.watches.ring.maxFrames = 40
 	s.watches.readChanges = 16
-	s.watches.eventsApart = -1000 // all revisions are handled as if they were large
+	s.watches.maxSeparateEvents = -1000 // all revisions are handled as if they were large
 	keepRevisions(t, s, 100)
 	log.s.Advance(s.Index())
 	const keys = 12

@@ -17,15 +17,15 @@ type rangeNode struct {
 	priority    uint64
 	left, right *rangeNode
 	// reach is the greatest end in the subtree; endless says that some range has no end.
-	reach   string
-	endless bool
+	reach     string
+	unbounded bool
 }
 
 var rangeSeed = maphash.MakeSeed()
 
 // find appends the groups in the subtree whose range has the key.
 func (n *rangeNode) find(key string, to []*watchGroup) []*watchGroup {
-	for n != nil && (n.endless || key < n.reach) {
+	for n != nil && (n.unbounded || key < n.reach) {
 		to = n.left.find(key, to)
 		if key < n.group.start {
 			return to
@@ -90,26 +90,26 @@ func (n *rangeNode) remove(g *watchGroup) *rangeNode {
 }
 
 // merge joins two trees. All groups of behind must come after those of n.
-func (n *rangeNode) merge(behind *rangeNode) *rangeNode {
+func (n *rangeNode) merge(other *rangeNode) *rangeNode {
 	switch {
 	case n == nil:
-		return behind
-	case behind == nil:
+		return other
+	case other == nil:
 		return n
-	case n.priority > behind.priority:
-		n.right = n.right.merge(behind)
+	case n.priority > other.priority:
+		n.right = n.right.merge(other)
 		return n.extend()
 	}
-	behind.left = n.merge(behind.left)
-	return behind.extend()
+	other.left = n.merge(other.left)
+	return other.extend()
 }
 
 // extend updates the reach from the two children.
 func (n *rangeNode) extend() *rangeNode {
-	n.reach, n.endless = n.group.end, n.group.end == ""
+	n.reach, n.unbounded = n.group.end, n.group.end == ""
 	for _, below := range [...]*rangeNode{n.left, n.right} {
 		if below != nil {
-			n.endless = n.endless || below.endless
+			n.unbounded = n.unbounded || below.unbounded
 			n.reach = max(n.reach, below.reach)
 		}
 	}

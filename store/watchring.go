@@ -25,9 +25,9 @@ type frameRing struct {
 	first  int // index in owners; everything before it is free
 	// bytes is the size of the frames' events and their encodings.
 	bytes atomic.Int64
-	// mostFrames and mostBytes are the limits: the constants, unless a test changes them.
-	mostFrames int
-	mostBytes  int64
+	// maxFrames and maxBytes are the limits: the constants, unless a test changes them.
+	maxFrames int
+	maxBytes  int64
 }
 
 func (r *frameRing) len() int { return len(r.owners) - r.first }
@@ -42,7 +42,7 @@ func (r *frameRing) push(g *watchGroup, f *Frame) {
 	}
 	r.owners = append(r.owners, g)
 	r.bytes.Add(f.bytes)
-	for r.len() > r.mostFrames || (r.bytes.Load() > r.mostBytes && r.len() > 1) {
+	for r.len() > r.maxFrames || (r.bytes.Load() > r.maxBytes && r.len() > 1) {
 		r.pop()
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestEveryCodeHasItsRow(t *testing.T) {
+func TestEveryCodeHasInfo(t *testing.T) {
 	names := map[string]Code{}
 	for n := range Code_name {
 		c := Code(n)

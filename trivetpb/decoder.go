@@ -106,7 +106,7 @@ func (d *Decoder) Entry(data []byte) (*Entry, error) {
 			n++
 		default:
 			d.entry = Entry{}
-			return &d.entry, logged(&d.entry, data)
+			return &d.entry, unmarshalLogged(&d.entry, data)
 		}
 	}
 	d.entry = Entry{Commands: d.commandLists.next(n)}
@@ -136,13 +136,13 @@ func (d *Decoder) Command(data []byte) (*Command, error) {
 		return &m.command, nil
 	}
 	m.command = Command{}
-	return &m.command, logged(&m.command, data)
+	return &m.command, unmarshalLogged(&m.command, data)
 }
 
-// logged decodes into an empty message what stands in the log, or is to. Txns that are
+// unmarshalLogged decodes into an empty message what stands in the log, or is to. Txns that are
 // too deep in each other are refused whatever they hold, and so by all members alike:
 // what is deeper than a decoder goes is left out, where an error would stop the member.
-func logged(m interface {
+func unmarshalLogged(m interface {
 	Reset()
 	unmarshalVT(data []byte, depth int) error
 }, data []byte) error {

@@ -34,7 +34,7 @@ func field1(n protowire.Number, content []byte) []byte {
 
 // Nothing that comes over the wire makes a decoder go so deep that its stack ends the
 // process. Each of these would.
-func TestNothingIsDecodedTooDeep(t *testing.T) {
+func TestDecodersRejectDeepNesting(t *testing.T) {
 	const size = 8 << 20
 	op, depth := nested(size, numberOf(txnThen), numberOf(opTxn))
 	require.Greater(t, depth, 1_000_000)
@@ -55,7 +55,7 @@ func TestNothingIsDecodedTooDeep(t *testing.T) {
 
 // A member that met an error in its log would stop, for good. So an entry with a txn
 // that is too deep is decoded as far as the state machine looks at it.
-func TestAnEntryIsDecodedHoweverDeep(t *testing.T) {
+func TestDeeplyNestedLogEntryStillDecodes(t *testing.T) {
 	deep, _ := nested(4<<20, numberOf(txnThen), numberOf(opTxn))
 	data := field1(numberOf(entryCommand), field1(numberOf(commandOp), deep))
 	good := encoded(t, &Entry{Commands: []*Command{{Command: &Command_Op{Op: put("k", "v")}}}})
@@ -74,7 +74,7 @@ func TestAnEntryIsDecodedHoweverDeep(t *testing.T) {
 }
 
 // What is sent has its place: an answer to a txn, with items, in a snapshot's record.
-func TestWhatIsSentIsNotTooDeep(t *testing.T) {
+func TestValidMessagesFitDepthLimit(t *testing.T) {
 	item := &Result{Result: &Result_Delete{Delete: &DeleteResult{Prev: []*Item{{Key: []byte("k")}}}}}
 	txn := &Result{Result: &Result_Txn{Txn: &TxnResult{Results: []*Result{item}}}}
 	record := &SnapshotRecord{Record: &SnapshotRecord_Answer{Answer: &SnapshotAnswer{Result: txn}}}

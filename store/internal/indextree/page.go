@@ -75,11 +75,11 @@ func (p *page) place(e Entry) (i int, tied bool) {
 //
 //go:noinline
 func (p *page) warm() (sum int) {
-	const lineBytes, lineRefs, mostBytes = 64, 8, 4 << 10
+	const lineBytes, lineRefs, maxBytes = 64, 8, 4 << 10
 	for i := 0; i < len(p.refs); i += lineRefs {
 		sum += p.refs[i].Number()
 	}
-	for i := 0; i < len(p.text) && len(p.text) <= mostBytes; i += lineBytes {
+	for i := 0; i < len(p.text) && len(p.text) <= maxBytes; i += lineBytes {
 		sum += int(p.text[i])
 	}
 	return sum

@@ -39,19 +39,19 @@ import (
 // The key is stored in the same record as the chain, so comparing it needs no extra memory load.
 type Chain struct {
 	Head atomic.Pointer[Version]
-	// size is the length of the key, whose bytes follow. It is keyApart if they do not; then this
-	// is the beginning of a chainApart.
+	// size is the length of the key, whose bytes follow. It is keyOutOfLine if they do not; then this
+	// is the beginning of a outOfLineChain.
 	size uint16
 }
 
-// chainApart is a chain whose key is too long for a record.
-type chainApart struct {
+// outOfLineChain is a chain whose key is too long for a record.
+type outOfLineChain struct {
 	Chain
 	key string
 }
 
 const (
-	keyApart = math.MaxUint16 // longer than any key
+	keyOutOfLine = math.MaxUint16 // longer than any key
 	// keyOffset is where the key begins in a record.
 	keyOffset = unsafe.Offsetof(Chain{}.size) + unsafe.Sizeof(Chain{}.size)
 )
@@ -64,26 +64,26 @@ func NewChain(key string) *Chain {
 		copy(unsafe.Slice((*byte)(unsafe.Add(unsafe.Pointer(c), keyOffset)), len(key)), key)
 		return c
 	}
-	return &(&chainApart{Chain: Chain{size: keyApart}, key: strings.Clone(key)}).Chain
+	return &(&outOfLineChain{Chain: Chain{size: keyOutOfLine}, key: strings.Clone(key)}).Chain
 }
 
 // ScratchChain is a chain without versions whose memory is reused. The zero value is ready for Set.
 type ScratchChain struct {
-	chain chainApart
+	chain outOfLineChain
 	key   []byte
 }
 
 // Set returns the chain with a copy of the key. Both are valid until the next call.
 func (s *ScratchChain) Set(key string) *Chain {
 	s.key = append(s.key[:0], key...)
-	s.chain.size, s.chain.key = keyApart, unsafe.String(unsafe.SliceData(s.key), len(key))
+	s.chain.size, s.chain.key = keyOutOfLine, unsafe.String(unsafe.SliceData(s.key), len(key))
 	return &s.chain.Chain
 }
 
 // Key returns the chain's key, which remains valid indefinitely, except that of a ScratchChain.
 func (c *Chain) Key() string {
-	if c.size == keyApart {
-		return (*chainApart)(unsafe.Pointer(c)).key
+	if c.size == keyOutOfLine {
+		return (*outOfLineChain)(unsafe.Pointer(c)).key
 	}
 	return unsafe.String((*byte)(unsafe.Add(unsafe.Pointer(c), keyOffset)), int(c.size))
 }

@@ -39,8 +39,8 @@ func (c Census) Sparse(v *Version) bool {
 
 // place returns the page and size of the allocation that holds the value.
 func (v *Version) place() (page uintptr, size int) {
-	if v.Flags&IsApart != 0 {
-		return uintptr(unsafe.Pointer(v.apart().value)) / pageBytes, v.ValueLen()
+	if v.Flags&IsOutOfLine != 0 {
+		return uintptr(unsafe.Pointer(v.outOfLine().value)) / pageBytes, v.ValueLen()
 	}
 	return uintptr(unsafe.Pointer(v)) / pageBytes, v.valueOffset() + v.ValueLen()
 }
@@ -48,7 +48,7 @@ func (v *Version) place() (page uintptr, size int) {
 // Copy returns an equal version in new memory. v must be live and have no Prev.
 func (v *Version) Copy() *Version {
 	value := v.Bytes()
-	if v.Flags&IsApart != 0 {
+	if v.Flags&IsOutOfLine != 0 {
 		value = bytes.Clone(value)
 	}
 	moved := NewVersion(nil, v.Mod, v.Sub, Numbers{v.Create(), v.Number(), v.Lease()}, value)

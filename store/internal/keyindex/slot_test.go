@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestTheCollectorDoesNotLookIntoTheTable: neither if chains were added one by one, nor if a whole
+// TestGCDoesNotScanTable: neither if chains were added one by one, nor if a whole
 // tree was. A chain that only a table has is freed.
-func TestTheCollectorDoesNotLookIntoTheTable(t *testing.T) {
+func TestGCDoesNotScanTable(t *testing.T) {
 	const n = 20_000
 	var grown, filled Table
 	var held []weak.Pointer[Chain]

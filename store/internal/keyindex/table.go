@@ -104,17 +104,17 @@ func (t *Table) Fill(chains Tree) {
 	group := make([]*Chain, 0, WarmKeys)
 	for c := range chains.Scan {
 		if group = append(group, c); len(group) == WarmKeys {
-			t.putTogether(group)
+			t.putBatch(group)
 			group = group[:0]
 		}
 	}
-	t.putTogether(group)
+	t.putBatch(group)
 }
 
-// putTogether puts up to WarmKeys chains, after it has loaded all of their buckets. The result only keeps the compiler from leaving that out.
+// putBatch puts up to WarmKeys chains, after it has loaded all of their buckets. The result only keeps the compiler from leaving that out.
 //
 //go:noinline
-func (t *Table) putTogether(chains []*Chain) (sum uint64) {
+func (t *Table) putBatch(chains []*Chain) (sum uint64) {
 	var hashes [WarmKeys]uint64
 	for i, c := range chains {
 		hashes[i] = maphash.String(TableSeed, c.Key())

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestTableIsAMap compares the table with a Go map, while it grows to 40,000 keys and shrinks to
+// TestTableMatchesMap compares the table with a Go map, while it grows to 40,000 keys and shrinks to
 // none.
-func TestTableIsAMap(t *testing.T) {
+func TestTableMatchesMap(t *testing.T) {
 	var table Table
 	chains := map[string]*Chain{}
 	names := make([]string, 60_000)
@@ -49,8 +49,8 @@ func TestTableIsAMap(t *testing.T) {
 	}
 }
 
-// TestTableFilled: a table that was filled from a tree works like any other.
-func TestTableFilled(t *testing.T) {
+// TestTableFill: a table that was filled from a tree works like any other.
+func TestTableFill(t *testing.T) {
 	for _, n := range []int{0, 1, 5, 3_000, 40_000} {
 		var table Table
 		chains := NewTree()
@@ -83,9 +83,9 @@ func TestTableFilled(t *testing.T) {
 	}
 }
 
-// TestTableShardsWhereHashesMeet: the searches for all chains begin at a few buckets, so that
+// TestTableProbingWrapsAround: the searches for all chains begin at a few buckets, so that
 // chains move on to later ones, beyond the end and back to the beginning.
-func TestTableShardsWhereHashesMeet(t *testing.T) {
+func TestTableProbingWrapsAround(t *testing.T) {
 	for range 200 {
 		const buckets = 8
 		s := &tableShard{}
@@ -120,8 +120,8 @@ func TestTableShardsWhereHashesMeet(t *testing.T) {
 	}
 }
 
-// TestKeysOfOneHash: two keys with the same hash stay separate.
-func TestKeysOfOneHash(t *testing.T) {
+// TestKeysWithCollidingHashes: two keys with the same hash stay separate.
+func TestKeysWithCollidingHashes(t *testing.T) {
 	var table Table
 	hash := maphash.String(TableSeed, "a")
 	other := NewChain("other")
@@ -137,5 +137,5 @@ func TestKeysOfOneHash(t *testing.T) {
 	require.Same(t, a, table.Find("a"))
 	table.Remove(a)
 	require.Nil(t, table.Find("a"))
-	require.Same(t, other, s.Like(hash))
+	require.Same(t, other, s.FindByHash(hash))
 }

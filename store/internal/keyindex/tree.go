@@ -22,18 +22,18 @@ type tree struct {
 // owner has a size, so that each has an address of its own.
 type owner byte
 
-// node is a leaf if it has no children. Otherwise chains has the first chain below each child. Only a root has fewer than leastChains.
+// node is a leaf if it has no children. Otherwise chains has the first chain below each child. Only a root has fewer than minChains.
 type node struct {
 	owner    *owner
 	size     int // chains in the leaves below it
 	chains   []*Chain
 	children []*node
 	// room is that of chains. A small node with an array apart would share pages with garbage, and keep them from the system.
-	room [mostChains]*Chain
+	room [maxChains]*Chain
 }
 
-// With mostChains a node has MaxRecord bytes.
-const mostChains, leastChains = 56, 14
+// With maxChains a node has MaxRecord bytes.
+const maxChains, minChains = 56, 14
 
 // NewTree returns an empty tree.
 func NewTree() Tree { return Tree{&tree{root: &node{}, owner: new(owner)}} }
@@ -50,7 +50,7 @@ func (t *tree) newNode(chains []*Chain, children []*node) *node {
 	n := &node{owner: t.owner}
 	n.chains = append(n.room[:0], chains...)
 	if children != nil {
-		n.children = append(make([]*node, 0, mostChains), children...)
+		n.children = append(make([]*node, 0, maxChains), children...)
 	}
 	return n
 }
@@ -85,7 +85,7 @@ func (t Tree) AddLast(c *Chain) { t.add(c, func(n *node) int { return len(n.chai
 
 // add goes down through nodes that are not full. before says how many chains of a node are before c.
 func (t *tree) add(c *Chain, before func(*node) int) {
-	if old := t.root; len(old.chains) == mostChains {
+	if old := t.root; len(old.chains) == maxChains {
 		t.root = t.newNode(old.chains[:1], []*node{old})
 		t.root.size = old.size
 	}
@@ -100,8 +100,8 @@ func (t *tree) add(c *Chain, before func(*node) int) {
 // enter returns the child of n that c is added to, which has room for it.
 func (t *tree) enter(n *node, c *Chain, before func(*node) int) int {
 	at := before(n)
-	if i := max(at-1, 0); len(n.children[i].chains) == mostChains {
-		t.relieve(n, i)
+	if i := max(at-1, 0); len(n.children[i].chains) == maxChains {
+		t.makeRoom(n, i)
 		at = before(n)
 	}
 	if at == 0 {
@@ -110,9 +110,9 @@ func (t *tree) enter(n *node, c *Chain, before func(*node) int) int {
 	return max(at-1, 0)
 }
 
-// relieve moves some of a full child to a neighbour, which is a new one if neither has room. Both have room after that.
-func (t *tree) relieve(n *node, i int) {
-	hasRoom := func(i int) bool { return i >= 0 && i < len(n.children) && len(n.children[i].chains) <= mostChains-2 }
+// makeRoom moves some of a full child to a neighbour, which is a new one if neither has room. Both have room after that.
+func (t *tree) makeRoom(n *node, i int) {
+	hasRoom := func(i int) bool { return i >= 0 && i < len(n.children) && len(n.children[i].chains) <= maxChains-2 }
 	if hasRoom(i - 1) {
 		i--
 	} else if !hasRoom(i + 1) {
@@ -126,7 +126,7 @@ func (t *tree) relieve(n *node, i int) {
 func (t *tree) share(n *node, i int) {
 	left, right := t.own(&n.children[i]), t.own(&n.children[i+1])
 	keep, size := len(left.chains)+len(right.chains), left.size+right.size
-	if keep > mostChains-leastChains {
+	if keep > maxChains-minChains {
 		keep /= 2
 	}
 	left.chains, right.chains = divide(left.chains, right.chains, keep)
@@ -172,7 +172,7 @@ func (t *tree) remove(n *node, c *Chain) {
 	i := n.upTo(c.Key()) - 1
 	child := t.own(&n.children[i])
 	t.remove(child, c)
-	if n.chains[i] = child.chains[0]; len(child.chains) < leastChains {
+	if n.chains[i] = child.chains[0]; len(child.chains) < minChains {
 		t.share(n, max(i-1, 0))
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 // checkNode checks what node says of itself, and returns its height and the number of its leaves.
 func checkNode(t *testing.T, n *node) (height, leaves int) {
-	require.LessOrEqual(t, cap(n.chains), mostChains)
+	require.LessOrEqual(t, cap(n.chains), maxChains)
 	require.False(t, slices.ContainsFunc(n.chains[len(n.chains):cap(n.chains)], func(c *Chain) bool { return c != nil }), "it keeps a chain alive")
 	if n.children == nil {
 		require.Len(t, n.chains, n.size)
@@ -21,7 +21,7 @@ func checkNode(t *testing.T, n *node) (height, leaves int) {
 	require.Len(t, n.chains, len(n.children))
 	size := 0
 	for i, child := range n.children {
-		require.GreaterOrEqual(t, len(child.chains), leastChains)
+		require.GreaterOrEqual(t, len(child.chains), minChains)
 		require.Same(t, child.chains[0], n.chains[i])
 		h, l := checkNode(t, child)
 		require.True(t, i == 0 || h == height)
@@ -31,8 +31,8 @@ func checkNode(t *testing.T, n *node) (height, leaves int) {
 	return height + 1, leaves
 }
 
-// TestTreeIsASortedList, while it grows to three levels and shrinks to nothing; and each copy stays what it was.
-func TestTreeIsASortedList(t *testing.T) {
+// TestTreeMatchesSortedList, while it grows to three levels and shrinks to nothing; and each copy stays what it was.
+func TestTreeMatchesSortedList(t *testing.T) {
 	const keys = 20_000
 	r := rand.New(rand.NewPCG(1, 2))
 	name := func(i int) string { return fmt.Sprintf("%06d", i) }
@@ -102,6 +102,6 @@ func TestLeavesAreNearlyFull(t *testing.T) {
 			c.add(tree, NewChain(fmt.Sprintf("%06d", c.key(i))))
 		}
 		_, leaves := checkNode(t, tree.root)
-		require.Greater(t, keys/float64(leaves*mostChains), c.least, name)
+		require.Greater(t, keys/float64(leaves*maxChains), c.least, name)
 	}
 }

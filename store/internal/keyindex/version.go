@@ -15,7 +15,7 @@ import (
 //
 // So a key of 32 bytes with a value of 64 takes 48 and 80 bytes, each exactly a size class of the
 // allocator. A value that is too long for a record is not copied, and the version is then the
-// beginning of a VersionApart.
+// beginning of a OutOfLineVersion.
 //
 // A version never changes after it has become the head of its chain, except for Prev, which
 // compaction clears (Chain says why that need not be atomic).
@@ -26,8 +26,8 @@ type Version struct {
 	Flags uint32
 }
 
-// following is a version that may have one before it. A tombstone is no more than this.
-type following struct {
+// withPrev is a version that may have one before it. A tombstone is no more than this.
+type withPrev struct {
 	Version
 	// prev is the previous version of the key, nil if none is retained. The garbage collector does
 	// not see this pointer (NewUnscanned). Otherwise it would read every retained version, a line
@@ -46,7 +46,7 @@ type following struct {
 
 // linked is a live version with all of its numbers but the lease.
 type linked struct {
-	following
+	withPrev
 	hash, create, number uint64
 }
 
@@ -63,11 +63,11 @@ const (
 	isExpired                              // of a tombstone: the key was deleted because its lease ended
 	isLinked
 	hasLease
-	IsApart
+	IsOutOfLine
 )
 
-// VersionApart is a version whose value is too long for a record. It is always linked.
-type VersionApart struct {
+// OutOfLineVersion is a version whose value is too long for a record. It is always linked.
+type OutOfLineVersion struct {
 	linked
 	lease uint64
 	value *byte
@@ -98,8 +98,8 @@ func NewVersion(prev *Version, mod uint64, sub uint32, n Numbers, value []byte) 
 	}
 	size := head.valueOffset() + len(value)
 	if size > MaxRecord {
-		head.Flags |= isLinked | IsApart
-		return &(&VersionApart{linked{following{head, prev}, 0, n.Create, n.Number}, n.Lease, unsafe.SliceData(value)}).Version
+		head.Flags |= isLinked | IsOutOfLine
+		return &(&OutOfLineVersion{linked{withPrev{head, prev}, 0, n.Create, n.Number}, n.Lease, unsafe.SliceData(value)}).Version
 	}
 	v := (*Version)(NewUnscanned(size))
 	if *v = head; v.Flags&isLinked != 0 {
@@ -115,15 +115,15 @@ func NewVersion(prev *Version, mod uint64, sub uint32, n Numbers, value []byte) 
 
 // Set is NewVersion without an allocation, for a version that joins no chain. The result shares value, and
 // is valid until the next call.
-func (a *VersionApart) Set(mod uint64, sub uint32, n Numbers, value []byte) *Version {
-	head := Version{Mod: mod, Sub: sub, Flags: uint32(len(value)) | isLinked | hasLease | IsApart}
-	*a = VersionApart{linked{following{head, nil}, 0, n.Create, n.Number}, n.Lease, unsafe.SliceData(value)}
+func (a *OutOfLineVersion) Set(mod uint64, sub uint32, n Numbers, value []byte) *Version {
+	head := Version{Mod: mod, Sub: sub, Flags: uint32(len(value)) | isLinked | hasLease | IsOutOfLine}
+	*a = OutOfLineVersion{linked{withPrev{head, nil}, 0, n.Create, n.Number}, n.Lease, unsafe.SliceData(value)}
 	return &a.Version
 }
 
 // NewTombstone returns a tombstone of revision mod that follows prev.
 func NewTombstone(prev *Version, mod uint64, sub uint32, hasExpired bool) *Version {
-	v := (*following)(NewUnscanned(int(unsafe.Sizeof(following{}))))
+	v := (*withPrev)(NewUnscanned(int(unsafe.Sizeof(withPrev{}))))
 	v.Mod, v.Sub, v.Flags, v.prev = mod, sub, isTombstone, prev
 	if hasExpired {
 		v.Flags |= isExpired
@@ -136,13 +136,13 @@ func (v *Version) Prev() *Version {
 	if v.Flags&(isLinked|isTombstone) == 0 {
 		return nil
 	}
-	return (*following)(unsafe.Pointer(v)).prev
+	return (*withPrev)(unsafe.Pointer(v)).prev
 }
 
 // ClearPrev makes Prev nil.
 func (v *Version) ClearPrev() {
 	if v.Flags&(isLinked|isTombstone) != 0 {
-		(*following)(unsafe.Pointer(v)).prev = nil
+		(*withPrev)(unsafe.Pointer(v)).prev = nil
 	}
 }
 
@@ -181,7 +181,7 @@ func (v *Version) lease() *uint64 {
 
 func (v *Version) linked() *linked { return (*linked)(unsafe.Pointer(v)) }
 
-func (v *Version) apart() *VersionApart { return (*VersionApart)(unsafe.Pointer(v)) }
+func (v *Version) outOfLine() *OutOfLineVersion { return (*OutOfLineVersion)(unsafe.Pointer(v)) }
 
 // Live reports whether v is a version and not a tombstone.
 func (v *Version) Live() bool { return v != nil && v.Flags&isTombstone == 0 }
@@ -228,8 +228,8 @@ func (v *Version) Bytes() []byte {
 	if v.ValueLen() == 0 {
 		return []byte{}
 	}
-	if v.Flags&IsApart != 0 {
-		return unsafe.Slice(v.apart().value, v.ValueLen())
+	if v.Flags&IsOutOfLine != 0 {
+		return unsafe.Slice(v.outOfLine().value, v.ValueLen())
 	}
 	return unsafe.Slice((*byte)(unsafe.Add(unsafe.Pointer(v), v.valueOffset())), v.ValueLen())
 }

@@ -21,8 +21,8 @@ func filled(v *Version, key string) *trivetpb.Item {
 	return m
 }
 
-// TestAVersionSaysWhatItWasGiven, whichever parts it leaves out, and wherever its value is.
-func TestAVersionSaysWhatItWasGiven(t *testing.T) {
+// TestVersionRoundTrip, whichever parts it leaves out, and wherever its value is.
+func TestVersionRoundTrip(t *testing.T) {
 	const mod = 1 << 40
 	lengths := []int{0, 1, 63, 64, 65, 1000, 4 << 20}
 	for at := LongestCopied - 1; at <= MaxRecord-versionBytes+1; at++ {
@@ -58,8 +58,8 @@ func TestAVersionSaysWhatItWasGiven(t *testing.T) {
 	require.False(t, (*Version)(nil).Live() || (*Version)(nil).Expired())
 }
 
-// TestAChainHasItsKey: keys of every length, copied.
-func TestAChainHasItsKey(t *testing.T) {
+// TestChainCopiesKeysOfEveryLength: keys of every length, copied.
+func TestChainCopiesKeysOfEveryLength(t *testing.T) {
 	for length := range 4096 + 1 {
 		key := bytes.Repeat([]byte{'k'}, length)
 		c := NewChain(unsafe.String(unsafe.SliceData(key), len(key)))
@@ -69,10 +69,10 @@ func TestAChainHasItsKey(t *testing.T) {
 	}
 }
 
-// TestRecordsAreOfTheirSize: a record is at least as large as asked, in the next size class of the
+// TestRecordsFitSizeClasses: a record is at least as large as asked, in the next size class of the
 // allocator. The garbage collector knows that its first word is a pointer and the others are not.
 // In unscanned memory, that pointer keeps nothing alive.
-func TestRecordsAreOfTheirSize(t *testing.T) {
+func TestRecordsFitSizeClasses(t *testing.T) {
 	var kept []unsafe.Pointer
 	hidden := map[unsafe.Pointer]weak.Pointer[[4]int]{}
 	for size := 1; size <= MaxRecord; size++ {
@@ -109,9 +109,9 @@ func TestRecordsAreOfTheirSize(t *testing.T) {
 	}
 }
 
-// TestTheCollectorDoesNotLookIntoVersions: the previous version lives only while something else
+// TestGCDoesNotScanVersions: the previous version lives only while something else
 // keeps it.
-func TestTheCollectorDoesNotLookIntoVersions(t *testing.T) {
+func TestGCDoesNotScanVersions(t *testing.T) {
 	for _, deleted := range []bool{false, true} {
 		prev := NewVersion(nil, 6, 0, Numbers{6, 1, 0}, []byte("v"))
 		v := NewVersion(prev, 7, 0, Numbers{6, 2, 0}, []byte("v"))

@@ -4,17 +4,17 @@ package keyindex
 // loads.
 const WarmKeys = 32
 
-// LikeAll sets each of chains to what Like returns for its hash, and brings their keys and newest versions into the processor's cache. The result
+// FindAllByHash sets each of chains to what Like returns for its hash, and brings their keys and newest versions into the processor's cache. The result
 // only keeps the compiler from leaving out loads.
 //
 // Each loop that waits for memory is short, and its branches nearly always go the same way: the processor begins only those loads
 // that are within its next few hundred instructions.
 //
 //go:noinline
-func (t *Table) LikeAll(hashes []uint64, chains []*Chain) (sum uint64) {
+func (t *Table) FindAllByHash(hashes []uint64, chains []*Chain) (sum uint64) {
 	sum = t.loadBuckets(hashes)
 	for i, hash := range hashes {
-		chains[i] = t.Shard(hash).Like(hash)
+		chains[i] = t.Shard(hash).FindByHash(hash)
 	}
 	for _, c := range chains {
 		if c != nil {
@@ -36,11 +36,11 @@ func (t *Table) LikeAll(hashes []uint64, chains []*Chain) (sum uint64) {
 }
 
 // WarmValues prefetches the chains, their newest versions and the beginnings of those values, in short
-// loops like LikeAll. It needs no lock.
+// loops like FindAllByHash. It needs no lock.
 //
 //go:noinline
 func WarmValues(chains []*Chain) (sum uint64) {
-	const lineBytes, mostBytes = 64, 512
+	const lineBytes, maxBytes = 64, 512
 	for _, c := range chains {
 		sum += uint64(c.size)
 	}
@@ -52,7 +52,7 @@ func WarmValues(chains []*Chain) (sum uint64) {
 	for _, c := range chains {
 		if v := c.Newest(); v.Live() {
 			value := v.Bytes()
-			for end := min(len(value), mostBytes); end > 0; end -= lineBytes {
+			for end := min(len(value), maxBytes); end > 0; end -= lineBytes {
 				sum += uint64(value[end-1])
 			}
 		}
@@ -70,9 +70,9 @@ func (t *Table) loadBuckets(hashes []uint64) (sum uint64) {
 	return sum
 }
 
-// Like returns the first chain with the same hash, as far as that is kept. It is Find without
+// FindByHash returns the first chain with the same hash, as far as that is kept. It is Find without
 // comparing the key.
-func (s *tableShard) Like(hash uint64) *Chain {
+func (s *tableShard) FindByHash(hash uint64) *Chain {
 	if s.used == 0 {
 		return nil
 	}

@@ -42,7 +42,7 @@ func settle(t *testing.T, parts []Ownership, ready []Instance, moves int) (moved
 	}
 }
 
-func TestSharesAreFairAndLittleMoves(t *testing.T) {
+func TestSharesAreFairAndMovesAreFew(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 300 {
 		parts := make([]Ownership, 1+r.IntN(300))
@@ -104,8 +104,8 @@ func TestPartitionsWaitForAnInstance(t *testing.T) {
 	Assign(make([]Ownership, 3), nil, func(int, uint64) { t.Error("given to nobody") })
 }
 
-// TestDecisionsStay holds what members of other versions decide: a change here needs a new level.
-func TestDecisionsStay(t *testing.T) {
+// TestAssignmentsMatchEarlierReleases holds what members of other versions decide: a change here needs a new level.
+func TestAssignmentsMatchEarlierReleases(t *testing.T) {
 	ready := []Instance{{Token: 2, Weight: 3}, {Token: 5, Weight: 1}, {Token: 8, Weight: 2}, {Token: 9, Weight: 1}}
 	parts := make([]Ownership, 17)
 	var given []uint64

@@ -52,7 +52,7 @@ func DuplicateWrite(ops []*trivetpb.Op) int {
 			return writes[n].i
 		}
 	}
-	found := deletedToo{writes: writes}
+	found := deleteConflicts{writes: writes}
 	if nested {
 		found.other = make([]int, len(writes))
 		for n := len(writes) - 1; n >= 0; n-- {
@@ -112,8 +112,8 @@ func appendWritten(writes []written, op *trivetpb.Op, i int) []written {
 	return writes
 }
 
-// deletedToo finds written keys that another operation deletes.
-type deletedToo struct {
+// deleteConflicts finds written keys that another operation deletes.
+type deleteConflicts struct {
 	writes []written // sorted by key
 	// other[n] is the index after n of the next write by another operation than the n-th one's. It is nil
 	// if no operation both writes and deletes.
@@ -121,7 +121,7 @@ type deletedToo struct {
 }
 
 // by returns the index of the operation that writes what the i-th operation deletes; -1 if there is none.
-func (f *deletedToo) by(op *trivetpb.Op, i int) int {
+func (f *deleteConflicts) by(op *trivetpb.Op, i int) int {
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Delete:
 		start, end := keyString(op.Delete.Key), ""
