@@ -79,10 +79,8 @@ func checkBounds(lower, upper *int64) *trivetpb.Problem {
 	return nil
 }
 
-// parseNumber accepts exactly the texts that add writes, which are those of strconv.FormatInt.
-// "007", "+7", "-0" and "7\n" are not numbers: after an add it would be lost how they were written,
-// and a text that is meant as a counter has none of these forms. (Redis made the same decision for
-// INCR.)
+// parseNumber accepts only the canonical form that add writes, which is that of strconv.FormatInt. It rejects
+// "007", "+7", "-0" and "7\n", because an add would silently drop their formatting. Redis's INCR does the same.
 func parseNumber(b []byte) (int64, bool) {
 	if len(b) > len("-9223372036854775808") {
 		return 0, false

@@ -7,49 +7,48 @@ import (
 	"trivet/trivetpb"
 )
 
-// resultCache is the remembered answers of a session by seq, in pages. Seqs mostly come in order, and
-// are acknowledged in order. So answers are mostly added to the last page and removed from the
-// first. Other orders and gaps are possible, and cost up to a page for each answer. Pages are
-// sorted by number, and none is empty.
+// resultCache holds a session's cached results, indexed by seq, in pages. Seqs usually arrive and are
+// acknowledged in order, so results are usually added to the last page and removed from the first. Gaps and
+// reordering cost up to a page per result. Pages are sorted by number, and none is empty.
 type resultCache struct {
 	pages []*resultPage
 	count uint32
-	// bytes is the size of the answers as their limit counts it, sum their part of the state's sum
-	// of hashes.
+	// bytes is the total charge against the size limit; sum is the results' contribution to the state hash.
 	bytes, sum uint64
 }
 
 const resultsPerPage = 16
 
-// resultPage has the answers to resultsPerPage seqs, from number*resultsPerPage on.
+// resultPage holds the results of resultsPerPage consecutive seqs, starting at number*resultsPerPage.
 type resultPage struct {
 	number     uint64
 	generation uint64
 	used       int
 	of         [resultsPerPage]cachedResult
-	// text has the plain answers, encoded. Bytes that a View can see never change: only a page that
-	// belongs to the writer is appended to or emptied.
+	// text holds the encodings of plain results (see AppendPlain). Only a page owned by the writer is appended
+	// to or reset, so bytes visible to a View never change.
 	text []byte
-	next *resultPage // in the list of free pages
+	next *resultPage // links the free list
 }
 
-// cachedResult is one result, or where a plain one is in the page's text. The zero value is for none.
+// cachedResult is either a message or the location of an encoded result in the page's text. The zero value is
+// an empty slot.
 //
-// Every member remembers the answer to every write of a client with a session. As messages, the
-// answer to a put is three allocations, and that to a txn with two puts nine, which was most of
-// what applying them allocated. Encoded, they take ten bytes and thirty.
+// Every member caches the result of every write in a session. As messages, a put's result takes three
+// allocations and that of a txn with two puts nine, which would dominate the allocations of Apply. Encoded,
+// they take about ten and thirty bytes.
 type cachedResult struct {
 	result   *trivetpb.Result
-	at, size uint16 // in the page's text; size is 0 if it is not there
+	at, size uint16 // in the page's text; size is 0 unless the result is encoded
 	bytes    uint64
 }
 
-// maxEncodedBytes is the longest answer that is kept as text, so that the offsets of a whole page fit
-// into answer.at. It also decides the charge of idempotency keys (keyed.go), and so must never change.
+// maxEncodedBytes is the largest result that is cached in encoded form, so that all offsets in a page fit into
+// cachedResult.at. It also determines the charge of idempotency keys (keyed.go), and so must never change.
 const maxEncodedBytes = 1 << 10
 
-// encodePlain returns a result as text; nil if it is not kept as text. It is valid until the next call, which uses its memory again. The limits
-// of a txn bound that memory.
+// encodePlain returns the encoding of a result, or nil if the result must be cached as a message. The next call
+// reuses the buffer, whose size is bounded by the txn limits.
 func (st *state) encodePlain(r *trivetpb.Result) []byte {
 	text, plain := r.AppendPlain(st.encodeBuffer[:0])
 	if st.encodeBuffer = text; !plain || len(text) > maxEncodedBytes {
@@ -58,7 +57,7 @@ func (st *state) encodePlain(r *trivetpb.Result) []byte {
 	return text
 }
 
-// cachedResult returns the i-th answer of the page, nil if there is none.
+// cachedResult returns the page's i-th result, or nil if the slot is empty.
 func (p *resultPage) cachedResult(i uint64) *trivetpb.Result {
 	a := &p.of[i]
 	if a.size == 0 {
@@ -66,12 +65,12 @@ func (p *resultPage) cachedResult(i uint64) *trivetpb.Result {
 	}
 	r := &trivetpb.Result{}
 	if err := r.UnmarshalVT(p.text[a.at : a.at+a.size]); err != nil {
-		panic(err) // cannot happen: encodePlain has encoded it
+		panic(err) // cannot happen: encodePlain produced it
 	}
 	return r
 }
 
-// put remembers a result as the i-th answer, which must be free. text is from encodePlain.
+// put stores a result in slot i, which must be empty. text comes from encodePlain.
 func (p *resultPage) put(i uint64, r *trivetpb.Result, bytes uint64, text []byte) {
 	a := &p.of[i]
 	a.bytes = bytes
@@ -83,20 +82,18 @@ func (p *resultPage) put(i uint64, r *trivetpb.Result, bytes uint64, text []byte
 	p.text = append(p.text, text...)
 }
 
-// The size of an answer, as its limit counts it, depends only on what a snapshot contains of it. So
-// it is the same after a restore: commands that are refused because there is no room are part of
-// the state. The overhead is about what a small answer takes in memory beside its content. These
-// are part of the state machine and must never change.
+// The charge of a cached result depends only on what a snapshot stores, so a restored member rejects the same
+// commands as the others when the cache is full. The overhead approximates the memory of a small result beyond
+// its content. These constants are part of the state machine and must never change.
 const (
 	resultOverheadBytes = 192
-	// smallResultBytes stands for the content of the answer to a put without prev or to an add.
-	// Every plain write has one, and need not be measured.
+	// smallResultBytes is the flat charge for the content of an add's result, or of a put's without prev. It
+	// saves measuring the most common results.
 	smallResultBytes = 32
 )
 
-// resultBytes returns the size of an answer. For a problem it counts only the key or lock owner that
-// it names: the text depends on the version that writes it, and members of two versions must count
-// the same.
+// resultBytes returns the charge of a cached result. For a problem it counts only the key or lock owner that it
+// names, because the text differs between releases and all members must charge the same.
 func resultBytes(r *trivetpb.Result) uint64 {
 	if r.Problem != nil {
 		return resultOverheadBytes + uint64(len(r.Problem.GetHolder().GetOwner())+len(r.Problem.Key))
@@ -104,8 +101,8 @@ func resultBytes(r *trivetpb.Result) uint64 {
 	return resultBytesWithDetail(r)
 }
 
-// resultBytesWithDetail is resultBytes below levelDetailUncounted. There the text of a problem is
-// part of the state, so those texts must never change (TestEarlyProblemTextsAreUnchanged).
+// resultBytesWithDetail is resultBytes below levelDetailUncounted. At those levels a problem's text counts
+// toward the state, so the texts must never change (TestEarlyProblemTextsAreUnchanged).
 func resultBytesWithDetail(r *trivetpb.Result) uint64 {
 	if r.Problem == nil {
 		switch o := r.Result.(type) {
@@ -120,7 +117,7 @@ func resultBytesWithDetail(r *trivetpb.Result) uint64 {
 	return resultOverheadBytes + uint64(r.SizeVT())
 }
 
-// chargeOf returns the size of an answer at the state's level.
+// chargeOf returns the charge of a cached result at the state's level.
 func (st *state) chargeOf(r *trivetpb.Result) uint64 {
 	if st.settings.Level < levelDetailUncounted {
 		return resultBytesWithDetail(r)
@@ -128,7 +125,7 @@ func (st *state) chargeOf(r *trivetpb.Result) uint64 {
 	return resultBytes(r)
 }
 
-// chargeOfEncoded is chargeOf for an answer whose text is known: that of a txn is not measured again.
+// chargeOfEncoded is like chargeOf, but takes a txn result's size from its encoding, if there is one.
 func (st *state) chargeOfEncoded(r *trivetpb.Result, text []byte) uint64 {
 	if text != nil && r.GetTxn() != nil {
 		return resultOverheadBytes + uint64(len(text))
@@ -136,13 +133,13 @@ func (st *state) chargeOfEncoded(r *trivetpb.Result, text []byte) uint64 {
 	return st.chargeOf(r)
 }
 
-// resultHash covers which answer is remembered and its size, but not its content: that follows from
-// the entries, as the items do, which are hashed.
+// resultHash covers the identity and charge of a cached result, but not its content. Like the items, which are
+// hashed, that content is determined by the log.
 func resultHash(session, seq, bytes uint64) uint64 {
 	return scramble(scramble(session^hashResult<<idBits) + seq*goldenRatio ^ bytes)
 }
 
-// find returns the answer to the seq, nil if there is none.
+// find returns the cached result for seq, or nil.
 func (s *resultCache) find(seq uint64) *trivetpb.Result {
 	i := s.page(seq / resultsPerPage)
 	if i == len(s.pages) || s.pages[i].number != seq/resultsPerPage {
@@ -163,7 +160,8 @@ func (s *resultCache) page(number uint64) int {
 	return sort.Search(n, func(i int) bool { return s.pages[i].number >= number })
 }
 
-// addResult remembers the answer to a seq that has none; text is from encodePlain. The session must belong to the writer.
+// addResult caches the result for a seq that has none. text comes from encodePlain. The writer must own the
+// session.
 func (st *state) addResult(s *session, seq uint64, r *trivetpb.Result, bytes uint64, text []byte) {
 	number := seq / resultsPerPage
 	i := s.page(number)
@@ -187,8 +185,7 @@ func (st *state) addResult(s *session, seq uint64, r *trivetpb.Result, bytes uin
 	st.countResults(s, 1, bytes, hash)
 }
 
-// forget sets the session's ack, which must be greater than the present one, and drops the answers
-// up to it. The session must belong to the writer.
+// forget raises the session's ack, and drops the cached results up to it. The writer must own the session.
 func (st *state) forget(s *session, ack uint64) {
 	next := s.ack + 1 // earlier ones are already gone
 	s.ack = ack
@@ -210,7 +207,7 @@ func (st *state) forget(s *session, ack uint64) {
 		if p.used > 0 {
 			break
 		}
-		s.pages[0] = nil // the array would keep the page alive
+		s.pages[0] = nil // or the backing array would keep the page alive
 		s.pages = s.pages[1:]
 		st.freePage(p)
 	}
@@ -220,7 +217,7 @@ func (st *state) forget(s *session, ack uint64) {
 	st.countResults(s, -count, -bytes, -sum)
 }
 
-// ownPage replaces the page by a copy if a View may have it.
+// ownPage replaces the page with a copy if a View may share it.
 func (st *state) ownPage(p **resultPage) {
 	if (*p).generation == st.generation {
 		return
@@ -231,7 +228,7 @@ func (st *state) ownPage(p **resultPage) {
 	*p = &c
 }
 
-// newPage returns an empty page that belongs to the writer.
+// newPage returns an empty page owned by the writer.
 func (st *state) newPage(number uint64) *resultPage {
 	p := st.freePages
 	if p == nil {
@@ -243,13 +240,13 @@ func (st *state) newPage(number uint64) *resultPage {
 	return p
 }
 
-// maxFreePages is the number of pages for the full window of a node's session.
+// maxFreePages is enough for a member session's full window of MaxOpenSeqs.
 const maxFreePages = 4096
 
-// maxFreeBufferBytes is the longest text that a free page keeps: enough for sixteen answers to small txns.
+// maxFreeBufferBytes is the largest text buffer that a free page retains: enough for sixteen small txn results.
 const maxFreeBufferBytes = 512
 
-// freePage keeps an empty page of the writer for newPage.
+// freePage recycles an empty page, which the writer must own.
 func (st *state) freePage(p *resultPage) {
 	if p.text = p.text[:0]; cap(p.text) > maxFreeBufferBytes {
 		p.text = nil
@@ -260,17 +257,17 @@ func (st *state) freePage(p *resultPage) {
 	}
 }
 
-// cloneResult returns a copy of the result to remember, if it is not kept as text. It must be a
-// copy. The results of an entry share arrays: keeping one would keep all, a hundred kilobytes for
-// an idle session's last answer; and Reuse gives the memory to the next entry.
+// cloneResult copies a result that will be cached as a message. The original cannot be kept: Reuse recycles its
+// memory, and the results of an entry share arrays, so an idle session's last result would pin about 100 KB.
 func cloneResult(r *trivetpb.Result) *trivetpb.Result {
 	kept := new(trivetpb.Result)
 	copyResult(kept, r, new(slab[putMessages]), 1)
 	return kept
 }
 
-// copyResult copies a result, after which up to left-1 more are copied. Those of a txn's operations lie together: thousands of small
-// messages would share pages with the keys that the txn has made, and leave holes in them when they are forgotten.
+// copyResult copies r into kept. left is an upper bound on the results still to copy, including r. A txn's
+// results are allocated together, because thousands of small messages would be interleaved with the txn's new
+// keys, and fragment the heap when they are dropped.
 func copyResult(kept, r *trivetpb.Result, puts *slab[putMessages], left int) {
 	kept.Revision, kept.Problem, kept.Result = r.Revision, r.Problem, r.Result
 	switch o := r.Result.(type) {

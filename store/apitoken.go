@@ -18,9 +18,9 @@ const (
 	MaxAPITokens         = 10_000
 	MaxAPITokenNameBytes = 128
 	MaxAPITokenRules     = 64
-	// MaxAPITokenPrefixBytes limits all prefixes of one token together.
+	// MaxAPITokenPrefixBytes limits the total size of a token's prefixes.
 	MaxAPITokenPrefixBytes = 4096
-	// maxUsedByBytes limits the name of who uses a join token.
+	// maxUsedByBytes limits the recorded identity of the member that used a join token.
 	maxUsedByBytes = 256
 	// maxCertificateBytes limits a certificate identity.
 	maxCertificateBytes = 1024
@@ -39,28 +39,28 @@ func hasNamedRules(m *trivetpb.APIToken) bool {
 	})
 }
 
-// apiToken is an API token. Views have it too, so it is replaced and never changed.
+// apiToken is an API token in the state. Views share it, so it is immutable.
 type apiToken struct {
 	*access.Token
-	due *due // belongs to the writer; nil if the token does not end by itself
+	due *due // owned by the writer; nil if the token never expires
 }
 
 func (t apiToken) hash() uint64 {
 	b, err := t.MarshalVT()
 	if err != nil {
-		panic(err) // cannot happen: the message is complete
+		panic(err) // cannot happen: the message is valid
 	}
 	return mix(hashAPIToken, t.Id, textHash(string(b)))
 }
 
 // APITokens is an immutable set of API tokens.
 type APITokens struct {
-	// tokens is by id; nil if there are none.
+	// tokens is keyed by ID. It is nil if there are none.
 	tokens *sortedMap[uint64, apiToken]
 	ever   bool
 }
 
-// Find returns the token with this id, nil if there is none.
+// Find returns the token with the given ID, or nil.
 func (t *APITokens) Find(id uint64) *access.Token {
 	if t.tokens == nil {
 		return nil
@@ -69,7 +69,7 @@ func (t *APITokens) Find(id uint64) *access.Token {
 	return found.Token
 }
 
-// All yields the tokens by id.
+// All yields the tokens in ID order.
 func (t *APITokens) All() iter.Seq[*access.Token] {
 	return func(yield func(*access.Token) bool) {
 		if t.tokens != nil {
@@ -89,7 +89,7 @@ func (t *APITokens) NextDeadlineMS() (deadline uint64) {
 	return deadline
 }
 
-// Ever reports whether there has ever been a token in the cluster.
+// Ever reports whether the cluster has ever had a token.
 func (t *APITokens) Ever() bool { return t.ever }
 
 // APITokens returns the current API tokens without locking. It returns the same pointer until a
@@ -99,8 +99,8 @@ func (t *APITokens) Ever() bool { return t.ever }
 // revocation up to that entry, so reads must be authorized again after the data is read.
 func (s *Store) APITokens() *APITokens { return s.apiTokens.Load() }
 
-// publishAPITokens publishes the state's API tokens. The caller must hold s.mu, and show the rest of the
-// state after it.
+// publishAPITokens makes the state's tokens visible to lock-free readers. The caller must hold s.mu, and must
+// call it before publishing any other effect of the entry.
 func (s *Store) publishAPITokens() {
 	st := s.state
 	if old := s.apiTokens.Load(); old != nil && old.ever == st.hadAPITokens && st.apiTokens.frozen != nil && old.tokens == st.apiTokens.frozen {
@@ -110,8 +110,8 @@ func (s *Store) publishAPITokens() {
 	s.apiTokens.Store(&APITokens{tokens: st.apiTokens.frozen, ever: st.hadAPITokens})
 }
 
-// findCaller finds out who has sent the command. a.caller is nil if the command has no token, or one
-// that does not exist (any more).
+// findCaller sets a.caller to the command's token. It is nil if the command has no token, or if the token does
+// not exist or was revoked.
 func (a *applier) findCaller(c *trivetpb.Command) {
 	if c.Token == 0 {
 		a.caller = nil
@@ -121,11 +121,11 @@ func (a *applier) findCaller(c *trivetpb.Command) {
 	}
 }
 
-// allowed refuses a command that its token does not allow. It is decided here, when the command is
-// applied, and by nothing but the log: after the entry that revokes a token, no command with that token
-// has any effect, whichever member took it, and whenever.
+// allowed rejects a command that its token does not permit. The check runs at apply time and depends only on
+// the log, so no command with a revoked token takes effect after the revocation, regardless of which member
+// accepted it and when.
 //
-// A command without a token comes from a member itself, or from a caller at a member that requires no token.
+// A command without a token comes from a member itself, or through a member that does not require tokens.
 func (a *applier) allowed(c *trivetpb.Command) *trivetpb.Problem {
 	if c.Token == 0 {
 		return nil
@@ -197,7 +197,7 @@ func (a *applier) mayAttach(op *trivetpb.Op, checked *[]uint64) *trivetpb.Proble
 func (a *applier) mayUseLease(id uint64) *trivetpb.Problem {
 	l, ok := a.leases.get(id)
 	if !ok {
-		return nil // which is said when the lease is looked up
+		return nil // findLease reports the missing lease
 	}
 	if l.own {
 		a.meter(uint64(l.run.keys.Len()))
@@ -208,8 +208,8 @@ func (a *applier) mayUseLease(id uint64) *trivetpb.Problem {
 	return nil
 }
 
-// mayEndLease is mayUseLease for the end of a lease, which deletes its keys. A lease that was made without a token
-// is for everybody, and its keys are not.
+// mayEndLease is mayUseLease for a revocation, which also deletes the lease's keys. Anyone may use a lease that
+// was granted without a token, but revoking it requires write permission for its keys.
 func (a *applier) mayEndLease(id uint64) *trivetpb.Problem {
 	if l, ok := a.leases.get(id); ok && l.owner == "" && l.lock == "" && l.pool == "" {
 		if a.meter(uint64(l.run.keys.Len())); !l.keysWritableBy(a.caller) {
@@ -245,7 +245,7 @@ func (l *lease) usableBy(caller *access.Token) bool {
 	return caller.Owns(l.owner)
 }
 
-// ownerName returns the name under which the current command makes leases and sessions.
+// ownerName returns the token name that owns the leases and sessions that the current command creates.
 func (a *applier) ownerName() string {
 	if a.caller == nil {
 		return ""
@@ -268,8 +268,7 @@ func (a *applier) tokenCommand(c *trivetpb.Command, result *trivetpb.Result) *tr
 	return nil
 }
 
-// tokenCreate adds a token. Whoever has lost the answer may send the same again: the id follows from
-// the hash.
+// tokenCreate adds a token. It is safe to retry, because the ID is derived from the token's hash.
 func (a *applier) tokenCreate(c *trivetpb.TokenCreate, result *trivetpb.Result) *trivetpb.Problem {
 	if c.Token.Certificate != "" && a.settings.Level < levelCertificates {
 		return unknownBefore(certificatesFeature)
@@ -330,7 +329,7 @@ func (a *applier) issueToken(c *trivetpb.TokenCreate) apiToken {
 	return added
 }
 
-// sameToken reports whether a token was created as this one: the same secret, with the same name and rights.
+// sameToken reports whether an existing token has the requested secret, name and permissions.
 func sameToken(found, wanted *trivetpb.APIToken) bool {
 	m := proto.Clone(found).(*trivetpb.APIToken)
 	m.Id, m.CreatedMs, m.DeadlineMs, m.UsedBy = 0, 0, 0, nil
@@ -347,7 +346,7 @@ func (a *applier) tokenRevoke(c *trivetpb.TokenRevoke, result *trivetpb.Result) 
 	return nil
 }
 
-// tokenUse lets one new member in. The same one may ask again: it may not have got the answer.
+// tokenUse consumes a join token for one new member. That member may retry, in case the response was lost.
 func (a *applier) tokenUse(c *trivetpb.TokenUse, result *trivetpb.Result) *trivetpb.Problem {
 	found, ok := a.apiTokens.get(c.Id)
 	switch {
@@ -370,7 +369,7 @@ func setTokenResult(result *trivetpb.Result, t apiToken) {
 	result.Result = &trivetpb.Result_Token{Token: &trivetpb.TokenResult{Token: t.APIToken}}
 }
 
-// addAPIToken adds a token, which must not change any more.
+// addAPIToken adds a token. m must not be modified afterwards.
 func (st *state) addAPIToken(m *trivetpb.APIToken) {
 	t := apiToken{Token: access.New(m)}
 	if m.DeadlineMs != 0 {
@@ -394,10 +393,10 @@ func (a *applier) removeAPIToken(t apiToken) {
 	}
 	a.apiTokens.remove(t.Id)
 	a.totals.rest -= t.hash()
-	a.caller = nil // it may be this one
+	a.caller = nil // the caller may be the removed token
 }
 
-// keepAPITokens gives the state the API tokens of another one, and not its own.
+// keepAPITokens copies the API tokens of another state into st, which must have none.
 func (st *state) keepAPITokens(of *state) {
 	st.hadAPITokens = of.hadAPITokens
 	btreeOf(of.apiTokens.m).Scan(func(_ uint64, t apiToken) bool {
@@ -426,7 +425,7 @@ func checkTokenCreate(c *trivetpb.TokenCreate) *trivetpb.Problem {
 	return checkAPIToken(m)
 }
 
-// checkAPIToken checks what a token has from its beginning.
+// checkAPIToken validates the fields that are set when a token is created.
 func checkAPIToken(m *trivetpb.APIToken) *trivetpb.Problem {
 	bytes := 0
 	for i, r := range m.Rules {
@@ -473,8 +472,8 @@ func checkBinding(m *trivetpb.APIToken) *trivetpb.Problem {
 	return nil
 }
 
-// isPlainText reports whether s is UTF-8 without control characters. It asks no table of Unicode: those
-// change with the version of Go, and all members must decide alike.
+// isPlainText reports whether s is UTF-8 without control characters. It avoids the Unicode tables, because they
+// change between Go versions and all members must agree.
 func isPlainText(s string) bool {
 	for _, r := range s {
 		if r < ' ' || (r >= 0x7f && r < 0xa0) {
@@ -491,7 +490,7 @@ func checkTokenUse(c *trivetpb.TokenUse) *trivetpb.Problem {
 	return nil
 }
 
-// writeAPITokens writes the tokens, by id.
+// writeAPITokens writes the tokens in ID order.
 func (v *View) writeAPITokens(out *recordWriter) {
 	btreeOf(v.rest.apiTokens).Scan(func(_ uint64, t apiToken) bool {
 		out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Token{Token: t.APIToken}})
@@ -499,7 +498,7 @@ func (v *View) writeAPITokens(out *recordWriter) {
 	})
 }
 
-// addAPIToken adds a token of a snapshot.
+// addAPIToken loads a token record. It returns what is wrong with the record, or "".
 func (in *restReader) addAPIToken(m *trivetpb.APIToken) string {
 	switch {
 	case m == nil || validate.AnyUnknown(m.ProtoReflect()):

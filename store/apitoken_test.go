@@ -66,8 +66,7 @@ func withTokens(t testing.TB) *Store {
 	return s
 }
 
-// The order of the log decides, and nothing else: not even within one entry does a write pass the
-// command that revoked its token.
+// Only the log order matters: a write after its token's revocation fails, even within the same entry.
 func TestNoWriteAfterItsTokenWasRevoked(t *testing.T) {
 	s := withTokens(t)
 	fine(t, s, 1000, createToken("svc", 1, mayWrite("app/")), by(1, opCommand(putOp("app/a", "1"))))
@@ -101,8 +100,8 @@ func TestTokensExpireAtTheirDeadline(t *testing.T) {
 	require.True(t, s.APITokens().Ever())
 }
 
-// A repeat of a write that was applied gets the answer of then: it does nothing, and its sender has to
-// know.
+// A retry of an applied write gets the cached result: it changes nothing, and its sender must learn the
+// outcome.
 func TestRetryAfterRevocationGetsCachedResult(t *testing.T) {
 	s := withTokens(t)
 	session := fine(t, s, 1000, createToken("svc", 1, mayWrite("")), by(1, openSession(9000, false))).GetSession().Session
@@ -119,8 +118,7 @@ func TestRetryAfterRevocationGetsCachedResult(t *testing.T) {
 	refused(t, s, 1001, trivetpb.Code_UNAUTHENTICATED, by(1, in(opCommand(addOp("n", 1)), session, 2, 0)))
 }
 
-// A command that was under way when its token was revoked does nothing to a session: it neither keeps it alive,
-// nor has it forget answers.
+// A command in flight when its token was revoked neither renews its session nor drops cached results.
 func TestRevokedTokenDoesNotRenewSession(t *testing.T) {
 	s := withTokens(t)
 	session := fine(t, s, 1000, createToken("svc", 1, mayWrite("")), createToken("svc", 2, mayWrite("")), by(1, openSession(9000, false))).GetSession().Session
@@ -132,8 +130,7 @@ func TestRevokedTokenDoesNotRenewSession(t *testing.T) {
 	require.True(t, fine(t, s, 5000, by(2, in(opCommand(addOp("n", 1)), session, 1, 0))).Replayed, "the answer was forgotten")
 }
 
-// What a token has made belongs to its name: another name may not use it, another token of the name
-// may.
+// What a token creates belongs to its name. Other tokens of that name may use it, and other names may not.
 func TestLeasesAndSessionsBelongToTokenName(t *testing.T) {
 	s := withTokens(t)
 	fine(t, s, 1000, createToken("svc", 1, mayWrite("")), createToken("svc", 2, mayWrite("")), createToken("other", 3, mayWrite("")), createAdmin(4))
@@ -158,19 +155,19 @@ func TestLeasesAndSessionsBelongToTokenName(t *testing.T) {
 		require.Contains(t, r.Problem.Detail, "lacks: ownership of", what)
 	}
 	fine(t, s, 1002, by(2, keepAlive(lease)), by(4, keepAlive(lease)), keepAlive(lease), by(2, keepSession(session)))
-	// In one entry, the session is found without being looked up again, and its owner all the same.
+	// Within an entry the session lookup is cached, but its owner is still checked.
 	results := apply(t, s, &trivetpb.Entry{ClockMs: 1003, Commands: []*trivetpb.Command{
 		by(1, in(opCommand(putOp("k", "1")), session, 100, 0)), by(3, in(opCommand(putOp("k", "2")), session, 101, 0)),
 	}})
 	require.Nil(t, results[0].Problem)
 	require.Equal(t, trivetpb.Code_PERMISSION_DENIED, results[1].Problem.GetCode())
 
-	// Nor does another name see the answer under an idempotency key, or take a write under it for done.
+	// Another name neither sees an idempotency key's result, nor has its own write treated as a duplicate.
 	keyed := func(n int) *trivetpb.Command { return by(n, under(opCommand(addOp("n", 1)), "key", "add")) }
 	require.True(t, fine(t, s, 1003, keyed(1), keyed(2)).Replayed)
 	require.Equal(t, trivetpb.Code_IDEMPOTENCY_KEY_REUSED, at(t, s, 1003, keyed(3)).Problem.GetCode())
 
-	// The lease of a lock, of an instance and of a key with a ttl is for whoever may write that.
+	// The lease of a lock, an instance or a key with a TTL requires write permission for that object.
 	lock := fine(t, s, 1004, acquire("l", "", 9000, 0)).GetLock().Holder.Lease
 	fine(t, s, 1004, putPool("b", 1))
 	instance := fine(t, s, 1004, join("b", "one", "h:1")).GetPool().Lease
@@ -182,8 +179,8 @@ func TestLeasesAndSessionsBelongToTokenName(t *testing.T) {
 	fine(t, s, 1005, by(3, keepAlive(item.Lease)))
 }
 
-// The end of a lease deletes its keys. So it takes the right to write them, also if the lease was made before the
-// cluster had tokens and is for everybody.
+// Revoking a lease deletes its keys, so it needs write permission for them, even if the lease predates tokens
+// and anyone may use it.
 func TestRevokingUnownedLeaseNeedsPermissionForItsKeys(t *testing.T) {
 	s := withTokens(t)
 	lease := fine(t, s, 0, grant(9000)).GetLease().Lease
@@ -192,8 +189,8 @@ func TestRevokingUnownedLeaseNeedsPermissionForItsKeys(t *testing.T) {
 	fine(t, s, 0, by(1, keepAlive(lease)), by(2, revoke(lease)))
 }
 
-// Writes of all callers go through the sessions of the members. A caller who names such a session gets none of
-// the answers in it, and cannot end it.
+// All callers' writes go through the members' sessions. A caller that names one gets none of its cached
+// results, and cannot close it.
 func TestNoCallerUsesAMembersSession(t *testing.T) {
 	const afterCallers = 1<<53 - 1 // as in raftnode/internal/groupcommit/identity.go
 	s := withTokens(t)
@@ -220,11 +217,11 @@ func TestCreatingTokens(t *testing.T) {
 	made := fine(t, s, 1000, first(1)).GetToken().Token
 	require.Equal(t, tokenID(1), made.Id)
 	require.EqualValues(t, 1000, made.CreatedMs)
-	fine(t, s, 2000, first(1))                                                      // a repeat
-	refused(t, s, 2000, trivetpb.Code_PRECONDITION_FAILED, createToken("admin", 1)) // the same secret with fewer rights
+	fine(t, s, 2000, first(1))                                                      // a retry
+	refused(t, s, 2000, trivetpb.Code_PRECONDITION_FAILED, createToken("admin", 1)) // the same secret with fewer permissions
 	refused(t, s, 2000, trivetpb.Code_PRECONDITION_FAILED, first(2))
 	fine(t, s, 2000, revokeToken(tokenID(1)))
-	refused(t, s, 2000, trivetpb.Code_PRECONDITION_FAILED, first(1)) // nor is one the first again
+	refused(t, s, 2000, trivetpb.Code_PRECONDITION_FAILED, first(1)) // First still fails
 	refused(t, s, 2000, trivetpb.Code_PRECONDITION_FAILED, createToken("a", 3), createToken("b", 3))
 
 	old := New()
@@ -269,7 +266,7 @@ func TestAJoinTokenWorksForOneMember(t *testing.T) {
 	refused(t, s, 5000, trivetpb.Code_UNAUTHENTICATED, expire(), useToken(tokenID(1), "n4"))
 }
 
-// fullTokens returns a store with everything that a snapshot can say about API tokens.
+// fullTokens returns a store that uses every snapshot field of API tokens.
 func fullTokens(t testing.TB) *Store {
 	s := withTokens(t)
 	svc := createToken("svc", 2, mayWrite("app/"),
@@ -297,7 +294,7 @@ func TestGoldenSnapshotOfFormat5(t *testing.T) {
 	refused(t, restored(t, s), 5030, trivetpb.Code_UNAUTHENTICATED, expire(), useToken(tokenID(3), "n4"))
 }
 
-// Who may do what is not for a backup to say.
+// A backup must not change permissions.
 func TestARestoreKeepsTheTokens(t *testing.T) {
 	file := snapshotOf(t, fullTokens(t)).Bytes()
 	s := withTokens(t)
@@ -314,7 +311,7 @@ func TestARestoreKeepsTheTokens(t *testing.T) {
 	refused(t, s, 50_100, trivetpb.Code_UNAUTHENTICATED, expire(), by(8, opCommand(putOp("k", ""))))
 }
 
-// Readers find the tokens of the state that they see, or later ones.
+// The tokens that a reader finds are at least as new as the state that it has seen.
 func TestReadersSeeRevocationBeforeLaterWrites(t *testing.T) {
 	s := withTokens(t)
 	fine(t, s, 0, createToken("svc", 1, mayWrite("")))
@@ -359,8 +356,7 @@ func TestWatchersSeeRevocationBeforeLaterWrites(t *testing.T) {
 	}
 }
 
-// TestTokenPermissionsFollowLogOrder applies random commands of several tokens, and compares with a list of what is
-// allowed at that place in the log.
+// Random commands from several tokens are compared with a model of the permissions at each log position.
 func TestTokenPermissionsFollowLogOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := New()

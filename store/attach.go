@@ -7,17 +7,17 @@ import (
 	"trivet/trivetpb"
 )
 
-// The newest version of each key says which lease the key has. The sets of keys in the leases are
-// updated only by write, erase and undo, so the two always agree.
+// A key's newest version names its lease, and each lease has the set of its keys. Only write, erase and undo
+// update those sets, so the two always agree.
 
-// leaseFor returns the lease that a put attaches its key to: the one that it names, a new one for
-// its ttl, or none.
+// leaseFor returns the lease that a put attaches its key to: the named one, a new one for its TTL or
+// expires_at, or 0.
 func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Problem) {
 	switch {
 	case op.ExpiresAtMs != 0:
 		return a.grantUntil(op.ExpiresAtMs, false), nil
 	case op.TtlMs != 0:
-		// From levelShares on, the limit is checked when the command has ended (overLeases).
+		// From levelShares on, overLeases checks the limit at the end of the command.
 		if a.settings.Level < levelShares {
 			if p := a.roomForLease(false); p != nil {
 				return 0, p
@@ -76,13 +76,13 @@ func leaseOf(v *keyindex.Version) uint64 {
 	return 0
 }
 
-// moveLease detaches a key from one lease and attaches it to another; 0 is for none.
+// moveLease moves a key from one lease to another. 0 means no lease.
 func (a *applier) moveLease(key string, from, to uint64) {
 	if from == to {
 		return
 	}
 	if from != 0 {
-		l, _ := a.leases.get(from) // it exists, because it has a key
+		l, _ := a.leases.get(from) // it exists, because the key is attached to it
 		l.run.keys.remove(key)
 		if l.expires() {
 			a.datedKeys.Delete(key)
@@ -92,7 +92,7 @@ func (a *applier) moveLease(key string, from, to uint64) {
 		}
 	}
 	if to != 0 {
-		l, _ := a.leases.get(to) // leaseFor has found it
+		l, _ := a.leases.get(to) // the caller has checked that it exists
 		l.run.keys.add(key)
 		if l.expires() {
 			a.datedKeys.Insert(key, datetree.Date{Deadline: l.deadlineMS, Lease: to})
@@ -103,9 +103,8 @@ func (a *applier) moveLease(key string, from, to uint64) {
 	}
 }
 
-// endOrphans ends the leases of single puts whose key the command has taken away. This must wait
-// for the end of the command: until then a later operation of the txn, or undo, may attach a key
-// again.
+// endOrphans drops the per-key leases that the command has left without keys. It must run at the end of the
+// command, because until then a later txn operation or an undo may reattach a key.
 func (a *applier) endOrphans() {
 	for _, id := range a.orphans {
 		if l, ok := a.leases.get(id); ok && l.run.keys.Len() == 0 {
@@ -116,8 +115,7 @@ func (a *applier) endOrphans() {
 	a.orphans = a.orphans[:0]
 }
 
-// ungrant removes the leases that the current command has made, because it is undone. undo must
-// already have detached their keys.
+// ungrant removes the leases that an undone command created. undo must already have detached their keys.
 func (a *applier) ungrant() {
 	for _, id := range a.granted {
 		l, _ := a.leases.get(id)

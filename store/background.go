@@ -2,12 +2,12 @@ package store
 
 import "cmp"
 
-// Background work is what no request waits for: ending what is due, building indexes, counting a prefix
-// for its quota, removing stale index entries, and applying a queue's retention. The leader proposes an
-// Expire command while there is any.
+// Background work is work that no request waits for: processing deadlines, building indexes, counting a prefix
+// for its quota, removing stale index entries, and applying a queue's retention. The leader proposes Expire
+// commands while there is any.
 //
-// Each command divides its work equally among the sources that have some, and each source completes at
-// least one item. So no backlog delays another, and an Expire does no harm if a leader proposes it twice.
+// Each command divides its work equally among the sources that have some, and each source completes at least
+// one item. So no backlog delays another, and a duplicate Expire is harmless.
 //
 // The constants are part of the state machine and must never change.
 const (
@@ -15,7 +15,7 @@ const (
 	MaxBackgroundWork = EntryWork / 2
 )
 
-// step continues one source of background work until the command has done so much work.
+// step runs one source of background work until the command's work reaches until.
 type step func(until uint64)
 
 // background executes an Expire from LevelMeter on.
@@ -23,7 +23,7 @@ func (a *applier) background(work uint32) {
 	steps := a.steps()
 	share := min(cmp.Or(uint64(work), MaxBackgroundWork), MaxBackgroundWork) / uint64(max(1, len(steps)+a.classesDue()))
 	a.endDue(max(share, 1))
-	// Items can be large, so the last steps may get no turn. They are different ones each time.
+	// Items can be large, so the last steps may get no turn. Rotating the start keeps them from starving.
 	first := int(a.turn() % uint64(max(1, len(steps))))
 	for i := 0; i < len(steps) && a.budget.work < EntryWork; i++ {
 		steps[(first+i)%len(steps)](a.budget.work + max(share, 1))
@@ -71,11 +71,11 @@ func (a *applier) classesDue() (n int) {
 	return n
 }
 
-// endDue ends what is due, the earliest first, until each class has used its share.
+// endDue processes the deadlines that have passed, earliest first, until each class has used its share.
 func (a *applier) endDue(share uint64) {
 	var used [dueClasses]uint64
 	for {
-		// The end of one lease can use up the entry.
+		// Expiring a single lease can use up the entry's work.
 		next := a.earliestAmong(func(class dueClass) bool {
 			return used[class] < share && (class.urgent() || a.budget.work < EntryWork)
 		})
@@ -88,7 +88,7 @@ func (a *applier) endDue(share uint64) {
 	}
 }
 
-// end ends what is due, and returns the number of keys or partitions that went with it.
+// end processes one deadline, and returns the number of keys that it deleted or partitions that it freed.
 func (a *applier) end(d due) (keys int) {
 	if d.kind == dueLease {
 		return a.expireLease(d.id)

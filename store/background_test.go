@@ -152,7 +152,7 @@ func TestALockDoesNotWaitForLargeLeases(t *testing.T) {
 	require.Equal(t, []uint64{0, 2}, []uint64{s.Stats().Locks, s.Stats().Leases})
 }
 
-// No command here visits a range or parses a document, where the meter used to be read.
+// No command here visits a range or parses a document, so only the check between commands can bound the entry.
 func TestAnEntryOfSmallCommandsIsBounded(t *testing.T) {
 	const keys = 500
 	for name, prepare := range map[string]func(t *testing.T) (s *Store, commands int, command func(i int) *trivetpb.Command){

@@ -8,18 +8,18 @@ import (
 	"trivet/trivetpb"
 )
 
-// backupBounds limits the size of a snapshot that is to be restored as a backup. The size of the
-// file says little: a hundred kilobytes can contain gigabytes of keys. The zero value has no
-// limits.
+// backupBounds limits the decoded size of a backup. The file size is no guide: 100 KB can decompress to
+// gigabytes of keys. The zero value has no limits.
 type backupBounds struct {
-	// strict limits the retained history too, to maxRetainedChanges.
+	// strict also limits the history to maxRetainedChanges.
 	strict bool
-	// quota limits the live keys, as Stats.Bytes counts them. memory limits the leases, which even
-	// verification keeps. 0 is for no limit.
+	// quota limits the live keys, as Stats.Bytes counts them. memory limits the leases, which even verification
+	// keeps. 0 means no limit.
 	quota, memory uint64
 }
 
-// maxRetainedChanges is more changes than are ever retained: each counts at least as a key of one byte.
+// maxRetainedChanges is an upper bound on the length of the history, since each change counts more than
+// ItemOverheadBytes.
 const maxRetainedChanges = MaxHistoryBytes / ItemOverheadBytes
 
 // MaxBackupRevision is the greatest revision, and the greatest lock token, in a backup that can be
@@ -78,16 +78,15 @@ func verifyBackup(r io.Reader, level uint64) error {
 	return err
 }
 
-// readBackup reads a snapshot as a backup of keys: the newest version of each, and leases and
-// idempotency keys with their full time from the clock on. From LevelRestore, delays and key TTLs,
-// which nobody is expected to renew, keep their remaining time. Everything else is checked and left out.
-// It refuses a file whose level is higher than the state's, in the same words as a version that
-// knows no higher level, so that all members do the same.
+// readBackup builds the state that a RestoreCommit installs. It keeps the newest version of each key, and
+// restarts the TTLs of leases and idempotency keys at clockMS. From LevelRestore, delays and key TTLs, which
+// nobody is expected to renew, keep their remaining time. Locks, instances and sessions are validated and
+// dropped. A file of a level above the state's gets the error that a release of that level would return, so
+// that all members agree.
 //
-// It does not build a state that is larger than the quota. From levelBounded on, it ends with a
-// *trivetpb.Problem at the first key beyond the quota. Below that level it reads the file to its
-// end, as the first releases did, because there may be another reason to refuse it later in the
-// file. The returned state then has no keys, but the size of all of them.
+// It never builds a state larger than the quota. From levelBounded on, it returns a *trivetpb.Problem at the
+// first key beyond the quota. Below that level it reads the whole file, as the first releases did, because a
+// later record may cause another error. The returned state then has no keys, only their total size.
 func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 	in, err := openBackup(r, level, quota)
 	if err != nil {
@@ -108,7 +107,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 			return
 		}
 		if l, ok := in.rest.leases.get(v.Lease()); ok && l.holds() {
-			return // it ends with its lock or its instance
+			return // the key ends with its lock or instance, which is not restored
 		}
 		st.tree.AddLast(last)
 		st.table.Expect(last)
@@ -153,7 +152,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 	}
 	st.loadDatedKeys()
 	btreeOf(in.rest.pools.m).Scan(func(_ string, p *pool) bool {
-		st.addPool(newPool(p.name, p.id, p.settings)) // its instances belong to the old state
+		st.addPool(newPool(p.name, p.id, p.settings)) // instances are not restored
 		return true
 	})
 	for _, k, ok := btreeOf(in.rest.keyed.m).Min(); ok; _, k, ok = btreeOf(in.rest.keyed.m).Min() {
@@ -189,8 +188,8 @@ func (in *snapshotReader) moveLeases(st *state) {
 	}
 }
 
-// checkBounds checks what was read so far. Until the end of the file, the usage of in.rest is that of
-// its TTLs.
+// checkBounds checks what was read so far against in.bounds. Until the end of the file, the usage of in.rest
+// consists only of its TTLs.
 func (in *snapshotReader) checkBounds() error {
 	switch b, ttls := &in.bounds, in.rest.totals.usage(MaxLeases); {
 	case b.quota != 0 && in.backup+ttls > b.quota:

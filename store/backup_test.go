@@ -49,8 +49,8 @@ func quotaEntry(level, quota uint64) *trivetpb.Entry {
 	return settingsEntry(&trivetpb.Settings{Level: level, QuotaBytes: quota})
 }
 
-// If a file is larger than the quota, it is read only up to the first key beyond that, by the node
-// that gets the file and by all members.
+// A file larger than the quota is read only up to the first key beyond it, both by CheckBackup and at the
+// commit.
 func TestOversizedBackupIsReadOnlyUpToQuota(t *testing.T) {
 	const quota = 1 << 20
 	file := largeBackup(t)
@@ -89,8 +89,8 @@ func chunksOf(upload uint64, file []byte) (chunks []*trivetpb.Command) {
 	return chunks
 }
 
-// The first releases read the whole file, and say how large it is, or what is wrong with it after
-// the key beyond the quota. This version does the same at their levels, without building the state.
+// The first releases read the whole file, and report its size or any corruption after the quota is reached.
+// This release does the same at their levels, without building the state.
 func TestOversizedBackupIsReadFullyBelowLevelBounded(t *testing.T) {
 	file := largeBackup(t)
 	st, err := readBackup(bytes.NewReader(file), 1, 1, 1<<20)
@@ -107,7 +107,7 @@ func TestOversizedBackupIsReadFullyBelowLevelBounded(t *testing.T) {
 	refused(t, s, 1, trivetpb.Code_BAD_REQUEST, restoreCommit(6, uint64(len(file))))
 }
 
-// Without a quota, the node that gets the file is limited by the memory that the process may use.
+// Without a quota, CheckBackup is limited by the process's memory.
 func TestABackupBeyondTheMemoryIsRefused(t *testing.T) {
 	file := largeBackup(t)
 	_, err := New().CheckBackup(bytes.NewReader(file), 5<<20)
@@ -129,7 +129,7 @@ func TestCheckBackupRejectsHigherLevel(t *testing.T) {
 	require.Equal(t, trivetpb.Code_BAD_REQUEST, problemOf(t, err).Code)
 }
 
-// Verifying a file keeps nothing of which a file can have a very large number.
+// Verification must not retain the records that a small file can hold in huge numbers.
 func TestVerificationRetainsNoResultsOrLocks(t *testing.T) {
 	s := fullStore(t)
 	for i := range 50 {

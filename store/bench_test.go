@@ -143,8 +143,8 @@ func BenchmarkRange1000(b *testing.B) {
 	}
 }
 
-// BenchmarkRange100 reads 100 items, starting at a random key, and copies them as for an answer,
-// because memory that is far apart matters.
+// BenchmarkRange100 reads 100 items from a random key on. It copies them as for a response, so that cache
+// misses count.
 func BenchmarkRange100(b *testing.B) {
 	const keys, count = 100_000, 100
 	s := benchStore(b, keys, 256)
@@ -220,8 +220,8 @@ func BenchmarkSnapshot(b *testing.B) {
 	}
 }
 
-// BenchmarkRestore does what a starting node does. The history has every key, as soon after loading
-// them.
+// BenchmarkRestore loads a snapshot as a starting member does. The history holds every key, as just after an
+// import.
 func BenchmarkRestore(b *testing.B) {
 	for _, c := range []struct {
 		name             string

@@ -10,29 +10,29 @@ import (
 // the compact revision. The limit is part of the state machine and must never change.
 const MaxWalkedKeys = 1_000_000
 
-// All commands of an entry together delay everything else too. Once they have looked at entryWalk
-// keys, each further command may look at only minWalk. One that needs more fails and is told to
-// try again: it will then be in another entry. This is part of the state machine below levelWork.
+// Below levelWork, an entry is bounded as a whole too. Once its commands have visited entryWalk keys, each
+// further command may visit only minWalk. One that needs more fails with OVERLOADED, and its retry lands in
+// another entry. These constants are part of the state machine.
 const (
 	entryWalk = 2 * MaxWalkedKeys
 	minWalk   = 4096
 )
 
-// budget limits one command or read.
+// budget limits the work and the result size of one command or read.
 type budget struct {
-	// spent is the size of the answer. It prevents that a txn with many ranges, or a deletion with
-	// prev, has an answer too large to be sent.
+	// spent is the size of the result so far. The limit keeps a txn with many ranges, or a delete with prev,
+	// from producing a result too large to send.
 	spent uint64
-	// walked is how many keys were looked at, most how many may be; 0 for no limit.
+	// walked counts the visited keys, and maxWalked limits them; 0 means no limit.
 	walked, maxWalked uint64
-	// stale is how many chains were passed that are not charged: see charge.
+	// stale counts the compacted tombstones that were passed without charge; see reading.charge.
 	stale uint64
 	// work includes walked. If light is set, the command is deferred beyond lightWork.
 	work            uint64
 	light, deferred bool
 	// metered is set from LevelMeter.
 	metered bool
-	// between is called by a read after each stepWork, of which it has done stepped. It may be nil.
+	// between, unless nil, is called by a read after each stepWork. stepped is the work at the last call.
 	between func()
 	stepped uint64
 }
@@ -51,8 +51,8 @@ func newBudget(level, walked, work uint64) budget {
 	return budget{maxWalked: min(MaxWalkedKeys, max(entryWalk-min(walked, entryWalk), minWalk))}
 }
 
-// newBudget returns the budget of one read of the View (Do). A read delays nobody, so it may always
-// look at everything once, and beyond that at as much as a command.
+// newBudget returns the budget of one call to Do. A read blocks nobody, so it may visit every key once, in
+// addition to a command's allowance.
 func (v *View) newBudget() budget {
 	b := newBudget(v.stats.Settings.Level, 0, 0)
 	if b.maxWalked > 0 {
@@ -61,8 +61,7 @@ func (v *View) newBudget() budget {
 	return b
 }
 
-// walk charges for keys that are looked at, and returns false if that is too many. A nil budget has
-// no limit.
+// walk charges for visited keys, and reports whether the budget still allows more. A nil budget has no limit.
 func (b *budget) walk(keys uint64) bool {
 	if b == nil {
 		return true
@@ -77,7 +76,7 @@ func (b *budget) walk(keys uint64) bool {
 	return !b.deferred && (b.maxWalked == 0 || b.walked <= b.maxWalked)
 }
 
-// walkedTooFar returns the problem if too many keys were looked at.
+// walkedTooFar returns a problem if the budget is exhausted.
 func (b *budget) walkedTooFar() *trivetpb.Problem {
 	if b.walk(0) {
 		return nil
@@ -94,7 +93,7 @@ func (b *budget) walkedTooFar() *trivetpb.Problem {
 	return p
 }
 
-// resultItemBytes is more than the numbers and the framing of an item take.
+// resultItemBytes is an upper bound on an item's encoded metadata and framing.
 const resultItemBytes = 64
 
 func (b *budget) item(key string, v *keyindex.Version) *trivetpb.Problem {

@@ -12,8 +12,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// walkedBy applies an operation, which must have been checked, and returns how many keys it has
-// looked at. The store must not be used afterwards.
+// walkedBy applies a valid operation, and returns how many keys it visited. The store must not be used
+// afterwards.
 func walkedBy(s *Store, op *trivetpb.Op) (uint64, *trivetpb.Problem) {
 	a := applier{state: s.state, memory: new(resultMemory), budget: new(budget)}
 	a.begin()
@@ -21,8 +21,8 @@ func walkedBy(s *Store, op *trivetpb.Op) (uint64, *trivetpb.Problem) {
 	return a.budget.walked, p
 }
 
-// A small txn with many ranges may look at no more keys than any other command. At the levels of
-// the first releases there is no limit.
+// A small txn with many ranges may visit no more keys than any other command. Below levelBounded there is no
+// limit.
 func TestCommandScanLimit(t *testing.T) {
 	longtest.Skip(t)
 	const keys = 5000
@@ -100,7 +100,7 @@ func TestCommandScanLimit(t *testing.T) {
 	}
 }
 
-// A delete looks only as far as there are keys to delete, not at tombstones after the last one.
+// A delete stops at the last live key, and does not visit the tombstones after it.
 func TestDeleteScanStopsAtLastLiveKey(t *testing.T) {
 	s := New()
 	e := entryOf(1)
@@ -115,8 +115,7 @@ func TestDeleteScanStopsAtLastLiveKey(t *testing.T) {
 	require.Zero(t, s.state.totals.keys)
 }
 
-// The commands of one entry together may look at a limited number of keys. Commands that need few
-// are done whatever else is in the entry.
+// The commands of an entry share a limit on visited keys. Cheap commands succeed regardless.
 func TestEntryScanLimit(t *testing.T) {
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(levelBounded))
@@ -148,11 +147,11 @@ func TestEntryScanLimit(t *testing.T) {
 	require.Nil(t, apply(t, s, entryOf(1, e.Commands[2].GetOp()))[0].Problem, "in another entry")
 }
 
-// What a command may look at depends only on the log. Members with an open View, and members
-// restored from a snapshot, give the same answers and charge the same.
+// A command's budget depends only on the log. Members with an open View and members restored from a snapshot
+// return the same results and charge the same.
 func TestABudgetIsTheSameOnAllMembers(t *testing.T) {
 	members := map[string]*Store{"live": NewOfLevel(Level), "pinned": NewOfLevel(Level)}
-	// onAll returns the answer of all members to the last command of the entry.
+	// onAll returns the result of the entry's last command, on which all members must agree.
 	onAll := func(entry func() *trivetpb.Entry) *trivetpb.Result {
 		results := apply(t, members["live"], entry())
 		want := results[len(results)-1]
@@ -282,7 +281,7 @@ func TestOldRevisionStaysReadableAfterManyWrites(t *testing.T) {
 	require.EqualValues(t, 3000, got.GetRange().Count)
 }
 
-// What takes time in a range is paid for, not only the keys: versions after an earlier revision, and long values to sort by.
+// A range is also charged for skipping newer versions and for sorting long values.
 func TestRangeIsChargedForVersionsAndSorting(t *testing.T) {
 	s := NewOfLevel(Level)
 	e := levelEntry(Level)
@@ -308,7 +307,7 @@ func TestRangeIsChargedForVersionsAndSorting(t *testing.T) {
 	require.Greater(t, s.budget.walked, byRevision+1000)
 }
 
-// Keys that were deleted are paid for until they can be gone on every member, which is not before the entry after a compaction.
+// Tombstones are charged until any member may have dropped them, which is the entry after their compaction.
 func TestTombstonesAreChargedUntilEntryAfterCompaction(t *testing.T) {
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(Level))

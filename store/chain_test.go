@@ -89,14 +89,13 @@ func TestViewsSeeNothingNewer(t *testing.T) {
 	}
 	close(done)
 	readers.Wait()
-	for s.state.history.done > 0 { // what the Views have kept
+	for s.state.history.done > 0 { // what the Views pinned
 		apply(t, s, entryOf(0))
 	}
 	requireSound(t, s, true)
 }
 
-// TestUndoRestoresChainHeads does so with an open View, and for keys whose newest version is a value,
-// a tombstone, or missing.
+// The test has an open View, and keys whose newest version is a value, a tombstone, or missing.
 func TestUndoRestoresChainHeads(t *testing.T) {
 	s := New()
 	do(t, s, putOp("text", "none"), putOp("value", "1"), putOp("gone", "1"), deleteOp("gone"))
@@ -133,8 +132,8 @@ func TestUndoRestoresChainHeads(t *testing.T) {
 	require.Equal(t, map[string]string{"text": "none", "value": "3", "new": "3"}, contents(view(t, s, 0)))
 }
 
-// TestViewReadsThroughUndoneVersion does by hand what happens rarely by chance: it reads in the
-// middle of a command, and continues from a head that was undone meanwhile.
+// The test forces a rare interleaving: a View loads a head in the middle of a command, and follows it after the
+// undo.
 func TestViewReadsThroughUndoneVersion(t *testing.T) {
 	s := New()
 	do(t, s, putOp("a", "1"), putOp("b", "1"))

@@ -7,31 +7,32 @@ import (
 	"trivet/store/internal/keyindex"
 )
 
-// changeList is a queue of changes, in blocks of a fixed size. While a View is open nothing is cut,
-// and there may be millions of changes. In a single slice, an append that has to move them all
-// would stop the writer for a tenth of a second.
+// changeList is a queue of changes, stored in fixed-size blocks. An open View prevents cuts, so it can reach
+// millions of changes; growing a single slice of that size would stall the writer for about 100 ms.
 type changeList struct {
 	blocks []*changeBlock
-	// starts has where each block begins, also after that change was popped. They lie together, so that a search stays in the
-	// processor's cache. Only the writer reads them.
+	// starts has the position of each block's first change, even after that change was popped. A separate slice
+	// keeps binary searches in the CPU cache. Only the writer reads it.
 	starts []blockStart
 	// first is the index of the first change in blocks[0]; n is the number of changes.
 	first, n int
 }
 
-// With the word that the allocator puts before memory with pointers, a changeBlock and its array previous each just fit
-// into 1 KiB, and a blockVersions into 1,280 bytes: size classes of the allocator. Blocks are this small
-// because each write of an entry may have to list the versions of another one.
+// changeBlockLen is chosen for the allocator's size classes. With the allocation header, a changeBlock and its
+// previous array each just fit into 1 KiB, and a blockVersions into 1,280 bytes. Blocks are small because each
+// write may have to call listVersions on a different one.
 const changeBlockLen = 125
 
-// changeBlock has less than a third of its size while all of its changes have made new keys that nobody has written since, as after an import.
+// changeBlock holds changeBlockLen changes. While they have all created keys that were not overwritten since,
+// as after an import, it needs only chains: less than a third of its full size.
 type changeBlock struct {
 	chains [changeBlockLen]*keyindex.Chain
-	// versions has the version of each change. While it is nil, each of them is the head of its chain and has none before it. So the
-	// writer sets it before it replaces such a head, and a View that loads a head and then still finds nil here has the right one.
+	// versions holds the version of each change. While it is nil, each version is the head of its chain and has
+	// no predecessor. The writer sets it before replacing such a head, so a View that loads a head and then
+	// still finds nil here has the right version.
 	versions atomic.Pointer[blockVersions]
-	// previous has v.Prev of each change. The garbage collector does not see that pointer, so this
-	// one keeps the version alive; nobody reads it. It is nil while all changes have made new keys.
+	// previous holds each change's v.Prev, only to keep it alive: the garbage collector cannot see that
+	// pointer. It is nil while all changes have created keys.
 	previous *[changeBlockLen]*keyindex.Version
 }
 
@@ -43,17 +44,17 @@ type blockStart struct {
 
 type blockVersions struct {
 	of [changeBlockLen]*keyindex.Version
-	// keyLens has the lengths of their keys. It saves compaction from reading the chains, which are in no cache by then.
+	// keyLens holds the key lengths, which saves compaction a cache miss on each chain.
 	keyLens [changeBlockLen]uint16
 }
 
-const _ = uint16(MaxKeyBytes) // fits into keyLens
+const _ = uint16(MaxKeyBytes) // asserts that key lengths fit into keyLens
 
 func (b *blockVersions) set(at uint, c change) {
 	b.of[at], b.keyLens[at] = c.v, uint16(len(c.chain.Key()))
 }
 
-// listVersions returns the block's versions, which it sets if they are not. Only the writer calls it.
+// listVersions returns the block's versions, and builds them on first use. Only the writer calls it.
 func (b *changeBlock) listVersions() *blockVersions {
 	versions := b.versions.Load()
 	if versions == nil {
@@ -100,7 +101,7 @@ func (l *changeList) measure(i int) (revision, bytes, obsolete uint64) {
 	return v.Mod, itemBytesOf(keyLen, v), obsoleteBytes(keyLen, v)
 }
 
-// push makes v the head of the chain, and adds that change. Views may read v from then on.
+// push makes v the head of the chain and appends the change. Views may read v from then on.
 func (l *changeList) push(c *keyindex.Chain, v *keyindex.Version) {
 	prev := c.Newest()
 	if prev != nil && prev.Prev() == nil {
@@ -114,7 +115,8 @@ func (l *changeList) push(c *keyindex.Chain, v *keyindex.Version) {
 	l.set(l.n-1, change{c, v}, prev)
 }
 
-// willReplace makes sure that the change of a version, if that is in the list, no longer finds it as the head of its chain.
+// willReplace must be called before a chain's head is replaced. If head's change is in the list, it makes that
+// block record its versions explicitly.
 func (l *changeList) willReplace(head *keyindex.Version) {
 	used := l.starts[:(l.first+l.n+changeBlockLen-1)/changeBlockLen]
 	if len(used) == 0 || head.Mod < used[0].mod {
@@ -129,8 +131,8 @@ func (l *changeList) willReplace(head *keyindex.Version) {
 	}
 }
 
-// set sets a change, whose v.Prev is prev. Whoever makes a version the head of a chain must hold on
-// to the previous one until it is here.
+// set stores the i-th change, whose v.Prev is prev. The caller must keep prev alive from the moment it replaces
+// the chain's head until this call.
 func (l *changeList) set(i int, c change, prev *keyindex.Version) {
 	b, at := l.place(i)
 	if at == 0 {
@@ -148,7 +150,7 @@ func (l *changeList) set(i int, c change, prev *keyindex.Version) {
 	}
 }
 
-// clear lets go of what a change points to, because its block may be kept for much longer.
+// clear drops a change's pointers, because its block may live much longer.
 func (l *changeList) clear(i int) {
 	b, at := l.place(i)
 	b.chains[at] = nil
@@ -160,7 +162,7 @@ func (l *changeList) clear(i int) {
 	}
 }
 
-// newChangeList returns a list of n changes, which must still be set.
+// newChangeList returns a list of n empty changes, which the caller must set.
 func newChangeList(n int) changeList {
 	blocks := (n + changeBlockLen - 1) / changeBlockLen
 	l := changeList{n: n, blocks: make([]*changeBlock, blocks), starts: make([]blockStart, blocks)}
@@ -176,7 +178,7 @@ func (l *changeList) pop() {
 	l.first++
 	l.n--
 	if l.first == changeBlockLen {
-		l.blocks[0] = nil // the array would keep the block alive
+		l.blocks[0] = nil // or the backing array would keep the block alive
 		l.blocks, l.starts, l.first = l.blocks[1:], l.starts[1:], 0
 	}
 }
@@ -188,9 +190,9 @@ func (l *changeList) truncate(n int) {
 	}
 }
 
-// after returns the changes after the revision, only to be read. The result does not change if later changes are
-// pushed to l, or earlier ones popped from it, and may be read meanwhile: of the memory that it reads, only
-// the heads of chains and the blocks' pointers to their versions are written to, which are atomic.
+// after returns a read-only list of the changes after a revision. It may be read while later changes are pushed
+// to l or earlier ones popped: the only shared memory written meanwhile is the chains' heads and the blocks'
+// versions pointers, which are atomic.
 func (l *changeList) after(revision uint64) changeList {
 	i := sort.Search(l.n, func(i int) bool { return l.at(i).v.Mod > revision })
 	if i == l.n {

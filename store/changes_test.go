@@ -26,7 +26,7 @@ func pushChange(list *changeList, c *keyindex.Chain, mod uint64, sub uint32) cha
 	return change{c, v}
 }
 
-// firstOther returns the first index at which the list has another change; -1 if there is none.
+// firstOther returns the first index at which the list differs, or -1.
 func firstOther(want []change, got *changeList) int {
 	for i := range want {
 		if got.at(i) != want[i] {
@@ -128,7 +128,7 @@ func TestNewKeysTakeAPointerEachInTheHistory(t *testing.T) {
 	}
 }
 
-// The blocks of a command that was undone stay for later changes, and still say where they began.
+// The blocks of an undone command are reused for later changes, and still have their old starts.
 func TestChangeListIgnoresTruncatedBlocks(t *testing.T) {
 	var list changeList
 	for sub := range uint32(3 * changeBlockLen) {
@@ -140,7 +140,8 @@ func TestChangeListIgnoresTruncatedBlocks(t *testing.T) {
 	require.Equal(t, -1, firstOther(want, &list))
 }
 
-// A restore sets the changes when all heads are there: a block of new keys may have one that a later block writes again.
+// A restore sets the changes after all heads are in place, so a block of new keys may include one that a later
+// block overwrites.
 func TestChangeListSetAcceptsOlderVersion(t *testing.T) {
 	var written changeList
 	var want []change
@@ -157,7 +158,8 @@ func TestChangeListSetAcceptsOlderVersion(t *testing.T) {
 	require.Equal(t, -1, firstOther(want, &restored))
 }
 
-// A part of the list is read without a lock while the heads by which it finds its versions are replaced.
+// A suffix of the list is read without a lock while the writer replaces the heads through which it finds its
+// versions.
 func TestChangeListSuffixIsStableDuringWrites(t *testing.T) {
 	for range 200 {
 		var list changeList

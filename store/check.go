@@ -8,11 +8,10 @@ import (
 	"trivet/trivetpb"
 )
 
-// Limits that hold everywhere. Those that Apply enforces are part of the state machine and must
-// never change.
+// Fixed limits. Those that Apply enforces are part of the state machine and must never change.
 const (
-	// MaxKeyBytes is the longest key; the shortest has one byte. A bound of a range may have one
-	// byte more, for the key right after the longest.
+	// MaxKeyBytes is the maximum key length. Keys cannot be empty. A range bound may be one byte longer, so
+	// that it can name the successor of the longest key.
 	MaxKeyBytes = 4096
 	// MaxResultBytes limits the result of one command or read, counting keys, values and 64 bytes per
 	// item.
@@ -23,8 +22,8 @@ const (
 	// MaxDeleteKeys is the maximum number of keys that one command may delete by range, which bounds
 	// how long it blocks other requests.
 	MaxDeleteKeys = 100_000
-	// DefaultMaxValueBytes and DefaultMaxTxnOps are what zero values in Limits mean.
-	// HardMaxValueBytes and HardMaxTxnOps are the greatest settings, which Apply enforces.
+	// DefaultMaxValueBytes and DefaultMaxTxnOps apply to zero fields in Limits. HardMaxValueBytes and
+	// HardMaxTxnOps are the largest settings, which Apply enforces.
 	DefaultMaxValueBytes = 1 << 20
 	DefaultMaxTxnOps     = 512
 	HardMaxValueBytes    = 4 << 20
@@ -33,11 +32,11 @@ const (
 	MaxTxnDepth = validate.MaxTxnDepth
 )
 
-const _ = uint(keyindex.LongestValue - HardMaxValueBytes) // a version has room for every value
+const _ = uint(keyindex.LongestValue - HardMaxValueBytes) // asserts that a version can hold every value
 
-// Limits are the limits of one server, within the hard ones. Zero values have the defaults.
+// Limits are one server's configured limits, capped by the hard limits. A zero field selects the default.
 type Limits struct {
-	// MaxValueBytes is the longest value of a put.
+	// MaxValueBytes is the maximum size of a value.
 	MaxValueBytes int
 	// MaxTxnOps limits a transaction's comparisons, the operations in each branch, and the total of
 	// both in its nested transactions.
@@ -46,17 +45,17 @@ type Limits struct {
 
 var hardLimits = Limits{MaxValueBytes: HardMaxValueBytes, MaxTxnOps: HardMaxTxnOps}
 
-// bounds are the limits for a command: a server's, or the hard ones, and what a level allows.
+// bounds combines a server's limits, or the hard ones, with what a feature level allows.
 type bounds struct {
 	Limits
 	longestTTL uint64 // in ms
-	etcd       bool   // what came with LevelEtcd
-	data       bool   // what came with LevelData
+	etcd       bool   // the features of LevelEtcd are allowed
+	data       bool   // the features of LevelData are allowed
 	// objectPatches refuses a merge patch that would replace the document.
 	objectPatches bool
 }
 
-// bounds returns the limits of a server, whose state may have any level.
+// bounds returns a server's limits. It allows all features, because the level is checked separately.
 func (l Limits) bounds() bounds { return bounds{l.withDefaults(), MaxTTLMS, true, true, false} }
 
 // boundsAt returns the hard limits at a level.
@@ -87,7 +86,7 @@ func Check(op *trivetpb.Op, l Limits) *trivetpb.Problem {
 	return check(op, b, 0)
 }
 
-// check is Check for an operation that validate.KnownOp has accepted, and that is in so many txns.
+// check is Check for an operation that validate.KnownOp has accepted. txns is the number of enclosing txns.
 func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 	if !l.etcd {
 		if txns > 0 && op.GetTxn() != nil {
@@ -158,7 +157,7 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 	return problemf(trivetpb.Code_BAD_REQUEST, "the op is empty") // not reached: validate.KnownOp refuses it
 }
 
-// checkKept refuses a put that says what it also keeps.
+// checkKept rejects a put that both sets and keeps its value or lease, or has an invalid expires_at.
 func checkKept(op *trivetpb.PutOp) *trivetpb.Problem {
 	switch {
 	case op.KeepValue && len(op.Value) > 0:
@@ -179,7 +178,7 @@ func checkKey(key []byte) *trivetpb.Problem {
 	return nil
 }
 
-// checkRange accepts an empty range (start ≥ end), because its meaning is clear.
+// checkRange checks the lengths of the bounds. An empty range (start ≥ end) is valid.
 func checkRange(r *trivetpb.KeyRange) *trivetpb.Problem {
 	if n := max(len(r.Start), len(r.End)); n > MaxKeyBytes+1 {
 		return problemf(trivetpb.Code_BAD_KEY, "a bound of the range has %d bytes, and may have %d", n, MaxKeyBytes+1)
@@ -197,7 +196,7 @@ func checkKeyOrRange(key []byte, r *trivetpb.KeyRange) *trivetpb.Problem {
 	return checkRange(r)
 }
 
-// checkTxn checks a txn that is so deep in others, itself included.
+// checkTxn checks a txn at a nesting depth, which is 1 for the outermost.
 func checkTxn(t *trivetpb.TxnOp, l bounds, depth int) *trivetpb.Problem {
 	if depth > MaxTxnDepth {
 		return problemf(trivetpb.Code_BAD_REQUEST, "transactions are nested more than %d deep", MaxTxnDepth)
@@ -232,7 +231,7 @@ func checkTxn(t *trivetpb.TxnOp, l bounds, depth int) *trivetpb.Problem {
 	return nil
 }
 
-// innerOps returns how many comparisons and operations the txns in the txn have.
+// innerOps counts the comparisons and operations in all txns nested in t.
 func innerOps(t *trivetpb.TxnOp) (n int) {
 	for _, ops := range [...][]*trivetpb.Op{t.GetThen(), t.GetElse()} {
 		for _, op := range ops {

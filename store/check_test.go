@@ -84,7 +84,7 @@ func TestCheck(t *testing.T) {
 				require.NotZero(t, p.Limit)
 			}
 			if c.limits == (Limits{}) && c.code != trivetpb.Code_TOO_LARGE {
-				// Apply refuses the same, whoever has proposed it.
+				// Apply repeats the check, in case the proposer did not.
 				require.Equal(t, c.code, do(t, New(), c.op).Problem.GetCode())
 			}
 		})

@@ -26,8 +26,8 @@ func CheckCommand(c *trivetpb.Command, l Limits) *trivetpb.Problem {
 	return checkPlain(c, MaxTTLMS)
 }
 
-// checkPlain checks a command that is not an operation on keys. Its limits are the same for all
-// servers. longestTTL is in milliseconds.
+// checkPlain checks a command that is not a key operation. Its limits are not configurable. longestTTL is in
+// milliseconds.
 func checkPlain(c *trivetpb.Command, longestTTL uint64) *trivetpb.Problem {
 	switch c := c.Command.(type) {
 	case *trivetpb.Command_LeaseGrant:
@@ -75,5 +75,5 @@ func checkPlain(c *trivetpb.Command, longestTTL uint64) *trivetpb.Problem {
 	case *trivetpb.Command_TokenUse:
 		return checkTokenUse(c.TokenUse)
 	}
-	return nil // unknown ids and tokens are refused when they are looked up
+	return nil // unknown IDs and tokens are rejected at lookup
 }

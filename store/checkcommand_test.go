@@ -198,7 +198,7 @@ func TestCheckCommand(t *testing.T) {
 	require.Equal(t, trivetpb.Code_TOO_LARGE, CheckCommand(opCommand(putOp("a", "abcd")), Limits{MaxValueBytes: 3}).GetCode())
 }
 
-// TestProblemDetailsAreWellFormed: each problem is one sentence without a full stop.
+// Each problem has a detail, without a final period or a formatting error.
 func TestProblemDetailsAreWellFormed(t *testing.T) {
 	s := fullStore(t)
 	for i, c := range []*trivetpb.Command{

@@ -11,8 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// TestKeysSurviveGarbageCollection: keys are found after any number of garbage collections, although
-// others come and go and free memory is written again.
+// Keys must survive garbage collections while other keys come and go, and freed memory is overwritten.
 func TestKeysSurviveGarbageCollection(t *testing.T) {
 	s := New()
 	apply := func(commands ...*trivetpb.Command) {

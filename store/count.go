@@ -7,24 +7,23 @@ import (
 	"trivet/trivetpb"
 )
 
-// countWalk is how many keys are counted one by one before ranks are used: finding the ranks costs
-// about as much as passing a thousand existing keys.
+// countWalk is the number of keys counted one by one before switching to ranks, which cost about as much as
+// scanning a thousand live keys.
 const countWalk = 1024
 
-// rankWalk is how many deleted keys are passed before ranks are used. Every count is charged this
-// many, in addition to the keys that it finds.
+// rankWalk is the number of deleted keys skipped before switching to ranks. It is also the fixed part of every
+// count's charge.
 const rankWalk = 256
 
-// count returns the number of live keys in the range at the revision. If the budget is used up, the
-// return value means nothing, and the caller must check for that.
+// count returns the number of live keys in the range at the revision. The result is invalid if the budget is
+// exhausted, which the caller must check.
 //
-// The answer to a range has the count of the whole range. So listing n keys in pages of p would
-// look at n²/2p keys. Above countWalk the count is computed instead: the difference of two ranks in
-// the tree, less that of two ranks among the tombstones, corrected for the changes after the
-// revision (+1 for a key that was deleted, -1 for one that was created).
+// Every page of a range reports the count of the whole range, so counting by scan would make listing n keys in
+// pages of p visit n²/2p keys. Above countWalk, the count is computed from ranks instead: the keys in the tree,
+// minus the tombstones, corrected for the changes after the revision (+1 for a deletion, -1 for a creation).
 //
-// Which way is taken depends on how many deleted keys are still in the tree, and that differs from
-// member to member. So the charge depends only on the result.
+// The choice of method depends on how many tombstones remain in the tree, which differs between members. The
+// charge therefore depends only on the result.
 func (r *reading) count(keys *trivetpb.KeyRange) uint64 {
 	var n uint64
 	if r.past {
@@ -69,7 +68,7 @@ func (r *reading) countByRank(keys *trivetpb.KeyRange) uint64 {
 	return uint64(total)
 }
 
-// ranked is what ranks needs of a tree.
+// ranked is an ordered set with access by rank.
 type ranked interface {
 	Len() int
 	KeyAt(i int) string

@@ -2,10 +2,9 @@ package store
 
 import "cmp"
 
-// cow is an ordered map of which Views have copies. A copy costs O(1), and all Views that are
-// opened until the map changes share one. After that, a change copies the nodes that it touches. So
-// values in the map must never be changed in place, only replaced. (Sessions are an exception: see
-// session.)
+// cow is a copy-on-write ordered map that Views share. A copy costs O(1), and serves all Views opened until the
+// next change. A change then copies the nodes that it touches, so values must be replaced, never modified in
+// place. Sessions and pools track their own generations instead; see session.
 //
 // The zero value is not usable; see newCOW.
 type cow[K cmp.Ordered, V any] struct {
@@ -17,7 +16,7 @@ type cow[K cmp.Ordered, V any] struct {
 		Delete(K) (V, bool)
 		Len() int
 	}
-	// frozen is a copy of m as it is now; nil until a View needs one.
+	// frozen is a copy of the current m, or nil until a View needs one.
 	frozen *sortedMap[K, V]
 }
 
@@ -40,8 +39,7 @@ func (c *cow[K, V]) remove(key K) {
 	c.frozen = nil
 }
 
-// freeze makes the copy that the next Views share, if there is none. Like a change of the map, it
-// needs the store's write lock.
+// freeze makes the copy that the next Views share, unless it exists. It requires the store's write lock.
 func freeze[K cmp.Ordered, V any](c *cow[K, V]) {
 	if c.frozen == nil {
 		c.frozen = copyOf(c.m)

@@ -6,9 +6,8 @@ import (
 	"unsafe"
 )
 
-// threadTime returns the processor time of the calling thread. Between two calls from a goroutine
-// that is locked to its thread, it is the time that the goroutine itself has used, without that of
-// others on the same processor.
+// threadTime returns the CPU time of the calling thread. For a goroutine locked to its thread, the difference
+// of two calls is its own CPU time.
 func threadTime() time.Duration {
 	const threadClock = 3 // CLOCK_THREAD_CPUTIME_ID
 	var t syscall.Timespec

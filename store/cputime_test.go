@@ -6,6 +6,6 @@ import "time"
 
 var processStart = time.Now()
 
-// threadTime should return the thread's processor time. On systems other than Linux it returns the
-// elapsed time, which includes what others did meanwhile.
+// threadTime falls back to elapsed time on systems other than Linux, so it includes time spent on other
+// threads.
 func threadTime() time.Duration { return time.Since(processStart) }

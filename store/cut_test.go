@@ -24,8 +24,7 @@ func idle(t *testing.T, s *Store) (entries int) {
 	}
 }
 
-// Deleted and compacted keys are removed from memory even if nobody writes any more, and reads do
-// not pass them.
+// Compacted tombstones are freed even without further writes, so reads need not skip them.
 func TestIdleStoreFreesTombstones(t *testing.T) {
 	const keys = 20_000
 	s := New()
@@ -35,7 +34,7 @@ func TestIdleStoreFreesTombstones(t *testing.T) {
 	}
 	apply(t, s, e)
 	apply(t, s, entryOf(2, deleteRangeOp("", "")))
-	// Reads of the past keep what they need, and nothing is due because of that.
+	// An open View pins what it needs, and the pinned changes schedule no deadline.
 	old := view(t, s, 2)
 	idle(t, s)
 	require.Equal(t, s.Revision(), s.Stats().CompactRevision)
@@ -50,7 +49,7 @@ func TestIdleStoreFreesTombstones(t *testing.T) {
 	requireSound(t, s, true)
 }
 
-// While others write all the time, a leader need not propose anything for that.
+// Under steady writes, tombstones are freed without any Expire command.
 func TestBusyStoreFreesTombstonesWithoutExpire(t *testing.T) {
 	s := New()
 	keepRevisions(t, s, 1)

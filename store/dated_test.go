@@ -31,7 +31,7 @@ func atUnix(t testing.TB, s *Store, unixMS uint64, ops ...*trivetpb.Op) *trivetp
 	return apply(t, s, entry)[len(ops)-1]
 }
 
-// addBacklog adds keys that are due at time 2, and that take so many entries to delete.
+// addBacklog adds enough keys, due at time 2, that deleting them takes the given number of entries.
 func addBacklog(t testing.TB, s *Store, entries int) {
 	var ops []*trivetpb.Op
 	for i := range entries * datedPerEntry {

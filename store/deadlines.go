@@ -14,19 +14,18 @@ func (s *Store) NextDeadline() (clockMS uint64, ok bool) {
 	return next, next != never
 }
 
-// ClockMS returns the replicated clock, without a lock.
+// ClockMS returns the replicated clock without locking.
 func (s *Store) ClockMS() uint64 { return s.clock.Load() }
 
-// never is the deadline if there is none.
+// never stands for no deadline.
 const never = math.MaxUint64
 
-// dueKind is what is due. Among several with the same deadline, the lowest kind ends first. That is
-// part of the state machine, because one command ends only a limited number.
+// dueKind is the kind of object that a deadline belongs to. In the heaps, ties go to the lowest kind. That
+// order is part of the state machine, because one command processes only a limited number of deadlines.
 type dueKind uint8
 
 const (
-	// A lease comes before a wait: a request that waits for a lock exactly until its lease ends
-	// gets the lock.
+	// Leases expire before waits, so a waiter whose wait ends together with the holder's lease gets the lock.
 	dueLease dueKind = iota + 1
 	dueWaiter
 	dueSession
@@ -36,10 +35,10 @@ const (
 	dueAPIToken
 )
 
-// due is one deadline. Only the three numbers that before compares decide what ends first, so two
-// stores never differ in that.
+// due is one deadline. The order of expiry depends only on the three fields that before compares, so it is the
+// same on all members.
 type due struct {
-	// at is the heap's key: deadlineMS, or what that was before it was moved.
+	// at is the heap key. It lags behind deadlineMS after a renewal.
 	at         uint64
 	deadlineMS uint64
 	id         uint64
@@ -77,13 +76,11 @@ func (d *due) before(e *due) bool {
 	return cmp.Or(cmp.Compare(d.at, e.at), cmp.Compare(d.kind, e.kind), cmp.Compare(d.id, e.id)) < 0
 }
 
-// dueHeap has deadlines, the earliest first.
+// dueHeap is a min-heap of deadlines with lazy updates.
 //
-// A deadline usually only moves to a later time, and that of a busy session or lease does so with
-// every entry. So only deadlineMS is changed then. The position in the heap is corrected when the
-// deadline has come to the top (first). A deadline that is never the next one costs only the store
-// to deadlineMS. The deadline of a pool may also move to an earlier time, so it is removed and
-// added again.
+// A busy session or lease extends its deadline in every entry. That changes only deadlineMS, and first corrects
+// the heap position once the deadline reaches the top. A deadline that moves earlier must be removed and pushed
+// again.
 type dueHeap struct{ of []*due }
 
 func (h *dueHeap) push(d *due) {
@@ -105,7 +102,7 @@ func (h *dueHeap) remove(d *due) {
 	}
 }
 
-// first returns the earliest deadline, nil if there is none.
+// first returns the earliest deadline, or nil.
 func (h *dueHeap) first() *due {
 	for len(h.of) > 0 {
 		top := h.of[0]
@@ -150,7 +147,7 @@ func (h *dueHeap) down(i int) {
 	}
 }
 
-// earliest returns what ends next, however late that is. Its deadline is never if there is nothing.
+// earliest returns the next deadline, whether or not it has passed. Its deadlineMS is never if there is none.
 func (st *state) earliest() due { return st.earliestAmong(func(dueClass) bool { return true }) }
 
 // earliestAmong is earliest for some classes. For idempotency keys and uploads the id is 0.
@@ -171,11 +168,11 @@ func (st *state) earliestAmong(include func(dueClass) bool) due {
 	return next
 }
 
-// cutPauseMS is how long after an entry the leader proposes another one only to cut history. If
-// other entries come sooner, they do that, and none is needed.
+// cutPauseMS is how long after an entry the leader proposes another one just to cut history. On a busy cluster,
+// ordinary entries come sooner and do the cutting.
 const cutPauseMS = 10
 
-// nextDeadline returns what NextDeadline does.
+// nextDeadline computes the value that NextDeadline returns.
 func (st *state) nextDeadline() uint64 {
 	if st.hasSteps() {
 		return 0 // the leader paces the steps
@@ -190,14 +187,13 @@ func (st *state) nextDeadline() uint64 {
 	return min(next, st.nextCompaction())
 }
 
-// historySteps is how many times, in the period for which history is retained, an idle cluster
-// moves its compact revision because of age. Every entry moves it, so only an idle cluster needs
-// this.
+// historySteps is how often per retention period an idle cluster advances its compact revision. A busy cluster
+// advances it with every entry.
 const historySteps = 32
 
-// nextCompaction returns when the oldest retained revision, which must exist, can be compacted.
-// That is rounded up to a multiple of a step. So a busy minute in the past costs historySteps
-// entries at most, and not one for each of its milliseconds.
+// nextCompaction returns when the oldest retained revision, which must exist, can be compacted. The time is
+// rounded up to a step, so that compacting a busy period takes at most historySteps entries rather than one per
+// millisecond.
 func (st *state) nextCompaction() uint64 {
 	at := after(st.history.runs[0].clockMS, st.settings.HistoryMS)
 	step := max(1, st.settings.HistoryMS/historySteps)
@@ -207,7 +203,7 @@ func (st *state) nextCompaction() uint64 {
 	return at
 }
 
-// after returns the clock ms later, at most never.
+// after returns clockMS+ms, saturating at never.
 func after(clockMS, ms uint64) uint64 {
 	if clockMS > never-ms {
 		return never
@@ -215,7 +211,7 @@ func after(clockMS, ms uint64) uint64 {
 	return clockMS + ms
 }
 
-// keyedOrder returns the key by which idempotency keys are sorted: deadline, then key.
+// keyedOrder returns the sort key of an idempotency key: its deadline, then the key.
 func keyedOrder(deadlineMS uint64, key string) string {
 	b := make([]byte, 0, 8+len(key))
 	b = binary.BigEndian.AppendUint64(b, deadlineMS)

@@ -5,8 +5,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// delete deletes a key, or all keys of a range in byte order. Deleting a key that does not exist
-// succeeds and changes nothing.
+// delete deletes a key, or a range in key order. Deleting a missing key succeeds and changes nothing.
 func (a *applier) delete(op *trivetpb.DeleteOp, result *trivetpb.Result) *trivetpb.Problem {
 	out := &trivetpb.DeleteResult{}
 	result.Result = &trivetpb.Result_Delete{Delete: out}
@@ -42,13 +41,12 @@ func (a *applier) deleteOne(op *trivetpb.DeleteOp, out *trivetpb.DeleteResult, c
 	return nil
 }
 
-// deleteRange works in steps. The tree must not change during a scan, and for a large range a list
-// of all its keys would be large.
+// deleteRange alternates between collecting and deleting batches of keys. The tree must not change during a
+// scan, and collecting a whole range could take too much memory.
 func (a *applier) deleteRange(op *trivetpb.DeleteOp, out *trivetpb.DeleteResult) *trivetpb.Problem {
 	const step = 1024
 	r := a.reading()
-	// Count first, so that a range that is refused, or has only deleted keys, costs next to
-	// nothing.
+	// Count first, so that a range that is rejected, or holds only tombstones, costs almost nothing.
 	left := r.count(op.Range)
 	a.ranged += left
 	if a.ranged > MaxDeleteKeys {
@@ -80,8 +78,7 @@ func (a *applier) deleteRange(op *trivetpb.DeleteOp, out *trivetpb.DeleteResult)
 			return p
 		}
 		left -= uint64(len(found))
-		// The next step starts right after the last key. Everything before it is tombstones now,
-		// which a scan from the start would have to pass again.
+		// Resume after the last key, to avoid rescanning the new tombstones.
 		last := found[len(found)-1].chain.Key()
 		rest.Start = append(append(make([]byte, 0, len(last)+1), last...), 0)
 	}

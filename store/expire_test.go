@@ -9,7 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// TestNothingExpiresEarly: not even by a millisecond.
+// Nothing expires even a millisecond before its deadline.
 func TestNothingExpiresEarly(t *testing.T) {
 	s := New()
 	fine(t, s, 1000, grant(1000), opCommand(ttlPut("k", "", 2000)), acquire("lock", "", 3000, 0), acquire("lock", "", 9000, 1500),
@@ -49,7 +49,7 @@ func TestNothingExpiresEarly(t *testing.T) {
 	require.Zero(t, s.Stats().HistoryRevisions, "the history was compacted by age at last")
 }
 
-// TestWaiterGetsLockThatExpiresAtItsDeadline: the lease ends before the wait.
+// At equal deadlines, the lease expires before the wait.
 func TestWaiterGetsLockThatExpiresAtItsDeadline(t *testing.T) {
 	s := New()
 	fine(t, s, 0, acquire("lock", "first", 1000, 0), acquire("lock", "too short", 1000, 999), acquire("lock", "just right", 1000, 1000), acquire("lock", "longer", 1000, 5000))
@@ -61,8 +61,7 @@ func TestWaiterGetsLockThatExpiresAtItsDeadline(t *testing.T) {
 	require.Empty(t, info.Queue, "the other one's wait was over at 5,000")
 }
 
-// TestExpireIsBounded: a command ends a limited number of things and of keys, but at least one
-// thing.
+// One Expire processes a limited number of deadlines and keys, but always at least one deadline.
 func TestExpireIsBounded(t *testing.T) {
 	const leases = 10_000
 	s := New()
@@ -120,7 +119,7 @@ func TestExpireIsBounded(t *testing.T) {
 	require.Zero(t, s.Stats().Keys)
 }
 
-// fineFast is fine without checking the inside of the store.
+// fineFast is like fine, but skips the invariant checks.
 func fineFast(t testing.TB, s *Store, c *trivetpb.Command) *trivetpb.Result {
 	t.Helper()
 	r := apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{c}})[0]
@@ -128,8 +127,7 @@ func fineFast(t testing.TB, s *Store, c *trivetpb.Command) *trivetpb.Result {
 	return r
 }
 
-// TestAnIdleClusterCompactsInSteps: a busy second in the past is compacted with some entries, not
-// with one for each of its milliseconds.
+// Compacting a busy second takes a few entries, not one per millisecond.
 func TestAnIdleClusterCompactsInSteps(t *testing.T) {
 	s := New()
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryMs: 3200}))

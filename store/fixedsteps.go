@@ -25,7 +25,8 @@ const (
 	datedWork     = EntryWork / 2
 )
 
-// expireFixed continues the first count and the first build, and ends what is due, the earliest first.
+// expireFixed continues the first quota count and the first index build, and then processes the deadlines that
+// have passed, earliest first.
 func (a *applier) expireFixed(buildKeys uint32) {
 	if q := a.quotas.counting(); q != nil {
 		a.countFixed(q)

@@ -126,8 +126,8 @@ func FuzzCheckCommand(f *testing.F) {
 	})
 }
 
-// FuzzCheck: no operation makes Check or a View's Do panic, and one that Check accepts is not
-// answered as malformed.
+// FuzzCheck: no operation makes Check or a View's Do panic, and Do never rejects as malformed what Check
+// accepts.
 func FuzzCheck(f *testing.F) {
 	for _, op := range []*trivetpb.Op{putOp("a", "1"), deleteRangeOp("a", "b"), txnOp(getOp("a"), rangeOp("", "")), txnOp(putOp("a", ""), deleteOp("a"))} {
 		data, err := op.MarshalVT()

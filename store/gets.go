@@ -24,7 +24,7 @@ func (s *Store) Gets(keys [][]byte, items []Item) (revision uint64) {
 	table.FindAllByHash(hashes[:len(keys)], chains[:len(keys)])
 	for i, key := range keys {
 		c := chains[i]
-		if c != nil && c.Key() != keyString(key) { // another key has the same hash
+		if c != nil && c.Key() != keyString(key) { // a hash collision
 			c = table.Find(keyString(key))
 		}
 		versions[i] = c.Newest()
@@ -32,7 +32,7 @@ func (s *Store) Gets(keys [][]byte, items []Item) (revision uint64) {
 	revision = s.state.revision
 	s.mu.RUnlock()
 	for i := range keys {
-		// As in Get, this needs no lock: what is read of a version never changes.
+		// As in Get, no lock is needed, because the fields read here are immutable.
 		if v := versions[i]; v.Live() {
 			items[i] = itemOf("", v)
 		} else {

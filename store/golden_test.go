@@ -15,7 +15,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// What earlier versions have written never changes, and always means the same.
+// The golden files pin the bytes and the meaning of what earlier releases wrote.
 
 var update = flag.Bool("update", false, "write testdata/*.golden anew")
 
@@ -73,8 +73,8 @@ func TestGoldenEntry(t *testing.T) {
 // goldenHash2 is the state hash after the second golden entry.
 const goldenHash2 uint64 = 0xd013c5bb1eeb11b1
 
-// TestGoldenEntryOfEveryCommand is the same for commands that are not operations on keys, with
-// identities and guards. Ids, tokens and deadlines are the same as ever.
+// TestGoldenEntryOfEveryCommand does the same for commands other than key operations, with identities and
+// guards. It also pins IDs, tokens and deadlines.
 func TestGoldenEntryOfEveryCommand(t *testing.T) {
 	const lease, session = 0x61327cda7d247, 0x5e73ff6c1e17b
 	chunk := restoreChunk(5, 0, []byte("chunk"))
@@ -116,8 +116,7 @@ func TestGoldenEntryOfEveryCommand(t *testing.T) {
 
 func withoutHash(s Stats) Stats { s.Hash = 0; return s }
 
-// TestGoldenSnapshot: a file of this format can be read, and has the same content as ever. Another
-// version of the library may compress it differently, but the records must be the same.
+// The golden file must load and have the same records. Another zstd version may compress them differently.
 func TestGoldenSnapshot(t *testing.T) {
 	s := fullStore(t)
 	records := golden(t, "records2.golden", rawRecords(t, view(t, s, 0)))
@@ -130,8 +129,8 @@ func TestGoldenSnapshot(t *testing.T) {
 	requireSound(t, old, false)
 }
 
-// TestGoldenSnapshotOfFormat1: a file from before there were leases can still be read, with its
-// hash, and a state without any has the same records as then.
+// A file from before leases still loads with the same hash, and a state without leases still writes the same
+// records.
 func TestGoldenSnapshotOfFormat1(t *testing.T) {
 	s := sampleStore(t)
 	records, file := stored(t, "records1.golden"), stored(t, "snapshot1.golden")

@@ -10,10 +10,8 @@ import (
 // change.
 const MaxGuards = 16
 
-// guard fails unless every lock is held, and every partition is owned, with exactly the given
-// token, in the same step as the command that follows. That makes fencing tokens work for writes to
-// the store itself: if a holder's lease has ended while the process was suspended, its write is
-// refused.
+// guard fails unless every lock or partition is held with exactly the given token. The check is atomic with the
+// command, so it fences writes to the store itself: a holder that lost its lease while suspended cannot write.
 func (a *applier) guard(guards []*trivetpb.Guard) *trivetpb.Problem {
 	for i, g := range guards {
 		var p *trivetpb.Problem

@@ -8,20 +8,20 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// The state hash is for comparing members: equal logs give equal hashes, and any difference in a
-// live item, or in the numbers beside them, gives another hash except for one chance in 2^64. It
-// protects against bugs and flipped bits, not against somebody who looks for collisions.
+// Members compare the state hash to detect divergence. Equal logs give equal hashes, and different states
+// collide with a probability of 2^-64. It protects against bugs and bit flips, not against deliberate
+// collisions.
 //
-// It has two layers. Each live item has an xxhash64 of everything that a reader can see of it. The
-// sum of these, modulo 2^64, does not depend on their order. So a write costs one hash and two
-// additions, and a whole store can be checked in one scan. The state's hash combines that sum with
-// the revision, the compact revision, the replicated clock and the settings. All of them follow
-// from the log, and a store that compacts at another point is as wrong as one that has lost a
-// write. Leases, locks, sessions and remembered answers have a sum of their own (restHash), of
-// hashes over a few numbers each. The index is left out: members compare hashes at equal indexes,
-// and a backup keeps its hash when it is restored into another cluster.
+// Each live item has an xxhash64 of everything that a reader can see. Their sum modulo 2^64 is independent of
+// order, so a write costs one hash and two additions, and a scan can verify the whole store. Leases, locks,
+// sessions, cached results and the like have a second sum (restHash).
+//
+// The state hash combines both sums with the revision, the compact revision, the replicated clock and the
+// settings. The log determines all of these, so a member that compacts at another point has diverged too. The
+// log index is excluded: members compare hashes at equal indexes, and a backup keeps its hash in another
+// cluster.
 
-// Every kind of hash begins with a byte of its own, so that one kind never equals another.
+// Each kind of object has its own tag byte, which separates the hash domains.
 const (
 	hashState    = 'S'
 	hashItem     = 'I'
@@ -52,8 +52,8 @@ const (
 	hashInstance  = 'i'
 )
 
-// itemHash covers the key, the value and all numbers of the version except Sub and Prev. Lengths
-// come first, so that no two items have the same bytes.
+// itemHash covers the key, the value and the version's metadata, except Sub and Prev. The lengths come first,
+// so the encoding is unambiguous.
 func itemHash(key string, v *keyindex.Version) uint64 {
 	var header [1 + 4 + 4 + 4*8]byte
 	header[0] = hashItem
@@ -71,14 +71,14 @@ func itemHash(key string, v *keyindex.Version) uint64 {
 	return d.Sum64()
 }
 
-// keepHash is itemHash of a new version, which keeps it if it can.
+// keepHash returns the itemHash of a new version, and caches it in the version if there is space.
 func keepHash(key string, v *keyindex.Version) uint64 {
 	hash := itemHash(key, v)
 	v.KeepHash(hash)
 	return hash
 }
 
-// hashOf is itemHash of a version that may have kept it.
+// hashOf returns a version's itemHash, from its cache if possible.
 func hashOf(key string, v *keyindex.Version) uint64 {
 	if hash := v.KeptHash(); hash != 0 {
 		return hash
@@ -86,10 +86,9 @@ func hashOf(key string, v *keyindex.Version) uint64 {
 	return itemHash(key, v)
 }
 
-// stateHash is the hash in Stats and in the header of a snapshot. It combines the items' sum, that
-// of the rest (restHash), and those numbers of stats that are not counted from items. Numbers that
-// are always 0 in the states of earlier versions are left out if they are 0, because members of two
-// versions compare their hashes.
+// stateHash returns the hash in Stats and in a snapshot's header. It combines the item sum, restHash, and the
+// fields of stats that are not derived from items. Fields that older releases lack are omitted when 0, so that
+// members of different releases agree.
 func stateHash(sum, rest uint64, stats Stats) uint64 {
 	b := make([]byte, 0, 80)
 	b = append(b, hashState)
@@ -108,10 +107,9 @@ func stateHash(sum, rest uint64, stats Stats) uint64 {
 	return xxhash.Sum64(b)
 }
 
-// restHash is the part of the state's hash that is not about items: a sum over leases, locks,
-// waiters, pools, sessions, remembered answers and the upload, and the numbers from which ids and
-// tokens are drawn. If there is none of these it is 0 and left out of the state's hash, which is
-// then the same as in versions that did not have them.
+// restHash is the part of the state hash that covers everything except items: leases, locks, waiters, pools,
+// sessions, cached results, indexes, the upload, and the ID and token counters, among others. It is 0 if there
+// are none, so the state hash then matches that of releases without them.
 func (st *state) restHash() uint64 {
 	rest := st.totals.rest + st.lineage.hash() + st.settings.Capacity.hash() + st.quotas.hash()
 	for _, x := range st.indexes {
@@ -129,8 +127,8 @@ func (st *state) restHash() uint64 {
 	return rest
 }
 
-// ownerHash is the part of a lease's or session's hash that says under which name of an API token it was
-// made. It is 0 if there is none, as in versions that had no tokens.
+// ownerHash covers the token name that owns a lease, session or other object. It is 0 without an owner, as in
+// releases that had no tokens.
 func ownerHash(id uint64, owner string) uint64 {
 	if owner == "" {
 		return 0

@@ -17,7 +17,7 @@ const (
 	queueHeapBytes                  = 1024
 )
 
-// dataHeapBytes estimates the memory of the live data, with so many dated leases and queues.
+// dataHeapBytes estimates the memory of the live data, given the numbers of dated leases and queues.
 func (t *totals) dataHeapBytes(dates, queues int) uint64 {
 	return t.bytes + t.indexBytes + t.padding + uint64(t.ttls)*ttlHeapBytes + uint64(dates)*dateHeapBytes +
 		uint64(t.retries.groups)*groupHeapBytes + uint64(t.retries.uniques)*uniqueHeapBytes + uint64(queues)*queueHeapBytes
@@ -38,7 +38,7 @@ func (st *state) heapBytes() uint64 {
 	return st.totals.dataHeapBytes(len(st.dates.of), btreeOf(&st.queues).Len()) + st.otherHeapBytes(st.leases.len(), &st.totals)
 }
 
-// heapBytes returns that of the state in a file that was verified.
+// heapBytes estimates the memory of the state in a verified file.
 func (in *snapshotReader) heapBytes() uint64 {
 	t, dates := in.totals, 0
 	t.ttls, t.indexBytes = in.rest.totals.ttls, in.rest.totals.indexBytes
@@ -48,7 +48,8 @@ func (in *snapshotReader) heapBytes() uint64 {
 	return t.dataHeapBytes(dates, in.queues) + in.rest.otherHeapBytes(in.leaseCount(), &t)
 }
 
-// otherHeapBytes is for leases other than TTLs, remembered responses, and building indexes and groups.
+// otherHeapBytes covers leases other than TTLs, cached results, and the temporary memory for loading indexes
+// and groups.
 func (st *state) otherHeapBytes(leases int, t *totals) uint64 {
 	// Sorting takes this much more per entry than the entry is charged. ItemOverheadBytes covers half of that
 	// for one entry per key.

@@ -91,5 +91,5 @@ func TestARestoreLeavesOpenViewsAlone(t *testing.T) {
 		apply(t, s, entryOf(1_000_000, putOp("a", "3")))
 	}
 	require.Equal(t, map[string]string{"a": "2"}, contents(v))
-	requireSound(t, s, true) // the View keeps nothing of the new state
+	requireSound(t, s, true) // the View pins nothing in the new state
 }

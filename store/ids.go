@@ -6,15 +6,14 @@ import (
 	"trivet/trivetpb"
 )
 
-// idBits is the size of ids: every JSON reader keeps integers of that size exactly.
+// idBits keeps IDs small enough for every JSON parser to represent exactly.
 const idBits = 52
 
 const goldenRatio = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
 
-// generateID returns the next id for a lease or a session. It is SplitMix64 (Steele, Lea and Flood,
-// "Fast splittable pseudorandom number generators"), starting from the cluster's seed. So the state
-// machine determines the ids, and still an id from one cluster most likely means nothing in
-// another, even if that was restored from the same backup.
+// generateID returns an unused ID for a lease or session. It runs SplitMix64 (Steele, Lea and Flood, "Fast
+// splittable pseudorandom number generators") from the cluster's seed. IDs are thus deterministic, yet unlikely
+// to be valid in another cluster, even one restored from the same backup.
 func (st *state) generateID() uint64 {
 	for {
 		if id, ok := st.tryID(scramble(st.seed + st.nextID*goldenRatio)); ok {
@@ -23,8 +22,8 @@ func (st *state) generateID() uint64 {
 	}
 }
 
-// generateLeaseID is generateID, except that the delays of jobs get ascending IDs. Leases with the same deadline
-// end in the order of their IDs, so jobs that are due together become ready in commit order.
+// generateLeaseID is like generateID, except that the delays of jobs get ascending IDs. Leases with the same
+// deadline expire in ID order, so jobs that are due together become ready in commit order.
 func (st *state) generateLeaseID(l *lease) uint64 {
 	const first = 1 << 40 // above the IDs that people type
 	if l.delay && st.settings.Level >= LevelGroups {
@@ -37,7 +36,7 @@ func (st *state) generateLeaseID(l *lease) uint64 {
 	return st.generateID()
 }
 
-// tryID uses up one draw, and reports whether the ID that n stands for is free.
+// tryID advances the ID counter, truncates n to an ID, and reports whether that is free.
 func (st *state) tryID(n uint64) (id uint64, free bool) {
 	st.nextID++
 	id = n & (1<<idBits - 1)
@@ -54,7 +53,7 @@ func scramble(z uint64) uint64 {
 	return z ^ z>>31
 }
 
-// mix hashes a few numbers; kind says what they are.
+// mix hashes a few numbers. kind separates the hash domains.
 func mix(kind byte, numbers ...uint64) uint64 {
 	h := uint64(kind)
 	for _, n := range numbers {
@@ -63,20 +62,19 @@ func mix(kind byte, numbers ...uint64) uint64 {
 	return h
 }
 
-// Limits of ttls. Apply enforces them, so they may only change with a new level.
+// Limits of TTLs. Apply enforces them, so they may change only with a feature level.
 const (
-	// MinTTLMS and MaxTTLMS limit the ttl of keys, leases, locks and pools: from a second to ten
-	// years of 365 days.
+	// MinTTLMS and MaxTTLMS limit the TTL of keys, leases, locks and pools: from one second to 3,650 days.
 	MinTTLMS = 1000
 	MaxTTLMS = 10 * 365 * dayMS
-	// dayMS was the longest ttl below levelYears.
+	// dayMS is the maximum TTL below levelYears.
 	dayMS = 24 * 60 * 60 * 1000
 	// MaxSessionTTLMS limits the TTL of sessions at every level, so that abandoned ones do not fill the
 	// shared table.
 	MaxSessionTTLMS = dayMS
 )
 
-// longestTTL returns the longest ttl at that level, in milliseconds.
+// longestTTL returns the maximum TTL at a level, in milliseconds.
 func longestTTL(level uint64) uint64 {
 	if level < levelYears {
 		return dayMS

@@ -41,9 +41,9 @@ func (a *applier) eagerWork() uint64 {
 	return a.store.eagerWork
 }
 
-// unindexErased removes the entries of the keys that the command has deleted, and cannot write again, for
-// about so much work. It runs after the last operation, so that a transaction that fails earlier pays
-// nothing, and in the order of the values, which avoids most cache misses.
+// unindexErased removes the index entries of the keys that the command has deleted, until it has done about the
+// given work. It runs after the last operation, so that a transaction that fails earlier pays nothing, and in
+// the order of the values, which avoids most cache misses.
 func (a *applier) unindexErased(work uint64) {
 	if len(a.erased) == 0 {
 		return
@@ -113,7 +113,7 @@ func (a *applier) removeStale(d staleDocument) {
 	a.removedStale = append(a.removedStale, d)
 }
 
-// removeStaleUnder removes the stale documents with a prefix until the command has done so much work, and
+// removeStaleUnder removes the stale documents with a prefix until the command's work reaches until, and
 // reports whether there were none.
 func (a *applier) removeStaleUnder(prefix string, until uint64) (none bool) {
 	d, ok := firstStale(a.stale.m, prefix)

@@ -16,19 +16,17 @@ const ItemOverheadBytes = 128
 // in etcd.
 type Item struct {
 	Key string
-	// Value points into the store's memory and must not be changed. It is never nil.
+	// Value aliases the store's memory and must not be modified. It is never nil.
 	Value []byte
-	// CreateRevision is the revision that created the key, after its last deletion; ModRevision is
-	// that of its last write.
+	// CreateRevision is the revision that last created the key, and ModRevision the one that last wrote it.
 	CreateRevision, ModRevision uint64
-	// Version counts the writes since the key was created; the first one makes it 1.
+	// Version counts the writes since the key was created, starting at 1.
 	Version uint64
-	// Lease is 0 for none.
+	// Lease is the ID of the key's lease, or 0.
 	Lease uint64
 }
 
-// Proto returns the item as a message. The message shares the item's bytes, which must not be
-// changed.
+// Proto returns the item as a message. It aliases the item's bytes, which must not be modified.
 func (i Item) Proto() *trivetpb.Item {
 	return &trivetpb.Item{
 		Key:            keyBytes(i.Key),
@@ -59,11 +57,11 @@ func itemBytesOf(keyLen int, v *keyindex.Version) uint64 {
 	return uint64(keyLen) + uint64(v.ValueLen()) + ItemOverheadBytes
 }
 
-// keyString returns b as a string without copying it. b must not change while the string is used.
-// If b is the key of an operation or of a read, the string must not be kept.
+// keyString returns b as a string without copying. b must not change while the string is in use, so a string
+// made from a request's key must not be retained.
 func keyString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
-// keyBytes returns s as bytes without copying it; they must not be changed.
+// keyBytes returns s as bytes without copying. They must not be modified.
 func keyBytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
 
 // PrefixRange returns the range of all keys that begin with p; an empty prefix is for all keys. The

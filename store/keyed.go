@@ -8,15 +8,14 @@ import (
 	"trivet/trivetpb"
 )
 
-// The memory of an idempotency key beside its content. These are part of the state machine and must
-// never change. TestChargeOfIdempotencyKeysCoversTheHeap measures the second.
+// The memory overhead of an idempotency key. These are part of the state machine and must never change.
+// TestChargeOfIdempotencyKeysCoversTheHeap measures the second.
 const (
 	keyedOverheadBytes   = 256
 	compactOverheadBytes = 192
 )
 
-// keyed is the remembered result of an idempotency key. It is never changed. It has exactly 64
-// bytes, a size class.
+// keyed is the cached result of an idempotency key. It is immutable, and has exactly 64 bytes, a size class.
 type keyed struct {
 	// record is the entry's key in state.keyed, followed by the encoded result if that is small:
 	//
@@ -111,7 +110,7 @@ func (k *keyed) hash() uint64 {
 
 func (st *state) addKeyed(k *keyed) {
 	if old := st.keyedOf(k.key(), k.owner()); old != nil {
-		st.removeKeyed(old) // the same command has restored a state that has this key
+		st.removeKeyed(old) // the same command has restored a backup that contains this key
 	}
 	byDeadline, byKey := k.order()
 	btreeOf(&st.keys).Set(byKey, k)

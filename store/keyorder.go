@@ -5,12 +5,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// keyOrder checks that the versions in a snapshot come in order, and that each could follow from
-// the one before it by a put, add or delete.
+// keyOrder checks that a snapshot's versions are sorted, and that each is a valid successor of the previous
+// one.
 type keyOrder struct {
 	in    *snapshotReader
-	chain *keyindex.Chain   // of the last key; nil before the first
-	last  *keyindex.Version // nil before the first, and after the last version of each key
+	chain *keyindex.Chain   // of the current key; nil before the first
+	last  *keyindex.Version // the current key's latest version; nil between keys
 	// A reader that keeps no versions needs only the last two, and reuses their memory in turn.
 	scratch [2]struct {
 		version keyindex.OutOfLineVersion
@@ -19,11 +19,11 @@ type keyOrder struct {
 	scratchChain keyindex.ScratchChain
 }
 
-// add returns the version, and the chain of its key. It does not add the version to the chain. m
-// may be used again.
+// add validates a record, and returns its key's chain and its version. It does not link the version into the
+// chain. The caller may reuse m.
 func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.Version, error) {
 	in := k.in
-	key := keyString(m.Key) // valid until m is used again
+	key := keyString(m.Key) // valid until m is reused
 	bad := func(what string) (*keyindex.Chain, *keyindex.Version, error) {
 		return nil, nil, corruptf("record %d, a version of revision %d: %s", in.records-1, m.ModRevision, what)
 	}
@@ -72,7 +72,7 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 	default:
 		v = keyindex.NewVersion(prev, m.ModRevision, m.Sub, numbers, m.Value)
 		if v.Flags&keyindex.IsOutOfLine != 0 {
-			m.Value = nil // it belongs to the version now
+			m.Value = nil // the version retains it
 		}
 	}
 	retained := v.Mod > in.header.CompactRevision
@@ -101,8 +101,8 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 	return k.chain, v, nil
 }
 
-// finishKey counts the newest version of a key, and attaches the key to its lease. Older versions
-// may name leases that have ended since.
+// finishKey adds the current key's newest version to the totals, and attaches the key to its lease. Older
+// versions may name leases that no longer exist.
 func (k *keyOrder) finishKey() error {
 	if !k.last.Live() {
 		k.last = nil
@@ -120,7 +120,7 @@ func (k *keyOrder) finishKey() error {
 		}
 		limit := MaxLeaseKeys
 		if l.pool != "" {
-			limit += MaxPartitions + 1 // the instance's own keys, which are allowed beside the others
+			limit += MaxPartitions + 1 // the instance's pool keys do not count toward the limit
 		}
 		if keys > limit {
 			return corruptf("lease %d has more than %d keys", id, limit)

@@ -12,19 +12,18 @@ const (
 	MaxLeaseKeys = 100_000
 )
 
-// lease is a lease. Views have it too, so it is replaced and never changed.
+// lease is a lease in the state. Views share it, so it is replaced rather than modified.
 type lease struct {
 	ttlMS uint64
-	// deadlineMS is when the lease may be ended. Until an Expire command does that it is alive,
-	// however late: time alone changes no state.
+	// deadlineMS is when the lease becomes due. It stays valid until an entry expires it: time alone never
+	// changes the state.
 	deadlineMS uint64
-	// lock is the name of the lock that is held by the lease; empty if there is none.
+	// lock names the lock that this lease holds, if any.
 	lock string
-	// pool and instance are set for the lease of an instance: the pool's name and the instance's
-	// token.
+	// pool and instance are the pool's name and the instance's token, if this is an instance's lease.
 	pool     string
 	instance uint64
-	// own: it is the lease of a put's ttl_ms, and ends with its last key.
+	// own marks a per-key lease, which implements a TTL and ends with its last key.
 	own bool
 	// delay marks the own lease of a delayed job, which becomes ready when the lease ends.
 	delay bool
@@ -32,7 +31,7 @@ type lease struct {
 	dated bool
 	// urgent marks the own lease of a job in flight or a follower entry, from LevelMeter.
 	urgent bool
-	// run belongs to the writer, and stays the same while the lease lives.
+	// run is owned by the writer, and shared by all copies of the lease.
 	run *leaseRun
 	// owner is the name of the API token that made the lease, if any. The leases of locks, instances
 	// and follower entries have one from levelFair on, and those of other keys' TTLs never.
@@ -42,7 +41,7 @@ type lease struct {
 // leaseRun is the part of a lease that Views do not need.
 type leaseRun struct {
 	due due
-	// keys is the keys whose newest version names the lease.
+	// keys holds the keys whose newest version names the lease.
 	keys keySet
 }
 
@@ -67,7 +66,7 @@ func (l *lease) class() dueClass {
 	return classLeases
 }
 
-// holds reports whether a lock or an instance depends on the lease. A restored backup has neither.
+// holds reports whether a lock or an instance depends on the lease. A restore drops such leases.
 func (l *lease) holds() bool { return l.lock != "" || l.pool != "" }
 
 func (a *applier) leaseGrant(c *trivetpb.LeaseGrant, result *trivetpb.Result) *trivetpb.Problem {
@@ -99,8 +98,7 @@ func (a *applier) leaseKeepAlive(c *trivetpb.LeaseKeepAlive, result *trivetpb.Re
 	return nil
 }
 
-// leaseRevoke ends a lease and deletes its keys, at one revision. If it is a lock's lease, the lock
-// is released.
+// leaseRevoke removes a lease and deletes its keys in one revision. Revoking a lock's lease releases the lock.
 func (a *applier) leaseRevoke(c *trivetpb.LeaseRevoke, result *trivetpb.Result) *trivetpb.Problem {
 	l, p := a.findLease(c.Lease)
 	if p != nil {
@@ -125,8 +123,8 @@ func (a *applier) findLease(id uint64) (lease, *trivetpb.Problem) {
 	return l, a.checkFollowerLease(id, l)
 }
 
-// roomForLease refuses another lease if the limit is reached. ofLock says whether it would be a
-// lock's.
+// roomForLease returns a problem if the limit on leases is reached. ofLock selects the limit for the leases of
+// locks.
 func (a *applier) roomForLease(ofLock bool) *trivetpb.Problem {
 	r := sharedLeases
 	if ofLock {
@@ -139,7 +137,7 @@ func (a *applier) roomForLease(ofLock bool) *trivetpb.Problem {
 	return a.blame(r, a.account, tooManyLeases(n))
 }
 
-// leasesSharingLimit returns the number of leases that share the limit with such a lease.
+// leasesSharingLimit counts the leases under the limit that ofLock selects.
 func (st *state) leasesSharingLimit(ofLock bool) int {
 	switch {
 	case st.settings.Level < levelShares:
@@ -156,7 +154,7 @@ func tooManyLeases(n int) *trivetpb.Problem {
 	return problemf(trivetpb.Code_OVERLOADED, "the cluster already has the maximum of %d leases", n)
 }
 
-// grant makes a lease. The caller must have checked the limit.
+// grant creates a lease and returns its ID. The caller must have checked the limit.
 func (st *state) grant(l lease) (id uint64) {
 	if id = st.generateLeaseID(&l); !l.dated {
 		l.deadlineMS = after(st.clockMS, l.ttlMS)
@@ -216,15 +214,15 @@ func (st *state) dropLease(id uint64, l lease) {
 	st.leases.remove(id)
 }
 
-// endLease deletes a lease's keys, in byte order, removes the lease, and releases its lock or
-// removes its instance from the pool. It returns the number of keys.
+// endLease deletes a lease's keys in key order, removes the lease, and releases its lock or removes its pool
+// instance. It returns the number of keys.
 func (a *applier) endLease(id uint64, l lease) uint64 {
 	keys := l.run.keys.all() // a copy, because erase removes them from the set one by one
 	for _, key := range keys {
 		c := a.table.Find(key)
 		a.erase(c, c.Newest())
 	}
-	a.orphans = a.orphans[:0] // dropLease ends the lease already
+	a.orphans = a.orphans[:0] // erase has listed the lease as an orphan, but it is dropped here
 	a.dropLease(id, l)
 	if l.delay || a.settings.Level >= LevelGroups { // a client may have given delayed/ID another TTL
 		for _, key := range keys {

@@ -71,8 +71,7 @@ func TestRevokingALease(t *testing.T) {
 	require.Equal(t, revision+1, r.Revision, "without a key it makes no revision")
 }
 
-// TestWritesChangeLeaseAttachment: the rows are what happens to the key "k", which is first attached to
-// lease 1 of two. own is the lease of a put's ttl.
+// Each case writes the key "k", which starts on the first of two leases. own is the lease of a put's TTL.
 func TestWritesChangeLeaseAttachment(t *testing.T) {
 	prev := leasePut("k", "", 0)
 	prev.GetPut().Prev = true
@@ -144,7 +143,7 @@ func TestWritesChangeLeaseAttachment(t *testing.T) {
 	}
 }
 
-// TestFailedTxnUndoesItsLeases, and the ids that it has drawn are drawn again.
+// The IDs that the failed txn generated are generated again.
 func TestFailedTxnUndoesItsLeases(t *testing.T) {
 	s, other := New(), New()
 	for _, s := range []*Store{s, other} {
@@ -223,7 +222,7 @@ func TestLeaseCountLimit(t *testing.T) {
 		require.Equal(t, trivetpb.Code_OVERLOADED, r.Problem.GetCode(), "%v", c)
 		require.Contains(t, r.Problem.Detail, "1000000 leases")
 	}
-	// The next in the queue takes over the room of the old holder's lease.
+	// The next waiter's lease replaces the old holder's, even at the limit.
 	r := apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{release("held", 1), revoke(last), grant(1000), grant(1000)}})
 	require.Nil(t, r[0].Problem)
 	require.Nil(t, r[2].Problem)
@@ -300,7 +299,7 @@ func TestLeasePagination(t *testing.T) {
 	require.False(t, ok)
 }
 
-// TestIDsDeriveFromSeed: two clusters have different ids, and the first seed is kept.
+// Two clusters generate different IDs, and the first seed is permanent.
 func TestIDsDeriveFromSeed(t *testing.T) {
 	draw := func(seeds ...uint64) (ids []uint64) {
 		s := New()

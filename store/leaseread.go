@@ -1,6 +1,6 @@
 package store
 
-// LeaseInfo is a lease as of the replicated clock.
+// LeaseInfo describes a lease at the current replicated clock.
 type LeaseInfo struct {
 	ID, TTLMS uint64
 	// RemainingMS is the time until the lease expires. It is 0 if the lease is due but no Expire
@@ -11,16 +11,16 @@ type LeaseInfo struct {
 	ExpiresAtMS uint64
 	// Keys is the number of keys attached to it.
 	Keys uint64
-	// Lock is the name of the lock held by the lease; empty if there is none.
+	// Lock names the lock that the lease holds, if any.
 	Lock string
-	// Pool is the name of the pool whose instance has this lease; empty if there is none.
+	// Pool names the pool, if the lease belongs to an instance.
 	Pool string
 	// Owner is the name of the API token that granted the lease, if any. It is empty for the lease of a
 	// lock, instance or key.
 	Owner string
 }
 
-// Lease returns the lease with this id, and whether there is one.
+// Lease returns the lease with the given ID, and whether it exists.
 func (s *Store) Lease(id uint64) (LeaseInfo, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -73,9 +73,8 @@ func (st *state) remaining(deadlineMS uint64) uint64 {
 	return max(deadlineMS, st.clockMS) - st.clockMS
 }
 
-// LeaseKeys returns up to limit keys of the lease in byte order, whether there are more, and
-// whether the lease exists. It holds the store's read lock while it lists them, so the caller must
-// choose a moderate limit.
+// LeaseKeys returns up to limit keys of the lease in byte order, whether there are more, and whether the lease
+// exists. It holds the read lock, so limit should be moderate.
 func (s *Store) LeaseKeys(id uint64, limit int) (keys []string, more bool, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -93,9 +92,8 @@ func (s *Store) LeaseKeys(id uint64, limit int) (keys []string, more bool, ok bo
 	return keys, more, true
 }
 
-// Leases returns up to limit leases in the order of their ids, starting after the given id (0 for
-// the first), and whether there are more. It holds the store's read lock while it lists them, so
-// the caller must choose a moderate limit.
+// Leases returns up to limit leases in ID order after the given ID (0 to start), and whether there are more. It
+// holds the read lock, so limit should be moderate.
 func (s *Store) Leases(after uint64, limit int) (infos []LeaseInfo, more bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -28,7 +28,7 @@ const Level = 10
 // The first level with each feature. These are part of the state machine and must never change.
 // The levels of the Raft configuration are in raftconf/level.go.
 const (
-	// levelDetailUncounted excludes the text of a remembered problem from the state (answers.go).
+	// levelDetailUncounted excludes the text of a cached problem from the state (resultcache.go).
 	levelDetailUncounted = 2
 	// levelBounded limits restores (store/backup.go) and the keys that a command visits (budget.go).
 	levelBounded = 2
@@ -122,8 +122,8 @@ const (
 	levelEncodedTwice = 10
 )
 
-// formatOf returns the format of snapshots at a level. So it is also the newest format that a
-// version can read if it knows no higher level.
+// formatOf returns the snapshot format of a level. It is also the newest format that a release limited to that
+// level can read.
 func formatOf(level uint64) uint32 {
 	switch {
 	case level == 0:
@@ -142,7 +142,7 @@ func formatOf(level uint64) uint32 {
 	return 8 // 8 added stale documents, urgent leases, and quotas that count index entries
 }
 
-// Level returns the state's level.
+// Level returns the state's feature level.
 func (s *Store) Level() uint64 {
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()
@@ -279,7 +279,7 @@ func unknownBefore(what string) *trivetpb.Problem {
 	return problemf(trivetpb.Code_BAD_REQUEST, "the cluster supports %s only after all members are upgraded: complete the upgrade, run trivet cluster finalize if it is held, and retry", what)
 }
 
-// etcdFeatureIn returns what in the command needs LevelEtcd; "" if nothing does.
+// etcdFeatureIn names a feature in the command that needs LevelEtcd, or returns "".
 func etcdFeatureIn(c *trivetpb.Command) string {
 	switch c := c.Command.(type) {
 	case *trivetpb.Command_Compact:
@@ -312,7 +312,7 @@ func etcdFeatureInOp(op *trivetpb.Op) string {
 	return ""
 }
 
-// etcdFeatureInOne is etcdFeatureInOp without the operations of a txn.
+// etcdFeatureInOne is like etcdFeatureInOp, but does not descend into a txn's operations.
 func etcdFeatureInOne(op *trivetpb.Op) string {
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Put:
@@ -333,7 +333,7 @@ func etcdFeatureInOne(op *trivetpb.Op) string {
 	return ""
 }
 
-// longestTTLIn returns the longest ttl in the command, in milliseconds.
+// longestTTLIn returns the longest TTL in the command, in milliseconds.
 func longestTTLIn(c *trivetpb.Command) uint64 {
 	switch c := c.Command.(type) {
 	case *trivetpb.Command_Op:

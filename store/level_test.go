@@ -83,8 +83,8 @@ func TestSnapshotNeedsSupportedLevelAndFormat(t *testing.T) {
 	require.ErrorIs(t, again.Restore(bytes.NewReader(older)), ErrSnapshotCorrupt)
 }
 
-// Members of two versions make the same of a backup, because the state's level decides and not what
-// each version knows.
+// Members of two releases treat a backup alike, because the state's level decides, not the highest that each
+// supports.
 func TestAllVersionsRejectBackupOfHigherLevel(t *testing.T) {
 	file := snapshotOf(t, leveled(t)).Bytes()
 	restore := []*trivetpb.Command{restoreChunk(7, 0, file), restoreCommit(7, uint64(len(file)))}

@@ -12,8 +12,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// An id or token that is drawn after a recovery was not drawn before it by any member, nor after an
-// earlier recovery. The same recovery may be repeated.
+// IDs and tokens issued after a recovery differ from all issued before it or after an earlier recovery.
+// Repeating a recovery is harmless.
 func TestSkipDraws(t *testing.T) {
 	s := New()
 	for recoveries := 1; recoveries < 4; recoveries++ {

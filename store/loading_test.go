@@ -399,7 +399,7 @@ func TestVerifyAndLoadAgree(t *testing.T) {
 	}
 	require.Greater(t, accepted, 50, "altered states that were loaded")
 
-	// Verification used to miss this.
+	// Verification must reject this too.
 	records := decodeRecords(t, rawRecords(t, view(t, stale, 0)))
 	for _, m := range slices.Backward(records) {
 		if d := m.GetStale(); d != nil {

@@ -8,7 +8,7 @@ import (
 
 // Limits of locks. Apply enforces them, so they must never change.
 const (
-	// MaxLockNameBytes is the longest name; the shortest has one byte.
+	// MaxLockNameBytes is the maximum length of a lock's name, which cannot be empty.
 	MaxLockNameBytes = 1024
 	MaxOwnerBytes    = 1024
 	// MaxWaitMS is the longest wait of one request for a lock.
@@ -17,18 +17,17 @@ const (
 	MaxWaiters = 100_000
 )
 
-// lock is a lock that is held. A lock that nobody holds does not exist.
+// lock is a held lock. Free locks have no state.
 //
-// A token is given out when a request comes, not when it gets the lock, from one sequence for all
-// locks. The queue is first come, first served, so its order is that of the tokens, and each holder
-// of a lock has a greater token than all before it. That is what a fencing token needs.
+// A request gets its token on arrival, from one sequence for all locks. The queue is FIFO, so it is in token
+// order, and each holder's token exceeds those of all earlier holders, as fencing requires.
 type lock struct {
 	token uint64
-	// lease is the lease that the lock depends on. The lease names the lock.
+	// lease is the holder's lease, which names the lock in turn.
 	lease uint64
 	owner string
-	// queue has the tokens of the waiting requests; nil if there never was one. It belongs to the
-	// writer. Views compute it from the waiters.
+	// queue holds the waiters' tokens, and is nil until the first one arrives. It is owned by the writer; Views
+	// derive it from the waiters.
 	queue *sortedMap[uint64, struct{}]
 }
 
@@ -37,9 +36,9 @@ type waiter struct {
 	lock       string
 	owner      string
 	account    string // the token name that it is charged to
-	ttlMS      uint64 // of its future lease
-	deadlineMS uint64 // of the wait
-	due        *due   // belongs to the writer
+	ttlMS      uint64 // of the lease that it will get
+	deadlineMS uint64 // when the wait times out
+	due        *due   // owned by the writer
 }
 
 func (l *lock) hash(name string) uint64 {
@@ -86,10 +85,9 @@ func (a *applier) lockAcquire(c *trivetpb.LockAcquire, result *trivetpb.Result) 
 	return nil
 }
 
-// continueWait makes the request take over the position of an earlier one that waits for the lock
-// or already holds it. It returns false if there is no such position. A single wait is limited, so
-// that a process that is gone does not stay in the queue for long; a process that is still there
-// asks again in time.
+// continueWait lets a request take over the queue position, or the lock, of an earlier request, and reports
+// whether it did. Each wait is limited so that dead clients leave the queue; a live client keeps its position
+// by continuing before the timeout.
 func (a *applier) continueWait(c *trivetpb.LockAcquire, name string, l lock, result *trivetpb.Result) bool {
 	if len(c.Continues) == 0 || a.settings.Level < levelContinues {
 		return false
@@ -118,8 +116,8 @@ func (a *applier) continueWait(c *trivetpb.LockAcquire, name string, l lock, res
 	return true
 }
 
-// Continues reports whether the state supports requests that continue an earlier one. They must not
-// be proposed before.
+// Continues reports whether the feature level lets a lock request continue an earlier one. Such requests must
+// not be proposed until then.
 func (s *Store) Continues() bool { return s.Level() >= levelContinues }
 
 func (a *applier) setWaiterResult(result *trivetpb.Result, token uint64, w *waiter) {
@@ -189,11 +187,10 @@ func (st *state) heldWith(name []byte, token uint64) (lock, *trivetpb.Problem) {
 	return l, nil
 }
 
-// maxNameInDetail is how much of a name the text of a problem may have. The text may be remembered,
-// and its size is not counted.
+// maxNameInDetail limits a name in a problem's text, because the text may be cached without being charged.
 const maxNameInDetail = 64
 
-// nameForDetail returns a lock's name for the text of a problem.
+// nameForDetail returns a lock's name, truncated for a problem's text.
 func (st *state) nameForDetail(name []byte) []byte {
 	if st.settings.Level < levelDetailUncounted || len(name) <= maxNameInDetail {
 		return name
@@ -210,8 +207,7 @@ func (a *applier) setHolderResult(result *trivetpb.Result, l lock) {
 	result.Result = &trivetpb.Result_Lock{Lock: &trivetpb.LockResult{Holder: a.holder(l)}}
 }
 
-// hold makes the token the lock's holder. The caller must have checked that there is room for the
-// lease.
+// hold grants the lock to a token. The caller must have checked the limit on leases.
 func (a *applier) hold(name string, l lock, token uint64, owner, account string, ttlMS uint64) lock {
 	l.token, l.owner = token, owner
 	l.lease = a.grant(lease{ttlMS: ttlMS, lock: name, owner: account})
@@ -226,9 +222,8 @@ func (st *state) setLock(name, account string, l lock) {
 	st.shares[sharedLockBytes].Add(account, int64(lockBytes(name, l.owner)))
 }
 
-// lockEnded is called when a lock's lease has ended. The next request in the queue gets the lock,
-// with a new lease for its full ttl. There is always room for that lease, because the old one is
-// gone.
+// lockEnded passes a lock whose lease has ended to the first waiter, with a new lease for its full TTL. That
+// needs no limit check, because it replaces the old lease.
 func (a *applier) lockEnded(name, account string) {
 	l, _ := a.locks.get(name)
 	a.changedTokens = append(a.changedTokens, l.token)
@@ -245,9 +240,9 @@ func (a *applier) lockEnded(name, account string) {
 	a.locks.remove(name)
 }
 
-// leaveQueue ends a wait without getting the lock.
+// leaveQueue removes a waiter that did not get the lock.
 func (a *applier) leaveQueue(token uint64, w waiter) {
-	l, _ := a.locks.get(w.lock) // it exists, because somebody waits for it
+	l, _ := a.locks.get(w.lock) // it exists, because it has a waiter
 	a.dropWaiter(token, w, l)
 	a.changedTokens = append(a.changedTokens, token)
 }

@@ -72,7 +72,7 @@ func TestKeysEndWithLockLease(t *testing.T) {
 	require.False(t, lastChange(s).Expired())
 }
 
-// TestLockCancel: the rows are the tokens that are cancelled.
+// Each case cancels one token.
 func TestLockCancel(t *testing.T) {
 	for name, c := range map[string]struct {
 		token   uint64 // 1 holds the lock, 2 and 3 wait, 4 holds another lock
@@ -197,8 +197,7 @@ func TestGuards(t *testing.T) {
 	}
 }
 
-// TestGuardFailsOnceLockIsLost: if a holder was suspended for too long, its write is refused in the
-// first step after the lock went to the next.
+// A holder that was suspended for too long has its write rejected as soon as the lock has passed on.
 func TestGuardFailsOnceLockIsLost(t *testing.T) {
 	s := New()
 	fine(t, s, 0, acquire("lock", "slow", 1000, 0), acquire("lock", "next", 9000, 9000))
@@ -234,8 +233,8 @@ func TestAwaitLock(t *testing.T) {
 					err    error
 				}
 				outcomes := make(chan outcome, 3)
-				// One call comes before the token was given out, because another node has answered
-				// first; one comes while the token waits; one has the wrong name.
+				// One call precedes the token, as when another member responded first. One arrives while the
+				// token waits, and one has the wrong name.
 				await := func() {
 					h, err := s.AwaitLock(t.Context(), "lock", 2)
 					outcomes <- outcome{h, err}
@@ -286,8 +285,7 @@ func TestAwaitLockEndsWithItsContext(t *testing.T) {
 	require.Zero(t, btreeOf(&s.awaiting.calls).Len())
 }
 
-// TestAwaitLockWhenTheStateIsReplaced: the call goes on if the new state has the wait, else it
-// ends.
+// The call keeps waiting if the new state has the waiter, and fails otherwise.
 func TestAwaitLockWhenTheStateIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New()

@@ -51,8 +51,7 @@ func TestLockRequestTakesOverEarlierWait(t *testing.T) {
 	}
 }
 
-// Cancelling a wait names the request: if a later one has taken over the position, that goes on
-// waiting.
+// A cancellation names its request, so it does not affect a later one that has taken over the position.
 func TestLockCancelIgnoresTakenOverWait(t *testing.T) {
 	s := New()
 	apply(t, s, levelEntry(levelContinues))
@@ -78,7 +77,7 @@ func TestLockCancelIgnoresTakenOverWait(t *testing.T) {
 	info, _ = s.Lock("l", 1)
 	require.Zero(t, info.Waiting)
 
-	// If the lock is already held, the answer says so, whichever request has got it.
+	// If the lock is already held, the result says so, whichever request acquired it.
 	third := fine(t, s, 4000, acquire("l", "C", 9000, 3000)).GetLock()
 	fine(t, s, 4000, release("l", a.Token))
 	third.DeadlineMs++

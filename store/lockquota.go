@@ -5,17 +5,15 @@ import (
 	"trivet/trivetpb"
 )
 
-// From levelShares on, locks have a share of the quota for themselves, because a million of them
-// can take more than two gigabytes. It is separate, so that a client that fills the store with keys
-// cannot prevent others from electing a leader with a lock. These are part of the state machine and
-// must never change.
+// From levelShares on, locks have their own quota, because a million of them can take over 2 GB. It is separate
+// from that of keys, so that a client that fills the store cannot block others' leader elections. These
+// constants are part of the state machine and must never change.
 const (
-	// lockShare: the share is 1/lockShare of the quota.
+	// The lock quota is 1/lockShare of the store's quota.
 	lockShare = 8
-	// minLockQuota is the share for locks if the quota is very small: enough for some thousands.
+	// minLockQuota is the lower bound of the lock quota: enough for a few thousand locks.
 	minLockQuota = 1 << 20
-	// lockOverheadBytes is the size of a lock or a waiter beside name and owner: about what it
-	// takes in memory, with its lease.
+	// lockOverheadBytes approximates the memory of a lock or waiter and its lease, beyond the name and owner.
 	lockOverheadBytes = 256
 )
 
@@ -23,8 +21,8 @@ func lockBytes(name, owner string) uint64 {
 	return uint64(len(name)+len(owner)) + lockOverheadBytes
 }
 
-// roomForLock refuses a request for a lock if there is no room for it. A request that already waits
-// is never refused the lock when its turn comes.
+// roomForLock rejects a request that would exceed the lock quota. Waiters are charged on arrival, so their turn
+// never fails.
 func (a *applier) roomForLock(c *trivetpb.LockAcquire) *trivetpb.Problem {
 	if a.fits(sharedLockBytes, a.account, lockBytes(keyString(c.Name), c.Owner)) {
 		return nil

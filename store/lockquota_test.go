@@ -29,7 +29,7 @@ func TestLocksHaveAShareOfTheQuota(t *testing.T) {
 		}
 		return taken, p
 	}
-	// At first there was no limit; locks from that time stay.
+	// The first levels had no limit, and locks from then stay.
 	taken, p := take(0, 800)
 	require.Nil(t, p)
 	require.Equal(t, 800, taken)
@@ -44,8 +44,8 @@ func TestLocksHaveAShareOfTheQuota(t *testing.T) {
 	s = restored(t, s)
 	refused(t, s, 1, trivetpb.Code_QUOTA_EXCEEDED, acquire(long+"another", owner, 60_000, 0))
 
-	// Releasing a lock makes room for a new waiter. When its turn comes it gets the lock, however
-	// much room there is then.
+	// Releasing a lock makes room for a new waiter, which later gets the lock even if the quota is full by
+	// then.
 	second := fmt.Sprintf("%s%05d", long, 1)
 	fine(t, s, 1, release(second, 2), acquire(first, owner, 60_000, 1000))
 	apply(t, s, quotaEntry(levelShares, 1<<20))

@@ -9,12 +9,11 @@ import (
 	"trivet/trivetpb"
 )
 
-// LockHolder is the holder of a lock, or a request that waits for it.
+// LockHolder describes a lock's holder or a waiter.
 type LockHolder struct {
-	// Token is the fencing token: each holder of a lock has a greater one than all before it. A
-	// waiting request already has one, but does not hold the lock yet.
+	// Token is the fencing token, which exceeds those of all earlier holders. A waiter already has its token.
 	Token uint64
-	// Lease is the lease that the lock is held by; 0 for a waiting request.
+	// Lease is the holder's lease, or 0 for a waiter.
 	Lease uint64
 	Owner string
 	TTLMS uint64
@@ -22,7 +21,7 @@ type LockHolder struct {
 	RemainingMS uint64
 }
 
-// LockInfo is a lock that is held, with the requests that wait for it.
+// LockInfo describes a held lock and its waiters.
 type LockInfo struct {
 	Name string
 	// Holder is never nil.
@@ -66,7 +65,7 @@ func (s *Store) Locks(prefix, after string, limit int) (infos []LockInfo, more b
 	defer s.mu.RUnlock()
 	btreeOf(s.state.locks.m).Ascend(max(prefix, after), func(name string, l lock) bool {
 		switch {
-		case name == after: // never the name of a lock if it is ""
+		case name == after: // an empty after matches nothing, because names are not empty
 			return true
 		case !strings.HasPrefix(name, prefix):
 			return false
@@ -100,7 +99,7 @@ func (st *state) lockHolder(l lock) LockHolder {
 // member.
 func (s *Store) AwaitLock(ctx context.Context, name string, token uint64) (LockHolder, error) {
 	for {
-		// Register first and look afterwards, so that no change in between is missed.
+		// Register before checking, so that no change is missed.
 		changed := s.awaiting.add(token)
 		holder, waits, err := s.lookUp(name, token)
 		if !waits {
@@ -116,8 +115,7 @@ func (s *Store) AwaitLock(ctx context.Context, name string, token uint64) (LockH
 	}
 }
 
-// lookUp returns what AwaitLock should: the holder or the error; or waits, if the token still waits
-// for the lock.
+// lookUp returns AwaitLock's result, or sets waits if the call must keep waiting.
 func (s *Store) lookUp(name string, token uint64) (holder LockHolder, waits bool, err error) {
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()
@@ -138,13 +136,13 @@ func (s *Store) lookUp(name string, token uint64) (holder LockHolder, waits bool
 	return LockHolder{}, false, p
 }
 
-// awaiting is the calls of AwaitLock that wait, by token.
+// awaiting tracks the blocked AwaitLock calls by token.
 type awaiting struct {
 	mu    sync.Mutex
 	calls sortedMap[uint64, []chan struct{}]
 }
 
-// add returns a channel that is closed when something about the token may have changed.
+// add returns a channel that is closed when the token's status may have changed.
 func (w *awaiting) add(token uint64) chan struct{} {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -154,7 +152,7 @@ func (w *awaiting) add(token uint64) chan struct{} {
 	return changed
 }
 
-// drop removes a channel, which may have been closed meanwhile.
+// drop unregisters a channel, which may already be closed.
 func (w *awaiting) drop(token uint64, changed chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -167,8 +165,7 @@ func (w *awaiting) drop(token uint64, changed chan struct{}) {
 	}
 }
 
-// wake wakes the calls that wait for one of the tokens. Each of these was given out, got its lock,
-// or no longer has it.
+// wake wakes the calls that wait for any of the tokens.
 func (w *awaiting) wake(tokens []uint64) {
 	if len(tokens) == 0 {
 		return

@@ -9,8 +9,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Until all members know them, ttls of more than a day are refused by every command, in the same
-// words as by versions that do not know them. After that they are exact to the millisecond.
+// Below levelYears, every command rejects a TTL over a day, with the same text as older releases. From then on,
+// such TTLs are exact to the millisecond.
 func TestTTLsBeyondADayNeedTheirLevel(t *testing.T) {
 	const long = dayMS + 1
 	pool := putPool("b", 1)
@@ -39,8 +39,7 @@ func TestTTLsBeyondADayNeedTheirLevel(t *testing.T) {
 	require.Zero(t, level)
 }
 
-// Something with a ttl of ten years ends after exactly ten years, also after a restore from a
-// snapshot in between.
+// A TTL of ten years expires exactly on time, also across a snapshot restore.
 func TestATTLOfTenYears(t *testing.T) {
 	s := New()
 	apply(t, s, levelEntry(levelYears))

@@ -2,11 +2,10 @@ package store
 
 import "trivet/trivetpb"
 
-// marker applies the settings of a new term's leader; a marker without settings changes none. It
-// changes no key and makes no revision. The marker's term is for the leader and is not part of the
-// state.
+// marker applies a leader's settings, if it has any, and records the cluster's identity. It writes no key. The
+// marker's term is not part of the state.
 //
-// The first seed that the state gets stays for good: ids drawn from two seeds could be the same.
+// The first seed is permanent, because the ID sequences of two seeds could overlap.
 func (a *applier) marker(m *trivetpb.Marker) {
 	if a.seed == 0 {
 		a.seed = m.Seed
@@ -27,8 +26,7 @@ func (a *applier) marker(m *trivetpb.Marker) {
 		a.settings.Capacity = capacityOf(s.Capacity)
 	}
 	a.adoptCluster(m)
-	// 0 means the default. History cannot be switched off, only be made as short as one revision or
-	// one millisecond.
+	// 0 selects the default. History cannot be disabled; the minimum is one revision or one millisecond.
 	if a.settings.HistoryMS == 0 {
 		a.settings.HistoryMS = DefaultHistoryMS
 	}

@@ -10,13 +10,11 @@ import (
 	"trivet/trivetpb"
 )
 
-// BenchmarkMillion measures the figures that the store is designed by, over a
-// million keys of 32 + 256 bytes, chosen at random: puts and gets a second of
-// one goroutine, how long a put takes while a snapshot is written, and the memory
-// of a key beyond its own bytes and its value's.
+// BenchmarkMillion measures the store's design targets on a million keys of 32 + 256 bytes, accessed at random:
+// puts and gets per second on one goroutine, put latency during a snapshot, and memory overhead per key.
 //
-// The goals, on a core: 500,000 puts and 1,500,000 gets a second, no put held up
-// for a millisecond, less than 200 bytes.
+// The targets on one core are 500,000 puts and 1,500,000 gets a second, no put delayed by a millisecond, and
+// less than 200 bytes.
 func BenchmarkMillion(b *testing.B) {
 	const keys, valueBytes = 1_000_000, 256
 	var before, after runtime.MemStats
@@ -41,7 +39,7 @@ func BenchmarkMillion(b *testing.B) {
 		b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "gets/s")
 	})
 
-	b.Run("gets", func(b *testing.B) { // as a batch has them
+	b.Run("gets", func(b *testing.B) { // as in a batch
 		items := make([]Item, Together)
 		for i := 0; i < b.N; i += Together {
 			at := i & (len(names) - 1)
@@ -53,7 +51,7 @@ func BenchmarkMillion(b *testing.B) {
 		b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "gets/s")
 	})
 
-	// What a node applies: entries as raft hands them over, decoded here.
+	// Entries are decoded here, as a member decodes those that raft delivers.
 	encoded := make([][]byte, 64)
 	for i := range encoded {
 		data, err := benchEntry(256, keys, valueBytes).MarshalVT()
@@ -124,8 +122,8 @@ func BenchmarkMillion(b *testing.B) {
 	})
 }
 
-// BenchmarkMillionCreated creates the million, one put an entry: how long the
-// worst of them takes shows whether anything grows by leaps.
+// BenchmarkMillionCreated creates a million keys, one per entry. The slowest put reveals pauses from growing a
+// data structure.
 func BenchmarkMillionCreated(b *testing.B) {
 	const keys = 1_000_000
 	for range b.N {
@@ -140,13 +138,10 @@ func BenchmarkMillionCreated(b *testing.B) {
 	}
 }
 
-// stalls measures calls of Apply in two ways. By the clock, a call counts what
-// others did on its processor meanwhile, which with one processor and a snapshot
-// under way is ten milliseconds every now and then. By the thread's processor
-// time it counts what it did itself, the collector's work that it was charged
-// with included. A virtual machine may lose some milliseconds in that too: a
-// loop that does nothing has its worst at 0.2 to 3 ms. So there are percentiles
-// beside the maximum, and the number of calls that took a millisecond.
+// stalls measures calls of Apply by elapsed time and by the thread's CPU time. Elapsed time includes
+// preemption, which takes about 10 ms on one core during a snapshot. CPU time includes only the call's own work
+// and its garbage collection assists. On a virtual machine, even an empty loop shows outliers of 0.2 to 3 ms,
+// so it reports percentiles and the number of calls over a millisecond as well as the maximum.
 type stalls struct {
 	clock, cpu [2000]int // calls by microseconds
 	calls      int

@@ -30,7 +30,7 @@ func genPrecondition(t *rapid.T, revision uint64) *trivetpb.Precondition {
 	return &trivetpb.Precondition{Kind: kind, ModRevision: uint64(rapid.IntRange(0, int(revision)).Draw(t, "mod"))}
 }
 
-// genOp draws an operation that is in so many txns.
+// genOp generates an operation at a txn nesting depth.
 func genOp(t *rapid.T, m *model, txns int) *trivetpb.Op {
 	revision := m.revision
 	kinds := []string{"put", "put", "put", "delete", "deleterange", "get", "range", "add", "add"}

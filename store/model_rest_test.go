@@ -91,7 +91,7 @@ func (r *modelRest) clone() *modelRest {
 	return &c
 }
 
-// draw draws an id: a second implementation of the rule.
+// draw is an independent implementation of generateID.
 func (r *modelRest) draw() uint64 {
 	for {
 		z := r.seed + r.nextID*11400714819323198485
@@ -171,7 +171,7 @@ func sessionResult(id, ttl uint64) *trivetpb.Result {
 	return &trivetpb.Result{Result: &trivetpb.Result_Session{Session: &trivetpb.SessionResult{Session: id, TtlMs: ttl}}}
 }
 
-// plain does a command that is not an operation on keys.
+// plain executes a command that is not a key operation.
 func (w *modelWork) plain(c *trivetpb.Command) *trivetpb.Result {
 	rest := w.rest
 	switch c := c.Command.(type) {
@@ -308,7 +308,7 @@ func (w *modelWork) chunk(c *trivetpb.RestoreChunk) *trivetpb.Result {
 	return &trivetpb.Result{}
 }
 
-// command does everything about a command. One that was applied before gets the same answer.
+// command deduplicates and executes a command. A duplicate gets the cached result.
 func (m *model) command(c *trivetpb.Command) *trivetpb.Result {
 	r, replayed, remember := m.recall(c)
 	if replayed {
@@ -340,8 +340,8 @@ func (m *model) guards(c *trivetpb.Command) *trivetpb.Result {
 	return nil
 }
 
-// recall returns the first answer or a refusal, or says that the command must be executed and its
-// answer remembered.
+// recall returns the cached result or a rejection, or reports that the command must be executed and its result
+// cached.
 func (m *model) recall(c *trivetpb.Command) (r *trivetpb.Result, replayed, remember bool) {
 	again := func(first *trivetpb.Result) (*trivetpb.Result, bool, bool) {
 		r := proto.Clone(first).(*trivetpb.Result)
@@ -444,7 +444,7 @@ func (m *model) expire() {
 	}
 }
 
-// nextDeadline returns what NextDeadline must; MaxUint64 if there is nothing.
+// nextDeadline returns the expected result of NextDeadline, or MaxUint64 for none.
 func (m *model) nextDeadline() uint64 {
 	next := uint64(math.MaxUint64)
 	if all := m.dues(); len(all) > 0 {

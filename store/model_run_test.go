@@ -29,8 +29,7 @@ type heldView struct {
 	raw   []byte
 }
 
-// TestStoreIsTheModel tests everything together. doc.go lists bugs that it has found when they were
-// tried.
+// TestStoreIsTheModel compares the store with the model under random entries, Views, snapshots and restores.
 func TestStoreIsTheModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		mc := &machine{m: newModel(), stores: [2]*Store{New(), allLarge(New())}}
@@ -72,7 +71,7 @@ func (mc *machine) applyEntry(t *rapid.T, e *trivetpb.Entry) {
 	index := mc.m.index + uint64(rapid.IntRange(1, 2).Draw(t, "gap"))
 	want := mc.m.apply(index, e)
 	for _, s := range mc.stores {
-		own := &trivetpb.Entry{} // because stores keep what they are given
+		own := &trivetpb.Entry{} // because stores retain parts of their input
 		require.NoError(t, own.UnmarshalVT(data))
 		got, err := s.Apply(index, own)
 		require.NoError(t, err)
@@ -170,7 +169,7 @@ func (mc *machine) restore(t *rapid.T) {
 	require.NoError(t, install(into, file.Bytes()))
 }
 
-// read does an operation that only reads at a View of any retained revision.
+// read executes a read-only operation on a View of any retained revision.
 func (mc *machine) read(t *rapid.T) {
 	revision := uint64(rapid.IntRange(int(mc.m.compact), int(mc.m.revision)).Draw(t, "revision"))
 	op := genRangeOp(t, mc.m)
@@ -315,8 +314,8 @@ func requireView(t require.TestingT, v *View, want map[string]Item) {
 	}
 }
 
-// requireSound checks what must hold inside a store between entries. applied says that an entry was
-// the last thing that happened, so that everything was cut that could be.
+// requireSound checks a store's internal invariants between entries. applied means that the last step was an
+// entry, so that everything eligible has been cut.
 func requireSound(t require.TestingT, s *Store, applied bool) {
 	st := s.state
 	var limit uint64

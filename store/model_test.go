@@ -16,9 +16,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// model is the state machine written directly from its rules, whatever it costs: it keeps a full
-// copy of the state for every revision, and commands work on a copy. What is not about items is in
-// modelRest (model_rest_test.go).
+// model is a naive implementation of the state machine. It keeps a full copy of the state for every revision,
+// and commands work on a copy. Everything other than items is in modelRest (model_rest_test.go).
 type model struct {
 	index, revision, compact, clock uint64
 	settings                        Settings
@@ -74,7 +73,7 @@ func (m *model) apply(index uint64, e *trivetpb.Entry) []*trivetpb.Result {
 	return results
 }
 
-// execute does what a command says: all of it or, with a problem, nothing.
+// execute applies a command atomically.
 func (m *model) execute(c *trivetpb.Command) *trivetpb.Result {
 	switch {
 	case c.GetExpire() != nil:
@@ -136,7 +135,7 @@ func (m *model) marker(c *trivetpb.Marker) {
 	}
 }
 
-// notIn returns the problem with a revision that is not retained, if these are the first and the last one.
+// notIn returns a problem if a revision is outside the given retained range.
 func notIn(revision, first, last uint64) *trivetpb.Result {
 	switch {
 	case revision > last:
@@ -382,7 +381,7 @@ func modelNeedsEtcd(op *trivetpb.Op) bool {
 	return needs
 }
 
-// txn does a txn. before is the state before the outermost one, which all comparisons see.
+// txn executes a txn. before is the state before the outermost one, which all comparisons see.
 func (w *modelWork) txn(t *trivetpb.TxnOp, before map[string]Item) *trivetpb.Result {
 	succeeded := true
 	for _, c := range t.If {

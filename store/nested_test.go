@@ -9,8 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// nestedResult returns an answer to a txn whose result is again one to a txn, and so on; each has
-// two levels.
+// nestedResult returns a deeply nested txn result. Each txn adds two levels of messages.
 func nestedResult(txns int) *trivetpb.Result {
 	nested := &trivetpb.Result{}
 	for range txns {
@@ -19,7 +18,7 @@ func nestedResult(txns int) *trivetpb.Result {
 	return nested
 }
 
-// withCachedResult returns a snapshot at a level in which an idempotency key has the answer.
+// withCachedResult returns a snapshot of the given level, in which an idempotency key has the result.
 func withCachedResult(t *testing.T, level uint64, result *trivetpb.Result) []byte {
 	t.Helper()
 	s := New()
@@ -29,9 +28,9 @@ func withCachedResult(t *testing.T, level uint64, result *trivetpb.Result) []byt
 	return snapshotOf(t, s).Bytes()
 }
 
-// A file may have nested answers. As a backup it is refused, because a decoder that follows them to
-// the end could end the process. But below levelBounded, members of the first releases restore it,
-// and so all do. Then the state can be read again, also at a later level.
+// A backup with deeply nested results is rejected, because decoding them could overflow the stack. Below
+// levelBounded, the first releases restore it, so all members must. Snapshots of that state must then stay
+// readable at later levels.
 func TestBackupWithDeeplyNestedResult(t *testing.T) {
 	for _, level := range []uint64{0, 1, levelBounded} {
 		file := withCachedResult(t, min(level, 1), nestedResult(60))

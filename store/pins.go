@@ -5,12 +5,11 @@ import (
 	"sync/atomic"
 )
 
-// pins has the compact revisions at which open Views were opened. History after the oldest of them
-// is not cut, whatever the present compact revision is. So readers affect only how much memory is
-// used, never the logical state.
+// pins tracks the compact revisions at which the open Views were opened. History after the oldest is not cut,
+// even if it is compacted. Readers thus affect only memory use, never the logical state.
 type pins struct {
 	mu sync.Mutex
-	// held counts the open Views by revision. It has no entry for other revisions.
+	// held counts the open Views by compact revision. It has no zero counts.
 	held sortedMap[uint64, int]
 	// compacted is the size of all changes that were ever compacted; see View.PinnedBytes.
 	compacted atomic.Uint64
@@ -45,7 +44,7 @@ func (p *pins) views() (n int) {
 	return n
 }
 
-// oldest returns the lowest revision held, or none if that is lower.
+// oldest returns the minimum of none and all pinned revisions.
 func (p *pins) oldest(none uint64) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -8,24 +8,21 @@ import (
 	"trivet/trivetpb"
 )
 
-// A pool is the instances of one service, each with a lease of its own, and a fixed number of
-// partitions. At most one instance owns each partition. The state machine itself decides who owns
-// what, so there is no controller that could fail, or of which there could be two.
+// A pool consists of the instances of one service, each with its own lease, and a fixed number of partitions,
+// each with at most one owner. The state machine assigns the partitions, so there is no controller that could
+// fail or run twice.
 //
-// Each ownership has a token of its own, from the same sequence as the tokens of locks. If a
-// partition returns to an earlier owner, it gets a new token. A write with the token as a guard is
-// applied only while exactly that ownership lasts. An ownership ends when the owner releases the
-// partition, when the owner's lease ends, or when the partition was asked for and the time for
-// handing it over has passed.
+// Each assignment gets a new fencing token, from the same sequence as lock tokens, even if the partition
+// returns to an earlier owner. A write guarded by that token applies only while that ownership lasts. It ends
+// when the owner releases the partition, when the owner's lease ends, or when a requested handover times out.
 //
-// Everything that others need to know is in ordinary keys (poolkeys.go), which the state machine
-// writes itself.
+// The state machine publishes all of this in ordinary keys (poolkeys.go).
 
 // Limits of pools. Apply enforces them, so they must never change.
 const (
 	MaxPools           = 1000
 	MaxPartitions      = 4096
-	DefaultPartitions  = 256 // if the pool is created without a number
+	DefaultPartitions  = 256 // for a pool created without a partition count
 	MaxPoolInstances   = 10_000
 	MaxWeight          = 256
 	MaxSettleMS        = 60 * 1000
@@ -35,41 +32,39 @@ const (
 	MaxInstanceBytes   = 128
 	MaxAddressBytes    = 255
 	MaxReleaseAtOnce   = MaxPartitions
-	maxTotalPartitions = 1 << 18 // of all pools together
+	maxTotalPartitions = 1 << 18 // across all pools
 	maxTotalInstances  = 100_000
 )
 
-// defaultPool has the settings of a new pool for which none are given. It is part of the state
-// machine and must never change.
+// defaultPool holds the default settings of a new pool. It is part of the state machine and must never change.
 var defaultPool = PoolSettings{Partitions: DefaultPartitions, TTLMS: 10_000, Moves: 16, SettleMS: 1000, HandoverMS: 10_000}
 
-// pool is a pool. Views have it too, so the writer changes only its own copy (ownPool).
+// pool is a pool in the state. Views share it, so the writer copies it before a change (ownPool).
 type pool struct {
 	name string
-	// id is a token that was drawn for the pool. It identifies the pool among the deadlines.
+	// id comes from the token sequence, and identifies the pool in the deadline heap.
 	id       uint64
 	settings PoolSettings
-	// balanceMS is when the pool is to be balanced, 0 if that is not planned. balancing says that
-	// it is being balanced, which continues with each partition that is released.
+	// balanceMS is when rebalancing starts, or 0 if none is scheduled. balancing is set while it is in
+	// progress; each released partition continues it.
 	balanceMS uint64
 	balancing bool
 	parts     []partitions.Ownership
-	instances *sortedMap[uint64, instance] // by token, so the oldest comes first
+	instances *sortedMap[uint64, instance] // keyed by token, so oldest first
 
-	// sum is the sum of the hashes of parts and instances. hash is the hash of everything when seal
-	// was last called.
+	// sum adds up the hashes of parts and instances. hash is the whole pool's hash as of the last seal.
 	sum, hash  uint64
 	generation uint64
 	run        *poolRun
 }
 
-// instance is an instance. It is replaced and never changed.
+// instance is a member of a pool. It is replaced rather than modified.
 type instance struct {
 	id, address, zone string
 	weight            uint32
 	token, lease      uint64
-	// handoverMS is the pool's setting when the instance joined. The instance knows no other, and
-	// acts on it if it cannot hear that a partition is asked for.
+	// handoverMS is the pool's setting at the time of the join. The instance knows only that value, and relies
+	// on it when it is cut off and may miss a release request.
 	handoverMS uint64
 	draining   bool
 }
@@ -79,14 +74,14 @@ type poolRun struct {
 	due           due
 	scheduled     bool
 	byID, address sortedMap[string, uint64] // values are tokens
-	// changed: the pool is in the applier's changedPools. What must be published again is settings,
-	// parts, and the instances in changedInstances, by their tokens.
+	// changed is set while the pool is in applier.changedPools. settings, parts and changedInstances (tokens)
+	// record which keys must be republished.
 	changed, settings bool
-	// ending: the pool is being deleted, and its partitions no longer matter.
+	// ending is set while the pool is being deleted, so its partitions need no updates.
 	ending           bool
 	parts            []int
 	changedInstances []uint64
-	// granted counts the ownerships that were given since this process has the state.
+	// granted counts the assignments since this process loaded the state.
 	granted uint64
 }
 
@@ -104,7 +99,7 @@ func (p *pool) hashNow() uint64 {
 	return p.sum + mix(hashPool, textHash(p.name), p.id, uint64(s.Partitions), s.TTLMS, uint64(s.Moves), s.SettleMS, s.HandoverMS, p.balanceMS, bit(p.balancing))
 }
 
-// hashOf is 0 for a partition without an owner.
+// hashOf returns a partition's hash, which is 0 if it has no owner.
 func (p *pool) hashOf(i int, x partitions.Ownership) uint64 {
 	if x == (partitions.Ownership{}) {
 		return 0
@@ -125,7 +120,7 @@ func (p *pool) setInstance(in instance) {
 	p.run.changedInstances = append(p.run.changedInstances, in.token)
 }
 
-// ownPool returns the pool, or a copy if a View may have it, so that the writer may change it.
+// ownPool returns the pool for modification, copying it first if a View may share it.
 func (st *state) ownPool(p *pool) *pool {
 	if p.generation == st.poolGeneration {
 		return p
@@ -138,8 +133,7 @@ func (st *state) ownPool(p *pool) *pool {
 	return &own
 }
 
-// changePool is ownPool for a command that changes the pool. reconcilePools will deal with it at
-// the end of the command.
+// changePool is like ownPool, and also queues the pool for reconcilePools at the end of the command.
 func (a *applier) changePool(p *pool) *pool {
 	p = a.ownPool(p)
 	if !p.run.changed {
@@ -158,8 +152,8 @@ func (st *state) addPool(p *pool) {
 	st.seal(p)
 }
 
-// seal updates the pool's part of the state's sum of hashes, and its deadline. It is called after
-// all changes of the pool.
+// seal updates the pool's contribution to the state hash, and its deadline. It must follow any change to the
+// pool.
 func (st *state) seal(p *pool) {
 	st.totals.rest -= p.hash
 	p.hash = p.hashNow()
@@ -167,7 +161,7 @@ func (st *state) seal(p *pool) {
 	st.schedule(p)
 }
 
-// schedule sets the pool's deadline to the next moment when something in it is due.
+// schedule sets the pool's deadline to the earliest of its rebalancing time and its handover deadlines.
 func (st *state) schedule(p *pool) {
 	next := uint64(never)
 	if p.balanceMS != 0 {
@@ -191,8 +185,8 @@ func (st *state) schedule(p *pool) {
 	}
 }
 
-// poolDue does what is due in a pool, and returns the number of partitions that were. An owner that
-// has not released a partition in time loses it.
+// poolDue starts a rebalancing that is due, and frees the partitions whose handover has timed out. It returns
+// their number.
 func (a *applier) poolDue(id uint64) (freed int) {
 	name, _ := btreeOf(&a.poolByID).Get(id)
 	p, _ := a.pools.get(name)
@@ -222,7 +216,7 @@ func (p *pool) set(i int, to partitions.Ownership) {
 // free takes a partition from its owner.
 func (p *pool) free(i int) { p.set(i, partitions.Ownership{}) }
 
-// balanceLater has the pool balanced after its settle time.
+// balanceLater schedules rebalancing after the pool's settle time.
 func (a *applier) balanceLater(p *pool) {
 	switch {
 	case p.balancing || p.balanceMS != 0:
@@ -233,12 +227,11 @@ func (a *applier) balanceLater(p *pool) {
 	}
 }
 
-// reconcilePools ends a command that has changed pools. It gives partitions without an owner to
-// instances that are ready, asks for the next partitions in a pool that is being balanced, and
-// writes the keys that say all that.
+// reconcilePools finishes a command that changed pools. It assigns unowned partitions to ready instances,
+// requests the next releases in pools that are rebalancing, and publishes the result in keys.
 //
-// This is a revision of its own, because a revision may write each key only once, and the command
-// may already have deleted the keys of instances that ended.
+// It starts a new revision, because a revision may write each key only once, and the command may already have
+// deleted the keys of removed instances.
 func (a *applier) reconcilePools() {
 	if len(a.changedPools) == 0 {
 		return
@@ -289,8 +282,7 @@ func (a *applier) poolPut(c *trivetpb.PoolPut, result *trivetpb.Result) *trivetp
 	case a.partitions+s.Partitions > maxTotalPartitions:
 		return problemf(trivetpb.Code_OVERLOADED, "too many partitions: existing pools have %d, and the limit for the cluster is %d", a.partitions, maxTotalPartitions)
 	}
-	// Partitions without an owner have no keys yet. Those must find room later, whatever else is in
-	// the store then.
+	// Unowned partitions have no keys yet. Check their space now, because writing those keys later cannot fail.
 	if quota := a.quota(a.totals); quota != 0 && a.charged(a.totals)+uint64(a.partitions+s.Partitions)*partitionBytes > quota {
 		return a.unlessStale("", problemf(trivetpb.Code_QUOTA_EXCEEDED, "there is no room for %d partitions: the store holds %d bytes, and its quota is %d", s.Partitions, a.charged(a.totals), quota))
 	}
@@ -340,7 +332,7 @@ func setPoolResult(result *trivetpb.Result, r *trivetpb.PoolResult) {
 	result.Result = &trivetpb.Result_Pool{Pool: r}
 }
 
-// poolSettings returns the settings in c, and those of others where c has none.
+// poolSettings returns the settings in c, with omitted ones taken from others.
 func poolSettings(c *trivetpb.PoolPut, others PoolSettings) PoolSettings {
 	s := PoolSettings{
 		Partitions: cmp.Or(int(c.GetPartitions()), others.Partitions),

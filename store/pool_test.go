@@ -73,8 +73,7 @@ func shares(s *Store, pool string) string {
 	return strings.Join(words, " ")
 }
 
-// handOver makes all owners release what they are asked for, until nothing is asked for any more,
-// and returns how many partitions have moved.
+// handOver releases requested partitions until there are no more requests, and returns how many moved.
 func handOver(t testing.TB, s *Store, pool string) (moved int) {
 	t.Helper()
 	for range 10_000 {
@@ -148,8 +147,7 @@ func TestAnOwnerThatDoesNotReleaseLosesThePartition(t *testing.T) {
 	require.Zero(t, fine(t, s, 4000, releaseAll("b", asked)).GetPool().Released, "too late")
 }
 
-// An instance that cannot hear of a request relies on the handover time that it was told when it
-// joined.
+// An instance that is cut off relies on the handover time that it was given when it joined.
 func TestPoolSettingsApplyOnlyToNewInstances(t *testing.T) {
 	s := pooled(t, 2)
 	one := fine(t, s, 0, join("b", "one", "h:1")).GetPool()
@@ -256,7 +254,7 @@ func TestPoolJoinWithDuplicateIDOrAddress(t *testing.T) {
 	replacing.GetPoolJoin().Replace = true
 	fine(t, s, 1000, join("b", "three", "h:4"), replacing)
 	require.Equal(t, "three=2 two=2", shares(s, "b"), "what the old one had went to both who are there by then")
-	// An instance with the id of one other and the address of another replaces both.
+	// An instance with one instance's ID and another's address replaces both.
 	replacing = join("b", "two", "h:4")
 	replacing.GetPoolJoin().Replace = true
 	fine(t, s, 1000, replacing)
@@ -300,7 +298,7 @@ func TestPoolKeysAreReadOnly(t *testing.T) {
 	restored(t, s)
 }
 
-// TestPoolsWorkInFullStore: a pool goes on even if the store is full of keys.
+// A pool keeps working when keys have filled the quota.
 func TestPoolsWorkInFullStore(t *testing.T) {
 	s := pooled(t, 4)
 	apply(t, s, settingsEntry(&trivetpb.Settings{QuotaBytes: 1, Level: LevelPools}))
@@ -350,7 +348,7 @@ func TestPoolPutKeepsOmittedSettings(t *testing.T) {
 	require.Equal(t, defaultPool, put(func(*trivetpb.PoolPut) {}))
 }
 
-// One command ends a limited number of partitions, however many pools are due.
+// One Expire frees a limited number of partitions, however many pools are due.
 func TestExpireBoundsPoolWork(t *testing.T) {
 	s := New()
 	apply(t, s, levelEntry(LevelPools))

@@ -7,9 +7,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Names, ids, addresses and zones may have only a few kinds of characters. They are used in URLs,
-// headers and JSON, and in the commands and maps of load balancers, each of which would need other
-// characters escaped.
+// Names, IDs, addresses and zones may contain only ASCII letters, digits and this punctuation, so that they
+// need no escaping in JSON, headers, or the commands and maps of load balancers.
 
 const (
 	namePunctuation     = "._-"
@@ -41,7 +40,7 @@ func checkInstanceID(id []byte) *trivetpb.Problem {
 	return nil
 }
 
-// checkAddress accepts HOST:PORT, as net.Dial does, with a port on which a process can listen.
+// checkAddress accepts HOST:PORT in the syntax of net.Dial, with a nonzero numeric port.
 func checkAddress(address []byte) *trivetpb.Problem {
 	colon := strings.LastIndexByte(keyString(address), ':')
 	if colon > 0 && len(address) <= MaxAddressBytes && onlyAlnumOr(address, addressPunctuation) {

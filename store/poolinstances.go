@@ -2,11 +2,10 @@ package store
 
 import "trivet/trivetpb"
 
-// poolJoin adds an instance, or renews the one with the token.
+// poolJoin adds an instance, or renews the one with the given token.
 //
-// An address belongs to one process at a time. So if there is an earlier instance with this
-// address, it is gone, and is replaced at once: after a restart nobody waits for a ttl. The same id
-// alone does not prove that.
+// Only one process can listen on an address, so an earlier instance with the same address is dead, and is
+// replaced without waiting for its TTL. A matching ID alone is no such proof.
 func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trivetpb.Problem {
 	p, problem := a.findPool(c.Pool)
 	if problem != nil {
@@ -54,8 +53,7 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 	return nil
 }
 
-// addInstance adds an instance, which is new or comes from a snapshot. The pool must belong to the
-// writer.
+// addInstance adds an instance, which is new or comes from a snapshot. The writer must own the pool.
 func (st *state) addInstance(p *pool, in instance) {
 	p.setInstance(in)
 	btreeOf(&p.run.byID).Set(in.id, in.token)
@@ -83,7 +81,7 @@ func (a *applier) renewInstance(p *pool, c *trivetpb.PoolJoin, result *trivetpb.
 	return nil
 }
 
-// find returns the instance with this id and token; 0 is for any token.
+// find returns the instance with the given ID and token. Token 0 matches any.
 func (p *pool) find(id []byte, token uint64) (instance, *trivetpb.Problem) {
 	is, ok := btreeOf(&p.run.byID).Get(keyString(id))
 	switch {
@@ -96,7 +94,7 @@ func (p *pool) find(id []byte, token uint64) (instance, *trivetpb.Problem) {
 	return in, nil
 }
 
-// endInstance ends an instance by ending its lease.
+// endInstance removes an instance by ending its lease.
 func (a *applier) endInstance(p *pool, token uint64) {
 	in, ok := btreeOf(p.instances).Get(token)
 	if !ok {
@@ -106,8 +104,8 @@ func (a *applier) endInstance(p *pool, token uint64) {
 	a.endLease(in.lease, l)
 }
 
-// instanceEnded is called when an instance's lease has ended. That has already deleted the keys of
-// the instance and of its partitions.
+// instanceEnded removes an instance whose lease has ended. The keys of the instance and its partitions were
+// deleted with the lease.
 func (a *applier) instanceEnded(l lease) {
 	p, _ := a.pools.get(l.pool)
 	p = a.changePool(p)
@@ -141,7 +139,8 @@ func (a *applier) poolLeave(c *trivetpb.PoolLeave, result *trivetpb.Result) *tri
 	return nil
 }
 
-// poolDrain asks for all of the instance's partitions at once, because the instance will stop.
+// poolDrain requests all of an instance's partitions at once, regardless of the limit on moves, because the
+// instance is about to stop.
 func (a *applier) poolDrain(c *trivetpb.PoolDrain, result *trivetpb.Result) *trivetpb.Problem {
 	p, problem := a.findPool(c.Pool)
 	if problem != nil {
@@ -180,8 +179,8 @@ func (a *applier) requestRelease(p *pool, i int) {
 	p.set(i, x)
 }
 
-// poolRelease releases partitions. It ignores those that the instance no longer owns: it may have
-// lost them while this command was on its way.
+// poolRelease releases partitions. It ignores those that the instance no longer owns, which it may have lost
+// while the command was in flight.
 func (a *applier) poolRelease(c *trivetpb.PoolRelease, result *trivetpb.Result) *trivetpb.Problem {
 	p, problem := a.findPool(c.Pool)
 	if problem != nil {

@@ -24,7 +24,7 @@ import (
 
 const poolPrefix = "pools/"
 
-// partitionBytes is about the size of a partition's key, as the quota counts it.
+// partitionBytes approximates the quota charge of a partition's key.
 const partitionBytes = ItemOverheadBytes + 160
 
 func settingsKey(pool string) string { return poolPrefix + pool + "/settings" }
@@ -35,7 +35,7 @@ func partitionKey(pool string, n int) string {
 	return poolPrefix + pool + "/partitions/" + strconv.Itoa(n)
 }
 
-// publish writes the keys for what has changed in the pool.
+// publish writes the keys of the pool's changed parts.
 func (a *applier) publish(p *pool) {
 	run := p.run
 	if run.settings {
@@ -58,7 +58,7 @@ func (a *applier) publish(p *pool) {
 	run.settings, run.changedInstances, run.parts = false, run.changedInstances[:0], run.parts[:0]
 }
 
-// publishKey writes a key, or deletes it if value is nil, unless it already is so.
+// publishKey writes a key, or deletes it if value is nil. It skips writes that would change nothing.
 func (a *applier) publishKey(key string, value []byte, lease uint64) {
 	c := a.table.Find(key)
 	old := c.Newest()
@@ -86,17 +86,15 @@ func (s *PoolSettings) json() []byte {
 	return append(b, '}')
 }
 
-// holding sums up what an instance owns. It changes with every change of that: if the instance gets
-// a partition, newest increases; if it only loses some, or is asked for some, one of the numbers
-// changes. So an instance need only watch its own key.
+// holding summarizes an instance's partitions. Gaining a partition raises newest, and losing one or being asked
+// to release one changes a count. So an instance needs to watch only its own key.
 type holding struct {
 	token            uint64 // of the instance
 	owned, releasing int
-	newest           uint64 // the greatest token of its ownerships
+	newest           uint64 // the highest fencing token of its partitions
 }
 
-// holdings returns what the instances with these tokens own, sorted by token. It changes the order
-// of tokens.
+// holdings returns the holding of each distinct token, sorted by token. It reorders tokens.
 func (p *pool) holdings(tokens []uint64) []holding {
 	slices.Sort(tokens)
 	tokens = slices.Compact(tokens)
@@ -140,8 +138,8 @@ func (in *instance) json(h holding) []byte {
 	return append(b, '}')
 }
 
-// state returns drained only when the instance has no partitions left. Whoever follows the pool has
-// then seen all of them go.
+// state reports drained only once the instance owns no partitions, so a watcher has by then seen all of them
+// move.
 func (in *instance) state(owned int) InstanceState {
 	switch {
 	case !in.draining:
@@ -163,7 +161,7 @@ func ownershipJSON(x partitions.Ownership, owner string) []byte {
 	return append(b, `,"state":"owned"}`...)
 }
 
-// reserved refuses a write to a key that the state machine writes for a pool.
+// reserved rejects a write to a key that the state machine maintains for a pool.
 func (a *applier) reserved(key string) *trivetpb.Problem {
 	if a.pools.len() == 0 || !strings.HasPrefix(key, poolPrefix) {
 		return nil
@@ -175,8 +173,7 @@ func (a *applier) reserved(key string) *trivetpb.Problem {
 	return problemf(trivetpb.Code_POOL_CONFLICT, "the key belongs to the pool %q and is read-only: change the pool, or delete it", name)
 }
 
-// conflictingKey returns an existing key that would belong to a pool with this name; empty if there is
-// none.
+// conflictingKey returns an existing key that a new pool with this name would reserve, or "".
 func (a *applier) conflictingKey(pool []byte) (key string) {
 	prefix := poolPrefix + string(pool) + "/"
 	r := a.reading()

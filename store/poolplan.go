@@ -6,7 +6,7 @@ import (
 	"trivet/store/internal/partitions"
 )
 
-// ready returns the instances that may get more partitions, the oldest first.
+// ready returns the instances that are not draining, oldest first.
 func (p *pool) ready() []partitions.Instance {
 	all := make([]partitions.Instance, 0, btreeOf(p.instances).Len())
 	btreeOf(p.instances).Scan(func(token uint64, in instance) bool {
@@ -18,7 +18,7 @@ func (p *pool) ready() []partitions.Instance {
 	return all
 }
 
-// assign gives each partition without an owner to an instance that is ready, if there is one.
+// assign distributes the unowned partitions among the ready instances, if any.
 func (a *applier) assign(p *pool) {
 	if !slices.ContainsFunc(p.parts, func(x partitions.Ownership) bool { return x.Owner == 0 }) {
 		return
@@ -30,7 +30,7 @@ func (a *applier) assign(p *pool) {
 	})
 }
 
-// balance asks instances that have more than their share to release the rest, a few partitions at a time.
+// balance asks instances to release the partitions above their share, a few at a time.
 func (a *applier) balance(p *pool) {
 	release, more := partitions.Release(p.parts, p.ready(), p.settings.Moves)
 	for _, i := range release {

@@ -11,46 +11,44 @@ import (
 type PoolInfo struct {
 	Name string
 	PoolSettings
-	// Instances is the number of instances, Draining how many of them are leaving.
+	// Instances counts all instances, and Draining those that are draining or drained.
 	Instances, Draining int
-	// Owned is how many partitions have an owner, Releasing how many of them the owner was asked to
-	// release.
+	// Owned counts the partitions with an owner, and Releasing those whose release was requested.
 	Owned, Releasing int
 	// Late is the number of releasing partitions that have used more than half of the handover time.
 	Late int
 	// Granted counts the partition assignments since the state was loaded.
 	Granted uint64
-	// BalanceMS is the time until the pool is balanced, 0 if that is not planned.
+	// BalanceMS is the time until rebalancing starts, or 0 if none is scheduled.
 	BalanceMS uint64
 }
 
-// PoolSettings are a pool's settings.
+// PoolSettings is the configuration of a pool.
 type PoolSettings struct {
 	// Partitions is the number of partitions. It never changes.
 	Partitions int
-	// TTLMS is how long an instance counts as alive after it was last heard from. A change of this
-	// or of HandoverMS affects only instances that join later.
+	// TTLMS is how long an instance stays registered after its last renewal. Changes to it and to HandoverMS
+	// affect only instances that join later.
 	TTLMS uint64
-	// Moves is how many partitions may be moving at the same time to balance the pool. Those of
-	// instances that drain are not counted.
+	// Moves limits the concurrent handovers for rebalancing. Those of draining instances do not count.
 	Moves int
-	// SettleMS is how long the pool waits after an instance has joined before it balances.
+	// SettleMS is the delay between a change of instances and rebalancing.
 	SettleMS uint64
-	// HandoverMS is how long an owner may take to release a partition that it is asked for.
+	// HandoverMS is how long an owner has to release a requested partition.
 	HandoverMS uint64
 }
 
-// InstanceInfo is an instance of a pool.
+// InstanceInfo describes an instance of a pool.
 type InstanceInfo struct {
 	ID, Address, Zone string
 	Weight            int
-	// Token is greater than that of all instances that joined before. Lease is the instance's
-	// lease, which ends after RemainingMS, or TTLMS after its next renewal.
+	// Token exceeds those of all instances that joined earlier. Lease is the instance's lease, which expires
+	// after RemainingMS unless it is renewed for another TTLMS.
 	Token, Lease, TTLMS, RemainingMS uint64
-	// HandoverMS is how long it may take to release a partition.
+	// HandoverMS is how long the instance has to release a requested partition.
 	HandoverMS uint64
 	State      InstanceState
-	// Partitions is how many it owns, Releasing how many of them it was asked to release.
+	// Partitions counts the partitions that it owns, and Releasing those whose release was requested.
 	Partitions, Releasing int
 }
 
@@ -66,14 +64,14 @@ const (
 	InstanceDrained InstanceState = "drained"
 )
 
-// OwnershipInfo is the ownership of a partition.
+// OwnershipInfo describes the ownership of a partition.
 type OwnershipInfo struct {
 	Partition int
-	// Owner is the instance's id.
+	// Owner is the instance's ID.
 	Owner string
-	// Token is new for each ownership, and greater than all before it.
+	// Token is the fencing token, which increases with every assignment.
 	Token uint64
-	// Releasing says that the owner was asked to release it, within RemainingMS.
+	// Releasing reports that the owner was asked to release the partition within RemainingMS.
 	Releasing   bool
 	RemainingMS uint64
 }
@@ -90,7 +88,7 @@ func (s *Store) Pools() []PoolInfo {
 	return infos
 }
 
-// Pool returns the pool with this name, and whether there is one.
+// Pool returns the named pool, and whether it exists.
 func (s *Store) Pool(name string) (PoolInfo, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -101,8 +99,8 @@ func (s *Store) Pool(name string) (PoolInfo, bool) {
 	return s.state.poolInfo(p), true
 }
 
-// PoolSettings returns the settings of a pool, and whether there is one with this name. The cost
-// does not depend on the pool's size.
+// PoolSettings returns a pool's settings, and whether it exists. Unlike Pool, it does not scan instances or
+// partitions.
 func (s *Store) PoolSettings(name string) (PoolSettings, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -137,7 +135,7 @@ func (st *state) poolInfo(p *pool) PoolInfo {
 	return info
 }
 
-// PoolInstances returns the pool's instances, sorted by id, and whether there is such a pool.
+// PoolInstances returns a pool's instances sorted by ID, and whether the pool exists.
 func (s *Store) PoolInstances(pool string) ([]InstanceInfo, bool) {
 	s.mu.RLock()
 	p, ok := s.state.pools.get(pool)
@@ -180,15 +178,14 @@ func (in *InstanceInfo) count(x partitions.Ownership) {
 	}
 }
 
-// finish sets the state according to the counts.
+// finish marks a draining instance without partitions as drained.
 func (in *InstanceInfo) finish() {
 	if in.State == InstanceDraining && in.Partitions == 0 {
 		in.State = InstanceDrained
 	}
 }
 
-// PoolInstance returns one instance, with the partitions that it owns, and whether there is such a
-// pool and instance.
+// PoolInstance returns an instance, the partitions that it owns, and whether it exists.
 func (s *Store) PoolInstance(pool, id string) (InstanceInfo, []OwnershipInfo, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -220,8 +217,7 @@ func (st *state) ownership(i int, x partitions.Ownership, owner string) Ownershi
 	}
 }
 
-// PoolOwnerships returns the partitions of the pool that have an owner, in order, and whether there
-// is such a pool.
+// PoolOwnerships returns a pool's owned partitions in order, and whether the pool exists.
 func (s *Store) PoolOwnerships(pool string) ([]OwnershipInfo, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -238,9 +234,8 @@ func (s *Store) PoolOwnerships(pool string) ([]OwnershipInfo, bool) {
 	return infos, true
 }
 
-// PoolOwner returns the ownership of the partition and its owner, without the number of the owner's
-// partitions. Both are empty if the partition has no owner. ok is false if there is no such pool or
-// partition.
+// PoolOwner returns a partition's ownership and its owner, whose partition counts are not set. For an unowned
+// partition, only owner.Partition is set. ok is false if the pool or partition does not exist.
 func (s *Store) PoolOwner(pool string, partition int) (owner OwnershipInfo, instance InstanceInfo, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -58,7 +58,7 @@ func checkPoolHistory(t *testing.T, seed uint64, steps int) {
 	}
 	require.Nil(t, do(0, put).Problem)
 
-	// What processes believe, including those that were suspended for long.
+	// The ownerships that instances believe they hold, including long-suspended ones.
 	claims := map[[2]uint64]string{}
 	var believed [][2]uint64
 	newest := make([]uint64, n)
@@ -99,7 +99,7 @@ func checkPoolHistory(t *testing.T, seed uint64, steps int) {
 		case k < 45:
 			clock += uint64(r.IntN(3000))
 			do(clock, expire())
-		case k < 70: // somebody does as asked
+		case k < 70: // an instance releases what was requested
 			owned, _ := s.PoolOwnerships("b")
 			var asked []OwnershipInfo
 			for _, o := range owned {
@@ -112,7 +112,7 @@ func checkPoolHistory(t *testing.T, seed uint64, steps int) {
 			}
 		case k < 75 && step%3 == 0:
 			stores[1] = restored(t, s)
-		case len(believed) > 0: // anybody writes, according to what it believes
+		case len(believed) > 0: // an instance writes under the ownership that it believes it holds
 			c := believed[r.IntN(len(believed))]
 			owner, _, _ := s.PoolOwner("b", int(c[0]))
 			res := do(clock, owning(opCommand(putOp(fmt.Sprint("k", c[0]), claims[c])), "b", uint32(c[0]), c[1]))
@@ -145,7 +145,7 @@ func checkPoolHistory(t *testing.T, seed uint64, steps int) {
 		requirePublished(t, s, "b")
 	}
 
-	// In the end all do as asked. Then the pool is balanced by weight, and nothing moves any more.
+	// Finally, all instances comply. The pool must then be balanced by weight, and stable.
 	s := stores[0]
 	all, _ := s.PoolInstances("b")
 	for _, in := range all {
@@ -170,7 +170,7 @@ func checkPoolHistory(t *testing.T, seed uint64, steps int) {
 	}
 }
 
-// requirePublished checks that the keys of a pool say what the pool is.
+// requirePublished checks that a pool's keys match its state.
 func requirePublished(t *testing.T, s *Store, pool string) {
 	t.Helper()
 	want := map[string]string{settingsKey(pool): ""}

@@ -71,7 +71,7 @@ func (in *restReader) addPool(m *trivetpb.SnapshotPool) string {
 	return ""
 }
 
-// token checks a token, which must not occur twice.
+// token reports whether a token has been issued and is not a duplicate, and records it.
 func (in *restReader) token(token uint64) bool {
 	if token == 0 || token > in.rest.nextToken {
 		return false
@@ -113,7 +113,7 @@ func (in *restReader) addInstance(m *trivetpb.SnapshotInstance) string {
 	return ""
 }
 
-// finishPool checks the owners of the last pool, after all its instances were read.
+// finishPool checks the current pool's owners, once all its instances have been read.
 func (in *restReader) finishPool() {
 	p := in.pool
 	if p == nil {

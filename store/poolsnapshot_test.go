@@ -10,7 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// fullPools returns a store with everything that a snapshot can say about pools.
+// fullPools returns a store that uses every snapshot field of pools.
 func fullPools(t testing.TB) *Store {
 	s := New()
 	apply(t, s, levelEntry(LevelPools))

@@ -2,10 +2,9 @@ package store
 
 import "math"
 
-// positions collects the position of each version after the compact revision among the changes. The
-// versions come in the order of the snapshot file, which is by key. Like a changeList it is in
-// blocks: to let a slice grow to millions takes more time, for memory that is moved and touched,
-// than to read its content.
+// positions collects the history position of each version after the compact revision, in snapshot order, which
+// is by key. Like a changeList it uses blocks, because growing a slice to millions of elements takes longer
+// than reading them.
 type positions struct {
 	blocks []*[positionBlockLen]position
 	n      int
@@ -13,13 +12,12 @@ type positions struct {
 
 const positionBlockLen = 1024
 
-// position is that of one version: the number of its revision after the compact one, and its sub.
-// It has 32 bits for each, because a restore needs this memory only for a while.
+// position is a version's revision, relative to the compact revision, and its sub. Each has 32 bits, to save
+// memory during a restore.
 type position struct{ revision, sub uint32 }
 
-// add adds the position of a version of revision compact + revision. It returns false if there
-// cannot be that many revisions: each has a change in memory, and MaxHistoryBytes is enough for
-// four million.
+// add records a position. It returns false if the relative revision exceeds 32 bits. No valid file has one,
+// because each revision has a change and MaxHistoryBytes allows only four million.
 func (p *positions) add(revision uint64, sub uint32) bool {
 	if revision > math.MaxUint32 {
 		return false
@@ -40,21 +38,20 @@ func (p *positions) all(yield func(position) bool) {
 	}
 }
 
-// changeOrder gives the index of each change in the order of revision, then sub.
+// changeOrder maps a change's revision and sub to its index in the history.
 type changeOrder struct {
 	compact uint64
-	// starts[i] is the number of changes before those of revision compact+1+i; the last element is
-	// the number of all.
+	// starts[i] is the index of the first change of revision compact+1+i. The last element is the total.
 	starts []int
 }
 
-// order checks that every revision after the compact one has changes, and that these are numbered
-// from 0 without a gap. All positions must be of such revisions. Because there are no gaps, the
-// order can be found by counting; sorting would compare each change with twenty others.
+// order checks that every revision after the compact revision has changes, numbered from 0 without gaps. All
+// positions must belong to those revisions. The dense numbering allows a counting sort, which is far cheaper
+// than comparisons.
 func (p *positions) order(compact, revision uint64) (changeOrder, error) {
 	o := changeOrder{compact: compact}
 	revisions := revision - compact
-	if revisions > uint64(p.n) { // before memory is allocated for as many as the file claims
+	if revisions > uint64(p.n) { // checked before allocating for the number that the file claims
 		return o, corruptf("there are %d revisions after the compact one, and %d changes", revisions, p.n)
 	}
 	o.starts = make([]int, revisions+1)
@@ -82,5 +79,5 @@ func (p *positions) order(compact, revision uint64) (changeOrder, error) {
 // len returns the number of changes.
 func (o changeOrder) len() int { return o.starts[len(o.starts)-1] }
 
-// index returns the number of changes before this one.
+// index returns a change's index in the history.
 func (o changeOrder) index(mod uint64, sub uint32) int { return o.starts[mod-o.compact-1] + int(sub) }

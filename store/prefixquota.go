@@ -142,8 +142,8 @@ func (st *state) forgetEntries(prefix string) {
 	}
 }
 
-// countUntil counts the next keys, until the command has done so much work. It skips tombstones, because
-// members differ in how many they hold.
+// countUntil counts the next keys until the command's work reaches the given amount. It skips tombstones,
+// because members differ in how many they hold.
 func (a *applier) countUntil(q *PrefixQuota, work uint64) {
 	if q.Indexes && !a.removeStaleUnder(q.Prefix, work) {
 		return

@@ -16,11 +16,10 @@ import (
 	"trivet/trivetpb"
 )
 
-// Below levelDetailUncounted, the length of a problem's text counts in the state's hash. So the
-// texts of the first releases must stay in the source for as long as members can be upgraded from
-// those levels; other texts may only be added beside them, for a later level. The golden file has
-// the texts and formats of all problems that can be remembered, and of everything that can be wrong
-// with a restored file.
+// Below levelDetailUncounted, the length of a problem's text affects the state hash. So the texts of the first
+// releases must stay in the source while upgrades from those levels are supported; new wording needs a later
+// level. The golden file has the texts of all problems that can be cached, including every error about a
+// restored file.
 func TestEarlyProblemTextsAreUnchanged(t *testing.T) {
 	texts := map[string]bool{}
 	files, err := filepath.Glob("*.go")
@@ -51,8 +50,8 @@ func TestEarlyProblemTextsAreUnchanged(t *testing.T) {
 	}
 }
 
-// refuser returns a store at a level that remembers problems: in a member's session, in a client's,
-// and for an idempotency key.
+// refuser returns a store of the given level with cached problems in a member's session, in a client's, and
+// under an idempotency key.
 func refuser(t *testing.T, level uint64) *Store {
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(level))
@@ -143,15 +142,15 @@ func TestGoldenRefusals(t *testing.T) {
 	}
 }
 
-// A damaged file is refused by all members, and they remember that in the same way, although the
-// decompressor's errors depend on the processor.
+// All members reject a corrupt file and cache the same result, although the decompressor's errors depend on the
+// CPU.
 func TestCorruptBackupErrorIsDeterministic(t *testing.T) {
 	src := New()
 	for i := range 24 {
 		do(t, src, putOp("key"+strconv.Itoa(i), strings.Repeat(strconv.Itoa(i), i%7+3)))
 	}
 	whole := snapshotOf(t, src).Bytes()
-	var hash uint64 // the same whatever is wrong
+	var hash uint64 // the same for any corruption
 	for at := snapshotPreludeBytes; at < len(whole); at += 7 {
 		file := bytes.Clone(whole)
 		file[at] ^= 0xe4
@@ -168,7 +167,7 @@ func TestCorruptBackupErrorIsDeterministic(t *testing.T) {
 	}
 }
 
-// A long name appears in the text of a problem only in part, because the text does not count.
+// A long name is truncated in a problem's text, because the text is not charged.
 func TestLongNameInProblemIsTruncated(t *testing.T) {
 	s := NewOfLevel(Level)
 	name := strings.Repeat("n", MaxLockNameBytes)

@@ -2,8 +2,8 @@ package store
 
 import "trivet/trivetpb"
 
-// put gives a key a value. The key's lease becomes the one that the op names, a new one of its own,
-// none, or stays.
+// put writes a key. Unless the operation keeps the lease, it replaces that with the named lease, a new per-key
+// lease, or none.
 func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Problem {
 	key := keyString(op.Key)
 	c := a.table.Find(key)
@@ -27,7 +27,7 @@ func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Pro
 	case (op.KeepValue || op.KeepLease) && !old.Live():
 		return problemf(trivetpb.Code_KEY_NOT_FOUND, "the key does not exist, so there is nothing to keep")
 	case op.KeepValue:
-		value = old.Bytes() // which never changes
+		value = old.Bytes() // immutable, so it can be shared
 	default:
 		value = owned(value)
 	}
@@ -39,7 +39,7 @@ func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Pro
 	out.put.Version = v.Number()
 	out.put.Created = out.put.Version == 1
 	if op.Prev && v.Prev().Live() {
-		key := c.Key() // not op.Key, whose memory must not be kept
+		key := c.Key() // op.Key must not be retained
 		if p := a.budget.item(key, v.Prev()); p != nil {
 			return p
 		}

@@ -15,17 +15,17 @@ func PlainRange(op *trivetpb.RangeOp) bool {
 	return op.Revision == 0 && !op.All && !filtered(op) && inOrder(op)
 }
 
-// filtered reports whether the range leaves items out by their revisions.
+// filtered reports whether the range filters items by their revisions.
 func filtered(op *trivetpb.RangeOp) bool {
 	return op.MinModRevision|op.MaxModRevision|op.MinCreateRevision|op.MaxCreateRevision != 0
 }
 
-// inOrder reports whether the range has its items from the least key on.
+// inOrder reports whether the range is in ascending key order.
 func inOrder(op *trivetpb.RangeOp) bool {
 	return op.Sort == trivetpb.RangeOp_KEY && !op.Descending
 }
 
-// rangeOp answers a range.
+// rangeOp executes a range operation.
 func (r *reading) rangeOp(result *trivetpb.Result, op *trivetpb.RangeOp) *trivetpb.Problem {
 	if op.Revision != 0 {
 		if p := retained(op.Revision, r.oldest, r.present); p != nil {
@@ -66,10 +66,10 @@ func (r *reading) rangeOp(result *trivetpb.Result, op *trivetpb.RangeOp) *trivet
 	return r.budget.walkedTooFar()
 }
 
-// limitOf returns how many items the range returns at most.
+// limitOf returns the maximum number of items in the range's result.
 func limitOf(op *trivetpb.RangeOp) int {
 	switch {
-	case op.All: // it ends at MaxResultBytes
+	case op.All: // bounded only by MaxResultBytes
 		return maxResultItems
 	case op.Limit == 0:
 		return DefaultRangeItems
@@ -77,7 +77,7 @@ func limitOf(op *trivetpb.RangeOp) int {
 	return int(op.Limit)
 }
 
-// byKey returns the items in the order of their keys, and sets the answer's count if it has seen all.
+// byKey returns the items in key order. The count in out is complete unless More is set.
 func (r *reading) byKey(op *trivetpb.RangeOp, out *trivetpb.RangeResult) ([]hit, *trivetpb.Problem) {
 	var problem *trivetpb.Problem
 	limit, found := limitOf(op), make([]hit, 0, 16)
@@ -101,8 +101,8 @@ func (r *reading) byKey(op *trivetpb.RangeOp, out *trivetpb.RangeResult) ([]hit,
 	return found, problem
 }
 
-// sorted is byKey for a range that is sorted by something else. It has to look at every item, and keeps no more than
-// twice as many as it returns.
+// sorted is like byKey for the other sort orders. It visits every item, but holds at most twice the limit at a
+// time.
 func (r *reading) sorted(op *trivetpb.RangeOp, out *trivetpb.RangeResult) ([]hit, *trivetpb.Problem) {
 	limit, found := limitOf(op), make([]hit, 0, 16)
 	cut := func() {
@@ -122,9 +122,9 @@ func (r *reading) sorted(op *trivetpb.RangeOp, out *trivetpb.RangeResult) ([]hit
 			cut()
 		}
 		if op.Sort == trivetpb.RangeOp_VALUE {
-			r.budget.walk(uint64(v.ValueLen()) / sortedAsKey) // it is compared many times
+			r.budget.walk(uint64(v.ValueLen()) / sortedAsKey) // the value is compared many times
 		}
-		return r.budget.walk(1) // for sorting it
+		return r.budget.walk(1) // the charge for sorting the item
 	})
 	if p := r.budget.walkedTooFar(); p != nil {
 		return nil, p
@@ -138,7 +138,7 @@ func (r *reading) sorted(op *trivetpb.RangeOp, out *trivetpb.RangeResult) ([]hit
 	return found, nil
 }
 
-// spend charges the budget for an item of the answer.
+// spend charges the budget for an item of the result.
 func (r *reading) spend(op *trivetpb.RangeOp, c *keyindex.Chain, v *keyindex.Version) *trivetpb.Problem {
 	if op.KeysOnly {
 		return r.budget.spend(c.Key(), 0)
@@ -146,10 +146,10 @@ func (r *reading) spend(op *trivetpb.RangeOp, c *keyindex.Chain, v *keyindex.Ver
 	return r.budget.item(c.Key(), v)
 }
 
-// sortedAsKey is how many bytes of a value take as long to sort by as it takes to look at one key.
+// sortedAsKey is the number of value bytes whose sorting costs as much as visiting one key.
 const sortedAsKey = comparedAsKey / 16
 
-// within reports whether the bounds of the range allow the item.
+// within reports whether the item passes the range's revision filters.
 func within(op *trivetpb.RangeOp, v *keyindex.Version) bool {
 	if !filtered(op) {
 		return true
@@ -158,7 +158,7 @@ func within(op *trivetpb.RangeOp, v *keyindex.Version) bool {
 		v.Create() >= op.MinCreateRevision && (op.MaxCreateRevision == 0 || v.Create() <= op.MaxCreateRevision)
 }
 
-// compareBy compares two items by what the range is sorted by.
+// compareBy compares two items in the range's sort order.
 func compareBy(op *trivetpb.RangeOp, a, b *keyindex.Version) int {
 	if op.Descending {
 		a, b = b, a

@@ -144,7 +144,7 @@ func (g *explorer) retainJob() *trivetpb.Op {
 	return txnOp(ops...)
 }
 
-// op draws an operation that is nested in so many transactions.
+// op generates an operation at a transaction nesting depth.
 func (g *explorer) op(depth int) *trivetpb.Op {
 	switch n := g.IntN(20); {
 	case n < 6:

@@ -5,24 +5,23 @@ import (
 	"trivet/trivetpb"
 )
 
-// reading reads a tree as of a revision. Views use it, and the operations of a command that is
-// being applied.
+// reading reads the key tree at a revision. It serves both Views and the operations of a command being applied.
 type reading struct {
 	tree       keyindex.Tree
 	tombstones *keySet
-	// table is nil in a View, because it has only the present keys.
+	// table is nil in a View, because the table is not copy-on-write.
 	table *keyindex.Table
-	// writer is the state that the current command is applied to; nil in a View.
+	// writer is the state that the current command modifies, or nil in a View.
 	writer *state
 	// revision is the revision to read at; newer versions are skipped.
 	revision uint64
-	// present and oldest are the last and the first revision that an operation may name.
+	// present and oldest are the highest and lowest revisions that an operation may request.
 	present, oldest uint64
-	// past is set for an operation that has named a revision. It has no newer, and counts one by one.
+	// past is set if the operation requested a revision. newer is then empty, so count has to scan.
 	past bool
-	// newer has the changes after revision that the trees contain, oldest first.
+	// newer holds the changes after revision that the trees already reflect, oldest first.
 	newer changeList
-	// budget is that of the command or read; nil if there is no limit.
+	// budget limits the command or read. It is nil for no limit.
 	budget *budget
 }
 
@@ -32,10 +31,10 @@ type hit struct {
 	v     *keyindex.Version
 }
 
-// at returns the live version that a key had at the revision, nil if it did not exist.
+// at returns the key's version at the revision, or nil if the key did not exist then.
 func (r *reading) at(c *keyindex.Chain) *keyindex.Version {
 	v := c.At(r.revision)
-	if r.past { // a reading at the present passes no version
+	if r.past { // only explicit revisions pay for skipping newer versions
 		r.budget.walk(c.Newer(r.revision))
 	}
 	if v.Live() {
@@ -59,10 +58,10 @@ func (r *reading) walk(keys *trivetpb.KeyRange, visit func(c *keyindex.Chain) bo
 	})
 }
 
-// charge charges the budget for looking at a chain, and returns false if that is too much. A
-// command pays for keys that exist, and for those deleted after the compact revision from before its entry, which every
-// member has in its tree. Other deleted keys are free, because their number differs between
-// members: one with an open View has more of them, one that was restored from a snapshot has none.
+// charge charges for visiting a chain, and reports whether the budget allows it. A command pays for live keys,
+// and for tombstones newer than the compact revision at the start of its entry, which all members have. Older
+// tombstones are free, because their number differs between members: an open View delays their removal, and a
+// snapshot omits them.
 func (r *reading) charge(c *keyindex.Chain) bool {
 	if r.writer != nil {
 		if v := c.Newest(); !v.Live() && v.Mod <= r.writer.sweptTo {
@@ -73,11 +72,11 @@ func (r *reading) charge(c *keyindex.Chain) bool {
 	return r.budget.walk(1)
 }
 
-// staleWalk is how many chains can be passed in the time that it takes to drop one.
+// staleWalk is the number of chains that can be skipped in the time it takes to drop one.
 const staleWalk = 8
 
-// sweepPassed drops some of the chains that the command has passed for free. It takes about as long as
-// passing them did. So later ranges of the same command do not meet them again and again.
+// sweepPassed drops compacted tombstones, for about as long as the command has spent skipping them for free.
+// That keeps later ranges of the same command from skipping them over and over.
 func (r *reading) sweepPassed() {
 	if r.writer != nil && r.budget.stale >= staleWalk {
 		r.writer.sweep(r.budget.stale / staleWalk)
@@ -85,9 +84,9 @@ func (r *reading) sweepPassed() {
 	}
 }
 
-// scan calls visit for the live keys in the range, in byte order or in reverse, until visit returns
-// false or the budget is used up. The caller must check for the latter. A nil range is for all
-// keys. The tree must not change meanwhile.
+// scan calls visit for the live keys in the range, in key order or in reverse, until visit returns false or the
+// budget is exhausted. The caller must check the budget. A nil range means all keys. The tree must not change
+// during the scan.
 func (r *reading) scan(keys *trivetpb.KeyRange, reverse bool, visit func(c *keyindex.Chain, v *keyindex.Version) bool) {
 	defer r.sweepPassed()
 	if !reverse {
@@ -106,7 +105,7 @@ func (r *reading) scan(keys *trivetpb.KeyRange, reverse bool, visit func(c *keyi
 		if key < start {
 			return false
 		}
-		if end != "" && key >= end { // the end itself, where Descend begins
+		if end != "" && key >= end { // Descend includes the end, which is exclusive here
 			return true
 		}
 		if !r.charge(c) {
@@ -122,34 +121,33 @@ func (r *reading) scan(keys *trivetpb.KeyRange, reverse bool, visit func(c *keyi
 	}
 }
 
-// scanAhead is scan in byte order, for a visit that does much work with each item.
+// scanAhead is a forward scan with prefetching and no budget, for a visit function that is expensive.
 func (r *reading) scanAhead(keys *trivetpb.KeyRange, visit func(c *keyindex.Chain, v *keyindex.Version) bool) {
 	var a lookahead
 	r.walk(keys, func(c *keyindex.Chain) bool { return !a.add(c) || a.visit(r.at, visit) })
 	a.visit(r.at, visit)
 }
 
-// lookaheadKeys is how many keys are looked up before the first of them is visited.
+// lookaheadKeys is the number of keys looked up before the first is visited.
 const lookaheadKeys = 16
 
-// lookahead is the next few chains of a scan, whose versions are looked up together before any of them
-// is visited. Keys and versions are spread over the memory. Looked up together, the processor waits
-// for several loads at the same time, instead of for each one after the work on the previous item.
-// The price is that some are looked up and not visited.
+// lookahead buffers the next chains of a scan, and looks up all their versions before visiting any. They are
+// scattered over the heap, so this lets their cache misses overlap, at the cost of a few wasted lookups when
+// the scan stops early.
 type lookahead struct {
 	found [lookaheadKeys]hit
 	n     int
 }
 
-// add adds a chain, and returns true if the chains should be visited now.
+// add buffers a chain, and reports whether the buffer is full.
 func (a *lookahead) add(c *keyindex.Chain) (full bool) {
 	a.found[a.n].chain = c
 	a.n++
 	return a.n == len(a.found)
 }
 
-// visit visits those chains for which at returns a version, until visit returns false; then it
-// returns false too. Afterwards the list is empty.
+// visit empties the buffer, calling visit for each chain for which at returns a version. It stops and returns
+// false if visit does.
 func (a *lookahead) visit(at func(*keyindex.Chain) *keyindex.Version, visit func(c *keyindex.Chain, v *keyindex.Version) bool) bool {
 	found := a.found[:a.n]
 	a.n = 0
@@ -164,8 +162,8 @@ func (a *lookahead) visit(at func(*keyindex.Chain) *keyindex.Version, visit func
 	return true
 }
 
-// op answers an operation that only reads, except for the result's revision. The operation must
-// have been checked. It is passed as the oneof because that is what the callers have.
+// op executes a validated read-only operation. It does not set the result's revision. op is the value of the
+// oneof in trivetpb.Op.
 func (r *reading) op(result *trivetpb.Result, op any) *trivetpb.Problem {
 	switch op := op.(type) {
 	case *trivetpb.Op_Get:
@@ -177,7 +175,7 @@ func (r *reading) op(result *trivetpb.Result, op any) *trivetpb.Problem {
 			return nil
 		}
 		out.Item = &trivetpb.Item{}
-		// This needs a copy: in a View, the operation belongs to the caller.
+		// Copy the key, because in a View the caller owns the operation.
 		v.Fill(out.Item, string(op.Get.Key))
 		return r.budget.item(key, v)
 	case *trivetpb.Op_Range:

@@ -1,12 +1,12 @@
 package store
 
-// recount computes the sizes of the remembered answers again when the state reaches
-// levelDetailUncounted. It is part of the entry that raises the level. So all members do it at the
-// same place in the log, and a snapshot from before has the old sizes.
+// recount recomputes the charges of cached results when the state reaches levelDetailUncounted. It runs in the
+// entry that raises the level, so all members do it at the same log index, and earlier snapshots keep the old
+// charges.
 //
-// Only the sizes of remembered problems change, and they get smaller, so no limit is exceeded.
+// Only the charges of cached problems change. They shrink, so no limit is exceeded.
 func (st *state) recount() {
-	var sessions []*session // a copy, because own changes the map
+	var sessions []*session // collected first, because own modifies the map
 	btreeOf(st.sessions.m).Scan(func(_ uint64, s *session) bool {
 		if s.hasProblems() {
 			sessions = append(sessions, s)
@@ -24,14 +24,14 @@ func (st *state) recount() {
 		return true
 	})
 	for _, k := range keys {
-		again := *k // a copy, because Views may have it
+		again := *k // a copy, because Views may share it
 		again.bytes = keyedBytes(k.key(), st.chargeOf(k.result()))
 		st.removeKeyed(k)
 		st.addKeyed(&again)
 	}
 }
 
-// hasProblems reports whether the session remembers any problem.
+// hasProblems reports whether any cached result is a problem.
 func (s *resultCache) hasProblems() bool {
 	for _, p := range s.pages {
 		for i := range p.of {
@@ -43,10 +43,10 @@ func (s *resultCache) hasProblems() bool {
 	return false
 }
 
-// isProblem reports whether the answer is a problem. Those are never kept as text.
+// isProblem reports whether the result is a problem. Problems are always cached as messages.
 func (a *cachedResult) isProblem() bool { return a.result != nil && a.result.Problem != nil }
 
-// recountSession does that for a session, which must belong to the writer.
+// recountSession recomputes the charges in one session, which the writer must own.
 func (st *state) recountSession(s *session) {
 	for i := range s.pages {
 		st.ownPage(&s.pages[i])

@@ -105,8 +105,8 @@ func guarded(c *trivetpb.Command, lock string, token uint64) *trivetpb.Command {
 	return c
 }
 
-// at applies commands as one entry, at a clock, and returns the last result. It also checks the
-// inside of the store.
+// at applies commands as one entry at a clock value, checks the store's invariants, and returns the last
+// result.
 func at(t testing.TB, s *Store, clockMS uint64, commands ...*trivetpb.Command) *trivetpb.Result {
 	t.Helper()
 	results := apply(t, s, &trivetpb.Entry{ClockMs: clockMS, Commands: commands})
@@ -117,7 +117,7 @@ func at(t testing.TB, s *Store, clockMS uint64, commands ...*trivetpb.Command) *
 	return results[len(results)-1]
 }
 
-// fine is at for a last command that must succeed.
+// fine is like at, and requires that the last command succeeds.
 func fine(t testing.TB, s *Store, clockMS uint64, commands ...*trivetpb.Command) *trivetpb.Result {
 	t.Helper()
 	r := at(t, s, clockMS, commands...)
@@ -125,7 +125,7 @@ func fine(t testing.TB, s *Store, clockMS uint64, commands ...*trivetpb.Command)
 	return r
 }
 
-// refused is at for a last command that must fail with the code and change nothing.
+// refused is like at, and requires that the last command fails with the code and changes nothing.
 func refused(t testing.TB, s *Store, clockMS uint64, code trivetpb.Code, commands ...*trivetpb.Command) *trivetpb.Problem {
 	t.Helper()
 	if len(commands) > 1 {

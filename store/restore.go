@@ -20,12 +20,11 @@ import (
 // SnapshotInfo describes a verified snapshot file.
 type SnapshotInfo struct {
 	Header *trivetpb.SnapshotHeader
-	// Format is the version of the file's format.
+	// Format is the file's format version.
 	Format uint32
-	// Keys and Bytes are those of Stats. Versions is the number of retained versions of all keys,
-	// including tombstones.
+	// Keys and Bytes are as in Stats. Versions counts the retained versions of all keys, including tombstones.
 	Keys, Bytes, Versions uint64
-	// Leases and Answers are those of Stats.
+	// Leases and Answers are as in Stats.
 	Leases, Answers uint64
 	// FileBytes is the size of the file.
 	FileBytes uint64
@@ -45,8 +44,7 @@ func (info *SnapshotInfo) APITokens() []*trivetpb.APIToken {
 	return slices.Clone(*info.tokens)
 }
 
-// ReadSnapshotHeader reads only the header, from the beginning of r. It does not check anything
-// after it.
+// ReadSnapshotHeader reads the header from the start of r. It does not verify the rest of the file.
 func ReadSnapshotHeader(r io.Reader) (*trivetpb.SnapshotHeader, error) {
 	in, err := openSnapshot(r, Level)
 	if err != nil {
@@ -76,7 +74,7 @@ func verifyState(r io.Reader, level uint64) (*SnapshotInfo, error) {
 	return in.verify()
 }
 
-// verify reads everything, and closes the reader.
+// verify reads and checks the whole file, and closes the reader.
 func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 	defer in.close()
 	if err := in.readAll(func(*keyindex.Chain, *keyindex.Version) {}); err != nil {
@@ -104,8 +102,8 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 	}, nil
 }
 
-// readState builds the state in a snapshot, whose level may be at most level. The state is complete
-// and checked, or there is an error.
+// readState builds the state in a snapshot whose feature level is at most level. It returns a complete,
+// verified state or an error.
 func readState(r io.Reader, level uint64, load *LoadOptions) (*state, error) {
 	in, err := openSnapshot(r, level)
 	if err != nil {
@@ -115,7 +113,7 @@ func readState(r io.Reader, level uint64, load *LoadOptions) (*state, error) {
 	in.keep, in.load = keepAll, *load
 	st := in.rest
 	var last *keyindex.Chain
-	var older versionList // keeps versions alive that are not the newest of their key, until the history does
+	var older versionList // keeps superseded versions alive until the history references them
 	finishKey := func() {
 		if last == nil {
 			return
@@ -155,10 +153,10 @@ func readState(r io.Reader, level uint64, load *LoadOptions) (*state, error) {
 	return st, nil
 }
 
-// versionList is a list of versions, in blocks like a changeList.
+// versionList is an append-only list of versions, in blocks like a changeList.
 type versionList struct {
 	last  *versionBlock
-	taken int // how many of it are in use
+	taken int // slots used in last
 }
 
 type versionBlock struct {
@@ -174,10 +172,8 @@ func (l *versionList) add(v *keyindex.Version) {
 	l.taken++
 }
 
-// snapshotReader reads the records of a snapshot and checks them. It needs little memory beside
-// what it returns: a record is limited by maxRecordBytes, the decoder's window by maxWindowBytes.
-// It does not limit how large the state in a file may be; whoever may restore a file is trusted
-// with that.
+// snapshotReader reads and validates a snapshot's records. Its own memory is small: maxRecordBytes limits a
+// record, and maxWindowBytes the decoder's window. Only bounds limits the size of the decoded state.
 type snapshotReader struct {
 	file *tailReader
 	zstd *zstd.Decoder
@@ -190,7 +186,7 @@ type snapshotReader struct {
 	settings  Settings
 	runs      []clockRun
 	positions positions   // of the versions after the compact revision
-	order     changeOrder // computed from positions when all was read
+	order     changeOrder // computed from positions at the end of the file
 	totals    totals
 	records   uint64
 	versions  uint64
@@ -199,19 +195,18 @@ type snapshotReader struct {
 	lastQueueName string
 
 	format uint32
-	level  uint64 // the highest that it accepts
+	level  uint64 // the highest accepted feature level
 	bounds backupBounds
-	// backup is the size of the keys that a RestoreCommit takes over, with their index entries: all but
-	// those that end with a lock.
+	// backup is the size of the keys that a RestoreCommit keeps, with their index entries: all but those
+	// attached to the lease of a lock or instance.
 	backup uint64
 	restReader
 }
 
-// maxWindowBytes is much larger than the window of the writer's compression level.
+// maxWindowBytes limits the zstd window, with a wide margin over what the writer uses.
 const maxWindowBytes = 32 << 20
 
-// openSnapshot reads what comes before the records. It accepts files of versions that know the
-// levels up to level.
+// openSnapshot reads the magic number and format. It accepts the formats of feature levels up to level.
 func openSnapshot(r io.Reader, level uint64) (*snapshotReader, error) {
 	in := &snapshotReader{file: newTailReader(r), level: level, restReader: restReader{rest: newState()}}
 	var prelude [snapshotPreludeBytes]byte
@@ -231,7 +226,7 @@ func openSnapshot(r io.Reader, level uint64) (*snapshotReader, error) {
 	}
 	in.format = format
 	dec, err := zstd.NewReader(in.file,
-		zstd.WithDecoderConcurrency(1), // without goroutines, which would have to be ended
+		zstd.WithDecoderConcurrency(1), // starts no goroutines that would need stopping
 		zstd.WithDecoderLowmem(true),
 		zstd.WithDecoderMaxWindow(maxWindowBytes))
 	if err != nil {
@@ -246,8 +241,8 @@ func (in *snapshotReader) close() {
 	in.zstd.Close()
 }
 
-// explain returns the error for the caller: an error of reading the file as it is, any other as a
-// corrupt snapshot.
+// explain classifies an error for the caller. Read errors, problems and version errors keep their kind;
+// anything else becomes ErrSnapshotCorrupt.
 func (in *snapshotReader) explain(err error) error {
 	if in.file.err != nil && in.file.err != io.EOF {
 		return fmt.Errorf("store: read snapshot: %w", in.file.err)
@@ -263,9 +258,9 @@ func corruptf(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrSnapshotCorrupt}, args...)...)
 }
 
-// nextBytes returns the bytes of the next record, which are valid until more is read.
+// nextBytes returns the next record's bytes, which are valid until the next read.
 func (in *snapshotReader) nextBytes() ([]byte, error) {
-	// Nearly all are whole in the buffer, and need no copy. Neither Peek nor Discard can fail on what is there.
+	// Most records are entirely in the buffer and need no copy. Peek and Discard cannot fail on buffered bytes.
 	buffered, _ := in.in.Peek(in.in.Buffered())
 	if size, n := binary.Uvarint(buffered); n > 0 && size <= uint64(len(buffered)-n) {
 		_, _ = in.in.Discard(n + int(size))
@@ -307,8 +302,8 @@ func (in *snapshotReader) next(m *trivetpb.SnapshotRecord) error {
 	default:
 		m.Reset()
 	}
-	// A backup that is nested too deeply is refused from the level on where all members do so.
-	// Below that level, some members may have restored it, and then their snapshots have it too.
+	// A too deeply nested backup is rejected only from the level at which all members do so. Below it, a member
+	// may have restored such a backup, so its snapshots must remain readable.
 	decode := m.UnmarshalDeep
 	if in.bounds.strict {
 		decode = m.UnmarshalVT
@@ -366,9 +361,8 @@ func (in *snapshotReader) readHeader() error {
 	return nil
 }
 
-// maxRevision returns the greatest revision and token that a file may have. No cluster ever
-// reaches it, but a backup may claim to. Counting on from there must not begin at 0 again, and
-// clients must be able to send back the numbers.
+// maxRevision returns the highest revision and token allowed in a file. No real cluster reaches it, but a
+// crafted backup can. The counters must not wrap around afterwards, and clients must be able to represent them.
 func (in *snapshotReader) maxRevision() uint64 {
 	switch {
 	case in.bounds.strict:
@@ -376,7 +370,7 @@ func (in *snapshotReader) maxRevision() uint64 {
 	case in.keep == keepBackup:
 		return math.MaxInt64 // as in the first releases
 	}
-	// If such a backup was restored, the snapshots of that state must be readable.
+	// Leave headroom, so that snapshots remain readable after such a backup was restored.
 	return math.MaxUint64 / 4 * 3
 }
 
@@ -444,8 +438,8 @@ func (in *snapshotReader) addRun(m *trivetpb.SnapshotClock) error {
 	return nil
 }
 
-// finish checks the footer, everything that can only be checked at the end, and that nothing
-// follows. The checksum comes last, because the whole file must have been read for it.
+// finish checks the footer, the absence of trailing data, the checksum, and the invariants that need the whole
+// file.
 func (in *snapshotReader) finish(footer *trivetpb.SnapshotFooter) error {
 	if validate.HasUnknown(footer) || footer.Records != in.records-1 {
 		return corruptf("the footer counts %d records, and there are %d", footer.Records, in.records-1)
@@ -463,7 +457,7 @@ func (in *snapshotReader) finish(footer *trivetpb.SnapshotFooter) error {
 	if in.order, err = in.positions.order(h.CompactRevision, h.Revision); err != nil {
 		return err
 	}
-	in.positions = positions{} // frees the memory, which the next step needs
+	in.positions = positions{} // frees memory for the next step
 	if (len(in.runs) == 0) != (h.Revision == h.CompactRevision) {
 		return corruptf("the clocks of the retained revisions are missing")
 	}

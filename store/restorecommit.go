@@ -8,27 +8,25 @@ import (
 	"trivet/trivetpb"
 )
 
-// prepared is the state in a staged upload, decoded before the entry with its RestoreCommit is
-// applied.
+// prepared is a staged upload, decoded before the entry with its RestoreCommit is applied.
 //
-// Decoding a large file takes seconds, and readers must not wait for that. Only the writer changes
-// the state. So between two entries it can read the staged file without a lock and do all the work.
-// The command itself then only replaces the state. (If the last chunks are in the same entry as the
-// commit, the file is decoded under the lock. No client does that, because it commits only after
-// all chunks were answered.)
+// Decoding a large file takes seconds, and must not block readers. The writer needs no lock to read the state,
+// so it decodes the file between entries, and the command only swaps the state. If the last chunks share an
+// entry with the commit, the file is decoded under the lock; clients avoid that by committing only after every
+// chunk was acknowledged.
 //
-// Beside a large state, the file is only verified, and the command loads it (loading.go).
+// If the current state is large, the file is only verified here, and the command loads it (loading.go).
 type prepared struct {
 	of *upload
-	// level and quota are the settings that were used.
+	// level and quota are the settings under which the file was decoded.
 	level, quota uint64
 	size         uint64
 	state        *state // nil if the file was only verified
 	err          error
 }
 
-// prepare decodes the upload if the entry has a RestoreCommit for it. If that command is then
-// refused, or was applied before, this was only a waste of time.
+// prepare decodes the upload if the entry has a RestoreCommit for it. It has no side effects, in case that
+// command is rejected or is a duplicate.
 func (s *Store) prepare(entry *trivetpb.Entry) *prepared {
 	st, u := s.state, s.state.upload
 	if u == nil {
@@ -76,17 +74,19 @@ func (a *applier) failEntry(err error) *trivetpb.Problem {
 	return NotLoaded()
 }
 
-// restoreCommit replaces the state by the staged one, or leaves it as it is. In both cases nothing
-// is staged afterwards.
+// restoreCommit replaces the state with the staged one, or fails and leaves it unchanged. Either way the upload
+// is discarded.
 //
-// For clients it is one large write, not a step into the past. The new revision is greater than any
-// in either state, and nothing before it is retained, so watchers and readers of an old revision
-// are told that it is compacted. Items are unchanged, including their revisions. Leases and
-// idempotency keys continue as readBackup describes. Sessions and locks end, and with the locks their leases
-// and the keys attached to those, because their holders belong to the old state. The next lock
-// token is greater than all that were given out in either state, so that tokens always increase,
-// whatever the file says. API tokens stay as they are: who may do what is not for an old file to say.
-// A file from another history also makes the revision and the tokens jump (lineage.go).
+// Clients see one large write, not a rollback:
+//
+//   - The new revision exceeds any in either state, and everything before it is compacted, so watchers and
+//     readers of older revisions get COMPACTED. Items keep their revisions.
+//   - Leases and idempotency keys continue as readBackup describes.
+//   - Sessions and locks end, because their holders belong to the old state. So do the locks' leases and their
+//     keys.
+//   - The next fencing token exceeds all that either state has issued.
+//   - The current API tokens stay, so that an old file cannot change permissions.
+//   - A file from another history also makes the revision and the tokens jump (lineage.go).
 func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *trivetpb.Problem {
 	u := a.upload
 	if u == nil || u.id != c.Upload {
@@ -108,8 +108,7 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 	}
 	if ready.err != nil {
 		if a.settings.Level >= levelDetailUncounted && !errors.Is(ready.err, ErrSnapshotVersion) {
-			// Members might describe the damage in different words: the decompressor's errors
-			// depend on the processor.
+			// The result must be deterministic, but the decompressor's error texts depend on the CPU.
 			return problemf(trivetpb.Code_BAD_REQUEST, "the file cannot be restored: it is corrupt; upload it again, or use another backup")
 		}
 		return problemf(trivetpb.Code_BAD_REQUEST, "the file cannot be restored: %v", ready.err)
@@ -168,8 +167,8 @@ func (s Settings) restoreQuota() uint64 {
 	return s.Quota()
 }
 
-// replace replaces the state in the middle of an entry. The changes of the entry's earlier commands
-// are lost with the old state.
+// replace swaps the state in the middle of an entry. The changes of the entry's earlier commands are discarded
+// with the old state.
 func (a *applier) replace(st *state) {
 	a.state = st
 	a.replaced = true

@@ -52,7 +52,7 @@ func TestRestoringThroughTheLog(t *testing.T) {
 					fine(t, s, 110_000, c, c)
 				}
 				require.NotNil(t, s.prepare(&trivetpb.Entry{Commands: commands[len(commands)-1:]}), "it is decoded before the lock is taken")
-				again := restored(t, s) // a node's own snapshot contains what is staged
+				again := restored(t, s) // a member's own snapshot includes the staged upload
 				fine(t, again, 110_000, commands[len(commands)-1])
 				r := fine(t, s, 110_000, commands[len(commands)-1])
 				require.Equal(t, s.Revision(), r.Revision)
@@ -244,8 +244,7 @@ func TestARestoreEndsAwaitLock(t *testing.T) {
 	})
 }
 
-// TestReadsContinueDuringRestore: the file is decoded while nobody waits for a lock. The race detector
-// checks that too.
+// The file is decoded without holding the store's lock. The race detector checks that this is safe.
 func TestReadsContinueDuringRestore(t *testing.T) {
 	s := New()
 	e := &trivetpb.Entry{}

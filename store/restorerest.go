@@ -9,7 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// section is where in the file a kind of record belongs.
+// section identifies a kind of record. Sections must appear in this order.
 type section int
 
 const (
@@ -28,9 +28,11 @@ const (
 	sectionAPITokens
 )
 
-// restReader reads and checks the records that are not about keys and their history. It builds a
-// state without keys from them, as far as keep says. What is not kept is only counted, because a
-// small file can have a very large number of these records.
+// restReader reads and validates all records other than key versions and clocks, and builds a state without
+// keys from them. What keep excludes is only counted, because a small file can hold a huge number of these
+// records.
+//
+// Its add methods return what is wrong with a record, or "".
 type restReader struct {
 	rest    *state
 	keep    keeping
@@ -43,7 +45,7 @@ type restReader struct {
 	commitLevel *uint64
 	// leftoversLevel is the first level that can restore the file's leftovers; 0 if it has none.
 	leftoversLevel uint64
-	// attached counts the keys of each lease, if the keys are not kept.
+	// attached counts the keys of each lease when the keys are not kept.
 	attached sortedMap[uint64, int]
 	ttls     ttlSummaries // only with keepLeases
 	leases   [2]int       // that count toward MaxLeases: without a lock, and with one
@@ -59,28 +61,28 @@ type restReader struct {
 
 	lastLease, lastSession uint64
 	lastLock               string
-	lastQueue              int // of the last record of a lock
+	lastQueue              int // waiters in the last lock record
 	lastToken              uint64
-	session                *session // its answers may follow
+	session                *session // the last session, whose cached results may follow
 	lastSeq                uint64
 	lastKeyed, lastStale   string
-	// pool is the last one; its instances may follow. stranger is the name of a pool in which a
-	// partition's owner is not an instance; empty if there is none.
+	// pool is the last pool, whose instances may follow. badOwnerPool names a pool with a partition whose owner
+	// is not among its instances, if any.
 	pool                   *pool
 	lastPool, badOwnerPool string
 	tokens                 sortedMap[uint64, struct{}]
 	lastAPIToken           uint64
 }
 
-// keeping says what a reader keeps of these records.
+// keeping selects how much a reader retains.
 type keeping int
 
 const (
-	// keepLeases keeps leases without their keys, including those of locks, summaries of TTLs, and
-	// idempotency keys without their answers.
+	// keepLeases keeps leases without their keys, including those of locks, summaries of TTLs, and idempotency
+	// keys without their results.
 	keepLeases keeping = iota
-	// keepBackup keeps what a RestoreCommit takes over: leases with their keys, and idempotency
-	// keys with their answers.
+	// keepBackup keeps what a RestoreCommit needs: leases with their keys, and idempotency keys with their
+	// results.
 	keepBackup
 	keepAll
 )
@@ -105,8 +107,8 @@ func (in *restReader) attach(id uint64, key string) (_ lease, keys int) {
 	return l, n + 1
 }
 
-// lockName returns a lock's name in the form in which the reader keeps it: only its hash, unless
-// the lock itself is kept.
+// lockName returns the name under which the reader tracks a lock. To save memory, that is only a hash unless
+// locks are kept.
 func (in *restReader) lockName(name []byte) string {
 	if in.keep == keepAll || len(name) == 0 {
 		return keyString(name)
@@ -163,7 +165,7 @@ func (in *snapshotReader) addRest(m *trivetpb.SnapshotRecord) error {
 	return nil
 }
 
-// enter checks that the record does not belong to an earlier section.
+// enter moves to a section, and fails if a later one has already begun.
 func (in *snapshotReader) enter(at section) error {
 	if at < in.section {
 		return corruptf("record %d is out of place", in.records-1)
@@ -172,22 +174,22 @@ func (in *snapshotReader) enter(at section) error {
 	return nil
 }
 
-// validTTL reports whether the ttl is possible at the file's level.
+// validTTL reports whether a TTL is allowed at the file's level.
 func (in *restReader) validTTL(ttlMS uint64) bool {
 	return checkTTL(ttlMS, longestTTL(in.rest.settings.Level)) == nil
 }
 
-// validDeadline reports whether the deadline can have been set for at most this many ms.
+// validDeadline reports whether a deadline is at most maxMS after the file's clock.
 func (in *restReader) validDeadline(deadlineMS, maxMS uint64) bool {
 	return deadlineMS <= after(in.rest.clockMS, maxMS)
 }
 
-// validOwner reports whether a lease or a session can have that owner.
+// validOwner reports whether a lease or session may have this owner at the file's level.
 func (in *restReader) validOwner(owner string) bool {
 	return owner == "" || in.rest.settings.Level >= LevelTokens && len(owner) <= MaxAPITokenNameBytes && isPlainText(owner)
 }
 
-// validAccount is validOwner for what has an owner only from levelFair on.
+// validAccount is validOwner for objects that have an owner only from levelFair on.
 func (in *restReader) validAccount(name string) bool {
 	return name == "" || in.rest.settings.Level >= levelFair && in.validOwner(name)
 }
@@ -198,7 +200,7 @@ func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 	case m == nil || validate.HasUnknown(m), m.Delay && limited, m.Dated && (!m.Own || in.rest.settings.Level < LevelDated),
 		m.Urgent && (!m.Own || m.Dated || in.rest.settings.Level < LevelMeter):
 		return "a lease has a field that is not known"
-	case m.Id <= in.lastLease || m.Id >= 1<<idBits && in.rest.settings.Level < LevelEtcd: // callers may choose it
+	case m.Id <= in.lastLease || m.Id >= 1<<idBits && in.rest.settings.Level < LevelEtcd: // from LevelEtcd, clients may choose any ID
 		return "a lease's id is not after the one before"
 	case m.Dated && (m.TtlMs != 0 || m.DeadlineMs == 0 || m.DeadlineMs > MaxUnixMS),
 		!m.Dated && (!in.validTTL(m.TtlMs) || !in.validDeadline(m.DeadlineMs, m.TtlMs)):
@@ -282,7 +284,7 @@ func (in *restReader) addLock(m *trivetpb.SnapshotLock) string {
 	return ""
 }
 
-// validHolder checks a token, which must not occur twice, and an owner.
+// validHolder checks a holder's or waiter's owner, and that its token has been issued and is not a duplicate.
 func (in *restReader) validHolder(h *trivetpb.LockHolder) bool {
 	if h.Token == 0 || h.Token > in.rest.nextToken || len(h.Owner) > MaxOwnerBytes || !utf8.ValidString(h.Owner) {
 		return false
@@ -375,7 +377,7 @@ func (in *restReader) addKeyed(m *trivetpb.SnapshotAnswer) string {
 	return ""
 }
 
-// resultPlaceholder stands for an answer of which only the size matters.
+// resultPlaceholder replaces a cached result of which only the charge is needed.
 var resultPlaceholder = &trivetpb.Result{}
 
 func (in *restReader) addUpload(m *trivetpb.SnapshotUpload) string {
@@ -403,7 +405,7 @@ func (in *restReader) addUpload(m *trivetpb.SnapshotUpload) string {
 	return ""
 }
 
-// finishRest checks everything that can only be checked at the end.
+// finishRest checks the invariants that need the whole file.
 func (in *restReader) finishRest() error {
 	in.finishPool()
 	var locks, instances int
@@ -415,7 +417,7 @@ func (in *restReader) finishRest() error {
 		if l.instance != 0 {
 			instances++
 		} else if l.pool != "" {
-			instances = -in.rest.leases.len() // it belongs to no instance; make the count wrong for certain
+			instances = -in.rest.leases.len() // a pool lease without an instance: force the check below to fail
 		}
 		if l.own && l.run.keys.Len() == 0 {
 			empty = id

@@ -2,10 +2,9 @@ package store
 
 import "trivet/trivetpb"
 
-// resultMemory is the memory for the results of an entry. They are returned together and dropped
-// together. Only the member that proposed the entry needs them; on all others the memory is used
-// again for the next entry (Reuse). Results were a third of what applying puts allocated, and half
-// for txns; the rest is what the store keeps.
+// resultMemory holds the results of one entry. Only the proposing member needs them; the others recycle the
+// memory for the next entry (Reuse). That saves a third of the allocations of a put, and half of those of a
+// txn.
 type resultMemory struct {
 	results slab[*trivetpb.Result]
 	of      slab[trivetpb.Result]
@@ -24,7 +23,7 @@ type addMessages struct {
 	add   trivetpb.AddResult
 }
 
-// txnMessages is the answer to a txn, with room for the usual number of operations.
+// txnMessages holds a txn's result, with inline space for two operations, the usual number.
 type txnMessages struct {
 	oneof   trivetpb.Result_Txn
 	txn     trivetpb.TxnResult
@@ -45,15 +44,14 @@ func (s *Store) Reuse() {
 	s.resultsReleased = true
 }
 
-// nextResultMemory returns memory for the results of the next entry: that which was returned, or new
-// memory.
+// nextResultMemory returns memory for the next entry's results, recycled if Reuse was called.
 func (s *Store) nextResultMemory() *resultMemory {
 	s.disownResults()
 	s.resultsReleased = false
 	return &s.memory
 }
 
-// disownResults gives up the results of the last Apply: they now belong to its caller for good.
+// disownResults leaves the results of the last Apply to its caller, so that Reuse no longer recycles them.
 func (s *Store) disownResults() {
 	if !s.resultsReleased {
 		s.memory = resultMemory{}
@@ -61,23 +59,22 @@ func (s *Store) disownResults() {
 	s.resultsReleased = true
 }
 
-// slab hands out zero values from arrays, so that many are allocated together.
+// slab allocates zero values in batches.
 type slab[T any] struct {
 	of   []T // the current array
-	used int // how many of it are in use
-	// handed is how many were handed out, from all arrays.
+	used int // elements used in the current array
+	// handed counts the values handed out from all arrays since the last reset.
 	handed int
 }
 
 const (
-	// slabLen is the most values that are allocated together before it is known how many an entry
-	// needs.
+	// slabLen is the maximum batch size while the number that an entry needs is unknown.
 	slabLen = 64
-	// slabKept is the most values that are kept: an entry of group commit has up to 1,024 commands.
+	// slabKept is the maximum number of values retained for reuse. A group commit has up to 1,024 commands.
 	slabKept = 2048
 )
 
-// next returns the next value; left is how many more may be needed at most.
+// next returns a zero value. left estimates how many are still needed, including this one.
 func (s *slab[T]) next(left int) *T {
 	if s.used == len(s.of) {
 		s.of, s.used = make([]T, max(1, min(left, slabLen))), 0
@@ -87,7 +84,7 @@ func (s *slab[T]) next(left int) *T {
 	return &s.of[s.used-1]
 }
 
-// all returns n values in one slice.
+// all returns n contiguous zero values.
 func (s *slab[T]) all(n int) []T {
 	if len(s.of)-s.used < n {
 		s.of, s.used = make([]T, n), 0
@@ -97,8 +94,8 @@ func (s *slab[T]) all(n int) []T {
 	return s.of[s.used-n : s.used : s.used]
 }
 
-// reset takes all values back. If they came from several arrays, it allocates one that would have
-// been large enough, up to slabKept.
+// reset reclaims all values. If they spanned several arrays, it allocates one large enough for all, up to
+// slabKept.
 func (s *slab[T]) reset() {
 	if s.handed > len(s.of) && len(s.of) < slabKept || len(s.of) > slabKept {
 		s.of = make([]T, min(max(s.handed, 2*len(s.of)), slabKept))

@@ -9,8 +9,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Results that were returned with Reuse are used for later entries. What a session or an
-// idempotency key remembers must not be among them.
+// Reuse recycles results for later entries, so those cached for a session or an idempotency key must not share
+// their memory.
 func TestReuseLeavesCachedResultsIntact(t *testing.T) {
 	put := func(key, value string) *trivetpb.Op {
 		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte(key), Value: []byte(value), Prev: true}}}
@@ -121,8 +121,7 @@ func TestReusedResultsAreEmpty(t *testing.T) {
 	}
 }
 
-// After anything else than an Apply, Reuse does nothing: the results of the Apply before that
-// belong to its caller.
+// Reuse does nothing unless the last call was Apply: the caller keeps the results of an earlier one.
 func TestReuseAfterAdvanceDoesNothing(t *testing.T) {
 	s := New()
 	results, err := s.Apply(1, benchEntry(3, 10, 8))

@@ -11,40 +11,37 @@ const (
 	// MaxSessions and MaxNodeSessions are the separate limits on client and member sessions.
 	MaxSessions     = 100_000
 	MaxNodeSessions = 1000
-	// MaxOpenSeqs is how far a seq may be ahead of the last one acknowledged.
+	// MaxOpenSeqs is how far a seq may be ahead of the session's ack.
 	MaxOpenSeqs = 65_536
-	// MaxSessionAnswerBytes limits the remembered results of one client session, MaxNodeAnswerBytes
-	// those of one member session, and MaxAnswerBytes those of all client sessions. A command whose
-	// result does not fit is rejected; results are never evicted early.
+	// MaxSessionAnswerBytes limits the cached results of one client session, MaxNodeAnswerBytes those of one
+	// member session, and MaxAnswerBytes those of all client sessions. A command whose result does not fit is
+	// rejected; results are never evicted early.
 	MaxSessionAnswerBytes = 16 << 20
 	MaxNodeAnswerBytes    = 64 << 20
 	MaxAnswerBytes        = 128 << 20
 )
 
-// session remembers the answers to the commands that named it, until each is acknowledged.
+// session caches the results of its commands until they are acknowledged.
 //
-// Every plain write names a session, at least that of its node. So sessions change all the time,
-// and are changed in place: setting a new one in the tree for each command would be most of the
-// command's cost. But what a View has must not change. So a session, and each page of its answers,
-// has the generation of Views in which it was made. If that is earlier than the present one, a View
-// may have it, and it is copied before it is changed (own). The copy belongs to the writer until
-// the next View is opened.
+// Almost every write uses a session, if only its member's, so sessions are modified in place: replacing one in
+// the tree would dominate the cost of a command. To keep Views immutable, each session and result page records
+// the generation in which it was created. One from an earlier generation may be shared with a View, so own
+// copies it first. The writer owns the copy until the next View is opened.
 type session struct {
 	id, ttlMS, deadlineMS uint64
-	// ack is the highest ack received: all seqs up to it were answered, and the answers are
-	// forgotten.
+	// ack is the highest ack received. The client has all results up to it, so they are no longer cached.
 	ack  uint64
 	node bool
-	// owner is the name of the API token that opened the session; empty if there was none.
+	// owner is the name of the API token that opened the session, if any.
 	owner string
 	resultCache
 
 	generation uint64
-	// hash is the session's part of the state's sum of hashes, without its answers. It is updated
-	// at the end of each entry that names the session.
+	// hash is the session's contribution to the state hash, without its cached results. rehash updates it at
+	// the end of each entry that uses the session.
 	hash   uint64
 	closed bool
-	due    *due // belongs to the writer
+	due    *due // owned by the writer
 }
 
 func (s *session) hashNow() uint64 {
@@ -73,11 +70,11 @@ func (a *applier) sessionKeepAlive(c *trivetpb.SessionKeepAlive, result *trivetp
 	return p
 }
 
-// sessionClose ends a session and forgets its answers.
+// sessionClose ends a session and drops its cached results.
 func (a *applier) sessionClose(c *trivetpb.SessionClose, result *trivetpb.Result) *trivetpb.Problem {
 	s, p := a.useSession(c.Session)
 	if p == nil && s.node && a.caller != nil {
-		// It has no owner, as writes of all callers go through it.
+		// A member's session has no owner, because all callers' writes go through it. No caller may close it.
 		p = a.caller.NotOwner("session " + strconv.FormatUint(c.Session, 10))
 	}
 	if p == nil {
@@ -91,7 +88,7 @@ func setSessionResult(result *trivetpb.Result, id, ttlMS uint64) {
 	result.Result = &trivetpb.Result_Session{Session: &trivetpb.SessionResult{Session: id, TtlMs: ttlMS}}
 }
 
-// addSession adds a session with the answers that it has.
+// addSession adds a session, including any cached results.
 func (st *state) addSession(s *session) {
 	s.generation = st.generation
 	s.due = &due{deadlineMS: s.deadlineMS, kind: dueSession, class: classRetries, id: s.id}
@@ -107,7 +104,7 @@ func (st *state) addSession(s *session) {
 	}
 }
 
-// closeSession removes a session. Later commands of the same entry do not find it any more.
+// closeSession removes a session, also for later commands of the same entry.
 func (a *applier) closeSession(s *session) {
 	s = a.own(s)
 	s.closed = true
@@ -125,9 +122,10 @@ func (a *applier) closeSession(s *session) {
 	}
 }
 
-// useSession returns the session, as one that belongs to the writer, and starts its ttl again.
+// useSession returns a session for modification, and restarts its TTL. It fails if the caller does not own the
+// session.
 func (a *applier) useSession(id uint64) (*session, *trivetpb.Problem) {
-	s, same := a.session, a.session != nil && a.session.id == id // as the previous command
+	s, same := a.session, a.session != nil && a.session.id == id // the previous command's session
 	if !same {
 		var ok bool
 		if s, ok = a.sessions.get(id); !ok {
@@ -149,7 +147,7 @@ func (a *applier) useSession(id uint64) (*session, *trivetpb.Problem) {
 	return s, nil
 }
 
-// own returns the session, or a copy if a View may have it.
+// own returns the session for modification, copying it first if a View may share it.
 func (st *state) own(s *session) *session {
 	if s.generation == st.generation {
 		return s
@@ -161,8 +159,8 @@ func (st *state) own(s *session) *session {
 	return &c
 }
 
-// rehash updates the hashes of the sessions that the entry has named. That is done once for each
-// entry, because every command changes them.
+// rehash updates the hashes of the sessions that the entry used. It runs once per entry rather than for every
+// command.
 func (a *applier) rehash() {
 	for _, s := range a.named {
 		if s.closed {
@@ -176,8 +174,8 @@ func (a *applier) rehash() {
 	a.namedBefore = a.named[:0]
 }
 
-// countResults adds to the totals of remembered answers. To subtract, count is negative, and bytes
-// and sum are the negated numbers, modulo 2^64.
+// countResults adds to the totals of cached results. To subtract, pass a negative count, and bytes and sum
+// negated modulo 2^64.
 func (st *state) countResults(s *session, count int, bytes, sum uint64) {
 	st.resultCount += uint64(count)
 	st.resultBytes += bytes

@@ -7,10 +7,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// BenchmarkPutInSession is BenchmarkApplyPut as nodes write: every put is in the node's session,
-// seqs come in order, and the ack is some thousand behind. "session=false" is the same without a
-// session, to be compared in one run. With views, a View is opened before each entry, which freezes
-// the session.
+// BenchmarkPutInSession is BenchmarkApplyPut as members write: every put is in the member's session, seqs
+// arrive in order, and the ack lags by a few thousand. "session=false" is the baseline without a session. With
+// views, a View is opened before each entry, which freezes the session.
 func BenchmarkPutInSession(b *testing.B) {
 	for _, commands := range []int{1, 64, 1024} {
 		for _, session := range []bool{false, true} {

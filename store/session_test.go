@@ -80,7 +80,7 @@ func TestRetryGetsCachedResult(t *testing.T) {
 	}
 }
 
-// manyPuts returns enough puts to give a txn a long answer.
+// manyPuts returns enough puts to give a txn a large result.
 func manyPuts(n int) (ops []*trivetpb.Op) {
 	for i := range n {
 		ops = append(ops, putOp(fmt.Sprint("many", i), ""))
@@ -88,8 +88,8 @@ func manyPuts(n int) (ops []*trivetpb.Op) {
 	return ops
 }
 
-// TestTransientErrorsAreNotCached, because it may succeed when it is tried again.
-// Only short answers are kept as text. That changes neither what they count nor what a repeat gets, also in a page that is full of them.
+// Only small results are cached in encoded form. That affects neither their charge nor what a retry gets, even
+// in a full page.
 func TestCachedResultsAroundEncodingLimit(t *testing.T) {
 	longtest.Skip(t)
 	s := New()
@@ -129,8 +129,7 @@ func TestTransientErrorsAreNotCached(t *testing.T) {
 	require.True(t, fine(t, s, 0, put()).Replayed)
 }
 
-// TestSessionIdentityValidation: the rows are identities of commands to a session whose ack is 10 and which
-// remembers the seqs 12 and 20.
+// Each case is the identity of a command, in a session whose ack is 10 and which has cached the seqs 12 and 20.
 func TestSessionIdentityValidation(t *testing.T) {
 	fp := strings.Repeat("f", FingerprintBytes)
 	const known = 1 << 60 // stands for the session's id
@@ -193,7 +192,7 @@ func TestSessionIdentityValidation(t *testing.T) {
 	}
 }
 
-// TestAnyCommandRenewsItsSession: by any command, applied or not.
+// A command renews its session whether or not it is applied.
 func TestAnyCommandRenewsItsSession(t *testing.T) {
 	for name, command := range map[string]func(session uint64) *trivetpb.Command{
 		"a write":      func(id uint64) *trivetpb.Command { return in(opCommand(putOp("a", "")), id, 5, 3) },
@@ -253,8 +252,7 @@ func TestAnIdempotencyKeyIsRememberedForTenMinutes(t *testing.T) {
 	require.False(t, fine(t, s, 601_000, put()).Replayed, "a repeat does not make it last longer")
 }
 
-// Nobody can list sessions, or close one whose id is lost. So abandoned ones must not take up room
-// for years.
+// A crashed client never closes its session, so abandoned ones must not fill the table for years.
 func TestAbandonedSessionsExpireWithinADay(t *testing.T) {
 	s := New()
 	apply(t, s, levelEntry(Level))
@@ -284,8 +282,8 @@ func TestSessionCountLimit(t *testing.T) {
 	require.Equal(t, trivetpb.Code_OVERLOADED, r[4].Problem.GetCode())
 }
 
-// fullOf sends commands with one identity, each with an answer of four megabytes, until one is
-// refused, and returns how many were accepted.
+// fullOf sends commands with one identity and 4 MB results until one is rejected, and returns how many were
+// accepted.
 func fullOf(t *testing.T, s *Store, next func(c *trivetpb.Command, n uint64) *trivetpb.Command) (n uint64, refusal *trivetpb.Problem) {
 	t.Helper()
 	for n = 1; ; n++ {
@@ -304,14 +302,14 @@ func largeStore(t *testing.T) *Store {
 	return s
 }
 
-// TestFullSessionRejectsInsteadOfEvicting, and accepts more after an ack.
+// The session accepts commands again after an ack.
 func TestFullSessionRejectsInsteadOfEvicting(t *testing.T) {
 	s := largeStore(t)
 	session, other, node := opened(t, s, 60_000, false), opened(t, s, 60_000, false), opened(t, s, 60_000, true)
 	n, p := fullOf(t, s, func(c *trivetpb.Command, n uint64) *trivetpb.Command { return in(c, session, n, 0) })
 	require.EqualValues(t, 3, n)
 	require.Contains(t, p.Detail, "16777216")
-	// A write whose answer has no room is undone completely; there is room for a small one.
+	// A write whose result does not fit is undone completely. A small result still fits.
 	big := putOp("large", "smaller")
 	big.GetPut().Prev = true
 	r := at(t, s, 0, in(opCommand(txnOp(big, ttlPut("k", "", 1000))), session, 5, 0))
@@ -333,7 +331,7 @@ func TestFullSessionRejectsInsteadOfEvicting(t *testing.T) {
 	require.Equal(t, s.Stats(), again.Stats())
 }
 
-// TestNonKeyCommandNeedsResultCacheSpace: otherwise it is refused before it is applied.
+// Without space for its result, the command is rejected before it is applied.
 func TestNonKeyCommandNeedsResultCacheSpace(t *testing.T) {
 	s := New()
 	session := opened(t, s, 60_000, false)
@@ -352,8 +350,8 @@ func TestNonKeyCommandNeedsResultCacheSpace(t *testing.T) {
 	fine(t, s, 0, in(grant(1000), session, 9, 1))
 }
 
-// TestFailedCommandNeedsResultCacheSpace: if a failure is not remembered, its code must say so. Otherwise a
-// repeat, when there is room, could do what was called certainly not applied.
+// A failure that cannot be cached must be reported as transient. Otherwise a later retry could apply a command
+// that was reported as definitely failed.
 func TestFailedCommandNeedsResultCacheSpace(t *testing.T) {
 	s := New()
 	session := opened(t, s, 60_000, false)
@@ -379,8 +377,8 @@ func TestFailedCommandNeedsResultCacheSpace(t *testing.T) {
 	requireSound(t, s, true)
 }
 
-// TestTotalResultCacheLimit: the answers of nodes and of idempotency keys do not count
-// towards it; idempotency keys have their own limit.
+// Member sessions and idempotency keys do not count toward the limit for all client sessions. Idempotency keys
+// have their own.
 func TestTotalResultCacheLimit(t *testing.T) {
 	s := largeStore(t)
 	var total uint64
@@ -404,8 +402,7 @@ func TestTotalResultCacheLimit(t *testing.T) {
 	fine(t, s, IdempotencyMS, expire(), under(opCommand(getOp("large")), "1", "get"))
 }
 
-// TestResultCacheMatchesMap compares the pages with a map: seqs come out of order and with gaps, and
-// Views are opened in between.
+// Seqs arrive out of order and with gaps, and Views are opened in between.
 func TestResultCacheMatchesMap(t *testing.T) {
 	for seed := range uint64(10) {
 		random := rand.New(rand.NewPCG(seed, 1))
@@ -478,8 +475,8 @@ func TestSnapshotsWhileSessionsWrite(t *testing.T) {
 	}
 }
 
-// TestViewKeepsItsCachedResults: they do not change when the writer forgets answers or writes new ones
-// to the same memory. Answers get longer over time, and Views have only a part of some pages.
+// A View's cached results do not change when the writer drops them or reuses their memory. Results grow over
+// time, and Views share only part of some pages.
 func TestViewKeepsItsCachedResults(t *testing.T) {
 	s := New()
 	session := opened(t, s, 60_000, false)

@@ -10,7 +10,7 @@ func (s *Store) HasSession(id uint64) bool {
 	return ok
 }
 
-// HasIdempotencyKey reports whether some remembered idempotency key begins with the prefix.
+// HasIdempotencyKey reports whether any cached idempotency key has the prefix.
 func (s *Store) HasIdempotencyKey(prefix string) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -22,19 +22,19 @@ func (s *Store) HasIdempotencyKey(prefix string) bool {
 	return found
 }
 
-// SessionInfo is an open session.
+// SessionInfo describes an open session.
 type SessionInfo struct {
 	ID          uint64
 	TTLMS       uint64
 	RemainingMS uint64
 	// Node reports that a member opened the session, for writes that have no identity.
 	Node bool
-	// Owner is the name of the API token that opened it; empty if there was none.
+	// Owner is the name of the API token that opened the session, if any.
 	Owner string
 }
 
-// Sessions returns up to limit sessions in the order of their ids, starting after the given id (0 for the first), and whether there are
-// more. It holds the store's read lock while it lists them, so the caller must choose a moderate limit.
+// Sessions returns up to limit sessions in ID order after the given ID (0 to start), and whether there are
+// more. It holds the read lock, so limit should be moderate.
 func (s *Store) Sessions(after uint64, limit int) (infos []SessionInfo, more bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

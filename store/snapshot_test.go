@@ -247,7 +247,7 @@ func TestSnapshotWithInvalidKeysIsRejected(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := change(decodeRecords(t, raw))
 			if f := r[len(r)-1].GetFooter(); f != nil {
-				f.Records = uint64(len(r) - 1) // wrong in something else than its count
+				f.Records = uint64(len(r) - 1) // a valid count, so that another check must fail
 			}
 			file := fileOf(t, encodeRecords(t, r))
 			s := New()
@@ -268,7 +268,7 @@ func TestSnapshotWithInvalidKeysIsRejected(t *testing.T) {
 	require.ErrorIs(t, New().Restore(bytes.NewReader(file)), ErrSnapshotCorrupt)
 }
 
-// TestSnapshotWithInvalidNonKeyRecordsIsRejected is the same for records that are not about keys and their history.
+// The same for records other than key versions and clocks.
 func TestSnapshotWithInvalidNonKeyRecordsIsRejected(t *testing.T) {
 	raw := rawRecords(t, view(t, fullStore(t), 0))
 	require.NoError(t, New().Restore(bytes.NewReader(fileOf(t, raw))))

@@ -12,33 +12,35 @@ import (
 	"trivet/store/internal/keyindex"
 )
 
-// A snapshot need not encode and compress again what has not changed since the last one. Its versions are in pieces, each a range of keys in
-// frames of zstd of its own, and a piece whose keys are as they were is copied from the last file. Frames that follow each other are one
-// stream (RFC 8878, section 3), so the format is the same, and each file stands by itself.
+// Snapshots avoid re-encoding unchanged keys. Versions are written in pieces, each a key range in its own zstd
+// frame, and an unchanged piece is copied from the previous file. Concatenated frames form one stream (RFC
+// 8878, section 3), so the format is the same, and each file is self-contained.
 //
-// A piece is settled if each of its keys has a single record, of a live version. Say it was written at revision r. It is
-// unchanged if, in the same state, its range now has as many keys with records, each with a single live version of revision r or
-// older. For such a version was its key's newest at r too, and so is in the piece; versions never change; and there are no others in it.
+// A piece is settled if each of its keys has exactly one record, a live version. Suppose it was written at
+// revision r. It is unchanged if its range, in the same state, still has the same number of keys, each with one
+// retained version, of revision r or older. Such a version was also its key's newest at r, so it is in the
+// piece; versions are immutable; and the count rules out any others.
 
-// pieceBytes is the size of the records at which a piece ends. One of less than a quarter is not copied, or they would become ever smaller.
+// pieceBytes is the uncompressed size at which a piece ends. Pieces under a quarter of that are never copied,
+// which prevents fragmentation.
 const pieceBytes = 1 << 20
 
 // SnapshotLayout describes the parts of a snapshot file that a later one may copy. It is immutable.
 type SnapshotLayout struct {
-	// CopiedBytes is how many bytes of the file were copied from the one before.
+	// CopiedBytes is the number of bytes copied from the previous file.
 	CopiedBytes int64
 
-	// state is replaced by a restore, after which old revisions mean something else.
+	// state detects a restore, after which revisions are not comparable.
 	state    weak.Pointer[state]
 	revision uint64
-	settled  []piece // by key
+	settled  []piece // sorted by key
 }
 
-// piece is the records of the keys from first to last.
+// piece describes the records of the keys from first to last, inclusive.
 type piece struct {
 	first, last   string
 	keys, records uint64
-	// Its frames in the file:
+	// The location and checksum of its frame in the file.
 	offset, size int64
 	sum          uint64
 }
@@ -73,7 +75,7 @@ func (v *View) writePieces(w io.Writer, last *SnapshotLayout, file io.ReaderAt, 
 	return p.layout, nil
 }
 
-// pieceWriter writes versions in pieces. Its errors are in out.
+// pieceWriter writes versions in pieces. It records errors in out.err.
 type pieceWriter struct {
 	view   *View
 	limit  int
@@ -82,11 +84,11 @@ type pieceWriter struct {
 	out  recordWriter
 	enc  *zstd.Encoder
 	file frameWriter
-	// now is the piece that is being written.
+	// now is the piece being written.
 	now piece
 }
 
-// frameWriter knows the place and the checksum of what was written since the last frame ended.
+// frameWriter tracks the offset, size and checksum of the current frame.
 type frameWriter struct {
 	w            io.Writer
 	offset, size int64
@@ -100,7 +102,7 @@ func (f *frameWriter) Write(b []byte) (int, error) {
 }
 
 func (p *pieceWriter) writeVersions(last *SnapshotLayout, file io.ReaderAt) {
-	p.endPiece() // what comes before the versions
+	p.endPiece() // ends the frame of the records before the versions
 	from := ""
 	var frame []byte
 	for _, old := range last.settled {
@@ -118,7 +120,7 @@ func (p *pieceWriter) writeVersions(last *SnapshotLayout, file io.ReaderAt) {
 	p.endPiece()
 }
 
-// unchanged reports whether a settled piece that was written at the revision would have the same records now.
+// unchanged reports whether a settled piece written at the given revision would have the same records now.
 func (v *View) unchanged(p piece, revision uint64) bool {
 	keys, same := uint64(0), true
 	v.eachRetained(p.first, p.last+"\x00", func(_ string, versions []*keyindex.Version) bool {
@@ -129,7 +131,7 @@ func (v *View) unchanged(p piece, revision uint64) bool {
 	return same && keys == p.keys
 }
 
-// encode writes the versions of the keys from start to before end; "" is no end.
+// encode writes the versions of the keys in [start, end). An empty end means no bound.
 func (p *pieceWriter) encode(start, end string) {
 	p.view.eachRetained(start, end, func(key string, versions []*keyindex.Version) bool {
 		if p.now.keys++; p.now.keys == 1 {
@@ -144,22 +146,22 @@ func (p *pieceWriter) encode(start, end string) {
 	})
 }
 
-// endPiece ends the frame of what was encoded, if anything was.
+// endPiece ends the current frame, unless it is empty.
 func (p *pieceWriter) endPiece() {
 	if p.out.bytes == 0 || p.out.flush() != nil {
 		return
 	}
 	p.out.err = p.enc.Close()
 	p.enc.Reset(&p.file)
-	// A tombstone is retained with the version before it, so a single record is of a live one.
+	// A tombstone is retained together with its predecessor, so a key's only record must be a live version.
 	p.endFrame(p.now, p.now.keys > 0 && p.now.records == p.now.keys && p.out.bytes >= p.limit/4)
 	p.now, p.out.bytes = piece{}, 0
 }
 
-// copy writes the frame of an old piece.
+// copy writes a piece's frame from the previous file.
 func (p *pieceWriter) copy(old piece, frame []byte) {
 	p.endPiece()
-	for part := range slices.Chunk(frame, flushBytes) { // the caller may pause between two writes
+	for part := range slices.Chunk(frame, flushBytes) { // small writes, so that the caller can throttle between them
 		if p.out.err == nil {
 			_, p.out.err = p.file.Write(part)
 		}
@@ -172,7 +174,7 @@ func (p *pieceWriter) copy(old piece, frame []byte) {
 func (p *pieceWriter) endFrame(of piece, settled bool) {
 	f := &p.file
 	if settled {
-		// A key of the store's would keep its chain and its value alive.
+		// The keys alias the store's memory, and would keep their chains and values alive.
 		of.first, of.last = strings.Clone(of.first), strings.Clone(of.last)
 		of.offset, of.size, of.sum = f.offset, f.size, f.sum.Sum64()
 		p.layout.settled = append(p.layout.settled, of)

@@ -24,7 +24,7 @@ type series struct {
 
 func pieceKey(i int) string { return fmt.Sprintf("key%04d", i) }
 
-// newSeries begins one of a store that has every other key of 1,000.
+// newSeries starts a series for a store that has every other key of 1,000.
 func newSeries(t *testing.T, value string) *series {
 	x := &series{t: t, s: New()}
 	apply(t, x.s, settingsEntry(&trivetpb.Settings{HistoryMs: 1000, HistoryRevisions: 4}))
@@ -50,7 +50,7 @@ func (x *series) next() float64 {
 	return float64(x.layout.CopiedBytes) / float64(len(x.file))
 }
 
-// Whatever happens between two snapshots, and whether or not the history still has it.
+// A snapshot is correct whatever changed since the last one, even if that change is already compacted.
 func TestASnapshotCopiesOnlyWhatHasNotChanged(t *testing.T) {
 	x, r := newSeries(t, "v"), rand.New(rand.NewPCG(1, 2))
 	require.Greater(t, x.next(), 0.9)
@@ -83,7 +83,7 @@ func TestSnapshotCopiesNoCorruptOrForeignPieces(t *testing.T) {
 	require.Less(t, x.next(), 0.5, "half a file")
 
 	older := view(t, x.s, 0)
-	for _, key := range []int{500, 0, 0, 0, 0, 0} { // until the history has forgotten the first
+	for _, key := range []int{500, 0, 0, 0, 0, 0} { // until the first write is compacted
 		do(t, x.s, putOp(pieceKey(key), "w"))
 	}
 	x.next()

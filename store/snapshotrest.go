@@ -7,8 +7,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// writeLeases writes the leases. They come before the versions, because a version may only name a
-// lease that was already read.
+// writeLeases writes the leases. They precede the versions, so that a reader can attach keys in one pass.
 func (v *View) writeLeases(out *recordWriter) {
 	m := &trivetpb.SnapshotLease{}
 	record := &trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Lease{Lease: m}}
@@ -20,7 +19,7 @@ func (v *View) writeLeases(out *recordWriter) {
 	})
 }
 
-// writeRest writes the records after the clocks.
+// writeRest writes the records between the clocks and the footer.
 func (v *View) writeRest(out *recordWriter) {
 	v.writeLocks(out)
 	v.writePools(out)
@@ -50,13 +49,12 @@ func (v *View) writeRest(out *recordWriter) {
 	v.writeAPITokens(out)
 }
 
-// waitersPerRecord is how many waiters one record has. A queue can be a hundred megabytes long.
+// waitersPerRecord limits the waiters in one record, because a queue can reach 100 MB.
 const waitersPerRecord = 1000
 
 // writeLocks writes each lock, with its queue in as many records as it needs.
 func (v *View) writeLocks(out *recordWriter) {
-	// The queues belong to the writer. But they are in the order of the tokens, so they can be
-	// computed.
+	// A View cannot read the writer's queues, so it derives them from the waiters, which are in token order.
 	type place struct {
 		token uint64
 		waiter
@@ -94,7 +92,7 @@ func lockRecord(m *trivetpb.SnapshotLock) *trivetpb.SnapshotRecord {
 	return &trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Lock{Lock: m}}
 }
 
-// writeSession writes a session and its answers, by seq.
+// writeSession writes a session, followed by its cached results in seq order.
 func writeSession(out *recordWriter, s *session) {
 	out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Session{Session: &trivetpb.SnapshotSession{
 		Id: s.id, TtlMs: s.ttlMS, DeadlineMs: s.deadlineMS, Ack: s.ack, Node: s.node, Owner: s.owner,

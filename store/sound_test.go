@@ -8,8 +8,7 @@ import (
 	"trivet/store/internal/keyindex"
 )
 
-// requireRestSound checks, between entries, everything that is derived from leases, locks, sessions
-// and answers.
+// requireRestSound checks, between entries, everything derived from leases, locks, sessions and cached results.
 func requireRestSound(t require.TestingT, st *state) {
 	keys := map[uint64][]string{}
 	st.tree.Scan(func(c *keyindex.Chain) bool {
@@ -222,7 +221,7 @@ func requireFrozen[K interface{ ~uint64 | ~string }, V any](t require.TestingT, 
 	}
 }
 
-// recomputedRest computes the hash of what is not about items, from what a View has.
+// recomputedRest recomputes restHash from a View.
 func recomputedRest(v *View) uint64 {
 	var sum uint64
 	of := state{settings: v.stats.Settings}

@@ -336,7 +336,7 @@ type discard struct{}
 
 func (discard) Write(p []byte) (int, error) { return len(p), nil }
 
-// TestPackageHasNoNondeterminism enforces rule 1 of doc.go.
+// The state machine must not use the network, clock, environment, randomness or map order; see doc.go.
 func TestPackageHasNoNondeterminism(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	require.NoError(t, err)

@@ -7,16 +7,16 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// tailReader reads a file without its last bytes, the trailer, and computes the checksum of what it
-// returns. It holds back the last bytes that it has read until it knows whether more follow.
+// tailReader reads a file without its trailer, and checksums the bytes that it returns. It holds back the last
+// snapshotTrailerBytes read, since they may be the trailer.
 type tailReader struct {
 	r     io.Reader
 	sum   *xxhash.Digest
-	bytes uint64 // read so far, with the trailer
+	bytes uint64 // read from r so far, including the trailer
 	// buf[at:end] was read but not returned yet; its last bytes may be the trailer.
 	buf     []byte
 	at, end int
-	err     error // how r ended
+	err     error // the error that ended r
 }
 
 func newTailReader(r io.Reader) *tailReader {

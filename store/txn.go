@@ -9,8 +9,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// txn does the comparisons, then all operations of one branch. If an operation fails, its problem
-// is the txn's, and command undoes the ones before it.
+// txn evaluates the comparisons, and then executes one branch. If an operation fails, the txn fails with its
+// problem, and applier.command undoes the earlier ones.
 func (a *applier) txn(op *trivetpb.TxnOp, result *trivetpb.Result) *trivetpb.Problem {
 	r := a.reading()
 	var few [4]bool
@@ -21,7 +21,7 @@ func (a *applier) txn(op *trivetpb.TxnOp, result *trivetpb.Result) *trivetpb.Pro
 	return a.branch(op, &path, result)
 }
 
-// branch does the operations of a branch, and takes its decisions from the path.
+// branch executes the branch that the next element of path selects.
 func (a *applier) branch(op *trivetpb.TxnOp, path *[]bool, result *trivetpb.Result) *trivetpb.Problem {
 	succeeded := next(path)
 	ops, results := a.memory.txns.next(a.left).of(op, succeeded, result)
@@ -41,7 +41,7 @@ func (a *applier) branch(op *trivetpb.TxnOp, path *[]bool, result *trivetpb.Resu
 	return nil
 }
 
-// txn is the same for a txn that only reads.
+// txn executes a read-only txn.
 func (r *reading) txn(result *trivetpb.Result, op *trivetpb.TxnOp) *trivetpb.Problem {
 	var few [4]bool
 	path := r.decide(op, few[:0])
@@ -69,9 +69,9 @@ func (r *reading) branch(op *trivetpb.TxnOp, path *[]bool, result *trivetpb.Resu
 	return nil
 }
 
-// decide does the comparisons of a txn and of the txns in it, before any operation: all see the state as it was
-// before the command. It adds to path, for each txn that will be done and in that order, whether all its comparisons
-// hold. If the budget is used up, the path means nothing, and the caller must check for that.
+// decide evaluates the comparisons of a txn and its nested txns before any operation runs, so that all see the
+// state before the command. It appends to path the outcome for each txn that will run, in execution order. The
+// path is invalid if the budget is exhausted, which the caller must check.
 func (r *reading) decide(op *trivetpb.TxnOp, path []bool) []bool {
 	ops, succeeded := op.Else, r.compare(op.If)
 	if succeeded {
@@ -86,15 +86,14 @@ func (r *reading) decide(op *trivetpb.TxnOp, path []bool) []bool {
 	return path
 }
 
-// next takes the first decision from the path.
+// next pops the first outcome from path.
 func next(path *[]bool) bool {
 	first := (*path)[0]
 	*path = (*path)[1:]
 	return first
 }
 
-// of makes answer the result. It returns the operations of the branch to do, and an empty result
-// for each.
+// of installs out as the result. It returns the operations of the chosen branch, and an empty result for each.
 func (out *txnMessages) of(op *trivetpb.TxnOp, succeeded bool, result *trivetpb.Result) ([]*trivetpb.Op, []*trivetpb.Result) {
 	ops := op.Else
 	if succeeded {
@@ -114,7 +113,7 @@ func (out *txnMessages) of(op *trivetpb.TxnOp, succeeded bool, result *trivetpb.
 	return ops, results
 }
 
-// inBranch adds to the problem of an operation which one of its txn it was.
+// inBranch annotates a problem with the position of the failed operation in its txn.
 func inBranch(p *trivetpb.Problem, succeeded bool, i int, op *trivetpb.Op) *trivetpb.Problem {
 	p.Detail = fmt.Sprintf("%s[%d]: %s", branchName(succeeded), i, p.Detail)
 	return p.Locate(branchName(succeeded), i, op.Key())
@@ -143,8 +142,8 @@ func locateWrite(p *trivetpb.Problem, txn *trivetpb.TxnOp, result *trivetpb.TxnR
 	return false
 }
 
-// compare reports whether all comparisons hold. If the budget is used up, the return value means
-// nothing, and the caller must check for that.
+// compare reports whether all comparisons hold. The result is invalid if the budget is exhausted, which the
+// caller must check.
 func (r *reading) compare(all []*trivetpb.Compare) bool {
 	for _, c := range all {
 		if isFieldCompare(c) {
@@ -159,7 +158,8 @@ func (r *reading) compare(all []*trivetpb.Compare) bool {
 			}
 			continue
 		}
-		// It must hold for every key in the range, and holds if there are none.
+		// It must hold for every key in the range. An empty range passes, unless OrMissing treats it as a
+		// missing key.
 		ok, some := true, false
 		r.scan(c.Range, false, func(_ *keyindex.Chain, v *keyindex.Version) bool {
 			ok, some = compareOne(c, v), true
@@ -178,12 +178,11 @@ func (r *reading) compare(all []*trivetpb.Compare) bool {
 	return true
 }
 
-// comparedAsKey is how many bytes of values take as long to compare as it takes to look at one key.
+// comparedAsKey is the number of value bytes whose comparison costs as much as visiting one key.
 const comparedAsKey = 1 << 10
 
-// compareOne compares a live version, or nil if the key does not exist. All numbers of such a key
-// are 0. It has no value, so it is different from any (!=), and neither equal to one nor before or
-// after it.
+// compareOne evaluates a comparison on a live version, or on nil for a missing key. A missing key's revisions,
+// version and lease are 0, and its value satisfies only NOT_EQUAL.
 func compareOne(c *trivetpb.Compare, v *keyindex.Version) bool {
 	var order int
 	if c.Target == trivetpb.Compare_VALUE {

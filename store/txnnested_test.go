@@ -9,9 +9,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// What a txn in a txn does, TestStoreIsTheModel compares with the model. Here are its limits.
+// TestStoreIsTheModel covers the behavior of nested txns. These tests cover their limits.
 
-// txnsIn returns an operation in so many txns.
+// txnsIn wraps an operation in the given number of txns.
 func txnsIn(depth int, op *trivetpb.Op) *trivetpb.Op {
 	for range depth {
 		op = txnOp(op)
@@ -33,7 +33,7 @@ func TestNestedTxnLimits(t *testing.T) {
 	require.EqualValues(t, 4, p.Limit)
 }
 
-// Of an inner txn, one branch is done: so both may write a key, and nothing else may.
+// Only one branch of a nested txn runs, so both may write the same key. No other operation may.
 func TestNestedTxnsRejectDuplicateWrites(t *testing.T) {
 	either := txnOp(putOp("k", "then"))
 	either.GetTxn().Else = []*trivetpb.Op{putOp("k", "else")}
@@ -48,7 +48,7 @@ func TestNestedTxnsRejectDuplicateWrites(t *testing.T) {
 	}
 }
 
-// A sorted range keeps few of many items, and those are the first ones.
+// A sorted range over many items returns the first ones in sort order.
 func TestSortedRangeReturnsFirstItems(t *testing.T) {
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(Level))

@@ -20,8 +20,7 @@ const (
 	UploadMS = 60 * 1000
 )
 
-// upload is the part of a snapshot file that has arrived and will be restored. There is one at a
-// time.
+// upload is a snapshot file being staged for a restore. There is at most one at a time.
 type upload struct {
 	id         uint64
 	deadlineMS uint64
@@ -81,8 +80,8 @@ func (u *upload) has(offset uint64, data []byte) (bool, error) {
 // file returns a reader for what is staged.
 func (u *upload) file() io.Reader { return &uploadReader{of: u} }
 
-// restoreChunk stages a part of a snapshot file. Sending a chunk again, because it is not known
-// whether it has arrived, does no harm.
+// restoreChunk stages a chunk of a snapshot file. It is idempotent, so a chunk with an unknown outcome can be
+// resent.
 func (a *applier) restoreChunk(c *trivetpb.RestoreChunk) *trivetpb.Problem {
 	u := a.upload
 	if u != nil && u.id == c.Upload {
@@ -132,7 +131,7 @@ func (s *Store) UploadBytes() uint64 {
 	return 0
 }
 
-// restoreAbort drops an upload. If there is none, it was already dropped.
+// restoreAbort discards an upload. It succeeds even if the upload is already gone.
 func (a *applier) restoreAbort(c *trivetpb.RestoreAbort) {
 	if a.upload != nil && a.upload.id == c.Upload {
 		a.upload = nil

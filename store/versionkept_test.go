@@ -17,8 +17,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// TestHistoryKeepsPreviousVersionsAlive: the garbage collector does not see the previous version
-// there. It stays while it is retained, also after a restart, and no longer.
+// The garbage collector cannot see Prev. The history must keep that version alive exactly while it is retained,
+// also after a restart.
 func TestHistoryKeepsPreviousVersionsAlive(t *testing.T) {
 	s := New()
 	do(t, s, putOp("text", "none"), putOp("rewritten", "0"), putOp("deleted", "0"), putOp("rewritten", "1"), deleteOp("deleted"), putOp("rewritten", "2"),
@@ -44,7 +44,7 @@ func TestHistoryKeepsPreviousVersionsAlive(t *testing.T) {
 		requireKept()
 		old := view(t, s, 5)
 		require.Equal(t, map[string]string{"text": "none", "rewritten": "1", "deleted": "0"}, contents(old))
-		// Everything can be freed, and is when nobody reads it any more.
+		// Once no reader needs them, all old versions are freed.
 		apply(t, s, settingsEntry(&trivetpb.Settings{HistoryRevisions: 1}))
 		do(t, s, putOp("more", "1"), putOp("more", "2"))
 		require.Greater(t, s.Stats().CompactRevision, last)
@@ -53,8 +53,7 @@ func TestHistoryKeepsPreviousVersionsAlive(t *testing.T) {
 		old.Close()
 		do(t, s, putOp("more", "3"), txnOp(putOp("more", "4"), deleteOp("text")))
 		forgotten := behind
-		// Versions that can still be read need not be retained changes themselves: they may be the
-		// ones before those.
+		// A readable version need not be a retained change itself; it may be the predecessor of one.
 		behind = olderVersions(s)
 		require.Len(t, behind, 2)
 		requireKept()
@@ -86,9 +85,8 @@ func olderVersions(s *Store) (behind []weak.Pointer[keyindex.Version]) {
 	return behind
 }
 
-// TestRestoreKeepsPreviousVersionsAlive, even before the history exists that will keep it. Here the
-// garbage collector runs in the middle of the restore, and memory that it frees is used for
-// something else.
+// Previous versions must survive until the history is built. The garbage collector runs in the middle of the
+// restore, and the memory that it frees is overwritten.
 func TestRestoreKeepsPreviousVersionsAlive(t *testing.T) {
 	const size = 448
 	s := New()

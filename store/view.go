@@ -19,8 +19,8 @@ import (
 // Close.
 type View struct {
 	reading
-	state   *state // for pins only; everything else in it needs the store's lock
-	stats   Stats  // of the present when the View was opened, without Hash
+	state   *state // only for pins; its other fields need the store's lock
+	stats   Stats  // as of when the View was opened, without Hash
 	sum     uint64
 	runs    []clockRun
 	rest    frozenRest
@@ -33,8 +33,7 @@ type View struct {
 	reader  *list.Element
 }
 
-// frozenRest is what a snapshot contains beside keys and their history, as of when the View was
-// opened.
+// frozenRest holds everything in a snapshot other than keys and history, as of when the View was opened.
 type frozenRest struct {
 	hash                    uint64
 	seed, nextID, nextToken uint64
@@ -52,7 +51,7 @@ type frozenRest struct {
 	indexes                 []*index
 	stale                   *sortedMap[string, staleDocument]
 	quotas                  prefixQuotas
-	upload                  *upload // a copy; nil if there is none
+	upload                  *upload // a copy, or nil
 }
 
 // View opens a View at a revision, or at the current one for 0. The error is a *trivetpb.Problem
@@ -60,8 +59,8 @@ type frozenRest struct {
 func (s *Store) View(revision uint64) (*View, error) {
 	s.mu.rLockNow()
 	if !s.state.frozen() {
-		// Copying a tree also changes the original (its copy-on-write epoch), so it needs the write
-		// lock. That happens once for all Views that are opened between two entries.
+		// Copying a tree modifies the original's copy-on-write epoch, so it needs the write lock. That happens
+		// at most once between two entries.
 		s.mu.RUnlock()
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -82,7 +81,7 @@ func (st *state) frozen() bool {
 		st.pools.frozen != nil && st.apiTokens.frozen != nil && st.frozenIndexes != nil && st.stale.frozen != nil
 }
 
-// freeze makes the missing ones.
+// freeze makes the shared copies that are missing. It requires the write lock.
 func (st *state) freeze() {
 	if st.frozenTombstones == nil {
 		st.frozenTree = st.tree.Copy()
@@ -90,7 +89,7 @@ func (st *state) freeze() {
 	}
 	if st.sessions.frozen == nil {
 		freeze(&st.sessions)
-		st.generation++ // from here on, Views may have all sessions
+		st.generation++ // Views may now share every session
 	}
 	freeze(&st.leases)
 	freeze(&st.locks)
@@ -101,7 +100,7 @@ func (st *state) freeze() {
 	freeze(&st.stale)
 	if st.pools.frozen == nil {
 		freeze(&st.pools)
-		st.poolGeneration++ // from here on, Views may have all pools
+		st.poolGeneration++ // Views may now share every pool
 	}
 }
 
@@ -166,8 +165,8 @@ func (v *View) Close() {
 	}
 }
 
-// mustBeOpen panics if the View is closed. Otherwise a use after Close would read freed history now
-// and then; this way it always shows.
+// mustBeOpen panics if the View is closed, so that a use after Close fails reliably instead of occasionally
+// reading freed history.
 func (v *View) mustBeOpen() {
 	if v.closed.Load() {
 		panic("store: use of a closed View")
@@ -177,11 +176,10 @@ func (v *View) mustBeOpen() {
 // Revision returns the revision that the View reads at.
 func (v *View) Revision() uint64 { return v.revision }
 
-// Get returns the item at a key, and whether there is one. Its value must not be changed; key is
-// not kept.
+// Get returns a key's item, and whether it exists. The value must not be modified, and key is not retained.
 func (v *View) Get(key []byte) (Item, bool) {
 	v.mustBeOpen()
-	defer runtime.KeepAlive(v) // keeps v.state alive, and with it the history, if the store has a new state by now
+	defer runtime.KeepAlive(v) // keeps v.state and its history alive, in case the store has replaced its state
 	found := v.get(keyString(key))
 	if found == nil {
 		return Item{}, false
@@ -189,14 +187,14 @@ func (v *View) Get(key []byte) (Item, bool) {
 	return itemOf(string(key), found), true
 }
 
-// RangeOptions says how Range iterates.
+// RangeOptions configures Range.
 type RangeOptions struct {
 	// Reverse iterates from the last key to the first.
 	Reverse bool
 }
 
-// Range yields the items of a range in byte order. A nil range is for all keys. The range is not
-// kept; the items' bytes must not be changed.
+// Range yields the items of a range in byte order. A nil range means all keys. The range is not retained, and
+// the items' bytes must not be modified.
 func (v *View) Range(r *trivetpb.KeyRange, o RangeOptions) iter.Seq[Item] {
 	keys := &trivetpb.KeyRange{
 		Start: append([]byte(nil), r.GetStart()...),
@@ -214,8 +212,8 @@ func (v *View) Range(r *trivetpb.KeyRange, o RangeOptions) iter.Seq[Item] {
 	}
 }
 
-// Count returns the number of items in the range; a nil range is for all keys. It costs O(log² n),
-// and O(1) for each change since the revision.
+// Count returns the number of items in a range, or of all for nil. It costs O(log² n), plus O(1) for each
+// change between the View's revision and its opening.
 func (v *View) Count(r *trivetpb.KeyRange) uint64 {
 	v.mustBeOpen()
 	defer runtime.KeepAlive(v)
@@ -239,7 +237,7 @@ func (v *View) DoInSteps(op *trivetpb.Op, between func()) *trivetpb.Result {
 	if problem == nil {
 		b := v.newBudget()
 		b.between = between
-		r := v.reading // a copy, because others may read at the same time
+		r := v.reading // a copy, because the View may have concurrent readers
 		r.budget = &b
 		problem = r.op(result, op.Op)
 	}
@@ -249,8 +247,8 @@ func (v *View) DoInSteps(op *trivetpb.Op, between func()) *trivetpb.Result {
 	return result
 }
 
-// ReadOnly reports whether the operation cannot change anything: a get, a range, or a txn with only
-// such operations in both branches.
+// ReadOnly reports whether the operation is a get, a range, or a txn with only read-only operations in both
+// branches.
 func ReadOnly(op *trivetpb.Op) bool {
 	switch op := op.GetOp().(type) {
 	case *trivetpb.Op_Get, *trivetpb.Op_Range:

@@ -135,8 +135,7 @@ func TestLargeCounts(t *testing.T) {
 	require.Len(t, in.GetRange().Items, DefaultRangeItems)
 }
 
-// A range has the same items in reverse order, whatever its length and wherever the iteration
-// stops: keys are looked up several at a time.
+// Lookups are batched, so the test covers every range length and every point at which iteration stops.
 func TestReverseRangeMatchesForwardRange(t *testing.T) {
 	const keys = 3*lookaheadKeys + 1
 	s := New()

@@ -13,20 +13,20 @@ type Watcher struct {
 	store *Store
 	group *watchGroup
 
-	// at is the link after the last frame returned; nil while the watcher reads the history.
+	// at is the link after the last frame returned, or nil while the watcher reads the history.
 	at *link
 	// seen is the last revision that was read from the history. It is used while at is nil.
 	seen uint64
-	// backlog has frames that were read from the history and not returned yet.
+	// backlog holds the frames that were read from the history but not returned yet.
 	backlog []*Frame
-	// through is what Through returns.
 	through uint64
 
-	// place is where the watcher is in its group's sleepers, if it is there. It is guarded by the group's mu.
+	// place is the watcher's index in its group's sleepers, if it is among them. It is guarded by the group's
+	// mu.
 	place int
 
 	opened uint64
-	err    error // the final error
+	err    error // sticky
 	closed bool
 }
 
@@ -34,8 +34,7 @@ type Watcher struct {
 // the range is not retained. The error is a *trivetpb.Problem: COMPACTED, FUTURE_REVISION beyond
 // the next revision, or NOT_FRESH while the Store is Loading.
 func (s *Store) Watch(keys *trivetpb.KeyRange, from uint64) (*Watcher, error) {
-	// While the lock is held no entry is being applied, so the watcher gets the changes of every
-	// later one.
+	// The lock excludes Apply, so the watcher misses no change between entries.
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()
 	st := s.state
@@ -45,7 +44,7 @@ func (s *Store) Watch(keys *trivetpb.KeyRange, from uint64) (*Watcher, error) {
 	case from == 0:
 		from = st.revision + 1
 	case from == 1 && st.compactRevision == 1:
-		from = 2 // revision 1 is the empty store: no change made it
+		from = 2 // revision 1 is the empty store, and has no changes
 	case from > st.revision+1:
 		return nil, futureWatch(from, st)
 	case from <= st.compactRevision:
@@ -64,13 +63,15 @@ func (w *Watcher) Opened() uint64 { return w.opened }
 // Sharing returns the number of watchers of exactly the same range, including this one.
 func (w *Watcher) Sharing() int { return int(w.group.members.Load()) }
 
-// Through returns a revision up to which everything was returned.
+// Through returns a revision up to which all changes have been returned.
 func (w *Watcher) Through() uint64 { return w.through }
 
-// Next returns the next frame. It does not wait for one: if it returns nil, all changes up to Through were
-// returned, and Ready says when there are more. Only a watcher that has fallen behind waits
-// for its turn, and then takes the store's read lock for short times. An error is final. It is a
-// *trivetpb.Problem: COMPACTED, FUTURE_REVISION if the store was set back, or NOT_FRESH if it is Loading.
+// Next returns the next frame without waiting for new changes. If it returns nil, all changes up to Through
+// have been returned, and Ready signals when there are more. A watcher that has fallen behind waits for its
+// turn to read the history, and briefly takes the store's read lock.
+//
+// An error is permanent. It is a *trivetpb.Problem: COMPACTED, FUTURE_REVISION if the store was rolled back, or
+// NOT_FRESH if it is Loading.
 func (w *Watcher) Next() (*Frame, error) {
 	for {
 		if len(w.backlog) > 0 {
@@ -94,7 +95,7 @@ func (w *Watcher) Next() (*Frame, error) {
 			}
 			continue
 		}
-		// Through depends on the order of these two loads: see watches.
+		// Load the revision before the frame, or through could skip a change; see watches.
 		revision := w.store.revision.Load()
 		f := w.at.frame.Load()
 		switch {
@@ -114,25 +115,26 @@ func (w *Watcher) Next() (*Frame, error) {
 	}
 }
 
-// Abreast reports that Next would return the same frames for both watchers. It is false while one of them reads the history. The
-// calling goroutine uses both.
+// Abreast reports whether both watchers are at the same position, so that Next would return the same frames. It
+// is false while either reads the history. The calling goroutine must own both.
 func (w *Watcher) Abreast(other *Watcher) bool {
 	return w.linked() && other.linked() && w.at == other.at && w.through == other.through
 }
 
-// SkipTo leaves out the frames that another watcher has returned since the two were Abreast. The calling goroutine uses both.
+// SkipTo advances w past the frames that other has returned since the two were Abreast. The calling goroutine
+// must own both.
 func (w *Watcher) SkipTo(other *Watcher) {
 	w.at, w.through, w.err = other.at, other.through, other.err
-	if !other.linked() { // it has fallen behind meanwhile
+	if !other.linked() { // other has fallen behind meanwhile
 		w.at, w.seen = nil, w.through
 	}
 }
 
-// linked reports whether the next frame comes from the group's chain, and not from the history.
+// linked reports whether the next frame comes from the group's chain rather than the history.
 func (w *Watcher) linked() bool { return w.at != nil && len(w.backlog) == 0 }
 
-// Idle reports whether everything was returned, so that Next would return nil. Through is then the
-// store's present revision. It takes no lock.
+// Idle reports whether the watcher is caught up, so that Next would return nil. If so, it advances Through to
+// the current revision. It does not lock.
 func (w *Watcher) Idle() bool {
 	if !w.linked() {
 		return false
@@ -145,8 +147,8 @@ func (w *Watcher) Idle() bool {
 	return true
 }
 
-// Ready returns a channel that is closed when Next has something to return. It must be called after
-// a Next that has returned nil.
+// Ready returns a channel that is closed when Next has something to return. Call it only after Next has
+// returned nil.
 func (w *Watcher) Ready() <-chan struct{} {
 	if w.at == nil {
 		return alwaysReady
@@ -154,8 +156,8 @@ func (w *Watcher) Ready() <-chan struct{} {
 	g := w.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	// The writer links a frame before it locks g.mu to see who waits. So either the frame is seen
-	// here, or the writer sees this channel.
+	// The writer links a frame before it locks g.mu to collect waiters. So either this load sees the frame, or
+	// the writer sees the channel.
 	if w.at.frame.Load() != nil {
 		return alwaysReady
 	}
@@ -189,7 +191,7 @@ var alwaysReady = func() chan struct{} {
 	return c
 }()
 
-// Close ends the watcher, which must not be used afterwards. It may be called more than once.
+// Close releases the watcher, which must not be used afterwards. It is idempotent.
 func (w *Watcher) Close() {
 	if !w.closed {
 		w.closed = true

@@ -208,8 +208,8 @@ func TestWatchKeepsUpWithAShortHistory(t *testing.T) {
 	}
 }
 
-// A watcher that falls behind reads the history as long as that has what it needs. After that it
-// ends with COMPACTED, for good.
+// A lagging watcher reads the history while that reaches back far enough, and then fails permanently with
+// COMPACTED.
 func TestWatchThatFallsBehind(t *testing.T) {
 	s := New()
 	s.watches.ring.maxFrames = 2
@@ -243,7 +243,8 @@ func TestWatchThatFallsBehind(t *testing.T) {
 	require.Equal(t, []string{"46 other=(12 2) before (12 1)"}, drain(t, other), "nothing of what was compacted concerned it")
 }
 
-// A watcher goes on where another one is, whether that one has kept up, reads the history, or has failed.
+// SkipTo continues at another watcher's position, whether that one has kept up, reads the history, or has
+// failed.
 func TestWatcherSkipTo(t *testing.T) {
 	const kept = 8
 	for writes := 1; writes <= kept+1; writes++ {
@@ -425,7 +426,7 @@ func TestWatchAcrossARestoredBackup(t *testing.T) {
 	}
 }
 
-// A cluster never sets a store back. If it happens, a watcher that is ahead of the store ends.
+// A cluster never rolls a store back. If that happens anyway, a watcher that is ahead of the store fails.
 func TestWatchFailsAfterRollback(t *testing.T) {
 	s := New()
 	mustApply(t, s, putText("k", "1"))

@@ -7,37 +7,32 @@ import (
 	"trivet/store/internal/keyindex"
 )
 
-// Event is the change of one key. It is a small value that points into the store's memory, and is
-// copied under the lock under which it was read.
+// Event is a change to one key. It is a small value that aliases the store's immutable data.
 type Event struct {
 	// Key is the key that changed.
 	Key string
 	v   *keyindex.Version
-	// prev is the previous version, which may be a tombstone; nil if there was none. It is a copy
-	// of v.Prev, which compaction clears later.
+	// prev is the previous version, which may be a tombstone or nil. It is copied from v.Prev, which compaction
+	// clears later.
 	prev *keyindex.Version
 }
 
-// newEvent makes the event of a change. It may read v.Prev only if that cannot be cleared at the
-// same time. There are two cases. The writer calls it before the change is compacted. Or a reader
-// calls it that holds the store's lock and has checked that the change's revision is greater than
-// the compact one: cut, which clears Prev, runs under the write lock, and only for versions that
-// are not newer than the compact revision. The previous version itself never changes except for its
-// own Prev, which no Event uses.
+// newEvent returns the event of a change. It reads v.Prev, so it must not race with cut. The caller must either
+// be the writer, before the change is compacted, or hold the store's lock and have checked that the change is
+// newer than the compact revision. Events never follow the previous version's own Prev.
 func newEvent(c change) Event { return Event{Key: c.chain.Key(), v: c.v, prev: c.v.Prev()} }
 
-// Deleted reports whether the key was deleted; otherwise it got a value.
+// Deleted reports whether the change is a deletion rather than a write.
 func (e *Event) Deleted() bool { return !e.v.Live() }
 
-// Expired reports whether the key was deleted because its lease ended, not by a command that named
-// the key.
+// Expired reports whether the key was deleted because its lease expired.
 func (e *Event) Expired() bool { return e.Deleted() && e.v.Expired() }
 
 // Revision returns the revision of the change.
 func (e *Event) Revision() uint64 { return e.v.Mod }
 
-// Item returns the item after the change. After a deletion only Key and ModRevision are set. Its
-// value must not be changed.
+// Item returns the item after the change. For a deletion, only Key and ModRevision are set. The value must not
+// be modified.
 func (e *Event) Item() Item {
 	if e.Deleted() {
 		return Item{Key: e.Key, Value: []byte{}, ModRevision: e.v.Mod}
@@ -53,11 +48,10 @@ func (e *Event) Prev() (Item, bool) {
 	return itemOf(e.Key, e.prev), true
 }
 
-// eventBytes is the size of an event beside the memory that it points to: more than its part of a
-// frame, of a link and of the ring takes.
+// eventBytes is an upper bound on an event's overhead, including its share of a frame, a link and the ring.
 const eventBytes = 192
 
-// bytes returns the memory that the event may keep from being freed by compaction.
+// bytes estimates the memory that the event may keep alive after compaction.
 func (e *Event) bytes() int64 {
 	n := int64(eventBytes+len(e.Key)) + int64(e.v.ValueLen())
 	if e.prev != nil {
@@ -76,24 +70,24 @@ const (
 // Frame holds one revision's changes to a watched range, in order. It is immutable and safe for
 // concurrent use.
 type Frame struct {
-	// Revision is the revision.
+	// Revision is the revision of all the frame's events.
 	Revision uint64
-	// Events has the changes, at least one. They must not be changed.
+	// Events holds at least one change. It must not be modified.
 	Events []Event
 
-	one   [1]Event    // memory for Events: most frames have one
+	one   [1]Event    // backs Events in the common case of one event
 	late  *lateEvents // nil except in frames of large revisions: watchlarge.go
 	after *link
 	bytes int64 // size of the events
 
-	// encoded has the encodings that Encoded keeps. kept is their size, or below zero if nothing is
-	// to be kept any more.
+	// encoded caches the results of Encoded. kept is their total size, or negative once the frame has left the
+	// ring and must cache no more.
 	encoded [FrameEncodings + EtcdFrameEncodings]atomic.Pointer[[]byte]
 	kept    atomic.Int64
-	ring    *frameRing // counts what is kept; nil if nothing is kept
+	ring    *frameRing // accounts for the cached encodings; nil if the frame caches none
 }
 
-// notKept is so far below zero that no sum of encodings can get back to zero.
+// notKept is negative enough that adding the sizes of encodings never brings it back to zero.
 const notKept = math.MinInt64 / 2
 
 func newFrame(revision uint64) *Frame {
@@ -117,8 +111,7 @@ func (f *Frame) Encoded(kind int, encode func(*Frame) []byte) []byte {
 	if f.ring == nil {
 		return b
 	}
-	// Count it before keeping it. If the frame has left the ring meanwhile, the sum is far below
-	// zero.
+	// Account for the encoding before caching it. The sum is negative if the frame has left the ring meanwhile.
 	if f.kept.Add(int64(len(b))) < 0 {
 		return b
 	}
@@ -139,21 +132,19 @@ func (f *Frame) Small() bool {
 	return f.Shared() && f.late == nil && f.bytes <= maxSmallFrameBytes && f.ring.bytes.Load()/2 <= f.ring.maxBytes
 }
 
-// link connects two frames of a group. A watcher keeps only the link after the last frame that it
-// has returned.
+// link connects two frames of a group. A watcher holds only the link after the last frame that it returned.
 type link struct {
 	// frame is the next frame: nil if there is none yet, lostFrame if the ring has dropped it.
 	frame atomic.Pointer[Frame]
-	// lost is set together with lostFrame, before it. No revision between the frame before this
-	// link and this one has changed the range.
+	// lost is the revision at which to resume in the history. It is written before frame becomes lostFrame. The
+	// range did not change between the previous frame and that revision.
 	lost uint64
 }
 
-// lostFrame stands for frames that were dropped.
+// lostFrame is the sentinel for dropped frames.
 var lostFrame = new(Frame)
 
-// lose drops what follows. Watchers that are at this link continue with the history, from the
-// revision on.
+// lose cuts the chain at this link. Its watchers resume from the history at the given revision.
 func (l *link) lose(revision uint64) {
 	l.lost = revision
 	l.frame.Store(lostFrame)

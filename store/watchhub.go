@@ -10,57 +10,55 @@ import (
 	"trivet/trivetpb"
 )
 
-// watches knows who watches what, and has the frames of the latest changes.
+// watches is the registry of watchers, grouped by range, with the frames of the latest changes.
 //
 // # From a change to a frame
 //
-// An entry is applied under the store's write lock. publish is called before the history is
-// compacted, while every change still has its Prev, and before anybody can see the new revisions.
-// For each change, it finds the groups of watchers whose range has the key (watchindex.go). For
-// each revision, it links one frame to each of those groups. (Many changes to many watched ranges
-// are handled in another way: watchlarge.go.) Then the lock is released, and only after that are
-// waiting watchers woken. So
+// The writer calls publish under the store's write lock, before compaction clears any Prev, and before the new
+// revisions are visible. For each change, it finds the groups whose range contains the key (watchindex.go), and
+// links one frame per revision to each. Large revisions take another path (watchlarge.go). Watchers are woken
+// only after the lock is released. Therefore:
 //
-//   - a frame never has a change that is uncommitted or undone: a command that fails has left no
-//     change when publish is called;
-//   - a reader that sees revision R finds all frames up to R linked. If a watcher loads the
-//     revision first and then finds no further frame, it has returned everything up to that
-//     revision. Through relies on that.
+//   - A frame never contains an uncommitted or undone change, because failed commands are undone before
+//     publish.
+//   - A reader that sees revision R finds all frames up to R linked. A watcher that loads the revision and then
+//     finds no next frame has returned everything up to that revision. Through relies on this.
 //
-// The writer never waits for a watcher. It takes mu, which others hold only while a watcher is
-// opened or closed or has the read lock, and a group's mu, which is held for a few instructions.
+// The writer never waits for a slow watcher. It takes mu, which others hold only to open or close a watcher or
+// under the read lock, and each group's mu, which is held for a few instructions.
 //
 // # From a frame to a watcher
 //
-// A watcher is a position: a link in its group's chain of frames if it keeps up, otherwise a
-// revision. If it is too slow, the frames that it has not taken leave the chain. It then reads the
-// history (watchread.go) until it reaches the chain again.
+// A watcher is only a position: a link in its group's chain of frames while it keeps up, and otherwise a
+// revision. If its next frames are dropped from the chain, it reads the history (watchread.go) until it has
+// caught up.
 type watches struct {
-	// present is the number of groups. The writer reads it without mu, once for each entry. That is
-	// enough, because watchers are opened under the store's lock.
+	// present counts the groups. The writer reads it without mu, once per entry, which is safe because watchers
+	// are opened under the store's lock.
 	present atomic.Int64
-	// watchers is the number of watchers.
+	// watchers counts the open watchers.
 	watchers atomic.Int64
 	// catchingUp has a slot for each watcher that is reading the history. Thousands that resume at once
 	// would otherwise keep the writer from the store's lock and from the CPU.
 	catchingUp chan struct{}
 
 	mu sync.Mutex
-	// groups is sorted by groupID. index has the same groups, to be found by key.
+	// groups is sorted by groupID. index finds the same groups by key.
 	groups sortedMap[string, *watchGroup]
 	index  watchIndex
 	ring   frameRing
 	// large has the events of large revisions, for as long as any frame refers to them.
 	large map[uint64]weak.Pointer[revisionEvents]
-	// readChanges and maxSeparateEvents are the constants with these names; tests change them.
+	// readChanges and maxSeparateEvents equal the constants of the same names, except in tests.
 	readChanges, maxSeparateEvents int
-	// published is the last revision whose frames were made, if there are groups.
+	// published is the last revision whose frames were linked. It is maintained only while there are groups.
 	published uint64
-	// touched has the groups whose frames are being made. found is a buffer.
+	// touched lists the groups with a pending frame. found is scratch space.
 	touched []*watchGroup
 	found   []*watchGroup
 
-	// woken has the channels that wake will close, and roused whom it will call. They belong to the writer.
+	// woken lists the channels that wake will close, and toNotify the callbacks that it will run. The writer
+	// owns both.
 	woken    []chan struct{}
 	toNotify [][]sleeper
 }
@@ -73,39 +71,39 @@ func newWatches() watches {
 	}
 }
 
-// groupID returns the range as a single string, different for every range.
+// groupID encodes a range as a unique string.
 func groupID(keys *trivetpb.KeyRange) string {
 	b := binary.AppendUvarint(nil, uint64(len(keys.GetStart())))
 	b = append(b, keys.GetStart()...)
 	return string(append(b, keys.GetEnd()...))
 }
 
-// watchGroup is the watchers of one range.
+// watchGroup is shared by all watchers of one range.
 type watchGroup struct {
 	id         string
-	start, end string       // an empty end is none
+	start, end string       // an empty end means no bound
 	members    atomic.Int32 // changed only under watches.mu
 
-	// The chain of frames. The writer changes it, under the store's lock and watches.mu. Holding
-	// the store's lock for reading is enough to read it. It is linked from oldest to tail, where
-	// the next frame will be. It has all frames newer than gone.
+	// The chain of frames runs from oldest to tail, where the next frame will be linked, and has all frames
+	// newer than revision gone. The writer modifies it under the store's lock and watches.mu. Reading it
+	// requires the store's read lock.
 	oldest, tail *link
 	gone         uint64
-	pending      *Frame // of the revision that publish is working on
+	pending      *Frame // the frame that publish is building
 
-	// mu guards who waits for the next frame: ready is closed then (nil while nobody waits), and sleepers are called.
+	// mu guards the waiters for the next frame: ready, which is nil without waiters, and sleepers.
 	mu       sync.Mutex
 	ready    chan struct{}
 	sleepers []sleeper
 }
 
-// sleeper is a call of Watcher.Notify.
+// sleeper is a pending call of Watcher.Notify.
 type sleeper struct {
 	watcher *Watcher
 	wake    func()
 }
 
-// forget takes a watcher out of the sleepers, if it is one.
+// forget removes a watcher from the sleepers, if it is among them.
 func (g *watchGroup) forget(w *Watcher) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -123,9 +121,8 @@ func (g *watchGroup) holds(key string) bool {
 	return key >= g.start && (g.end == "" || key < g.end)
 }
 
-// join adds a watcher to the group of the range, and makes the group if there is none. The caller
-// must hold the store's lock, at least for reading. revision is the store's present one, all of
-// whose frames were published.
+// join adds a watcher to the range's group, creating that if needed. The caller must hold the store's lock, at
+// least for reading, and pass the current revision.
 func (h *watches) join(keys *trivetpb.KeyRange, revision uint64) *watchGroup {
 	id := groupID(keys)
 	h.mu.Lock()
@@ -157,15 +154,15 @@ func (h *watches) leave(g *watchGroup) {
 	if g.members.Add(-1) > 0 {
 		return
 	}
-	h.found = nil // beyond its length it may still point to the group
+	h.found = nil // its backing array may still point to the group
 	btreeOf(&h.groups).Delete(g.id)
 	h.index.remove(g)
 	if h.present.Add(-1) == 0 {
-		h.ring.clear() // publish, which drops old frames, is no longer called
+		h.ring.clear() // publish, which evicts old frames, does nothing without groups
 	}
 }
 
-// publish makes and links the frames of all changes since it was last called.
+// publish builds and links the frames of all changes since the last call.
 func (h *watches) publish(st *state) {
 	if h.present.Load() == 0 {
 		return
@@ -200,7 +197,7 @@ func (h *watches) publish(st *state) {
 	h.published = st.revision
 }
 
-// link adds the finished frames to their groups' chains.
+// link appends the pending frames to their groups' chains.
 func (h *watches) link() {
 	for i, g := range h.touched {
 		f := g.pending
@@ -215,7 +212,7 @@ func (h *watches) link() {
 	h.touched = h.touched[:0]
 }
 
-// queueWake records that the waiting watchers of the group must be woken.
+// queueWake moves the group's waiters to the lists that wake processes.
 func (h *watches) queueWake(g *watchGroup) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -229,8 +226,8 @@ func (h *watches) queueWake(g *watchGroup) {
 	}
 }
 
-// wake wakes them. The writer calls it without the store's lock, because waking a hundred
-// goroutines takes longer than many entries.
+// wake wakes the queued waiters. The writer calls it after releasing the store's lock, because waking a hundred
+// goroutines takes longer than applying many entries.
 func (h *watches) wake() {
 	for i, ready := range h.woken {
 		close(ready)
@@ -245,10 +242,10 @@ func (h *watches) wake() {
 	h.woken, h.toNotify = h.woken[:0], h.toNotify[:0]
 }
 
-// jump is called when st replaces another state, under the write lock. No chain of frames continues
-// from one state to the other. So all watchers look for their position in the new state's history,
-// and end if it does not reach back far enough. If the state is replaced in the middle of an entry,
-// the changes of the entry's earlier commands are in no frame, and are also looked for there.
+// jump is called under the write lock when st replaces the state. It cuts every chain of frames, so each
+// watcher resumes from the new state's history, or fails if that does not reach back far enough. If that
+// happens in the middle of an entry, the changes of its earlier commands were never published, and watchers
+// look for them in the new history too.
 func (h *watches) jump(st *state) {
 	st.watches = h
 	h.mu.Lock()

@@ -5,34 +5,32 @@ import (
 	"strings"
 )
 
-// watchIndex finds the groups whose range has a given key.
+// watchIndex finds the groups whose range contains a key.
 //
-// Most ranges are a single key, or all keys with a prefix. These are in a radix tree of the watched
-// bytes. A lookup follows the key down the tree: it takes a step wherever watched keys differ along
-// the key's own path, whatever else is watched. All other ranges [start, end) are in an ordered
-// tree of intervals (watchranges.go), which costs O(log n), and nothing while it is empty. That
-// tree could have all ranges. But a lookup there takes some fifteen comparisons of keys in
-// different places of memory, where the radix tree takes two or three steps. And a radix tree alone
-// is not enough: it would have to split a range into up to 255 prefixes for each byte of its
-// bounds.
+// Most ranges are a single key or a prefix. These are in a radix tree, where a lookup costs one step per branch
+// on the key's own path, regardless of what else is watched. Other ranges are in an interval tree
+// (watchranges.go), which costs O(log n), and nothing while it is empty.
+//
+// Neither tree suits all ranges. An interval lookup takes about fifteen scattered key comparisons, against two
+// or three radix steps. A radix tree would have to split an arbitrary range into up to 255 prefixes per byte of
+// its bounds.
 type watchIndex struct {
 	root   watchNode
 	ranges rangeTree
 }
 
-// watchNode is a node of the radix tree. Its path is the labels from the root down to it.
+// watchNode is a node of the radix tree. Its path is the concatenation of the labels from the root.
 type watchNode struct {
 	label string
-	// key is the group of the single key that is the path, prefix the group of all keys that begin
-	// with it.
+	// key is the group that watches exactly the node's path, and prefix the group that watches all keys under
+	// it.
 	key, prefix *watchGroup
-	// nodes are the children. firsts has the first bytes of their labels, which are all different,
-	// in order.
+	// nodes are the children, in order. firsts holds the distinct first bytes of their labels.
 	firsts string
 	nodes  []*watchNode
 }
 
-// find appends the groups whose range has the key.
+// find appends the groups whose range contains the key.
 func (x *watchIndex) find(key string, to []*watchGroup) []*watchGroup {
 	if x.ranges.root != nil {
 		to = x.ranges.root.find(key, to)
@@ -60,8 +58,8 @@ func (x *watchIndex) find(key string, to []*watchGroup) []*watchGroup {
 	}
 }
 
-// slot returns where the radix tree has the group: the path, and which of the node's two groups it
-// is. ok is false if the group's range is neither a key nor a prefix.
+// slot returns the group's path in the radix tree, and whether it watches a prefix or a single key. ok is false
+// if its range is neither.
 func (g *watchGroup) slot() (path string, prefix, ok bool) {
 	if g.end == g.start+"\x00" {
 		return g.start, false, true
@@ -90,8 +88,8 @@ func (x *watchIndex) add(g *watchGroup) {
 	}
 }
 
-// down goes one node down along the path, and makes that node if necessary. It returns the rest of
-// the path.
+// down descends one node along path, creating or splitting a node if needed. It returns that node and the rest
+// of the path.
 func (n *watchNode) down(path string) (*watchNode, string) {
 	i, found := n.childIndex(path[0])
 	if !found {
@@ -106,7 +104,7 @@ func (n *watchNode) down(path string) (*watchNode, string) {
 		same++
 	}
 	if same < len(below.label) {
-		// The label and the path differ from here on: their common part becomes a node.
+		// Split the label where it diverges from the path.
 		upper := &watchNode{label: below.label[:same], firsts: below.label[same : same+1], nodes: []*watchNode{below}}
 		below.label = below.label[same:]
 		n.nodes[i] = upper
@@ -115,7 +113,8 @@ func (n *watchNode) down(path string) (*watchNode, string) {
 	return below, path[same:]
 }
 
-// childIndex returns the index of the child whose label begins with b, or where it would be.
+// childIndex returns the index of the child whose label starts with b, or the insertion point, and whether it
+// exists.
 func (n *watchNode) childIndex(b byte) (int, bool) {
 	return slices.BinarySearch([]byte(n.firsts), b)
 }
@@ -148,7 +147,7 @@ func (n *watchNode) remove(path string, prefix bool) {
 		n.firsts = n.firsts[:i] + n.firsts[i+1:]
 		n.nodes = slices.Delete(n.nodes, i, i+1)
 	default:
-		// Only one child is left: the two nodes become one.
+		// Merge the node with its only child.
 		last := below.nodes[0]
 		last.label = below.label + last.label
 		n.nodes[i] = last

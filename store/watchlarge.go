@@ -9,23 +9,21 @@ import (
 	"weak"
 )
 
-// One revision can change a hundred thousand keys, and thousands of watched ranges may have all of
-// them. An event for each key and each range would take seconds under the store's lock, and
-// gigabytes. So if there are too many events, the frames of a revision are made in another way:
-// there is one list of its events, and the frame of each range is a part of that. Watchers that
-// read such a revision from the history share the same list.
+// One revision can change 100,000 keys, each in thousands of watched ranges. An event per key and range would
+// take gigabytes, and seconds under the store's lock. So a revision with too many events gets one shared event
+// list, and each range's frame is a subset of it. Watchers that read such a revision from the history share the
+// same list.
 
-// Up to maxSeparateEvents events of a revision, and groupEvents for each watched range, are made one by
-// one. Beyond that the other way is faster.
+// A revision gets separate events per range up to maxSeparateEvents, plus groupEvents for each watched range.
+// Beyond that, the shared list is faster.
 const (
 	maxSeparateEvents = 1024
 	groupEvents       = 8
 )
 
-// publishLarge makes the frames of one revision, whose changes begin at first, and replaces those that
-// were already begun. It returns where the next revision begins. The part for a range is found with
-// two searches among the keys. Range deletes and the end of leases already have their changes in
-// the order of the keys.
+// publishLarge builds the frames of the revision whose changes start at first, replacing any pending ones, and
+// returns the index of the next revision's first change. Each range's subset is found by binary search. Range
+// deletes and lease expiry produce changes in key order, and so need no sorting.
 func (h *watches) publishLarge(changes *changeList, first int) (next int) {
 	for i, g := range h.touched {
 		g.pending, h.touched[i] = nil, nil
@@ -48,7 +46,7 @@ func (h *watches) publishLarge(changes *changeList, first int) (next int) {
 		return true
 	})
 	for _, g := range h.touched {
-		// All frames together count as much as the list, and a little more for each.
+		// The frames share the list's size in proportion to their events, plus a fixed overhead each.
 		g.pending.bytes = eventBytes + int64(float64(all.bytes)*float64(g.pending.bytes)/float64(parts))
 	}
 	return first + len(all.events)
@@ -58,7 +56,7 @@ func (h *watches) publishLarge(changes *changeList, first int) (next int) {
 type revisionEvents struct {
 	events []Event
 	bytes  int64
-	sorted bool // by key
+	sorted bool // whether events is in key order
 
 	// picked has the events of each range that was asked for, unless the list is sorted.
 	mu     sync.Mutex
@@ -138,7 +136,7 @@ type lateEvents struct {
 	group *watchGroup
 }
 
-// withEvents returns the frame with its events.
+// withEvents returns f, after selecting its events if it belongs to a large revision.
 func (f *Frame) withEvents() *Frame {
 	if l := f.late; l != nil {
 		l.once.Do(func() { f.Events = l.of.in(l.group) })

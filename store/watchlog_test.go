@@ -17,7 +17,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// changeLog has everything that a store has ever done. Watchers must return exactly that.
+// changeLog records every change of a store. Watchers must return exactly those.
 type changeLog struct {
 	s    *Store
 	last uint64
@@ -32,7 +32,7 @@ func newChangeLog() *changeLog {
 	return l
 }
 
-// apply applies the entry, without settings that would make the store forget.
+// apply applies the entry, without any settings that would cause compaction.
 func (l *changeLog) apply(t require.TestingT, index uint64, e *trivetpb.Entry) {
 	own := proto.CloneOf(e)
 	for _, c := range own.Commands {
@@ -105,7 +105,7 @@ func TestWatchersMatchChangeLog(t *testing.T) {
 			}
 			require.Zero(t, m.s.Watchers())
 		}()
-		// Small limits, so that everything happens that is rare otherwise.
+		// Small limits, so that rare paths are taken.
 		m.s.watches.ring.maxFrames = rapid.SampledFrom([]int{1, 3, 8, 1000}).Draw(t, "frames")
 		m.s.watches.readChanges = rapid.SampledFrom([]int{1, 2, 5, 1000}).Draw(t, "read")
 		m.s.watches.maxSeparateEvents = rapid.SampledFrom([]int{-1000, 0, maxSeparateEvents}).Draw(t, "apart")
@@ -256,8 +256,8 @@ func (m *watchMachine) readSome(t *rapid.T, w *heldWatcher, limit int) {
 	}
 }
 
-// For the race detector: readers at any speed, while a writer goes on. Each reads the log, or is
-// told that it is too late and begins again.
+// For the race detector: watchers of any speed run concurrently with a writer. Each matches the log, or gets
+// COMPACTED and restarts.
 func TestWatchersWithConcurrentWriter(t *testing.T) {
 	log, s := newChangeLog(), New()
 	s.watches.ring.maxFrames = 40

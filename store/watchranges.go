@@ -5,25 +5,24 @@ import (
 	"hash/maphash"
 )
 
-// rangeTree has the groups whose range is neither a key nor a prefix. It is a treap, ordered by
-// start and then end. Each node knows how far the ranges in its subtree reach. So a lookup can skip
-// subtrees that begin after the key or end before it. A randomly seeded hash of the range
-// determines which node is on top, so that neither the order of insertion nor a choice of ranges
-// can make the tree deep. The shape does not affect which groups are found.
+// rangeTree is an interval tree of the groups whose range is neither a key nor a prefix. It is a treap ordered
+// by start, then end. Each node records the maximum end in its subtree, so a lookup skips subtrees that start
+// after the key or end before it. Priorities come from a randomly seeded hash, so no choice or order of ranges
+// can unbalance the tree. The shape does not affect the results.
 type rangeTree struct{ root *rangeNode }
 
 type rangeNode struct {
 	group       *watchGroup
 	priority    uint64
 	left, right *rangeNode
-	// reach is the greatest end in the subtree; endless says that some range has no end.
+	// reach is the maximum end in the subtree. unbounded is set if any of its ranges has no end.
 	reach     string
 	unbounded bool
 }
 
 var rangeSeed = maphash.MakeSeed()
 
-// find appends the groups in the subtree whose range has the key.
+// find appends the groups in the subtree whose range contains the key.
 func (n *rangeNode) find(key string, to []*watchGroup) []*watchGroup {
 	for n != nil && (n.unbounded || key < n.reach) {
 		to = n.left.find(key, to)
@@ -89,7 +88,7 @@ func (n *rangeNode) remove(g *watchGroup) *rangeNode {
 	return n.extend()
 }
 
-// merge joins two trees. All groups of behind must come after those of n.
+// merge joins two trees. All groups in other must sort after those in n.
 func (n *rangeNode) merge(other *rangeNode) *rangeNode {
 	switch {
 	case n == nil:
@@ -104,7 +103,7 @@ func (n *rangeNode) merge(other *rangeNode) *rangeNode {
 	return other.extend()
 }
 
-// extend updates the reach from the two children.
+// extend recomputes reach and unbounded from the node's group and children, and returns n.
 func (n *rangeNode) extend() *rangeNode {
 	n.reach, n.unbounded = n.group.end, n.group.end == ""
 	for _, below := range [...]*rangeNode{n.left, n.right} {

@@ -2,38 +2,34 @@ package store
 
 import "sync/atomic"
 
-// ringFrames and ringBytes limit the frames that are kept for watchers that keep up, for all groups
-// together. A limit for each group would not do: with ten thousand groups, a megabyte each would be
-// gigabytes. The newest frames are kept, whatever group they belong to. They are for the second or
-// two by which a connection, the scheduler or a burst may delay a watcher; with 10,000 changes a
-// second, 16,384 frames last longer than that. A later watcher reads the history, which costs more
-// but gives the same.
+// ringFrames and ringBytes limit the recent frames kept for all groups together. A limit per group would not
+// bound memory: a megabyte for each of 10,000 groups is 10 GB. The ring covers the second or two by which a
+// connection, the scheduler or a burst may delay a watcher, at 10,000 changes a second. A slower watcher reads
+// the same events from the history, at a higher cost.
 //
-// The bytes are those of the events (values that the history would have freed) and of their
-// encodings. Frames are dropped only when new ones come. So for a moment, encodings may take up to
-// twice the limit.
+// The bytes cover the events, including values that compaction would have freed, and their encodings. Frames
+// are evicted only when new ones arrive, so encodings may briefly take up to twice the limit.
 const (
 	ringFrames = 16 << 10
 	ringBytes  = 64 << 20
 )
 
-// frameRing has the newest frames, oldest first. The frames themselves are in the chains of their
-// groups; the ring only knows which group must drop its oldest frame next.
+// frameRing evicts frames in FIFO order across all groups. The frames are in their groups' chains; the ring
+// records only which group loses its oldest frame next.
 type frameRing struct {
-	// owners is a queue with the group of each frame.
+	// owners is a queue of each frame's group, oldest first.
 	owners []*watchGroup
-	first  int // index in owners; everything before it is free
+	first  int // the head of the queue in owners
 	// bytes is the size of the frames' events and their encodings.
 	bytes atomic.Int64
-	// maxFrames and maxBytes are the limits: the constants, unless a test changes them.
+	// maxFrames and maxBytes are the limits, by default ringFrames and ringBytes.
 	maxFrames int
 	maxBytes  int64
 }
 
 func (r *frameRing) len() int { return len(r.owners) - r.first }
 
-// push adds the group's newest frame, and drops the oldest frames beyond the limits, but never the
-// new one.
+// push adds a group's newest frame, and evicts the oldest frames beyond the limits, but never the new one.
 func (r *frameRing) push(g *watchGroup, f *Frame) {
 	if r.first > 1024 && 2*r.first > len(r.owners) {
 		n := copy(r.owners, r.owners[r.first:])
@@ -47,7 +43,7 @@ func (r *frameRing) push(g *watchGroup, f *Frame) {
 	}
 }
 
-// pop drops the oldest frame. Watchers that already have it may go on using it.
+// pop evicts the oldest frame. Watchers that already hold it may keep using it.
 func (r *frameRing) pop() {
 	g := r.owners[r.first]
 	r.owners[r.first] = nil

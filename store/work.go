@@ -45,11 +45,11 @@ func (a *applier) meter(work uint64) {
 	}
 }
 
-// afford returns a problem if the command must stop before it does so much more work.
+// afford returns a problem if the command must stop rather than do the given additional work.
 func (b *budget) afford(work uint64) *trivetpb.Problem {
 	switch {
 	case !b.metered:
-		b.charge(work) // nothing else does
+		b.charge(work) // below LevelMeter, the work is not charged elsewhere
 	case b.light && b.work+work > lightWork:
 		return trivetpb.NewDeferral()
 	}

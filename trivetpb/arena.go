@@ -1,17 +1,17 @@
 package trivetpb
 
-// arena hands out zero values, side by side, and takes them back all at once.
+// arena allocates zero values in batches, and reclaims them all at once.
 type arena[T any] struct {
 	of   []T
 	used int
 }
 
-// arenaKept bounds what an arena keeps: as many operations as an entry has commands.
+// arenaKept limits the values that an arena retains. It equals the maximum number of commands in an entry.
 const arenaKept = 1024
 
 func (a *arena[T]) next() *T {
 	if a.used == len(a.of) {
-		// Those before stay where they are, as long as they are in use.
+		// Values already handed out keep the old array alive.
 		a.of, a.used = make([]T, min(max(8, 2*len(a.of)), arenaKept)), 0
 	}
 	a.used++
@@ -23,7 +23,7 @@ func (a *arena[T]) reset() {
 	a.used = 0
 }
 
-// lists hands out empty slices of a capacity, one behind the other.
+// lists carves empty slices with a given capacity out of an arena.
 type lists[T any] struct{ arena[T] }
 
 func (l *lists[T]) next(n int) []T {

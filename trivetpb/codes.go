@@ -2,20 +2,20 @@ package trivetpb
 
 import "net/http"
 
-// CodeInfo is how a Code appears in the HTTP API.
+// CodeInfo describes how a Code appears in the HTTP API.
 type CodeInfo struct {
 	// Name is the problem's "code".
 	Name string
 	// Status is the HTTP status.
 	Status int
-	// Title is the problem's "title": the same for every problem of the code.
+	// Title is the problem's "title", which depends only on the code.
 	Title string
 	// Retryable reports whether the same request may succeed later.
 	Retryable bool
 }
 
-// codes is the one table between codes, names and statuses; the server reads
-// it one way (Info), the client the other (CodeByName).
+// codes maps codes to names and statuses. The server uses it through Info, and the client in reverse through
+// CodeByName.
 var codes = map[Code]CodeInfo{
 	Code_OK:                     {"ok", http.StatusOK, "OK", false},
 	Code_BAD_REQUEST:            {"bad_request", http.StatusBadRequest, "The request is malformed", false},
@@ -82,7 +82,7 @@ func (c Code) Info() CodeInfo {
 	return codes[Code_INTERNAL]
 }
 
-// CodeByName returns the code that a problem's "code" names.
+// CodeByName returns the code with the given name, and whether it is known.
 func CodeByName(name string) (Code, bool) {
 	c, ok := codesByName[name]
 	return c, ok
@@ -97,7 +97,7 @@ func (p *Problem) Cause() Code {
 	return p.GetCode()
 }
 
-// Error makes a Problem an error: "precondition_failed: mod_revision is 7".
+// Error returns the code's name and the detail, as in "precondition_failed: mod_revision is 7".
 func (p *Problem) Error() string {
 	if p.Detail == "" {
 		return p.Cause().Info().Name

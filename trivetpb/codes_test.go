@@ -34,7 +34,7 @@ func TestEveryCodeHasInfo(t *testing.T) {
 	require.Equal(t, Code_INTERNAL.Info(), Code(1<<20).Info())
 }
 
-// Bytes that a /v1/batch client and a peer have sent stay readable.
+// The wire format of /v1/batch and of peer messages must stay readable.
 func TestWireIsGolden(t *testing.T) {
 	for _, c := range []struct {
 		name string

@@ -18,7 +18,7 @@ type Decoder struct {
 	compares arena[Compare]
 	commands arena[commandMessages]
 	batchOps arena[BatchOp]
-	// What lists are cut from.
+	// Backing arrays for repeated fields.
 	opLists      lists[*Op]
 	compareLists lists[*Compare]
 	commandLists lists[*Command]
@@ -51,7 +51,7 @@ type txnMessages struct {
 	txn   TxnOp
 }
 
-// The tags of the fields that are decoded here, from their numbers in trivet.proto.
+// The tags of the fields on the fast path. They must match the field numbers in trivet.proto.
 const (
 	entryClock   = 1<<3 | varint
 	entryUnix    = 3<<3 | varint
@@ -139,9 +139,9 @@ func (d *Decoder) Command(data []byte) (*Command, error) {
 	return &m.command, unmarshalLogged(&m.command, data)
 }
 
-// unmarshalLogged decodes into an empty message what stands in the log, or is to. Txns that are
-// too deep in each other are refused whatever they hold, and so by all members alike:
-// what is deeper than a decoder goes is left out, where an error would stop the member.
+// unmarshalLogged decodes a log entry or command into an empty message. Messages nested too deeply are left
+// empty instead of causing an error, which would stop the member. That is safe because all members reject such
+// a txn regardless of its content.
 func unmarshalLogged(m interface {
 	Reset()
 	unmarshalVT(data []byte, depth int) error
@@ -154,7 +154,7 @@ func unmarshalLogged(m interface {
 	return err
 }
 
-// command decodes into an empty message; false where that is not for here.
+// command decodes into an empty message, and returns false if the input needs the generated decoder.
 func (d *Decoder) command(m *commandMessages, data []byte) bool {
 	for len(data) > 0 {
 		tag, number, content, rest := nextField(data)
@@ -218,7 +218,7 @@ func (d *Decoder) Batch(data []byte) (*BatchRequest, error) {
 	return &d.batch, nil
 }
 
-// batchOp decodes into an empty message; false where that is not for here.
+// batchOp decodes into an empty message, and returns false if the input needs the generated decoder.
 func (d *Decoder) batchOp(m *BatchOp, data []byte) bool {
 	for len(data) > 0 {
 		tag, number, content, rest := nextField(data)
@@ -230,7 +230,7 @@ func (d *Decoder) batchOp(m *BatchOp, data []byte) bool {
 		case tag == batchOpSeq:
 			m.Seq = number
 		default:
-			return false // guards, too
+			return false // including guards
 		}
 	}
 	return true
@@ -251,7 +251,7 @@ func (d *Decoder) Reset() {
 	d.entry, d.batch = Entry{}, BatchRequest{}
 }
 
-// op decodes an operation; nil where that is not for here.
+// op decodes an operation, or returns nil if the input needs the generated decoder.
 func (d *Decoder) op(data []byte, inTxn bool) *Op {
 	tag, _, content, rest := nextField(data)
 	if len(rest) > 0 {
@@ -287,7 +287,7 @@ func (d *Decoder) op(data []byte, inTxn bool) *Op {
 	return nil
 }
 
-// decode decodes into an empty message; false where that is not for here.
+// decode decodes into an empty message, and returns false if the input needs the generated decoder.
 func (m *PutOp) decode(data []byte) bool {
 	for len(data) > 0 {
 		tag, number, content, rest := nextField(data)
@@ -316,7 +316,7 @@ func (m *PutOp) decode(data []byte) bool {
 	return true
 }
 
-// decode decodes into an empty message; false where that is not for here.
+// decode decodes into an empty message, and returns false if the input needs the generated decoder.
 func (m *Compare) decode(data []byte) bool {
 	for len(data) > 0 {
 		tag, number, content, rest := nextField(data)
@@ -332,13 +332,13 @@ func (m *Compare) decode(data []byte) bool {
 		case compareValue:
 			m.Value = content
 		default:
-			return false // of a range, too
+			return false // including comparisons of ranges
 		}
 	}
 	return true
 }
 
-// txn decodes into an empty message; false where that is not for here.
+// txn decodes into an empty message, and returns false if the input needs the generated decoder.
 func (d *Decoder) txn(m *TxnOp, data []byte) bool {
 	var compares, then, otherwise int
 	for rest := data; len(rest) > 0; {

@@ -48,7 +48,7 @@ func encoded(t testing.TB, m interface{ MarshalVT() ([]byte, error) }) []byte {
 	return b
 }
 
-// allEntries are data of entries of all shapes, some broken.
+// allEntries are encoded entries of all shapes, some malformed.
 func allEntries(t testing.TB) [][]byte {
 	var commands []*Command
 	for i, op := range allOps() {
@@ -62,7 +62,7 @@ func allEntries(t testing.TB) [][]byte {
 	marker := &Command{Command: &Command_Marker{Marker: &Marker{Term: 3}}}
 	entry := func(commands ...*Command) []byte { return encoded(t, &Entry{ClockMs: 300, Commands: commands}) }
 	whole := entry(append(commands, guarded, &Command{}, keyed, marker)...)
-	many := make([]*Command, arenaKept+1) // more than are laid out together
+	many := make([]*Command, arenaKept+1) // more than fit into one arena array
 	for i := range many {
 		many[i] = commands[2+i%2]
 	}
@@ -91,14 +91,13 @@ func allBatches(t testing.TB) [][]byte {
 	return [][]byte{whole, whole[:len(whole)-1], twice, protowire.AppendTag(whole[:len(whole):len(whole)], 9, protowire.VarintType)}
 }
 
-// requireDecodes checks that data decodes to what UnmarshalVT makes of it, as an
-// entry and as a batch.
+// requireDecodes checks that Decoder agrees with UnmarshalVT on data, both as an entry and as a batch.
 func requireDecodes(t *testing.T, d *Decoder, data []byte) {
 	t.Helper()
 	var entry Entry
 	wantErr := entry.UnmarshalVT(data)
 	gotEntry, err := d.Entry(data)
-	if !errors.Is(wantErr, ErrTooDeep) { // of which it leaves out what is too deep
+	if !errors.Is(wantErr, ErrTooDeep) { // Decoder omits what is nested too deeply
 		require.Equal(t, wantErr == nil, err == nil, "%v, %v", wantErr, err)
 	}
 	if wantErr == nil {
@@ -115,8 +114,7 @@ func requireDecodes(t *testing.T, d *Decoder, data []byte) {
 	d.Reset()
 }
 
-// What is decoded is the same whatever was decoded before, and nothing of it is left
-// behind.
+// The result does not depend on what was decoded before, and Reset retains nothing.
 func TestDecoder(t *testing.T) {
 	var d Decoder
 	all := append(allEntries(t), allBatches(t)...)
@@ -139,7 +137,7 @@ func TestDecoder(t *testing.T) {
 	}
 }
 
-// Who appends to a list or to bytes writes over nothing else.
+// Appending to a decoded list or byte slice must not overwrite other data.
 func TestDecoderClipsCapacities(t *testing.T) {
 	var d Decoder
 	op := txn(&TxnOp{Then: []*Op{put("a", "b")}, Else: []*Op{put("c", "d")}})

@@ -6,13 +6,13 @@ import "errors"
 // could otherwise overflow the stack. Trivet sends at most 37 levels, for 16 nested transactions.
 var ErrTooDeep = errors.New("trivetpb: messages are nested more than 100 deep")
 
-// The generated decoders count the levels down (depth.sed). From maxDepth they come to
-// 0, which is an error; from shallow to leftOut, where a message stays empty.
+// The generated decoders decrement depth at each level of nesting (depth.sed). Counting down from maxDepth,
+// reaching 0 is an error. Counting down from shallow, reaching leftOut leaves the message empty.
 const (
 	maxDepth = 100
 	shallow  = -1
 	leftOut  = shallow - maxDepth
-	// deepest takes tens of megabytes of stack, of the gigabyte that there may be.
+	// deepest needs tens of megabytes of stack, well below Go's limit of 1 GB on 64-bit systems.
 	deepest = 100_000
 )
 

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// nested is data of messages in each other, of at most size bytes: the fields come
-// from the inside out, again and again. It returns how many messages there are.
+// nested encodes nested messages of at most size bytes, cycling through the fields from the inside out. It also
+// returns the number of messages.
 func nested(size int, fields ...protowire.Number) (data []byte, depth int) {
 	b := make([]byte, size)
 	at := size
@@ -32,8 +32,7 @@ func field1(n protowire.Number, content []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(nil, n, protowire.BytesType), content)
 }
 
-// Nothing that comes over the wire makes a decoder go so deep that its stack ends the
-// process. Each of these would.
+// No input may overflow a decoder's stack. Each of these would without the depth limit.
 func TestDecodersRejectDeepNesting(t *testing.T) {
 	const size = 8 << 20
 	op, depth := nested(size, numberOf(txnThen), numberOf(opTxn))
@@ -53,15 +52,15 @@ func TestDecodersRejectDeepNesting(t *testing.T) {
 	require.ErrorIs(t, err, ErrTooDeep)
 }
 
-// A member that met an error in its log would stop, for good. So an entry with a txn
-// that is too deep is decoded as far as the state machine looks at it.
+// A decoding error in the log would stop a member permanently. So an entry with a too deeply nested txn is
+// decoded as far as the state machine reads it.
 func TestDeeplyNestedLogEntryStillDecodes(t *testing.T) {
 	deep, _ := nested(4<<20, numberOf(txnThen), numberOf(opTxn))
 	data := field1(numberOf(entryCommand), field1(numberOf(commandOp), deep))
 	good := encoded(t, &Entry{Commands: []*Command{{Command: &Command_Op{Op: put("k", "v")}}}})
 	for _, data := range [][]byte{
 		bytes.Join([][]byte{data, good}, nil),
-		// The same where all is left to the generated decoder.
+		// The same when the generated decoder handles the whole entry.
 		bytes.Join([][]byte{data, good, protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1)}, nil),
 	} {
 		var d Decoder
@@ -73,7 +72,7 @@ func TestDeeplyNestedLogEntryStillDecodes(t *testing.T) {
 	}
 }
 
-// What is sent has its place: an answer to a txn, with items, in a snapshot's record.
+// The deepest valid message fits the limit: a txn result with items, in a snapshot record.
 func TestValidMessagesFitDepthLimit(t *testing.T) {
 	item := &Result{Result: &Result_Delete{Delete: &DeleteResult{Prev: []*Item{{Key: []byte("k")}}}}}
 	txn := &Result{Result: &Result_Txn{Txn: &TxnResult{Results: []*Result{item}}}}

@@ -14,7 +14,7 @@ func txnResult(results ...*Result) *Result {
 	return &Result{Revision: 7, Result: &Result_Txn{Txn: &TxnResult{Succeeded: len(results)%2 == 0, Results: results}}}
 }
 
-// The state machine counts these bytes, so one more or less would set members of two releases apart.
+// The state machine charges for these bytes, so any difference would make members of two releases diverge.
 func TestPlainResultsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 	plain := []*Result{{Result: &Result_Put{Put: &PutResult{}}}, putResult(&PutResult{Version: 1, Created: true})}
 	for _, n := range []int64{0, 1, -1, 64, math.MaxInt64, math.MinInt64} {

@@ -1,9 +1,10 @@
 package trivetpb
 
-// Every member asks each message of each write and of a snapshot whether it has fields that are not in the schema. Reflection is slow for
-// that, so the most frequent messages tell it themselves.
+// Every message of every write and snapshot is checked for unknown fields. Reflection is slow, so the most
+// frequent messages have a direct method.
 
-// HasUnknown reports whether the message was decoded with fields that are not in the schema. Messages in it do not count. x must not be nil.
+// HasUnknown reports whether the message was decoded with fields outside the schema. It ignores nested
+// messages. x must not be nil.
 func (x *Command) HasUnknown() bool { return len(x.unknownFields) != 0 }
 
 // HasUnknown is like Command.HasUnknown.

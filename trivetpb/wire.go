@@ -2,23 +2,25 @@ package trivetpb
 
 import "google.golang.org/protobuf/encoding/protowire"
 
-// A tag is the number of a field and its wire type. Only those of one byte are decoded here, so fields up to 15, and only these two types.
+// A tag combines a field number and a wire type. The fast path handles only one-byte tags (fields 1 to 15) of
+// these two types.
 const (
 	varint    = byte(protowire.VarintType)
 	delimited = byte(protowire.BytesType)
-	// noTag is that of no field.
+	// noTag marks input that the fast path cannot decode.
 	noTag = 0
 )
 
-// nextField cuts a field from the front. It has a number or content, as its tag says. Content is never nil then, and its capacity is clipped.
-// For what is no field, or not for here, the tag is noTag and there is no rest.
+// nextField splits the first field off data. Depending on the wire type, it returns a number or non-nil content
+// with clipped capacity. For malformed or unsupported input it returns noTag and no rest.
 //
-// The results are not a struct, because Go keeps one of that size in memory and not in registers: decoding would take twice as long.
+// The results are not a struct, because Go would keep one of that size in memory rather than in registers,
+// which doubles the decoding time.
 func nextField(data []byte) (tag byte, number uint64, content, rest []byte) {
 	if len(data) < 2 || data[0] < 1<<3 || data[0] >= 0x80 {
 		return noTag, 0, nil, nil
 	}
-	// A number or a length follows, mostly of one byte or two.
+	// The varint that follows, a value or a length, usually has one or two bytes.
 	tag, number, end := data[0], uint64(data[1]), 2
 	switch {
 	case number < 0x80:

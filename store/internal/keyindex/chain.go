@@ -7,40 +7,33 @@ import (
 	"unsafe"
 )
 
-// Chain is a key and its versions, newest first. Every key that has a version, even if that is a
-// tombstone, has one chain; the tree, the table and the history all point to it. A write to an
-// existing key replaces the head and changes nothing else, whatever Views are open.
+// Chain is a key and its versions, newest first. Every key with a version, even a tombstone, has one chain,
+// which the tree, the table and the history all point to. Overwriting a key replaces only the head, regardless
+// of open Views.
 //
-// The writer changes heads under the store's lock. Point reads load them under that lock too, so
-// they see them only between two entries. Views load them without the lock, at any time, through
-// their own copies of the tree. Take a View of revision r, opened when the present revision was p ≥
-// r and the compact revision c ≤ r. It finds what its key was at r, because:
+// The writer replaces heads under the store's lock. Point reads take that lock too, so they see heads only
+// between entries. Views load heads without the lock, through their own copies of the tree. Consider a View of
+// revision r, opened at current revision p ≥ r and compact revision c ≤ r. It finds each key's version at r,
+// because:
 //
-//   - A version is complete before the head that publishes it is stored, and never changes
-//     afterwards except for Prev. The head is atomic, so a reader that loads it sees the whole
-//     version, and every older one after it.
-//   - Versions that the writer makes after the View was opened have a revision greater than p, so
-//     At skips them. That is also true for the versions of a command that fails: they have the
-//     revision that it would have made. A View may find such a version as the head before undo
-//     restores the old one, and follow its Prev after that. Its Prev is the old head and stays so,
-//     because an undone version is not in the history, and cut never reaches it.
-//   - At follows Prev only from versions newer than r. cut clears Prev only in versions that are
-//     not newer than the lowest compact revision of all open Views, so at most c ≤ r. The two are
-//     never at the same version, and Prev need not be atomic. And because no version newer than r
-//     has lost its Prev, the version that the key had at r is reached.
-//   - If a key was created after the View was opened, either its chain is not in the View's tree,
-//     or all its versions are skipped.
-//   - cut drops a chain when its head is a tombstone that is not newer than the c of any open View,
-//     and so not newer than r. For the View the key does not exist, and the chain, which is still
-//     in its tree, says so for ever: nothing is written to a chain after it was dropped. If the key
-//     is written again it gets a new chain. The View does not know that one, and need not, because
-//     all its versions are newer than p.
+//   - A version is complete before it is published by the atomic head, and is then immutable except for Prev. A
+//     reader that loads the head sees that version and all older ones.
+//   - Versions written after the View was opened are newer than p, so At skips them. That includes the versions
+//     of a failed command, which a View may load before undo restores the old head. Their Prev remains the old
+//     head, because an undone version is not in the history and cut never reaches it.
+//   - At follows Prev only from versions newer than r, and cut clears Prev only in versions no newer than c.
+//     They never touch the same version, so Prev need not be atomic, and At always reaches the version at r.
+//   - If a key was created after the View was opened, either its chain is not in the View's tree, or all its
+//     versions are skipped.
+//   - A chain is dropped only if its head is a compacted tombstone, and is never written again. It may stay in
+//     the View's tree with its versions. If the key is recreated, it gets a new chain, which the View does not
+//     need, because all its versions are newer than p.
 //
 // The key is stored in the same record as the chain, so comparing it needs no extra memory load.
 type Chain struct {
 	Head atomic.Pointer[Version]
-	// size is the length of the key, whose bytes follow. It is keyOutOfLine if they do not; then this
-	// is the beginning of a outOfLineChain.
+	// size is the length of the key, whose bytes follow inline. If it is keyOutOfLine, the Chain is embedded in
+	// an outOfLineChain instead.
 	size uint16
 }
 
@@ -52,7 +45,7 @@ type outOfLineChain struct {
 
 const (
 	keyOutOfLine = math.MaxUint16 // longer than any key
-	// keyOffset is where the key begins in a record.
+	// keyOffset is the offset of an inline key in its record.
 	keyOffset = unsafe.Offsetof(Chain{}.size) + unsafe.Sizeof(Chain{}.size)
 )
 
@@ -88,7 +81,7 @@ func (c *Chain) Key() string {
 	return unsafe.String((*byte)(unsafe.Add(unsafe.Pointer(c), keyOffset)), int(c.size))
 }
 
-// Newest returns the newest version; nil if c is nil.
+// Newest returns the newest version, or nil if c is nil.
 func (c *Chain) Newest() *Version {
 	if c == nil {
 		return nil
@@ -104,8 +97,8 @@ func (c *Chain) Newer(revision uint64) (n uint64) {
 	return n
 }
 
-// At returns the version that the key had at the revision, which may be a tombstone; nil if it had
-// none. It takes one step for each newer version.
+// At returns the key's version at a revision, which may be a tombstone, or nil if it had none. It takes one
+// step per newer version.
 func (c *Chain) At(revision uint64) *Version {
 	v := c.Newest()
 	for v != nil && v.Mod > revision {

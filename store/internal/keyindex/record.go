@@ -5,17 +5,16 @@ import (
 	"unsafe"
 )
 
-// newRecord returns zeroed memory for at least size bytes, at most MaxRecord. Its first word is a
-// pointer, also for the garbage collector, and nothing else in it is. A chain is the beginning of
-// such memory, and the bytes of its key are the rest. So both take one allocation and one line of
-// the cache instead of two, and no pointer between them.
+// newRecord returns at least size bytes of zeroed memory; size must not exceed MaxRecord. The garbage collector
+// treats only the first word as a pointer. A chain and its key share one record, which saves an allocation, a
+// pointer and a cache miss.
 //
-// Go has no types whose size is known only at run time. So there is one type for each of the
-// allocator's size classes, and this picks the smallest that is large enough.
+// Go has no variable-size types, so there is one type per size class of the allocator, and this picks the
+// smallest that fits.
 func newRecord(size int) unsafe.Pointer { return recordMakers[units(size)].record() }
 
-// NewUnscanned is like newRecord for memory that the garbage collector does not scan, such as
-// versions (see following.prev). The targets of its pointers must be kept alive elsewhere.
+// NewUnscanned is like newRecord for memory that the garbage collector does not scan, such as versions (see
+// withPrev.prev). The targets of its pointers must be kept alive elsewhere.
 func NewUnscanned(size int) unsafe.Pointer { return recordMakers[units(size)].unscanned() }
 
 // units returns a size in units of 16 bytes, rounded up.
@@ -27,7 +26,7 @@ const MaxRecord = 512
 
 const pointerBytes = bits.UintSize / 8
 
-// record is a pointer, followed by bytes and numbers.
+// record is a pointer followed by pointer-free data.
 type record[Rest any] struct {
 	_    unsafe.Pointer
 	_    [8 - pointerBytes]byte
@@ -39,7 +38,7 @@ type recordMaker struct {
 	record, unscanned func() unsafe.Pointer
 }
 
-// maker makes records of size bytes, of which Rest is after the pointer.
+// maker returns the allocators for records of size bytes. Rest is the part after the first word.
 func maker[Rest any](size int) recordMaker {
 	return recordMaker{
 		size:      size,
@@ -48,7 +47,7 @@ func maker[Rest any](size int) recordMaker {
 	}
 }
 
-// unscanned is a record whose first word is a number for the garbage collector.
+// unscanned is a record whose first word the garbage collector does not treat as a pointer.
 type unscanned[Rest any] struct {
 	_    uint64
 	rest Rest

@@ -11,8 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestGCDoesNotScanTable: neither if chains were added one by one, nor if a whole
-// tree was. A chain that only a table has is freed.
+// A chain that only the table references is freed, whether it was inserted by Add or by Fill.
 func TestGCDoesNotScanTable(t *testing.T) {
 	const n = 20_000
 	var grown, filled Table

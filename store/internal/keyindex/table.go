@@ -22,21 +22,19 @@ type Table struct {
 
 const (
 	tableShardBits = 10
-	// bucketChains makes a bucket exactly 64 bytes, a line of the cache.
+	// bucketChains makes a bucket exactly one 64-byte cache line.
 	bucketChains = 8
 )
 
-// tableShard is a hash table with linear probing from one bucket to the next. Unless it is very
-// small, between about half and five sixths of it are in use. It grows by a quarter at a time: doubling
-// would leave it half empty most of the time.
+// tableShard is a hash table with linear probing over buckets. Unless it is very small, its load factor is
+// between about 1/2 and 5/6. It grows by a quarter at a time, because doubling would waste more memory.
 type tableShard struct {
 	buckets []tableBucket
 	used    int // number of chains
 }
 
-// tableBucket has chains in its first slots. A chain is in the bucket for its
-// hash or, if that was full, in the next one with room, continuing at the beginning after the last.
-// So a search can end at the first slot that is empty.
+// tableBucket is filled from the front. A chain is in its home bucket or, if that was full, in the next one
+// with a free slot, wrapping around. So a search can stop at the first empty slot.
 type tableBucket [bucketChains]tableSlot
 
 // keptHash selects the 20 bits of a hash's lower half that a slot stores. With ten million keys, 11
@@ -47,12 +45,12 @@ var TableSeed = maphash.MakeSeed()
 
 func (t *Table) Shard(hash uint64) *tableShard { return &t.shards[hash>>(64-tableShardBits)] }
 
-// home returns the bucket where the search for a hash begins. There must be at least one.
+// home returns the first bucket to probe for a hash. The shard must have buckets.
 func (s *tableShard) home(hash uint32) int {
 	return int(uint64(hash&keptHash) * uint64(len(s.buckets)) >> 32)
 }
 
-// next returns the bucket after i.
+// next returns the bucket after i, wrapping around.
 func (s *tableShard) next(i int) int {
 	if i++; i < len(s.buckets) {
 		return i
@@ -60,7 +58,7 @@ func (s *tableShard) next(i int) int {
 	return 0
 }
 
-// Find returns the chain of key, nil if there is none.
+// Find returns the chain of key, or nil.
 func (t *Table) Find(key string) *Chain {
 	hash := maphash.String(TableSeed, key)
 	s := t.Shard(hash)
@@ -88,13 +86,12 @@ func (t *Table) Add(c *Chain) {
 	s.used++
 }
 
-// Expect counts a chain that Fill will add. It is called soon after the chain was made, while its
-// key is in the cache.
+// Expect counts a chain that Fill will add. Call it soon after creating the chain, while its key is in the CPU
+// cache.
 func (t *Table) Expect(c *Chain) { t.Shard(maphash.String(TableSeed, c.Key())).used++ }
 
-// Fill adds the chains of a tree to an empty table. Expect must have been called for all of them.
-// So each shard gets its final size at once, instead of growing a dozen times, and the processor
-// can wait for many loads from memory together.
+// Fill adds the chains of a tree to an empty table. Expect must have been called for each. Every shard is then
+// allocated once at its final size, and insertions are batched so that their cache misses overlap.
 func (t *Table) Fill(chains Tree) {
 	for i := range t.shards {
 		if s := &t.shards[i]; s.used > 0 {
@@ -111,7 +108,8 @@ func (t *Table) Fill(chains Tree) {
 	t.putBatch(group)
 }
 
-// putBatch puts up to WarmKeys chains, after it has loaded all of their buckets. The result only keeps the compiler from leaving that out.
+// putBatch prefetches the buckets of up to WarmKeys chains, and then inserts them. The result only keeps the
+// compiler from eliminating the loads.
 //
 //go:noinline
 func (t *Table) putBatch(chains []*Chain) (sum uint64) {
@@ -137,7 +135,7 @@ func (t *Table) Remove(c *Chain) {
 	}
 }
 
-// Put puts a chain into the first bucket with room, starting from its home.
+// Put inserts a chain into the first bucket with a free slot, probing from its home.
 func (s *tableShard) Put(hash uint32, c *Chain) {
 	i := s.home(hash)
 	for s.buckets[i].full() {
@@ -146,9 +144,8 @@ func (s *tableShard) Put(hash uint32, c *Chain) {
 	s.buckets[i].push(newSlot(hash, c))
 }
 
-// Take removes a chain. If its bucket was full, searches have continued after it, and the gap must
-// be filled: a chain from a later bucket that had found no room moves there, then another one into
-// the new gap, and so on until the first bucket that was not full.
+// Take removes a chain by backward-shift deletion. If its bucket was full, searches may have probed past it, so
+// a displaced chain from a later bucket fills the gap. That repeats until a bucket that was not full.
 func (s *tableShard) Take(hash uint32, c *Chain) {
 	gap := s.home(hash)
 	at := s.buckets[gap].index(c)
@@ -174,7 +171,7 @@ func (s *tableShard) Take(hash uint32, c *Chain) {
 	}
 }
 
-// distance returns how many buckets to is after from, continuing at the beginning after the last.
+// distance returns the number of probe steps from one bucket to another, wrapping around.
 func (s *tableShard) distance(from, to int) int {
 	if to >= from {
 		return to - from
@@ -182,7 +179,7 @@ func (s *tableShard) distance(from, to int) int {
 	return to - from + len(s.buckets)
 }
 
-// index returns the index of a chain, -1 if it is not there.
+// index returns the slot of a chain, or -1.
 func (b *tableBucket) index(c *Chain) int {
 	for j, slot := range b {
 		if slot.chain() == c {
@@ -207,8 +204,7 @@ func (b *tableBucket) taken() []tableSlot {
 
 func (b *tableBucket) push(slot tableSlot) { b[len(b.taken())] = slot }
 
-// drop removes the chain at an index, moves the last one there, and returns whether the bucket was
-// full.
+// drop replaces the chain in slot at with the last one, and reports whether the bucket was full.
 func (b *tableBucket) drop(at int) (full bool) {
 	full, last := b.full(), len(b.taken())-1
 	b[at] = b[last]

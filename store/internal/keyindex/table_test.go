@@ -83,8 +83,7 @@ func TestTableFill(t *testing.T) {
 	}
 }
 
-// TestTableProbingWrapsAround: the searches for all chains begin at a few buckets, so that
-// chains move on to later ones, beyond the end and back to the beginning.
+// All chains hash to a few buckets, so that probing overflows into later ones and wraps around.
 func TestTableProbingWrapsAround(t *testing.T) {
 	for range 200 {
 		const buckets = 8

@@ -2,37 +2,39 @@ package keyindex
 
 import "slices"
 
-// Tree has the chains of all keys, in byte order, including tombstones until they are cut. A copy
-// costs O(1). After that, adding or removing a key copies the nodes that it touches. Any number of
-// goroutines may read a tree that nobody changes. Like a map, a Tree is a reference; the zero Tree is none.
+// Tree is a copy-on-write B+ tree of all chains in key order, including tombstones until they are cut. A copy
+// costs O(1); adding or removing a key then copies the nodes that it touches. Concurrent reads are safe while
+// the tree is not modified. Like a map, a Tree is a reference, and the zero Tree is not usable.
 //
-// It is a B+ tree whose nodes have only pointers to chains, which have the keys. A node with each key's pointer and
-// length would be three times as large, and comparing a key would take the same load from memory.
+// Nodes hold only pointers to chains. Adding each key's string header would triple their size without saving a
+// memory load in comparisons.
 //
-// A full node shares with a neighbour before it is split. Keys often come in order, and always from a snapshot: a tree that only
-// splits, as tidwall/btree does, leaves all of their nodes half empty.
+// A full node spills into a sibling before it splits. Keys often arrive in order, and always do from a
+// snapshot, so a tree that only splits, such as tidwall/btree, would leave its nodes half empty.
 type Tree struct{ *tree }
 
 type tree struct {
 	root *node
-	// owner is that of the nodes which no other tree has.
+	// owner marks the nodes that this tree shares with no copy.
 	owner *owner
 }
 
-// owner has a size, so that each has an address of its own.
+// owner has a nonzero size, so that each has a distinct address.
 type owner byte
 
-// node is a leaf if it has no children. Otherwise chains has the first chain below each child. Only a root has fewer than minChains.
+// node is a leaf if it has no children. In an inner node, chains holds the first chain of each child's subtree.
+// Only the root may have fewer than minChains.
 type node struct {
 	owner    *owner
-	size     int // chains in the leaves below it
+	size     int // chains in the subtree
 	chains   []*Chain
 	children []*node
-	// room is that of chains. A small node with an array apart would share pages with garbage, and keep them from the system.
+	// room is the backing array of chains. If it were allocated separately, the small nodes would share pages
+	// with garbage, and keep them from being returned to the OS.
 	room [maxChains]*Chain
 }
 
-// With maxChains a node has MaxRecord bytes.
+// maxChains makes a node exactly MaxRecord bytes.
 const maxChains, minChains = 56, 14
 
 // NewTree returns an empty tree.
@@ -45,7 +47,7 @@ func (t Tree) Copy() Tree {
 	return Tree{&tree{root: t.root, owner: new(owner)}}
 }
 
-// newNode returns a node of the tree's own with copies of the slices. Its size is not set.
+// newNode returns a node owned by t, with copies of the slices. The caller must set its size.
 func (t *tree) newNode(chains []*Chain, children []*node) *node {
 	n := &node{owner: t.owner}
 	n.chains = append(n.room[:0], chains...)
@@ -55,7 +57,7 @@ func (t *tree) newNode(chains []*Chain, children []*node) *node {
 	return n
 }
 
-// own returns the node at a place, to be changed. If another tree has it too, a copy takes its place first.
+// own returns *place for modification. If another tree shares the node, it is first replaced with a copy.
 func (t *tree) own(place **node) *node {
 	if n := *place; n.owner != t.owner {
 		*place = t.newNode(n.chains, n.children)
@@ -64,7 +66,7 @@ func (t *tree) own(place **node) *node {
 	return *place
 }
 
-// upTo returns how many of the node's chains have the key or one before it.
+// upTo returns the number of the node's chains whose key is at most key.
 func (n *node) upTo(key string) int {
 	low, high := 0, len(n.chains)
 	for low < high {
@@ -80,10 +82,11 @@ func (n *node) upTo(key string) int {
 // Add adds a chain whose key is not in the tree.
 func (t Tree) Add(c *Chain) { t.add(c, func(n *node) int { return n.upTo(c.Key()) }) }
 
-// AddLast is Add for a key that is after all others.
+// AddLast is Add for a key greater than all others.
 func (t Tree) AddLast(c *Chain) { t.add(c, func(n *node) int { return len(n.chains) }) }
 
-// add goes down through nodes that are not full. before says how many chains of a node are before c.
+// add inserts c, making room in full nodes on the way down. before returns how many of a node's chains precede
+// c.
 func (t *tree) add(c *Chain, before func(*node) int) {
 	if old := t.root; len(old.chains) == maxChains {
 		t.root = t.newNode(old.chains[:1], []*node{old})
@@ -97,7 +100,7 @@ func (t *tree) add(c *Chain, before func(*node) int) {
 	n.chains = slices.Insert(n.chains, before(n), c)
 }
 
-// enter returns the child of n that c is added to, which has room for it.
+// enter returns the index of the child of n that c belongs in, after making sure that it is not full.
 func (t *tree) enter(n *node, c *Chain, before func(*node) int) int {
 	at := before(n)
 	if i := max(at-1, 0); len(n.children[i].chains) == maxChains {
@@ -110,7 +113,8 @@ func (t *tree) enter(n *node, c *Chain, before func(*node) int) int {
 	return max(at-1, 0)
 }
 
-// makeRoom moves some of a full child to a neighbour, which is a new one if neither has room. Both have room after that.
+// makeRoom moves part of the full child i to a sibling, which it creates if neither has space. Afterwards,
+// neither node is full.
 func (t *tree) makeRoom(n *node, i int) {
 	hasRoom := func(i int) bool { return i >= 0 && i < len(n.children) && len(n.children[i].chains) <= maxChains-2 }
 	if hasRoom(i - 1) {
@@ -122,7 +126,7 @@ func (t *tree) makeRoom(n *node, i int) {
 	t.share(n, i)
 }
 
-// share gives the children i and i+1 of n equally many chains, or makes one of them if that is not nearly full.
+// share rebalances the children i and i+1 of n evenly, or merges them if the result is not nearly full.
 func (t *tree) share(n *node, i int) {
 	left, right := t.own(&n.children[i]), t.own(&n.children[i+1])
 	keep, size := len(left.chains)+len(right.chains), left.size+right.size
@@ -144,7 +148,7 @@ func (t *tree) share(n *node, i int) {
 	}
 }
 
-// divide moves elements between the end of left and the beginning of right, until left has keep.
+// divide moves elements between the end of left and the start of right, until left has keep elements.
 func divide[T any](left, right []T, keep int) ([]T, []T) {
 	if more := keep - len(left); more > 0 {
 		left = append(left, right[:more]...)
@@ -177,7 +181,7 @@ func (t *tree) remove(n *node, c *Chain) {
 	}
 }
 
-// Find returns the chain of key, nil if there is none.
+// Find returns the chain of key, or nil.
 func (t Tree) Find(key string) *Chain {
 	for n := t.root; ; {
 		switch i := n.upTo(key) - 1; {
@@ -211,7 +215,7 @@ func (t Tree) KeyAt(i int) string {
 // Scan calls visit for all chains, in order, until it returns false. visit must not add or remove any.
 func (t Tree) Scan(visit func(c *Chain) bool) { t.root.ascend("", visit) }
 
-// Ascend is Scan starting at the first key that is not before start.
+// Ascend is like Scan, but starts at the first key ≥ start.
 func (t Tree) Ascend(start string, visit func(c *Chain) bool) { t.root.ascend(start, visit) }
 
 func (n *node) ascend(start string, visit func(c *Chain) bool) bool {
@@ -232,7 +236,7 @@ func (n *node) ascend(start string, visit func(c *Chain) bool) bool {
 // Reverse is Scan in reverse order.
 func (t Tree) Reverse(visit func(c *Chain) bool) { t.root.descend(nil, visit) }
 
-// Descend is Reverse starting at the last key that is not after start.
+// Descend is like Reverse, but starts at the last key ≤ start.
 func (t Tree) Descend(start string, visit func(c *Chain) bool) { t.root.descend(&start, visit) }
 
 func (n *node) descend(start *string, visit func(c *Chain) bool) bool {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// checkNode checks what node says of itself, and returns its height and the number of its leaves.
+// checkNode checks a node's invariants, and returns its height and number of leaves.
 func checkNode(t *testing.T, n *node) (height, leaves int) {
 	require.LessOrEqual(t, cap(n.chains), maxChains)
 	require.False(t, slices.ContainsFunc(n.chains[len(n.chains):cap(n.chains)], func(c *Chain) bool { return c != nil }), "it keeps a chain alive")
@@ -31,7 +31,7 @@ func checkNode(t *testing.T, n *node) (height, leaves int) {
 	return height + 1, leaves
 }
 
-// TestTreeMatchesSortedList, while it grows to three levels and shrinks to nothing; and each copy stays what it was.
+// The tree grows to three levels and shrinks to nothing, and no copy may change.
 func TestTreeMatchesSortedList(t *testing.T) {
 	const keys = 20_000
 	r := rand.New(rand.NewPCG(1, 2))

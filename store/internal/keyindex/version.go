@@ -6,45 +6,41 @@ import (
 	"trivet/trivetpb"
 )
 
-// Version is a value or tombstone written to a key. It is a 16-byte record header, followed by the
-// fields that Flags selects:
+// Version is a value or tombstone written to a key. It is a 16-byte record header, followed by the fields that
+// Flags selects:
 //
-//	isLinked: the rest of a linked, unless the version is the first of its chain and has created its key
+//	isLinked: the rest of a linked; omitted if the version created its key and has no predecessor
 //	hasLease: the lease, 8 bytes
 //	the value
 //
-// So a key of 32 bytes with a value of 64 takes 48 and 80 bytes, each exactly a size class of the
-// allocator. A value that is too long for a record is not copied, and the version is then the
-// beginning of a OutOfLineVersion.
+// So a 32-byte key with a 64-byte value takes 48 and 80 bytes, each exactly a size class of the allocator. A
+// value that is too long for a record is not copied; the Version is then embedded in an OutOfLineVersion.
 //
-// A version never changes after it has become the head of its chain, except for Prev, which
-// compaction clears (Chain says why that need not be atomic).
+// A version is immutable once it is the head of its chain, except for Prev, which compaction clears. Chain
+// explains why that need not be atomic.
 type Version struct {
 	Mod uint64
 	Sub uint32 // index among the changes of its revision, from 0
-	// Flags has the flags, and in its lower lengthBits the value's length.
+	// Flags holds the value's length in its lower lengthBits, and the flags above them.
 	Flags uint32
 }
 
-// withPrev is a version that may have one before it. A tombstone is no more than this.
+// withPrev is a version with a link to its predecessor. A tombstone is just this.
 type withPrev struct {
 	Version
-	// prev is the previous version of the key, nil if none is retained. The garbage collector does
-	// not see this pointer (NewUnscanned). Otherwise it would read every retained version, a line
-	// of memory that is in no cache, to find what it already knows. So something else must keep the
-	// previous version alive: the change that made this version (store's changeBlock) does, for as
-	// long as anybody may follow Prev. Both are cleared together (store's cut), and not before the Views
-	// are closed that may follow it.
+	// prev is the key's previous version, or nil if none is retained. The pointer is hidden from the garbage
+	// collector (NewUnscanned), which would otherwise take a cache miss on every retained version. Instead, the
+	// change that wrote this version keeps prev alive (store's changeBlock). store's cut clears both together,
+	// once no open View can follow the link.
 	//
-	// A version that was undone has no change any more, but a View that has found it may still
-	// follow its Prev. The previous version is then the chain's head again. When the chain is
-	// written to next, the new change keeps it alive, and that change is newer than the View and so
-	// is not cut. It is always the head, and not another undone version, because no command writes
-	// a key twice.
+	// An undone version has no change, but a View that loaded it may still follow prev. That version is the
+	// chain's head again, and after the next write the new change keeps it alive; that change is newer than the
+	// View, so it is not cut. prev is never another undone version, because no command that can be undone
+	// writes a key twice.
 	prev *Version
 }
 
-// linked is a live version with all of its numbers but the lease.
+// linked is a live version that stores its hash, create revision and version number explicitly.
 type linked struct {
 	withPrev
 	hash, create, number uint64
@@ -57,10 +53,10 @@ const (
 	LongestValue = lengthMask
 )
 
-// The flags.
+// Bits of Version.Flags.
 const (
-	isTombstone = 1 << (lengthBits + iota) // it is a following
-	isExpired                              // of a tombstone: the key was deleted because its lease ended
+	isTombstone = 1 << (lengthBits + iota) // the Version is embedded in a withPrev
+	isExpired                              // the tombstone was written because the key's lease expired
 	isLinked
 	hasLease
 	IsOutOfLine
@@ -78,16 +74,16 @@ type Numbers struct{ Create, Number, Lease uint64 }
 
 const (
 	versionBytes = int(unsafe.Sizeof(Version{}))
-	// LinkedBytes is how many bytes come before the value of a key that was overwritten and has no lease.
+	// LinkedBytes is the size of the header of an overwritten key's version without a lease.
 	LinkedBytes = int(unsafe.Sizeof(linked{}))
 	leaseBytes  = 8
 	// LongestCopied is the longest value that NewVersion always copies.
 	LongestCopied = MaxRecord - LinkedBytes - leaseBytes
 )
 
-// NewVersion returns a live version of revision mod that follows prev, which may be nil. It copies the value if
-// a record has room for it (always up to LongestCopied). Otherwise the version keeps the value,
-// which nobody else may use then.
+// NewVersion returns a live version of revision mod that follows prev, which may be nil. It copies a value that
+// fits into a record, as all up to LongestCopied do. Otherwise it retains the value, which must not be modified
+// afterwards.
 func NewVersion(prev *Version, mod uint64, sub uint32, n Numbers, value []byte) *Version {
 	head := Version{Mod: mod, Sub: sub, Flags: uint32(len(value))}
 	if prev != nil || n.Create != mod || n.Number != 1 {
@@ -131,7 +127,7 @@ func NewTombstone(prev *Version, mod uint64, sub uint32, hasExpired bool) *Versi
 	return &v.Version
 }
 
-// Prev returns the previous version of the key, nil if none is retained.
+// Prev returns the key's previous version, or nil if none is retained.
 func (v *Version) Prev() *Version {
 	if v.Flags&(isLinked|isTombstone) == 0 {
 		return nil
@@ -162,7 +158,7 @@ func (v *Version) KeptHash() uint64 {
 	return v.linked().hash
 }
 
-// valueOffset returns where the value begins in a record.
+// valueOffset returns the offset of an inline value in its record.
 func (v *Version) valueOffset() int {
 	at := versionBytes
 	if v.Flags&isLinked != 0 {
@@ -174,7 +170,8 @@ func (v *Version) valueOffset() int {
 	return at
 }
 
-// lease returns the place of the lease of a version that has one, also if it is apart.
+// lease returns the address of the lease field, which must exist. The offset is the same in an
+// OutOfLineVersion.
 func (v *Version) lease() *uint64 {
 	return (*uint64)(unsafe.Add(unsafe.Pointer(v), v.valueOffset()-leaseBytes))
 }
@@ -183,10 +180,10 @@ func (v *Version) linked() *linked { return (*linked)(unsafe.Pointer(v)) }
 
 func (v *Version) outOfLine() *OutOfLineVersion { return (*OutOfLineVersion)(unsafe.Pointer(v)) }
 
-// Live reports whether v is a version and not a tombstone.
+// Live reports whether v is neither nil nor a tombstone.
 func (v *Version) Live() bool { return v != nil && v.Flags&isTombstone == 0 }
 
-// Expired reports whether v is a tombstone because the key's lease has ended.
+// Expired reports whether v is a tombstone written because the key's lease expired.
 func (v *Version) Expired() bool { return v != nil && v.Flags&isExpired != 0 }
 
 // Create returns the revision that created the key; 0 for a tombstone.
@@ -211,7 +208,7 @@ func (v *Version) Number() uint64 {
 	return 1
 }
 
-// Lease returns the lease, 0 if there is none.
+// Lease returns the lease ID, or 0.
 func (v *Version) Lease() uint64 {
 	if v.Flags&hasLease == 0 {
 		return 0
@@ -222,8 +219,7 @@ func (v *Version) Lease() uint64 {
 // ValueLen returns the length of the value.
 func (v *Version) ValueLen() int { return int(v.Flags & lengthMask) }
 
-// Bytes returns the value. It has no capacity beyond its length, so that a caller's append cannot
-// write into the store's memory.
+// Bytes returns the value. Its capacity is clipped, so that an append cannot overwrite the store's memory.
 func (v *Version) Bytes() []byte {
 	if v.ValueLen() == 0 {
 		return []byte{}
@@ -234,7 +230,7 @@ func (v *Version) Bytes() []byte {
 	return unsafe.Slice((*byte)(unsafe.Add(unsafe.Pointer(v), v.valueOffset())), v.ValueLen())
 }
 
-// Fill writes the item into an empty message.
+// Fill sets the fields of an empty message. The key and value are not copied.
 func (v *Version) Fill(m *trivetpb.Item, key string) {
 	m.Key, m.Value = unsafe.Slice(unsafe.StringData(key), len(key)), v.Bytes()
 	m.CreateRevision, m.ModRevision, m.Version, m.Lease = v.Create(), v.Mod, v.Number(), v.Lease()

@@ -21,7 +21,7 @@ func filled(v *Version, key string) *trivetpb.Item {
 	return m
 }
 
-// TestVersionRoundTrip, whichever parts it leaves out, and wherever its value is.
+// A version returns the fields that it was created with, in every layout.
 func TestVersionRoundTrip(t *testing.T) {
 	const mod = 1 << 40
 	lengths := []int{0, 1, 63, 64, 65, 1000, 4 << 20}
@@ -58,7 +58,6 @@ func TestVersionRoundTrip(t *testing.T) {
 	require.False(t, (*Version)(nil).Live() || (*Version)(nil).Expired())
 }
 
-// TestChainCopiesKeysOfEveryLength: keys of every length, copied.
 func TestChainCopiesKeysOfEveryLength(t *testing.T) {
 	for length := range 4096 + 1 {
 		key := bytes.Repeat([]byte{'k'}, length)
@@ -109,8 +108,7 @@ func TestRecordsFitSizeClasses(t *testing.T) {
 	}
 }
 
-// TestGCDoesNotScanVersions: the previous version lives only while something else
-// keeps it.
+// The previous version stays alive only while something else references it.
 func TestGCDoesNotScanVersions(t *testing.T) {
 	for _, deleted := range []bool{false, true} {
 		prev := NewVersion(nil, 6, 0, Numbers{6, 1, 0}, []byte("v"))

@@ -4,11 +4,11 @@ package keyindex
 // loads.
 const WarmKeys = 32
 
-// FindAllByHash sets each of chains to what Like returns for its hash, and brings their keys and newest versions into the processor's cache. The result
-// only keeps the compiler from leaving out loads.
+// FindAllByHash sets each of chains to the FindByHash result for its hash, and prefetches their keys and newest
+// versions. The result only keeps the compiler from eliminating the loads.
 //
-// Each loop that waits for memory is short, and its branches nearly always go the same way: the processor begins only those loads
-// that are within its next few hundred instructions.
+// The loops are short and predictable, because the CPU overlaps only the loads within its next few hundred
+// instructions.
 //
 //go:noinline
 func (t *Table) FindAllByHash(hashes []uint64, chains []*Chain) (sum uint64) {
@@ -23,13 +23,13 @@ func (t *Table) FindAllByHash(hashes []uint64, chains []*Chain) (sum uint64) {
 	}
 	for _, c := range chains {
 		if v := c.Newest(); v != nil && c.size > 0 {
-			key := c.Key() // whose end may be in the next line of the cache
+			key := c.Key() // its end may be in the next cache line
 			sum += uint64(key[len(key)-1]) + v.Mod
 		}
 	}
 	for _, c := range chains {
 		if v := c.Newest(); v != nil {
-			sum += v.Number() // as may this
+			sum += v.Number() // this field may be in the next cache line too
 		}
 	}
 	return sum
@@ -60,7 +60,7 @@ func WarmValues(chains []*Chain) (sum uint64) {
 	return sum
 }
 
-// loadBuckets reads the buckets where the searches for the hashes begin.
+// loadBuckets prefetches the home bucket of each hash.
 func (t *Table) loadBuckets(hashes []uint64) (sum uint64) {
 	for _, hash := range hashes {
 		if s := t.Shard(hash); len(s.buckets) > 0 {
@@ -70,8 +70,7 @@ func (t *Table) loadBuckets(hashes []uint64) (sum uint64) {
 	return sum
 }
 
-// FindByHash returns the first chain with the same hash, as far as that is kept. It is Find without
-// comparing the key.
+// FindByHash returns the first chain whose stored hash bits match, or nil. The caller must compare the key.
 func (s *tableShard) FindByHash(hash uint64) *Chain {
 	if s.used == 0 {
 		return nil

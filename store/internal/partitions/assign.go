@@ -7,21 +7,20 @@ import (
 
 // Ownership records a partition's owner. The zero value means unowned.
 type Ownership struct {
-	Owner uint64 // the instance's token
-	Token uint64 // the ownership's
+	Owner uint64 // the owning instance's token
+	Token uint64 // the fencing token
 	// DeadlineMS is the deadline for releasing the partition, or 0 if no release was requested.
 	DeadlineMS uint64
 }
 
-// Instance is an instance that may get more partitions: it is ready.
+// Instance is a ready instance, which may receive partitions.
 type Instance struct {
 	Token, Weight uint64
-	// have is the number of partitions that it owns and keeps, quota its share.
+	// have counts the partitions that it owns and is not releasing; quota is its fair share.
 	have, quota int
 }
 
-// plan counts what the ready instances have, and sets their shares of all partitions. Partitions that an
-// instance was asked to release no longer count as its own.
+// plan sets have and quota for each ready instance. Partitions that are being released count for nobody.
 func plan(parts []Ownership, ready []Instance) {
 	for _, x := range parts {
 		if x.Owner != 0 && x.DeadlineMS == 0 {
@@ -37,9 +36,8 @@ func find(all []Instance, token uint64) (int, bool) {
 	return slices.BinarySearchFunc(all, token, func(in Instance, token uint64) int { return cmp.Compare(in.Token, token) })
 }
 
-// share divides n by weight, rounded down. What is left goes one by one, first to those that
-// already have more than their share, so that nothing moves because of rounding; then to those that
-// lost most by rounding; then to the oldest.
+// share divides n by weight, rounding down. The remainder goes first to instances that already exceed their
+// share, so that rounding moves nothing; then to those with the largest fractions; then to the oldest.
 func share(n int, all []Instance) {
 	var total uint64
 	for _, in := range all {
@@ -71,7 +69,7 @@ func share(n int, all []Instance) {
 	}
 }
 
-// above is 1 if the instance has more than its share, rounded down, and 0 otherwise.
+// above returns 1 if the instance exceeds its rounded-down share, and 0 otherwise.
 func (in *Instance) above() int {
 	if in.have > in.quota {
 		return 1

@@ -94,7 +94,7 @@ func TestTheNewestOwnershipsMoveFirst(t *testing.T) {
 	release, more = Release(parts, slices.Clone(ready), 2)
 	require.Equal(t, []int{1, 0}, release)
 	require.False(t, more)
-	parts[1].DeadlineMS = 1 // it is on its way
+	parts[1].DeadlineMS = 1 // its handover is in progress
 	release, more = Release(parts, slices.Clone(ready), 1)
 	require.Empty(t, release)
 	require.True(t, more)
@@ -104,7 +104,7 @@ func TestPartitionsWaitForAnInstance(t *testing.T) {
 	Assign(make([]Ownership, 3), nil, func(int, uint64) { t.Error("given to nobody") })
 }
 
-// TestAssignmentsMatchEarlierReleases holds what members of other versions decide: a change here needs a new level.
+// Members of other releases must compute the same assignments, so a change here needs a feature level.
 func TestAssignmentsMatchEarlierReleases(t *testing.T) {
 	ready := []Instance{{Token: 2, Weight: 3}, {Token: 5, Weight: 1}, {Token: 8, Weight: 2}, {Token: 9, Weight: 1}}
 	parts := make([]Ownership, 17)

@@ -8,19 +8,19 @@ import (
 	"trivet/trivetpb"
 )
 
-// A revision has one version of a key, so a command may write a key only once. That follows from the
-// operations alone: of the branches of a txn, either may be done.
+// A revision holds one version per key, so a command may write a key only once. The check is static, and so
+// assumes that either branch of a nested txn may run.
 
-// written is a key that the i-th operation of a branch puts or adds to; a txn does so if either of its
-// branches does.
+// written is a key that the i-th operation of a branch puts, patches or adds to. A nested txn writes the keys
+// of both its branches.
 type written struct {
 	key string
 	i   int
 }
 
-// DuplicateWrite looks for a put or add whose key another operation of the branch writes or deletes too. It
-// returns the index of such an operation, -1 if there is none. Deletes may overlap: a key that one has deleted
-// no longer exists for the next, so it is not written twice. What an inner txn does by itself has been checked.
+// DuplicateWrite returns the index of an operation that writes a key that another operation of the branch also
+// writes or deletes, or -1. Deletes may overlap, because a key that one has deleted no longer exists for the
+// next. Conflicts within a nested txn must have been checked already.
 func DuplicateWrite(ops []*trivetpb.Op) int {
 	if len(ops) < 2 || fewDistinctPuts(ops) {
 		return -1
@@ -45,7 +45,7 @@ func DuplicateWrite(ops []*trivetpb.Op) int {
 		case a.key > b.key:
 			return 1
 		}
-		return a.i - b.i // so that the later operation is named
+		return a.i - b.i // so that the later operation is reported
 	})
 	for n := 1; n < len(writes); n++ {
 		if writes[n].key == writes[n-1].key && writes[n].i != writes[n-1].i {
@@ -74,7 +74,8 @@ func DuplicateWrite(ops []*trivetpb.Op) int {
 	return -1
 }
 
-// fewDistinctPuts reports whether the operations are up to four puts of different keys. Most branches are, and need no sorting.
+// fewDistinctPuts reports whether ops are at most four puts of different keys. That is the common case, and
+// needs no sorting.
 func fewDistinctPuts(ops []*trivetpb.Op) bool {
 	if len(ops) > 4 {
 		return false
@@ -93,7 +94,7 @@ func fewDistinctPuts(ops []*trivetpb.Op) bool {
 	return true
 }
 
-// appendWritten adds the keys that the i-th operation writes.
+// appendWritten appends the keys that the i-th operation writes.
 func appendWritten(writes []written, op *trivetpb.Op, i int) []written {
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Put:
@@ -115,12 +116,12 @@ func appendWritten(writes []written, op *trivetpb.Op, i int) []written {
 // deleteConflicts finds written keys that another operation deletes.
 type deleteConflicts struct {
 	writes []written // sorted by key
-	// other[n] is the index after n of the next write by another operation than the n-th one's. It is nil
-	// if no operation both writes and deletes.
+	// other[n] is the index of the first write after writes[n] that belongs to a different operation. It is nil
+	// without nested txns, the only operations that can both write and delete.
 	other []int
 }
 
-// by returns the index of the operation that writes what the i-th operation deletes; -1 if there is none.
+// by returns the index of an operation that writes a key that op, the i-th operation, deletes; or -1.
 func (f *deleteConflicts) by(op *trivetpb.Op, i int) int {
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Delete:

@@ -10,9 +10,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// The state machine must not skip what it does not know. If an older member ignored the guard of a
-// put, for example, it would apply the put, and the others would not. So every message of an entry
-// is searched for commands, enum values and fields that are not in this version's schema.
+// The state machine must not ignore what it does not understand. An older member that skipped a put's guard,
+// for example, would apply a put that the others reject. So every message of an entry is checked for commands,
+// enum values and fields outside this release's schema.
 
 // MaxTxnDepth is the maximum nesting depth of transactions.
 const MaxTxnDepth = 16
@@ -23,8 +23,8 @@ var (
 	errSetting = errors.New("an enum has a value that is not known")
 )
 
-// KnownEntry returns what in the entry is unknown to a version that knows the levels up to level;
-// nil if nothing is.
+// KnownEntry returns an error if the entry has anything outside the schema, or raises the feature level above
+// level.
 func KnownEntry(entry *trivetpb.Entry, level uint64) error {
 	if entry == nil {
 		return errEmpty
@@ -138,7 +138,7 @@ func KnownCommand(c *trivetpb.Command) error {
 	return errEmpty
 }
 
-// knownPlain is for a message without messages or enums in it.
+// knownPlain checks a message without nested messages or enums.
 func knownPlain(m proto.Message) error {
 	r := m.ProtoReflect()
 	if !r.IsValid() {
@@ -166,8 +166,8 @@ func KnownIndexSpec(spec *trivetpb.IndexSpec) error {
 // KnownOp is KnownEntry for one operation.
 func KnownOp(op *trivetpb.Op) error { return knownOpIn(op, 0) }
 
-// knownOpIn is KnownOp for an operation that is in so many txns. It does not look into a txn that is too
-// deep, because that is refused as a whole.
+// knownOpIn is KnownOp for an operation with txns enclosing txns. It does not descend into a txn that is nested
+// too deeply, because that is rejected as a whole.
 func knownOpIn(op *trivetpb.Op, txns int) error {
 	if op == nil {
 		return errEmpty
