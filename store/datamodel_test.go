@@ -233,7 +233,7 @@ func (m *dataModel) expire() {
 	}
 }
 
-// dataGenerator draws operations. slot keeps those of one transaction on different keys.
+// dataGenerator generates operations. slot keeps those of one transaction on different keys.
 type dataGenerator struct {
 	*rand.Rand
 	m        *dataModel

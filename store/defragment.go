@@ -20,9 +20,8 @@ type retired struct {
 	next     *retired
 }
 
-// Defragment copies the values that keep mostly empty memory in use, and returns how many. It changes no
-// state, and may run beside everything else. It calls proceed between its short steps, and stops if that
-// returns false.
+// Defragment copies the values that keep mostly empty memory in use, and returns how many. It changes no state,
+// and is safe for concurrent use. It calls proceed between its short steps, and stops if that returns false.
 func (s *Store) Defragment(proceed func() bool) (moved int) {
 	census := keyindex.Census{}
 	s.eachHead(proceed, func(_ *keyindex.Chain, v *keyindex.Version) { census.Add(v) })

@@ -1,37 +1,37 @@
-// Package store is Trivet's state machine: keys with revisions and history, transactions, leases,
-// locks, pools, queues, indexes, sessions, watches, snapshots and the state hash.
+// Package store is Trivet's state machine: keys with revisions and history, transactions, leases, locks, pools,
+// queues, indexes, sessions, watches, snapshots and the state hash.
 //
 // # Embedding
 //
-// A program that embeds a member gets its [Store] from raftnode.Node.Store, and reads it with
-// [Store.Get], [Store.View] and [Store.Watch]. It must write through the node. The other functions
-// and methods are exported for Trivet's own servers and tools.
+// A program that embeds a member gets its [Store] from raftnode.Node.Store, and reads it with [Store.Get],
+// [Store.View] and [Store.Watch]. It must write through the node. The other functions and methods are exported
+// for Trivet's own servers and tools.
 //
 // # Invariants
 //
-//   - The state depends only on the applied entries. The package uses no network, clock,
-//     environment, randomness or map order.
-//   - Apply, Advance and Restore must be called by one goroutine at a time. All other methods are
-//     safe for concurrent use.
-//   - Readers and watchers never block the writer for long. Point reads take a brief read lock, and
-//     everything else uses a copy-on-write View.
+//   - The state depends only on the applied entries. The package uses no network, clock, environment,
+//     randomness or map order.
+//   - Apply, Advance and Restore must be called by one goroutine at a time. All other methods are safe for
+//     concurrent use.
+//   - Readers and watchers never block the writer for long. Point reads take a brief read lock, and everything
+//     else uses a copy-on-write View.
 //   - Stored bytes are immutable. Returned bytes share that memory and must not be modified.
-//   - Time is the replicated clock in each entry. Nothing expires until an Expire command is
-//     applied; NextDeadline tells the leader when to propose one.
-//   - Commands are atomic. A failed key operation is undone, and other commands validate before
-//     they change anything.
+//   - Time is the replicated clock in each entry. Nothing expires until an Expire command is applied;
+//     NextDeadline tells the leader when to propose one.
+//   - Commands are atomic. A failed key operation is undone, and other commands validate before they change
+//     anything.
 //   - Every table is bounded. A full table rejects new requests and never evicts.
 //
 // # Where to read
 //
-//   - State and commands: store.go, apply.go, write.go, then put.go, delete.go, add.go, touch.go,
-//     patch.go, txn.go and marker.go. Package keyindex stores the keys, and jsondoc parses documents.
+//   - State and commands: store.go, apply.go, write.go, then put.go, delete.go, add.go, touch.go, patch.go,
+//     txn.go and marker.go. Package keyindex stores the keys, and jsondoc parses documents.
 //   - Queues: queue.go, queueops.go and queuewait.go.
 //   - Indexes: index.go, indexbuild.go, indexread.go, indexstale.go and indexsnapshot.go.
 //   - Reads and history: read.go, view.go, history.go, budget.go, quota.go and prefixquota.go.
 //   - Leases, locks and expiry: lease.go, lock.go, guard.go, deadlines.go and dated.go.
 //   - Bounds on work: work.go, background.go and, for old log entries, fixedsteps.go.
-//   - Exactly-once writes: session.go, answers.go and identity.go.
+//   - Exactly-once writes: session.go, resultcache.go and identity.go.
 //   - API tokens: apitoken.go.
 //   - Pools: pool.go, poolinstances.go, poolkeys.go and package partitions.
 //   - Watches: watch.go and watchhub.go.
@@ -40,11 +40,10 @@
 //
 // # Tests
 //
-// TestStoreIsTheModel runs random entries, views, snapshots and restores against a naive model, and
-// recomputes all derived data after each step. TestDataOperationsMatchTheModel does the same for
-// counters, documents, queues and indexes. TestEveryReachableStateCanBeLoaded mixes all commands on
-// the same keys, and reloads a snapshot after each entry. TestEveryCommand and TestSnapshotHoldsEveryField
-// fail until a new command or field is handled everywhere. TestWatchersMatchChangeLog compares
-// watchers with a complete log. TestReadersWhileApplying checks lock-free reads under the race
-// detector.
+// TestStoreIsTheModel runs random entries, views, snapshots and restores against a naive model, and recomputes
+// all derived data after each step. TestDataOperationsMatchTheModel does the same for counters, documents,
+// queues and indexes. TestEveryReachableStateCanBeLoaded mixes all commands on the same keys, and reloads a
+// snapshot after each entry. TestEveryCommand and TestSnapshotHoldsEveryField fail until a new command or field
+// is handled everywhere. TestWatchersMatchChangeLog compares watchers with a complete log.
+// TestReadersWhileApplying checks lock-free reads under the race detector.
 package store

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// This file is the one estimate of a state's memory. The automatic quota adds what jobs may need later (reserve.go).
-// Restore admission and the decision to drop a state add what no quota counts (heapBytes).
+// This file has the only estimate of a state's memory. The automatic quota adds what jobs may need later
+// (reserve.go). Restore admission and the decision to drop a state add what no quota counts (heapBytes).
 
 // These constants are part of the state machine, and may change only with a feature level.
 const (

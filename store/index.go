@@ -21,7 +21,7 @@ const (
 	// MaxIndexedElements limits an indexed array, and MaxIndexedArrayBytes the values of all its entries.
 	MaxIndexedElements   = 64
 	MaxIndexedArrayBytes = 8 << 10
-	// IndexEntryOverheadBytes is the most that the quota charges for an entry beside its key and values.
+	// IndexEntryOverheadBytes is the most that the quota charges for an entry beyond its key and values.
 	IndexEntryOverheadBytes = 128
 )
 

@@ -140,7 +140,7 @@ var (
 	genLock = rapid.SampledFrom([]string{"lock", "lock2"})
 )
 
-// sorted returns a map's keys in order, because what is drawn must not depend on the map's order.
+// sorted returns a map's keys in order, because the generated commands must not depend on the map's order.
 func sorted[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
 
 func genLease(t *rapid.T, m *model) uint64 {

@@ -12,7 +12,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// modelRest is the model's state beside the items. Only the items say which keys a lease has.
+// modelRest is the model's state other than the items. Only the items say which keys a lease has.
 type modelRest struct {
 	seed, nextID, nextToken uint64
 	leases                  map[uint64]*modelLease

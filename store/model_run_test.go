@@ -367,7 +367,7 @@ func requireSound(t require.TestingT, s *Store, applied bool) {
 	}
 	require.Equal(t, st.history.done, done)
 	require.Equal(t, retainedBytes, st.history.bytes)
-	var obsolete uint64 // what a snapshot holds beside the live items
+	var obsolete uint64 // what a snapshot holds in addition to the live items
 	snapshot := View{stats: Stats{CompactRevision: st.compactRevision}}
 	st.tree.Scan(func(c *keyindex.Chain) bool {
 		for i, v := range snapshot.retained(c.Newest(), nil) {

@@ -42,7 +42,7 @@ func (t readyTimes) with(revision, nowMS uint64) (next readyTimes) {
 	return readyTimes{append(next.revisions, revision), append(next.unixMS, nowMS)}
 }
 
-// dateJobs ends an entry whose first revision, if it has any, is the given one.
+// dateJobs records the entry's Unix time in readyTimes if needed. revision is the entry's first, if it has any.
 func (a *applier) dateJobs(revision uint64) {
 	if a.unixMS == 0 || a.replaced || btreeOf(&a.queues).Len() == 0 {
 		return

@@ -135,7 +135,8 @@ func nameIn(v *keyindex.Version) []byte {
 	return nil
 }
 
-// joinGroup leaves it to settleJobs to make a job ready, and returns false if the job has no group.
+// joinGroup schedules the job's group for settleJobs, which makes its next job ready. It returns false if the
+// job has no group.
 func (a *applier) joinGroup(j job) bool {
 	group := a.groupOf(j)
 	if len(group) == 0 || a.settings.Level < LevelGroups {

@@ -72,8 +72,8 @@ func (s *Store) Job(queue, id string) (info JobInfo, revision uint64, ok bool) {
 	return info, st.revision, info.State != "" && keys[partData].Live()
 }
 
-// JobIDs returns up to limit IDs of the jobs in a state, in byte order after the given one. Job has the last
-// word on each. It may hold the read lock, so limit should be moderate.
+// JobIDs returns up to limit IDs of the jobs in a state, in byte order after the given one. Job is
+// authoritative for each one's state. It may hold the read lock, so limit should be moderate.
 func (s *Store) JobIDs(queue string, state JobState, after string, limit int) (ids []string, _ error) {
 	from := after + "\x00"
 	for _, of := range statesOfParts {

@@ -87,7 +87,8 @@ func (a *applier) discard(j job) {
 	}
 }
 
-// forgetDeletions lets an operation that leaves its job in order drop the deletions after the first n.
+// forgetDeletions drops the unsettled deletions after the first n, for an operation that leaves its job
+// consistent.
 func (a *applier) forgetDeletions(n int) {
 	if a.settings.Level >= LevelQueueControl {
 		a.unsettled.deletions = a.unsettled.deletions[:n]

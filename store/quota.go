@@ -21,7 +21,8 @@ func (t totals) usage(freeTTLs int) uint64 {
 // retryTotals counts the keys of jobs for retryAllowance and reserve.
 type retryTotals struct {
 	jobs, tried, delayed int
-	// timed counts the keys that may have a job's TTL, and the others the jobs with a group or a unique key.
+	// timed counts the keys that may have a job's TTL. groups and uniques count the jobs with a group and with
+	// a unique key.
 	timed, groups, uniques int
 	// maxBytes is what the jobs' keys would grow by if all were retried, triedBytes what they grew by.
 	maxBytes, triedBytes int64

@@ -11,8 +11,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// explorer draws commands of every kind for a store's current state. Unlike a well-behaved client, it
-// aims plain operations at the keys of jobs and pools, and uses any lease or ID for any purpose.
+// explorer generates commands of every kind for a store's current state. Unlike a well-behaved client, it aims
+// plain operations at the keys of jobs and pools, and uses any lease or ID for any purpose.
 type explorer struct {
 	*rand.Rand
 	s               *Store
@@ -273,7 +273,7 @@ func (g *explorer) adminCommand() *trivetpb.Command {
 	return advanceTo(g.s.Revision() + 100)
 }
 
-// command draws what a client may send, with or without a token and an identity.
+// command generates what a client may send, with or without a token and an identity.
 func (g *explorer) command() (c *trivetpb.Command) {
 	switch g.IntN(10) {
 	case 0:
@@ -297,7 +297,7 @@ func (g *explorer) command() (c *trivetpb.Command) {
 	return c
 }
 
-// marker draws a leader's settings.
+// marker generates a leader's settings.
 func (g *explorer) marker(level uint64) *trivetpb.Command {
 	c := clusterMarker(oneOf(g.Rand, "one", "one", "two"), g.unixMS*1000)
 	c.GetMarker().Settings = &trivetpb.Settings{
@@ -309,7 +309,7 @@ func (g *explorer) marker(level uint64) *trivetpb.Command {
 	return c
 }
 
-// entry draws the next entry. Its markers raise the state to at most the given level.
+// entry generates the next entry. Its markers raise the state to at most the given level.
 func (g *explorer) entry(level uint64) *trivetpb.Entry {
 	step := oneOf[uint64](g.Rand, 0, 10, 10, 100, 100, 100, 1000)
 	if g.oneIn(200) {

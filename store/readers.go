@@ -7,7 +7,7 @@ import (
 	"trivet/internal/sizing"
 )
 
-// SetMemoryLimit sizes what this Store holds beside the replicated state: frames for watchers, and
+// SetMemoryLimit sizes what this Store holds in addition to the replicated state: frames for watchers, and
 // compacted versions for slow readers. It must be called before the Store is used.
 func (s *Store) SetMemoryLimit(bytes uint64) {
 	s.watches.ring.maxBytes = int64(sizing.Scale(ringBytes, bytes))

@@ -74,8 +74,8 @@ func (s *Settings) quotaAfterReserve(reserved uint64) uint64 {
 // lowers that.
 func (s Stats) Quota() uint64 { return s.Settings.quotaAfterReserve(s.ReservedBytes) }
 
-// CapacityOf returns the live data that a member with the given memory limit and disk size can hold
-// beside ReservedBytes. A size of 0 limits nothing.
+// CapacityOf returns the live data that a member with the given memory limit and disk size can hold in addition
+// to ReservedBytes. A size of 0 limits nothing.
 func (s Stats) CapacityOf(memory, disk uint64) uint64 {
 	if s.Settings.Level < LevelReserve {
 		return sizing.BaseCapacity(memory, disk)

@@ -37,8 +37,8 @@ type restReader struct {
 	rest    *state
 	keep    keeping
 	section section
-	// asState makes a reader that keeps less refuse all that keepAll refuses. A backup is not checked for
-	// what a restore leaves out.
+	// asState applies all checks of keepAll, even if the reader keeps less. A backup is not checked for what a
+	// restore leaves out.
 	asState bool
 	load    LoadOptions
 	// commitLevel is the level of the RestoreCommit that reads the file; nil for other readers.

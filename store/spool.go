@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 )
 
-// A SpoolFile holds a staged file that is too large to keep in memory beside the state. It need not be
+// A SpoolFile holds a staged file that is too large to keep in memory together with the state. It need not be
 // durable, since a member that restarts stages the file again from its snapshot and log.
 type SpoolFile interface {
 	io.ReaderAt
