@@ -222,7 +222,7 @@ func (a *applier) endLease(id uint64, l lease) uint64 {
 		c := a.table.Find(key)
 		a.erase(c, c.Newest())
 	}
-	a.orphans = a.orphans[:0] // erase has listed the lease as an orphan, but it is dropped here
+	a.orphans = a.orphans[:0] // erase may have listed the lease as an orphan, but it is dropped here
 	a.dropLease(id, l)
 	if l.delay || a.settings.Level >= LevelGroups { // a client may have given delayed/ID another TTL
 		for _, key := range keys {

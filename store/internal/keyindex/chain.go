@@ -25,9 +25,9 @@ import (
 //     They never touch the same version, so Prev need not be atomic, and At always reaches the version at r.
 //   - If a key was created after the View was opened, either its chain is not in the View's tree, or all its
 //     versions are skipped.
-//   - A chain is dropped only if its head is a compacted tombstone, and is never written again. It may stay in
-//     the View's tree with its versions. If the key is recreated, it gets a new chain, which the View does not
-//     need, because all its versions are newer than p.
+//   - Compaction drops a chain only if its head is a compacted tombstone, and the chain is never written again.
+//     It may stay in the View's tree with its versions. If the key is recreated, it gets a new chain, which the
+//     View does not need, because all its versions are newer than p.
 //
 // The key is stored in the same record as the chain, so comparing it needs no extra memory load.
 type Chain struct {
