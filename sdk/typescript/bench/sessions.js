@@ -9,7 +9,7 @@ import { createClient } from 'redis';
 import { SessionStore } from '../src/express.js';
 import { Trivet } from '../src/index.js';
 
-const runs = 3, seconds = 5, connections = 32;
+const runs = 3, seconds = 3, connections = 32;
 const trivet = new Trivet(), redis = await createClient({ url: `redis://127.0.0.1:${process.env.REDIS_PORT}` }).connect();
 
 /** Returns a function that measures a page. @type {(store: session.Store) => Promise<(path: string) => Promise<number>>} */
@@ -38,4 +38,4 @@ for (const path of ['/reads', '/writes']) {
     console.log(`a page that ${path.slice(1)} its session: ${ours} requests/s, ${theirs} with connect-redis, ratio ${(ours / theirs).toFixed(2)}`);
   }
 }
-await Promise.all([trivet.close(), redis.close()]);
+process.exit(); // requests that wrk has left may still be running

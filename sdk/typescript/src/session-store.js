@@ -1,9 +1,10 @@
 /** @import { ServerResponse } from 'node:http' */
 /** @import { Trivet } from './client.js' */
-/** @import { Compare, Op } from './types.js' */
+/** @import { Compare, Item, Op } from './types.js' */
 /** @typedef {{cookie?: {originalMaxAge?: number | null, expires?: Date | string | null}}} Data */
 /** @typedef {(error?: unknown) => void} Callback */
 import { EventEmitter } from 'node:events';
+import { setImmediate } from 'node:timers/promises';
 import { describe } from './errors.js';
 import { baseStore } from './express-session.cjs';
 import { warnOfUnknown, withoutNulls } from './options.js';
@@ -27,6 +28,8 @@ export class SessionStore extends EventEmitter {
   #base = baseStore();
   /** The sessions that were loaded or saved, and when each ends. @type {WeakMap<object, {id: string, end: number}>} */
   #stored = new WeakMap();
+  /** The reads of this turn of the event loop, which are not yet sent. @type {{keys: string[], items: Promise<(Item | undefined)[]>} | undefined} */
+  #batch;
 
   /**
    * @param {Trivet} trivet
@@ -103,9 +106,25 @@ export class SessionStore extends EventEmitter {
     this.#base.regenerate.call(this, request, callback);
   }
 
+  /** Requests that arrive together share one call, which costs more than the rest of a simple page. @param {string} key */
+  async #fetch(key) {
+    const { keys, items } = this.#batch ??= this.#newBatch(), position = keys.push(key) - 1;
+    return (await items)[position];
+  }
+
+  #newBatch() {
+    /** @type {string[]} */
+    const keys = [];
+    const items = setImmediate().then(async () => {
+      this.#batch = undefined;
+      return keys.length === 1 ? [await this.#trivet.get(String(keys[0]))] : this.#trivet.getMany(keys);
+    });
+    return { keys, items };
+  }
+
   /** @param {string} id */
   async #read(id) {
-    const item = await this.#trivet.get(storeKey(this.#prefix, id));
+    const item = await this.#fetch(storeKey(this.#prefix, id));
     if (!item) return undefined;
     // An application that had a store of its own may have written the session as the document.
     const stored = Object(item.value), data = typeof stored.data === 'string' && !stored.cookie ? JSON.parse(stored.data) : stored;

@@ -1,5 +1,6 @@
 // The stores, in real Express. These tests need the same member as client.test.js.
 import assert from 'node:assert/strict';
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomUUID } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { after, describe, test } from 'node:test';
@@ -114,6 +115,14 @@ describe('the session store', { concurrency: true, timeout: 120_000 }, () => {
     for (const owner of [undefined, null, { id: 7 }]) await assert.rejects(store.destroyAllOf(owner), TypeError);
     await assert.rejects(new SessionStore(trivet, { prefix: null, ttl: null, owner: null }).destroyAllOf(7), /needs a store with the option owner/);
     for (let i = 0; i < 150; i++) assert.equal(await new Promise((resolve) => store.load(`s${i}`, (_, found) => resolve(found))), undefined);
+  });
+
+  test('gives each of many concurrent requests its own session, in its own async context', async (t) => {
+    const { login, store, ops } = await site(t), storage = new AsyncLocalStorage(), users = await Promise.all([0, 1, 2, 3].map((n) => login(n)));
+    ops.length = 0;
+    const load = (id, i) => new Promise((resolve) => storage.run(i, () => store.get(id, (_, data) => resolve([data?.user, storage.getStore()]))));
+    const found = await Promise.all([...users.map(({ id }) => id), 'missing', users[0].id].map(load));
+    assert.deepEqual([found, ops], [[[0, 0], [1, 1], [2, 2], [3, 3], [undefined, 4], [0, 5]], ['txn']]);
   });
 
   test('stores whatever JSON does, under any ID', async (t) => {
