@@ -60,7 +60,7 @@ func NewRecover() *cobra.Command {
 		Long: `Start a new cluster from a surviving member's data directory. Use this if a
 majority of the voters have permanently lost their data. If a quorum can be
 restarted, do that instead. To replace a single member, use trivet cluster
-remove and serve --join.
+replace, or in an unsecured cluster, cluster remove and serve --join.
 
 FILE lists the new voters, one ID=HOST:PORT per line or as JSON:
 [{"id":"n1","peer":"10.0.0.1:7171"}]. Preferably list only this member, start
