@@ -17,7 +17,7 @@ func TestDocumentedCodeRuns(t *testing.T) {
 	for _, file := range []string{
 		"example_start_test.go", "example_recipes_test.go", "example_data_test.go", "example_pools_test.go", "example_closed_test.go",
 		"../trivettest/example_docs_test.go", "../httpapi/example_inside_test.go", "../examples/shop/guide_test.go",
-		"../examples/webservice/sessions.go", "../examples/webservice/data.go", "../examples/webservice/tracing.go",
+		"../examples/webservice/sessions.go", "../examples/webservice/data.go", "../examples/webservice/main.go",
 	} {
 		source, err := os.ReadFile(file)
 		require.NoError(t, err)
@@ -43,6 +43,27 @@ func TestDocumentedCodeRuns(t *testing.T) {
 		}
 	}
 	require.NotZero(t, found)
+}
+
+// The services are those that make sdk-check runs.
+func TestTheWebServicesPageQuotesItsServices(t *testing.T) {
+	page, err := os.ReadFile("../docs/web-services.md")
+	require.NoError(t, err)
+	for language, glob := range map[string]string{"js": "../sdk/typescript/examples/*.cjs", "python": "../sdk/python/examples/web_service/*.py"} {
+		files, err := filepath.Glob(glob)
+		require.NoError(t, err)
+		var sources []string
+		for _, file := range files {
+			source, err := os.ReadFile(file)
+			require.NoError(t, err)
+			sources = append(sources, oneSpace(string(source)))
+		}
+		blocks := regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```$").FindAllStringSubmatch(string(page), -1)
+		require.NotEmpty(t, blocks)
+		for _, block := range blocks {
+			require.True(t, standsIn(sources, block[1]), "no %s has this:\n%s", glob, block[1])
+		}
+	}
 }
 
 var leftOut = regexp.MustCompile(`(?m)^\s*\.\.\.$`)

@@ -98,6 +98,7 @@ var pages = []page{
 			after: "trivet token list | grep web && ls -l web.token | grep ^-rw-------",
 		},
 	}},
+	{file: "docs/web-services.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071; secured_cluster n1=10.0.0.1:7171 7071`},
 	{file: "examples/serviceb/README.md", scenes: map[string]scene{
 		"$ kill -9 $leader": {before: `leader=$(sed -n 's/.* pid \([0-9]*\) .*leader$/\1/p' cluster.log)`},
 	}},
