@@ -98,7 +98,8 @@ var pages = []page{
 			after: "trivet token list | grep web && ls -l web.token | grep ^-rw-------",
 		},
 	}},
-	{file: "docs/web-services.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071; secured_cluster n1=10.0.0.1:7171 7071`},
+	{file: "docs/web-services.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071; secured_cluster n1=10.0.0.1:7171 7071; export TRIVET_CERTS=$PWD/certs/admin; trivet ready --wait 30s`},
+	{file: "docs/writing-a-client.md"},
 	{file: "examples/serviceb/README.md", scenes: map[string]scene{
 		"$ kill -9 $leader": {before: `leader=$(sed -n 's/.* pid \([0-9]*\) .*leader$/\1/p' cluster.log)`},
 	}},
@@ -232,7 +233,7 @@ func (p page) run(t *testing.T, s *pageShell) {
 			if strings.Contains(b.text, "\npackage main\n") {
 				s.save(b)
 			}
-		case "js", "python": // make sdk-check runs them
+		case "js", "python", "java": // make sdk-check runs them
 		default:
 			t.Errorf("nobody knows how to try a block of %s", b.language)
 		}
