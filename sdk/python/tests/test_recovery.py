@@ -21,7 +21,7 @@ from typing import Any
 from unittest import mock
 
 from trivet import AsyncClient, Client, Job, TrivetError
-from trivet._endpoint import Endpoint
+from trivet._endpoint import KEPT_IDLE, Endpoint
 from trivet._runtime import TASKS
 from trivet._session import MAX_RETAINED_BYTES
 
@@ -121,7 +121,7 @@ for file in files:
                 self.assertRaisesRegex(TrivetError, "unavailable", client.get, self.name, timeout=0.15)
                 self.assertEqual(client._api.process.transport.router._current.url, endpoints[1])
 
-    def test_idle_sessions_give_up_large_results_after_their_loop_has_ended(self) -> None:
+    def test_idle_clients_give_up_large_results_and_spare_connections_after_their_loop_has_ended(self) -> None:
         async def burst() -> None:
             await asyncio.gather(*(tasks.touch(self.name) for _ in range(8)))
 
@@ -130,6 +130,7 @@ for file in files:
         self.client.put(self.name, "x" * MAX_RETAINED_BYTES, ttl=600)
         asyncio.run(burst())
         until(lambda: not tasks._api.process.sessions)
+        until(lambda: len(tasks._api.process.transport.router.endpoints[0]._idle) == KEPT_IDLE)
         self.assertEqual((len(self.client._api.process.sessions), self.client._api.process.sessions._trimmer), (1, None))
 
     def test_concurrent_updates_of_a_key_do_not_conflict(self) -> None:

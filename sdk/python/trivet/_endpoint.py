@@ -6,6 +6,7 @@ import ipaddress
 import math
 import socket
 import threading
+import time
 from collections.abc import Container, Generator
 from time import monotonic
 from typing import Any
@@ -18,6 +19,9 @@ from ._values import escape_path
 
 MAX_IDLE = 100
 IDLE_FOR = 30.0
+# Members limit their connections, so a client does not keep those of a burst.
+KEPT_IDLE = 4
+SPARE_FOR = 5.0
 RESOLVE_EVERY = 5.0
 SLOW_LOOKUP = 1.0
 LONGEST_LOOKUP = 30.0
@@ -37,6 +41,7 @@ class Endpoint:
         self.turn = 0  # selects the address that a new connection tries first
         self._runtime, self._closed = runtime, False
         self._idle: collections.deque[Connection] = collections.deque()  # the most recently used is last
+        self._reaper: threading.Thread | None = None  # runs while there are spare connections
         self._addresses: list[Address] = []
         self._expires, self._failure = -math.inf, ""
         self._lookup_began = -math.inf  # while one runs
@@ -100,14 +105,28 @@ class Endpoint:
         """Closes the idle connections to a member. If the network has dropped one, it has probably dropped them all."""
         for connection in self._idle.copy():
             if connection.node == node:
-                with contextlib.suppress(ValueError):  # another thread has taken it
-                    self._idle.remove(connection)
-                    connection.close()
+                self._drop(connection)
+
+    def _drop(self, connection: Connection) -> None:
+        with contextlib.suppress(ValueError):  # another thread has taken it
+            self._idle.remove(connection)
+            connection.close()
 
     def give_back(self, connection: Connection, preferred: bool) -> None:
         (self._idle.append if preferred else self._idle.appendleft)(connection)
         if self._closed or len(self._idle) > MAX_IDLE:
             self._trim()
+        if len(self._idle) > KEPT_IDLE and not (self._reaper and self._reaper.is_alive()):
+            with contextlib.suppress(RuntimeError):  # without a thread, the member closes them later
+                reaper = self._reaper = threading.Thread(target=self._reap, name="trivet", daemon=True)
+                reaper.start()
+
+    def _reap(self) -> None:
+        while len(self._idle) > KEPT_IDLE:
+            time.sleep(SPARE_FOR / 2)
+            for connection in list(self._idle)[:-KEPT_IDLE]:
+                if monotonic() - connection.active > SPARE_FOR:
+                    self._drop(connection)
 
     def _trim(self) -> None:
         with contextlib.suppress(IndexError):

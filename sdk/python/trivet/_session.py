@@ -70,8 +70,8 @@ class Sessions(collections.deque[Session]):
         self.append(session)
         if session.retained_bytes > SMALL_RESULT_BYTES and not (self._trimmer and self._trimmer.is_alive()) and self._excess():
             with contextlib.suppress(RuntimeError):  # without a thread, they expire
-                self._trimmer = threading.Thread(target=self._trim, args=[config], name="trivet", daemon=True)
-                self._trimmer.start()
+                trimmer = self._trimmer = threading.Thread(target=self._trim, args=[config], name="trivet", daemon=True)
+                trimmer.start()
 
     def _excess(self) -> list[Session]:
         """Returns the sessions that must end if they stay idle."""
