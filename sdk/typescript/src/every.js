@@ -3,7 +3,7 @@
 /** @import { Compare, EveryOptions, Item, Op } from './types.js' */
 import { segment } from './encoding.js';
 import { closedError, describe, hasCode } from './errors.js';
-import { now, pause } from './time.js';
+import { derived, now, pause } from './time.js';
 
 /** A schedule's key expires at this time, so its remaining time tells the member's clock. This process's clock is never used. */
 const far = Date.UTC(2200, 0);
@@ -16,9 +16,9 @@ const retryTime = 1000;
 export async function every(trivet, api, queue, period, { signal, onError = (/** @type {unknown} */ error) => console.error(`trivet: schedule ${queue}: ${describe(error)}`) }) {
   if (!(Number.isSafeInteger(period) && period >= 1000)) throw new RangeError('the period must be a whole number of milliseconds, and at least 1000');
   if (!segment(queue) || queue.includes('/')) throw new TypeError('the name of a queue must not be empty or have a slash');
-  const stop = new AbortController(), abort = () => stop.abort();
+  const stop = new AbortController(), abort = () => stop.abort(), canceled = derived(signal);
   api.closers.add(abort);
-  signal?.addEventListener('abort', abort);
+  canceled?.addEventListener('abort', abort);
   try {
     for (let accepted = false; !signal?.aborted;) {
       if (stop.signal.aborted) throw closedError();
@@ -35,7 +35,7 @@ export async function every(trivet, api, queue, period, { signal, onError = (/**
     }
   } finally {
     api.closers.delete(abort);
-    signal?.removeEventListener('abort', abort);
+    canceled?.removeEventListener('abort', abort);
   }
 }
 

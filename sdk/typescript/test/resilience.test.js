@@ -12,6 +12,7 @@ import { gzipSync } from 'node:zlib';
 import { Config } from '../src/config.js';
 import { Gate } from '../src/gate.js';
 import { Trivet } from '../src/index.js';
+import { Member } from '../src/member.js';
 import { Pool } from '../src/pool.js';
 import { Sessions } from '../src/sessions.js';
 import { Transport } from '../src/transport.js';
@@ -219,6 +220,17 @@ test('an idle client keeps only a few connections of a burst', { timeout: 120_00
   }));
   t.mock.method(performance, 'now', () => clock() + 6000);
   await until(() => sockets.filter(({ destroyed }) => !destroyed).length === 4);
+});
+
+test('idle connections are closed once per silence, and not for one slow call or for waits', (t) => {
+  t.mock.method(performance, 'now', () => 1000);
+  const member = new Member(new URL('http://127.0.0.1'), new Config({})), closes = t.mock.method(member.pool, 'closeIdle').mock;
+  for (const [responds, due, expected] of [[true, [0], 0], [true, [0, 900], 0], [true, [5000, 0, 5000], 0], [false, [0], 1], [false, [0, 0], 1], [true, [0, 0], 2]]) {
+    if (responds) member.responded();
+    for (const time of due) member.expect(time);
+    member.dropIfSilent(200);
+    assert.equal(closes.callCount(), expected, String(due));
+  }
 });
 
 test('idle watches share one timer', async (t) => {
