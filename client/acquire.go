@@ -12,39 +12,37 @@ import (
 	"trivet/trivetpb"
 )
 
-// Acquiring a lock.
+// Lock acquisition
 //
-// The queue for a lock is in the cluster's state, in the order of the log, so it survives the loss
-// of any node. Each request has an idempotency key of its own. So the client can send it again
-// after any failure and finds its position in the queue, and never takes the lock twice. The
-// position of a process that has crashed must expire, or it would hold the lock for a TTL. So a wait is
-// split into requests of about one TTL. Each has a new key, and takes over the position of the one
-// before while that still waits (continues).
+// A lock's queue is replicated state, in log order, so it survives the loss of any member. Each request has its
+// own idempotency key, so a retry finds its position in the queue and never acquires the lock twice. The
+// position of a crashed process must expire, or it would later hold the lock for a TTL. A wait is therefore
+// split into requests of about one TTL. Each has a new key, and takes over the position of its predecessor
+// while that is still waiting (the continues field).
 const (
-	// The bounds of one request's wait. The cluster remembers a key for ten minutes.
+	// Bounds on the wait of one request. The cluster retains an idempotency key for ten minutes.
 	minAskWait = 4 * time.Second
 	askWait    = 5 * time.Minute
-	// enqueueTimeout is how long a member has at first to commit a request that will be continued.
+	// enqueueTimeout is the initial time limit for a member to commit a request that will be continued.
 	enqueueTimeout = 1500 * time.Millisecond
-	// minOverlap is the time that a single failure leaves the next request for taking over.
+	// minOverlap is the time reserved, after a single failure, for the next request to take over the position.
 	minOverlap = 400 * time.Millisecond
-	// leavingWait is the longest wait of a request with LeaveWithConnection. Such a request has no
-	// key, and leaves the queue when its connection ends.
+	// leavingWait is the longest wait of a request with LeaveWithConnection. Such a request has no idempotency
+	// key, and leaves the queue when its connection closes.
 	leavingWait = time.Hour
-	// askFor is how long one request is repeated. It is less than ten minutes because of the
-	// cluster's clock, which stands still while there is no leader.
+	// askFor is how long one request may be retried. It stays below the ten minutes for which its idempotency
+	// key is retained, because the cluster measures those on its own clock.
 	askFor = 8 * time.Minute
-	// askTimeout is how long the client waits for one node. The node has no reason to answer before
-	// the lock is free. Health checks find a node that hangs earlier (health.go); asking another
-	// node now and then is for faults that no health check finds.
+	// askTimeout is how long the client waits for one member, which normally responds only when the lock is
+	// granted. Health checks detect a hung member sooner (health.go); switching members periodically covers the
+	// faults that they miss.
 	askTimeout = 20 * time.Second
 
-	// forever is a wait that only the context ends.
+	// forever is a wait that is limited only by the context.
 	forever = 100 * 365 * 24 * time.Hour
 
 	defaultLockTTL = 10 * time.Second
-	// maxOwnerBytes is the longest owner that a server accepts.
-	maxOwnerBytes = 1024
+	maxOwnerBytes  = 1024
 )
 
 // Lock acquires the named lock, waiting in FIFO order until ctx is done or the limit set by
@@ -73,15 +71,15 @@ func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lo
 	if e := firstOf(checkLockName(a.op, name), checkTTL(a.op, p.ttl), p.checkLock(a.op)); e != nil {
 		return nil, e
 	}
-	// A little less than the context has. Then the cluster takes the request out of the queue by
-	// itself, and its answer arrives before the context ends.
+	// Wait slightly less than the context allows, so that the cluster dequeues the request itself and its
+	// response arrives before the deadline.
 	wait := min(timeLeft(ctx), forever)
 	wait -= min(wait/10, 100*time.Millisecond)
 	if p.hasWait {
 		wait = min(wait, p.wait)
 	}
 	a.until = time.Now().Add(wait)
-	if c.track() == nil { // if not, the request fails with ErrClosed, and leaves nothing to undo
+	if c.track() == nil { // otherwise the request fails with ErrClosed and leaves nothing to undo
 		defer c.running.Done()
 	}
 	return a.run(ctx)
@@ -105,26 +103,27 @@ func (p *params) checkLock(op string) *Error {
 	return nil
 }
 
-// acquisition is the attempt to acquire a lock, in one or more requests.
+// acquisition is the state of one Lock call, which may span several requests.
 type acquisition struct {
 	c        *Client
 	op, name string
 	ttl      time.Duration
 	owner    string
-	// leaves: see LeaveWithConnection. The requests have no keys then.
+	// leaves is set by LeaveWithConnection. The requests then have no idempotency keys.
 	leaves bool
-	// until is the end of the wait, unless the context ends before.
+	// until is when the wait ends, unless the context ends first.
 	until time.Time
-	// plain: the cluster is too old for continues, and each request begins at the end of the queue.
+	// plain is set if the cluster is too old to support continues. Each request then starts at the back of the
+	// queue.
 	plain bool
-	// served is request.served.
+	// served is shared by all requests of the call; see request.served.
 	served time.Time
 }
 
 // errContinued ends the wait of a request because the next one takes over its position.
 var errContinued = errors.New("superseded by the next request, which keeps the queue position")
 
-// waits reports whether there is time left to wait. A wait is whole milliseconds.
+// waits reports whether there is time left to wait. The API counts waits in whole milliseconds.
 func (a *acquisition) waits(ctx context.Context) bool {
 	return ctx.Err() == nil && time.Until(a.until) >= time.Millisecond
 }
@@ -151,7 +150,7 @@ func (a *acquisition) run(ctx context.Context) (*Lock, error) {
 		lock, err := ask.run(ctx)
 		if before != nil && errors.Is(err, ErrBadRequest) {
 			a.plain = true
-			ask = before // which still waits
+			ask = before // it is still queued
 			lock, err = ask.run(ctx)
 		} else if before != nil && ask.failedEarly(err) {
 			before.undo() // its position may not have been taken over
@@ -164,19 +163,19 @@ func (a *acquisition) run(ctx context.Context) (*Lock, error) {
 			before, round = ask, -1
 			continue
 		case a.leaves && errors.Is(err, errElsewhere) && ctx.Err() == nil:
-			// The node hangs, and the request left the queue with its connection. Try again even if
-			// the call does not wait for the lock: no node has said yet that it is held.
+			// The member is hung, and the request left the queue with its connection. Retry even if the call
+			// does not wait: no member has reported that the lock is held.
 		case !a.waits(ctx):
 			return nil, err
 		case errors.Is(err, ErrLocked), errors.Is(err, ErrGuardFailed), ask.over():
-			// Only this request's time is over, not the call's; or the lock was lost again before
-			// the client knew that it held it.
+			// Either this request timed out before the call did, or the lock was granted and lost again before
+			// the client learned of it.
 		case a.leaves && errors.Is(err, ErrUnknown) && errors.Is(err, ErrUnavailable):
-			// It left the queue with its connection.
+			// The request left the queue with its connection.
 		default:
 			return nil, err
 		}
-		// The pause is for a cluster that answers at once instead of letting the request wait.
+		// Avoid a busy loop if the cluster responds immediately instead of queueing the request.
 		if !a.pause(ctx, round) {
 			return nil, err
 		}
@@ -200,8 +199,8 @@ type ask struct {
 	wait  time.Duration
 	began time.Time
 	held  LockHolder // set once the lock is held
-	// continues: it took over the position of an earlier request, which may already have got the
-	// lock by then.
+	// continues is set if the request takes over an earlier one's position. The lock may then have been granted
+	// before this request was sent.
 	continues bool
 }
 
@@ -216,16 +215,16 @@ func (a *acquisition) newAsk(wait time.Duration, deadline bool, before *ask) *as
 		k.r.addedDeadline = !deadline
 	}
 	if wait > 0 || a.leaves {
-		// Such a request is not sent again just because it takes long: one has a reason to, and the
-		// other must not be repeated. So its node's health is checked, several times within the
-		// ttl, which starts when the lock's turn comes.
+		// A slow response does not trigger a retry here: a waiting request is expected to be slow, and one
+		// without a key cannot be retried. Probe the member's health instead, several times per TTL, because
+		// the TTL starts when the lock is granted.
 		k.r.checkEvery = max(min(a.ttl/3, maxCheckPause), firstCheck)
 	}
 	continues := ""
 	if before != nil {
 		continues, k.continues = before.key, true
 	}
-	// This cannot fail: it has only strings.
+	// Marshaling strings cannot fail.
 	k.r.body, _ = json.Marshal(struct {
 		TTL       string `json:"ttl"`
 		Wait      string `json:"wait"`
@@ -250,24 +249,23 @@ func (a *acquisition) newAsk(wait time.Duration, deadline bool, before *ask) *as
 	return k
 }
 
-// randomKey returns an idempotency key that nobody else has.
+// randomKey returns a unique idempotency key.
 func randomKey() string { return rand.Text() }
 
-// over reports whether it is too late to repeat the request.
+// over reports whether it is too late to retry the request.
 func (k *ask) over() bool { return time.Since(k.began) >= askFor }
 
-// failedEarly reports whether the request, which ended with err, neither got the lock nor waited to
-// its end.
+// failedEarly reports whether the request failed with err before it got the lock or completed its wait.
 func (k *ask) failedEarly(err error) bool {
 	return k.held.Token == 0 && !errors.Is(err, ErrLocked) && !errors.Is(err, errContinued)
 }
 
-// run sends the request. If the lock may be held now, or may yet be, although run fails, that is
-// undone in the background.
+// run sends the request. If it fails but may have acquired the lock, or may still do so, the request is undone
+// in the background.
 func (k *ask) run(ctx context.Context) (*Lock, error) {
 	asking := ctx
 	if k.r.noTimeout {
-		// After the wait, the cluster has as long to answer as for any call.
+		// After the wait, allow the usual Config.Timeout for the response.
 		var cancel context.CancelFunc
 		least := k.wait + k.c.cfg.Timeout
 		if !k.leaves {
@@ -291,8 +289,8 @@ func (k *ask) run(ctx context.Context) (*Lock, error) {
 	}
 	sent := k.began
 	if k.continues || time.Since(sent) > k.held.TTL/3 {
-		// The ttl began when the lock's turn came. That may have been long ago, even before this
-		// request.
+		// The TTL started when the lock was granted, possibly long ago or before this request. Renew it to get
+		// a known deadline.
 		_, sent, err = raceRenewal(ctx, k.held.TTL, func(ctx context.Context, nodeTimeout time.Duration) (struct{}, error) {
 			return struct{}{}, k.c.keepLock(ctx, k.name, k.held.Token, nodeTimeout)
 		})
@@ -308,9 +306,10 @@ func (k *ask) run(ctx context.Context) (*Lock, error) {
 	return lock, err
 }
 
-// untilContinued returns a context that ends when the next request should take over. That finds the position
-// only if this one was committed, which a member reports only by not failing within its timeout. So the
-// timeout is short, and each failure postpones the end. During an outage, the position does not expire.
+// untilContinued returns a context that ends when the next request should take over. The takeover needs this
+// request to be committed, and the only evidence of that is the absence of a failure within the member's
+// timeout. So the timeout is short, and each failure postpones the takeover. The position does not expire
+// during an outage.
 func (k *ask) untilContinued(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	due := k.began.Add(k.wait - min(k.wait*2/5, time.Minute))
@@ -339,12 +338,12 @@ func (k *ask) untilContinued(ctx context.Context) (context.Context, context.Canc
 	}
 }
 
-// undo takes a request with an unknown outcome out of the queue, in the background, or releases the
-// lock if the request holds it.
+// undo dequeues a request whose outcome is unknown, or releases the lock if it was granted. It runs in the
+// background.
 //
-// Another request takes over its position with the shortest wait, after which the cluster removes
-// it. That finds nothing if the first request is still under way, so that one is then repeated: it is
-// applied once, and so it either learns that its position is gone, or waits for its turn.
+// A new request with the minimum wait takes over the position and times out. That misses the original request
+// if it is still in flight, so the original is then retried. Being applied at most once, it either learns that
+// its position is gone or waits for its turn.
 func (k *ask) undo() {
 	asks := []*ask{k}
 	if k.wait > 0 && !k.plain {

@@ -19,7 +19,7 @@ import (
 	"trivet/internal/tlsconn"
 )
 
-// request is a call in the form in which it can be sent to any node.
+// request describes a call independently of the member that it is sent to.
 type request struct {
 	// op describes the call for errors: `put "carts/7"`.
 	op     string
@@ -30,81 +30,80 @@ type request struct {
 	header http.Header
 	// traceparent is from Config.Traceparent.
 	traceparent string
-	// contentType describes body, which belongs to the caller.
+	// contentType is the media type of body. The caller owns body.
 	contentType string
 	body        []byte
-	// upload is the body if it is too large to hold in memory; else nil.
+	// upload replaces body if that is too large to hold in memory.
 	upload *upload
-	// write says that the request may change something.
+	// write is set if the request may change state.
 	write bool
 	// batchSize is the approximate size of a batch's body, and 0 for other requests.
 	batchSize int
-	// local: it is a read that needs no confirmation. probe: it uses the connection for health checks.
+	// local marks a read that needs no confirmation from the leader. probe selects the health check connection.
 	local, probe bool
-	// patient: it gets the full timeout, however fast other requests are.
+	// patient gives the request the full timeout instead of one derived from recent latencies.
 	patient bool
 	exchangeState
 	failedAttempts int // for CallInfo
-	// identified: it has an idempotency key or seqs of a session. However often it arrives, it is
-	// applied once, and each time answered as the first time.
-	// idempotent: applying it again changes nothing more.
-	// noOverloadWait: it fails at once if the cluster is overloaded.
+	// identified is set if the request has an idempotency key or session seqs: it is applied at most once, and
+	// duplicates get the cached result. idempotent is set if applying it twice is harmless. noOverloadWait
+	// makes "overloaded" final.
 	identified, idempotent, noOverloadWait bool
 	// noUpgradeWait makes "upgrading" final, for a caller that has a fallback.
 	noUpgradeWait bool
-	// ownLog: it asks for what each node forgets by itself, so another may still have what one has compacted.
+	// ownLog is set if the request reads a member's Raft log. Members compact their logs independently, so
+	// another member may still have the entries.
 	ownLog bool
-	// bestEffort: it fails instead of waiting if no node answers.
+	// bestEffort makes the request fail after one round if no member responds.
 	bestEffort bool
-	// hasSession: it is identified by a session, which no other cluster knows. wantsSession asks
-	// for that, for a write that goes in a request of its own; kind and key are what Resolve needs
-	// to know about it then, and numbered has its session and seq.
+	// hasSession is set if the request is identified by a session, which no other cluster knows. wantsSession
+	// requests a session for an unbatched write. In that case, kind and key describe the write for Resolve, and
+	// numbered holds its session and seq.
 	hasSession, wantsSession bool
 	kind                     callKind
 	key                      string
 	numbered                 *call
-	// shown is the token of the last attempt. kept is set if all attempts must show the same one (see
+	// shown is the token sent with the last attempt. kept is set if all attempts must use the same token (see
 	// keptCredential).
 	shown *credential
 	kept  *keptCredential
-	// timeline and revision are the answer's, once there is one.
+	// timeline and revision are set from the successful response.
 	timeline *timeline
 	revision uint64
-	// onConn is called when the request has got its connection, right before the first byte may be
-	// sent. If it returns false, nothing is sent. May be nil.
+	// onConn, if set, is called once the request has a connection, just before the first byte is sent.
+	// Returning false prevents the send.
 	onConn func() bool
-	// onFailure is called for each failed attempt. May be nil.
+	// onFailure, if set, is called for each failed attempt.
 	onFailure func(*Error)
-	// nodeTimeout is how long one node may take; 0 for the default (timeoutIn).
+	// nodeTimeout limits an attempt at one member. Zero selects the default (timeoutIn).
 	nodeTimeout time.Duration
-	// grace is how much longer the client waits for the answer than it tells the node.
+	// grace is how long the client keeps waiting after the timeout that it sent to the member.
 	grace time.Duration
-	// longPoll: the node answers only when something has happened. If it does not, that is no sign
-	// of a fault; but after nodeTimeout another node is asked, to be sure.
+	// longPoll is set if the member responds only when an event occurs, so silence does not indicate a fault.
+	// The client still moves to another member after nodeTimeout.
 	longPoll bool
-	// checkEvery, if not zero, is the longest time between two health checks of the node while it
-	// does not answer (health.go). It is for requests that may rightly take long.
+	// checkEvery, if nonzero, is the maximum interval between health checks of the member while the response is
+	// pending (health.go). It is for requests that are legitimately slow.
 	checkEvery time.Duration
-	// noTimeout: the call may last as long as its context. If that has no deadline, Config.Timeout
-	// limits only how long the client tries to get it started (again).
+	// noTimeout lets the call last as long as its context. If that has no deadline, Config.Timeout limits only
+	// the time spent starting or restarting the request.
 	noTimeout bool
-	// runsCallerCode: it calls the caller's own code, to read, to write or to report progress.
+	// runsCallerCode is set if the request invokes the caller's reader, writer or progress callback.
 	runsCallerCode bool
-	// addedDeadline: the context has a deadline, but not from the caller, so Config.Timeout applies
-	// as for noTimeout.
+	// addedDeadline is set if the client, not the caller, set the context's deadline. Config.Timeout then
+	// applies as it does for noTimeout.
 	addedDeadline bool
 	// served, if set, is when a member last served the call, which is where Config.Timeout starts. The
 	// consecutive requests of one call share it.
 	served *time.Time
-	// attemptFunc, if set, makes the attempts, and decode is not used. It is for answers that are
-	// read as they arrive.
+	// attemptFunc, if set, replaces the default attempt, and decode is unused. Streams and batches set it.
 	attemptFunc func(ctx context.Context, n *node, timeout time.Duration) *Error
 	// direct: it is a POST that only reads, and may use the connections of batches.
 	direct bool
-	// reusesBody: decode keeps no reference to the answer's body, whose buffer is used again.
+	// reusesBody is set if decode keeps no reference to the response body, so its buffer can be reused.
 	reusesBody bool
-	// decode decodes a successful answer. It is called at most once for each attempt. Its error
-	// becomes the detail of a bad_response.
+	// decode decodes a successful response, at most once per attempt. Its error becomes the detail of a
+	// bad_response.
 	decode func(*answer) error
 }
 
@@ -139,7 +138,7 @@ func (r *request) brief() bool {
 // repeatable reports whether the request may be sent again, whether or not it was applied.
 func (r *request) repeatable() bool { return !r.write || r.identified || r.idempotent }
 
-// answer is a complete response. Its header is valid only while it is decoded.
+// answer is a fully read HTTP response. Its header is valid only during decoding.
 type answer struct {
 	timeline *timeline
 	status   int
@@ -163,13 +162,12 @@ const (
 	maxServerTimeout = 60 * time.Second
 )
 
-// attempt sends the request to one node, waits for the complete answer and decodes it. A request
-// that may be sent again gets timeout to be answered; any other write gets as long as ctx, which
-// has a deadline. It returns nil, or why the attempt failed.
+// attempt sends the request to one member, and reads and decodes the response. A repeatable request is limited
+// by timeout. Any other write is limited only by ctx, which has a deadline.
 func (c *Client) attempt(ctx context.Context, n *node, r *request, timeout time.Duration) *Error {
 	left := timeLeft(ctx)
 	if ctx.Err() != nil || left <= 0 {
-		// Checked here because a caller's Transport may not do it.
+		// A custom Transport might not check the context.
 		return r.noAnswer(n, true, context.DeadlineExceeded)
 	}
 	if r.attemptFunc != nil {
@@ -222,8 +220,8 @@ func (c *Client) exchange(ctx context.Context, n *node, r *request, limit time.D
 	return c.receive(r, n, resp)
 }
 
-// send sends the request to one node, tells it how much time is left, and returns the answer as
-// soon as its headers have arrived. Its body can be read until ctx ends.
+// send sends the request to one member, passing left as its timeout, and returns as soon as the response
+// headers arrive. The body can be read until ctx ends.
 func (c *Client) send(ctx context.Context, n *node, r *request, left time.Duration) (*http.Response, *Error) {
 	watched, traced, transport := r.tracker, ctx, c.transport
 	if watched == nil {
@@ -258,7 +256,7 @@ func (c *Client) send(ctx context.Context, n *node, r *request, left time.Durati
 		if c.ownTransport != nil {
 			certain = watched.NothingSent()
 		}
-		// A node that refuses the client's certificate has not finished the handshake, and reads no request.
+		// A member that rejects the client's certificate never completes the handshake, so it reads no request.
 		certain = certain || tlsconn.AsksForCertificate(err)
 		if r.upload != nil {
 			var failed error
@@ -266,7 +264,7 @@ func (c *Client) send(ctx context.Context, n *node, r *request, left time.Durati
 			if whole, failed = r.upload.state(); failed != nil {
 				return nil, localFailure(r.op, "reading the file", failed)
 			}
-			// A node does nothing with an incomplete file.
+			// Members discard an incomplete upload.
 			certain = certain || !whole
 		}
 		if cause := context.Cause(ctx); cause == errSlow || cause == errElsewhere {
@@ -292,11 +290,10 @@ func timeLeft(ctx context.Context) time.Duration {
 	return time.Until(deadline)
 }
 
-// httpRequest makes the request for one node.
+// httpRequest builds the HTTP request for one member.
 func (c *Client) httpRequest(ctx context.Context, n *node, r *request, body *h1.Body, left time.Duration) *http.Request {
 	u := *n.Base
-	// Path and RawPath must both be set: net/url sends RawPath unchanged, with nothing cleaned,
-	// only if it is an encoding of Path.
+	// Set both Path and RawPath: net/url sends RawPath verbatim only if it is a valid encoding of Path.
 	u.RawPath = n.Base.EscapedPath() + r.path
 	u.Path, _ = url.PathUnescape(u.RawPath)
 	u.RawQuery = r.queryWithin(left, nil).String()
@@ -320,7 +317,7 @@ func (c *Client) httpRequest(ctx context.Context, n *node, r *request, body *h1.
 	return req.WithContext(ctx)
 }
 
-// headerFor appends the header of the request for one node to h, and notes which token it shows.
+// headerFor appends the request's header fields for member n to h, and records the token used in r.shown.
 func (c *Client) headerFor(n *node, r *request, h []h1.Field) []h1.Field {
 	add := func(name, value string) { h = append(h, h1.Field{Name: name, Value: value}) }
 	add("User-Agent", "trivet-client-go")
@@ -344,20 +341,19 @@ func (c *Client) headerFor(n *node, r *request, h []h1.Field) []h1.Field {
 	return h
 }
 
-// queryWithin appends to q the query of the request, for a node that has this much time left.
+// queryWithin appends the request's query parameters to q, including a timeout derived from left.
 func (r *request) queryWithin(left time.Duration, q queryOf) queryOf {
 	return append(append(q, r.query...), "timeout="+serverTimeout(left))
 }
 
-// serverTimeout is how long the node may take. It is a little less than the time left, so that the
-// node's own answer about a write arrives before the caller gives up; after that the write could
-// only be called unknown.
+// serverTimeout returns the timeout to send to the member. It is slightly less than left, so that the member's
+// response arrives before the caller's deadline. Otherwise the outcome of a write would be unknown.
 func serverTimeout(left time.Duration) string {
 	d := min(left-min(left/10, 100*time.Millisecond), maxServerTimeout)
 	return strconv.FormatInt(max(d.Milliseconds(), 1), 10) + "ms"
 }
 
-// receive reads the response to its end, so that the connection can be used again, and decodes it.
+// receive reads the whole response, so that the connection can be reused, and decodes it.
 func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 	r.responded = c.now()
 	a := &answer{status: resp.StatusCode, header: resp.Header}
@@ -393,7 +389,7 @@ func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 		return r.badResponse(n, a, fmt.Errorf("response has unexpected Content-Encoding %s", shown(enc)))
 	}
 	if resp.ContentLength < 0 && len(resp.TransferEncoding) == 0 && a.mediaType == octetStream {
-		// Such a body ends when the connection does: half a value would look complete.
+		// Such a body is delimited by the end of the connection, so a truncated value would look complete.
 		return r.badResponse(n, a, errors.New("response does not declare its length"))
 	}
 	switch {
@@ -402,7 +398,7 @@ func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 			c.noteRefusal(r, e)
 			if e.Code == codeHTTPSRequired {
 				c.members.UseHTTPS(n)
-				c.relearn() // the others may have changed, too
+				c.relearn() // other members may have switched to TLS too
 			}
 			a.noteRevision()
 			return e
@@ -418,7 +414,7 @@ func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 	return nil
 }
 
-// noteRevision records the revision of the answer, and returns it; 0 if it has none.
+// noteRevision records and returns the response's revision, or 0 if it has none.
 func (a *answer) noteRevision() uint64 {
 	revision, err := strconv.ParseUint(a.header.Get("Trivet-Revision"), 10, 64)
 	if err != nil {
@@ -428,8 +424,8 @@ func (a *answer) noteRevision() uint64 {
 	return revision
 }
 
-// newError returns an Error of this request. certain says that the request was not applied. Reads
-// never are.
+// newError returns an Error for this request. Its outcome is NotApplied if certain is set or the request is a
+// read.
 func (r *request) newError(certain bool) *Error {
 	e := &Error{op: r.op}
 	if certain || !r.write {
@@ -438,7 +434,7 @@ func (r *request) newError(certain bool) *Error {
 	return e
 }
 
-// noAnswer is the error of an attempt without an answer.
+// noAnswer returns the error for an attempt that got no response.
 func (r *request) noAnswer(n *node, certain bool, err error) *Error {
 	e := r.newError(certain)
 	e.Code, e.Node, e.Retryable = codeUnavailable, n.URL, !tlsconn.WillNotPass(err)
@@ -449,8 +445,8 @@ func (r *request) noAnswer(n *node, certain bool, err error) *Error {
 	return e
 }
 
-// badResponse is the error for an answer that no node gives, or an incomplete one. It may come from
-// a proxy in front of a node that did apply the write, so the outcome is unknown. err may be nil.
+// badResponse returns the error for an incomplete response or one that is not from Trivet. It may come from a
+// proxy whose member did apply the write, so the outcome is unknown. err may be nil.
 func (r *request) badResponse(n *node, a *answer, err error) *Error {
 	e := r.newError(false)
 	e.Code, e.Status = codeBadResponse, a.status
@@ -467,7 +463,7 @@ func (r *request) badResponse(n *node, a *answer, err error) *Error {
 	if text := excerpt(a.body); text != "" && err != h1.ErrTooLarge {
 		e.Detail += ", beginning with " + text
 	}
-	// Proxies answer with these while the nodes behind them restart.
+	// Proxies return these statuses while the members behind them restart.
 	switch a.status {
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		e.Retryable = true
@@ -495,8 +491,7 @@ func isDialError(err error) bool {
 	return errors.As(err, &op) && op.Op == "dial"
 }
 
-// retryAfter returns the Retry-After header; 0 if there is none, or if it is not a number of
-// seconds.
+// retryAfter returns the Retry-After header, or 0 if it is missing or not a number of seconds.
 func retryAfter(h http.Header) time.Duration {
 	seconds, err := strconv.ParseUint(h.Get("Retry-After"), 10, 16)
 	if err != nil {
@@ -505,7 +500,7 @@ func retryAfter(h http.Header) time.Duration {
 	return time.Duration(seconds) * time.Second
 }
 
-// nodeName returns the name of the node that sent the headers.
+// nodeName returns the ID of the member that sent the headers, or its URL if they have none.
 func nodeName(n *node, h http.Header) string {
 	if name := h.Get("Trivet-Node"); name != "" {
 		return name

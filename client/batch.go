@@ -18,39 +18,37 @@ const (
 	batchPath    = "/v1/batch"
 	protobufType = "application/x-protobuf"
 
-	// batchTimeout is how long a node may take over a batch before another one is asked; it doubles
-	// with each round over the nodes. Whatever is in a batch may be sent again if the answer is
-	// lost, so there is no reason to wait longer than an election takes.
+	// batchTimeout is how long a member may take for a batch before the client tries another. It doubles with
+	// each round. Batches in a session are safe to retry, so there is no reason to wait longer than an election
+	// takes.
 	batchTimeout = time.Second
 
-	// answerGrace is how much longer the client waits for an answer after the last caller's
-	// deadline. The answer is probably on its way, and makes it unnecessary to find out later what
-	// became of the write.
+	// answerGrace is how long the client keeps waiting after the last caller's deadline. The response is
+	// probably in transit, and receiving it avoids having to resolve the write later.
 	answerGrace = 250 * time.Millisecond
 
-	// maxOpOverhead is the most bytes that an operation adds to a batch beside its own: tag, length
-	// and seq.
+	// maxOpOverhead is the maximum number of framing bytes per operation: tag, length and seq.
 	maxOpOverhead = 32
 )
 
-// batch is the calls of one request. It belongs to the goroutine that sends it. calls is changed
-// only under the batcher's mu, because sweepTimeouts reads it too.
+// batch is a group of calls that are sent together. Its sender goroutine owns it. calls changes only under the
+// batcher's mu, because sweepTimeouts also reads it.
 type batch struct {
 	batcher  *batcher
 	calls    []*call
-	initial  int  // number of calls when it was made
+	initial  int  // number of calls at creation
 	late     bool // see batcher.markLate; guarded by the batcher's mu
-	tried    bool // it was attempted since its writes got their seqs
+	tried    bool // attempted at least once
 	size     int  // estimate of the body's size
 	deadline time.Time
 	ctx      batchContext
 	// connected is when the last request got its connection, by Client.now.
 	connected time.Duration
-	// session is the one that the writes have their seqs from; nil if they have none.
+	// session issued the seqs of the writes. It is nil if they have none.
 	session *session
-	// maxPart is how many calls go in one request; 0 for all.
+	// maxPart is the maximum number of calls per request, or 0 for no limit.
 	maxPart int
-	// body is what is being sent; decoded and final are buffers of decode.
+	// body is the encoded request. decoded and final are scratch buffers for decode.
 	body    []byte
 	decoded []*trivetpb.Result
 	final   []*call
@@ -60,8 +58,8 @@ type batch struct {
 // connection.
 var errWithdrawn = errors.New("a call was canceled before it was sent")
 
-// send sends the batch, again if need be, until all its calls have ended. It gives up when the client
-// is closed, or answerGrace after the last of the calls' deadlines.
+// send sends the batch, with retries, until all its calls have ended. It gives up when the client is closed, or
+// answerGrace after the latest deadline of its calls.
 func (b *batch) send() {
 	c, ctx := b.batcher.c, &b.ctx
 	ctx.values = b.calls[0].values
@@ -96,8 +94,8 @@ func (b *batch) send() {
 	}
 }
 
-// attempt sends the remaining calls to one node, in several requests if one is too large. It
-// returns nil if no call is left, else the error that says most about why.
+// attempt sends the remaining calls to one member, splitting the request if it is too large. It returns nil if
+// no call remains, and otherwise the most informative error.
 func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 	c, ctx := b.batcher.c, &b.ctx
 	for {
@@ -133,7 +131,7 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 		}
 		counted := true
 		r.decode = func(a *answer) (err error) {
-			// First of all, because decode wakes the callers, which may call again at once.
+			// Decrement first: decode wakes the callers, which may call again immediately.
 			n.InFlight.Add(-1)
 			counted = false
 			worst, err = b.decode(r, n, a, len(part))
@@ -197,8 +195,8 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 	}
 }
 
-// moveToNewSession gives the calls new seqs (reassignSeqs), and drops those that are canceled by then:
-// their tickets may have the old ones.
+// moveToNewSession gives the calls new seqs (reassignSeqs). It drops calls that were canceled meanwhile,
+// because their tickets may hold the old seqs.
 func (b *batch) moveToNewSession(ctx context.Context) (e *Error) {
 	if b.session, e = b.batcher.c.sessions.reassignSeqs(ctx, b, b.session); e == nil {
 		b.dropCanceled()
@@ -206,8 +204,8 @@ func (b *batch) moveToNewSession(ctx context.Context) (e *Error) {
 	return e
 }
 
-// maybeSent returns the calls of which some byte may have been sent, and moves them to the front of
-// the batch.
+// maybeSent moves the calls that may have been at least partly sent to the front of the batch, and returns
+// them.
 func (b *batch) maybeSent() []*call {
 	b.batcher.mu.Lock()
 	defer b.batcher.mu.Unlock()
@@ -230,9 +228,9 @@ func (b *batch) maybeSent() []*call {
 // unsent reports whether the attempt failed before a byte was sent.
 func (e *Error) unsent() bool { return e.Status == 0 && e.Outcome == NotApplied }
 
-// splittable reports whether smaller parts of the batch may succeed although it failed as one
-// request: the request or its answer was too large, or something is wrong with one of its calls.
-// Sent in smaller parts, that call alone gets the error.
+// splittable reports whether the failed batch may succeed in smaller parts: the request or response was too
+// large, or one call is invalid. Splitting confines the error to that call. A request that was too large also
+// lowers the batcher's limits.
 func (b *batch) splittable(r *request, e *Error, calls, bytes int) bool {
 	if e.Outcome == NotApplied && e.Status == http.StatusRequestEntityTooLarge {
 		b.batcher.mu.Lock()
@@ -244,7 +242,7 @@ func (b *batch) splittable(r *request, e *Error, calls, bytes int) bool {
 	return (e.Outcome == NotApplied && e.Status == http.StatusBadRequest) || (r.repeatable() && errors.Is(e, h1.ErrTooLarge))
 }
 
-// noteUnsent records a failure that came before anything was sent, such as that to open a session.
+// noteUnsent records a failure that preceded the send, such as a failure to open a session.
 func (b *batch) noteUnsent(e *Error) {
 	for _, a := range b.calls {
 		failed := *e
@@ -253,8 +251,7 @@ func (b *batch) noteUnsent(e *Error) {
 	}
 }
 
-// dropCanceled removes the calls that were canceled. If such a write may have been applied, its seq
-// is held back for Resolve.
+// dropCanceled removes canceled calls. If a canceled write may have been applied, its seq is held for Resolve.
 func (b *batch) dropCanceled() {
 	if !slices.ContainsFunc(b.calls, (*call).canceled) {
 		return
@@ -270,18 +267,17 @@ func (b *batch) dropCanceled() {
 	b.finish(gone)
 }
 
-// keep keeps the calls that f returns true for, and removes the others.
+// keep removes the calls for which f returns false.
 func (b *batch) keep(f func(*call) bool) {
 	b.batcher.mu.Lock()
 	defer b.batcher.mu.Unlock()
-	// DeleteFunc also clears the rest of the array, so that no call that has ended stays reachable
-	// from it.
+	// DeleteFunc clears the tail of the array, so ended calls do not stay reachable.
 	b.calls = slices.DeleteFunc(b.calls, func(a *call) bool { return !f(a) })
 }
 
 var bodyPool = sync.Pool{New: func() any { return new([]byte) }}
 
-// encode writes the body: a BatchRequest with some of the calls.
+// encode sets b.body to a BatchRequest with the given calls.
 func (b *batch) encode(part []*call) {
 	body := *bodyPool.Get().(*[]byte)
 	body = slices.Grow(body[:0], b.size+2*maxOpOverhead)
@@ -311,9 +307,9 @@ func (b *batch) releaseBody() {
 	b.body = nil
 }
 
-// markSent marks the calls as sent, right before their first byte may go out. It returns false if
-// one was withdrawn after the body was written: its caller was told that it is not sent, so the
-// body must not go out.
+// markSent marks the calls as sent, just before the first byte is written. It returns false if a call was
+// withdrawn after the body was encoded. That caller was told that nothing was applied, so the body must not be
+// sent.
 func markSent(part []*call) bool {
 	for _, a := range part {
 		if a.state.Load() == notSent {
@@ -326,8 +322,8 @@ func markSent(part []*call) bool {
 	return true
 }
 
-// decode decodes the results of the first asked calls. A call with a final result ends. The others
-// stay in the batch, and the error returned says most about why.
+// decode decodes the results of the first asked calls and ends those whose result is final. The others stay in
+// the batch, and the most informative of their errors is returned.
 func (b *batch) decode(r *request, n *node, a *answer, asked int) (*Error, error) {
 	if a.mediaType != protobufType {
 		return nil, errors.New("expected a batch response")
@@ -337,9 +333,8 @@ func (b *batch) decode(r *request, n *node, a *answer, asked int) (*Error, error
 		return nil, err
 	}
 	for i, res := range results {
-		// Check all results before using the first. A result of the wrong kind is possible if the
-		// call was canceled: Resolve may have sent a probe under its seq, and then this is the
-		// probe's answer.
+		// Validate all results before using any. A canceled call may get a result of another kind: Resolve may
+		// have sent a probe with its seq, and this is the probe's cached result.
 		if res.Problem == nil && !b.calls[i].fits(res) && !b.calls[i].canceled() {
 			return nil, fmt.Errorf("result %d does not match its operation", i)
 		}
@@ -363,7 +358,7 @@ func (b *batch) decode(r *request, n *node, a *answer, asked int) (*Error, error
 			if a.fits(res) {
 				a.result = res
 			} else {
-				a.unknown = true // the answer is the probe's: it does not say what became of the write
+				a.unknown = true // the probe's result does not reveal the write's outcome
 			}
 			final = append(final, a)
 			return false
@@ -371,7 +366,7 @@ func (b *batch) decode(r *request, n *node, a *answer, asked int) (*Error, error
 		e := r.errorOfProblem(res.Problem, name)
 		b.batcher.c.noteRefusal(r, e)
 		if e.Code == "too_large" && !a.write && asked > 1 {
-			// The answers in one response have a common limit.
+			// The results in one response share a size limit.
 			b.maxPart = asked / 2
 			return true
 		}
@@ -400,7 +395,6 @@ func (b *batch) failClosed() {
 	b.fail((&request{op: "batch", write: b.batcher.write}).contextError(ErrClosed, &attemptLog{}).(*Error))
 }
 
-// fail ends all remaining calls with e.
 func (b *batch) fail(e *Error) { b.failFirst(e, len(b.calls)) }
 
 // failFirst ends the first n calls with e.
@@ -413,8 +407,8 @@ func (b *batch) failFirst(e *Error, n int) {
 		if a.state.Load() != withdrawn {
 			failed := *e
 			a.err = &failed
-			// e may say Unknown because of other calls in the batch. What is unknown about this
-			// one, finish adds.
+			// e may be Unknown because of other calls in the batch. finish restores Unknown if it applies to
+			// this call.
 			a.err.Outcome = NotApplied
 		}
 		rest = append(rest, a)
@@ -446,7 +440,7 @@ func (b *batch) finish(list []*call) {
 	}
 }
 
-// fits reports whether the result is of the call's kind.
+// fits reports whether the result is well-formed and matches the call's kind.
 func (a *call) fits(res *trivetpb.Result) bool {
 	switch a.kind {
 	case getCall:

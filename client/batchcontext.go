@@ -8,12 +8,12 @@ import (
 	"trivet/client/internal/h1"
 )
 
-// batchContext is the context of a batch. It ends with the client, at its deadline, or when it is canceled.
+// batchContext is the context of a batch. It ends when the client closes, at its deadline, or when it is
+// canceled.
 //
-// Nearly all batches are one exchange over an open connection, and that is interrupted directly. So a
-// context of the standard library is made only for those that wait for something else, such as a session
-// or the next round. One derived from it has the cause context.DeadlineExceeded after the deadline, but
-// the error context.Canceled.
+// Most batches are a single exchange on an open connection, which can be interrupted directly. A standard
+// context is therefore created lazily, only to wait for something else, such as a session or a retry. After the
+// deadline, a derived context has the cause context.DeadlineExceeded but the error context.Canceled.
 type batchContext struct {
 	client   *Client
 	deadline time.Time
@@ -22,9 +22,9 @@ type batchContext struct {
 	values context.Context
 
 	mu       sync.Mutex
-	cause    error        // of cancel
-	exchange *h1.Exchange // the latest; nil before the first
-	// standard is nil until something waits for the end, or asks for its cause.
+	cause    error        // set by cancel
+	exchange *h1.Exchange // the current exchange, or nil
+	// standard is created on demand by the context method.
 	standard       context.Context
 	cancelStandard context.CancelCauseFunc
 }
@@ -41,7 +41,7 @@ func (x *batchContext) end() {
 	x.cancel(context.Canceled)
 }
 
-// cancel ends the context, unless it has ended. Any goroutine may call it.
+// cancel ends the context. Only the first cause is kept. It is safe for concurrent use.
 func (x *batchContext) cancel(cause error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -57,7 +57,7 @@ func (x *batchContext) cancel(cause error) {
 	}
 }
 
-// interrupts makes e end with the context, in place of the exchange before; nil is for none.
+// interrupts sets the exchange to interrupt when the context ends, replacing any earlier one. e may be nil.
 func (x *batchContext) interrupts(e *h1.Exchange) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -66,7 +66,7 @@ func (x *batchContext) interrupts(e *h1.Exchange) {
 	}
 }
 
-// context returns the standard context, and makes it if there is none.
+// context returns the standard context, creating it if necessary.
 func (x *batchContext) context() context.Context {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -89,7 +89,7 @@ func (x *batchContext) Value(key any) any {
 	return x.values.Value(key)
 }
 
-// Err returns what a context of context.WithDeadline would.
+// Err behaves as it does for a context from context.WithDeadline.
 func (x *batchContext) Err() error {
 	x.mu.Lock()
 	canceled := x.cause != nil

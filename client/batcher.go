@@ -18,31 +18,29 @@ import (
 // the batches already sent to it.
 
 const (
-	// batchCalls and batchBytes limit one batch. Servers accept 4,096 operations and 16 MiB by
-	// default. A megabyte takes a disk some milliseconds; a larger batch would only make other
-	// calls wait.
+	// batchCalls and batchBytes limit one batch. Servers accept 4,096 operations and 16 MiB by default, but a
+	// megabyte already takes milliseconds to write, and a larger batch would only delay other calls.
 	batchCalls = 4096
 	batchBytes = 1 << 20
-	// batchLists limits a batch of lists, whose answers have up to partBytes each.
+	// batchLists limits a batch of lists, each of whose results has up to partBytes.
 	batchLists = 64
 	// minBatchBytes is the lowest limit that a batcher adopts after a batch was too large.
 	minBatchBytes = 16 << 10
 
-	// queueCalls and queueBytes limit what waits in a batcher. That is a second's work or more: a
-	// call that comes then is better off failing at once.
+	// queueCalls and queueBytes limit a batcher's queue to roughly a second of work or more. Beyond that, it is
+	// better to fail a call immediately.
 	queueCalls = 1 << 16
 	queueBytes = 64 << 20
 
-	// A batcher has one batch in flight, with three exceptions. If that batch has a single call,
-	// another goes out beside it at once. And for every spreadCalls waiting calls (spreadLists, for
-	// lists) one more goes out, up to one for each node that accepts such batches. A node's cost is
-	// per batch: many callers get their answers sooner by waiting for one large batch, and even
-	// four do if client and nodes share a machine.
+	// A batcher normally has one batch in flight. It sends a second if the first has a single call. It also
+	// sends another whenever spreadCalls calls (or spreadLists lists) are waiting, up to one per eligible
+	// member. A member's cost is mostly per batch, so one large batch serves many callers sooner than several
+	// small ones.
 	spreadCalls = 64
 	spreadLists = 8
 
-	// Many writers are the third exception: they go in two halves of at least halfCalls. Such a batch costs more by its calls than by
-	// itself, and the client works on one half while the cluster has the other.
+	// Many concurrent writers are split into two batches of at least halfCalls. At that size the per-call cost
+	// dominates, and the client can process one half while the cluster processes the other.
 	halfCalls = 96
 
 	// An overdue batch of reads no longer counts as in flight, so it delays no other call. Late or
@@ -54,11 +52,11 @@ const (
 type batcher struct {
 	c     *Client
 	write bool
-	fresh freshness // of reads
+	fresh freshness // unused for writes
 
 	mu sync.Mutex
-	// queue holds the waiting calls, oldest first, and some that their callers have canceled.
-	// waiting and bytes count only the former.
+	// queue holds the waiting calls, oldest first. It may also hold canceled calls, which waiting and bytes do
+	// not count.
 	queue          []*call
 	waiting, bytes int
 	// window limits the calls in a batch after batches were too slow or too large.
@@ -99,7 +97,7 @@ func (br *batcher) queueAndWait(ctx context.Context, a *call) *Error {
 		return a.cancelError(context.Cause(ctx), NotApplied)
 	}
 	if br.c.ctx.Err() != nil {
-		// Close waits until the queues are empty, which callers that call again and again would prevent.
+		// Close waits for the queues to drain, which callers in a loop would otherwise prevent.
 		return a.cancelError(ErrClosed, NotApplied)
 	}
 	deadline, ok := ctx.Deadline()
@@ -174,8 +172,8 @@ func (br *batcher) expect(calls int) {
 	})
 }
 
-// removeCanceled tells the batcher that a waiting call was canceled. The call stays in the queue
-// until its turn comes; if most of the queue is canceled calls, they are removed.
+// removeCanceled stops counting a canceled call. The call stays in the queue until it reaches the front, or
+// until most of the queue is canceled calls.
 func (br *batcher) removeCanceled(a *call) {
 	br.mu.Lock()
 	defer br.mu.Unlock()
@@ -188,8 +186,8 @@ func (br *batcher) removeCanceled(a *call) {
 	}
 }
 
-// uncount stops counting a waiting call that was canceled. It does so once, although two may report
-// the same call: sweepTimeouts and the call's own caller. The caller must hold mu.
+// uncount stops counting a canceled call. It is idempotent, because both sweepTimeouts and the call's own
+// goroutine may report the cancellation. The caller must hold mu.
 func (br *batcher) uncount(a *call) {
 	if a.wire != nil {
 		br.waiting--
@@ -212,13 +210,13 @@ func (br *batcher) maySend(senders int) bool {
 	for _, b := range br.inFlight {
 		switch {
 		case len(b.calls) == 0:
-			// It is completing: its sender is about to take what waits.
+			// The batch is completing, and its sender is about to take the waiting calls.
 			under += max(b.initial, 2)
 			completing = true
 		case b.late:
 			senders--
 		default:
-			// Fewer than it began with, if all but one are answered and that one is being retried.
+			// Count the remaining calls: most may have ended while one is being retried.
 			under += len(b.calls)
 		}
 	}
@@ -229,9 +227,8 @@ func (br *batcher) maySend(senders int) bool {
 	return senders <= 0 || (senders == 1 && under <= 1) || (senders < nodes && br.waiting >= br.spread)
 }
 
-// take returns the sender's next batch, in place of its completed one (nil for none). It returns
-// nil if no call waits, or if the waiting calls are better left to the other senders, which come
-// here when their batches complete. The sender then no longer counts as one.
+// take replaces the sender's completed batch, which may be nil, with its next one. It returns nil and
+// deregisters the sender if no call is waiting, or if the waiting calls should be left to other senders.
 func (br *batcher) take(completed *batch) *batch {
 	br.mu.Lock()
 	defer br.mu.Unlock()
@@ -294,9 +291,8 @@ func (br *batcher) markLate(b *batch) {
 	br.dispatch()
 }
 
-// dispatch starts a sender if calls wait and another batch may be sent. It is needed whenever a
-// batch in flight stops blocking the next one: there may be no further call that would start a
-// sender.
+// dispatch starts a sender if calls are waiting and another batch is allowed. Call it whenever an in-flight
+// batch stops blocking the next, because no further call may arrive to start a sender.
 func (br *batcher) dispatch() {
 	br.mu.Lock()
 	start := br.waiting > 0 && br.maySend(br.senders)
@@ -309,15 +305,15 @@ func (br *batcher) dispatch() {
 	}
 }
 
-// batchers is all batchers of a client.
+// batchers holds a client's batchers.
 type batchers struct {
-	writes, reads *batcher // reads is for linearizable ones
+	writes, reads *batcher // reads serves linearizable gets and counts
 	mu            sync.Mutex
-	// weak is for all other reads.
+	// weak holds the batchers for all other reads, including lists.
 	weak map[freshness]*batcher
 }
 
-// maxWeakBatchers is how many batchers of weak reads are kept, beyond those in use.
+// maxWeakBatchers is the size of batchers.weak at which idle batchers are evicted.
 const maxWeakBatchers = 64
 
 // readBatcher returns the batcher for reads of this freshness.
@@ -330,8 +326,8 @@ func (c *Client) readBatcher(fresh freshness) *batcher {
 	br := c.batchers.weak[fresh]
 	if br == nil {
 		if len(c.batchers.weak) >= maxWeakBatchers {
-			// An idle one may be dropped. A caller that has just got it can still use it; its call
-			// only shares no request with later ones.
+			// Eviction is safe: a caller that just obtained an idle batcher can still use it, although later
+			// calls will not share its request.
 			for f, idle := range c.batchers.weak {
 				idle.mu.Lock()
 				unused := idle.senders == 0

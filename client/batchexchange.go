@@ -9,8 +9,8 @@ import (
 	"trivet/internal/tlsconn"
 )
 
-// exchange is Client.exchange for a batch. It uses the client's own connections if it can: net/http and the
-// contexts that it needs would cost more than the kernel's work on a short request.
+// exchange is Client.exchange for a batch. It prefers the fast path, because on a short request net/http and
+// its contexts cost more than the system calls.
 func (b *batch) exchange(n *node, r *request, limit time.Duration) *Error {
 	c := b.batcher.c
 	if c.batchConns != nil && r.repeatable() {
@@ -79,6 +79,6 @@ func (c *Client) exchangeDirectly(x *h1.Exchange, n *node, r *request, limit, le
 	case h1.ErrRefused:
 		err = errWithdrawn
 	}
-	// A node that refuses the client's certificate has not finished the handshake, and reads no request.
+	// A member that rejects the client's certificate never completes the handshake, so it reads no request.
 	return r.noAnswer(n, !x.Sent() || tlsconn.AsksForCertificate(err), err), true
 }

@@ -6,22 +6,20 @@ import (
 	"sort"
 )
 
-// index is a sorted set of items that is never changed: with and without return a new one, which
-// shares all unchanged parts. So a reader needs no lock, and sees one revision for as long as it
-// likes, while the cache changes.
+// index is an immutable sorted set of items. with and without return a new index that shares the unchanged
+// parts, so readers need no lock and see a single revision.
 //
-// It is an array of chunks, each an array of up to chunkItems items. A change copies one chunk and
-// the array of chunks: about 4 KiB for ten thousand items, 200 KiB for a million. A read is a
-// binary search in both. Rejected: a hash map finds a key faster, but cannot go through a range,
-// nor be read while it is written. A balanced tree copies less for millions of items, which no
-// service caches, but takes three times the code, and has more cache misses below that.
+// It is an array of chunks of up to chunkItems items. An update copies one chunk and the array: about 4 KiB for
+// ten thousand items, and 200 KiB for a million. A lookup is two binary searches. A hash map would be faster,
+// but supports neither ranges nor lock-free reads. A balanced tree would copy less with millions of items, but
+// needs three times the code and has more CPU cache misses at typical sizes.
 type index struct {
 	chunks []chunk
 	count  int
 }
 
-// chunk is at least one item, in the order of their keys. first is the key of the first one: with
-// these side by side, the search for a chunk touches no item.
+// chunk is a non-empty run of items in key order. first duplicates the first key, so that the search for a
+// chunk dereferences no items.
 type chunk struct {
 	first string
 	items []*Item
@@ -29,7 +27,7 @@ type chunk struct {
 
 const chunkItems = 256
 
-// indexOf makes an index of items that are in the order of their keys.
+// indexOf builds an index from items sorted by key.
 func indexOf(items []*Item) *index {
 	x := &index{count: len(items)}
 	for part := range slices.Chunk(items, chunkItems/2) {
@@ -38,8 +36,7 @@ func indexOf(items []*Item) *index {
 	return x
 }
 
-// chunkOf returns the position of the only chunk that can have the key; -1 if the key is before all
-// of them.
+// chunkOf returns the position of the only chunk that can contain key, or -1 if key precedes all chunks.
 func (x *index) chunkOf(key string) int {
 	return sort.Search(len(x.chunks), func(i int) bool { return x.chunks[i].first > key }) - 1
 }
@@ -63,7 +60,7 @@ func (x *index) get(key string) *Item {
 	return nil
 }
 
-// between yields the items with start <= key < end; an empty end is none.
+// between yields the items with start <= key < end. An empty end is unbounded.
 func (x *index) between(start, end string) iter.Seq[*Item] {
 	return func(yield func(*Item) bool) {
 		n, i := max(x.chunkOf(start), 0), 0
@@ -80,7 +77,7 @@ func (x *index) between(start, end string) iter.Seq[*Item] {
 	}
 }
 
-// with returns the index with the item added, or in place of the one with the same key.
+// with returns a copy of the index with the item added or replaced.
 func (x *index) with(it *Item) *index {
 	n := max(x.chunkOf(it.Key), 0)
 	if len(x.chunks) == 0 {
@@ -112,8 +109,8 @@ func (x *index) with(it *Item) *index {
 	return next
 }
 
-// without returns the index without the key. A chunk is removed with its last item, and two small
-// neighbours are joined.
+// without returns a copy of the index without the key. It drops an empty chunk, and merges a small one with its
+// predecessor.
 func (x *index) without(key string) *index {
 	n := x.chunkOf(key)
 	if n < 0 {

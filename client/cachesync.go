@@ -14,30 +14,27 @@ import (
 	"trivet/client/internal/failover"
 )
 
-// How a cache knows how fresh it is.
+// Cache freshness
 //
-// It learns about changes in two ways. A watch (follow) yields each change at once, but proves
-// nothing about the present. If it is silent, there may be no change, or its node may be cut off
-// from the others, or the connection may be stuck; and a progress frame that arrives now does not
-// say when it was sent.
+// The cache learns of changes in two ways. A watch (follow) delivers them promptly, but proves nothing about
+// freshness: a silent watch may be idle, partitioned or stuck, and a progress frame does not say when it was
+// sent.
 //
-// So the cache also asks (keepFresh): "what has changed since revision r, and up to which
-// revision?" (GET /v1/watch with follow=false). The node answers with all changes up to a revision
-// R that includes everything acknowledged anywhere before the question arrived: its leader confirms
-// that, as for a linearizable read. The question was sent at time t, on this process's clock. So
-// once these changes are applied, the state has every write that was acknowledged before t. It is
-// `confirmed` as of t, and its age is the time since t. It does not matter who answered and how
-// long that took: a slow answer only proves less.
+// So the cache also polls (keepFresh) for the changes since its revision, using GET /v1/watch with
+// follow=false. As with a linearizable read, the member responds with all changes up to a revision that
+// includes every write acknowledged before the request arrived. If the request was sent at local time t, the
+// updated state therefore includes every write acknowledged before t. It is confirmed as of t, and its age is
+// the time since t. A slow response is still correct; it only yields an older confirmation.
 //
-// The two sources may overlap in any way. Each is a complete sequence of the range's changes, in
-// order, beginning at a revision that the state already has. So changes up to the state's revision
-// are skipped, and all others can be applied as they arrive.
+// The two sources may overlap arbitrarily. Each is a gapless, ordered sequence of changes that starts at a
+// revision the state already has, so the cache skips changes up to its own revision and applies the rest as
+// they arrive.
 //
-// The first copy comes from the watch (Initial), which the node confirms in the same way. It is
-// confirmed as of when the watch began.
+// The initial load comes from the watch (Initial), which is also linearizable. It is confirmed as of the start
+// of the watch.
 
-// follow keeps the state up to date with a watch until the cache is closed. synced gets nil when
-// there is a first state, or the error if there will be none.
+// follow updates the state from a watch until the cache is closed. It sends the result of the initial load to
+// synced.
 func (k *Cache) follow(synced chan<- error) {
 	var items []*Item
 	collecting := true
@@ -78,7 +75,7 @@ func (k *Cache) follow(synced chan<- error) {
 			w.initial = true
 		}
 		w.onFailure = func(e *Error) {
-			if synced != nil { // the error of a caller that waits for the first copy has the reason
+			if synced != nil { // explains the error if the initial load times out
 				k.failed(e)
 			}
 		}
@@ -91,8 +88,8 @@ func (k *Cache) follow(synced chan<- error) {
 			synced <- err
 			return
 		}
-		// A frame that is too large, for example. Somebody may correct that. Until then the cache relies
-		// on asking, and its reads fail if that fails too.
+		// The cause, such as an oversized frame, may be fixed later. Until then the cache relies on polling,
+		// and reads fail if that fails too.
 		k.c.cfg.Logger.Debug("trivet: cache watch failed", "keys", k.keys.String(), "error", err)
 		if errors.Is(err, ErrDenied) {
 			if !k.awaitToken(shown, err) {
@@ -107,8 +104,7 @@ func (k *Cache) follow(synced chan<- error) {
 	}
 }
 
-// keepFresh asks the cluster for what has changed: when a read wants that, and regularly while
-// there are reads.
+// keepFresh polls the cluster for changes, on demand and periodically while the cache is being read.
 func (k *Cache) keepFresh() {
 	every := max(k.maxAge/3, minMaxAge/3)
 	tick := time.NewTimer(every)
@@ -127,7 +123,7 @@ func (k *Cache) keepFresh() {
 		}
 		s := k.state.Load()
 		if s == nil || s.timeline != k.c.timeline() {
-			continue // the range is being copied again, or the cache is being closed
+			continue // the range is being reloaded, or the cache is closing
 		}
 		k.used.Store(false)
 		shown := k.c.credentials.present.Load()
@@ -185,9 +181,8 @@ func (k *Cache) reload(tl *timeline) error {
 	return nil
 }
 
-// awaitToken waits until the client has another token than the one that was shown, because the cluster
-// has refused that. Meanwhile reads that would have to ask the cluster fail with the refusal. It returns
-// false if there will be no other token: then the cache has ended.
+// awaitToken waits for the rejected token to be replaced. Meanwhile, reads that need a refresh fail with the
+// rejection. It returns false if the token cannot change or the cache is closed.
 func (k *Cache) awaitToken(shown *credential, refusal error) bool {
 	k.mu.Lock()
 	k.denied = refusal
@@ -202,13 +197,13 @@ func (k *Cache) awaitToken(shown *credential, refusal error) bool {
 	return true
 }
 
-// replace makes s the state, if it is newer than the present one.
+// replace installs s if it is newer than the current state or belongs to another timeline.
 func (k *Cache) replace(s *cacheState) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if old := k.state.Load(); old == nil || s.timeline != old.timeline || s.revision > old.revision {
 		if old != nil && s.timeline == old.timeline {
-			// What was proven for the older state holds for a newer one too.
+			// A confirmation of the older state also holds for the newer one.
 			s.confirmed = max(s.confirmed, old.confirmed)
 		}
 		k.state.Store(s)
@@ -216,9 +211,9 @@ func (k *Cache) replace(s *cacheState) {
 	k.notify(nil)
 }
 
-// apply applies changes up to a revision. They must be all changes since some revision that the
-// state already has. The new state is confirmed as of that time; 0 if nothing new is proven. If the
-// state belongs to another timeline, apply does nothing.
+// apply advances the state to revision. The frames must include every change since a revision that the state
+// already has. confirmed is the new confirmation time, or 0 for none. apply does nothing if the state belongs
+// to another timeline.
 func (k *Cache) apply(tl *timeline, frames []WatchFrame, revision uint64, confirmed time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -245,8 +240,8 @@ func (k *Cache) apply(tl *timeline, frames []WatchFrame, revision uint64, confir
 	k.notify(nil)
 }
 
-// keptItem returns a copy of an item with its own memory. The memory of a frame is shared with
-// other watches, and keeping one item would keep the whole frame.
+// keptItem deep-copies an item. A frame's memory is shared with other watches, and retaining one item would
+// retain the whole frame.
 func keptItem(it *Item) *Item {
 	kept := *it
 	kept.Key, kept.Value = strings.Clone(it.Key), slices.Clone(it.Value)
@@ -267,13 +262,13 @@ func (k *Cache) notify(failure error) {
 	k.changed = make(chan struct{})
 }
 
-// changesSince asks for what has changed in a range after a revision. The frames are all changes up
-// to the returned revision, which includes everything that was acknowledged before sent.
+// changesSince fetches the changes to a range after a revision. The frames hold all changes up to the returned
+// revision, which includes every write acknowledged before sent.
 func (c *Client) changesSince(ctx context.Context, keys KeyRange, after uint64, within time.Duration) (tl *timeline, frames []WatchFrame, revision uint64, sent time.Duration, err error) {
 	w := &watch{c: c, op: "catch up with " + keys.String(), keys: keys, next: after + 1}
 	r := w.request()
 	r.query.add("follow", "false")
-	// A node that hangs must not use up the time in which an answer is useful.
+	// Fail over from a hung member while a response would still be fresh enough.
 	r.nodeTimeout = min(max(within/2, failover.MinStall), readTimeout)
 	var asked time.Duration
 	r.onConn = func() bool { // called before the first byte of an attempt is sent

@@ -9,23 +9,22 @@ import (
 	"trivet/trivetpb"
 )
 
-// call is one operation on its way through a batcher. From submit until it ends, two goroutines use
-// it: its caller, which waits and may cancel it, and its sender, which has it in a batch. state
-// alone decides which of them may do what.
+// call is one operation in a batcher. From submit until it ends, two goroutines share it: the caller, which
+// waits and may cancel it, and the sender of its batch. state arbitrates between them.
 type call struct {
 	client *Client
 	kind   callKind
-	// write says that it may change something.
+	// write is set if the call may change state.
 	write bool
 	// endsJob is set for a transaction that acknowledges a job.
 	endsJob bool
-	// key or keys is what the call is about.
+	// key or keys is the target of the call.
 	key  string
 	keys KeyRange
 	// wire is the encoded BatchOp, without the seq.
 	wire []byte
-	// deadline is the context's. If that has none, it is Config.Timeout after the call began,
-	// noDeadline is set, and sweepTimeouts ends the call.
+	// deadline is the context's deadline. If there is none, it is Config.Timeout after the call began,
+	// noDeadline is set, and sweepTimeouts enforces it.
 	deadline   time.Time
 	noDeadline bool
 	began      time.Duration // by Client.now
@@ -35,8 +34,8 @@ type call struct {
 	traceparent string
 
 	state atomic.Uint32
-	// unsending is held to change state from sent back to notSent, and while cancel makes the ticket
-	// of a call that is sent. So that ticket has the seq that the call was sent with.
+	// unsending is held while state reverts from sent to notSent, and while cancel creates the ticket of a sent
+	// call. This ensures that the ticket has the seq with which the call was sent.
 	unsending sync.Mutex
 	// ready gets a value when result, err or cancelErr is set.
 	ready chan struct{}
@@ -44,28 +43,30 @@ type call struct {
 	// session and seq identify a write. They do not change while state is sent.
 	session *session
 	seq     uint64
-	// unknown and maybeSent belong to the sender. unknown: an attempt may have been applied, or may
-	// yet be. maybeSent: some byte may have been sent, and no refusal has freed it of its seq (noteRefused).
+	// unknown and maybeSent are owned by the sender. unknown is set if an attempt may have been applied or may
+	// still be. maybeSent is set if any byte may have been sent, which binds the call to its seq until
+	// noteRefused releases it.
 	unknown, maybeSent bool
-	// noRoomAt belongs to the sender too. It is one more than the session's ack when there was last no room for the answer; 0 for never.
+	// noRoomAt is the session's ack plus one at the time the call was last rejected because the session's
+	// result cache was full, or 0. The sender owns it.
 	noRoomAt uint64
-	// past sums up the attempts so far, for the error of a canceled call.
+	// past summarizes the attempts so far, for the error of a canceled call.
 	past atomic.Pointer[attemptLog]
-	// ticket lets Resolve find out what became of a canceled write.
+	// ticket lets Resolve determine the outcome of a canceled write.
 	ticket atomic.Pointer[ticket]
 
-	// result and err belong to the sender until state is ended. cancelErr is set instead if another
-	// goroutine than the caller's canceled the call, such as sweepTimeouts.
+	// result and err are owned by the sender until state is ended. cancelErr is set instead if the call was
+	// canceled by a goroutine other than its caller, such as sweepTimeouts.
 	result *trivetpb.Result
 	page   *listPage // of a listCall
-	// keysOnly goes with listCall.
+	// keysOnly applies to a listCall.
 	keysOnly  bool
 	node      string
 	timeline  *timeline // of result
 	err       *Error
 	cancelErr *Error
 
-	// Memory for what most results are decoded into, so that a call allocates none of it.
+	// messages is preallocated storage for decoding the most common results.
 	messages struct {
 		result   trivetpb.Result
 		oneofGet trivetpb.Result_Get
@@ -100,21 +101,21 @@ const (
 
 // The states of a call.
 const (
-	// notSent: no byte was sent that may be applied. The caller can withdraw the call, the sender
-	// can send it.
+	// notSent means that nothing was sent that could be applied. The caller may withdraw the call, and the
+	// sender may send it.
 	notSent uint32 = iota
-	// sent: it may have been applied, or may yet be.
+	// sent means that the call may have been applied or may still be.
 	sent
-	// withdrawn: canceled, and it will not be sent (again). It certainly was not applied.
+	// withdrawn means canceled while notSent. The call was not applied and never will be.
 	withdrawn
-	// abandoned: canceled after it was sent.
+	// abandoned means canceled after being sent.
 	abandoned
-	// ended: result or err is set.
+	// ended means that result or err is set.
 	ended
 )
 
-// newCall returns a call that belongs to the caller until it is submitted. Each client has a pool
-// of its own, because in a synctest a channel must not be used outside its bubble.
+// newCall returns a call that the caller owns until it is submitted. The pool is per client, because
+// testing/synctest forbids using a channel outside its bubble.
 func (c *Client) newCall(kind callKind, write bool) *call {
 	a, _ := c.calls.Get().(*call)
 	if a == nil {
@@ -127,7 +128,7 @@ func (c *Client) newCall(kind callKind, write bool) *call {
 // maxPooledWire is the largest buffer that a pooled call keeps.
 const maxPooledWire = 16 << 10
 
-// free returns a call to the pool. It must have ended, and nobody else may have a pointer to it.
+// free returns an ended call to the pool. The caller must hold the only reference to it.
 func (a *call) free() {
 	if a.state.Load() != ended {
 		return // its sender may still use it
@@ -204,8 +205,8 @@ func (a *call) wait(ctx context.Context) *Error {
 	return a.err
 }
 
-// cancel ends the call for its caller, and returns the caller's error. It returns nil if the call
-// has ended or was already canceled.
+// cancel cancels the call and returns the error for its caller. It returns nil if the call has already ended or
+// been canceled.
 func (a *call) cancel(cause error) *Error {
 	a.unsending.Lock()
 	defer a.unsending.Unlock()
@@ -216,7 +217,7 @@ func (a *call) cancel(cause error) *Error {
 				return a.cancelError(cause, NotApplied)
 			}
 		case sent:
-			// Set the ticket first: a goroutine that sees that the call is abandoned reads it.
+			// Create the ticket first: the sender reads it as soon as it sees the state abandoned.
 			if a.session != nil {
 				a.ensureTicket()
 			}
@@ -247,8 +248,8 @@ func (a *call) cancelError(cause error, outcome Outcome) *Error {
 	return e
 }
 
-// end ends the call with the result or error that is set in it, and wakes its caller. It returns
-// false if the call was canceled. Once it has returned true, the call belongs to its caller.
+// end completes the call with its result or error, and wakes the caller, which then owns it. It returns false
+// if the call was canceled.
 func (a *call) end() bool {
 	for {
 		s := a.state.Load()
@@ -286,17 +287,18 @@ func (a *call) failed(e *Error) {
 	}
 }
 
-// unsend lets the caller withdraw a call again, which no attempt can have applied.
+// unsend reverts the state to notSent, so that the caller can withdraw the call again. No attempt may have been
+// applied.
 func (a *call) unsend() {
 	a.unsending.Lock()
 	defer a.unsending.Unlock()
 	a.state.CompareAndSwap(sent, notSent)
 }
 
-// noteRefused lets a write get a new seq after a refusal that its session may be the cause of, unless
-// an earlier attempt may have been applied. Either the session is full, or the token was refused: the
-// cluster may remember that as the answer to the write's seq, and the seq's session may belong to
-// another name than the next token.
+// noteRefused allows a write to take a new seq after a rejection that may be tied to its session, unless an
+// earlier attempt may have been applied. One case is a full session. The other is a rejected token: the cluster
+// may have cached the rejection under this seq, and the next token may have a name that does not own the
+// session.
 func (a *call) noteRefused(e *Error) {
 	if e == nil {
 		return

@@ -23,17 +23,15 @@ type Client struct {
 	// currentTimeline is never nil.
 	currentTimeline   atomic.Pointer[timeline]
 	warnedUnreachable atomic.Bool
-	// transport carries all requests that have no transport of their own below. ownTransport is the
-	// same one if the client made it, and nil if it is Config.Transport. batchConns carry the
-	// batches that may be sent again; nil if the connections are made by the caller
-	// (Config.Transport or DialContext), and with Config.DisableFastPath.
+	// transport carries all requests that have no dedicated transport below. ownTransport is the same value, or
+	// nil if it is Config.Transport. batchConns is the fast path for repeatable batches. It is nil with
+	// Config.Transport, DialContext or DisableFastPath.
 	transport    http.RoundTripper
 	ownTransport *http.Transport
 	batchConns   *h1.Conns
 	// directQueries counts the queries that use batchConns.
 	directQueries atomic.Int64
-	// healthTransport asks nodes whether they serve, over separate connections; nil with
-	// Config.Transport.
+	// healthTransport carries health checks on separate connections. It is nil with Config.Transport.
 	healthTransport *http.Transport
 	// streams has the connections of watches; nil with Config.Transport. watchGroups lets watches
 	// of the same keys share a stream.
@@ -41,9 +39,8 @@ type Client struct {
 	watchGroups watchGroups
 	watchRivals atomic.Int32 // at most maxWatchRivals
 
-	// batchers hold the calls that go in batches. sessions identify writes to the cluster.
-	// idleSenders hands a batcher to a sender goroutine that waits for work; idleSenderCount is how
-	// many do.
+	// batchers queue the batched calls, and sessions deduplicate writes. idleSenders passes a batcher to an
+	// idle sender goroutine; idleSenderCount counts those goroutines.
 	batchers        batchers
 	calls           sync.Pool // of *call
 	sessions        sessions
@@ -57,15 +54,14 @@ type Client struct {
 	// recycled is when idle connections were last closed, in nanoseconds since start.
 	recycled atomic.Int64
 
-	// ctx ends with Close, and so does everything that runs in the background, except undos.
+	// ctx is canceled by Close, which stops all background work except undos.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	// learn asks for the members to be learned again. Requests that come before that has begun
-	// count as one.
+	// learn requests member discovery. Pending requests are coalesced.
 	learn chan struct{}
 
-	// running counts everything that Close waits for: calls, and goroutines in the background.
-	// Nothing is added once closed is set.
+	// running counts the calls and background goroutines that Close waits for. Nothing is added once closed is
+	// set.
 	running sync.WaitGroup
 	// timelineMu is held while the client moves to a recovered cluster (timeline.go).
 	timelineMu sync.Mutex
@@ -110,8 +106,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		c.healthTransport = h1.NewTransport(c.ctx, cfg.conns())
 		c.healthTransport.MaxIdleConnsPerHost = 1 // at most one health check runs at a time for each node
 		if cfg.DialContext == nil && !cfg.DisableFastPath {
-			// It cannot be checked whether the other end has closed a connection that the caller
-			// made.
+			// The fast path cannot check a custom connection for closure by the peer.
 			c.batchConns = h1.NewConns(c.ctx, cfg.conns(), c.ownTransport)
 		}
 		c.streams = newStreams(c.ctx, cfg)
@@ -162,8 +157,8 @@ func (c *Client) Revision() uint64 { return c.timeline().revision.Load() }
 // now returns the time since the client was opened, by the monotonic clock.
 func (c *Client) now() time.Duration { return time.Since(c.start) }
 
-// begin starts a call. The returned context ends with the caller's, with Close, and after
-// Config.Timeout if the caller's has no deadline. If begin succeeds, end must be called once.
+// begin starts a call. The returned context ends with ctx, on Close, or after Config.Timeout if ctx has no
+// deadline. On success, end must be called once.
 func (c *Client) begin(ctx context.Context) (_ context.Context, end func(), err error) {
 	return c.bounded(c.enter(ctx))
 }
@@ -183,7 +178,7 @@ func (c *Client) bounded(ctx context.Context, end func(), err error) (context.Co
 	}, nil
 }
 
-// enter is begin for a call that may last as long as the caller's context.
+// enter is begin without Config.Timeout.
 func (c *Client) enter(ctx context.Context) (_ context.Context, end func(), err error) {
 	if err := c.track(); err != nil {
 		return nil, nil, err
@@ -199,9 +194,8 @@ func (c *Client) enter(ctx context.Context) (_ context.Context, end func(), err 
 	}, nil
 }
 
-// attach is enter for a call that runs the caller's own code. It ends with the client too, but
-// Close does not wait for it: that code may be what calls Close, or may wait for a goroutine that
-// does.
+// attach is enter for a call that runs the caller's code. Close cancels such a call but does not wait for it,
+// because that code may itself call Close or wait for a goroutine that does.
 func (c *Client) attach(ctx context.Context) (_ context.Context, detach func(), err error) {
 	if c.ctx.Err() != nil {
 		return nil, nil, ErrClosed
@@ -214,7 +208,7 @@ func (c *Client) attach(ctx context.Context) (_ context.Context, detach func(), 
 	}, nil
 }
 
-// track makes Close wait until running.Done is called. The error is ErrClosed.
+// track makes Close wait for a matching running.Done. It returns ErrClosed if the client is closed.
 func (c *Client) track() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -140,7 +140,7 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 	defer end()
 	e := c.attempt(ctx, c.members.At(u), r, maxServerTimeout)
 	if e != nil && e.Retryable && (e.Code == codeHTTPSRequired || e.Code == codeUnauthenticated) {
-		// The client knows how to ask this node now.
+		// The failure switched the client to HTTPS or to a new token.
 		e = c.attempt(ctx, c.members.At(u), r, maxServerTimeout)
 	}
 	if e != nil {
@@ -169,7 +169,7 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 	return status, nil
 }
 
-// clusterRequest asks for the cluster, and decodes the answer into doc.
+// clusterRequest returns a request that decodes the cluster's description into doc.
 func clusterRequest(doc *adminjson.Cluster) *request {
 	return &request{op: "cluster", method: http.MethodGet, path: clusterPath, decode: func(a *answer) error {
 		*doc = adminjson.Cluster{}

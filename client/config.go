@@ -95,8 +95,7 @@ type Config struct {
 
 var defaultEndpoints = []string{"http://127.0.0.1:7071", "http://127.0.0.1:7072", "http://127.0.0.1:7073"}
 
-// withDefaults fills in the zero values and refuses invalid ones. It also returns the parsed
-// endpoints.
+// withDefaults applies defaults, validates the configuration and parses the endpoints.
 func (c Config) withDefaults() (Config, []*url.URL, error) {
 	if len(c.Endpoints) == 0 {
 		c.Endpoints = defaultEndpoints
@@ -104,7 +103,7 @@ func (c Config) withDefaults() (Config, []*url.URL, error) {
 	var endpoints []*url.URL
 	for text := range strings.SplitSeq(strings.Join(c.Endpoints, ","), ",") {
 		if strings.TrimSpace(text) == "" {
-			continue // after the last comma of a list
+			continue // allow a trailing comma
 		}
 		u, err := parseEndpoint(text)
 		if err != nil {
@@ -201,14 +200,14 @@ func parseEndpoint(text string) (*url.URL, error) {
 	if bare && u.Port() == "" {
 		u.Host = strings.TrimSuffix(u.Host, ":") + ":" + defaultPort
 	}
-	// The API's own path begins with it.
+	// Strip a trailing /v1, which every API path already includes.
 	without := func(path string) string {
 		return strings.TrimRight(strings.TrimSuffix(strings.TrimRight(path, "/"), "/v1"), "/")
 	}
 	return &url.URL{Scheme: u.Scheme, Host: strings.ToLower(u.Host), Path: without(u.Path), RawPath: without(u.RawPath)}, nil
 }
 
-// conns returns the part of the configuration that is about connections.
+// conns returns the connection settings.
 func (c Config) conns() h1.Config {
 	return h1.Config{DialContext: c.DialContext, TLS: c.TLS, PerNode: c.MaxConnsPerNode}
 }

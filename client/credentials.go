@@ -10,27 +10,24 @@ import (
 	"trivet/client/internal/apitoken"
 )
 
-// The API token that requests show, and what happens if it changes.
+// API token rotation
 //
-// With Config.TokenFile the token can be replaced while the client is in use. The client looks at the
-// file now and then, and at once if a node refuses the token (401). If the file has another token by
-// then, the request is sent again with that. A 401 says that nothing was done, so this is safe for
-// every write.
+// With Config.TokenFile, the token can change while the client is in use. The client rereads the file
+// periodically, and immediately after a 401. If the token has changed, it retries the request with the new one.
+// That is safe for every write, because a 401 means that nothing was applied.
 //
-// A session, a lease and an idempotency key belong to the name of the token that made them, and the
-// next token may have another name. So new writes get a new session when the token has changed. What
-// was begun with the old token goes on with that for as long as the cluster accepts it, and only then
-// with the new one (keptCredential). If that has another name, the cluster does not say what became of
-// the write, and its outcome is unknown.
+// Sessions, leases and idempotency keys are owned by the name of the token that created them, and the new token
+// may have another name. New writes therefore get a new session after a change. Work started with the old token
+// keeps using it until the cluster rejects it (keptCredential). If the new token's name differs, the cluster
+// does not reveal the result of such a write, and its outcome is unknown.
 
-// lookEvery is how often the client looks at the token's file while it is used.
+// lookEvery is the interval at which the token file is reread while the client is in use.
 const lookEvery = 3 * time.Second
 
-// credential is a token in the form in which requests show it; nil if there is none. It is never
-// changed. Two are the same token only if they are the same pointer.
+// credential is an immutable token, ready to send. nil means no token. Credentials are compared by pointer.
 type credential struct {
 	header string // the value of Authorization
-	// ofCluster: it is an API token, and not something that a proxy in front of the nodes asks for.
+	// ofCluster is set for a Trivet API token, as opposed to a token for a proxy in front of the members.
 	ofCluster bool
 }
 
@@ -41,28 +38,28 @@ func newCredential(token string) *credential {
 	return &credential{"Bearer " + token, apitoken.Valid(token)}
 }
 
-// shows reports whether a request to the node shows the token. With Config.TLS, a token of the cluster is
-// never sent over plain HTTP, where others could read it: a closed node refuses plain HTTP anyway, and an
-// open one asks for no token.
+// shows reports whether to send the token to member n. With Config.TLS, an API token is never sent over plain
+// HTTP, where it could be intercepted. It is not needed there: a secured member rejects plain HTTP, and an
+// unsecured one requires no token.
 func (c *Client) shows(t *credential, n *node) bool {
 	return t != nil && (c.cfg.TLS == nil || n.Base.Scheme != "http" || !t.ofCluster)
 }
 
-// credentials has the client's present token.
+// credentials holds the client's current token.
 type credentials struct {
 	file    string // Config.TokenFile; empty if the token cannot change
 	log     *slog.Logger
 	start   time.Time
 	present atomic.Pointer[credential]
-	// looked is when the file was last looked at, in nanoseconds since start.
+	// looked is when the file was last read, in nanoseconds since start.
 	looked atomic.Int64
 
 	mu sync.Mutex // held while the file is read
-	// complained: the last attempt to read the file failed, and that was logged.
+	// complained is set once a read failure has been logged, until a read succeeds.
 	complained bool
 }
 
-// open sets the token of a configuration.
+// open loads the initial token.
 func (cs *credentials) open(cfg *Config) error {
 	cs.file, cs.log, cs.start = cfg.TokenFile, cfg.Logger, time.Now()
 	token := cfg.Token
@@ -80,7 +77,7 @@ func (cs *credentials) open(cfg *Config) error {
 	return nil
 }
 
-// due reports whether it is time to look at the file. It does so once for each time.
+// due reports whether the file should be reread. It returns true at most once per interval.
 func (cs *credentials) due() bool {
 	if cs.file == "" {
 		return false
@@ -89,7 +86,8 @@ func (cs *credentials) due() bool {
 	return time.Duration(now-last) >= lookEvery && cs.looked.CompareAndSwap(last, now)
 }
 
-// look reads the file. If that fails, the token stays as it is: somebody may just be replacing it.
+// look rereads the file. On failure it keeps the current token, because the file may be in the middle of being
+// replaced.
 func (cs *credentials) look() {
 	if cs.file == "" {
 		return
@@ -113,8 +111,8 @@ func (cs *credentials) look() {
 	}
 }
 
-// after returns the present token, after a node has refused the one that was shown. It looks at the
-// file unless the token has changed already.
+// after returns the current token after a member has rejected shown. It rereads the file unless the token has
+// already changed.
 func (cs *credentials) after(shown *credential) *credential {
 	if cs.present.Load() == shown {
 		cs.look()
@@ -122,8 +120,8 @@ func (cs *credentials) after(shown *credential) *credential {
 	return cs.present.Load()
 }
 
-// awaitOther waits until there is another token than this one. It returns false if there will be none,
-// or if the context has ended. It asks no node.
+// awaitOther waits for the token to change, without contacting the cluster. It returns false if the token
+// cannot change or ctx ends.
 func (cs *credentials) awaitOther(ctx context.Context, than *credential) bool {
 	for cs.after(than) == than {
 		if cs.file == "" || !sleep(ctx, lookEvery) {
@@ -133,12 +131,11 @@ func (cs *credentials) awaitOther(ctx context.Context, than *credential) bool {
 	return ctx.Err() == nil
 }
 
-// keptCredential is the token of something that belongs to a token's name: a session, a lease or an
-// idempotency key. All requests about that thing show this token.
+// keptCredential pins the token that created a session, lease or idempotency key, which is owned by that
+// token's name. All requests for the resource use it.
 type keptCredential struct {
 	atomic.Pointer[credential]
-	// replaced: the cluster has refused the token with which the thing was made. The present one may
-	// have another name.
+	// replaced is set once the cluster has rejected the original token. Its replacement may have another name.
 	replaced atomic.Bool
 }
 
@@ -148,7 +145,7 @@ func (cs *credentials) keep() *keptCredential {
 	return k
 }
 
-// isOf reports whether the thing was made with the present token.
+// isOf reports whether the resource was created with the current token.
 func (k *keptCredential) isOf(cs *credentials) bool {
 	return !k.replaced.Load() && k.Load() == cs.present.Load()
 }
@@ -156,7 +153,7 @@ func (k *keptCredential) isOf(cs *credentials) bool {
 // credentialFor returns the token for the next attempt of a request.
 func (c *Client) credentialFor(r *request) *credential {
 	if r.kept == nil && r.identified && !r.hasSession {
-		r.kept = c.credentials.keep() // the idempotency key will belong to its name
+		r.kept = c.credentials.keep() // the token's name will own the idempotency key
 	}
 	if r.kept != nil {
 		return r.kept.Load()
@@ -164,8 +161,7 @@ func (c *Client) credentialFor(r *request) *credential {
 	return c.credentials.present.Load()
 }
 
-// noteRefusal makes an error retryable if the node has refused the token that the request showed, and
-// there is another one now.
+// noteRefusal makes an authentication error retryable if a different token is now available.
 func (c *Client) noteRefusal(r *request, e *Error) {
 	if e.Code != codeUnauthenticated {
 		return

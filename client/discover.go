@@ -12,30 +12,29 @@ import (
 )
 
 const (
-	// learnPause is the pause between two rounds of learning, however many calls fail. While they keep
-	// failing it grows to maxLearnPause, because each round makes a member contact all others.
+	// learnPause is the minimum interval between discovery rounds. While calls keep failing it grows to
+	// maxLearnPause, because each round makes a member contact all others.
 	learnPause    = 100 * time.Millisecond
 	maxLearnPause = time.Second
-	// learnTimeout is how long one node may take to describe the cluster. For that it asks all
-	// other members.
+	// learnTimeout is how long a member may take to describe the cluster, for which it queries all other
+	// members.
 	learnTimeout = 2 * time.Second
 )
 
-// refresh has the members learned again if they are old, or if no leader is known. It does not wait
-// for that.
+// refresh starts any periodic work that is due, without waiting for it: member discovery, rereading the token
+// file and recycling connections.
 func (c *Client) refresh() {
 	if c.members.Outdated() {
 		c.relearn()
 	}
 	if c.credentials.due() {
-		_ = c.background(c.credentials.look) // no call waits for a slow disk
+		_ = c.background(c.credentials.look) // a slow disk must not delay the call
 	}
 	c.recycle()
 }
 
-// recycleEvery is how often idle connections are closed while the client is used. Only a new
-// connection looks up the host's name again, and so notices that it points elsewhere. Most
-// connections are idle at some such moment.
+// recycleEvery is the interval at which idle connections are closed while the client is in use. Only a new
+// connection resolves the host name again, so this is how the client follows DNS changes.
 const recycleEvery = time.Minute
 
 func (c *Client) recycle() {
@@ -53,11 +52,11 @@ func (c *Client) recycle() {
 func (c *Client) relearn() {
 	select {
 	case c.learn <- struct{}{}:
-	default: // already asked for
+	default: // already requested
 	}
 }
 
-// discover learns the members each time that it is asked to, until the client is closed.
+// discover runs member discovery on request, until the client is closed.
 func (c *Client) discover() {
 	var busySince, last time.Time
 	for {
@@ -77,8 +76,7 @@ func (c *Client) discover() {
 	}
 }
 
-// learnMembers asks one node after the other about the cluster, until one names members that can be
-// reached. If none does, nothing changes.
+// learnMembers asks each member in turn for the member list, and adopts the first usable one.
 func (c *Client) learnMembers() {
 	for _, n := range c.members.Order(failover.ConfirmedRead, false) {
 		var doc adminjson.Cluster
@@ -102,12 +100,11 @@ func (c *Client) learnMembers() {
 	}
 }
 
-// adopt replaces the client's members with those in a node's answer. It returns false if they
-// cannot be used.
+// adopt replaces the member list with the one that n returned. It returns false if that list is unusable.
 func (c *Client) adopt(n *node, doc *adminjson.Cluster) bool {
 	if known := c.timeline(); !known.accepts(doc.Cluster) {
-		// Most likely the endpoints belong to two clusters. To alternate between the two would be
-		// worse than to stay with either.
+		// The endpoints probably span two clusters. Staying with either is better than alternating between
+		// them.
 		c.cfg.Logger.Warn("trivet: ignoring the member list from a different cluster",
 			"node", n.URL, "cluster", doc.Cluster, "own", known.id())
 		return false
@@ -125,10 +122,9 @@ func (c *Client) adopt(n *node, doc *adminjson.Cluster) bool {
 	return true
 }
 
-// memberURL returns the URL of a member, from the API address that it advertises: a URL, or a host
-// and port, which get the scheme of asked. It returns nil for an address that must not be used.
-// That includes plain http if asked has https: the token is sent to every member, and must not go
-// over the network unencrypted because a node said so.
+// memberURL converts an advertised API address to a URL. A bare HOST:PORT inherits the scheme of asked. It
+// returns nil for an unusable address, including a downgrade from https to http: a member must not be able to
+// make the client send its token unencrypted.
 func memberURL(asked *url.URL, api string) *url.URL {
 	if api == "" {
 		return nil

@@ -36,7 +36,7 @@ func (e *Election) Campaign(ctx context.Context, value []byte, opts ...LockOptio
 	if err := checkKey("campaign for "+shown(e.name), e.name); err != nil {
 		return nil, err
 	}
-	if e.c.track() == nil { // so that giveBack is in time for Close
+	if e.c.track() == nil { // makes Close wait until giveBack has started
 		defer e.c.running.Done()
 	}
 	lock, err := e.c.Lock(ctx, e.name, opts...)
@@ -70,7 +70,7 @@ func (l *Leadership) Guard() GuardOption { return l.lock.Guard() }
 func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	_, err := l.lock.c.Put(ctx, l.lock.name, value, WithLease(l.lock.Lease()), l.Guard())
 	if errors.Is(err, ErrLeaseNotFound) {
-		// The lease belongs to the lock, so the lock has ended with it.
+		// The lease belongs to the lock, so the lock is lost too.
 		e := &Error{op: "proclaim " + shown(l.lock.name), Code: codeLockLost, Detail: "it has expired or was revoked", Outcome: NotApplied, causes: []error{err, ErrGuardFailed}}
 		return e
 	}

@@ -37,18 +37,19 @@ func (a *call) encodeOp(op *trivetpb.Op, guards []guard) {
 	a.wire = appendGuards(protoout.Message(a.wire[:0], batchOpOp, op), guards)
 }
 
-// appendOpHead begins a field with an Op, and makes room for the rest of it: size bytes of a PutOp or a GetOp, whose field in the Op is kind.
+// appendOpHead appends the tags and lengths of an Op whose field kind holds a PutOp or GetOp of size bytes, and
+// reserves room for that message.
 func appendOpHead(b []byte, kind protowire.Number, size int) []byte {
 	op := protoout.SizeLen(size)
 	return protoout.Len(protoout.Len(slices.Grow(b, protoout.SizeLen(op)), batchOpOp, op), kind, size)
 }
 
-// appendGet appends a field with an Op that is a get.
+// appendGet appends BatchOp.op for a get.
 func appendGet(b []byte, key string) []byte {
 	return protoout.Content(appendOpHead(b, opGetField, protoout.SizeContent(len(key))), getKey, key)
 }
 
-// appendPut appends a field with an Op that is a put.
+// appendPut appends BatchOp.op for a put.
 func appendPut(b []byte, key string, value []byte, p *params) []byte {
 	const longestOptions = 41
 	var options []byte

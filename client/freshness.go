@@ -8,21 +8,19 @@ import (
 	"trivet/trivetpb"
 )
 
-// How fresh reads must be, and how a request says so. A read that is weaker than linearizable names
-// the highest revision that the client has seen, and the node waits until it has that. So a client
-// sees its own writes and never goes back in time, whichever node answers. Only AnyState does
-// without.
+// A read that is weaker than linearizable carries the highest revision that the client has seen, and the member
+// waits until it has applied that revision. This gives read-your-writes and monotonic reads on any member. Only
+// AnyState omits it.
 
-// freshness is how fresh the reads of a batcher must be. The revisions that the client has seen are
-// not part of it, so that reads with different ones can share a batch.
+// freshness is the consistency level of a batcher's reads. It excludes the client's last seen revision, so that
+// reads started at different revisions can share a batch.
 type freshness struct {
 	class     freshnessClass
 	staleness time.Duration
-	// beyond is a revision to wait for that the client has not seen; 0 for none. It may never come,
-	// so other reads must not wait for it.
+	// beyond is a required revision that the client has not seen, or 0. It may never be reached, so other reads
+	// must not share the batch.
 	beyond uint64
-	// lists says that the batcher is for lists. They take longer than all other reads, and no get
-	// should wait for one.
+	// lists selects a separate batcher for lists, so that gets do not wait for these slower reads.
 	lists bool
 }
 
@@ -90,8 +88,8 @@ func (p *params) asksFreshness() bool {
 	return p.linearizable || p.bounded || p.session || p.stale || p.anyState
 }
 
-// addFreshness adds the freshness to a query. The default is not added: it is the server's default
-// too, and a cursor may have another.
+// addFreshness adds the consistency level to a query. It omits the default, which the server shares and which
+// could conflict with a cursor's level.
 func (p *params) addFreshness(op string, seen uint64, q *queryOf) *Error {
 	f, e := p.freshness(func() string { return op }, seen)
 	if e == nil {
@@ -100,7 +98,7 @@ func (p *params) addFreshness(op string, seen uint64, q *queryOf) *Error {
 	return e
 }
 
-// addRead adds freshness and revision.
+// addRead adds the consistency level and AtRevision to a query.
 func (p *params) addRead(op string, seen uint64, q *queryOf) *Error {
 	if p.hasRevision {
 		if p.revision == 0 {

@@ -8,14 +8,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// Put, Delete, DeleteRange, Add and Txn with an idempotency key. Each goes in a request of its own,
-// with an answer in JSON; without a key they go in batches.
+// Put, Delete, DeleteRange, Add and Txn with an idempotency key are sent unbatched, and get a JSON response.
 //
-// Another process may repeat such a write under the same key, with another release of this client.
-// Members that predate feature level 8 do not recognize a single write as a repeat of a batch, so
-// these writes must be sent in the same way for as long as such members are supported.
+// Another process, using another release of this client, may retry such a write with the same key. Members
+// below feature level 8 do not recognize a single write as a duplicate of a batched one, so the request format
+// must not change while those members are supported.
 //
-// A put whose value would fill a batch, and LeaseRevoke, use the same code without a key.
+// LeaseRevoke, and a put whose value would fill a batch, use the same code without a key.
 
 // putAlone is Put with an idempotency key, or with a large value.
 func (c *Client) putAlone(ctx context.Context, key string, value []byte, p *params) (PutResult, error) {
@@ -66,7 +65,7 @@ func (c *Client) deleteRangeAlone(ctx context.Context, keys KeyRange, p *params)
 	return c.sendDeletion(ctx, r, keys, p)
 }
 
-// sendDeletion sends a request that deletes some of the keys.
+// sendDeletion sends a request that may delete any of keys, and decodes its result.
 func (c *Client) sendDeletion(ctx context.Context, r *request, keys KeyRange, p *params) (DeleteResult, error) {
 	var result DeleteResult
 	r.decode = func(a *answer) (err error) {
@@ -107,8 +106,8 @@ func (c *Client) addAlone(ctx context.Context, key string, delta int64, p *param
 	return sum, nil
 }
 
-// writeAlone adds the options to a write, other than a lease or ttl, and sends it. keys are those
-// that it may change.
+// writeAlone adds the write's options, except lease and TTL, and sends it. keys is the range that it may
+// change.
 func (c *Client) writeAlone(ctx context.Context, r *request, keys KeyRange, p *params) error {
 	r.write, r.header = true, http.Header{}
 	if e := r.addPromises(p); e != nil {

@@ -11,9 +11,9 @@ import (
 	"trivet/internal/units"
 )
 
-// The JSON documents of writes in a request of their own (idempotent.go): a txn, and the results.
+// The JSON encoding of transactions and results, for unbatched writes (idempotent.go).
 
-// encode returns the document of a txn.
+// encode returns the transaction as JSON.
 func (t *Txn) encode() ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -174,8 +174,7 @@ func (r KeyRange) addToJSON(j *opJSON) {
 	}
 }
 
-// bytesJSON returns bytes in the API's form: as text if they are UTF-8, otherwise as base64 in
-// another field.
+// bytesJSON returns b as text if it is valid UTF-8, and otherwise as bytes for the corresponding base64 field.
 func bytesJSON[T ~string | ~[]byte](b T) (text *string, coded []byte) {
 	s := string(b)
 	if utf8.ValidString(s) {
@@ -184,7 +183,7 @@ func bytesJSON[T ~string | ~[]byte](b T) (text *string, coded []byte) {
 	return nil, []byte(s)
 }
 
-// decode decodes the answer to a txn.
+// decode decodes a transaction's response.
 func (t *Txn) decode(a *answer) (TxnResult, error) {
 	var doc struct {
 		Revision uint64 `json:"revision"`
@@ -201,7 +200,7 @@ type txnResultJSON struct {
 	Results   []json.RawMessage `json:"results"`
 }
 
-// result returns the result of the txn, which may be in another one, at the revision.
+// result converts the result of t, which may be nested, as committed at revision.
 func (j *txnResultJSON) result(t *Txn, revision uint64) (TxnResult, error) {
 	if j.Succeeded == nil || revision == 0 {
 		return TxnResult{}, missing("succeeded or revision")
@@ -220,7 +219,7 @@ func (j *txnResultJSON) result(t *Txn, revision uint64) (TxnResult, error) {
 	return res, nil
 }
 
-// result decodes the result of the operation, in a txn at the revision.
+// result decodes the result of an operation in a transaction committed at revision.
 func (op *Op) result(data json.RawMessage, revision uint64) (res OpResult, err error) {
 	var status struct {
 		Status  int             `json:"status"`
@@ -233,7 +232,7 @@ func (op *Op) result(data json.RawMessage, revision uint64) (res OpResult, err e
 		return OpResult{Get: &GetResult{}}, nil
 	}
 	if status.Problem != nil || status.Status < 200 || status.Status > 299 {
-		// If an operation had failed, so would the whole txn.
+		// A failed operation would have failed the whole transaction.
 		return res, errors.New("committed transaction contains a failed operation")
 	}
 	switch op.kind {
@@ -304,7 +303,8 @@ func (op *Op) result(data json.RawMessage, revision uint64) (res OpResult, err e
 	return res, err
 }
 
-// putJSON, deleteJSON, addJSON and rangeJSON are results, of a write or of an operation of a txn.
+// putJSON, deleteJSON, addJSON and rangeJSON are the results of single requests and of operations in a
+// transaction.
 type putJSON struct {
 	Version uint64    `json:"version"`
 	Created bool      `json:"created"`
@@ -367,7 +367,8 @@ func (j *rangeJSON) result(keysOnly bool) (RangeResult, error) {
 	return RangeResult{Items: items, Count: *j.Count, More: j.More}, err
 }
 
-// itemsJSON is a list of items. If a single key was deleted, the API has its item without a list.
+// itemsJSON is a list of items. It also accepts a bare item, which the API returns for the deletion of a single
+// key.
 type itemsJSON []itemJSON
 
 func (l *itemsJSON) UnmarshalJSON(data []byte) error {
@@ -400,7 +401,7 @@ type itemJSON struct {
 	Lease          uint64  `json:"lease"`
 }
 
-// item returns the Item. keysOnly says that a value is not expected.
+// item converts j to an Item. A value is required unless keysOnly is set.
 func (j *itemJSON) item(keysOnly bool) (Item, error) {
 	it := Item{CreateRevision: j.CreateRevision, ModRevision: j.ModRevision, Version: j.Version, Lease: j.Lease}
 	switch {

@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// The JSON documents of the API. Decoding accepts unknown fields, which a newer server may send,
-// but not missing ones: the `{}` of a proxy must not count as a result.
+// JSON decoding accepts unknown fields, which a newer server may send. It rejects missing ones, so that a
+// proxy's `{}` is not mistaken for a result.
 
 var errNotJSON = errors.New("expected a JSON document")
 
-// decodeJSON decodes the document of an answer into v.
+// decodeJSON decodes a JSON response into v.
 func decodeJSON(a *answer, v any) error {
 	if a.mediaType != jsonType {
 		return errNotJSON
 	}
 	err := json.Unmarshal(a.body, v)
 	var mismatch *json.UnmarshalTypeError
-	if errors.As(err, &mismatch) { // without the names of our types
+	if errors.As(err, &mismatch) { // hide internal type names
 		return fmt.Errorf("unexpected JSON %s at byte %d", mismatch.Value, mismatch.Offset)
 	}
 	if err != nil {
@@ -48,8 +48,7 @@ func durationText(ms uint64) string {
 	return (time.Duration(ms) * time.Millisecond).String()
 }
 
-// mergeKeys merges the keys of a list that came as text with those that came as base64. Each list
-// is in byte order, and so is the result.
+// mergeKeys merges a response's UTF-8 keys with its base64 keys. The inputs and the result are in byte order.
 func mergeKeys(text []string, coded [][]byte) []string {
 	for _, key := range coded {
 		text = append(text, string(key))
@@ -81,13 +80,13 @@ type problemJSON struct {
 	Holder *holderJSON `json:"holder"`
 }
 
-// problem returns the Error for an answer that is a problem document of a node; nil if it is not.
+// problem converts a member's problem document to an Error. It returns nil for any other response.
 func (r *request) problem(n *node, a *answer) *Error {
 	var p problemJSON
 	if a.mediaType != problemType || json.Unmarshal(a.body, &p) != nil || p.Code == "" {
 		return nil
 	}
-	// Only this exact word proves that nothing was applied.
+	// Only an explicit not_applied proves that nothing was applied.
 	e := r.newError(p.Outcome == NotApplied.String())
 	e.Status, e.retryAfter = a.status, retryAfter(a.header)
 	e.Code, e.Detail, e.Retryable = p.Code, p.Detail, p.Retryable

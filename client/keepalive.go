@@ -19,7 +19,7 @@ type KeptLease struct {
 // returns [ErrLeaseNotFound] if the lease no longer exists.
 func (c *Client) KeepAlive(ctx context.Context, id uint64) (*KeptLease, error) {
 	sent := time.Now()
-	credential := c.credentials.keep() // the lease may belong to its name
+	credential := c.credentials.keep() // the token's name may own the lease
 	lease, err := c.leaseKeepAlive(ctx, id, 0, credential)
 	if err != nil {
 		return nil, err
@@ -37,7 +37,7 @@ func (c *Client) KeepAlive(ctx context.Context, id uint64) (*KeptLease, error) {
 	return &KeptLease{lease, k}, nil
 }
 
-// Lease returns the lease.
+// Lease returns the lease's ID and TTL.
 func (l *KeptLease) Lease() Lease { return l.lease }
 
 // Done returns a channel that is closed when renewal stops: the lease is or may be lost, the
@@ -54,9 +54,9 @@ func (l *KeptLease) Done() <-chan struct{} { return l.k.life.Done() }
 // the API token. Err reads the clock, so it may report a loss slightly before Done does.
 func (l *KeptLease) Err() error { return l.k.err() }
 
-// keeper renews something that has a ttl, and knows when it may have ended.
+// keeper renews a resource with a TTL, such as a lease or lock, and detects when it may have expired.
 type keeper struct {
-	// op is what is renewed, for errors; lost is the code of its loss.
+	// op names the operation in errors. lost is the error code for a loss.
 	op, lost string
 	ttl      time.Duration
 	// renew renews it once. It may take until its context ends, and may be called concurrently.
@@ -68,29 +68,27 @@ type keeper struct {
 	// It must be set if patient is.
 	overdue func()
 
-	// life ends when the thing is no longer kept alive, with the reason as its cause.
+	// life is canceled when renewal stops, with the reason as its cause.
 	life context.Context
 	end  context.CancelCauseFunc
-	// stopped is closed when the goroutine has ended: nothing is renewed any more.
+	// stopped is closed when the renewal goroutine has exited.
 	stopped chan struct{}
 	// expiryTimer ends life at expires.
 	expiryTimer *time.Timer
 
 	mu sync.Mutex
-	// expires is when it may have ended: a ttl after the last successful renewal was sent, less the
-	// margin.
+	// expires is the local deadline: one TTL after the last successful renewal was sent, less the margin.
 	expires time.Time
-	// refused is set if the cluster has refused the last renewal because of the token.
+	// refused is the error with which the cluster denied the token. A successful renewal clears it.
 	refused error
 }
 
-// margin is how long before the end of its ttl a thing counts as ended: a tenth of the ttl, at most
-// a second, or a thousandth of the ttl if that is more. Its holder has that long to notice. And the
-// clock of this machine may be that much slower than the cluster's: a bad clock is wrong by a
-// ten-thousandth, and there are two of them.
+// margin returns how long before its TTL ends a resource is considered lost: a tenth of the TTL up to one
+// second, or a thousandth if that is more. This gives the holder time to stop, and covers drift between the
+// local and cluster clocks, each of which may be off by 100 ppm.
 func margin(ttl time.Duration) time.Duration { return min(ttl/10, max(time.Second, ttl/1000)) }
 
-// start begins to keep it alive, until ctx ends. It was last renewed at sent.
+// start renews the resource in the background until ctx ends. Its last renewal was sent at sent.
 func (k *keeper) start(c *Client, ctx context.Context, sent time.Time) error {
 	k.life, k.end = context.WithCancelCause(ctx)
 	k.stopped = make(chan struct{})
@@ -117,7 +115,7 @@ func (k *keeper) stop() {
 	<-k.stopped
 }
 
-// renewOnce renews it. It gives up if it has ended.
+// renewOnce makes one renewal, and ends life if the resource is lost.
 func (k *keeper) renewOnce() {
 	deadline := k.expiry()
 	if k.isPatient() {
@@ -136,7 +134,7 @@ func (k *keeper) renewOnce() {
 		k.refused = nil
 		k.mu.Unlock()
 	case errors.Is(err, ErrDenied):
-		// There may be a valid token before the ttl is over.
+		// A valid token may arrive before the TTL ends.
 		k.mu.Lock()
 		k.refused = err
 		k.mu.Unlock()
@@ -159,7 +157,7 @@ func (k *keeper) expiry() time.Time {
 	return k.expires
 }
 
-// err returns why life has ended, nil if it has not. It ends life if it is time to.
+// err returns why life ended, or nil. It first ends life if the local deadline has passed.
 func (k *keeper) err() error {
 	switch {
 	case k.life.Err() != nil, time.Now().Before(k.expiry()):

@@ -43,7 +43,7 @@ func From(start string) KeyRange { return KeyRange{kind: rangeFrom, start: start
 // All returns the range of all keys.
 func All() KeyRange { return KeyRange{kind: rangeAll} }
 
-// check refuses a range that is probably a mistake.
+// check rejects a range that is probably a mistake.
 func (r KeyRange) check(op string, deleting bool) *Error {
 	switch {
 	case r.kind == rangeNone:
@@ -90,7 +90,7 @@ func (r KeyRange) String() string {
 	return "no range"
 }
 
-// shown returns a key for an error message: quoted, and cut if it is long.
+// shown quotes a key for an error message, truncating a long one.
 func shown(key string) string {
 	const most = 64
 	if len(key) > most {

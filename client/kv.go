@@ -93,15 +93,15 @@ func (c *Client) Get(ctx context.Context, key string, opts ...GetOption) (Item, 
 	return item, nil
 }
 
-// checkKey refuses a key that no server accepts.
+// checkKey validates the call's key.
 func (a *call) checkKey() *Error {
 	if len(a.key) > 0 && len(a.key) <= maxKeyBytes {
-		return nil // without making the call's name, which only errors need
+		return nil // avoids formatting the call's name
 	}
 	return checkKey(a.name(), a.key)
 }
 
-// getAt is Get at an old revision, in a request of its own.
+// getAt is Get at a past revision. It is not batched.
 func (c *Client) getAt(ctx context.Context, key string, p *params) (Item, error) {
 	op := "get " + shown(key)
 	r := &request{op: op, method: http.MethodGet, path: keyPath(key), header: http.Header{"Accept": {octetStream}}}
@@ -119,7 +119,7 @@ func (c *Client) getAt(ctx context.Context, key string, p *params) (Item, error)
 	return item, nil
 }
 
-// itemOfHeaders makes an item from a raw value and the headers that came with it.
+// itemOfHeaders builds an item from a raw value and its response headers.
 func itemOfHeaders(key string, a *answer) (Item, error) {
 	if a.status != http.StatusOK || a.mediaType != octetStream {
 		return Item{}, errors.New("expected a raw value")
@@ -249,7 +249,7 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, opts ...Write
 	return sum, nil
 }
 
-// checkKey refuses a key that no server accepts, without asking one.
+// checkKey rejects an empty or oversized key.
 func checkKey(op, key string) *Error {
 	switch {
 	case key == "":

@@ -64,8 +64,8 @@ func (c *Client) LeaseKeepAlive(ctx context.Context, id uint64) (Lease, error) {
 	return c.leaseKeepAlive(ctx, id, 0, nil)
 }
 
-// leaseKeepAlive is LeaseKeepAlive with the token that the lease is kept alive with; nil is for the
-// present one.
+// leaseKeepAlive is LeaseKeepAlive with a per-member timeout and a pinned token. Zero values select the
+// defaults.
 func (c *Client) leaseKeepAlive(ctx context.Context, id uint64, timeout time.Duration, with *keptCredential) (Lease, error) {
 	op := "keep alive " + shownLease(id)
 	var lease Lease
@@ -202,8 +202,8 @@ func leasePath(id uint64) string { return leasesPath + "/" + leaseText(id) }
 // maxNumber is the largest number that the HTTP API takes in decimal.
 const maxNumber = 1<<53 - 1
 
-// leaseText returns the id of a lease as the HTTP API takes it. The large ones, which come from
-// etcd's API, go in hexadecimal.
+// leaseText formats a lease ID for the HTTP API. Large IDs, which come from the etcd API, must be in
+// hexadecimal.
 func leaseText(id uint64) string {
 	if id > maxNumber {
 		return "0x" + strconv.FormatUint(id, 16)

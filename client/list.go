@@ -12,9 +12,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// A list comes in parts. The first part is small, and shares a request with other callers' lists
-// (batcher.go): most lists are no longer, or their callers stop early. The rest comes in pages as
-// large as the API allows, at the revision of the first part. A server ends each page after 4 MiB.
+// A list is fetched in parts. The first is small and is batched with other callers' lists (batcher.go), because
+// most lists are short or abandoned early. The rest is read in maximum-size pages, by default at the first
+// part's revision. The server ends a page after 4 MiB.
 const (
 	firstPartItems = 1_000
 	// partBytes is the size at which a server ends the first part.
@@ -93,11 +93,11 @@ type listing struct {
 	c    *Client
 	keys KeyRange
 	*params
-	left int // of the limit
+	left int // items remaining under the limit
 	// continued is set after the first page.
 	continued bool
-	// To continue, the next page needs cursor, if the last one had it. Otherwise that was the first
-	// part, and after is its last key, revision its revision.
+	// cursor continues the list if the previous page had one. The first part has none, so after and revision
+	// hold its last key and its revision instead.
 	cursor   string
 	after    string
 	revision uint64
@@ -137,9 +137,8 @@ func (l *listing) want(most int) int {
 	return most
 }
 
-// firstPart asks for the first part, in a batch with the lists of others. It returns nil if the
-// list must go in a request of its own, for example because the server does not know parts and the
-// answer would have been too large.
+// firstPart fetches the first part in a batch. It returns nil if the list must be sent unbatched, for example
+// because an older server does not truncate parts and the result was too large.
 func (l *listing) firstPart(ctx context.Context) (*listPage, error) {
 	a := l.c.newCall(listCall, false)
 	a.keys, a.keysOnly = l.keys, l.keysOnly
@@ -160,20 +159,20 @@ func (l *listing) firstPart(ctx context.Context) (*listPage, error) {
 	}
 	page := a.page
 	if page.n > want || (page.more && page.n == 0) {
-		page = nil // whatever that is, it is not a first part
+		page = nil // invalid; fall back to an unbatched request
 	}
 	a.free()
 	return page, nil
 }
 
-// page asks for the next page, or for the first one if there was no first part.
+// page fetches the next page, or the first if there was no first part.
 func (l *listing) page(ctx context.Context) (*listPage, error) {
 	op := "list " + l.keys.String()
 	r := &request{op: op, method: http.MethodGet, path: kvPath, header: http.Header{"Accept": {protobufType}}, reusesBody: true}
 	want := l.want(pageItems)
 	switch {
 	case l.cursor != "":
-		// The cursor contains the revision: any node that has reached it can answer.
+		// The cursor includes the revision, so any member that has reached it can serve the page.
 		l.keys.addTo(&r.query)
 		r.query.add("cursor", l.cursor)
 	case l.revision != 0:
@@ -186,7 +185,7 @@ func (l *listing) page(ctx context.Context) (*listPage, error) {
 		r.query.add("revision", revision)
 		r.query.add("consistency", "session")
 		r.query.add("min_revision", revision)
-		l.keys = KeyRange{kind: rangeFrom, start: l.after + "\x00"} // the answer will have a cursor
+		l.keys = KeyRange{kind: rangeFrom, start: l.after + "\x00"} // the response will have a cursor
 		if end != "" {
 			l.keys = Between(l.after+"\x00", end)
 		}

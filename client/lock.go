@@ -19,7 +19,7 @@ type Lock struct {
 
 	mu       sync.Mutex
 	unlocked bool
-	err      error // of Unlock
+	err      error // result of the first Unlock
 }
 
 // Name returns the lock's name.
@@ -68,14 +68,14 @@ func (l *Lock) Unlock(ctx context.Context) error {
 		l.unlocked = true
 		r := releaseRequest(l.name, l.held.Token)
 		if l.err = l.c.do(ctx, r); l.err == nil {
-			l.c.caches.wroteKeys(All(), r.timeline, r.revision) // whatever was attached to its lease
+			l.c.caches.wroteKeys(All(), r.timeline, r.revision) // any key may be attached to its lease
 		}
 	}
 	return l.err
 }
 
-// releaseRequest returns the request that releases a lock that is held with the token. It is applied
-// once.
+// releaseRequest returns a request that releases the lock held with token. An idempotency key makes it safe to
+// retry.
 func releaseRequest(name string, token uint64) *request {
 	r := &request{
 		op: "unlock " + shown(name), method: http.MethodDelete, path: lockPath(name), write: true,
@@ -97,13 +97,13 @@ func releaseRequest(name string, token uint64) *request {
 	return r
 }
 
-// giveBack releases a lock that the caller was not given. If that fails, the lock is free after its
-// ttl.
+// giveBack releases, in the background, a lock that was acquired but not returned to the caller. If that fails,
+// the lock expires after its TTL.
 func (c *Client) giveBack(name string, token uint64) {
 	c.undos.start(c.cfg.Timeout, func(ctx context.Context) { _ = c.run(ctx, releaseRequest(name, token)) })
 }
 
-// keepLock starts the lock's ttl again.
+// keepLock renews the lock's TTL.
 func (c *Client) keepLock(ctx context.Context, name string, token uint64, nodeTimeout time.Duration) error {
 	return c.do(ctx, &request{
 		op: "keep alive " + shownLock(name), method: http.MethodPut, path: lockPath(name),
@@ -122,8 +122,8 @@ func (c *Client) keepLock(ctx context.Context, name string, token uint64, nodeTi
 	})
 }
 
-// locked returns a lock that is held, and keeps it alive. It was last renewed at sent. The lock's
-// context has the values of values.
+// locked returns a Lock for an acquired lock and starts renewing it. Its last renewal was sent at sent. The
+// lock's context inherits from values, without cancellation.
 func (c *Client) locked(values context.Context, name string, held LockHolder, sent time.Time) (*Lock, error) {
 	l := &Lock{c: c, name: name, held: held}
 	l.k = &keeper{

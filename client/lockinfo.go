@@ -149,7 +149,7 @@ type holderJSON struct {
 	Remaining durationJSON `json:"remaining"`
 }
 
-// info returns the holder of a LockInfo, nil for null.
+// info is like holder, but returns nil for a nil j.
 func (j *holderJSON) info() *LockHolder {
 	if j == nil {
 		return nil

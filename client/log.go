@@ -36,7 +36,7 @@ func (c *Client) LogSave(ctx context.Context, fromIndex uint64, wait time.Durati
 		s, e := c.openStream(ctx, n, r, timeout, wait+snapshotIdle, octetStream)
 		if e != nil {
 			if e.Status == http.StatusNotFound {
-				e.Retryable = true // another node may be of a later version
+				e.Retryable = true // another member may run a newer release
 			}
 			return e
 		}
@@ -57,7 +57,7 @@ func (c *Client) copyStream(r *request, n *node, s *stream, w io.Writer, progres
 		return localFailure(r.op, "writing it", out.err)
 	}
 	e := r.brokenOff(n, err)
-	// Once a part is written, another attempt would write after it.
+	// A retry would append to the partial output.
 	e.noRetry = out.n > 0
 	return e
 }

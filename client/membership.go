@@ -11,9 +11,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// The calls that change the membership state how it should be. If it already is so, that is a
-// success. So these calls can be repeated whatever became of an earlier attempt. The error is
-// ErrMemberConflict if the present membership does not allow the change.
+// Membership calls are declarative: they succeed if the membership is already as requested, so they are always
+// safe to retry. They return ErrMemberConflict if the current membership does not allow the change.
 
 // AddedMember is the result of AddMember.
 type AddedMember struct {
@@ -97,7 +96,7 @@ func (c *Client) changeMember(ctx context.Context, what, method, id, behind stri
 func (c *Client) changeMembers(ctx context.Context, op, method, path string, body []byte, into any) error {
 	r := &request{
 		op: op, method: method, path: path, write: true, idempotent: true,
-		// A member that is to vote must catch up first.
+		// A new voter must catch up first, which can be slow.
 		nodeTimeout: maxServerTimeout, checkEvery: maxCheckPause,
 		decode: func(a *answer) error { return decodeJSON(a, into) },
 	}

@@ -20,7 +20,8 @@ type Op struct {
 	job     *Job
 	// invalid is the error of an operation that could not be built. Its other fields are zero.
 	invalid *Error
-	// params never change, and are nil in the zero Op alone. They are twice as large as the rest, and mostly noParams.
+	// params is immutable, and nil only in an invalid Op. It is a pointer because it is large and usually
+	// noParams.
 	*params
 }
 
@@ -124,7 +125,7 @@ func (op *Op) writtenKey() string {
 	return op.key
 }
 
-// check refuses what no server accepts. The operation is in so many transactions.
+// check validates the operation. txns is the number of enclosing transactions.
 func (op *Op) check(call string, txns int) *Error {
 	switch op.kind {
 	case opPut, opAdd, opTouch:

@@ -6,7 +6,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Which items an OpRange returns, and in which order.
+// Sorting and filtering options for OpRange.
 
 // SortByVersion sorts the results of OpRange by version instead of by key. Like the other SortBy
 // options, it sorts in ascending order unless Reverse is given, breaks ties by key, and takes
@@ -48,8 +48,8 @@ func NoLimit() SelectOption {
 	return SelectOption{func(p *params) { p.limit, p.hasLimit, p.noLimit = 0, false, true }}
 }
 
-// selection is an order other than that of the keys, and bounds for the items. The zero value is for
-// none; 0 is no bound, unless it was given as a maximum.
+// selection holds the sort order and revision bounds of an OpRange. The zero value selects all items in key
+// order.
 type selection struct {
 	sort                    trivetpb.RangeOp_Sort
 	minMod, maxMod          uint64
@@ -74,7 +74,7 @@ func (p *params) selected() selection {
 	return *p.selection
 }
 
-// checkRange refuses options of an OpRange that no server accepts, or that fit no item.
+// checkRange rejects OpRange options that are invalid or can match no item.
 func (p *params) checkRange(call string) *Error {
 	s := p.selected()
 	switch {
@@ -101,7 +101,7 @@ func (op *Op) rangeProto() *trivetpb.RangeOp {
 	}
 }
 
-// rangeOptionsJSON are the fields that only a range has in JSON, beside its keys.
+// rangeOptionsJSON holds the JSON fields that are specific to a range operation.
 type rangeOptionsJSON struct {
 	Limit             int    `json:"limit,omitempty"`
 	All               bool   `json:"all,omitempty"`
@@ -116,7 +116,7 @@ type rangeOptionsJSON struct {
 	MaxCreateRevision uint64 `json:"max_create_revision,omitempty"`
 }
 
-// sortNames are the names of the API.
+// sortNames maps sort orders to their names in the JSON API.
 var sortNames = map[trivetpb.RangeOp_Sort]string{
 	trivetpb.RangeOp_VERSION: "version", trivetpb.RangeOp_CREATE_REVISION: "create_revision",
 	trivetpb.RangeOp_MOD_REVISION: "mod_revision", trivetpb.RangeOp_VALUE: "value",

@@ -334,7 +334,7 @@ func WithIdempotencyKey(key string) IdempotencyOption {
 	return IdempotencyOption{func(p *params) { p.idempotencyKey, p.hasIdempotencyKey = key, true }}
 }
 
-// params is the combined options of one call.
+// params holds the combined options of one call.
 type params struct {
 	linearizable, bounded, session, stale, anyState bool
 	maxStaleness                                    time.Duration
@@ -345,8 +345,8 @@ type params struct {
 	limit                 int
 	keysOnly, reverse     bool
 	noLimit               bool
-	revisionTo            *uint64 // nil if nobody wants to know
-	// selection is nil for most operations. It is not changed once its Op is made.
+	revisionTo            *uint64 // set by RevisionTo
+	// selection is nil for most operations, and immutable once its Op is built.
 	selection *selection
 
 	condition condition
@@ -387,9 +387,8 @@ type params struct {
 // noParams is for a call without options. It must not be changed.
 var noParams params
 
-// paramsOf combines the options of a call; set applies one of them. The result must not be changed.
-// A call without options, which most are, allocates nothing: params would be on the heap, because
-// an option could be any function.
+// paramsOf combines a call's options by applying set to each. The result must not be modified. Without options
+// it returns noParams, to avoid an allocation: params escapes through the option functions.
 func paramsOf[Option any](opts []Option, set func(Option, *params)) *params {
 	if len(opts) == 0 {
 		return &noParams

@@ -5,37 +5,35 @@ import (
 	"unsafe"
 )
 
-// listPage is a part of a list.
+// listPage is one page of a list.
 //
-// It is kept in protobuf. When it arrives it is only checked, so that a malformed page fails as a
-// whole. Each item is made when its turn comes, in the caller's goroutine. The only copy is one of
-// the page's bytes, and keys and values point into that. Separate items, with a copy of each key
-// and value, were half of what a list cost its caller.
+// It stays in protobuf form. On arrival it is only validated, so that a malformed page fails as a whole. Items
+// are decoded lazily in the caller's goroutine, and their keys and values point into one copy of the page.
+// Copying each key and value separately was half the cost of a list.
 type listPage struct {
-	// blocks are copies of the message's fields; those with the number field are items. n is the
-	// number of items.
+	// blocks holds a copy of the message, split between fields. Items have the field number field, and there
+	// are n of them.
 	blocks   [][]byte
 	field    int
 	n        int
 	keysOnly bool
-	one      [1][]byte // memory for blocks: most pages have one
+	one      [1][]byte // backs blocks, since most pages have one
 
 	revision uint64
 	count    uint64
-	// more says that more items follow. next is how to ask for them, if the server has said it.
+	// more is set if further items follow. next is the cursor for them, if the server sent one.
 	more bool
 	next string
-	// last is the key of the last item that each has reached.
+	// last is the key of the last item visited.
 	last string
 }
 
-// pageBlock is the largest size of a block, because an item that is kept keeps its whole block. A
-// larger item has a block of its own. 32 KiB is the largest size class of Go's allocator.
+// pageBlock limits the size of a block, because a retained item keeps its whole block alive. A larger item gets
+// its own block. 32 KiB is the largest size class of Go's allocator.
 const pageBlock = 32 << 10
 
-// each calls visit with the items, in order, until visit returns false; then each returns false
-// too. It may be called only once, because the values then belong to the caller, who may change
-// them.
+// each calls visit for each item in order, and returns false as soon as visit does. Call it only once: the
+// caller owns the values and may modify them.
 func (p *listPage) each(visit func(Item) bool) bool {
 	for _, b := range p.blocks {
 		for len(b) > 0 {
@@ -55,9 +53,8 @@ func (p *listPage) each(visit func(Item) bool) bool {
 	return true
 }
 
-// inPlace returns the item, with its key and value in the memory that it was read from. Nothing
-// else may use that memory, except that the caller may change the value. A value has no capacity
-// beyond its length, and is not nil if it is empty.
+// inPlace returns the item without copying its key and value. The underlying memory must not be reused. The
+// value has no spare capacity, and is non-nil even if empty.
 func (it *rawItem) inPlace(keysOnly bool) Item {
 	it.Key = unsafe.String(unsafe.SliceData(it.key), len(it.key))
 	if !keysOnly {
@@ -68,7 +65,7 @@ func (it *rawItem) inPlace(keysOnly bool) Item {
 	return it.Item
 }
 
-// take checks the fields of b, of which those with the number itemField are items, and copies them.
+// take validates the message b and copies it into blocks. itemField is the field number of its items.
 func (p *listPage) take(b []byte, itemField int) error {
 	p.field, p.blocks = itemField, p.one[:0]
 	block := b // start of the current block
@@ -124,7 +121,7 @@ func protoPage(b []byte, keysOnly bool) (*listPage, error) {
 	return p, nil
 }
 
-// protoRange decodes a RangeResult, from a Result at the revision.
+// protoRange decodes a RangeResult that was read at revision.
 func protoRange(b []byte, revision uint64, keysOnly bool) (*listPage, error) {
 	p := &listPage{revision: revision, keysOnly: keysOnly}
 	if err := p.take(b, 1); err != nil {

@@ -32,12 +32,11 @@ const (
 	maxKeyBytes = 4096
 )
 
-// keyPath returns the path of a key, percent-encoded.
+// keyPath returns the percent-encoded path of a key.
 //
-// All bytes but the unreserved ones of RFC 3986 are encoded, and slashes, so that `carts/7` stays
-// readable in logs. But a proxy may "clean" a path with an empty, `.` or `..` segment. If the key
-// has such a segment, its slashes are encoded too, and so are the dots of a key that is only `.` or
-// `..`.
+// It escapes everything except RFC 3986's unreserved characters and slashes, so that `carts/7` stays readable
+// in logs. A proxy may normalize a path with an empty, `.` or `..` segment, so for such keys it also escapes
+// slashes, and the dots of the keys `.` and `..`.
 func keyPath(key string) string {
 	tidy := true
 	for segment := range strings.SplitSeq(key, "/") {
@@ -48,8 +47,7 @@ func keyPath(key string) string {
 	return kvPrefix + percentEncoded(key, tidy)
 }
 
-// escaped percent-encodes all bytes of a name, also slashes, for one segment of a path or a part of
-// a header.
+// escaped percent-encodes a name, including slashes, for use in a path segment or header.
 func escaped(name string) string { return percentEncoded(name, false) }
 
 func percentEncoded(text string, slashes bool) string {
@@ -76,8 +74,8 @@ func (q *queryOf) add(name, value string) {
 	*q = append(*q, name+"="+url.QueryEscape(value))
 }
 
-// addBytes adds a parameter whose value may be any bytes. If they are UTF-8 they are added as they
-// are, otherwise as base64, with 64 after the name.
+// addBytes adds a parameter with arbitrary bytes. A value that is not UTF-8 is sent in base64, with "64"
+// appended to the name.
 func (q *queryOf) addBytes(name, value string) {
 	if utf8.ValidString(value) {
 		q.add(name, value)

@@ -10,11 +10,10 @@ import (
 
 const (
 	// maxPoolName is the longest name of a pool, in characters.
-	maxPoolName = 64
-	// maxPartitions is the most partitions that a pool can have.
+	maxPoolName   = 64
 	maxPartitions = 4096
-	// drainPart is the longest that one request waits for the end of a drain. Waiting costs the
-	// node nothing, but with a longer wait the client would notice the loss of the node later.
+	// drainPart is the longest wait of one drain request. Waiting costs the member nothing, but a longer wait
+	// would delay detecting its failure.
 	drainPart = 20 * time.Second
 )
 
@@ -313,7 +312,7 @@ func (p *Pool) Undrain(ctx context.Context, id string) error {
 	})
 }
 
-// drain is Drain for the instance with this token; 0 is for any instance with the id.
+// drain is Drain for the instance with this token. Token 0 matches any instance with the ID.
 func (p *Pool) drain(ctx context.Context, id string, token uint64, wait time.Duration) (DrainStatus, error) {
 	until := time.Now().Add(wait)
 	for first := true; ; first = false {

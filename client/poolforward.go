@@ -16,18 +16,18 @@ import (
 
 var errNotOwner = errors.New("the instance does not own the partition")
 
-// forwarding is one attempt to have a request served by another instance. The owner is to get the
-// request, and the caller the answer, as if nobody were between them.
+// forwarding is one attempt to proxy a request to the partition's owner. It aims to be transparent in both
+// directions.
 type forwarding struct {
 	*routing
 	owner poolOwner
-	// streamed is nil if the body is kept.
+	// streamed is nil if the body is buffered.
 	streamed *routebody.Stream
-	// Either the answer begins or the wait for it is given up, whichever sets decided first.
+	// decided is set by whichever happens first: accepting the response or abandoning the wait for it.
 	decided atomic.Bool
-	// made says that ReverseProxy has come as far as making the request for the owner.
+	// made is set once ReverseProxy has built the outgoing request.
 	made bool
-	// answer is the owner's, once it is accepted.
+	// answer is set once the owner's response is accepted.
 	answer *http.Response
 }
 
@@ -49,9 +49,10 @@ func (t *routing) forward(owner poolOwner) bool {
 	case !f.made:
 		http.Error(t.w, "the request cannot be forwarded: "+err.Error(), http.StatusBadRequest)
 	case f.answer != nil && f.answer.Body == nil:
-		// The caller has gone during an upgrade. ReverseProxy has taken both connections, and closes them.
+		// The caller disconnected during an upgrade. ReverseProxy has taken over both connections and closes
+		// them.
 	case f.answer != nil:
-		// An upgrade has failed before that, and ReverseProxy leaves the owner's connection open.
+		// The upgrade failed before that takeover, and ReverseProxy leaves the owner's connection open.
 		_ = f.answer.Body.Close()
 		http.Error(t.w, "the connection could not be upgraded: "+err.Error(), http.StatusBadGateway)
 	case t.mayRepeat(err):
@@ -62,7 +63,7 @@ func (t *routing) forward(owner poolOwner) bool {
 	return true
 }
 
-// exchange sends the request and passes the answer on. After an error, no answer has been written.
+// exchange sends the request and relays the response. If it returns an error, no response has been written.
 func (f *forwarding) exchange() (failed error) {
 	ctx, cancel := context.WithCancelCause(f.r.Context())
 	defer cancel(nil)
@@ -79,9 +80,9 @@ func (f *forwarding) exchange() (failed error) {
 	switch {
 	case !f.body.Buffered():
 		request, f.streamed = routebody.StartStream(request)
-		proxy.FlushInterval = -1 // the caller may wait for the answer before it sends the rest
+		proxy.FlushInterval = -1 // the caller may wait for the response before sending the rest
 	case isIdempotent(f.r):
-		// If the owner hangs, the request waits only as long as that instance owns the partition.
+		// Stop waiting for a hung owner once it loses the partition.
 		f.m.mu.Lock()
 		replaced := f.m.routes.replaced(f.owner.partition, f.owner.token)
 		f.m.mu.Unlock()
@@ -91,7 +92,7 @@ func (f *forwarding) exchange() (failed error) {
 	return failed
 }
 
-// rewrite makes the request that goes to the owner.
+// rewrite builds the outgoing request.
 func (f *forwarding) rewrite(p *httputil.ProxyRequest) {
 	f.made = true
 	p.Out.URL = targetAsSent(p.In)
@@ -99,7 +100,7 @@ func (f *forwarding) rewrite(p *httputil.ProxyRequest) {
 	p.Out.Host = p.In.Host
 	p.Out.Header["X-Forwarded-For"] = p.In.Header["X-Forwarded-For"]
 	p.SetXForwarded()
-	// Keep what the load balancer has said about the caller.
+	// Preserve the load balancer's forwarding headers.
 	for _, name := range []string{"Forwarded", "X-Forwarded-Host", "X-Forwarded-Proto"} {
 		if said := p.In.Header[name]; len(said) > 0 {
 			p.Out.Header[name] = said
@@ -110,11 +111,11 @@ func (f *forwarding) rewrite(p *httputil.ProxyRequest) {
 		p.Out.Header.Set(ownerHeader, ownerHeaderValue(f.m.p.name, f.owner.partition, f.owner.token))
 	}
 	if len(p.Out.Trailer) > 0 && p.Out.Body != nil {
-		// HTTP/1 has trailers only behind chunks; a caller over HTTP/2 may have given a length too.
+		// HTTP/1 trailers require chunked encoding, but an HTTP/2 caller may also have sent a length.
 		p.Out.ContentLength, p.Out.TransferEncoding = -1, []string{"chunked"}
 	}
-	// The caller of a kept body has had its "100 Continue". For a streamed one the owner is asked,
-	// in lower case, so that the transport leaves the waiting to routebody.Stream.
+	// The caller of a buffered body already got its "100 Continue". For a streamed body, forward Expect in
+	// lower case, so that the transport ignores it and routebody.Stream does the waiting.
 	p.Out.Header.Del("Expect")
 	if f.streamed != nil {
 		p.Out.Header["expect"] = p.In.Header["Expect"]
@@ -122,15 +123,15 @@ func (f *forwarding) rewrite(p *httputil.ProxyRequest) {
 	}
 }
 
-// targetAsSent returns the path and query that the caller wrote. r.URL may have others: handlers around
-// Route change it, as they will again at the owner, and net/url spells some paths in its own way.
+// targetAsSent returns the path and query exactly as the caller sent them. r.URL may differ: net/url normalizes
+// some paths, and middleware may have rewritten it, as it will again at the owner.
 func targetAsSent(r *http.Request) *url.URL {
 	u, err := url.ParseRequestURI(r.RequestURI)
-	if err != nil || u.Opaque != "" { // the request is not a server's, or is a CONNECT to a host
+	if err != nil || u.Opaque != "" { // not a server request, or a CONNECT
 		own := *r.URL
 		return &own
 	}
-	// Opaque is sent as it is, unless it begins with two slashes. Only HTTP/2 lets spaces through.
+	// Opaque is sent verbatim unless it starts with two slashes. Only HTTP/2 requests can contain spaces.
 	path, _, _ := strings.Cut(r.RequestURI, "?")
 	if strings.HasPrefix(path, "/") && !strings.HasPrefix(path, "//") && !strings.Contains(path, " ") {
 		u.Opaque = path
@@ -139,7 +140,7 @@ func targetAsSent(r *http.Request) *url.URL {
 	return u
 }
 
-// accept prepares for passing the owner's answer on, or keeps it back with an error.
+// accept prepares to relay the owner's response, or rejects it with errNotOwner.
 func (f *forwarding) accept(a *http.Response) error {
 	refused := a.StatusCode == http.StatusMisdirectedRequest && a.Header.Get(notOwnerHeader) != ""
 	if refused || !f.decided.CompareAndSwap(false, true) {
@@ -151,11 +152,11 @@ func (f *forwarding) accept(a *http.Response) error {
 		delete(header, "Connection")
 		return nil
 	}
-	// Handlers around Route have run at both instances. Where both have set a header, the owner's counts.
+	// Middleware around Route has run on both instances. If both set a header, the owner's value wins.
 	for name, values := range a.Header {
 		switch name {
-		case "Content-Encoding": // what both encode is encoded twice
-		case "Set-Cookie": // the owner may have been told of a cookie that was made here
+		case "Content-Encoding": // keep both: the body is encoded twice
+		case "Set-Cookie": // keep local cookies unless the owner repeats them
 			header[name] = slices.DeleteFunc(slices.Clone(header[name]), func(v string) bool { return slices.Contains(values, v) })
 		default:
 			delete(header, name)
@@ -164,7 +165,7 @@ func (f *forwarding) accept(a *http.Response) error {
 	if len(header["Content-Type"])+len(a.Header["Content-Type"]) == 0 {
 		header["Content-Type"] = nil // or net/http would guess one
 	}
-	f.m.closeIfLeaving(f.w) // ReverseProxy clears the header after an answer of 1xx
+	f.m.closeIfLeaving(f.w) // ReverseProxy clears the header after a 1xx response
 	if f.streamed != nil {
 		f.streamed.OnResponse(f.w, f.r, a.StatusCode)
 	}

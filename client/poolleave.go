@@ -112,7 +112,7 @@ func (m *PoolMember) Drain(ctx context.Context) error {
 		status, err := m.p.drain(ctx, m.in.ID, token, max(timeLeft(ctx), time.Second))
 		switch {
 		case errors.Is(err, ErrPoolNotFound):
-			return nil // as above
+			return nil // it has already left
 		case err != nil:
 			return err
 		}
@@ -125,8 +125,7 @@ func (m *PoolMember) Drain(ctx context.Context) error {
 	return nil
 }
 
-// linger waits while load balancers and other instances that do not know of the drain yet may send
-// requests.
+// linger waits for load balancers and other instances to learn of the drain and stop sending requests.
 func (m *PoolMember) linger(ctx context.Context) {
 	if m.in.Linger > 0 && !m.followed(ctx) {
 		linger := time.NewTimer(m.in.Linger)
@@ -172,7 +171,7 @@ func (m *PoolMember) followed(ctx context.Context) bool {
 func (m *PoolMember) Leave(ctx context.Context) error {
 	drained := m.Drain(ctx)
 	m.end(context.Canceled)
-	m.running.Wait() // nothing renews the instance any more
+	m.running.Wait() // renewals have stopped
 	token := m.Token()
 	if token == 0 {
 		return drained

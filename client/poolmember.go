@@ -56,20 +56,20 @@ type PoolMember struct {
 	p  *Pool
 	in Instance
 
-	// life ends when the instance is out of the pool for good. Its cause is the reason.
+	// life is canceled when the membership ends permanently, with the reason as its cause.
 	life    context.Context
 	end     context.CancelCauseFunc
 	running sync.WaitGroup
-	// draining has room for one: the goroutine that fills it may drain, and use isDrained.
+	// draining is a semaphore of capacity 1. It serializes Drain and guards isDrained.
 	draining   chan struct{}
 	isDrained  bool
 	routing    sync.Once
 	lastRouted atomic.Pointer[time.Time] // when a request was last forwarded to it
-	// instanceChanged gets a value when the pool has changed something about this instance.
+	// instanceChanged is signaled when the pool changes this instance's state.
 	instanceChanged chan struct{}
 
-	// joinKey is the idempotency key of a request to join whose outcome is unknown, and joinSent is
-	// when that was first sent. They belong to the goroutine that joins.
+	// joinKey is the idempotency key of a join whose outcome is unknown, and joinSent is when it was first
+	// sent. The joining goroutine owns both.
 	joinKey  string
 	joinSent time.Time
 
@@ -83,18 +83,18 @@ type PoolMember struct {
 	renewNow, drainAgain bool
 	ttl                  time.Duration
 	handover             time.Duration
-	// confirmed is when the last successful renewal was sent. lastAsked is when the last answered
-	// request that asks what the instance owns was sent. expiryTimer ends ownerships that may have
-	// ended in the cluster.
+	// confirmed is the send time of the last successful renewal. lastAsked is the send time of the last
+	// successful request that returned this instance's partitions. expiryTimer ends ownerships that may have
+	// expired in the cluster.
 	confirmed, lastAsked time.Time
 	expiryTimer          *time.Timer
-	// revision: the last answer includes all changes up to this one.
+	// revision is the revision of the last response.
 	revision uint64
 	parts    []partition
 	routes   poolRoutes
 	// changed is closed, and replaced, when parts or routes have changed.
 	changed chan struct{}
-	// toRelease are the ownerships to release; releaseReady gets a value when there is one.
+	// toRelease queues ownerships for releasePartitions, which releaseReady wakes.
 	toRelease    []*tenure
 	releaseReady chan struct{}
 }
@@ -197,8 +197,7 @@ type joinedJSON struct {
 	} `json:"partitions"`
 }
 
-// putInstance sends the pool this instance's entry. Without a token it is a request to join; with
-// one it renews the instance.
+// putInstance joins the pool if token is 0, and otherwise renews the instance.
 func (m *PoolMember) putInstance(ctx context.Context, token uint64, nodeTimeout time.Duration) (doc joinedJSON, err error) {
 	path := "/instances/" + escaped(m.in.ID)
 	r := m.p.request("join", http.MethodPut, path)
@@ -231,8 +230,8 @@ func (j *joinedJSON) check() error {
 	return nil
 }
 
-// join joins the pool. If the outcome of the last attempt is unknown, it repeats that request. The
-// first one may have been applied, so the instance's ttl counts from when that was sent.
+// join joins the pool. If the previous join's outcome is unknown, it retries with the same idempotency key. The
+// first request may have been applied, so the TTL counts from its send time.
 func (m *PoolMember) join(ctx context.Context) error {
 	if m.joinKey == "" {
 		m.joinKey, m.joinSent = randomKey(), time.Now()
@@ -249,7 +248,7 @@ func (m *PoolMember) join(ctx context.Context) error {
 	defer m.mu.Unlock()
 	m.token, m.lease = doc.Token, doc.Lease
 	m.drained = m.drained || doc.State != string(InstanceReady) // joining under a hold does not close leaving
-	m.lastAsked = m.joinSent                                    // before that, the instance did not exist and could not be asked for anything
+	m.lastAsked = m.joinSent                                    // no partition can have been requested from the instance before it existed
 	m.renewed(m.joinSent, &doc)
 	return nil
 }
@@ -262,21 +261,21 @@ func (m *PoolMember) interval() time.Duration {
 	return min(m.ttl, m.handover) / 3
 }
 
-// renewed records a successful renewal and what its answer says.
+// renewed records a successful renewal and its response. The caller must hold mu.
 func (m *PoolMember) renewed(sent time.Time, doc *joinedJSON) {
 	m.confirmed, m.ttl = sent, time.Duration(doc.TTL)
 	m.recordAnswer(sent, doc)
 }
 
-// watchInstance notices changes to what this instance owns. It watches the instance's key in the
-// pool, whose value has the number of its partitions and their greatest token.
+// watchInstance signals changes to this instance's partitions. It watches the instance's key, whose value
+// includes their number and highest token.
 func (m *PoolMember) watchInstance() {
 	missing := true
 	for f := range m.p.c.followKeys(m.life, Key(m.p.key("instances/"+m.in.ID))) {
 		changed := false
 		m.mu.Lock()
 		switch f.Kind {
-		case FrameReset: // the known state was replaced by another one
+		case FrameReset: // the watch is resynchronizing
 			m.revision, missing = 0, true
 		case FrameItems:
 			changed, missing = f.Items[0].ModRevision > m.revision, false
@@ -312,7 +311,7 @@ func (m *PoolMember) refresh(ctx context.Context) (renew bool) {
 	return m.renewNow
 }
 
-// keepAlive renews the instance, and joins again if the pool has forgotten it.
+// keepAlive renews the instance, and rejoins if it has expired.
 func (m *PoolMember) keepAlive() {
 	renewalLoop{
 		ttl: func() time.Duration { return 3 * m.interval() },
@@ -359,8 +358,8 @@ func (m *PoolMember) renew() {
 	}
 }
 
-// rejoin joins again, unless another process has taken the instance's ID or address meanwhile: the
-// two would replace each other forever. If the pool does not exist, a later call tries again.
+// rejoin joins again, unless another process has taken the instance's ID or address, since the two would
+// replace each other forever. If the pool does not exist, a later call retries.
 func (m *PoolMember) rejoin(ctx context.Context) {
 	m.mu.Lock()
 	stopping := m.stopping
@@ -386,7 +385,7 @@ func (m *PoolMember) rejoin(ctx context.Context) {
 	_ = m.join(ctx) // if this fails, the next call tries again
 }
 
-// stop ends the member's life and its ownerships.
+// stop ends the membership and all its ownerships.
 func (m *PoolMember) stop(cause error) {
 	m.expiryTimer.Stop()
 	if m.end != nil {

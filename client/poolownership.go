@@ -79,8 +79,8 @@ func (m *PoolMember) Owner(ctx context.Context, key string) (*Ownership, bool) {
 	return o, true
 }
 
-// use adds a user of the partition. The ownership's context ends with ctx, and with until. The
-// caller must hold mu.
+// use registers a user of the partition. The ownership's context ends when either ctx or until does. The caller
+// must hold mu.
 func (m *PoolMember) use(ctx context.Context, t *tenure, until context.Context) *Ownership {
 	t.users++
 	o := &Ownership{m: m, t: t}
@@ -136,34 +136,35 @@ func (m *PoolMember) nextAssigned(ctx context.Context, given map[int]*tenure) (*
 	return nil, m.changed
 }
 
-// partition is what a member knows about one partition.
+// partition is this instance's record of one partition.
 type partition struct {
-	token    uint64  // of its last ownership
-	own      *tenure // nil if it does not own the partition
-	released bool    // the member has released that ownership
+	token    uint64  // of this instance's latest ownership
+	own      *tenure // nil if not currently owned
+	released bool    // that ownership has been released
 }
 
-// tenure is one ownership of a partition by this member.
+// tenure is one period during which this instance owns a partition.
 type tenure struct {
 	partition int
 	token     uint64
-	// confirmed is the latest time at which the pool had certainly not asked for the partition. At
-	// least a handover passes from then on before another instance can own it.
+	// confirmed is the latest time at which the pool had certainly not requested a release. No other instance
+	// can own the partition until one handover period later.
 	confirmed time.Time
-	// releasing: the pool has asked the member to release the partition.
+	// releasing is set once the pool has requested a release.
 	releasing bool
 	// requestedBy is a revision at which the pool had asked for it, or 0. unusedAt is when it was queued
 	// for release. Both belong to releasePartitions once it is queued.
 	requestedBy uint64
 	unusedAt    time.Time
 	users       int // how many Ownerships are not Done
-	// assigned ends when the pool asks for the partition, owned when another instance may own it.
+	// assigned is canceled when the pool requests a release, and owned when another instance may own the
+	// partition.
 	assigned, owned       context.Context
 	endAssigned, endOwned context.CancelCauseFunc
 }
 
-// expiry returns when another instance may own the partition, less a margin: a handover after it
-// was asked for, or when this instance's lease may end.
+// expiry returns the earliest time at which another instance may own the partition, less a margin: the end of
+// the handover period or of this instance's lease, whichever comes first.
 func (m *PoolMember) expiry(t *tenure) time.Time {
 	asked := t.confirmed.Add(m.handover - margin(m.handover))
 	gone := m.confirmed.Add(m.ttl - margin(m.ttl))
@@ -173,7 +174,7 @@ func (m *PoolMember) expiry(t *tenure) time.Time {
 	return gone
 }
 
-// addTenure records a new ownership of this member, which was confirmed at that time.
+// addTenure records a new ownership, ending any earlier one of the same partition.
 func (m *PoolMember) addTenure(i int, token uint64, confirmed time.Time) {
 	part := &m.parts[i]
 	if part.own != nil {
@@ -216,7 +217,7 @@ func (m *PoolMember) startRelease(t *tenure) {
 	}
 }
 
-// releaseIfUnused releases the partition if it was asked for and nobody uses it.
+// releaseIfUnused queues the partition for release if that was requested and it has no users.
 func (m *PoolMember) releaseIfUnused(t *tenure) {
 	part := &m.parts[t.partition]
 	if !t.releasing || t.users > 0 || part.own != t {
@@ -228,11 +229,11 @@ func (m *PoolMember) releaseIfUnused(t *tenure) {
 	notify(m.releaseReady)
 }
 
-// recordAnswer records what the pool says about this instance. asked is when the request was sent:
-// the answer is no older than that. Answers are recorded in the order of their requests.
+// recordAnswer updates the ownerships from a response. asked is the request's send time, so the response is at
+// least that recent. Responses must be recorded in request order.
 func (m *PoolMember) recordAnswer(asked time.Time, doc *joinedJSON) {
 	m.handover, m.revision = time.Duration(doc.Handover), doc.revision
-	if doc.Count != len(m.parts) { // it is another pool, unless this is the first answer
+	if doc.Count != len(m.parts) { // first response, or the pool was recreated
 		m.loseAll(errOwnershipLost)
 		m.parts = make([]partition, doc.Count)
 	}
@@ -276,7 +277,7 @@ func (m *PoolMember) recordAnswer(asked time.Time, doc *joinedJSON) {
 	m.resetExpiryTimer()
 }
 
-// resetExpiryTimer sets the timer of expire to when the next ownership may end.
+// resetExpiryTimer schedules expire for the earliest expiry of an ownership.
 func (m *PoolMember) resetExpiryTimer() {
 	next := time.Time{}
 	for i := range m.parts {

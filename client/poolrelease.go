@@ -94,7 +94,7 @@ func (m *PoolMember) release(batch []*tenure) error {
 		all = append(all, ownership{t.partition, t.token})
 	}
 	r := m.p.request("release partitions of", http.MethodPost, "/release")
-	r.write, r.idempotent = true, true // the tokens make that safe
+	r.write, r.idempotent = true, true // the fencing tokens make retries safe
 	r.setJSON(map[string]any{"partitions": all})
 	var doc struct {
 		Released *int `json:"released"`

@@ -8,15 +8,15 @@ import (
 	"trivet/trivetpb"
 )
 
-// The requests about a pool, and the JSON documents of their answers.
+// Pool requests and their JSON responses.
 
-// request makes a request about the pool. behind is the path after the pool's name. what describes
-// the call, up to the words "pool NAME".
+// request returns a request for the pool's path followed by behind. Errors describe it as what, followed by
+// "pool NAME".
 func (p *Pool) request(what, method, behind string) *request {
 	return &request{op: what + " pool " + shown(p.name), method: method, path: poolsPath + "/" + escaped(p.name) + behind}
 }
 
-// write is request for a write that must be applied once, however often it is sent.
+// write is like request, but adds an idempotency key so that the write is applied at most once.
 func (p *Pool) write(what, method, behind string) *request {
 	r := p.request(what, method, behind)
 	r.write = true
@@ -24,8 +24,7 @@ func (p *Pool) write(what, method, behind string) *request {
 	return r
 }
 
-// do sends a request about the pool. The answer is a JSON document, which is decoded into doc and
-// then checked.
+// do sends a pool request, decodes the JSON response into doc and validates it with check.
 func (p *Pool) do(ctx context.Context, r *request, doc any, check func() error) error {
 	if e := checkPoolName(r.op, p.name); e != nil {
 		return e
@@ -57,7 +56,7 @@ func checkPoolName(op, name string) *Error {
 	return nil
 }
 
-// setJSON makes v, which must have a JSON form, the request's body.
+// setJSON sets the request body to v, which must be encodable as JSON.
 func (r *request) setJSON(v any) {
 	r.contentType = jsonType
 	r.body, _ = json.Marshal(v)

@@ -12,18 +12,18 @@ import (
 )
 
 const (
-	// routeHeader is in forwarded requests. It has the token of the ownership for which they were
-	// forwarded.
+	// routeHeader marks a forwarded request. Its value is the fencing token of the ownership that the sender
+	// targeted.
 	routeHeader = "Trivet-Routed"
-	// notOwnerHeader is in the answer of an instance that does not own the partition (any more) and
-	// has done nothing.
+	// notOwnerHeader marks the response of an instance that does not own the partition and has not processed
+	// the request.
 	notOwnerHeader = "Trivet-Not-Owner"
 	// ownerHeader gives an owner the guard for its writes.
 	ownerHeader = "Trivet-Owner"
-	// routeRetry is how soon an owner that does not answer is tried again if no other is known.
+	// routeRetry is the delay before retrying an unresponsive owner if no new owner is known.
 	routeRetry = 50 * time.Millisecond
-	// routeQuiet: if no request was forwarded to a leaving instance for this long, the others know
-	// that it is leaving.
+	// routeQuiet is how long a leaving instance must receive no forwarded request before it assumes that its
+	// peers know of the drain.
 	routeQuiet = 250 * time.Millisecond
 )
 
@@ -58,7 +58,7 @@ func OwnershipOf(ctx context.Context) *Ownership {
 // five seconds longer than the pool's TTL or handover time, and at least 15 seconds. It then gets 503.
 func (m *PoolMember) Route(next http.Handler, key func(*http.Request) string) http.Handler {
 	transport := newInstanceTransport()
-	transport.DisableCompression = true // only the caller asks for an encoding
+	transport.DisableCompression = true // only the caller may request an encoding
 	// A leaving instance may close its connections at any moment, so each request to it gets a new
 	// one.
 	fresh := transport.Clone()
@@ -99,14 +99,14 @@ func ownerHeaderValue(pool string, partition int, token uint64) string {
 	return pool + "/" + strconv.Itoa(partition) + "=" + strconv.FormatUint(token, 10)
 }
 
-// closeIfLeaving has the connection closed after the answer if this instance is leaving.
+// closeIfLeaving sets "Connection: close" if this instance is draining.
 func (m *PoolMember) closeIfLeaving(w http.ResponseWriter) {
 	if m.Drained() {
 		w.Header().Set("Connection", "close")
 	}
 }
 
-// routing is one request on its way to the owner.
+// routing is the state of one request being routed to its owner.
 type routing struct {
 	m    *PoolMember
 	next http.Handler
@@ -146,7 +146,7 @@ func (t *routing) serve() {
 	}
 }
 
-// serveAs serves the request here.
+// serveAs serves the request locally under the given ownership.
 func (t *routing) serveAs(own *Ownership) {
 	r := t.r
 	if t.body != nil {
@@ -155,11 +155,11 @@ func (t *routing) serveAs(own *Ownership) {
 	t.next.ServeHTTP(t.w, r.WithContext(context.WithValue(own.Context(), ownershipKey{}, own)))
 }
 
-// handOn forwards or refuses a request that this instance cannot serve. It returns false if the
-// request should wait for news about the owner.
+// handOn forwards or rejects a request that this instance cannot serve. It returns false if the request should
+// wait for an ownership change.
 //
-// A former owner refuses a request, so that the sender tries the next owner. If the sender may be
-// unable to send the body again, the former owner forwards it instead, until it has left the pool.
+// A former owner rejects a forwarded request, so that the sender tries the next owner. If the sender may be
+// unable to resend the body, the former owner forwards it instead, until it has left the pool.
 func (t *routing) handOn(owner poolOwner) bool {
 	from := t.r.Header.Get(routeHeader)
 	if from == "" {
@@ -168,9 +168,9 @@ func (t *routing) handOn(owner poolOwner) bool {
 	token, _ := strconv.ParseUint(from, 10, 64)
 	switch {
 	case owner.token < token || owner.token == token && owner.mine:
-		return false // the sender knows more than this instance so far
+		return false // the sender's view is newer
 	case routebody.MayBeStreamed(t.r) && t.m.life.Err() == nil:
-		// With each step the token grows, so no request goes in a circle.
+		// The token increases with each hop, which prevents forwarding loops.
 		return owner.token > token && owner.address != "" && t.forward(owner)
 	}
 	t.w.Header().Set(notOwnerHeader, "true")

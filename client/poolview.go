@@ -33,13 +33,13 @@ type instanceView struct {
 	Releasing int           `json:"releasing"`
 }
 
-// routeView is the owner of a partition; the zero value is for none.
+// routeView describes a partition's owner. The zero value means unowned.
 type routeView struct {
 	owner          string
 	token          uint64
 	releasing      bool
 	releasingSince time.Time
-	// replaced is closed when another ownership replaces this one; nil if nobody waits for that.
+	// replaced is closed when this ownership ends. It is created on demand.
 	replaced chan struct{}
 }
 
@@ -166,7 +166,7 @@ func (v *poolRoutes) apply(c poolChange) (instances []string) {
 	return instances
 }
 
-// update records the value of one of the pool's keys; a deleted one has an empty value.
+// update applies the new value of one of the pool's keys. An empty value means deleted.
 func (v *poolRoutes) update(name string, value []byte) {
 	kind, id, _ := strings.Cut(name, "/")
 	switch kind {
@@ -236,7 +236,7 @@ type poolOwner struct {
 	leaving   bool
 	partition int
 	token     uint64
-	// mine: this member owns the partition and was not asked to release it.
+	// mine is set if this instance owns the partition and has not been asked to release it.
 	mine bool
 }
 
@@ -256,7 +256,7 @@ func (m *PoolMember) ownerOf(key string) (poolOwner, <-chan struct{}) {
 		}
 	}
 	if part := &m.parts[i]; part.token >= o.token {
-		// What the member knows about itself is newer.
+		// This instance's own record is at least as recent as the view.
 		o = poolOwner{token: part.token, mine: part.own != nil && !part.own.releasing}
 	}
 	o.partition = i

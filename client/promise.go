@@ -10,7 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Limits of the servers. Those of the first release accept a ttl of at most a day, and say so.
+// Server limits. Members of the first release reject a TTL above one day themselves.
 const (
 	minTTL = time.Second
 	maxTTL = 10 * 365 * 24 * time.Hour
@@ -18,19 +18,18 @@ const (
 	maxIdempotencyKey = 128
 	// maxLockName is the longest name of a lock, in bytes.
 	maxLockName = 1024
-	// maxGuards is the most guards of one write.
+	// maxGuards is the maximum number of guards on a write.
 	maxGuards = 16
 )
 
-// addPromises checks the guards and the idempotency key of the options, and adds them to the
-// request.
+// addPromises validates the guards and the idempotency key, and adds them as headers.
 func (r *request) addPromises(p *params) *Error {
 	if e := p.checkGuards(r.op); e != nil {
 		return e
 	}
 	for _, g := range p.guards {
-		// One header line for each guard. The name is encoded as in a path, so that a comma in it
-		// cannot start another guard.
+		// Each guard gets its own header line. Lock names are percent-encoded, so that a comma cannot start
+		// another guard.
 		token := "=" + strconv.FormatUint(g.token, 10)
 		if g.pool != "" {
 			r.addHeader("Trivet-Owner", g.pool+"/"+strconv.Itoa(g.partition)+token)
@@ -48,8 +47,8 @@ func (r *request) addPromises(p *params) *Error {
 	return nil
 }
 
-// checkGuards refuses guards that no server accepts. The client must do that, because a node
-// refuses a whole batch for the wrong guards of one call.
+// checkGuards validates guards before they are sent, because a member rejects a whole batch if one call's
+// guards are invalid.
 func (p *params) checkGuards(op string) *Error {
 	if len(p.guards) > maxGuards {
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "a write may have at most %d guards, got %d", maxGuards, len(p.guards))
@@ -70,7 +69,7 @@ func (p *params) checkGuards(op string) *Error {
 	return nil
 }
 
-// check refuses a name that no lock and no partition can have.
+// check validates the guard's lock name or partition.
 func (g guard) check(op string) *Error {
 	switch {
 	case g == guard{}:
@@ -85,7 +84,7 @@ func (g guard) check(op string) *Error {
 	return checkPoolName(op, g.pool)
 }
 
-// guarding describes what the guard is on.
+// guarding names the guarded lock or partition, for errors.
 func (g guard) guarding() string {
 	if g.pool != "" {
 		return "partition " + strconv.Itoa(g.partition) + " of the pool " + shown(g.pool)
@@ -100,7 +99,7 @@ func (r *request) addHeader(name, value string) {
 	r.header[name] = append(r.header[name], value)
 }
 
-// addLease adds the lease or the ttl of the key.
+// addLease validates the key's lease or expiry options and adds them to the query.
 func (p *params) addLease(op string, q *queryOf) *Error {
 	if e := p.checkLease(op); e != nil {
 		return e
@@ -118,7 +117,7 @@ func (p *params) addLease(op string, q *queryOf) *Error {
 	return nil
 }
 
-// checkLease refuses an invalid lease or ttl.
+// checkLease rejects an invalid lease, expiry time or TTL.
 func (p *params) checkLease(op string) *Error {
 	switch {
 	case p.hasLease && p.lease == 0:
@@ -165,6 +164,6 @@ func checkLockName(op, name string) *Error {
 	return nil
 }
 
-// replayed reports whether this is the answer to an earlier attempt, or to an earlier call with the
-// same idempotency key.
+// replayed reports whether this is the cached result of an earlier attempt, or of an earlier call with the same
+// idempotency key.
 func (a *answer) replayed() bool { return a.header.Get("Trivet-Replayed") == "true" }

@@ -9,17 +9,17 @@ import (
 	"trivet/trivetpb"
 )
 
-// Decoding of items, pages and watch frames from protobuf (trivet.proto), field by field. The
-// generated code would make a message for each item and copy its bytes one by one, which would be
-// most of the cost of a list or a watch. Unknown fields are from a newer server, and are skipped.
+// Hand-written protobuf decoding of items and watch frames (trivet.proto). The generated code allocates a
+// message per item and copies each field separately, which would dominate the cost of a list or watch. Unknown
+// fields are skipped.
 //
-// Decoded data never points into the buffer that it was decoded from, because that is used again.
-// The keys and values of a page or a frame are copied together: see arena.
+// Decoded data never aliases the input buffer, which is reused. The keys and values of a frame are copied into
+// an arena.
 
 var errMalformed = errors.New("malformed protobuf message")
 
-// protoField reads the next field of b: its number, and the integer or the bytes that it has. ok is
-// false if b is malformed.
+// protoField reads the next field of b, and returns its field number and its varint or bytes. The field number
+// is negated for fixed-size wire types. ok is false if b is malformed.
 func protoField(b []byte) (field int, number uint64, data, rest []byte, ok bool) {
 	tag, n := uvarint(b)
 	if n <= 0 || tag>>3 == 0 || tag>>3 > 1<<29 {
@@ -52,8 +52,7 @@ func protoField(b []byte) (field int, number uint64, data, rest []byte, ok bool)
 	return 0, 0, nil, nil, false
 }
 
-// uvarint is binary.Uvarint, but faster: numbers of one byte, as most are, return at once, and
-// those of up to four need no loop.
+// uvarint is binary.Uvarint with fast paths for one byte, the common case, and for up to four bytes.
 func uvarint(b []byte) (uint64, int) {
 	if len(b) > 0 && b[0] < 0x80 {
 		return uint64(b[0]), 1
@@ -65,8 +64,7 @@ func longUvarint(b []byte) (uint64, int) {
 	const highs = 0x80808080
 	if len(b) >= 4 {
 		x := binary.LittleEndian.Uint32(b)
-		// The last byte is the first one whose high bit is not set. The bytes after it are masked
-		// out.
+		// The varint ends at the first byte whose high bit is clear. Mask out the bytes after it.
 		if last := bits.TrailingZeros32(^x & highs); last < 32 {
 			x &= 1<<(last+1) - 1
 			return uint64(x&0x7f | x>>1&(0x7f<<7) | x>>2&(0x7f<<14) | x>>3&(0x7f<<21)), last/8 + 1
@@ -75,15 +73,13 @@ func longUvarint(b []byte) (uint64, int) {
 	return binary.Uvarint(b)
 }
 
-// arena is memory for the keys and values of one answer. A value belongs to its caller, who may
-// change it and append to it, so it shares no bytes and has no capacity beyond its length. Keys are
-// separate: they are strings, whose memory must never be written again.
+// arena allocates the keys and values of one response. The caller may modify or append to a value, so values do
+// not overlap and have no spare capacity. Keys are stored separately, because they back immutable strings.
 //
-// The memory is divided into blocks. So a caller that keeps one item of many keeps a block, not
-// everything.
+// Memory is allocated in blocks, so retaining one item retains only its blocks.
 type arena struct {
 	keys, values []byte
-	// left is at least the size of the values still to come, if that is known.
+	// left is an upper bound on the size of the remaining values, if known.
 	left int
 }
 
@@ -104,10 +100,10 @@ func (a *arena) key(b []byte) string {
 	}
 	at := len(a.keys)
 	a.keys = append(a.keys, b...)
-	return unsafe.String(&a.keys[at], len(b)) // nothing writes there again
+	return unsafe.String(&a.keys[at], len(b)) // these bytes are never written again
 }
 
-// value copies a value. The copy is not nil if the value is empty.
+// value copies a value. The copy is non-nil even if empty.
 func (a *arena) value(b []byte) []byte {
 	if len(b) > arenaBlock/4 {
 		return append(make([]byte, 0, len(b)), b...)
@@ -129,11 +125,11 @@ type rawItem struct {
 // plainItemTags has a bit for the tag of each field that every item has.
 const plainItemTags uint64 = 1<<(1<<3|2) | 1<<(2<<3|2) | 1<<(3<<3) | 1<<(4<<3) | 1<<(5<<3)
 
-// read decodes an item. lacks says which required field is missing; nil if none is.
+// read decodes an item. err reports malformed data, and lacks reports a missing required field.
 func (it *rawItem) read(b []byte) (err, lacks error) {
 	for len(b) > 0 {
-		// The fast path. The required fields have tags of one byte, and lengths or numbers that
-		// mostly take one or two. With protoField alone, reading an item would take twice as long.
+		// Fast path: required fields have one-byte tags, and usually varints of one or two bytes. Using only
+		// protoField would take twice as long.
 		if tag := b[0]; tag < 64 && plainItemTags>>tag&1 != 0 && len(b) > 1 {
 			number, n := uint64(b[1]), 1
 			if number >= 0x80 {
@@ -173,10 +169,10 @@ func (it *rawItem) read(b []byte) (err, lacks error) {
 		b = rest
 		// protoField negates the numbers of fields of a fixed size.
 		if n := max(field, -field); n <= 6 && (field < 0 || (n <= 2) != (data != nil)) {
-			return errMalformed, nil // it has the wrong wire type
+			return errMalformed, nil // wrong wire type
 		}
 		switch field {
-		case 1: // in a tag with more bytes than needed
+		case 1: // reached only with an overlong tag encoding
 			it.key = data
 		case 2:
 			it.value = data
@@ -201,7 +197,7 @@ func (it *rawItem) read(b []byte) (err, lacks error) {
 
 var errNoRevisions = missing("mod_revision, create_revision or version")
 
-// whole copies key and value into an arena.
+// whole returns the item with its key and value copied into the arena.
 func (it *rawItem) whole(a *arena, keysOnly bool) Item {
 	it.Key = a.key(it.key)
 	if !keysOnly {
@@ -210,15 +206,14 @@ func (it *rawItem) whole(a *arena, keysOnly bool) Item {
 	return it.Item
 }
 
-// The sizes of the shortest valid item and event, with tag and length. Something shorter is not
-// one, and gets no memory. So a frame takes at most a few times its own size in memory, whatever it
-// claims to have.
+// Minimum encoded sizes of a valid item and event, including tag and length. They bound preallocation, so that
+// a malformed frame cannot take more than a small multiple of its size in memory.
 const (
 	leastItem  = 2 + 3 + 3*2
 	leastEvent = 2 + 2 + 3 + 2
 )
 
-// protoItems decodes the n items that b has in a field. b must be well-formed.
+// protoItems decodes the n items of b that have the field number in. b must be well-formed.
 func protoItems(b []byte, in, n int) ([]Item, error) {
 	items := make([]Item, 0, min(n, len(b)/leastItem))
 	var mem arena

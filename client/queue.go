@@ -26,7 +26,7 @@ import (
 //	queues/NAME/settings/…   whether the queue is paused, and its retention
 const queuesPrefix = "queues/"
 
-// maxQueueName leaves room for the rest of the keys.
+// maxQueueName leaves room for the other components of a queue's keys.
 const maxQueueName = 1024
 
 // Queue is a FIFO job queue with at-least-once delivery, shared by any number of workers. Create one

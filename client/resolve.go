@@ -10,33 +10,32 @@ import (
 	"trivet/trivetpb"
 )
 
-// ticket identifies a write of unknown outcome, so that Resolve can find out what became of it. The
-// *Error of the write has it.
+// ticket identifies a write whose outcome is unknown, for Resolve. It is attached to the write's *Error.
 type ticket struct {
 	session *session
 	seq     uint64
-	// kind, key and keys are the call's.
+	// kind, key and keys are copied from the call.
 	kind callKind
 	key  string
 	keys KeyRange
-	// ops are the operations of both branches of a txn, which its caller sets.
+	// ops holds the operations of both branches of a transaction. See setOps.
 	ops []Op
 
-	// heldSince belongs to the session.
+	// heldSince is guarded by the session's mu.
 	heldSince time.Time
 
 	mu sync.Mutex
-	// known: the outcome is known. result is the answer if the write was applied, err the reason if
-	// it failed. Neither is set if the write never arrived.
+	// known is set once the outcome is known. result is then set if the write was applied, err if it was
+	// rejected, and neither if it never arrived.
 	known    bool
 	result   *trivetpb.Result
 	timeline *timeline // of result
 	err      *Error
-	// lost: the outcome is unknown and will stay so.
+	// lost is set once the outcome can no longer be determined.
 	lost bool
 }
 
-// ensureTicket returns the call's ticket, and makes it if there is none.
+// ensureTicket returns the call's ticket, creating it if necessary.
 func (a *call) ensureTicket() *ticket {
 	if t := a.ticket.Load(); t != nil {
 		return t
@@ -45,15 +44,15 @@ func (a *call) ensureTicket() *ticket {
 	return a.ticket.Load()
 }
 
-// record records what became of a call that was canceled.
+// record stores the outcome of a canceled call, if it is known.
 func (t *ticket) record(a *call) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
 	case t.known:
 	case t.kind == txnCall && a.err != nil && a.err.Code == "precondition_failed":
-		// This is the probe's answer: the write arrived after it. It cannot be the write's own,
-		// because no operation of a txn has a condition.
+		// This is the probe's cached result, so the write arrived after the probe. It cannot be the write's
+		// own, because operations in a transaction have no preconditions.
 		t.known = true
 	case a.result != nil:
 		t.known, t.result, t.timeline = true, a.result, a.timeline
@@ -64,7 +63,6 @@ func (t *ticket) record(a *call) {
 	}
 }
 
-// setOps sets the operations of a txn.
 func (t *ticket) setOps(ops []Op) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -94,7 +92,7 @@ func (t *ticket) isKnown() bool {
 	return t.known
 }
 
-// giveUp records that the seq is no longer held back.
+// giveUp records that the seq is no longer held, so the write cannot be resolved.
 func (t *ticket) giveUp() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -146,7 +144,7 @@ func (c *Client) Resolve(ctx context.Context, err error) (Resolution, error) {
 	result, tl, node, e := c.probe(ctx, op, t)
 	if e != nil {
 		if res, unknown := t.answer(op, failed.Node); unknown == nil && res != nil {
-			return *res, nil // the write's own answer has arrived meanwhile
+			return *res, nil // the write's own response arrived meanwhile
 		}
 		return Resolution{}, e
 	}
@@ -163,7 +161,7 @@ func (r *Resolution) or() Resolution {
 	return *r
 }
 
-// orNil returns e as an error.
+// orNil converts e to an error, avoiding a non-nil interface that holds a nil pointer.
 func (e *Error) orNil() error {
 	if e == nil {
 		return nil
@@ -171,7 +169,7 @@ func (e *Error) orNil() error {
 	return e
 }
 
-// answer returns what is known about the write; nil, nil if the cluster must be asked.
+// answer returns the write's resolution, an error if it is lost, or nil, nil if a probe is needed.
 func (t *ticket) answer(op, node string) (*Resolution, *Error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -189,7 +187,7 @@ func (t *ticket) answer(op, node string) (*Resolution, *Error) {
 	return nil, nil
 }
 
-// setOutcome records the answer to the probe.
+// setOutcome records the result that the probe returned.
 func (t *ticket) setOutcome(op, node string, tl *timeline, result *trivetpb.Result) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -206,22 +204,20 @@ func (t *ticket) setOutcome(op, node string, tl *timeline, result *trivetpb.Resu
 	}
 }
 
-// The probe. A session answers a repeated seq with the first answer that it gave for it, and does
-// not check that the command is the same. So the client sends a command that changes nothing, with
-// the seq of the write in question. There are two cases. If the write was applied before, the
-// answer is the write's. If not, the probe now has the seq; should the write still arrive, it
-// counts as a repeat, gets the probe's answer and is never applied. Both answers are final. The seq
-// must not be acknowledged before that (session.hold): after an ack the cluster could not tell one
-// case from the other.
+// Probing
 //
-// The client must be able to tell the probe's own answer from the write's, even if the probe is
-// repeated and its answer comes as a replay. So the probe for a txn is a deletion whose condition
-// fails, because no operation of a txn has a condition; and the probe for any other write is a txn.
-// The probe must be a write, because reads are answered without looking at the seq. Hence a
-// deletion that is never carried out, of the write's own keys, for which the caller has the
-// permission.
+// A session returns the cached result for a duplicate seq, without comparing commands. To resolve a write, the
+// client therefore sends a no-op command, the probe, with the write's seq. If the write was applied, the probe
+// gets the write's result. Otherwise the probe consumes the seq, and a late write is treated as a duplicate and
+// never applied. Either outcome is final. The seq must stay unacknowledged until then (session.hold), or the
+// cluster would discard the result.
+//
+// The probe's own result must be distinguishable from the write's, even when it is replayed. So a transaction
+// is probed with a delete whose precondition fails, which cannot happen inside a transaction, and any other
+// write is probed with a transaction. The probe must be a write, because reads bypass deduplication. It targets
+// the write's own keys, for which the caller has permission.
 
-// neverRevision is a revision that no key has: the cluster's revisions end there.
+// neverRevision is the upper limit on revisions, which no key reaches.
 const neverRevision = maxNumber
 
 func (t *ticket) probe() *trivetpb.Op {
@@ -247,8 +243,7 @@ func (t *ticket) probe() *trivetpb.Op {
 		}
 	}
 	return &trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: &trivetpb.TxnOp{
-		// Both compare the same key, so that they contradict each other: it exists, and it does
-		// not.
+		// The comparisons contradict each other, so the delete never runs.
 		If: []*trivetpb.Compare{
 			{Key: key, Target: trivetpb.Compare_VERSION, Relation: trivetpb.Compare_EQUAL},
 			{Key: key, Target: trivetpb.Compare_VERSION, Relation: trivetpb.Compare_NOT_EQUAL},
@@ -265,13 +260,13 @@ func (t *ticket) isProbeAnswer(result *trivetpb.Result) bool {
 	return result.GetTxn() != nil
 }
 
-// probe sends the probe until the session answers it.
+// probe sends the probe, with retries, until the session returns a result for its seq.
 func (c *Client) probe(ctx context.Context, op string, t *ticket) (result *trivetpb.Result, tl *timeline, from string, e *Error) {
 	req := &trivetpb.BatchRequest{
 		Session: t.session.id, Ack: t.session.ack(),
 		Ops: []*trivetpb.BatchOp{{Op: t.probe(), Seq: t.seq}},
 	}
-	if req.Ack >= t.seq { // the session has just given the seq up
+	if req.Ack >= t.seq { // the session has just stopped holding the seq
 		req.Ack = 0
 	}
 	body, err := req.MarshalVT()
@@ -293,9 +288,9 @@ func (c *Client) probe(ctx context.Context, op string, t *ticket) (result *trive
 		result = resp.Results[0]
 		a.timeline.noteRevision(max(resp.Revision, result.Revision))
 		if p := result.Problem; p != nil && !result.Replayed && !t.isProbeAnswer(result) {
-			refused = r.errorOfProblem(p, from) // the probe's problem, not the write's
+			refused = r.errorOfProblem(p, from) // the probe itself was rejected
 			c.noteRefusal(r, refused)
-			// It says nothing about the write.
+			// The write's outcome is still unknown.
 			refused.Outcome = Unknown
 		}
 		return nil

@@ -13,8 +13,8 @@ import (
 
 var errMalformedResults = errors.New("malformed batch response")
 
-// results decodes the BatchResponse to the first asked calls, each result into memory of its call.
-// It also returns the highest revision in it.
+// results decodes the BatchResponse for the first asked calls, each result into its call's storage. It also
+// returns the highest revision in the response.
 func (b *batch) results(body []byte, asked int) (newest uint64, list []*trivetpb.Result, err error) {
 	list = slices.Grow(b.decoded[:0], asked)
 	for len(body) > 0 {
@@ -63,9 +63,8 @@ func (b *batch) results(body []byte, asked int) (newest uint64, list []*trivetpb
 	return newest, list, nil
 }
 
-// decode decodes the result of a call; nil if it is malformed. For a get, put or txn it uses
-// messages that the call already has, and allocates only the value, which will belong to the
-// caller.
+// decode decodes the call's result, or returns nil if it is malformed. Typical gets and puts use the call's
+// preallocated messages, and allocate only the value, which the caller will own.
 func (a *call) decode(data []byte) *trivetpb.Result {
 	s := &a.messages
 	s.result.Revision, s.result.Problem, s.result.Result, s.result.Replayed = 0, nil, nil, false
@@ -81,7 +80,7 @@ func (a *call) decode(data []byte) *trivetpb.Result {
 	return &s.result
 }
 
-// decodeGet decodes the usual result of a get. It leaves any other to the generated decoder, by returning false.
+// decodeGet is the fast path for a typical get result. It returns false to fall back to the generated decoder.
 func (a *call) decodeGet(data []byte) bool {
 	s := &a.messages
 	revision, get, ok := plainResult(data, 5) // Result.get
@@ -100,19 +99,18 @@ func (a *call) decodeGet(data []byte) bool {
 		value := make([]byte, len(raw.value))
 		copy(value, raw.value)
 		it := &s.item
-		s.get.Item, it.Key, it.Value = it, bytesOf(a.key), value // nobody writes to the key
+		s.get.Item, it.Key, it.Value = it, bytesOf(a.key), value // the key is never modified
 		it.CreateRevision, it.ModRevision, it.Version, it.Lease = raw.CreateRevision, raw.ModRevision, raw.Version, raw.Lease
 	}
 	s.result.Revision, s.result.Result, s.oneofGet.Get = revision, &s.oneofGet, &s.get
 	return true
 }
 
-// bytesOf returns a key as bytes without copying it. They are the string's memory: nobody may write to
-// them.
+// bytesOf returns the bytes of key without copying. They must not be modified.
 func bytesOf(key string) []byte { return unsafe.Slice(unsafe.StringData(key), len(key)) }
 
-// decodePlainPut decodes the result of a put that has no previous item and is no repeat. It returns false for any other, and has not changed
-// result then.
+// decodePlainPut is the fast path for a put result that has no previous item and is not a replay. Otherwise it
+// returns false and leaves result unchanged.
 func decodePlainPut(data []byte, result *trivetpb.Result, oneof *trivetpb.Result_Put, put *trivetpb.PutResult) bool {
 	revision, rest, ok := plainResult(data, 3) // Result.put
 	put.Version, put.Created = 0, false
@@ -133,7 +131,7 @@ func decodePlainPut(data []byte, result *trivetpb.Result, oneof *trivetpb.Result
 	return ok
 }
 
-// plainResult takes a Result apart that has its revision, a message in the given field, and nothing else.
+// plainResult parses a Result that consists of exactly a revision and a message in field number in.
 func plainResult(data []byte, in int) (revision uint64, message []byte, ok bool) {
 	field, revision, content, data, _ := protoField(data)
 	if field != 1 || content != nil {
@@ -167,7 +165,7 @@ func (a *call) decodeList(data []byte) *trivetpb.Result {
 	return res
 }
 
-// hasField reports whether a message has a field. Only for fields that are messages themselves.
+// hasField reports whether a message contains the given length-delimited field.
 func hasField(data []byte, field uint64) bool {
 	for len(data) > 0 {
 		tag, n := binary.Uvarint(data)
@@ -189,8 +187,8 @@ func hasField(data []byte, field uint64) bool {
 	return false
 }
 
-// Conversion of results and problems of trivet.proto into the types of this package. Their bytes
-// were copied when the message was decoded, and belong to the caller.
+// Conversions from protobuf results and problems to this package's types. Decoding already copied their bytes,
+// so the caller can own them.
 
 func itemOf(p *trivetpb.Item, keysOnly bool) Item {
 	it := Item{
@@ -236,14 +234,14 @@ func rangeResultOf(p *trivetpb.RangeResult, keysOnly bool) RangeResult {
 	return RangeResult{Items: itemsOfProto(p.Items, keysOnly), Count: p.Count, More: p.More}
 }
 
-// txnResultOf returns the TxnResult. t is the transaction; nil if that is not known.
+// txnResultOf converts the result of transaction t, which is nil if unknown.
 func txnResultOf(res *trivetpb.Result, t *Txn) TxnResult {
 	txn := txnResultAt(res.GetTxn(), res.Revision, t)
 	txn.Replayed = res.Replayed
 	return txn
 }
 
-// txnResultAt is txnResultOf for a transaction at this revision, which may be in another one.
+// txnResultAt is txnResultOf for a possibly nested transaction that committed at revision.
 func txnResultAt(p *trivetpb.TxnResult, revision uint64, t *Txn) TxnResult {
 	txn := TxnResult{Succeeded: p.Succeeded, Revision: revision, Results: make([]OpResult, len(p.Results))}
 	var ops []Op

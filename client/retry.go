@@ -11,23 +11,22 @@ import (
 )
 
 const (
-	// readTimeout is how long a read waits for one node's answer before it goes to the next. It
-	// doubles with each round over the nodes, for a cluster that is slow as a whole.
+	// readTimeout is how long a read waits for one member before trying the next. It doubles with each round,
+	// in case the whole cluster is slow.
 	readTimeout = 2 * time.Second
-	// writeTimeout is the same for a write in a request of its own. Its answer is short, so it gets
-	// as long as a batch, and in addition the time that its body takes at bodyPace bytes a second.
+	// writeTimeout is the equivalent for an unbatched write. It is extended by the time needed to send the body
+	// at bodyPace bytes per second.
 	writeTimeout = batchTimeout
 	bodyPace     = 8 << 20
 
-	// Between two rounds over all nodes the client pauses, from minRetryPause up to maxRetryPause.
-	// An election takes some hundred milliseconds; a call that waits for one should not wait much
-	// longer than that.
+	// The backoff between rounds grows from minRetryPause to maxRetryPause. The cap is near the duration of an
+	// election, so that calls resume soon after one.
 	minRetryPause = 10 * time.Millisecond
 	maxRetryPause = 500 * time.Millisecond
 )
 
-// do carries out a call. It tries the nodes, round after round, as long as the last failure allows
-// it (verdict) and ctx has not ended. The error is nil or an *Error.
+// do executes a call. It tries the members in rounds until one succeeds, a failure is final (verdict) or ctx
+// ends. A non-nil error is an *Error.
 func (c *Client) do(ctx context.Context, r *request) (err error) {
 	if c.cfg.OnCall != nil {
 		defer func(ctx context.Context, start time.Time) { c.observe(ctx, r, start, err) }(ctx, time.Now())
@@ -51,7 +50,7 @@ func (c *Client) do(ctx context.Context, r *request) (err error) {
 	return c.run(ctx, r)
 }
 
-// runInSession is run for a write that goes in a request of its own, with a seq of its own.
+// runInSession is run for an unbatched write. It first assigns the write a seq.
 func (c *Client) runInSession(ctx context.Context, r *request) error {
 	a := &call{kind: r.kind, key: r.key, write: true}
 	s, e := c.sessions.assignSeqs(ctx, &batch{calls: []*call{a}})
@@ -75,8 +74,8 @@ func (c *Client) runInSession(ctx context.Context, r *request) error {
 	return err
 }
 
-// reassignSeq gives such a write a seq of a new session if the old session is spent, and the write
-// was never sent or was refused for that session (noteRefused).
+// reassignSeq moves an unbatched write to a new session if its own is spent, provided that the write was never
+// sent or was rejected because of that session (noteRefused).
 func (c *Client) reassignSeq(ctx context.Context, r *request) *Error {
 	a := r.numbered
 	if a == nil || a.session == nil || a.maybeSent || !a.session.spent() {
@@ -87,7 +86,7 @@ func (c *Client) reassignSeq(ctx context.Context, r *request) *Error {
 	return e
 }
 
-// in makes the request one of a session; nil is for none.
+// in binds the request to session s, or to none if s is nil.
 func (r *request) in(s *session) {
 	r.identified, r.hasSession, r.kept = s != nil, s != nil, nil
 	if s != nil {
@@ -108,7 +107,7 @@ func (c *Client) run(ctx context.Context, r *request) error {
 	for round := 0; ; round++ {
 		var asked time.Duration
 		otherNodes, answered, otherClusters := false, false, true
-		var gone *Error   // of a node that has compacted its own log
+		var gone *Error   // from a member that has compacted its log
 		var tooSlow *node // a shared node is listed repeatedly, but the request may just need more time
 	nodes:
 		for _, n := range c.members.Order(r.latencyKind(), r.batchSize > 0 && round == 0) {
@@ -174,10 +173,10 @@ func (c *Client) run(ctx context.Context, r *request) error {
 			}
 		}
 		if gone != nil {
-			return past.error(gone) // no node that could answer has it
+			return past.error(gone) // no reachable member has the entries
 		}
 		if !otherNodes || otherClusters || (r.bestEffort && !answered) {
-			// No node can do it, and none will.
+			// Another round would not help.
 			return r.failure(ctx, past.last, &past)
 		}
 		if !c.retryPause(ctx, round, asked) {
@@ -189,7 +188,7 @@ func (c *Client) run(ctx context.Context, r *request) error {
 	}
 }
 
-// timeoutIn returns how long a node may take in a round.
+// timeoutIn returns the per-member timeout for the given round.
 func (r *request) timeoutIn(round int) time.Duration {
 	switch {
 	case r.longPoll:
@@ -203,12 +202,12 @@ func (r *request) timeoutIn(round int) time.Duration {
 	return readTimeout << min(round, 5)
 }
 
-// attemptLog sums up a call's attempts so far.
+// attemptLog summarizes a call's failed attempts.
 type attemptLog struct {
 	attempts int
-	// last is the failure that says most about why the call failed; nil if none has failed.
+	// last is the most informative failure so far, or nil.
 	last *Error
-	// unknown: some attempt may have been applied, or may yet be.
+	// unknown is set if some attempt may have been applied or may still be.
 	unknown bool
 }
 
@@ -223,15 +222,15 @@ func (c *attemptLog) add(r *request, e *Error) {
 	c.last = moreTelling(c.last, e)
 }
 
-// keyOfAnotherName reports whether the idempotency key may be in use by this very write, under the name
-// of a token that is no longer accepted. Then the problem says nothing about earlier attempts.
+// keyOfAnotherName reports whether an idempotency key conflict may be with this same write, sent earlier under
+// a token that has since been rejected. Such an error does not settle earlier attempts.
 func (r *request) keyOfAnotherName(e *Error) bool {
 	return e.Code == "idempotency_key_reused" && r.kept != nil && r.kept.replaced.Load()
 }
 
-// moreTelling returns the one of two failures that says more about why the call fails; e is the
-// later one. What a node answers says more than that a node did not answer, and that says more than
-// that time ran out. That a node refuses plain HTTP says least: it will be asked over TLS.
+// moreTelling returns the more informative of two failures, of which e is the later. From most to least
+// informative: an error response, no response, an expired deadline, and a demand for HTTPS, which the client
+// handles itself.
 func moreTelling(last, e *Error) *Error {
 	if last != nil && last.Code != e.Code {
 		switch codeHTTPSRequired {
@@ -247,7 +246,7 @@ func moreTelling(last, e *Error) *Error {
 	return last
 }
 
-// error returns e as the error of the call, whose outcome is that of all attempts together.
+// error returns e as the call's error, marked Unknown if any attempt's outcome is unknown.
 func (c *attemptLog) error(e *Error) *Error {
 	if c.unknown {
 		e.Outcome = Unknown
@@ -255,10 +254,9 @@ func (c *attemptLog) error(e *Error) *Error {
 	return e
 }
 
-// finalProblems are the problems that are answers, as good as a success. The cluster remembers them
-// with the write's idempotency key or seq. So an earlier attempt of unknown outcome got the same
-// answer, or will get it when it arrives. Any other problem, such as that of a node that could not
-// accept the write, says nothing about earlier attempts.
+// finalProblems are the error codes that the cluster caches as a write's result, under its idempotency key or
+// seq. They settle earlier attempts of unknown outcome, which got or will get the same result. Any other error,
+// such as a member's failure to accept the write, says nothing about earlier attempts.
 var finalProblems = map[string]bool{
 	"precondition_failed":    true,
 	"not_a_number":           true,
@@ -277,22 +275,22 @@ var finalProblems = map[string]bool{
 	"not_found":              true,
 	"not_unique":             true,
 	"not_indexable":          true,
-	// Of a Compact, or of a Txn that reads an earlier revision.
+	// Returned by Compact, or by a Txn that reads a past revision.
 	"compacted":       true,
 	"future_revision": true,
 }
 
-// verdict is what may be done after a failed attempt.
+// verdict is the retry decision after a failed attempt.
 type verdict int
 
 const (
-	// final: give up; this is the call's error.
+	// final ends the call with this error.
 	final verdict = iota
-	// otherNode: another node may do better, the same one will not.
+	// otherNode tries the remaining members, but does not justify another round.
 	otherNode
-	// anywhere: try the other nodes at once, and all of them again after a pause.
+	// anywhere tries the remaining members immediately, then all members again after a backoff.
 	anywhere
-	// laterOnly: try again only after a pause.
+	// laterOnly retries only after a backoff.
 	laterOnly
 )
 
@@ -308,14 +306,14 @@ func (r *request) verdict(e *Error) verdict {
 	case e.noRetry:
 		return final
 	case e.Code == "locked":
-		// It may succeed when the lock is free, but the call was not asked to wait for that.
+		// A retry could succeed once the lock is free, but the caller did not ask to wait.
 		return final
 	case e.Code == "overloaded" && r.noOverloadWait, e.Code == "upgrading" && r.noUpgradeWait:
 		return final
 	case e.Code == "compacted" && r.ownLog:
 		return otherNode
 	case e.Code == "overloaded" && r.write:
-		// Any other node would pass the write on to the same full queue.
+		// Any other member would forward the write to the same full queue.
 		return laterOnly
 	case e.Retryable:
 		return anywhere
@@ -337,7 +335,7 @@ func (r *request) failure(ctx context.Context, e *Error, past *attemptLog) error
 	return past.error(e)
 }
 
-// contextError is the error of a call whose context has ended.
+// contextError returns the error for a call whose context has ended, including its most informative failure.
 func (r *request) contextError(cause error, past *attemptLog) error {
 	e := r.newError(!past.unknown)
 	e.causes = []error{cause}
@@ -375,10 +373,9 @@ func (r *request) contextError(cause error, past *attemptLog) error {
 	return e
 }
 
-// retryPause waits between two rounds, for a random part of a growing span: calls that failed
-// together should not all come back at the same moment. If an overloaded node asked for a certain
-// time, it waits that long, and up to half as long again. It returns false if the call should give
-// up instead, because its context has ended, or would end before that time.
+// retryPause sleeps between rounds, using exponential backoff with jitter. If an overloaded member requested a
+// delay (asked), it sleeps 1 to 1.5 times that long. It returns false if ctx ends, or would end before the
+// requested delay.
 func (c *Client) retryPause(ctx context.Context, round int, asked time.Duration) bool {
 	left := timeLeft(ctx)
 	span := min(minRetryPause<<min(round, 10), maxRetryPause)

@@ -12,14 +12,14 @@ func (br *batcher) run() {
 			return
 		}
 		if br.write && b.initial >= halfCalls {
-			br.dispatch() // the other half
+			br.dispatch() // send the other half concurrently
 		}
 		b.send()
 		runtime.Gosched() // let the woken callers run before the next batch is formed
 	}
 }
 
-// startSender has an idle goroutine run the batcher, or a new one if there is none.
+// startSender runs the batcher on an idle sender goroutine, or on a new one.
 func (c *Client) startSender(br *batcher) {
 	select {
 	case c.idleSenders <- br:
@@ -33,8 +33,8 @@ func (c *Client) startSender(br *batcher) {
 	go c.sender(br)
 }
 
-// maxIdleSenders is how many goroutines are kept for the next batch. They are worth keeping because
-// their stacks have already grown to the size that sending takes.
+// maxIdleSenders limits the number of idle sender goroutines. Reusing them avoids growing a new stack for each
+// batch.
 const maxIdleSenders = 16
 
 func (c *Client) sender(br *batcher) {

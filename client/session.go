@@ -15,73 +15,71 @@ import (
 	"trivet/trivetpb"
 )
 
-// Every write is identified by a session, which the client has opened with the cluster, and a seq
-// in it. The cluster remembers the answer to each seq. If a write arrives again, it gets that
-// answer, and is not applied again. So the client can repeat a write through failovers and lost
-// answers, until its answer arrives or its caller gives up.
+// Sessions
 //
-// In return the client tells the cluster what it may forget: each request acknowledges all seqs up
-// to some number. A seq is done once its answer has arrived, or once it is certain that the write
-// was not applied and never will be. A seq whose outcome is unknown is held back and not
-// acknowledged: Resolve needs it to ask what became of the write, and after an ack the cluster
-// would have forgotten.
+// A write is identified by a session and a sequence number (seq). The cluster caches the result for each seq
+// and returns it for duplicates, so the client can retry a write across failovers and lost responses without
+// applying it twice.
 //
-// The cluster limits how far seqs may be ahead of the last ack, and how large their answers are
-// together. So if an old write is still in flight or held back, the session can fill up. Then it is
-// retired: it keeps its writes, and new ones get a new session. So no write ever waits for another
-// one's outcome.
+// Each request acknowledges a prefix of the seqs, which lets the cluster discard their results. A seq is done
+// once its result has arrived, or its write is known never to be applied. A seq whose outcome is unknown is
+// held, that is, left unacknowledged, so that Resolve can still query it.
+//
+// The cluster limits the number of unacknowledged seqs and the total size of their results, so an old write
+// that is in flight or held can fill the session. The session is then retired: it keeps its writes, and new
+// writes use a new session. No write ever waits for another's outcome.
 
 const (
 	sessionsPath = "/v1/sessions"
 
-	// sessionTTL is how long the cluster remembers a session that it does not hear from.
+	// sessionTTL is how long the cluster keeps an unused session.
 	sessionTTL = 60 * time.Second
-	// windowSeqs is how far seqs may be ahead of the last one acknowledged. The cluster allows
-	// 65,536, and 16 MiB for the answers; a small answer takes a quarter of a kilobyte.
+	// windowSeqs is the maximum number of unacknowledged seqs. The cluster allows 65,536, but only 16 MiB of
+	// cached results, and a small result takes about 256 bytes.
 	windowSeqs = 16384
-	// A session holds back at most maxHeld seqs, each for at most heldFor, and a client has at most
-	// maxRetired retired sessions, of which one may be full of answers. Beyond any of these limits
-	// the oldest is given up: the outcome of its writes stays unknown for good.
+	// A session holds at most maxHeld seqs, each for at most heldFor. A client keeps at most maxRetired retired
+	// sessions, only one of which may be full. Beyond a limit, the oldest is dropped and its writes can no
+	// longer be resolved.
 	maxHeld    = 1024
 	heldFor    = 10 * time.Minute
 	maxRetired = 8
 	// noSessionFor is how long writes go without a session after the cluster has refused to open
 	// one.
 	noSessionFor = 5 * time.Second
-	// closeTimeout is how long Close waits for the cluster to forget the sessions. It is
-	// unreachableCloseTimeout if no node has answered lately: the attempt is then probably useless,
-	// and a session that is not closed ends after its ttl anyway.
+	// closeTimeout is how long Close spends closing sessions. unreachableCloseTimeout applies if no member has
+	// responded recently: the attempt will probably fail, and the sessions expire anyway.
 	closeTimeout            = 500 * time.Millisecond
 	unreachableCloseTimeout = 50 * time.Millisecond
 )
 
-// session is one session with the cluster.
+// session is the client's state for one cluster session.
 type session struct {
 	client   *Client
 	id       uint64
 	ttl      time.Duration
 	timeline *timeline // of the cluster that has the session
-	// credential is the token that opened the session. The session belongs to its name.
+	// credential is the token that opened the session. Its name owns the session.
 	credential keptCredential
 	// closesWhenIdle is set once closeWhenIdle runs.
 	closesWhenIdle atomic.Bool
 
 	mu sync.Mutex
-	// All seqs up to acked are done. next is the first one that was not given out yet. For those in
-	// between, done has a bit at seq % windowSeqs.
+	// All seqs up to acked are done, and next is the next seq to assign. For those in between, done is a bitmap
+	// indexed by seq % windowSeqs.
 	acked, next uint64
 	done        [windowSeqs / 64]uint64
-	// held are the tickets of unknown outcome, oldest first.
+	// held lists the tickets of writes with unknown outcomes, oldest first.
 	held []*ticket
-	// contact is when the last request was sent that the cluster has answered.
+	// contact is the send time of the last request that got a response.
 	contact time.Time
-	// over: the cluster no longer knows the session, or is being told to forget it.
+	// over is set once the session has expired or is being closed.
 	over bool
-	// full: the cluster has had no room for an answer, and no ack makes any.
+	// full is set once the session's result cache in the cluster is full and no ack can free space.
 	full bool
 }
 
-// assignSeqs gives each call a seq. It returns false if the window has no room for all of them.
+// assignSeqs gives each call a seq. It returns false if the session is over or full, or its window is too small
+// for all of them.
 func (s *session) assignSeqs(list []*call) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,8 +100,8 @@ func (s *session) ack() uint64 {
 	return s.acked
 }
 
-// conclude marks the seqs of calls with a known outcome as done, and holds back the others. The
-// calls must belong to this session and must not be in flight.
+// conclude marks the seqs of calls with a known outcome as done, and holds the others. The calls must belong to
+// this session and must not be in flight.
 func (s *session) conclude(list []*call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -183,7 +181,7 @@ func (s *session) release(t *ticket) {
 	}
 }
 
-// noteContact records that the cluster answered a request of the session, sent at that time.
+// noteContact records a response to a request that was sent at the given time.
 func (s *session) noteContact(sent time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -192,7 +190,7 @@ func (s *session) noteContact(sent time.Time) {
 	}
 }
 
-// expire records that the cluster no longer knows the session.
+// expire marks the session as over and abandons its held seqs.
 func (s *session) expire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -203,8 +201,7 @@ func (s *session) expire() {
 	s.held = nil
 }
 
-// retire ends the session if nothing is outstanding, and returns whether it has ended. No more seqs
-// are given out then.
+// retire marks the session as over if nothing is outstanding, and reports whether it is over.
 func (s *session) retire() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -212,8 +209,8 @@ func (s *session) retire() bool {
 	return s.over
 }
 
-// outstanding reports whether some seq is not done. First it gives up seqs that were held back for
-// too long.
+// outstanding reports whether any seq is not done. It first drops seqs that have been held for longer than
+// heldFor.
 func (s *session) outstanding(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -224,24 +221,23 @@ func (s *session) outstanding(now time.Time) bool {
 	return !s.over && s.acked+1 < s.next
 }
 
-// sinceContact returns how long ago the cluster was last heard from. It takes the larger result of
-// the monotonic clock and the wall clock, because the former stands still while the machine sleeps.
-// It is only used to decide what is worth trying.
+// sinceContact returns the time since contact. It takes the larger of the monotonic and wall clock readings,
+// because the monotonic clock stops while the machine is suspended. It is only a heuristic; safety does not
+// depend on it.
 func (s *session) sinceContact() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return max(time.Since(s.contact), time.Now().Round(0).Sub(s.contact.Round(0)))
 }
 
-// noRoomForAnswer reports whether a write was refused because its session's answers are too large
-// together. The code is that of any full queue, for which another session would not help.
+// noRoomForAnswer reports whether a write was rejected because its session's result cache is full. It must
+// match the detail, because the same code reports full queues, for which a new session would not help.
 func (e *Error) noRoomForAnswer() bool {
 	return e.Code == "overloaded" && strings.HasPrefix(e.Detail, "the answers of session ")
 }
 
-// noteNoRoom records that refusal of a call, and reports whether the session is full. It is unless
-// an ack can make room: it cannot if a seq is held back, and it has not if the call was refused
-// before at the same ack.
+// noteNoRoom records such a rejection and reports whether the session is full, meaning that acks cannot free
+// space: a seq is held, or the call was already rejected at the same ack.
 func (s *session) noteNoRoom(a *call) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -250,7 +246,7 @@ func (s *session) noteNoRoom(a *call) bool {
 	return s.full
 }
 
-// isFull returns false for nil.
+// isFull accepts a nil session, which is never full.
 func (s *session) isFull() bool {
 	if s == nil {
 		return false
@@ -260,13 +256,12 @@ func (s *session) isFull() bool {
 	return s.full
 }
 
-// spent reports whether writes that can take the seq of another session should.
+// spent reports whether writes should move to a new session if they safely can.
 func (s *session) spent() bool { return s.isFull() || s.mayBeExpired() }
 
-// mayBeExpired reports whether the cluster may no longer know the session when a request arrives:
-// it has said so, it has not heard from the session for most of the ttl, or the client has moved to
-// another timeline. If the session's token was refused, the session may be of no use either: the
-// cluster may not let the present token use it.
+// mayBeExpired reports whether the session may be unusable by the time a request arrives: it is over, has been
+// out of contact for most of its TTL, belongs to an earlier timeline, or was opened with a token that has since
+// been rejected.
 func (s *session) mayBeExpired() bool {
 	s.mu.Lock()
 	over := s.over
@@ -274,7 +269,7 @@ func (s *session) mayBeExpired() bool {
 	return over || s.credential.replaced.Load() || s.timeline != s.client.timeline() || s.sinceContact() >= s.ttl*3/4
 }
 
-// header returns the value of Trivet-Session for a write in a request of its own.
+// header returns the Trivet-Session header for an unbatched write.
 func (s *session) header(seq uint64) string {
 	return strconv.FormatUint(s.id, 10) + ";seq=" + strconv.FormatUint(seq, 10) + ";ack=" + strconv.FormatUint(s.ack(), 10)
 }
@@ -282,25 +277,24 @@ func (s *session) header(seq uint64) string {
 // openSessionOp is the op of requests that open sessions. Writes wait for these.
 const openSessionOp = "open a session"
 
-// sessions is the sessions of a client.
+// sessions manages a client's current and retired sessions.
 type sessions struct {
 	c  *Client
 	mu sync.Mutex
 	// current is the session for new writes; nil before the first.
 	current *session
-	// opening is closed when the session that is being opened is there, or has failed; nil if none
-	// is being opened.
+	// opening is non-nil while a session is being opened, and is closed when that succeeds or fails.
 	opening chan struct{}
-	// retired are sessions for no new writes, with some outstanding; oldest first.
+	// retired holds sessions that take no new writes but are not closed yet, oldest first.
 	retired []*session
-	// noSessionUntil is until when writes go without a session.
+	// Writes are sent without a session until noSessionUntil.
 	noSessionUntil time.Time
-	// maintained says that the goroutine of maintain is running.
+	// maintained is set while maintain is running.
 	maintained bool
 }
 
-// assignSeqs gives each write of a batch a seq, and returns the session that they are of. It opens
-// one if need be. It returns nil if the cluster gives no session.
+// assignSeqs gives each write of a batch a seq, opening a session if necessary, and returns the session. It
+// returns nil if the writes must be sent without one.
 func (s *sessions) assignSeqs(ctx context.Context, b *batch) (*session, *Error) {
 	for {
 		current, e := s.get(ctx, b.noteUnsent)
@@ -314,17 +308,15 @@ func (s *sessions) assignSeqs(ctx context.Context, b *batch) (*session, *Error) 
 	}
 }
 
-// reassignSeqs gives the calls of a batch seqs of a new session, because the old one is full, or the
-// cluster may have forgotten it. It is only for calls that no attempt can have applied. With the old seqs the
-// cluster would refuse them, and the client could not tell whether it refused a write that was
-// never applied or one whose answer it has forgotten. A call that may have been sent keeps its seq,
-// because with a second one it could be applied twice. An error is final.
+// reassignSeqs moves a batch from a full or possibly expired session to a new one. With the old seqs, the
+// cluster would reject the writes, and the client could not tell whether they had been applied. No attempt of
+// the calls may have been applied, because a second seq could apply a write twice. An error is final.
 //
-// A call that is canceled when this returns must not be sent: its ticket may have the old seq.
+// A call that is canceled by the time this returns must not be sent: its ticket may hold the old seq.
 func (s *sessions) reassignSeqs(ctx context.Context, b *batch, old *session) (*session, *Error) {
 	old.conclude(b.calls) // they were not applied, and with these seqs never will be
 	for _, a := range b.calls {
-		a.unsend() // markSent may have marked it for a request that did not go out
+		a.unsend() // markSent may have marked it for a request that was never sent
 		a.session, a.seq, a.noRoomAt = nil, 0, 0
 	}
 	fresh, e := s.assignSeqs(ctx, b)
@@ -334,7 +326,7 @@ func (s *sessions) reassignSeqs(ctx context.Context, b *batch, old *session) (*s
 	return fresh, e
 }
 
-// get returns the session for new writes; nil if they go without one. It calls failed for each
+// get returns the session for new writes, or nil if they must be sent without one. It calls failed for each
 // failed attempt to open a session.
 func (s *sessions) get(ctx context.Context, failed func(*Error)) (*session, *Error) {
 	if s.c.cfg.DisableSessions {
@@ -343,11 +335,10 @@ func (s *sessions) get(ctx context.Context, failed func(*Error)) (*session, *Err
 	for {
 		s.mu.Lock()
 		if cur := s.current; cur != nil {
-			// maintain keeps a session alive while it has something outstanding. If that has failed
-			// for most of the ttl, or if a session without anything outstanding was unused for half
-			// of it, for example because the process was suspended, the session may expire before
-			// the next write arrives. That write would fail for no good reason, so it gets a new
-			// session.
+			// Replace a session that may expire before the write arrives, since the write would fail
+			// needlessly. That is the case after half the TTL without contact, for example because the process
+			// was suspended, or after three quarters if writes are outstanding, which maintain should have
+			// renewed.
 			quiet := cur.sinceContact()
 			if cur.credential.isOf(&s.c.credentials) && cur.timeline == s.c.timeline() && (quiet < cur.ttl/2 || quiet < cur.ttl*3/4 && cur.outstanding(time.Now())) {
 				s.mu.Unlock()
@@ -382,9 +373,8 @@ func (s *sessions) get(ctx context.Context, failed func(*Error)) (*session, *Err
 				s.maintained = s.c.background(s.maintain) == nil
 			}
 		case e.refusesSession():
-			// A write without a session is not repeated if its node is lost before the answer
-			// arrives. To refuse writes for that reason would turn a full session table into an
-			// outage.
+			// Rejecting writes would turn a full session table into an outage. Send them without a session, at
+			// the cost of not retrying after a lost response.
 			s.c.cfg.Logger.Warn("trivet: cannot open a session; temporarily sending writes without deduplication", "error", e)
 			s.noSessionUntil = time.Now().Add(noSessionFor)
 			e = nil
@@ -398,10 +388,9 @@ func (s *sessions) get(ctx context.Context, failed func(*Error)) (*session, *Err
 	}
 }
 
-// refusesSession reports whether the cluster could open a session but will not: its table or a
-// queue is full, or the token does not allow it. If it could not, because it had no leader or no
-// time, the next attempt may succeed. During a failover that matters most, because that is when
-// writes need a session. If it does not know the token, it would refuse the write too.
+// refusesSession reports whether the cluster declined to open a session, because a table or queue is full or
+// the token lacks permission. It excludes transient failures such as a missing leader, since writes need a
+// session most during a failover. It also excludes an invalid token, which would fail the write too.
 func (e *Error) refusesSession() bool {
 	code, ok := trivetpb.CodeByName(e.Code)
 	if !ok || code == trivetpb.Code_UNAUTHENTICATED {
@@ -411,8 +400,8 @@ func (e *Error) refusesSession() bool {
 	return (status >= 400 && status < 500) || code == trivetpb.Code_QUOTA_EXCEEDED
 }
 
-// openSession opens a session. If the answer is lost, the request is repeated, and the session of
-// the first attempt ends after its ttl.
+// openSession opens a session. If a response is lost, it retries, and the orphaned session expires after its
+// TTL.
 func (c *Client) openSession(ctx context.Context, failed func(*Error)) (*session, *Error) {
 	s := &session{client: c, next: 1}
 	began := time.Now()
@@ -461,19 +450,19 @@ func (s *sessions) rotateLocked() {
 	case cur == nil:
 		return
 	case cur.isFull():
-		// It takes an eighth of the room that the cluster has for the answers of all clients. So it is
-		// closed in any case (maintain), and only the last such session is kept.
+		// A full session takes an eighth of the cluster's result cache. So always retire it, for maintain to
+		// close, and keep only the latest one.
 		if i := slices.IndexFunc(s.retired, (*session).isFull); i >= 0 {
 			older := s.retired[i]
 			s.retired = slices.Delete(s.retired, i, i+1)
-			_ = s.c.background(func() { s.c.closeSession(s.c.ctx, older) }) // otherwise it ends after its ttl
+			_ = s.c.background(func() { s.c.closeSession(s.c.ctx, older) }) // if this fails, it expires after its TTL
 		}
 	case !cur.outstanding(time.Now()):
 		return
 	}
 	s.retired = append(s.retired, cur)
 	if len(s.retired) > maxRetired {
-		// The writes that it holds back are given up; those in flight go on.
+		// Its held writes can no longer be resolved. Those in flight continue.
 		s.retired[0].expire()
 		s.retired = s.retired[1:]
 	}
@@ -486,8 +475,7 @@ func (s *sessions) rotate() {
 	s.rotateLocked()
 }
 
-// maintain keeps the sessions alive that have something outstanding, and closes unused ones, until
-// there are none left.
+// maintain renews sessions with outstanding writes and closes unused ones. It returns when none remain.
 func (s *sessions) maintain() {
 	for {
 		timer := time.NewTimer(sessionTTL / 3)
@@ -535,7 +523,7 @@ func (s *sessions) maintain() {
 	}
 }
 
-// keepSession starts the session's ttl again.
+// keepSession renews the session's TTL.
 func (c *Client) keepSession(s *session) {
 	ctx, cancel := context.WithTimeout(c.ctx, s.ttl/4)
 	defer cancel()
@@ -551,8 +539,7 @@ func (c *Client) keepSession(s *session) {
 	}
 }
 
-// closeSession tells the cluster to forget a session. If that fails, the session ends after its
-// ttl.
+// closeSession closes a session in the cluster. If that fails, the session expires after its TTL.
 func (c *Client) closeSession(ctx context.Context, s *session) {
 	s.expire()
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)

@@ -11,21 +11,20 @@ import (
 )
 
 const (
-	// snapshotIdle is how long a snapshot may stand still while it is sent.
+	// snapshotIdle is how long a snapshot download may make no progress.
 	snapshotIdle = time.Minute
-	// snapshotTimeout is how long a node may take to begin sending one, in the first round. It may
-	// have to wait for the leader, as for any linearizable read; or it hangs.
+	// snapshotTimeout is how long a member may take to start sending, in the first round. Like any linearizable
+	// read, it may have to wait for the leader.
 	snapshotTimeout = 2 * time.Second
 )
 
-// SnapshotSave writes a backup of the whole cluster to w: a file for SnapshotRestore, with a
-// checksum of its own. It has every write that was acknowledged before the call. progress, which
-// may be nil, is called now and then with the number of bytes written, in the caller's goroutine.
+// SnapshotSave writes a checksummed backup of the cluster to w, for use with SnapshotRestore. It includes every
+// write that was acknowledged before the call. If progress is non-nil, it is called in the caller's goroutine
+// with the number of bytes written so far.
 //
-// There is no time limit but ctx, and a minute without any progress. Nodes are tried one after the
-// other until one begins to send. What is then written to w is not taken back: if an error comes
-// later (ErrUnavailable, or w's own), w has a useless part of a backup. If the call succeeds, w has
-// the complete file.
+// The call fails only after a minute without progress or when ctx is done; it has no overall time limit. It
+// tries the members in turn until one starts sending. After a later error, such as [ErrUnavailable] or an error
+// from w, the output is incomplete and must be discarded.
 func (c *Client) SnapshotSave(ctx context.Context, w io.Writer, progress func(bytes int64)) error {
 	r := &request{
 		op: "save a snapshot", method: http.MethodGet, path: snapshotPath, header: http.Header{"Accept": {octetStream}},
@@ -42,10 +41,9 @@ func (c *Client) SnapshotSave(ctx context.Context, w io.Writer, progress func(by
 	return c.do(ctx, r)
 }
 
-// RestoreResult is what a restore did.
+// RestoreResult is the result of SnapshotRestore.
 type RestoreResult struct {
-	// Revision is the cluster's new revision. It is greater than any before, and all earlier ones
-	// are compacted.
+	// Revision is the cluster's new revision. It exceeds all earlier revisions, which are now compacted.
 	Revision uint64
 	// Keys, Bytes and Leases are the size of the snapshot.
 	Keys, Bytes, Leases uint64
@@ -54,16 +52,16 @@ type RestoreResult struct {
 	Warning string
 }
 
-// SnapshotRestore replaces the whole state of the cluster with a snapshot, on all nodes in one
-// step. file is read from its current position to its end, and from there again if another node is
-// tried. progress is as in SnapshotSave, but is called in another goroutine.
+// SnapshotRestore atomically replaces the cluster's state with a snapshot. It reads file from its current
+// position to the end, and rewinds to that position to retry on another member. progress works as in
+// SnapshotSave, but is called in another goroutine.
 //
-// Any failure before that step leaves the state as it was. If the file is not a snapshot, or is
-// damaged, the error is ErrBadRequest. The restore is not sent again if its outcome is unknown
-// (ErrUnknown): the cluster may have the state of the snapshot then, or may get it yet.
+// A failed restore leaves the state unchanged, except after [ErrUnknown]: the restore may then have been
+// applied or may still be, and is not retried. SnapshotRestore returns [ErrBadRequest] if the file is corrupt
+// or not a snapshot.
 //
-// There is no time limit but ctx, a minute without any progress, and five minutes plus one per GiB after everything
-// was sent.
+// Besides ctx, the time limits are one minute without progress, and five minutes plus one per GiB after the
+// upload completes.
 func (c *Client) SnapshotRestore(ctx context.Context, file io.ReadSeeker, progress func(bytes int64)) (RestoreResult, error) {
 	const op = "restore a snapshot"
 	start, err := file.Seek(0, io.SeekCurrent)
@@ -99,7 +97,7 @@ func (c *Client) SnapshotRestore(ctx context.Context, file io.ReadSeeker, progre
 			return nil
 		},
 	}
-	// The new state does not know the client's session.
+	// The restored state does not contain the client's session.
 	defer c.sessions.rotate()
 	if err := c.do(ctx, r); err != nil {
 		return RestoreResult{}, err
@@ -108,7 +106,7 @@ func (c *Client) SnapshotRestore(ctx context.Context, file io.ReadSeeker, progre
 	return result, nil
 }
 
-// localFailure is the error if the caller's own reader or writer fails.
+// localFailure returns the error for a failure of the caller's reader or writer.
 func localFailure(op, what string, err error) *Error {
 	return &Error{op: op, Code: codeLocal, Detail: fmt.Sprintf("%s: %v", what, err), Outcome: NotApplied, causes: []error{err}}
 }

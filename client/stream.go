@@ -18,9 +18,8 @@ import (
 	"trivet/internal/tlsconn"
 )
 
-// stream is the body of an answer that is read as it arrives. It belongs to one goroutine. It ends
-// with the Client, with the context that it was opened with, and if nothing arrives for longer than
-// idle.
+// stream is a response body that is read incrementally, by one goroutine. It ends when the client closes, its
+// context ends, or no data arrives for idle.
 type stream struct {
 	timeline *timeline
 	header   http.Header
@@ -36,8 +35,8 @@ type stream struct {
 // errIdle ends a stream because nothing arrived for too long.
 var errIdle = errors.New("timed out waiting for data")
 
-// openStream sends the request to one node, which must answer within timeout, with a body of
-// the media type. The caller must close the stream.
+// openStream sends the request to one member, which must start a response of the given media type within
+// timeout. The caller must close the stream.
 func (c *Client) openStream(ctx context.Context, n *node, r *request, timeout, idle time.Duration, mediaType string) (*stream, *Error) {
 	left := timeLeft(ctx)
 	if ctx.Err() != nil || left <= 0 {
@@ -69,13 +68,13 @@ func (c *Client) openStream(ctx context.Context, n *node, r *request, timeout, i
 	return s, nil
 }
 
-// refusesStream returns why the answer is not the stream that was asked for; nil if it is.
+// refusesStream returns an error unless the response is the expected stream.
 func (c *Client) refusesStream(n *node, r *request, resp *http.Response, mediaType string) *Error {
 	encoding := resp.Header.Get("Content-Encoding")
 	switch {
 	case resp.StatusCode != http.StatusOK, mediaTypeOf(resp) != mediaType, encoding != "" && encoding != "identity":
 	case c.ownTransport != nil && resp.ProtoMajor < 2 && resp.ContentLength < 0 && len(resp.TransferEncoding) == 0:
-		// Such a body ends when the connection does: a part of it would look complete.
+		// Such a body is delimited by the end of the connection, so truncation would go unnoticed.
 	default:
 		return nil
 	}
@@ -98,7 +97,7 @@ func (r *request) brokenOff(n *node, err error) *Error {
 	return e
 }
 
-// Read reads what has arrived. The error is errIdle if nothing did for too long.
+// Read returns errIdle if no data arrives for s.idle.
 func (s *stream) Read(p []byte) (int, error) {
 	s.timer.Reset(s.idle)
 	n, err := s.body.Read(p)
@@ -115,44 +114,39 @@ func (s *stream) close() {
 	s.body.Close()
 }
 
-// Calls use HTTP/1.1, where a connection has one request at a time: so it is known whether a byte
-// of a write was sent (h1/sent.go). Watches change nothing, and last. They share one connection to
-// each node, over HTTP/2: with prior knowledge if there is no TLS (RFC 9113, section 3.3), else by
-// ALPN. A single watch needs a connection of its own in any case, and is better off with HTTP/1.1.
-// There net/http reads in the goroutine that wants the data, and the node writes a frame with one
-// system call, while HTTP/2 hands it from goroutine to goroutine, one to three times on either
-// side.
+// Calls use HTTP/1.1, which lets the client tell whether a write was sent (h1/sent.go). Watches are read-only
+// and long-lived, so they share one HTTP/2 connection per member, negotiated by ALPN or, without TLS, by prior
+// knowledge (RFC 9113, section 3.3). A lone watch has nothing to share and uses HTTP/1.1, which avoids HTTP/2's
+// handoffs between goroutines on both sides.
 //
-// A proxy in front of a node may not speak HTTP/2. That shows in an answer that is not HTTP/2, in a
-// closed connection, or in silence. Then the client asks over HTTP/1.1, and if that works it uses
-// HTTP/1.1 for a while.
+// A proxy in front of a member may not support HTTP/2, and may respond with garbage, close the connection or
+// hang. The client then tries HTTP/1.1 and, if that works, keeps using it for a while.
 
 const (
-	// streamWindow is how much of a stream a node may send before it is read. That is the memory
-	// that a watch with a busy caller takes in this process. It does not hold up the shared
-	// connection, whose own window has room for all its streams.
+	// streamWindow is the HTTP/2 flow control window of a stream, which bounds the memory buffered for a slow
+	// watch. A stalled stream does not block the shared connection, whose window is large enough for all its
+	// streams.
 	streamWindow = 128 << 10
 	// http1For is how long the client uses HTTP/1.1 with a node that does not speak HTTP/2.
 	http1For = 5 * time.Minute
 )
 
-// streams is the connections of watches.
+// streams manages the HTTP/2 connections of watches.
 type streams struct {
 	transport *http.Transport
-	// active is how many answers are being read.
+	// active is the number of open streams.
 	active atomic.Int32
 
 	mu     sync.Mutex
 	closed bool
-	// open has the connections, with their addresses.
+	// open maps each connection to its address.
 	open map[net.Conn]string
-	// turns has, for each address, a channel with room for one: the goroutine that fills it may
-	// make the first connection. Otherwise all watches that begin or lose their node at the same
-	// moment would make one each.
+	// turns holds a semaphore of capacity 1 for each address, which admits one goroutine to dial the first
+	// connection. Otherwise watches that start or fail over together would each dial their own.
 	turns map[string]chan struct{}
 }
 
-// newStreams returns the connections of a client. Dialling ends when ctx does.
+// newStreams returns an empty connection pool. Dials are canceled when ctx ends.
 func newStreams(ctx context.Context, cfg Config) *streams {
 	s := &streams{transport: h1.NewTransport(ctx, cfg.conns()), open: map[net.Conn]string{}, turns: map[string]chan struct{}{}}
 	dial := s.transport.DialContext
@@ -168,8 +162,7 @@ func newStreams(ctx context.Context, cfg Config) *streams {
 	s.transport.Protocols.SetUnencryptedHTTP2(true)
 	s.transport.HTTP2 = &http.HTTP2Config{
 		MaxReceiveBufferPerStream: streamWindow,
-		// Pings find a connection whose other end is gone. Otherwise all its watches would come
-		// back to it.
+		// Pings detect a dead connection, which its watches would otherwise keep reusing.
 		SendPingTimeout: 10 * time.Second,
 		PingTimeout:     5 * time.Second,
 	}
@@ -217,8 +210,8 @@ func (s *streams) close() {
 	s.transport.CloseIdleConnections()
 }
 
-// turn waits until this goroutine may make the first connection to a node; it does not wait if
-// there is one. done must be called afterwards. The error is the context's.
+// turn waits for permission to dial the first connection to a member, unless one exists. On success, the caller
+// must call done. It fails only if ctx ends.
 func (s *streams) turn(ctx context.Context, n *node) (done func(), err error) {
 	address := failover.HostPort(n.Base)
 	s.mu.Lock()
@@ -255,8 +248,7 @@ func (s *streams) connected(n *node, address string) bool {
 	return false
 }
 
-// sendStream is send for an answer that is read as it arrives. If there are several such answers,
-// they share a connection.
+// sendStream is send for a streamed response. Concurrent streams share a connection.
 func (c *Client) sendStream(ctx context.Context, n *node, r *request, left time.Duration) (*http.Response, *Error) {
 	if c.streams == nil {
 		return c.send(ctx, n, r, left)
@@ -293,8 +285,7 @@ func (c *Client) sendOverHTTP2(ctx context.Context, n *node, r *request, left ti
 	trial, cancel := context.WithCancelCause(ctx)
 	answered := func() bool { return true }
 	if !proven {
-		// Something that accepts HTTP/2, does not understand it and says nothing must not use up
-		// all the time: the rest is for HTTP/1.1.
+		// A proxy may hang on HTTP/2, so reserve half the time for HTTP/1.1.
 		answered = time.AfterFunc(left/2, func() { cancel(errSlow) }).Stop
 	}
 	trial = httptrace.WithClientTrace(trial, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { r.sharedConn = info.Conn }})
@@ -311,7 +302,7 @@ func (c *Client) sendOverHTTP2(ctx context.Context, n *node, r *request, left ti
 	}
 	cancel(nil)
 	if proven {
-		n.HTTP2.Store(0) // find out again
+		n.HTTP2.Store(0) // support must be proven again
 	}
 	left -= time.Since(began)
 	if proven || ctx.Err() != nil || isDialError(err) || tlsconn.WillNotPass(err) || left <= 0 {
@@ -340,9 +331,8 @@ func (b *closingBody) Close() error {
 	return err
 }
 
-// http2Proven is the value of node.http2 after an answer over HTTP/2. A greater value is for a node
-// that has failed to give one: it says until when not to try again, as nanoseconds since
-// start plus http2Proven. 0 is for not known.
+// http2Proven is the value of node.HTTP2 after a response over HTTP/2. Zero means unknown. A greater value
+// disables HTTP/2 until that time, in nanoseconds since start plus http2Proven.
 const http2Proven = 1
 
 // triesHTTP2 reports whether to use HTTP/2 with the node.

@@ -20,15 +20,15 @@ import (
 
 // timeline is one sequence of revisions: a cluster from its start, or from its recovery.
 type timeline struct {
-	// cluster is the cluster's id; nil before any node has named it.
+	// cluster is the cluster ID, or nil until a member has reported it.
 	cluster atomic.Pointer[string]
 	// ancestors is the latest Trivet-Recovered-From header of the cluster; nil if there was none.
 	ancestors atomic.Pointer[string]
-	// revision is the highest in any answer.
+	// revision is the highest revision seen in any response.
 	revision atomic.Uint64
 }
 
-// id returns the cluster's id; empty before any node has named it.
+// id returns the cluster ID, or "" until a member has reported it.
 func (tl *timeline) id() string {
 	if own := tl.cluster.Load(); own != nil {
 		return *own
@@ -36,8 +36,8 @@ func (tl *timeline) id() string {
 	return ""
 }
 
-// accepts reports whether an answer of the named cluster belongs to this timeline. The first
-// cluster that is named becomes the timeline's.
+// accepts reports whether a response from the given cluster belongs to this timeline. The first call binds the
+// timeline to that cluster.
 func (tl *timeline) accepts(told string) bool {
 	own := tl.cluster.Load()
 	if own == nil {
@@ -47,7 +47,7 @@ func (tl *timeline) accepts(told string) bool {
 	return *own == told
 }
 
-// noteRevision records the revision of an answer.
+// noteRevision raises the timeline's revision to at least the given one.
 func (tl *timeline) noteRevision(revision uint64) {
 	for {
 		old := tl.revision.Load()
@@ -57,12 +57,10 @@ func (tl *timeline) noteRevision(revision uint64) {
 	}
 }
 
-// timeline returns the client's current timeline.
 func (c *Client) timeline() *timeline { return c.currentTimeline.Load() }
 
-// timelineOf returns the timeline of an answer, or an error if the answer is from another cluster.
-// What a write did there is unknown; but one with a session did nothing, because another cluster
-// does not know the session's id.
+// timelineOf returns the timeline of a response, or an error if it is from an unrelated cluster. A write's
+// outcome is then unknown, unless it has a session, which the other cluster would have rejected.
 func (c *Client) timelineOf(r *request, n *node, resp *http.Response) (*timeline, *Error) {
 	tl := c.timeline()
 	told := resp.Header.Get("Trivet-Cluster")
@@ -116,7 +114,7 @@ func (c *Client) followRecovery(cluster, ancestors string, revision uint64) *tim
 	defer c.timelineMu.Unlock()
 	own := c.timeline()
 	if own.accepts(cluster) {
-		return own // another answer was first
+		return own // a concurrent response already switched timelines
 	}
 	if !own.precedes(cluster, ancestors, revision) {
 		return nil
@@ -126,8 +124,7 @@ func (c *Client) followRecovery(cluster, ancestors string, revision uint64) *tim
 	next.noteAncestors(ancestors)
 	next.noteRevision(revision)
 	c.currentTimeline.Store(next)
-	// Writes that have a seq keep their session, which the new cluster may know. New writes get a
-	// new session, which it certainly knows.
+	// Writes that have a seq keep their session, which may have survived. New writes get a new one.
 	c.sessions.rotate()
 	c.cfg.Logger.Warn("trivet: the cluster was recovered or restored; continuing with its successor",
 		"before", own.id(), "now", cluster)

@@ -9,9 +9,9 @@ import (
 // Config.Timeout for calls that wait for a batch or are in one, if their context has no deadline.
 // They share one timer.
 
-// expire ends the calls whose Config.Timeout is over, and returns the earliest deadline of the
-// others. It holds mu throughout. A call leaves its batch under mu before it ends and is used
-// again, so a call that is found here is still the one that was submitted.
+// expire cancels the calls that have exceeded Config.Timeout, and returns the earliest remaining deadline. It
+// holds mu throughout. A call leaves its batch under mu before it is recycled, so no call found here has been
+// reused.
 func (br *batcher) expire(now time.Time) (next time.Time) {
 	br.mu.Lock()
 	defer br.mu.Unlock()
@@ -41,7 +41,7 @@ func (br *batcher) expire(now time.Time) (next time.Time) {
 	return next
 }
 
-// timeouts schedules the sweep that ends these calls. It checks all of them when the first is due.
+// timeouts schedules sweepTimeouts for the earliest deadline.
 type timeouts struct {
 	mu    sync.Mutex
 	timer *time.Timer // nil if no sweep is scheduled
@@ -66,10 +66,9 @@ func (t *timeouts) stop() {
 	}
 }
 
-// sweepTimeouts ends the calls in all batchers whose Config.Timeout is over.
+// sweepTimeouts cancels the calls in all batchers that have exceeded Config.Timeout.
 func (c *Client) sweepTimeouts() {
-	// First of all: a call that comes from here on schedules its own sweep, and one that came
-	// before is seen by this one.
+	// Clear the timer first, so that each call is either seen by this sweep or schedules its own.
 	c.timeouts.stop()
 	now := time.Now()
 	var next time.Time

@@ -193,7 +193,7 @@ func (c *Client) TokenSelf(ctx context.Context) (Token, error) {
 // returns [ErrTokenNotFound] if the token does not exist.
 func (c *Client) TokenRevoke(ctx context.Context, id string) error {
 	if rest, whole := strings.CutPrefix(id, apitoken.Prefix); whole {
-		id, _, _ = strings.Cut(rest, ".") // the secret must not be in a path, nor in an error
+		id, _, _ = strings.Cut(rest, ".") // keep the secret out of paths and errors
 	}
 	op := "revoke token " + strconv.Quote(id)
 	if id == "" {
@@ -215,7 +215,7 @@ func (c *Client) TokenRevoke(ctx context.Context, id string) error {
 	return noToken(c.do(ctx, r))
 }
 
-// noToken gives an error the code of a missing token, if that is what it means.
+// noToken changes the code not_found to token_not_found.
 func noToken(err error) error {
 	if e, ok := err.(*Error); ok && e.Code == trivetpb.Code_NOT_FOUND.Info().Name {
 		e.Code = codeTokenNotFound

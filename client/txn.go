@@ -135,7 +135,7 @@ func (t *Txn) writtenKey() string {
 	return ""
 }
 
-// branch returns the operations of the branch that was done.
+// branch returns the operations of the executed branch.
 func (t *Txn) branch(succeeded bool) []Op {
 	if succeeded {
 		return t.then
@@ -143,10 +143,10 @@ func (t *Txn) branch(succeeded bool) []Op {
 	return t.elseOps
 }
 
-// maxTxnDepth is how deep transactions may be in each other; one without others in it is 1 deep.
+// maxTxnDepth is the maximum nesting depth. The outermost transaction has depth 1.
 const maxTxnDepth = 16
 
-// check refuses what no server accepts. depth is how deep the Txn is in others, itself included.
+// check validates a transaction at the given nesting depth.
 func (t *Txn) check(call string, depth int) *Error {
 	if depth > maxTxnDepth {
 		return refusal(call, trivetpb.Code_BAD_REQUEST, "transactions cannot be nested more than %d deep", maxTxnDepth)

@@ -267,7 +267,7 @@ func (v View[T]) encode(key string, value T) ([]byte, *Error) {
 	return text, nil
 }
 
-// fails returns the error for a value that is not a document.
+// fails returns an ErrDocument error for the key.
 func (v View[T]) fails(what, key string, err error) *Error {
 	return &Error{
 		op: what + " " + shown(key), Code: codeDocument, Outcome: NotApplied, causes: []error{err},

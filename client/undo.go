@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// undos takes back, in the background, what failed calls may have left in the cluster, such as a
-// position in the queue of a lock. Programs give up a call and close their client right after each
-// other. So unlike other work in the background, an undo does not end when Close begins: it has
-// closeTimeout more.
+// undos runs background cleanup for failed calls, such as removing a request from a lock's queue. Programs
+// often close the client right after canceling a call, so unlike other background work, an undo may run for
+// closeTimeout after Close is called.
 type undos struct {
-	// ctx ends when that time is over, or earlier if no undo is left.
+	// ctx is canceled after that grace period, or as soon as Close finds no undo running.
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	running sync.WaitGroup
@@ -20,9 +19,8 @@ type undos struct {
 	closed bool
 }
 
-// start runs undo in a goroutine, for timeout at most. undo must send its requests with Client.run,
-// because Client.do fails once Close has begun. A caller that Close waits for (Client.track) can be
-// sure that undo runs; for others it may be too late.
+// start runs undo in a goroutine, for at most timeout. undo must use Client.run, because Client.do fails once
+// Close has begun. It is guaranteed to run only if Close is waiting for the caller (Client.track).
 func (u *undos) start(timeout time.Duration, undo func(context.Context)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -6,9 +6,8 @@ import (
 	"time"
 )
 
-// upload is a body that is too large to hold in memory: each attempt reads it again from its file.
-// It has no lock of its own. net/http reads it in another goroutine, but through an h1.Body, whose
-// Detach returns it to the attempt.
+// upload is a request body that is too large to buffer, so each attempt rereads it from its file. It needs no
+// lock: net/http reads it through an h1.Body, whose Detach hands it back to the attempt.
 type upload struct {
 	file io.ReadSeeker
 	// start is the position of the body in the file, size its length.
@@ -16,38 +15,38 @@ type upload struct {
 	// progress is called with the number of bytes read. May be nil.
 	progress func(int64)
 
-	// n is how many bytes this attempt has read, err the error of reading.
+	// n is the number of bytes read in this attempt, and err is the read error.
 	n   int64
 	err error
-	// stall ends the attempt if nothing moves.
+	// stall cancels the attempt if it makes no progress.
 	stall *time.Timer
 }
 
 const (
 	// uploadIdle is how long a node may go without accepting more of the body.
 	uploadIdle = time.Minute
-	// uploadAnswerTimeout is how long a node may take once it has the complete body: the members
-	// verify and decode it.
+	// uploadAnswerTimeout is how long the member may take after receiving the whole body, which the cluster
+	// must verify and decode.
 	uploadAnswerTimeout = 5 * time.Minute
 )
 
-// errShrunk: the file ended before its size.
+// errShrunk means that the file ended before its expected size.
 var errShrunk = errors.New("file was truncated during the upload")
 
-// rewind begins an attempt.
+// rewind resets the upload for a new attempt.
 func (u *upload) rewind() error {
 	u.n, u.err = 0, nil
 	_, err := u.file.Seek(u.start, io.SeekStart)
 	return err
 }
 
-// watch calls end if nothing moves for too long, until stop is called.
+// watch calls end if the upload stalls before stop is called.
 func (u *upload) watch(end func()) (stop func()) {
 	u.stall = time.AfterFunc(uploadIdle, end)
 	return func() { u.stall.Stop() }
 }
 
-// state returns whether this attempt has read the complete body, and the error of reading.
+// state reports whether this attempt has read the whole body, and any read error.
 func (u *upload) state() (whole bool, err error) {
 	return u.n == u.size, u.err
 }

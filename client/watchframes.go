@@ -11,7 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// The frames of a watch as they arrive: protobuf messages, each after its length.
+// A watch stream is a sequence of length-prefixed protobuf frames.
 
 // wireFrame is a decoded frame.
 type wireFrame struct {
@@ -19,8 +19,8 @@ type wireFrame struct {
 	revision uint64
 	events   []Event
 	items    []Item
-	// problem is why the stream ends, or what is wrong with the node that sent the frame; nil if
-	// the frame names none.
+	// problem is the error that ends the stream or, in a progress frame, that degrades the member. It is nil
+	// otherwise.
 	problem *trivetpb.Problem
 }
 
@@ -36,14 +36,13 @@ const (
 	wireError
 )
 
-// leaderless reports whether this is a progress frame of a node that knows no leader: there may be
-// changes that the node has not heard of.
+// leaderless reports whether this is a progress frame from a member without a leader, which may be missing
+// changes.
 func (f *wireFrame) leaderless() bool {
 	return f.kind == wireProgress && f.problem != nil
 }
 
-// check refuses a frame that lacks a required field. A frame of an unknown kind passes: it is from
-// a newer server and may have any fields.
+// check rejects a frame that lacks a required field. It accepts unknown kinds, which come from a newer server.
 func (f *wireFrame) check() error {
 	switch {
 	case f.kind == wireUnknown:
@@ -65,12 +64,12 @@ type frameReader struct {
 	in *bufio.Reader
 	// limit is the largest size of a frame, in bytes.
 	limit int64
-	// used is how many bytes of the buffer the last frame takes. It is in use until next is called
-	// again.
+	// used is the number of buffered bytes that the last frame occupies. The following call to next discards
+	// them.
 	used int
 }
 
-// frameBuffer is how much is read ahead.
+// frameBuffer is the size of the read-ahead buffer.
 const frameBuffer = 16 << 10
 
 var frameBuffers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, frameBuffer) }}
@@ -144,7 +143,7 @@ func (r *frameReader) message() ([]byte, error) {
 	case size > uint64(r.limit):
 		return nil, errFrameTooLong
 	case size > uint64(r.in.Size()):
-		// Do not trust an announced size: the buffer grows with what arrives.
+		// The declared size is untrusted, so grow the buffer only as data arrives.
 		var long bytes.Buffer
 		if _, err := io.CopyN(&long, r.in, int64(size)); err != nil {
 			return nil, unexpectedEOF(err)

@@ -13,35 +13,35 @@ import (
 )
 
 const (
-	// watchIdle is how long a node may be silent: it sends something at least every ten seconds.
+	// watchIdle is how long a stream may be silent. A healthy member sends a frame at least every ten seconds.
 	watchIdle = 25 * time.Second
-	// stableAfter is how long a stream must have lasted to count as one that worked. A node that
-	// always breaks off at once is thus not asked again without a pause.
+	// stableAfter is how long a stream must last to reset the backoff. This avoids a busy loop on a member that
+	// drops every stream immediately.
 	stableAfter = time.Second
-	// maxMalformed is how many streams in a row may end in a malformed frame, with no progress in
-	// between, before the watch fails. One frame may have been damaged on its way; that many mean
-	// that the sender is not a node.
+	// maxMalformed is the number of consecutive streams that may end in a malformed frame, without progress,
+	// before the watch fails. One such frame may be corruption in transit; this many suggest that the peer is
+	// not a member.
 	maxMalformed = 5
 )
 
 // errOtherTimeline ends a watch because the cluster was recovered.
 var errOtherTimeline = errors.New("the cluster was recovered and its revision history has changed")
 
-// watch is a Watch in progress. Between two connections its whole state is how far it has come.
+// watch is a Watch in progress. Only its position carries over from one stream to the next.
 type watch struct {
 	c    *Client
 	op   string
 	keys KeyRange
 	params
 
-	// next is the revision to continue with, and 0 before it is known. timeline is that of next,
-	// and nil before any node has answered.
+	// next is the revision to resume from, or 0 until it is known. timeline is the timeline of next, or nil
+	// until a member has responded.
 	next     uint64
 	timeline *timeline
-	// synced: FrameSynced was yielded. With initial, a connection that ends before that leaves
-	// nothing to continue from: the items begin again.
+	// synced is set once FrameSynced has been yielded. If a stream ends before that, the initial items must be
+	// sent again.
 	synced bool
-	// begun: some of the initial items were yielded.
+	// begun is set once any initial items have been yielded.
 	begun bool
 	// malformed counts the streams that ended in a malformed frame since next last grew.
 	malformed int
@@ -49,8 +49,8 @@ type watch struct {
 	timeouts int
 	rival    *opening
 
-	// group is the client's watches of the same keys; nil for the watch of a feed. fellBehind: the
-	// watch was too slow for the group's feed.
+	// group holds the client's watches of the same range. It is nil for a feed's own watch. fellBehind is set
+	// if the watch was too slow for the group's feed.
 	group      *watchGroup
 	fellBehind bool
 	// beforeRead is called before a read that may have to wait; only a feed sets it. onFailure, if
@@ -59,22 +59,22 @@ type watch struct {
 	onFailure  func(*Error)
 }
 
-// ending is how following one node ended.
+// ending is the reason why follow returned.
 type ending int
 
 const (
-	// brokeOff: with an error.
+	// brokeOff means that an open stream failed.
 	brokeOff ending = iota
-	// notOpened: with an error, before the node sent a stream.
+	// notOpened means that the stream could not be opened.
 	notOpened
-	// stopped: the caller broke off.
+	// stopped means that the caller stopped iterating.
 	stopped
-	// joinFeed: the watch can continue with the group's feed.
+	// joinFeed means that the watch can switch to its group's feed.
 	joinFeed
 )
 
-// run follows the changes, on one node after the other. visit returns false to stop the watch; the
-// error is nil then.
+// run follows the changes, failing over between members. It returns nil if visit stops the watch by returning
+// false.
 func (w *watch) run(ctx context.Context, visit func(WatchFrame) bool) error {
 	if e := firstOf(w.keys.check(w.op, false), w.checkWatch(w.op)); e != nil {
 		return e
@@ -118,8 +118,8 @@ rounds:
 				return r.contextError(ErrClosed, &past)
 			}
 			if w.timeline != nil && w.timeline != w.c.timeline() {
-				// Whatever the error says, the real reason is this: the cluster was recovered, and
-				// a revision from before means another change now, or none yet.
+				// The cluster was recovered, so the watch's revision is meaningless now. Report that instead of
+				// the original error.
 				e = r.newError(true)
 				e.Code, e.Node, e.Detail = trivetpb.Code_COMPACTED.Info().Name, n.URL, errOtherTimeline.Error()
 			}
@@ -131,13 +131,13 @@ rounds:
 				w.onFailure(e)
 			}
 			if w.resync && errors.Is(e, ErrCompacted) && ctx.Err() == nil {
-				// From here on it is like a watch that began with Initial.
+				// Restart as if with Initial.
 				w.initial, w.synced, w.begun, w.next, w.timeline = true, false, false, 0, nil
 				if !visit(WatchFrame{Kind: FrameReset}) {
 					return nil
 				}
-				// Pause before the next attempt: a snapshot may be restored again and again, or the
-				// items may be compacted each time before all were sent.
+				// Back off first: restores may recur, or the items may be compacted each time before they are
+				// all sent.
 				otherNodes = true
 				break nodes
 			}
@@ -170,7 +170,7 @@ rounds:
 	}
 }
 
-// request asks for everything from next on.
+// request returns a request that resumes the watch at next.
 func (w *watch) request() *request {
 	r := &request{op: w.op, method: http.MethodGet, path: watchPath, header: http.Header{"Accept": {protobufType}}}
 	if w.keys.kind == rangeKey {
@@ -208,7 +208,7 @@ func (w *watch) follow(ctx context.Context, o *opening, visit func(WatchFrame) b
 		return r.brokenOff(n, errOtherTimeline), brokeOff
 	}
 	if w.next == 0 && !w.initial {
-		// From here on no change is missed, even if another node continues.
+		// Pin the start revision, so that a failover misses no change.
 		now, err := strconv.ParseUint(s.header.Get("Trivet-Revision"), 10, 64)
 		if err != nil {
 			return w.badFrame(r, n, s, errors.New("the header Trivet-Revision is missing or malformed")), brokeOff
@@ -270,8 +270,8 @@ func (w *watch) follow(ctx context.Context, o *opening, visit func(WatchFrame) b
 	}
 }
 
-// badFrame is the error for a stream that ended in a malformed frame. It is retryable until there
-// were maxMalformed of them.
+// badFrame returns the error for a stream that ended in a malformed frame. It is retryable until maxMalformed
+// is reached.
 func (w *watch) badFrame(r *request, n *node, s *stream, err error) *Error {
 	a := &answer{status: http.StatusOK, header: s.header, mediaType: protobufType}
 	e := r.badResponse(n, a, fmt.Errorf("invalid frame: %w", err))
@@ -280,8 +280,8 @@ func (w *watch) badFrame(r *request, n *node, s *stream, err error) *Error {
 	return e
 }
 
-// apply applies a frame to the watch, and returns the frame to yield; one without a kind if there
-// is none.
+// apply updates the watch's position from a frame, and returns the frame to yield. A zero Kind means that there
+// is nothing to yield.
 func (w *watch) apply(in *wireFrame) (f WatchFrame, err error) {
 	out := WatchFrame{Revision: in.revision}
 	switch in.kind {
@@ -322,12 +322,11 @@ func (w *watch) apply(in *wireFrame) (f WatchFrame, err error) {
 		out.Kind, out.Events = FrameChange, in.events
 		return out, nil
 	}
-	return f, nil // a kind of a newer server
+	return f, nil // an unknown kind, from a newer server
 }
 
-// advance records that there was no other change up to a revision, and returns the revision up to
-// which everything was yielded. That may be a later one: a feed can be behind a watch that began on
-// another stream.
+// advance records that there are no further changes up to revision, and returns the revision up to which the
+// watch is complete. That may be higher, because a feed can lag a watch that started on another stream.
 func (w *watch) advance(revision uint64) uint64 {
 	w.next = max(w.next, revision+1)
 	return w.next - 1

@@ -7,23 +7,21 @@ import (
 	"time"
 )
 
-// Watches of one client that follow the same keys share one stream, which is decoded once. Each
-// watch belongs to a group from beginning to end. It has a stream of its own if it is the only one
-// in its group, or if it has not reached the present yet (Initial, FromRevision). As soon as a
-// group has two watches, it gets a feed: a goroutine that follows a stream from now on and puts
-// what arrives into a list. A watch that has reached the start of that list closes its own stream,
-// and from then on is only a position in the list.
+// Shared watches
 //
-// No promise of a watch depends on the feed. A position in the list is the same as a watch between
-// two streams: the next revision that it must yield. The list has all changes from a revision on
-// (feed.from). So a watch at that revision or a later one misses nothing by continuing there, and
-// skips what it has already yielded, as on every stream. If the feed cannot serve it, because the
-// feed has ended, has failed for good or no longer holds the revision, the watch opens its own
-// stream from its position, and comes back when it can.
+// A client's watches of the same range form a group and share one stream, which is decoded once. A watch uses
+// its own stream while it is alone in its group or still catching up (Initial, FromRevision). A group of two or
+// more gets a feed: a goroutine that watches from the current revision and appends frames to a list. A watch
+// that reaches the start of the list closes its own stream and reads from the list.
 //
-// No watch waits for a slower one: when the list is full, its oldest part is dropped, whether or
-// not all have read it. But the feed never reads further than feedAhead beyond the fastest watch.
-// So a group holds the list, and each watch at most the part that it is reading.
+// No guarantee of a watch depends on the feed. As in a failover, the watch's position is the next revision to
+// yield. The list has every change from feed.from on, so a watch at or past that revision misses nothing, and
+// skips what it has already yielded. If the feed has ended or dropped that revision, the watch resumes on its
+// own stream and rejoins later.
+//
+// A slow watch never blocks the others: a full list drops its oldest part, even if unread. The feed reads at
+// most feedAhead bytes beyond the fastest watch. Memory is thus bounded by the list, plus the part that each
+// watch is reading.
 
 const (
 	// maxFeedBytes is how many bytes a list holds for slower watches. The newest part is kept even
@@ -31,11 +29,11 @@ const (
 	maxFeedBytes = 1 << 20
 	// feedAhead is how far beyond the fastest watch a feed reads.
 	feedAhead = 64 << 10
-	// feedRetry is how long after a feed has failed for good the next one may start.
+	// feedRetry is the delay before a permanently failed feed may be restarted.
 	feedRetry = 10 * time.Second
 )
 
-// watchGroups is the groups of a client.
+// watchGroups holds a client's watch groups.
 type watchGroups struct {
 	// maxBytes and ahead are maxFeedBytes and feedAhead; tests change them.
 	maxBytes, ahead int
@@ -49,7 +47,7 @@ type watchKey struct {
 	prev       bool
 }
 
-// watchGroup is the watches of the same keys. It exists as long as it has any.
+// watchGroup is a set of watches with the same watchKey. It is removed with its last watch.
 type watchGroup struct {
 	c   *Client
 	key watchKey
@@ -82,7 +80,7 @@ func (s *watchGroups) enter(w *watch) *watchGroup {
 	return g
 }
 
-// leave removes a watch from its group. The last one ends the feed and waits until it has ended.
+// leave removes a watch from its group. The last watch stops the feed and waits for it to exit.
 func (s *watchGroups) leave(g *watchGroup) {
 	s.mu.Lock()
 	var last *feed
@@ -149,46 +147,44 @@ type feed struct {
 	// it is set before started is closed.
 	started, done chan struct{}
 	timeline      *timeline
-	// from: the list has, or will have, every change of this revision and all later ones; 0 before
-	// it is known. It only grows.
+	// from is the first revision from which the list has every change, or 0 until it is known. It only grows.
 	from atomic.Uint64
-	// failed is the last failure of a node.
+	// failed is the error of the feed's last failed attempt.
 	failed atomic.Pointer[Error]
 
-	// These belong to the feed's goroutine. pending has the frames that were read and are not in
-	// the list yet. published is the number of bytes of all parts so far.
+	// The feed's goroutine owns these fields. pending holds frames not yet added to the list. published is the
+	// total size of all parts added so far.
 	pending      []wireFrame
 	pendingBytes int
 	published    int64
-	// consumed is the position of the fastest watch, in the bytes of published. room gets a value
-	// when consumed changes.
+	// consumed is the fastest watch's offset within published. room is signaled when it advances.
 	consumed atomic.Int64
 	room     chan struct{}
 
 	mu sync.Mutex // guards the fields below
-	// head is the part before the oldest one held, tail the newest one. held is how many bytes are
-	// held.
+	// head is a sentinel that precedes the oldest retained part, and tail is the newest. held is the size of
+	// the retained parts.
 	head, tail *feedPart
 	held       int
-	// ready is closed when the next part is added; nil if nobody waits.
+	// ready is closed when the next part is added. It is created on demand.
 	ready chan struct{}
 }
 
-// feedPart is frames that arrived together. Once it is in the list, only next changes.
+// feedPart is a run of frames that arrived together. Once it is in the list, only next changes.
 type feedPart struct {
 	frames []wireFrame
 	bytes  int
-	// last is the revision of its last frame, end the count of bytes up to its end.
+	// last is the revision of the last frame, and end is the offset of the part's end within feed.published.
 	last uint64
 	end  int64
-	// next is the following part: nil if there is none yet, droppedPart if it is no longer held. So
-	// a watch that stays at a part keeps only that part from being freed.
+	// next is the following part, nil if there is none yet, or droppedPart if it was evicted. Cutting the link
+	// keeps a stalled watch from retaining all later parts.
 	next atomic.Pointer[feedPart]
 }
 
 var droppedPart = new(feedPart)
 
-// run follows the stream until ctx ends, or until it fails for good.
+// run follows the stream until ctx ends or the stream fails permanently.
 func (f *feed) run(ctx context.Context) {
 	defer close(f.done)
 	defer f.cancel()
@@ -214,7 +210,7 @@ func (f *feed) run(ctx context.Context) {
 		f.pendingBytes += in.bytes()
 		return true
 	})
-	// What was read before a failure is still true.
+	// Frames read before a failure are still valid.
 	f.publish()
 	f.c.watchGroups.mu.Lock()
 	defer f.c.watchGroups.mu.Unlock()
@@ -293,9 +289,9 @@ func (f *feed) noteConsumed(p *feedPart) {
 	}
 }
 
-// attach returns the part after which the watch continues; nil if the list does not have what the
-// watch must yield next. A watch that fell behind may come back only when half of the list is free,
-// so that it does not fall behind again at once.
+// attach returns the part after which the watch continues, or nil if the list does not cover its position. A
+// watch that fell behind may rejoin only within half of maxBytes from the tail, so that it does not fall behind
+// again immediately.
 func (f *feed) attach(w *watch) *feedPart {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -334,8 +330,8 @@ func (f *feed) wait(ctx context.Context, p *feedPart) {
 	}
 }
 
-// followFeed yields frames from the group's feed for as long as possible. ended says that the watch
-// itself has ended, with err.
+// followFeed yields frames from the group's feed for as long as possible. If ended is true, the watch is over
+// and err is its result.
 func (w *watch) followFeed(ctx context.Context, past *attemptLog, visit func(WatchFrame) bool) (ended bool, err error) {
 	if w.group == nil || (!w.synced && (w.next != 0 || w.initial)) {
 		return false, nil
@@ -387,9 +383,9 @@ func (w *watch) followFeed(ctx context.Context, past *attemptLog, visit func(Wat
 	}
 }
 
-// startOnFeed starts a watch of future changes on the feed. These are the changes after everything
-// that was acknowledged anywhere before. The feed may be late and does not know that revision, so
-// startOnFeed asks the cluster. If there is no answer, the watch starts on a stream of its own.
+// startOnFeed starts a watch of future changes on the feed. The watch must start after every acknowledged
+// write, but the feed may lag, so the start revision comes from a linearizable read. If that fails, the watch
+// uses its own stream.
 func (w *watch) startOnFeed(ctx context.Context, f *feed, past *attemptLog, visit func(WatchFrame) bool) (ended bool, err error) {
 	select {
 	case <-f.started:
@@ -435,7 +431,7 @@ func (c *Client) currentRevision(ctx context.Context, keys KeyRange) (*timeline,
 	a := c.newCall(getCall, false)
 	key := keys.start
 	if key == "" {
-		key = "\x00" // the first key there can be
+		key = "\x00" // the smallest valid key
 	}
 	a.encodeGet(key)
 	if e := c.readBatcher(freshness{}).do(ctx, a); e != nil {

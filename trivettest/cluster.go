@@ -21,16 +21,16 @@ import (
 // Cluster is a test cluster whose members are numbered from 0. It is safe for concurrent use.
 // Internal errors fail the test or, for a cluster created by Open, are returned by Close.
 type Cluster struct {
-	t       testing.TB // nil after Open
+	t       testing.TB // nil if created by Open
 	dir     string
 	net     *network
 	faults  faults
 	members []*member
-	// transport is Transport's.
+	// transport is returned by Transport.
 	transport *http.Transport
 
 	mu     sync.Mutex
-	err    error // of what has failed
+	err    error // internal errors, for Close to return
 	client *client.Client
 	closed bool
 }
@@ -46,7 +46,7 @@ type options struct {
 	history uint64
 	// quota is the maximum size of live data in bytes; 0 for no limit.
 	quota uint64
-	// inMemory: no sockets.
+	// inMemory replaces sockets with in-memory pipes.
 	inMemory bool
 }
 
@@ -81,8 +81,7 @@ var Timing = raftnode.Timing{
 	RPC:       2 * time.Second,
 }
 
-// timeout is how long the cluster may take for what it is waited for, on a machine
-// that is overloaded.
+// timeout limits each wait for the cluster. It allows for an overloaded machine.
 const timeout = 30 * time.Second
 
 // Start starts a cluster, with three members by default, and closes it when the test ends. It
@@ -122,15 +121,14 @@ func Open(opts ...Option) (_ *Cluster, err error) {
 	if c.dir, err = os.MkdirTemp("", "trivettest-"); err != nil {
 		return nil, err
 	}
-	// The members have the same ids and addresses in every cluster, and a client with
-	// endpoints of two is to tell them apart.
+	// Members have the same IDs and peer addresses in every test cluster. A random token gives each cluster a
+	// distinct ID, so that clients can tell them apart.
 	token := rand.Text()
 	var peers []raftnode.Peer
 	for i := range o.nodes {
 		m := &member{i: i, id: fmt.Sprintf("n%d", i+1), token: token, net: c.net, options: o}
 		m.dir = filepath.Join(c.dir, m.id)
-		// Where members say that they are: the network finds the port that they listen
-		// on, which is another one after a restart.
+		// Members advertise stable names, which the network maps to ports that change on restart.
 		peers = append(peers, raftnode.Peer{ID: m.id, Addr: peerName(i)})
 		if m.api, m.releasePort, err = c.net.listenAPI(i); err != nil {
 			return nil, err
@@ -147,9 +145,8 @@ func Open(opts ...Option) (_ *Cluster, err error) {
 	return c, c.begun()
 }
 
-// begun waits until every member has taken up its part. The first members of a
-// cluster begin once each has met all others: one that is killed before would keep
-// the rest from it.
+// begun waits until every member is ready. Bootstrapping needs all initial members, so killing one earlier
+// would block the others.
 func (c *Cluster) begun() error {
 	deadline := time.Now().Add(timeout)
 	for _, m := range c.members {
@@ -299,7 +296,7 @@ func (c *Cluster) Close() error {
 	return errors.Join(append(errs, err, os.RemoveAll(c.dir))...)
 }
 
-// failed takes note of an error, where it is one.
+// failed reports a non-nil error to the test, or saves it for Close.
 func (c *Cluster) failed(err error) {
 	switch {
 	case err == nil:

@@ -7,21 +7,18 @@ import (
 	"time"
 )
 
-// conn is a connection that can be stalled. While it is, nothing is written to it,
-// and what has come, its end included, is not given out. Deadlines and Close work as
-// ever. One goroutine at a time reads it, as everybody here does.
+// conn is a connection that can be stalled. While it is stalled, writes block, and incoming data and errors are
+// withheld. Deadlines and Close still work. It supports one reader at a time.
 type conn struct {
 	net.Conn
-	// stalled returns nil while it flows, else what is closed when that may have
-	// changed.
+	// stalled returns nil if traffic flows, and otherwise a channel that is closed when that may have changed.
 	stalled func() <-chan struct{}
 
 	reading, writing deadline
 	closed           chan struct{}
 	closing          sync.Once
 
-	// held is what was read while the connection was stalled, and the error behind
-	// it. They are the reader's.
+	// held and heldErr are the result of a read that completed during a stall. The reader owns them.
 	held    []byte
 	heldErr error
 }
@@ -33,8 +30,7 @@ func newConn(nc net.Conn, stalled func() <-chan struct{}) *conn {
 	return c
 }
 
-// flows waits until the connection is not stalled. The error is that of a deadline,
-// or of Close.
+// flows waits until the connection is not stalled. It fails if the deadline passes or the connection is closed.
 func (c *conn) flows(d *deadline) error {
 	for {
 		over := c.stalled()
@@ -90,7 +86,7 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// CloseWrite ends the sending half.
+// CloseWrite half-closes the connection, or closes it if that is unsupported.
 func (c *conn) CloseWrite() error {
 	if cw, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return cw.CloseWrite()

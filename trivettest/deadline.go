@@ -5,27 +5,26 @@ import (
 	"time"
 )
 
-// deadline is a time that one can wait for, and that may be set anew meanwhile.
+// deadline is a deadline that can be changed while goroutines wait for it.
 type deadline struct {
 	mu    sync.Mutex
 	timer *time.Timer
-	// over is closed when it has passed. A deadline that is set again has another.
+	// over is closed when the deadline passes, and replaced if it is then set again.
 	over chan struct{}
-	// round is that of the last set: a timer of an earlier one closes nothing.
+	// round counts calls to set, so that stale timers can be ignored.
 	round uint64
 }
 
 func (d *deadline) init() { d.over = make(chan struct{}) }
 
-// passed returns what is closed when the deadline has passed. Who waits for it hears
-// of one that is set to an earlier time, or for the first time.
+// passed returns a channel that is closed when the deadline passes, even if it is changed in the meantime.
 func (d *deadline) passed() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.over
 }
 
-// set sets the deadline; the zero time is none.
+// set sets the deadline. The zero time clears it.
 func (d *deadline) set(t time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -37,7 +36,7 @@ func (d *deadline) set(t time.Time) {
 	select {
 	case <-d.over:
 		d.over = make(chan struct{})
-	default: // those who wait go on waiting, for the new one
+	default: // keep the channel, so that current waiters see the new deadline
 	}
 	if t.IsZero() {
 		return

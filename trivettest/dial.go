@@ -22,7 +22,7 @@ func (c *Cluster) DialContext(ctx context.Context, network, address string) (net
 		}
 	}
 	if c.net.memory != nil {
-		return c.net.connect(ctx, address) // nobody is there
+		return c.net.connect(ctx, address) // fails, because nothing listens there
 	}
 	return (&net.Dialer{}).DialContext(ctx, network, address)
 }

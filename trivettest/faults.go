@@ -11,8 +11,7 @@ import (
 	"time"
 )
 
-// Fault is a way in which a request fails: Refuse, LoseRequest, LoseAnswer, CutAnswer,
-// Respond or Delay.
+// Fault describes how a request fails. See Refuse, LoseRequest, LoseAnswer, CutAnswer, Respond and Delay.
 type Fault struct {
 	kind   faultKind
 	status int
@@ -52,7 +51,7 @@ func Respond(status int) Fault { return Fault{kind: respond, status: status} }
 // Delay delays the request by the given duration.
 func Delay(d time.Duration) Fault { return Fault{kind: delay, delay: d} }
 
-// FailOption is Times or To.
+// FailOption is an option for Fail: Times or To.
 type FailOption func(*rule)
 
 // Times sets the number of requests that fail. Default 1.
@@ -78,7 +77,7 @@ const AnyMember = -1
 // fault's last occurrence. Heal cancels pending faults.
 func (c *Cluster) Fail(member int, how Fault, opts ...FailOption) (happened <-chan struct{}) {
 	if member != AnyMember {
-		_ = c.members[member] // out of range is the caller's mistake
+		_ = c.members[member] // panics if out of range
 	}
 	r := &rule{member: member, how: how, left: 1, happened: make(chan struct{})}
 	for _, opt := range opts {
@@ -91,16 +90,16 @@ func (c *Cluster) Fail(member int, how Fault, opts ...FailOption) (happened <-ch
 	return r.happened
 }
 
-// rule is a fault that awaits requests.
+// rule is a pending fault and the requests that it matches.
 type rule struct {
 	member       int
 	method, path string
 	how          Fault
-	left         int // of faults.mu
+	left         int // guarded by faults.mu
 	happened     chan struct{}
 }
 
-// faults are the rules of a cluster, and the connections that they are about.
+// faults holds a cluster's pending rules and open client connections.
 type faults struct {
 	mu    sync.Mutex
 	rules []*rule
@@ -130,8 +129,8 @@ func (f *faults) clear() {
 	f.rules = nil
 }
 
-// take returns the fault of a request, or of an attempt to connect where method is
-// empty, and counts it; the zero Fault for none.
+// take consumes and returns the first fault that matches a request, or the zero Fault. An empty method denotes
+// a connection attempt.
 func (f *faults) take(member int, method, path string) Fault {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -148,7 +147,7 @@ func (f *faults) take(member int, method, path string) Fault {
 	return Fault{}
 }
 
-// is says that the rule is about a request.
+// is reports whether the rule matches a request.
 func (r *rule) is(member int, method, path string) bool {
 	if r.member != AnyMember && r.member != member || (r.how.kind == refuse) != (method == "") {
 		return false
@@ -162,7 +161,7 @@ func (r *rule) is(member int, method, path string) bool {
 	return strings.HasPrefix(path, r.path) && (r.method == "" || r.method == method)
 }
 
-// dial connects to a member, or not.
+// dial connects to a member, unless a Refuse fault matches.
 func (f *faults) dial(ctx context.Context, member int, connect func() (net.Conn, error)) (net.Conn, error) {
 	if f.take(member, "", "").kind == refuse {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
@@ -178,7 +177,7 @@ func (f *faults) dial(ctx context.Context, member int, connect func() (net.Conn,
 	return fc, nil
 }
 
-// problems are what members say with a status.
+// problems holds the problem documents that imitate a member's error responses.
 var problems = map[int]string{
 	http.StatusTooManyRequests: `{"type":"urn:trivet:problem:overloaded","title":"A queue is full","status":429,` +
 		`"detail":"injected by a test","code":"overloaded","outcome":"not_applied","retryable":true}`,
@@ -186,7 +185,7 @@ var problems = map[int]string{
 		`"detail":"injected by a test","code":"no_leader","outcome":"not_applied","retryable":true}`,
 }
 
-// answer is the whole response of Respond.
+// answer returns the raw HTTP response for a Respond fault.
 func (f Fault) answer() []byte {
 	mediaType, body, more := "text/html", fmt.Sprintf("<html><body>%d %s</body></html>\n", f.status, http.StatusText(f.status)), ""
 	if problem, ok := problems[f.status]; ok {

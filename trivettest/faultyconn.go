@@ -9,9 +9,8 @@ import (
 	"time"
 )
 
-// faultyConn is a client's connection to a member, over which requests fail as was
-// asked for. It knows a request by its first line, which net/http writes with what
-// follows in one piece; a connection carries one request at a time (HTTP/1).
+// faultyConn is a client connection that injects faults into requests. It detects a request by its request
+// line, which arrives at the start of a single Write. It assumes HTTP/1, with one request at a time.
 type faultyConn struct {
 	net.Conn
 	faults *faults
@@ -21,17 +20,17 @@ type faultyConn struct {
 	closing sync.Once
 
 	mu sync.Mutex
-	// now is the fault of the request under way.
+	// now is the fault of the request in flight.
 	now Fault
-	// answer is what is read in place of the member's, and then the end.
+	// answer holds the bytes to return instead of the member's response, before the connection resets.
 	answer []byte
-	// broken: nothing goes or comes any more, but answer.
+	// broken is set once all traffic except the injected response is dropped.
 	broken bool
-	// cut is what has come of an answer that is to be cut.
+	// cut accumulates the member's response for CutAnswer.
 	cut []byte
 }
 
-// requestLine returns the method and the path of a request that p begins with.
+// requestLine parses the HTTP request line at the start of p, if there is one.
 func requestLine(p []byte) (method, path string, ok bool) {
 	line, _, ok := bytes.Cut(p, []byte(" HTTP/1.1\r\n"))
 	if !ok || bytes.ContainsAny(line, "\r\n") {
@@ -59,7 +58,7 @@ func (c *faultyConn) Write(p []byte) (int, error) {
 			return 0, net.ErrClosed
 		}
 		if broken {
-			_ = c.Conn.Close() // and Read finds out
+			_ = c.Conn.Close() // wakes a blocked Read
 			return len(p), nil
 		}
 	}
@@ -67,12 +66,12 @@ func (c *faultyConn) Write(p []byte) (int, error) {
 	broken := c.broken
 	c.mu.Unlock()
 	if broken {
-		return len(p), nil // as what a socket takes and loses
+		return len(p), nil // like a socket that accepts data and loses it
 	}
 	return c.Conn.Write(p)
 }
 
-// wait returns false where the connection was closed meanwhile.
+// wait sleeps for d. It returns false if the connection is closed first.
 func (c *faultyConn) wait(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -103,7 +102,7 @@ func (c *faultyConn) Read(p []byte) (int, error) {
 			c.broken = true
 			n, err = 0, c.reset()
 		case c.now.kind == cutAnswer:
-			// Not before there is something of the body.
+			// Keep reading until part of the body has arrived.
 			if c.cut = append(c.cut, p[:n]...); !c.keepHalf() {
 				n = 0
 				break
@@ -121,7 +120,7 @@ func (c *faultyConn) Read(p []byte) (int, error) {
 	}
 }
 
-// left returns what there is of answer.
+// left copies the remainder of the injected response into p.
 func (c *faultyConn) left(p []byte) (n int, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,7 +129,8 @@ func (c *faultyConn) left(p []byte) (n int, ok bool) {
 	return n, n > 0
 }
 
-// keepHalf has the headers and half of what follows be the answer, once that is there.
+// keepHalf makes the headers and half of the body received so far the injected response. It returns false if no
+// body has arrived.
 func (c *faultyConn) keepHalf() bool {
 	end := bytes.Index(c.cut, []byte("\r\n\r\n"))
 	if end < 0 || end+4 == len(c.cut) {
@@ -145,7 +145,7 @@ func (c *faultyConn) reset() error {
 	return &net.OpError{Op: "read", Net: "tcp", Err: syscall.ECONNRESET}
 }
 
-// breaks cuts the connection under whoever uses it.
+// breaks resets the connection, failing any request in flight.
 func (c *faultyConn) breaks() {
 	c.mu.Lock()
 	c.broken = true

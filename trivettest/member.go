@@ -11,7 +11,7 @@ import (
 	"trivet/raftnode"
 )
 
-// member is one member, running or not.
+// member is a running or stopped member of the cluster.
 type member struct {
 	i   int
 	id  string
@@ -20,20 +20,20 @@ type member struct {
 	net *network
 	options
 	peers []raftnode.Peer
-	token string // of the cluster
+	token string // the cluster token
 
 	releasePort func()
 
 	mu     sync.Mutex
-	api    net.Listener // the first one, until it is served
+	api    net.Listener // the initial listener, until start takes it
 	up     bool
-	gone   bool // for good
+	gone   bool // permanently stopped
 	node   *raftnode.Node
 	server *httpapi.Server
 	served chan error
 }
 
-// start starts the member, which is down.
+// start starts the member, unless it is running or permanently stopped.
 func (m *member) start() (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -76,7 +76,7 @@ func (m *member) start() (err error) {
 	return nil
 }
 
-// kill stops the member at once, where it runs.
+// kill stops the member immediately if it is running.
 func (m *member) kill() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -88,7 +88,7 @@ func (m *member) kill() error {
 	return errors.Join(err, <-m.served, m.closeNode())
 }
 
-// closeNode closes the node without anything that is done for a graceful stop.
+// closeNode closes the Node without a graceful shutdown.
 func (m *member) closeNode() error {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -98,7 +98,7 @@ func (m *member) closeNode() error {
 	return nil
 }
 
-// close stops the member for good.
+// close stops the member permanently.
 func (m *member) close() error {
 	err := m.kill()
 	m.mu.Lock()
@@ -110,7 +110,7 @@ func (m *member) close() error {
 	return err
 }
 
-// leads returns the term that the member leads, 0 for none.
+// leads returns the member's term if it is the leader, and otherwise 0.
 func (m *member) leads() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -11,21 +11,19 @@ import (
 	"trivet/internal/testports"
 )
 
-// network is who reaches whom. Members dial each other through it, and take the
-// connections of clients through it; each such connection asks it, whenever
-// something has come or is to go, whether it flows.
+// network controls reachability. Members dial each other and accept clients through it, and each of those
+// connections consults it on every read and write.
 type network struct {
 	state atomic.Pointer[reach]
-	// memory carries the connections; nil where sockets do.
+	// memory carries the connections. It is nil if sockets are used.
 	memory *memory
 
-	mu sync.Mutex // of changes
-	// peerPorts is where each member listens for the others, since it last started.
+	mu sync.Mutex // serializes changes and guards peerPorts
+	// peerPorts holds each member's current peer listener address.
 	peerPorts []string
 }
 
-// reach is a state of the network. It does not change once it is the network's; over
-// is closed when the next one is.
+// reach is an immutable snapshot of the network's pauses and partitions. over is closed when it is replaced.
 type reach struct {
 	paused []bool
 	cut    [][]bool
@@ -51,7 +49,7 @@ func newNetwork(n int, inMemory bool) *network {
 	return s
 }
 
-// change makes the next state out of the present one.
+// change applies f to a copy of the current state and publishes the result.
 func (n *network) change(f func(*reach)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -67,11 +65,11 @@ func (n *network) change(f func(*reach)) {
 	close(old.over)
 }
 
-// outside stands for everybody outside of the cluster.
+// outside is the member number that stands for clients.
 const outside = -1
 
-// stalled returns nil where what a and b send each other flows, else what is closed
-// when that may have changed.
+// stalled returns nil if traffic flows between a and b, and otherwise a channel that is closed when that may
+// have changed.
 func (n *network) stalled(a, b int) <-chan struct{} {
 	s := n.state.Load()
 	switch {
@@ -83,10 +81,10 @@ func (n *network) stalled(a, b int) <-chan struct{} {
 	return s.over
 }
 
-// peerName is the address that a member has for the others.
+// peerName returns a member's advertised peer address.
 func peerName(i int) string { return fmt.Sprintf("n%d.trivettest:1", i+1) }
 
-// listen listens on an address of HOST:PORT, a socket of loopback's on port 0.
+// listen listens on HOST:PORT, in memory or over TCP.
 func (n *network) listen(address string) (net.Listener, error) {
 	if n.memory != nil {
 		return n.memory.listen(address)
@@ -94,7 +92,7 @@ func (n *network) listen(address string) (net.Listener, error) {
 	return net.Listen("tcp", address)
 }
 
-// connect dials what listens on an address.
+// connect dials an address, in memory or over TCP.
 func (n *network) connect(ctx context.Context, address string) (net.Conn, error) {
 	if n.memory != nil {
 		return n.memory.dial(ctx, address)
@@ -118,7 +116,7 @@ func (n *network) listenAPI(i int) (l net.Listener, release func(), err error) {
 	return l, func() {}, err
 }
 
-// listenPeer is where a member takes the others, from now on.
+// listenPeer opens a member's peer listener and records its address.
 func (n *network) listenPeer(i int) (net.Listener, error) {
 	address := "127.0.0.1:0"
 	if n.memory != nil {
@@ -134,8 +132,7 @@ func (n *network) listenPeer(i int) (net.Listener, error) {
 	return l, nil
 }
 
-// dial connects a member to another. Where they do not reach each other it waits
-// until they do, as one does whose packets are lost.
+// dial connects one member to another. While they are partitioned, it blocks as if packets were being dropped.
 func (n *network) dial(ctx context.Context, from int, name string) (net.Conn, error) {
 	to := -1
 	for i := range n.peerPorts {
@@ -167,11 +164,11 @@ func (n *network) dial(ctx context.Context, from int, name string) (net.Conn, er
 	if err != nil {
 		return nil, err
 	}
-	// One end is enough to stall both ways.
+	// Wrapping one end stalls both directions.
 	return newConn(nc, func() <-chan struct{} { return n.stalled(from, to) }), nil
 }
 
-// listener takes the connections of clients to a member.
+// listener accepts client connections, which stall while the member is paused.
 type listener struct {
 	net.Listener
 	net *network

@@ -10,15 +10,14 @@ import (
 	"time"
 )
 
-// memory is a network in memory: who listens, by address. Everything that waits in it
-// waits for a channel or a condition, so a cluster over it lives in a bubble of
-// testing/synctest.
+// memory is an in-memory network. It blocks only on channels and condition variables, so it works inside a
+// testing/synctest bubble.
 type memory struct {
 	mu        sync.Mutex
 	listeners map[string]*memoryListener
 }
 
-// backlog is how many connections wait to be accepted; past it a dial waits.
+// backlog is the number of unaccepted connections at which dials block.
 const backlog = 128
 
 func (m *memory) listen(address string) (net.Listener, error) {
@@ -49,7 +48,7 @@ func (m *memory) dial(ctx context.Context, address string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "memory", Addr: memoryAddr(address), Err: ctx.Err()}
 	}
 	select {
-	case <-l.closed: // nobody may be left to accept it
+	case <-l.closed: // the listener closed concurrently
 		l.drop()
 	default:
 	}
@@ -58,7 +57,7 @@ func (m *memory) dial(ctx context.Context, address string) (net.Conn, error) {
 
 type memoryAddr string
 
-// Network has the name by which a member knows that it is in a test (raftnode.Config.PeerListener).
+// Network returns "memory", by which a member recognizes a test network (raftnode.Config.PeerListener).
 func (memoryAddr) Network() string  { return "memory" }
 func (a memoryAddr) String() string { return string(a) }
 
@@ -97,7 +96,7 @@ func (l *memoryListener) Close() error {
 	return nil
 }
 
-// drop ends what has come and is not accepted.
+// drop closes the connections that have not been accepted.
 func (l *memoryListener) drop() {
 	for {
 		select {
@@ -109,18 +108,17 @@ func (l *memoryListener) drop() {
 	}
 }
 
-// halfBytes bounds what is under way in one direction, as a socket's buffers do: a
-// writer whose reader takes nothing waits.
+// halfBytes is the buffer size in each direction. As with a socket, writes block when it is full.
 const halfBytes = 256 << 10
 
 // half is one direction of a pipe.
 type half struct {
 	mu sync.Mutex
-	// changed is told of every change below, and of deadlines that pass.
+	// changed is broadcast when a field below changes or a deadline passes.
 	changed sync.Cond
 	data    []byte
-	// ended: nothing more is written, and the reader finds the end behind data. gone:
-	// nobody reads any more.
+	// ended is set when the writer closes; the reader gets io.EOF after data. gone is set when the reader
+	// closes.
 	ended, gone         bool
 	reading, writing    time.Time // deadlines
 	readWake, writeWake *time.Timer
@@ -181,7 +179,7 @@ func (h *half) write(p []byte) (n int, err error) {
 	}
 }
 
-// set changes what the half is, and has those who wait look again.
+// set runs f under the lock and wakes all waiters.
 func (h *half) set(f func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -189,7 +187,7 @@ func (h *half) set(f func()) {
 	h.changed.Broadcast()
 }
 
-// due sets a deadline of the half's and has it noticed when it passes.
+// due sets a read or write deadline, and wakes the waiters when it passes.
 func (h *half) due(deadline *time.Time, wake **time.Timer, t time.Time) {
 	h.set(func() {
 		*deadline = t
@@ -219,14 +217,14 @@ func (p *pipe) Write(b []byte) (int, error) { return p.out.write(b) }
 func (p *pipe) LocalAddr() net.Addr         { return p.local }
 func (p *pipe) RemoteAddr() net.Addr        { return p.remote }
 
-// Close lets the other end read what was written, and then the end.
+// Close closes both directions. The peer can still read buffered data, followed by io.EOF.
 func (p *pipe) Close() error {
-	_ = p.SetDeadline(time.Time{}) // and no timer is left
+	_ = p.SetDeadline(time.Time{}) // stops the timers
 	p.in.set(func() { p.in.gone, p.in.data = true, nil })
 	return p.CloseWrite()
 }
 
-// CloseWrite ends the sending half.
+// CloseWrite closes the sending direction.
 func (p *pipe) CloseWrite() error {
 	p.out.set(func() { p.out.ended = true })
 	return nil

@@ -13,7 +13,7 @@ import (
 	"trivet/internal/textfile"
 )
 
-// maxTokenFile is the largest file that is read for a token.
+// maxTokenFile is the maximum size of a token file, in bytes.
 const maxTokenFile = 64 << 10
 
 // ReadFile returns the token in a UTF-8 or UTF-16 file, ignoring a byte order mark and surrounding
@@ -42,7 +42,7 @@ func ReadFile(path string) (token string, again bool, err error) {
 	return token, again, nil
 }
 
-// tokenIn returns the only word of a text.
+// tokenIn extracts the token from a file's contents, which must be a single word.
 func tokenIn(data []byte) (string, error) {
 	text, err := textfile.Decode(data)
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// Body is the request body of one attempt. net/http may go on reading it after RoundTrip has
-// returned, but its bytes belong to the caller. Detach prevents that.
+// Body is the request body of one attempt. net/http may keep reading a body after RoundTrip returns, when the
+// caller owns the bytes again. Detach prevents that.
 type Body struct {
 	mu     sync.Mutex
 	r      bytes.Reader
@@ -17,8 +17,8 @@ type Body struct {
 	Watchdog Watchdog
 }
 
-// NewBody returns a body with this data. net/http can rewind some types of bodies, and repeats
-// their requests by itself; Body is none of them.
+// NewBody returns a Body that reads data. net/http cannot rewind it, and so never resends its request
+// automatically.
 func NewBody(data []byte) *Body {
 	b := &Body{}
 	b.r.Reset(data)
@@ -39,7 +39,7 @@ func (b *Body) Read(p []byte) (int, error) {
 
 func (b *Body) Close() error { return nil }
 
-// Detach takes the data away: a later Read finds none.
+// Detach drops the references to the data. Later reads return io.EOF.
 func (b *Body) Detach() {
 	b.mu.Lock()
 	b.r.Reset(nil)
@@ -47,10 +47,10 @@ func (b *Body) Detach() {
 	b.mu.Unlock()
 }
 
-// bufferPool has buffers for answers that are decoded at once and not kept.
+// bufferPool holds buffers for responses that are decoded immediately and not retained.
 var bufferPool = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
-// maxPooledBuffer is the largest buffer that is used again.
+// maxPooledBuffer is the capacity of the largest buffer that is reused.
 const maxPooledBuffer = 4 << 20
 
 func GetBuffer() *bytes.Buffer { return bufferPool.Get().(*bytes.Buffer) }
@@ -62,18 +62,18 @@ func PutBuffer(b *bytes.Buffer) {
 	}
 }
 
-// ErrTooLarge: the answer is larger than the limit of ReadAtMost.
+// ErrTooLarge means that a response exceeds the limit given to ReadAtMost.
 var ErrTooLarge = errors.New("response is larger than MaxResponseBytes")
 
-// ReadAtMost reads r to its end, into buf, and fails with ErrTooLarge after limit bytes. size is
-// the announced size; negative if it is not known.
+// ReadAtMost reads all of r into buf, and fails with ErrTooLarge beyond limit bytes. size is the declared
+// length, or negative if unknown.
 func ReadAtMost(buf *bytes.Buffer, r io.Reader, size, limit int64) ([]byte, error) {
 	if size > limit {
 		return nil, ErrTooLarge
 	}
 	if size >= 0 {
-		// Room for a little more than the announced size, so that the buffer need not grow to find
-		// the end. But do not trust that size: at first there is at most a megabyte.
+		// Reserve slightly more than the declared size, so that reaching EOF does not grow the buffer. The size
+		// is untrusted, so reserve at most a megabyte.
 		buf.Grow(int(min(size+bytes.MinRead, 1<<20)))
 	}
 	if _, err := buf.ReadFrom(io.LimitReader(r, limit+1)); err != nil {

@@ -3,27 +3,21 @@ package h1
 import "bytes"
 
 const (
-	// A connection that has had an answer larger than longAnswer keeps a buffer of keptAnswer for
-	// the next ones. That is enough for some dozens of lists, the usual number in a batch. At most
-	// maxLongConns connections keep one, for all nodes together. That is more than batches of lists
-	// need, and prevents that after hundreds of batches at once each idle connection holds a
-	// megabyte.
+	// After a response larger than longAnswer, a connection keeps a buffer of keptAnswer bytes, enough for a
+	// typical batch of a few dozen lists. At most maxLongConns connections do so across all members. Otherwise
+	// a burst of hundreds of batches would leave each idle connection holding a megabyte.
 	keptAnswer   = 1 << 20
 	longAnswer   = 32 << 10
 	maxLongConns = 32
 )
 
-// buffer returns a buffer for reading an answer of this size, negative if that is not known.
+// buffer returns a buffer for a response of the given size, which is negative if unknown.
 //
-// The buffer belongs to the connection, not to a pool. Two garbage collections empty a pool, and
-// lists cause dozens a second if the heap is small, because all their items are new memory. Buffers
-// that the pool had lost, and that grew again by doubling, were a fifth of all bytes that lists
-// allocated.
+// The connection owns the buffer. A sync.Pool is emptied by two garbage collections, and on a small heap lists
+// cause dozens per second. Regrowing lost buffers accounted for a fifth of the bytes that lists allocated.
 //
-// A long answer gets a buffer of keptAnswer at once. Memory that it does not use is never touched,
-// and costs nothing. It even helps that it counts as heap. The collector runs when the heap has
-// doubled, which for a heap of 2 MiB is after sixty lists of a hundred items. With 4 MiB more it
-// runs half as often, and it took a third of a client's processor time.
+// A long response gets keptAnswer bytes at once. The unused part is never touched, and acts as heap ballast:
+// with a 2 MiB heap the collector took a third of the client's CPU time, and 4 MiB more halves its frequency.
 func (c *conn) buffer(size int64) *bytes.Buffer {
 	if c.in == nil {
 		c.in = GetBuffer()

@@ -17,49 +17,46 @@ import (
 	"trivet/internal/tlsconn"
 )
 
-// Conns is the client's own HTTP/1.1 connections for batches. The goroutine that sends a batch has
-// a connection to itself: it writes the request in one piece and reads the answer. net/http's
-// Transport has two goroutines for each connection. To wake them, and to be woken by them, was half
-// of what a single call cost the client.
+// Conns is a pool of HTTP/1.1 connections for batches. The sending goroutine has exclusive use of a connection,
+// and does its own writing and reading. net/http's Transport uses two more goroutines per connection, and
+// switching between them was half the client's cost of a single call.
 //
-// Those two goroutines do three things that Conns does in another way:
+// Conns replaces three functions of those goroutines:
 //
-//   - They read an answer that comes before the request was sent completely, for example because it
-//     is too large. Conns reads the answer when the request was sent, or sending has failed.
-//   - They notice when the other end closes an idle connection. Conns checks that before it uses
-//     the connection again (stale). If it cannot tell, the request fails. That is safe, because all
-//     requests sent here may be sent again; the others use the Transport.
-//   - They end a request when its context ends. Exchange.Interrupt sets a deadline in the past, which
-//     ends all reading and writing.
+//   - They read an early response, such as a rejection of an oversized request. Conns reads the response after
+//     the write has completed or failed.
+//   - They notice when the peer closes an idle connection. Conns checks before reuse (stale). If it misses a
+//     closure, the request fails, which is safe because only repeatable requests use Conns.
+//   - They cancel a request when its context ends. Exchange.Interrupt does so by setting a deadline in the
+//     past.
 type Conns struct {
-	// Dial makes connections in the same way as the Transport's.
+	// Dial is the Transport's dial function.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	ctx  context.Context
 	tls  *tls.Config
-	// maxPerNode is the most connections to one address.
+	// maxPerNode is the maximum number of connections to one address.
 	maxPerNode int
 
 	mu     sync.Mutex
 	closed bool
-	nodes  map[address]*nodeConns // of those that have a connection
+	nodes  map[address]*nodeConns // only addresses that have a connection
 	reaper *time.Timer            // runs reap; nil while no connection is idle
 
 	longConns atomic.Int64 // connections with keepsLong
 }
 
 const (
-	// Batches have 1/batchShareDivisor of Config.PerNode for themselves.
+	// Conns gets 1/batchShareDivisor of Config.PerNode.
 	batchShareDivisor = 2
 	// idleTimeout is equal to the Transport's IdleConnTimeout.
 	idleTimeout = 90 * time.Second
-	// checkAfter is how long a connection must have been idle to be checked before it is used
-	// again, because the check is a system call. If the other end closes a connection sooner than
-	// that, the node is probably stopping, and the request fails as it would anyway.
+	// checkAfter is the idle time after which a connection is checked before reuse, at the cost of a system
+	// call. A member that closes a connection sooner is probably stopping, so the request would fail anyway.
 	checkAfter = time.Second
 )
 
-// NewConns returns connections that are made like those of t, and share Config.PerNode with them. All
-// exchanges are interrupted when ctx ends, with its cause.
+// NewConns returns a pool that dials like t and shares Config.PerNode with it. When ctx ends, all exchanges are
+// interrupted with its cause.
 func NewConns(ctx context.Context, cfg Config, t *http.Transport) *Conns {
 	cs := &Conns{Dial: t.DialContext, ctx: ctx, maxPerNode: cfg.PerNode / batchShareDivisor, nodes: map[address]*nodeConns{}}
 	// The Transport gets the rest of the connections.
@@ -69,24 +66,23 @@ func NewConns(ctx context.Context, cfg Config, t *http.Transport) *Conns {
 	return cs
 }
 
-// address is where connections go.
+// address identifies a member's endpoint.
 type address struct{ scheme, host string }
 
-// nodeConns is the connections to one address. It is guarded by Conns.mu.
+// nodeConns holds the connections to one address. It is guarded by Conns.mu.
 type nodeConns struct {
 	address
-	idle  []*conn // the last one used at the end
+	idle  []*conn // most recently used last
 	count int     // idle and in use
 }
 
-// conn is one connection.
 type conn struct {
 	conns *Conns
 	node  *nodeConns
 	link  Link
-	// conn is for reading and writing; raw is the connection below TLS, or the same without TLS.
+	// conn is used for I/O. raw is the underlying connection, which is the same value without TLS.
 	conn, raw net.Conn
-	// unwatch stops waiting for the end of Conns.ctx.
+	// unwatch unregisters the connection from Conns.ctx.
 	unwatch   func() bool
 	r         *bufio.Reader
 	limit     limitedReader
@@ -97,7 +93,8 @@ type conn struct {
 	used      time.Time
 }
 
-// take returns an idle connection to the node, or else one that is not connected yet; nil if the maximum is in use.
+// take returns an idle connection to the member, or else a new one that is not yet connected. It returns nil at
+// the connection limit.
 func (cs *Conns) take(node *url.URL) *conn {
 	for {
 		c := cs.takeAny(address{node.Scheme, node.Host})
@@ -129,7 +126,7 @@ func (cs *Conns) Add(node *url.URL) {
 	}
 }
 
-// takeAny is take without the check that an idle connection is still of use.
+// takeAny is take without checking that an idle connection is still usable.
 func (cs *Conns) takeAny(to address) *conn {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -156,7 +153,7 @@ func (cs *Conns) reserve(to address) *conn {
 	return &conn{conns: cs, node: n}
 }
 
-// connect makes the connection.
+// connect dials the member and performs the TLS handshake, if any.
 func (c *conn) connect(ctx context.Context) error {
 	scheme, host := c.node.scheme, c.node.host
 	name, port, err := net.SplitHostPort(host)
@@ -190,7 +187,7 @@ func (c *conn) connect(ctx context.Context) error {
 	return nil
 }
 
-// put returns the connection for the next request.
+// put returns the connection to the idle pool.
 func (c *conn) put() {
 	c.used = time.Now()
 	c.conns.mu.Lock()
@@ -207,14 +204,14 @@ func (c *conn) put() {
 	}
 }
 
-// abort closes a connection that has failed. It closes the raw connection first. Otherwise TLS
-// would try to send its last message, and wait up to five seconds if the other end does not read.
+// abort closes a failed connection. It closes the raw connection first, because TLS would otherwise block for
+// up to five seconds sending close_notify to a peer that is not reading.
 func (c *conn) abort() {
 	c.raw.Close()
 	c.close()
 }
 
-// close closes a connection that is in use, or was just taken.
+// close closes a connection that is not in the idle pool.
 func (c *conn) close() {
 	if c.unwatch != nil {
 		c.unwatch()
@@ -256,7 +253,7 @@ func (cs *Conns) closeOlder(age time.Duration) {
 	var old []*conn
 	cs.mu.Lock()
 	for _, node := range cs.nodes {
-		kept, n := node.idle, 0 // the ones used longest ago come first
+		kept, n := node.idle, 0 // least recently used first
 		for n < len(kept) && time.Since(kept[n].used) >= age {
 			n++
 		}

@@ -15,46 +15,46 @@ import (
 )
 
 const (
-	// maxKeptRequest is the largest request buffer that a connection keeps; larger ones come from
-	// bufferPool. requestHead is room for what comes before the body.
+	// maxKeptRequest is the largest request buffer that a connection keeps; larger ones come from bufferPool.
+	// requestHead is the room reserved for the request line and headers.
 	maxKeptRequest = 32 << 10
 	requestHead    = 2 << 10
-	// MaxAnswerHeader is the most bytes that the header of an answer may have.
+	// MaxAnswerHeader is the maximum size of a response's headers, in bytes.
 	MaxAnswerHeader = 64 << 10
-	// maxInterim is the most interim answers (status 1xx) before an answer.
+	// maxInterim limits the number of informational (1xx) responses.
 	maxInterim = 5
 )
 
 var (
-	// ErrUseTransport says that nothing was sent, and that the request has to go through the Transport: all
-	// connections to its node are in use, or its head is not plain.
+	// ErrUseTransport means that nothing was sent and the request must use the Transport, because the
+	// connection limit is reached or the request needs escaping or validation.
 	ErrUseTransport = errors.New("request must be sent through net/http")
-	// ErrRefused says that nothing was sent, because Post.OnConn returned false.
+	// ErrRefused means that nothing was sent, because Post.OnConn returned false.
 	ErrRefused = errors.New("the request was withdrawn")
 )
 
-// Post is a POST request. Conns keeps nothing of it.
+// Post is a POST request. Conns does not retain it.
 type Post struct {
-	// Base is the node's URL. Path follows its path, and is percent-encoded, as are the parameters of Query.
+	// Base is the member's URL, and Path is appended to its path. Path and Query are already percent-encoded.
 	Base  *url.URL
 	Path  string
 	Query []string
-	// Header is all fields but Host and Content-Length. They are sent in this order; a node does not parse
-	// them again if their bytes are those of the request before.
+	// Header holds all fields except Host and Content-Length, in the order sent. A member skips parsing headers
+	// that are identical to the previous request's.
 	Header []Field
 	Body   []byte
-	// OnConn is called when the request has got its connection. If it returns false, nothing is sent. May be nil.
+	// OnConn, if set, is called once the request has a connection. Returning false prevents the send.
 	OnConn func() bool
 }
 
 // Field is one line of a header. Name is in its canonical form.
 type Field struct{ Name, Value string }
 
-// Exchange is one request over Conns and its answer, and the body of that answer. It has Interrupt in place of a
-// context, because to wait for the end of one is a large part of what a short request costs.
+// Exchange is one request and response over Conns, and serves as the response body. It is canceled with
+// Interrupt, because watching a context would be a large part of the cost of a short request.
 //
-// The zero value is ready for one use. Any goroutine may call Interrupt at any time; everything else belongs
-// to the one that calls Do.
+// The zero value is ready for a single use. Interrupt is safe for concurrent use; everything else is confined
+// to the goroutine that calls Do.
 type Exchange struct {
 	// Watchdog is told of progress. Do sets Link once it has a connection.
 	Watchdog Watchdog
@@ -62,20 +62,19 @@ type Exchange struct {
 
 	mu    sync.Mutex
 	cause error
-	// c is the connection from when the request has got it until the answer is closed. stopDial is set
-	// if there was no idle one.
+	// c is the connection, from when it is acquired until Close. stopDial is set if it had to be dialed.
 	c        *conn
 	stopDial context.CancelCauseFunc
 
 	conns *Conns
 	sent  bool
 	body  io.Reader
-	// reusable: the connection can be used again once the answer is complete.
+	// The connection can be reused if the response allows it (reusable) and was read to its end (complete).
 	reusable, complete bool
 }
 
-// Do sends the request, and returns the answer when its header has arrived. The answer's Body is x, and
-// must be closed. The Response and its Header belong to the connection, and are valid until then.
+// Do sends the request and returns once the response headers have arrived. The Body is x, and must be closed.
+// The connection owns the Response and its Header, which are valid until then.
 func (x *Exchange) Do(cs *Conns, p *Post) (*http.Response, error) {
 	x.conns = cs
 	if !p.plain() {
@@ -103,8 +102,7 @@ func (x *Exchange) Do(cs *Conns, p *Post) (*http.Response, error) {
 // Sent reports whether Do may have sent a byte of the request.
 func (x *Exchange) Sent() bool { return x.sent }
 
-// Interrupt makes Do, or the reading of the answer, fail with cause, wherever it is. Only the first cause
-// counts. After Close it has no effect.
+// Interrupt makes Do or Read fail with cause. Only the first cause is kept. It has no effect after Close.
 func (x *Exchange) Interrupt(cause error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -119,7 +117,7 @@ func (x *Exchange) Interrupt(cause error) {
 	}
 }
 
-// connect gets the connection, an idle one or a new one.
+// connect acquires an idle connection or dials a new one.
 func (x *Exchange) connect(node *url.URL) (*conn, error) {
 	c := x.conns.take(node)
 	if c == nil {
@@ -144,7 +142,7 @@ func (x *Exchange) connect(node *url.URL) (*conn, error) {
 	return c, nil
 }
 
-// dial connects c, unless x is interrupted before or meanwhile.
+// dial connects c. Interrupt cancels it.
 func (x *Exchange) dial(c *conn) error {
 	ctx, stop := context.WithCancelCause(x.conns.ctx)
 	defer stop(nil)
@@ -171,20 +169,20 @@ func (x *Exchange) explain(err error) error {
 	return err
 }
 
-// release gives up the connection. clean says that nothing is on its way over it.
+// release returns the connection to the pool if it is clean, with no data in flight, and otherwise closes it.
 func (x *Exchange) release(clean bool) {
 	x.mu.Lock()
 	c, interrupted := x.c, x.cause != nil
 	x.c = nil
 	x.mu.Unlock()
-	if clean && !interrupted { // or its deadline is in the past
+	if clean && !interrupted { // an interrupt has expired its deadline
 		c.put()
 	} else {
 		c.abort()
 	}
 }
 
-// Read reads the body of the answer.
+// Read reads the response body.
 func (x *Exchange) Read(p []byte) (int, error) {
 	if x.c == nil {
 		return 0, http.ErrBodyReadAfterClose
@@ -198,11 +196,11 @@ func (x *Exchange) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Buffer returns a buffer for reading an answer of this size, negative if that is not known. It may
-// be used until Close.
+// Buffer returns a buffer for a response of the given size, which is negative if unknown. It is valid until
+// Close.
 func (x *Exchange) Buffer(size int64) *bytes.Buffer { return x.c.buffer(size) }
 
-// Close ends the exchange. If the answer was read to its end, the connection serves another request.
+// Close ends the exchange. The connection is reused if the response was read to its end.
 func (x *Exchange) Close() error {
 	if x.c != nil {
 		x.c.releaseBuffer()
@@ -211,16 +209,16 @@ func (x *Exchange) Close() error {
 	return nil
 }
 
-// interrupt ends all reading and writing, for good.
+// interrupt makes all pending and future I/O fail.
 func (c *conn) interrupt() { _ = c.conn.SetDeadline(time.Unix(1, 0)) }
 
-// exchange writes the request and reads the header of the answer.
+// exchange writes the request and reads the response headers.
 func (c *conn) exchange(p *Post) (*http.Response, error) {
 	failed := c.write(p)
 	if errors.Is(failed, net.ErrClosed) {
 		return nil, failed
 	}
-	// Even if sending has failed, there may be an answer.
+	// The member may have responded even if the write failed.
 	for range maxInterim {
 		c.limit.left = MaxAnswerHeader
 		resp, err := c.heads.read(c.r)

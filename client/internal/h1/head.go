@@ -10,10 +10,11 @@ import (
 	"strings"
 )
 
-// Plain heads, which are all that a client and a node usually exchange, are written and read here: net/http would take a sixth of
-// what a lone call costs the client for them. Everything else is left to net/http, and head_test.go holds both ways to the same results.
+// This file writes and parses simple HTTP heads (start line and headers), which is all that clients and members
+// normally exchange. In net/http, that work is a sixth of the client's cost of a single call. Anything unusual
+// falls back to net/http, and head_test.go checks that both paths agree.
 
-// plain reports whether nothing in the head has to be cleaned, encoded or left out.
+// plain reports whether the head can be sent verbatim, without sanitizing or escaping.
 func (p *Post) plain() bool {
 	return plainHost(p.Base.Host) && plainTarget(p.Base.EscapedPath()) && plainTarget(p.Path) &&
 		!slices.ContainsFunc(p.Query, func(q string) bool { return !plainTarget(q) }) &&
@@ -39,17 +40,17 @@ func appendHeader(b []byte, name, value string) []byte {
 	return append(append(append(append(b, name...), ": "...), value...), "\r\n"...)
 }
 
-// headReader reads the heads of the answers on one connection. These have the same names in the same order, and few of their
-// values change. So it keeps the last Header, and replaces those values.
+// headReader parses the response heads of one connection. Consecutive responses usually have the same header
+// names in the same order, so it reuses the previous Header and updates only the values that changed.
 type headReader struct {
-	// header has a slice of values for each of names; nil if there is none to update.
+	// header is the previous Header, or nil. Its entries are subslices of values, in the order of names.
 	header        http.Header
 	names, values []string
 	resp          http.Response
 	body          sizedBody
 }
 
-// read returns what http.ReadResponse would for a POST. That is valid until the next call.
+// read is equivalent to http.ReadResponse for a POST. The result is valid until the next call.
 func (h *headReader) read(r *bufio.Reader) (*http.Response, error) {
 	if _, err := r.Peek(1); err == io.EOF {
 		return nil, io.ErrUnexpectedEOF
@@ -62,8 +63,8 @@ func (h *headReader) read(r *bufio.Reader) (*http.Response, error) {
 	return http.ReadResponse(r, nil)
 }
 
-// readPlain reads the head of a 200 with a Content-Length, if r has all of that head in its buffer. Otherwise it reads
-// nothing, and returns false.
+// readPlain parses the head of a 200 response with a Content-Length, if it is fully buffered in r. Otherwise it
+// consumes nothing and returns false.
 func (h *headReader) readPlain(r *bufio.Reader) bool {
 	const status = "HTTP/1.1 200 OK\r\n"
 	buffered, _ := r.Peek(r.Buffered())
@@ -81,7 +82,7 @@ func (h *headReader) readPlain(r *bufio.Reader) bool {
 	if err != nil {
 		return false
 	}
-	_, _ = r.Discard(len(status) + size) // which is in the buffer
+	_, _ = r.Discard(len(status) + size) // cannot fail: the head is buffered
 	h.body = sizedBody{r, int64(length)}
 	h.resp = http.Response{
 		Status: "200 OK", StatusCode: http.StatusOK, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
@@ -90,8 +91,8 @@ func (h *headReader) readPlain(r *bufio.Reader) bool {
 	return true
 }
 
-// update takes the values of the header with which b begins, if that has the names of the last one. It returns its size
-// with the empty line, or else 0.
+// update parses the headers at the start of b if their names match the previous response's. It returns their
+// size including the blank line, or 0 on a mismatch.
 func (h *headReader) update(b []byte) (size int) {
 	if h.header == nil {
 		return 0
@@ -117,7 +118,7 @@ func (h *headReader) update(b []byte) (size int) {
 	return size + len("\r\n")
 }
 
-// parse is update for any plain header.
+// parse is like update, but builds a new Header from any plain headers.
 func (h *headReader) parse(b []byte) (size int) {
 	*h = headReader{}
 	end := bytes.Index(b, []byte("\r\n\r\n"))
@@ -137,7 +138,7 @@ func (h *headReader) parse(b []byte) (size int) {
 	return end + len("\r\n\r\n")
 }
 
-// sizedBody is the body of an answer with a Content-Length.
+// sizedBody is a response body with a Content-Length.
 type sizedBody struct {
 	r    *bufio.Reader
 	left int64
@@ -156,10 +157,11 @@ func (b *sizedBody) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// Close leaves the rest unread: Exchange.Close closes the connection then.
+// Close does not drain the body. Exchange.Close closes the connection if data remains.
 func (b *sizedBody) Close() error { return nil }
 
-// plainHeader reports whether net/http would take a header as it is: its name is canonical, and none that it acts on.
+// plainHeader reports whether net/http would pass a header through unchanged: its name is canonical and has no
+// special handling, and its value is plain.
 func plainHeader(name, value string) bool {
 	switch name {
 	case "", "Connection", "Host", "Pragma", "Trailer", "Transfer-Encoding":
@@ -194,7 +196,7 @@ func plainTarget(s string) bool {
 	return true
 }
 
-// plainHost reports whether s is a name or an address without a zone, perhaps with a port.
+// plainHost reports whether s is a host name or an IP address without a zone, with an optional port.
 func plainHost(s string) bool {
 	for i := range len(s) {
 		if c := s[i]; !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.IndexByte(".:-_[]", c) >= 0) {

@@ -8,10 +8,9 @@ import (
 	"sync/atomic"
 )
 
-// Was a byte of the request sent? If a write failed without an answer, that decides between
-// "certainly not applied" and "unknown". net/http does not say. So every connection counts the
-// writes to it, and each attempt compares that count with what it was when the attempt got the
-// connection.
+// If a write fails without a response, its outcome is "not applied" only if no byte was sent, which net/http
+// does not report. So each connection counts its writes, and an attempt compares the count with its value when
+// the attempt acquired the connection.
 
 // countedConn counts the writes that have begun.
 type countedConn struct {
@@ -21,10 +20,9 @@ type countedConn struct {
 	link   Link
 }
 
-// Write writes p, unless the connection is sealed. It first counts the write and then checks the
-// seal, while seal first sets the seal and then reads the count. So a write that seal did not count
-// finds the seal, sends nothing, and is no longer counted. Whoever reads the count in between
-// counts a write that sends nothing, which errs on the safe side.
+// Write writes p unless the connection is sealed. It increments the count before checking the seal, while seal
+// sets the seal before reading the count. A write that seal did not count therefore sees the seal and sends
+// nothing. seal may count a write that sends nothing, which errs on the safe side.
 func (c *countedConn) Write(p []byte) (int, error) {
 	c.begun.Add(1)
 	if c.sealed.Load() {
@@ -34,33 +32,34 @@ func (c *countedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// seal stops all later writes, and returns how many have begun before.
+// seal blocks all later writes, and returns the number of writes started so far.
 func (c *countedConn) seal() int64 {
 	c.sealed.Store(true)
 	return c.begun.Load()
 }
 
-// SendTracker finds out whether one attempt has sent anything.
+// SendTracker determines whether an attempt has sent any bytes.
 type SendTracker struct {
 	mu    sync.Mutex
 	conns []*countedConn
-	// before is the count of each connection when the attempt got it.
+	// before holds each connection's write count at the time the attempt acquired it.
 	before []int64
-	// blind: the attempt got a connection that does not count. refused: OnConn has refused one.
+	// blind is set if the attempt got a connection that does not count writes. refused is set if OnConn
+	// returned false.
 	blind, refused bool
 	// retired: the last connection was retired, and nothing was written to it.
 	retired bool
-	// OnConn is asked about each connection before anything is written to it. If it returns false,
-	// nothing is. May be nil.
+	// OnConn, if set, is called for each connection before anything is written to it. Returning false prevents
+	// the write.
 	OnConn func() bool
 }
 
-// Watch returns a context that tells s which connections a request gets. That is usually one; more
-// if net/http finds that an idle connection was closed before it could write to it.
+// Watch returns a context that reports the request's connections to s. There is more than one if net/http finds
+// an idle connection closed before writing to it.
 func (s *SendTracker) Watch(ctx context.Context) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
 		conn := info.Conn
-		for { // through TLS
+		for { // unwrap TLS
 			above, ok := conn.(interface{ NetConn() net.Conn })
 			if !ok {
 				break
@@ -107,17 +106,16 @@ func (s *SendTracker) TakeRetired() bool {
 	return retired
 }
 
-// Refused reports whether OnConn has refused a connection. Nothing was sent over it then.
+// Refused reports whether OnConn rejected a connection, in which case nothing was sent on it.
 func (s *SendTracker) Refused() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.refused
 }
 
-// NothingSent reports whether a failed attempt has sent nothing, and makes sure that it will not
-// send anything later: net/http may still be about to write. It stops all writes to the attempt's
-// connections. That harms no other request, because with HTTP/1 a connection has one request at a
-// time, and that of a failed attempt is not used again.
+// NothingSent reports whether a failed attempt sent nothing. It also seals the attempt's connections, because
+// net/http may still be about to write. That affects no other request: an HTTP/1 connection carries one request
+// at a time, and is not reused after a failure.
 func (s *SendTracker) NothingSent() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

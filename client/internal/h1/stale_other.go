@@ -4,5 +4,5 @@ package h1
 
 import "net"
 
-// stale cannot find out on this system: see Conns.
+// stale cannot detect a closed connection on this platform. See Conns for why that is safe.
 func stale(net.Conn) bool { return false }

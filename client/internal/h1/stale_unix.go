@@ -7,9 +7,8 @@ import (
 	"syscall"
 )
 
-// stale reports whether an idle connection cannot be used again: the other end has closed it, or
-// has sent something without being asked. It does not wait. A connection that is not one of the
-// system's counts as good.
+// stale reports, without blocking, whether the peer has closed an idle connection or sent unsolicited data. It
+// returns false for a connection that is not a socket.
 func stale(conn net.Conn) bool {
 	if counted, ok := conn.(*countedConn); ok {
 		conn = counted.Conn

@@ -13,27 +13,27 @@ import (
 // tlsTimeout is how long a TLS handshake may take.
 const tlsTimeout = 5 * time.Second
 
-// Config says how to make connections.
+// Config holds the connection settings.
 type Config struct {
-	// DialContext makes them; nil for a dial.Dialer.
+	// DialContext creates connections. The default is a dial.Dialer.
 	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
 	TLS         *tls.Config // nil for the defaults
-	// PerNode is the most connections to one address, at least 2.
+	// PerNode is the maximum number of connections to one address, at least 2.
 	PerNode int
 }
 
-// NewTransport returns net/http's transport with connections that count what they send. Dialling
-// ends when ctx does.
+// NewTransport returns an http.Transport whose connections count their writes. Dials are canceled when ctx
+// ends.
 func NewTransport(ctx context.Context, cfg Config) *http.Transport {
-	// A node that is up answers within a round trip. One whose machine is down must not delay a
-	// call that another node could answer.
+	// A live member accepts within a round trip. A dead host must not delay a call that another member could
+	// serve.
 	const dialTimeout = 2 * time.Second
 	connect := cfg.DialContext
 	if connect == nil {
 		connect = dial.New(ctx).DialContext
 	}
 	t := &http.Transport{
-		// There is no Proxy, because members are addressed one by one.
+		// Proxy is unset, because the client addresses members directly.
 		DialContext: func(dialCtx context.Context, network, address string) (net.Conn, error) {
 			dialCtx, cancel := context.WithTimeout(dialCtx, dialTimeout)
 			defer cancel()
@@ -47,15 +47,14 @@ func NewTransport(ctx context.Context, cfg Config) *http.Transport {
 		TLSHandshakeTimeout: tlsTimeout,
 		MaxIdleConnsPerHost: cfg.PerNode,
 		MaxConnsPerHost:     cfg.PerNode,
-		// Less than the servers' two minutes, so that no request meets a connection that the server
-		// is just closing.
+		// Shorter than the server's two minutes, so that a request does not race with the server closing its
+		// connection.
 		IdleConnTimeout:        90 * time.Second,
 		MaxResponseHeaderBytes: 64 << 10,
 		DisableCompression:     true,
 		WriteBufferSize:        16 << 10,
 		ReadBufferSize:         16 << 10,
-		// Only HTTP/1, where a connection has one request at a time: otherwise it would not
-		// be known whose bytes were sent.
+		// HTTP/1 only: with multiplexing, sent bytes could not be attributed to a request.
 		Protocols: new(http.Protocols),
 	}
 	t.Protocols.SetHTTP1(true)
@@ -69,8 +68,7 @@ func (cfg Config) clientTLS() *tls.Config {
 	if c == nil {
 		c = &tls.Config{}
 	}
-	// Small records first are for web pages that are shown as they arrive. A request is of no use before
-	// it is complete.
+	// Small initial records help browsers render early. A request is useless until it is complete.
 	c.DynamicRecordSizingDisabled = true
 	return c
 }

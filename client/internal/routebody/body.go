@@ -78,7 +78,7 @@ func Reject(w http.ResponseWriter, err error) {
 // that starts its response before reading.
 type Stream struct {
 	body io.Reader
-	// wanted is closed by want; over ends with the forwarding.
+	// want closes wanted to release the body. over is canceled when forwarding ends.
 	wanted chan struct{}
 	want   func()
 	over   context.Context
