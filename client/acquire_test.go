@@ -20,12 +20,12 @@ import (
 	"trivet/trivettest"
 )
 
-// lockScript answers the calls on one lock, and records them.
+// lockScript serves and records the requests for one lock.
 type lockScript struct {
 	script
 	mu   sync.Mutex
 	asks []lockAsk
-	// acquire answers a POST; all other calls succeed.
+	// acquire handles a POST. All other requests succeed.
 	acquire func(r *http.Request, nth int) (*http.Response, error)
 }
 
@@ -128,7 +128,7 @@ func TestALockRequestKeepsItsPosition(t *testing.T) {
 		}
 		require.Equal(t, 20*time.Second, posts[3].at.Sub(posts[2].at))
 		require.NotEqual(t, posts[2].host, posts[3].host)
-		// It is not known when its turn came, so the lock was renewed before Lock returned it.
+		// The grant time is unknown, so Lock renewed the lock before returning it.
 		require.Len(t, s.of("PUT"), 1)
 		require.EqualValues(t, 42, lock.Token())
 		require.NoError(t, lock.Err())
@@ -153,7 +153,7 @@ func TestAFreeLockTakesOneRoundTrip(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, s.asks, 1)
 		require.Equal(t, "0s", s.asks[0].wait)
-		// Without renewals it is lost a ttl, less a margin, after it was asked for.
+		// Without renewals, it is lost one TTL, less the margin, after the request was sent.
 		s.now(func(*http.Request, int) (*http.Response, error) { return nil, errors.New("the connection broke") })
 		<-lock.Lost()
 		require.Equal(t, 9*time.Second, time.Since(sent))
@@ -169,7 +169,7 @@ func refuseLocked(r *http.Request) (*http.Response, error) {
 // A wait longer than one request takes several requests, each with a key of its own.
 func TestALongWaitTakesSeveralRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// The lock is never free: the cluster answers when the wait is over.
+		// The lock is never free, so the cluster responds when the wait times out.
 		waits := map[string]time.Time{}
 		s := newLockScript(nil)
 		s.acquire = func(r *http.Request, _ int) (*http.Response, error) {
@@ -200,7 +200,7 @@ func TestALongWaitTakesSeveralRequests(t *testing.T) {
 			require.InDelta(t, tt.wait, time.Since(began), float64(time.Second))
 			require.Len(t, waits, tt.keys)
 		}
-		// The wait also ends with the context, and the cluster's answer comes before that.
+		// The wait also ends with the context, and the cluster's response arrives before the deadline.
 		clear(waits)
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
@@ -210,7 +210,7 @@ func TestALongWaitTakesSeveralRequests(t *testing.T) {
 		require.InDelta(t, 30*time.Second, time.Since(began), float64(200*time.Millisecond))
 		require.Len(t, waits, 1)
 
-		// A call that must not wait does not.
+		// A call that must not wait returns immediately.
 		began = time.Now()
 		_, err = c.TryLock(t.Context(), "l")
 		requireError(t, err, client.NotApplied, client.ErrLocked)
@@ -218,7 +218,7 @@ func TestALongWaitTakesSeveralRequests(t *testing.T) {
 	})
 }
 
-// If a request is given up and may yet get the lock, the lock is released when that happens.
+// If an abandoned request later gets the lock, the client releases it.
 func TestALockOfARequestThatWasGivenUpIsReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLockScript(nil)
@@ -274,8 +274,8 @@ func TestALockOfARequestThatWasGivenUpIsReleased(t *testing.T) {
 	})
 }
 
-// A request without a key has its position only as long as its connection. It is not given up
-// because it takes long; if the connection breaks, the wait starts again.
+// A request without an idempotency key keeps its position only while its connection lasts. A slow response does
+// not cancel it, but a broken connection restarts the wait.
 func TestARequestWithoutAKeyIsTiedToItsConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLockScript(nil)
@@ -315,7 +315,7 @@ func TestARequestWithoutAKeyIsTiedToItsConnection(t *testing.T) {
 	})
 }
 
-// If no node answers, that is not a reason to wait for the lock.
+// Without a deadline, Lock does not wait forever for an unavailable cluster.
 func TestLockFailsIfNoNodeAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLockScript(func(r *http.Request, _ int) (*http.Response, error) {
@@ -327,7 +327,7 @@ func TestLockFailsIfNoNodeAnswers(t *testing.T) {
 		_, err := c.Lock(t.Context(), "l")
 		requireError(t, err, client.NotApplied, client.ErrNoLeader)
 		require.InDelta(t, 10*time.Second, time.Since(began), float64(time.Second))
-		// It is if the caller says so.
+		// With a deadline, it keeps trying.
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		began = time.Now()
@@ -337,8 +337,7 @@ func TestLockFailsIfNoNodeAnswers(t *testing.T) {
 	})
 }
 
-// Requests that wait for long get the lock in the order in which they came, whatever happens to the
-// nodes.
+// Long waiters get the lock in FIFO order despite member failures.
 func TestWaitersAreServedInOrderThoughNodesFail(t *testing.T) {
 	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
@@ -425,7 +424,7 @@ func TestAWaiterHasLeftTheQueueWhenCloseReturns(t *testing.T) {
 	})
 }
 
-// Close does not wait long for a cluster that does not answer.
+// Close does not wait long for an unresponsive cluster.
 func TestCloseGivesUpLeavingTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLockScript(func(r *http.Request, _ int) (*http.Response, error) {
@@ -441,7 +440,7 @@ func TestCloseGivesUpLeavingTheQueue(t *testing.T) {
 	})
 }
 
-// Nor does it wait for the pause between two requests.
+// Close does not wait for the backoff between two requests.
 func TestCloseEndsThePauseOfAWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLockScript(func(r *http.Request, _ int) (*http.Response, error) { return refuseLocked(r) }).open(t, "n1")
@@ -458,7 +457,8 @@ func TestCloseEndsThePauseOfAWaiter(t *testing.T) {
 	})
 }
 
-// A candidate has won, and is closed before it has written its value. Close races with it, so this is tried many times.
+// The client is closed after a candidate wins but before it writes its value. This is a race, so it is
+// repeated.
 func TestCloseResignsForACandidateThatHasJustWon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for range 200 {

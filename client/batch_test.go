@@ -56,7 +56,8 @@ func TestWaitingCallsShareTheNextBatch(t *testing.T) {
 	})
 }
 
-// heldPuts returns a client, a channel to close for each of its batches that is to be answered, and a function that begins puts in wg.
+// heldPuts returns a client, a channel for each of its batches that releases the response when closed, and a
+// function that starts puts in wg.
 func heldPuts(t *testing.T, f *fake, wg *sync.WaitGroup) (*client.Client, chan chan struct{}, func(n int)) {
 	landing := make(chan chan struct{}, 4) // one for each batch in flight
 	s := over(f, func(_ *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
@@ -233,8 +234,7 @@ func TestARefusedBatchIsSentInParts(t *testing.T) {
 	})
 }
 
-// Reads whose answers are too large together are sent in parts. One whose answer is too large by
-// itself gets an error.
+// Reads whose results are too large together are split. A result that is too large by itself is an error.
 func TestReadsWithLargeAnswersAreSplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		letGo := make(chan struct{})
@@ -300,8 +300,8 @@ func TestCloseEndsCallsInBatches(t *testing.T) {
 	})
 }
 
-// If an operation fails with a problem that proves nothing, it is repeated. Problems that the
-// session remembers are final.
+// An operation is retried after an error that does not settle its outcome. Errors that the session caches are
+// final.
 func TestUncertainProblemsAreRetried(t *testing.T) {
 	for _, tt := range []struct {
 		problem *trivetpb.Problem
@@ -339,7 +339,7 @@ func TestUncertainProblemsAreRetried(t *testing.T) {
 	}
 }
 
-// An answer that does not fit the batch is not used for any of its calls.
+// A response that does not match the batch is not used for any of its calls.
 func TestAnswersOfTheWrongKindAreRefused(t *testing.T) {
 	put := &trivetpb.Result{Revision: 7, Result: &trivetpb.Result_Put{Put: &trivetpb.PutResult{Version: 1}}}
 	add := &trivetpb.Result{Revision: 7, Result: &trivetpb.Result_Add{Add: &trivetpb.AddResult{}}}

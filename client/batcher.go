@@ -307,7 +307,7 @@ func (br *batcher) dispatch() {
 
 // batchers holds a client's batchers.
 type batchers struct {
-	writes, reads *batcher // reads serves linearizable gets and counts
+	writes, reads *batcher // reads serves linearizable reads other than lists
 	mu            sync.Mutex
 	// weak holds the batchers for all other reads, including lists.
 	weak map[freshness]*batcher

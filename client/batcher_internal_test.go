@@ -17,7 +17,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// answerGets answers a batch of gets, none of whose keys exists.
+// answerGets responds to a batch of gets for keys that do not exist.
 func answerGets(r *http.Request) (calls int, resp *http.Response) {
 	if r.URL.Path == readyPath {
 		return 0, &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}
@@ -51,8 +51,7 @@ func openOver(t *testing.T, f roundTripper) *Client {
 	return c
 }
 
-// If all calls of a batch but one are answered, and that one is retried, other calls do not wait
-// for it.
+// If one call of a batch is retried after the others have completed, new calls do not wait for it.
 func TestARetriedCallDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked, refused atomic.Int32

@@ -56,7 +56,8 @@ func TestABatchGoesWithoutACallThatIsWithdrawnWhileItConnects(t *testing.T) {
 	})
 }
 
-// pipeToNode returns a connection to a node without keys. arrived is told how many gets each request has, and says whether to answer it.
+// pipeToNode returns a connection to an empty member. arrived is called with the number of gets in each
+// request, and reports whether to respond.
 func pipeToNode(arrived func(calls int) bool) net.Conn {
 	conn, other := net.Pipe()
 	go func() {

@@ -188,9 +188,9 @@ func TestCacheOfAMemberThatIsCutOff(t *testing.T) {
 	require.Equal(t, "new", string(it.Value))
 }
 
-// A cache keeps its promise under load, while members are killed, paused and cut off. Every read
-// sees all that was acknowledged a maximum age before it began, all that the client itself has
-// written, and never less than an earlier read.
+// A cache keeps its guarantees under load while members are killed, paused and partitioned. Every read sees all
+// writes acknowledged more than the maximum age earlier, all of the client's own writes, and no older state
+// than an earlier read.
 func TestCacheIsNeverStalerThanItsMaxAge(t *testing.T) { inBubble(t, cacheIsNeverStaler) }
 
 func cacheIsNeverStaler(t *testing.T, cluster *trivettest.Cluster) {

@@ -14,8 +14,8 @@ import (
 	"trivet/client"
 )
 
-// An answer that does not come from a node confirms nothing. A cache beyond its maximum age then
-// fails with an error that says what the answer was, and works again as soon as a node answers.
+// A response that is not from a member confirms nothing. A stale cache then fails with an error that describes
+// the response, and recovers as soon as a member responds.
 func TestOnlyNodesConfirmACache(t *testing.T) {
 	for name, bad := range map[string]func(r *http.Request) (*http.Response, error){
 		"a page of a proxy": func(r *http.Request) (*http.Response, error) { return response(r, 200, "text/html", "<html>"), nil },
@@ -79,7 +79,7 @@ func TestOnlyNodesConfirmACache(t *testing.T) {
 	}
 }
 
-// If a cache cannot be made, the error says why, and nothing of it is left.
+// If a cache cannot be created, the error says why, and nothing leaks.
 func TestCacheSaysWhyItFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &script{answer: func(r *http.Request, _ int) (*http.Response, error) {

@@ -131,7 +131,7 @@ func TestACacheSeesEachWriteOfItsClient(t *testing.T) {
 	})
 }
 
-// resolved makes a write lose its answers, and then Resolve say that it was applied.
+// resolved loses all responses to a write, and requires Resolve to report it as applied.
 func resolved(t *testing.T, cluster *trivettest.Cluster, c *client.Client, write func(context.Context) error) error {
 	cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/batch"), trivettest.Times(1000))
 	short, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -20,8 +20,8 @@ import (
 	"trivet/client"
 )
 
-// held is a fake cluster. It carries out requests at once, but holds back the answers to
-// those with held in their path until letGo. arrived gets a value for each of these.
+// held is a fake cluster. It applies requests immediately, but delays the responses to those with held in their
+// path until letGo. arrived is signaled for each of them.
 type held struct {
 	*fake
 	url     string

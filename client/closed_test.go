@@ -26,15 +26,15 @@ import (
 	"trivet/trivettest"
 )
 
-// realm is a cluster whose members can be closed: then they speak HTTPS, and ask for tokens. Its members
-// name http:// addresses, also once they are closed.
+// realm is a cluster whose members can be secured, so that they require HTTPS and tokens. They keep advertising
+// http:// addresses.
 type realm struct {
 	t       testing.TB
 	members []*realmMember
-	// caller is how clients check the members' certificates. admin is the text of an admin's token.
+	// caller verifies the members' certificates. admin is an admin token.
 	caller *tls.Config
 	admin  string
-	// folder has what a caller needs.
+	// folder holds the credential files that a client needs.
 	folder string
 }
 
@@ -46,7 +46,7 @@ type realmMember struct {
 	served chan error
 }
 
-// newRealm starts a cluster of open members.
+// newRealm starts a cluster of unsecured members.
 func newRealm(t testing.TB, members int) *realm { return newHeldRealm(t, members, 0) }
 
 // newHeldRealm is newRealm with a raftnode.Config.HoldLevel.
@@ -116,7 +116,7 @@ func (m *realmMember) stop(t testing.TB) {
 	<-m.served
 }
 
-// close restarts the API of a member as a closed one.
+// close restarts a member's API with TLS and tokens.
 func (r *realm) close(members ...int) {
 	r.t.Helper()
 	for _, i := range members {
@@ -128,7 +128,7 @@ func (r *realm) close(members ...int) {
 	}
 }
 
-// newClosedRealm starts a cluster of closed members.
+// newClosedRealm starts a cluster of secured members.
 func newClosedRealm(t testing.TB, members int) *realm {
 	t.Helper()
 	r := newRealm(t, members)
@@ -138,7 +138,7 @@ func newClosedRealm(t testing.TB, members int) *realm {
 	return r
 }
 
-// create adds a token with this hash, as soon as the cluster knows tokens.
+// create adds a token with this hash, once the cluster supports tokens.
 func (r *realm) create(hash [32]byte, token *trivetpb.APIToken) {
 	r.t.Helper()
 	ctx := within(r.t)
@@ -160,12 +160,12 @@ func (r *realm) endpoints(scheme string) (urls []string) {
 	return urls
 }
 
-// config is that of a client with the admin's token.
+// config returns a client configuration with the admin token.
 func (r *realm) config() client.Config {
 	return client.Config{Endpoints: r.endpoints("https"), TLS: r.caller, Token: r.admin}
 }
 
-// token makes a token that may write everything, and returns its text.
+// token creates and returns a token that may write everything.
 func (r *realm) token(name string) string {
 	r.t.Helper()
 	admin := open(r.t, r.config())
@@ -189,15 +189,15 @@ func tokenFile(t testing.TB, token string) string {
 	return path
 }
 
-// writeToken replaces the file as a whole.
+// writeToken replaces the file atomically.
 func writeToken(t testing.TB, path, token string) {
 	t.Helper()
 	require.NoError(t, os.WriteFile(path+".new", []byte(token+"\n"), 0o600))
 	require.NoError(t, os.Rename(path+".new", path))
 }
 
-// While members are closed one after the other, a client that knows http:// URLs goes on without a
-// failed call, and each write is applied once. No plain HTTP comes to a closed member for long.
+// While members are secured one by one, a client with http:// URLs sees no failed call, and each write is
+// applied once. It soon stops sending plain HTTP to secured members.
 func TestClosingAClusterFailsNoCall(t *testing.T) {
 	r := newRealm(t, 3)
 	c := open(t, client.Config{Endpoints: r.endpoints("http"), TLS: r.caller, Token: r.admin})
@@ -235,7 +235,7 @@ func TestClosingAClusterFailsNoCall(t *testing.T) {
 	}
 }
 
-// A client that cannot check the certificate of a closed member goes to the others.
+// A client that cannot verify a secured member's certificate uses the other members.
 func TestAClosedMemberThatIsNotTrustedIsLeftOut(t *testing.T) {
 	r := newRealm(t, 3)
 	c := open(t, client.Config{Endpoints: r.endpoints("http"), Token: r.admin})
@@ -251,7 +251,7 @@ func TestAClosedMemberThatIsNotTrustedIsLeftOut(t *testing.T) {
 	require.ErrorContains(t, requireError(t, err, client.NotApplied, client.ErrUnavailable), "provide the cluster's ca.crt")
 }
 
-// A watch goes on where it was when its member is closed.
+// A watch resumes without a gap when its member is secured.
 func TestAWatchSurvivesClosing(t *testing.T) {
 	r := newRealm(t, 1)
 	c := open(t, client.Config{Endpoints: r.endpoints("http"), TLS: r.caller, Token: r.admin})
@@ -272,7 +272,7 @@ func TestAWatchSurvivesClosing(t *testing.T) {
 	require.Equal(t, 3, seen)
 }
 
-// wrong_member is answered by a member that cannot do what another one can.
+// wrong_member means that another member may be able to serve the request.
 func TestWrongMemberIsAskedElsewhere(t *testing.T) {
 	s := &script{answer: func(r *http.Request, _ int) (*http.Response, error) {
 		if r.URL.Host == "n1" {

@@ -11,8 +11,8 @@ import (
 	"trivet/client"
 )
 
-// BenchmarkClosed compares a closed member, with TLS and tokens, to an open one: turn by turn in one
-// run, so that a busy machine slows both. The figure is the median of closed/open; 1 is no difference.
+// BenchmarkClosed compares a member with TLS and tokens to an unsecured one. It alternates between them, so
+// that machine load affects both. It reports the median ratio of secured to unsecured.
 func BenchmarkClosed(b *testing.B) {
 	openRealm, closedRealm := newRealm(b, 1), newClosedRealm(b, 1)
 	cfg := closedRealm.config()

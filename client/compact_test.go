@@ -21,7 +21,7 @@ func TestCompact(t *testing.T) {
 			require.NoError(t, err)
 			revisions = append(revisions, put.Revision)
 		}
-		// The first answer is lost. A repeat without an identity would find nothing to forget.
+		// The first response is lost. A retry without deduplication would find nothing to compact.
 		lost := cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/compact"))
 		require.NoError(t, c.Compact(ctx, revisions[1]))
 		<-lost
@@ -33,7 +33,7 @@ func TestCompact(t *testing.T) {
 
 		e := requireError(t, c.Compact(ctx, revisions[1]), client.NotApplied, client.ErrCompacted)
 		require.Equal(t, []uint64{revisions[1], revisions[2]}, []uint64{e.CompactRevision, e.Revision})
-		// This error is as final as a success: it says what became of the attempt whose answer was lost.
+		// This error is final: it settles the attempt whose response was lost.
 		lost = cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/compact"))
 		requireError(t, c.Compact(ctx, revisions[2]+1), client.NotApplied, client.ErrFutureRevision)
 		<-lost

@@ -22,7 +22,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// The client makes tokens in the form that the cluster knows.
+// The client generates tokens in the format that the cluster expects.
 func TestTokensAreCreatedListedAndRevoked(t *testing.T) {
 	r := newClosedRealm(t, 1)
 	admin := open(t, r.config())
@@ -81,8 +81,8 @@ func TestTokensAreCreatedListedAndRevoked(t *testing.T) {
 	requireError(t, err, client.NotApplied, client.ErrTokenNotFound)
 }
 
-// A file with a token may be as an editor, a shell or Windows saves it. What is wrong with one is said,
-// and never with a part of the token.
+// Token files are accepted as editors, shells and Windows save them. Errors explain the problem without
+// revealing any of the token.
 func TestFilesWithTokens(t *testing.T) {
 	token, _ := access.Secret([32]byte{1, 2, 3})
 	utf16Of := func(text string, low int) (b []byte) {
@@ -263,7 +263,7 @@ func TestARevokedTokenEndsWatchesAndCaches(t *testing.T) {
 	requireError(t, err, client.NotApplied, client.ErrUnauthenticated)
 }
 
-// A cache asks nobody while its token is refused, and goes on when there is another one.
+// A cache sends no requests while its token is rejected, and resumes with a new token.
 func TestACacheGoesOnWithAnotherToken(t *testing.T) {
 	r := newClosedRealm(t, 1)
 	old, next := r.token("app"), r.token("app")
@@ -285,7 +285,7 @@ func TestACacheGoesOnWithAnotherToken(t *testing.T) {
 	}
 }
 
-// A lock whose token was revoked is lost when its ttl is over, and says that the token is the reason.
+// A lock whose token was revoked is lost when its TTL ends, and the error names the token as the cause.
 func TestALockEndsWithItsToken(t *testing.T) {
 	r := newClosedRealm(t, 1)
 	token := r.token("app")
@@ -328,8 +328,8 @@ func TestAWatchGoesOnWithTheNextToken(t *testing.T) {
 	require.Equal(t, 4, seen)
 }
 
-// What an instance knows of its pool goes on with the next token, even if the old one was revoked long
-// before the next one was there. Meanwhile nobody is asked.
+// An instance resumes following its pool with a new token, even long after the old one was revoked. It sends no
+// requests in between.
 func TestAPoolIsFollowedWithTheNextToken(t *testing.T) {
 	path := tokenFile(t, "old")
 	synctest.Test(t, func(t *testing.T) {
@@ -357,7 +357,7 @@ func TestAPoolIsFollowedWithTheNextToken(t *testing.T) {
 	})
 }
 
-// With Config.TLS nobody can read an API token on its way. What a proxy in front asks for is sent as before.
+// With Config.TLS, an API token is never sent unencrypted. A token for a proxy is still sent.
 func TestNoTokenOverPlainHTTP(t *testing.T) {
 	shown := make(chan string, 1)
 	plain := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

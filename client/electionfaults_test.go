@@ -96,15 +96,13 @@ func TestElectionsSurviveFaults(t *testing.T) {
 	})
 }
 
-// No two leaders believe that they lead at the same time. One that cannot renew knows that it is
-// over before the next one has won, whatever separates it from the cluster; and its later writes
-// are refused.
+// No two candidates believe that they lead at the same time. A leader that cannot renew notices before its
+// successor wins, however it is cut off, and its later writes are rejected.
 func TestAtMostOneLeader(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		cut  func(cluster *trivettest.Cluster, node int, g *gate)
-		// leads: the node on its side of the cut, or the one that it is cut off from, leads the
-		// cluster.
+		// leads is set if the member that the candidate uses is the cluster's leader.
 		leads []bool
 	}{
 		{"its client is cut off", func(_ *trivettest.Cluster, _ int, g *gate) { g.close() }, []bool{true}},

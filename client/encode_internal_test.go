@@ -12,8 +12,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Gets and puts are encoded by hand, to the bytes that the generated code makes. The sizes lie around those at which a
-// length takes a byte more.
+// The hand-written encoders for gets and puts match the generated code. The sizes straddle the points at which
+// a length varint grows.
 func TestPlainCallsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 	var a call
 	requireWire := func(op *trivetpb.Op) {

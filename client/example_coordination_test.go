@@ -82,8 +82,7 @@ func ExampleClient_Lock() {
 		fmt.Println("held by", e.Holder.Owner)
 	}
 
-	// The work ends when the lock is lost, and what it writes is refused if it
-	// was lost without its knowing.
+	// The work stops when the lock is lost. If it does not notice the loss, the guard rejects its writes.
 	if _, err := c.Put(lock.Context(), "example/report", []byte("done"), lock.Guard()); err != nil {
 		log.Fatal(err)
 	}

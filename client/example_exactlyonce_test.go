@@ -11,8 +11,7 @@ import (
 	"trivet/client"
 )
 
-// Moving an amount from one account to another, as if nobody else did anything
-// meanwhile.
+// Transfer an amount between two accounts in a serializable transaction.
 func ExampleClient_Update() {
 	ctx := context.Background()
 	c, err := client.Open(ctx, client.Config{Endpoints: exampleEndpoints()})
@@ -60,8 +59,7 @@ func ExampleClient_Update() {
 	// 70 <nil>
 }
 
-// A caller that cannot wait any longer gets ErrUnknown if its write is in flight, and asks later
-// what became of the write.
+// A caller that times out while its write is in flight gets ErrUnknown, and can resolve the outcome later.
 func ExampleClient_Resolve() {
 	ctx := context.Background()
 	c, err := client.Open(ctx, client.Config{Endpoints: exampleEndpoints()})

@@ -45,8 +45,8 @@ func Example() {
 	// true
 }
 
-// Changing a key that others may change at the same time: read it, compute the new value, and write
-// that if the key has not changed meanwhile. If it has, start again.
+// Update a key with compare-and-swap: read it, compute the new value, and write it only if the key is
+// unchanged. On a conflict, retry.
 func ExampleIfRevision() {
 	ctx := context.Background()
 	c, err := client.Open(ctx, client.Config{Endpoints: exampleEndpoints()})
@@ -86,8 +86,7 @@ func ExampleIfRevision() {
 	// Output: 8
 }
 
-// Moving something from one place to another, so that nobody ever sees it in
-// both or in neither.
+// Move a value between two keys atomically.
 func ExampleClient_Txn() {
 	ctx := context.Background()
 	c, err := client.Open(ctx, client.Config{Endpoints: exampleEndpoints()})

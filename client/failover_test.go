@@ -16,9 +16,8 @@ import (
 	"trivet/trivettest"
 )
 
-// The leader dies under load, and no call fails: each is repeated until its answer arrives. A
-// counter has exactly the sum of what was added, and a key that may be written only once was. For
-// calls with short deadlines, Resolve finds out what became of every one.
+// No call fails when the leader dies under load, because each is retried. A counter equals the sum of its
+// increments, and a write-once key is written once. Resolve settles every call that missed a short deadline.
 func TestLeaderDiesUnderLoad(t *testing.T) {
 	cluster := trivettest.Start(t)
 	c, ctx := open(t, client.Config{Endpoints: cluster.Endpoints(), Timeout: 30 * time.Second}), within(t)
@@ -144,7 +143,7 @@ func TestReadsOutliveAnyMember(t *testing.T) {
 	wg.Wait()
 }
 
-// Without a majority, a write fails with what is known about it, and a stale read still works.
+// Without a quorum, a write fails with an accurate outcome, and a stale read still works.
 func TestCallsWithoutAMajority(t *testing.T) {
 	cluster := trivettest.Start(t)
 	c, ctx := open(t, client.Config{Endpoints: cluster.Endpoints()}), within(t)

@@ -11,8 +11,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// fake behaves like a cluster for batches and sessions, with a map as its state. If lenient is set,
-// it accepts any session and remembers no answers.
+// fake imitates a cluster's batches and sessions, with a map as its state. If lenient is set, it accepts any
+// session and caches no results.
 type fake struct {
 	mu       sync.Mutex
 	lenient  bool
@@ -75,7 +75,7 @@ func methodOf(r *http.Request) string {
 	return r.Method
 }
 
-// answer answers a request as a node would; nil if it is neither a batch nor about a session.
+// answer responds as a member would. It returns nil for requests other than batches and sessions.
 func (f *fake) answer(r *http.Request) *http.Response {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -103,7 +103,7 @@ func (f *fake) answer(r *http.Request) *http.Response {
 	return response(r, 200, protobufType, wire(resp))
 }
 
-// do carries out one operation, according to the rules of sessions.
+// do applies one operation, with session deduplication.
 func (f *fake) do(req *trivetpb.BatchRequest, op *trivetpb.BatchOp) *trivetpb.Result {
 	if f.refuses != nil {
 		if p := f.refuses(op.Op); p != nil {
@@ -183,7 +183,7 @@ func (f *fake) expire() {
 	clear(f.sessions)
 }
 
-// agreeable answers every request as if it were the first one to a new cluster with one key, "k".
+// agreeable serves every request from a fresh cluster with one key, "k".
 func agreeable(r *http.Request) *http.Response {
 	f := newFake()
 	f.lenient = true

@@ -25,8 +25,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// faulty is a server that reads each request completely, answers it with the raw bytes that a test
-// gives, and then closes the connection, unless the answer keeps it.
+// faulty is a server that reads each request, responds with raw bytes from the test, and closes the connection
+// unless the response starts with keep.
 type faulty struct {
 	url  string
 	mu   sync.Mutex
@@ -35,10 +35,10 @@ type faulty struct {
 	arrived chan string
 }
 
-// keep, at the start of a raw answer, keeps the connection for another request.
+// keep, as a prefix of a raw response, keeps the connection open.
 const keep = "keep:"
 
-// agree stands for a correct answer.
+// agree stands for a correct response.
 const agree = "agree"
 
 // inBytes returns a response as it is sent over the network.
@@ -50,7 +50,7 @@ func inBytes(resp *http.Response) string {
 	return b.String()
 }
 
-// hang stands for no answer until the client closes the connection.
+// hang stands for no response until the client closes the connection.
 const hang = "hang"
 
 func startFaulty(t testing.TB, answer func(method, target string) string) *faulty {
@@ -141,7 +141,7 @@ func problem(status, code, outcome, more string) string {
 	return raw(status, "Content-Type: application/problem+json\r\nConnection: close", body)
 }
 
-// faults are answers to a PUT, and what the client then knows about the write.
+// faults lists responses to a PUT, and the outcome that the client must report for each.
 var faults = []struct {
 	name, answer string
 	outcome      client.Outcome
@@ -180,8 +180,8 @@ var faults = []struct {
 	{"an expired session", problem("409 Conflict", "session_expired", "unknown", ""), client.Unknown, client.ErrSessionExpired},
 }
 
-// Whatever is wrong with the answer to a write without a session, the write is sent once, and the
-// error claims nothing that is not known.
+// A write without a session is sent once, whatever is wrong with its response, and the error claims no more
+// than is known.
 func TestFaultyAnswersToAWrite(t *testing.T) {
 	for _, tt := range faults {
 		for _, reused := range []bool{false, true} {

@@ -32,7 +32,7 @@ func (c *Client) noteFailure(ctx context.Context, n *node, r *request, e *Error,
 	ended := (ctx.Err() != nil || timeLeft(ctx) <= 0) && e.Code == codeUnavailable
 	switch {
 	case errors.Is(e, h1.ErrTooLarge), ended && timeLeft(ctx) > 0, r.checkEvery > 0 && (ended || e.timedOut()):
-		// The caller's limit, the caller's cancellation, or a wait during which nothing happened.
+		// These do not indicate a fault: the caller's limit, the caller's cancellation, or an idle long poll.
 	case ended && took < failover.MinStall, e.timedOut() && took < failover.MinSlow:
 		c.members.Doubt(n) // the deadline may have been too short for any member
 	case e.timedOut(), e.Code == codeUnavailable, e.Code == codeBadResponse, e.Code == codeWrongCluster, e.Code == "draining", e.Code == "no_leader":

@@ -89,7 +89,7 @@ func TestCallsWhileANodeHangs(t *testing.T) {
 			}
 			wg.Wait()
 			cluster.Heal()
-			// Requests that the hanging node has got arrive now, and change nothing.
+			// The hung member now processes its pending requests, which must change nothing.
 			time.Sleep(time.Second)
 			it, err := cluster.Client().Get(t.Context(), "sum")
 			require.NoError(t, err)
@@ -161,8 +161,8 @@ func TestAWaitOutlivesTheCluster(t *testing.T) {
 	})
 }
 
-// A member that is cut off from the others does not hear of changes. Its watches move to another
-// node without a gap, whether or not their client makes other calls.
+// A partitioned member learns of no changes. Its watches move to another member without a gap, whether or not
+// their client makes other calls.
 func TestWatchesLeaveAMemberThatIsCutOff(t *testing.T) {
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		off := (cluster.Leader() + 1) % 3

@@ -252,7 +252,7 @@ func TestTheOutcomeOfAnAttemptIsNotThatOfTheCall(t *testing.T) {
 	require.Equal(t, NotApplied, e.Outcome)
 }
 
-// The error of a write that was not sent does not say that the write was not answered.
+// The error of an unsent write does not claim that it got no response.
 func TestTheErrorOfAWriteThatWaitedForItsSession(t *testing.T) {
 	late := func(op string) *attemptLog {
 		return &attemptLog{attempts: 1, last: &Error{op: op, Code: "unavailable", causes: []error{context.DeadlineExceeded}}}

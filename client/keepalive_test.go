@@ -22,8 +22,7 @@ const leaseBody = `{"lease":7,"ttl":"10s","remaining":"10s"}`
 // renewal, whatever the cluster does meanwhile.
 func TestALeaseMayBeLostOneTTLAfterItsLastRenewalWasSent(t *testing.T) {
 	for name, tt := range map[string]struct {
-		// then answers the renewals from the third on; slow is how long the answers to the first
-		// two take.
+		// then handles the third and later renewals. slow delays the responses to the first two.
 		then func(r *http.Request) (*http.Response, error)
 		slow time.Duration
 	}{
@@ -74,8 +73,8 @@ func TestALeaseMayBeLostOneTTLAfterItsLastRenewalWasSent(t *testing.T) {
 	}
 }
 
-// A lease of years is renewed every hour, and given up a thousandth of its ttl before the end: two
-// clocks may be that far apart.
+// A lease with a TTL of years is renewed hourly, and is reported lost a thousandth of its TTL early, to allow
+// for clock drift.
 func TestALeaseOfYears(t *testing.T) {
 	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"trivet/client"
 )
 
-// Each member forgets its log by itself. So one that has it no more does not speak for the others.
+// Members compact their logs independently, so the client tries the others after a "compacted" error.
 func TestTheLogIsReadFromWhoeverHasIt(t *testing.T) {
-	// have is the number of the request that gets the log, busy that of one that is refused for now.
+	// have is the index of the request that gets the log, and busy that of one that fails temporarily.
 	var asked, have, busy atomic.Int32
 	node := func() string {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -53,7 +53,7 @@ func TestTheLogIsReadFromWhoeverHasIt(t *testing.T) {
 	require.ErrorIs(t, c.LogSave(t.Context(), 7, 0, &b), client.ErrCompacted)
 	require.EqualValues(t, 3, asked.Load())
 
-	// One that cannot answer now is not waited for.
+	// The client does not wait for a member that is temporarily unavailable.
 	asked.Store(0)
 	busy.Store(2)
 	require.ErrorIs(t, c.LogSave(t.Context(), 7, 0, &b), client.ErrCompacted)

@@ -178,9 +178,9 @@ func Reverse() OrderOption {
 	return OrderOption{func(p *params) { p.reverse = true }}
 }
 
-// After makes a list continue behind the given key, or before it with Reverse. An empty key starts
-// at the beginning. Each page then reads the current state instead of the first page's revision, so
-// the list never fails with [ErrCompacted]. A key that exists throughout is yielded exactly once.
+// After makes a list continue after the given key, or before it with Reverse. An empty key starts at the
+// beginning. Each page then reads the current state instead of the first page's revision, so the list never
+// fails with [ErrCompacted]. A key that exists throughout is yielded exactly once.
 func After(key string) ResultOption {
 	return ResultOption{func(p *params) { p.afterKey, p.hasAfter = key, true }}
 }

@@ -12,8 +12,7 @@ import (
 	"trivet/trivettest"
 )
 
-// The client has no network for longer than the cluster remembers a session. Writes that were not
-// sent in that time were certainly not applied, and succeed when the network is back.
+// The network is down for longer than the session TTL. Writes that were never sent succeed once it is back.
 func TestUnsentWritesSurviveALongOutage(t *testing.T) {
 	longtest.Skip(t)
 	for name, write := range map[string]func(ctx context.Context, c *client.Client) error{
@@ -53,8 +52,7 @@ func TestUnsentWritesSurviveALongOutage(t *testing.T) {
 	}
 }
 
-// A write that was sent before the outage and has lost its answer keeps its seq: with a new one it
-// could be applied twice.
+// A write whose response was lost before the outage keeps its seq, because a new one could apply it twice.
 func TestASentWriteKeepsItsSeqOverALongOutage(t *testing.T) {
 	longtest.Skip(t)
 	for name, fault := range map[string]trivettest.Fault{"request": trivettest.LoseRequest(), "answer": trivettest.LoseAnswer()} {

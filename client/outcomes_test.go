@@ -11,13 +11,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// A token is replaced while a write is under way, and the old one is refused. The write is applied once
-// at most, and its outcome is called known only if the cluster has said it.
+// A token is replaced and revoked while a write is in flight. The write is applied at most once, and its
+// outcome is known only if the cluster reported it.
 func TestAWriteWhoseTokenIsReplaced(t *testing.T) {
 	for _, tt := range []struct {
 		name string
-		// lost: the first attempt was applied, and its answer was lost. renamed: the next token has
-		// another name, so that the cluster does not let it use the session.
+		// lost means that the first attempt was applied but its response was lost. renamed means that the new
+		// token has another name, and so may not use the session.
 		lost, renamed bool
 		sessions      uint64 // that were opened for the write
 		applied       int
@@ -63,8 +63,8 @@ func TestAWriteWhoseTokenIsReplaced(t *testing.T) {
 	}
 }
 
-// The cluster refuses an idempotency key to a token of another name than that of its first request. That
-// says nothing about the first request.
+// The cluster rejects an idempotency key that was first used under another token name. That does not reveal the
+// first request's outcome.
 func TestAnIdempotencyKeyOfAnotherNameProvesNothing(t *testing.T) {
 	path := tokenFile(t, "old")
 	synctest.Test(t, func(t *testing.T) {

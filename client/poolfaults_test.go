@@ -14,8 +14,7 @@ import (
 	"trivet/trivettest"
 )
 
-// If the answer to joining again is lost, the instance is in the pool, and does not take itself for
-// another process.
+// If the response to a rejoin is lost, the instance does not mistake its own entry for another process.
 func TestARejoinSurvivesALostAnswer(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

@@ -28,8 +28,7 @@ import (
 	"trivet/trivettest"
 )
 
-// routed is an instance that serves with Route. Its answers say which instance it is, what it owns
-// and what it got.
+// routed is an instance that serves with Route. Its responses report its ID, its ownership and the request.
 type routed struct {
 	*client.PoolMember
 	server *http.Server
@@ -68,7 +67,7 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 	return in
 }
 
-// service returns the handler inside Route. A request's query says how it is to answer.
+// service returns the handler inside Route. A request's query selects its behavior.
 func (in *routed) service(t *testing.T) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("refuse") {
@@ -132,7 +131,7 @@ func (in *routed) service(t *testing.T) http.HandlerFunc {
 	}
 }
 
-// around puts before route what services put there: limits, headers, a session, a prefix.
+// around wraps route in typical middleware: limits, headers, a session and a prefix.
 func (in *routed) around(t *testing.T, route http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if delay := in.delay.Swap(nil); delay != nil {
@@ -245,8 +244,7 @@ func TestRequestsFindTheirOwner(t *testing.T) {
 	_, text = one.post(t, theirs, "x", "X-Forwarded-Proto", "https")
 	require.True(t, strings.HasSuffix(text, "https"), "what the balancer said of the caller stays: %s", text)
 
-	// An answer that is read slowly arrives completely, even if the partition has a new owner by
-	// then.
+	// A slowly read response arrives completely, even if the partition moves meanwhile.
 	const size = 8 << 20
 	resp, err := http.Get(fmt.Sprint(one.url, "/?key=", theirs, "&size=", size))
 	require.NoError(t, err)
@@ -478,7 +476,7 @@ func TestAnUpgradeIsForwardedOnce(t *testing.T) {
 	require.Eventually(t, func() bool { return one.hungUp.Load() == 1 && two.hungUp.Load() == 3 }, 20*time.Second, time.Millisecond)
 }
 
-// As long as the body waits for the owner, a caller that asks first is told to continue once, and only if the owner wants it.
+// A caller that sends Expect gets one "100 Continue", and only if the owner wants the body.
 func TestTheOwnerAnswersExpectContinue(t *testing.T) {
 	client.WaitForContinue(t, time.Hour)
 	one, _, key := twoRouted(t)
@@ -516,7 +514,8 @@ func TestAnOwnerMayAnswerBeforeItReads(t *testing.T) {
 	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
 	for _, c := range []struct {
 		name, query string
-		// asks is for a caller that sends "Expect: 100-continue", and does not wait. Its body waits so long at the first instance.
+		// asks makes the caller send "Expect: 100-continue" without waiting. The first instance holds its body
+		// for this long.
 		asks time.Duration
 	}{
 		{"success", "early=200", 0},
@@ -529,7 +528,7 @@ func TestAnOwnerMayAnswerBeforeItReads(t *testing.T) {
 			client.WaitForContinue(t, c.asks)
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
-			// The last bytes are sent when the answer has begun.
+			// The last bytes are sent after the response has started.
 			rest, sendRest := io.Pipe()
 			context.AfterFunc(ctx, func() { rest.Close() })
 			req, err := http.NewRequestWithContext(ctx, "POST", one.url+"/?sum&"+c.query+"&key="+key, io.MultiReader(bytes.NewReader(body[:len(body)-1000]), rest))

@@ -164,7 +164,7 @@ func (t *PoolTransport) report() FollowerReport {
 	return r
 }
 
-// notify signals a channel with room for one value, without blocking.
+// notify signals a channel of capacity 1 without blocking.
 func notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

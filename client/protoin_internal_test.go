@@ -151,8 +151,7 @@ func TestAnnouncedSizesTakeNoMemory(t *testing.T) {
 	}
 }
 
-// There is no revision after this one. If it were accepted, the next one would be 0, and the watch
-// would begin again.
+// The maximum revision has no successor. Accepting it would wrap the next revision to 0 and restart the watch.
 func TestTheGreatestRevisionIsRefused(t *testing.T) {
 	for _, kind := range []wireKind{wireChange, wireProgress, wireSynced, wireItems} {
 		require.Error(t, (&wireFrame{kind: kind, revision: math.MaxUint64}).check())
@@ -249,7 +248,7 @@ func TestItemsAreReadAsTheGeneratedCodeDoes(t *testing.T) {
 	}
 }
 
-// BenchmarkPageOfList decodes a page of a hundred items, the usual answer to a list.
+// BenchmarkPageOfList decodes a typical page of a hundred items.
 func BenchmarkPageOfList(b *testing.B) {
 	var r trivetpb.RangeResult
 	for i := range 100 {

@@ -31,8 +31,7 @@ type Query struct {
 	// Limit is the maximum number of results. If it is 0, an iterator yields all of them, and a page
 	// has up to 1,000.
 	Limit int
-	// After continues behind an earlier page of the same query. It is that page's Next, and never
-	// expires.
+	// After continues after an earlier page of the same query. It is that page's Next, and never expires.
 	After string
 	// Offset skips results, in logarithmic time. With In, it takes linear time and is limited to 10,000.
 	// It cannot be combined with After. A page ends at 4 MiB, so it can have fewer results than Limit.

@@ -178,7 +178,7 @@ func TestQueuesRefuseWhatCannotBe(t *testing.T) {
 	require.ErrorIs(t, err, client.ErrClosed)
 }
 
-// A job goes to whoever waits next if the one that had reached for it gave up, and TryTake waits for nobody.
+// If a waiter abandons its claim, the job goes to the next waiter. TryTake never waits.
 func TestAJobIsNotLostWithWhoGaveUp(t *testing.T) {
 	ctx := within(t)
 	c := open(t, client.Config{Endpoints: endpoints(t)})

@@ -244,7 +244,8 @@ type Nack struct {
 
 const maxJobErrorBytes = 1024
 
-// NackWith is like Nack, with all that a [Nack] can say. Fields other than Delay require feature level 8.
+// NackWith is like Nack, but accepts all the fields of a [Nack]. Fields other than Delay require feature level
+// 8.
 func (q *Queue) NackWith(ctx context.Context, id, receipt string, n Nack, opts ...WriteOption) error {
 	op := q.jobOp(trivetpb.JobOp_NACK, id, receipt, n.Delay)
 	if m := op.message.GetJob(); m != nil {

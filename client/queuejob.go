@@ -30,7 +30,7 @@ type Job struct {
 	keeper *keeper
 	lost   context.Context
 	unhook func() bool
-	// abandoned stops the extensions, so that the job expires. ended: it is done or released.
+	// abandoned stops the extensions, so that the job expires. ended is set once it is done or released.
 	abandoned, ended, done atomic.Bool
 	// watched makes the job lost at its local deadline, since its worker may then drop it without ending it.
 	watched atomic.Bool
@@ -240,7 +240,7 @@ func (j *Job) ReleaseAfter(ctx context.Context, delay time.Duration) error {
 	return j.ReleaseWith(ctx, Nack{Delay: delay})
 }
 
-// ReleaseWith is like Release, with all that a [Nack] can say. Below feature level 8, its Error is not
+// ReleaseWith is like Release, but accepts all the fields of a [Nack]. Below feature level 8, its Error is not
 // recorded.
 func (j *Job) ReleaseWith(ctx context.Context, n Nack) error {
 	if n.Dead && (n.Refund || n.Delay > 0) {

@@ -316,8 +316,8 @@ func (r *receiver) claimOnce(ctx context.Context) ([]*Job, error) {
 	}
 }
 
-// confirmed is received for a claim. A late response may replay a claim that has since expired, so then
-// only the jobs count that can still be extended.
+// confirmed is like received, for a claim. A late response may replay a claim that has since expired, so it
+// then keeps only the jobs that can still be extended.
 func (r *receiver) confirmed(ctx context.Context, sent time.Time, list []*trivetpb.Job) ([]*Job, error) {
 	if time.Since(sent) < r.visibility/3 {
 		return r.received(sent, list)

@@ -14,9 +14,8 @@ import (
 	"trivet/trivettest"
 )
 
-// If a cluster is recovered from one member while a client is running, the client goes on with the
-// recovered cluster. Its reads, caches and watches show what that has, although the revisions that
-// they knew are gone.
+// A running client follows a cluster that is recovered from one member. Its reads, caches and watches show the
+// recovered state, although the revisions that they knew are gone.
 func TestARecoveryOfTheCluster(t *testing.T) {
 	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
@@ -102,8 +101,7 @@ func TestARecoveryOfTheCluster(t *testing.T) {
 	})
 }
 
-// Nobody gets a session, lease or lock that existed before the recovery: ids and tokens that the
-// lost members gave out are not given out again.
+// IDs and fencing tokens that the lost members issued are not issued again after a recovery.
 func TestIDsAreNotReusedAfterARecovery(t *testing.T) {
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		ctx := t.Context()

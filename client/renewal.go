@@ -7,9 +7,9 @@ import (
 
 // renewalLoop schedules the renewals of a lock, a lease, a job or a pool instance.
 type renewalLoop struct {
-	// ttl returns the shortest time in which something is lost without a renewal.
+	// ttl returns the shortest time in which the resource can be lost without a renewal.
 	ttl func() time.Duration
-	// renew renews it, with raceRenewal.
+	// renew renews the resource once, using raceRenewal.
 	renew func()
 	// After a value on changed, refresh is called, with the time until the next renewal. It reports whether
 	// to renew at once. Both may be nil.

@@ -13,8 +13,7 @@ import (
 	"trivet/client"
 )
 
-// A write with an idempotency key is repeated after any fault, except one that the request itself
-// causes.
+// A write with an idempotency key is retried after any fault, unless the request itself is the cause.
 func TestWritesWithAKeySurviveFaults(t *testing.T) {
 	good := startFaulty(t, func(string, string) string {
 		return raw("200 OK", jsonHead+"\r\nTrivet-Replayed: true", putBody)
@@ -37,8 +36,7 @@ func TestWritesWithAKeySurviveFaults(t *testing.T) {
 	}
 }
 
-// After an attempt with an unknown outcome, only an answer that the cluster remembers proves
-// anything about the write.
+// After an attempt with an unknown outcome, only a cached result settles the write.
 func TestTheOutcomeOfAllAttempts(t *testing.T) {
 	for _, tt := range []struct {
 		status  int
@@ -75,7 +73,7 @@ func TestTheOutcomeOfAllAttempts(t *testing.T) {
 	}
 }
 
-// If no node can tell, the write is repeated until its context ends, and is then unknown.
+// If no member settles the write, it is retried until its context ends, and its outcome is unknown.
 func TestAWriteWithAKeyIsRepeatedUntilTheContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &script{answer: func(r *http.Request, nth int) (*http.Response, error) {

@@ -16,8 +16,8 @@ import (
 	"trivet/client"
 )
 
-// Resolve finds out what became of an unknown write, and its answer stays true: if the write
-// arrives later, it is not applied.
+// Resolve determines the outcome of a write, and the result is final: a write that arrives later is not
+// applied.
 func TestResolve(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
@@ -111,7 +111,7 @@ func TestResolve(t *testing.T) {
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)
 }
 
-// If the answer arrives after the caller has given up, Resolve need not ask the cluster.
+// If the response arrives after the call was canceled, Resolve need not contact the cluster.
 func TestALateAnswerResolvesAWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
@@ -132,9 +132,8 @@ func TestALateAnswerResolvesAWrite(t *testing.T) {
 	})
 }
 
-// A txn that arrives after Resolve has settled that it will not be applied gets the answer to
-// Resolve's probe. That is a failed condition, which the txn never had, so it must not become the
-// txn's error.
+// A transaction that arrives after Resolve gets the probe's cached result. That is a failed precondition, which
+// must not become the transaction's error.
 func TestATxnThatArrivesAfterResolve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, asked, told := newFake(), make(chan struct{}), make(chan struct{})

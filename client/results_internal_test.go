@@ -10,9 +10,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// The results of a batch are decoded into memory that the calls already have. Whatever the bytes
-// are, the result is the same as that of the generated decoder, and nothing of an earlier answer is
-// left.
+// For any input, decoding into a call's preallocated storage matches the generated decoder, and leaves nothing
+// of an earlier result.
 func FuzzResults(f *testing.F) {
 	add := func(results ...*trivetpb.Result) {
 		body, err := (&trivetpb.BatchResponse{Revision: 9, Results: results}).MarshalVT()
@@ -69,7 +68,7 @@ func FuzzResults(f *testing.F) {
 	})
 }
 
-// A field of another type than the schema says is no empty value, and no lease 0.
+// A field with the wrong wire type is an error, not an empty value or lease 0.
 func TestItemsWithWrongWireTypesAreMalformed(t *testing.T) {
 	item, err := (&trivetpb.Item{Key: []byte("k"), Value: []byte("v"), CreateRevision: 1, ModRevision: 2, Version: 3}).MarshalVT()
 	require.NoError(t, err)

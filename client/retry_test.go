@@ -20,18 +20,18 @@ import (
 	"trivet/trivetpb"
 )
 
-// script is a Transport in virtual time: a function answers for every node.
+// script is a Transport for virtual time, in which one function responds for all members.
 type script struct {
 	mu     sync.Mutex
 	start  time.Time
 	asked  []string // such as "GET n1", without discovery, health checks and sessions; see methodOf
 	at     []time.Duration
 	answer func(r *http.Request, nth int) (*http.Response, error)
-	// sessions makes answer answer requests about sessions too.
+	// sessions passes session requests to that function too.
 	sessions bool
 	// plain makes writes go without a session.
 	plain bool
-	// members answers discovery; if nil, discovery fails.
+	// members responds to discovery. If it is nil, discovery fails.
 	members func(host string) string
 }
 
@@ -68,7 +68,7 @@ func (s *script) RoundTrip(r *http.Request) (*http.Response, error) {
 	return answer(r, nth)
 }
 
-// now changes how requests are answered.
+// now replaces the function that responds to requests.
 func (s *script) now(answer func(r *http.Request, nth int) (*http.Response, error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -178,7 +178,7 @@ func TestAnOverloadedNodeIsAskedAgainAfterRetryAfter(t *testing.T) {
 	})
 }
 
-// Without a majority, the error says that there is no leader, not which nodes are down.
+// Without a quorum, the error reports the missing leader, not the dead members.
 func TestAMissingLeaderIsReportedBeforeADeadNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &script{answer: func(r *http.Request, nth int) (*http.Response, error) {
@@ -226,8 +226,8 @@ func TestPausesGrowUntilTheContextEnds(t *testing.T) {
 	})
 }
 
-// A node accepts requests and does not answer. A read only takes longer; the outcome of a write
-// without a session is unknown.
+// A member accepts requests but hangs. A read is only delayed; the outcome of a write without a session is
+// unknown.
 func TestACallLeavesANodeThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &script{}
@@ -262,7 +262,7 @@ func TestACallLeavesANodeThatHangs(t *testing.T) {
 	})
 }
 
-// The node must answer before the caller gives up.
+// The member's timeout must end before the caller's deadline.
 func TestTheNodeGetsLessTimeThanTheCallerHas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var timeout string
@@ -407,8 +407,8 @@ func TestMembersAreRefreshed(t *testing.T) {
 	})
 }
 
-// A Transport may go on reading the body after it has answered. It must not read the caller's value
-// then, which the caller may already have changed.
+// A Transport may keep reading the body after it has responded. It must not see the caller's value then, which
+// the caller may have changed.
 func TestAValueIsNotReadAfterItsPutHasReturned(t *testing.T) {
 	var body io.Reader
 	s := transportFunc(func(r *http.Request) (*http.Response, error) {

@@ -22,8 +22,8 @@ import (
 
 var errCut = errors.New("the connection was cut")
 
-// over returns a script for the fake cluster. spoil gets each batch and the cluster's answer, and
-// may lose the answer.
+// over returns a script for the fake cluster. spoil gets each batch and its response, and may drop the
+// response.
 func over(f *fake, spoil func(r *http.Request, nth int, answer func() *http.Response) (*http.Response, error)) *script {
 	return &script{sessions: true, answer: func(r *http.Request, nth int) (*http.Response, error) {
 		if spoil != nil && r.URL.Path == "/v1/batch" {
@@ -33,8 +33,8 @@ func over(f *fake, spoil func(r *http.Request, nth int, answer func() *http.Resp
 	}}
 }
 
-// If an answer is lost, the write is sent again with the same seq. Any kind of write is applied
-// once, and its caller gets the first answer.
+// After a lost response, a write is retried with the same seq. Every kind of write is applied once and returns
+// its original result.
 func TestAWriteWhoseAnswerIsLostTakesEffectOnce(t *testing.T) {
 	for name, write := range map[string]func(context.Context, *client.Client) error{
 		"put":    func(ctx context.Context, c *client.Client) error { _, err := c.Put(ctx, "x", []byte("v")); return err },

@@ -16,13 +16,13 @@ import (
 	"trivet/trivettest"
 )
 
-// While an earlier write holds back the ack, the cluster keeps all later answers of its session. If those are large, they fill it long
-// before its seqs do.
+// While an earlier write blocks the ack, the cluster caches all later results of the session. Large results
+// fill the session long before its seqs run out.
 
-// fillingWrites is how many largeAnswers are more than a session has room for.
+// fillingWrites is the number of largeAnswer calls that overfill a session.
 const fillingWrites = store.MaxSessionAnswerBytes/store.DefaultMaxValueBytes + 2
 
-// withLargeValue runs a test with a client for which largeAnswer works, and requires that this was applied so many times.
+// withLargeValue runs a test with a client set up for largeAnswer, and checks how often that write was applied.
 func withLargeValue(t *testing.T, writes int, test func(*testing.T, *trivettest.Cluster, *client.Client)) {
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		c := cluster.Client()
@@ -80,7 +80,8 @@ func TestLargeAnswersBehindAnUnknownWriteDelayNoOther(t *testing.T) {
 	}
 }
 
-// A write that never arrived is resolved behind large answers as long as its session has room for the probe's small one.
+// A write that never arrived can be resolved despite large results, as long as its session has room for the
+// probe's result.
 func TestAWriteThatNeverArrivedIsResolvedBehindLargeAnswers(t *testing.T) {
 	t.Parallel()
 	withLargeValue(t, fillingWrites, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
@@ -94,7 +95,7 @@ func TestAWriteThatNeverArrivedIsResolvedBehindLargeAnswers(t *testing.T) {
 	})
 }
 
-// The slow write finds no room itself, and its own seq is what holds back the ack.
+// The slow write finds the session full, and its own seq blocks the ack.
 func TestLargeAnswersBehindASlowWriteDelayNoOther(t *testing.T) {
 	t.Parallel()
 	withLargeValue(t, 1+fillingWrites, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
@@ -109,7 +110,8 @@ func TestLargeAnswersBehindASlowWriteDelayNoOther(t *testing.T) {
 	})
 }
 
-// One client's full sessions do not use up the room that the cluster has for the answers of all. The last unknown write can still be resolved.
+// One client's full sessions do not exhaust the cluster's result cache. The latest unknown write can still be
+// resolved.
 func TestLargeAnswersOfFullSessionsAreGivenUp(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

@@ -13,8 +13,8 @@ import (
 	"trivet/trivettest"
 )
 
-// If no call has as much time as a node may take, a silent node is still avoided, once calls have
-// waited for it that long together.
+// Even if every deadline is shorter than the per-member timeout, a silent member is avoided once the waits add
+// up to that timeout.
 func TestShortDeadlinesLeaveASilentNode(t *testing.T) {
 	longtest.Skip(t)
 	add := func(ctx context.Context, c *client.Client) error { _, err := c.Add(ctx, "n", 1); return err }
@@ -22,8 +22,8 @@ func TestShortDeadlinesLeaveASilentNode(t *testing.T) {
 	for name, test := range map[string]struct {
 		call   func(ctx context.Context, c *client.Client) error
 		leader bool // the leader falls silent, not a follower
-		// most is how many calls may fail in the minute after the first two seconds: now and then
-		// the node is asked again.
+		// most is how many calls may fail in the minute after the first two seconds, because the member is
+		// retried occasionally.
 		most int
 	}{
 		"writes":              {add, true, 0},

@@ -22,9 +22,9 @@ const (
 // write that was acknowledged before the call. If progress is non-nil, it is called in the caller's goroutine
 // with the number of bytes written so far.
 //
-// The call fails only after a minute without progress or when ctx is done; it has no overall time limit. It
-// tries the members in turn until one starts sending. After a later error, such as [ErrUnavailable] or an error
-// from w, the output is incomplete and must be discarded.
+// Besides ctx, the transfer is limited only by a minute without progress. The call tries the members in turn
+// until one starts sending. After a later error, such as [ErrUnavailable] or an error from w, the output is
+// incomplete and must be discarded.
 func (c *Client) SnapshotSave(ctx context.Context, w io.Writer, progress func(bytes int64)) error {
 	r := &request{
 		op: "save a snapshot", method: http.MethodGet, path: snapshotPath, header: http.Header{"Accept": {octetStream}},

@@ -39,7 +39,7 @@ func TestSnapshots(t *testing.T) {
 	require.NoError(t, err)
 	before := c.Revision()
 
-	// A damaged file changes nothing.
+	// A corrupt file changes nothing.
 	damaged := bytes.Clone(file.Bytes())
 	damaged[len(damaged)/2] ^= 1
 	_, err = c.SnapshotRestore(ctx, bytes.NewReader(damaged), nil)
@@ -135,7 +135,7 @@ func TestASnapshotThatBreaksOff(t *testing.T) {
 		require.Equal(t, "half a", file.String())
 		require.Len(t, s.asked, 3)
 
-		// A snapshot that stands still.
+		// A stalled snapshot.
 		s.now(func(r *http.Request, nth int) (*http.Response, error) {
 			resp := response(r, 200, octets, "")
 			resp.ContentLength, resp.Body = -1, io.NopCloser(io.MultiReader(strings.NewReader("part"), hanging{r.Context()}))
@@ -151,7 +151,7 @@ func TestASnapshotThatBreaksOff(t *testing.T) {
 		requireError(t, err, client.NotApplied, errDisk)
 		require.Len(t, s.asked, asked+1)
 
-		// If no node answers, the call fails after Config.Timeout.
+		// If no member responds, the call fails after Config.Timeout.
 		s.now(func(*http.Request, int) (*http.Response, error) { return nil, errors.New("nobody is there") })
 		began = time.Now()
 		requireError(t, c.SnapshotSave(t.Context(), io.Discard, nil), client.NotApplied, client.ErrUnavailable)

@@ -115,8 +115,8 @@ func TestWatchesThroughAProxyWithoutHTTP2(t *testing.T) {
 	}
 }
 
-// relay forwards a connection that begins with an HTTP/1.1 request, and treats any other as answer
-// says.
+// relay forwards a connection that starts with an HTTP/1.1 request. Any other connection gets the given
+// reaction.
 func relay(nc net.Conn, to, answer string) {
 	defer nc.Close()
 	head := make([]byte, 4)

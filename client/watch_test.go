@@ -18,9 +18,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// watchScript answers each connection of a watch with the frames that it was given for it, and then
-// ends the connection. If they end in "hang", the node falls silent instead. What follows "rest"
-// comes later. "problem" and a JSON document stand for a refusal.
+// watchScript serves each watch connection a list of frames and then closes it. A final "hang" stalls instead,
+// "rest" delays what follows, and "problem" with a JSON document is an error response.
 type watchScript struct {
 	script
 	queries []string
@@ -314,7 +313,7 @@ func TestAWatchEnds(t *testing.T) {
 		require.Less(t, len(s.asked), 3*7200)
 		require.NoError(t, c.Close())
 
-		// It ends when its caller breaks off.
+		// It ends when its caller stops iterating.
 		s = newWatchScript(t, synced(10)+change(11)+"hang")
 		c = s.open(t)
 		for range c.Watch(t.Context(), client.All()) {
@@ -342,7 +341,7 @@ func TestAWatchEnds(t *testing.T) {
 		e := requireError(t, ends(c, t.Context(), client.All()), client.NotApplied, client.ErrTooLarge)
 		require.EqualValues(t, 1<<20, e.Limit)
 
-		// It ends before it has begun.
+		// It ends before it has started.
 		asked := len(s.asked)
 		requireError(t, ends(c, t.Context(), client.KeyRange{}), client.NotApplied, client.ErrBadRequest)
 		requireError(t, ends(c, t.Context(), client.Key("")), client.NotApplied, client.ErrBadRequest)

@@ -131,8 +131,8 @@ func (b *begun) check(n *logNode, whole bool) error {
 	return nil
 }
 
-// Each of many watches yields exactly what is in the log, whenever it begins and ends and however
-// slow it is, while streams break, nodes are away and lists are as short as possible.
+// Each of many watches yields exactly the log, whatever its start, end and speed, while streams break, members
+// fail and the feed's list is as short as possible.
 func TestWatchesYieldTheWholeLog(t *testing.T) {
 	longtest.Skip(t)
 	type watcher struct {
@@ -478,8 +478,8 @@ func TestCloseEndsSharedWatches(t *testing.T) {
 	})
 }
 
-// If no node answers, watches that share a stream do not fail, and the error after the context's
-// end says so.
+// If no member responds, watches that share a stream keep retrying, and the context error reports the last
+// failure.
 func TestSharedWatchesWithoutANode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newLogNode()

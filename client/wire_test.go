@@ -6,7 +6,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// What nodes answer in protobuf, for tests that take the place of one.
+// Protobuf responses for tests that imitate a member.
 
 const protobufType = "application/x-protobuf"
 
@@ -19,8 +19,7 @@ func wire(m interface{ MarshalVT() ([]byte, error) }) string {
 	return string(text)
 }
 
-// sized returns a message, or what is none, in the form in which a watch sends it: after its
-// length.
+// sized prefixes a message, or invalid bytes, with its length, as in a watch stream.
 func sized(message string) string {
 	return string(binary.AppendUvarint(nil, uint64(len(message)))) + message
 }
@@ -61,9 +60,8 @@ func failure(p *trivetpb.Problem) string {
 var (
 	compacted    = failure(&trivetpb.Problem{Code: trivetpb.Code_COMPACTED, CompactRevision: 30, Revision: 40})
 	nodeDraining = failure(&trivetpb.Problem{Code: trivetpb.Code_DRAINING})
-	// newer is a frame of a type that does not exist yet, with a field that does not exist yet and
-	// items that are none.
+	// newer is a frame of an unknown type, with an unknown field and invalid items.
 	newer = sized("\x08\x63" + "\x7a\x02xy" + "\x22\x04none")
-	// malformed arrives completely, and is no protobuf.
+	// malformed is a complete frame that is not valid protobuf.
 	malformed = sized("none")
 )

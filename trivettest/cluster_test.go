@@ -36,7 +36,7 @@ func everywhere(t *testing.T, f func(*testing.T, ...trivettest.Option)) {
 	})
 }
 
-// only opens a client of one member alone.
+// only opens a client that uses only one member.
 func only(t testing.TB, cluster *trivettest.Cluster, i int) *client.Client {
 	t.Helper()
 	cfg := cluster.Config()
@@ -47,8 +47,7 @@ func only(t testing.TB, cluster *trivettest.Cluster, i int) *client.Client {
 	return c
 }
 
-// Every member is killed and restarted in turn; what was written stays, and arrives
-// at those that were down.
+// Each member is killed and restarted in turn. Writes survive, and reach the members that were down.
 func TestKillAndRestart(t *testing.T) { everywhere(t, killAndRestart) }
 
 func killAndRestart(t *testing.T, opts ...trivettest.Option) {
@@ -73,8 +72,8 @@ func killAndRestart(t *testing.T, opts ...trivettest.Option) {
 	require.EqualValues(t, 3, count)
 }
 
-// A paused leader is replaced, while whoever asks it alone hears nothing; when it is
-// resumed it follows, and answers what it was asked.
+// A paused leader is replaced, and its clients get no response. Once resumed, it becomes a follower and serves
+// the pending requests.
 func TestPauseAndResume(t *testing.T) { everywhere(t, pauseAndResume) }
 
 func pauseAndResume(t *testing.T, opts ...trivettest.Option) {
@@ -101,8 +100,8 @@ func pauseAndResume(t *testing.T, opts ...trivettest.Option) {
 	require.Equal(t, "new<nil>", <-asked)
 }
 
-// Cut off from the others a member answers what it has, and nothing that it would
-// have to ask them for; clients reach it all the same.
+// A partitioned member is still reachable by clients. It serves local reads, but nothing that needs the other
+// members.
 func TestPartitionAndHeal(t *testing.T) { everywhere(t, partitionAndHeal) }
 
 func partitionAndHeal(t *testing.T, opts ...trivettest.Option) {
@@ -153,7 +152,7 @@ func TestCloseTwice(t *testing.T) {
 	require.ErrorIs(t, err, client.ErrClosed)
 }
 
-// How long it takes until a cluster has served its first write, and is gone again.
+// Measures the time to start a cluster, serve one write and close it.
 func BenchmarkStart(b *testing.B) {
 	for b.Loop() {
 		cluster, err := trivettest.Open()
@@ -164,7 +163,7 @@ func BenchmarkStart(b *testing.B) {
 	}
 }
 
-// A client whose endpoints are of two clusters belongs to one of them.
+// A client with endpoints from two clusters binds to one of them.
 func TestEndpointsOfTwoClusters(t *testing.T) {
 	one, other := trivettest.Start(t, trivettest.Nodes(1)), trivettest.Start(t, trivettest.Nodes(1))
 	c, err := client.Open(t.Context(), client.Config{Endpoints: append(one.Endpoints(), other.Endpoints()...)})

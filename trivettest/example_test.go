@@ -10,7 +10,7 @@ import (
 	"trivet/trivettest"
 )
 
-// A write whose answer is lost on its way back is sent again, and was applied once.
+// A write whose response is lost is retried, and is applied only once.
 func ExampleCluster_Fail() {
 	cluster, err := trivettest.Open(trivettest.InMemory())
 	if err != nil {
@@ -37,7 +37,7 @@ func ExampleCluster_Fail() {
 	// closed: <nil>
 }
 
-// In a test it is trivettest.Start(t), and nothing is to be closed.
+// In a test, use trivettest.Start(t), which closes the cluster automatically.
 func Example() {
 	cluster, err := trivettest.Open()
 	if err != nil {

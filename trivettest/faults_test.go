@@ -15,7 +15,7 @@ import (
 	"trivet/trivettest"
 )
 
-// bare opens a client that sends each write once, and so shows what became of it.
+// bare opens a client that never retries a sent write, so that tests see each outcome.
 func bare(t testing.TB, cluster *trivettest.Cluster) *client.Client {
 	t.Helper()
 	cfg := cluster.Config()
@@ -27,7 +27,7 @@ func bare(t testing.TB, cluster *trivettest.Cluster) *client.Client {
 	return c
 }
 
-// Each fault does to a request what it says, to the very next one, and not to more.
+// Each fault affects exactly the next request, as documented.
 func TestFail(t *testing.T) { everywhere(t, fail) }
 
 func fail(t *testing.T, opts ...trivettest.Option) {
@@ -122,8 +122,7 @@ func number(t *testing.T, value []byte) (n int64) {
 	return n
 }
 
-// Faults befall those requests that they were chosen for, in the order of the choice, as
-// often as was asked for, and until Heal.
+// Faults apply only to matching requests, oldest first, for the given number of times or until Heal.
 func TestFailWhat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, ctx := trivettest.Start(t, trivettest.InMemory()), within(t)

@@ -16,8 +16,7 @@ import (
 	"trivet/trivettest"
 )
 
-// In a bubble a ttl of ten minutes passes at once, over a change of leader, and not a
-// moment early.
+// In a synctest bubble, a TTL of a minute passes instantly. It does not expire early across a leader change.
 func TestTimeIsVirtualInABubble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, ctx := trivettest.Start(t, trivettest.InMemory()), t.Context()
@@ -29,7 +28,7 @@ func TestTimeIsVirtualInABubble(t *testing.T) {
 		time.Sleep(ttl - time.Since(began) - time.Millisecond)
 		_, err = c.Get(ctx, "k")
 		require.NoError(t, err)
-		// The clock of leases falls behind where a leader dies, by up to a twentieth.
+		// The lease clock may lose up to 5% when a leader dies.
 		time.Sleep(ttl / 10)
 		_, err = c.Get(ctx, "k")
 		require.ErrorIs(t, err, client.ErrNotFound)
@@ -60,8 +59,7 @@ func httpClientsOfOnesOwn(t *testing.T, opts ...trivettest.Option) {
 	require.ErrorAs(t, err, &dial)
 }
 
-// What is written without a reader waits at some point, and deadlines end that; values
-// much larger than that point come through whole.
+// Writes block once the buffer is full, and honor deadlines. Values much larger than the buffer arrive intact.
 func TestConnectionsInMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, ctx := trivettest.Start(t, trivettest.InMemory()), t.Context()

@@ -103,7 +103,7 @@ type Wait struct {
 	Member string
 	// Every is the longest pause between probes.
 	Every time.Duration
-	// After PatientAt, unless it is zero, one unanswered probe is not enough to move the wait.
+	// After PatientAt, unless it is zero, one probe without a response is not enough to move the wait.
 	PatientAt time.Time
 	// Move is called at most once, if the member cannot serve and another one can. It must not block.
 	Move func()

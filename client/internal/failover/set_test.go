@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// fixture is a Set of members a, b and c, led by a. Probes of the node in down are unanswered.
+// fixture is a Set of members a, b and c, led by a. Probes of the node in down get no response.
 type fixture struct {
 	*Set
 	a, b, c *Node

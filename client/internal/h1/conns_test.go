@@ -23,8 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// scripted is a server. It answers the requests on each connection with the texts of a script, one
-// after the other, and closes the connection after the last.
+// scripted is a server that sends the responses of a script in order on each connection, and then closes it.
 type scripted struct {
 	address string
 	conns   atomic.Int32
@@ -94,7 +93,7 @@ func post(where, body string) *Post {
 	return &Post{Base: &url.URL{Scheme: u.Scheme, Host: u.Host}, Path: cmp.Or(u.Path, "/"), Body: []byte(body)}
 }
 
-// exchangeOn makes a request and reads the whole answer.
+// exchangeOn sends a request and reads the whole response.
 func exchangeOn(cs *Conns, p *Post) (string, error) { return complete(new(Exchange), cs, p) }
 
 // complete is exchangeOn with a given exchange.
@@ -189,7 +188,7 @@ func TestASwitchedConnIsNotReused(t *testing.T) {
 	require.EqualValues(t, 2, s.conns.Load())
 }
 
-// A malformed or incomplete answer is an error, and its connection is not used again.
+// A malformed or incomplete response is an error, and its connection is not reused.
 func TestMalformedAnswersFail(t *testing.T) {
 	for name, text := range map[string]string{
 		"nothing":          "",
@@ -255,8 +254,8 @@ func TestAnExchangeEndsWhenItIsInterrupted(t *testing.T) {
 	}
 }
 
-// An exchange that is interrupted before it begins sends nothing, and one that is over cannot be interrupted. Neither harms
-// the connection, which another one may have by then.
+// An exchange that is interrupted before it starts sends nothing, and interrupting a finished one has no
+// effect. Neither harms the connection, which another exchange may be using.
 func TestAnInterruptionOutsideAnExchangeLeavesTheConn(t *testing.T) {
 	s := serveScript(t, []string{fine, fine})
 	cs := newConns(t, Config{})
@@ -284,7 +283,7 @@ func TestAnInterruptionOutsideAnExchangeLeavesTheConn(t *testing.T) {
 	require.Equal(t, []string{"first", "second"}, []string{<-s.requests, <-s.requests})
 }
 
-// An interruption that comes when the answer has been read, but is not closed yet, has spoilt the connection.
+// An interrupt between reading and closing the response makes the connection unusable.
 func TestAnInterruptedConnIsNotReused(t *testing.T) {
 	s := serveScript(t, []string{fine, fine})
 	cs := newConns(t, Config{})
@@ -460,7 +459,7 @@ func TestTLSCertificatesAreChecked(t *testing.T) {
 	}
 }
 
-// A connection keeps the buffer for long answers, but not one beyond the limit.
+// A connection keeps its buffer for long responses, up to a size limit.
 func TestAConnKeepsItsAnswerBuffer(t *testing.T) {
 	answers := []string{"fine", strings.Repeat("l", longAnswer+1), strings.Repeat("m", keptAnswer/2), strings.Repeat("h", 5*keptAnswer), "fine"}
 	var script []string
@@ -493,8 +492,8 @@ func TestAConnKeepsItsAnswerBuffer(t *testing.T) {
 	require.Zero(t, caps[3], "but not what is longer")
 }
 
-// Only some of many connections with long answers keep their buffers; the others put them into the
-// pool. Closing one makes room for another.
+// Only a limited number of connections keep long buffers; the others return them to the pool. Closing one frees
+// a slot.
 func TestFewConnsKeepLongBuffers(t *testing.T) {
 	long := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", longAnswer+1, strings.Repeat("l", longAnswer+1))
 	s := serveScript(t, []string{long, long, fine})

@@ -1,13 +1,18 @@
-// Package h1 is the client's connections, over HTTP/1.1.
+// Package h1 provides the client's HTTP/1.1 connections.
 //
-// Its rule: after a failed request it is known whether a byte of it was sent. That decides whether
-// a write was certainly not applied.
+// After a failed request, it reports whether any byte may have been sent. If none was, a write was certainly
+// not applied.
 //
-// Reading order: sent.go (was a byte sent?), transport.go (net/http's connections, made to count),
-// body.go (bodies of requests and answers), conns.go (connections for batches, without net/http's
-// goroutines), exchange.go (one request over them), head.go (plain heads, without net/http),
-// connbuffer.go (the memory that answers are read into), stale_unix.go (has the other end closed an idle
-// connection?), progress.go (stalled transfers), link.go (connections that must not be reused).
+// Reading order:
 //
-// Tests: sent_test.go, conns_test.go, head_test.go.
+//	sent.go        tracks whether a request was sent
+//	transport.go   net/http's transport, with connections that count writes
+//	body.go        request and response bodies
+//	conns.go       the connection pool for batches, which bypasses net/http
+//	exchange.go    one request over that pool
+//	head.go        the fast path for start lines and headers
+//	connbuffer.go  response buffers
+//	stale_unix.go  detects idle connections that the peer has closed
+//	progress.go    detects stalled transfers
+//	link.go        retires connections that must not be reused
 package h1

@@ -48,7 +48,7 @@ func TestARepeatedHeadTakesNoMemory(t *testing.T) {
 	}))
 }
 
-// A server makes the same of a plain request as of the one that net/http would write.
+// A server parses a plain request exactly like the one that net/http would write.
 func FuzzRequestsAreThoseOfNetHTTP(f *testing.F) {
 	for _, host := range []string{"node:1", "a_b", "", "[fe80::1%eth0]:1", "bücher.example", "a b", "a/b"} {
 		f.Add(host, "", "timeout=1ms", "Accept", "*/*", "body")
@@ -91,8 +91,8 @@ func FuzzRequestsAreThoseOfNetHTTP(f *testing.F) {
 	})
 }
 
-// The answer arrives in two pieces, of which the first has so many bytes. It is read as the first of a connection, after the usual
-// one, and before that.
+// The response arrives in two pieces, split at the given offset. It is read on a new connection, and before and
+// after a typical response.
 func FuzzAnswersAreThoseOfNetHTTP(f *testing.F) {
 	for n := range len(usualAnswer) + 1 {
 		f.Add(usualAnswer, uint(n))
