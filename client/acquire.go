@@ -21,8 +21,8 @@ import (
 // while that is still waiting (the continues field).
 const (
 	// Bounds on the wait of one request. The cluster retains an idempotency key for ten minutes.
-	minAskWait = 4 * time.Second
-	askWait    = 5 * time.Minute
+	minLockRequestWait = 4 * time.Second
+	maxLockRequestWait = 5 * time.Minute
 	// enqueueTimeout is the initial time limit for a member to commit a request that will be continued.
 	enqueueTimeout = 1500 * time.Millisecond
 	// minOverlap is the time reserved, after a single failure, for the next request to take over the position.
@@ -30,13 +30,13 @@ const (
 	// leavingWait is the longest wait of a request with LeaveWithConnection. Such a request has no idempotency
 	// key, and leaves the queue when its connection closes.
 	leavingWait = time.Hour
-	// askFor is how long one request may be retried. It stays below the ten minutes for which its idempotency
+	// lockRetryWindow is how long one request may be retried. It stays below the ten minutes for which its idempotency
 	// key is retained, because the cluster measures those on its own clock.
-	askFor = 8 * time.Minute
-	// askTimeout is how long the client waits for one member, which normally responds only when the lock is
+	lockRetryWindow = 8 * time.Minute
+	// lockAttemptTimeout is how long the client waits for one member, which normally responds only when the lock is
 	// granted. Health checks detect a hung member sooner (health.go); switching members periodically covers the
 	// faults that they miss.
-	askTimeout = 20 * time.Second
+	lockAttemptTimeout = 20 * time.Second
 
 	// forever is a wait that is limited only by the context.
 	forever = 100 * 365 * 24 * time.Hour
@@ -130,29 +130,29 @@ func (a *acquisition) waits(ctx context.Context) bool {
 
 // nextWait returns how long the next request may wait.
 func (a *acquisition) nextWait() time.Duration {
-	most := min(max(a.ttl, minAskWait), askWait)
+	most := min(max(a.ttl, minLockRequestWait), maxLockRequestWait)
 	if a.leaves {
 		most = leavingWait
 	} else if a.plain {
-		most = askWait
+		most = maxLockRequestWait
 	}
 	return max(min(most, time.Until(a.until)), 0).Truncate(time.Millisecond)
 }
 
 func (a *acquisition) run(ctx context.Context) (*Lock, error) {
 	_, deadline := ctx.Deadline()
-	var before *ask // the request whose position the next one takes over
+	var before *lockRequest // the request whose position the next one takes over
 	for round := 0; ; round++ {
 		if before == nil {
 			a.served = time.Now()
 		}
-		ask := a.newAsk(a.nextWait(), deadline, before)
-		lock, err := ask.run(ctx)
+		req := a.newRequest(a.nextWait(), deadline, before)
+		lock, err := req.run(ctx)
 		if before != nil && errors.Is(err, ErrBadRequest) {
 			a.plain = true
-			ask = before // it is still queued
-			lock, err = ask.run(ctx)
-		} else if before != nil && ask.failedEarly(err) {
+			req = before // it is still queued
+			lock, err = req.run(ctx)
+		} else if before != nil && req.failedEarly(err) {
 			before.undo() // its position may not have been taken over
 		}
 		before = nil
@@ -160,14 +160,14 @@ func (a *acquisition) run(ctx context.Context) (*Lock, error) {
 		case err == nil:
 			return lock, nil
 		case errors.Is(err, errContinued): // if ctx has ended meanwhile, the next round undoes this one
-			before, round = ask, -1
+			before, round = req, -1
 			continue
-		case a.leaves && errors.Is(err, errElsewhere) && ctx.Err() == nil:
+		case a.leaves && errors.Is(err, errFailover) && ctx.Err() == nil:
 			// The member is hung, and the request left the queue with its connection. Retry even if the call
 			// does not wait: no member has reported that the lock is held.
 		case !a.waits(ctx):
 			return nil, err
-		case errors.Is(err, ErrLocked), errors.Is(err, ErrGuardFailed), ask.over():
+		case errors.Is(err, ErrLocked), errors.Is(err, ErrGuardFailed), req.over():
 			// Either this request timed out before the call did, or the lock was granted and lost again before
 			// the client learned of it.
 		case a.leaves && errors.Is(err, ErrUnknown) && errors.Is(err, ErrUnavailable):
@@ -191,8 +191,8 @@ func (a *acquisition) pause(ctx context.Context, round int) bool {
 	return ctx.Err() == nil
 }
 
-// ask is one request for the lock.
-type ask struct {
+// lockRequest is one request for the lock.
+type lockRequest struct {
 	*acquisition
 	r     *request
 	key   string // the idempotency key; empty for none
@@ -204,21 +204,21 @@ type ask struct {
 	continues bool
 }
 
-func (a *acquisition) newAsk(wait time.Duration, deadline bool, before *ask) *ask {
+func (a *acquisition) newRequest(wait time.Duration, deadline bool, before *lockRequest) *lockRequest {
 	if before != nil {
 		wait = max(wait, time.Millisecond)
 	}
-	k := &ask{acquisition: a, wait: wait, began: time.Now()}
+	k := &lockRequest{acquisition: a, wait: wait, began: time.Now()}
 	k.r = &request{op: a.op, method: http.MethodPost, path: lockPath(a.name), contentType: jsonType, write: true}
 	if wait > 0 {
-		k.r.noTimeout, k.r.longPoll, k.r.nodeTimeout = true, true, askTimeout
+		k.r.noTimeout, k.r.longPoll, k.r.nodeTimeout = true, true, lockAttemptTimeout
 		k.r.addedDeadline = !deadline
 	}
 	if wait > 0 || a.leaves {
 		// A slow response does not trigger a retry here: a waiting request is expected to be slow, and one
 		// without a key cannot be retried. Probe the member's health instead, several times per TTL, because
 		// the TTL starts when the lock is granted.
-		k.r.checkEvery = max(min(a.ttl/3, maxCheckPause), firstCheck)
+		k.r.checkInterval = max(min(a.ttl/3, maxCheckPause), firstCheck)
 	}
 	continues := ""
 	if before != nil {
@@ -235,7 +235,7 @@ func (a *acquisition) newAsk(wait time.Duration, deadline bool, before *ask) *as
 		k.key = randomKey()
 		_ = k.r.identify([]IdempotencyOption{WithIdempotencyKey(k.key)}) // a random key is valid
 	}
-	k.r.decode = func(ans *answer) error {
+	k.r.decode = func(ans *response) error {
 		var doc holderJSON
 		if err := decodeJSON(ans, &doc); err != nil {
 			return err
@@ -253,33 +253,33 @@ func (a *acquisition) newAsk(wait time.Duration, deadline bool, before *ask) *as
 func randomKey() string { return rand.Text() }
 
 // over reports whether it is too late to retry the request.
-func (k *ask) over() bool { return time.Since(k.began) >= askFor }
+func (k *lockRequest) over() bool { return time.Since(k.began) >= lockRetryWindow }
 
 // failedEarly reports whether the request failed with err before it got the lock or completed its wait.
-func (k *ask) failedEarly(err error) bool {
+func (k *lockRequest) failedEarly(err error) bool {
 	return k.held.Token == 0 && !errors.Is(err, ErrLocked) && !errors.Is(err, errContinued)
 }
 
 // run sends the request. If it fails but may have acquired the lock, or may still do so, the request is undone
 // in the background.
-func (k *ask) run(ctx context.Context) (*Lock, error) {
-	asking := ctx
+func (k *lockRequest) run(ctx context.Context) (*Lock, error) {
+	requestCtx := ctx
 	if k.r.noTimeout {
 		// After the wait, allow the usual Config.Timeout for the response.
 		var cancel context.CancelFunc
 		least := k.wait + k.c.cfg.Timeout
 		if !k.leaves {
-			least = min(askFor, min(askWait, k.until.Sub(k.began))+k.c.cfg.Timeout)
+			least = min(lockRetryWindow, min(maxLockRequestWait, k.until.Sub(k.began))+k.c.cfg.Timeout)
 		}
-		asking, cancel = context.WithTimeout(ctx, least)
+		requestCtx, cancel = context.WithTimeout(ctx, least)
 		defer cancel()
 		if !k.leaves && !k.plain && time.Until(k.until).Truncate(time.Millisecond) > k.wait {
-			asking, cancel = k.untilContinued(asking)
+			requestCtx, cancel = k.untilContinued(requestCtx)
 			defer cancel()
 		}
 	}
 	k.r.served = &k.served
-	err := k.c.do(asking, k.r)
+	err := k.c.do(requestCtx, k.r)
 	k.r.served = nil // undo repeats the request in the background, with a timeout of its own
 	if err != nil {
 		if errors.Is(err, ErrUnknown) && !k.leaves && !errors.Is(err, errContinued) {
@@ -295,13 +295,13 @@ func (k *ask) run(ctx context.Context) (*Lock, error) {
 			return struct{}{}, k.c.keepLock(ctx, k.name, k.held.Token, nodeTimeout)
 		})
 		if err != nil {
-			k.c.giveBack(k.name, k.held.Token)
+			k.c.releaseInBackground(k.name, k.held.Token)
 			return nil, err
 		}
 	}
 	lock, err := k.c.locked(ctx, k.name, k.held, sent)
 	if err != nil {
-		k.c.giveBack(k.name, k.held.Token)
+		k.c.releaseInBackground(k.name, k.held.Token)
 	}
 	return lock, err
 }
@@ -310,20 +310,20 @@ func (k *ask) run(ctx context.Context) (*Lock, error) {
 // request to be committed, and the only evidence of that is the absence of a failure within the member's
 // timeout. So the timeout is short, and each failure postpones the takeover. The position does not expire
 // during an outage.
-func (k *ask) untilContinued(ctx context.Context) (context.Context, context.CancelFunc) {
+func (k *lockRequest) untilContinued(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	due := k.began.Add(k.wait - min(k.wait*2/5, time.Minute))
 	timer := time.AfterFunc(time.Until(due), func() { cancel(errContinued) })
 	r, timeout := k.r, enqueueTimeout
-	allow := func(d time.Duration) { r.nodeTimeout, r.grace = d, askTimeout-d }
+	allow := func(d time.Duration) { r.nodeTimeout, r.grace = d, lockAttemptTimeout-d }
 	if k.continues {
 		allow(timeout)
 	} else { // no earlier position is about to expire
-		allow(min(k.wait*2/5, askTimeout))
+		allow(min(k.wait*2/5, lockAttemptTimeout))
 	}
 	r.onFailure = func(e *Error) {
 		if e.Code == codeTimeout { // the cluster may just be slow
-			timeout = min(timeout*5/4, askTimeout)
+			timeout = min(timeout*5/4, lockAttemptTimeout)
 		}
 		allow(timeout)
 		delay := maxRetryPause + timeout
@@ -344,15 +344,15 @@ func (k *ask) untilContinued(ctx context.Context) (context.Context, context.Canc
 // A new request with the minimum wait takes over the position and times out. That misses the original request
 // if it is still in flight, so the original is then retried. Being applied at most once, it either learns that
 // its position is gone or waits for its turn.
-func (k *ask) undo() {
-	asks := []*ask{k}
+func (k *lockRequest) undo() {
+	requests := []*lockRequest{k}
 	if k.wait > 0 && !k.plain {
-		asks = []*ask{k.newAsk(time.Millisecond, false, k), k}
+		requests = []*lockRequest{k.newRequest(time.Millisecond, false, k), k}
 	}
-	k.c.undos.start(max(askFor-time.Since(k.began), k.c.cfg.Timeout), func(ctx context.Context) {
-		for _, ask := range asks {
-			if k.c.run(ctx, ask.r) == nil {
-				_ = k.c.run(ctx, releaseRequest(k.name, ask.held.Token))
+	k.c.undos.start(max(lockRetryWindow-time.Since(k.began), k.c.cfg.Timeout), func(ctx context.Context) {
+		for _, req := range requests {
+			if k.c.run(ctx, req.r) == nil {
+				_ = k.c.run(ctx, releaseRequest(k.name, req.held.Token))
 			}
 		}
 	})

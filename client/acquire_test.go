@@ -38,7 +38,7 @@ const lockBody = `{"name":"l","token":42,"lease":7,"owner":"me","ttl":"10s"}`
 
 func newLockScript(acquire func(r *http.Request, nth int) (*http.Response, error)) *lockScript {
 	s := &lockScript{acquire: acquire}
-	s.answer = func(r *http.Request, _ int) (*http.Response, error) {
+	s.respond = func(r *http.Request, _ int) (*http.Response, error) {
 		nth := s.note(r)
 		switch r.Method {
 		case http.MethodPost:
@@ -219,7 +219,7 @@ func TestALongWaitTakesSeveralRequests(t *testing.T) {
 }
 
 // If an abandoned request later gets the lock, the client releases it.
-func TestALockOfARequestThatWasGivenUpIsReleased(t *testing.T) {
+func TestLockGrantedToACanceledRequestIsReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLockScript(nil)
 		c := s.open(t, "n1")
@@ -257,7 +257,7 @@ func TestALockOfARequestThatWasGivenUpIsReleased(t *testing.T) {
 			}
 			return got(r)
 		}
-		renewed := s.answer
+		renewed := s.respond
 		s.now(func(r *http.Request, nth int) (*http.Response, error) {
 			if r.Method == http.MethodPut && len(s.of("POST")) == 1 {
 				s.note(r)
@@ -276,7 +276,7 @@ func TestALockOfARequestThatWasGivenUpIsReleased(t *testing.T) {
 
 // A request without an idempotency key keeps its position only while its connection lasts. A slow response does
 // not cancel it, but a broken connection restarts the wait.
-func TestARequestWithoutAKeyIsTiedToItsConnection(t *testing.T) {
+func TestLeaveWithConnectionTiesTheWaitToItsConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLockScript(nil)
 		s.acquire = func(r *http.Request, nth int) (*http.Response, error) {
@@ -316,7 +316,7 @@ func TestARequestWithoutAKeyIsTiedToItsConnection(t *testing.T) {
 }
 
 // Without a deadline, Lock does not wait forever for an unavailable cluster.
-func TestLockFailsIfNoNodeAnswers(t *testing.T) {
+func TestLockFailsIfTheClusterIsUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLockScript(func(r *http.Request, _ int) (*http.Response, error) {
 			return refusal(r, 503, "no_leader", "1")
@@ -338,7 +338,7 @@ func TestLockFailsIfNoNodeAnswers(t *testing.T) {
 }
 
 // Long waiters get the lock in FIFO order despite member failures.
-func TestWaitersAreServedInOrderThoughNodesFail(t *testing.T) {
+func TestLockWaitersStayFIFODespiteMemberFailures(t *testing.T) {
 	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		ctx := t.Context()
@@ -425,7 +425,7 @@ func TestAWaiterHasLeftTheQueueWhenCloseReturns(t *testing.T) {
 }
 
 // Close does not wait long for an unresponsive cluster.
-func TestCloseGivesUpLeavingTheQueue(t *testing.T) {
+func TestCloseBoundsTheWaitToDequeueALockRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLockScript(func(r *http.Request, _ int) (*http.Response, error) {
 			<-r.Context().Done()
@@ -441,7 +441,7 @@ func TestCloseGivesUpLeavingTheQueue(t *testing.T) {
 }
 
 // Close does not wait for the backoff between two requests.
-func TestCloseEndsThePauseOfAWaiter(t *testing.T) {
+func TestCloseInterruptsALockWaitersBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLockScript(func(r *http.Request, _ int) (*http.Response, error) { return refuseLocked(r) }).open(t, "n1")
 		failed := make(chan error, 1)
@@ -480,7 +480,7 @@ func TestCloseResignsForACandidateThatHasJustWon(t *testing.T) {
 }
 
 // If the request that was to take over a position is refused, the position is given up.
-func TestARefusedContinuationLeavesTheQueue(t *testing.T) {
+func TestRejectedLockContinuationLeavesTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLockScript(nil)
 		var left []string
@@ -512,7 +512,7 @@ func (u unlocker) Unlock(ctx context.Context) error { return u(ctx) }
 
 // In a cluster without `continues`, the first request waits to its end, and each next one starts at
 // the end of the queue.
-func TestLongWaitsInAnOlderCluster(t *testing.T) {
+func TestLongLockWaitsWorkWithoutContinuations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		waits := map[string]time.Time{}
 		s := newLockScript(nil)

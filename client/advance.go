@@ -19,7 +19,7 @@ func (c *Client) AdvanceRevision(ctx context.Context, atLeast uint64) (revision 
 	var doc struct {
 		Revision uint64 `json:"revision"`
 	}
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		if err := decodeJSON(a, &doc); err != nil {
 			return err
 		}

@@ -82,9 +82,9 @@ type request struct {
 	// longPoll is set if the member responds only when an event occurs, so silence does not indicate a fault.
 	// The client still moves to another member after nodeTimeout.
 	longPoll bool
-	// checkEvery, if nonzero, is the maximum interval between health checks of the member while the response is
+	// checkInterval, if nonzero, is the maximum interval between health checks of the member while the response is
 	// pending (health.go). It is for requests that are legitimately slow.
-	checkEvery time.Duration
+	checkInterval time.Duration
 	// noTimeout lets the call last as long as its context. If that has no deadline, Config.Timeout limits only
 	// the time spent starting or restarting the request.
 	noTimeout bool
@@ -104,7 +104,7 @@ type request struct {
 	reusesBody bool
 	// decode decodes a successful response, at most once per attempt. Its error becomes the detail of a
 	// bad_response.
-	decode func(*answer) error
+	decode func(*response) error
 }
 
 // exchangeState describes a request's current or last exchange.
@@ -131,15 +131,15 @@ func (r *request) latencyKind() failover.Kind {
 
 // brief reports whether the request is repeatable, and a healthy member responds to it at once.
 func (r *request) brief() bool {
-	return (r.write || r.batchSize > 0) && r.repeatable() && r.checkEvery == 0 && r.nodeTimeout <= readTimeout &&
+	return (r.write || r.batchSize > 0) && r.repeatable() && r.checkInterval == 0 && r.nodeTimeout <= readTimeout &&
 		max(r.batchSize, len(r.body)) <= h1.Chunk && !r.patient
 }
 
 // repeatable reports whether the request may be sent again, whether or not it was applied.
 func (r *request) repeatable() bool { return !r.write || r.identified || r.idempotent }
 
-// answer is a fully read HTTP response. Its header is valid only during decoding.
-type answer struct {
+// response is a fully read HTTP response. Its header is valid only during decoding.
+type response struct {
 	timeline *timeline
 	status   int
 	header   http.Header
@@ -168,7 +168,7 @@ func (c *Client) attempt(ctx context.Context, n *node, r *request, timeout time.
 	left := timeLeft(ctx)
 	if ctx.Err() != nil || left <= 0 {
 		// A custom Transport might not check the context.
-		return r.noAnswer(n, true, context.DeadlineExceeded)
+		return r.noResponse(n, true, context.DeadlineExceeded)
 	}
 	if r.attemptFunc != nil {
 		return r.attemptFunc(ctx, n, timeout)
@@ -198,7 +198,7 @@ func (c *Client) exchange(ctx context.Context, n *node, r *request, limit time.D
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	r.exchangeState = exchangeState{tracker: &h1.SendTracker{OnConn: r.onConn}}
-	if r.checkEvery > 0 && c.ownTransport != nil && c.members.Shared(n) {
+	if r.checkInterval > 0 && c.ownTransport != nil && c.members.Shared(n) {
 		c.preconnect(ctx, n)
 		limit = min(limit, timeLeft(ctx))
 	}
@@ -208,7 +208,7 @@ func (c *Client) exchange(ctx context.Context, n *node, r *request, limit time.D
 		r.watchdog = h1.NewWatchdog(limit, func() { cancel(errSlow) })
 		defer r.watchdog.Stop()
 	}
-	if r.checkEvery > 0 {
+	if r.checkInterval > 0 {
 		defer c.monitor(ctx, n, r, cancel)()
 	}
 	resp, e := c.send(ctx, n, r, limit-r.grace)
@@ -232,7 +232,7 @@ func (c *Client) send(ctx context.Context, n *node, r *request, left time.Durati
 			transport = c.healthTransport
 		}
 	} else if r.onConn != nil && !r.onConn() {
-		return nil, r.noAnswer(n, true, errWithdrawn)
+		return nil, r.noResponse(n, true, errWithdrawn)
 	}
 	body := h1.NewBody(r.body)
 	body.Watchdog = r.watchdog
@@ -267,7 +267,7 @@ func (c *Client) send(ctx context.Context, n *node, r *request, left time.Durati
 			// Members discard an incomplete upload.
 			certain = certain || !whole
 		}
-		if cause := context.Cause(ctx); cause == errSlow || cause == errElsewhere {
+		if cause := context.Cause(ctx); cause == errSlow || cause == errFailover {
 			err = cause
 		}
 		if watched.Refused() {
@@ -275,7 +275,7 @@ func (c *Client) send(ctx context.Context, n *node, r *request, left time.Durati
 				err = errors.New("connection closed unexpectedly")
 			}
 		}
-		return nil, r.noAnswer(n, certain, err)
+		return nil, r.noResponse(n, certain, err)
 	}
 	c.noteResponder(n, r, resp)
 	return resp, nil
@@ -329,7 +329,7 @@ func (c *Client) headerFor(n *node, r *request, h []h1.Field) []h1.Field {
 	if r.numbered != nil && r.numbered.session != nil {
 		add("Trivet-Session", r.numbered.session.header(r.numbered.seq))
 	}
-	if r.shown = c.credentialFor(r); c.shows(r.shown, n) {
+	if r.shown = c.credentialFor(r); c.sendsToken(r.shown, n) {
 		add("Authorization", r.shown.header)
 	}
 	if r.contentType != "" {
@@ -356,7 +356,7 @@ func serverTimeout(left time.Duration) string {
 // receive reads the whole response, so that the connection can be reused, and decodes it.
 func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 	r.responded = c.now()
-	a := &answer{status: resp.StatusCode, header: resp.Header}
+	a := &response{status: resp.StatusCode, header: resp.Header}
 	a.mediaType = resp.Header.Get("Content-Type")
 	if a.mediaType != protobufType {
 		a.mediaType, _, _ = mime.ParseMediaType(a.mediaType)
@@ -378,7 +378,7 @@ func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 	a.body, err = h1.ReadAtMost(buf, resp.Body, resp.ContentLength, c.cfg.MaxResponseBytes)
 	r.received = buf.Len()
 	if errors.Is(err, errSlow) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		return r.brokenOff(n, err)
+		return r.interrupted(n, err)
 	}
 	if err != nil {
 		e := r.badResponse(n, a, err)
@@ -415,7 +415,7 @@ func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 }
 
 // noteRevision records and returns the response's revision, or 0 if it has none.
-func (a *answer) noteRevision() uint64 {
+func (a *response) noteRevision() uint64 {
 	revision, err := strconv.ParseUint(a.header.Get("Trivet-Revision"), 10, 64)
 	if err != nil {
 		return 0
@@ -434,8 +434,8 @@ func (r *request) newError(certain bool) *Error {
 	return e
 }
 
-// noAnswer returns the error for an attempt that got no response.
-func (r *request) noAnswer(n *node, certain bool, err error) *Error {
+// noResponse returns the error for an attempt that got no response.
+func (r *request) noResponse(n *node, certain bool, err error) *Error {
 	e := r.newError(certain)
 	e.Code, e.Node, e.Retryable = codeUnavailable, n.URL, !tlsconn.WillNotPass(err)
 	if e.Detail = tlsconn.Explain(n.Base.Hostname(), err, time.Now()); e.Detail == "" {
@@ -447,7 +447,7 @@ func (r *request) noAnswer(n *node, certain bool, err error) *Error {
 
 // badResponse returns the error for an incomplete response or one that is not from Trivet. It may come from a
 // proxy whose member did apply the write, so the outcome is unknown. err may be nil.
-func (r *request) badResponse(n *node, a *answer, err error) *Error {
+func (r *request) badResponse(n *node, a *response, err error) *Error {
 	e := r.newError(false)
 	e.Code, e.Status = codeBadResponse, a.status
 	e.Node = nodeName(n, a.header)

@@ -90,7 +90,7 @@ func TestARetrySkipsConnectionsThatAFirewallHasForgotten(t *testing.T) {
 					if err != nil {
 						return
 					}
-					_, resp := answerGets(r)
+					_, resp := respondToGets(r)
 					if time.Sleep(time.Millisecond); id <= forgotten.Load() {
 						lost.Add(1)
 						continue
@@ -136,7 +136,7 @@ func TestWaitsForALockDoNotCountAsFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := openOver(t, func(r *http.Request) (*http.Response, error) {
 			if r.URL.Path == readyPath {
-				_, resp := answerGets(r)
+				_, resp := respondToGets(r)
 				return resp, nil
 			}
 			<-r.Context().Done()
@@ -167,7 +167,7 @@ func TestUnreachableAdvertisedAddressesCostOnlyTheFirstCalls(t *testing.T) {
 					const doc = `{"cluster":"c","leader":"a","members":[{"id":"a","api":"a","healthy":true},{"id":"b","api":"b","healthy":true}]}`
 					return &http.Response{StatusCode: 200, Header: http.Header{"Content-Type": {jsonType}}, Body: io.NopCloser(strings.NewReader(doc))}, nil
 				}
-				_, resp := answerGets(r)
+				_, resp := respondToGets(r)
 				return resp, nil
 			}),
 		})

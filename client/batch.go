@@ -23,9 +23,9 @@ const (
 	// takes.
 	batchTimeout = time.Second
 
-	// answerGrace is how long the client keeps waiting after the last caller's deadline. The response is
+	// responseGrace is how long the client keeps waiting after the last caller's deadline. The response is
 	// probably in transit, and receiving it avoids having to resolve the write later.
-	answerGrace = 250 * time.Millisecond
+	responseGrace = 250 * time.Millisecond
 
 	// maxOpOverhead is the maximum number of framing bytes per operation: tag, length and seq.
 	maxOpOverhead = 32
@@ -59,11 +59,11 @@ type batch struct {
 var errWithdrawn = errors.New("a call was canceled before it was sent")
 
 // send sends the batch, with retries, until all its calls have ended. It gives up when the client is closed, or
-// answerGrace after the latest deadline of its calls.
+// responseGrace after the latest deadline of its calls.
 func (b *batch) send() {
 	c, ctx := b.batcher.c, &b.ctx
 	ctx.values = b.calls[0].values
-	ctx.begin(c, b.deadline.Add(answerGrace))
+	ctx.begin(c, b.deadline.Add(responseGrace))
 	defer ctx.end()
 	r := &request{
 		op: "batch", method: http.MethodPost, path: batchPath, contentType: protobufType, traceparent: b.traceparent(),
@@ -118,7 +118,7 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 			part = part[:most]
 		}
 		limit := time.Until(b.deadline)
-		r.grace = answerGrace
+		r.grace = responseGrace
 		if r.repeatable() && timeout < limit {
 			limit, r.grace = timeout, 0
 		}
@@ -130,7 +130,7 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 			return markSent(part)
 		}
 		counted := true
-		r.decode = func(a *answer) (err error) {
+		r.decode = func(a *response) (err error) {
 			// Decrement first: decode wakes the callers, which may call again immediately.
 			n.InFlight.Add(-1)
 			counted = false
@@ -324,7 +324,7 @@ func markSent(part []*call) bool {
 
 // decode decodes the results of the first asked calls and ends those whose result is final. The others stay in
 // the batch, and the most informative of their errors is returned.
-func (b *batch) decode(r *request, n *node, a *answer, asked int) (*Error, error) {
+func (b *batch) decode(r *request, n *node, a *response, asked int) (*Error, error) {
 	if a.mediaType != protobufType {
 		return nil, errors.New("expected a batch response")
 	}
@@ -370,7 +370,7 @@ func (b *batch) decode(r *request, n *node, a *answer, asked int) (*Error, error
 			b.maxPart = asked / 2
 			return true
 		}
-		if !r.retries(e) || e.Code == "upgrading" || a.unknown && e.noRoomForAnswer() && b.session.isFull() {
+		if !r.retries(e) || e.Code == "upgrading" || a.unknown && e.resultCacheFull() && b.session.isFull() {
 			// A batch that is retried keeps other calls waiting. An upgrade may take hours, and a write
 			// that may yet be applied cannot leave its session.
 			a.err = e

@@ -60,11 +60,11 @@ func TestWaitingCallsShareTheNextBatch(t *testing.T) {
 // function that starts puts in wg.
 func heldPuts(t *testing.T, f *fake, wg *sync.WaitGroup) (*client.Client, chan chan struct{}, func(n int)) {
 	landing := make(chan chan struct{}, 4) // one for each batch in flight
-	s := over(f, func(_ *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
+	s := over(f, func(_ *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
 		land := make(chan struct{})
 		landing <- land
 		<-land
-		return answer(), nil
+		return respond(), nil
 	})
 	c := s.open(t, "n1")
 	return c, landing, func(n int) {
@@ -77,7 +77,7 @@ func heldPuts(t *testing.T, f *fake, wg *sync.WaitGroup) (*client.Client, chan c
 
 // While many calls are in flight, new calls wait for them and share one batch. They do not go as
 // soon as a small batch beside those has completed.
-func TestManyCallsGoTogether(t *testing.T) {
+func TestNewCallsWaitWhileManyAreInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
 		var wg sync.WaitGroup
@@ -99,7 +99,7 @@ func TestManyCallsGoTogether(t *testing.T) {
 }
 
 // Hundreds of writers go in two halves that are in flight together, and never in more.
-func TestManyWritersGoInHalves(t *testing.T) {
+func TestManyWritersAreSplitIntoTwoRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
 		var wg sync.WaitGroup
@@ -178,15 +178,15 @@ func TestTheTimeoutEndsCallsThatWaitAndCallsInFlight(t *testing.T) {
 
 // If a server refuses a batch as a whole, the batch is sent in smaller parts, until the call that
 // is the reason gets the error alone.
-func TestARefusedBatchIsSentInParts(t *testing.T) {
+func TestRejectedBatchIsSplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
 		letGo := make(chan struct{})
 		first := underWay
-		s := over(f, func(r *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
+		s := over(f, func(r *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
 			if first--; first >= 0 {
 				<-letGo
-				return answer(), nil
+				return respond(), nil
 			}
 			req := batchOf(r)
 			for _, op := range req.Ops {
@@ -201,7 +201,7 @@ func TestARefusedBatchIsSentInParts(t *testing.T) {
 				resp.Body = io.NopCloser(strings.NewReader(`{"code":"too_large","outcome":"not_applied","limit":20000}`))
 				return resp, err
 			}
-			return answer(), nil
+			return respond(), nil
 		})
 		c := s.open(t, "n1")
 		defer c.Close()
@@ -235,14 +235,14 @@ func TestARefusedBatchIsSentInParts(t *testing.T) {
 }
 
 // Reads whose results are too large together are split. A result that is too large by itself is an error.
-func TestReadsWithLargeAnswersAreSplit(t *testing.T) {
+func TestReadsWithLargeResultsAreSplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		letGo := make(chan struct{})
 		first := underWay
-		s := over(newFake(), func(r *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
+		s := over(newFake(), func(r *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
 			if first--; first >= 0 {
 				<-letGo
-				return answer(), nil
+				return respond(), nil
 			}
 			resp := &trivetpb.BatchResponse{Revision: 5}
 			for i, op := range batchOf(r).Ops {
@@ -302,7 +302,7 @@ func TestCloseEndsCallsInBatches(t *testing.T) {
 
 // An operation is retried after an error that does not settle its outcome. Errors that the session caches are
 // final.
-func TestUncertainProblemsAreRetried(t *testing.T) {
+func TestOnlyNonFinalErrorsAreRetried(t *testing.T) {
 	for _, tt := range []struct {
 		problem *trivetpb.Problem
 		asked   int // 0 for until the call's time is over
@@ -340,17 +340,17 @@ func TestUncertainProblemsAreRetried(t *testing.T) {
 }
 
 // A response that does not match the batch is not used for any of its calls.
-func TestAnswersOfTheWrongKindAreRefused(t *testing.T) {
+func TestMismatchedResultsAreRejected(t *testing.T) {
 	put := &trivetpb.Result{Revision: 7, Result: &trivetpb.Result_Put{Put: &trivetpb.PutResult{Version: 1}}}
 	add := &trivetpb.Result{Revision: 7, Result: &trivetpb.Result_Add{Add: &trivetpb.AddResult{}}}
-	for name, answer := range map[string]*trivetpb.BatchResponse{
+	for name, batchResp := range map[string]*trivetpb.BatchResponse{
 		"none":         {Revision: 7},
 		"one too many": {Revision: 7, Results: []*trivetpb.Result{put, put}},
 		"another kind": {Revision: 7, Results: []*trivetpb.Result{add}},
 		"nothing":      {Revision: 7, Results: []*trivetpb.Result{{Revision: 7}}},
 	} {
 		s := transportFunc(func(r *http.Request) (*http.Response, error) {
-			return response(r, 200, protobufType, wire(answer)), nil
+			return response(r, 200, protobufType, wire(batchResp)), nil
 		})
 		c := open(t, client.Config{Transport: s, DisableDiscovery: true, DisableSessions: true})
 		_, err := c.Put(t.Context(), "k", nil)

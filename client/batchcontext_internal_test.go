@@ -16,7 +16,7 @@ import (
 )
 
 // The context of a batch ends like one of context.WithDeadline, whether or not something waited for that, and so does its exchange.
-func TestTheContextOfABatchEnds(t *testing.T) {
+func TestBatchContextBehavesLikeWithDeadline(t *testing.T) {
 	mine := errors.New("mine")
 	for name, tc := range map[string]struct {
 		end        func(*batchContext)

@@ -241,7 +241,7 @@ func (br *batcher) take(completed *batch) *batch {
 		newestFirst(br.queue)
 		defer func() { oldestFirst(br.queue) }()
 	}
-	size, n, most := 0, 0, br.mostCalls()
+	size, n, most := 0, 0, br.nextBatchLimit()
 	b := &batch{batcher: br, calls: make([]*call, 0, min(br.waiting, most))}
 	for _, a := range br.queue {
 		if a.wire == nil {
@@ -271,8 +271,8 @@ func (br *batcher) take(completed *batch) *batch {
 	return b
 }
 
-// mostCalls returns how many calls the next batch may have. The caller must hold mu.
-func (br *batcher) mostCalls() int {
+// nextBatchLimit returns how many calls the next batch may have. The caller must hold mu.
+func (br *batcher) nextBatchLimit() int {
 	callers := br.waiting
 	for _, b := range br.inFlight {
 		callers += len(b.calls)

@@ -17,8 +17,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// answerGets responds to a batch of gets for keys that do not exist.
-func answerGets(r *http.Request) (calls int, resp *http.Response) {
+// respondToGets responds to a batch of gets for keys that do not exist.
+func respondToGets(r *http.Request) (calls int, resp *http.Response) {
 	if r.URL.Path == readyPath {
 		return 0, &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}
 	}
@@ -27,11 +27,11 @@ func answerGets(r *http.Request) (calls int, resp *http.Response) {
 	if err := req.UnmarshalVT(body); err != nil {
 		panic(err)
 	}
-	answer := &trivetpb.BatchResponse{Revision: 1}
+	batchResp := &trivetpb.BatchResponse{Revision: 1}
 	for range req.Ops {
-		answer.Results = append(answer.Results, &trivetpb.Result{Revision: 1, Result: &trivetpb.Result_Get{Get: &trivetpb.GetResult{}}})
+		batchResp.Results = append(batchResp.Results, &trivetpb.Result{Revision: 1, Result: &trivetpb.Result_Get{Get: &trivetpb.GetResult{}}})
 	}
-	body, err := answer.MarshalVT()
+	body, err := batchResp.MarshalVT()
 	if err != nil {
 		panic(err)
 	}
@@ -62,7 +62,7 @@ func TestARetriedCallDelaysNoOther(t *testing.T) {
 			body, _ := io.ReadAll(r.Body)
 			var req trivetpb.BatchRequest
 			require.NoError(t, req.UnmarshalVT(body))
-			answer := &trivetpb.BatchResponse{Revision: 1}
+			batchResp := &trivetpb.BatchResponse{Revision: 1}
 			for _, op := range req.Ops {
 				result := &trivetpb.Result{Revision: 1, Result: &trivetpb.Result_Get{Get: &trivetpb.GetResult{}}}
 				// This call is refused twice: it is retried at once at the other node, and then
@@ -70,9 +70,9 @@ func TestARetriedCallDelaysNoOther(t *testing.T) {
 				if string(op.Op.GetGet().Key) == "again" && refused.Add(1) <= 2 {
 					result = &trivetpb.Result{Problem: &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED}}
 				}
-				answer.Results = append(answer.Results, result)
+				batchResp.Results = append(batchResp.Results, result)
 			}
-			body, err := answer.MarshalVT()
+			body, err := batchResp.MarshalVT()
 			require.NoError(t, err)
 			return &http.Response{
 				StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {protobufType}},
@@ -100,7 +100,7 @@ func TestARetriedCallDelaysNoOther(t *testing.T) {
 			require.ErrorIs(t, err, ErrNotFound)
 			waited <- time.Since(came)
 		})
-		time.Sleep(550 * time.Microsecond) // the large batch is answered, and one of its calls waits to be retried
+		time.Sleep(550 * time.Microsecond) // the large batch completes, and one of its calls waits to be retried
 		synctest.Wait()
 		require.EqualValues(t, 2, refused.Load())
 		require.Less(t, <-waited, 550*time.Microsecond)
@@ -119,7 +119,7 @@ func TestALateBatchDelaysNoOther(t *testing.T) {
 		release := make(chan struct{})
 		hang := true
 		c := openOver(t, func(r *http.Request) (*http.Response, error) {
-			if _, resp := answerGets(r); !hang {
+			if _, resp := respondToGets(r); !hang {
 				return resp, nil
 			}
 			select {
@@ -167,7 +167,7 @@ func TestACanceledWaitingCallIsUncountedOnce(t *testing.T) {
 			case <-r.Context().Done():
 				return nil, context.Cause(r.Context())
 			}
-			_, resp := answerGets(r)
+			_, resp := respondToGets(r)
 			return resp, nil
 		})})
 		require.NoError(t, err)

@@ -80,5 +80,5 @@ func (c *Client) exchangeDirectly(x *h1.Exchange, n *node, r *request, limit, le
 		err = errWithdrawn
 	}
 	// A member that rejects the client's certificate never completes the handshake, so it reads no request.
-	return r.noAnswer(n, !x.Sent() || tlsconn.AsksForCertificate(err), err), true
+	return r.noResponse(n, !x.Sent() || tlsconn.AsksForCertificate(err), err), true
 }

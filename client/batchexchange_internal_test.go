@@ -18,7 +18,7 @@ import (
 )
 
 // A call that is withdrawn while its batch waits for a connection is not sent. The other calls go out at once, as if nothing had failed.
-func TestABatchGoesWithoutACallThatIsWithdrawnWhileItConnects(t *testing.T) {
+func TestBatchOmitsACallWithdrawnWhileConnecting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := Open(t.Context(), Config{Endpoints: []string{"http://a.test"}, DisableDiscovery: true})
 		require.NoError(t, err)
@@ -66,7 +66,7 @@ func pipeToNode(arrived func(calls int) bool) net.Conn {
 			if err != nil {
 				return
 			}
-			if calls, resp := answerGets(req); arrived(calls) {
+			if calls, resp := respondToGets(req); arrived(calls) {
 				_ = resp.Write(other)
 			}
 		}

@@ -43,7 +43,7 @@ func (br *batcher) resize(calls, bytes int, took, left time.Duration) {
 // backlogged reports whether the oldest waiting call has used half of its time. The newest calls
 // then go first, because they can still succeed. The caller must hold mu.
 func (br *batcher) backlogged() bool {
-	if br.waiting <= br.mostCalls() && br.bytes <= br.maxBytes {
+	if br.waiting <= br.nextBatchLimit() && br.bytes <= br.maxBytes {
 		return false // all fit into one batch
 	}
 	i := slices.IndexFunc(br.queue, func(a *call) bool { return a.wire != nil })

@@ -84,7 +84,7 @@ func TestCacheReadsItsOwnWrites(t *testing.T) {
 }
 
 // Writes of others arrive by the watch. A cache with a short maximum age asks for them.
-func TestCacheFollowsOthers(t *testing.T) {
+func TestCacheSeesOtherClientsWrites(t *testing.T) {
 	urls := endpoints(t)
 	other, c, ctx := open(t, client.Config{Endpoints: urls}), open(t, client.Config{Endpoints: urls}), within(t)
 	k, err := c.Cache(ctx, client.All(), client.WithMaxAge(10*time.Millisecond))
@@ -110,7 +110,7 @@ func TestCacheFollowsOthers(t *testing.T) {
 	require.NotZero(t, k.Revision())
 }
 
-func TestCacheRefusals(t *testing.T) {
+func TestCacheRejectsInvalidUse(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	_, err := c.Cache(ctx, client.KeyRange{})
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)
@@ -152,7 +152,7 @@ func TestCacheRefusals(t *testing.T) {
 
 // If the cache's node is cut off from the others, reads fail until the node is back. They never
 // return data that is too old.
-func TestCacheOfAMemberThatIsCutOff(t *testing.T) {
+func TestCacheReadsFailAtAPartitionedMember(t *testing.T) {
 	cluster, ctx := trivettest.Start(t), within(t)
 	others := cluster.Client()
 	_, err := others.Put(ctx, "k", []byte("old"))

@@ -16,7 +16,7 @@ import (
 
 // A response that is not from a member confirms nothing. A stale cache then fails with an error that describes
 // the response, and recovers as soon as a member responds.
-func TestOnlyNodesConfirmACache(t *testing.T) {
+func TestInvalidResponsesDoNotRefreshACache(t *testing.T) {
 	for name, bad := range map[string]func(r *http.Request) (*http.Response, error){
 		"a page of a proxy": func(r *http.Request) (*http.Response, error) { return response(r, 200, "text/html", "<html>"), nil },
 		"nothing":           func(r *http.Request) (*http.Response, error) { return response(r, 200, protobufType, ""), nil },
@@ -42,7 +42,7 @@ func TestOnlyNodesConfirmACache(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				healed := make(chan struct{})
-				s := &script{answer: func(r *http.Request, _ int) (*http.Response, error) {
+				s := &script{respond: func(r *http.Request, _ int) (*http.Response, error) {
 					if r.URL.Query().Get("follow") != "false" {
 						resp := response(r, 200, protobufType, "")
 						resp.ContentLength = -1
@@ -80,16 +80,16 @@ func TestOnlyNodesConfirmACache(t *testing.T) {
 }
 
 // If a cache cannot be created, the error says why, and nothing leaks.
-func TestCacheSaysWhyItFails(t *testing.T) {
+func TestCacheCreationErrorsNameTheCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &script{answer: func(r *http.Request, _ int) (*http.Response, error) {
+		s := &script{respond: func(r *http.Request, _ int) (*http.Response, error) {
 			return response(r, 403, "application/problem+json", `{"code":"permission_denied","outcome":"not_applied","retryable":false}`), nil
 		}}
 		c := s.open(t, "n1")
 		defer c.Close()
 		_, err := c.Cache(t.Context(), client.All())
 		requireError(t, err, client.NotApplied, client.ErrDenied)
-		s.answer = func(*http.Request, int) (*http.Response, error) { return nil, io.ErrUnexpectedEOF }
+		s.respond = func(*http.Request, int) (*http.Response, error) { return nil, io.ErrUnexpectedEOF }
 		began := time.Now()
 		_, err = c.Cache(t.Context(), client.All())
 		requireError(t, err, client.NotApplied, context.DeadlineExceeded, io.ErrUnexpectedEOF)

@@ -118,7 +118,7 @@ func (k *Cache) keepFresh() {
 			if !k.used.Load() {
 				continue
 			}
-		case <-k.askNow:
+		case <-k.refreshNow:
 			tick.Reset(every)
 		}
 		s := k.state.Load()
@@ -275,7 +275,7 @@ func (c *Client) changesSince(ctx context.Context, keys KeyRange, after uint64, 
 		asked = c.now()
 		return true
 	}
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		frames, revision, sent = nil, 0, asked
 		if a.mediaType != protobufType {
 			return errors.New("expected a stream of watch frames")

@@ -275,7 +275,7 @@ func (a *call) failed(e *Error) {
 	past := attemptLog{attempts: 1, last: e}
 	if p := a.past.Load(); p != nil {
 		past.attempts += p.attempts
-		past.last = moreTelling(p.last, e)
+		past.last = moreInformative(p.last, e)
 	}
 	a.past.Store(&past)
 	if a.write && e.Outcome == Unknown {
@@ -303,7 +303,7 @@ func (a *call) noteRefused(e *Error) {
 	if e == nil {
 		return
 	}
-	full := a.session != nil && e.noRoomForAnswer() && a.session.noteNoRoom(a)
+	full := a.session != nil && e.resultCacheFull() && a.session.noteNoRoom(a)
 	if (full || e.Code == codeUnauthenticated) && !a.unknown {
 		a.maybeSent = false
 	}

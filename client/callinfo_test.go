@@ -16,7 +16,7 @@ func TestTheHookAndTheTransportSeeTheCallersContext(t *testing.T) {
 	type traceKey struct{}
 	for op, opts := range map[string][]client.PutOption{"put": nil, "PUT /v1/kv": {client.WithIdempotencyKey("once")}} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &script{answer: func(r *http.Request, nth int) (*http.Response, error) {
+			s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {
 				if nth == 1 || r.Context().Value(traceKey{}) == nil {
 					return refusal(r, 503, "no_leader", "")
 				}

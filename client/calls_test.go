@@ -316,7 +316,7 @@ func TestFreshness(t *testing.T) {
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)
 }
 
-func TestTooLargeValuesAndAnswers(t *testing.T) {
+func TestOversizedValuesAndResponsesFail(t *testing.T) {
 	longtest.Skip(t)
 	urls, ctx := endpoints(t), within(t)
 	c := open(t, client.Config{Endpoints: urls})

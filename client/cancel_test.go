@@ -48,7 +48,7 @@ func serveHeldOn(t *testing.T, l net.Listener) *held {
 	free := make(chan struct{})
 	h := &held{fake: newFake(), arrived: make(chan struct{}, 10), letGo: sync.OnceFunc(func() { close(free) })}
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		resp := h.answer(r)
+		resp := h.respond(r)
 		if part := h.held.Load(); part != nil && strings.Contains(r.URL.Path, *part) {
 			h.arrived <- struct{}{}
 			select {
@@ -140,7 +140,7 @@ func TestACallEndsWithItsContext(t *testing.T) {
 
 // A caller that gives up while the client's session is being opened does not stop that. Otherwise a
 // program with short deadlines would open one session after the other, and never write.
-func TestASessionIsOpenedThoughItsCallerGivesUp(t *testing.T) {
+func TestSessionOpensEvenIfItsCallerCancels(t *testing.T) {
 	h := serveHeld(t)
 	h.hold("/v1/sessions")
 	c := open(t, client.Config{Endpoints: []string{h.url}, DisableDiscovery: true})
@@ -180,7 +180,7 @@ func TestStalledQueriesLeaveRoomAndEndWithTheirContext(t *testing.T) {
 			_, _ = io.Copy(io.Discard, r.Body)
 			arrived <- struct{}{}
 			<-r.Context().Done()
-		} else if resp := f.answer(r); resp != nil {
+		} else if resp := f.respond(r); resp != nil {
 			w.Header().Set("Content-Type", resp.Header.Get("Content-Type"))
 			w.WriteHeader(resp.StatusCode)
 			_, _ = io.Copy(w, resp.Body)

@@ -15,7 +15,7 @@ import (
 
 // The caller's own function within a call may close the client, or wait for a goroutine that does.
 // Close does not wait for such a call, and the call fails.
-func TestCloseWithinACall(t *testing.T) {
+func TestCloseFromACallbackDoesNotDeadlock(t *testing.T) {
 	longtest.Skip(t)
 	for name, call := range map[string]func(t *testing.T, c *client.Client, closes func()) error{
 		"update": func(t *testing.T, c *client.Client, closes func()) error {

@@ -123,7 +123,7 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 		return Status{}, refusal(op, trivetpb.Code_BAD_REQUEST, "%v", err)
 	}
 	var doc adminjson.Status
-	r := &request{op: op, method: http.MethodGet, path: statusPath, decode: func(a *answer) error {
+	r := &request{op: op, method: http.MethodGet, path: statusPath, decode: func(a *response) error {
 		doc = adminjson.Status{}
 		if err := decodeJSON(a, &doc); err != nil {
 			return err
@@ -171,7 +171,7 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 
 // clusterRequest returns a request that decodes the cluster's description into doc.
 func clusterRequest(doc *adminjson.Cluster) *request {
-	return &request{op: "cluster", method: http.MethodGet, path: clusterPath, decode: func(a *answer) error {
+	return &request{op: "cluster", method: http.MethodGet, path: clusterPath, decode: func(a *response) error {
 		*doc = adminjson.Cluster{}
 		if err := decodeJSON(a, doc); err != nil {
 			return err

@@ -25,7 +25,7 @@ func (c *Client) Compact(ctx context.Context, revision uint64, opts ...Idempoten
 		return e
 	}
 	r.contentType, r.body = jsonType, fmt.Appendf(nil, "{\"revision\":%d}\n", revision)
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		var doc struct {
 			CompactRevision uint64 `json:"compact_revision"`
 		}

@@ -28,8 +28,8 @@ func configFrom(t *testing.T, variables ...string) (client.Config, error) {
 }
 
 func TestConfigFromEnvReadsTheVariablesOfTheOtherClients(t *testing.T) {
-	r := newClosedRealm(t, 1)
-	ca, token := filepath.Join(r.folder, "ca.crt"), filepath.Join(r.folder, "token")
+	r := newSecuredRealm(t, 1)
+	ca, token := filepath.Join(r.dir, "ca.crt"), filepath.Join(r.dir, "token")
 	listed := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(listed, "endpoints"), []byte("\ufeff# members\r\na:1, http://b:2 # two\r\n\r\nc\r\n"), 0o600))
 	for _, c := range []struct {
@@ -41,8 +41,8 @@ func TestConfigFromEnvReadsTheVariablesOfTheOtherClients(t *testing.T) {
 		{},
 		{variables: []string{"ENDPOINTS=a, b:1,", "TOKEN=secret\n"}, endpoints: "http://a:7071 http://b:1", token: "secret"},
 		{variables: []string{"ENDPOINTS=a", "CA=" + ca, "TOKEN=secret", "TOKEN_FILE=f"}, endpoints: "https://a:7071", tokenFile: "f", secured: true},
-		{variables: []string{"ENDPOINTS=a", "CERTS=" + r.folder}, endpoints: "https://a:7071", tokenFile: token, secured: true},
-		{variables: []string{"ENDPOINTS=a", "CERTS=" + r.folder, "TOKEN=secret"}, endpoints: "https://a:7071", token: "secret", secured: true},
+		{variables: []string{"ENDPOINTS=a", "CERTS=" + r.dir}, endpoints: "https://a:7071", tokenFile: token, secured: true},
+		{variables: []string{"ENDPOINTS=a", "CERTS=" + r.dir, "TOKEN=secret"}, endpoints: "https://a:7071", token: "secret", secured: true},
 		{variables: []string{"CERTS=" + listed, "CA=" + ca}, endpoints: "https://a:1 http://b:2 https://c:7071", secured: true},
 		{variables: []string{"CERTS=" + listed, "ENDPOINTS=d"}, endpoints: "http://d:7071"},
 	} {
@@ -52,7 +52,7 @@ func TestConfigFromEnvReadsTheVariablesOfTheOtherClients(t *testing.T) {
 		require.Equal(t, c.secured, cfg.TLS != nil, c.variables)
 	}
 
-	cfg, err := configFrom(t, "CERTS="+r.folder, "ENDPOINTS="+r.members[0].addr)
+	cfg, err := configFrom(t, "CERTS="+r.dir, "ENDPOINTS="+r.members[0].addr)
 	require.NoError(t, err)
 	mustPut(t, open(t, cfg), "k", "v")
 

@@ -21,8 +21,8 @@ import (
 // keeps using it until the cluster rejects it (keptCredential). If the new token's name differs, the cluster
 // does not reveal the result of such a write, and its outcome is unknown.
 
-// lookEvery is the interval at which the token file is reread while the client is in use.
-const lookEvery = 3 * time.Second
+// tokenReloadInterval is the interval at which the token file is reread while the client is in use.
+const tokenReloadInterval = 3 * time.Second
 
 // credential is an immutable token, ready to send. nil means no token. Credentials are compared by pointer.
 type credential struct {
@@ -38,10 +38,10 @@ func newCredential(token string) *credential {
 	return &credential{"Bearer " + token, apitoken.Valid(token)}
 }
 
-// shows reports whether to send the token to member n. With Config.TLS, an API token is never sent over plain
+// sendsToken reports whether to send the token to member n. With Config.TLS, an API token is never sent over plain
 // HTTP, where it could be intercepted. It is not needed there: a secured member rejects plain HTTP, and an
 // unsecured one requires no token.
-func (c *Client) shows(t *credential, n *node) bool {
+func (c *Client) sendsToken(t *credential, n *node) bool {
 	return t != nil && (c.cfg.TLS == nil || n.Base.Scheme != "http" || !t.ofCluster)
 }
 
@@ -51,12 +51,12 @@ type credentials struct {
 	log     *slog.Logger
 	start   time.Time
 	present atomic.Pointer[credential]
-	// looked is when the file was last read, in nanoseconds since start.
-	looked atomic.Int64
+	// reloadedAt is when the file was last read, in nanoseconds since start.
+	reloadedAt atomic.Int64
 
 	mu sync.Mutex // held while the file is read
-	// complained is set once a read failure has been logged, until a read succeeds.
-	complained bool
+	// warned is set once a read failure has been logged, until a read succeeds.
+	warned bool
 }
 
 // open loads the initial token.
@@ -82,28 +82,28 @@ func (cs *credentials) due() bool {
 	if cs.file == "" {
 		return false
 	}
-	now, last := int64(time.Since(cs.start)), cs.looked.Load()
-	return time.Duration(now-last) >= lookEvery && cs.looked.CompareAndSwap(last, now)
+	now, last := int64(time.Since(cs.start)), cs.reloadedAt.Load()
+	return time.Duration(now-last) >= tokenReloadInterval && cs.reloadedAt.CompareAndSwap(last, now)
 }
 
-// look rereads the file. On failure it keeps the current token, because the file may be in the middle of being
+// reload rereads the file. On failure it keeps the current token, because the file may be in the middle of being
 // replaced.
-func (cs *credentials) look() {
+func (cs *credentials) reload() {
 	if cs.file == "" {
 		return
 	}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	token, _, err := apitoken.ReadFile(cs.file)
-	cs.looked.Store(int64(time.Since(cs.start)))
+	cs.reloadedAt.Store(int64(time.Since(cs.start)))
 	if err != nil {
-		if !cs.complained {
+		if !cs.warned {
 			cs.log.Warn("trivet: cannot read the token file; keeping the current token", "error", err)
 		}
-		cs.complained = true
+		cs.warned = true
 		return
 	}
-	cs.complained = false
+	cs.warned = false
 	next := newCredential(token)
 	if old := cs.present.Load(); old.header != next.header {
 		cs.present.Store(next)
@@ -115,7 +115,7 @@ func (cs *credentials) look() {
 // already changed.
 func (cs *credentials) after(shown *credential) *credential {
 	if cs.present.Load() == shown {
-		cs.look()
+		cs.reload()
 	}
 	return cs.present.Load()
 }
@@ -124,7 +124,7 @@ func (cs *credentials) after(shown *credential) *credential {
 // cannot change or ctx ends.
 func (cs *credentials) awaitOther(ctx context.Context, than *credential) bool {
 	for cs.after(than) == than {
-		if cs.file == "" || !sleep(ctx, lookEvery) {
+		if cs.file == "" || !sleep(ctx, tokenReloadInterval) {
 			return false
 		}
 	}

@@ -24,7 +24,7 @@ import (
 
 // The client generates tokens in the format that the cluster expects.
 func TestTokensAreCreatedListedAndRevoked(t *testing.T) {
-	r := newClosedRealm(t, 1)
+	r := newSecuredRealm(t, 1)
 	admin := open(t, r.config())
 	ctx := within(t)
 	rules := []client.TokenRule{
@@ -83,7 +83,7 @@ func TestTokensAreCreatedListedAndRevoked(t *testing.T) {
 
 // Token files are accepted as editors, shells and Windows save them. Errors explain the problem without
 // revealing any of the token.
-func TestFilesWithTokens(t *testing.T) {
+func TestTokenFileFormatsAndErrors(t *testing.T) {
 	token, _ := access.Secret([32]byte{1, 2, 3})
 	utf16Of := func(text string, low int) (b []byte) {
 		for _, unit := range utf16.Encode([]rune("\ufeff" + text)) {
@@ -120,7 +120,7 @@ func TestFilesWithTokens(t *testing.T) {
 // A token is replaced while calls are made, and no call fails. The old one is revoked right after the
 // new one is in the file, so that the client learns of the change from a refusal.
 func TestReplacingATokenFailsNoCall(t *testing.T) {
-	r := newClosedRealm(t, 3)
+	r := newSecuredRealm(t, 3)
 	first := r.token("app")
 	path := tokenFile(t, first)
 	var log bytes.Buffer
@@ -177,8 +177,8 @@ func TestReplacingATokenFailsNoCall(t *testing.T) {
 }
 
 // A write with an idempotency key is repeated with the next token, and under the same key.
-func TestAnIdempotencyKeyGoesOnWithTheNextToken(t *testing.T) {
-	r := newClosedRealm(t, 1)
+func TestIdempotencyKeySurvivesTokenRotation(t *testing.T) {
+	r := newSecuredRealm(t, 1)
 	old, next := r.token("app"), r.token("app")
 	path := tokenFile(t, old)
 	cfg := r.config()
@@ -196,8 +196,8 @@ func TestAnIdempotencyKeyGoesOnWithTheNextToken(t *testing.T) {
 }
 
 // The next token may have another name, to which the session of the client does not belong.
-func TestATokenOfAnotherNameGetsASessionOfItsOwn(t *testing.T) {
-	r := newClosedRealm(t, 1)
+func TestTokenWithAnotherNameGetsANewSession(t *testing.T) {
+	r := newSecuredRealm(t, 1)
 	old, next := r.token("old"), r.token("next")
 	path := tokenFile(t, old)
 	cfg := r.config()
@@ -228,7 +228,7 @@ func TestATokenOfAnotherNameGetsASessionOfItsOwn(t *testing.T) {
 // Watches and caches end when their token is revoked, and say why.
 func TestARevokedTokenEndsWatchesAndCaches(t *testing.T) {
 	t.Parallel() // it mostly waits
-	r := newClosedRealm(t, 3)
+	r := newSecuredRealm(t, 3)
 	token := r.token("app")
 	cfg := r.config()
 	cfg.Token = token
@@ -257,15 +257,15 @@ func TestARevokedTokenEndsWatchesAndCaches(t *testing.T) {
 	for err == nil {
 		_, err = k.Get(ctx, "k")
 		if errors.Is(err, client.ErrNotFound) {
-			err = nil // answered from memory
+			err = nil // served from memory
 		}
 	}
 	requireError(t, err, client.NotApplied, client.ErrUnauthenticated)
 }
 
 // A cache sends no requests while its token is rejected, and resumes with a new token.
-func TestACacheGoesOnWithAnotherToken(t *testing.T) {
-	r := newClosedRealm(t, 1)
+func TestCacheResumesWithANewToken(t *testing.T) {
+	r := newSecuredRealm(t, 1)
 	old, next := r.token("app"), r.token("app")
 	path := tokenFile(t, old)
 	cfg := r.config()
@@ -286,8 +286,8 @@ func TestACacheGoesOnWithAnotherToken(t *testing.T) {
 }
 
 // A lock whose token was revoked is lost when its TTL ends, and the error names the token as the cause.
-func TestALockEndsWithItsToken(t *testing.T) {
-	r := newClosedRealm(t, 1)
+func TestLockIsLostAfterItsTokenIsRevoked(t *testing.T) {
+	r := newSecuredRealm(t, 1)
 	token := r.token("app")
 	cfg := r.config()
 	cfg.Token = token
@@ -301,8 +301,8 @@ func TestALockEndsWithItsToken(t *testing.T) {
 }
 
 // A watch goes on with the next token, without a gap.
-func TestAWatchGoesOnWithTheNextToken(t *testing.T) {
-	r := newClosedRealm(t, 1)
+func TestWatchResumesWithANewToken(t *testing.T) {
+	r := newSecuredRealm(t, 1)
 	old, next := r.token("app"), r.token("app")
 	path := tokenFile(t, old)
 	cfg := r.config()
@@ -330,10 +330,10 @@ func TestAWatchGoesOnWithTheNextToken(t *testing.T) {
 
 // An instance resumes following its pool with a new token, even long after the old one was revoked. It sends no
 // requests in between.
-func TestAPoolIsFollowedWithTheNextToken(t *testing.T) {
+func TestPoolWatchResumesWithANewToken(t *testing.T) {
 	path := tokenFile(t, "old")
 	synctest.Test(t, func(t *testing.T) {
-		s := &script{answer: func(r *http.Request, nth int) (*http.Response, error) {
+		s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {
 			switch {
 			case r.Header.Get("Authorization") == "Bearer next":
 				return response(r, 200, protobufType, items(20, "k")+synced(20)), nil

@@ -28,19 +28,19 @@ func (c *Client) refresh() {
 		c.relearn()
 	}
 	if c.credentials.due() {
-		_ = c.background(c.credentials.look) // a slow disk must not delay the call
+		_ = c.background(c.credentials.reload) // a slow disk must not delay the call
 	}
 	c.recycle()
 }
 
-// recycleEvery is the interval at which idle connections are closed while the client is in use. Only a new
+// recycleInterval is the interval at which idle connections are closed while the client is in use. Only a new
 // connection resolves the host name again, so this is how the client follows DNS changes.
-const recycleEvery = time.Minute
+const recycleInterval = time.Minute
 
 func (c *Client) recycle() {
 	now := int64(time.Since(c.start))
 	last := c.recycled.Load()
-	if c.ownTransport != nil && time.Duration(now-last) > recycleEvery && c.recycled.CompareAndSwap(last, now) {
+	if c.ownTransport != nil && time.Duration(now-last) > recycleInterval && c.recycled.CompareAndSwap(last, now) {
 		if c.batchConns != nil {
 			c.batchConns.CloseIdle()
 		}

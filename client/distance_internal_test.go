@@ -34,7 +34,7 @@ type zonedCluster struct {
 }
 
 func (z *zonedCluster) roundTrip(r *http.Request) (*http.Response, error) {
-	calls, resp := answerGets(r)
+	calls, resp := respondToGets(r)
 	took := 100*time.Microsecond + rand.N(400*time.Microsecond)
 	if !r.URL.Query().Has("consistency") {
 		took += 2 * time.Millisecond // the leader's confirmation

@@ -31,7 +31,7 @@ func (c *Client) DoJSON(ctx context.Context, req JSONRequest) (json.RawMessage, 
 	r := &request{method: req.Method, path: req.Path, body: req.Body, write: req.Method != http.MethodGet, idempotent: req.Idempotent}
 	if r.write && r.idempotent {
 		// Membership changes can be slow, so detect a hung member with health checks.
-		r.nodeTimeout, r.checkEvery = maxServerTimeout, maxCheckPause
+		r.nodeTimeout, r.checkInterval = maxServerTimeout, maxCheckPause
 	}
 	if len(req.Body) > 0 {
 		r.contentType = jsonType
@@ -44,13 +44,13 @@ func (c *Client) DoJSON(ctx context.Context, req JSONRequest) (json.RawMessage, 
 			return nil, e
 		}
 	}
-	var response json.RawMessage
-	r.decode = func(a *answer) error {
-		response = a.body
+	var doc json.RawMessage
+	r.decode = func(a *response) error {
+		doc = a.body
 		return decodeJSON(a, new(struct{}))
 	}
 	if err := c.do(ctx, r); err != nil {
 		return nil, err
 	}
-	return response, nil
+	return doc, nil
 }

@@ -36,7 +36,7 @@ func (e *Election) Campaign(ctx context.Context, value []byte, opts ...LockOptio
 	if err := checkKey("campaign for "+shown(e.name), e.name); err != nil {
 		return nil, err
 	}
-	if e.c.track() == nil { // makes Close wait until giveBack has started
+	if e.c.track() == nil { // makes Close wait until releaseInBackground has started
 		defer e.c.running.Done()
 	}
 	lock, err := e.c.Lock(ctx, e.name, opts...)
@@ -46,7 +46,7 @@ func (e *Election) Campaign(ctx context.Context, value []byte, opts ...LockOptio
 	l := &Leadership{lock}
 	if err := l.Proclaim(ctx, value); err != nil {
 		lock.k.stop()
-		e.c.giveBack(e.name, lock.Token())
+		e.c.releaseInBackground(e.name, lock.Token())
 		return nil, err
 	}
 	return l, nil

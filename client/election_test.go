@@ -79,10 +79,10 @@ func TestElection(t *testing.T) {
 }
 
 // A candidate whose value is refused does not lead, and releases the lock.
-func TestACandidateWhoseValueIsRefused(t *testing.T) {
+func TestCandidateResignsIfItsValueIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		released := make(chan string, 1)
-		s := &script{answer: func(r *http.Request, _ int) (*http.Response, error) {
+		s := &script{respond: func(r *http.Request, _ int) (*http.Response, error) {
 			switch {
 			case r.URL.Path == "/v1/locks/e" && r.Method == "POST":
 				return response(r, 200, "application/json", `{"name":"e","token":3,"lease":9,"ttl":"10s"}`), nil
@@ -100,7 +100,7 @@ func TestACandidateWhoseValueIsRefused(t *testing.T) {
 	})
 }
 
-func TestElectionRefusals(t *testing.T) {
+func TestElectionRejectsInvalidUse(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	l, err := c.Election("e").Campaign(ctx, nil)
 	require.NoError(t, err)

@@ -173,7 +173,7 @@ func TestAtMostOneLeader(t *testing.T) {
 }
 
 // Without a cluster, or without time, the errors are clear, and nothing is left in the queue.
-func TestElectionsWithoutAClusterOrWithoutTime(t *testing.T) {
+func TestElectionErrorsOnOutageAndTimeout(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {

@@ -30,9 +30,9 @@ func CreateOrdersToken(ctx context.Context, admin *client.Client) (string, error
 	return secret, err
 }
 
-func TestTheDocumentedWayToAClosedCluster(t *testing.T) {
-	r := newClosedRealm(t, 1)
-	setEnv(t, "CERTS="+r.folder, "ENDPOINTS="+r.endpoints("https")[0])
+func TestDocumentedConnectionToASecuredCluster(t *testing.T) {
+	r := newSecuredRealm(t, 1)
+	setEnv(t, "CERTS="+r.dir, "ENDPOINTS="+r.endpoints("https")[0])
 	admin, err := Connect(t.Context())
 	require.NoError(t, err)
 	defer admin.Close()

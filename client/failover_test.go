@@ -144,7 +144,7 @@ func TestReadsOutliveAnyMember(t *testing.T) {
 }
 
 // Without a quorum, a write fails with an accurate outcome, and a stale read still works.
-func TestCallsWithoutAMajority(t *testing.T) {
+func TestCallsWithoutAQuorum(t *testing.T) {
 	cluster := trivettest.Start(t)
 	c, ctx := open(t, client.Config{Endpoints: cluster.Endpoints()}), within(t)
 	_, err := c.Put(ctx, "k", []byte("v"))

@@ -35,7 +35,7 @@ type fake struct {
 
 type fakeSession struct {
 	ack     uint64
-	answers map[uint64]*trivetpb.Result
+	results map[uint64]*trivetpb.Result
 }
 
 func newFake() *fake {
@@ -75,14 +75,14 @@ func methodOf(r *http.Request) string {
 	return r.Method
 }
 
-// answer responds as a member would. It returns nil for requests other than batches and sessions.
-func (f *fake) answer(r *http.Request) *http.Response {
+// respond imitates a member. It returns nil for requests other than batches and sessions.
+func (f *fake) respond(r *http.Request) *http.Response {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
 	case r.URL.Path == "/v1/sessions":
 		f.opened++
-		f.sessions[f.opened] = &fakeSession{answers: map[uint64]*trivetpb.Result{}}
+		f.sessions[f.opened] = &fakeSession{results: map[uint64]*trivetpb.Result{}}
 		return response(r, 201, "application/json", fmt.Sprintf(`{"session":%d,"ttl":"1m0s"}`, f.opened))
 	case strings.HasPrefix(r.URL.Path, "/v1/sessions/"):
 		if r.Method == http.MethodDelete {
@@ -121,14 +121,14 @@ func (f *fake) do(req *trivetpb.BatchRequest, op *trivetpb.BatchOp) *trivetpb.Re
 		return &trivetpb.Result{Problem: &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Unknown: true, Detail: "acknowledged"}}
 	}
 	for ; s.ack < req.Ack; s.ack++ {
-		delete(s.answers, s.ack+1)
+		delete(s.results, s.ack+1)
 	}
 	f.maxAhead = max(f.maxAhead, op.Seq-s.ack)
-	if first := s.answers[op.Seq]; first != nil {
+	if first := s.results[op.Seq]; first != nil {
 		return &trivetpb.Result{Revision: first.Revision, Problem: first.Problem, Result: first.Result, Replayed: true}
 	}
 	res := f.apply(op.Op)
-	s.answers[op.Seq] = res
+	s.results[op.Seq] = res
 	return res
 }
 
@@ -188,5 +188,5 @@ func agreeable(r *http.Request) *http.Response {
 	f := newFake()
 	f.lenient = true
 	f.items["k"] = &trivetpb.Item{Key: []byte("k"), Value: []byte("ok"), CreateRevision: 4, ModRevision: 5, Version: 2}
-	return f.answer(r)
+	return f.respond(r)
 }

@@ -53,7 +53,7 @@ func inBytes(resp *http.Response) string {
 // hang stands for no response until the client closes the connection.
 const hang = "hang"
 
-func startFaulty(t testing.TB, answer func(method, target string) string) *faulty {
+func startFaulty(t testing.TB, respond func(method, target string) string) *faulty {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -65,14 +65,14 @@ func startFaulty(t testing.TB, answer func(method, target string) string) *fault
 			if err != nil {
 				return
 			}
-			wg.Go(func() { f.serve(nc, answer) })
+			wg.Go(func() { f.serve(nc, respond) })
 		}
 	})
 	t.Cleanup(func() { l.Close(); wg.Wait() })
 	return f
 }
 
-func (f *faulty) serve(nc net.Conn, answer func(method, target string) string) {
+func (f *faulty) serve(nc net.Conn, respond func(method, target string) string) {
 	defer nc.Close()
 	in := bufio.NewReader(nc)
 	for {
@@ -94,7 +94,7 @@ func (f *faulty) serve(nc net.Conn, answer func(method, target string) string) {
 		f.seen = append(f.seen, method+" "+req.RequestURI)
 		f.mu.Unlock()
 		f.arrived <- method
-		text := answer(method, req.RequestURI)
+		text := respond(method, req.RequestURI)
 		if text == agree {
 			text = keep + inBytes(agreeable(req))
 		}
@@ -143,9 +143,9 @@ func problem(status, code, outcome, more string) string {
 
 // faults lists responses to a PUT, and the outcome that the client must report for each.
 var faults = []struct {
-	name, answer string
-	outcome      client.Outcome
-	kind         error
+	name, raw string
+	outcome   client.Outcome
+	kind      error
 }{
 	{"no answer", "", client.Unknown, client.ErrUnavailable},
 	{"half a status line", "HTTP/1.", client.Unknown, client.ErrUnavailable},
@@ -182,7 +182,7 @@ var faults = []struct {
 
 // A write without a session is sent once, whatever is wrong with its response, and the error claims no more
 // than is known.
-func TestFaultyAnswersToAWrite(t *testing.T) {
+func TestFaultyWriteResponsesReportTheRightOutcome(t *testing.T) {
 	for _, tt := range faults {
 		for _, reused := range []bool{false, true} {
 			for _, value := range []string{"", "value"} {
@@ -192,7 +192,7 @@ func TestFaultyAnswersToAWrite(t *testing.T) {
 						first = false
 						return agree
 					}
-					return tt.answer
+					return tt.raw
 				})
 				c := open(t, client.Config{Endpoints: []string{f.url}, DisableDiscovery: true, DisableSessions: true})
 				want := 1
@@ -262,7 +262,7 @@ func TestReadsSurviveFaults(t *testing.T) {
 		case client.ErrConflict, client.ErrDenied, client.ErrQuota, client.ErrSessionExpired, nil:
 			continue // the fault is the request's own
 		}
-		bad := startFaulty(t, func(string, string) string { return tt.answer })
+		bad := startFaulty(t, func(string, string) string { return tt.raw })
 		c := open(t, client.Config{Endpoints: []string{bad.url, good.url}, DisableDiscovery: true})
 		for range 2 { // so that each node is the first one asked once
 			it, err := c.Get(t.Context(), "k")
@@ -273,15 +273,15 @@ func TestReadsSurviveFaults(t *testing.T) {
 	}
 }
 
-func TestFaultyAnswersToARead(t *testing.T) {
-	for name, answer := range map[string]string{
+func TestFaultyReadResponses(t *testing.T) {
+	for name, wireText := range map[string]string{
 		"an unknown length": raw("200 OK", value+"Connection: close", "half a va"),
 		"no headers":        raw("200 OK", "Content-Type: application/octet-stream\r\nContent-Length: 2", "ok"),
 		"the wrong type":    raw("200 OK", strings.Replace(value, "octet-stream", "json", 1)+"Content-Length: 2", "{}"),
 		"another status":    raw("206 Partial Content", value+"Content-Length: 2", "ok"),
 		"a proxy's 404":     raw("404 Not Found", "Content-Type: application/json\r\nContent-Length: 2", "{}"),
 	} {
-		f := startFaulty(t, func(string, string) string { return answer })
+		f := startFaulty(t, func(string, string) string { return wireText })
 		c := open(t, client.Config{Endpoints: []string{f.url}, DisableDiscovery: true})
 		_, err := c.Get(t.Context(), "k", client.AtRevision(4)) // which does not go in a batch
 		require.Equal(t, "bad_response", requireError(t, err, client.NotApplied, client.ErrUnavailable).Code, name)
@@ -295,7 +295,7 @@ func TestFaultyAnswersToARead(t *testing.T) {
 }
 
 // An empty page that says there is more ends the list. Otherwise the client would ask for ever.
-func TestAnEmptyPageThatSaysMoreEndsAList(t *testing.T) {
+func TestEmptyPageWithACursorEndsAList(t *testing.T) {
 	page := wire(&trivetpb.RangePage{Revision: 3, Next: "x"})
 	f := startFaulty(t, func(string, string) string {
 		return raw("200 OK", fmt.Sprintf("Content-Type: %s\r\nContent-Length: %d", protobufType, len(page)), page)
@@ -311,15 +311,15 @@ func TestAnEmptyPageThatSaysMoreEndsAList(t *testing.T) {
 
 func TestAWriteIsRetriedAtAnotherNodeIfThatIsSafe(t *testing.T) {
 	refusing := "http://" + testports.Address(t)
-	for name, answer := range map[string]string{
+	for name, wireText := range map[string]string{
 		"refused":   "",
 		"no leader": problem("503 Service Unavailable", "no_leader", "not_applied", `,"retryable":true`),
 		"draining":  problem("503 Service Unavailable", "draining", "not_applied", `,"retryable":true`),
 		"timeout":   problem("504 Gateway Timeout", "timeout", "not_applied", `,"retryable":true`),
 	} {
 		first := refusing
-		if answer != "" {
-			first = startFaulty(t, func(string, string) string { return answer }).url
+		if wireText != "" {
+			first = startFaulty(t, func(string, string) string { return wireText }).url
 		}
 		good := startFaulty(t, func(string, string) string { return agree })
 		c := open(t, client.Config{Endpoints: []string{first, good.url}, DisableDiscovery: true, DisableSessions: true})
@@ -335,7 +335,7 @@ func TestAWriteIsRetriedAtAnotherNodeIfThatIsSafe(t *testing.T) {
 	require.ErrorAs(t, err, &dial)
 }
 
-func TestContextsThatEnd(t *testing.T) {
+func TestContextExpiryReportsTheRightOutcome(t *testing.T) {
 	f := startFaulty(t, func(string, string) string { return hang })
 	c := open(t, client.Config{Endpoints: []string{f.url}, DisableDiscovery: true, MaxConnsPerNode: 1})
 	ended, cancel := context.WithCancel(t.Context())

@@ -34,7 +34,7 @@ func (c *Client) Free(ctx context.Context, req FreeRequest) (total Freed, _ erro
 			Freed
 			More *bool `json:"more"`
 		}
-		r.decode = func(a *answer) error {
+		r.decode = func(a *response) error {
 			if err := decodeJSON(a, &batch); err != nil || batch.More != nil {
 				return err
 			}

@@ -24,14 +24,14 @@ const (
 	maxCheckPause = failover.MaxProbePause
 )
 
-// errElsewhere ends a request at a member that cannot serve it, because another one can.
-var errElsewhere = errors.New("member is unavailable; switching to a healthy one")
+// errFailover ends a request at a member that cannot serve it, because another one can.
+var errFailover = errors.New("member is unavailable; switching to a healthy one")
 
 // noteFailure records what a failed attempt says about its node and its connection.
 func (c *Client) noteFailure(ctx context.Context, n *node, r *request, e *Error, took time.Duration) {
 	ended := (ctx.Err() != nil || timeLeft(ctx) <= 0) && e.Code == codeUnavailable
 	switch {
-	case errors.Is(e, h1.ErrTooLarge), ended && timeLeft(ctx) > 0, r.checkEvery > 0 && (ended || e.timedOut()):
+	case errors.Is(e, h1.ErrTooLarge), ended && timeLeft(ctx) > 0, r.checkInterval > 0 && (ended || e.timedOut()):
 		// These do not indicate a fault: the caller's limit, the caller's cancellation, or an idle long poll.
 	case ended && took < failover.MinStall, e.timedOut() && took < failover.MinSlow:
 		c.members.Doubt(n) // the deadline may have been too short for any member
@@ -43,7 +43,7 @@ func (c *Client) noteFailure(ctx context.Context, n *node, r *request, e *Error,
 		// Reconnecting to a member that responds would only add TLS handshakes to its load.
 		if responds := e.Code == codeTimeout || e.Code == "not_fresh" || e.Code == "no_leader"; !responds || !c.members.Direct(n) {
 			r.link.RetireGroup()
-			if conn := r.sharedConn; conn != nil && (errors.Is(e, errElsewhere) || errors.Is(e, errSlow) || e.Code == "no_leader") {
+			if conn := r.sharedConn; conn != nil && (errors.Is(e, errFailover) || errors.Is(e, errSlow) || e.Code == "no_leader") {
 				_ = c.background(func() { conn.Close() }) // TLS may block
 			}
 		}
@@ -83,7 +83,7 @@ func (c *Client) ready(ctx context.Context, n *node, r *request, timeout time.Du
 		return failover.Silent, ""
 	}
 	defer resp.Body.Close()
-	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, h1.MaxAnswerHeader))
+	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, h1.MaxResponseHeader))
 	if _, e := c.timelineOf(r, n, resp); e != nil || resp.StatusCode == http.StatusServiceUnavailable {
 		if e != nil || !c.members.Direct(n) {
 			r.link.Retire()
@@ -123,11 +123,11 @@ func (c *Client) unhealthy(n *node) (ids []string) {
 
 // monitor cancels a long poll if it should wait at another member. It ends with ctx.
 func (c *Client) monitor(ctx context.Context, n *node, r *request, cancel context.CancelCauseFunc) (stop func() bool) {
-	every, tracker := r.checkEvery, r.tracker
+	every, tracker := r.checkInterval, r.tracker
 	// Most responses arrive before the first check.
 	return time.AfterFunc(firstCheck, func() {
 		context.AfterFunc(ctx, c.members.Monitor(n, &failover.Wait{
-			Member: tracker.Link().Member(), Every: every, Move: func() { cancel(errElsewhere) },
+			Member: tracker.Link().Member(), Every: every, Move: func() { cancel(errFailover) },
 			PatientAt: time.Now().Add(probeTimeout), // by then, moving may cost its place in a queue
 		}))
 		c.members.Doubt(n)

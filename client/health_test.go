@@ -142,7 +142,7 @@ func TestALockIsAcquiredWhileTheNodeOfTheRequestHangs(t *testing.T) {
 }
 
 // If no node serves, a request that waits stays at its node, however long that lasts.
-func TestAWaitOutlivesTheCluster(t *testing.T) {
+func TestLockWaitSurvivesAClusterOutage(t *testing.T) {
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		holder, err := cluster.Client().Lock(t.Context(), "l", client.WithTTL(time.Hour))
 		require.NoError(t, err)

@@ -16,8 +16,8 @@ import (
 //
 // LeaseRevoke, and a put whose value would fill a batch, use the same code without a key.
 
-// putAlone is Put with an idempotency key, or with a large value.
-func (c *Client) putAlone(ctx context.Context, key string, value []byte, p *params) (PutResult, error) {
+// putUnbatched is Put with an idempotency key, or with a large value.
+func (c *Client) putUnbatched(ctx context.Context, key string, value []byte, p *params) (PutResult, error) {
 	r := &request{
 		op: "put " + shown(key), method: http.MethodPut, path: keyPath(key), contentType: octetStream, body: value,
 		wantsSession: true, kind: putCall, key: key,
@@ -26,7 +26,7 @@ func (c *Client) putAlone(ctx context.Context, key string, value []byte, p *para
 		return PutResult{}, e
 	}
 	var result PutResult
-	r.decode = func(a *answer) (err error) {
+	r.decode = func(a *response) (err error) {
 		var doc struct {
 			Revision uint64 `json:"revision"`
 			putJSON
@@ -37,14 +37,14 @@ func (c *Client) putAlone(ctx context.Context, key string, value []byte, p *para
 		}
 		return err
 	}
-	if err := c.writeAlone(ctx, r, Key(key), p); err != nil {
+	if err := c.writeUnbatched(ctx, r, Key(key), p); err != nil {
 		return PutResult{}, err
 	}
 	return result, nil
 }
 
-// deleteAlone is Delete with an idempotency key.
-func (c *Client) deleteAlone(ctx context.Context, key string, p *params) (DeleteResult, error) {
+// deleteUnbatched is Delete with an idempotency key.
+func (c *Client) deleteUnbatched(ctx context.Context, key string, p *params) (DeleteResult, error) {
 	r := &request{op: "delete " + shown(key), method: http.MethodDelete, path: keyPath(key)}
 	if e := checkKey(r.op, key); e != nil {
 		return DeleteResult{}, e
@@ -52,8 +52,8 @@ func (c *Client) deleteAlone(ctx context.Context, key string, p *params) (Delete
 	return c.sendDeletion(ctx, r, Key(key), p)
 }
 
-// deleteRangeAlone is DeleteRange with an idempotency key.
-func (c *Client) deleteRangeAlone(ctx context.Context, keys KeyRange, p *params) (DeleteResult, error) {
+// deleteRangeUnbatched is DeleteRange with an idempotency key.
+func (c *Client) deleteRangeUnbatched(ctx context.Context, keys KeyRange, p *params) (DeleteResult, error) {
 	r := &request{op: "delete " + keys.String(), method: http.MethodDelete, path: kvPath}
 	if e := keys.check(r.op, true); e != nil {
 		return DeleteResult{}, e
@@ -68,7 +68,7 @@ func (c *Client) deleteRangeAlone(ctx context.Context, keys KeyRange, p *params)
 // sendDeletion sends a request that may delete any of keys, and decodes its result.
 func (c *Client) sendDeletion(ctx context.Context, r *request, keys KeyRange, p *params) (DeleteResult, error) {
 	var result DeleteResult
-	r.decode = func(a *answer) (err error) {
+	r.decode = func(a *response) (err error) {
 		var doc struct {
 			Revision uint64 `json:"revision"`
 			deleteJSON
@@ -79,38 +79,38 @@ func (c *Client) sendDeletion(ctx context.Context, r *request, keys KeyRange, p 
 		}
 		return err
 	}
-	if err := c.writeAlone(ctx, r, keys, p); err != nil {
+	if err := c.writeUnbatched(ctx, r, keys, p); err != nil {
 		return DeleteResult{}, err
 	}
 	return result, nil
 }
 
-// addAlone is Add with an idempotency key.
-func (c *Client) addAlone(ctx context.Context, key string, delta int64, p *params) (int64, error) {
+// addUnbatched is Add with an idempotency key.
+func (c *Client) addUnbatched(ctx context.Context, key string, delta int64, p *params) (int64, error) {
 	r := &request{op: "add to " + shown(key), method: http.MethodPost, path: keyPath(key)}
 	if e := checkKey(r.op, key); e != nil {
 		return 0, e
 	}
 	r.query.add("add", strconv.FormatInt(delta, 10))
 	var sum int64
-	r.decode = func(a *answer) (err error) {
+	r.decode = func(a *response) (err error) {
 		var doc addJSON
 		if err = decodeJSON(a, &doc); err == nil {
 			sum, err = doc.result()
 		}
 		return err
 	}
-	if err := c.writeAlone(ctx, r, Key(key), p); err != nil {
+	if err := c.writeUnbatched(ctx, r, Key(key), p); err != nil {
 		return 0, err
 	}
 	return sum, nil
 }
 
-// writeAlone adds the write's options, except lease and TTL, and sends it. keys is the range that it may
+// writeUnbatched adds the write's options, except lease and TTL, and sends it. keys is the range that it may
 // change.
-func (c *Client) writeAlone(ctx context.Context, r *request, keys KeyRange, p *params) error {
+func (c *Client) writeUnbatched(ctx context.Context, r *request, keys KeyRange, p *params) error {
 	r.write, r.header = true, http.Header{}
-	if e := r.addPromises(p); e != nil {
+	if e := r.addGuardsAndKey(p); e != nil {
 		return e
 	}
 	p.condition.addTo(r.header)
@@ -124,10 +124,10 @@ func (c *Client) writeAlone(ctx context.Context, r *request, keys KeyRange, p *p
 	return nil
 }
 
-// commitAlone is Commit with an idempotency key.
-func (t *Txn) commitAlone(ctx context.Context, write bool, p *params) (TxnResult, error) {
+// commitUnbatched is Commit with an idempotency key.
+func (t *Txn) commitUnbatched(ctx context.Context, write bool, p *params) (TxnResult, error) {
 	r := &request{op: "txn", method: http.MethodPost, path: txnPath, contentType: jsonType, write: write}
-	if e := firstOf(p.addFreshness(r.op, t.c.Revision(), &r.query), r.addPromises(p)); e != nil {
+	if e := firstOf(p.addFreshness(r.op, t.c.Revision(), &r.query), r.addGuardsAndKey(p)); e != nil {
 		return TxnResult{}, e
 	}
 	var err error
@@ -135,7 +135,7 @@ func (t *Txn) commitAlone(ctx context.Context, write bool, p *params) (TxnResult
 		return TxnResult{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "%v", err)
 	}
 	var result TxnResult
-	r.decode = func(a *answer) (err error) {
+	r.decode = func(a *response) (err error) {
 		result, err = t.decode(a)
 		result.Replayed = a.replayed()
 		return err

@@ -184,7 +184,7 @@ func bytesJSON[T ~string | ~[]byte](b T) (text *string, coded []byte) {
 }
 
 // decode decodes a transaction's response.
-func (t *Txn) decode(a *answer) (TxnResult, error) {
+func (t *Txn) decode(a *response) (TxnResult, error) {
 	var doc struct {
 		Revision uint64 `json:"revision"`
 		txnResultJSON

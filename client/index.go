@@ -128,7 +128,7 @@ func (c *Client) DeclareIndex(ctx context.Context, name string, spec IndexSpec) 
 	}
 	r.write, r.idempotent, r.contentType = true, true, jsonType
 	r.body, _ = json.Marshal(doc) // cannot fail
-	r.decode = func(a *answer) error { return decodeIndex(a, new(IndexInfo)) }
+	r.decode = func(a *response) error { return decodeIndex(a, new(IndexInfo)) }
 	return c.do(ctx, r)
 }
 
@@ -169,7 +169,7 @@ func (c *Client) Index(ctx context.Context, name string, opts ...Freshness) (Ind
 		return IndexInfo{}, e
 	}
 	var info IndexInfo
-	r.decode = func(a *answer) error { return decodeIndex(a, &info) }
+	r.decode = func(a *response) error { return decodeIndex(a, &info) }
 	if err := c.do(ctx, r); err != nil {
 		return IndexInfo{}, notFoundAs(codeIndexNotFound, err)
 	}
@@ -185,7 +185,7 @@ func (c *Client) Indexes(ctx context.Context, opts ...Freshness) ([]IndexInfo, e
 		return nil, e
 	}
 	var list []IndexInfo
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		var doc struct{ Indexes *[]indexJSON }
 		if err := decodeJSON(a, &doc); err != nil {
 			return err
@@ -211,7 +211,7 @@ func (c *Client) DropIndex(ctx context.Context, name string) (dropped bool, err 
 		return false, e
 	}
 	r.write = true
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		var doc struct{ Deleted *bool }
 		if err := decodeJSON(a, &doc); err != nil {
 			return err
@@ -259,7 +259,7 @@ type indexJSON struct {
 	Scanned, Total, Documents uint64
 }
 
-func decodeIndex(a *answer, info *IndexInfo) error {
+func decodeIndex(a *response, info *IndexInfo) error {
 	var doc indexJSON
 	if err := decodeJSON(a, &doc); err != nil {
 		return err

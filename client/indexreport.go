@@ -46,7 +46,7 @@ func (c *Client) IndexReport(ctx context.Context, name string, limit int, opts .
 		r.query.add("limit", strconv.Itoa(limit))
 	}
 	r.path += "/report"
-	r.noTimeout, r.nodeTimeout, r.checkEvery = true, maxServerTimeout, maxCheckPause
+	r.noTimeout, r.nodeTimeout, r.checkInterval = true, maxServerTimeout, maxCheckPause
 	var doc struct {
 		Revision, Total     uint64
 		Skipped, Incomplete reportedKeysJSON
@@ -55,7 +55,7 @@ func (c *Client) IndexReport(ctx context.Context, name string, limit int, opts .
 			Items []reportedKeysJSON
 		}
 	}
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		if err := decodeJSON(a, &doc); err != nil || doc.Revision != 0 {
 			return err
 		}

@@ -162,7 +162,7 @@ func TestTxnDocument(t *testing.T) {
 }
 
 // Endpoints in the forms in which people write them, alone or in a list.
-func TestEndpointsAsTyped(t *testing.T) {
+func TestEndpointParsingAcceptsCommonForms(t *testing.T) {
 	for text, want := range map[string]string{
 		"http://127.0.0.1:7071": "http://127.0.0.1:7071", " http://h:1/ ": "http://h:1", "127.0.0.1:7071": "http://127.0.0.1:7071",
 		"[::1]:7071": "http://[::1]:7071", "localhost": "http://localhost:7071", "HTTP://N1:80": "http://n1:80", "https://h": "https://h",
@@ -253,7 +253,7 @@ func TestTheOutcomeOfAnAttemptIsNotThatOfTheCall(t *testing.T) {
 }
 
 // The error of an unsent write does not claim that it got no response.
-func TestTheErrorOfAWriteThatWaitedForItsSession(t *testing.T) {
+func TestErrorSaysThatAWriteWaitedForItsSession(t *testing.T) {
 	late := func(op string) *attemptLog {
 		return &attemptLog{attempts: 1, last: &Error{op: op, Code: "unavailable", causes: []error{context.DeadlineExceeded}}}
 	}
@@ -266,7 +266,7 @@ func TestTheErrorOfAWriteThatWaitedForItsSession(t *testing.T) {
 
 // Two clocks that are each wrong by a ten-thousandth, in opposite directions, stay within the
 // margin of every ttl.
-func TestMarginOfEveryTTL(t *testing.T) {
+func TestTTLMarginCoversClockDrift(t *testing.T) {
 	for _, ttl := range []time.Duration{minTTL, 10 * time.Second, time.Minute, time.Hour, 3 * time.Hour, maxTTL} {
 		require.Greater(t, margin(ttl), 2*ttl/10_000, ttl)
 		require.LessOrEqual(t, margin(ttl), ttl/10, ttl)

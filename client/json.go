@@ -14,7 +14,7 @@ import (
 var errNotJSON = errors.New("expected a JSON document")
 
 // decodeJSON decodes a JSON response into v.
-func decodeJSON(a *answer, v any) error {
+func decodeJSON(a *response, v any) error {
 	if a.mediaType != jsonType {
 		return errNotJSON
 	}
@@ -81,7 +81,7 @@ type problemJSON struct {
 }
 
 // problem converts a member's problem document to an Error. It returns nil for any other response.
-func (r *request) problem(n *node, a *answer) *Error {
+func (r *request) problem(n *node, a *response) *Error {
 	var p problemJSON
 	if a.mediaType != problemType || json.Unmarshal(a.body, &p) != nil || p.Code == "" {
 		return nil

@@ -50,7 +50,7 @@ func TestALeaseMayBeLostOneTTLAfterItsLastRenewalWasSent(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var renewals atomic.Int32
 				var last time.Time // when the last successful renewal was sent
-				s := &script{answer: func(r *http.Request, _ int) (*http.Response, error) {
+				s := &script{respond: func(r *http.Request, _ int) (*http.Response, error) {
 					require.Equal(t, "PUT", r.Method)
 					if renewals.Add(1) > 2 {
 						return tt.then(r)
@@ -75,12 +75,12 @@ func TestALeaseMayBeLostOneTTLAfterItsLastRenewalWasSent(t *testing.T) {
 
 // A lease with a TTL of years is renewed hourly, and is reported lost a thousandth of its TTL early, to allow
 // for clock drift.
-func TestALeaseOfYears(t *testing.T) {
+func TestVeryLongLeaseIsRenewedHourly(t *testing.T) {
 	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		const year = 365 * 24 * time.Hour
 		var failing atomic.Bool
-		s := &script{answer: func(r *http.Request, _ int) (*http.Response, error) {
+		s := &script{respond: func(r *http.Request, _ int) (*http.Response, error) {
 			if failing.Load() {
 				return refusal(r, 403, "permission_denied", "")
 			}
@@ -100,10 +100,10 @@ func TestALeaseOfYears(t *testing.T) {
 }
 
 // There are three renewals within a ttl, and one that fails does no harm.
-func TestRenewals(t *testing.T) {
+func TestLeaseIsRenewedThreeTimesPerTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var failing atomic.Bool
-		s := &script{answer: func(r *http.Request, _ int) (*http.Response, error) {
+		s := &script{respond: func(r *http.Request, _ int) (*http.Response, error) {
 			if failing.Load() {
 				return nil, errors.New("the connection broke")
 			}
@@ -143,7 +143,7 @@ func TestRenewals(t *testing.T) {
 func TestALeaseSurvivesSlowRenewalsOnAllMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slow atomic.Bool
-		s := &script{answer: func(r *http.Request, _ int) (*http.Response, error) {
+		s := &script{respond: func(r *http.Request, _ int) (*http.Response, error) {
 			if slow.Load() {
 				select {
 				case <-time.After(2500 * time.Millisecond):

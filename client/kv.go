@@ -109,7 +109,7 @@ func (c *Client) getAt(ctx context.Context, key string, p *params) (Item, error)
 		return Item{}, e
 	}
 	var item Item
-	r.decode = func(a *answer) (err error) {
+	r.decode = func(a *response) (err error) {
 		item, err = itemOfHeaders(key, a)
 		return err
 	}
@@ -120,7 +120,7 @@ func (c *Client) getAt(ctx context.Context, key string, p *params) (Item, error)
 }
 
 // itemOfHeaders builds an item from a raw value and its response headers.
-func itemOfHeaders(key string, a *answer) (Item, error) {
+func itemOfHeaders(key string, a *response) (Item, error) {
 	if a.status != http.StatusOK || a.mediaType != octetStream {
 		return Item{}, errors.New("expected a raw value")
 	}
@@ -154,7 +154,7 @@ func itemOfHeaders(key string, a *answer) (Item, error) {
 func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...PutOption) (PutResult, error) {
 	p := paramsOf(opts, PutOption.toPut)
 	if p.hasIdempotencyKey || len(value) > batchBytes {
-		return c.putAlone(ctx, key, value, p)
+		return c.putUnbatched(ctx, key, value, p)
 	}
 	a := c.newCall(putCall, true)
 	a.key = key
@@ -185,7 +185,7 @@ func (c *Client) Delete(ctx context.Context, key string, opts ...DeleteOption) (
 		return DeleteResult{}, refusal(op, trivetpb.Code_BAD_REQUEST, "IfRevision(0) is invalid for a delete")
 	}
 	if p.hasIdempotencyKey {
-		return c.deleteAlone(ctx, key, p)
+		return c.deleteUnbatched(ctx, key, p)
 	}
 	a := c.newCall(deleteCall, true)
 	a.key = key
@@ -200,7 +200,7 @@ func (c *Client) DeleteRange(ctx context.Context, keys KeyRange, opts ...WriteOp
 	op := "delete " + keys.String()
 	p := paramsOf(opts, WriteOption.toWrite)
 	if p.hasIdempotencyKey {
-		return c.deleteRangeAlone(ctx, keys, p)
+		return c.deleteRangeUnbatched(ctx, keys, p)
 	}
 	a := c.newCall(deleteRangeCall, true)
 	a.keys = keys
@@ -232,7 +232,7 @@ func (c *Client) delete(ctx context.Context, a *call, op *trivetpb.DeleteOp, p *
 func (c *Client) Add(ctx context.Context, key string, delta int64, opts ...WriteOption) (int64, error) {
 	p := paramsOf(opts, WriteOption.toWrite)
 	if p.hasIdempotencyKey {
-		return c.addAlone(ctx, key, delta, p)
+		return c.addUnbatched(ctx, key, delta, p)
 	}
 	a := c.newCall(addCall, true)
 	a.key = key

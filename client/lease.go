@@ -48,7 +48,7 @@ func (c *Client) LeaseGrant(ctx context.Context, ttl time.Duration, opts ...Idem
 	}
 	r.contentType, r.body = jsonType, fmt.Appendf(nil, "{\"ttl\":%q}\n", roundTTL(ttl))
 	var lease Lease
-	r.decode = func(a *answer) (err error) {
+	r.decode = func(a *response) (err error) {
 		lease, err = leaseOf(a)
 		return err
 	}
@@ -71,7 +71,7 @@ func (c *Client) leaseKeepAlive(ctx context.Context, id uint64, timeout time.Dur
 	var lease Lease
 	r := &request{
 		op: op, method: http.MethodPut, path: leasePath(id), write: true, idempotent: true, nodeTimeout: timeout, kept: with,
-		decode: func(a *answer) (err error) {
+		decode: func(a *response) (err error) {
 			lease, err = leaseOf(a)
 			return err
 		},
@@ -106,7 +106,7 @@ func (c *Client) LeaseInfo(ctx context.Context, id uint64, opts ...Freshness) (L
 		return LeaseInfo{}, e
 	}
 	var info LeaseInfo
-	r.decode = func(a *answer) (err error) {
+	r.decode = func(a *response) (err error) {
 		var doc leaseJSON
 		if err = decodeJSON(a, &doc); err == nil {
 			info, err = doc.info()
@@ -146,7 +146,7 @@ func (c *Client) leases(ctx context.Context, opts []Freshness, visit func(LeaseI
 			Next   string       `json:"next"`
 		}
 		var page []LeaseInfo
-		r.decode = func(a *answer) error {
+		r.decode = func(a *response) error {
 			doc.Leases, doc.Next, page = nil, "", nil
 			if err := decodeJSON(a, &doc); err != nil {
 				return err
@@ -194,7 +194,7 @@ func (r *request) identify(opts []IdempotencyOption) *Error {
 	for _, o := range opts {
 		o.set(&p)
 	}
-	return r.addPromises(&p)
+	return r.addGuardsAndKey(&p)
 }
 
 func leasePath(id uint64) string { return leasesPath + "/" + leaseText(id) }
@@ -263,7 +263,7 @@ func (j *leaseJSON) info() (LeaseInfo, error) {
 }
 
 // leaseOf decodes a lease.
-func leaseOf(a *answer) (Lease, error) {
+func leaseOf(a *response) (Lease, error) {
 	var doc leaseJSON
 	if err := decodeJSON(a, &doc); err != nil {
 		return Lease{}, err

@@ -207,7 +207,7 @@ func (l *listing) page(ctx context.Context) (*listPage, error) {
 	}
 	r.query.add("limit", strconv.Itoa(want))
 	var page *listPage
-	r.decode = func(a *answer) (err error) {
+	r.decode = func(a *response) (err error) {
 		page, err = pageOf(a, l.keysOnly)
 		switch {
 		case err != nil:
@@ -226,7 +226,7 @@ func (l *listing) page(ctx context.Context) (*listPage, error) {
 }
 
 // pageOf decodes a page.
-func pageOf(a *answer, keysOnly bool) (*listPage, error) {
+func pageOf(a *response, keysOnly bool) (*listPage, error) {
 	if a.mediaType != protobufType {
 		return nil, errors.New("expected a list page")
 	}
@@ -259,7 +259,7 @@ func (c *Client) Count(ctx context.Context, keys KeyRange, opts ...CountOption) 
 	keys.addTo(&r.query)
 	r.query.add("count_only", "true")
 	var count uint64
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		page, err := pageOf(a, true)
 		if err == nil {
 			count = page.count

@@ -79,7 +79,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 func releaseRequest(name string, token uint64) *request {
 	r := &request{
 		op: "unlock " + shown(name), method: http.MethodDelete, path: lockPath(name), write: true,
-		decode: func(a *answer) error {
+		decode: func(a *response) error {
 			var doc struct {
 				Released bool `json:"released"`
 			}
@@ -97,9 +97,9 @@ func releaseRequest(name string, token uint64) *request {
 	return r
 }
 
-// giveBack releases, in the background, a lock that was acquired but not returned to the caller. If that fails,
+// releaseInBackground releases, in the background, a lock that was acquired but not returned to the caller. If that fails,
 // the lock expires after its TTL.
-func (c *Client) giveBack(name string, token uint64) {
+func (c *Client) releaseInBackground(name string, token uint64) {
 	c.undos.start(c.cfg.Timeout, func(ctx context.Context) { _ = c.run(ctx, releaseRequest(name, token)) })
 }
 
@@ -109,7 +109,7 @@ func (c *Client) keepLock(ctx context.Context, name string, token uint64, nodeTi
 		op: "keep alive " + shownLock(name), method: http.MethodPut, path: lockPath(name),
 		contentType: jsonType, body: fmt.Appendf(nil, "{\"token\":%d}\n", token),
 		write: true, idempotent: true, nodeTimeout: nodeTimeout,
-		decode: func(a *answer) error {
+		decode: func(a *response) error {
 			var doc holderJSON
 			if err := decodeJSON(a, &doc); err != nil {
 				return err

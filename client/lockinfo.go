@@ -43,7 +43,7 @@ func (c *Client) GetLock(ctx context.Context, name string, opts ...Freshness) (L
 		return LockInfo{}, e
 	}
 	var info LockInfo
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		var doc struct {
 			Queue   *[]holderJSON `json:"queue"`
 			Holder  *holderJSON   `json:"holder"`
@@ -94,7 +94,7 @@ func (c *Client) locks(ctx context.Context, prefix string, opts []Freshness, vis
 			r.query.add("cursor", cursor)
 		}
 		var page []LockInfo
-		r.decode = func(a *answer) error {
+		r.decode = func(a *response) error {
 			var doc struct {
 				Locks *[]struct {
 					Name    string      `json:"name"`

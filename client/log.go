@@ -56,7 +56,7 @@ func (c *Client) copyStream(r *request, n *node, s *stream, w io.Writer, progres
 	case out.err != nil:
 		return localFailure(r.op, "writing it", out.err)
 	}
-	e := r.brokenOff(n, err)
+	e := r.interrupted(n, err)
 	// A retry would append to the partial output.
 	e.noRetry = out.n > 0
 	return e

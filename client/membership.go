@@ -87,9 +87,9 @@ func (c *Client) TransferLeadership(ctx context.Context, to string) (leader stri
 	return doc.Leader, err
 }
 
-func (c *Client) changeMember(ctx context.Context, what, method, id, behind string) (changed, unknown bool, err error) {
+func (c *Client) changeMember(ctx context.Context, what, method, id, suffix string) (changed, unknown bool, err error) {
 	var doc adminjson.MemberChanged
-	err = c.changeMembers(ctx, what+strconv.Quote(id), method, membersPath+"/"+url.PathEscape(id)+behind, nil, &doc)
+	err = c.changeMembers(ctx, what+strconv.Quote(id), method, membersPath+"/"+url.PathEscape(id)+suffix, nil, &doc)
 	return doc.Changed, doc.UnknownMember, err
 }
 
@@ -97,8 +97,8 @@ func (c *Client) changeMembers(ctx context.Context, op, method, path string, bod
 	r := &request{
 		op: op, method: method, path: path, write: true, idempotent: true,
 		// A new voter must catch up first, which can be slow.
-		nodeTimeout: maxServerTimeout, checkEvery: maxCheckPause,
-		decode: func(a *answer) error { return decodeJSON(a, into) },
+		nodeTimeout: maxServerTimeout, checkInterval: maxCheckPause,
+		decode: func(a *response) error { return decodeJSON(a, into) },
 	}
 	if body != nil {
 		r.contentType, r.body = "application/json", body

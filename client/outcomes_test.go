@@ -13,7 +13,7 @@ import (
 
 // A token is replaced and revoked while a write is in flight. The write is applied at most once, and its
 // outcome is known only if the cluster reported it.
-func TestAWriteWhoseTokenIsReplaced(t *testing.T) {
+func TestWriteIsAppliedAtMostOnceAcrossTokenRotation(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		// lost means that the first attempt was applied but its response was lost. renamed means that the new
@@ -32,11 +32,11 @@ func TestAWriteWhoseTokenIsReplaced(t *testing.T) {
 			path := tokenFile(t, "old")
 			synctest.Test(t, func(t *testing.T) {
 				f := newFake()
-				s := over(f, func(r *http.Request, nth int, answer func() *http.Response) (*http.Response, error) {
+				s := over(f, func(r *http.Request, nth int, respond func() *http.Response) (*http.Response, error) {
 					batch := batchOf(r)
 					switch {
 					case nth == 2 && tt.lost: // the first request has opened the session
-						answer()
+						respond()
 						return nil, errCut
 					case r.Header.Get("Authorization") == "Bearer old":
 						writeToken(t, path, "next")
@@ -45,7 +45,7 @@ func TestAWriteWhoseTokenIsReplaced(t *testing.T) {
 						p := &trivetpb.Problem{Code: trivetpb.Code_PERMISSION_DENIED, Unknown: true}
 						return response(r, 200, protobufType, wire(&trivetpb.BatchResponse{Results: []*trivetpb.Result{{Problem: p}}})), nil
 					}
-					return answer(), nil
+					return respond(), nil
 				})
 				c, err := client.Open(t.Context(), client.Config{Endpoints: []string{"http://n1"}, Transport: s, DisableDiscovery: true, TokenFile: path})
 				require.NoError(t, err)
@@ -65,10 +65,10 @@ func TestAWriteWhoseTokenIsReplaced(t *testing.T) {
 
 // The cluster rejects an idempotency key that was first used under another token name. That does not reveal the
 // first request's outcome.
-func TestAnIdempotencyKeyOfAnotherNameProvesNothing(t *testing.T) {
+func TestKeyConflictAfterTokenRotationLeavesTheOutcomeUnknown(t *testing.T) {
 	path := tokenFile(t, "old")
 	synctest.Test(t, func(t *testing.T) {
-		s := &script{answer: func(r *http.Request, nth int) (*http.Response, error) {
+		s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {
 			switch {
 			case nth == 1:
 				return nil, errCut // after it was applied, maybe

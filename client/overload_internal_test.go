@@ -19,7 +19,7 @@ import (
 func openWithLatency(t *testing.T, n int, latency func(r *http.Request, calls int) time.Duration) *Client {
 	var mu sync.Mutex
 	cfg := Config{DisableDiscovery: true, Transport: roundTripper(func(r *http.Request) (*http.Response, error) {
-		calls, resp := answerGets(r)
+		calls, resp := respondToGets(r)
 		mu.Lock()
 		d := latency(r, calls)
 		mu.Unlock()
@@ -69,7 +69,7 @@ func TestABurstSucceedsRightAfterAnOutage(t *testing.T) {
 func openOverLimitedCluster(t *testing.T) *Client {
 	busy := make(chan struct{}, 1)
 	return openOver(t, func(r *http.Request) (*http.Response, error) {
-		calls, resp := answerGets(r)
+		calls, resp := respondToGets(r)
 		busy <- struct{}{}
 		time.Sleep(time.Duration(calls) * time.Millisecond)
 		<-busy

@@ -150,7 +150,7 @@ func (c *Client) Pools(ctx context.Context) ([]PoolInfo, error) {
 	var doc struct {
 		Pools *[]poolJSON `json:"pools"`
 	}
-	r := &request{op: "pools", method: http.MethodGet, path: poolsPath, decode: func(a *answer) error {
+	r := &request{op: "pools", method: http.MethodGet, path: poolsPath, decode: func(a *response) error {
 		doc.Pools = nil
 		if err := decodeJSON(a, &doc); err != nil {
 			return err
@@ -336,7 +336,7 @@ func (p *Pool) drainPart(ctx context.Context, id string, token uint64, wait time
 		r.query.add("wait", wait.String())
 		_, deadline := ctx.Deadline()
 		r.noTimeout, r.addedDeadline = true, !deadline
-		r.nodeTimeout, r.checkEvery = wait+writeTimeout, maxCheckPause
+		r.nodeTimeout, r.checkInterval = wait+writeTimeout, maxCheckPause
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, wait+p.c.cfg.Timeout)
 		defer cancel()

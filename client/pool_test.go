@@ -172,7 +172,7 @@ func waitingRequests(t testing.TB, endpoints []string) (n int) {
 }
 
 // A call that waits for a drain goes on waiting if its node fails.
-func TestDrainsOutliveNodes(t *testing.T) {
+func TestDrainWaitSurvivesMemberFailure(t *testing.T) {
 	cluster := trivettest.Start(t)
 	c, ctx := cluster.Client(), within(t)
 	pool := c.Pool("b")

@@ -15,7 +15,7 @@ import (
 )
 
 // If the response to a rejoin is lost, the instance does not mistake its own entry for another process.
-func TestARejoinSurvivesALostAnswer(t *testing.T) {
+func TestRejoinSurvivesALostResponse(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
@@ -63,7 +63,7 @@ func TestLeaveDoesNotRemoveTheReplacement(t *testing.T) {
 
 // Work in the background starts again if the instance was without contact to the cluster for a
 // while, and still owns the partition.
-func TestAssignedAfterAnOutage(t *testing.T) {
+func TestAssignedResumesAfterAnOutage(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		c, g := gated(t, cluster)

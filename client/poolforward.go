@@ -27,8 +27,8 @@ type forwarding struct {
 	decided atomic.Bool
 	// made is set once ReverseProxy has built the outgoing request.
 	made bool
-	// answer is set once the owner's response is accepted.
-	answer *http.Response
+	// response is set once the owner's response is accepted.
+	response *http.Response
 }
 
 // forward sends the request to the owner. It returns false if the request should be tried again.
@@ -48,12 +48,12 @@ func (t *routing) forward(owner poolOwner) bool {
 		routebody.Reject(t.w, f.streamed.Err())
 	case !f.made:
 		http.Error(t.w, "the request cannot be forwarded: "+err.Error(), http.StatusBadRequest)
-	case f.answer != nil && f.answer.Body == nil:
+	case f.response != nil && f.response.Body == nil:
 		// The caller disconnected during an upgrade. ReverseProxy has taken over both connections and closes
 		// them.
-	case f.answer != nil:
+	case f.response != nil:
 		// The upgrade failed before that takeover, and ReverseProxy leaves the owner's connection open.
-		_ = f.answer.Body.Close()
+		_ = f.response.Body.Close()
 		http.Error(t.w, "the connection could not be upgraded: "+err.Error(), http.StatusBadGateway)
 	case t.mayRepeat(err):
 		return false
@@ -146,7 +146,7 @@ func (f *forwarding) accept(a *http.Response) error {
 	if refused || !f.decided.CompareAndSwap(false, true) {
 		return errNotOwner
 	}
-	f.answer = a
+	f.response = a
 	header := f.w.Header()
 	if a.StatusCode == http.StatusSwitchingProtocols {
 		delete(header, "Connection")

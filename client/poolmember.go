@@ -264,7 +264,7 @@ func (m *PoolMember) interval() time.Duration {
 // renewed records a successful renewal and its response. The caller must hold mu.
 func (m *PoolMember) renewed(sent time.Time, doc *joinedJSON) {
 	m.confirmed, m.ttl = sent, time.Duration(doc.TTL)
-	m.recordAnswer(sent, doc)
+	m.recordResponse(sent, doc)
 }
 
 // watchInstance signals changes to this instance's partitions. It watches the instance's key, whose value
@@ -307,7 +307,7 @@ func (m *PoolMember) refresh(ctx context.Context) (renew bool) {
 		return true
 	}
 	m.renewNow = false
-	m.recordAnswer(asked, &doc)
+	m.recordResponse(asked, &doc)
 	return m.renewNow
 }
 

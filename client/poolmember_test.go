@@ -108,7 +108,7 @@ func TestPartitionsAreHandedOver(t *testing.T) {
 		require.Equal(t, 4, failed)
 
 		// One ownership ends with its context, the other is never done.
-		request, answered := context.WithCancel(ctx)
+		request, responded := context.WithCancel(ctx)
 		var mine []string
 		for _, key := range keys {
 			if own, ok := two.Owner(request, key); ok {
@@ -122,7 +122,7 @@ func TestPartitionsAreHandedOver(t *testing.T) {
 		left := make(chan error)
 		go func() { left <- two.Leave(ctx) }()
 		<-two.Leaving()
-		answered()
+		responded()
 		require.NoError(t, <-left)
 		require.Error(t, forgotten.Context().Err())
 		require.Greater(t, time.Since(began), 8*time.Second, "a handover")
@@ -184,7 +184,7 @@ func TestAnInstanceThatIsCutOffGivesUpItsPartitions(t *testing.T) {
 	}
 }
 
-func TestTwoInstancesWithOneAddress(t *testing.T) {
+func TestInstanceIsReplacedByAnotherAtItsAddress(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		ctx := t.Context()

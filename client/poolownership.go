@@ -229,9 +229,9 @@ func (m *PoolMember) releaseIfUnused(t *tenure) {
 	notify(m.releaseReady)
 }
 
-// recordAnswer updates the ownerships from a response. asked is the request's send time, so the response is at
+// recordResponse updates the ownerships from a response. asked is the request's send time, so the response is at
 // least that recent. Responses must be recorded in request order.
-func (m *PoolMember) recordAnswer(asked time.Time, doc *joinedJSON) {
+func (m *PoolMember) recordResponse(asked time.Time, doc *joinedJSON) {
 	m.handover, m.revision = time.Duration(doc.Handover), doc.revision
 	if doc.Count != len(m.parts) { // first response, or the pool was recreated
 		m.loseAll(errOwnershipLost)

@@ -12,13 +12,13 @@ import (
 
 // request returns a request for the pool's path followed by behind. Errors describe it as what, followed by
 // "pool NAME".
-func (p *Pool) request(what, method, behind string) *request {
-	return &request{op: what + " pool " + shown(p.name), method: method, path: poolsPath + "/" + escaped(p.name) + behind}
+func (p *Pool) request(what, method, suffix string) *request {
+	return &request{op: what + " pool " + shown(p.name), method: method, path: poolsPath + "/" + escaped(p.name) + suffix}
 }
 
 // write is like request, but adds an idempotency key so that the write is applied at most once.
-func (p *Pool) write(what, method, behind string) *request {
-	r := p.request(what, method, behind)
+func (p *Pool) write(what, method, suffix string) *request {
+	r := p.request(what, method, suffix)
 	r.write = true
 	_ = r.identify([]IdempotencyOption{WithIdempotencyKey(randomKey())}) // a random key is valid
 	return r
@@ -29,7 +29,7 @@ func (p *Pool) do(ctx context.Context, r *request, doc any, check func() error) 
 	if e := checkPoolName(r.op, p.name); e != nil {
 		return e
 	}
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		if err := decodeJSON(a, doc); err != nil {
 			return err
 		}

@@ -127,7 +127,7 @@ func (t *routing) serve() {
 			return
 		}
 		owner, changed := t.m.ownerOf(t.key)
-		if t.handOn(owner) {
+		if t.forwardOrReject(owner) {
 			return
 		}
 		select {
@@ -155,12 +155,12 @@ func (t *routing) serveAs(own *Ownership) {
 	t.next.ServeHTTP(t.w, r.WithContext(context.WithValue(own.Context(), ownershipKey{}, own)))
 }
 
-// handOn forwards or rejects a request that this instance cannot serve. It returns false if the request should
+// forwardOrReject forwards or rejects a request that this instance cannot serve. It returns false if the request should
 // wait for an ownership change.
 //
 // A former owner rejects a forwarded request, so that the sender tries the next owner. If the sender may be
 // unable to resend the body, the former owner forwards it instead, until it has left the pool.
-func (t *routing) handOn(owner poolOwner) bool {
+func (t *routing) forwardOrReject(owner poolOwner) bool {
 	from := t.r.Header.Get(routeHeader)
 	if from == "" {
 		return owner.address != "" && t.forward(owner)

@@ -96,13 +96,13 @@ func (in *routed) service(t *testing.T) http.HandlerFunc {
 		}
 		if r.URL.Query().Has("sum") {
 			if status, err := strconv.Atoi(r.URL.Query().Get("early")); err == nil {
-				answer := http.NewResponseController(w)
-				_ = answer.EnableFullDuplex()
+				rc := http.NewResponseController(w)
+				_ = rc.EnableFullDuplex()
 				if r.URL.Query().Has("length") {
 					w.Header().Set("Content-Length", fmt.Sprint(len(in.ID())+1+2*sha256.Size))
 				}
 				w.WriteHeader(status)
-				_ = answer.Flush()
+				_ = rc.Flush()
 			}
 			sum := sha256.New()
 			_, _ = io.Copy(sum, r.Body)
@@ -271,21 +271,21 @@ func TestRequestsFindTheirOwner(t *testing.T) {
 	// An owner hangs until it has lost the partition.
 	hangs := make(chan struct{})
 	two.hangs.Store(&hangs)
-	answer := make(chan int, 1)
+	statuses := make(chan int, 1)
 	go func() {
 		status, _ := one.post(t, theirs, "x", "Idempotency-Key", "k")
-		answer <- status
+		statuses <- status
 	}()
 	<-hangs
 	two.hangs.Store(nil)
 	require.NoError(t, p.Remove(t.Context(), two.ID()))
-	require.Equal(t, http.StatusOK, <-answer)
+	require.Equal(t, http.StatusOK, <-statuses)
 	require.Eventually(t, balanced, 20*time.Second, time.Millisecond)
 
 	// No request fails while an instance leaves under load.
 	var stop atomic.Bool
 	var wg sync.WaitGroup
-	answered := make(chan struct{}, 1)
+	responded := make(chan struct{}, 1)
 	for w := range 4 {
 		wg.Go(func() {
 			for i := w; !stop.Load(); i++ {
@@ -300,18 +300,18 @@ func TestRequestsFindTheirOwner(t *testing.T) {
 					t.Errorf("status %d: %s", resp.StatusCode, body)
 				}
 				select {
-				case answered <- struct{}{}:
+				case responded <- struct{}{}:
 				default:
 				}
 			}
 		})
 	}
-	<-answered
+	<-responded
 	require.NoError(t, two.Drain(t.Context()))
 	require.NoError(t, two.server.Shutdown(context.Background()))
 	require.NoError(t, two.Leave(t.Context()))
 	for range 20 {
-		<-answered
+		<-responded
 	}
 	stop.Store(true)
 	wg.Wait()
@@ -377,7 +377,7 @@ func TestLongBodyFollowsItsPartition(t *testing.T) {
 	}
 }
 
-func TestForwardingChangesNeitherRequestNorAnswer(t *testing.T) {
+func TestForwardingPreservesRequestAndResponse(t *testing.T) {
 	one, two, key := twoRouted(t)
 	long := make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(long)
@@ -435,7 +435,7 @@ func (in *routed) send(t *testing.T, line string, header ...string) (*http.Respo
 	return http.ReadResponse(bufio.NewReader(conn), nil)
 }
 
-func TestAnAnswerThatIsEncodedTwiceSaysSo(t *testing.T) {
+func TestDoublyEncodedResponseListsBothEncodings(t *testing.T) {
 	one, _, key := twoRouted(t)
 	resp, err := one.send(t, "GET /?encode&key="+key)
 	require.NoError(t, err)
@@ -445,8 +445,8 @@ func TestAnAnswerThatIsEncodedTwiceSaysSo(t *testing.T) {
 func TestAnUpgradeIsForwardedOnce(t *testing.T) {
 	one, two, key := twoRouted(t)
 	served := two.served.Load()
-	upgrade := func(answer string) *http.Response {
-		req, err := http.NewRequestWithContext(t.Context(), "GET", one.url+"/?upgrade="+answer+"&key="+key, nil)
+	upgrade := func(mode string) *http.Response {
+		req, err := http.NewRequestWithContext(t.Context(), "GET", one.url+"/?upgrade="+mode+"&key="+key, nil)
 		require.NoError(t, err)
 		req.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"echo"}}
 		resp, err := http.DefaultClient.Do(req)
@@ -477,7 +477,7 @@ func TestAnUpgradeIsForwardedOnce(t *testing.T) {
 }
 
 // A caller that sends Expect gets one "100 Continue", and only if the owner wants the body.
-func TestTheOwnerAnswersExpectContinue(t *testing.T) {
+func TestOwnerDecidesExpectContinue(t *testing.T) {
 	client.WaitForContinue(t, time.Hour)
 	one, _, key := twoRouted(t)
 	for _, c := range []struct {
@@ -508,7 +508,7 @@ func TestTheOwnerAnswersExpectContinue(t *testing.T) {
 	}
 }
 
-func TestAnOwnerMayAnswerBeforeItReads(t *testing.T) {
+func TestOwnerMayRespondBeforeReadingTheBody(t *testing.T) {
 	one, two, key := twoRouted(t)
 	body := make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
@@ -549,7 +549,7 @@ func TestAnOwnerMayAnswerBeforeItReads(t *testing.T) {
 	}
 }
 
-func TestABodyPastTheServicesLimitIsNotTheOwnersFault(t *testing.T) {
+func TestOversizedBodyIsNotReportedAsAGatewayError(t *testing.T) {
 	one, _, key := twoRouted(t)
 	status, text := one.post(t, key, strings.Repeat("x", 2<<20+1))
 	require.Equal(t, http.StatusRequestEntityTooLarge, status, text)

@@ -209,13 +209,13 @@ func (it *rawItem) whole(a *arena, keysOnly bool) Item {
 // Minimum encoded sizes of a valid item and event, including tag and length. They bound preallocation, so that
 // a malformed frame cannot take more than a small multiple of its size in memory.
 const (
-	leastItem  = 2 + 3 + 3*2
-	leastEvent = 2 + 2 + 3 + 2
+	minItemSize  = 2 + 3 + 3*2
+	minEventSize = 2 + 2 + 3 + 2
 )
 
 // protoItems decodes the n items of b that have the field number in. b must be well-formed.
 func protoItems(b []byte, in, n int) ([]Item, error) {
-	items := make([]Item, 0, min(n, len(b)/leastItem))
+	items := make([]Item, 0, min(n, len(b)/minItemSize))
 	var mem arena
 	// An estimate for the keys is enough: more is allocated when it is needed.
 	mem.room(n*32, len(b))
@@ -286,7 +286,7 @@ func protoEvents(b []byte, n int) ([]Event, error) {
 	if n == 0 {
 		return nil, missing("events")
 	}
-	events := make([]Event, 0, min(n, len(b)/leastEvent))
+	events := make([]Event, 0, min(n, len(b)/minEventSize))
 	var mem arena
 	for len(b) > 0 {
 		field, _, data, rest, _ := protoField(b)

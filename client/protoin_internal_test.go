@@ -127,13 +127,13 @@ func requirePage(t *testing.T, want []*trivetpb.Item, p *listPage) {
 
 // Items that are announced but do not arrive take at most a few times the memory of the data that
 // did arrive.
-func TestAnnouncedSizesTakeNoMemory(t *testing.T) {
+func TestDeclaredSizesDoNotDriveAllocation(t *testing.T) {
 	const n = 1 << 20
 	item := []byte{1<<3 | 2, 1, 'k', 3 << 3, 1, 4 << 3, 1, 5 << 3, 1}
 	one := append([]byte{4<<3 | 2, byte(len(item))}, item...)
-	require.Len(t, one, leastItem)
+	require.Len(t, one, minItemSize)
 	event := []byte{3<<3 | 2, 7, 1<<3 | 2, 5, 1<<3 | 2, 1, 'k', 4 << 3, 1}
-	require.Len(t, event, leastEvent)
+	require.Len(t, event, minEventSize)
 	_, err := protoFrame(append([]byte{1 << 3, byte(trivetpb.WatchFrame_ITEMS), 2 << 3, 1}, bytes.Repeat(one, 3)...))
 	require.NoError(t, err)
 	_, err = protoFrame(append([]byte{1 << 3, byte(trivetpb.WatchFrame_CHANGE), 2 << 3, 1}, event...))

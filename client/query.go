@@ -83,7 +83,7 @@ func (c *Client) QueryPage(ctx context.Context, index string, q Query, opts ...F
 	r.path, r.contentType, r.reusesBody, r.direct = r.path+"/query", jsonType, true, true
 	r.addHeader("Accept", protobufType+", "+jsonType+";q=0.5")
 	var page Page[Item]
-	r.decode = func(a *answer) (err error) {
+	r.decode = func(a *response) (err error) {
 		if page, err = queryPageOf(a); err == nil && page.Next != "" && len(page.Items) == 0 {
 			return errors.New("empty page before the end of the results")
 		}
@@ -126,7 +126,7 @@ func (q Query) encode() ([]byte, error) {
 	}{q.Equal, bounds[0], bounds[1], bounds[2], bounds[3], q.Prefix, q.Reverse, min(q.Limit, pageItems), q.After, q.In, q.Offset, q.Count})
 }
 
-func queryPageOf(a *answer) (Page[Item], error) {
+func queryPageOf(a *response) (Page[Item], error) {
 	if a.mediaType == protobufType {
 		p, err := protoPage(a.body, false)
 		if err != nil {

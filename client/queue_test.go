@@ -157,7 +157,7 @@ func TestAJobOutlivesItsWorker(t *testing.T) {
 	require.NoError(t, job.Done(ctx))
 }
 
-func TestQueuesRefuseWhatCannotBe(t *testing.T) {
+func TestQueuesRejectInvalidArguments(t *testing.T) {
 	ctx := within(t)
 	c := open(t, client.Config{Endpoints: endpoints(t)})
 	for _, name := range []string{"", "a/b"} {
@@ -179,7 +179,7 @@ func TestQueuesRefuseWhatCannotBe(t *testing.T) {
 }
 
 // If a waiter abandons its claim, the job goes to the next waiter. TryTake never waits.
-func TestAJobIsNotLostWithWhoGaveUp(t *testing.T) {
+func TestJobSurvivesACanceledReceiver(t *testing.T) {
 	ctx := within(t)
 	c := open(t, client.Config{Endpoints: endpoints(t)})
 	q := c.Queue(t.Name())

@@ -27,7 +27,7 @@ func (q *Queue) Stats(ctx context.Context, opts ...Freshness) (QueueStats, error
 func (q *Queue) Info(ctx context.Context, opts ...Freshness) (QueueInfo, error) {
 	r := &request{op: "status of queue " + shown(q.name), method: http.MethodGet, path: q.path()}
 	var info QueueInfo
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		var doc queueJSON
 		if err := decodeJSON(a, &doc); err != nil {
 			return err
@@ -88,7 +88,7 @@ func (c *Client) queuePage(ctx context.Context, cursor string, opts []Freshness)
 	if cursor != "" {
 		r.query.add("cursor", cursor)
 	}
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		page = queuesJSON{}
 		if err := decodeJSON(a, &page); err != nil {
 			return err

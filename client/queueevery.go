@@ -104,7 +104,7 @@ func (q *Queue) enqueuePeriod(ctx context.Context, op string, period time.Durati
 func (q *Queue) readSchedule(ctx context.Context, op string) (item Item, now int64, err error) {
 	key := schedulesPrefix + q.name
 	r := &request{op: op, method: http.MethodGet, path: keyPath(key), header: http.Header{"Accept": {octetStream}}}
-	r.decode = func(a *answer) (err error) {
+	r.decode = func(a *response) (err error) {
 		now = 0
 		if remaining, err := strconv.ParseInt(a.header.Get("Trivet-Remaining"), 10, 64); err == nil {
 			now = scheduleEnd.UnixMilli() - remaining

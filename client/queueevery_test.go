@@ -123,8 +123,8 @@ func TestEveryContinuesAScheduleWithoutAnExpiry(t *testing.T) {
 	})
 }
 
-func TestEveryEndsWhenItCannotWork(t *testing.T) {
-	r := newClosedRealm(t, 1)
+func TestEveryReturnsOnPermanentErrors(t *testing.T) {
+	r := newSecuredRealm(t, 1)
 	secret, err := CreateOrdersToken(within(t), open(t, r.config()))
 	require.NoError(t, err)
 	cfg := r.config()

@@ -62,7 +62,7 @@ func (q *Queue) Job(ctx context.Context, id string, opts ...Freshness) (JobInfo,
 		return JobInfo{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "the job ID is empty")
 	}
 	var doc jobInfoJSON
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		doc = jobInfoJSON{}
 		if err := decodeJSON(a, &doc); err != nil || doc.State != "" {
 			return err
@@ -89,7 +89,7 @@ func (q *Queue) Jobs(ctx context.Context, state JobState, opts ...Freshness) ite
 			if r.query.add("state", string(state)); page.Next != "" {
 				r.query.add("cursor", page.Next)
 			}
-			r.decode = func(a *answer) error {
+			r.decode = func(a *response) error {
 				page = jobsJSON{}
 				if err := decodeJSON(a, &page); err != nil || page.Jobs != nil {
 					return err

@@ -356,7 +356,7 @@ func (r *receiver) poll(ctx context.Context, wait time.Duration) ([]*Job, error)
 	// A repeated poll can only cost a job one attempt, which is better than failing the worker.
 	req := &request{
 		op: r.op, method: http.MethodPost, path: r.q.path() + "/receive", contentType: jsonType, write: true, idempotent: true,
-		noTimeout: true, longPoll: true, nodeTimeout: wait + pollGrace, checkEvery: maxCheckPause, noUpgradeWait: r.skipSuspects,
+		noTimeout: true, longPoll: true, nodeTimeout: wait + pollGrace, checkInterval: maxCheckPause, noUpgradeWait: r.skipSuspects,
 	}
 	body := struct {
 		Limit        int    `json:"limit"`
@@ -374,7 +374,7 @@ func (r *receiver) poll(ctx context.Context, wait time.Duration) ([]*Job, error)
 		return r.q.c.exchange(ctx, n, req, min(timeLeft(ctx), timeout))
 	}
 	var jobs []*trivetpb.Job
-	req.decode = func(a *answer) (err error) {
+	req.decode = func(a *response) (err error) {
 		jobs, err = jobsOf(a)
 		return err
 	}
@@ -389,7 +389,7 @@ func (r *receiver) poll(ctx context.Context, wait time.Duration) ([]*Job, error)
 	return r.received(time.Now(), jobs)
 }
 
-func jobsOf(a *answer) (jobs []*trivetpb.Job, _ error) {
+func jobsOf(a *response) (jobs []*trivetpb.Job, _ error) {
 	var doc struct {
 		Jobs *[]struct {
 			ID, Receipt, Value, Group string

@@ -238,7 +238,7 @@ func TestWorkSpendsOneRequestPerJobAndNoWriteWhenIdle(t *testing.T) {
 	})
 }
 
-func TestAJobThatCrashesItsProcessDiesAlone(t *testing.T) {
+func TestCrashingJobDoesNotDeadLetterOthers(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		q := c.Queue("q")
 		for _, value := range []string{"a", "poison", "b", "c"} {

@@ -80,7 +80,7 @@ func TestAWriteThatIsCanceledBetweenTwoSessionsIsNotSent(t *testing.T) {
 }
 
 // Its ticket has the old session. If it were sent in the new one, Resolve would say that it was not applied although it was.
-func TestAWriteThatIsCanceledRightBeforeItMovesIsNotSent(t *testing.T) {
+func TestWriteCanceledBeforeItsSeqIsReassignedIsNotSent(t *testing.T) {
 	w := newMovingWrite(t)
 	old := w.session
 	canceled := w.cancel(context.Canceled)

@@ -16,7 +16,7 @@ import (
 
 // A running client follows a cluster that is recovered from one member. Its reads, caches and watches show the
 // recovered state, although the revisions that they knew are gone.
-func TestARecoveryOfTheCluster(t *testing.T) {
+func TestClientFollowsAClusterRecovery(t *testing.T) {
 	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		ctx := t.Context()
@@ -135,11 +135,11 @@ func TestIDsAreNotReusedAfterARecovery(t *testing.T) {
 
 // If all nodes belong to another cluster that was not recovered from the client's own, a call fails
 // at once, and the error says what to do.
-func TestAnswersOfAnotherClusterAreRefused(t *testing.T) {
+func TestResponsesFromAnotherClusterAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, id, from := newFake(), "c1", ""
-		s := over(f, func(r *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
-			resp := answer()
+		s := over(f, func(r *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
+			resp := respond()
 			resp.Header.Set("Trivet-Cluster", id)
 			if from != "" {
 				resp.Header.Set("Trivet-Recovered-From", from)
@@ -170,7 +170,7 @@ func TestAnswersOfAnotherClusterAreRefused(t *testing.T) {
 
 // A recovery may undo a handover. The former owner must then serve the partition again, with a
 // fencing token above that of the lost owner.
-func TestARecoveryThatUndoesAHandover(t *testing.T) {
+func TestOwnerResumesAfterARecoveryUndoesAHandover(t *testing.T) {
 	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		survivor := (cluster.Leader() + 1) % 3

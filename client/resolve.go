@@ -138,19 +138,19 @@ func (c *Client) Resolve(ctx context.Context, err error) (Resolution, error) {
 	t := failed.ticket
 	defer t.recordIn(&c.caches)
 	op := "resolve " + (&call{kind: t.kind, key: t.key, keys: t.keys}).name()
-	if res, e := t.answer(op, failed.Node); e != nil || res != nil {
+	if res, e := t.resolution(op, failed.Node); e != nil || res != nil {
 		return res.or(), e.orNil()
 	}
 	result, tl, node, e := c.probe(ctx, op, t)
 	if e != nil {
-		if res, unknown := t.answer(op, failed.Node); unknown == nil && res != nil {
+		if res, unknown := t.resolution(op, failed.Node); unknown == nil && res != nil {
 			return *res, nil // the write's own response arrived meanwhile
 		}
 		return Resolution{}, e
 	}
 	t.setOutcome(op, node, tl, result)
 	t.session.release(t)
-	res, e := t.answer(op, node)
+	res, e := t.resolution(op, node)
 	return res.or(), e.orNil()
 }
 
@@ -169,8 +169,8 @@ func (e *Error) orNil() error {
 	return e
 }
 
-// answer returns the write's resolution, an error if it is lost, or nil, nil if a probe is needed.
-func (t *ticket) answer(op, node string) (*Resolution, *Error) {
+// resolution returns the write's resolution, an error if it is lost, or nil, nil if a probe is needed.
+func (t *ticket) resolution(op, node string) (*Resolution, *Error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
@@ -196,7 +196,7 @@ func (t *ticket) setOutcome(op, node string, tl *timeline, result *trivetpb.Resu
 	}
 	t.known = true
 	switch p := result.Problem; {
-	case t.isProbeAnswer(result):
+	case t.isProbeResult(result):
 	case p != nil:
 		t.err = (&request{op: op, write: true}).errorOfProblem(p, node)
 	default:
@@ -252,8 +252,8 @@ func (t *ticket) probe() *trivetpb.Op {
 	}}}
 }
 
-// isProbeAnswer reports whether the result is the probe's own.
-func (t *ticket) isProbeAnswer(result *trivetpb.Result) bool {
+// isProbeResult reports whether the result is the probe's own.
+func (t *ticket) isProbeResult(result *trivetpb.Result) bool {
 	if t.kind == txnCall {
 		return result.GetProblem().GetCode() == trivetpb.Code_PRECONDITION_FAILED
 	}
@@ -278,7 +278,7 @@ func (c *Client) probe(ctx context.Context, op string, t *ticket) (result *trive
 		kept: &t.session.credential,
 	}
 	var refused *Error
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		refused = nil
 		var resp trivetpb.BatchResponse
 		if a.mediaType != protobufType || resp.UnmarshalVT(a.body) != nil || len(resp.Results) != 1 {
@@ -287,7 +287,7 @@ func (c *Client) probe(ctx context.Context, op string, t *ticket) (result *trive
 		from = a.header.Get("Trivet-Node")
 		result = resp.Results[0]
 		a.timeline.noteRevision(max(resp.Revision, result.Revision))
-		if p := result.Problem; p != nil && !result.Replayed && !t.isProbeAnswer(result) {
+		if p := result.Problem; p != nil && !result.Replayed && !t.isProbeResult(result) {
 			refused = r.errorOfProblem(p, from) // the probe itself was rejected
 			c.noteRefusal(r, refused)
 			// The write's outcome is still unknown.

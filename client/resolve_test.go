@@ -40,16 +40,16 @@ func TestResolve(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					f, cut := newFake(), true
 					var late *http.Request
-					s := over(f, func(r *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
+					s := over(f, func(r *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
 						if !cut {
-							return answer(), nil
+							return respond(), nil
 						}
 						late = r.Clone(context.Background())
 						body, _ := io.ReadAll(r.Body)
 						late.Body = io.NopCloser(strings.NewReader(string(body)))
 						r.Body = io.NopCloser(strings.NewReader(string(body)))
 						if applied {
-							answer()
+							respond()
 						}
 						return nil, errCut
 					})
@@ -93,7 +93,7 @@ func TestResolve(t *testing.T) {
 						want = 1
 					}
 					require.Equal(t, want, f.applied["x"])
-					f.answer(late) // it was on its way all the time
+					f.respond(late) // it was on its way all the time
 					require.Equal(t, want, f.applied["x"])
 
 					// Now its seq is acknowledged, because its batch has ended.
@@ -112,7 +112,7 @@ func TestResolve(t *testing.T) {
 }
 
 // If the response arrives after the call was canceled, Resolve need not contact the cluster.
-func TestALateAnswerResolvesAWrite(t *testing.T) {
+func TestLateResponseResolvesAWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
 		s, letGo := hold(f, 1)
@@ -134,21 +134,21 @@ func TestALateAnswerResolvesAWrite(t *testing.T) {
 
 // A transaction that arrives after Resolve gets the probe's cached result. That is a failed precondition, which
 // must not become the transaction's error.
-func TestATxnThatArrivesAfterResolve(t *testing.T) {
+func TestTxnArrivingAfterResolveIsNotApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, asked, told := newFake(), make(chan struct{}), make(chan struct{})
 		var arrived atomic.Bool
-		s := over(f, func(_ *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
+		s := over(f, func(_ *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
 			if !arrived.Swap(true) {
 				<-asked
-				resp := answer()
+				resp := respond()
 				close(told)
 				return resp, nil
 			}
-			resp := answer()
+			resp := respond()
 			close(asked)
 			<-told
-			time.Sleep(10 * time.Millisecond) // so that the other answer arrives first
+			time.Sleep(10 * time.Millisecond) // so that the other response arrives first
 			return resp, nil
 		})
 		c := s.open(t, "n1", "n2")

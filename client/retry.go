@@ -106,7 +106,7 @@ func (c *Client) run(ctx context.Context, r *request) error {
 	}
 	for round := 0; ; round++ {
 		var asked time.Duration
-		otherNodes, answered, otherClusters := false, false, true
+		otherNodes, responded, otherClusters := false, false, true
 		var gone *Error   // from a member that has compacted its log
 		var tooSlow *node // a shared node is listed repeatedly, but the request may just need more time
 	nodes:
@@ -143,11 +143,11 @@ func (c *Client) run(ctx context.Context, r *request) error {
 			}
 			// A write that was never sent spent its time connecting, not waiting at a member.
 			waited := r.longPoll && time.Since(began) > readTimeout/2 && !(r.write && e.unsent())
-			if waited || time.Since(began) > 2*timeout || errors.Is(e, errElsewhere) {
+			if waited || time.Since(began) > 2*timeout || errors.Is(e, errFailover) {
 				*served = time.Now()
 			}
 			past.add(r, e)
-			answered = answered || e.Status != 0
+			responded = responded || e.Status != 0
 			otherClusters = otherClusters && e.Code == codeWrongCluster
 			if r.onFailure != nil {
 				r.onFailure(e)
@@ -175,7 +175,7 @@ func (c *Client) run(ctx context.Context, r *request) error {
 		if gone != nil {
 			return past.error(gone) // no reachable member has the entries
 		}
-		if !otherNodes || otherClusters || (r.bestEffort && !answered) {
+		if !otherNodes || otherClusters || (r.bestEffort && !responded) {
 			// Another round would not help.
 			return r.failure(ctx, past.last, &past)
 		}
@@ -214,24 +214,24 @@ type attemptLog struct {
 // add records a failed attempt.
 func (c *attemptLog) add(r *request, e *Error) {
 	c.attempts++
-	if r.identified && finalProblems[e.Code] && e.Outcome == NotApplied && !r.keyOfAnotherName(e) {
+	if r.identified && finalProblems[e.Code] && e.Outcome == NotApplied && !r.keyOwnedByOldToken(e) {
 		c.unknown = false
 	} else if e.Outcome == Unknown {
 		c.unknown = true
 	}
-	c.last = moreTelling(c.last, e)
+	c.last = moreInformative(c.last, e)
 }
 
-// keyOfAnotherName reports whether an idempotency key conflict may be with this same write, sent earlier under
+// keyOwnedByOldToken reports whether an idempotency key conflict may be with this same write, sent earlier under
 // a token that has since been rejected. Such an error does not settle earlier attempts.
-func (r *request) keyOfAnotherName(e *Error) bool {
+func (r *request) keyOwnedByOldToken(e *Error) bool {
 	return e.Code == "idempotency_key_reused" && r.kept != nil && r.kept.replaced.Load()
 }
 
-// moreTelling returns the more informative of two failures, of which e is the later. From most to least
+// moreInformative returns the more informative of two failures, of which e is the later. From most to least
 // informative: an error response, no response, an expired deadline, and a demand for HTTPS, which the client
 // handles itself.
-func moreTelling(last, e *Error) *Error {
+func moreInformative(last, e *Error) *Error {
 	if last != nil && last.Code != e.Code {
 		switch codeHTTPSRequired {
 		case last.Code:

@@ -22,11 +22,11 @@ import (
 
 // script is a Transport for virtual time, in which one function responds for all members.
 type script struct {
-	mu     sync.Mutex
-	start  time.Time
-	asked  []string // such as "GET n1", without discovery, health checks and sessions; see methodOf
-	at     []time.Duration
-	answer func(r *http.Request, nth int) (*http.Response, error)
+	mu      sync.Mutex
+	start   time.Time
+	asked   []string // such as "GET n1", without discovery, health checks and sessions; see methodOf
+	at      []time.Duration
+	respond func(r *http.Request, nth int) (*http.Response, error)
 	// sessions passes session requests to that function too.
 	sessions bool
 	// plain makes writes go without a session.
@@ -59,20 +59,20 @@ func (s *script) RoundTrip(r *http.Request) (*http.Response, error) {
 	s.asked = append(s.asked, methodOf(r)+" "+r.URL.Host)
 	s.at = append(s.at, time.Since(s.start))
 	nth := len(s.asked)
-	answer := s.answer
+	respond := s.respond
 	s.mu.Unlock()
 	if r.Body != nil {
 		body, _ := io.ReadAll(r.Body)
 		r.Body = io.NopCloser(bytes.NewReader(body))
 	}
-	return answer(r, nth)
+	return respond(r, nth)
 }
 
 // now replaces the function that responds to requests.
-func (s *script) now(answer func(r *http.Request, nth int) (*http.Response, error)) {
+func (s *script) now(respond func(r *http.Request, nth int) (*http.Response, error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.answer = answer
+	s.respond = respond
 }
 
 // count returns how many requests have come.
@@ -136,9 +136,9 @@ func (s *script) open(t *testing.T, hosts ...string) *client.Client {
 	return c
 }
 
-func TestAnOverloadedNodeIsAskedAgainAfterRetryAfter(t *testing.T) {
+func TestOverloadedMemberIsRetriedAfterRetryAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &script{answer: func(r *http.Request, nth int) (*http.Response, error) {
+		s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {
 			if nth < 3 {
 				return refusal(r, 429, "overloaded", "2")
 			}
@@ -157,7 +157,7 @@ func TestAnOverloadedNodeIsAskedAgainAfterRetryAfter(t *testing.T) {
 
 		// Another node may be less busy, so a read is tried there.
 		s.asked, s.at = nil, nil
-		s.answer = func(r *http.Request, nth int) (*http.Response, error) {
+		s.respond = func(r *http.Request, nth int) (*http.Response, error) {
 			if nth == 1 {
 				return refusal(r, 429, "overloaded", "2")
 			}
@@ -168,7 +168,7 @@ func TestAnOverloadedNodeIsAskedAgainAfterRetryAfter(t *testing.T) {
 		require.Equal(t, s.at[0], s.at[1])
 
 		// If the time that the node asked for is longer than the call has, the call fails at once.
-		s.answer = func(r *http.Request, nth int) (*http.Response, error) { return refusal(r, 429, "overloaded", "2") }
+		s.respond = func(r *http.Request, nth int) (*http.Response, error) { return refusal(r, 429, "overloaded", "2") }
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		began := time.Now()
@@ -181,7 +181,7 @@ func TestAnOverloadedNodeIsAskedAgainAfterRetryAfter(t *testing.T) {
 // Without a quorum, the error reports the missing leader, not the dead members.
 func TestAMissingLeaderIsReportedBeforeADeadNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &script{answer: func(r *http.Request, nth int) (*http.Response, error) {
+		s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {
 			if r.URL.Host == "n1" {
 				return refusal(r, 503, "no_leader", "1")
 			}
@@ -198,9 +198,9 @@ func TestAMissingLeaderIsReportedBeforeADeadNode(t *testing.T) {
 	})
 }
 
-func TestPausesGrowUntilTheContextEnds(t *testing.T) {
+func TestBackoffGrowsUntilTheContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &script{answer: func(r *http.Request, nth int) (*http.Response, error) {
+		s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {
 			return refusal(r, 503, "no_leader", "1")
 		}}
 		c := s.open(t, "n1", "n2", "n3")
@@ -231,7 +231,7 @@ func TestPausesGrowUntilTheContextEnds(t *testing.T) {
 func TestACallLeavesANodeThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &script{}
-		s.answer = func(r *http.Request, nth int) (*http.Response, error) {
+		s.respond = func(r *http.Request, nth int) (*http.Response, error) {
 			if r.URL.Host == "n1" {
 				<-r.Context().Done()
 				return nil, r.Context().Err()
@@ -263,10 +263,10 @@ func TestACallLeavesANodeThatHangs(t *testing.T) {
 }
 
 // The member's timeout must end before the caller's deadline.
-func TestTheNodeGetsLessTimeThanTheCallerHas(t *testing.T) {
+func TestServerTimeoutIsShorterThanTheDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var timeout string
-		s := &script{answer: func(r *http.Request, nth int) (*http.Response, error) {
+		s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {
 			timeout = r.URL.Query().Get("timeout")
 			return done(r)
 		}}
@@ -315,9 +315,9 @@ func TestOnlyDialErrorsOfATransportProveThatNothingWasSent(t *testing.T) {
 			{&net.OpError{Op: "dial", Err: errors.New("refused")}, client.NotApplied, 2},
 			{&net.OpError{Op: "write", Err: errors.New("broken pipe")}, client.Unknown, 1},
 			{io.ErrUnexpectedEOF, client.Unknown, 1},
-			{nil, client.Unknown, 1}, // neither answer nor error
+			{nil, client.Unknown, 1}, // neither response nor error
 		} {
-			s := &script{plain: true, answer: func(*http.Request, int) (*http.Response, error) { return nil, tt.err }}
+			s := &script{plain: true, respond: func(*http.Request, int) (*http.Response, error) { return nil, tt.err }}
 			c := s.open(t, "n1")
 			_, err := c.Put(t.Context(), "k", nil)
 			requireError(t, err, tt.outcome, client.ErrUnavailable)
@@ -347,7 +347,7 @@ func TestMembersAreRefreshed(t *testing.T) {
 		tell := func(text string) { mu.Lock(); doc = text; mu.Unlock() }
 		s := &script{
 			members: func(string) string { mu.Lock(); defer mu.Unlock(); return doc },
-			answer:  func(r *http.Request, _ int) (*http.Response, error) { return done(r) },
+			respond: func(r *http.Request, _ int) (*http.Response, error) { return done(r) },
 		}
 		c := s.open(t, "seed")
 		defer c.Close()
@@ -380,7 +380,7 @@ func TestMembersAreRefreshed(t *testing.T) {
 		// The leader is gone. The call that finds out goes to another node, and later calls know
 		// the new leader.
 		tell(cluster("n1", "n1", "n2"))
-		s.answer = func(r *http.Request, _ int) (*http.Response, error) {
+		s.respond = func(r *http.Request, _ int) (*http.Response, error) {
 			if r.URL.Host == "n3" {
 				return nil, &net.OpError{Op: "dial", Err: errors.New("refused")}
 			}
@@ -391,7 +391,7 @@ func TestMembersAreRefreshed(t *testing.T) {
 		require.Equal(t, "PUT n1", put())
 
 		// All members are gone: the endpoints are the last resort.
-		s.answer = func(r *http.Request, _ int) (*http.Response, error) {
+		s.respond = func(r *http.Request, _ int) (*http.Response, error) {
 			if r.URL.Host != "seed" {
 				return nil, &net.OpError{Op: "dial", Err: errors.New("refused")}
 			}

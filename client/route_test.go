@@ -14,17 +14,17 @@ import (
 
 // The client ignores a node of another cluster among its endpoints, and a write that was sent there
 // has done nothing.
-func TestAnEndpointOfAnotherCluster(t *testing.T) {
+func TestEndpointOfAnotherClusterIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, others := newFake(), newFake()
 		others.opened = 100
 		s := &script{sessions: true}
-		s.answer = func(r *http.Request, _ int) (*http.Response, error) {
+		s.respond = func(r *http.Request, _ int) (*http.Response, error) {
 			f, cluster := ours, "c1"
 			if r.URL.Host == "n2" {
 				f, cluster = others, "c2"
 			}
-			resp := f.answer(r)
+			resp := f.respond(r)
 			resp.Header.Set("Trivet-Cluster", cluster)
 			return resp, nil
 		}
@@ -50,13 +50,13 @@ func TestAnEndpointOfAnotherCluster(t *testing.T) {
 }
 
 // Reads weaker than linearizable name the revision that the client has seen.
-func TestWeakReadsAreNotBehindEarlierAnswers(t *testing.T) {
+func TestWeakReadsAreMonotonic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, query := newFake(), ""
-		s := over(f, func(r *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
+		s := over(f, func(r *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
 			query = r.URL.RawQuery
 			query = query[:max(0, strings.LastIndex(query, "timeout=")-1)]
-			return answer(), nil
+			return respond(), nil
 		})
 		c := s.open(t, "n1")
 		defer c.Close()

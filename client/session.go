@@ -230,9 +230,9 @@ func (s *session) sinceContact() time.Duration {
 	return max(time.Since(s.contact), time.Now().Round(0).Sub(s.contact.Round(0)))
 }
 
-// noRoomForAnswer reports whether a write was rejected because its session's result cache is full. It must
+// resultCacheFull reports whether a write was rejected because its session's result cache is full. It must
 // match the detail, because the same code reports full queues, for which a new session would not help.
-func (e *Error) noRoomForAnswer() bool {
+func (e *Error) resultCacheFull() bool {
 	return e.Code == "overloaded" && strings.HasPrefix(e.Detail, "the answers of session ")
 }
 
@@ -408,7 +408,7 @@ func (c *Client) openSession(ctx context.Context, failed func(*Error)) (*session
 	r := &request{
 		op: openSessionOp, method: http.MethodPost, path: sessionsPath, contentType: jsonType,
 		body: fmt.Appendf(nil, "{\"ttl\":%q}\n", sessionTTL), write: true, idempotent: true, noOverloadWait: true, onFailure: failed,
-		decode: func(a *answer) error {
+		decode: func(a *response) error {
 			var doc struct {
 				Session uint64       `json:"session"`
 				TTL     durationJSON `json:"ttl"`
@@ -555,7 +555,7 @@ func sessionRequest(method string, s *session) *request {
 	return &request{
 		op: "session", method: method, path: sessionsPath + "/" + strconv.FormatUint(s.id, 10), write: true, idempotent: true,
 		kept: &s.credential,
-		decode: func(a *answer) error {
+		decode: func(a *response) error {
 			if a.mediaType != jsonType || !json.Valid(a.body) {
 				return errNotJSON
 			}

@@ -24,18 +24,18 @@ var errCut = errors.New("the connection was cut")
 
 // over returns a script for the fake cluster. spoil gets each batch and its response, and may drop the
 // response.
-func over(f *fake, spoil func(r *http.Request, nth int, answer func() *http.Response) (*http.Response, error)) *script {
-	return &script{sessions: true, answer: func(r *http.Request, nth int) (*http.Response, error) {
+func over(f *fake, spoil func(r *http.Request, nth int, respond func() *http.Response) (*http.Response, error)) *script {
+	return &script{sessions: true, respond: func(r *http.Request, nth int) (*http.Response, error) {
 		if spoil != nil && r.URL.Path == "/v1/batch" {
-			return spoil(r, nth, func() *http.Response { return f.answer(r) })
+			return spoil(r, nth, func() *http.Response { return f.respond(r) })
 		}
-		return f.answer(r), nil
+		return f.respond(r), nil
 	}}
 }
 
 // After a lost response, a write is retried with the same seq. Every kind of write is applied once and returns
 // its original result.
-func TestAWriteWhoseAnswerIsLostTakesEffectOnce(t *testing.T) {
+func TestWriteWithALostResponseIsAppliedOnce(t *testing.T) {
 	for name, write := range map[string]func(context.Context, *client.Client) error{
 		"put":    func(ctx context.Context, c *client.Client) error { _, err := c.Put(ctx, "x", []byte("v")); return err },
 		"delete": func(ctx context.Context, c *client.Client) error { _, err := c.Delete(ctx, "x"); return err },
@@ -54,8 +54,8 @@ func TestAWriteWhoseAnswerIsLostTakesEffectOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f, lost := newFake(), 0
-				s := over(f, func(r *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
-					resp := answer()
+				s := over(f, func(r *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
+					resp := respond()
 					if lost++; lost <= 5 {
 						if lost%2 == 0 { // a node that hangs after it has done its work
 							<-r.Context().Done()
@@ -78,7 +78,7 @@ func TestAWriteWhoseAnswerIsLostTakesEffectOnce(t *testing.T) {
 func hold(f *fake, n int) (*script, chan struct{}) {
 	letGo := make(chan struct{})
 	var mu sync.Mutex
-	return over(f, func(r *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
+	return over(f, func(r *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
 		mu.Lock()
 		n--
 		held := n >= 0
@@ -90,7 +90,7 @@ func hold(f *fake, n int) (*script, chan struct{}) {
 				return nil, r.Context().Err()
 			}
 		}
-		return answer(), nil
+		return respond(), nil
 	}), letGo
 }
 
@@ -99,12 +99,12 @@ func hold(f *fake, n int) (*script, chan struct{}) {
 func TestAWriteOfUnknownOutcomeDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, cut := newFake(), true
-		s := over(f, func(_ *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
+		s := over(f, func(_ *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
 			if cut {
-				answer()
+				respond()
 				return nil, errCut
 			}
-			return answer(), nil
+			return respond(), nil
 		})
 		c := s.open(t, "n1")
 		defer c.Close()
@@ -159,14 +159,14 @@ func TestNewWritesSurviveAnExpiredSession(t *testing.T) {
 func TestSessionsLastAsLongAsTheyAreNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, cut, kept := newFake(), false, 0
-		s := over(f, func(_ *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
+		s := over(f, func(_ *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
 			if cut {
 				return nil, errCut
 			}
-			return answer(), nil
+			return respond(), nil
 		})
-		inner := s.answer
-		s.answer = func(r *http.Request, nth int) (*http.Response, error) {
+		inner := s.respond
+		s.respond = func(r *http.Request, nth int) (*http.Response, error) {
 			if strings.HasPrefix(r.URL.Path, "/v1/sessions/") && r.Method == http.MethodPut {
 				kept++
 			}
@@ -213,17 +213,17 @@ func TestSessionsLastAsLongAsTheyAreNeeded(t *testing.T) {
 
 // If the cluster has no room for a session, writes go without one: they are applied, and repeated
 // only if they were certainly not applied.
-func TestWritesGoOnWithoutASession(t *testing.T) {
+func TestWritesProceedWithoutASession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, cut := newFake(), false
-		s := over(f, func(_ *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
+		s := over(f, func(_ *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
 			if cut {
 				return nil, errCut
 			}
-			return answer(), nil
+			return respond(), nil
 		})
-		inner := s.answer
-		s.answer = func(r *http.Request, nth int) (*http.Response, error) {
+		inner := s.respond
+		s.respond = func(r *http.Request, nth int) (*http.Response, error) {
 			if r.URL.Path == "/v1/sessions" {
 				return refusal(r, 429, "overloaded", "1")
 			}
@@ -247,8 +247,8 @@ func TestWritesGoOnWithoutASession(t *testing.T) {
 // do later writes go without a session because of that.
 func TestAWriteWithoutAnOpenSessionIsNotApplied(t *testing.T) {
 	for _, tt := range []struct {
-		name   string
-		answer func(*http.Request) (*http.Response, error)
+		name    string
+		respond func(*http.Request) (*http.Response, error)
 	}{
 		{"the answer is lost", func(*http.Request) (*http.Response, error) { return nil, errCut }},
 		{"504", func(r *http.Request) (*http.Response, error) { return refusal(r, 504, "timeout", "") }},
@@ -263,10 +263,10 @@ func TestAWriteWithoutAnOpenSessionIsNotApplied(t *testing.T) {
 					f := newFake()
 					var good atomic.Bool
 					s := over(f, nil)
-					inner := s.answer
-					s.answer = func(r *http.Request, nth int) (*http.Response, error) {
+					inner := s.respond
+					s.respond = func(r *http.Request, nth int) (*http.Response, error) {
 						if !good.Load() && r.URL.Path == "/v1/sessions" {
-							return tt.answer(r)
+							return tt.respond(r)
 						}
 						return inner(r, nth)
 					}
@@ -296,11 +296,11 @@ func TestAWriteWithoutAnOpenSessionIsNotApplied(t *testing.T) {
 }
 
 // A write in a request of its own has its seq in a header, and is repeated with the same one.
-func TestAWriteOutsideABatchIsRepeatedWithItsSeq(t *testing.T) {
+func TestWriteOutsideABatchIsRetriedWithItsSeq(t *testing.T) {
 	large := make([]byte, 1<<20+1)
 	for name, tt := range map[string]struct {
-		do     func(ctx context.Context, c *client.Client) error
-		answer string
+		do   func(ctx context.Context, c *client.Client) error
+		body string
 	}{
 		"large put": {func(ctx context.Context, c *client.Client) error { _, err := c.Put(ctx, "k", large); return err }, putBody},
 		"grant": {func(ctx context.Context, c *client.Client) error {
@@ -316,14 +316,14 @@ func TestAWriteOutsideABatchIsRepeatedWithItsSeq(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var identities []string
 				cut := true
-				s := &script{answer: func(r *http.Request, nth int) (*http.Response, error) {
+				s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {
 					if id := r.Header.Get("Trivet-Session"); id != "" {
 						identities = append(identities, id)
 					}
 					if cut && nth%3 != 0 {
 						return nil, errCut
 					}
-					return response(r, 200, "application/json", tt.answer), nil
+					return response(r, 200, "application/json", tt.body), nil
 				}}
 				c := s.open(t, "n1", "n2")
 				defer c.Close()
@@ -352,7 +352,7 @@ func TestAWriteOutsideABatchIsRepeatedWithItsSeq(t *testing.T) {
 }
 
 // Close does not wait for a cluster that is gone.
-func TestCloseWithoutACluster(t *testing.T) {
+func TestCloseDoesNotWaitForAnUnreachableCluster(t *testing.T) {
 	for name, tt := range map[string]struct {
 		gone func(r *http.Request) (*http.Response, error)
 		call bool // a call has failed before

@@ -19,10 +19,10 @@ import (
 // While an earlier write blocks the ack, the cluster caches all later results of the session. Large results
 // fill the session long before its seqs run out.
 
-// fillingWrites is the number of largeAnswer calls that overfill a session.
+// fillingWrites is the number of largeResult calls that overfill a session.
 const fillingWrites = store.MaxSessionAnswerBytes/store.DefaultMaxValueBytes + 2
 
-// withLargeValue runs a test with a client set up for largeAnswer, and checks how often that write was applied.
+// withLargeValue runs a test with a client set up for largeResult, and checks how often that write was applied.
 func withLargeValue(t *testing.T, writes int, test func(*testing.T, *trivettest.Cluster, *client.Client)) {
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		c := cluster.Client()
@@ -35,7 +35,7 @@ func withLargeValue(t *testing.T, writes int, test func(*testing.T, *trivettest.
 	})
 }
 
-func largeAnswer(t *testing.T, c *client.Client) {
+func largeResult(t *testing.T, c *client.Client) {
 	_, err := c.Txn().Then(client.OpAdd("n", 1), client.OpGet("large")).Commit(t.Context())
 	assert.NoError(t, err)
 }
@@ -57,7 +57,7 @@ func failedWrite(t *testing.T, cluster *trivettest.Cluster, c *client.Client, fa
 	return err
 }
 
-func TestLargeAnswersBehindAnUnknownWriteDelayNoOther(t *testing.T) {
+func TestLargeResultsAfterAnUnknownWriteDoNotBlockWrites(t *testing.T) {
 	t.Parallel()
 	for name, callers := range map[string]int{"one by one": 1, "in one batch": fillingWrites} {
 		t.Run(name, func(t *testing.T) {
@@ -67,7 +67,7 @@ func TestLargeAnswersBehindAnUnknownWriteDelayNoOther(t *testing.T) {
 				for range callers {
 					wg.Go(func() {
 						for range fillingWrites / callers {
-							largeAnswer(t, c)
+							largeResult(t, c)
 						}
 					})
 				}
@@ -82,12 +82,12 @@ func TestLargeAnswersBehindAnUnknownWriteDelayNoOther(t *testing.T) {
 
 // A write that never arrived can be resolved despite large results, as long as its session has room for the
 // probe's result.
-func TestAWriteThatNeverArrivedIsResolvedBehindLargeAnswers(t *testing.T) {
+func TestLostWriteIsResolvedDespiteLargeResults(t *testing.T) {
 	t.Parallel()
 	withLargeValue(t, fillingWrites, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		unknown := failedWrite(t, cluster, c, trivettest.LoseRequest())
 		for range fillingWrites {
-			largeAnswer(t, c)
+			largeResult(t, c)
 		}
 		resolved, err := c.Resolve(t.Context(), unknown)
 		require.NoError(t, err)
@@ -96,15 +96,15 @@ func TestAWriteThatNeverArrivedIsResolvedBehindLargeAnswers(t *testing.T) {
 }
 
 // The slow write finds the session full, and its own seq blocks the ack.
-func TestLargeAnswersBehindASlowWriteDelayNoOther(t *testing.T) {
+func TestLargeResultsAfterASlowWriteDoNotBlockWrites(t *testing.T) {
 	t.Parallel()
 	withLargeValue(t, 1+fillingWrites, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		cluster.Fail(trivettest.AnyMember, trivettest.Delay(300*time.Millisecond))
 		var slow sync.WaitGroup
-		slow.Go(func() { largeAnswer(t, c) })
+		slow.Go(func() { largeResult(t, c) })
 		time.Sleep(50 * time.Millisecond) // virtual
 		for range fillingWrites {
-			largeAnswer(t, c)
+			largeResult(t, c)
 		}
 		slow.Wait()
 	})
@@ -112,7 +112,7 @@ func TestLargeAnswersBehindASlowWriteDelayNoOther(t *testing.T) {
 
 // One client's full sessions do not exhaust the cluster's result cache. The latest unknown write can still be
 // resolved.
-func TestLargeAnswersOfFullSessionsAreGivenUp(t *testing.T) {
+func TestOlderFullSessionsAreClosed(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const sessions = store.MaxAnswerBytes/store.MaxSessionAnswerBytes + 1
@@ -121,7 +121,7 @@ func TestLargeAnswersOfFullSessionsAreGivenUp(t *testing.T) {
 		for range sessions {
 			unknown = append(unknown, unknownWrite(t, cluster, c))
 			for range fillingWrites {
-				largeAnswer(t, c)
+				largeResult(t, c)
 			}
 		}
 		_, err := c.Resolve(t.Context(), unknown[0])

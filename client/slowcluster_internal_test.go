@@ -107,7 +107,7 @@ func TestALongPollSurvivesABalancerThatDropsHealthChecks(t *testing.T) {
 				return responseWith(200, jsonType, "{}")
 			})
 		}))
-		require.NoError(t, c.do(ctx, &request{method: http.MethodGet, path: "/v1/wait", checkEvery: time.Second, decode: func(*answer) error { return nil }}))
+		require.NoError(t, c.do(ctx, &request{method: http.MethodGet, path: "/v1/wait", checkInterval: time.Second, decode: func(*response) error { return nil }}))
 		require.Less(t, told, timeLeft(ctx), "the member must respond before the caller gives up")
 	})
 }
@@ -170,7 +170,7 @@ func TestALimitOnTheRequestSizeIsRemembered(t *testing.T) {
 				refused.Add(1)
 				return problemWith(413, "too_large"), nil
 			}
-			_, resp := answerGets(r)
+			_, resp := respondToGets(r)
 			return resp, nil
 		})
 		defer c.Close()

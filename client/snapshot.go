@@ -79,7 +79,7 @@ func (c *Client) SnapshotRestore(ctx context.Context, file io.ReadSeeker, progre
 	r := &request{
 		op: op, method: http.MethodPut, path: snapshotPath, contentType: octetStream, write: true, noTimeout: true, runsCallerCode: true,
 		upload: &upload{file: file, start: start, size: end - start, progress: progress},
-		decode: func(a *answer) error {
+		decode: func(a *response) error {
 			var doc struct {
 				Revision uint64  `json:"revision"`
 				Keys     *uint64 `json:"keys"`

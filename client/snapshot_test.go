@@ -114,11 +114,11 @@ const octets = "application/octet-stream"
 
 // If a snapshot breaks off after a part was written, it does not start again: the new one would
 // come after that part.
-func TestASnapshotThatBreaksOff(t *testing.T) {
+func TestInterruptedSnapshotIsNotRestarted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		connections := []string{"", "half a", "never"}
 		s := &script{}
-		s.answer = func(r *http.Request, nth int) (*http.Response, error) {
+		s.respond = func(r *http.Request, nth int) (*http.Response, error) {
 			if nth == 1 {
 				return nil, errors.New("nobody is there")
 			}
@@ -164,19 +164,19 @@ type broken struct{}
 func (broken) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
 // A restore is tried at another node as long as no node can have got the complete file.
-func TestARestoreThatMayBeAppliedIsNotRepeated(t *testing.T) {
+func TestRestoreWithUnknownOutcomeIsNotRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const file = "0123456789"
 		done := `{"revision":9,"keys":1,"bytes":5,"leases":0}`
 		var bodies []string
-		var answers []func(r *http.Request) (*http.Response, error)
+		var handlers []func(r *http.Request) (*http.Response, error)
 		s := transportFunc(func(r *http.Request) (*http.Response, error) {
 			if r.URL.Path == "/readyz" {
 				return response(r, 200, "text/plain", "ready"), nil
 			}
-			answer := answers[0]
-			answers = answers[1:]
-			return answer(r)
+			respond := handlers[0]
+			handlers = handlers[1:]
+			return respond(r)
 		})
 		takes := func(bytes int64, then func(r *http.Request) (*http.Response, error)) func(r *http.Request) (*http.Response, error) {
 			return func(r *http.Request) (*http.Response, error) {
@@ -196,7 +196,7 @@ func TestARestoreThatMayBeAppliedIsNotRepeated(t *testing.T) {
 		c, err := client.Open(t.Context(), client.Config{Transport: s, DisableDiscovery: true})
 		require.NoError(t, err)
 		defer c.Close()
-		answers = append(answers, takes(0, breaks), takes(4, breaks), takes(4, hangs), takes(10, refuses), takes(10, succeeds))
+		handlers = append(handlers, takes(0, breaks), takes(4, breaks), takes(4, hangs), takes(10, refuses), takes(10, succeeds))
 		began := time.Now()
 		result, err := c.SnapshotRestore(t.Context(), strings.NewReader(file), nil)
 		require.NoError(t, err)
@@ -204,30 +204,30 @@ func TestARestoreThatMayBeAppliedIsNotRepeated(t *testing.T) {
 		require.Equal(t, []string{"", "0123", "0123", file, file}, bodies)
 		require.GreaterOrEqual(t, time.Since(began), time.Minute)
 
-		answers = append(answers, takes(10, breaks))
+		handlers = append(handlers, takes(10, breaks))
 		_, err = c.SnapshotRestore(t.Context(), strings.NewReader(file), nil)
 		requireError(t, err, client.Unknown, client.ErrUnavailable)
-		require.Empty(t, answers)
+		require.Empty(t, handlers)
 
-		answers = append(answers, takes(10, hangs))
+		handlers = append(handlers, takes(10, hangs))
 		began = time.Now()
 		_, err = c.SnapshotRestore(t.Context(), strings.NewReader(file), nil)
 		requireError(t, err, client.Unknown, client.ErrUnavailable)
 		require.Equal(t, 5*time.Minute, time.Since(began))
 
-		answers = append(answers, takes(10, hangs))
+		handlers = append(handlers, takes(10, hangs))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err = c.SnapshotRestore(ctx, strings.NewReader(file), nil)
 		requireError(t, err, client.Unknown, context.DeadlineExceeded)
 
 		// A file that cannot be read.
-		answers = append(answers, func(r *http.Request) (*http.Response, error) {
+		handlers = append(handlers, func(r *http.Request) (*http.Response, error) {
 			_, err := io.Copy(io.Discard, r.Body)
 			return nil, err
 		})
 		_, err = c.SnapshotRestore(t.Context(), &failing{n: 5}, nil)
 		require.Equal(t, "local_failure", requireError(t, err, client.NotApplied, errDisk).Code)
-		require.Empty(t, answers)
+		require.Empty(t, handlers)
 	})
 }

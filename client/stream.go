@@ -40,7 +40,7 @@ var errIdle = errors.New("timed out waiting for data")
 func (c *Client) openStream(ctx context.Context, n *node, r *request, timeout, idle time.Duration, mediaType string) (*stream, *Error) {
 	left := timeLeft(ctx)
 	if ctx.Err() != nil || left <= 0 {
-		return nil, r.noAnswer(n, true, context.DeadlineExceeded)
+		return nil, r.noResponse(n, true, context.DeadlineExceeded)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(c.ctx, func() { cancel(ErrClosed) })
@@ -79,7 +79,7 @@ func (c *Client) refusesStream(n *node, r *request, resp *http.Response, mediaTy
 		return nil
 	}
 	whole := *r
-	whole.decode = func(*answer) error {
+	whole.decode = func(*response) error {
 		return fmt.Errorf("expected a %s stream with a length or chunked encoding", mediaType)
 	}
 	return c.receive(&whole, n, resp)
@@ -90,9 +90,9 @@ func mediaTypeOf(resp *http.Response) string {
 	return mediaType
 }
 
-// brokenOff is the error of a stream that ended too early.
-func (r *request) brokenOff(n *node, err error) *Error {
-	e := r.noAnswer(n, false, err)
+// interrupted is the error of a stream that ended too early.
+func (r *request) interrupted(n *node, err error) *Error {
+	e := r.noResponse(n, false, err)
 	e.Detail = "response was interrupted: " + err.Error()
 	return e
 }
@@ -102,7 +102,7 @@ func (s *stream) Read(p []byte) (int, error) {
 	s.timer.Reset(s.idle)
 	n, err := s.body.Read(p)
 	s.timer.Stop()
-	if cause := context.Cause(s.ctx); err != nil && err != io.EOF && (cause == errIdle || cause == errElsewhere) {
+	if cause := context.Cause(s.ctx); err != nil && err != io.EOF && (cause == errIdle || cause == errFailover) {
 		err = cause
 	}
 	return n, err
@@ -274,7 +274,7 @@ func (c *Client) sendStream(ctx context.Context, n *node, r *request, left time.
 func (c *Client) sendOverHTTP2(ctx context.Context, n *node, r *request, left time.Duration) (*http.Response, *Error) {
 	done, err := c.streams.turn(ctx, n)
 	if err != nil {
-		return nil, r.noAnswer(n, true, err)
+		return nil, r.noResponse(n, true, err)
 	}
 	defer done()
 	if !c.triesHTTP2(n) { // another watch has found out meanwhile
@@ -283,14 +283,14 @@ func (c *Client) sendOverHTTP2(ctx context.Context, n *node, r *request, left ti
 	proven := n.HTTP2.Load() == http2Proven
 	began := time.Now()
 	trial, cancel := context.WithCancelCause(ctx)
-	answered := func() bool { return true }
+	responded := func() bool { return true }
 	if !proven {
 		// A proxy may hang on HTTP/2, so reserve half the time for HTTP/1.1.
-		answered = time.AfterFunc(left/2, func() { cancel(errSlow) }).Stop
+		responded = time.AfterFunc(left/2, func() { cancel(errSlow) }).Stop
 	}
 	trial = httptrace.WithClientTrace(trial, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { r.sharedConn = info.Conn }})
 	resp, err := c.streams.transport.RoundTrip(c.httpRequest(trial, n, r, h1.NewBody(nil), left))
-	if err == nil && answered() {
+	if err == nil && responded() {
 		n.HTTP2.Store(http2Proven)
 		c.noteResponder(n, r, resp)
 		resp.Body = &closingBody{resp.Body, func() { cancel(nil) }}
@@ -309,7 +309,7 @@ func (c *Client) sendOverHTTP2(ctx context.Context, n *node, r *request, left ti
 		if context.Cause(ctx) == errSlow {
 			err = errSlow
 		}
-		return nil, r.noAnswer(n, true, err)
+		return nil, r.noResponse(n, true, err)
 	}
 	resp, e := c.send(ctx, n, r, left)
 	if e == nil {

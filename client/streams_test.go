@@ -46,7 +46,7 @@ func watchOne(ctx context.Context, t *testing.T, c *client.Client, key, value st
 }
 
 // A thousand watches of different keys need one connection to each node.
-func TestAThousandWatchesOfAClient(t *testing.T) {
+func TestThousandWatchesShareConnections(t *testing.T) {
 	longtest.Skip(t)
 	c := open(t, client.Config{Endpoints: endpoints(t)})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // with the race detector, on a busy machine
@@ -74,7 +74,7 @@ func TestAThousandWatchesOfAClient(t *testing.T) {
 }
 
 // If a proxy in front of a node does not speak HTTP/2, watches use HTTP/1.1.
-func TestWatchesThroughAProxyWithoutHTTP2(t *testing.T) {
+func TestWatchesFallBackToHTTP1BehindAProxy(t *testing.T) {
 	target, err := url.Parse(endpoints(t)[0])
 	require.NoError(t, err)
 	proxy := httputil.NewSingleHostReverseProxy(target)
@@ -89,7 +89,7 @@ func TestWatchesThroughAProxyWithoutHTTP2(t *testing.T) {
 			checkPlainWatches(t, srv.URL)
 		})
 	}
-	for name, answer := range map[string]string{
+	for name, raw := range map[string]string{
 		"one that hangs up":         "",
 		"one that is silent":        "silent",
 		"one that answers as HTTP":  "HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnection: close\r\n\r\n",
@@ -107,7 +107,7 @@ func TestWatchesThroughAProxyWithoutHTTP2(t *testing.T) {
 					if err != nil {
 						return
 					}
-					serving.Go(func() { relay(nc, target.Host, answer) })
+					serving.Go(func() { relay(nc, target.Host, raw) })
 				}
 			})
 			checkPlainWatches(t, "http://"+l.Addr().String())
@@ -117,15 +117,15 @@ func TestWatchesThroughAProxyWithoutHTTP2(t *testing.T) {
 
 // relay forwards a connection that starts with an HTTP/1.1 request. Any other connection gets the given
 // reaction.
-func relay(nc net.Conn, to, answer string) {
+func relay(nc net.Conn, to, raw string) {
 	defer nc.Close()
 	head := make([]byte, 4)
 	if _, err := io.ReadFull(nc, head); err != nil {
 		return
 	}
 	if string(head) == "PRI " {
-		if answer != "silent" {
-			_, _ = io.WriteString(nc, answer)
+		if raw != "silent" {
+			_, _ = io.WriteString(nc, raw)
 			return
 		}
 		_, _ = io.Copy(io.Discard, nc) // until the client closes it

@@ -20,7 +20,7 @@ import (
 
 // Whatever is wrong between the client's TLS and a node's, every call fails at once and says what to do.
 // Nothing was applied.
-func TestErrorsOfTLSSayWhatToDo(t *testing.T) {
+func TestTLSErrorsSayWhatToDo(t *testing.T) {
 	ca, err := certs.NewAuthority(time.Now().Add(-1000 * 24 * time.Hour))
 	require.NoError(t, err)
 	start := func(names []string, signed time.Time, change func(*tls.Config)) string {

@@ -129,7 +129,7 @@ func (c *Client) createToken(ctx context.Context, t NewToken, credential credent
 	}
 	r := &request{op: op, method: http.MethodPost, path: tokensPath, write: true, wantsSession: true, kind: otherCall, key: op}
 	r.setJSON(doc)
-	r.decode = func(a *answer) (err error) {
+	r.decode = func(a *response) (err error) {
 		created, err = tokenOf(a)
 		return err
 	}
@@ -147,7 +147,7 @@ func (c *Client) Tokens(ctx context.Context, opts ...Freshness) ([]Token, error)
 		return nil, e
 	}
 	var tokens []Token
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		var doc struct {
 			Tokens *[]tokenJSON `json:"tokens"`
 		}
@@ -178,7 +178,7 @@ func (c *Client) Tokens(ctx context.Context, opts ...Freshness) ([]Token, error)
 func (c *Client) TokenSelf(ctx context.Context) (Token, error) {
 	r := &request{op: "own token", method: http.MethodGet, path: tokensPath + "/self"}
 	var own Token
-	r.decode = func(a *answer) (err error) {
+	r.decode = func(a *response) (err error) {
 		own, err = tokenOf(a)
 		return err
 	}
@@ -200,7 +200,7 @@ func (c *Client) TokenRevoke(ctx context.Context, id string) error {
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "missing token ID")
 	}
 	r := &request{op: op, method: http.MethodDelete, path: tokensPath + "/" + url.PathEscape(id), write: true, wantsSession: true, kind: otherCall, key: op}
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		var doc struct {
 			Revoked bool `json:"revoked"`
 		}
@@ -318,7 +318,7 @@ func (j *tokenJSON) token() (Token, error) {
 	return t, nil
 }
 
-func tokenOf(a *answer) (Token, error) {
+func tokenOf(a *response) (Token, error) {
 	var doc tokenJSON
 	if err := decodeJSON(a, &doc); err != nil {
 		return Token{}, err

@@ -13,7 +13,7 @@ func errorOfCall[T any](_ T, err error) error { return err }
 
 func TestNamedRulesGrantNoMoreThanTheyName(t *testing.T) {
 	t.Parallel()
-	r, ctx := newClosedRealm(t, 1), within(t)
+	r, ctx := newSecuredRealm(t, 1), within(t)
 	admin := open(t, r.config())
 	write := func(kind client.RuleKind, prefix string) client.TokenRule {
 		return client.TokenRule{Of: kind, Prefix: prefix, Right: client.RightWrite}

@@ -88,7 +88,7 @@ func (t *Txn) commit(ctx context.Context, p *params) (TxnResult, error) {
 		return TxnResult{}, refusal(op, trivetpb.Code_BAD_REQUEST, "freshness options require a read-only transaction without guards")
 	}
 	if p.hasIdempotencyKey {
-		return t.commitAlone(ctx, write, p)
+		return t.commitUnbatched(ctx, write, p)
 	}
 	a := t.c.newCall(txnCall, write)
 	fresh, e := p.freshness(a.name, t.c.Revision())

@@ -11,7 +11,7 @@ import (
 )
 
 // A Txn has the same results in a batch and, with an idempotency key, as a JSON document.
-func TestTxnsInATxn(t *testing.T) {
+func TestNestedTxnResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := trivettest.Start(t, trivettest.InMemory()).Client()
 		ctx := t.Context()
@@ -65,7 +65,7 @@ func TestTxnsInATxn(t *testing.T) {
 }
 
 // What an inner transaction wrote is seen by the next read of a cache.
-func TestWritesOfATxnInATxn(t *testing.T) {
+func TestNestedTxnWritesAreVisibleToTheNextRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := trivettest.Start(t, trivettest.InMemory())
 		c := cluster.Client()

@@ -151,7 +151,7 @@ func TestViewsSurviveFaults(t *testing.T) {
 
 // If no node can be reached, or there is no time, the errors say so and name the key. A session
 // that has expired while the process was suspended is replaced.
-func TestViewsWithoutAClusterOrWithoutTime(t *testing.T) {
+func TestViewErrorsOnOutageAndTimeout(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {

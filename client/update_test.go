@@ -28,7 +28,7 @@ func TestAnUpdateOfTooManyKeysNamesTheLimit(t *testing.T) {
 	require.EqualValues(t, 512, requireError(t, err, client.NotApplied, client.ErrTooLarge).Limit)
 }
 
-func TestAnUpdateReadsAndWritesAsManyKeysAsItMay(t *testing.T) {
+func TestUpdateWorksAtItsKeyLimit(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	_, err := c.Update(ctx, func(tx *client.Tx) error {
 		for i := range 512 {

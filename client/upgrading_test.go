@@ -17,7 +17,7 @@ import (
 
 // In its first second a new cluster does not know yet what its members support. Even then it
 // accepts a ttl of years.
-func TestLongTTLsInANewCluster(t *testing.T) {
+func TestNewClusterAcceptsLongTTLs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := trivettest.Start(t, trivettest.InMemory()).Client()
 		var wg sync.WaitGroup
@@ -44,9 +44,9 @@ func TestARefusedTTLDelaysNoOtherWrite(t *testing.T) {
 			}
 			return nil
 		}
-		s := &script{answer: func(r *http.Request, _ int) (*http.Response, error) {
+		s := &script{respond: func(r *http.Request, _ int) (*http.Response, error) {
 			time.Sleep(time.Millisecond)
-			return f.answer(r), nil
+			return f.respond(r), nil
 		}}
 		c := s.open(t, "n1")
 		var wg sync.WaitGroup

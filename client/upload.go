@@ -25,9 +25,9 @@ type upload struct {
 const (
 	// uploadIdle is how long a node may go without accepting more of the body.
 	uploadIdle = time.Minute
-	// uploadAnswerTimeout is how long the member may take after receiving the whole body, which the cluster
+	// uploadResponseTimeout is how long the member may take after receiving the whole body, which the cluster
 	// must verify and decode.
-	uploadAnswerTimeout = 5 * time.Minute
+	uploadResponseTimeout = 5 * time.Minute
 )
 
 // errShrunk means that the file ended before its expected size.
@@ -66,7 +66,7 @@ func (u *upload) Read(p []byte) (int, error) {
 		return n, err
 	}
 	if u.n == u.size {
-		u.stall.Reset(uploadAnswerTimeout + time.Duration(u.size>>30)*time.Minute) // and a minute per GiB
+		u.stall.Reset(uploadResponseTimeout + time.Duration(u.size>>30)*time.Minute) // and a minute per GiB
 	} else {
 		u.stall.Reset(uploadIdle)
 	}

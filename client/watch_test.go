@@ -27,7 +27,7 @@ type watchScript struct {
 
 func newWatchScript(t *testing.T, connections ...string) *watchScript {
 	s := &watchScript{}
-	s.answer = func(r *http.Request, nth int) (*http.Response, error) {
+	s.respond = func(r *http.Request, nth int) (*http.Response, error) {
 		q := r.URL.Query()
 		q.Del("timeout")
 		s.queries = append(s.queries, q.Encode())
@@ -290,7 +290,7 @@ func TestAWatchLeavesASilentNode(t *testing.T) {
 	})
 }
 
-func TestAWatchEnds(t *testing.T) {
+func TestWatchTerminationConditions(t *testing.T) {
 	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		ends := func(c *client.Client, ctx context.Context, keys client.KeyRange, options ...client.WatchOption) (last error) {

@@ -29,7 +29,7 @@ type opening struct {
 
 func (o *opening) run(ctx context.Context, c *Client, timeout time.Duration) {
 	if err := c.runTracked(func() { o.s, o.e = c.openStream(ctx, o.n, o.r, timeout, watchIdle, protobufType) }); err != nil {
-		o.e = o.r.noAnswer(o.n, true, err)
+		o.e = o.r.noResponse(o.n, true, err)
 	}
 }
 

@@ -63,8 +63,8 @@ type watch struct {
 type ending int
 
 const (
-	// brokeOff means that an open stream failed.
-	brokeOff ending = iota
+	// streamFailed means that an open stream failed.
+	streamFailed ending = iota
 	// notOpened means that the stream could not be opened.
 	notOpened
 	// stopped means that the caller stopped iterating.
@@ -191,7 +191,7 @@ func (w *watch) request() *request {
 }
 
 // follow reads the frames of one node and gives them to visit. There is an error only with
-// brokeOff and notOpened.
+// streamFailed and notOpened.
 //
 // Close waits for connecting and reading, both of which end with the client, but not for visit,
 // which may be what calls Close.
@@ -201,17 +201,17 @@ func (w *watch) follow(ctx context.Context, o *opening, visit func(WatchFrame) b
 		return o.e, notOpened
 	}
 	n, r, s := o.n, o.r, o.s
-	defer w.c.members.Monitor(n, &failover.Wait{Member: s.header.Get("Trivet-Node"), Every: maxCheckPause, Move: func() { s.abort(errElsewhere) }})()
+	defer w.c.members.Monitor(n, &failover.Wait{Member: s.header.Get("Trivet-Node"), Every: maxCheckPause, Move: func() { s.abort(errFailover) }})()
 	if w.timeline == nil {
 		w.timeline = s.timeline
 	} else if w.timeline != s.timeline {
-		return r.brokenOff(n, errOtherTimeline), brokeOff
+		return r.interrupted(n, errOtherTimeline), streamFailed
 	}
 	if w.next == 0 && !w.initial {
 		// Pin the start revision, so that a failover misses no change.
 		now, err := strconv.ParseUint(s.header.Get("Trivet-Revision"), 10, 64)
 		if err != nil {
-			return w.badFrame(r, n, s, errors.New("the header Trivet-Revision is missing or malformed")), brokeOff
+			return w.badFrame(r, n, s, errors.New("the header Trivet-Revision is missing or malformed")), streamFailed
 		}
 		w.next = now + 1
 	}
@@ -227,7 +227,7 @@ func (w *watch) follow(ctx context.Context, o *opening, visit func(WatchFrame) b
 				w.beforeRead(ctx)
 			}
 			if cerr := w.c.runTracked(func() { f, err = in.next() }); cerr != nil {
-				return r.noAnswer(n, true, cerr), brokeOff
+				return r.noResponse(n, true, cerr), streamFailed
 			}
 		}
 		var senseless *frameError
@@ -236,18 +236,18 @@ func (w *watch) follow(ctx context.Context, o *opening, visit func(WatchFrame) b
 			e := r.newError(true)
 			e.Code, e.Detail, e.Node = trivetpb.Code_TOO_LARGE.Info().Name, "a frame is larger than MaxResponseBytes", n.URL
 			e.Limit = uint64(in.limit)
-			return e, brokeOff
+			return e, streamFailed
 		case errors.As(err, &senseless):
-			return w.badFrame(r, n, s, senseless.err), brokeOff
+			return w.badFrame(r, n, s, senseless.err), streamFailed
 		case err != nil:
 			if ctx.Err() != nil {
 				err = ctx.Err()
 			}
-			return r.brokenOff(n, err), brokeOff
+			return r.interrupted(n, err), streamFailed
 		case f.kind == wireError:
 			e := r.errorOfProblem(f.problem, nodeName(n, s.header))
 			w.c.noteRefusal(r, e)
-			return e, brokeOff
+			return e, streamFailed
 		}
 		if f.leaderless() {
 			w.c.members.Doubt(n)
@@ -255,7 +255,7 @@ func (w *watch) follow(ctx context.Context, o *opening, visit func(WatchFrame) b
 		before := w.next
 		frame, err := w.apply(&f)
 		if err != nil {
-			return w.badFrame(r, n, s, err), brokeOff
+			return w.badFrame(r, n, s, err), streamFailed
 		}
 		if w.next > before {
 			w.malformed = 0
@@ -273,7 +273,7 @@ func (w *watch) follow(ctx context.Context, o *opening, visit func(WatchFrame) b
 // badFrame returns the error for a stream that ended in a malformed frame. It is retryable until maxMalformed
 // is reached.
 func (w *watch) badFrame(r *request, n *node, s *stream, err error) *Error {
-	a := &answer{status: http.StatusOK, header: s.header, mediaType: protobufType}
+	a := &response{status: http.StatusOK, header: s.header, mediaType: protobufType}
 	e := r.badResponse(n, a, fmt.Errorf("invalid frame: %w", err))
 	w.malformed++
 	e.Retryable = w.malformed < maxMalformed

@@ -222,7 +222,7 @@ func TestWatchesYieldTheWholeLog(t *testing.T) {
 
 // Watches that share a stream yield progress if they asked for it, never of a lower revision
 // than before, and can continue by themselves from there.
-func TestProgressOfSharedWatches(t *testing.T) {
+func TestSharedWatchesYieldMonotonicProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newLogNode()
 		c := openOn(n)
@@ -480,7 +480,7 @@ func TestCloseEndsSharedWatches(t *testing.T) {
 
 // If no member responds, watches that share a stream keep retrying, and the context error reports the last
 // failure.
-func TestSharedWatchesWithoutANode(t *testing.T) {
+func TestSharedWatchesRetryDuringAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newLogNode()
 		n.set(true)

@@ -35,13 +35,13 @@ func (c *Client) write(ctx context.Context, kind callKind, name string, op Op, p
 // of one operation. Older members require that form; see idempotent.go.
 func (c *Client) writeKeyed(ctx context.Context, kind callKind, name string, op Op, p *params) (*trivetpb.Result, error) {
 	r := &request{op: name, method: http.MethodPost, path: batchPath, contentType: protobufType, write: true}
-	if e := r.addPromises(p); e != nil {
+	if e := r.addGuardsAndKey(p); e != nil {
 		return nil, e
 	}
 	r.body, _ = (&trivetpb.BatchRequest{Ops: []*trivetpb.BatchOp{{Op: op.proto()}}}).MarshalVT() // cannot fail
 	var result *trivetpb.Result
 	var from string
-	r.decode = func(a *answer) error {
+	r.decode = func(a *response) error {
 		var resp trivetpb.BatchResponse
 		if a.mediaType != protobufType || resp.UnmarshalVT(a.body) != nil || len(resp.Results) != 1 {
 			return errors.New("expected a batch response with one result")

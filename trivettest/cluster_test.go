@@ -131,7 +131,7 @@ func partitionAndHeal(t *testing.T, opts ...trivettest.Option) {
 	require.Equal(t, "new", string(it.Value))
 }
 
-func TestOneNodeAndTooMany(t *testing.T) {
+func TestClusterSizeBounds(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	require.Len(t, cluster.Endpoints(), 1)
 	require.Equal(t, 0, cluster.Leader())
@@ -164,7 +164,7 @@ func BenchmarkStart(b *testing.B) {
 }
 
 // A client with endpoints from two clusters binds to one of them.
-func TestEndpointsOfTwoClusters(t *testing.T) {
+func TestClientBindsToOneOfTwoClusters(t *testing.T) {
 	one, other := trivettest.Start(t, trivettest.Nodes(1)), trivettest.Start(t, trivettest.Nodes(1))
 	c, err := client.Open(t.Context(), client.Config{Endpoints: append(one.Endpoints(), other.Endpoints()...)})
 	require.NoError(t, err)

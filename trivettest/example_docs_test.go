@@ -38,7 +38,7 @@ func TestOrders(t *testing.T) {
 	require.NoError(t, orders.Place(ctx, order))
 }
 
-func TestOrdersWhoseAnswerIsLost(t *testing.T) {
+func TestOrdersSurviveALostResponse(t *testing.T) {
 	cluster := trivettest.Start(t)
 	orders := NewOrders(cluster.Client())
 	ctx, order := t.Context(), "an apple"
@@ -48,7 +48,7 @@ func TestOrdersWhoseAnswerIsLost(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func TestALeaseThatRunsOut(t *testing.T) {
+func TestKeyExpiresInVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := trivettest.Start(t, trivettest.InMemory())
 		c := cluster.Client()

@@ -23,8 +23,8 @@ type faultKind int
 const (
 	refuse faultKind = iota + 1
 	loseRequest
-	loseAnswer
-	cutAnswer
+	loseResponse
+	cutResponse
 	respond
 	delay
 )
@@ -39,10 +39,10 @@ func LoseRequest() Fault { return Fault{kind: loseRequest} }
 
 // LoseAnswer breaks the connection after the member has handled the request. A write is applied,
 // but the client cannot tell.
-func LoseAnswer() Fault { return Fault{kind: loseAnswer} }
+func LoseAnswer() Fault { return Fault{kind: loseResponse} }
 
 // CutAnswer is like LoseAnswer, but delivers the beginning of the response.
-func CutAnswer() Fault { return Fault{kind: cutAnswer} }
+func CutAnswer() Fault { return Fault{kind: cutResponse} }
 
 // Respond intercepts the request and returns the given status: 429 and 503 imitate an overloaded or
 // leaderless member, and any other status imitates a proxy's HTML error page.
@@ -185,8 +185,8 @@ var problems = map[int]string{
 		`"detail":"injected by a test","code":"no_leader","outcome":"not_applied","retryable":true}`,
 }
 
-// answer returns the raw HTTP response for a Respond fault.
-func (f Fault) answer() []byte {
+// response returns the raw HTTP response for a Respond fault.
+func (f Fault) response() []byte {
 	mediaType, body, more := "text/html", fmt.Sprintf("<html><body>%d %s</body></html>\n", f.status, http.StatusText(f.status)), ""
 	if problem, ok := problems[f.status]; ok {
 		mediaType, body, more = "application/problem+json", problem+"\n", "Retry-After: 1\r\n"

@@ -123,7 +123,7 @@ func number(t *testing.T, value []byte) (n int64) {
 }
 
 // Faults apply only to matching requests, oldest first, for the given number of times or until Heal.
-func TestFailWhat(t *testing.T) {
+func TestFailMatchesOnlySelectedRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, ctx := trivettest.Start(t, trivettest.InMemory()), within(t)
 		c := cluster.Client()

@@ -22,8 +22,8 @@ type faultyConn struct {
 	mu sync.Mutex
 	// now is the fault of the request in flight.
 	now Fault
-	// answer holds the bytes to return instead of the member's response, before the connection resets.
-	answer []byte
+	// response holds the bytes to return instead of the member's response, before the connection resets.
+	response []byte
 	// broken is set once all traffic except the injected response is dropped.
 	broken bool
 	// cut accumulates the member's response for CutAnswer.
@@ -50,7 +50,7 @@ func (c *faultyConn) Write(p []byte) (int, error) {
 		case loseRequest:
 			c.broken = true
 		case respond:
-			c.answer, c.broken = how.answer(), true
+			c.response, c.broken = how.response(), true
 		}
 		broken := c.broken
 		c.mu.Unlock()
@@ -92,16 +92,16 @@ func (c *faultyConn) Read(p []byte) (int, error) {
 		c.mu.Lock()
 		switch {
 		case c.broken:
-			if len(c.answer) == 0 {
+			if len(c.response) == 0 {
 				n, err = 0, c.reset()
 			} else {
 				n, err = 0, nil
 			}
 		case err != nil:
-		case c.now.kind == loseAnswer:
+		case c.now.kind == loseResponse:
 			c.broken = true
 			n, err = 0, c.reset()
-		case c.now.kind == cutAnswer:
+		case c.now.kind == cutResponse:
 			// Keep reading until part of the body has arrived.
 			if c.cut = append(c.cut, p[:n]...); !c.keepHalf() {
 				n = 0
@@ -124,8 +124,8 @@ func (c *faultyConn) Read(p []byte) (int, error) {
 func (c *faultyConn) left(p []byte) (n int, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n = copy(p, c.answer)
-	c.answer = c.answer[n:]
+	n = copy(p, c.response)
+	c.response = c.response[n:]
 	return n, n > 0
 }
 
@@ -137,7 +137,7 @@ func (c *faultyConn) keepHalf() bool {
 		return false
 	}
 	end += 4
-	c.answer = c.cut[:end+(len(c.cut)-end)/2]
+	c.response = c.cut[:end+(len(c.cut)-end)/2]
 	return true
 }
 

@@ -36,7 +36,7 @@ func TestTimeIsVirtualInABubble(t *testing.T) {
 }
 
 // The test's own http.Client reaches members by their URLs, until they are killed.
-func TestHTTPClientsOfOnesOwn(t *testing.T) { everywhere(t, httpClientsOfOnesOwn) }
+func TestCustomHTTPClientsReachMembers(t *testing.T) { everywhere(t, httpClientsOfOnesOwn) }
 
 func httpClientsOfOnesOwn(t *testing.T, opts ...trivettest.Option) {
 	cluster := trivettest.Start(t, opts...)
@@ -60,7 +60,7 @@ func httpClientsOfOnesOwn(t *testing.T, opts ...trivettest.Option) {
 }
 
 // Writes block once the buffer is full, and honor deadlines. Values much larger than the buffer arrive intact.
-func TestConnectionsInMemory(t *testing.T) {
+func TestInMemoryConnsBlockAndHonorDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, ctx := trivettest.Start(t, trivettest.InMemory()), t.Context()
 		large := []byte(strings.Repeat("large", 200_000))

@@ -89,7 +89,7 @@ type conn struct {
 	heads     headReader
 	out       bytes.Buffer
 	in        *bytes.Buffer // see buffer; nil until it is needed
-	keepsLong bool          // it may keep a buffer of keptAnswer until it is closed
+	keepsLong bool          // it may keep a buffer of keptBufferSize until it is closed
 	used      time.Time
 }
 

@@ -43,13 +43,13 @@ func serveScript(t *testing.T, scripts ...[]string) *scripted {
 				return
 			}
 			n := int(s.conns.Add(1)) - 1
-			go s.answer(conn, scripts[min(n, len(scripts)-1)])
+			go s.respond(conn, scripts[min(n, len(scripts)-1)])
 		}
 	}()
 	return s
 }
 
-func (s *scripted) answer(conn net.Conn, script []string) {
+func (s *scripted) respond(conn net.Conn, script []string) {
 	defer conn.Close()
 	r := bufio.NewReader(conn)
 	for _, text := range script {
@@ -112,9 +112,9 @@ func TestConnsAreReused(t *testing.T) {
 	s := serveScript(t, []string{fine, fine, fine, fine})
 	cs := newConns(t, Config{})
 	for _, text := range []string{"one", "two", strings.Repeat("large", 1<<20)} {
-		answer, err := exchangeOn(cs, post("http://"+s.address+"/v1/batch", text))
+		respond, err := exchangeOn(cs, post("http://"+s.address+"/v1/batch", text))
 		require.NoError(t, err)
-		require.Equal(t, "fine", answer)
+		require.Equal(t, "fine", respond)
 		require.Equal(t, text, <-s.requests)
 	}
 	require.EqualValues(t, 1, s.conns.Load())
@@ -132,9 +132,9 @@ func TestAClosedIdleConnIsNotReused(t *testing.T) {
 	s := serveScript(t, []string{fine})
 	cs := newConns(t, Config{})
 	for i, want := range []int32{1, 2, 3} {
-		answer, err := exchangeOn(cs, post("http://"+s.address+"/", "x"))
+		respond, err := exchangeOn(cs, post("http://"+s.address+"/", "x"))
 		require.NoError(t, err, i)
-		require.Equal(t, "fine", answer)
+		require.Equal(t, "fine", respond)
 		require.Equal(t, want, s.conns.Load(), "asked on a connection that is closed")
 		for _, node := range cs.nodes {
 			for _, c := range node.idle { // wait until the connection is closed here too
@@ -169,9 +169,9 @@ func TestAnUncleanConnIsNotReused(t *testing.T) {
 				require.Equal(t, io.EOF, err)
 			}
 			require.NoError(t, resp.Body.Close())
-			answer, err := exchangeOn(cs, post("http://"+s.address+"/", "x"))
+			respond, err := exchangeOn(cs, post("http://"+s.address+"/", "x"))
 			require.NoError(t, err)
-			require.Equal(t, "fine", answer)
+			require.Equal(t, "fine", respond)
 			require.EqualValues(t, 2, s.conns.Load())
 		})
 	}
@@ -189,11 +189,11 @@ func TestASwitchedConnIsNotReused(t *testing.T) {
 }
 
 // A malformed or incomplete response is an error, and its connection is not reused.
-func TestMalformedAnswersFail(t *testing.T) {
+func TestMalformedResponsesFail(t *testing.T) {
 	for name, text := range map[string]string{
 		"nothing":          "",
 		"no HTTP":          "SSH-2.0-OpenSSH_9.2\r\n\r\n",
-		"an endless line":  "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 2*MaxAnswerHeader),
+		"an endless line":  "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 2*MaxResponseHeader),
 		"many interim":     strings.Repeat("HTTP/1.1 102 Processing\r\n\r\n", maxInterim+1) + fine,
 		"a part":           "HTTP/1.1 200 OK\r\nContent-Length: 40\r\n\r\npart",
 		"no end of chunks": "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\npart\r\n",
@@ -204,16 +204,16 @@ func TestMalformedAnswersFail(t *testing.T) {
 			_, err := exchangeOn(cs, post("http://"+s.address+"/", "x"))
 			require.Error(t, err)
 			require.Equal(t, name == "an endless line", errors.Is(err, errHeaderTooLarge), err)
-			answer, err := exchangeOn(cs, post("http://"+s.address+"/", "x"))
+			respond, err := exchangeOn(cs, post("http://"+s.address+"/", "x"))
 			require.NoError(t, err)
-			require.Equal(t, "fine", answer)
+			require.Equal(t, "fine", respond)
 			require.EqualValues(t, 2, s.conns.Load())
 		})
 	}
 	s := serveScript(t, []string{"HTTP/1.1 102 Processing\r\n\r\n" + fine})
-	answer, err := exchangeOn(newConns(t, Config{}), post("http://"+s.address+"/", "x"))
+	respond, err := exchangeOn(newConns(t, Config{}), post("http://"+s.address+"/", "x"))
 	require.NoError(t, err)
-	require.Equal(t, "fine", answer)
+	require.Equal(t, "fine", respond)
 }
 
 // An exchange ends when it is interrupted or the context of the connections ends, wherever it is, with that cause.
@@ -256,7 +256,7 @@ func TestAnExchangeEndsWhenItIsInterrupted(t *testing.T) {
 
 // An exchange that is interrupted before it starts sends nothing, and interrupting a finished one has no
 // effect. Neither harms the connection, which another exchange may be using.
-func TestAnInterruptionOutsideAnExchangeLeavesTheConn(t *testing.T) {
+func TestInterruptOutsideAnExchangeKeepsTheConn(t *testing.T) {
 	s := serveScript(t, []string{fine, fine})
 	cs := newConns(t, Config{})
 	mine := errors.New("mine")
@@ -403,7 +403,7 @@ func TestIdleConnsAreClosed(t *testing.T) {
 			conn, other := net.Pipe()
 			go func() {
 				s := &scripted{requests: make(chan string, 100)}
-				s.answer(other, []string{fine, fine, fine, fine})
+				s.respond(other, []string{fine, fine, fine, fine})
 				ended.Add(1)
 			}()
 			return conn, nil
@@ -442,9 +442,9 @@ func TestTLSCertificatesAreChecked(t *testing.T) {
 
 	cs := newConns(t, Config{TLS: &tls.Config{RootCAs: roots}})
 	for range 2 {
-		answer, err := exchangeOn(cs, post(server.URL, "hello"))
+		got, err := exchangeOn(cs, post(server.URL, "hello"))
 		require.NoError(t, err)
-		require.Equal(t, "hello", answer)
+		require.Equal(t, "hello", got)
 	}
 	require.Equal(t, 1, cs.nodes[address{"https", server.Listener.Addr().String()}].count)
 
@@ -460,16 +460,16 @@ func TestTLSCertificatesAreChecked(t *testing.T) {
 }
 
 // A connection keeps its buffer for long responses, up to a size limit.
-func TestAConnKeepsItsAnswerBuffer(t *testing.T) {
-	answers := []string{"fine", strings.Repeat("l", longAnswer+1), strings.Repeat("m", keptAnswer/2), strings.Repeat("h", 5*keptAnswer), "fine"}
+func TestConnKeepsItsResponseBuffer(t *testing.T) {
+	bodies := []string{"fine", strings.Repeat("l", longResponse+1), strings.Repeat("m", keptBufferSize/2), strings.Repeat("h", 5*keptBufferSize), "fine"}
 	var script []string
-	for _, a := range answers {
+	for _, a := range bodies {
 		script = append(script, fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(a), a))
 	}
 	s := serveScript(t, script)
 	cs := newConns(t, Config{})
 	var caps []int
-	for _, want := range answers {
+	for _, want := range bodies {
 		resp, err := new(Exchange).Do(cs, post("http://"+s.address+"/v1/batch", ""))
 		require.NoError(t, err)
 		own := resp.Body.(*Exchange)
@@ -487,7 +487,7 @@ func TestAConnKeepsItsAnswerBuffer(t *testing.T) {
 		}
 	}
 	require.EqualValues(t, 1, s.conns.Load())
-	require.GreaterOrEqual(t, caps[1], keptAnswer, "all at once")
+	require.GreaterOrEqual(t, caps[1], keptBufferSize, "all at once")
 	require.Equal(t, caps[1], caps[2], "and kept")
 	require.Zero(t, caps[3], "but not what is longer")
 }
@@ -495,7 +495,7 @@ func TestAConnKeepsItsAnswerBuffer(t *testing.T) {
 // Only a limited number of connections keep long buffers; the others return them to the pool. Closing one frees
 // a slot.
 func TestFewConnsKeepLongBuffers(t *testing.T) {
-	long := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", longAnswer+1, strings.Repeat("l", longAnswer+1))
+	long := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", longResponse+1, strings.Repeat("l", longResponse+1))
 	s := serveScript(t, []string{long, long, fine})
 	cs := newConns(t, Config{})
 	kept := func(at int) (bytes int) {
@@ -524,11 +524,11 @@ func TestFewConnsKeepLongBuffers(t *testing.T) {
 	const many = 2 * maxLongConns
 	for range 2 {
 		bytes := kept(many)
-		require.GreaterOrEqual(t, bytes, maxLongConns*keptAnswer)
-		require.LessOrEqual(t, bytes, maxLongConns*2*keptAnswer+many*2*longAnswer)
+		require.GreaterOrEqual(t, bytes, maxLongConns*keptBufferSize)
+		require.LessOrEqual(t, bytes, maxLongConns*2*keptBufferSize+many*2*longResponse)
 		require.EqualValues(t, maxLongConns, cs.longConns.Load())
 	}
 	cs.CloseIdle()
 	require.Zero(t, cs.longConns.Load())
-	require.GreaterOrEqual(t, kept(1), keptAnswer)
+	require.GreaterOrEqual(t, kept(1), keptBufferSize)
 }

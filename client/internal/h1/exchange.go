@@ -19,8 +19,8 @@ const (
 	// requestHead is the room reserved for the request line and headers.
 	maxKeptRequest = 32 << 10
 	requestHead    = 2 << 10
-	// MaxAnswerHeader is the maximum size of a response's headers, in bytes.
-	MaxAnswerHeader = 64 << 10
+	// MaxResponseHeader is the maximum size of a response's headers, in bytes.
+	MaxResponseHeader = 64 << 10
 	// maxInterim limits the number of informational (1xx) responses.
 	maxInterim = 5
 )
@@ -220,7 +220,7 @@ func (c *conn) exchange(p *Post) (*http.Response, error) {
 	}
 	// The member may have responded even if the write failed.
 	for range maxInterim {
-		c.limit.left = MaxAnswerHeader
+		c.limit.left = MaxResponseHeader
 		resp, err := c.heads.read(c.r)
 		switch {
 		case err != nil && failed != nil:
@@ -262,7 +262,7 @@ type limitedReader struct {
 	watchdog Watchdog
 }
 
-var errHeaderTooLarge = fmt.Errorf("response headers exceed %d bytes", MaxAnswerHeader)
+var errHeaderTooLarge = fmt.Errorf("response headers exceed %d bytes", MaxResponseHeader)
 
 func (l *limitedReader) Read(p []byte) (int, error) {
 	if l.left <= 0 {

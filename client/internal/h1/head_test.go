@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const usualAnswer = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\nContent-Type: application/x-protobuf\r\nTrivet-Revision: 7\r\n\r\nbody"
+const usualResponse = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\nContent-Type: application/x-protobuf\r\nTrivet-Revision: 7\r\n\r\nbody"
 
 func batchPost(host, prefix, query, name, value, body string) *Post {
 	return &Post{
@@ -21,26 +21,26 @@ func batchPost(host, prefix, query, name, value, body string) *Post {
 	}
 }
 
-func TestUsualHeadsArePlain(t *testing.T) {
+func TestTypicalHeadersUseTheFastPath(t *testing.T) {
 	for _, host := range []string{"127.0.0.1:7100", "[::1]:7100", "trivet-0.example", "stack_trivet"} {
 		require.True(t, batchPost(host, "/a b", "timeout=900ms", "Authorization", "Bearer a.b_c", "body").plain(), host)
 	}
-	resp, err := new(headReader).read(bufio.NewReader(strings.NewReader(usualAnswer)))
+	resp, err := new(headReader).read(bufio.NewReader(strings.NewReader(usualResponse)))
 	require.NoError(t, err)
 	require.IsType(t, &sizedBody{}, resp.Body)
 }
 
-func TestAHeadThatIsNotPlainIsLeftToTheTransport(t *testing.T) {
+func TestUnusualHeadersFallBackToTheTransport(t *testing.T) {
 	_, err := new(Exchange).Do(newConns(t, Config{}), batchPost("a.test", "", "", "Authorization", "a\r\nHost: b", "body"))
 	require.Equal(t, ErrUseTransport, err)
 }
 
-func TestARepeatedHeadTakesNoMemory(t *testing.T) {
+func TestRepeatedResponseHeadersDoNotAllocate(t *testing.T) {
 	var h headReader
 	text := strings.NewReader("")
 	r := bufio.NewReader(text)
 	require.Zero(t, testing.AllocsPerRun(10, func() {
-		text.Reset(usualAnswer)
+		text.Reset(usualResponse)
 		r.Reset(text)
 		if _, err := h.read(r); err != nil {
 			t.Fatal(err)
@@ -93,10 +93,10 @@ func FuzzRequestsAreThoseOfNetHTTP(f *testing.F) {
 
 // The response arrives in two pieces, split at the given offset. It is read on a new connection, and before and
 // after a typical response.
-func FuzzAnswersAreThoseOfNetHTTP(f *testing.F) {
-	for n := range len(usualAnswer) + 1 {
-		f.Add(usualAnswer, uint(n))
-		f.Add(usualAnswer[:n], uint(n))
+func FuzzResponsesMatchNetHTTP(f *testing.F) {
+	for n := range len(usualResponse) + 1 {
+		f.Add(usualResponse, uint(n))
+		f.Add(usualResponse[:n], uint(n))
 	}
 	for _, change := range [][2]string{
 		{"body", "body and more"}, {"200 OK", "204 OK"}, {"1.1", "1.0"}, {"\r\n", "\n"},
@@ -106,18 +106,18 @@ func FuzzAnswersAreThoseOfNetHTTP(f *testing.F) {
 		{": 7", ": 8"}, {": 7", ": "}, {": 7", ":  7"}, {": 7", ": 7\r8"}, {": 7\r", ": 77"}, {": 7", ": 7\r\nDate: today"}, {"Trivet-Revision: 7\r\n", ""}, {"Revision", "Revisiom"},
 		{"Trivet-Revision: 7", "Connection: close"}, {"Trivet-Revision: 7", "Transfer-Encoding: chunked"}, {"Trivet-Revision: 7", "Pragma: no-cache"},
 	} {
-		answer := strings.ReplaceAll(usualAnswer, change[0], change[1])
-		f.Add(answer, uint(len(answer)))
+		raw := strings.ReplaceAll(usualResponse, change[0], change[1])
+		f.Add(raw, uint(len(raw)))
 	}
-	f.Fuzz(func(t *testing.T, answer string, first uint) {
+	f.Fuzz(func(t *testing.T, raw string, first uint) {
 		type outcome struct {
 			resp       http.Response
 			body, rest []byte
 			err        error
 		}
-		first %= uint(len(answer) + 1)
-		read := func(answer string, first uint, how func(*bufio.Reader) (*http.Response, error)) (o outcome) {
-			r := bufio.NewReader(io.MultiReader(strings.NewReader(answer[:first]), strings.NewReader(answer[first:])))
+		first %= uint(len(raw) + 1)
+		read := func(raw string, first uint, how func(*bufio.Reader) (*http.Response, error)) (o outcome) {
+			r := bufio.NewReader(io.MultiReader(strings.NewReader(raw[:first]), strings.NewReader(raw[first:])))
 			resp, err := how(r)
 			if err != nil {
 				return outcome{err: err}
@@ -130,8 +130,8 @@ func FuzzAnswersAreThoseOfNetHTTP(f *testing.F) {
 		netHTTP := func(r *bufio.Reader) (*http.Response, error) { return http.ReadResponse(r, nil) }
 		var h headReader
 		for range 2 {
-			require.Equal(t, read(answer, first, netHTTP), read(answer, first, h.read))
-			require.Equal(t, read(usualAnswer, 0, netHTTP), read(usualAnswer, 0, h.read))
+			require.Equal(t, read(raw, first, netHTTP), read(raw, first, h.read))
+			require.Equal(t, read(usualResponse, 0, netHTTP), read(usualResponse, 0, h.read))
 		}
 	})
 }

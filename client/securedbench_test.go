@@ -11,12 +11,12 @@ import (
 	"trivet/client"
 )
 
-// BenchmarkClosed compares a member with TLS and tokens to an unsecured one. It alternates between them, so
+// BenchmarkSecured compares a member with TLS and tokens to an unsecured one. It alternates between them, so
 // that machine load affects both. It reports the median ratio of secured to unsecured.
-func BenchmarkClosed(b *testing.B) {
-	openRealm, closedRealm := newRealm(b, 1), newClosedRealm(b, 1)
-	cfg := closedRealm.config()
-	cfg.Token = closedRealm.token("app")
+func BenchmarkSecured(b *testing.B) {
+	openRealm, securedRealm := newRealm(b, 1), newSecuredRealm(b, 1)
+	cfg := securedRealm.config()
+	cfg.Token = securedRealm.token("app")
 	clients := []*client.Client{open(b, client.Config{Endpoints: openRealm.endpoints("http")}), open(b, cfg)}
 	value := make([]byte, 256)
 	for _, c := range clients {

@@ -14,12 +14,12 @@ import (
 )
 
 // A write with an idempotency key is retried after any fault, unless the request itself is the cause.
-func TestWritesWithAKeySurviveFaults(t *testing.T) {
+func TestWritesWithAnIdempotencyKeySurviveFaults(t *testing.T) {
 	good := startFaulty(t, func(string, string) string {
 		return raw("200 OK", jsonHead+"\r\nTrivet-Replayed: true", putBody)
 	})
 	for _, tt := range faults {
-		bad := startFaulty(t, func(string, string) string { return tt.answer })
+		bad := startFaulty(t, func(string, string) string { return tt.raw })
 		c := open(t, client.Config{Endpoints: []string{bad.url, good.url}, DisableDiscovery: true})
 		own := tt.kind == nil || errors.Is(tt.kind, client.ErrSessionExpired) || errors.Is(tt.kind, client.ErrConflict) || errors.Is(tt.kind, client.ErrDenied) || errors.Is(tt.kind, client.ErrQuota)
 		for range 2 { // so that each node is the first one asked once
@@ -37,7 +37,7 @@ func TestWritesWithAKeySurviveFaults(t *testing.T) {
 }
 
 // After an attempt with an unknown outcome, only a cached result settles the write.
-func TestTheOutcomeOfAllAttempts(t *testing.T) {
+func TestOnlyAFinalResultSettlesAnUnknownAttempt(t *testing.T) {
 	for _, tt := range []struct {
 		status  int
 		code    string
@@ -55,7 +55,7 @@ func TestTheOutcomeOfAllAttempts(t *testing.T) {
 		{400, "bad_request", client.Unknown, client.ErrBadRequest},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &script{answer: func(r *http.Request, nth int) (*http.Response, error) {
+			s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {
 				require.Equal(t, []string{"the-key"}, r.Header["Idempotency-Key"])
 				if nth == 1 {
 					return nil, errors.New("the connection broke")
@@ -74,9 +74,9 @@ func TestTheOutcomeOfAllAttempts(t *testing.T) {
 }
 
 // If no member settles the write, it is retried until its context ends, and its outcome is unknown.
-func TestAWriteWithAKeyIsRepeatedUntilTheContextEnds(t *testing.T) {
+func TestIdempotentWriteIsRetriedUntilTheContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &script{answer: func(r *http.Request, nth int) (*http.Response, error) {
+		s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {
 			if r.URL.Host == "n1" { // a node that hangs
 				<-r.Context().Done()
 				return nil, r.Context().Err()
@@ -94,14 +94,14 @@ func TestAWriteWithAKeyIsRepeatedUntilTheContextEnds(t *testing.T) {
 	})
 }
 
-func TestGuardsAndKeysGoWithEveryWrite(t *testing.T) {
+func TestEveryWriteSendsItsGuardsAndIdempotencyKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var header http.Header
 		var query string
-		answer := putBody
-		s := &script{answer: func(r *http.Request, _ int) (*http.Response, error) {
+		body := putBody
+		s := &script{respond: func(r *http.Request, _ int) (*http.Response, error) {
 			header, query = r.Header, r.URL.RawQuery
-			return response(r, 200, "application/json", answer), nil
+			return response(r, 200, "application/json", body), nil
 		}}
 		c := s.open(t, "n1")
 		defer c.Close()
@@ -116,15 +116,15 @@ func TestGuardsAndKeysGoWithEveryWrite(t *testing.T) {
 		check(err)
 		require.Contains(t, query, "lease=5")
 		require.NotContains(t, query, "ttl")
-		answer = `{"revision":7,"deleted":1}`
+		body = `{"revision":7,"deleted":1}`
 		_, err = c.Delete(t.Context(), "k", key, guard, other)
 		check(err)
 		_, err = c.DeleteRange(t.Context(), client.All(), key, guard, other)
 		check(err)
-		answer = `{"revision":7,"value":1}`
+		body = `{"revision":7,"value":1}`
 		_, err = c.Add(t.Context(), "k", 1, key, guard, other)
 		check(err)
-		answer = `{"revision":7,"succeeded":true,"results":[]}`
+		body = `{"revision":7,"succeeded":true,"results":[]}`
 		_, err = c.Txn().Commit(t.Context(), key, guard, other)
 		check(err)
 

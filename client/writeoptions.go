@@ -22,8 +22,8 @@ const (
 	maxGuards = 16
 )
 
-// addPromises validates the guards and the idempotency key, and adds them as headers.
-func (r *request) addPromises(p *params) *Error {
+// addGuardsAndKey validates the guards and the idempotency key, and adds them as headers.
+func (r *request) addGuardsAndKey(p *params) *Error {
 	if e := p.checkGuards(r.op); e != nil {
 		return e
 	}
@@ -166,4 +166,4 @@ func checkLockName(op, name string) *Error {
 
 // replayed reports whether this is the cached result of an earlier attempt, or of an earlier call with the same
 // idempotency key.
-func (a *answer) replayed() bool { return a.header.Get("Trivet-Replayed") == "true" }
+func (a *response) replayed() bool { return a.header.Get("Trivet-Replayed") == "true" }

@@ -34,8 +34,8 @@ type realm struct {
 	// caller verifies the members' certificates. admin is an admin token.
 	caller *tls.Config
 	admin  string
-	// folder holds the credential files that a client needs.
-	folder string
+	// dir holds the credential files that a client needs.
+	dir string
 }
 
 type realmMember struct {
@@ -67,13 +67,13 @@ func newHeldRealm(t testing.TB, members int, level uint64) *realm {
 	require.NoError(t, certs.Init(dir+"/certs", hosts, time.Now()))
 	secret, err := os.ReadFile(dir + "/certs/admin/token")
 	require.NoError(t, err)
-	r := &realm{t: t, admin: string(secret[:len(secret)-1]), folder: dir + "/certs/admin"}
+	r := &realm{t: t, admin: string(secret[:len(secret)-1]), dir: dir + "/certs/admin"}
 	for i, peer := range peers {
-		folder, err := certs.Open(filepath.Join(dir, "certs", peer.ID), peer.ID)
+		certDir, err := certs.Open(filepath.Join(dir, "certs", peer.ID), peer.ID)
 		require.NoError(t, err)
-		api, err := folder.API(nil)
+		api, err := certDir.API(nil)
 		require.NoError(t, err)
-		r.caller = &tls.Config{RootCAs: folder.CA.Pool()}
+		r.caller = &tls.Config{RootCAs: certDir.CA.Pool()}
 		m := &realmMember{server: &tls.Config{GetCertificate: api.GetCertificate}, addr: testports.Address(t)}
 		r.members = append(r.members, m)
 		l, err := net.Listen("tcp", m.addr)
@@ -128,8 +128,8 @@ func (r *realm) close(members ...int) {
 	}
 }
 
-// newClosedRealm starts a cluster of secured members.
-func newClosedRealm(t testing.TB, members int) *realm {
+// newSecuredRealm starts a cluster of secured members.
+func newSecuredRealm(t testing.TB, members int) *realm {
 	t.Helper()
 	r := newRealm(t, members)
 	for i := range r.members {
@@ -198,7 +198,7 @@ func writeToken(t testing.TB, path, token string) {
 
 // While members are secured one by one, a client with http:// URLs sees no failed call, and each write is
 // applied once. It soon stops sending plain HTTP to secured members.
-func TestClosingAClusterFailsNoCall(t *testing.T) {
+func TestSecuringAClusterFailsNoCall(t *testing.T) {
 	r := newRealm(t, 3)
 	c := open(t, client.Config{Endpoints: r.endpoints("http"), TLS: r.caller, Token: r.admin})
 	ctx := within(t)
@@ -236,7 +236,7 @@ func TestClosingAClusterFailsNoCall(t *testing.T) {
 }
 
 // A client that cannot verify a secured member's certificate uses the other members.
-func TestAClosedMemberThatIsNotTrustedIsLeftOut(t *testing.T) {
+func TestMemberWithAnUntrustedCertificateIsSkipped(t *testing.T) {
 	r := newRealm(t, 3)
 	c := open(t, client.Config{Endpoints: r.endpoints("http"), Token: r.admin})
 	r.close(0)
@@ -252,7 +252,7 @@ func TestAClosedMemberThatIsNotTrustedIsLeftOut(t *testing.T) {
 }
 
 // A watch resumes without a gap when its member is secured.
-func TestAWatchSurvivesClosing(t *testing.T) {
+func TestWatchSurvivesSecuringItsMember(t *testing.T) {
 	r := newRealm(t, 1)
 	c := open(t, client.Config{Endpoints: r.endpoints("http"), TLS: r.caller, Token: r.admin})
 	ctx := within(t)
@@ -273,8 +273,8 @@ func TestAWatchSurvivesClosing(t *testing.T) {
 }
 
 // wrong_member means that another member may be able to serve the request.
-func TestWrongMemberIsAskedElsewhere(t *testing.T) {
-	s := &script{answer: func(r *http.Request, _ int) (*http.Response, error) {
+func TestWrongMemberErrorFailsOver(t *testing.T) {
+	s := &script{respond: func(r *http.Request, _ int) (*http.Response, error) {
 		if r.URL.Host == "n1" {
 			return response(r, 421, "application/problem+json", `{"code":"wrong_member","outcome":"not_applied","retryable":true}`), nil
 		}
