@@ -29,7 +29,8 @@ import (
 	"trivet/internal/testports"
 )
 
-// closedSite is a folder with the certificates of a cluster whose first member is n1, and with those of another CA, in own.
+// closedSite is a working directory with two sets of certificates: certs for a cluster whose initial member is
+// n1, and own from an unrelated CA.
 type closedSite struct {
 	t     *testing.T
 	dir   string
@@ -48,7 +49,7 @@ func (s *closedSite) api(n int) string { return fmt.Sprint("127.0.0.1:", s.ports
 
 func (s *closedSite) path(name string) string { return filepath.Join(s.dir, name) }
 
-// run runs trivet with the words of line, and returns all that it has printed.
+// run runs trivet with line split into arguments, and returns its combined output.
 func (s *closedSite) run(line string) (string, error) {
 	cmd := exec.CommandContext(s.t.Context(), "trivet", strings.Fields(line)...)
 	cmd.Dir, cmd.Env = s.dir, []string{"TRIVET_CERTS=certs/admin", "TRIVET_TIMEOUT=30s"}
@@ -74,7 +75,8 @@ func (s *closedSite) write(name, text string) {
 	require.NoError(s.t, os.WriteFile(s.path(name), []byte(text), 0o600))
 }
 
-// serveLine starts n1, or another member that joins it with the token in the file t.
+// serveLine returns the command line of member n. n1 bootstraps, and the others join it with the token in the
+// file t.
 func (s *closedSite) serveLine(n int, flags string) string {
 	peer := fmt.Sprint("127.0.0.1:", s.ports+4+n)
 	begin := "--initial-cluster n1=" + peer
@@ -92,7 +94,7 @@ func (s *closedSite) serve(n int, flags string) *process {
 	return p
 }
 
-// age gives a folder the certificate for callers that the CA of another would have made a year ago.
+// age replaces a directory's API certificate with an expired one, issued a year ago by the CA in signer.
 func (s *closedSite) age(folder, signer string) {
 	aged, err := certs.Open(s.path(folder), "")
 	require.NoError(s.t, err)
@@ -103,7 +105,8 @@ func (s *closedSite) age(folder, signer string) {
 	require.NoError(s.t, err)
 }
 
-// A voter renews its certificate itself. A replica needs a voter for that, which may come back after it.
+// A voter renews its own expired certificate. A replica needs a voter for that, and must wait if it starts
+// first.
 func TestMembersStartWithCertificatesThatEnded(t *testing.T) {
 	longtest.Skip(t)
 	s := newClosedSite(t)
@@ -141,7 +144,7 @@ func TestACertificateOfOnesOwn(t *testing.T) {
 	chain, err := os.ReadFile(s.path("own/x/api.crt"))
 	require.NoError(t, err)
 	leaf, _ := pem.Decode(chain)
-	s.write("own/x/api.crt", string(pem.EncodeToMemory(leaf))) // as is usual, without the CA's
+	s.write("own/x/api.crt", string(pem.EncodeToMemory(leaf))) // the leaf alone, as is common
 	s.serve(1, own)
 	s.must("put k v --ca own/x/ca.crt")
 	s.refuses("get k", "a CA that this client does not trust")
@@ -153,7 +156,8 @@ func TestACertificateOfOnesOwn(t *testing.T) {
 	require.Equal(t, "v", s.must("get k --endpoints "+s.api(2)))
 }
 
-// A join token names the highest certificate that the member sends, and a CA that is not a cluster's is pointed out.
+// A join token pins the highest verified certificate that the member sends, with a note unless that is the
+// cluster's CA.
 func TestWhatAJoinTokenTrusts(t *testing.T) {
 	cert := func(name string) *x509.Certificate {
 		return &x509.Certificate{Raw: []byte(name), Subject: pkix.Name{CommonName: name}}
@@ -197,7 +201,7 @@ func TestCallersShowCertificates(t *testing.T) {
 	require.NoError(t, poll(func() bool { return strings.Contains(joined.Output(), "has no ca.key") }))
 }
 
-// A command that runs for long shows the certificate that its files have now.
+// A long-running command presents the current contents of its certificate files.
 func TestACallersCertificateIsReadAgain(t *testing.T) {
 	s := newClosedSite(t)
 	files := connect.ClientCertificate{Cert: s.path("own/x/api.crt"), Key: s.path("own/x/api.key")}
@@ -221,7 +225,7 @@ func TestACallersCertificateIsReadAgain(t *testing.T) {
 	require.Equal(t, renewed, shown(), "without waiting for a pipe")
 }
 
-// Tokens are made, used, refused and revoked, and their secrets are then in nothing that the members have written or tell.
+// After tokens are created, used, rejected and revoked, no member's files or output contain their secrets.
 func TestSecretsStayWithTheirOwners(t *testing.T) {
 	s := newClosedSite(t)
 	const verbose = "--log-level debug --audit-log -"
@@ -267,7 +271,7 @@ func TestSecretsStayWithTheirOwners(t *testing.T) {
 			return err
 		}
 		defer f.Close()
-		_, err = io.Copy(&seen, io.LimitReader(f, 1<<20)) // the rest of a log is zeros
+		_, err = io.Copy(&seen, io.LimitReader(f, 1<<20)) // the rest of a log segment is zeros
 		return err
 	}))
 
@@ -277,7 +281,7 @@ func TestSecretsStayWithTheirOwners(t *testing.T) {
 	unpacked, err := zstd.NewReader(bytes.NewReader(backup[bytes.Index(backup, []byte(zstdMagic)):]))
 	require.NoError(t, err)
 	defer unpacked.Close()
-	records, _ := io.ReadAll(unpacked) // what follows the last frame is an error to it
+	records, _ := io.ReadAll(unpacked) // the decoder rejects the trailer after the last frame
 	require.Contains(t, string(records), "app/k", "the backup can be searched")
 	seen.Write(records)
 

@@ -24,9 +24,10 @@ import (
 	"trivet/store"
 )
 
-// TestClosingAClusterThatRuns does what docs/security.md says under "Secure a running cluster", with real
-// members under load: no request fails, none is done twice or lost, and then strangers are refused. With
-// BINARY_OLD the members first run that program, and are upgraded to BINARY_NEW under load before.
+// TestClosingAClusterThatRuns follows "Secure a running cluster" in docs/security.md, on real members under
+// load. No request may fail, be lost or be applied twice, and unauthenticated clients must be refused
+// afterwards. With BINARY_OLD, the members start on that binary and are first upgraded to BINARY_NEW, also
+// under load.
 func TestClosingAClusterThatRuns(t *testing.T) {
 	longtest.Skip(t)
 	for _, order := range []string{"leader-last", "leader-first"} {
@@ -58,15 +59,15 @@ func TestClosingAClusterThatRuns(t *testing.T) {
 	}
 }
 
-// closeTooEarly starts a member of the new version with certificates while the others are of the earlier one.
-// It serves nobody, and says why; callers go to the others. Then it is started again as an open one.
+// closeTooEarly starts an upgraded member with certificates while the others still run the old version. It must
+// report why it is not ready, and clients must fail over. It is then restarted unsecured.
 func (c *testCluster) closeTooEarly(t *testing.T, load *rollingLoad, i int) {
 	t.Helper()
 	c.certs = filepath.Join(c.Dir(), "certs")
 	c.stop(i)
 	c.start(i)
 	require.NoError(t, poll(func() bool {
-		body, _ := c.nodes[i].Get(t.Context(), "/readyz") // not ready
+		body, _ := c.nodes[i].Get(t.Context(), "/readyz") // fails while the member is not ready
 		return strings.Contains(string(body), "secured too early")
 	}))
 	load.enough(t, 500)
@@ -77,7 +78,7 @@ func (c *testCluster) closeTooEarly(t *testing.T, load *rollingLoad, i int) {
 	load.enough(t, 500)
 }
 
-// makeCerts makes the members' certificates, and returns the folder for callers and how they check members.
+// makeCerts creates the cluster's certificates, and returns the admin directory and a client TLS configuration.
 func (c *testCluster) makeCerts(t *testing.T) (admin string, roots *tls.Config) {
 	t.Helper()
 	folder := filepath.Join(c.Dir(), "certs")
@@ -91,7 +92,7 @@ func (c *testCluster) makeCerts(t *testing.T) (admin string, roots *tls.Config) 
 	return c.AdminDir, roots
 }
 
-// close closes one member after the other, under load of callers with the token in the file own.
+// close secures the members one at a time, under load from clients that use the token file own.
 func (c *testCluster) close(t *testing.T, order string, roots *tls.Config, own string) {
 	t.Helper()
 	c.certs = filepath.Join(c.Dir(), "certs")
@@ -106,7 +107,7 @@ func (c *testCluster) close(t *testing.T, order string, roots *tls.Config, own s
 	c.refusesStrangers(t, roots)
 }
 
-// command runs a trivet whose output goes to a file, as in a shell.
+// command runs trivet with standard output redirected to a file.
 func (c *testCluster) command(t *testing.T, file string, args ...string) {
 	t.Helper()
 	out, err := os.Create(file)
@@ -119,14 +120,14 @@ func (c *testCluster) command(t *testing.T, file string, args ...string) {
 	require.Empty(t, problems.String())
 }
 
-// closingLoad is a rollingLoad with what else callers do: writes in a session, gets, transactions, a watch, a
-// lock that is held all the time, and one that changes hands.
+// closingLoad extends rollingLoad with session writes, gets, transactions, a watch, a lock that is held
+// throughout, and a contended lock.
 type closingLoad struct {
 	*rollingLoad
 	session *client.Client
-	sums    [4]int64 // of the additions in sessions
+	sums    [4]int64 // acknowledged additions, by counter
 	held    *client.Lock
-	watched chan error // one value, when the watch has seen the key closing/end
+	watched chan error // receives the watch's result
 }
 
 func startClosingLoad(t *testing.T, cfg client.Config) *closingLoad {
@@ -231,8 +232,8 @@ func (l *closingLoad) finish(t *testing.T) {
 	l.stop(t)
 }
 
-// refusesStrangers asserts what a closed cluster answers to callers without TLS or a token, and that a member
-// without its certificates is not let in by the others.
+// refusesStrangers asserts that a secured cluster rejects clients without TLS or a token, and a member without
+// certificates.
 func (c *testCluster) refusesStrangers(t *testing.T, roots *tls.Config) {
 	t.Helper()
 	stranger := &http.Client{Transport: &http.Transport{TLSClientConfig: roots}}

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A node that was asked for its own removal stops right after its answer, and cannot say who the members are then.
+// A member that serves its own removal stops right after responding, so it cannot list the remaining members.
 func TestARemovalSucceedsThoughTheMembersCannotBeListed(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodDelete {

@@ -15,8 +15,8 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
-// TestHelp holds every command to having all that its help is made of, and every
-// flag to having a line of its own.
+// Every command has a summary, a description and an example that fit a terminal, and every flag has a usage
+// text.
 func TestHelp(t *testing.T) {
 	var visit func(cmd *cobra.Command)
 	visit = func(cmd *cobra.Command) {
@@ -55,8 +55,7 @@ func TestNegativeDelta(t *testing.T) {
 	}
 }
 
-// TestOutputThatFails: a result that cannot be printed is told, and a write is
-// not called unapplied for it.
+// A failure to print is reported, and does not make an applied write look unapplied.
 func TestOutputThatFails(t *testing.T) {
 	var stderr bytes.Buffer
 	status := run(context.Background(), []string{"version"}, nil, failingWriter{}, &stderr)
@@ -71,7 +70,7 @@ type failingWriter struct{}
 
 func (failingWriter) Write([]byte) (int, error) { return 0, errors.New("no room") }
 
-// A folder of that name may have a member's data already, so the character is not removed.
+// The carriage return is not stripped, because a directory with that name may already hold a member's data.
 func TestACarriageReturnInAVariableIsKeptAndNamed(t *testing.T) {
 	t.Setenv("TRIVET_DATA", "d\r")
 	cmd, _, err := newRoot().Find([]string{"serve"})
@@ -83,7 +82,7 @@ func TestACarriageReturnInAVariableIsKeptAndNamed(t *testing.T) {
 	require.Contains(t, said.String(), "TRIVET_DATA ends with a carriage return")
 }
 
-// What is typed for a flag is what the flag gets, in the environment too.
+// Informal values are normalized, both on the command line and in the environment. Strings are unchanged.
 func TestTypedFlags(t *testing.T) {
 	t.Setenv("TRIVET_HISTORY", "2 min")
 	t.Setenv("TRIVET_QUOTA", "1 g")

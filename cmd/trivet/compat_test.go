@@ -11,8 +11,8 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 )
 
-// tools/scripts/compat/names lists the flags of the released version, as in "trivet put: --ttl", and
-// is told of those whose environment variable says nothing now.
+// tools/scripts/compat/names passes a release's flags in RELEASED_TOLD, as lines such as "trivet put: --ttl".
+// The test appends to LOST those whose environment variable no longer has an effect.
 func TestVariablesLoseNothing(t *testing.T) {
 	path := os.Getenv("RELEASED_TOLD")
 	if path == "" {
@@ -34,7 +34,7 @@ func TestVariablesLoseNothing(t *testing.T) {
 		require.NoError(t, err)
 		f := cmd.Flags().Lookup(flag)
 		if f == nil {
-			continue // the list of flags tells that
+			continue // the script reports removed flags itself
 		}
 		seen++
 		name := "TRIVET_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))

@@ -15,11 +15,10 @@ import (
 	"trivet/cmd/trivet/internal/serve"
 )
 
-// What starts members outside of this source gives them variables and flags that there are. A misspelt
-// variable would be ignored.
+// The deployment files use only flags and variables that exist. A misspelled variable would be ignored.
 func TestDeploymentsSetWhatThereIs(t *testing.T) {
 	known := cli.FlagVariables(serve.New())
-	known["TRIVET_IMAGE"] = true // of compose.yaml itself
+	known["TRIVET_IMAGE"] = true // interpolated by Compose itself
 	for file, wants := range map[string][]string{
 		"systemd/trivet.service":        {"TRIVET_DATA", "TRIVET_NO_RESTART_STATUS"},
 		"systemd/trivet.env":            {"TRIVET_ID", "TRIVET_INITIAL_CLUSTER", "TRIVET_CERTS"},
@@ -56,7 +55,7 @@ func TestBackupManifestSetsKnownVariables(t *testing.T) {
 	}
 }
 
-// The unit stops starting a node exactly at the status that the node is told to end with.
+// The status that prevents a restart in the systemd unit equals the member's --no-restart-status.
 func TestUnitKnowsTheLastStatus(t *testing.T) {
 	unit, err := os.ReadFile("../../deploy/systemd/trivet.service")
 	require.NoError(t, err)

@@ -18,8 +18,8 @@ import (
 	"trivet/internal/testports"
 )
 
-// TestNoAcknowledgedWriteIsLost kills the leader under load, then everything,
-// and asks every node for every write that it was told of.
+// TestNoAcknowledgedWriteIsLost kills the leader under load, then all members, and checks that every member has
+// every acknowledged write.
 func TestNoAcknowledgedWriteIsLost(t *testing.T) {
 	dir, ports := t.TempDir(), testports.Block(t)
 	startDev := func() *process {
@@ -41,8 +41,7 @@ func TestNoAcknowledgedWriteIsLost(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "hello", string(item.Value))
 
-	// Writers go through those that will survive. Each writes keys of its own,
-	// one after the other.
+	// Writers use the surviving members. Each writes its own keys sequentially.
 	killed := dev.awaitLeader(t)
 	var survivors []string
 	for _, id := range []string{"n1", "n2", "n3"} {
@@ -117,11 +116,11 @@ func TestNoAcknowledgedWriteIsLost(t *testing.T) {
 		check(id)
 	}
 
-	dev.Signal(syscall.SIGKILL) // and its nodes with it
+	dev.Signal(syscall.SIGKILL) // which also kills its members
 	_, err = dev.ended()
 	require.NoError(t, err)
 	for _, id := range survivors {
-		if runtime.GOOS != "linux" { // only Linux ends them with their parent
+		if runtime.GOOS != "linux" { // only Linux kills children with their parent
 			_ = syscall.Kill(dev.nodePID(t, id), syscall.SIGKILL)
 		}
 		require.NoError(t, awaitGone(dev.nodePID(t, id)))
@@ -136,7 +135,7 @@ func TestNoAcknowledgedWriteIsLost(t *testing.T) {
 	require.Zero(t, status, dev.Output())
 }
 
-// openAt returns a client that keeps to the given nodes.
+// openAt returns a client that uses only the given members.
 func openAt(t *testing.T, urls ...string) *client.Client {
 	c, err := client.Open(t.Context(), client.Config{Endpoints: urls, DisableDiscovery: true})
 	require.NoError(t, err)
@@ -144,8 +143,7 @@ func openAt(t *testing.T, urls ...string) *client.Client {
 	return c
 }
 
-// put writes through one node, with a client that is gone again when it returns:
-// its node may be, by the end of the test.
+// put writes through one member with a short-lived client, because the member may be dead when the test ends.
 func put(ctx context.Context, t *testing.T, url, key, value string) error {
 	c, err := client.Open(t.Context(), client.Config{Endpoints: []string{url}, DisableDiscovery: true, DisableSessions: true})
 	require.NoError(t, err)

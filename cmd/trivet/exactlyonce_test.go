@@ -17,10 +17,8 @@ import (
 	"trivet/internal/testports"
 )
 
-// TestPlainWritesAreAppliedOnce adds to a counter by plain HTTP requests,
-// without a client that would try again and without an identity, through a node
-// that stays up, while one leader after the other is killed: every request
-// succeeds, and the counter is their number.
+// TestPlainWritesAreAppliedOnce increments a counter through a surviving member while successive leaders are
+// killed. It uses plain HTTP, without retries or idempotency keys. Every request must succeed and count once.
 func TestPlainWritesAreAppliedOnce(t *testing.T) {
 	dir, ports := t.TempDir(), testports.Block(t)
 	dev := startProcess(t, dir, os.Environ(), "dev", "--restart",
@@ -67,8 +65,7 @@ func TestPlainWritesAreAppliedOnce(t *testing.T) {
 	for range kills {
 		before := added.Load()
 		require.NoError(t, poll(func() bool { return added.Load() > before+200 || t.Failed() }))
-		// The node that the writers ask stays up; once it leads itself there is
-		// nobody left to kill.
+		// The writers' member must survive, so stop once it is the leader.
 		if leader = dev.leader(); leader == through {
 			break
 		}

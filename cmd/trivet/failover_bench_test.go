@@ -14,24 +14,20 @@ import (
 	"time"
 )
 
-// How long nobody's write is acknowledged when something happens to the leader:
+// This benchmark measures how long writes are unavailable when the leader fails:
 //
 //	go test -run '^$' -bench Failover -benchtime 20x ./cmd/trivet
 //
-// Three processes of `trivet serve` and sixteen writers, each a closed loop of
-// plain HTTP PUTs. A run's gap is the longest time without an acknowledgement to
-// any of them that reaches into the 100 ms after the signal, or with SIGTERM
-// until the process has ended; p50, p99 and max are over the runs. What is
-// usual on this machine, with nothing happening, is the longest in the 100 ms
-// before: its median is printed as usual-ms.
+// It runs three `trivet serve` processes and sixteen closed-loop writers of plain HTTP PUTs. A run's gap is the
+// longest interval without any acknowledgment that overlaps the 100 ms after the signal or, for SIGTERM, the
+// time until the process exits. p50, p99 and max are over the runs. usual-ms is the baseline: the median of the
+// longest intervals in the 100 ms before the signal.
 //
-//   - kill: SIGKILL, the writers at the two others; then it is started again.
-//   - stop: SIGSTOP, the writers at the two others; then SIGCONT.
-//   - term: SIGTERM, the writers at all three. Each goes to the next node where an
-//     answer says `Connection: close`.
+//   - kill: SIGKILL and a restart. The writers use the two followers.
+//   - stop: SIGSTOP, then SIGCONT. The writers use the two followers.
+//   - term: SIGTERM. The writers use all three members, and move to the next on `Connection: close`.
 //
-// failed counts requests that were not acknowledged. TRIVET_LOG_LEVEL=debug
-// prints what the nodes did in each run.
+// failed counts unacknowledged requests. TRIVET_LOG_LEVEL=debug prints the members' logs for each run.
 func BenchmarkFailover(b *testing.B) {
 	for _, how := range []string{"kill", "stop", "term"} {
 		b.Run(how, func(b *testing.B) {
@@ -61,13 +57,13 @@ func BenchmarkFailover(b *testing.B) {
 
 const benchWriters = 16
 
-// benchRun is what came of a run.
+// benchRun holds the measurements of one run.
 type benchRun struct {
 	gap, usual    time.Duration
 	acked, failed int64
 }
 
-// run does something to the leader.
+// run injects one leader failure and measures it.
 func (c *testCluster) run(how string) (r benchRun) {
 	victim := c.leader()
 	var urls []string
@@ -156,7 +152,7 @@ func (c *testCluster) run(how string) (r benchRun) {
 		}
 	}
 	r.acked, r.failed = int64(len(all)), bad.Load()
-	if os.Getenv("TRIVET_LOG_LEVEL") != "" { // where did the time go?
+	if os.Getenv("TRIVET_LOG_LEVEL") != "" { // print the logs that explain the gap
 		fmt.Fprintf(os.Stderr, "%s at %s: %+v\n", how, began.UTC().Format("05.000"), r)
 		for _, m := range c.nodes {
 			fmt.Fprintln(os.Stderr, m.Process().Output())

@@ -14,8 +14,7 @@ import (
 	"trivet/internal/longtest"
 )
 
-// A leader that is told to stop fails no request, neither of those sent to it
-// nor of those sent elsewhere, as long as callers leave when they are told to.
+// A leader's graceful shutdown fails no request on any member, provided that clients honor Connection: close.
 func TestStopOfTheLeaderFailsNoRequest(t *testing.T) {
 	longtest.Skip(t)
 	c := startTestCluster(t)
@@ -26,9 +25,8 @@ func TestStopOfTheLeaderFailsNoRequest(t *testing.T) {
 	}
 }
 
-// A leader that is stopped in the middle of everything, deposed, and wakes up
-// with a read in front of it, which was sent after another leader had been
-// written to: it answers with what was written, or not at all.
+// A frozen leader is deposed, and resumes with a pending read that was sent after its successor acknowledged a
+// write. It must return that write or fail.
 func TestStoppedLeaderAnswersWithNothingOld(t *testing.T) {
 	c := startTestCluster(t)
 	put := func(i int, value string) {
@@ -47,7 +45,7 @@ func TestStoppedLeaderAnswersWithNothingOld(t *testing.T) {
 		put(old, "old")
 		c.process(old).Signal(syscall.SIGSTOP)
 		put((old+1)%3, "new") // waits for the next leader
-		// Its kernel takes the connections and what comes on them.
+		// The frozen process's kernel still accepts connections and data.
 		var reads [8]net.Conn
 		for i := range reads {
 			conn, err := net.Dial("tcp", strings.TrimPrefix(c.url(old), "http://"))

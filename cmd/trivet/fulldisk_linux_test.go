@@ -16,9 +16,8 @@ import (
 	"trivet/internal/longtest"
 )
 
-// smallDisk gives a node a data folder on a file system of its own, of a size as
-// tmpfs takes it, and returns a function that gives it another size. It skips the
-// test where that is not allowed: it takes root.
+// smallDisk mounts a tmpfs of the given size as a member's data directory, and returns a function that resizes
+// it. It skips the test without permission to mount.
 func (c *testCluster) smallDisk(t *testing.T, i int, size string) (resize func(size string)) {
 	t.Helper()
 	dir := c.data(i)
@@ -26,20 +25,20 @@ func (c *testCluster) smallDisk(t *testing.T, i int, size string) (resize func(s
 	if err := syscall.Mount("trivet-test", dir, "tmpfs", 0, "mode=0700,size="+size); err != nil {
 		t.Skipf("a small file system cannot be mounted here: %v", err)
 	}
-	// Before the folder is removed, and after the nodes have ended.
+	// Runs after the members exit, and before the directory is removed.
 	c.tb.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
 	return func(size string) {
 		require.NoError(t, syscall.Mount("trivet-test", dir, "tmpfs", syscall.MS_REMOUNT, "mode=0700,size="+size))
 	}
 }
 
-// acked are the writes that were acknowledged, a number of bytes each.
+// acked tracks the acknowledged writes, which all have the same size.
 type acked struct {
 	bytes int
 	keys  []string
 }
 
-// value is what a key was written with.
+// value returns the expected value of a key.
 func (a *acked) value(key string) []byte {
 	return bytes.Repeat([]byte(key+","), a.bytes/(len(key)+1)+1)[:a.bytes]
 }
@@ -56,7 +55,7 @@ func (a *acked) write(t *testing.T, c *client.Client, wait time.Duration) error 
 	return err
 }
 
-// check reads what was acknowledged through one node.
+// check verifies the acknowledged writes through one member.
 func (a *acked) check(t *testing.T, c *client.Client) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
@@ -68,8 +67,7 @@ func (a *acked) check(t *testing.T, c *client.Client) {
 	}
 }
 
-// wasFull checks how a node ended whose disk is full: with one line at the end
-// that names the file and the reason.
+// wasFull checks that a member with a full disk exited, and that its last line names the file and the cause.
 func (c *testCluster) wasFull(t *testing.T, i int) {
 	t.Helper()
 	status, err := c.process(i).ended()
@@ -79,8 +77,8 @@ func (c *testCluster) wasFull(t *testing.T, i int) {
 		c.process(i).Output())
 }
 
-// The leader's disk is full: it says so and ends, the others go on, and lose
-// nothing that was acknowledged. With space and another start it is back.
+// A leader with a full disk reports that and exits. The others continue without losing an acknowledged write,
+// and it recovers after a restart with more space.
 func TestFullDiskOfTheLeader(t *testing.T) {
 	longtest.Skip(t)
 	for _, kind := range []struct{ store, size string }{{"wal", "65m"}, {"boltdb", "4m"}} {
@@ -97,7 +95,7 @@ func TestFullDiskOfTheLeader(t *testing.T) {
 			}
 			require.Zero(t, c.leader())
 
-			// raft-wal has made room for its first 64 MiB.
+			// raft-wal has preallocated its first 64 MiB.
 			writes := acked{bytes: 1 << 20}
 			for c.nodes[0].Running() && len(writes.keys) < 100 {
 				require.NoError(t, writes.write(t, others, deadline), "a node that stays up finds out")
@@ -110,8 +108,8 @@ func TestFullDiskOfTheLeader(t *testing.T) {
 				writes.check(t, openAt(t, c.url(i)))
 			}
 
-			// As a supervisor would, with the disk as it is: it ends again, sooner
-			// or later, and harms nobody.
+			// Restart it on the full disk, as a supervisor would. It must eventually exit again without harming
+			// the others.
 			c.start(0)
 			for c.nodes[0].Running() && len(writes.keys) < 120 {
 				require.NoError(t, writes.write(t, others, deadline))
@@ -128,9 +126,8 @@ func TestFullDiskOfTheLeader(t *testing.T) {
 	}
 }
 
-// All disks are full: nothing is acknowledged any more, and nothing that was is
-// lost. With space and another start of those that ended, the cluster takes
-// writes again.
+// When all disks are full, writes fail and no acknowledged one is lost. Writes resume after a restart with more
+// space.
 func TestFullDisksOfAll(t *testing.T) {
 	longtest.Skip(t)
 	c := newTestCluster(t, "--log-store", "boltdb")
@@ -149,9 +146,9 @@ func TestFullDisksOfAll(t *testing.T) {
 		}
 		return n
 	}
-	// The one that is left when two have ended writes nothing more.
+	// The last member has no quorum, so it writes nothing more.
 	for ended() < 2 {
-		_ = writes.write(t, all, time.Second) // unknown at the end, and then refused
+		_ = writes.write(t, all, time.Second) // the last outcomes are unknown, then writes are refused
 		require.Less(t, len(writes.keys), 200, "the disks are never full")
 	}
 	require.Greater(t, len(writes.keys), 5)

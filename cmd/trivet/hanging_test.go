@@ -12,12 +12,11 @@ import (
 	"trivet/trivettest"
 )
 
-// The first endpoint hangs: it takes connections, and never answers. Each command that writes
-// goes on to the next, and what it writes is written once.
+// The first endpoint accepts connections but never responds. Each write command fails over and is applied once.
 func TestWritesIfTheFirstEndpointHangs(t *testing.T) {
 	hangs, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	defer hangs.Close() // nobody accepts: the kernel takes connections all the same
+	defer hangs.Close() // never accepts, but the kernel still completes handshakes
 	cluster := trivettest.Start(t)
 	endpoints := "http://" + hangs.Addr().String() + "," + strings.Join(cluster.Endpoints(), ",")
 	trivet := func(stdin string, args ...string) string {

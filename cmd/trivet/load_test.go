@@ -16,7 +16,7 @@ import (
 	"trivet/trivettest"
 )
 
-// around returns CSV with a line in the middle of many, which is line 501.
+// around returns a large CSV file with the given text as line 501.
 func around(line string) string {
 	var text strings.Builder
 	for i := range 1000 {

@@ -12,9 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Everything that a node says goes through its log, what its libraries have to
-// say too: raft, raft-wal, bolt, go-metrics and net/http. Nothing is written to the
-// standard streams beside it.
+// All of a member's output goes through its logger, including that of raft, raft-wal, bolt, go-metrics and
+// net/http.
 func TestEveryLineIsALogLine(t *testing.T) {
 	c := newTestCluster(t)
 	start := func(i int, store string) *process {
@@ -29,7 +28,7 @@ func TestEveryLineIsALogLine(t *testing.T) {
 	defer cancel()
 	url := c.url(0)
 	require.NoError(t, put(ctx, t, url, "k", "v"))
-	// n3 is gone from here on, so that there is something to complain of.
+	// n3 stays down, to provoke warnings.
 	n3.Kill()
 	for i := range 50 {
 		require.NoError(t, put(ctx, t, url, fmt.Sprint("k", i), strings.Repeat("v", 2000)))
@@ -38,7 +37,7 @@ func TestEveryLineIsALogLine(t *testing.T) {
 	require.Error(t, put(ctx, t, url+"/nowhere", "k", "v"))
 	n2 = start(1, "boltdb")
 	require.NoError(t, put(ctx, t, url, "k", "v"))
-	// Without an election n2 has had little to say since its start. Now it has snapshots to write.
+	// Without an election, n2 has logged little. Make it write snapshots.
 	for i := range 50 {
 		require.NoError(t, put(ctx, t, url, fmt.Sprint("k", i), strings.Repeat("v", 2000)))
 	}

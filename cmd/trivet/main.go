@@ -26,8 +26,8 @@ func main() {
 	os.Exit(run(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// The main thread runs all initialisation (see runtime.LockOSThread). main may run on another
-// thread.
+// CalmMonitor needs the main thread, which only init functions are guaranteed to run on (see
+// runtime.LockOSThread).
 func init() {
 	if isNode(os.Args) {
 		hosttune.CalmMonitor()

@@ -14,8 +14,8 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 )
 
-// newMan returns the hidden command that writes the man pages, for packages. The pages are the texts of --help.
-// cobra's own generator takes those texts for Markdown, which they are not.
+// newMan returns the hidden command that generates man pages from the help texts, for packaging. Cobra's
+// generator is not used, because it treats those texts as Markdown.
 func newMan() *cobra.Command {
 	return &cobra.Command{
 		Use:     "man DIR",

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Every command has a page, which man can read, and which is the same each time.
+// Every command has a valid, reproducible man page.
 func TestManPages(t *testing.T) {
 	dirs := [2]string{t.TempDir(), t.TempDir()}
 	for _, dir := range dirs {

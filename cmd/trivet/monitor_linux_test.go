@@ -23,9 +23,8 @@ import (
 	"trivet/jepsen-lite/cluster"
 )
 
-// slackHelper makes the test's binary start as a node does, and print the signal that it
-// gets when its parent dies, and the slack of its threads: its own, and of the others where
-// it may ask.
+// slackHelper is the variable that makes the test binary start like a member. It then prints its parent-death
+// signal and the timer slack of each thread that it may inspect.
 const slackHelper = "TRIVET_TEST_SLACK"
 
 func init() {
@@ -45,7 +44,7 @@ func init() {
 	}
 	if os.Getenv(slackHelper) == "by another thread" {
 		done := make(chan struct{})
-		go func() { // initialisation has the first one
+		go func() { // not the main thread, which is running init
 			hosttune.CalmMonitor()
 			close(done)
 		}()
@@ -82,9 +81,8 @@ func slackOf(t *testing.T, how string) (pid int, lines []string) {
 	return cmd.Process.Pid, strings.Split(strings.TrimSpace(out.String()), "\n")
 }
 
-// A node's monitor has much slack, and the thread that the program goes on with has not;
-// it is the process that it was, still ends with its parent, and what it starts knows
-// nothing of it.
+// The monitor thread gets the high slack and the main thread keeps the default. The re-exec preserves the PID
+// and the parent-death signal, and leaves no marker in the environment.
 func TestCalmMonitor(t *testing.T) {
 	if hosttune.Slack() != hosttune.UsualSlack {
 		t.Skip("somebody has set the slack")
@@ -94,12 +92,12 @@ func TestCalmMonitor(t *testing.T) {
 	if len(lines) < 3 {
 		t.Skip("the slack of other threads is a secret here")
 	}
-	// The first thread that the runtime makes is the monitor.
+	// The monitor is the first thread that the runtime creates.
 	require.Equal(t, strconv.Itoa(hosttune.MonitorSlack), strings.Fields(lines[2])[2], lines)
 }
 
-// Another thread than the first leaves the process what it is: one that ends with its
-// parent. The signal for it is the first thread's own.
+// Called on another thread, CalmMonitor must not lose the parent-death signal, which belongs to the main
+// thread.
 func TestCalmMonitorIsForTheMainThread(t *testing.T) {
 	if hosttune.Slack() != hosttune.UsualSlack {
 		t.Skip("somebody has set the slack")
@@ -108,8 +106,8 @@ func TestCalmMonitorIsForTheMainThread(t *testing.T) {
 	require.Contains(t, lines[0], fmt.Sprintf("parent %d", syscall.SIGKILL))
 }
 
-// Children end with their starter whichever thread it had: of so many at once, one mostly
-// begins on the process's main thread, which does not end.
+// Children die with their starter on any thread. With this many starters, one usually begins on the main
+// thread, which never terminates.
 func TestChildrenEndWithTheirStarter(t *testing.T) {
 	starters := make([]*proc.ChildStarter, 32)
 	children := make([]*exec.Cmd, len(starters))
@@ -131,7 +129,7 @@ func TestChildrenEndWithTheirStarter(t *testing.T) {
 	}
 }
 
-// A node has calmed its monitor, and ends with the thread that started it.
+// A real member has the monitor's slack, and still dies with the thread that started it.
 func TestNodeIsCalmAndEndsWithItsParent(t *testing.T) {
 	if hosttune.Slack() != hosttune.UsualSlack {
 		t.Skip("somebody has set the slack")
@@ -158,7 +156,7 @@ func TestNodeIsCalmAndEndsWithItsParent(t *testing.T) {
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/timerslack_ns", cmd.Process.Pid))
 	require.NoError(t, err)
 	for _, name := range threads {
-		if b, err := os.ReadFile(name); err == nil { // else it is a secret here
+		if b, err := os.ReadFile(name); err == nil { // reading may not be permitted
 			slacks = append(slacks, strings.TrimSpace(string(b)))
 		}
 	}
@@ -169,7 +167,7 @@ func TestNodeIsCalmAndEndsWithItsParent(t *testing.T) {
 	require.EqualError(t, cmd.Wait(), "signal: killed")
 }
 
-// What somebody has set stays.
+// A slack that was set explicitly is kept.
 func TestCalmMonitorLeavesWhatIsSet(t *testing.T) {
 	_, lines := slackOf(t, "set before")
 	require.True(t, slices.ContainsFunc(lines, func(l string) bool { return strings.Contains(l, "own 70000") }), lines)

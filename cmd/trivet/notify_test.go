@@ -16,7 +16,7 @@ import (
 	"trivet/internal/testports"
 )
 
-// supervisor is what systemd is for a service with Type=notify: it reads what the service says.
+// supervisor stands in for systemd, and receives a service's sd_notify messages.
 type supervisor struct {
 	t    *testing.T
 	conn *net.UnixConn
@@ -54,8 +54,8 @@ func (s *supervisor) await(text string) string {
 	}
 }
 
-// A service has started when it listens, though others that it needs are still to come: systemd would
-// otherwise end it for being late, or start the others after it.
+// A member reports startup once it listens, even without a quorum. Otherwise systemd would time it out, or
+// never start the members that are ordered after it.
 func TestSystemdIsTold(t *testing.T) {
 	port := testports.Block(t)
 	s := newSupervisor(t)
@@ -80,7 +80,7 @@ func TestSystemdIsTold(t *testing.T) {
 	require.Zero(t, status)
 }
 
-// What is said of the others has line breaks in it at times, and a line is an assignment.
+// A status may contain newlines, which would start another assignment.
 func TestStatusIsOneLine(t *testing.T) {
 	require.Equal(t, "STATUS=no answer: READY=1", cli.StatusLine("no answer:\r\nREADY=1\n"))
 }

@@ -270,7 +270,8 @@ func (o *operator) restoreLatest(at checkpoint) (ok bool, output string) {
 	return true, output
 }
 
-// damage harms one object of the archive, except the last log segment, whose loss leaves no trace.
+// damage corrupts or removes one object of the archive, except the last log segment, whose loss is
+// undetectable.
 func (o *operator) damage(harm func(path string) error) {
 	at := o.load.checkpoint()
 	o.awaitCovered()

@@ -14,7 +14,7 @@ import (
 
 // pageBlock is a fenced code block.
 type pageBlock struct {
-	line     int // of the page, where it begins
+	line     int // the block's first line in the page
 	language string
 	text     string
 }
@@ -33,13 +33,13 @@ func blocksOf(t *testing.T, file string) (blocks []pageBlock) {
 	return blocks
 }
 
-// withoutComment is a command alone.
+// withoutComment strips a command's trailing comment.
 func withoutComment(line string) string {
 	command, _, _ := strings.Cut(line, " #")
 	return strings.TrimSpace(command)
 }
 
-// prompted is a command of a console block, and what the page shows of its output.
+// prompted is a command in a console block, with its documented output.
 type prompted struct{ command, output string }
 
 func (b pageBlock) prompts() (list []prompted) {
@@ -50,8 +50,8 @@ func (b pageBlock) prompts() (list []prompted) {
 	return list
 }
 
-// pagePorts are those that the pages name. A test's cluster has others, for tests run beside each
-// other, and beside a cluster of the developer's.
+// pagePorts are the ports that the pages use. Tests substitute others, to avoid conflicts with each other and
+// with a developer's cluster.
 var pagePorts = []string{
 	"7071", "7072", "7073", "7074", "8080", "8081", "8082", "9001", "9002", "9003", "9004",
 	"7171", "7172", "7173", "7174", "2379", "2380", "2381",
@@ -62,7 +62,7 @@ var (
 	pageAddress = regexp.MustCompile(`\b10\.0\.0\.(\d)\b`)
 )
 
-// moved is a text of a page with the ports of the test, and its machines all on this one.
+// moved rewrites a page's text to use the test's ports and the local host.
 func moved(text string, ports int) string {
 	text = pagePort.ReplaceAllStringFunc(text, func(port string) string {
 		return strconv.Itoa(ports + slices.Index(pagePorts, port))
@@ -70,18 +70,18 @@ func moved(text string, ports int) string {
 	return pageAddress.ReplaceAllString(text, "127.0.0.$1")
 }
 
-// varying is what differs from run to run.
+// varying matches output that differs between runs.
 var varying = []struct {
 	what *regexp.Regexp
 	as   string
 }{
 	{regexp.MustCompile(`\s+`), " "}, // the columns of a table
 	{regexp.MustCompile(`"(lease|session|token)":\d+`), `"$1":N`},
-	{regexp.MustCompile(`\b(leader|follower) ok \d+ \d+\b`), "ROLE ok TERM APPLIED"}, // how the election went
+	{regexp.MustCompile(`\b(leader|follower) ok \d+ \d+\b`), "ROLE ok TERM APPLIED"}, // depends on the election
 	{regexp.MustCompile(`\b\d+\.\d+ ?m?s\b`), "AGE"},
 }
 
-// expected makes an expression of what a page shows; … stands for anything.
+// expected converts documented output to a regular expression, in which … matches anything.
 func expected(text string) string {
 	return strings.ReplaceAll(regexp.QuoteMeta(constant(text)), "…", ".*?")
 }
@@ -93,15 +93,15 @@ func constant(text string) string {
 	return strings.TrimSpace(text)
 }
 
-// comes reports whether the output is what the page shows, all of it.
+// comes reports whether the whole output matches the documented one.
 func comes(output, page string) bool {
 	return regexp.MustCompile("^" + expected(page) + "$").MatchString(constant(output))
 }
 
-// commented is JSON in a comment: an answer that the example gets, after its status or alone.
+// commented matches an expected JSON response in an example's comment, optionally after its status.
 var commented = regexp.MustCompile(`(?m)# (?:\d{3} )?(\{.*\})`)
 
-// requireAnswers requires that the answers have what the comments of an example show, in order.
+// requireAnswers requires that the responses contain what an example's comments show, in order.
 func requireAnswers(t *testing.T, text, answers string) {
 	rest := constant(answers)
 	for _, comment := range commented.FindAllStringSubmatch(text, -1) {

@@ -17,22 +17,22 @@ import (
 	"trivet/internal/longtest"
 )
 
-// page is a page of the documentation. Its text has things happen between the examples: those are
-// in scenes, by how the block begins that they belong to.
+// page is a documentation page. Its scenes simulate the events that the prose describes between examples, and
+// are keyed by the start of their block.
 type page struct {
 	file   string
-	begins string // what a reader has done before
+	begins string // commands that set up the page's prerequisites
 	scenes map[string]scene
 	// afterREADME runs the page in the README's shell and on its cluster, after the pages that the README links to earlier.
 	afterREADME bool
 }
 
 type scene struct {
-	before string // what has happened
-	after  string // what comes of the block, a moment later
+	before string // runs before the block
+	after  string // checks the block's eventual effect
 
-	needs   string // a program that may be missing: then the block is skipped
-	without string // what the blocks behind it need all the same
+	needs   string // the block is skipped if this program is missing
+	without string // runs instead of a skipped block, for the sake of later ones
 }
 
 var pages = []page{
@@ -116,10 +116,10 @@ soon trivet get pools/carts/instances/extra; soon command curl -f -X PUT '127.0.
 	nginxFollows = `trivet pool drain carts extra && { ! grep 127.0.0.1:9004 carts.servers || [ "$(wc -l < carts.servers)" = 1 ]; }`
 )
 
-// dry has make say what it would do, for a page whose commands take hours.
+// dry makes make only print its commands, for a page whose commands take hours.
 const dry = `make() { command make -n "$@"; }`
 
-// leftOut are lines of examples that do not run, and why.
+// leftOut lists the example lines that are not run, with the reasons.
 var leftOut = map[string]string{
 	"make test": "runs this test",
 	"go run ./jepsen-lite --duration 60s --seed 7 --report report --workloads register,append --faults kill-leader,link": "takes a minute",
@@ -178,7 +178,8 @@ func pagesAfterREADME(t *testing.T) []page {
 	return next
 }
 
-// requireAllPages requires that no page with examples was forgotten, and that all of leftOut is there.
+// requireAllPages requires that every page with examples is tested, and that every entry of leftOut still
+// occurs.
 func requireAllPages(t *testing.T) {
 	unused := maps.Clone(leftOut)
 	for _, glob := range []string{"*.md", "*/*.md", "*/*/*.md"} {

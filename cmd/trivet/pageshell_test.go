@@ -21,14 +21,14 @@ import (
 	"trivet/internal/testports"
 )
 
-// pageShell is the shell that a reader has open beside a page, in a checkout of the source. What is
-// pasted there is moved to the ports of the test; see testdata/docs/shell.sh.
+// pageShell is a reader's shell in a source checkout. Examples are rewritten to use the test's ports; see
+// testdata/docs/shell.sh.
 type pageShell struct {
 	t     *testing.T
 	dir   string
 	ports int
 	tasks io.Writer
-	done  chan string // the tasks that are through; closed at the shell's end
+	done  chan string // receives each completed task; closed when the shell exits
 	kill  func()      // kills all that the shell has started
 	count int
 }
@@ -52,7 +52,7 @@ func openPageShell(t *testing.T, serviceb string) *pageShell {
 	cmd.Env = append(os.Environ(),
 		"TESTDATA="+testdata,
 		"TRIVET_TIMEOUT="+deadline.String(),
-		"GO=:", // what make would build is there
+		"GO=:", // provide make's outputs without building them
 		"TRIVET_ENDPOINTS="+endpoints, "SERVICEB_TRIVET="+endpoints,
 		moved("TRIVET_API_PORT=7071", s.ports), moved("TRIVET_PEER_PORT=7171", s.ports), moved("TRIVET_ETCD_PORT=2379", s.ports),
 		moved("TRIVET_BIND=127.0.0.1:8080", s.ports),
@@ -72,13 +72,13 @@ func openPageShell(t *testing.T, serviceb string) *pageShell {
 	t.Cleanup(func() {
 		tasks.Close()
 		s.next()
-		s.kill() // what it may have left
+		s.kill() // kill leftover processes
 		cmd.Wait()
 	})
 	return s
 }
 
-// checkOut puts into the folder what `make` and the pages use of the source.
+// checkOut populates the directory with the source files that `make` and the pages use.
 func (s *pageShell) checkOut(serviceb string) {
 	trivet, err := exec.LookPath("trivet")
 	require.NoError(s.t, err)
@@ -93,7 +93,7 @@ func (s *pageShell) checkOut(serviceb string) {
 	}
 }
 
-// next waits for the shell: for the end of a task, or for its own.
+// next waits until the shell completes a task or exits.
 func (s *pageShell) next() (task string, ok bool) {
 	select {
 	case task, ok = <-s.done:
@@ -124,7 +124,7 @@ func (s *pageShell) task(how, commands string) string {
 	_, ok := s.next()
 	out := s.read(name + ".out")
 	if !ok {
-		// What was started by the examples before may have said why.
+		// The output of earlier background processes may explain the failure.
 		for i := max(1, s.count-4); i < s.count; i++ {
 			s.t.Logf("before that:\n%s", s.read(fmt.Sprintf("task%d.out", i)))
 		}
@@ -143,8 +143,8 @@ func (s *pageShell) read(name string) string {
 	return strings.ToValidUTF8(string(b), "?")
 }
 
-// paste runs an example as a whole; one that begins with #! is saved instead, as the file that its
-// second line names. The answers have to be what its comments show.
+// paste runs a whole example, and checks the responses against its comments. An example that starts with #! is
+// saved instead, under the name in its second line.
 func (s *pageShell) paste(b pageBlock) {
 	s.t.Helper()
 	if strings.HasPrefix(b.text, "#!") {
@@ -171,8 +171,8 @@ func (s *pageShell) save(b pageBlock) {
 	s.run(`cp "$top/saved" ` + strings.Fields(b.text)[1])
 }
 
-// enter runs the commands of a console one by one, and requires what the page shows of their output.
-// What comes "later", as the command's comment says then, is asked for until it is there.
+// enter runs a console block's commands one by one, and checks their output against the page. A command whose
+// comment says "later" is retried until it matches.
 func (s *pageShell) enter(b pageBlock) {
 	s.t.Helper()
 	for _, p := range b.prompts() {
@@ -195,8 +195,8 @@ var (
 	container = regexp.MustCompile(`command: (\[trivet, .*)`)
 )
 
-// configure requires that the settings of another program can be read, that the URLs in them answer,
-// and that trivet has the flags that a container gives it.
+// configure checks another program's configuration: it must parse, its URLs must respond, and the flags that it
+// passes to trivet must exist.
 func (s *pageShell) configure(b pageBlock) {
 	s.t.Helper()
 	require.NoError(s.t, yaml.Unmarshal([]byte(b.text), new(map[string]any)))

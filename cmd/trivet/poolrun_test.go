@@ -16,8 +16,7 @@ import (
 	"trivet/trivettest"
 )
 
-// An instance that has joined by itself is out as soon as the one who runs it sees it die: no ttl
-// passes.
+// pool run --joins removes an instance as soon as it dies, without waiting for its TTL.
 func TestDeadInstanceThatJoinedByItselfIsRemoved(t *testing.T) {
 	longtest.Skip(t)
 	dir, port, binary := t.TempDir(), testports.Block(t), buildServiceb(t)

@@ -81,7 +81,7 @@ func (p *process) stop() {
 	_ = p.Stop(ctx, syscall.SIGTERM) // it may have exited
 }
 
-// nodePID is the process id of a node of a dev, as it last said.
+// nodePID returns the PID that trivet dev last printed for a member.
 func (p *process) nodePID(t failer, id string) int {
 	m := regexp.MustCompile(`(?m)^`+id+` .*pid (\d+)`).FindAllStringSubmatch(p.Output(), -1)
 	if len(m) == 0 {
@@ -91,7 +91,7 @@ func (p *process) nodePID(t failer, id string) int {
 	return pid
 }
 
-// leader is the id of the node that a dev last said leads.
+// leader returns the leader that trivet dev last reported.
 func (p *process) leader() string {
 	m := regexp.MustCompile(`(?m)^(n\d) .*leader( now)?$`).FindAllStringSubmatch(p.Output(), -1)
 	if len(m) == 0 {
@@ -100,7 +100,7 @@ func (p *process) leader() string {
 	return m[len(m)-1][1]
 }
 
-// awaitLeader is leader, once there is one: a dev may list its members before it has seen who leads.
+// awaitLeader waits until leader has a result. dev may list its members before it has seen a leader.
 func (p *process) awaitLeader(t failer) string {
 	if err := poll(func() bool { return p.leader() != "" }); err != nil {
 		t.Fatalf("dev has printed no leader:\n%s", p.Output())
@@ -116,7 +116,7 @@ func awaitGone(pid int) error {
 	return nil
 }
 
-// poll waits for what tells nobody that it has happened.
+// poll waits for a condition that has no notification.
 func poll(happened func() bool) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -131,8 +131,7 @@ func poll(happened func() bool) error {
 	return nil
 }
 
-// isZombie says whether a process has ended and nobody has waited for it, as
-// happens in containers without an init.
+// isZombie reports whether a process has exited but was not reaped, as happens in containers without an init.
 func isZombie(pid int) bool {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	_, state, ok := strings.Cut(string(b), ") ")

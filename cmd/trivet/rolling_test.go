@@ -21,11 +21,9 @@ import (
 	"trivet/internal/longtest"
 )
 
-// TestRollingRestart restarts all members, one after the other, under load, and
-// asserts that no request fails and none is done twice or lost. `make rolling`
-// does it in rounds; `make rolling BINARY_OLD=… BINARY_NEW=…` upgrades the members
-// from one program to another in the first of them. ORDER says who comes when:
-// leader-first, leader-last or, by default, n1, n2, n3.
+// TestRollingRestart restarts the members one at a time under load. No request may fail, be lost or be applied
+// twice. `make rolling` runs several rounds, and with BINARY_OLD and BINARY_NEW the first is an upgrade. ORDER
+// is leader-first or leader-last; the default is n1, n2, n3.
 func TestRollingRestart(t *testing.T) {
 	longtest.Skip(t)
 	rounds, err := strconv.Atoi(cmp.Or(os.Getenv("ROUNDS"), "1"))
@@ -52,8 +50,8 @@ func TestRollingRestart(t *testing.T) {
 		load.acked.Load(), load.gap().Round(10*time.Microsecond), time.Duration(load.slowest.Load()).Round(10*time.Microsecond))
 }
 
-// restartEach restarts the members one after the other, as whatever c says now, and calls then after each,
-// with those that are left.
+// restartEach restarts the members one at a time with c's current settings. After each, it calls then with the
+// remaining members.
 func (c *testCluster) restartEach(t *testing.T, load *rollingLoad, order string, then func(i int, left []int)) {
 	t.Helper()
 	for left := []int{0, 1, 2}; len(left) > 0; {
@@ -71,7 +69,7 @@ func (c *testCluster) restartEach(t *testing.T, load *rollingLoad, order string,
 	}
 }
 
-// nextToRestart picks one of those that are left.
+// nextToRestart picks one of the remaining members.
 func nextToRestart(left []int, leader int, order string) int {
 	for _, i := range left {
 		if order == "" || (i == leader) == (order == "leader-first") {
@@ -81,9 +79,8 @@ func nextToRestart(left []int, leader int, order string) int {
 	return left[0]
 }
 
-// serveMixed has a member of the new version lead, and then one of the old. Each time it
-// writes through every member, by plain HTTP, which the member passes on to the leader, and
-// by the command line of one version, and reads it elsewhere by that of the other.
+// serveMixed tests a mixed-version cluster with a new leader, then an old one. It writes through every member
+// with plain HTTP and with one version's CLI, and reads from another member with the other version's CLI.
 func (c *testCluster) serveMixed(t *testing.T, load *rollingLoad, updated, outdated int, before, after string) {
 	for turn, leader := range []int{updated, outdated} {
 		_, err := openAt(t, c.URLs()...).TransferLeadership(t.Context(), fmt.Sprintf("n%d", leader+1))
@@ -112,16 +109,15 @@ func (c *testCluster) serveMixed(t *testing.T, load *rollingLoad, updated, outda
 		require.NoError(t, err)
 		require.Equal(t, "3", string(item.Value), count)
 		if leader == updated {
-			// That many take the writers more than a second, and so the leader has asked all
-			// members which level they know.
+			// These writes take over a second, by which time the leader has polled every member's feature
+			// level.
 			load.enough(t, int64(len(load.last))*int64(1100*time.Millisecond/rollingPause))
 		}
 	}
 }
 
-// rollingLoad is sixteen writers over four clients, each a loop of an addition to
-// one of four counters and a write of a key of its own. Each write has an
-// identity, so that the client tries it again whatever became of it.
+// rollingLoad runs sixteen writers over four clients. Each repeatedly increments one of four counters and
+// writes its own key. Every write has an identity, so the client can retry it even if its outcome is unknown.
 type rollingLoad struct {
 	keys     string // the prefix of its keys
 	clients  [4]*client.Client
@@ -135,11 +131,11 @@ type rollingLoad struct {
 	wg       sync.WaitGroup
 
 	mu   sync.Mutex
-	acks []time.Time // once the load has stopped
+	acks []time.Time // read only after the load has stopped
 }
 
-// rollingPause is between two requests of a writer: identities are remembered for
-// ten minutes, and there is a bound on how many.
+// rollingPause is the delay between a writer's requests. It keeps the identities of ten minutes within the
+// cluster's limit.
 const rollingPause = 5 * time.Millisecond
 
 func startRollingLoad(t *testing.T, cfg client.Config) *rollingLoad {
@@ -175,7 +171,7 @@ func startRollingLoad(t *testing.T, cfg client.Config) *rollingLoad {
 	return l
 }
 
-// repeat does a request again and again, until the load stops or one fails.
+// repeat sends a request in a loop until the load stops or it fails.
 func (l *rollingLoad) repeat(who string, request func(ctx context.Context, i int) error) {
 	l.wg.Go(func() {
 		var acks []time.Time
@@ -192,7 +188,7 @@ func (l *rollingLoad) repeat(who string, request func(ctx context.Context, i int
 			case <-l.ctx.Done():
 				return
 			}
-			// Not the load's context: what is under way is finished.
+			// Not the load's context, so that a request in flight completes.
 			ctx, done := context.WithTimeout(context.Background(), deadline)
 			start := time.Now()
 			err := request(ctx, i)
@@ -214,8 +210,8 @@ func (l *rollingLoad) repeat(who string, request func(ctx context.Context, i int
 	})
 }
 
-// verify reads on every node, with clients of this configuration, that each addition was done once, and that
-// each writer's key is as it was last written.
+// verify checks on every member that each increment was applied once, and that each writer's key has its last
+// value.
 func (l *rollingLoad) verify(t *testing.T, c *testCluster, cfg client.Config) {
 	t.Helper()
 	for i := range c.nodes {
@@ -236,7 +232,7 @@ func (l *rollingLoad) verify(t *testing.T, c *testCluster, cfg client.Config) {
 	}
 }
 
-// enough waits for so many more answers.
+// enough waits for the given number of further acknowledgments.
 func (l *rollingLoad) enough(t *testing.T, n int64) {
 	t.Helper()
 	target := l.acked.Load() + n
@@ -260,7 +256,7 @@ func (l *rollingLoad) check(t *testing.T) {
 	}
 }
 
-// gap is the longest time between two answers to anybody.
+// gap returns the longest interval between two acknowledgments.
 func (l *rollingLoad) gap() (longest time.Duration) {
 	all := slices.SortedFunc(slices.Values(l.acks), time.Time.Compare)
 	for i := 1; i < len(all); i++ {

@@ -120,8 +120,8 @@ This binary is both the server and the client. To get started:
 
 var negativeNumber = regexp.MustCompile(`^-[0-9]+$`)
 
-// negativeDelta makes `trivet add KEY -5` work. The flag parser would take -5 for a flag, so the
-// number is moved to the end, after "--".
+// negativeDelta makes `trivet add KEY -5` work. The flag parser would treat -5 as a flag, so the number is
+// moved to the end, after "--".
 func negativeDelta(root *cobra.Command, args []string) []string {
 	if cmd, _, err := root.Find(args); err != nil || cmd.Name() != "add" || slices.Contains(args, "--") {
 		return args

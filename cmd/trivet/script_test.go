@@ -26,27 +26,23 @@ import (
 	"trivet/jepsen-lite/cluster"
 )
 
-// TestMain makes the test binary a trivet where it is called by that name, and
-// so do the nodes that a trivet dev starts.
+// TestMain makes the test binary act as trivet when invoked by that name, including by trivet dev.
 func TestMain(m *testing.M) {
 	if os.Getenv(cli.EnvName("etcd-port")) == "" {
-		os.Setenv(cli.EnvName("etcd-port"), "0") // the tests' clusters would all want the same
+		os.Setenv(cli.EnvName("etcd-port"), "0") // parallel clusters would conflict on the etcd ports
 	}
 	testscript.Main(m, map[string]func(){"trivet": main})
 }
 
-// deadline bounds every wait of the tests. Nothing is waited for that long
-// unless it is broken.
+// deadline bounds every wait. Only a failing test reaches it.
 const deadline = 30 * time.Second
 
 // shortScripts also run under -short.
 var shortScripts = []string{"doctor", "documents", "get_put", "index", "quota", "snapshot", "txn"}
 
-// TestScripts runs testdata/script: what users type, and what they see. The
-// scripts share one cluster of three processes, whose URLs they find in
-// TRIVET_ENDPOINTS and N1 to N3; each keeps to keys of its own. Those about
-// serve and dev start processes themselves. Beside testscript's commands there
-// are those of scriptCommands.
+// TestScripts runs the CLI scripts in testdata/script. They share a three-process cluster, whose URLs are in
+// TRIVET_ENDPOINTS and N1 to N3, so each uses its own keys. Scripts about serve and dev start their own
+// processes. scriptCommands extends testscript's commands.
 func TestScripts(t *testing.T) {
 	ports := testports.Block(t)
 	// The scripts expect no election and no compaction, however slow the machine is.
@@ -108,7 +104,7 @@ func (p *processes) kill() {
 }
 
 var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args []string){
-	// exits STATUS CMD ARGS…: like exec, for a certain exit status.
+	// exits STATUS CMD ARGS…: like exec, but requires that exit status.
 	"exits": func(ts *testscript.TestScript, neg bool, args []string) {
 		want, err := strconv.Atoi(args[0])
 		ts.Check(err)
@@ -161,7 +157,7 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 	"await": func(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Check(processOf(ts, args[0]).await(args[1:]...))
 	},
-	// said NAME REGEXP: what it has printed so far matches.
+	// said NAME REGEXP: requires that the output so far matches.
 	"said": func(ts *testscript.TestScript, neg bool, args []string) {
 		out := processOf(ts, args[0]).Output()
 		if regexp.MustCompile("(?m)"+args[1]).MatchString(out) == neg {
@@ -172,24 +168,24 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 	"signal": func(ts *testscript.TestScript, neg bool, args []string) {
 		processOf(ts, args[0]).Signal(signalNamed(args[1]))
 	},
-	// signal-node NAME ID SIGNAL: signals a node of the dev called NAME.
+	// signal-node NAME ID SIGNAL: signals a member of the trivet dev called NAME.
 	"signal-node": func(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Check(syscall.Kill(processOf(ts, args[0]).nodePID(ts, args[1]), signalNamed(args[2])))
 	},
-	// kill-leader NAME: kills the node that the dev called NAME last said leads.
+	// kill-leader NAME: kills the leader that the trivet dev called NAME last reported.
 	"kill-leader": func(ts *testscript.TestScript, neg bool, args []string) {
 		p := processOf(ts, args[0])
 		p.killed = p.awaitLeader(ts)
 		ts.Check(syscall.Kill(p.nodePID(ts, p.killed), syscall.SIGKILL))
 	},
-	// await-other-leader NAME: waits until the dev called NAME says that another
-	// node leads than the one that kill-leader killed, whose process is gone.
+	// await-other-leader NAME: waits until the process that kill-leader killed is gone, and NAME reports
+	// another leader.
 	"await-other-leader": func(ts *testscript.TestScript, neg bool, args []string) {
 		p := processOf(ts, args[0])
 		ts.Check(awaitGone(p.nodePID(ts, p.killed)))
 		ts.Check(poll(func() bool { return p.leader() != "" && p.leader() != p.killed }))
 	},
-	// node-gone NAME ID: waits until the node's process is no more.
+	// node-gone NAME ID: waits until the member's process is gone.
 	"node-gone": func(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Check(awaitGone(processOf(ts, args[0]).nodePID(ts, args[1])))
 	},
@@ -202,13 +198,13 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 			ts.Fatalf("exit status %d, want %d: %v\n%s", status, want, err, p.Output())
 		}
 	},
-	// linger URL: begins a request and does not end it, until the script does.
+	// linger URL: starts a request and leaves it unfinished until the script ends.
 	"linger": func(ts *testscript.TestScript, neg bool, args []string) {
 		address := strings.TrimPrefix(args[0], "http://")
 		c, err := net.Dial("tcp", address)
 		ts.Check(err)
 		ts.Defer(func() { c.Close() })
-		// The node reads the headers and says so: the request is under way.
+		// The member's interim response shows that the request is in flight.
 		_, err = fmt.Fprintf(c, "PUT /v1/kv/linger HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n")
 		ts.Check(err)
 		c.SetReadDeadline(time.Now().Add(deadline))
@@ -241,7 +237,7 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 		ts.Check(os.WriteFile(ts.MkAbs(args[1]), []byte(key.String()+"\n"), 0o600))
 		ts.Setenv(args[0], key.Recipient().String())
 	},
-	// await-instances POOL N: waits until the pool has so many instances.
+	// await-instances POOL N: waits until the pool has N instances.
 	"await-instances": func(ts *testscript.TestScript, neg bool, args []string) {
 		want, err := strconv.Atoi(args[1])
 		ts.Check(err)
@@ -253,7 +249,7 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 			return err == nil && p.InstanceCount == want
 		}))
 	},
-	// await-queue LOCK N: waits until N wait for the lock.
+	// await-queue LOCK N: waits until the lock has N waiters.
 	"await-queue": func(ts *testscript.TestScript, neg bool, args []string) {
 		want, err := strconv.ParseUint(args[1], 10, 64)
 		ts.Check(err)
@@ -270,8 +266,8 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 		ts.Check(err)
 		ts.Check(awaitGone(pid))
 	},
-	// damage GLOB TEXT: flips a bit of every TEXT in the one file. Bolt leaves old pages in its file, which
-	// nobody reads any more.
+	// damage GLOB TEXT: flips a bit in every occurrence of TEXT in the one matching file. Bolt keeps stale
+	// pages, so a single occurrence might never be read.
 	"damage": func(ts *testscript.TestScript, neg bool, args []string) {
 		name := oneFile(ts, args[0])
 		b, err := os.ReadFile(name)
@@ -304,13 +300,13 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 		ts.Check(err)
 		ts.Check(os.Truncate(oneFile(ts, args[0]), n))
 	},
-	// one-line: standard error of the last command is one line.
+	// one-line: requires that the last command's standard error is one line.
 	"one-line": func(ts *testscript.TestScript, neg bool, args []string) {
 		if text := ts.ReadFile("stderr"); strings.Count(text, "\n") != 1 {
 			ts.Fatalf("not one line:\n%s", text)
 		}
 	},
-	// repeat COUNT FILE TEXT: writes TEXT so often into FILE.
+	// repeat COUNT FILE TEXT: writes COUNT copies of TEXT to FILE.
 	"repeat": func(ts *testscript.TestScript, neg bool, args []string) {
 		n, err := strconv.Atoi(args[0])
 		ts.Check(err)

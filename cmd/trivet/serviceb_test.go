@@ -19,10 +19,9 @@ import (
 	"trivet/internal/testports"
 )
 
-// TestInstancesShareTheirState does what the README shows: a cluster of three
-// processes and two instances of the example service, each a process. Whatever
-// one instance takes the other sees; a leader that is killed, and an instance
-// that is killed and replaced, change nothing of it.
+// TestInstancesShareTheirState runs the README's scenario on real processes: three members and two instances of
+// the example service. Each instance sees the other's writes, also after the leader is killed or an instance is
+// replaced.
 func TestInstancesShareTheirState(t *testing.T) {
 	longtest.Skip(t)
 	dir, ports, binary := t.TempDir(), testports.Block(t), buildServiceb(t)

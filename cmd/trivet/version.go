@@ -26,7 +26,7 @@ func version() string {
 	}
 	var module debug.Module
 	if info, ok := debug.ReadBuildInfo(); ok {
-		if module = info.Main; module.Replace != nil { // built within another module, by the URL of a repository
+		if module = info.Main; module.Replace != nil { // built as a dependency with a replace directive
 			module = *module.Replace
 		}
 	}

@@ -153,7 +153,7 @@ The exit status is 1 if any has expired or is not yet valid by the local clock.`
 	return cmd
 }
 
-// owner says whose certificate it is.
+// owner describes a certificate's subject: the CA, a member, or a member's API.
 func owner(cert *x509.Certificate) string {
 	switch id := certs.MemberID(cert); {
 	case cert.IsCA:

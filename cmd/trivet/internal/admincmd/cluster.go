@@ -19,7 +19,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// The codes of changes that the cluster refuses.
+// Error codes with which the cluster rejects a membership change.
 var (
 	memberConflict = trivetpb.Code_MEMBER_CONFLICT.Info().Name
 	noSuchMember   = trivetpb.Code_NOT_FOUND.Info().Name
@@ -48,7 +48,7 @@ The exit status is 1 if the current membership does not allow the change
 	return cmd
 }
 
-// sendChange sends an idempotent request, decodes the response into answer, and returns its body.
+// sendChange sends an idempotent request, decodes the response into response, and returns its body.
 func sendChange(f *connect.Flags, r client.JSONRequest, answer any) ([]byte, error) {
 	r.Idempotent = true
 	b, err := f.Send(r)
@@ -67,8 +67,7 @@ func sendChange(f *connect.Flags, r client.JSONRequest, answer any) ([]byte, err
 	return b, nil
 }
 
-// changeCluster makes a change and prints the response: as JSON with --json, otherwise as text writes
-// it.
+// changeCluster sends a request and prints the response: verbatim with --json, and otherwise by calling text.
 func changeCluster(cmd *cobra.Command, f *connect.Flags, r client.JSONRequest, answer any, text func(out io.Writer) error) error {
 	b, err := sendChange(f, r, answer)
 	if err != nil {
@@ -77,7 +76,7 @@ func changeCluster(cmd *cobra.Command, f *connect.Flags, r client.JSONRequest, a
 	if !f.JSON {
 		return cli.AfterWrite(text(cmd.OutOrStdout()))
 	}
-	if err := text(io.Discard); err != nil { // text may report an error, because nothing was changed
+	if err := text(io.Discard); err != nil { // text still runs, because it may find that the request had no effect
 		return cli.AfterWrite(err)
 	}
 	_, err = cmd.OutOrStdout().Write(b)
@@ -121,7 +120,8 @@ status is 1 if another member has the ID or address.`,
 	return cmd
 }
 
-// newMemberChange returns a command that changes one member.
+// newMemberChange completes cmd as a change to one member. pathSuffix follows the member's ID in the URL, and
+// changedText follows it in the output. If nothing changed, unchangedText supplies the output instead.
 func newMemberChange(cmd *cobra.Command, method, behind, did string, was func(f *connect.Flags, cmd *cobra.Command, id string) (string, error)) *cobra.Command {
 	cmd.Args = cli.Takes(1, 1)
 	f := connect.AddClusterFlags(cmd)
@@ -153,18 +153,17 @@ func newMemberChange(cmd *cobra.Command, method, behind, did string, was func(f 
 	return cmd
 }
 
-// already returns the text for a change that had been made before.
+// already returns an unchangedText function that prints the member's ID followed by text.
 func already(text string) func(*connect.Flags, *cobra.Command, string) (string, error) {
 	return func(_ *connect.Flags, _ *cobra.Command, id string) (string, error) { return id + text, nil }
 }
 
-// alreadyRemoved returns the text for a member that was removed before, which is what the user
-// wants. Leaders of earlier versions answer the same for an ID that never existed. With such a
-// leader, a mistyped ID is found by comparing it with the members' IDs.
+// alreadyRemoved returns the output for a repeated removal, which succeeds. Leaders of earlier versions respond
+// the same way to an ID that never existed, so it looks for a typo by comparing the ID with the members' IDs.
 func alreadyRemoved(f *connect.Flags, cmd *cobra.Command, id string) (string, error) {
 	members, alike, err := findSimilarMember(f, cmd, id)
 	switch {
-	case err != nil: // the member that was asked may be the removed one, and has stopped
+	case err != nil: // the endpoint may be the removed member, which has stopped
 		return id + " is not a member; cannot list the members: run trivet status against another endpoint", nil
 	case alike != "":
 		return "", unknownMember(f, cmd, id)
@@ -184,8 +183,8 @@ func unknownMember(f *connect.Flags, cmd *cobra.Command, id string) error {
 	return cli.Failf(cli.ExitNo, "member %q does not exist, so none was removed: the members are %s", id, members)
 }
 
-// findSimilarMember returns the list of members, and the member whose ID differs from ID only in
-// spelling.
+// findSimilarMember returns the list of members, and the member whose ID differs from id only in case or
+// surrounding whitespace.
 func findSimilarMember(f *connect.Flags, cmd *cobra.Command, id string) (members, alike string, err error) {
 	c, ctx, end, err := f.Open(cmd, false)
 	if err != nil {

@@ -75,7 +75,7 @@ The exit status is 1 if any finding needs attention.`,
 	return cmd
 }
 
-// examine looks at the machine and the cluster at the same time.
+// examine runs the host and cluster checks. The fsync benchmark runs concurrently with the cluster checks.
 func examine(cmd *cobra.Command, f *connect.Flags, data string, snapshotBytes int64) ([]doctor.Finding, error) {
 	ctx, stop := connect.Interruptible(cmd.Context())
 	defer stop()
@@ -114,11 +114,11 @@ func printFindings(out io.Writer, findings []doctor.Finding) error {
 	return table.Flush()
 }
 
-// examineCluster returns what it finds, and the most data that a member has.
+// examineCluster returns the cluster's findings, and the data size of the largest member.
 func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []string, timeout time.Duration) (findings []doctor.Finding, held doctor.Data) {
 	asking, cancel := context.WithTimeout(ctx, timeout)
 	s := askCluster(asking, c, endpoints, timeout)
-	cancel() // a member that hangs takes all of this time, and the others are to be reached after it
+	cancel() // a hung member uses up this timeout, so later checks get their own
 	var versions, leaders []string
 	var members []*member
 	var quota, memory, disk uint64
@@ -147,7 +147,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	if split := s.splitBrain(); split != "" && s.leftBehind() == "" {
 		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: split, Remedy: "save a snapshot of each, and check that the one to keep has a healthy quorum; then empty the data directories of the other and join its members to it"}}, held
 	}
-	if several := s.several(); several != "" { // every other finding would mix them up
+	if several := s.several(); several != "" { // the remaining checks assume a single cluster
 		remedy := cmp.Or(s.leftBehind(), "list the members of only one cluster in --endpoints")
 		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: several, Remedy: remedy}}, held
 	}
@@ -255,14 +255,14 @@ func examineAddresses(ctx context.Context, c *connect.RawClient, members []*memb
 	return found
 }
 
-// onlyLocal reports whether only processes on its own machine reach an address.
+// onlyLocal reports whether the host of an address is localhost or a loopback address.
 func onlyLocal(address string) bool {
 	host, _, _ := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// reach connects to an address, and returns the shortest time that it took.
+// reach opens three TCP connections to an address, and returns the shortest connect time.
 func reach(ctx context.Context, address string) (shortest time.Duration, err error) {
 	var d net.Dialer
 	for range 3 {

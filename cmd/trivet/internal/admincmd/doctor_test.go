@@ -22,7 +22,7 @@ import (
 )
 
 func TestDoctorBlamesOnlyTheMemberThatHangs(t *testing.T) {
-	hangs, err := net.Listen("tcp", "127.0.0.1:0") // it accepts, and answers nothing
+	hangs, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections but never responds
 	require.NoError(t, err)
 	defer hangs.Close()
 	var well *httptest.Server

@@ -71,7 +71,7 @@ var (
 	digits    = regexp.MustCompile(`^[0-9]+$`)
 )
 
-// checkHost returns an error if nobody could reach a host by this name or address.
+// checkHost rejects wildcard addresses, and anything that is neither an IP address nor a valid host name.
 func checkHost(host string) error {
 	if ip := net.ParseIP(host); ip != nil {
 		if ip.IsUnspecified() {
@@ -88,7 +88,7 @@ func checkHost(host string) error {
 			return errors.New("is not a host name or address such as n1.example or 10.0.0.1")
 		}
 	}
-	if digits.MatchString(labels[len(labels)-1]) { // no domain ends so; it is an address with a mistake
+	if digits.MatchString(labels[len(labels)-1]) { // no top-level domain is numeric, so this is a mistyped IP address
 		return errors.New("is not an IPv4 address: expected four numbers from 0 to 255, such as 10.0.0.1")
 	}
 	return nil

@@ -100,11 +100,12 @@ func runsNoMember(commandLine string) bool {
 
 // nodes returns the URLs of the members to ask.
 func (f *readyFlags) nodes() ([]string, error) {
-	// TRIVET_CERTS is often that of the member. Its CA is all that is needed, since readiness is no secret.
+	// TRIVET_CERTS often names the member's own directory. Only its CA is needed, because /readyz requires no
+	// token.
 	if f.Certs != "" && f.CA == "" && certs.KindOf(f.Certs) == certs.OfMember {
 		f.CA, f.Certs = filepath.Join(f.Certs, certs.CAFile), ""
 	}
-	local := cli.OnCommandLine(f.Cmd, "api") && !cli.OnCommandLine(f.Cmd, "endpoints") // a variable does not beat what was typed
+	local := cli.OnCommandLine(f.Cmd, "api") && !cli.OnCommandLine(f.Cmd, "endpoints") // the command line overrides TRIVET_ENDPOINTS
 	if !local && (f.Cmd.Flags().Changed("endpoints") || len(f.Credentials.Endpoints()) > 0) {
 		if err := f.Check(); err != nil {
 			return nil, err
@@ -121,7 +122,7 @@ func (f *readyFlags) nodes() ([]string, error) {
 	return []string{node}, nil
 }
 
-// localNode returns the URL under which this machine reaches the member with this --api.
+// localNode returns the URL at which the local host reaches a member that listens on api.
 func localNode(api string, secure bool) (string, error) {
 	host, port, err := net.SplitHostPort(strings.TrimSpace(api))
 	if err != nil {
@@ -143,8 +144,8 @@ const (
 	mostReadyPause  = time.Second
 )
 
-// awaitReady polls the members until all are ready or wait elapses, reporting changes to told. It
-// returns the remaining reasons, or "". timeout applies to each request.
+// awaitReady polls the members until all are ready or wait elapses, reporting changes to report. It returns the
+// remaining reasons, or "". timeout applies to each request.
 func awaitReady(ctx context.Context, c *connect.RawClient, nodes []string, path string, wait, timeout time.Duration, told func(why string)) string {
 	end := time.Now().Add(wait)
 	last := ""
@@ -165,7 +166,8 @@ func awaitReady(ctx context.Context, c *connect.RawClient, nodes []string, path 
 	}
 }
 
-// notReady asks each member once. It returns the reasons of those that are not ready, and whether waiting is useless.
+// notReady queries each member once. It returns the reasons of those that are not ready, and whether any
+// failure is permanent.
 func notReady(ctx context.Context, c *connect.RawClient, nodes []string, path string, timeout time.Duration) (why string, final bool) {
 	type answer struct {
 		why   string

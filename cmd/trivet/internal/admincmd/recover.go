@@ -172,7 +172,7 @@ func printRecovery(out io.Writer, r raftnode.Recovery) {
 	}
 }
 
-// maxPeersFile is the largest file with a list of members.
+// maxPeersFile is the size limit of the --peers file, in bytes.
 const maxPeersFile = 1 << 20
 
 // readPeers reads a list of members, as lines of ID=HOST:PORT or as JSON.

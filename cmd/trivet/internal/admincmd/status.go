@@ -92,7 +92,7 @@ type nodeRow struct {
 	Lag     uint64              `json:"lag"`
 	Status  *connect.NodeStatus `json:"status"`
 
-	member *member // nil if it is in no list of members
+	member *member // nil if no member list includes it
 	err    error   // why Status is nil, if the member was asked
 }
 
@@ -105,11 +105,10 @@ const (
 	healthUnreachable = "unreachable"
 )
 
-// askCluster asks the endpoints, and then the members that they list and that are not among the
-// endpoints.
+// askCluster collects the status of the endpoints, and then of any other members that they list.
 func askCluster(ctx context.Context, c *connect.RawClient, endpoints []string, patience time.Duration) clusterStatus {
 	var s clusterStatus
-	// An endpoint that never answers must leave time for the others.
+	// A hung endpoint must leave time to query the other members.
 	first, cancel := context.WithTimeout(ctx, patience/2)
 	s.Nodes = askAll(first, c, endpoints)
 	cancel()
@@ -162,8 +161,8 @@ func askCluster(ctx context.Context, c *connect.RawClient, endpoints []string, p
 	return s
 }
 
-// noAddress returns the reason in the row of a member whose address is unknown. An endpoint that did not respond has a row too, and
-// nobody can tell whether that is the same member.
+// noAddress returns the reason in the row of a member whose address is unknown. An endpoint that did not
+// respond has a row too, and may or may not be the same member.
 func noAddress(asked []nodeRow, members []member) string {
 	var silent []string
 	for _, n := range asked {
@@ -177,7 +176,7 @@ func noAddress(asked []nodeRow, members []member) string {
 	return "its API address is unknown, but may be " + strings.Join(silent, " or ") + "; start it, or add it to --endpoints if it is running elsewhere"
 }
 
-// askAll asks all endpoints at the same time.
+// askAll queries the endpoints concurrently, and returns one row for each.
 func askAll(ctx context.Context, c *connect.RawClient, endpoints []string) []nodeRow {
 	rows := make([]nodeRow, len(endpoints))
 	var wg sync.WaitGroup
@@ -222,8 +221,8 @@ type member struct {
 	cluster string
 }
 
-// askMembers asks the members for the list of members, until the addresses of all are known. Usually
-// there is one cluster, unless an address leads to another one.
+// askMembers fetches the member list from one node after another, until the API addresses of all members are
+// known. Lists are merged per cluster, because the endpoints may belong to several.
 func askMembers(ctx context.Context, c *connect.RawClient, nodes []nodeRow) []member {
 	var all []member
 	complete := map[string]bool{} // by cluster
@@ -260,7 +259,7 @@ func (s clusterStatus) isFormer(cluster string) bool {
 	return slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Status != nil && slices.Contains(n.Status.RecoveredFrom, cluster) })
 }
 
-// leftBehind names the members of such a cluster, and what to do; "" if there are none.
+// leftBehind returns advice about running members of a former cluster (isFormer), or "" if there are none.
 func (s clusterStatus) leftBehind() string {
 	var names []string
 	for _, n := range s.Nodes {
@@ -274,7 +273,7 @@ func (s clusterStatus) leftBehind() string {
 	return "stop " + strings.Join(names, ", ") + ", left behind by trivet recover or restore, and start no other member of the old cluster: a quorum of them would accept writes that the new cluster never sees"
 }
 
-// splitBrain describes two clusters that run in the place of one; "" if there is no sign of that.
+// splitBrain describes the evidence that a cluster runs twice, or returns "" if there is none.
 func (s clusterStatus) splitBrain() string {
 	const remedy = "; both may accept writes, so stop the one that should not exist"
 	for _, a := range s.Nodes {
@@ -289,7 +288,7 @@ func (s clusterStatus) splitBrain() string {
 			case a.Endpoint == b.Endpoint || !raftnode.SameOrigin(a.cluster(), b.cluster()):
 			case a.cluster() != b.cluster():
 				return fmt.Sprintf("split brain: %s is in cluster %s and %s in cluster %s, which have the same initial members%s", a.name(), a.cluster(), b.name(), b.cluster(), remedy)
-			case a.Status.Role == "leader" && b.Status.Role == "leader": // earlier releases gave twins the same ID
+			case a.Status.Role == "leader" && b.Status.Role == "leader": // earlier releases gave duplicate clusters the same ID
 				return fmt.Sprintf("split brain, unless leadership is just changing: %s and %s both claim to lead cluster %s%s", a.name(), b.name(), a.cluster(), remedy)
 			}
 		}
@@ -307,7 +306,7 @@ func (s clusterStatus) gone() string {
 	}
 	voters, well, gone := map[string]int{}, map[string]int{}, map[string][]string{}
 	for _, n := range s.Nodes {
-		if m := n.member; m != nil && m.Role == "voter" && !s.isFormer(m.cluster) { // those must not be started again
+		if m := n.member; m != nil && m.Role == "voter" && !s.isFormer(m.cluster) { // a former cluster's voters must stay down
 			voters[m.cluster]++
 			switch {
 			case n.Health == healthOK:
@@ -377,7 +376,7 @@ func (s clusterStatus) print(out io.Writer) error {
 		return err
 	}
 	for _, n := range s.Nodes {
-		if n.Status != nil && n.Status.HoldLevel != 0 && n.Health == healthOK { // otherwise it may only be behind
+		if n.Status != nil && n.Status.HoldLevel != 0 && n.Health == healthOK { // a member that is not ready may only be lagging
 			if _, err := fmt.Fprintf(out, "%s: holds feature level %d until trivet cluster finalize\n", n.name(), n.Status.HoldLevel); err != nil {
 				return err
 			}
@@ -390,8 +389,8 @@ func (s clusterStatus) print(out io.Writer) error {
 	return nil
 }
 
-// several says which member is in which cluster, "" unless there is more than one. That happens if
-// an address leads to another cluster, or if a member was left out when its cluster was recovered.
+// several lists the members by cluster, or returns "" unless there is more than one cluster. That happens if an
+// endpoint belongs to another cluster, or if a member was left out of a recovery.
 func (s clusterStatus) several() string {
 	var clusters []string
 	nodes := map[string][]string{}

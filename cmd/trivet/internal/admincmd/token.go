@@ -47,7 +47,7 @@ their permissions. All subcommands except self and reset require an admin token.
 	return cmd
 }
 
-// tokenJSON is an API token in that format.
+// tokenJSON is an API token as the HTTP API returns it.
 type tokenJSON struct {
 	ID        string           `json:"id"`
 	Name      string           `json:"name"`
@@ -62,7 +62,7 @@ type tokenJSON struct {
 	Certificate string `json:"certificate,omitempty"`
 }
 
-// newTokenJSON is what POST /v1/tokens takes.
+// newTokenJSON is the request body of POST /v1/tokens.
 type newTokenJSON struct {
 	Name    string           `json:"name"`
 	Rules   []adminjson.Rule `json:"rules,omitempty"`
@@ -182,8 +182,8 @@ func onePoolRule(name string) adminjson.Rule   { return adminjson.Rule{Pool: &na
 func indexesRule(prefix string) adminjson.Rule { return adminjson.Rule{Indexes: &prefix} }
 func enqueueRule(prefix string) adminjson.Rule { return adminjson.Rule{Enqueue: &prefix} }
 
-// createToken makes a token and prints its secret as shown returns it. The secret is made here, and only
-// its hash is sent. So the request can be repeated, and the secret is on this machine alone.
+// createToken creates a token and prints its secret, formatted by shown. The secret is generated locally and
+// only its hash is sent, so the request is safe to retry and the secret is not transmitted.
 func createToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON, shown func(secret string) (string, error)) error {
 	if t.TTL != "" || cli.OnCommandLine(cmd, "ttl") {
 		ttl, err := units.ParseDuration(t.TTL)
@@ -269,7 +269,7 @@ the cluster, obtain certificates and join.`,
 
 // printJoinToken creates and prints a join token. f must be checked and have a CA.
 func printJoinToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON) error {
-	var answered atomic.Pointer[tls.ConnectionState] // of the last connection, which is the one with the response
+	var answered atomic.Pointer[tls.ConnectionState] // of the last connection, which delivered the response
 	f.TLS.VerifyConnection = func(state tls.ConnectionState) error {
 		answered.Store(&state)
 		return nil
@@ -294,8 +294,7 @@ func JoinTokenFor(state *tls.ConnectionState, secret string, notes io.Writer) (s
 	return certs.JoinToken(anchor, secret), nil
 }
 
-// getTokens asks any member for a document about tokens, and prints it: as JSON with --json, otherwise as
-// text writes it.
+// getTokens fetches a token document and prints it like changeCluster.
 func getTokens(cmd *cobra.Command, f *connect.Flags, path string, answer any, text func(out io.Writer) error) error {
 	return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodGet, Path: path}, answer, text)
 }
@@ -368,7 +367,7 @@ func inWords(text string) string {
 	return d.Truncate(time.Second).String()
 }
 
-// allows says in words what a token allows.
+// allows summarizes the token's permissions for display.
 func (t *tokenJSON) allows() string {
 	var parts []string
 	switch {
@@ -407,7 +406,7 @@ func (t *tokenJSON) allows() string {
 	return strings.Join(parts, ", ")
 }
 
-// shownPrefix returns a prefix as a table can have it.
+// shownPrefix quotes a prefix that would be invisible or ambiguous in a table.
 func shownPrefix(prefix string) string {
 	if prefix == "" || !utf8.ValidString(prefix) || strings.ContainsFunc(prefix, func(r rune) bool { return r <= ' ' || r == ',' || r == 0x7f }) {
 		return fmt.Sprintf("%q", prefix)
@@ -431,7 +430,7 @@ The exit status is 1 if the token does not exist.`,
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		id := strings.ToLower(strings.TrimSpace(args[0]))
-		if access.IsSecret(id) { // somebody has pasted the whole token
+		if access.IsSecret(id) { // accept a whole secret, which contains the ID
 			id, _, _ = strings.Cut(strings.TrimPrefix(id, access.SecretPrefix), ".")
 		}
 		if _, err := access.ParseID(id); err != nil {
@@ -497,7 +496,7 @@ directory.`,
 		if err != nil {
 			return err
 		}
-		if cli.TerminalOf(cmd.OutOrStdout()) != nil { // otherwise it is in a file already
+		if cli.TerminalOf(cmd.OutOrStdout()) != nil { // redirected output is already saved
 			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: save this token in a file for --token-file, or as \"token\" in your --certs directory")
 		}
 		if !active {

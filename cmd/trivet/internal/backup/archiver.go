@@ -48,7 +48,7 @@ type Archiver struct {
 	report Report
 }
 
-// New returns an Archiver.
+// New returns an Archiver. It contacts neither the cluster nor the target.
 func New(cfg Config) *Archiver {
 	return &Archiver{cfg: cfg, retention: retention{stalls: map[int64]stall{}}}
 }

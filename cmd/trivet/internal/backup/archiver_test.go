@@ -81,7 +81,7 @@ func start(t *testing.T, cfg Config) (stop func() error) {
 	})
 }
 
-// run runs f beside an Archiver.
+// run runs f concurrently with an Archiver.
 func run(t *testing.T, f func(t *testing.T, w *work)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWork(t)

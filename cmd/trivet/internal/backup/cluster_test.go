@@ -214,7 +214,7 @@ func (m *memory) used() (n int) {
 	return n
 }
 
-// opened returns how often objects whose names have a part were read.
+// opened returns how often objects whose names contain part were read.
 func (m *memory) opened(part string) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -311,7 +311,7 @@ func (m *memory) names() []string {
 	return sortedKeys(m.objects)
 }
 
-// of returns the names that have a part.
+// of returns the names that contain part.
 func (m *memory) of(part string) []string {
 	var found []string
 	for _, name := range m.names() {

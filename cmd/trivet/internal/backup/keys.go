@@ -42,7 +42,7 @@ func ReadIdentities(path string) ([]age.Identity, error) {
 		return nil, err
 	}
 	defer file.Close()
-	// Editors add a byte order mark, and PowerShell saves what age-keygen prints as UTF-16.
+	// Accept a byte order mark, which editors add, and UTF-16, which PowerShell's redirection writes.
 	identities, err := age.ParseIdentities(textfile.NewReader(file))
 	if err != nil {
 		return nil, fmt.Errorf("%s is not an age identity file: %w", path, err)

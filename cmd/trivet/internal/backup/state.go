@@ -31,7 +31,7 @@ func newReplayer(load store.LoadOptions) *replayer {
 	return p
 }
 
-// fitsTwice reports whether a copy of the state fits beside it: both then take no more than a full member's state.
+// fitsTwice reports whether two copies of the state take no more memory than a full member's state.
 func (p *replayer) fitsTwice() bool {
 	stats := p.state.Stats()
 	return p.load.LargeBytes == 0 || p.state.HeapBytes()+stats.ObsoleteBytes <= 2*p.load.LargeBytes

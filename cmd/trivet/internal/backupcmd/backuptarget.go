@@ -18,7 +18,7 @@ import (
 type targetFlags struct {
 	s3               target.Options
 	cluster, archive string
-	// recipients encrypt, identity decrypts.
+	// recipients are age public keys for encryption, and identity is the file with the keys for decryption.
 	recipients []string
 	identity   string
 }
@@ -38,7 +38,7 @@ func (f *targetFlags) addWriting(cmd *cobra.Command) {
 	cli.NeedValues(cmd, "age-recipient")
 }
 
-// addReading adds the flags of commands that read them.
+// addReading adds the flags of commands that read backups.
 func (f *targetFlags) addReading(cmd *cobra.Command) {
 	f.addS3(cmd)
 	f.addIdentity(cmd)
@@ -65,7 +65,7 @@ func (f *targetFlags) keys() (keys backup.Keys, err error) {
 	return keys, nil
 }
 
-// open returns the target that a flag names.
+// open returns the target called name and the encryption keys. Errors about the target mention flag.
 func (f *targetFlags) open(flag, name string) (target.Target, backup.Keys, error) {
 	keys, err := f.keys()
 	if err != nil {

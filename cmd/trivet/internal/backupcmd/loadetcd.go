@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// sourceTimeout is how long the source may take to answer a health check.
+	// sourceTimeout is how long the source may take to respond to a health check.
 	sourceTimeout = 10 * time.Second
 	// writerGrace is how long verification waits for writes to the source to stop.
 	writerGrace = time.Minute

@@ -30,7 +30,7 @@ func TestALoadThatFailsLetsItsWritesEnd(t *testing.T) {
 		delayed := cluster.Fail(trivettest.AnyMember, trivettest.Delay(100*time.Millisecond), trivettest.To("POST /v1/batch"))
 		go func() {
 			defer file.Close()
-			fmt.Fprint(file, "a,1\n", strings.Repeat("\n", 64<<10)) // the reader looks so far ahead
+			fmt.Fprint(file, "a,1\n", strings.Repeat("\n", 64<<10)) // fills the reader's lookahead
 			<-delayed
 			fmt.Fprint(file, strings.Repeat("k", store.MaxKeyBytes+1), ",1\n")
 		}()

@@ -16,7 +16,7 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
-// unasked is the error of a restore that was neither confirmed nor can be.
+// unasked is the error message for a restore that has neither --yes nor a terminal to confirm it.
 const unasked = "restore replaces the cluster's entire state: pass --yes to confirm"
 
 // replaceFlags holds the flags of the commands that replace a cluster's state.

@@ -238,7 +238,7 @@ func withRestoreStatus(err error) error {
 	return err
 }
 
-// warnSkipped reports the unreadable objects that a restore did without.
+// warnSkipped reports the unreadable objects that a restore skipped.
 func warnSkipped(w io.Writer, skipped []error) {
 	for _, err := range skipped {
 		fmt.Fprintf(w, "trivet: warning: skipped an unreadable object: %v\n", err)
@@ -267,7 +267,7 @@ func (f *restoreFlags) notice(w io.Writer, m backup.Moment, r backup.Restored) {
 
 // intoCluster replaces the cluster's state with the restored one. check runs once that is written.
 func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) error, check func() (savedTokens, error)) error {
-	if !f.yes && !cli.CanAsk(cmd) { // before minutes of work
+	if !f.yes && !cli.CanAsk(cmd) { // fail before the restore, which may take minutes
 		return cli.Failf(cli.ExitUsage, "%s, or -o FILE for a file", unasked)
 	}
 	file, err := os.CreateTemp(f.spool, "trivet-restore-*.part")

@@ -227,10 +227,10 @@ state hash        %s
 	return err
 }
 
-// ageHeader begins every file that age has encrypted (https://age-encryption.org/v1).
+// ageHeader is the prefix of age's binary format (https://age-encryption.org/v1).
 const ageHeader = "age-encryption.org/"
 
-// verifyGiven verifies a snapshot that a user has named.
+// verifyGiven verifies a user-supplied snapshot, with a specific error if it is still encrypted.
 func verifyGiven(file io.Reader) (*store.SnapshotInfo, error) {
 	r := bufio.NewReaderSize(file, 1<<20)
 	if first, _ := r.Peek(len(ageHeader)); string(first) == ageHeader {

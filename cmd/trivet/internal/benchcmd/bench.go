@@ -191,7 +191,7 @@ func (m *mix) Set(text string) error {
 	return nil
 }
 
-// Type returns the name of the value in the help.
+// Type implements pflag.Value.
 func (m *mix) Type() string { return "mix" }
 
 // bench is one run of the benchmark.
@@ -206,8 +206,8 @@ type bench struct {
 
 func (b *bench) key(i int) string { return fmt.Sprintf("%s%08d", b.prefix, i) }
 
-// benchValues makes the values of one goroutine. Each has random bytes of its own: copies of one value
-// would compress to almost nothing, and make snapshots look cheaper than they are.
+// benchValues generates the values for one goroutine. Every value is random, because copies of one value would
+// compress to almost nothing and make snapshots look cheaper than they are.
 type benchValues struct {
 	source *rand.ChaCha8
 	size   int
@@ -219,7 +219,7 @@ func (b *bench) values() benchValues {
 	return benchValues{source: rand.NewChaCha8(seed), size: int(b.valueBytes)}
 }
 
-// next returns a value. It overwrites room if that is large enough.
+// next returns a new value, reusing buf if it is large enough.
 func (v benchValues) next(room []byte) []byte {
 	value := slices.Grow(room[:0], v.size)[:v.size]
 	_, _ = v.source.Read(value) // never fails
@@ -227,13 +227,13 @@ func (v benchValues) next(room []byte) []byte {
 }
 
 const (
-	// loadOps and loadBytes limit the txns by which load writes the keys.
+	// loadOps and loadBytes limit the size of each transaction in load.
 	loadOps   = 500
 	loadBytes = 1 << 20
 	loaders   = 8
 )
 
-// load writes the keys, unless all of them exist.
+// load writes the keys, unless the prefix already has at least that many.
 func (b *bench) load(ctx context.Context, progress io.Writer) error {
 	count, err := b.client.Count(ctx, client.Prefix(b.prefix))
 	if err != nil {
@@ -260,7 +260,7 @@ func (b *bench) load(ctx context.Context, progress io.Writer) error {
 				for i := from; i < min(from+step, b.keys); i++ {
 					ops = append(ops, client.OpPut(b.key(i), values.next(nil)))
 				}
-				// It does no harm if this is applied twice.
+				// An unknown outcome does not abort the benchmark.
 				_, err := b.client.Txn().Then(ops...).Commit(ctx)
 				if err != nil && !errors.Is(err, client.ErrUnknown) {
 					cancel(err)
@@ -281,8 +281,7 @@ type benchWorker struct {
 	errors     map[string]uint64
 }
 
-// run runs all clients until the time is over or the context is done. Each client sends its next
-// request when it has the response to the last one.
+// run runs the closed-loop clients until the duration has elapsed or ctx is done.
 func (b *bench) run(ctx context.Context) benchResult {
 	start := time.Now().Add(b.warmup)
 	ctx, cancel := context.WithDeadline(ctx, start.Add(b.duration))
@@ -294,8 +293,7 @@ func (b *bench) run(ctx context.Context) benchResult {
 		wg.Go(func() { b.work(ctx, workers[i], start) })
 	}
 	wg.Wait()
-	// The time ends with the last response, because the requests that were in flight at the end
-	// count.
+	// Requests in flight at the deadline are counted, so the measured time extends to the last response.
 	measured := max(time.Since(start), 0)
 
 	var all benchWorker
@@ -322,8 +320,7 @@ func (b *bench) run(ctx context.Context) benchResult {
 	return r
 }
 
-// work sends the requests of one client. Those that began before start only warm up, and are not
-// counted.
+// work sends one client's requests. Those that begin before start are warm-up, and are not counted.
 func (b *bench) work(ctx context.Context, w *benchWorker, start time.Time) {
 	values := b.values()
 	var value []byte
@@ -332,13 +329,12 @@ func (b *bench) work(ctx context.Context, w *benchWorker, start time.Time) {
 		var h *histogram.Histogram
 		var began time.Time
 		var err error
-		// The request does not use ctx: one that is in flight at the end must finish, within
-		// --timeout.
+		// Ignore cancellation, so that the last request completes. --timeout still bounds it.
 		if rand.IntN(100) < b.mix.getPercent {
 			h, began = &w.gets, time.Now()
 			err = b.get(context.WithoutCancel(ctx), key)
 		} else {
-			value = values.next(value) // is no part of the latency
+			value = values.next(value) // before the clock starts
 			h, began = &w.puts, time.Now()
 			if err = b.put(context.WithoutCancel(ctx), key, value); err != nil {
 				value = nil // net/http may still be sending it

@@ -15,12 +15,13 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 )
 
-// plainLoad sends each request of bench separately over HTTP, like a program that has only an HTTP
-// library: writes to the leader, reads to all members in turn. Like http.DefaultTransport, it speaks HTTP/2 under TLS.
+// plainLoad sends each operation as its own HTTP request, like a program without a Trivet client. Writes go to
+// the leader, and reads are spread over all members. Like http.DefaultTransport, it uses HTTP/2 over TLS by
+// default.
 type plainLoad struct {
-	// http has no http.Client around it, because the load takes the servers' processors.
+	// http is used without an http.Client, to leave more CPU for members on the same host.
 	http *http.Transport
-	// header is that of all requests; nothing changes it.
+	// header is shared by all requests, and must not be modified.
 	header  http.Header
 	timeout time.Duration
 	leader  string
@@ -77,7 +78,7 @@ func newPlainLoad(ctx context.Context, f *benchFlags, c *client.Client, cmd *cob
 func (l *plainLoad) close() { l.http.CloseIdleConnections() }
 
 func (l *plainLoad) put(ctx context.Context, key string, value []byte) error {
-	// Only reads take options for freshness.
+	// l.query is omitted, because writes take no consistency options.
 	return l.do(ctx, http.MethodPut, l.leader+"/v1/kv/"+key, value)
 }
 

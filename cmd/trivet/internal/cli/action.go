@@ -42,7 +42,7 @@ func TakesNames(least, most int) cobra.PositionalArgs {
 	})
 }
 
-// unknownCommand is the error for a word that should be one of cmd's commands.
+// unknownCommand returns the error for an unknown subcommand, with a suggestion if one is similar.
 func unknownCommand(cmd *cobra.Command, word string) error {
 	var names []string
 	for _, c := range cmd.Commands() {

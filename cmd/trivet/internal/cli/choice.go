@@ -26,7 +26,7 @@ func (c *Choice) Set(text string) error {
 	return nil
 }
 
-// Type returns the name of the value in the help.
+// Type implements pflag.Value.
 func (c *Choice) Type() string { return "name" }
 
 // ChoiceFlag adds a flag that takes one of the names. The first one is the default. Shells can

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// envPrefix begins the name of every variable that this program reads or sets.
+// envPrefix is the prefix of Trivet's environment variables.
 const envPrefix = "TRIVET_"
 
 // EnvName returns the environment variable of a flag: TRIVET_INITIAL_CLUSTER for "initial-cluster".
@@ -19,18 +19,17 @@ func EnvName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// connectionFlags are the flags that say how to reach a cluster, and not what to do there.
+// connectionFlags select the cluster and the output format, and do not affect what a command does.
 var connectionFlags = []string{"endpoints", "certs", "ca", "token", "token-file", "timeout", "json", "help", "version"}
 
-// writingCommands are the commands that write what their flags say. They print each flag that comes
-// from the environment, because a variable may have been set for another command, and the command
-// line does not show it.
+// writingCommands are the commands whose flags determine what is written. They print each flag that is taken
+// from the environment, because the variable may have been meant for another command.
 var writingCommands = []string{"put", "add", "touch", "patch", "enqueue", "nack", "delete", "txn", "create", "save", "restore", "load"}
 
-// typedOnly marks flags without an environment variable.
+// typedOnly is the annotation of flags that have no environment variable.
 const typedOnly = "trivet_typed_only"
 
-// fromEnv marks flags that were set by their variable.
+// fromEnv is the annotation of flags that were set from the environment.
 const fromEnv = "trivet_from_env"
 
 // OnCommandLine reports whether a flag was set on the command line rather than in the environment.
@@ -61,14 +60,14 @@ func ApplyEnv(cmd *cobra.Command) (err error) {
 			err = fmt.Errorf("environment variable %s: invalid value %q: %w", name, value, serr)
 			return
 		}
-		if strings.HasSuffix(f.Value.String(), "\r") && f.Name != "token" { // which is trimmed later
+		if strings.HasSuffix(f.Value.String(), "\r") && f.Name != "token" { // the token is trimmed later
 			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: the environment variable %s ends with a carriage return: save the file that sets it with Unix line endings\n", name)
 		}
 		if f.Annotations == nil {
 			f.Annotations = map[string][]string{}
 		}
 		f.Annotations[fromEnv] = []string{}
-		// A flag from the environment counts as given, for example if it is required.
+		// Treat the flag as set, so that the variable satisfies a required flag.
 		f.Changed = true
 		if slices.Contains(writingCommands, cmd.Name()) && !slices.Contains(connectionFlags, f.Name) {
 			if cmd.Name() == "delete" && f.Name == "prefix" { // the other flags can only restrict what is deleted
@@ -130,8 +129,8 @@ func WarnOfTypos(cmd *cobra.Command, to io.Writer) {
 	}
 }
 
-// isTypo reports whether two words differ by one letter (missing, added or changed), or by two
-// neighbouring letters that are swapped.
+// isTypo reports whether two words differ by at most one insertion, deletion, substitution or transposition of
+// adjacent letters.
 func isTypo(a, b string) bool {
 	if len(a) > len(b) {
 		a, b = b, a

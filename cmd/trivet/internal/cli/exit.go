@@ -25,7 +25,7 @@ const (
 // ExitError is an error with an exit status.
 type ExitError struct {
 	Status int
-	Err    error // nil if the status says everything and nothing is printed
+	Err    error // nil to exit without a message
 }
 
 func (e *ExitError) Error() string {
@@ -83,13 +83,13 @@ func WithStatus(status int, err error) error {
 	return &ExitError{Status: status, Err: err}
 }
 
-// clientStatus returns the exit status of a failed call.
+// clientStatus maps a client error to an exit status.
 func clientStatus(err *client.Error) int {
 	for _, c := range []struct {
 		status int
 		match  []error
 	}{
-		// This must come first: if the outcome of a write is unknown, no other error matters more.
+		// An unknown outcome takes precedence: any other status would imply that the write was not applied.
 		{ExitUnknown, []error{client.ErrUnknown}},
 		{ExitNo, []error{
 			client.ErrNotFound, client.ErrConflict, client.ErrNotANumber, client.ErrOverflow,

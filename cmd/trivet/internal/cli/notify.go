@@ -30,10 +30,10 @@ func Notify(lines ...string) {
 
 // StatusLine is the line that `systemctl status` shows of the service.
 func StatusLine(text string) string {
-	return "STATUS=" + strings.Join(strings.Fields(text), " ") // a line break would begin another assignment
+	return "STATUS=" + strings.Join(strings.Fields(text), " ") // a newline would start another assignment
 }
 
-// statusEvery is how often the status is compared with the last one that was sent.
+// statusEvery is the interval at which readiness is checked for changes.
 const statusEvery = time.Second
 
 // NotifyReady reports startup to systemd, then reports readiness changes until ctx is done. A member
@@ -61,7 +61,7 @@ func NotifyReady(ctx context.Context, node *raftnode.Node) {
 	}()
 }
 
-// readiness is the status of a member that listens.
+// readiness returns the status line for a started member.
 func readiness(node *raftnode.Node) string {
 	if reasons := node.Ready(0); len(reasons) > 0 {
 		return StatusLine("not ready: " + strings.Join(reasons, "; "))

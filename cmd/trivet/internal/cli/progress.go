@@ -10,7 +10,7 @@ import (
 
 // Progress displays a periodically updated status line if the output is a terminal.
 type Progress struct {
-	w    io.Writer // nil if there is no terminal
+	w    io.Writer // nil unless the output is a terminal
 	what string
 
 	mu    sync.Mutex

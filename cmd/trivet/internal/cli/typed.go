@@ -12,10 +12,11 @@ import (
 	"trivet/internal/units"
 )
 
-// People type values such as "10 s", "1 GiB" and " Replica". They are accepted if they can mean
-// only one thing. Flags with free text are not changed, because their spaces may be intended.
+// This file accepts informal but unambiguous flag values, such as "10 s", "1 GiB" and " Replica". String flags
+// are left unchanged, because their whitespace may be intended.
 
-// typedByType normalizes the values of flags, by the name of their type. Other types than these and string are only trimmed.
+// typedByType maps a pflag type name to the function that normalizes its values. Values of unlisted types other
+// than string are only trimmed.
 var typedByType = map[string]func(string) (string, error){
 	"duration": typedDuration, "bool": typedBool, "int": typedInt, "int64": typedInt, "uint64": typedUint, "stringSlice": onePerLine, "stringArray": typedElement,
 }
@@ -29,7 +30,7 @@ func NormalizeFlags(cmd *cobra.Command) {
 			f.Value = typedValue{f.Value, func(text string) (string, error) { return strings.TrimSpace(text), nil }}
 		}
 		if f.DefValue == "0" || f.DefValue == "0s" || f.DefValue == "[]" {
-			f.DefValue = "" // the help would otherwise show a zero default, because it no longer recognizes the type
+			f.DefValue = "" // pflag does not recognize the zero value of a wrapped type, and would print it in the help
 		}
 	})
 	for _, sub := range cmd.Commands() {
@@ -51,13 +52,13 @@ func NeedValues(cmd *cobra.Command, flags ...string) {
 	}
 }
 
-// onePerLine lets a list be spread over several lines, as is common in the environment of a unit or
-// a container.
+// onePerLine accepts newlines as list separators, which are common in systemd and container settings.
 func onePerLine(text string) (string, error) {
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' }), ","), nil
 }
 
-// typedElement trims one value of a repeated flag. Spaces must not become "", which as a token's prefix means everything.
+// typedElement trims one value of a repeated flag. It rejects pure whitespace, because an empty prefix would
+// grant a token access to everything.
 func typedElement(text string) (string, error) {
 	plain := strings.TrimSpace(text)
 	if plain == "" && text != "" {
@@ -66,7 +67,7 @@ func typedElement(text string) (string, error) {
 	return plain, nil
 }
 
-// typedBool converts values such as "Yes" and "off" to those of strconv.ParseBool.
+// typedBool normalizes spellings such as "Yes" and "off" to "true" or "false".
 func typedBool(text string) (string, error) {
 	switch strings.ToLower(strings.TrimSpace(text)) {
 	case "true", "t", "1", "yes", "on":
@@ -79,7 +80,7 @@ func typedBool(text string) (string, error) {
 
 var leadingZeros = regexp.MustCompile(`^([-+]?)0[0_]*([0-9])`)
 
-// notOctal keeps a number such as 050 from being read as octal.
+// notOctal strips leading zeros, so that 050 is not parsed as octal.
 func notOctal(text string) string {
 	return leadingZeros.ReplaceAllString(strings.TrimSpace(text), "$1$2")
 }
@@ -100,7 +101,7 @@ func typedUint(text string) (string, error) {
 	return text, nil
 }
 
-// typedValue is a flag's value that is normalized before it is parsed.
+// typedValue wraps a flag's value, and normalizes its input before parsing.
 type typedValue struct {
 	pflag.Value
 	plain func(string) (string, error)
@@ -115,7 +116,7 @@ func (v typedValue) Set(text string) error {
 	return v.Value.Set(plain)
 }
 
-// IsBoolFlag keeps boolean flags working without a value, which then means true.
+// IsBoolFlag forwards the wrapped value's optional method, by which pflag recognizes boolean flags.
 func (v typedValue) IsBoolFlag() bool {
 	b, ok := v.Value.(interface{ IsBoolFlag() bool })
 	return ok && b.IsBoolFlag()

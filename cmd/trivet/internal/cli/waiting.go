@@ -18,7 +18,7 @@ var patient = []string{
 // function cancels it.
 func ReportWaiting(cmd *cobra.Command) (end func()) {
 	tty, timeout := TerminalOf(cmd.ErrOrStderr()), cmd.Flags().Lookup("timeout")
-	typed := TerminalOf(cmd.InOrStdin()) != nil && slices.Contains([]string{"put", "patch", "enqueue", "txn"}, cmd.Name()) // a person may be typing the value
+	typed := TerminalOf(cmd.InOrStdin()) != nil && slices.Contains([]string{"put", "patch", "enqueue", "txn"}, cmd.Name()) // the command may be waiting for the user's input
 	if tty == nil || timeout == nil || typed || slices.Contains(patient, cmd.Name()) || cmd.CommandPath() == "trivet index create" {
 		return func() {}
 	}

@@ -61,9 +61,9 @@ func (c *Credentials) chooseToken(cmd *cobra.Command) error {
 	return nil
 }
 
-// load reads the files. It may be called more than once.
+// load reads the CA, client certificate and token files. It may be called more than once.
 func (c *Credentials) load(warnings io.Writer) error {
-	c.Token = strings.TrimSpace(c.Token) // a variable may have the line end of a file
+	c.Token = strings.TrimSpace(c.Token) // a variable set from a file may end with a newline
 	if c.Certs != "" {
 		if info, err := os.Stat(c.Certs); err != nil || !info.IsDir() {
 			return fmt.Errorf("--certs: directory %s does not exist: copy certs/admin from where trivet cert init was run", c.Certs)
@@ -169,7 +169,7 @@ func (c ClientCertificate) Follow(first *tls.Certificate) func(*tls.CertificateR
 	var good atomic.Pointer[tls.Certificate]
 	good.Store(first)
 	return func(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		if isFile(c.Cert) && isFile(c.Key) { // a pipe gives its content once
+		if isFile(c.Cert) && isFile(c.Key) { // a pipe cannot be read twice
 			if read, err := c.Read(); err == nil && certs.CheckDates(read.Leaf, time.Now()) == nil && asked.SupportsCertificate(read) == nil {
 				good.Store(read)
 			}
@@ -177,7 +177,7 @@ func (c ClientCertificate) Follow(first *tls.Certificate) func(*tls.CertificateR
 		if shown := good.Load(); asked.SupportsCertificate(shown) == nil {
 			return shown, nil
 		}
-		return &tls.Certificate{}, nil // none, as crypto/tls does
+		return &tls.Certificate{}, nil // send no certificate, as crypto/tls does if none matches
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 // ErrNoLocalCluster means that no endpoints were configured and the defaults refuse connections.
 var ErrNoLocalCluster = errors.New("no member is listening at the default endpoints: set --endpoints or --certs (TRIVET_CERTS), or start a local cluster with trivet dev")
 
-// namesNoNodes reports whether neither the flags of a command nor its environment say where the cluster is.
+// namesNoNodes reports whether a client command falls back to DefaultEndpoints.
 func namesNoNodes(cmd *cobra.Command) bool {
 	flags := cmd.Flags()
 	endpoints, folder := flags.Lookup("endpoints"), flags.Lookup("certs")
@@ -32,7 +32,7 @@ func nobodyListens(cmd *cobra.Command) string {
 	flags := cmd.Flags()
 	named, err := flags.GetStringSlice("endpoints")
 	if err != nil {
-		return "" // it talks to no cluster
+		return "" // not a client command
 	}
 	if folder := flags.Lookup("certs"); !flags.Changed("endpoints") && folder != nil {
 		by := Credentials{Certs: folder.Value.String()}
@@ -45,10 +45,10 @@ func nobodyListens(cmd *cobra.Command) string {
 	return "no member is listening at " + strings.Join(urls, ", ") + ": start the cluster or check --endpoints"
 }
 
-// refusalTime is how long all of them may take to refuse a connection. A host that is up does so at once.
+// refusalTime is the total dial timeout of allRefuse. A live host refuses a connection within one round trip.
 const refusalTime = 200 * time.Millisecond
 
-// allRefuse reports whether no process listens at any of the endpoints.
+// allRefuse reports whether every endpoint refuses TCP connections.
 func allRefuse(endpoints []string) bool {
 	for _, endpoint := range endpoints {
 		u, err := url.Parse(endpoint)

@@ -11,7 +11,7 @@ import (
 	"trivet/internal/testports"
 )
 
-// That no member is listening is said only of calls that nobody has answered.
+// "No member is listening" is reported only for calls that got no response.
 func TestWhatAnEndpointThatRefusesExplains(t *testing.T) {
 	at := testports.Address(t)
 	cmd := &cobra.Command{Use: "watch"}

@@ -92,7 +92,7 @@ func (f *Flags) Check() error {
 	return nil
 }
 
-// withPort adds the API's port to a host that has none.
+// withPort appends the default API port to a host that has none.
 func withPort(host string) string {
 	if _, _, err := net.SplitHostPort(host); err == nil {
 		return host
@@ -128,12 +128,11 @@ func ParseEndpoints(flag string, typed []string) ([]string, error) {
 	return endpoints, nil
 }
 
-// apiCallPath matches the URL of an API call.
+// apiCallPath matches a URL path that contains an API route.
 var apiCallPath = regexp.MustCompile(`/v1/(kv|batch|txn|watch|leases|locks|sessions|pools|queues|indexes|snapshot|compact|cluster|status)(/|$)`)
 
-// WarnOfPaths warns if an endpoint is the URL of an API call, because the member would take each
-// request for another one, and could write to a wrong key. It is only a warning, because a proxy
-// may serve the API under any path.
+// WarnOfPaths warns if an endpoint includes an API route. Request paths are appended to it, so a write could go
+// to the wrong key. It is not an error, because a proxy may serve the API under any path.
 func WarnOfPaths(cmd *cobra.Command, to io.Writer) {
 	endpoints, _ := cmd.Flags().GetStringSlice("endpoints") // nil if the command has no such flag
 	for _, text := range endpoints {

@@ -51,7 +51,7 @@ func Explain(cmd *cobra.Command, err error) (status int, line string) {
 	return e.Status, line
 }
 
-// joinSuggestions makes a question of the commands that cobra lists after an unknown one.
+// joinSuggestions rewrites cobra's list of suggested commands as a single question.
 func joinSuggestions(line string) string {
 	what, names, ok := strings.Cut(line, "; Did you mean this?; ")
 	if !ok {
@@ -60,7 +60,7 @@ func joinSuggestions(line string) string {
 	return what + "; did you mean " + strings.ReplaceAll(names, "; ", " or ") + "?"
 }
 
-// unanswered reports whether a call failed because no member has answered.
+// unanswered reports whether a call failed because no member responded.
 func unanswered(e *client.Error) bool {
 	return e.Status == 0 && (errors.Is(e, client.ErrUnavailable) || errors.Is(e, context.DeadlineExceeded) || errors.Is(e, ErrNoFrame))
 }

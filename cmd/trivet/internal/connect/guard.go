@@ -10,7 +10,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 )
 
-// guardFlag is --guard: the locks that must be held for a write to be applied.
+// guardFlag holds the values of --guard: the locks that must be held for a write to be applied.
 type guardFlag struct {
 	texts []string
 }

@@ -33,7 +33,7 @@ var Dialer = dial.New(context.Background())
 type RawClient struct {
 	HTTP  *http.Client
 	token func() string
-	// tlsOnly: the token is not sent over plain HTTP (see shows in client/credentials.go).
+	// tlsOnly withholds the token from plain HTTP requests, as the Go client does (client/credentials.go).
 	tlsOnly bool
 	// ContentType is the media type of request bodies. Empty means JSON.
 	ContentType string
@@ -52,7 +52,7 @@ func NewRawClient(by Credentials) *RawClient {
 	}}
 }
 
-// maxAnswer is the largest answer that is read. It is larger than the result of any txn.
+// maxAnswer limits the size of a response body. It exceeds the largest transaction result.
 const maxAnswer = 128 << 20
 
 // ErrNoResponse means that a request timed out.
@@ -89,7 +89,7 @@ func (c *RawClient) open(ctx context.Context, method, target string, body []byte
 	}
 	resp, err := c.HTTP.Do(req)
 	if err != nil {
-		// The caller adds the URL to the error.
+		// Strip the URL, which callers add themselves.
 		if whole := (*url.Error)(nil); errors.As(err, &whole) {
 			err = whole.Err
 		}
@@ -131,7 +131,7 @@ type NodeStatus struct {
 	Failed string `json:"failed"` // replaces Status.Failed, which is omitted when empty
 }
 
-// nodeAnswer is what a member says about itself: its status, and whether it can serve.
+// nodeAnswer combines a member's responses to /v1/status and /readyz.
 type nodeAnswer struct {
 	NodeStatus
 	adminjson.Readiness
@@ -207,7 +207,7 @@ func (c *RawClient) SendOnce(ctx context.Context, endpoint string, r client.JSON
 	status, answer, err := c.Do(ctx, r.Method, strings.TrimRight(endpoint, "/")+r.Path+"?"+q.Encode(), r.Body)
 	if err != nil {
 		e := &client.Error{Code: "unavailable", Detail: err.Error(), Node: endpoint, Outcome: client.Unknown, Retryable: true}
-		// Each attempt has a new connection, so if there was none, nothing was sent.
+		// Connections are never reused, so a dial error proves that the request was not sent.
 		if op := (*net.OpError)(nil); errors.As(err, &op) && op.Op == "dial" {
 			e.Outcome = client.NotApplied
 		}

@@ -58,7 +58,7 @@ func rereadToken(path string) (token string, ok bool) {
 // error, because container secrets are often mounted that way.
 func Exposure(path string) string {
 	info, err := os.Stat(path)
-	if err != nil || !info.Mode().IsRegular() || info.Mode()&0o004 == 0 || runtime.GOOS == "windows" { // which has no such modes
+	if err != nil || !info.Mode().IsRegular() || info.Mode()&0o004 == 0 || runtime.GOOS == "windows" { // Windows has no Unix permission bits
 		return ""
 	}
 	if inClosedFolder(path) {
@@ -67,7 +67,7 @@ func Exposure(path string) string {
 	return fmt.Sprintf("%s is world-readable (%v): run chmod 600 %s; if the token may have leaked, replace and revoke it", path, info.Mode(), path)
 }
 
-// inClosedFolder reports whether one of the directories above a file keeps other users out.
+// inClosedFolder reports whether an ancestor directory denies other users access to the file.
 func inClosedFolder(path string) bool {
 	path, err := filepath.Abs(path)
 	if err == nil {
@@ -89,6 +89,6 @@ func KeepSecret(out io.Writer) {
 		return
 	}
 	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Size() == 0 && info.Mode()&0o004 != 0 {
-		_ = f.Chmod(0o600) // if it is another user's, whoever uses the token is warned
+		_ = f.Chmod(0o600) // fails on another user's file; Exposure then warns when the token is used
 	}
 }

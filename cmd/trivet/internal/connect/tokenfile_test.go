@@ -15,7 +15,7 @@ import (
 )
 
 func TestATokenThatOthersCanRead(t *testing.T) {
-	t.Setenv("GOTMPDIR", "/tmp") // for TempDir: other users must get as far as the test's own folder
+	t.Setenv("GOTMPDIR", "/tmp") // so that other users can traverse TempDir's parents
 	secret, _ := access.Secret([32]byte{1})
 	for _, c := range []struct {
 		folder, file fs.FileMode
@@ -37,7 +37,7 @@ func TestATokenThatOthersCanRead(t *testing.T) {
 	}
 }
 
-// Only a file that was made for the token is changed: not a log that it is added to, nor one that is meant for a group.
+// Only a new, empty file is made private: not a log that is appended to, or a file that is shared with a group.
 func TestKeepSecret(t *testing.T) {
 	for _, c := range []struct {
 		has           string

@@ -29,11 +29,10 @@ const (
 	defaultDevAPIPort  = 7071
 	defaultDevPeerPort = 7171
 	defaultDevEtcdPort = 2379
-	// maxDevNodes prevents a typing error from starting hundreds of processes. No cluster needs
-	// more voters.
+	// maxDevNodes keeps a typo from starting hundreds of processes.
 	maxDevNodes = 9
 
-	// devReadyTime is how long the members may take until all of them can serve.
+	// devReadyTime is the time limit for all members to become ready.
 	devReadyTime = time.Minute
 	// devStopTime is how long the members may take to stop gracefully. It is longer than the time
 	// that serve allows itself.
@@ -85,7 +84,7 @@ ports.`,
 	_ = cmd.MarkFlagDirname("dir")
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
 		wants := devOptions{fresh: f.fresh}
-		// Without the flag, the directory decides.
+		// By default, an existing cluster keeps its settings.
 		if flags.Changed("nodes") {
 			wants.nodes = f.nodes
 		}
@@ -99,12 +98,12 @@ ports.`,
 	return cmd
 }
 
-// devCluster is a running local cluster. Only the goroutine of dev uses it; events reach that
-// goroutine through channels.
+// devCluster is a running local cluster. It is owned by the goroutine that runs dev, which receives events
+// through the channels.
 type devCluster struct {
 	out     io.Writer
 	program string // the path of the executable
-	called  string // the name by which the user called it
+	called  string // os.Args[0], for commands that the user is told to run
 	dir     *devDir
 	nodes   []*devNode
 	restart bool
@@ -245,7 +244,8 @@ func (n *devNode) serveArgs() []string {
 	return args
 }
 
-// begin starts the members, waits until all of them can serve, and prints that. It goes on without one that was removed from the cluster.
+// begin starts the members, waits until they are ready, and lists them. It skips members that were removed from
+// the cluster.
 func (c *devCluster) begin(ctx, watching context.Context) error {
 	for _, n := range c.nodes {
 		if c.dir.isRemoved(n.id) && c.dir.checkData(n.id) != nil {
@@ -285,7 +285,7 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 			if !c.dir.isRemoved(n.id) {
 				return err
 			}
-			fmt.Fprintln(c.out, err) // as when it has begun to join again, and was not let in
+			fmt.Fprintln(c.out, err) // for example, its attempt to rejoin was refused
 		case <-deadline.C:
 			return fmt.Errorf("%s is not ready after %v: %s (see %s)", waiting.id, devReadyTime, waiting.seen.reason, waiting.log)
 		case <-c.signals:
@@ -338,7 +338,7 @@ func (c *devCluster) printNodes() {
 		endpoints = " --endpoints " + urlsOf(nodes)
 	}
 	status := shellLine([]string{c.called}) + " status" + endpoints
-	if os.Getenv(cli.EnvName("certs")) != "" { // it is of another cluster, which the command would ask
+	if os.Getenv(cli.EnvName("certs")) != "" { // it belongs to another cluster, which status would query instead
 		status = cli.EnvName("certs") + "= " + status
 	}
 	fmt.Fprintf(c.out, `
@@ -352,7 +352,7 @@ Try:
 `, first.url, last.url, status, c.etcdAddresses(), c.dir.path)
 }
 
-// etcdAddresses says where programs made for etcd are served.
+// etcdAddresses returns the line that lists the etcd API's addresses, or "" if there are none.
 func (c *devCluster) etcdAddresses() string {
 	var addresses []string
 	for _, n := range c.running() {

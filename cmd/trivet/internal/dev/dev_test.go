@@ -16,8 +16,7 @@ func TestDevEnvironment(t *testing.T) {
 	}))
 }
 
-// TestFreshIsFinishedAfterACrash: a crash between the first and the last file
-// that --fresh deletes leaves nothing of the old cluster to the new one.
+// After a crash in the middle of --fresh, the new cluster inherits no files from the old one.
 func TestFreshIsFinishedAfterACrash(t *testing.T) {
 	path := t.TempDir()
 	open := func(w devOptions) *devDir {
@@ -36,7 +35,7 @@ func TestFreshIsFinishedAfterACrash(t *testing.T) {
 	token := d.state.Token
 	d.close()
 
-	// As far as the crash: the new cluster is written down, n1 is deleted.
+	// The state at the crash: dev.json describes the new cluster, and only n1 is deleted.
 	d = open(devOptions{fresh: true, nodes: 2})
 	require.NotEqual(t, token, d.state.Token)
 	require.NoError(t, d.save())

@@ -36,16 +36,14 @@ type devState struct {
 	// Token makes the cluster different from every earlier one in this directory.
 	Token string `json:"token"`
 	Nodes int    `json:"nodes"`
-	// PeerPort is the peer port of n1. It cannot change, because it is in the configuration of the
-	// cluster.
+	// PeerPort is n1's peer port. It cannot change, because the Raft configuration records it.
 	PeerPort int `json:"peer_port"`
-	// Clear is the number of members whose old files must be deleted before a new cluster begins. It
-	// is written before anything is deleted, so that after a crash in between neither the new
-	// cluster starts with old files, nor the old one with half of them.
+	// Clear is the number of old members whose files must be deleted before the new cluster starts. It is
+	// persisted before the first deletion, so that after a crash neither cluster starts from partially deleted
+	// files.
 	Clear int `json:"clear,omitempty"`
-	// Begun is set once all members could serve. If a data directory is missing after that, it was lost,
-	// and must not be created again: the member would have forgotten what it acknowledged, and would
-	// still count as a voter.
+	// Begun is set once all members have been ready. A data directory that is missing after that must not be
+	// recreated: the member would still count as a voter, but have forgotten what it acknowledged.
 	Begun bool `json:"begun"`
 	// Removed has the IDs of members that were removed from the cluster, and have not served since. Their data directories may be missing.
 	Removed []string `json:"removed,omitempty"`
@@ -57,14 +55,14 @@ const (
 	devLockFile  = "dev.lock"
 )
 
-// devOptions holds what the command line says about the directory. The zero value says nothing.
+// devOptions holds the settings that were given explicitly. Zero fields are unspecified.
 type devOptions struct {
 	nodes, peerPort int
 	fresh           bool
 }
 
-// openDevDir creates and locks the directory, and finds out which cluster it has. A new cluster is not
-// written before create.
+// openDevDir creates and locks the directory, and loads its state. A new cluster's state is persisted only by
+// create.
 func openDevDir(path string, wants devOptions) (*devDir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("--dir: %w", err)
@@ -114,7 +112,8 @@ func (d *devDir) log(id string) string  { return filepath.Join(d.path, id+".log"
 
 func devID(i int) string { return fmt.Sprintf("n%d", i+1) }
 
-// load reads dev.json and compares it with the options.
+// load reads dev.json, or prepares a new cluster's state. It fails if the options conflict with the existing
+// cluster.
 func (d *devDir) load(wants devOptions) error {
 	name := filepath.Join(d.path, devStateFile)
 	b, err := os.ReadFile(name)
@@ -183,8 +182,7 @@ func (d *devDir) markRemoved(id string, removed bool) error {
 	return d.save()
 }
 
-// checkForeignFiles returns an error if the new cluster needs a name that is in use by a file or
-// directory of somebody else, or if one would be deleted with the old cluster.
+// checkForeignFiles returns an error if the new cluster would reuse or delete a file that dev did not create.
 func (d *devDir) checkForeignFiles() error {
 	for i := range d.state.Clear {
 		data := d.data(devID(i))
@@ -226,7 +224,7 @@ func (d *devDir) create() error {
 	return d.save()
 }
 
-// markBegun records that all members could serve.
+// markBegun records that all members have been ready.
 func (d *devDir) markBegun() error {
 	if d.state.Begun {
 		return nil
@@ -248,7 +246,7 @@ func (d *devDir) save() error {
 	return nil
 }
 
-// lastLine returns the last line of a log after the offset, which usually says why a process ended.
+// lastLine returns the last line that was logged after offset, which usually explains why a process exited.
 func lastLine(name string, offset int64) string {
 	f, err := os.Open(name)
 	if err != nil {

@@ -20,19 +20,19 @@ type devNode struct {
 	id, url   string
 	api, peer string // addresses
 	etcd      string // address of etcd's API; empty if the member serves none
-	pprof     string // address of its profiles; empty if it serves none
+	pprof     string // address for pprof; empty if disabled
 	data, log string // directory, file
 	command   []string
 
 	// process is the running process, nil if there is none.
 	process   *os.Process
-	logOffset int64 // where this process's log begins
+	logOffset int64 // where the current process's output starts in the log
 	backoff   time.Duration
 
-	// died is when the end of the last process was noticed.
+	// died is when the previous process's exit was observed.
 	died time.Time
 
-	// seen is the last response. absent is set if the member was reported as not answering.
+	// seen is the latest observation. absent is set once the member was reported as exited or unresponsive.
 	seen   observation
 	absent bool
 }
@@ -66,7 +66,7 @@ func (n *devNode) start(s *proc.ChildStarter, program string, exits chan<- devEx
 	}
 	n.process = cmd.Process
 	go func() {
-		cmd.Wait() // the error has no more than the state
+		cmd.Wait() // ProcessState describes any failure
 		exits <- devExit{n, cmd.ProcessState.String()}
 	}()
 	return nil
@@ -80,13 +80,13 @@ func (n *devNode) signal(s syscall.Signal) {
 	}
 }
 
-// ended notes that the member's process has ended.
+// ended records that the member's process has exited.
 func (n *devNode) ended() {
 	n.process, n.died, n.absent = nil, time.Now(), true
 	n.seen = observation{node: n}
 }
 
-// wasRemoved reports whether the process has ended because the member is no member of the cluster any more.
+// wasRemoved reports whether the process exited because the member was removed from the cluster.
 func (n *devNode) wasRemoved() bool {
 	return strings.Contains(n.lastOutput(), raftnode.ErrRemoved.Error())
 }
@@ -109,9 +109,8 @@ func shellLine(words []string) string {
 	return strings.Join(quoted, " ")
 }
 
-// devEnv returns the environment for the members. It is dev's own, so that variables such as
-// TRIVET_QUOTA reach all members, without the variables that make sense for only one member, and without those
-// of certificates: TRIVET_CERTS is usually that of a caller of another cluster.
+// devEnv returns the members' environment. They inherit variables such as TRIVET_QUOTA, but not per-member
+// settings or certificates: TRIVET_CERTS usually holds client credentials for another cluster.
 func devEnv(env []string) []string {
 	return slices.DeleteFunc(env, func(v string) bool {
 		for _, flag := range []string{"id", "data", "api", "peer", "initial-cluster", "join", "role", "cluster-token", "advertise-api", "advertise-peer", "etcd", "advertise-etcd", "pprof",

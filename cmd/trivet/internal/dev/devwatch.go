@@ -13,8 +13,8 @@ import (
 const (
 	// devPollTime is the pause between two requests for a member's status.
 	devPollTime = 200 * time.Millisecond
-	// devReportAfter is how long a member may not respond, or the cluster may have no leader, before
-	// that is printed.
+	// devReportAfter is how long a member must be unresponsive, or the cluster leaderless, before that is
+	// printed.
 	devReportAfter = 2 * time.Second
 	// devBackoff is the pause before --restart restarts a member that has died. If the member keeps
 	// dying, the pause doubles each time, up to devBackoffMost.
@@ -25,14 +25,14 @@ const (
 // observation is the last response of a member.
 type observation struct {
 	node *devNode
-	// answered is when the question was sent.
+	// answered is when the last successful request was sent.
 	answered time.Time
 	status   connect.NodeStatus
 	ready    bool
 	reason   string // why the member is not ready
 }
 
-// observe asks a member for its status again and again, until the context is done.
+// observe polls a member's status until ctx is done.
 func observe(ctx context.Context, n *devNode, seen chan<- observation) {
 	nodes := connect.NewRawClient(connect.Credentials{})
 	o := observation{node: n, reason: "no response yet"}
@@ -90,7 +90,7 @@ func (c *devCluster) watch(ctx, watching context.Context) error {
 // handleObservation handles the response of a member. It returns an error if no member is left.
 func (c *devCluster) handleObservation(o observation) error {
 	n := o.node
-	// This answer was sent before the process died, so it says nothing about a restarted member.
+	// The response may come from the previous process, so it says nothing about a restarted member.
 	if !o.answered.After(n.died) {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (c *devCluster) handleObservation(o observation) error {
 	case silent && !n.absent:
 		n.absent = true
 		fmt.Fprintf(c.out, "%s  is not responding: %s\n", n.id, o.reason)
-		if n.process == nil && !c.restart { // it was started by hand, so nobody tells of its end
+		if n.process == nil && !c.restart { // started manually, so no devExit will arrive
 			return c.checkAnyLeft()
 		}
 	case !silent && o.ready && n.absent:
@@ -117,7 +117,8 @@ func (c *devCluster) handleObservation(o observation) error {
 	return nil
 }
 
-// handleExit handles the end of a process.
+// handleExit reports a member's exit, and schedules a restart with --restart. It returns an error if no member
+// is left.
 func (c *devCluster) handleExit(watching context.Context, e devExit) error {
 	n := e.node
 	if n.ended(); n.wasRemoved() {
@@ -128,7 +129,7 @@ func (c *devCluster) handleExit(watching context.Context, e devExit) error {
 		return c.checkAnyLeft()
 	}
 	why := e.how
-	// If a signal ended the process, its log does not say why.
+	// The log explains an exit status, but not a fatal signal.
 	if strings.HasPrefix(e.how, "exit status") {
 		why += ": " + n.lastOutput()
 	}
@@ -158,7 +159,7 @@ func (c *devCluster) reportRemoved(n *devNode) {
 	}
 }
 
-// checkAnyLeft returns an error if no member is left. One that somebody has started by hand counts while it answers.
+// checkAnyLeft returns an error if no member is left. A manually started member counts while it responds.
 func (c *devCluster) checkAnyLeft() error {
 	for _, n := range c.nodes {
 		if n.process != nil || !n.absent {

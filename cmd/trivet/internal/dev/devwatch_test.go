@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// trivet dev goes on as long as a node does, also one that somebody started by hand.
+// trivet dev keeps running while any member does, including one that was started manually.
 func TestDevEndsWithTheLastNode(t *testing.T) {
 	self, err := os.FindProcess(os.Getpid())
 	require.NoError(t, err)

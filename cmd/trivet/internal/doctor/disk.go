@@ -38,7 +38,7 @@ func Syncs(dir string) Finding {
 		return Finding{what, Problem, err.Error(), remedy}
 	}
 	defer file.Close()
-	os.Remove(file.Name()) // now, so that nothing is left of it whatever happens
+	os.Remove(file.Name()) // unlink now, so that an interrupted check leaves no file
 	block := make([]byte, syncSize)
 	var took []time.Duration
 	for began := time.Now(); len(took) < syncs && time.Since(began) < syncTime; {
@@ -53,13 +53,13 @@ func Syncs(dir string) Finding {
 	}
 	slices.Sort(took)
 	finding := judgeSyncs(what, took[len(took)/2], took[len(took)*99/100], len(took))
-	if measured != dir { // it may be mistyped, or not mounted
+	if measured != dir { // dir may be mistyped or not mounted
 		finding.Found += fmt.Sprintf("; measured in %s, since %s does not exist", measured, dir)
 	}
 	return finding
 }
 
-// existing returns the directory or, if it is not there yet, the one that it will be made in.
+// existing returns dir, or its parent if dir does not exist.
 func existing(dir string) string {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return filepath.Dir(filepath.Clean(dir))
@@ -75,7 +75,7 @@ func judgeSyncs(what string, half, most time.Duration, n int) Finding {
 	return judged(what, found+fmt.Sprintf(" (at most %v)", slowSync), most > slowSync, "use a faster disk or a dedicated one: every write waits for fsync")
 }
 
-// short rounds a duration to what matters of it.
+// short rounds a latency for display.
 func short(d time.Duration) time.Duration {
 	if d < time.Millisecond {
 		return d.Round(time.Microsecond)
@@ -88,7 +88,7 @@ func short(d time.Duration) time.Duration {
 func Space(dir string, live uint64, snapshotBytes int64) []Finding {
 	s, err := fsspace.Of(existing(dir))
 	if err != nil {
-		return nil // Syncs says why
+		return nil // Syncs reports an inaccessible directory
 	}
 	used := int64(0)
 	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
@@ -97,7 +97,7 @@ func Space(dir string, live uint64, snapshotBytes int64) []Finding {
 				used += info.Size()
 			}
 		}
-		return nil // what cannot be read counts as nothing
+		return nil // skip unreadable entries
 	})
 	needed := int64(sizing.DiskFor(live)) + snapshotBytes - used
 	free := int64(s.FreeBytes)

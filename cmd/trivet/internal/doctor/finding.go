@@ -3,12 +3,13 @@ package doctor
 // Level is the severity of a finding.
 type Level string
 
-// The levels. With a Warning the member works, and may be slow or fail later; with a Problem something does not work.
+// Severity levels. Warning means that the member works but may be slow or fail later, and Problem that
+// something is broken.
 const (
 	OK      Level = "ok"
 	Warning Level = "warning"
 	Problem Level = "problem"
-	Skipped Level = "skipped" // not examined
+	Skipped Level = "skipped" // the check did not run
 )
 
 // Finding is the result of one check.
@@ -22,7 +23,7 @@ type Finding struct {
 	Remedy string `json:"remedy,omitempty"`
 }
 
-// judged is OK or, if it is beyond its bound, a warning with a remedy.
+// judged returns a Warning with the remedy if the measurement is beyond its threshold, and otherwise OK.
 func judged(what, found string, beyond bool, remedy string) Finding {
 	if !beyond {
 		return Finding{What: what, Level: OK, Found: found}

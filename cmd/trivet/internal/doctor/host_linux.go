@@ -25,7 +25,7 @@ func Host(dir string, data Data) []Finding {
 	return findings
 }
 
-// machine reads /proc and /sys below a root, which is another one in tests.
+// machine reads /proc and /sys under root, which tests replace.
 type machine struct{ root string }
 
 func (m machine) read(path ...string) string {
@@ -52,7 +52,7 @@ func (m machine) pressure() (findings []Finding) {
 		text, _, _ := strings.Cut(rest, " ")
 		share, err := strconv.ParseFloat(text, 64)
 		if !ok || err != nil {
-			continue // the kernel does not count it
+			continue // the kernel provides no pressure stall information
 		}
 		findings = append(findings, judged("pressure: "+r.what, fmt.Sprintf("tasks stalled %.0f %% of the time (at most %.0f %%)", share, r.most), share > r.most, r.remedy))
 	}
@@ -87,7 +87,7 @@ func (m machine) throttling(pid int) []Finding {
 		"raise or remove the CPU limit (CPUQuota=, cpus, resources.limits.cpu): a throttled member can miss heartbeats")}
 }
 
-// numbers parses lines of a name and a number.
+// numbers parses "NAME VALUE" lines, as in cpu.stat and /proc/PID/status.
 func numbers(text string) map[string]uint64 {
 	all := map[string]uint64{}
 	for line := range strings.Lines(text) {
@@ -102,7 +102,7 @@ func numbers(text string) map[string]uint64 {
 	return all
 }
 
-// memory compares the memory that the member may use with what its data needs.
+// memory checks the member's memory limit against its data size, and its use of swap.
 func (m machine) memory(pid int, data Data) (findings []Finding) {
 	if limit, needed := memlimit.Of(os.DirFS(m.root), pidOrSelf(pid)), sizing.MemoryFor(data.LiveBytes, data.ReservedBytes); limit > 0 {
 		found := fmt.Sprintf("the limit is %s; %s of data need %s", bytes(int64(limit)), bytes(int64(data.LiveBytes)), bytes(int64(needed)))
@@ -119,7 +119,7 @@ func (m machine) memory(pid int, data Data) (findings []Finding) {
 	return findings
 }
 
-// openFiles is how many files a busy member may need to have open: a connection is one.
+// openFiles is the lowest recommended limit on file descriptors. Each connection uses one.
 const openFiles = 16384
 
 func (m machine) process(pid int) []Finding {
@@ -134,7 +134,7 @@ func (m machine) process(pid int) []Finding {
 	return nil
 }
 
-// hugePages finds a setting by which the kernel stops a process to make huge pages.
+// hugePages warns if page faults compact memory for transparent huge pages, which stalls the process.
 func (m machine) hugePages() []Finding {
 	enabled, defrag := m.read("sys/kernel/mm/transparent_hugepage/enabled"), m.read("sys/kernel/mm/transparent_hugepage/defrag")
 	if enabled == "" {
@@ -145,14 +145,14 @@ func (m machine) hugePages() []Finding {
 		"echo madvise > /sys/kernel/mm/transparent_hugepage/defrag: memory compaction stalls processes")}
 }
 
-// chosen returns the word in brackets.
+// chosen returns the active option of a sysfs setting, which is shown in brackets.
 func chosen(text string) string {
 	_, text, _ = strings.Cut(text, "[")
 	text, _, _ = strings.Cut(text, "]")
 	return text
 }
 
-// holder returns the process that holds the lock on a file, 0 if none does.
+// holder returns the PID that holds a flock on the file, or 0.
 func (m machine) holder(path string) int {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -171,7 +171,7 @@ func (m machine) holderOf(major, minor uint32, inode uint64) int {
 		device = "" // on btrfs and overlayfs, stat can report another device than the lock has
 	}
 	for line := range strings.Lines(m.read("proc/locks")) {
-		// 1: FLOCK  ADVISORY  WRITE 1234 fe:00:5678 0 EOF
+		// Example: "1: FLOCK ADVISORY WRITE 1234 fe:00:5678 0 EOF".
 		fields := strings.Fields(line)
 		if len(fields) < 6 || fields[1] != "FLOCK" || !strings.HasPrefix(fields[5], device) || !strings.HasSuffix(fields[5], fmt.Sprint(":", inode)) {
 			continue

@@ -12,7 +12,7 @@ import (
 	"trivet/internal/sizing"
 )
 
-// findings returns what is wrong with a machine that has these files, by what was examined.
+// findings returns the problems found on a machine with these files, by check name.
 func findings(t *testing.T, files map[string]string, examine func(machine) []Finding) map[string]Level {
 	m := machine{root: t.TempDir()}
 	for path, text := range files {

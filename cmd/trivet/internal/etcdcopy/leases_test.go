@@ -30,7 +30,7 @@ func handOver(t *testing.T, c *Copier) {
 	require.Empty(t, skipped)
 }
 
-// renewals notes the leases that are renewed once.
+// renewals records one-off lease renewals.
 type renewals struct {
 	clientv3.Lease
 	mu  sync.Mutex
@@ -72,7 +72,7 @@ func TestLiveLeasesAreRenewedForTheirOwners(t *testing.T) {
 	}
 }
 
-// told changes what a cluster says of its leases.
+// told alters the lease information that a cluster returns.
 type told struct {
 	clientv3.Lease
 	change func(*clientv3.LeaseTimeToLiveResponse)

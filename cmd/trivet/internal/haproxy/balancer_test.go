@@ -22,7 +22,7 @@ import (
 	"trivet/internal/testports"
 )
 
-// timeout bounds every wait. Nothing takes that long unless it is broken.
+// timeout bounds every wait. Only a failing test reaches it.
 const timeout = 30 * time.Second
 
 // balancer is a real HAProxy, with the configuration that this package writes. It listens on a Unix
@@ -76,7 +76,7 @@ func (b *balancer) configure() {
 	}
 }
 
-// start starts HAProxy, and returns once it answers.
+// start starts HAProxy, and returns once it responds.
 func (b *balancer) start(program string, args ...string) {
 	log, err := os.Create(filepath.Join(b.dir, "log"))
 	require.NoError(b.t, err)
@@ -113,7 +113,7 @@ func (b *balancer) replace() <-chan struct{} {
 	old, exited := b.process.Process, b.exited
 	b.t.Cleanup(func() { old.Kill() })
 	b.start(b.process.Path, "-x", b.settings.Socket, "-sf", fmt.Sprint(old.Pid))
-	b.http.CloseIdleConnections() // for which the old one would wait
+	b.http.CloseIdleConnections() // the old process would wait for them
 	return exited
 }
 
@@ -145,7 +145,7 @@ func await[T any](t *testing.T, c <-chan T) T {
 	}
 }
 
-// get sends a request, and returns the name of the instance that answered and what it said.
+// get sends a request, and returns the responding instance's name, or the error status, and the response body.
 func (b *balancer) get(path string, header ...string) (instance, said string) {
 	b.t.Helper()
 	req, err := http.NewRequest(http.MethodPost, "http://balancer"+path, strings.NewReader("a body"))
@@ -179,7 +179,7 @@ func (b *balancer) begin(path string, header ...string) <-chan string {
 	return result
 }
 
-// answering returns which instances answer so many requests.
+// answering sends the given number of requests, and counts them by responding instance.
 func (b *balancer) answering(requests int) map[string]int {
 	b.t.Helper()
 	by := map[string]int{}
@@ -194,7 +194,7 @@ func (b *balancer) answering(requests int) map[string]int {
 type backend struct {
 	name string
 	*httptest.Server
-	// began gets one for each request to /slow; it goes on when finish has one.
+	// A request to /slow signals began, and then waits for finish.
 	began, finish chan struct{}
 	// health is the status of /healthz, or 0 for 200.
 	health atomic.Int32
@@ -248,7 +248,7 @@ func startBackend(t *testing.T, name string) *backend {
 
 func (in *backend) address() string { return in.Listener.Addr().String() }
 
-// key is the instance's key in that state.
+// key returns the instance's pool key with the given state.
 func (in *backend) key(state string) Key {
 	return Key{"instances/" + in.name, fmt.Appendf(nil, `{"address":%q,"weight":1,"zone":"","state":%q,"token":%d,"lease":1}`, in.address(), state, len(in.name))}
 }
@@ -257,12 +257,12 @@ func (in *backend) gone() Key { return Key{Name: "instances/" + in.name} }
 
 var exists = Key{"settings", []byte(`{"partitions":256,"ttl_ms":60000}`)}
 
-// following is a Follower at work.
+// following is a running Follower.
 type following struct {
 	t        *testing.T
 	changes  chan Change
 	reports  chan Report
-	last     Report // the one that until has accepted
+	last     Report // the last report that until received
 	revision uint64
 	log      *strings.Builder
 	stop     func()
@@ -275,7 +275,7 @@ func (b *balancer) follow() *following {
 		Report: func(_ string, r Report) {
 			select {
 			case f.reports <- r:
-			default: // nobody looks
+			default: // drop the report if the test is not reading
 			}
 		},
 		Log: slog.New(slog.NewTextHandler(f.log, nil)),
@@ -295,14 +295,14 @@ func (b *balancer) follow() *following {
 	return f
 }
 
-// tell tells of a change, and returns once HAProxy has it.
+// tell sends a change, and waits until HAProxy has applied it.
 func (f *following) tell(keys ...Key) {
 	f.t.Helper()
 	f.say(keys...)
 	f.await()
 }
 
-// say tells of a change.
+// say sends a change without waiting.
 func (f *following) say(keys ...Key) {
 	f.t.Helper()
 	f.revision++
@@ -313,7 +313,7 @@ func (f *following) say(keys ...Key) {
 	}
 }
 
-// await waits until HAProxy is as it was last told.
+// await waits until the latest change has settled in HAProxy.
 func (f *following) await() {
 	f.t.Helper()
 	f.until(func(r Report) bool { return r.Settled == f.revision })
@@ -330,7 +330,7 @@ func (f *following) until(ok func(Report) bool) {
 	}
 }
 
-// again waits until HAProxy was looked after once more.
+// again discards the pending reports, and waits for a new one.
 func (f *following) again() {
 	f.t.Helper()
 	for {
@@ -344,8 +344,8 @@ func (f *following) again() {
 	f.await()
 }
 
-// Who drains an instance may end it once the drain is applied: the requests that it had are over
-// by then, whether or not the service finishes them when it is told to stop.
+// An instance may be stopped once its drain has settled. Its requests must be complete by then, because the
+// service may not shut down gracefully.
 func TestADrainWaitsForTheRequestsUnderWay(t *testing.T) {
 	b := startBalancer(t, nil)
 	one, two := startBackend(t, "one"), startBackend(t, "other")
@@ -360,7 +360,7 @@ func TestADrainWaitsForTheRequestsUnderWay(t *testing.T) {
 	f.tell(two.key("ready"))
 	f.say(one.key("drained"))
 	require.Eventually(t, func() bool { return b.answering(4)["other"] == 4 }, timeout, time.Millisecond)
-	for range 3 { // looked after, and not applied
+	for range 3 { // the Follower keeps reporting, but the drain does not settle
 		require.Less(t, await(t, f.reports).Settled, f.revision)
 	}
 	one.finish <- struct{}{}

@@ -39,7 +39,7 @@ type Settings struct {
 	Wait bool
 }
 
-// check refuses the usual mistakes that HAProxy would read as something else. Whether Key is a valid expression is for HAProxy to say.
+// check rejects settings that are invalid or that HAProxy would misparse. The syntax of Key is left to HAProxy.
 func (s Settings) check() error {
 	paths := []string{s.Socket, s.StateFile}
 	if s.Key != "" {
@@ -69,10 +69,11 @@ func (s Settings) check() error {
 	return nil
 }
 
-// endsWord reports whether a character has a meaning of its own in HAProxy's configuration.
+// endsWord reports whether r is whitespace, a quote, an escape or a comment character in HAProxy's
+// configuration.
 func endsWord(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`#\"'`, r) }
 
-// Write writes the whole configuration. The error names a setting that cannot work.
+// Write writes a complete HAProxy configuration, or returns an error that names an invalid setting.
 func (s Settings) Write(w io.Writer) error {
 	if err := s.check(); err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Whatever is asked for, HAProxy takes the configuration and the files, without a warning.
+// HAProxy accepts the configuration and files without a warning, for each combination of settings.
 func TestConfigurations(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)

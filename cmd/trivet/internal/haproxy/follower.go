@@ -24,7 +24,7 @@ const (
 type Config struct {
 	// Socket is the path of HAProxy's runtime socket, with level admin.
 	Socket string
-	// Backends are the pools to follow, each in a backend of its own.
+	// Backends lists the pools to follow and their HAProxy backends.
 	Backends []Backend
 	// StateFile is HAProxy's server-state-file, or empty. It is written after each change.
 	StateFile string
@@ -50,7 +50,7 @@ type Follower struct {
 	followed  []*followed
 	processes processes
 	checked   time.Time // when all pools were last verified
-	// states is what HAProxy last said of its servers, and saved what of it is in the state file.
+	// states is the latest "show servers state" response, and saved the content last written to the state file.
 	states  states
 	saved   string
 	failure string // the last one logged

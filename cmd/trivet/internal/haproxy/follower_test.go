@@ -10,8 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// An instance that joins gets requests, one that drains finishes those it has and gets no more,
-// and one that has left makes room.
+// A new instance receives requests, a draining one only finishes its own, and one that leaves frees its slot.
 func TestInstancesComeAndGo(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
@@ -59,15 +58,14 @@ func (b *balancer) slot(name string) server {
 	return server{}
 }
 
-// A reload loses nothing, and what changed while HAProxy was away is made up for, whoever else
-// took its slots.
+// A reload keeps the slots, and the Follower repairs them after a restart that lost the state file.
 func TestReloadAndRestart(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	x, y := startBackend(t, "x"), startBackend(t, "yy")
 	f := b.follow()
 	f.tell(exists, x.key("ready"))
-	f.stop() // only the file can help
+	f.stop() // only the state file can restore the slots
 	b.reload()
 	require.Equal(t, map[string]int{"x": 4}, b.answering(4))
 
@@ -87,14 +85,14 @@ func TestReloadAndRestart(t *testing.T) {
 	require.Equal(t, map[string]int{"yy": 4}, b.answering(4))
 }
 
-// A Follower that begins anew has nothing to say to a HAProxy that is as it should be.
+// A restarted Follower leaves correct slots unchanged.
 func TestBeginningAnewChangesNothing(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	x, y := startBackend(t, "x"), startBackend(t, "yy")
 	f := b.follow()
 	f.tell(exists, x.key("ready"), y.key("ready"))
-	f.tell(x.gone()) // so that y is not where a new one would put it
+	f.tell(x.gone()) // a fresh assignment would move y to the first slot
 	f.stop()
 	before := b.slot("s2")
 	f = b.follow()
@@ -105,8 +103,8 @@ func TestBeginningAnewChangesNothing(t *testing.T) {
 	require.Contains(t, f.log.String(), "server=back/s2")
 }
 
-// A slot that somebody else has changed is put right; a weight that HAProxy has no use for is no
-// reason not to follow.
+// An external change to a slot is reverted. A weight that the balancing algorithm rejects causes only a
+// warning.
 func TestWhatOthersDoToHAProxy(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
@@ -127,7 +125,7 @@ func TestWhatOthersDoToHAProxy(t *testing.T) {
 	require.Contains(t, f.log.String(), "the weights of the instances have no effect")
 }
 
-// Whoever dies last stays: so does everybody where the pool is deleted, and traffic goes on.
+// The last instances keep receiving traffic, even if the pool is deleted, until another one is ready.
 func TestNobodyElseIsReady(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
@@ -143,7 +141,7 @@ func TestNobodyElseIsReady(t *testing.T) {
 	require.Equal(t, map[string]int{"zzz": 4}, b.answering(4))
 }
 
-// Instances that find no slot are named in the log, and get the next one that is free.
+// Instances without a slot are logged, and get the next one that becomes free.
 func TestTooFewSlots(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, func(s *Settings) { s.Slots = 2 })
@@ -162,8 +160,8 @@ func TestTooFewSlots(t *testing.T) {
 	require.Contains(t, f.log.String(), "without=1 needed=3")
 }
 
-// A request that an instance breaks off is answered by another one, under the same idempotency key.
-// One that is under way at an instance that has only vanished from the pool is left to it.
+// A request that an instance aborts is retried on another, with the same idempotency key. A request in flight
+// completes if its instance has only left the pool.
 func TestRequestsOfAnInstanceThatIsGone(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, func(s *Settings) { s.RetryBroken = true })
@@ -189,7 +187,7 @@ func TestRequestsOfAnInstanceThatIsGone(t *testing.T) {
 	}
 }
 
-// The requests of a key go to the owner of its partition, with the guard that goes with it.
+// A request goes to the owner of its key's partition, with that ownership's token.
 func TestOwners(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, func(s *Settings) { s.Key = "req.hdr(X-Key)" })
@@ -212,13 +210,13 @@ func TestOwners(t *testing.T) {
 	expect("x", "p/67=7")
 	f.tell(owned("yy", 8))
 	expect("yy", "p/67=8")
-	// One that drains keeps what it has not released.
+	// A draining instance keeps the partitions that it has not released.
 	f.tell(y.key("draining"))
 	expect("yy", "p/67=8")
 	f.tell(Key{Name: fmt.Sprint("partitions/", partition)})
 	expect("x", "")
 
-	// The pool is deleted, and made anew with ten partitions. The configuration stays.
+	// Recreate the pool with ten partitions, without changing the configuration.
 	f.tell(owned("x", 9))
 	f.tell(Key{Name: "settings"})
 	expect("x", "")
@@ -229,7 +227,7 @@ func TestOwners(t *testing.T) {
 	expect("yy", "p/7=10")
 	f.tell(exists)
 
-	// Many at once are a new map; a reload finds it in the file.
+	// A large change replaces the whole map, which a reload then reads from the file.
 	keys := make([]Key, 0, 256)
 	for n := range 256 {
 		keys = append(keys, Key{fmt.Sprint("partitions/", n), fmt.Appendf(nil, `{"owner":"x","token":%d,"state":"owned"}`, 100+n)})

@@ -31,7 +31,7 @@ type names struct {
 
 	mu    sync.Mutex
 	known map[nameKey]*name
-	// changed and failed are news since the last call of lookUp.
+	// changed and failed record results since the last call of lookUp.
 	changed bool
 	failed  error
 }

@@ -21,7 +21,7 @@ type owners map[string]string
 
 const countKey, waitKey = "partitions", "wait"
 
-// foreignKey stands for all entries that do not belong into the map.
+// foreignKey represents all malformed and duplicate entries that readOwners finds.
 const foreignKey = ""
 
 var ownerKey = regexp.MustCompile(`^[0-9]+/[0-9]+$`)
@@ -29,8 +29,8 @@ var ownerKey = regexp.MustCompile(`^[0-9]+/[0-9]+$`)
 // replaceFrom is the number of changes at which the map is replaced, since each update scans it.
 const replaceFrom = 64
 
-// ownersOf is the map of a pool whose instances are in these slots. A partition is left out
-// whose owner has none: any instance may get its requests, and pass them on.
+// ownersOf builds a pool's map for a slot assignment. It omits partitions whose owner has no slot: their
+// requests go to any instance, which can forward them.
 func ownersOf(p *pool, to plan, holds bool) owners {
 	m := make(owners, len(p.owners)+1)
 	if holds {
@@ -71,8 +71,7 @@ func (m owners) without(slots map[string]bool) owners {
 	return m
 }
 
-// readOwners reads a response of "show map", whose lines are a number of HAProxy's own, the key
-// and the value.
+// readOwners parses a response to "show map". Each line has HAProxy's entry ID, the key and the value.
 func readOwners(text string) owners {
 	m := owners{}
 	for line := range strings.Lines(text) {
@@ -100,7 +99,7 @@ func loadedMaps(text string) (paths []string) {
 	return paths
 }
 
-// file is the map as HAProxy reads it when it starts.
+// file returns the map in HAProxy's map file format.
 func (m owners) file() []byte {
 	var b bytes.Buffer
 	for _, key := range slices.Sorted(maps.Keys(m)) {
@@ -127,7 +126,7 @@ func (m owners) commandsTo(to owners, name string) (commands []string) {
 	return commands
 }
 
-// replaceMap gives HAProxy a whole new map, which takes effect at once.
+// replaceMap atomically replaces the contents of a map in HAProxy.
 func (s socket) replaceMap(ctx context.Context, name string, m owners) error {
 	_, replies, err := s.run(ctx, "prepare map "+name)
 	if err != nil {

@@ -18,19 +18,19 @@ type Change struct {
 	Keys []Key
 }
 
-// Key is a key of a pool that was written or deleted.
+// Key is a put or delete of one of a pool's keys.
 type Key struct {
 	// Name is relative to pools/NAME/, such as instances/b-1.
 	Name string
-	// Value is nil where the key was deleted.
+	// Value is nil for a deletion.
 	Value []byte
 }
 
 // pool is the state decoded from a pool's keys.
 type pool struct {
-	// exists: the pool was made, and not deleted since.
+	// exists is set while the pool has a settings key.
 	exists bool
-	// partitions is how many it has, 0 if it does not exist.
+	// partitions is the partition count, or 0 if the pool does not exist.
 	partitions    int
 	ttl, handover time.Duration
 	instances     map[string]instance // by ID
@@ -108,7 +108,7 @@ func (p *pool) apply(c Change) (matters bool, err error) {
 	return matters, nil
 }
 
-// set sets or deletes an entry whose value is JSON.
+// set decodes a JSON value into entries[key], or deletes the entry if value is nil.
 func set[K comparable, V any](entries map[K]V, key K, value []byte) error {
 	if value == nil {
 		delete(entries, key)

@@ -29,7 +29,7 @@ const (
 	down
 )
 
-// server is a slot, as HAProxy has it.
+// server is an HAProxy server, which provides one slot for an instance.
 type server struct {
 	name    string
 	address string // IP:PORT
@@ -45,7 +45,7 @@ const (
 	adminForcedMaint = 0x01
 	// adminConfigured means "disabled" in the configuration. It stays set after the server is enabled.
 	adminConfigured = 0x04
-	adminMaint      = adminForcedMaint | 0x02 | 0x20 // forced, inherited, no address
+	adminMaint      = adminForcedMaint | 0x02 | 0x20 // forced, inherited, or DNS resolution failed
 	adminDrain      = 0x08 | 0x10
 )
 
@@ -124,7 +124,7 @@ func (s states) slots(backend, prefix string) (slots []server) {
 	return slots
 }
 
-// slotNumber is N of a server that server-template has named: the prefix and N.
+// slotNumber returns N for a name that server-template generated as the prefix followed by N.
 func slotNumber(name, prefix string) (int, bool) {
 	digits, ok := strings.CutPrefix(name, prefix)
 	n, err := strconv.Atoi(digits)

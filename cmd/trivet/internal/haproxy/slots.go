@@ -10,11 +10,11 @@ import (
 
 // plan is the desired state of a backend's slots.
 type plan struct {
-	// slots are all of them, in their order.
+	// slots lists all of the backend's slots, in numeric order.
 	slots []server
 	// place is the slot of each instance that has one, by ID.
 	place map[string]int
-	// waiting counts the instances that are ready and have none, as there are too few.
+	// waiting counts the ready instances for which no slot is left.
 	waiting int
 	// serving counts the ready instances that have a slot.
 	serving int
@@ -46,7 +46,7 @@ func planSlots(p *pool, addresses map[string]string, now []server, idle, lost fu
 		}
 	}
 	reserve := func(s server) bool { return s.health == up && lost(s) }
-	// Those in use come first: a free slot may still have an address that has moved on.
+	// Match enabled slots first: a disabled slot may still hold an address that another slot now serves.
 	var free, gone []int
 	for _, inUse := range []bool{true, false} {
 		for i, s := range now {
@@ -67,7 +67,8 @@ func planSlots(p *pool, addresses map[string]string, now []server, idle, lost fu
 		}
 	}
 	slices.Sort(free)
-	// A request that was cut off goes elsewhere; those of a drained instance must finish.
+	// Reuse draining slots last: their requests must finish, while those of a vanished instance are retried
+	// elsewhere.
 	slices.SortStableFunc(gone, func(a, b int) int {
 		return cmp.Compare(bit(now[a].mode == draining), bit(now[b].mode == draining))
 	})
@@ -78,7 +79,7 @@ func planSlots(p *pool, addresses map[string]string, now []server, idle, lost fu
 		if !placed {
 			switch {
 			case in.State != "ready" || addresses[id] == "":
-				continue // it needs none any more, or cannot be reached
+				continue // a draining or unresolved instance gets no new slot
 			case len(free) > 0:
 				i, free = free[0], free[1:]
 			case len(gone) > 0:

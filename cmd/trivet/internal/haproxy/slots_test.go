@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// slotsOf makes slots out of "IP:PORT mode", in their order.
+// slotsOf builds consecutive slots from "IP:PORT mode" strings.
 func slotsOf(texts ...string) []server {
 	var slots []server
 	for i, text := range texts {
@@ -27,7 +27,7 @@ func TestPlanSlots(t *testing.T) {
 	for _, tt := range []struct {
 		name      string
 		now, to   []server
-		instances string // "ADDRESS STATE …", the eldest first
+		instances string // "ADDRESS STATE …", oldest first
 		waiting   int
 	}{
 		{"the first free slots are taken", slotsOf("0:1 maint", "0:1 maint", "0:1 maint"), slotsOf(a+" ready", b+" ready", "0:1 maint"), a + " ready " + b + " ready", 0},
@@ -69,7 +69,7 @@ func poolOf(instances string) (*pool, map[string]string) {
 	return p, addresses
 }
 
-// A slot whose drained instance is gone is free once nothing is under way there, or it took too long.
+// A removed instance's slot becomes free once it has no requests in flight, or after finishWithin.
 func TestLinger(t *testing.T) {
 	p := &followed{}
 	busy, quiet := server{address: "a"}, server{address: "b"}
@@ -83,8 +83,8 @@ func TestLinger(t *testing.T) {
 	require.True(t, p.idle(busy))
 }
 
-// Whatever happened before, each instance that is ready has one slot of its own, or there is none
-// left; a plan that was carried out changes nothing more; and who has a slot keeps it.
+// After any history, each ready instance has its own slot unless none is left, no instance changes slots, and
+// planning is idempotent.
 func TestPlansOfRandomPools(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 0))

@@ -32,21 +32,21 @@ var (
 )
 
 const (
-	// lineBytes bounds a line of commands: HAProxy takes one that fits its buffer
-	// (tune.bufsize, 16 KiB by default), and waits forever for the rest of a longer one.
+	// lineBytes limits the length of a command line. A line must fit HAProxy's buffer (tune.bufsize, 16 KiB by
+	// default), or HAProxy waits forever for the rest.
 	lineBytes = 7 << 10
-	// answerWithin is how long HAProxy may take for a line; it usually takes a millisecond.
+	// answerWithin is the timeout for one command line, which usually takes a millisecond.
 	answerWithin = 5 * time.Second
 	// maxAnswer bounds a response. 10,000 servers are a megabyte.
 	maxAnswer = 64 << 20
-	// oldest is the first version that this is tested with.
+	// oldest is the oldest HAProxy version that is tested.
 	oldest = "2.6"
 )
 
 // socket is HAProxy's runtime API.
 type socket struct{ path string }
 
-// process is the HAProxy that answered. A reload starts another one.
+// process identifies the HAProxy process that responded. It changes with each reload.
 type process struct {
 	pid int
 	// started tells processes apart that have the same ID, as in a restarted container.
@@ -59,10 +59,10 @@ func processOf(info string) process {
 	return process{pid, field(info, "Start_time_sec"), field(info, "Version")}
 }
 
-// reply is what a command printed, without the last line break.
+// reply is the output of one command, without the final newline.
 type reply struct {
 	command, text string
-	// refused: the text is an error.
+	// refused is set if text is an error message.
 	refused bool
 }
 
@@ -79,9 +79,8 @@ func (r reply) err() error {
 	return fmt.Errorf("HAProxy rejected %q: %s", r.command, r.text)
 }
 
-// run runs commands in order, as many at once as a line holds, and returns what each of them
-// said. An error means that some of them may not have been run; that a command was refused is
-// in its reply.
+// run executes commands in order, batched into as few lines as possible, and returns their replies. After an
+// error, some may not have run. A rejected command is reported in its reply, not as an error.
 func (s socket) run(ctx context.Context, commands ...string) (process, []reply, error) {
 	var from process
 	var replies []reply
@@ -103,8 +102,8 @@ func (s socket) run(ctx context.Context, commands ...string) (process, []reply, 
 	return from, replies, nil
 }
 
-// runLine runs the commands of one line, between which nothing else happens in HAProxy's thread
-// but requests.
+// runLine sends commands as a single line, so that one process executes all of them, and identifies that
+// process.
 func (s socket) runLine(ctx context.Context, commands []string) (process, []reply, error) {
 	// Numeric severities distinguish errors from informational output.
 	all := append([]string{"set severity-output number", "show info"}, commands...)
@@ -161,7 +160,7 @@ func (s socket) ask(ctx context.Context, text string) ([]byte, error) {
 	return nil, fmt.Errorf("%s: %w: %w", s.path, ErrSilent, err)
 }
 
-// explain says what to do about a socket that cannot be connected to.
+// explain adds a remedy to a dial error.
 func (s socket) explain(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -208,7 +207,7 @@ func severity(text string) (string, bool) {
 	return text, refused
 }
 
-// field is a value of "show info".
+// field returns the named value from a response to "show info", or "".
 func field(info, name string) string {
 	for line := range strings.Lines(info) {
 		if value, ok := strings.CutPrefix(line, name+": "); ok {

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// fakeSocket answers each line as said, and ends the connection.
+// fakeSocket sends a scripted response to each line, and closes the connection.
 func fakeSocket(t *testing.T, answer func(line string) string) string {
 	dir, err := os.MkdirTemp("", "haproxy")
 	require.NoError(t, err)
@@ -40,7 +40,7 @@ func fakeSocket(t *testing.T, answer func(line string) string) string {
 
 const info = "\nName: HAProxy\nVersion: 1.5.8\nPid: 7\n\n"
 
-// Each way in which HAProxy cannot be talked to has an error of its own, that says what to do.
+// Each kind of socket failure has its own error, with a remedy.
 func TestSocketsThatAreNoUse(t *testing.T) {
 	t.Parallel()
 	missing := filepath.Join(t.TempDir(), "s")
@@ -76,7 +76,7 @@ func TestSocketsThatAreNoUse(t *testing.T) {
 	}
 }
 
-// HAProxy hangs: who asks it gives up with its context.
+// A request to a hung HAProxy ends with its context.
 func TestSocketThatHangs(t *testing.T) {
 	t.Parallel()
 	asked, answer := make(chan struct{}), make(chan struct{})
@@ -97,7 +97,7 @@ func TestSocketThatHangs(t *testing.T) {
 	require.ErrorIs(t, err, why)
 }
 
-// Many commands go in lines that HAProxy takes, each of them once and in order.
+// Commands are batched into lines that fit HAProxy's buffer, and each runs once, in order.
 func TestManyCommands(t *testing.T) {
 	t.Parallel()
 	var got []string

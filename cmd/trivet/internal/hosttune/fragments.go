@@ -12,7 +12,7 @@ const (
 	// Gaps are tolerated up to a quarter of the live heap, or leastGaps.
 	leastGaps = 16 << 20
 	gapsEvery = 500 * time.Millisecond
-	// gapLooks is the least number of samples per decision.
+	// gapLooks is the minimum number of samples per decision.
 	gapLooks = 3
 	// futileLooks is how many samples to wait after a pass that did not help, unless the gaps grow.
 	futileLooks = 600

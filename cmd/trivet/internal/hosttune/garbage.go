@@ -21,7 +21,7 @@ const (
 	freeGarbage = 24 << 20
 	// busyGarbage is the heap growth in bytes allowed under load, regardless of heap size.
 	busyGarbage = 128 << 20
-	// mostFreeGarbage bounds the share that comes of freeGarbage.
+	// mostFreeGarbage caps the GC percentage that results from freeGarbage.
 	mostFreeGarbage = 400
 	// The GC's CPU budget is frugalCollecting up to busyGarbage, and busyCollecting beyond it.
 	busyCollecting, frugalCollecting = 0.01, 0.005
@@ -47,11 +47,11 @@ const (
 // Phase is a stage of member startup.
 type Phase int
 
-// The phases. Opening comes both before and after Restoring.
+// Startup phases. Opening occurs both before and after Restoring.
 const (
-	Opening    Phase = iota // it reads and checks its directory, which allocates little however long it takes
-	Restoring               // it restores a snapshot
-	CatchingUp              // it applies the log, or waits for other members
+	Opening    Phase = iota // verifying the data directory, which may be slow but allocates little
+	Restoring               // loading a snapshot
+	CatchingUp              // applying the log, or waiting for other members
 	Started
 )
 
@@ -90,7 +90,7 @@ func BoundGarbage(ctx context.Context, phase func() Phase) {
 			now := time.Now()
 			percent, giveBack := share.look(readHeap(), now.Sub(at).Seconds(), all)
 			at = now
-			// To set it stops the world for an instant.
+			// SetGCPercent stops the world, so skip redundant calls.
 			if percent != set {
 				debug.SetGCPercent(percent)
 				set = percent
@@ -103,9 +103,9 @@ func BoundGarbage(ctx context.Context, phase func() Phase) {
 	}()
 }
 
-// releaseGarbage collects a heap of so many live bytes, and returns the free memory to the system.
+// releaseGarbage collects the heap and returns free memory to the OS. live is the live heap size in bytes.
 func releaseGarbage(live uint64) {
-	// What lies in a sync.Pool outlives one collection. A large heap is not worth marking twice for that:
+	// Objects in a sync.Pool survive one collection. A large heap is not worth marking twice for that, because
 	// the runtime collects again within two minutes.
 	if live < busyGarbage {
 		runtime.GC()
@@ -128,7 +128,7 @@ func startShare(heap, restored heapState) int {
 func (g *garbageShare) start(ctx context.Context, read func() heapState, phase func() Phase) int {
 	tick := time.NewTicker(startEvery)
 	defer tick.Stop()
-	second := read() // the heap at the beginning of this one
+	second := read() // sampled at the start of the current second
 	var restored heapState
 	set, paused := 0, false
 	for looks := 1; ; looks++ {
@@ -171,7 +171,7 @@ func (g *garbageShare) start(ctx context.Context, read func() heapState, phase f
 // garbageShare computes the GC percentage from the cost of a collection and the allocation rate. A
 // feedback loop would need several slow collections to react to a burst.
 type garbageShare struct {
-	seen  heapState // at the last look
+	seen  heapState // the previous sample
 	cost  float64   // of the last collection, in seconds of CPU time
 	rate  float64   // decaying peak allocation rate, in bytes per second
 	quiet int       // consecutive idle samples
@@ -196,7 +196,7 @@ func (g *garbageShare) look(heap heapState, seconds float64, processors int) (pe
 	garbage := max(live*leastGarbage/100, min(freeGarbage, live*mostFreeGarbage/100),
 		min(garbageFor(frugalCollecting), busyGarbage), min(garbageFor(busyCollecting), live*mostGarbage/100))
 	percent = int(math.Round(100 * garbage / live))
-	// Steps of 5, so that it is not set each second on a member that does little.
+	// Round down to a multiple of 5, so that small fluctuations do not change the setting.
 	return percent - percent%5, idle && heap.held > heap.live+max(heap.live*leastGarbage/100, freeGarbage)
 }
 
@@ -209,12 +209,12 @@ func (g *garbageShare) saw(heap heapState) {
 }
 
 type heapState struct {
-	live       uint64  // bytes that the last collection found
-	objects    uint64  // bytes of objects, dead or alive
-	held       uint64  // objects, and the bytes of what is free and not given back
+	live       uint64  // bytes marked by the last collection
+	objects    uint64  // bytes in live and unswept objects
+	held       uint64  // objects plus free bytes not yet returned to the OS
 	gaps       uint64  // free bytes in spans that are in use
 	collecting float64 // seconds of CPU time so far
-	// collections counts them, allocated the bytes that were ever allocated.
+	// collections and allocated are the cumulative numbers of GC cycles and allocated bytes.
 	collections, allocated uint64
 }
 

@@ -11,30 +11,30 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// heapOf is a heap that is looked at each second, on one processor.
+// heapOf is a simulated heap, sampled every second on one processor.
 type heapOf struct {
 	garbageShare
 	heapState
 }
 
-// newHeap returns one whose last collection took so many seconds.
+// newHeap returns a heap whose last collection took cost seconds.
 func newHeap(live, held uint64, cost float64) *heapOf {
 	h := &heapOf{heapState: heapState{live: live, held: held, collections: 1, collecting: cost}}
 	h.saw(h.heapState)
 	return h
 }
 
-// second lets a second pass in which so many bytes are allocated.
+// second simulates one second with the given allocation.
 func (h *heapOf) second(bytes uint64) (percent int) {
 	h.allocated += bytes
 	percent, _ = h.look(h.heapState, 1, 1)
 	return percent
 }
 
-// rest lets a second pass in which nothing happens.
+// rest simulates one second without further allocation.
 func (h *heapOf) rest() (percent int, giveBack bool) { return h.look(h.heapState, 1, 1) }
 
-// The share is right in the first second of a load, without a collection.
+// The GC percentage adapts in the first second of a load, before any collection.
 func TestGarbageFollowsWhatCollectingWouldCost(t *testing.T) {
 	const mib = 1 << 20
 	for name, test := range map[string]struct {
@@ -55,7 +55,7 @@ func TestGarbageFollowsWhatCollectingWouldCost(t *testing.T) {
 	}
 }
 
-// More processors afford more collections, and a look that comes late has seen more than a second.
+// The budget scales with the processors, and the allocation rate accounts for a late sample.
 func TestGarbageCountsProcessorsAndSeconds(t *testing.T) {
 	h := newHeap(1000<<20, 1000<<20, 1)
 	h.allocated += 2 * 3 * 6 << 20
@@ -63,7 +63,7 @@ func TestGarbageCountsProcessorsAndSeconds(t *testing.T) {
 	require.Equal(t, 60, percent)
 }
 
-// The first collections of a start, of a small heap, say nothing about the next ones.
+// Early collections of a small heap do not predict the cost of later ones.
 func TestAStartLeavesTheCostOfItsLastCollection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer debug.SetGCPercent(debug.SetGCPercent(100))
@@ -78,7 +78,7 @@ func TestAStartLeavesTheCostOfItsLastCollection(t *testing.T) {
 	})
 }
 
-// The cost is that of the last collections, also if a look sees several, and stays while there are none.
+// The cost is the mean of the latest sample's collections, and persists until the next one.
 func TestGarbageFollowsTheLastCollections(t *testing.T) {
 	h := newHeap(1000<<20, 1000<<20, 5)
 	h.collections, h.collecting = h.collections+2, h.collecting+2
@@ -87,7 +87,7 @@ func TestGarbageFollowsTheLastCollections(t *testing.T) {
 	}
 }
 
-// A lull starts no collection, and a burst does not keep its share for ever on a node that is never idle.
+// A short lull keeps the percentage, but a burst's effect decays even if the member is never idle.
 func TestGarbageOfABurstFades(t *testing.T) {
 	h := newHeap(1000<<20, 1000<<20, 1)
 	require.Equal(t, mostGarbage, h.second(30<<20))
@@ -100,9 +100,8 @@ func TestGarbageOfABurstFades(t *testing.T) {
 	require.Equal(t, leastGarbage, h.second(2*idleAllocation))
 }
 
-// Once next to nothing has been allocated for a while, and only if there is
-// something to give. A busy node whose collections are far apart is not idle: each
-// time it gives memory back its whole heap is collected.
+// Memory is released only after several idle samples, and only if there is an excess. A busy member with rare
+// collections is not idle, because each release collects the whole heap.
 func TestAnIdleNodeGivesMemoryBack(t *testing.T) {
 	h := newHeap(400<<20, 501<<20, 5)
 	for range 60 {
@@ -144,7 +143,7 @@ func TestOnlyASmallIdleHeapIsCollectedTwice(t *testing.T) {
 	}
 }
 
-// The runtime has the metrics that are asked for.
+// The runtime provides the requested metrics.
 func TestReadHeap(t *testing.T) {
 	runtime.GC()
 	heap := readHeap()
@@ -152,8 +151,7 @@ func TestReadHeap(t *testing.T) {
 	require.NotZero(t, heap.live)
 }
 
-// While a node starts, a small heap may gather a number of bytes and a large one
-// as much as lives in it, so that no start takes more than that beside its state.
+// During startup, garbage is limited to startGarbage or the live heap size, whichever is larger.
 func TestGarbageOfAStartIsBounded(t *testing.T) {
 	for live := uint64(0); live < 8<<30; live += 3 << 20 {
 		garbage := max(live, leastHeap) * uint64(startShare(heapState{live: live, collections: 1}, heapState{})) / 100
@@ -162,8 +160,8 @@ func TestGarbageOfAStartIsBounded(t *testing.T) {
 	}
 }
 
-// What a restored snapshot takes counts as alive until it is known what does: with
-// the share of what lived before, it would be collected at once.
+// A restored heap counts as live until the next collection. A percentage based on the earlier live size would
+// trigger one immediately.
 func TestGarbageBehindASnapshotIsBounded(t *testing.T) {
 	for objects := uint64(0); objects < 8<<30; objects += 3 << 20 {
 		restored := heapState{live: 1 << 20, objects: objects, collections: 1}
@@ -180,8 +178,8 @@ func startedIf(is bool) Phase {
 	return CatchingUp
 }
 
-// Nothing is collected while a snapshot is restored, and the start is not over, however
-// little is allocated meanwhile, or while the files are checked before.
+// GC is disabled while a snapshot is restored. A low allocation rate does not end startup while restoring or
+// opening.
 func TestNothingIsCollectedWhileASnapshotIsRestored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		set := debug.SetGCPercent(100)
@@ -210,10 +208,10 @@ func TestNothingIsCollectedWhileASnapshotIsRestored(t *testing.T) {
 	})
 }
 
-// A start is over once the node says so, once it does nothing, or with the process.
+// Startup ends when the member is ready, when it becomes idle while catching up, or on cancellation.
 func TestGarbageOfAStartEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		set := debug.SetGCPercent(100) // as it is
+		set := debug.SetGCPercent(100) // restored at the end
 		defer debug.SetGCPercent(set)
 		var heap heapState
 		read := func() heapState { return heap }
@@ -221,7 +219,7 @@ func TestGarbageOfAStartEnds(t *testing.T) {
 		(&garbageShare{}).start(t.Context(), read, func() Phase { looks++; return startedIf(looks == 7) })
 		require.Equal(t, 7, looks)
 
-		// It allocates for three seconds, and then no more than an idle node does.
+		// It allocates for three seconds, and then becomes idle.
 		began := time.Now()
 		(&garbageShare{}).start(t.Context(), read, func() Phase {
 			if time.Since(began) < 3*time.Second {
@@ -237,7 +235,7 @@ func TestGarbageOfAStartEnds(t *testing.T) {
 		(&garbageShare{}).start(ctx, read, func() Phase { looks++; return CatchingUp })
 		require.LessOrEqual(t, looks, 1)
 
-		// A node that is told to stop while it restores collects again.
+		// Cancellation during a restore re-enables GC.
 		ctx, cancel = context.WithTimeout(t.Context(), 3*startEvery+startEvery/2)
 		defer cancel()
 		require.Equal(t, leastGarbage, (&garbageShare{}).start(ctx, read, func() Phase { return Restoring }))

@@ -108,11 +108,10 @@ func (p *processors) look(busy, waited float64) int {
 	return p.n
 }
 
-// waits counts the times that goroutines waited for a processor, and those that were
-// long.
+// waits counts all scheduling delays, and those of at least longWait.
 type waits struct{ all, long uint64 }
 
-// since is which part of the waits after earlier was long.
+// since returns the fraction of the delays since earlier that were long.
 func (w waits) since(earlier waits) float64 {
 	if w.all == earlier.all {
 		return 0

@@ -10,7 +10,7 @@ import (
 	"trivet/internal/cputime"
 )
 
-// lookAt lets so many looks pass that all see the same.
+// lookAt processes the given number of identical samples.
 func (p *processors) lookAt(busy float64, looks int) int {
 	for range looks {
 		p.look(busy, 0)
@@ -18,8 +18,7 @@ func (p *processors) lookAt(busy float64, looks int) int {
 	return p.n
 }
 
-// One fewer where that would do for a while, and twice as many as soon as those there
-// are busy.
+// GOMAXPROCS drops by one after sustained low load, and doubles as soon as the processors are busy.
 func TestProcessorsFollowWhatIsBusy(t *testing.T) {
 	p := &processors{least: 1, n: 8, most: 8}
 	require.Equal(t, 8, p.lookAt(5, 100), "more than barely")
@@ -41,7 +40,7 @@ func TestProcessorsFollowWhatIsBusy(t *testing.T) {
 	require.Equal(t, 2, p.look(0, 0), "at once")
 	p.least = 1
 
-	// If it settles it stays, and does not go to and fro.
+	// Under constant load, the value does not oscillate.
 	for busy := 0.0; busy < 8; busy += 0.1 {
 		settled := p.lookAt(busy, 100*barelyLooks)
 		for range 100 {
@@ -50,8 +49,7 @@ func TestProcessorsFollowWhatIsBusy(t *testing.T) {
 	}
 }
 
-// Where others have the machine's processors a node does not look busy, and its
-// goroutines wait.
+// If other processes occupy the CPUs, the member's usage is low but its scheduling delays are long.
 func TestProcessorsAreTakenWhereGoroutinesWait(t *testing.T) {
 	p := &processors{least: 1, n: 1, most: 4}
 	require.Equal(t, 1, p.look(0.4, longWaits))
@@ -70,7 +68,7 @@ func TestProcessorsAreTakenWhereGoroutinesWait(t *testing.T) {
 	require.NotZero(t, readWaits().all)
 }
 
-// What the process takes is known here, or the number never changes.
+// Without the process's CPU time, GOMAXPROCS would never be adjusted.
 func TestProcessorTime(t *testing.T) {
 	before, ok := cputime.Used()
 	if !ok {

@@ -11,8 +11,8 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
-// maxExact is the largest integer that jq and JavaScript represent exactly. A larger counter is
-// printed as text too.
+// maxExact is the largest safe integer in jq and JavaScript. Beyond it, --json also prints the counter as a
+// string.
 const maxExact = 1<<53 - 1
 
 // NewAdd returns the add command.

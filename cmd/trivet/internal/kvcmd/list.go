@@ -116,7 +116,7 @@ for lists that take longer than the history is retained.`,
 		}
 		shown := cli.NewProgress(cmd.ErrOrStderr(), "")
 		if cli.TerminalOf(cmd.OutOrStdout()) != nil {
-			shown = cli.NewProgress(io.Discard, "") // the list itself shows how far it is
+			shown = cli.NewProgress(io.Discard, "") // the listing itself shows progress
 		}
 		defer shown.End()
 		listed := 0

@@ -80,7 +80,7 @@ have been lost before CMD exited.`,
 		if err != nil {
 			return err
 		}
-		defer end() // which leaves the queue, so no signal may end this process before
+		defer end() // closing the client leaves the lock's queue, so signals are caught until then
 		ctx, stop := signal.NotifyContext(ctx, proc.ForwardedSignals...)
 		defer stop()
 		lock, err := l.acquire(ctx, c, f, cmd, args[0])
@@ -94,7 +94,7 @@ have been lost before CMD exited.`,
 		held.SetStreams(cmd.InOrStdin(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		status, runErr := held.run(ctx)
 
-		// The lock is released however CMD ended, even by a signal.
+		// Release the lock even if a signal has canceled ctx.
 		release, cancel := context.WithTimeout(context.WithoutCancel(ctx), f.Timeout)
 		defer cancel()
 		unlockErr := lock.Unlock(release)
@@ -120,8 +120,8 @@ type lockFlags struct {
 	keepPlace        bool
 }
 
-// acquire waits for the lock. If it fails, the exit status is 3, or 2 if the request was wrong,
-// because CMD has certainly not run, whatever happened to the lock.
+// acquire waits for the lock. Its errors have exit status 3, or 2 for an invalid request. An unknown outcome is
+// also 3, because CMD has certainly not run.
 func (l *lockFlags) acquire(ctx context.Context, c *client.Client, f *connect.Flags, cmd *cobra.Command, name string) (*client.Lock, error) {
 	owner := l.owner
 	if owner == "" {
@@ -159,12 +159,11 @@ func holder(owner string) string {
 	return connect.Printable(owner)
 }
 
-// reportLeaderlessAfter is how long to wait before printing that the cluster has no leader. It is
-// longer than an election.
+// reportLeaderlessAfter is the delay before checking for a missing leader. It is longer than an election.
 const reportLeaderlessAfter = 3 * time.Second
 
-// reportLeaderless prints once if the wait is for a leader, and not for the holder of the lock. The
-// returned function stops it.
+// reportLeaderless prints one notice if the lock is delayed because the cluster has no leader. The returned
+// function cancels the check and waits for it.
 func reportLeaderless(ctx context.Context, f *connect.Flags, to io.Writer) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})

@@ -19,10 +19,9 @@ type heldCommand struct {
 	lock *client.Lock
 }
 
-// run runs the command to its end and returns its exit status. If the lock is lost first, run ends
-// the command and returns an error that says so. When run returns, no process that the command
-// started still runs (endGroup). ctx is done with a signal that arrived before the command was
-// started.
+// run runs the command and returns its exit status. If the lock is lost, it terminates the command and returns
+// an error. It also terminates the rest of the command's process group (EndRest). A canceled ctx means that a
+// signal arrived before the command started.
 func (h *heldCommand) run(ctx context.Context) (status int, err error) {
 	signals := make(chan os.Signal, len(proc.ForwardedSignals))
 	signal.Notify(signals, proc.ForwardedSignals...)
@@ -57,7 +56,7 @@ func (h *heldCommand) run(ctx context.Context) (status int, err error) {
 		case s := <-signals:
 			h.Signal(s.(syscall.Signal))
 			h.Signal(syscall.SIGCONT) // a stopped process would not handle the signal
-			if s == syscall.SIGTERM { // the other signals may not be meant to end it
+			if s == syscall.SIGTERM { // the command may handle other signals without exiting
 				end()
 			}
 		case <-gone:

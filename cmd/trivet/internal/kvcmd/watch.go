@@ -126,7 +126,7 @@ func watch(ctx context.Context, c *client.Client, f *connect.Flags, keys client.
 	return nil
 }
 
-// eventLine is an event to print: an event of a frame, or an initial item.
+// eventLine is one line of output: a change, an initial item or a reset.
 type eventLine struct {
 	name string // put, delete, expired, item or reset
 	item client.Item

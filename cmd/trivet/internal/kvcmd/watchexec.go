@@ -23,11 +23,10 @@ import (
 )
 
 const (
-	// maxEnvValue is the longest value that is passed in the environment. Systems do not start a
-	// program if one variable has more than 128 KiB.
+	// maxEnvValue is the longest value that is passed in the environment. On Linux, exec fails if a variable
+	// exceeds 128 KiB.
 	maxEnvValue = 64 << 10
-	// execGrace is how long a command, and the processes that it started, may continue after the
-	// watch has ended.
+	// execGrace is the time between SIGTERM and SIGKILL for a command and its descendants when the watch ends.
 	execGrace = 10 * time.Second
 )
 
@@ -49,15 +48,14 @@ func (w *watchExec) frame(ctx context.Context, f client.WatchFrame) error {
 	return nil
 }
 
-// run runs the command for one event. It returns an error only if the shell cannot be started, or if
-// the command fails and nobody reads the output any more. Other failures of the command are only reported.
+// run runs the command for one event. It returns an error only if the shell cannot start, or if the command
+// fails and standard output is a broken pipe. Other failures are printed.
 func (w *watchExec) run(ctx context.Context, l eventLine) error {
 	c := exec.CommandContext(ctx, "sh", "-c", w.command)
-	// Ctrl-C in a terminal reaches the command directly. This passes on any other signal that ends
-	// the watch.
+	// Ctrl-C reaches the command through the terminal. Any other cancellation must be relayed.
 	c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }
 	c.WaitDelay = execGrace
-	// Variables that this event does not set must not come from the environment of this process.
+	// Remove inherited event variables, because this event may not set all of them.
 	inherited := slices.DeleteFunc(cli.ChildEnv(w.cmd), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
 		return slices.Contains(eventVariables, name)
@@ -70,11 +68,11 @@ func (w *watchExec) run(ctx context.Context, l eventLine) error {
 	}
 	if err := c.Wait(); err != nil && ctx.Err() == nil {
 		if isBrokenPipe(w.cmd.OutOrStdout()) {
-			return &cli.ExitError{Status: 128 + int(syscall.SIGPIPE)} // as a watch without --exec ends
+			return &cli.ExitError{Status: 128 + int(syscall.SIGPIPE)} // like a watch without --exec, which dies of SIGPIPE
 		}
 		fmt.Fprintf(w.cmd.ErrOrStderr(), "trivet: --exec: %v, at %s of %s at revision %d\n", err, l.name, connect.Printable(l.item.Key), l.item.ModRevision)
 	}
-	proc.ReapOrphans() // those of this command and earlier ones
+	proc.ReapOrphans() // including those of earlier commands
 	return nil
 }
 
@@ -92,19 +90,17 @@ func isBrokenPipe(out io.Writer) bool {
 	return err == nil && polled[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0
 }
 
-// eventVariables are all variables that environment can set.
+// eventVariables lists the variables that eventLine.environment may set.
 var eventVariables = []string{"TRIVET_EVENT", "TRIVET_KEY", "TRIVET_KEY64", "TRIVET_MOD_REVISION", "TRIVET_VALUE"}
 
-// environment returns what the command is told in its environment. The value is on its standard
-// input.
+// environment returns the variables that describe the event to the command.
 func (l eventLine) environment() []string {
 	env := []string{"TRIVET_EVENT=" + l.name}
 	if l.name == "reset" {
 		return env
 	}
 	env = append(env,
-		// It is not TRIVET_REVISION, because a trivet get in the command would take that for its
-		// --revision, and read an old value.
+		// Not TRIVET_REVISION: a trivet get in the command would use that as --revision, and read an old value.
 		fmt.Sprintf("TRIVET_MOD_REVISION=%d", l.item.ModRevision),
 		"TRIVET_KEY64="+base64.StdEncoding.EncodeToString([]byte(l.item.Key)))
 	if !strings.Contains(l.item.Key, "\x00") {

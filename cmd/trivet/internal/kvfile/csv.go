@@ -35,7 +35,7 @@ func readCSV(in *bufio.Reader, line int, visit func(Pair) error, warn WarnFunc) 
 		if err != nil {
 			return err
 		}
-		at, _ := r.FieldPos(0) // panics if there was an error
+		at, _ := r.FieldPos(0) // FieldPos would panic after a read error
 		p, err := rows.pairOf(record, at+line-1)
 		if err == nil && p.Key != nil {
 			err = visit(p)
@@ -50,7 +50,7 @@ func readCSV(in *bufio.Reader, line int, visit func(Pair) error, warn WarnFunc) 
 type table struct {
 	warn      WarnFunc
 	comma     rune
-	width     int // of the first row that is not empty; 0 before it
+	width     int // columns in the first non-empty row; 0 until then
 	keyColumn int
 	// begun is set by a header or a value. A row without a value before that may be a title.
 	begun bool
@@ -60,7 +60,7 @@ type table struct {
 
 // pairOf returns the pair in a row. It has no key if the row is empty or the header.
 func (t *table) pairOf(record []string, line int) (none Pair, err error) {
-	// Spreadsheets also save rows and columns that were once used, and are empty now.
+	// Skip empty rows, which spreadsheets export if they once had content.
 	if len(record) > 1 && allEmpty(record) || len(record) == 1 && t.width > 0 && strings.TrimSpace(record[0]) == "" {
 		return none, nil
 	}
@@ -73,7 +73,7 @@ func (t *table) pairOf(record []string, line int) (none Pair, err error) {
 		return none, fmt.Errorf("line %d has %d columns: %s", line, len(record), exportHint)
 	case len(record) < 2 || !allEmpty(record[2:]):
 		return none, fmt.Errorf("line %d has %d columns, expected a key and a value: quote fields that contain %q, or use --key to load rows as documents", line, len(record), t.comma)
-	case len(record) != t.width: // the empty column may be a separator at the end of a value
+	case len(record) != t.width: // the extra column may come from an unquoted value that ends with the separator
 		return none, fmt.Errorf("line %d has %d columns, but earlier lines have %d: use two, and quote fields that contain %q", line, len(record), t.width, t.comma)
 	case strings.HasPrefix(record[0], "\ufeff"):
 		return none, fmt.Errorf("line %d begins with a byte order mark: load concatenated files separately", line)

@@ -16,7 +16,7 @@ import (
 // maxLineBytes leaves ample room for the largest key and value with every byte escaped.
 const maxLineBytes = 256 << 20
 
-// readJSON reads objects with the fields of an item in the HTTP API.
+// readJSON reads JSON Lines in the HTTP API's item format.
 func readJSON(in *bufio.Reader, line int, visit func(Pair) error, warn WarnFunc) error {
 	for ; ; line++ {
 		text, err := readLine(in)

@@ -6,7 +6,7 @@ import "bufio"
 type quotedLineEnds struct {
 	in     *bufio.Reader
 	quoted bool
-	// again is a byte that is returned next; 0 for none.
+	// again is the pending duplicate CR, or 0.
 	again byte
 }
 
@@ -26,7 +26,7 @@ func (q *quotedLineEnds) Read(b []byte) (n int, err error) {
 		}
 		switch {
 		case c == '"':
-			q.quoted = !q.quoted // two for one within quotes
+			q.quoted = !q.quoted // an escaped quote ("") toggles twice
 		case c == '\r' && q.quoted:
 			if next, _ := q.in.Peek(1); len(next) == 1 && next[0] == '\n' {
 				q.again = c

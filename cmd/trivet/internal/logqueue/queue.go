@@ -35,7 +35,7 @@ const (
 type line struct {
 	text    []byte
 	class   class
-	written chan error // has room for the result
+	written chan error // capacity 1
 }
 
 // Notice returns the line that reports drops since the previous notice.

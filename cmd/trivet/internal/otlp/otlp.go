@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// Span is a request that was served.
+// Span describes one served request.
 type Span struct {
 	// TraceID and ParentID are in hex: 32 and 16 digits.
 	TraceID, ParentID string
@@ -31,18 +31,18 @@ type Span struct {
 const (
 	// queued is the queue capacity, and batch the maximum number of spans per request.
 	queued, batch = 4096, 512
-	// pause is how long a span waits for others.
+	// pause is the longest time that a span waits for its batch to fill.
 	pause = time.Second
-	// timeout is how long the collector may take.
+	// timeout limits each request to the collector.
 	timeout = 10 * time.Second
-	// lastTime is how long the last spans may delay the end.
+	// lastTime limits the final flush at shutdown.
 	lastTime = time.Second
 )
 
 // Exporter sends spans to a collector. It is safe for concurrent use.
 type Exporter struct {
 	url, service, instance string
-	shown                  string // the URL without what may be secret
+	shown                  string // url without credentials or query, for logs
 	spans                  chan Span
 	log                    *slog.Logger
 	http                   *http.Client
@@ -91,7 +91,7 @@ func (e *Exporter) Run(ctx context.Context) {
 	}
 }
 
-// gather waits for the spans of one request. After ctx has ended, it returns those that are there, which may be none.
+// gather collects one batch. Once ctx is done, it returns the queued spans, if any, without waiting.
 func (e *Exporter) gather(ctx context.Context) (spans []Span) {
 	var due <-chan time.Time
 	for len(spans) < batch {
@@ -123,20 +123,20 @@ func (e *Exporter) send(ctx context.Context, spans []Span) error {
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := e.http.Do(req)
 	if whole := (*url.Error)(nil); errors.As(err, &whole) {
-		return whole.Err // without the URL
+		return whole.Err // omit the URL, which may contain secrets
 	}
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
-	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10)) // so that the connection is kept
+	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10)) // drain the body, so that the connection is reused
 	if resp.StatusCode/100 != 2 {
 		return fmt.Errorf("the collector returned status %d", resp.StatusCode)
 	}
 	return nil
 }
 
-// object is a JSON object. The names in it are those of OpenTelemetry.
+// object is a JSON object in an OTLP document.
 type object = map[string]any
 
 const (

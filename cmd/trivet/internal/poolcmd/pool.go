@@ -88,7 +88,7 @@ The number of partitions cannot be changed. The exit status is 1 if it differs.`
 			}
 		}
 		if flags.Changed("settle") && s.Settle == 0 {
-			s.Settle = -1 // -1 means no wait; 0 would mean that nothing is given
+			s.Settle = -1 // the client takes 0 as unset, and a negative value as no delay
 		}
 		c, ctx, end, err := f.Open(cmd, false)
 		if err != nil {

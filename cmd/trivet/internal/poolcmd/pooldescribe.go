@@ -111,7 +111,7 @@ func movement(p client.PoolInfo) string {
 // barWidth is the length of the bar of the instance with the most partitions.
 const barWidth = 30
 
-// share returns how many partitions an instance has, with a bar: ██████░░ 8, 2 to release.
+// share returns an instance's partition count with a bar, such as "██████░░ 8, 2 to release".
 func share(in client.PoolInstance, most int) string {
 	width := func(n int) int { return (n*barWidth + most/2) / max(most, 1) }
 	all := max(width(in.Owned), min(in.Owned, 1))

@@ -100,7 +100,7 @@ type haproxyFlags struct {
 	slots                         int
 }
 
-// backends returns the pools to follow.
+// backends parses and validates the --pool flags.
 func (h *haproxyFlags) backends() ([]haproxy.Backend, error) {
 	var backends []haproxy.Backend
 	for _, text := range h.pools {
@@ -113,7 +113,7 @@ func (h *haproxyFlags) backends() ([]haproxy.Backend, error) {
 			prefix = backend
 		}
 		for _, name := range []string{pool, backend, prefix} {
-			// The names become part of HAProxy's commands.
+			// Names are inserted unquoted into HAProxy commands.
 			if name == "" || strings.ContainsFunc(name, func(r rune) bool { return !isNameRune(r) }) {
 				return nil, cli.Failf(cli.ExitUsage, "--pool: %q is not NAME, NAME=BACKEND or NAME=BACKEND/PREFIX of letters, digits and ._-", text)
 			}
@@ -226,7 +226,7 @@ func (h *haproxyFlags) follow(cmd *cobra.Command, f *connect.Flags, backends []h
 	return nil
 }
 
-// openHAProxy waits until HAProxy answers, because it may still be starting.
+// openHAProxy opens the follower, retrying for up to timeout because HAProxy may still be starting.
 func openHAProxy(ctx context.Context, follower *haproxy.Follower, timeout time.Duration) error {
 	for end := time.Now().Add(timeout); ; {
 		err := follower.Open(ctx)

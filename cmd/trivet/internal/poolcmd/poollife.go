@@ -13,19 +13,20 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
-// poolLife keeps an instance in its pool while the command of the instance runs.
+// poolLife maintains an instance's pool membership while its command runs.
 type poolLife struct {
 	run      *poolRun
 	answered atomic.Bool
-	// leaving is closed when the instance must drain, left when it has.
+	// leaving is closed to request a drain, and left when the drain has ended.
 	leaving, left chan struct{}
-	// refused is closed if the pool refuses the instance. over gets one element when the instance
-	// has left the pool: nil, or the error of the refusal.
+	// refused is closed if the membership fails, for example because the pool rejects the instance. over
+	// receives that error, or nil, once the membership has ended.
 	refused chan struct{}
 	over    chan error
 }
 
-// join adds the command to the pool once it answers, and keeps it there until running ends.
+// join starts a goroutine that adds the instance to the pool once it is healthy, and keeps it there until
+// running is done.
 func (r *poolRun) join(running context.Context) *poolLife {
 	l := &poolLife{run: r, leaving: make(chan struct{}), left: make(chan struct{}), refused: make(chan struct{}), over: make(chan error, 1)}
 	go func() {
@@ -38,8 +39,8 @@ func (r *poolRun) join(running context.Context) *poolLife {
 	return l
 }
 
-// drain takes the instance out of the pool without losing a request. The returned channel is closed
-// when the command may end. drain may be called only once.
+// drain starts draining the instance, and returns a channel that is closed when the command may be stopped. It
+// must be called at most once.
 func (l *poolLife) drain() <-chan struct{} {
 	close(l.leaving)
 	return l.left
@@ -67,7 +68,7 @@ func (l *poolLife) live(running context.Context) error {
 			close(l.left)
 			<-running.Done()
 			if l.answered.Load() {
-				l.run.remove(false) // it may just have joined
+				l.run.remove(false) // the canceled join may have been applied
 			}
 			return nil
 		}
@@ -122,7 +123,7 @@ func (l *poolLife) stopping() bool {
 	}
 }
 
-// hold keeps an instance drained whose command has crashed, because a supervisor will restart it.
+// hold keeps an instance drained after its command has crashed, because a supervisor will restart it.
 func (r *poolRun) hold() {
 	ctx, cancel := context.WithTimeout(context.Background(), r.timeout)
 	defer cancel()
@@ -133,12 +134,12 @@ func (r *poolRun) hold() {
 	r.say("the command exited while drained, and stays drained after a restart")
 }
 
-// watch is live for a command that joins the pool by itself. If the command ends without leaving
-// the pool, watch removes it.
+// watch replaces live for a command that joins the pool itself (--joins). It only removes the instance if the
+// command exits without leaving.
 func (l *poolLife) watch(running context.Context) error {
 	l.answered.Store(true)
 	r := l.run
-	// Knowing this in advance, and having a connection, halves the time that the removal takes.
+	// Watching the instance's key saves a read and keeps a connection open, which speeds up the removal.
 	var there atomic.Bool
 	go func() {
 		for frame := range r.client.Watch(running, client.Key(r.key()), client.Initial(), client.WithResync()) {
@@ -160,7 +161,8 @@ func (l *poolLife) watch(running context.Context) error {
 	return nil
 }
 
-// remove takes the instance out of the pool, if it is there. known is set if that is certain.
+// remove removes the instance from the pool. Unless known is set, it first checks that the pool's entry is this
+// instance's.
 func (r *poolRun) remove(known bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), r.timeout)
 	defer cancel()
@@ -188,10 +190,11 @@ func (r *poolRun) isMine(item client.Item) bool {
 	return json.Unmarshal(item.Value, &in) == nil && in.Address == r.address
 }
 
-// reportWaitAfter is how long to wait for the command before printing the reason.
+// reportWaitAfter is how long the command may be unhealthy before awaitAnswer prints why.
 const reportWaitAfter = 5 * time.Second
 
-// awaitAnswer waits until the command answers.
+// awaitAnswer waits until the command passes a health check or ctx is done. It fails if the command has never
+// passed one within --start.
 func (l *poolLife) awaitAnswer(ctx context.Context) error {
 	r := l.run
 	said := false
@@ -218,8 +221,8 @@ func (l *poolLife) awaitAnswer(ctx context.Context) error {
 	return nil
 }
 
-// awaitHang returns a channel that reports when the command has not answered for too long. It stops
-// when ctx is done.
+// awaitHang returns a channel that is closed once the command has failed its health checks for --hung. Checking
+// stops when ctx is done.
 func (l *poolLife) awaitHang(ctx context.Context) <-chan struct{} {
 	hangs := make(chan struct{})
 	if l.run.hung == 0 {
@@ -246,8 +249,8 @@ func (l *poolLife) awaitHang(ctx context.Context) <-chan struct{} {
 	return hangs
 }
 
-// enter joins the pool. It keeps trying while the cluster cannot serve it, because the command runs
-// and may be reachable in other ways.
+// enter joins the pool. It retries for as long as the cluster is unavailable, because the command may still be
+// serving clients that reach it in other ways.
 func (l *poolLife) enter(ctx context.Context, drained bool) (*client.PoolMember, error) {
 	r := l.run
 	in := r.instance()
@@ -270,7 +273,7 @@ func (l *poolLife) enter(ctx context.Context, drained bool) (*client.PoolMember,
 	}
 }
 
-// leave takes the instance out of the pool at once, without a drain, because its process has ended.
+// leave removes the instance without waiting for a drain, because its process has exited or hangs.
 func (r *poolRun) leave(m *client.PoolMember) {
 	atOnce, cancel := context.WithCancel(context.Background())
 	cancel()

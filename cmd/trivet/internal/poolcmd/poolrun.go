@@ -96,7 +96,7 @@ this one, CMD is terminated and the exit status is 1.`,
 	return cmd
 }
 
-// poolRun is a command that is an instance of a pool while it runs.
+// poolRun runs a command as an instance of a pool.
 type poolRun struct {
 	proc.GroupCommand
 	client                          *client.Client
@@ -108,7 +108,7 @@ type poolRun struct {
 }
 
 func (r *poolRun) instance() client.Instance {
-	// The client would take 0 for its default.
+	// The client would replace a zero Linger with its default.
 	return client.Instance{Address: r.address, ID: r.id, Weight: r.weight, Zone: r.zone, Linger: max(r.linger, time.Nanosecond), AwaitFollowers: true}
 }
 
@@ -141,9 +141,8 @@ func (r *poolRun) check(pool string) error {
 	return nil
 }
 
-// run runs the command to its end and returns its exit status. If the pool refuses the instance,
-// run ends the command and returns the reason. ctx is done with a signal that arrived before the
-// command was started.
+// run runs the command and returns its exit status. If the pool rejects the instance, it terminates the command
+// and returns the reason. A canceled ctx means that a signal arrived before the command started.
 func (r *poolRun) run(ctx context.Context) (int, error) {
 	signals := make(chan os.Signal, len(proc.ForwardedSignals))
 	signal.Notify(signals, proc.ForwardedSignals...)
@@ -151,7 +150,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 	if ctx.Err() != nil {
 		return 0, cli.Failf(cli.ExitUnserved, "pool %s: interrupted", r.pool)
 	}
-	// From here on, signals are for the command.
+	// From here on, signals are handled by the loop below, and must not cancel the membership.
 	running, ended := context.WithCancel(context.WithoutCancel(ctx))
 	defer ended()
 	probe, cancel := context.WithTimeout(running, connect.ResponseTimeout)
@@ -206,7 +205,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 		case s := <-signals:
 			switch s := s.(syscall.Signal); {
 			case s != syscall.SIGTERM && s != syscall.SIGINT:
-				r.Signal(s) // the signal may not be meant to end it
+				r.Signal(s) // the command may handle it without exiting
 			case drained != nil || kill != nil:
 				last = s
 				end()
@@ -223,7 +222,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 	}
 }
 
-// answers returns nil if the instance's address answers, otherwise what happened instead.
+// answers runs one health check: a GET of --health, or else a TCP connect.
 func (r *poolRun) answers(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.healthTimeout)
 	defer cancel()

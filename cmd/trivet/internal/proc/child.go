@@ -22,8 +22,8 @@ func NewChildStarter() *ChildStarter {
 func (s *ChildStarter) run() {
 	runtime.LockOSThread()
 	if onMainThread() {
-		// The runtime never ends the main thread before the process. So if this goroutine has it,
-		// this goroutine keeps it, and another one gets a thread that can end.
+		// The runtime never terminates the main thread, so Close would not kill the children. Occupy it, which
+		// forces a second goroutine onto another thread.
 		defer runtime.UnlockOSThread()
 		ended := make(chan struct{})
 		go func() {
@@ -33,7 +33,7 @@ func (s *ChildStarter) run() {
 		<-ended
 		return
 	}
-	// The goroutine is never unlocked, so the thread ends with it.
+	// The thread stays locked, so it terminates when this goroutine returns.
 	for cmd := range s.commands {
 		s.errs <- cmd.Start()
 	}

@@ -30,8 +30,8 @@ func (c *GroupCommand) SetStreams(stdin io.Reader, stdout, stderr io.Writer) {
 	c.Cmd.Stdin, c.Cmd.Stdout, c.Cmd.Stderr, c.Log = stdin, stdout, logqueue.Unwrap(stderr), stderr
 }
 
-// finishTime is how long the processes that the command started may continue after it has ended by
-// itself, for example to write their logs.
+// finishTime is how long leftover processes may run after the command has exited, for example to flush their
+// logs.
 const finishTime = time.Second
 
 // EndRest terminates the remaining processes in the group, after waiting finishTime if finish is set.
@@ -57,7 +57,7 @@ func (c *GroupCommand) AwaitRest(deadline time.Time) {
 
 // Signal sends a signal to the command and the processes that it started.
 func (c *GroupCommand) Signal(s syscall.Signal) {
-	// It fails if they have ended, which Wait reports.
+	// An error means that the group has exited, which Wait reports.
 	_ = syscall.Kill(-c.Cmd.Process.Pid, s)
 }
 
@@ -88,11 +88,11 @@ func (c *GroupCommand) GiveTerminal() (takeBack func()) {
 	if group, err := cli.Foreground(tty); err != nil || group != own || cli.SetForeground(tty, c.Cmd.Process.Pid) != nil {
 		return func() {}
 	}
-	// The command may have been stopped because it read from the terminal before it had it.
+	// The command may have been stopped by SIGTTIN, if it read the terminal while still in the background.
 	c.Signal(syscall.SIGCONT)
 	return func() {
-		// A process that does not have the terminal is stopped when it takes it, unless it ignores
-		// this signal.
+		// A background process that sets the foreground group is stopped by SIGTTOU, unless it ignores that
+		// signal.
 		signal.Ignore(syscall.SIGTTOU)
 		_ = cli.SetForeground(tty, own)
 		signal.Reset(syscall.SIGTTOU)

@@ -5,17 +5,16 @@ import (
 	"time"
 )
 
-// A process group is a command and all processes that it started, except for those that have left
-// the group (setsid).
+// A command's process group includes all of its descendants, except those that call setsid or setpgid.
 
-// endGroup ends all processes of a group, so that the next holder of the lock is alone.
+// endGroup terminates a process group, so that, for example, none of it overlaps with a lock's next holder.
 func endGroup(id int, grace time.Duration) {
 	endAll(func(s syscall.Signal) { _ = syscall.Kill(-id, s) }, func() bool { return groupRuns(id) }, grace)
 }
 
-// endAll sends SIGTERM to processes, and SIGKILL if they still run after grace. signal sends a
-// signal to those that run, and fails if there are none. A process that is left when endAll returns
-// is stuck in the kernel, and does nothing.
+// endAll sends SIGTERM to a set of processes, and SIGKILL if any remain after grace. signal signals the set,
+// and run reports whether any are alive. A process that outlives endAll is blocked in the kernel, and runs no
+// more of its own code.
 func endAll(signal func(syscall.Signal), run func() bool, grace time.Duration) {
 	if !run() {
 		return
@@ -31,8 +30,8 @@ func endAll(signal func(syscall.Signal), run func() bool, grace time.Duration) {
 // killTime is how long to wait for a killed process to end.
 const killTime = 5 * time.Second
 
-// awaitEnd waits until run returns false. It returns false if that takes longer than most. It has
-// to poll, because a process is only notified of the end of its own children.
+// awaitEnd waits until run returns false, and reports whether that happened within the time limit. It polls,
+// because wait(2) covers only direct children.
 func awaitEnd(run func() bool, most time.Duration) bool {
 	for began, pause := time.Now(), time.Millisecond; run(); pause = min(2*pause, 50*time.Millisecond) {
 		left := most - time.Since(began)

@@ -16,17 +16,17 @@ type processStat struct {
 	pid, parent, group, session int
 }
 
-// runningProcesses lists the running processes. It leaves out zombies: a parent may never wait for
-// them, such as the first process of many containers.
+// runningProcesses lists all processes except zombies, which may never be reaped: PID 1 of many containers does
+// not call wait.
 func runningProcesses() (list []processStat) {
 	places, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, place := range places {
 		b, err := os.ReadFile(place)
 		if err != nil {
-			continue // a zombie
+			continue // the process is gone
 		}
-		// The name is in parentheses and may have any byte. After it come the state, the parent,
-		// the group and the session.
+		// The command name is in parentheses and may contain any byte. It is followed by the state, parent,
+		// group and session.
 		fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
 		if len(fields) < 4 || fields[0][0] == 'Z' || fields[0][0] == 'X' {
 			continue
@@ -57,8 +57,8 @@ func groupRuns(id int) bool {
 // can find them.
 func AdoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
-// ReapOrphans removes the zombies among them. It must not be called while another goroutine waits
-// for a child.
+// ReapOrphans reaps the children that have exited, including adopted ones. It must not be called while another
+// goroutine waits for a child.
 func ReapOrphans() {
 	for {
 		if pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil); err != nil || pid <= 0 {

@@ -25,8 +25,7 @@ import (
 // This file adds admin tokens that bypass the API: a new cluster's initial token, whose hash is in the
 // certificate directory, and those that trivet token reset writes to the data directory.
 
-// resetFile is the file in a data directory that trivet token reset makes: the hash of a token, in
-// hexadecimal digits.
+// resetFile is the file that trivet token reset creates in a data directory. It contains a token's hash in hex.
 const resetFile = "new-admin-token"
 
 // ResetToken writes the hash of a new admin token to a data directory, passes its secret to deliver, and reports
@@ -110,7 +109,7 @@ func adoptTokens(ctx context.Context, node *raftnode.Node, first []byte, data st
 	adopted := "" // prevents re-adding a revoked token if the file cannot be removed
 	for {
 		pause := time.Second
-		// Members of earlier versions would stop at such a command.
+		// Members of earlier versions would halt on a token command.
 		if node.Store().Level() >= store.LevelTokens {
 			if first != nil && adoptFirst(ctx, node, first, log, added) {
 				first = nil
@@ -120,7 +119,7 @@ func adoptTokens(ctx context.Context, node *raftnode.Node, first []byte, data st
 			}
 		}
 		if first != nil {
-			pause = firstTokenPause // somebody waits for it
+			pause = firstTokenPause // a new cluster is unusable until it has this token
 		}
 		select {
 		case <-ctx.Done():
@@ -130,10 +129,10 @@ func adoptTokens(ctx context.Context, node *raftnode.Node, first []byte, data st
 	}
 }
 
-// firstTokenPause is between two attempts to add the first token.
+// firstTokenPause is the retry interval for adding the initial token.
 const firstTokenPause = 50 * time.Millisecond
 
-// adoptFirst adds the first token. It returns true once the cluster has, or had, a token.
+// adoptFirst proposes the initial token. It returns true once the cluster has ever had a token.
 func adoptFirst(ctx context.Context, node *raftnode.Node, hash []byte, log *slog.Logger, added func(id, from string)) bool {
 	if node.Store().APITokens().Ever() {
 		return true
@@ -144,7 +143,7 @@ func adoptFirst(ctx context.Context, node *raftnode.Node, hash []byte, log *slog
 	case err == nil:
 		log.Info("added the initial admin token", "token", id)
 		added(id, "trivet cert init")
-	case errors.As(err, &refused) && refused.Code == trivetpb.Code_PRECONDITION_FAILED: // it has one
+	case errors.As(err, &refused) && refused.Code == trivetpb.Code_PRECONDITION_FAILED: // the cluster already has a token
 	default:
 		return false // most likely there is no leader yet
 	}

@@ -15,8 +15,7 @@ import (
 	"trivet/internal/access"
 )
 
-// trivet token reset ends when the node has taken up the token, and does not wait for ever for one that does
-// not run.
+// trivet token reset returns once the member has added the token, and times out if the member is not running.
 func TestAwaitAdopted(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, resetFile)
@@ -38,7 +37,7 @@ func TestOverlappingResetsConfirmOnlyActiveTokens(t *testing.T) {
 	}
 }
 
-// overlapResets runs eight resets, gap apart, beside a member whose first commit takes the given time.
+// overlapResets runs eight resets, gap apart, against a member whose first commit takes the given time.
 func overlapResets(t *testing.T, commit, gap time.Duration) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "member.json"), nil, 0o600))

@@ -35,7 +35,7 @@ type closedFlags struct {
 	clientCA        string
 	joinTokenFile   string
 	auditLog        string
-	// joinCertificate is shown to the member that is joined.
+	// joinCertificate is the client certificate for join requests.
 	joinCertificate connect.ClientCertificate
 	// replacedCerts is set once this process has replaced stale certificates.
 	replacedCerts bool
@@ -58,7 +58,7 @@ func (f *closedFlags) check(insecure bool, joins bool) error {
 	return nil
 }
 
-// scheme is that of the API's URL.
+// scheme returns the URL scheme of the API.
 func (f *closedFlags) scheme() string {
 	if f.certs != "" || f.tlsCert != "" {
 		return "https"
@@ -87,7 +87,7 @@ func (f *serveFlags) openCerts(ctx context.Context, access joinAccess, told func
 	folder, err := certs.Open(f.certs, f.id)
 	if err != nil {
 		flag := "--certs"
-		if variable := cli.EnvName("certs"); os.Getenv(variable) == f.certs { // often set for the commands of a caller
+		if variable := cli.EnvName("certs"); os.Getenv(variable) == f.certs { // the variable is often meant for client commands
 			flag += ", by " + variable
 		}
 		return nil, fmt.Errorf("%s: %w", flag, err)
@@ -123,7 +123,7 @@ type security struct {
 	first     []byte // the hash of the first admin token
 }
 
-// certificate returns nil for plain HTTP.
+// certificate returns the source of the API's certificate, or nil for plain HTTP.
 func (s security) certificate() httpapi.CertificateSource {
 	if s.server == nil {
 		return nil
@@ -181,7 +181,7 @@ func (f *serveFlags) warnOfMissingCAKey(ctx context.Context, node *raftnode.Node
 	log.Warn("this voter has no ca.key, so members cannot join through it: copy the file from another voter and restart", "certs", f.certs)
 }
 
-// apiTLS returns the configuration of the API's TLS, and the certificate in it; nil for plain HTTP.
+// apiTLS returns the API's TLS configuration and certificate source. Both are nil for plain HTTP.
 func (f *closedFlags) apiTLS(folder *certs.Folder, hosts []string) (*tls.Config, *certs.Server, error) {
 	var server *certs.Server
 	var err error
@@ -231,15 +231,16 @@ func (a authority) Admit(r httpapi.AdmitRequest) (httpapi.Admission, error) {
 // joinAccess holds the credentials of a joining member.
 type joinAccess struct {
 	token string
-	// tls returns the configuration for connections to a host; nil for the system's.
+	// tls returns the TLS configuration for a host. If the field is nil, the system's CAs are trusted.
 	tls func(host string) *tls.Config
-	// certificate is for members with --client-ca; nil for none. sendToAny reads it, because its files may be gone once the member has joined.
+	// certificate is presented to members with --client-ca, and may be nil. sendToAny loads it on demand,
+	// because its files may be deleted once the member has joined.
 	certificate      *tls.Certificate
 	certificateFiles connect.ClientCertificate
 }
 
-// joinToken reads the join token; the zero value if there is none. The token is good for one member, so its
-// file may be gone once that has its certificates, and may hold anything once its data directory is initialized.
+// joinToken reads the join token, or returns the zero value if there is none. The token is single-use, so its
+// file may be missing once the member has certificates, and invalid once its data directory is initialized too.
 func (f *serveFlags) joinToken(log *slog.Logger) (joinAccess, error) {
 	if f.joinTokenFile == "" {
 		return joinAccess{}, nil
@@ -266,7 +267,7 @@ func (f *closedFlags) readJoinToken(log *slog.Logger) (joinAccess, error) {
 	if err != nil {
 		return joinAccess{}, fmt.Errorf("--join-token-file: %s: %w", f.joinTokenFile, err)
 	}
-	if warning := connect.Exposure(f.joinTokenFile); warning != "" && !certs.Exists(f.certs) { // afterwards it is worth nothing
+	if warning := connect.Exposure(f.joinTokenFile); warning != "" && !certs.Exists(f.certs) { // a used token is harmless
 		log.Warn(warning)
 	}
 	return joinAccess{token: token, tls: func(host string) *tls.Config { return certs.Trust(fingerprint, host) }}, nil
@@ -285,7 +286,7 @@ func (a joinAccess) endpoints(typed []string) ([]string, error) {
 	return urls, err
 }
 
-// ask sends a request to one member.
+// ask makes one attempt against one member, with the join credentials.
 func (a joinAccess) ask(ctx context.Context, endpoint string, r client.JSONRequest, timeout time.Duration) ([]byte, *client.Error) {
 	by := connect.Credentials{Token: a.token}
 	if u, err := url.Parse(endpoint); err == nil && a.tls != nil {
@@ -297,7 +298,8 @@ func (a joinAccess) ask(ctx context.Context, endpoint string, r client.JSONReque
 	return connect.NewRawClient(by).SendOnce(ctx, endpoint, r, timeout)
 }
 
-// fetchCerts makes the directory of a new member: a member of the cluster signs its keys.
+// fetchCerts creates a new member's certificate directory. It generates the keys locally, and has an existing
+// member sign them.
 func (f *closedFlags) fetchCerts(ctx context.Context, id, role string, hosts, urls []string, access joinAccess, told func(why string)) error {
 	memberRequest, memberKey, err := certs.Request(id, nil)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 // etcdFlags holds the serve command's flags and state for the etcd API.
 type etcdFlags struct {
 	etcd, advertiseEtcd string
-	// longest is --max-value, 0 if it was not set.
+	// longest is --max-value, or 0 if the flag was not set.
 	longest units.Size
 
 	listener net.Listener // nil if the API is disabled

@@ -5,17 +5,16 @@ import (
 	"sync"
 )
 
-// heldWriter keeps what is written to it until release is called. If a member cannot start, it prints
-// a single line with the reason, which earlier log lines would hide.
+// heldWriter buffers output until release is called. A member that fails to start thus prints only the reason,
+// without earlier log lines that would bury it.
 type heldWriter struct {
-	mu   sync.Mutex
-	out  io.Writer
-	held []byte
-	// released is set once output is no longer kept.
+	mu       sync.Mutex
+	out      io.Writer
+	held     []byte
 	released bool
 }
 
-// Write does not keep p itself.
+// Write implements io.Writer.
 func (h *heldWriter) Write(p []byte) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -26,7 +25,7 @@ func (h *heldWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// release writes everything that was kept, and writes directly from now on.
+// release flushes the buffer, and makes later writes go straight to out.
 func (h *heldWriter) release() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -19,16 +19,16 @@ import (
 	"trivet/trivetpb"
 )
 
-// The pauses between two attempts to join.
+// Bounds of the backoff between join attempts.
 const (
 	firstJoinPause = 100 * time.Millisecond
 	mostJoinPause  = 2 * time.Second
 )
 
 const (
-	// joinTimeout is the longest time for one attempt.
+	// joinTimeout limits one round of attempts, and is divided among the endpoints.
 	joinTimeout = 5 * time.Second
-	// joinSilence is how long a member may take to answer before the log says that none came yet.
+	// joinSilence is how long an attempt may take before the missing response is logged.
 	joinSilence = time.Second
 )
 
@@ -63,8 +63,8 @@ func joinThrough(ctx context.Context, urls []string, access joinAccess, replaces
 	}, nil
 }
 
-// sendToAny tries each endpoint in turn, with jittered exponential backoff, and reports new failure
-// reasons to told. It gives up only on a rejection or a permanent connection error.
+// sendToAny tries each endpoint in turn, with jittered exponential backoff, and reports new failure reasons to
+// report. It gives up only on a rejection or a permanent connection error.
 func sendToAny(ctx context.Context, endpoints []string, access joinAccess, r client.JSONRequest, told func(why string)) ([]byte, error) {
 	var err error
 	if access.certificate, err = access.certificateFiles.Read(); err != nil {
@@ -87,7 +87,7 @@ func sendToAny(ctx context.Context, endpoints []string, access joinAccess, r cli
 				return nil, ctx.Err()
 			case !err.Retryable && err.Status != 0, err.Code == httpsRequired:
 				return nil, access.refusal(err)
-			case !err.Retryable: // another endpoint may do
+			case !err.Retryable: // another endpoint may still succeed
 				final = err
 			}
 			waits.set(i, fmt.Sprintf("%s: %s: %s", endpoint, err.Code, err.Detail))
@@ -110,7 +110,7 @@ var (
 	unauthenticated = trivetpb.Code_UNAUTHENTICATED.Info().Name
 )
 
-// refusal is the error of a member that gives up joining.
+// refusal converts a permanent join failure into an error for the user.
 func (a joinAccess) refusal(err *client.Error) error {
 	if a.token == "" && (err.Code == httpsRequired || err.Code == unauthenticated || err.Status == 0) {
 		return fmt.Errorf("--join: %s requires a join token: create one with trivet token join, and pass --join-token-file and --certs", err.Node)
@@ -173,7 +173,7 @@ type joinReasons struct {
 
 	mu   sync.Mutex
 	of   []string
-	last string // as passed to told
+	last string // the text last reported
 }
 
 func (j *joinReasons) set(endpoint int, why string) {

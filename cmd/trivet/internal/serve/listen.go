@@ -9,16 +9,15 @@ import (
 	"time"
 )
 
-// lookupTimeout is the longest time for resolving a host name at the start.
+// lookupTimeout limits the resolution of a listen address.
 const lookupTimeout = 10 * time.Second
 
-// dyingTime is how long an address in use is tried again: a member that was killed a moment ago may still have it while
+// dyingTime is how long to retry an address that is in use. A member that was just killed holds its ports while
 // the kernel frees its memory.
 const dyingTime = 500 * time.Millisecond
 
-// listen opens the listener that a flag names. Unless insecure is set, it refuses an address that
-// other machines can reach: everyone who reaches the HTTP API can use it, and the peer port gives
-// access to the whole cluster.
+// listen opens a listener for a flag's address. Unless insecure is set, the address must be loopback, because
+// an unsecured API or peer port gives anyone who reaches it full access to the cluster.
 func listen(ctx context.Context, flag, address string, insecure bool) (net.Listener, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || port == "" {
@@ -40,7 +39,7 @@ func listen(ctx context.Context, flag, address string, insecure bool) (net.Liste
 	case err != nil:
 		return nil, fmt.Errorf("--%s: %w", flag, err)
 	}
-	// This checks the actual address, because the name may resolve differently the second time.
+	// Check the bound address too, because the name may have resolved differently this time.
 	if !insecure && !isLoopback(ln.Addr()) {
 		ln.Close()
 		return nil, fmt.Errorf("--%s: %s %w", flag, address, beyondLoopback(ln.Addr().String()))
@@ -48,15 +47,15 @@ func listen(ctx context.Context, flag, address string, insecure bool) (net.Liste
 	return ln, nil
 }
 
-// beyondLoopback is the error for an address that other machines can reach.
+// beyondLoopback returns the error for a non-loopback address.
 func beyondLoopback(what string) error {
 	return fmt.Errorf("is not a loopback address (%s): use --certs with a directory from trivet cert init, or --insecure to allow unauthenticated access", what)
 }
 
-// everywhere is what a member without a host in its address listens on.
+// everywhere describes a wildcard address in error messages.
 const everywhere = "all interfaces"
 
-// onlyLoopback returns nil if only this machine can reach the host, otherwise the reason.
+// onlyLoopback returns an error unless host resolves only to loopback addresses.
 func onlyLoopback(ctx context.Context, host string) error {
 	if host == "" {
 		return beyondLoopback(everywhere)
@@ -83,8 +82,8 @@ func isLoopback(a net.Addr) bool {
 	return ok && tcp.IP.IsLoopback()
 }
 
-// reachable returns the address that others can dial for a listener on address. It has the actual
-// port. It is "" if address has no host.
+// reachable returns the host of address with the port that ln is bound to, or "" if the host is empty or a
+// wildcard.
 func reachable(address string, ln net.Listener) string {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil || host == "" {
@@ -96,7 +95,7 @@ func reachable(address string, ln net.Listener) string {
 	return net.JoinHostPort(host, portOf(ln))
 }
 
-// withHost returns an address in an example, with a word for the host if it has none.
+// withHost replaces an empty or wildcard host with the placeholder HOST, for examples in error messages.
 func withHost(address string) string {
 	if host, port, err := net.SplitHostPort(address); err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
 		return "HOST:" + port

@@ -22,7 +22,7 @@ func (f *process) openLog(stderr *logqueue.Queue) {
 		audit:   cli.NewLogger(stderr.Audit(), level, format).Handler(),
 	})
 	if level == "debug" {
-		f.held.release() // the whole log may be needed to find the reason
+		f.held.release() // when debugging, a failed start should print its whole log
 	}
 }
 

@@ -38,8 +38,7 @@ func (f *serveFlags) ended(err error) error {
 	return err
 }
 
-// folderAdvice says what to do if the system does not let this process use its data directory, "" for any other
-// error.
+// folderAdvice returns a remedy if the OS denies this process the use of its data directory, and otherwise "".
 func folderAdvice(folder string, err error) string {
 	failed := (*fs.PathError)(nil)
 	if !errors.As(err, &failed) || !within(failed.Path, folder) && !within(folder, failed.Path) {

@@ -2,11 +2,10 @@ package serve
 
 import "net"
 
-// A member that starts first reads and checks its disk, which takes seconds if there is much data. It
-// must own its address from the beginning, because an address in use usually means that the member
-// runs already. But the kernel accepts connections for a listening socket at once, and their
-// requests would wait: load balancers would take the member for a working one, and send it requests.
-// So the member does not listen during that time, and connections are refused at once.
+// At startup a member verifies its data directory, which can take seconds. It must bind its API address first,
+// because an address in use usually means that the member is already running. But the kernel accepts
+// connections on a listening socket immediately, so load balancers would consider the member healthy and send
+// it requests that then wait. The socket therefore stays bound without listening, which refuses connections.
 
 // pausedListener is a listener that does not listen until resume is called.
 type pausedListener struct {

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pause makes the listener stop listening but keep its address. On Linux, shutdown(2) does that to
-// a listening socket; HAProxy pauses its listeners in the same way. If the kernel chose the port,
-// the listener would lose it, so such a listener continues to listen.
+// pause stops listening but keeps the address bound. On Linux, shutdown(2) has that effect on a listening
+// socket; HAProxy pauses its listeners the same way. A port that the kernel chose would be released, so such a
+// listener is not paused.
 func pause(ln net.Listener, asked string) (pausedListener, error) {
 	p := pausedListener{ln.(*net.TCPListener), asked}
 	if _, port, _ := net.SplitHostPort(asked); port != portOf(ln) {
@@ -20,10 +20,10 @@ func pause(ln net.Listener, asked string) (pausedListener, error) {
 	return p, p.control("shutdown", func(fd int) error { return unix.Shutdown(fd, unix.SHUT_RD) })
 }
 
-// resume makes it listen again. It fails if another process has begun to listen on the address.
+// resume starts listening again. It fails if another process now listens on the address.
 func (p pausedListener) resume() error {
-	// The kernel limits this to net.core.somaxconn, as it does for Go's own listeners. The call has
-	// no effect on a listener that was not paused.
+	// The kernel caps the backlog at net.core.somaxconn, which Go's listeners also use. The call is harmless if
+	// the listener was not paused.
 	err := p.control("listen", func(fd int) error { return unix.Listen(fd, math.MaxUint16) })
 	if errors.Is(err, unix.EADDRINUSE) {
 		return fmt.Errorf("--api: %s is in use by another process", p.asked)

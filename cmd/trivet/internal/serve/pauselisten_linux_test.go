@@ -10,8 +10,8 @@ import (
 	"trivet/internal/testports"
 )
 
-// Who connects to a node that starts is refused, and let in once it has. The address is
-// its own all the time, unless somebody else listens there.
+// A paused listener refuses connections until it resumes. Resuming fails only if another socket listens on its
+// address.
 func TestPausedListenerRefuses(t *testing.T) {
 	address := testports.Address(t)
 	ln, err := listen(t.Context(), "api", address, false)
@@ -43,7 +43,7 @@ func TestPausedListenerRefuses(t *testing.T) {
 	require.EqualError(t, p.resume(), "--api: "+address+" is in use by another process")
 }
 
-// A port that the kernel has chosen is not given up.
+// A port that the kernel chose is not released.
 func TestPausedListenerKeepsAPortThatTheKernelChose(t *testing.T) {
 	ln, err := listen(t.Context(), "api", "127.0.0.1:0", false)
 	require.NoError(t, err)

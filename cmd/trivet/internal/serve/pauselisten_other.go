@@ -4,7 +4,8 @@ package serve
 
 import "net"
 
-// pause does nothing, because other systems may not keep the address.
+// pause leaves the listener open, because other systems may release the address of a socket that stops
+// listening.
 func pause(ln net.Listener, asked string) (pausedListener, error) {
 	return pausedListener{ln.(*net.TCPListener), asked}, nil
 }

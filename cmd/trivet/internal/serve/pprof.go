@@ -17,7 +17,7 @@ import (
 // be loopback even on a secured member.
 func servePprof(ctx context.Context, address string, log *slog.Logger) (end func(), err error) {
 	if address == "" {
-		runtime.MemProfileRate = 0 // nobody could read the samples, whose table takes a MiB
+		runtime.MemProfileRate = 0 // nothing can read the heap profile, whose table takes 1 MiB
 		return func() {}, nil
 	}
 	host, _, err := net.SplitHostPort(address)
@@ -32,7 +32,7 @@ func servePprof(ctx context.Context, address string, log *slog.Logger) (end func
 		return nil, err
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /debug/pprof/", pprof.Index) // the others by their names, without the command line
+	mux.HandleFunc("GET /debug/pprof/", pprof.Index) // also serves named profiles; cmdline is deliberately not registered
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -43,7 +43,7 @@ func servePprof(ctx context.Context, address string, log *slog.Logger) (end func
 		}
 		mux.ServeHTTP(w, r)
 	})}
-	go func() { _ = server.Serve(ln) }() // it ends by end alone
+	go func() { _ = server.Serve(ln) }() // runs until end closes the server
 	log.Info("serving pprof profiles", "url", "http://"+ln.Addr().String()+"/debug/pprof/")
 	return func() { server.Close() }, nil
 }

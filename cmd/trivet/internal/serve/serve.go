@@ -16,8 +16,8 @@ import (
 const (
 	// StopTime limits each shutdown phase: draining requests, and closing the member.
 	StopTime = 5 * time.Second
-	// Of the first StopTime, resignTime is for handing over the leadership, and leaveTime for
-	// callers to change to other members.
+	// Within the first StopTime, resignTime limits the leadership transfer, and leaveTime the wait for clients
+	// to switch to other members.
 	resignTime = 2 * time.Second
 	leaveTime  = 250 * time.Millisecond
 )
@@ -72,19 +72,18 @@ func (f *process) awaitEnd(ctx context.Context, node *raftnode.Node, server *htt
 			return errJoinsInstead
 		}
 		if errors.Is(node.Err(), raftnode.ErrRemoved) {
-			// Clients that fail here ask for the members, all of which may be new to them.
+			// Keep serving briefly, so that clients can fetch the member list. They may know none of the
+			// remaining members.
 			select {
 			case <-time.After(time.Second):
 			case <-f.signals:
 			}
-			// The request that removed this member may have been sent to this member, and needs its
-			// answer.
+			// This member may be serving the request that removed it, so let that response go out.
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			_ = server.Shutdown(ctx)
 			cancel()
 		}
-		// Nothing else is closed. The disk may hang, and a process that waits for it would look
-		// alive.
+		// Exit without closing the Node: the disk may hang, and a process that waits for it would look alive.
 		return fmt.Errorf("member %s took itself out of service: %w", f.id, node.Err())
 	case err := <-served:
 		return errors.Join(err, node.Close(context.Background()))
@@ -109,10 +108,9 @@ func (f *process) awaitEnd(ctx context.Context, node *raftnode.Node, server *htt
 
 // stop shuts the member down gracefully. It keeps serving, though not ready, for at least delay.
 func (f *serveFlags) stop(log *slog.Logger, server *httpapi.Server, node *raftnode.Node, delay time.Duration) {
-	// The order matters. First the leadership is handed over, while everything is still served:
-	// waiting writes go to the next leader, and none is refused. Meanwhile callers change to other
-	// members, between their requests. Then the API closes. The member closes last, because the
-	// remaining requests need the cluster.
+	// The order matters. Leadership is transferred first, while requests are still served, so that pending
+	// writes go to the next leader and none is refused. Meanwhile clients switch to other members between
+	// requests. Then the APIs close. The Node closes last, because requests in flight need it.
 	ctx, cancel := context.WithTimeout(context.Background(), delay+StopTime)
 	defer cancel()
 	delayed := time.After(delay)

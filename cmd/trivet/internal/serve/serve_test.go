@@ -8,7 +8,7 @@ import (
 	"trivet/raftnode"
 )
 
-// The name under which clients reach a node is one for browsers too.
+// Browsers may also use the advertised host name.
 func TestAllowedHosts(t *testing.T) {
 	f := &serveFlags{allowHost: []string{"a.example"}}
 	require.Equal(t, []string{"a.example", "n1.example"}, f.allowedHosts("https://n1.example:7071"))
@@ -17,13 +17,13 @@ func TestAllowedHosts(t *testing.T) {
 	require.Equal(t, []string{"a.example"}, f.allowHost)
 }
 
-// Where clients reach the API is said as they say it.
+// --advertise-api accepts the syntax of --endpoints.
 func TestAdvertisedAPI(t *testing.T) {
 	for typed, want := range map[string]string{
 		"10.0.0.1:7071":               "http://10.0.0.1:7071",
 		" http://10.0.0.1:7071/v1/ ":  "http://10.0.0.1:7071",
 		"https://trivet.example/a":    "https://trivet.example/a",
-		"https://trivet.example/?a=b": "https://trivet.example/?a=b", // it was taken so before
+		"https://trivet.example/?a=b": "https://trivet.example/?a=b", // earlier releases accepted this
 		"10.0.0.1":                    "",                            // the port is not always 7071
 		"ftp://10.0.0.1:7071":         "",
 	} {

@@ -20,7 +20,7 @@ import (
 	"trivet/store"
 )
 
-// config returns the configuration of the member, as far as the command line has it.
+// config validates the flags, and returns the part of the member's configuration that they determine.
 func (f *serveFlags) config() (raftnode.Config, error) {
 	cfg := raftnode.Config{
 		ID:              f.id,
@@ -77,7 +77,7 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 		f.listedAt = cfg.InitialCluster[at].Addr
 	}
 	if len(f.join) > 0 && (!listed || cfg.Replica || f.late) {
-		cfg.InitialCluster = nil // it joins
+		cfg.InitialCluster = nil // join instead of bootstrapping
 	}
 	// This directory has no cluster yet. Errors are reported here, so that they can name the flags and
 	// no directory is created in vain.
@@ -104,7 +104,7 @@ func checkNewPath(flag, path string) error {
 	return nil
 }
 
-// allowedHosts returns the names under which browsers may reach the API.
+// allowedHosts returns the host names by which browsers may reach the API.
 func (f *serveFlags) allowedHosts(advertisedAPI string) []string {
 	if u, err := url.Parse(advertisedAPI); err == nil && u.Hostname() != "" {
 		return append(slices.Clip(f.allowHost), u.Hostname())
@@ -119,8 +119,8 @@ func (f *serveFlags) advertise(cfg *raftnode.Config, api, peer net.Listener) err
 		cfg.AdvertisePeer = reachable(f.peer, peer)
 	}
 	if cfg.AdvertisePeer == "" {
-		// The member listens on all addresses. The list has the one that the other members use. If
-		// the data directory has a cluster, it has the address too.
+		// The member listens on a wildcard address, so use its entry in --initial-cluster. An initialized data
+		// directory also records the address.
 		cfg.AdvertisePeer = f.listedAt
 	}
 	peerHost, _, err := net.SplitHostPort(cfg.AdvertisePeer)
@@ -130,7 +130,7 @@ func (f *serveFlags) advertise(cfg *raftnode.Config, api, peer net.Listener) err
 
 	cfg.AdvertiseAPI = strings.TrimSpace(f.advertiseAPI)
 	if cfg.AdvertiseAPI != "" {
-		// The format is that of --endpoints, but the port has no default.
+		// Accept the syntax of --endpoints, except that a bare host gets no default port.
 		if strings.Contains(cfg.AdvertiseAPI, ":") {
 			if endpoint, err := client.ParseEndpoint(cfg.AdvertiseAPI); err == nil {
 				cfg.AdvertiseAPI = endpoint
@@ -155,9 +155,8 @@ func (f *serveFlags) advertise(cfg *raftnode.Config, api, peer net.Listener) err
 	return nil
 }
 
-// maxConns returns the limit for connections to each API: the number of files that the process may
-// open, less a reserve for the log and the peers, so that idle callers cannot block those. 0 means
-// the default of the API.
+// maxConns returns the connection limit of each API, or 0 for the API's default. It derives from the file
+// descriptor limit, less a reserve so that idle clients cannot starve the log and peer connections.
 func (f *serveFlags) maxConns() int {
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
@@ -171,6 +170,6 @@ func (f *serveFlags) maxConns() int {
 	if f.etcd != "" {
 		apis = 2
 	}
-	// The API accepts an eighth more, to tell those callers that there are too many.
+	// The API accepts an eighth more connections than its limit, in order to reject them with an error.
 	return min(max((int(limit.Cur)-reserve)*8/9/apis, least), most)
 }

@@ -42,11 +42,12 @@ type serveFlags struct {
 
 	// listedAt is this member's address in --initial-cluster, "" if it is not there.
 	listedAt string
-	// signals are those that the process gets, from its start on.
+	// signals receives SIGINT and SIGTERM, including those that arrive during startup.
 	signals <-chan os.Signal
 	// hangups receives SIGHUP.
 	hangups <-chan os.Signal
-	// late is set if this first member has found that the cluster runs already.
+	// late is set when serve runs a second time to join the cluster, for example because an initial member
+	// found it already running.
 	late bool
 	// version is the version of this binary.
 	version string
@@ -155,7 +156,7 @@ and notifies systemd (Type=notify).`,
 		if cmd.Flags().Changed("max-value") {
 			f.longest = f.maxValue
 		}
-		// Room for two: the signal that stops the member, and one that ends it at once.
+		// Buffer two signals: the first starts a graceful shutdown, and the second aborts it.
 		signals := make(chan os.Signal, 2)
 		signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 		defer signal.Stop(signals)

@@ -38,11 +38,11 @@ func tuneHost(ctx context.Context, cfg *raftnode.Config) (opened func(*raftnode.
 	}
 }
 
-// diskUser is what a raftnode.Node says of how it writes.
+// diskUser is the part of raftnode.Node that holdsAProcessor needs.
 type diskUser interface {
 	LogDirect() bool
 	WritesSnapshot() bool
 }
 
-// holdsAProcessor reports whether syncs of the log, or a snapshot, keep a processor from the member's other work for milliseconds at a time.
+// holdsAProcessor reports whether log syncs or a snapshot may occupy a Go processor for milliseconds at a time.
 func holdsAProcessor(node diskUser) bool { return !node.LogDirect() || node.WritesSnapshot() }

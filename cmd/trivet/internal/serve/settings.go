@@ -13,7 +13,7 @@ import (
 	"trivet/internal/textfile"
 )
 
-// serviceSettings is where the packages keep the variables of the service (deploy/systemd/trivet.env).
+// serviceSettings is the environment file of the packaged systemd service (deploy/systemd/trivet.env).
 const serviceSettings = "/etc/trivet/trivet.env"
 
 // checkSettings detects common mistakes in environment files. file is the systemd service's.
@@ -21,10 +21,10 @@ func checkSettings(cmd *cobra.Command, file string) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		name := cli.EnvName(f.Name)
 		value := os.Getenv(name)
-		if err != nil || len(value) < 2 || f.Value.String() != value || f.Name == "cluster-token" { // which is any text
+		if err != nil || len(value) < 2 || f.Value.String() != value || f.Name == "cluster-token" { // the cluster token may be any text
 			return
 		}
-		if strings.ContainsRune(`"'`, rune(value[0])) && value[len(value)-1] == value[0] { // docker --env-file keeps them
+		if strings.ContainsRune(`"'`, rune(value[0])) && value[len(value)-1] == value[0] { // docker --env-file does not strip quotes
 			err = cli.Failf(cli.ExitUsage, "environment variable %s: the value is enclosed in quotes: write %s=%s", name, name, value[1:len(value)-1])
 		}
 		if before, _, found := strings.Cut(value, " #"); found {
@@ -41,7 +41,7 @@ func checkSettings(cmd *cobra.Command, file string) (err error) {
 	return cli.Failf(cli.ExitUsage, "TRIVET_ID is not set: set it in %s%s", file, hiddenLine(text))
 }
 
-// hiddenLine says why systemd may have missed a line that is in the file.
+// hiddenLine explains why systemd may have ignored a line of the file, or returns "".
 func hiddenLine(text []byte) string {
 	switch plain, err := textfile.Decode(text); {
 	case bytes.HasPrefix(text, []byte{0xEF, 0xBB, 0xBF}):

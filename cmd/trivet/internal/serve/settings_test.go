@@ -10,7 +10,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 )
 
-// What people put into the file of the service, and what they are told.
+// Common mistakes in the service's environment file get specific errors.
 func TestCheckSettings(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "trivet.env")
 	for _, c := range []struct {

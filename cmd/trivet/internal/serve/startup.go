@@ -50,7 +50,7 @@ func (f *process) prepareJoin(ctx context.Context) (signalled bool, err error) {
 		return false, err
 	}
 	access.certificateFiles = f.joinCertificate
-	// A member that joins may wait for long until another one answers.
+	// Fetching certificates retries until a member responds, so a signal must be able to interrupt it.
 	if signalled, err := untilSignal(ctx, f.signals, func(ctx context.Context) (err error) {
 		f.folder, err = f.openCerts(ctx, access, func(why string) {
 			f.held.release()
@@ -70,7 +70,7 @@ func (f *process) prepareJoin(ctx context.Context) (signalled bool, err error) {
 	f.cfg.FindClusters = connect.ClusterFinder(joinEndpoints, f.log.With("node", f.id))
 	if len(f.join) > 0 && f.cfg.InitialCluster == nil {
 		told := func(why string) {
-			f.held.release() // it may take long, and the log shows the progress
+			f.held.release() // joining may take long, so show its progress
 			f.log.Warn("cannot join yet; retrying", "node", f.id, "why", why)
 			cli.Notify(cli.StatusLine("waiting to join: " + why))
 		}
@@ -162,8 +162,8 @@ func (f *process) openAudit() error {
 func (f *process) openMember(ctx context.Context) (*raftnode.Node, error) {
 	opened := tuneHost(ctx, &f.cfg)
 
-	// Opening reads and checks everything on disk, which may take long. A signal ends it at once:
-	// nothing is served yet, and the data is as safe as in any crash.
+	// Open verifies the whole data directory, which may take long. A signal abandons it: nothing is being
+	// served yet, and the data is as safe as after a crash.
 	type result struct {
 		node *raftnode.Node
 		err  error
@@ -251,7 +251,7 @@ func (f *process) startAPIs(ctx context.Context, node *raftnode.Node, served cha
 	return server, nil
 }
 
-// untilSignal runs a step of the start, and ends its context if a signal comes.
+// untilSignal runs a startup step, and cancels it if a signal arrives.
 func untilSignal(ctx context.Context, signals <-chan os.Signal, step func(context.Context) error) (signalled bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -259,13 +259,13 @@ func untilSignal(ctx context.Context, signals <-chan os.Signal, step func(contex
 	go func() { done <- step(ctx) }()
 	select {
 	case err := <-done:
-		if ctx.Err() != nil { // that means the same as a signal
+		if ctx.Err() != nil { // treat cancellation like a signal
 			return true, nil
 		}
 		return false, err
 	case <-signals:
 		cancel()
-		<-done // it may be writing files
+		<-done // the step may be writing files
 		return true, nil
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"trivet/httpapi"
 )
 
-// spanSink passes the spans of requests on to the collector.
+// spanSink adapts an otlp.Exporter to httpapi.SpanSink.
 type spanSink struct{ *otlp.Exporter }
 
 func (s spanSink) Add(span httpapi.Span) { s.Exporter.Add(otlp.Span(span)) }

@@ -44,7 +44,7 @@ type mock struct {
 func newMock(t *testing.T) (*mock, Target) {
 	t.Helper()
 	m := &mock{objects: map[string][]byte{}, uploads: map[string]map[int][]byte{}}
-	// Over TLS, bodies come as they are, and not in signed chunks.
+	// Over TLS, bodies are sent unchanged instead of in signed chunks.
 	srv := httptest.NewTLSServer(m)
 	t.Cleanup(srv.Close)
 	m.url = srv.URL

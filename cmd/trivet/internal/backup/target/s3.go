@@ -356,7 +356,7 @@ func (w *watchdog) reader(r io.ReaderAt, from, size int64) io.ReadSeeker {
 	return &watched{io.NewSectionReader(r, from, size), w}
 }
 
-// watched has no ReadAt, which the library would prefer to Read.
+// watched reports each Read to a watchdog. It hides ReadAt, which the library would otherwise use instead.
 type watched struct {
 	io.ReadSeeker
 	w *watchdog

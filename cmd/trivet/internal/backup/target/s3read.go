@@ -24,7 +24,7 @@ type bucketReader struct {
 	offset, size int64
 	// ended is set if a response of unknown size has ended at offset.
 	ended  bool
-	failed int // attempts since the last byte
+	failed int // failed attempts since the last byte was read
 }
 
 // open requests the object from offset on. It leaves body nil if the service says that nothing follows.

@@ -52,7 +52,8 @@ func full(cause error) error {
 type Options struct {
 	// Endpoint is the URL of the S3 service; empty for AWS.
 	Endpoint string
-	// Region is the bucket's region; empty for AWS_REGION, or us-east-1.
+	// Region is the bucket's region. If empty, it comes from the environment or the endpoint, and defaults to
+	// us-east-1.
 	Region string
 	// PathStyle forces path-style URLs instead of virtual-hosted-style URLs.
 	PathStyle bool
