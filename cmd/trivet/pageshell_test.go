@@ -52,7 +52,7 @@ func openPageShell(t *testing.T, serviceb string) *pageShell {
 	cmd.Env = append(os.Environ(),
 		"TESTDATA="+testdata,
 		"TRIVET_TIMEOUT="+deadline.String(),
-		"GO=:", // provide make's outputs without building them
+		"GO=:", // make builds nothing: its outputs already exist
 		"TRIVET_ENDPOINTS="+endpoints, "SERVICEB_TRIVET="+endpoints,
 		moved("TRIVET_API_PORT=7071", s.ports), moved("TRIVET_PEER_PORT=7171", s.ports), moved("TRIVET_ETCD_PORT=2379", s.ports),
 		moved("TRIVET_BIND=127.0.0.1:8080", s.ports),
