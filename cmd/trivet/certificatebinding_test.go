@@ -24,7 +24,7 @@ import (
 
 func TestBoundCertificatesAuthenticateOnBothPorts(t *testing.T) {
 	longtest.Skip(t)
-	s, ctx := newClosedSite(t), t.Context()
+	s, ctx := newSecuredSite(t), t.Context()
 	etcdURL := "https://" + s.api(2)
 	s.serve(1, "--client-ca certs/n1/ca.crt --etcd "+s.api(2))
 	admin := func(line string) string {

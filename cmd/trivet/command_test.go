@@ -56,7 +56,7 @@ func TestNegativeDelta(t *testing.T) {
 }
 
 // A failure to print is reported, and does not make an applied write look unapplied.
-func TestOutputThatFails(t *testing.T) {
+func TestOutputErrorsAreReported(t *testing.T) {
 	var stderr bytes.Buffer
 	status := run(context.Background(), []string{"version"}, nil, failingWriter{}, &stderr)
 	require.Equal(t, cli.ExitUnserved, status)
@@ -71,7 +71,7 @@ type failingWriter struct{}
 func (failingWriter) Write([]byte) (int, error) { return 0, errors.New("no room") }
 
 // The carriage return is not stripped, because a directory with that name may already hold a member's data.
-func TestACarriageReturnInAVariableIsKeptAndNamed(t *testing.T) {
+func TestACarriageReturnInAVariableIsKeptWithAWarning(t *testing.T) {
 	t.Setenv("TRIVET_DATA", "d\r")
 	cmd, _, err := newRoot().Find([]string{"serve"})
 	require.NoError(t, err)
@@ -83,7 +83,7 @@ func TestACarriageReturnInAVariableIsKeptAndNamed(t *testing.T) {
 }
 
 // Informal values are normalized, both on the command line and in the environment. Strings are unchanged.
-func TestTypedFlags(t *testing.T) {
+func TestFlagValuesAreNormalized(t *testing.T) {
 	t.Setenv("TRIVET_HISTORY", "2 min")
 	t.Setenv("TRIVET_QUOTA", "1 g")
 	cmd, args, err := newRoot().Find([]string{"serve", "--role", "Replica", "--log-level= DEBUG ", "--max-lock-waits", " 7", "--insecure", "--id", " n1 "})
@@ -97,7 +97,7 @@ func TestTypedFlags(t *testing.T) {
 	}
 }
 
-func TestTypedNumbersAreNotOctal(t *testing.T) {
+func TestLeadingZerosAreNotOctal(t *testing.T) {
 	for text, want := range map[string]string{"050": "50", "0_50": "50", " 008 ": "8", "0": "0", "000": "0", "100": "100", "0x10": "16", "18446744073709551615": "18446744073709551615"} {
 		cmd, args, err := newRoot().Find([]string{"get", "--revision", text})
 		require.NoError(t, err)

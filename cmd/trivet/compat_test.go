@@ -13,7 +13,7 @@ import (
 
 // tools/scripts/compat/names passes a release's flags in RELEASED_TOLD, as lines such as "trivet put: --ttl".
 // The test appends to LOST those whose environment variable no longer has an effect.
-func TestVariablesLoseNothing(t *testing.T) {
+func TestReleasedVariablesStillApply(t *testing.T) {
 	path := os.Getenv("RELEASED_TOLD")
 	if path == "" {
 		t.Skip("RELEASED_TOLD is not set: tools/scripts/compat/names does")

@@ -16,7 +16,7 @@ import (
 )
 
 // The deployment files use only flags and variables that exist. A misspelled variable would be ignored.
-func TestDeploymentsSetWhatThereIs(t *testing.T) {
+func TestDeploymentsUseKnownFlagsAndVariables(t *testing.T) {
 	known := cli.FlagVariables(serve.New())
 	known["TRIVET_IMAGE"] = true // interpolated by Compose itself
 	for file, wants := range map[string][]string{
@@ -56,7 +56,7 @@ func TestBackupManifestSetsKnownVariables(t *testing.T) {
 }
 
 // The status that prevents a restart in the systemd unit equals the member's --no-restart-status.
-func TestUnitKnowsTheLastStatus(t *testing.T) {
+func TestSystemdUnitMatchesNoRestartStatus(t *testing.T) {
 	unit, err := os.ReadFile("../../deploy/systemd/trivet.service")
 	require.NoError(t, err)
 	told := regexp.MustCompile(`(?m)^Environment=TRIVET_NO_RESTART_STATUS=(\d+)$`).FindStringSubmatch(string(unit))

@@ -27,7 +27,7 @@ func TestStopOfTheLeaderFailsNoRequest(t *testing.T) {
 
 // A frozen leader is deposed, and resumes with a pending read that was sent after its successor acknowledged a
 // write. It must return that write or fail.
-func TestStoppedLeaderAnswersWithNothingOld(t *testing.T) {
+func TestResumedLeaderServesNoStaleRead(t *testing.T) {
 	c := startTestCluster(t)
 	put := func(i int, value string) {
 		t.Helper()

@@ -13,7 +13,7 @@ import (
 )
 
 // The first endpoint accepts connections but never responds. Each write command fails over and is applied once.
-func TestWritesIfTheFirstEndpointHangs(t *testing.T) {
+func TestWritesFailOverFromAHungEndpoint(t *testing.T) {
 	hangs, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer hangs.Close() // never accepts, but the kernel still completes handshakes

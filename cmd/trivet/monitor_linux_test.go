@@ -108,7 +108,7 @@ func TestCalmMonitorIsForTheMainThread(t *testing.T) {
 
 // Children die with their starter on any thread. With this many starters, one usually begins on the main
 // thread, which never terminates.
-func TestChildrenEndWithTheirStarter(t *testing.T) {
+func TestChildrenDieWithTheirStarter(t *testing.T) {
 	starters := make([]*proc.ChildStarter, 32)
 	children := make([]*exec.Cmd, len(starters))
 	for i := range starters {
@@ -130,7 +130,7 @@ func TestChildrenEndWithTheirStarter(t *testing.T) {
 }
 
 // A real member has the monitor's slack, and still dies with the thread that started it.
-func TestNodeIsCalmAndEndsWithItsParent(t *testing.T) {
+func TestMemberSetsMonitorSlackAndDiesWithItsParent(t *testing.T) {
 	if hosttune.Slack() != hosttune.UsualSlack {
 		t.Skip("somebody has set the slack")
 	}
@@ -168,7 +168,7 @@ func TestNodeIsCalmAndEndsWithItsParent(t *testing.T) {
 }
 
 // A slack that was set explicitly is kept.
-func TestCalmMonitorLeavesWhatIsSet(t *testing.T) {
+func TestCalmMonitorKeepsAnExplicitSlack(t *testing.T) {
 	_, lines := slackOf(t, "set before")
 	require.True(t, slices.ContainsFunc(lines, func(l string) bool { return strings.Contains(l, "own 70000") }), lines)
 }

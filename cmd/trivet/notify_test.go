@@ -56,7 +56,7 @@ func (s *supervisor) await(text string) string {
 
 // A member reports startup once it listens, even without a quorum. Otherwise systemd would time it out, or
 // never start the members that are ordered after it.
-func TestSystemdIsTold(t *testing.T) {
+func TestSystemdIsNotifiedOfStartupAndReadiness(t *testing.T) {
 	port := testports.Block(t)
 	s := newSupervisor(t)
 	serve := func(i int) *process {

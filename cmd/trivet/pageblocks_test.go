@@ -101,12 +101,12 @@ func comes(output, page string) bool {
 // commented matches an expected JSON response in an example's comment, optionally after its status.
 var commented = regexp.MustCompile(`(?m)# (?:\d{3} )?(\{.*\})`)
 
-// requireAnswers requires that the responses contain what an example's comments show, in order.
-func requireAnswers(t *testing.T, text, answers string) {
-	rest := constant(answers)
+// requireResponses requires that the responses contain what an example's comments show, in order.
+func requireResponses(t *testing.T, text, responses string) {
+	rest := constant(responses)
 	for _, comment := range commented.FindAllStringSubmatch(text, -1) {
 		at := regexp.MustCompile(expected(comment[1])).FindStringIndex(rest)
-		require.NotNil(t, at, fmt.Sprintf("nothing answers %s; there is\n%s", comment[1], answers))
+		require.NotNil(t, at, fmt.Sprintf("nothing answers %s; there is\n%s", comment[1], responses))
 		rest = rest[at[1]:]
 	}
 }

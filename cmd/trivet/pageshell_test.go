@@ -158,7 +158,7 @@ func (s *pageShell) paste(b pageBlock) {
 		}
 	}
 	s.run(strings.Join(lines, ""))
-	requireAnswers(s.t, moved(b.text, s.ports), s.read("answers"))
+	requireResponses(s.t, moved(b.text, s.ports), s.read("answers"))
 }
 
 // save writes a Go program's file, which its first line names, to the shell's current directory.

@@ -276,9 +276,9 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 		if !bytes.Contains(b, text) {
 			ts.Fatalf("%s does not hold %q", name, text)
 		}
-		damaged := bytes.Clone(text)
-		damaged[0] ^= 1
-		ts.Check(os.WriteFile(name, bytes.ReplaceAll(b, text, damaged), 0o600))
+		corrupted := bytes.Clone(text)
+		corrupted[0] ^= 1
+		ts.Check(os.WriteFile(name, bytes.ReplaceAll(b, text, corrupted), 0o600))
 	},
 	// damage-snapshots DIR: flips a bit in the middle of every snapshot there.
 	"damage-snapshots": func(ts *testscript.TestScript, neg bool, args []string) {

@@ -12,7 +12,7 @@ import (
 
 func TestRunningCommandsReloadTheirToken(t *testing.T) {
 	longtest.Skip(t)
-	s := newClosedSite(t)
+	s := newSecuredSite(t)
 	s.serve(1, "")
 	s.must("pool create carts --ttl 3s")
 	s.must("put app/k before")
@@ -55,7 +55,7 @@ func TestRunningCommandsReloadTheirToken(t *testing.T) {
 }
 
 func TestDoctorWarnsBeforeATokenExpires(t *testing.T) {
-	s := newClosedSite(t)
+	s := newSecuredSite(t)
 	s.serve(1, "")
 	s.must("ready --wait 1m")
 	s.must("token create later --metrics --ttl 8d")

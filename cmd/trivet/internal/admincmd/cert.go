@@ -217,11 +217,11 @@ CA key only if it had the old one.`,
 // renew issues a new API certificate in a member's directory, from the CA that --authority names if it is set.
 func renew(stdin io.Reader, dir, authority string, names []string) (*x509.Certificate, error) {
 	if authority == "" {
-		folder, err := certs.Open(dir, "")
+		certDir, err := certs.Open(dir, "")
 		if err != nil {
 			return nil, err
 		}
-		return folder.Renew(names, time.Now())
+		return certDir.Renew(names, time.Now())
 	}
 	ca, err := readAuthority(stdin, authority)
 	if err != nil {

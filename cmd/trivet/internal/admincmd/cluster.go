@@ -49,7 +49,7 @@ The exit status is 1 if the current membership does not allow the change
 }
 
 // sendChange sends an idempotent request, decodes the response into response, and returns its body.
-func sendChange(f *connect.Flags, r client.JSONRequest, answer any) ([]byte, error) {
+func sendChange(f *connect.Flags, r client.JSONRequest, response any) ([]byte, error) {
 	r.Idempotent = true
 	b, err := f.Send(r)
 	if refused := (*client.Error)(nil); errors.As(err, &refused) && refused.Outcome == client.NotApplied {
@@ -61,15 +61,15 @@ func sendChange(f *connect.Flags, r client.JSONRequest, answer any) ([]byte, err
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(b, answer); err != nil {
+	if err := json.Unmarshal(b, response); err != nil {
 		return nil, cli.Failf(cli.ExitUnknown, "bad_response: not a Trivet response")
 	}
 	return b, nil
 }
 
 // changeCluster sends a request and prints the response: verbatim with --json, and otherwise by calling text.
-func changeCluster(cmd *cobra.Command, f *connect.Flags, r client.JSONRequest, answer any, text func(out io.Writer) error) error {
-	b, err := sendChange(f, r, answer)
+func changeCluster(cmd *cobra.Command, f *connect.Flags, r client.JSONRequest, response any, text func(out io.Writer) error) error {
+	b, err := sendChange(f, r, response)
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ status is 1 if another member has the ID or address.`,
 
 // newMemberChange completes cmd as a change to one member. pathSuffix follows the member's ID in the URL, and
 // changedText follows it in the output. If nothing changed, unchangedText supplies the output instead.
-func newMemberChange(cmd *cobra.Command, method, behind, did string, was func(f *connect.Flags, cmd *cobra.Command, id string) (string, error)) *cobra.Command {
+func newMemberChange(cmd *cobra.Command, method, pathSuffix, changedText string, unchangedText func(f *connect.Flags, cmd *cobra.Command, id string) (string, error)) *cobra.Command {
 	cmd.Args = cli.Takes(1, 1)
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
@@ -130,15 +130,15 @@ func newMemberChange(cmd *cobra.Command, method, behind, did string, was func(f 
 			return cli.Failf(cli.ExitUsage, "the member's id is empty")
 		}
 		var a adminjson.MemberChanged
-		r := client.JSONRequest{Method: method, Path: "/v1/cluster/members/" + url.PathEscape(args[0]) + behind}
+		r := client.JSONRequest{Method: method, Path: "/v1/cluster/members/" + url.PathEscape(args[0]) + pathSuffix}
 		err := changeCluster(cmd, f, r, &a, func(out io.Writer) error {
 			if a.UnknownMember {
 				return nil
 			}
-			text := args[0] + did
+			text := args[0] + changedText
 			if !a.Changed {
 				var err error
-				if text, err = was(f, cmd, args[0]); err != nil {
+				if text, err = unchangedText(f, cmd, args[0]); err != nil {
 					return err
 				}
 			}
@@ -161,11 +161,11 @@ func already(text string) func(*connect.Flags, *cobra.Command, string) (string, 
 // alreadyRemoved returns the output for a repeated removal, which succeeds. Leaders of earlier versions respond
 // the same way to an ID that never existed, so it looks for a typo by comparing the ID with the members' IDs.
 func alreadyRemoved(f *connect.Flags, cmd *cobra.Command, id string) (string, error) {
-	members, alike, err := findSimilarMember(f, cmd, id)
+	members, similar, err := findSimilarMember(f, cmd, id)
 	switch {
 	case err != nil: // the endpoint may be the removed member, which has stopped
 		return id + " is not a member; cannot list the members: run trivet status against another endpoint", nil
-	case alike != "":
+	case similar != "":
 		return "", unknownMember(f, cmd, id)
 	}
 	return id + " is not a member; the members are " + members, nil
@@ -173,19 +173,19 @@ func alreadyRemoved(f *connect.Flags, cmd *cobra.Command, id string) (string, er
 
 // unknownMember returns the error for an ID that has never been a member.
 func unknownMember(f *connect.Flags, cmd *cobra.Command, id string) error {
-	members, alike, err := findSimilarMember(f, cmd, id)
+	members, similar, err := findSimilarMember(f, cmd, id)
 	switch {
 	case err != nil:
 		return cli.Failf(cli.ExitNo, "member %q does not exist, so none was removed", id)
-	case alike != "":
-		return cli.Failf(cli.ExitNo, "member %q does not exist, so none was removed: did you mean %s? The members are %s", id, alike, members)
+	case similar != "":
+		return cli.Failf(cli.ExitNo, "member %q does not exist, so none was removed: did you mean %s? The members are %s", id, similar, members)
 	}
 	return cli.Failf(cli.ExitNo, "member %q does not exist, so none was removed: the members are %s", id, members)
 }
 
 // findSimilarMember returns the list of members, and the member whose ID differs from id only in case or
 // surrounding whitespace.
-func findSimilarMember(f *connect.Flags, cmd *cobra.Command, id string) (members, alike string, err error) {
+func findSimilarMember(f *connect.Flags, cmd *cobra.Command, id string) (members, similar string, err error) {
 	c, ctx, end, err := f.Open(cmd, false)
 	if err != nil {
 		return "", "", err
@@ -199,11 +199,11 @@ func findSimilarMember(f *connect.Flags, cmd *cobra.Command, id string) (members
 	for _, m := range cluster.Members {
 		ids = append(ids, m.ID)
 		if m.ID != id && strings.EqualFold(m.ID, strings.TrimSpace(id)) {
-			alike = m.ID
+			similar = m.ID
 		}
 	}
 	slices.Sort(ids)
-	return strings.Join(ids, ", "), alike, nil
+	return strings.Join(ids, ", "), similar, nil
 }
 
 func newClusterRemove() *cobra.Command {

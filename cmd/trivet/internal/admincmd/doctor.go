@@ -117,7 +117,7 @@ func printFindings(out io.Writer, findings []doctor.Finding) error {
 // examineCluster returns the cluster's findings, and the data size of the largest member.
 func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []string, timeout time.Duration) (findings []doctor.Finding, held doctor.Data) {
 	asking, cancel := context.WithTimeout(ctx, timeout)
-	s := askCluster(asking, c, endpoints, timeout)
+	s := fetchClusterStatus(asking, c, endpoints, timeout)
 	cancel() // a hung member uses up this timeout, so later checks get their own
 	var versions, leaders []string
 	var members []*member
@@ -211,14 +211,14 @@ func oddVoters(voters int) string {
 	return fmt.Sprintf("%d voters tolerate no more failures than %d: add one, or demote one (trivet cluster demote)", voters, voters-1)
 }
 
-// farAway is the round-trip time above which the LAN timeouts are too short.
-const farAway = 10 * time.Millisecond
+// maxLANRoundTrip is the round-trip time above which the LAN timeouts are too short.
+const maxLANRoundTrip = 10 * time.Millisecond
 
 // examineAddresses probes both ports of each member.
 func examineAddresses(ctx context.Context, c *connect.RawClient, members []*member) []doctor.Finding {
 	local := 0
 	for _, m := range members {
-		if onlyLocal(m.Peer) {
+		if isLoopbackAddress(m.Peer) {
 			local++
 		}
 	}
@@ -233,20 +233,20 @@ func examineAddresses(ctx context.Context, c *connect.RawClient, members []*memb
 			if err == nil && api != nil && api.Host != "" {
 				_, err = reach(ctx, api.Host)
 			}
-			f.Found = fmt.Sprintf("%s and %s, round trip %v (at most %v)", m.Peer, m.API, trip.Round(time.Microsecond), farAway)
+			f.Found = fmt.Sprintf("%s and %s, round trip %v (at most %v)", m.Peer, m.API, trip.Round(time.Microsecond), maxLANRoundTrip)
 			switch {
-			case onlyLocal(m.Peer) && local < len(members):
+			case isLoopbackAddress(m.Peer) && local < len(members):
 				f.Level, f.Remedy = doctor.Problem, "the member advertises a loopback address: set --advertise-peer to one that the others can reach"
 			case err != nil:
 				f.Level, f.Found, f.Remedy = doctor.Problem, err.Error(), "start the member, or allow this host to reach both of its ports"
-			case trip > farAway:
+			case trip > maxLANRoundTrip:
 				f.Level, f.Remedy = doctor.Warning, "start all members with --timing wan, or reduce the latency between them"
 			default:
-				off, err := clockOff(ctx, c, m.API)
+				off, err := clockSkew(ctx, c, m.API)
 				if err != nil {
 					f.Level, f.Found, f.Remedy = doctor.Problem, m.API+": "+err.Error(), "check the member's log, and restart it if it is hung"
-				} else if off.Abs() > maxClockOff {
-					f.Level, f.Found, f.Remedy = doctor.Warning, fmt.Sprintf("clock skew is %v (at most %v)", off, maxClockOff), "synchronize the clocks with NTP: expires_at, run_at, certificates and logs depend on them"
+				} else if off.Abs() > maxClockSkew {
+					f.Level, f.Found, f.Remedy = doctor.Warning, fmt.Sprintf("clock skew is %v (at most %v)", off, maxClockSkew), "synchronize the clocks with NTP: expires_at, run_at, certificates and logs depend on them"
 				}
 			}
 		})
@@ -255,8 +255,8 @@ func examineAddresses(ctx context.Context, c *connect.RawClient, members []*memb
 	return found
 }
 
-// onlyLocal reports whether the host of an address is localhost or a loopback address.
-func onlyLocal(address string) bool {
+// isLoopbackAddress reports whether the host of an address is localhost or a loopback address.
+func isLoopbackAddress(address string) bool {
 	host, _, _ := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
 	return host == "localhost" || ip != nil && ip.IsLoopback()
@@ -282,12 +282,12 @@ func reach(ctx context.Context, address string) (shortest time.Duration, err err
 	return shortest, nil
 }
 
-// maxClockOff must exceed the one-second resolution of the Date header.
-const maxClockOff = 3 * time.Second
+// maxClockSkew must exceed the one-second resolution of the Date header.
+const maxClockSkew = 3 * time.Second
 
-// clockOff returns how far the member's clock is ahead of ours, or 0 if unknown. The only error is
+// clockSkew returns how far the member's clock is ahead of ours, or 0 if unknown. The only error is
 // ErrNoResponse.
-func clockOff(ctx context.Context, c *connect.RawClient, endpoint string) (time.Duration, error) {
+func clockSkew(ctx context.Context, c *connect.RawClient, endpoint string) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoint+"/livez", nil)

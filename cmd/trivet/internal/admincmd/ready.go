@@ -140,23 +140,23 @@ func localNode(api string, secure bool) (string, error) {
 
 // The bounds of the polling interval.
 const (
-	firstReadyPause = 50 * time.Millisecond
-	mostReadyPause  = time.Second
+	minReadyBackoff = 50 * time.Millisecond
+	maxReadyBackoff = time.Second
 )
 
-// awaitReady polls the members until all are ready or wait elapses, reporting changes to report. It returns the
+// awaitReady polls the members until all are ready or wait elapses, reporting changes through report. It returns the
 // remaining reasons, or "". timeout applies to each request.
-func awaitReady(ctx context.Context, c *connect.RawClient, nodes []string, path string, wait, timeout time.Duration, told func(why string)) string {
+func awaitReady(ctx context.Context, c *connect.RawClient, nodes []string, path string, wait, timeout time.Duration, report func(why string)) string {
 	end := time.Now().Add(wait)
 	last := ""
-	for pause := firstReadyPause; ; pause = min(2*pause, mostReadyPause) {
+	for pause := minReadyBackoff; ; pause = min(2*pause, maxReadyBackoff) {
 		why, final := notReady(ctx, c, nodes, path, timeout)
 		if why == "" || final || ctx.Err() != nil || !time.Now().Add(pause).Before(end) {
 			return why
 		}
 		if why != last {
 			last = why
-			told(why)
+			report(why)
 		}
 		select {
 		case <-time.After(pause):
@@ -169,13 +169,13 @@ func awaitReady(ctx context.Context, c *connect.RawClient, nodes []string, path 
 // notReady queries each member once. It returns the reasons of those that are not ready, and whether any
 // failure is permanent.
 func notReady(ctx context.Context, c *connect.RawClient, nodes []string, path string, timeout time.Duration) (why string, final bool) {
-	type answer struct {
+	type result struct {
 		why   string
 		final bool
 	}
-	answers := make([]chan answer, len(nodes))
+	results := make([]chan result, len(nodes))
 	for i, node := range nodes {
-		answers[i] = make(chan answer, 1)
+		results[i] = make(chan result, 1)
 		go func() {
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
@@ -184,16 +184,16 @@ func notReady(ctx context.Context, c *connect.RawClient, nodes []string, path st
 			switch {
 			case err != nil:
 				never, refusal := (*connect.Unusable)(nil), (*connect.Problem)(nil)
-				answers[i] <- answer{node + ": " + err.Error(), errors.As(err, &never) || errors.As(err, &refusal)}
+				results[i] <- result{node + ": " + err.Error(), errors.As(err, &never) || errors.As(err, &refusal)}
 			case !health.Ready:
-				answers[i] <- answer{node + ": not ready: " + strings.Join(health.Reasons, "; "), false}
+				results[i] <- result{node + ": not ready: " + strings.Join(health.Reasons, "; "), false}
 			default:
-				answers[i] <- answer{}
+				results[i] <- result{}
 			}
 		}()
 	}
 	var all []string
-	for _, each := range answers {
+	for _, each := range results {
 		if a := <-each; a.why != "" {
 			all, final = append(all, a.why), final || a.final
 		}

@@ -56,7 +56,7 @@ elsewhere is still running. It is 3 if no member responds.`,
 		defer stop()
 		ctx, cancel := context.WithTimeout(ctx, f.Timeout)
 		defer cancel()
-		s := askCluster(ctx, connect.NewRawClient(f.Credentials), endpoints, f.Timeout)
+		s := fetchClusterStatus(ctx, connect.NewRawClient(f.Credentials), endpoints, f.Timeout)
 		if f.JSON {
 			err = json.NewEncoder(cmd.OutOrStdout()).Encode(s)
 		} else {
@@ -105,16 +105,16 @@ const (
 	healthUnreachable = "unreachable"
 )
 
-// askCluster collects the status of the endpoints, and then of any other members that they list.
-func askCluster(ctx context.Context, c *connect.RawClient, endpoints []string, patience time.Duration) clusterStatus {
+// fetchClusterStatus collects the status of the endpoints, and then of any other members that they list.
+func fetchClusterStatus(ctx context.Context, c *connect.RawClient, endpoints []string, timeout time.Duration) clusterStatus {
 	var s clusterStatus
 	// A hung endpoint must leave time to query the other members.
-	first, cancel := context.WithTimeout(ctx, patience/2)
-	s.Nodes = askAll(first, c, endpoints)
+	first, cancel := context.WithTimeout(ctx, timeout/2)
+	s.Nodes = fetchStatuses(first, c, endpoints)
 	cancel()
 	var more []string
-	var nowhere []nodeRow
-	members := askMembers(ctx, c, s.Nodes)
+	var unaddressed []nodeRow
+	members := fetchMembers(ctx, c, s.Nodes)
 	for i := range members {
 		m := &members[i]
 		known := slices.ContainsFunc(s.Nodes, func(n nodeRow) bool {
@@ -125,10 +125,10 @@ func askCluster(ctx context.Context, c *connect.RawClient, endpoints []string, p
 		case m.API != "":
 			more = append(more, m.API)
 		default:
-			nowhere = append(nowhere, nodeRow{Node: m.ID, Health: healthUnreachable, member: m, Reasons: []string{noAddress(s.Nodes, members)}})
+			unaddressed = append(unaddressed, nodeRow{Node: m.ID, Health: healthUnreachable, member: m, Reasons: []string{noAddress(s.Nodes, members)}})
 		}
 	}
-	s.Nodes = append(append(s.Nodes, askAll(ctx, c, more)...), nowhere...)
+	s.Nodes = append(append(s.Nodes, fetchStatuses(ctx, c, more)...), unaddressed...)
 
 	// Two URLs of the same member get one row.
 	seen := map[[2]string]bool{}
@@ -176,8 +176,8 @@ func noAddress(asked []nodeRow, members []member) string {
 	return "its API address is unknown, but may be " + strings.Join(silent, " or ") + "; start it, or add it to --endpoints if it is running elsewhere"
 }
 
-// askAll queries the endpoints concurrently, and returns one row for each.
-func askAll(ctx context.Context, c *connect.RawClient, endpoints []string) []nodeRow {
+// fetchStatuses queries the endpoints concurrently, and returns one row for each.
+func fetchStatuses(ctx context.Context, c *connect.RawClient, endpoints []string) []nodeRow {
 	rows := make([]nodeRow, len(endpoints))
 	var wg sync.WaitGroup
 	for i, endpoint := range endpoints {
@@ -221,9 +221,9 @@ type member struct {
 	cluster string
 }
 
-// askMembers fetches the member list from one node after another, until the API addresses of all members are
+// fetchMembers fetches the member list from one node after another, until the API addresses of all members are
 // known. Lists are merged per cluster, because the endpoints may belong to several.
-func askMembers(ctx context.Context, c *connect.RawClient, nodes []nodeRow) []member {
+func fetchMembers(ctx context.Context, c *connect.RawClient, nodes []nodeRow) []member {
 	var all []member
 	complete := map[string]bool{} // by cluster
 	for _, n := range nodes {
@@ -298,21 +298,21 @@ func (s clusterStatus) splitBrain() string {
 
 // gone describes the voters that are down and the effect on quorum, or returns "".
 func (s clusterStatus) gone() string {
-	var says []string
+	var notes []string
 	for _, n := range s.Nodes {
 		if n.Status != nil && n.cluster() == "" {
-			says = append(says, n.name()+" has not bootstrapped: all initial members must be running")
+			notes = append(notes, n.name()+" has not bootstrapped: all initial members must be running")
 		}
 	}
-	voters, well, gone := map[string]int{}, map[string]int{}, map[string][]string{}
+	voters, healthy, gone := map[string]int{}, map[string]int{}, map[string][]string{}
 	for _, n := range s.Nodes {
 		if m := n.member; m != nil && m.Role == "voter" && !s.isFormer(m.cluster) { // a former cluster's voters must stay down
 			voters[m.cluster]++
 			switch {
 			case n.Health == healthOK:
-				well[m.cluster]++
+				healthy[m.cluster]++
 			case n.Health == healthUnreachable && m.Healthy:
-				says = append(says, n.name()+" is running, but its API is unreachable from here")
+				notes = append(notes, n.name()+" is running, but its API is unreachable from here")
 			case n.Health == healthUnreachable, n.Health == healthFailed:
 				gone[m.cluster] = append(gone[m.cluster], n.name())
 			}
@@ -328,14 +328,14 @@ func (s clusterStatus) gone() string {
 		switch left := all - lost; {
 		case left <= all/2:
 			what = "quorum is lost and writes are unavailable: start " + it + " again, or see trivet recover"
-		case well[cluster] == 0:
+		case healthy[cluster] == 0:
 			what = "no remaining voter is ready, so there may be no quorum"
 		case left-1 <= all/2:
 			what = "one more failure would lose quorum: start " + it + " again, or replace " + it
 		}
-		says = append(says, fmt.Sprintf("of %d voters, %d %s down (%s): %s", all, lost, verb, strings.Join(gone[cluster], ", "), what))
+		notes = append(notes, fmt.Sprintf("of %d voters, %d %s down (%s): %s", all, lost, verb, strings.Join(gone[cluster], ", "), what))
 	}
-	return strings.Join(says, "; ")
+	return strings.Join(notes, "; ")
 }
 
 // name returns the name of the row: the member's ID, or its address if the ID is unknown.

@@ -269,12 +269,12 @@ the cluster, obtain certificates and join.`,
 
 // printJoinToken creates and prints a join token. f must be checked and have a CA.
 func printJoinToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON) error {
-	var answered atomic.Pointer[tls.ConnectionState] // of the last connection, which delivered the response
+	var lastConn atomic.Pointer[tls.ConnectionState] // of the last connection, which delivered the response
 	f.TLS.VerifyConnection = func(state tls.ConnectionState) error {
-		answered.Store(&state)
+		lastConn.Store(&state)
 		return nil
 	}
-	return createToken(cmd, f, t, func(secret string) (string, error) { return JoinTokenFor(answered.Load(), secret, cmd.ErrOrStderr()) })
+	return createToken(cmd, f, t, func(secret string) (string, error) { return JoinTokenFor(lastConn.Load(), secret, cmd.ErrOrStderr()) })
 }
 
 // JoinTokenFor returns a join token that pins the trust anchor of a connection. It writes a note if
@@ -295,8 +295,8 @@ func JoinTokenFor(state *tls.ConnectionState, secret string, notes io.Writer) (s
 }
 
 // getTokens fetches a token document and prints it like changeCluster.
-func getTokens(cmd *cobra.Command, f *connect.Flags, path string, answer any, text func(out io.Writer) error) error {
-	return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodGet, Path: path}, answer, text)
+func getTokens(cmd *cobra.Command, f *connect.Flags, path string, response any, text func(out io.Writer) error) error {
+	return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodGet, Path: path}, response, text)
 }
 
 func newTokenList() *cobra.Command {
@@ -348,13 +348,13 @@ func writeTokens(out io.Writer, tokens ...tokenJSON) error {
 		if t.Certificate != "" {
 			t.Name += " (certificate " + t.Certificate + ")"
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", t.ID, t.Name, t.allows(), inWords(t.Age), inWords(ends))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", t.ID, t.Name, t.allows(), displayDuration(t.Age), displayDuration(ends))
 	}
 	return table.Flush()
 }
 
-// inWords rounds a duration for display.
-func inWords(text string) string {
+// displayDuration rounds a duration for display.
+func displayDuration(text string) string {
 	d, err := time.ParseDuration(text)
 	switch {
 	case err != nil:
@@ -401,13 +401,13 @@ func (t *tokenJSON) allows() string {
 		case r.Enqueue != nil:
 			prefix, what = *r.Enqueue, "new jobs of "
 		}
-		parts = append(parts, r.Right+" "+what+shownPrefix(prefix))
+		parts = append(parts, r.Right+" "+what+displayPrefix(prefix))
 	}
 	return strings.Join(parts, ", ")
 }
 
-// shownPrefix quotes a prefix that would be invisible or ambiguous in a table.
-func shownPrefix(prefix string) string {
+// displayPrefix quotes a prefix that would be invisible or ambiguous in a table.
+func displayPrefix(prefix string) string {
 	if prefix == "" || !utf8.ValidString(prefix) || strings.ContainsFunc(prefix, func(r rune) bool { return r <= ' ' || r == ',' || r == 0x7f }) {
 		return fmt.Sprintf("%q", prefix)
 	}
@@ -458,11 +458,11 @@ The exit status is 1 if the token does not exist.`,
 func isLastAdmin(f *connect.Flags, id string) bool {
 	brief := *f
 	brief.Timeout = min(f.Timeout, connect.ResponseTimeout)
-	answer, err := brief.Send(client.JSONRequest{Method: http.MethodGet, Path: "/v1/tokens"})
+	response, err := brief.Send(client.JSONRequest{Method: http.MethodGet, Path: "/v1/tokens"})
 	var list struct {
 		Tokens []tokenJSON `json:"tokens"`
 	}
-	if err != nil || json.Unmarshal(answer, &list) != nil {
+	if err != nil || json.Unmarshal(response, &list) != nil {
 		return false
 	}
 	admins := slices.DeleteFunc(list.Tokens, func(t tokenJSON) bool { return !t.Admin })

@@ -186,7 +186,7 @@ func TestArchiverSurvivesOutages(t *testing.T) {
 }
 
 // A snapshot that fails to download, spool or upload is retried, and the log is copied meanwhile.
-func TestSnapshotsThatFail(t *testing.T) {
+func TestFailedSnapshotsAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWork(t)
 		w.c.failSnapshots(&client.Error{Code: "overloaded", Retryable: true})
@@ -215,7 +215,7 @@ func TestSnapshotsThatFail(t *testing.T) {
 }
 
 // An emptied target is detected and refilled.
-func TestAnEmptiedTarget(t *testing.T) {
+func TestAnEmptiedTargetIsRefilled(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		w.write(20)
 		w.to.mu.Lock()
@@ -232,7 +232,7 @@ func TestAnEmptiedTarget(t *testing.T) {
 
 // The next verification reports a corrupt object in the log, the metrics and the archive.
 func TestCorruptionIsDetected(t *testing.T) {
-	for what, damage := range map[string]func(w *work, name string){
+	for what, corruption := range map[string]func(w *work, name string){
 		"a changed byte": func(w *work, name string) {
 			w.to.change(name, func(b []byte) []byte { b[len(b)/2] ^= 1; return b })
 		},
@@ -244,12 +244,12 @@ func TestCorruptionIsDetected(t *testing.T) {
 			run(t, func(t *testing.T, w *work) {
 				w.write(20)
 				time.Sleep(time.Minute)
-				damaged := w.to.of(dir)[0]
-				damage(w, damaged)
+				corrupted := w.to.of(dir)[0]
+				corruption(w, corrupted)
 				time.Sleep(6 * time.Hour)
 				require.EqualValues(t, 1, w.report().FailedChecks, "%s: %s", what, w.log.String())
 				require.Contains(t, w.log.String(), "THE BACKUP IS NOT GOOD")
-				require.Contains(t, w.log.String(), damaged)
+				require.Contains(t, w.log.String(), corrupted)
 				require.Len(t, w.to.of(".failed"), 1)
 				require.Contains(t, string(w.to.objects[w.to.of(".failed")[0]]), "corrupt")
 				w.requireLast() // from the new snapshot
@@ -377,7 +377,7 @@ func TestOldBackupsExpire(t *testing.T) {
 }
 
 // Restore times follow the leader's clock, even if it is ahead of the archiver's.
-func TestClocksThatDiffer(t *testing.T) {
+func TestRequestedTimesFollowTheLeadersClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWork(t)
 		w.c.ahead = 5 * time.Minute
@@ -396,7 +396,7 @@ func TestClocksThatDiffer(t *testing.T) {
 }
 
 // Objects written by a newer version are not reported as corrupt.
-func TestANewerVersion(t *testing.T) {
+func TestNewerFormatsAreNotReportedAsCorrupt(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		w.write(20)
 		w.remove(w.to.of(".verified")...) // its checksum would reveal the edit

@@ -33,6 +33,6 @@
 //
 // # Tests
 //
-// TestAnyMomentComesBack compares restores with snapshots of a real cluster under mixed load. The other tests run in
+// TestAnyPointInTimeIsReproduced compares restores with snapshots of a real cluster under mixed load. The other tests run in
 // virtual time against a fake cluster and target that inject faults.
 package backup

@@ -27,7 +27,7 @@ func (w *work) twoSnapshots() {
 }
 
 // After a loss, Covered falls back to what can be restored and stays there until a snapshot succeeds.
-func TestCoveredIsRestorable(t *testing.T) {
+func TestCoveredTimeIsAlwaysRestorable(t *testing.T) {
 	for name, lose := range map[string]func(*work){
 		"missing segment":      func(w *work) { w.remove(w.to.of("/log/")[4]) },
 		"missing last segment": func(w *work) { w.remove(w.to.of("/log/")[5]) },

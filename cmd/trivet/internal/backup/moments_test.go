@@ -64,7 +64,7 @@ func scribble(ctx context.Context, c *client.Client, seed uint64) {
 }
 
 // Restores match GET /v1/snapshot byte for byte, under load and across a leader change, a restart and a restore.
-func TestAnyMomentComesBack(t *testing.T) {
+func TestAnyPointInTimeIsReproduced(t *testing.T) {
 	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := trivettest.Start(t, trivettest.InMemory(), trivettest.History(500))
@@ -126,7 +126,7 @@ func TestAnyMomentComesBack(t *testing.T) {
 }
 
 // Every revision can be restored, including those inside a log entry.
-func TestEachRevisionComesBack(t *testing.T) {
+func TestEveryRevisionIsReproduced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWork(t)
 		w.start()

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestWhyAnEtcdCannotBeReached(t *testing.T) {
+func TestEtcdConnectionErrorsAreExplained(t *testing.T) {
 	start := func(config *tls.Config) *httptest.Server {
 		s := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 		s.Config.ErrorLog = log.New(io.Discard, "", 0)

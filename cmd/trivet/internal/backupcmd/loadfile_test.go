@@ -24,7 +24,7 @@ import (
 )
 
 // The long key is refused while the other write is still in flight.
-func TestALoadThatFailsLetsItsWritesEnd(t *testing.T) {
+func TestAFailedLoadCompletesItsWritesInFlight(t *testing.T) {
 	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, l *fileLoad) {
 		in, file := io.Pipe()
 		delayed := cluster.Fail(trivettest.AnyMember, trivettest.Delay(100*time.Millisecond), trivettest.To("POST /v1/batch"))
@@ -41,7 +41,7 @@ func TestALoadThatFailsLetsItsWritesEnd(t *testing.T) {
 }
 
 // Its input stays open and silent, and its only write is in flight.
-func TestAnInterruptedLoadSaysWhatItDoesNotKnow(t *testing.T) {
+func TestAnInterruptedLoadReportsUnknownOutcomes(t *testing.T) {
 	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, l *fileLoad) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		in, file := io.Pipe()
@@ -58,7 +58,7 @@ func TestAnInterruptedLoadSaysWhatItDoesNotKnow(t *testing.T) {
 	})
 }
 
-func TestACheckWithoutAnAnswerHasLoadedNothing(t *testing.T) {
+func TestACheckWithoutAResponseHasLoadedNothing(t *testing.T) {
 	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, l *fileLoad) {
 		cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/batch"), trivettest.Times(1000))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

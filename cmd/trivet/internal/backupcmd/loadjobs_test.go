@@ -180,7 +180,7 @@ func requireSameState(t *testing.T, source, target simSite) {
 	require.Equal(t, want, got)
 }
 
-func TestAnExportedStateComesBackWhole(t *testing.T) {
+func TestAnExportedStateRoundTrips(t *testing.T) {
 	roundTrips(t, func(t *testing.T, _ *rand.Rand, source, target simSite, file []byte) {
 		require.NoError(t, target.load(t.Context(), file, false))
 		requireSameState(t, source, target)

@@ -16,8 +16,8 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
-// unasked is the error message for a restore that has neither --yes nor a terminal to confirm it.
-const unasked = "restore replaces the cluster's entire state: pass --yes to confirm"
+// needsConfirmation is the error message for a restore that has neither --yes nor a terminal to confirm it.
+const needsConfirmation = "restore replaces the cluster's entire state: pass --yes to confirm"
 
 // replaceFlags holds the flags of the commands that replace a cluster's state.
 type replaceFlags struct {
@@ -36,7 +36,7 @@ func (f *replaceFlags) add(cmd *cobra.Command) {
 // it into the cluster. If saved has no snapshot, the tokens are those in the file.
 func (f *replaceFlags) replaceState(cmd *cobra.Command, file *os.File, name string, saved savedTokens) error {
 	stderr := cmd.ErrOrStderr()
-	info, err := verifyGiven(file)
+	info, err := verifyUserSnapshot(file)
 	if err != nil {
 		return cli.Failf(cli.ExitUsage, "%s: %w", name, err)
 	}
@@ -54,7 +54,7 @@ func (f *replaceFlags) replaceState(cmd *cobra.Command, file *os.File, name stri
 			plural(int64(keys), "key"), plural(int64(jobs), "job"))
 	}
 	if !f.yes && !cli.CanAsk(cmd) {
-		return cli.Failf(cli.ExitUsage, "%s", unasked)
+		return cli.Failf(cli.ExitUsage, "%s", needsConfirmation)
 	}
 	c, ctx, end, err := f.Open(cmd, true)
 	if err != nil {
@@ -117,11 +117,11 @@ func (f *replaceFlags) announce(ctx context.Context, w io.Writer, c *client.Clie
 // confirm asks a question. An interrupt, which cancels ctx, counts as no.
 func confirm(ctx context.Context, cmd *cobra.Command, question string) error {
 	const no = "not restored"
-	answered := make(chan error, 1)
+	confirmed := make(chan error, 1)
 	// Not joined: a read from the terminal cannot be canceled, and the process is about to exit.
-	go func() { answered <- cli.Ask(cmd, question, unasked, no) }()
+	go func() { confirmed <- cli.Ask(cmd, question, needsConfirmation, no) }()
 	select {
-	case err := <-answered:
+	case err := <-confirmed:
 		return err
 	case <-ctx.Done():
 		return cli.Failf(cli.ExitNo, no)

@@ -108,7 +108,7 @@ func TestARestoreWithoutAResponseSaysWhatToDo(t *testing.T) {
 	require.Contains(t, stderr, "the restore may have been applied: wait until trivet status")
 }
 
-func TestTokensComeBackOnlyOnRequest(t *testing.T) {
+func TestTokensAreRestoredOnlyOnRequest(t *testing.T) {
 	lost := newSite(t)
 	secret, _, err := lost.TokenCreate(t.Context(), client.NewToken{Name: "shop", Metrics: true, Rules: []client.TokenRule{
 		{Of: client.RuleOfKeys, Prefix: "", Right: client.RightRead},

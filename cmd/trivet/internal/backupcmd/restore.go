@@ -268,7 +268,7 @@ func (f *restoreFlags) notice(w io.Writer, m backup.Moment, r backup.Restored) {
 // intoCluster replaces the cluster's state with the restored one. check runs once that is written.
 func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) error, check func() (savedTokens, error)) error {
 	if !f.yes && !cli.CanAsk(cmd) { // fail before the restore, which may take minutes
-		return cli.Failf(cli.ExitUsage, "%s, or -o FILE for a file", unasked)
+		return cli.Failf(cli.ExitUsage, "%s, or -o FILE for a file", needsConfirmation)
 	}
 	file, err := os.CreateTemp(f.spool, "trivet-restore-*.part")
 	if err != nil {

@@ -50,7 +50,7 @@ func latestTokens(ctx context.Context, series backup.Series, progress func(entri
 		out.CloseWithError(err)
 		restored <- result{r, err}
 	}()
-	info, err := verifyGiven(in)
+	info, err := verifyUserSnapshot(in)
 	in.Close()
 	r := <-restored
 	return savedTokens{info, r.At}, cmp.Or(r.err, err)

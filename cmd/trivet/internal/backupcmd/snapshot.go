@@ -178,7 +178,7 @@ a cluster.`,
 			return cli.WithStatus(cli.ExitUsage, err)
 		}
 		defer file.Close()
-		info, err := verifyGiven(file)
+		info, err := verifyUserSnapshot(file)
 		if err != nil {
 			return cli.Failf(cli.ExitNo, "%s: %w", args[0], err)
 		}
@@ -230,8 +230,8 @@ state hash        %s
 // ageHeader is the prefix of age's binary format (https://age-encryption.org/v1).
 const ageHeader = "age-encryption.org/"
 
-// verifyGiven verifies a user-supplied snapshot, with a specific error if it is still encrypted.
-func verifyGiven(file io.Reader) (*store.SnapshotInfo, error) {
+// verifyUserSnapshot verifies a user-supplied snapshot, with a specific error if it is still encrypted.
+func verifyUserSnapshot(file io.Reader) (*store.SnapshotInfo, error) {
 	r := bufio.NewReaderSize(file, 1<<20)
 	if first, _ := r.Peek(len(ageHeader)); string(first) == ageHeader {
 		return nil, errors.New("the file is encrypted: decrypt it with age -d, or use trivet restore --from DIR --age-identity FILE")

@@ -220,8 +220,8 @@ func (b *bench) values() benchValues {
 }
 
 // next returns a new value, reusing buf if it is large enough.
-func (v benchValues) next(room []byte) []byte {
-	value := slices.Grow(room[:0], v.size)[:v.size]
+func (v benchValues) next(buf []byte) []byte {
+	value := slices.Grow(buf[:0], v.size)[:v.size]
 	_, _ = v.source.Read(value) // never fails
 	return value
 }

@@ -32,7 +32,7 @@ type plainLoad struct {
 }
 
 func newPlainLoad(ctx context.Context, f *benchFlags, c *client.Client, cmd *cobra.Command) (*plainLoad, error) {
-	told, err := c.Cluster(ctx)
+	cluster, err := c.Cluster(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -46,10 +46,10 @@ func newPlainLoad(ctx context.Context, f *benchFlags, c *client.Client, cmd *cob
 	}
 	var members []string
 	if f.endpointsOnly { // each endpoint forwards writes
-		told.Members = nil
+		cluster.Members = nil
 		members, l.leader = f.Endpoints, f.Endpoints[0]
 	}
-	for _, m := range told.Members {
+	for _, m := range cluster.Members {
 		if m.API == "" {
 			continue
 		}

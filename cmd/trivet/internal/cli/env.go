@@ -26,21 +26,21 @@ var connectionFlags = []string{"endpoints", "certs", "ca", "token", "token-file"
 // from the environment, because the variable may have been meant for another command.
 var writingCommands = []string{"put", "add", "touch", "patch", "enqueue", "nack", "delete", "txn", "create", "save", "restore", "load"}
 
-// typedOnly is the annotation of flags that have no environment variable.
-const typedOnly = "trivet_typed_only"
+// noEnvAnnotation is the annotation of flags that have no environment variable.
+const noEnvAnnotation = "trivet_typed_only"
 
-// fromEnv is the annotation of flags that were set from the environment.
-const fromEnv = "trivet_from_env"
+// fromEnvAnnotation is the annotation of flags that were set from the environment.
+const fromEnvAnnotation = "trivet_from_env"
 
 // OnCommandLine reports whether a flag was set on the command line rather than in the environment.
 func OnCommandLine(cmd *cobra.Command, flag string) bool {
 	f := cmd.Flags().Lookup(flag)
-	return f != nil && f.Changed && f.Annotations[fromEnv] == nil
+	return f != nil && f.Changed && f.Annotations[fromEnvAnnotation] == nil
 }
 
 // NotFromEnv prevents a flag from being set by an environment variable.
 func NotFromEnv(cmd *cobra.Command, flag string) {
-	_ = cmd.Flags().SetAnnotation(flag, typedOnly, []string{}) // fails only if there is no such flag
+	_ = cmd.Flags().SetAnnotation(flag, noEnvAnnotation, []string{}) // fails only if there is no such flag
 }
 
 // ApplyEnv sets the flags that are not on the command line from their environment variables. An
@@ -66,7 +66,7 @@ func ApplyEnv(cmd *cobra.Command) (err error) {
 		if f.Annotations == nil {
 			f.Annotations = map[string][]string{}
 		}
-		f.Annotations[fromEnv] = []string{}
+		f.Annotations[fromEnvAnnotation] = []string{}
 		// Treat the flag as set, so that the variable satisfies a required flag.
 		f.Changed = true
 		if slices.Contains(writingCommands, cmd.Name()) && !slices.Contains(connectionFlags, f.Name) {
@@ -151,5 +151,5 @@ func isTypo(a, b string) bool {
 
 // HasEnv reports whether an environment variable can set the flag.
 func HasEnv(f *pflag.Flag) bool {
-	return f.Name != "help" && f.Name != "version" && f.Annotations[typedOnly] == nil
+	return f.Name != "help" && f.Name != "version" && f.Annotations[noEnvAnnotation] == nil
 }

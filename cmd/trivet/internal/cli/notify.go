@@ -33,8 +33,8 @@ func StatusLine(text string) string {
 	return "STATUS=" + strings.Join(strings.Fields(text), " ") // a newline would start another assignment
 }
 
-// statusEvery is the interval at which readiness is checked for changes.
-const statusEvery = time.Second
+// statusInterval is the interval at which readiness is checked for changes.
+const statusInterval = time.Second
 
 // NotifyReady reports startup to systemd, then reports readiness changes until ctx is done. A member
 // counts as started once it listens, because its peers may be started after it.
@@ -45,7 +45,7 @@ func NotifyReady(ctx context.Context, node *raftnode.Node) {
 	last := readiness(node)
 	Notify("READY=1", last)
 	go func() {
-		look := time.NewTicker(statusEvery)
+		look := time.NewTicker(statusInterval)
 		defer look.Stop()
 		for {
 			select {

@@ -80,13 +80,13 @@ func typedBool(text string) (string, error) {
 
 var leadingZeros = regexp.MustCompile(`^([-+]?)0[0_]*([0-9])`)
 
-// notOctal strips leading zeros, so that 050 is not parsed as octal.
-func notOctal(text string) string {
+// trimLeadingZeros strips leading zeros, so that 050 is not parsed as octal.
+func trimLeadingZeros(text string) string {
 	return leadingZeros.ReplaceAllString(strings.TrimSpace(text), "$1$2")
 }
 
 func typedInt(text string) (string, error) {
-	text = notOctal(text)
+	text = trimLeadingZeros(text)
 	if _, err := strconv.ParseInt(text, 0, 64); err != nil {
 		return "", errors.New("must be an integer of up to 18 digits")
 	}
@@ -94,7 +94,7 @@ func typedInt(text string) (string, error) {
 }
 
 func typedUint(text string) (string, error) {
-	text = notOctal(text)
+	text = trimLeadingZeros(text)
 	if _, err := strconv.ParseUint(text, 0, 64); err != nil {
 		return "", errors.New("must be an unsigned integer of up to 19 digits")
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// patient lists the commands that are long-running or report their own progress.
-var patient = []string{
+// longRunningCommands lists the commands that are long-running or report their own progress.
+var longRunningCommands = []string{
 	"dev", "serve", "watch", "lock", "run", "haproxy", "keepalive", "bench", "load", "export", "list", "save", "restore", "backup", "ready", "drain", "status", "doctor",
 	"receive", "dead", "retry", "query",
 }
@@ -19,7 +19,7 @@ var patient = []string{
 func ReportWaiting(cmd *cobra.Command) (end func()) {
 	tty, timeout := TerminalOf(cmd.ErrOrStderr()), cmd.Flags().Lookup("timeout")
 	typed := TerminalOf(cmd.InOrStdin()) != nil && slices.Contains([]string{"put", "patch", "enqueue", "txn"}, cmd.Name()) // the command may be waiting for the user's input
-	if tty == nil || timeout == nil || typed || slices.Contains(patient, cmd.Name()) || cmd.CommandPath() == "trivet index create" {
+	if tty == nil || timeout == nil || typed || slices.Contains(longRunningCommands, cmd.Name()) || cmd.CommandPath() == "trivet index create" {
 		return func() {}
 	}
 	if cmd.Flags().Changed("non-atomic") {

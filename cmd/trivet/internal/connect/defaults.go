@@ -16,26 +16,26 @@ import (
 // ErrNoLocalCluster means that no endpoints were configured and the defaults refuse connections.
 var ErrNoLocalCluster = errors.New("no member is listening at the default endpoints: set --endpoints or --certs (TRIVET_CERTS), or start a local cluster with trivet dev")
 
-// namesNoNodes reports whether a client command falls back to DefaultEndpoints.
-func namesNoNodes(cmd *cobra.Command) bool {
+// usesDefaultEndpoints reports whether a client command falls back to DefaultEndpoints.
+func usesDefaultEndpoints(cmd *cobra.Command) bool {
 	flags := cmd.Flags()
-	endpoints, folder := flags.Lookup("endpoints"), flags.Lookup("certs")
-	if endpoints == nil || endpoints.Changed || folder == nil {
+	endpoints, certsFlag := flags.Lookup("endpoints"), flags.Lookup("certs")
+	if endpoints == nil || endpoints.Changed || certsFlag == nil {
 		return false
 	}
-	by := Credentials{Certs: folder.Value.String()}
+	by := Credentials{Certs: certsFlag.Value.String()}
 	return len(by.Endpoints()) == 0
 }
 
-// nobodyListens returns advice if all configured endpoints refuse connections, and "" otherwise.
-func nobodyListens(cmd *cobra.Command) string {
+// explainRefusedEndpoints returns advice if all configured endpoints refuse connections, and "" otherwise.
+func explainRefusedEndpoints(cmd *cobra.Command) string {
 	flags := cmd.Flags()
 	named, err := flags.GetStringSlice("endpoints")
 	if err != nil {
 		return "" // not a client command
 	}
-	if folder := flags.Lookup("certs"); !flags.Changed("endpoints") && folder != nil {
-		by := Credentials{Certs: folder.Value.String()}
+	if certsFlag := flags.Lookup("certs"); !flags.Changed("endpoints") && certsFlag != nil {
+		by := Credentials{Certs: certsFlag.Value.String()}
 		named = by.Endpoints()
 	}
 	urls, err := ParseEndpoints("--endpoints", named)
@@ -45,8 +45,8 @@ func nobodyListens(cmd *cobra.Command) string {
 	return "no member is listening at " + strings.Join(urls, ", ") + ": start the cluster or check --endpoints"
 }
 
-// refusalTime is the total dial timeout of allRefuse. A live host refuses a connection within one round trip.
-const refusalTime = 200 * time.Millisecond
+// refusalTimeout is the total dial timeout of allRefuse. A live host refuses a connection within one round trip.
+const refusalTimeout = 200 * time.Millisecond
 
 // allRefuse reports whether every endpoint refuses TCP connections.
 func allRefuse(endpoints []string) bool {
@@ -55,7 +55,7 @@ func allRefuse(endpoints []string) bool {
 		if err != nil {
 			return false
 		}
-		c, err := net.DialTimeout("tcp", u.Host, refusalTime/time.Duration(len(endpoints)))
+		c, err := net.DialTimeout("tcp", u.Host, refusalTimeout/time.Duration(len(endpoints)))
 		if err == nil {
 			c.Close()
 		}

@@ -79,7 +79,7 @@ func (f *Flags) Check() error {
 		f.Endpoints = named
 	}
 	// Credentials imply a secured cluster, so do not wait for trivet dev to start.
-	if (f.Token != "" || f.TLS != nil) && namesNoNodes(f.Cmd) && allRefuse(f.Endpoints) {
+	if (f.Token != "" || f.TLS != nil) && usesDefaultEndpoints(f.Cmd) && allRefuse(f.Endpoints) {
 		return &cli.ExitError{Status: cli.ExitUnserved, Err: ErrNoLocalCluster}
 	}
 	if f.TLS != nil {
@@ -197,7 +197,7 @@ var ErrNoLeader = errors.New("no_leader: the cluster has no leader; a quorum of 
 
 // Leaderless reports whether at least one member responds and none has a leader.
 func (f *Flags) Leaderless(ctx context.Context) bool {
-	answered := false
+	responded := false
 	for _, endpoint := range f.Endpoints {
 		ask, cancel := context.WithTimeout(ctx, ResponseTimeout)
 		var node NodeStatus
@@ -206,9 +206,9 @@ func (f *Flags) Leaderless(ctx context.Context) bool {
 		if err == nil && node.Leader != "" {
 			return false
 		}
-		answered = answered || err == nil
+		responded = responded || err == nil
 	}
-	return answered
+	return responded
 }
 
 // WithNewIdentity returns a random idempotency key, which makes a single write safe to retry.

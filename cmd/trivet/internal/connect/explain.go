@@ -27,13 +27,13 @@ func Explain(cmd *cobra.Command, err error) (status int, line string) {
 	}
 	var call *client.Error
 	if e.Status == cli.ExitUnserved && !errors.Is(err, ErrNoLocalCluster) {
-		if namesNoNodes(cmd) {
+		if usesDefaultEndpoints(cmd) {
 			if allRefuse(DefaultEndpoints) {
 				line = "unavailable: " + ErrNoLocalCluster.Error()
 			}
-		} else if errors.As(err, &call) && unanswered(call) {
+		} else if errors.As(err, &call) && gotNoResponse(call) {
 			if what, _, ok := strings.Cut(line, call.Code+": "); ok {
-				if why := nobodyListens(cmd); why != "" {
+				if why := explainRefusedEndpoints(cmd); why != "" {
 					line = what + "unavailable: " + why
 				}
 			}
@@ -60,8 +60,8 @@ func joinSuggestions(line string) string {
 	return what + "; did you mean " + strings.ReplaceAll(names, "; ", " or ") + "?"
 }
 
-// unanswered reports whether a call failed because no member responded.
-func unanswered(e *client.Error) bool {
+// gotNoResponse reports whether a call failed because no member responded.
+func gotNoResponse(e *client.Error) bool {
 	return e.Status == 0 && (errors.Is(e, client.ErrUnavailable) || errors.Is(e, context.DeadlineExceeded) || errors.Is(e, ErrNoFrame))
 }
 

@@ -52,24 +52,24 @@ func NewRawClient(by Credentials) *RawClient {
 	}}
 }
 
-// maxAnswer limits the size of a response body. It exceeds the largest transaction result.
-const maxAnswer = 128 << 20
+// maxResponseBytes limits the size of a response body. It exceeds the largest transaction result.
+const maxResponseBytes = 128 << 20
 
 // ErrNoResponse means that a request timed out.
 var ErrNoResponse = errors.New("no response")
 
 // Do sends a request and returns the response body. Permanent connection errors are of type *Unusable.
-func (c *RawClient) Do(ctx context.Context, method, target string, body []byte) (status int, answer []byte, err error) {
+func (c *RawClient) Do(ctx context.Context, method, target string, body []byte) (status int, response []byte, err error) {
 	resp, err := c.open(ctx, method, target, body)
 	if err != nil {
 		return 0, nil, err
 	}
 	defer resp.Body.Close()
-	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
-	if err == nil && len(answer) > maxAnswer {
-		err = fmt.Errorf("response exceeds %v", units.Size(maxAnswer))
+	response, err = io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
+	if err == nil && len(response) > maxResponseBytes {
+		err = fmt.Errorf("response exceeds %v", units.Size(maxResponseBytes))
 	}
-	return resp.StatusCode, answer, err
+	return resp.StatusCode, response, err
 }
 
 // open sends a request. The caller must close the response body.
@@ -131,16 +131,16 @@ type NodeStatus struct {
 	Failed string `json:"failed"` // replaces Status.Failed, which is omitted when empty
 }
 
-// nodeAnswer combines a member's responses to /v1/status and /readyz.
-type nodeAnswer struct {
+// statusAndReadiness combines a member's responses to /v1/status and /readyz.
+type statusAndReadiness struct {
 	NodeStatus
 	adminjson.Readiness
 }
 
 // Ask returns a member's status and readiness. Reasons may be set despite an error, because a
 // member without a leader cannot verify a token that it does not know.
-func (c *RawClient) Ask(ctx context.Context, endpoint string) (nodeAnswer, error) {
-	var a nodeAnswer
+func (c *RawClient) Ask(ctx context.Context, endpoint string) (statusAndReadiness, error) {
+	var a statusAndReadiness
 	err := c.GetJSON(ctx, endpoint+"/readyz", &a.Readiness, http.StatusOK, http.StatusServiceUnavailable)
 	if err == nil {
 		err = c.GetJSON(ctx, endpoint+"/v1/status", &a.NodeStatus, http.StatusOK)
@@ -163,20 +163,20 @@ func (c *RawClient) Certificate(ctx context.Context, endpoint string) *x509.Cert
 
 // GetJSON fetches and decodes a document. Any status other than those listed is an error.
 func (c *RawClient) GetJSON(ctx context.Context, target string, into any, statuses ...int) error {
-	status, answer, err := c.Do(ctx, http.MethodGet, target, nil)
+	status, response, err := c.Do(ctx, http.MethodGet, target, nil)
 	if err != nil {
 		return err
 	}
 	for _, s := range statuses {
 		if s == status {
-			if err := json.Unmarshal(answer, into); err != nil {
+			if err := json.Unmarshal(response, into); err != nil {
 				return fmt.Errorf("not a Trivet response: %w", err)
 			}
 			return nil
 		}
 	}
 	var p Problem
-	if json.Unmarshal(answer, &p) == nil && p.Code != "" {
+	if json.Unmarshal(response, &p) == nil && p.Code != "" {
 		return &p
 	}
 	if status == http.StatusNotFound {
@@ -204,7 +204,7 @@ func (c *RawClient) SendOnce(ctx context.Context, endpoint string, r client.JSON
 	for name, values := range r.Query {
 		q[name] = values
 	}
-	status, answer, err := c.Do(ctx, r.Method, strings.TrimRight(endpoint, "/")+r.Path+"?"+q.Encode(), r.Body)
+	status, response, err := c.Do(ctx, r.Method, strings.TrimRight(endpoint, "/")+r.Path+"?"+q.Encode(), r.Body)
 	if err != nil {
 		e := &client.Error{Code: "unavailable", Detail: err.Error(), Node: endpoint, Outcome: client.Unknown, Retryable: true}
 		// Connections are never reused, so a dial error proves that the request was not sent.
@@ -217,10 +217,10 @@ func (c *RawClient) SendOnce(ctx context.Context, endpoint string, r client.JSON
 		return nil, e
 	}
 	if status == http.StatusOK || status == http.StatusCreated {
-		return answer, nil
+		return response, nil
 	}
 	var p Problem
-	if json.Unmarshal(answer, &p) != nil || p.Code == "" {
+	if json.Unmarshal(response, &p) != nil || p.Code == "" {
 		return nil, &client.Error{Code: "bad_response", Status: status, Node: endpoint,
 			Detail: fmt.Sprintf("not a Trivet response: status %d", status), Outcome: client.Unknown}
 	}

@@ -61,20 +61,20 @@ func Exposure(path string) string {
 	if err != nil || !info.Mode().IsRegular() || info.Mode()&0o004 == 0 || runtime.GOOS == "windows" { // Windows has no Unix permission bits
 		return ""
 	}
-	if inClosedFolder(path) {
+	if inPrivateDirectory(path) {
 		return ""
 	}
 	return fmt.Sprintf("%s is world-readable (%v): run chmod 600 %s; if the token may have leaked, replace and revoke it", path, info.Mode(), path)
 }
 
-// inClosedFolder reports whether an ancestor directory denies other users access to the file.
-func inClosedFolder(path string) bool {
+// inPrivateDirectory reports whether an ancestor directory denies other users access to the file.
+func inPrivateDirectory(path string) bool {
 	path, err := filepath.Abs(path)
 	if err == nil {
 		path, err = filepath.EvalSymlinks(path)
 	}
 	for ; err == nil && path != filepath.Dir(path); path = filepath.Dir(path) {
-		if folder, err := os.Stat(filepath.Dir(path)); err == nil && folder.Mode()&0o001 == 0 {
+		if dir, err := os.Stat(filepath.Dir(path)); err == nil && dir.Mode()&0o001 == 0 {
 			return true
 		}
 	}

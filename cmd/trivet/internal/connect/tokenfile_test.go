@@ -14,25 +14,25 @@ import (
 	"trivet/internal/access"
 )
 
-func TestATokenThatOthersCanRead(t *testing.T) {
+func TestAWorldReadableTokenFileCausesAWarning(t *testing.T) {
 	t.Setenv("GOTMPDIR", "/tmp") // so that other users can traverse TempDir's parents
 	secret, _ := access.Secret([32]byte{1})
 	for _, c := range []struct {
-		folder, file fs.FileMode
-		warnings     int
+		dirMode, file fs.FileMode
+		warnings      int
 	}{{0o755, 0o644, 1}, {0o711, 0o444, 1}, {0o755, 0o640, 0}, {0o755, 0o600, 0}, {0o700, 0o644, 0}} {
 		dir := t.TempDir()
 		path := filepath.Join(dir, "token")
 		require.NoError(t, os.WriteFile(path, []byte(secret), 0o600))
 		require.NoError(t, os.Chmod(path, c.file))
 		require.NoError(t, os.Chmod(dir, 0o755))
-		require.NoError(t, os.Chmod(filepath.Dir(dir), c.folder)) // the test's own
+		require.NoError(t, os.Chmod(filepath.Dir(dir), c.dirMode)) // the test's own
 		for _, given := range []Credentials{{Certs: dir}, {tokenFile: path}} {
 			var said strings.Builder
 			require.NoError(t, given.load(&said))
 			require.NoError(t, given.load(&said))
 			require.Equal(t, secret, given.Token)
-			require.Equal(t, c.warnings, strings.Count(said.String(), "run chmod 600 "+path), "%v in %v", c.file, c.folder)
+			require.Equal(t, c.warnings, strings.Count(said.String(), "run chmod 600 "+path), "%v in %v", c.file, c.dirMode)
 		}
 	}
 }

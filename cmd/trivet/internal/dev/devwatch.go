@@ -11,41 +11,41 @@ import (
 )
 
 const (
-	// devPollTime is the pause between two requests for a member's status.
-	devPollTime = 200 * time.Millisecond
+	// devPollInterval is the pause between two requests for a member's status.
+	devPollInterval = 200 * time.Millisecond
 	// devReportAfter is how long a member must be unresponsive, or the cluster leaderless, before that is
 	// printed.
 	devReportAfter = 2 * time.Second
 	// devBackoff is the pause before --restart restarts a member that has died. If the member keeps
-	// dying, the pause doubles each time, up to devBackoffMost.
-	devBackoff     = 500 * time.Millisecond
-	devBackoffMost = 30 * time.Second
+	// dying, the pause doubles each time, up to devMaxBackoff.
+	devBackoff    = 500 * time.Millisecond
+	devMaxBackoff = 30 * time.Second
 )
 
 // observation is the last response of a member.
 type observation struct {
 	node *devNode
-	// answered is when the last successful request was sent.
-	answered time.Time
-	status   connect.NodeStatus
-	ready    bool
-	reason   string // why the member is not ready
+	// respondedAt is when the last successful request was sent.
+	respondedAt time.Time
+	status      connect.NodeStatus
+	ready       bool
+	reason      string // why the member is not ready
 }
 
 // observe polls a member's status until ctx is done.
 func observe(ctx context.Context, n *devNode, seen chan<- observation) {
 	nodes := connect.NewRawClient(connect.Credentials{})
 	o := observation{node: n, reason: "no response yet"}
-	tick := time.NewTicker(devPollTime)
+	tick := time.NewTicker(devPollInterval)
 	defer tick.Stop()
 	for {
 		asked := time.Now()
 		asking, done := context.WithTimeout(ctx, devReportAfter/2)
-		answer, err := nodes.Ask(asking, n.url)
+		response, err := nodes.Ask(asking, n.url)
 		done()
 		if err == nil {
-			o.answered, o.status = asked, answer.NodeStatus
-			o.ready, o.reason = answer.Ready, strings.Join(answer.Reasons, "; ")
+			o.respondedAt, o.status = asked, response.NodeStatus
+			o.ready, o.reason = response.Ready, strings.Join(response.Reasons, "; ")
 		} else {
 			o.ready, o.reason = false, err.Error()
 		}
@@ -91,11 +91,11 @@ func (c *devCluster) watch(ctx, watching context.Context) error {
 func (c *devCluster) handleObservation(o observation) error {
 	n := o.node
 	// The response may come from the previous process, so it says nothing about a restarted member.
-	if !o.answered.After(n.died) {
+	if !o.respondedAt.After(n.died) {
 		return nil
 	}
 	n.seen = o
-	switch silent := time.Since(o.answered) > devReportAfter; {
+	switch silent := time.Since(o.respondedAt) > devReportAfter; {
 	case silent && !n.absent:
 		n.absent = true
 		fmt.Fprintf(c.out, "%s  is not responding: %s\n", n.id, o.reason)
@@ -134,7 +134,7 @@ func (c *devCluster) handleExit(watching context.Context, e devExit) error {
 		why += ": " + n.lastOutput()
 	}
 	if c.restart {
-		n.backoff = min(max(2*n.backoff, devBackoff), devBackoffMost)
+		n.backoff = min(max(2*n.backoff, devBackoff), devMaxBackoff)
 		fmt.Fprintf(c.out, "%s  exited (%s); restarting in %v\n", n.id, why, n.backoff)
 		time.AfterFunc(n.backoff, func() {
 			select {

@@ -9,7 +9,7 @@ import (
 )
 
 // trivet dev keeps running while any member does, including one that was started manually.
-func TestDevEndsWithTheLastNode(t *testing.T) {
+func TestDevExitsWithItsLastMember(t *testing.T) {
 	self, err := os.FindProcess(os.Getpid())
 	require.NoError(t, err)
 	gone, own, byHand := &devNode{absent: true}, &devNode{absent: true, process: self}, &devNode{}

@@ -28,7 +28,7 @@ func findings(t *testing.T, files map[string]string, examine func(machine) []Fin
 	return levels
 }
 
-func TestTheMachine(t *testing.T) {
+func TestHostFindings(t *testing.T) {
 	files := map[string]string{
 		"proc/pressure/cpu":                          "some avg10=60.50 avg60=0.00 avg300=0.00 total=1\n",
 		"proc/pressure/io":                           "some avg10=1.00 avg60=0.00 avg300=0.00 total=1\nfull avg10=90.00\n",
@@ -65,7 +65,7 @@ func TestTheMachine(t *testing.T) {
 	require.Empty(t, findings(t, nil, all(1<<30)), "what cannot be read is left out")
 }
 
-func TestTheProcessOfAFolder(t *testing.T) {
+func TestDataDirectoryLockIdentifiesTheProcess(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "LOCK")
 	m := machine{root: "/"}
 	require.Zero(t, m.holder(path))

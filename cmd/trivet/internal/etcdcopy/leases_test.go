@@ -98,7 +98,7 @@ func TestALeaseInItsLastSecondKeepsItsKeys(t *testing.T) {
 	require.Equal(t, contents(t, t.Context(), from), contents(t, t.Context(), to))
 }
 
-func TestALeaseThatWasLostIsNotMadeAgainWithoutItsKeys(t *testing.T) {
+func TestALostLeaseIsNotRegrantedWithoutItsKeys(t *testing.T) {
 	from, to := cluster(t), cluster(t)
 	lost := grant(t, from, "leader")
 	c := &Copier{From: from, To: to}
@@ -195,7 +195,7 @@ func TestAKeylessLeaseThatIsTooLongIsLeftOut(t *testing.T) {
 	require.Equal(t, []clientv3.LeaseStatus{{ID: short}}, all.Leases)
 }
 
-func TestAKeylessLeaseThatEndsAtTheHandOverIsNotMade(t *testing.T) {
+func TestAKeylessLeaseThatExpiresAtTheHandOverIsNotGranted(t *testing.T) {
 	from, to := cluster(t), cluster(t)
 	grant(t, from)
 	from.Lease = told{from.Lease, func(r *clientv3.LeaseTimeToLiveResponse) { r.TTL = -1 }}

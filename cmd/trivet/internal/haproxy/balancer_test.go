@@ -179,8 +179,8 @@ func (b *balancer) begin(path string, header ...string) <-chan string {
 	return result
 }
 
-// answering sends the given number of requests, and counts them by responding instance.
-func (b *balancer) answering(requests int) map[string]int {
+// countResponders sends the given number of requests, and counts them by responding instance.
+func (b *balancer) countResponders(requests int) map[string]int {
 	b.t.Helper()
 	by := map[string]int{}
 	for range requests {
@@ -307,7 +307,7 @@ func (f *following) say(keys ...Key) {
 	f.t.Helper()
 	f.revision++
 	select {
-	case f.changes <- Change{Pool: "p", Revision: f.revision, Anew: f.revision == 1, Keys: keys}:
+	case f.changes <- Change{Pool: "p", Revision: f.revision, Reset: f.revision == 1, Keys: keys}:
 	case <-time.After(timeout):
 		f.t.Fatal("it does not take changes")
 	}
@@ -346,24 +346,24 @@ func (f *following) again() {
 
 // An instance may be stopped once its drain has settled. Its requests must be complete by then, because the
 // service may not shut down gracefully.
-func TestADrainWaitsForTheRequestsUnderWay(t *testing.T) {
+func TestADrainWaitsForRequestsInFlight(t *testing.T) {
 	b := startBalancer(t, nil)
 	one, two := startBackend(t, "one"), startBackend(t, "other")
 	f := b.follow()
 	f.tell(exists, one.key("ready"))
-	answered := make(chan string, 1)
+	responded := make(chan string, 1)
 	go func() {
 		name, _ := b.get("/slow")
-		answered <- name
+		responded <- name
 	}()
 	await(t, one.began)
 	f.tell(two.key("ready"))
 	f.say(one.key("drained"))
-	require.Eventually(t, func() bool { return b.answering(4)["other"] == 4 }, timeout, time.Millisecond)
+	require.Eventually(t, func() bool { return b.countResponders(4)["other"] == 4 }, timeout, time.Millisecond)
 	for range 3 { // the Follower keeps reporting, but the drain does not settle
 		require.Less(t, await(t, f.reports).Settled, f.revision)
 	}
 	one.finish <- struct{}{}
-	require.Equal(t, "one", await(t, answered))
+	require.Equal(t, "one", await(t, responded))
 	f.await()
 }

@@ -127,7 +127,7 @@ func slotsLine(prefix, count string) string {
 // HAProxy evaluates rules once per request, not per retry. To wait for an owner, a request therefore
 // passes through HAProxy twice: the second pass responds with 425 until there is an owner, and the first
 // retries. Only a request that fits HAProxy's buffer can be retried.
-var configuration = template.Must(template.New("").Parse(`# HAProxy ` + oldest + ` or later, with "trivet pool haproxy" beside it, which fills the slots.
+var configuration = template.Must(template.New("").Parse(`# HAProxy ` + oldestVersion + ` or later, with "trivet pool haproxy" beside it, which fills the slots.
 global
     # Keep the user, group, chroot and log that your system's configuration has.
     # For trivet-haproxy.service, add "group haproxy" to the socket.

@@ -40,7 +40,7 @@ func TestConfigurations(t *testing.T) {
 	}
 }
 
-func TestSettingsThatCannotWork(t *testing.T) {
+func TestInvalidSettingsAreRejected(t *testing.T) {
 	for says, change := range map[string]func(*Settings){
 		"not HOST:PORT":          func(s *Settings) { s.Bind = "nowhere" },
 		"host of the address":    func(s *Settings) { s.Bind = "127.0.0.1 #:80" },

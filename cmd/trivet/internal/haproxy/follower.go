@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// probeEvery is how often HAProxy is checked for a reload, and checkEvery for any other change.
-	probeEvery = 100 * time.Millisecond
-	checkEvery = time.Second
-	// pollEvery is the shortest interval at which requests are counted for a drain or handover.
-	pollEvery = 10 * time.Millisecond
+	// probeInterval is how often HAProxy is checked for a reload, and checkInterval for any other change.
+	probeInterval = 100 * time.Millisecond
+	checkInterval = time.Second
+	// minPollInterval is the shortest interval at which requests are counted for a drain or handover.
+	minPollInterval = 10 * time.Millisecond
 )
 
 // Config configures a Follower.
@@ -144,9 +144,9 @@ func (f *Follower) Run(ctx context.Context, changes <-chan Change) {
 		if f.logFailure(&f.failure, err); err != nil {
 			f.checked = time.Time{}
 		}
-		pause := probeEvery
+		pause := probeInterval
 		if err == nil && slices.ContainsFunc(f.followed, func(p *followed) bool { return p.polling }) {
-			pause = min(max(pollEvery, 4*time.Since(began)), checkEvery) // counting costs more in a large pool
+			pause = min(max(minPollInterval, 4*time.Since(began)), checkInterval) // counting costs more in a large pool
 		}
 		timer.Reset(pause)
 	}
@@ -179,13 +179,13 @@ func (f *Follower) take(c Change) {
 
 // round updates HAProxy, saves the files and reports. It returns only failures that affect all pools.
 func (f *Follower) round(ctx context.Context) error {
-	check := time.Since(f.checked) >= checkEvery
+	check := time.Since(f.checked) >= checkInterval
 	if check {
 		f.checked = time.Now()
 	}
 	pending := check
 	for _, p := range f.followed {
-		p.pending = p.pending || check || p.names.hasNews()
+		p.pending = p.pending || check || p.names.hasChanged()
 		pending = pending || p.pending
 	}
 	var updated []*followed

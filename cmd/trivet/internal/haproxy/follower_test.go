@@ -11,7 +11,7 @@ import (
 )
 
 // A new instance receives requests, a draining one only finishes its own, and one that leaves frees its slot.
-func TestInstancesComeAndGo(t *testing.T) {
+func TestInstancesJoinDrainAndLeave(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	x, y := startBackend(t, "x"), startBackend(t, "yy")
@@ -20,26 +20,26 @@ func TestInstancesComeAndGo(t *testing.T) {
 	name, _ := b.get("/")
 	require.Equal(t, "503 Service Unavailable", name)
 	f.tell(x.key("ready"))
-	require.Equal(t, map[string]int{"x": 4}, b.answering(4))
+	require.Equal(t, map[string]int{"x": 4}, b.countResponders(4))
 	f.tell(y.key("ready"))
-	require.Equal(t, map[string]int{"x": 4, "yy": 4}, b.answering(8))
+	require.Equal(t, map[string]int{"x": 4, "yy": 4}, b.countResponders(8))
 
-	answered := make(chan string, 1)
+	responded := make(chan string, 1)
 	f.tell(y.key("draining"))
 	f.tell(x.key("ready"), y.key("ready"))
 	f.tell(y.key("draining"))
 	go func() {
 		name, _ := b.get("/slow")
-		answered <- name
+		responded <- name
 	}()
 	await(t, x.began)
 	f.tell(x.key("draining"), y.key("ready"))
-	require.Equal(t, map[string]int{"yy": 4}, b.answering(4))
+	require.Equal(t, map[string]int{"yy": 4}, b.countResponders(4))
 	f.say(x.key("drained"))
 	f.tell(x.gone())
 	f.again()
 	x.finish <- struct{}{}
-	require.Equal(t, "x", await(t, answered))
+	require.Equal(t, "x", await(t, responded))
 	for b.slot("s1").mode != off {
 		f.again()
 	}
@@ -67,14 +67,14 @@ func TestReloadAndRestart(t *testing.T) {
 	f.tell(exists, x.key("ready"))
 	f.stop() // only the state file can restore the slots
 	b.reload()
-	require.Equal(t, map[string]int{"x": 4}, b.answering(4))
+	require.Equal(t, map[string]int{"x": 4}, b.countResponders(4))
 
 	f = b.follow()
 	f.tell(exists, x.key("ready"), y.key("ready"))
 	b.reload()
 	f.again()
 	f.tell(x.gone())
-	require.Equal(t, map[string]int{"yy": 4}, b.answering(4))
+	require.Equal(t, map[string]int{"yy": 4}, b.countResponders(4))
 
 	program := b.process.Path
 	b.stop()
@@ -82,11 +82,11 @@ func TestReloadAndRestart(t *testing.T) {
 	b.start(program)
 	f.again()
 	f.await()
-	require.Equal(t, map[string]int{"yy": 4}, b.answering(4))
+	require.Equal(t, map[string]int{"yy": 4}, b.countResponders(4))
 }
 
 // A restarted Follower leaves correct slots unchanged.
-func TestBeginningAnewChangesNothing(t *testing.T) {
+func TestARestartedFollowerKeepsCorrectSlots(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	x, y := startBackend(t, "x"), startBackend(t, "yy")
@@ -105,7 +105,7 @@ func TestBeginningAnewChangesNothing(t *testing.T) {
 
 // An external change to a slot is reverted. A weight that the balancing algorithm rejects causes only a
 // warning.
-func TestWhatOthersDoToHAProxy(t *testing.T) {
+func TestExternalSlotChangesAreReverted(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	b.edit("balance roundrobin", "balance static-rr")
@@ -114,7 +114,7 @@ func TestWhatOthersDoToHAProxy(t *testing.T) {
 	heavy := x.key("ready")
 	heavy.Value = bytes.Replace(heavy.Value, []byte(`"weight":1`), []byte(`"weight":5`), 1)
 	f.tell(exists, heavy)
-	require.Equal(t, map[string]int{"x": 2}, b.answering(2))
+	require.Equal(t, map[string]int{"x": 2}, b.countResponders(2))
 	_, replies, err := socket{b.settings.Socket}.run(t.Context(), "set server back/s1 state maint")
 	require.NoError(t, err)
 	require.NoError(t, replies[0].err())
@@ -126,19 +126,19 @@ func TestWhatOthersDoToHAProxy(t *testing.T) {
 }
 
 // The last instances keep receiving traffic, even if the pool is deleted, until another one is ready.
-func TestNobodyElseIsReady(t *testing.T) {
+func TestTheLastInstancesKeepTheirTraffic(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	x, y := startBackend(t, "x"), startBackend(t, "yy")
 	f := b.follow()
 	f.tell(exists, x.key("ready"), y.key("ready"))
 	f.tell(Key{Name: "settings"}, x.gone(), y.gone())
-	require.Equal(t, map[string]int{"x": 2, "yy": 2}, b.answering(4))
+	require.Equal(t, map[string]int{"x": 2, "yy": 2}, b.countResponders(4))
 	f.tell(exists)
-	require.Equal(t, map[string]int{"x": 2, "yy": 2}, b.answering(4))
+	require.Equal(t, map[string]int{"x": 2, "yy": 2}, b.countResponders(4))
 	z := startBackend(t, "zzz")
 	f.tell(z.key("ready"))
-	require.Equal(t, map[string]int{"zzz": 4}, b.answering(4))
+	require.Equal(t, map[string]int{"zzz": 4}, b.countResponders(4))
 }
 
 // Instances without a slot are logged, and get the next one that becomes free.
@@ -153,26 +153,26 @@ func TestTooFewSlots(t *testing.T) {
 		keys = append(keys, all[i].key("ready"))
 	}
 	f.tell(keys...)
-	require.Equal(t, map[string]int{"x": 2, "xx": 2}, b.answering(4))
+	require.Equal(t, map[string]int{"x": 2, "xx": 2}, b.countResponders(4))
 	f.tell(all[0].gone())
-	require.Equal(t, map[string]int{"xx": 2, "xxx": 2}, b.answering(4))
+	require.Equal(t, map[string]int{"xx": 2, "xxx": 2}, b.countResponders(4))
 	f.stop()
 	require.Contains(t, f.log.String(), "without=1 needed=3")
 }
 
 // A request that an instance aborts is retried on another, with the same idempotency key. A request in flight
 // completes if its instance has only left the pool.
-func TestRequestsOfAnInstanceThatIsGone(t *testing.T) {
+func TestRequestsToARemovedInstanceCompleteOrAreRetried(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, func(s *Settings) { s.RetryBroken = true })
 	x, y := startBackend(t, "x"), startBackend(t, "yy")
 	f := b.follow()
 	for _, dies := range []bool{true, false} {
 		f.tell(exists, x.key("ready"), y.key("draining"))
-		answered := make(chan string, 1)
+		responded := make(chan string, 1)
 		go func() {
 			name, said := b.get("/slow", "Idempotency-Key", fmt.Sprint("key-", dies))
-			answered <- name + ": " + said
+			responded <- name + ": " + said
 		}()
 		await(t, x.began)
 		f.tell(x.gone(), y.key("ready"))
@@ -183,7 +183,7 @@ func TestRequestsOfAnInstanceThatIsGone(t *testing.T) {
 			by = y
 		}
 		by.finish <- struct{}{}
-		require.Equal(t, fmt.Sprintf("%s: a body  key-%v", by.name, dies), await(t, answered))
+		require.Equal(t, fmt.Sprintf("%s: a body  key-%v", by.name, dies), await(t, responded))
 	}
 }
 
@@ -239,7 +239,7 @@ func TestOwners(t *testing.T) {
 	expect("x", "p/67=167")
 }
 
-func TestAMapThatIsNotKeptIsNamed(t *testing.T) {
+func TestAnUnmanagedMapCausesAWarning(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, func(s *Settings) { s.Key = "req.hdr(X-Key)" })
 	for dir, warns := range map[string]bool{b.settings.MapDir: false, "": true, t.TempDir(): true} {

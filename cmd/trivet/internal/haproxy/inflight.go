@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// finishWithin is how long a drain waits for an instance's requests, unless the handover time is
+	// drainTimeout is how long a drain waits for an instance's requests, unless the handover time is
 	// longer. It is also how long a removed instance keeps its slot for them.
-	finishWithin = time.Minute
+	drainTimeout = time.Minute
 	showStat     = "show stat -1 4 -1"
 )
 
@@ -138,7 +138,7 @@ func (u *usage) report(ctx context.Context, p *followed) (r Report, err error) {
 	p.examined = p.plan.lingering
 	p.finishing.update(slices.DeleteFunc(drained, func(id string) bool { return !unknown && !busy[p.addresses[id]] }))
 	for _, id := range slices.Sorted(maps.Keys(p.finishing)) {
-		if time.Since(p.finishing[id]) < max(finishWithin, p.pool.handover) {
+		if time.Since(p.finishing[id]) < max(drainTimeout, p.pool.handover) {
 			r.Busy = append(r.Busy, id)
 		}
 	}
@@ -175,7 +175,7 @@ func (u *usage) down(ctx context.Context, p *followed) (map[string]string, error
 // idle reports whether a removed instance's slot can be freed.
 func (p *followed) idle(s server) bool {
 	since, busy := p.lingering[s.address]
-	return slices.Contains(p.examined, s.address) && (!busy || time.Since(since) >= finishWithin)
+	return slices.Contains(p.examined, s.address) && (!busy || time.Since(since) >= drainTimeout)
 }
 
 // since records when each member of a set entered it.

@@ -47,11 +47,11 @@ func TestInstancesStayIfMostVanish(t *testing.T) {
 	f.tell(exists, x.key("ready"), y.key("ready"), z.key("ready"))
 	f.tell(x.gone())
 	f.again()
-	require.Len(t, b.answering(6), 2)
+	require.Len(t, b.countResponders(6), 2)
 	f.tell(y.gone())
-	require.Len(t, b.answering(6), 3)
+	require.Len(t, b.countResponders(6), 3)
 	f.tell(x.key("ready"))
-	require.Equal(t, map[string]int{"x": 3, "zzz": 3}, b.answering(6))
+	require.Equal(t, map[string]int{"x": 3, "zzz": 3}, b.countResponders(6))
 }
 
 func TestOtherBackendsAreIndependent(t *testing.T) {
@@ -61,9 +61,9 @@ func TestOtherBackendsAreIndependent(t *testing.T) {
 	b.settings.Backends = append([]Backend{{Pool: "q", Name: "missing", Prefix: "q"}}, b.settings.Backends...)
 	x := startBackend(t, "x")
 	f := b.follow()
-	f.changes <- Change{Pool: "q", Revision: 1, Anew: true, Keys: []Key{exists}}
+	f.changes <- Change{Pool: "q", Revision: 1, Reset: true, Keys: []Key{exists}}
 	f.tell(exists, x.key("ready"))
-	require.Equal(t, map[string]int{"x": 1}, b.answering(1))
+	require.Equal(t, map[string]int{"x": 1}, b.countResponders(1))
 	f.stop()
 	require.Contains(t, f.log.String(), "no slots in HAProxy for the pool q")
 	state, err := os.ReadFile(b.settings.StateFile)

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// lookUpEvery is the interval at which a host name is resolved again, and lookUpWithin the timeout.
-	lookUpEvery  = 5 * time.Second
-	lookUpWithin = 5 * time.Second
+	// lookUpInterval is the interval at which a host name is resolved again, and lookUpTimeout the timeout.
+	lookUpInterval = 5 * time.Second
+	lookUpTimeout  = 5 * time.Second
 	// lookUpWait is how long lookUp waits for new names before it continues without them.
 	lookUpWait = 100 * time.Millisecond
 	// maxLookUps bounds the concurrent lookups of one pool.
@@ -97,7 +97,7 @@ func (n *names) start(ctx context.Context, hosts map[string]nameKey) (first []ch
 		if entry == nil {
 			entry, first = new(name), append(first, done)
 		}
-		if known[key] = entry; entry.running || time.Since(entry.at) < lookUpEvery {
+		if known[key] = entry; entry.running || time.Since(entry.at) < lookUpInterval {
 			continue
 		}
 		entry.running = true
@@ -122,8 +122,8 @@ func (n *names) start(ctx context.Context, hosts map[string]nameKey) (first []ch
 	return first
 }
 
-// hasNews reports whether lookUp would return other addresses than last time.
-func (n *names) hasNews() bool {
+// hasChanged reports whether lookUp would return other addresses than last time.
+func (n *names) hasChanged() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.changed
@@ -151,7 +151,7 @@ func (n *names) resolve(ctx context.Context, address, previous string) (string, 
 	if a, err := netip.ParseAddrPort("0.0.0.0:" + port); err != nil || a.Port() == 0 {
 		return "", fmt.Errorf("%q is not a port", port)
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookUpWithin)
+	ctx, cancel := context.WithTimeout(ctx, lookUpTimeout)
 	defer cancel()
 	lookUpIP := n.lookUpIP
 	if lookUpIP == nil {

@@ -38,14 +38,14 @@ func TestNames(t *testing.T) {
 		require.NoError(t, expect("10.0.0.2:80"), "a new instance is resolved at once")
 
 		hosts.Store("b.test", "10.0.0.3")
-		time.Sleep(lookUpEvery)
+		time.Sleep(lookUpInterval)
 		_, err := n.lookUp(t.Context(), instances)
 		require.ErrorContains(t, err, "c at slow.test:80")
 		synctest.Wait()
 		require.NoError(t, expect("10.0.0.3:80"))
 
 		hosts.Delete("b.test")
-		time.Sleep(lookUpEvery)
+		time.Sleep(lookUpInterval)
 		require.NoError(t, expect("10.0.0.3:80"))
 		n.running.Wait()
 		require.ErrorContains(t, expect("10.0.0.3:80"), "b at b.test:80", "the last address is kept")

@@ -33,7 +33,7 @@ func TestATokenReachesOnlyItsOwner(t *testing.T) {
 	x.health.Store(http.StatusInternalServerError)
 	f.until(func(r Report) bool { return r.Down["x"] == "health check failed: L7STS 500" })
 	require.Equal(t, "x: a body p/67=7", await(t, b.begin("/", "X-Key", "a")))
-	require.Equal(t, map[string]int{"yy": 2}, b.answering(2))
+	require.Equal(t, map[string]int{"yy": 2}, b.countResponders(2))
 
 	x.Close()
 	require.Contains(t, await(t, b.begin("/", "X-Key", "a")), "503", "it must not be redispatched")

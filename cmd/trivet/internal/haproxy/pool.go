@@ -13,9 +13,9 @@ type Change struct {
 	Pool string
 	// Revision is the latest revision included.
 	Revision uint64
-	// Anew means that Keys replaces all earlier state.
-	Anew bool
-	Keys []Key
+	// Reset means that Keys replaces all earlier state.
+	Reset bool
+	Keys  []Key
 }
 
 // Key is a put or delete of one of a pool's keys.
@@ -72,7 +72,7 @@ func (p *pool) maxWait() time.Duration {
 
 // apply applies a change and reports whether it affects routing.
 func (p *pool) apply(c Change) (matters bool, err error) {
-	if c.Anew || p.instances == nil {
+	if c.Reset || p.instances == nil {
 		*p = pool{instances: map[string]instance{}, owners: map[int]ownership{}}
 		matters = true
 	}

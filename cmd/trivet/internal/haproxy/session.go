@@ -42,7 +42,7 @@ func (s *session) run(command string) (string, error) {
 	_ = s.conn.SetDeadline(time.Now().Add(sessionTimeout))
 	_, err := io.WriteString(s.conn, command+"\n")
 	var output []byte
-	for buf := make([]byte, 16<<10); err == nil && len(output) < maxAnswer; {
+	for buf := make([]byte, 16<<10); err == nil && len(output) < maxResponseBytes; {
 		var n int
 		n, err = s.conn.Read(buf)
 		output = append(output, buf[:n]...)

@@ -36,11 +36,11 @@ func (p plan) cutOff() bool { return len(p.lost) > p.serving }
 // of a removed instance.
 func planSlots(p *pool, addresses map[string]string, now []server, idle, lost func(server) bool) plan {
 	to := plan{slots: slices.Clone(now), place: map[string]int{}}
-	eldest := slices.SortedFunc(maps.Keys(p.instances), func(a, b string) int {
+	oldestFirst := slices.SortedFunc(maps.Keys(p.instances), func(a, b string) int {
 		return cmp.Compare(p.instances[a].Token, p.instances[b].Token)
 	})
 	byAddress := map[string][]string{} // several names can resolve to one address
-	for _, id := range eldest {
+	for _, id := range oldestFirst {
 		if a := addresses[id]; a != "" {
 			byAddress[a] = append(byAddress[a], id)
 		}
@@ -73,7 +73,7 @@ func planSlots(p *pool, addresses map[string]string, now []server, idle, lost fu
 		return cmp.Compare(bit(now[a].mode == draining), bit(now[b].mode == draining))
 	})
 
-	for _, id := range eldest {
+	for _, id := range oldestFirst {
 		in := p.instances[id]
 		i, placed := to.place[id]
 		if !placed {

@@ -69,8 +69,8 @@ func poolOf(instances string) (*pool, map[string]string) {
 	return p, addresses
 }
 
-// A removed instance's slot becomes free once it has no requests in flight, or after finishWithin.
-func TestLinger(t *testing.T) {
+// A removed instance's slot becomes free once it has no requests in flight, or after drainTimeout.
+func TestSlotIsFreedWhenIdleOrAfterTheDrainTimeout(t *testing.T) {
 	p := &followed{}
 	busy, quiet := server{address: "a"}, server{address: "b"}
 	require.False(t, p.idle(quiet), "its requests were not counted yet")
@@ -78,7 +78,7 @@ func TestLinger(t *testing.T) {
 	p.lingering.update([]string{"a"})
 	require.False(t, p.idle(busy))
 	require.True(t, p.idle(quiet))
-	p.lingering["a"] = time.Now().Add(-finishWithin)
+	p.lingering["a"] = time.Now().Add(-drainTimeout)
 	p.lingering.update([]string{"a"})
 	require.True(t, p.idle(busy))
 }

@@ -35,12 +35,12 @@ const (
 	// lineBytes limits the length of a command line. A line must fit HAProxy's buffer (tune.bufsize, 16 KiB by
 	// default), or HAProxy waits forever for the rest.
 	lineBytes = 7 << 10
-	// answerWithin is the timeout for one command line, which usually takes a millisecond.
-	answerWithin = 5 * time.Second
-	// maxAnswer bounds a response. 10,000 servers are a megabyte.
-	maxAnswer = 64 << 20
-	// oldest is the oldest HAProxy version that is tested.
-	oldest = "2.6"
+	// responseTimeout is the timeout for one command line, which usually takes a millisecond.
+	responseTimeout = 5 * time.Second
+	// maxResponseBytes bounds a response. 10,000 servers are a megabyte.
+	maxResponseBytes = 64 << 20
+	// oldestVersion is the oldest HAProxy version that is tested.
+	oldestVersion = "2.6"
 )
 
 // socket is HAProxy's runtime API.
@@ -72,7 +72,7 @@ func (r reply) err() error {
 	}
 	switch {
 	case strings.HasPrefix(r.text, "Unknown command"):
-		return fmt.Errorf("%w: %q is not supported; use %s or later", ErrUnsupported, r.command, oldest)
+		return fmt.Errorf("%w: %q is not supported; use %s or later", ErrUnsupported, r.command, oldestVersion)
 	case strings.HasPrefix(r.text, "Permission denied"):
 		return fmt.Errorf(`%w: %q: add "level admin" to "stats socket" in HAProxy's configuration`, ErrPermission, r.command)
 	}
@@ -107,11 +107,11 @@ func (s socket) run(ctx context.Context, commands ...string) (process, []reply, 
 func (s socket) runLine(ctx context.Context, commands []string) (process, []reply, error) {
 	// Numeric severities distinguish errors from informational output.
 	all := append([]string{"set severity-output number", "show info"}, commands...)
-	answer, err := s.ask(ctx, strings.Join(all, ";")+"\n")
+	response, err := s.ask(ctx, strings.Join(all, ";")+"\n")
 	if err != nil {
 		return process{}, nil, err
 	}
-	replies, err := split(all, answer)
+	replies, err := split(all, response)
 	if err != nil {
 		return process{}, nil, fmt.Errorf("%s: %w", s.path, err)
 	}
@@ -128,11 +128,11 @@ func (s socket) runLine(ctx context.Context, commands []string) (process, []repl
 
 // payload runs a command with a multi-line payload.
 func (s socket) payload(ctx context.Context, command string, lines []byte) error {
-	answer, err := s.ask(ctx, command+" <<\n"+string(lines)+"\n")
+	response, err := s.ask(ctx, command+" <<\n"+string(lines)+"\n")
 	if err != nil {
 		return err
 	}
-	if text := strings.TrimSpace(string(answer)); text != "" {
+	if text := strings.TrimSpace(string(response)); text != "" {
 		return reply{command: command, text: text, refused: true}.err()
 	}
 	return nil
@@ -140,7 +140,7 @@ func (s socket) payload(ctx context.Context, command string, lines []byte) error
 
 // ask sends text, and returns all of the response.
 func (s socket) ask(ctx context.Context, text string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", s.path)
 	if err != nil {
@@ -149,9 +149,9 @@ func (s socket) ask(ctx context.Context, text string) ([]byte, error) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
 	if _, err = io.WriteString(conn, text); err == nil {
-		var answer []byte
-		if answer, err = io.ReadAll(io.LimitReader(conn, maxAnswer)); err == nil {
-			return answer, nil
+		var response []byte
+		if response, err = io.ReadAll(io.LimitReader(conn, maxResponseBytes)); err == nil {
+			return response, nil
 		}
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -174,21 +174,21 @@ func (s socket) explain(err error) error {
 }
 
 // split splits a response at the empty line that follows each command's output.
-func split(commands []string, answer []byte) ([]reply, error) {
+func split(commands []string, response []byte) ([]reply, error) {
 	replies := make([]reply, 0, len(commands))
 	for _, command := range commands {
-		if len(answer) == 0 {
+		if len(response) == 0 {
 			return nil, fmt.Errorf("%w to %q", ErrSilent, command)
 		}
 		r := reply{command: command}
-		if answer[0] == '\n' {
-			answer = answer[1:]
+		if response[0] == '\n' {
+			response = response[1:]
 		} else {
-			text, rest, whole := bytes.Cut(answer, []byte("\n\n"))
+			text, rest, whole := bytes.Cut(response, []byte("\n\n"))
 			if !whole {
 				return nil, fmt.Errorf("%w completely to %q", ErrSilent, command)
 			}
-			r.text, answer = string(text), rest
+			r.text, response = string(text), rest
 		}
 		r.text, r.refused = severity(r.text)
 		replies = append(replies, r)

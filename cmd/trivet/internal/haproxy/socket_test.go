@@ -41,7 +41,7 @@ func fakeSocket(t *testing.T, answer func(line string) string) string {
 const info = "\nName: HAProxy\nVersion: 1.5.8\nPid: 7\n\n"
 
 // Each kind of socket failure has its own error, with a remedy.
-func TestSocketsThatAreNoUse(t *testing.T) {
+func TestSocketErrorsHaveRemedies(t *testing.T) {
 	t.Parallel()
 	missing := filepath.Join(t.TempDir(), "s")
 	left := fakeSocket(t, nil)
@@ -77,7 +77,7 @@ func TestSocketsThatAreNoUse(t *testing.T) {
 }
 
 // A request to a hung HAProxy ends with its context.
-func TestSocketThatHangs(t *testing.T) {
+func TestAHungSocketHonorsTheContext(t *testing.T) {
 	t.Parallel()
 	asked, answer := make(chan struct{}), make(chan struct{})
 	path := fakeSocket(t, func(string) string {
@@ -98,7 +98,7 @@ func TestSocketThatHangs(t *testing.T) {
 }
 
 // Commands are batched into lines that fit HAProxy's buffer, and each runs once, in order.
-func TestManyCommands(t *testing.T) {
+func TestCommandsAreBatchedIntoLines(t *testing.T) {
 	t.Parallel()
 	var got []string
 	path := fakeSocket(t, func(line string) string {

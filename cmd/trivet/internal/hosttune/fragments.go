@@ -9,13 +9,13 @@ import (
 )
 
 const (
-	// Gaps are tolerated up to a quarter of the live heap, or leastGaps.
-	leastGaps = 16 << 20
-	gapsEvery = 500 * time.Millisecond
-	// gapLooks is the minimum number of samples per decision.
-	gapLooks = 3
-	// futileLooks is how many samples to wait after a pass that did not help, unless the gaps grow.
-	futileLooks = 600
+	// Gaps are tolerated up to a quarter of the live heap, or minGaps.
+	minGaps      = 16 << 20
+	gapsInterval = 500 * time.Millisecond
+	// gapSamples is the minimum number of samples per decision.
+	gapSamples = 3
+	// futileSamples is how many samples to wait after a pass that did not help, unless the gaps grow.
+	futileSamples = 600
 	// A pass is followed by a rest that is this many times as long.
 	restPerPass = 4
 )
@@ -24,13 +24,13 @@ const (
 // objects do not fill. It returns when ctx is done.
 func BoundFragments(ctx context.Context, defragment func(proceed func() bool) int) {
 	var gaps gapWatch
-	for pause := gapsEvery; ; {
+	for pause := gapsInterval; ; {
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
 			return
 		}
-		if pause = gapsEvery; !gaps.look(readHeap()) {
+		if pause = gapsInterval; !gaps.sample(readHeap()) {
 			continue
 		}
 		began := time.Now()
@@ -44,32 +44,32 @@ func BoundFragments(ctx context.Context, defragment func(proceed func() bool) in
 // gapWatch tells lasting gaps from those that each collection leaves and the next allocations fill. It
 // takes their minimum over a whole GC cycle, or while the member is idle.
 type gapWatch struct {
-	start, last  heapState // the first and the latest sample of this period
-	least        uint64
-	looks, quiet int
+	start, last    heapState // the first and the latest sample of this period
+	least          uint64
+	samples, quiet int
 	// before is the gaps that caused the last pass, and since counts the samples after it.
 	before uint64
 	since  int
 }
 
-// look processes a sample, and reports whether to defragment.
-func (w *gapWatch) look(heap heapState) bool {
-	if w.looks++; w.looks == 1 {
+// sample processes a sample, and reports whether to defragment.
+func (w *gapWatch) sample(heap heapState) bool {
+	if w.samples++; w.samples == 1 {
 		w.start, w.least, w.quiet = heap, math.MaxUint64, 0
 	}
 	if w.quiet++; heap.allocated-w.last.allocated > idleAllocation {
 		w.quiet = 0
 	}
 	w.last, w.least, w.since = heap, min(w.least, heap.gaps), w.since+1
-	if w.looks < gapLooks || w.quiet < gapLooks && heap.collections < w.start.collections+2 {
+	if w.samples < gapSamples || w.quiet < gapSamples && heap.collections < w.start.collections+2 {
 		return false
 	}
-	w.looks = 0
-	if w.least <= max(heap.live/4, leastGaps) {
+	w.samples = 0
+	if w.least <= max(heap.live/4, minGaps) {
 		w.before = 0
 		return false
 	}
-	if unchanged := max(w.least, w.before)-min(w.least, w.before) < w.before/8; unchanged && w.since < futileLooks {
+	if unchanged := max(w.least, w.before)-min(w.least, w.before) < w.before/8; unchanged && w.since < futileSamples {
 		return false
 	}
 	w.before, w.since = w.least, 0

@@ -14,34 +14,34 @@ import (
 // low value makes a busy one collect constantly. The percentage therefore starts low and rises when
 // collection would exceed its CPU budget.
 const (
-	// leastGarbage and mostGarbage are the GC percentages of an idle and a busy large heap.
-	leastGarbage, mostGarbage = 25, 100
+	// minGCPercent and maxGCPercent are the GC percentages of an idle and a busy large heap.
+	minGCPercent, maxGCPercent = 25, 100
 	// freeGarbage is the heap growth in bytes that is always allowed, so small heaps are collected less
 	// often.
 	freeGarbage = 24 << 20
 	// busyGarbage is the heap growth in bytes allowed under load, regardless of heap size.
 	busyGarbage = 128 << 20
-	// mostFreeGarbage caps the GC percentage that results from freeGarbage.
-	mostFreeGarbage = 400
+	// maxSmallHeapGCPercent caps the GC percentage that results from freeGarbage.
+	maxSmallHeapGCPercent = 400
 	// The GC's CPU budget is frugalCollecting up to busyGarbage, and busyCollecting beyond it.
 	busyCollecting, frugalCollecting = 0.01, 0.005
-	// rateKept is the decay factor per sample of the allocation rate. It smooths over short idle periods.
-	rateKept = 0.9
-	// A member is idle after quietLooks consecutive samples below idleAllocation bytes per second.
-	idleAllocation = 1 << 20
-	quietLooks     = 3
-	garbageEvery   = time.Second
+	// rateDecay is the decay factor per sample of the allocation rate. It smooths over short idle periods.
+	rateDecay = 0.9
+	// A member is idle after idleSamples consecutive samples below idleAllocation bytes per second.
+	idleAllocation   = 1 << 20
+	idleSamples      = 3
+	gcSampleInterval = time.Second
 
 	// startGarbage replaces freeGarbage during startup, when most allocations stay live. Larger heaps may
-	// double. It is a soft limit, adjusted every startEvery.
+	// double. It is a soft limit, adjusted every startupSampleInterval.
 	//
 	// GC is disabled while a snapshot is restored, which produces little garbage.
-	startGarbage = 128 << 20
-	startEvery   = 50 * time.Millisecond
+	startGarbage          = 128 << 20
+	startupSampleInterval = 50 * time.Millisecond
 	// noCollection disables GC.
 	noCollection = -1
-	// leastHeap is the runtime's minimum heap size.
-	leastHeap = 4 << 20
+	// minHeap is the runtime's minimum heap size.
+	minHeap = 4 << 20
 )
 
 // Phase is a stage of member startup.
@@ -69,8 +69,8 @@ func BoundGarbage(ctx context.Context, phase func() Phase) {
 	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" {
 		return
 	}
-	var share garbageShare
-	debug.SetGCPercent(startShare(heapState{}, heapState{}))
+	var share gcTuner
+	debug.SetGCPercent(startupGCPercent(heapState{}, heapState{}))
 	// Budget against all CPUs, even if GOMAXPROCS is lowered later.
 	all := runtime.GOMAXPROCS(0)
 	go func() {
@@ -78,7 +78,7 @@ func BoundGarbage(ctx context.Context, phase func() Phase) {
 		if ctx.Err() != nil {
 			return
 		}
-		tick := time.NewTicker(garbageEvery)
+		tick := time.NewTicker(gcSampleInterval)
 		defer tick.Stop()
 		at := time.Now()
 		for {
@@ -88,16 +88,16 @@ func BoundGarbage(ctx context.Context, phase func() Phase) {
 				return
 			}
 			now := time.Now()
-			percent, giveBack := share.look(readHeap(), now.Sub(at).Seconds(), all)
+			percent, release := share.sample(readHeap(), now.Sub(at).Seconds(), all)
 			at = now
 			// SetGCPercent stops the world, so skip redundant calls.
 			if percent != set {
 				debug.SetGCPercent(percent)
 				set = percent
 			}
-			if giveBack {
+			if release {
 				releaseGarbage(share.seen.live)
-				share.saw(readHeap())
+				share.setBaseline(readHeap())
 			}
 		}
 	}()
@@ -113,43 +113,43 @@ func releaseGarbage(live uint64) {
 	debug.FreeOSMemory()
 }
 
-// startShare returns the GC percentage during startup. Until the first collection after a restore, it
+// startupGCPercent returns the GC percentage during startup. Until the first collection after a restore, it
 // assumes that the whole restored heap is live.
-func startShare(heap, restored heapState) int {
-	live := max(heap.live, leastHeap)
+func startupGCPercent(heap, restored heapState) int {
+	live := max(heap.live, minHeap)
 	if heap.collections > restored.collections {
-		return max(mostGarbage, int(100*startGarbage/live))
+		return max(maxGCPercent, int(100*startGarbage/live))
 	}
 	goal := restored.objects + max(restored.objects, startGarbage)
 	return int(100 * (max(goal, live) - live) / live)
 }
 
 // start adjusts the GC percentage until startup completes, and returns the last value set.
-func (g *garbageShare) start(ctx context.Context, read func() heapState, phase func() Phase) int {
-	tick := time.NewTicker(startEvery)
+func (g *gcTuner) start(ctx context.Context, read func() heapState, phase func() Phase) int {
+	tick := time.NewTicker(startupSampleInterval)
 	defer tick.Stop()
 	second := read() // sampled at the start of the current second
 	var restored heapState
 	set, paused := 0, false
-	for looks := 1; ; looks++ {
+	for samples := 1; ; samples++ {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			if set == noCollection {
 				// Do not leave GC disabled during shutdown.
-				set = leastGarbage
+				set = minGCPercent
 				debug.SetGCPercent(set)
 			}
 			return set
 		}
 		now, heap := phase(), read()
-		g.saw(heap)
+		g.setBaseline(heap)
 		percent := noCollection
 		if was := paused; now != Restoring {
 			if paused = false; was {
 				restored = heap
 			}
-			percent = startShare(heap, restored)
+			percent = startupGCPercent(heap, restored)
 		} else {
 			paused = true
 		}
@@ -158,7 +158,7 @@ func (g *garbageShare) start(ctx context.Context, read func() heapState, phase f
 			set = percent
 		}
 		quiet := false
-		if looks%int(time.Second/startEvery) == 0 {
+		if samples%int(time.Second/startupSampleInterval) == 0 {
 			quiet = heap.allocated-second.allocated < idleAllocation
 			second = heap
 		}
@@ -168,40 +168,40 @@ func (g *garbageShare) start(ctx context.Context, read func() heapState, phase f
 	}
 }
 
-// garbageShare computes the GC percentage from the cost of a collection and the allocation rate. A
+// gcTuner computes the GC percentage from the cost of a collection and the allocation rate. A
 // feedback loop would need several slow collections to react to a burst.
-type garbageShare struct {
+type gcTuner struct {
 	seen  heapState // the previous sample
 	cost  float64   // of the last collection, in seconds of CPU time
 	rate  float64   // decaying peak allocation rate, in bytes per second
 	quiet int       // consecutive idle samples
 }
 
-// look processes a heap sample. It returns the GC percentage, and whether an idle member should
+// sample processes a heap sample. It returns the GC percentage, and whether an idle member should
 // release excess memory, which the runtime does only slowly.
-func (g *garbageShare) look(heap heapState, seconds float64, processors int) (percent int, giveBack bool) {
+func (g *gcTuner) sample(heap heapState, seconds float64, processors int) (percent int, release bool) {
 	rate := float64(heap.allocated-g.seen.allocated) / seconds
 	if g.quiet++; rate > idleAllocation {
 		g.quiet = 0
 	}
-	idle := g.quiet >= quietLooks
-	if g.rate = max(rate, g.rate*rateKept); idle {
+	idle := g.quiet >= idleSamples
+	if g.rate = max(rate, g.rate*rateDecay); idle {
 		g.rate = 0
 	}
-	g.saw(heap)
+	g.setBaseline(heap)
 
 	// garbageFor returns the heap growth at which GC uses the given fraction of the CPUs.
 	garbageFor := func(part float64) float64 { return g.cost * g.rate / (part * float64(processors)) }
-	live := float64(max(heap.live, leastHeap))
-	garbage := max(live*leastGarbage/100, min(freeGarbage, live*mostFreeGarbage/100),
-		min(garbageFor(frugalCollecting), busyGarbage), min(garbageFor(busyCollecting), live*mostGarbage/100))
+	live := float64(max(heap.live, minHeap))
+	garbage := max(live*minGCPercent/100, min(freeGarbage, live*maxSmallHeapGCPercent/100),
+		min(garbageFor(frugalCollecting), busyGarbage), min(garbageFor(busyCollecting), live*maxGCPercent/100))
 	percent = int(math.Round(100 * garbage / live))
 	// Round down to a multiple of 5, so that small fluctuations do not change the setting.
-	return percent - percent%5, idle && heap.held > heap.live+max(heap.live*leastGarbage/100, freeGarbage)
+	return percent - percent%5, idle && heap.held > heap.live+max(heap.live*minGCPercent/100, freeGarbage)
 }
 
-// saw makes heap the baseline for the next sample.
-func (g *garbageShare) saw(heap heapState) {
+// setBaseline makes heap the baseline for the next sample.
+func (g *gcTuner) setBaseline(heap heapState) {
 	if heap.collections > g.seen.collections {
 		g.cost = heap.costSince(g.seen)
 	}

@@ -13,62 +13,62 @@ import (
 
 // heapOf is a simulated heap, sampled every second on one processor.
 type heapOf struct {
-	garbageShare
+	gcTuner
 	heapState
 }
 
 // newHeap returns a heap whose last collection took cost seconds.
 func newHeap(live, held uint64, cost float64) *heapOf {
 	h := &heapOf{heapState: heapState{live: live, held: held, collections: 1, collecting: cost}}
-	h.saw(h.heapState)
+	h.setBaseline(h.heapState)
 	return h
 }
 
 // second simulates one second with the given allocation.
 func (h *heapOf) second(bytes uint64) (percent int) {
 	h.allocated += bytes
-	percent, _ = h.look(h.heapState, 1, 1)
+	percent, _ = h.sample(h.heapState, 1, 1)
 	return percent
 }
 
 // rest simulates one second without further allocation.
-func (h *heapOf) rest() (percent int, giveBack bool) { return h.look(h.heapState, 1, 1) }
+func (h *heapOf) rest() (percent int, release bool) { return h.sample(h.heapState, 1, 1) }
 
 // The GC percentage adapts in the first second of a load, before any collection.
-func TestGarbageFollowsWhatCollectingWouldCost(t *testing.T) {
+func TestGCPercentFollowsCollectionCost(t *testing.T) {
 	const mib = 1 << 20
 	for name, test := range map[string]struct {
 		live, rate uint64
 		cost       float64
 		percent    int
 	}{
-		"does little":                     {1000 * mib, 2 * mib, 1, leastGarbage},
+		"does little":                     {1000 * mib, 2 * mib, 1, minGCPercent},
 		"a collection every 100 s is 1 %": {1000 * mib, 6 * mib, 1, 60},
-		"busy":                            {1000 * mib, 100 * mib, 1, mostGarbage},
-		"busy, and cheap to collect":      {1000 * mib, 100 * mib, 0.01, leastGarbage},
+		"busy":                            {1000 * mib, 100 * mib, 1, maxGCPercent},
+		"busy, and cheap to collect":      {1000 * mib, 100 * mib, 0.01, minGCPercent},
 		"small, every 4 s is 0.5 %":       {64 * mib, 24 * mib, 0.02, 150},
 		"small and busy":                  {64 * mib, 100 * mib, 0.1, 100 * busyGarbage / (64 * mib)},
 		"small, and does little":          {32 * mib, 2 * mib, 0.01, 100 * freeGarbage / (32 * mib)},
-		"empty":                           {0, 2 * mib, 0.001, mostFreeGarbage},
+		"empty":                           {0, 2 * mib, 0.001, maxSmallHeapGCPercent},
 	} {
 		require.Equal(t, test.percent, newHeap(test.live, test.live, test.cost).second(test.rate), name)
 	}
 }
 
 // The budget scales with the processors, and the allocation rate accounts for a late sample.
-func TestGarbageCountsProcessorsAndSeconds(t *testing.T) {
+func TestGCPercentScalesWithProcessorsAndSampleInterval(t *testing.T) {
 	h := newHeap(1000<<20, 1000<<20, 1)
 	h.allocated += 2 * 3 * 6 << 20
-	percent, _ := h.look(h.heapState, 2, 3)
+	percent, _ := h.sample(h.heapState, 2, 3)
 	require.Equal(t, 60, percent)
 }
 
 // Early collections of a small heap do not predict the cost of later ones.
-func TestAStartLeavesTheCostOfItsLastCollection(t *testing.T) {
+func TestStartupRecordsTheCostOfItsLastCollection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer debug.SetGCPercent(debug.SetGCPercent(100))
 		var heap heapState
-		var share garbageShare
+		var share gcTuner
 		share.start(t.Context(), func() heapState {
 			heap.collections++
 			heap.collecting += float64(heap.collections)
@@ -79,7 +79,7 @@ func TestAStartLeavesTheCostOfItsLastCollection(t *testing.T) {
 }
 
 // The cost is the mean of the latest sample's collections, and persists until the next one.
-func TestGarbageFollowsTheLastCollections(t *testing.T) {
+func TestGCCostIsTheMeanOfTheLatestCollections(t *testing.T) {
 	h := newHeap(1000<<20, 1000<<20, 5)
 	h.collections, h.collecting = h.collections+2, h.collecting+2
 	for range 60 {
@@ -88,48 +88,48 @@ func TestGarbageFollowsTheLastCollections(t *testing.T) {
 }
 
 // A short lull keeps the percentage, but a burst's effect decays even if the member is never idle.
-func TestGarbageOfABurstFades(t *testing.T) {
+func TestGCPercentDecaysAfterABurst(t *testing.T) {
 	h := newHeap(1000<<20, 1000<<20, 1)
-	require.Equal(t, mostGarbage, h.second(30<<20))
-	for range quietLooks - 1 {
-		require.Equal(t, mostGarbage, h.second(0))
+	require.Equal(t, maxGCPercent, h.second(30<<20))
+	for range idleSamples - 1 {
+		require.Equal(t, maxGCPercent, h.second(0))
 	}
 	for range 20 {
 		h.second(2 * idleAllocation)
 	}
-	require.Equal(t, leastGarbage, h.second(2*idleAllocation))
+	require.Equal(t, minGCPercent, h.second(2*idleAllocation))
 }
 
 // Memory is released only after several idle samples, and only if there is an excess. A busy member with rare
 // collections is not idle, because each release collects the whole heap.
-func TestAnIdleNodeGivesMemoryBack(t *testing.T) {
+func TestAnIdleMemberReleasesMemory(t *testing.T) {
 	h := newHeap(400<<20, 501<<20, 5)
 	for range 60 {
 		h.allocated += 2 * idleAllocation
-		percent, giveBack := h.rest()
-		require.False(t, giveBack, "it is busy")
-		require.Equal(t, mostGarbage, percent)
+		percent, release := h.rest()
+		require.False(t, release, "it is busy")
+		require.Equal(t, maxGCPercent, percent)
 	}
-	for range quietLooks - 1 {
-		_, giveBack := h.rest()
-		require.False(t, giveBack)
+	for range idleSamples - 1 {
+		_, release := h.rest()
+		require.False(t, release)
 	}
-	percent, giveBack := h.rest()
-	require.True(t, giveBack)
-	require.Equal(t, leastGarbage, percent)
+	percent, release := h.rest()
+	require.True(t, release)
+	require.Equal(t, minGCPercent, percent)
 	h.held = 500 << 20
-	_, giveBack = h.rest()
-	require.False(t, giveBack, "nothing is left to give")
+	_, release = h.rest()
+	require.False(t, release, "nothing is left to give")
 	h.held = 501 << 20
-	_, giveBack = h.rest()
-	require.True(t, giveBack, "more has gathered")
+	_, release = h.rest()
+	require.True(t, release, "more has gathered")
 	h.second(2 * idleAllocation)
-	_, giveBack = h.rest()
-	require.False(t, giveBack, "it was busy a moment ago")
+	_, release = h.rest()
+	require.False(t, release, "it was busy a moment ago")
 	small := newHeap(1<<20, 20<<20, 0)
-	for range 2 * quietLooks {
-		_, giveBack = small.rest()
-		require.False(t, giveBack)
+	for range 2 * idleSamples {
+		_, release = small.rest()
+		require.False(t, release)
 	}
 }
 
@@ -152,9 +152,9 @@ func TestReadHeap(t *testing.T) {
 }
 
 // During startup, garbage is limited to startGarbage or the live heap size, whichever is larger.
-func TestGarbageOfAStartIsBounded(t *testing.T) {
+func TestGarbageIsBoundedDuringStartup(t *testing.T) {
 	for live := uint64(0); live < 8<<30; live += 3 << 20 {
-		garbage := max(live, leastHeap) * uint64(startShare(heapState{live: live, collections: 1}, heapState{})) / 100
+		garbage := max(live, minHeap) * uint64(startupGCPercent(heapState{live: live, collections: 1}, heapState{})) / 100
 		require.LessOrEqual(t, garbage, max(live, startGarbage))
 		require.GreaterOrEqual(t, garbage, max(live, startGarbage)*9/10)
 	}
@@ -162,10 +162,10 @@ func TestGarbageOfAStartIsBounded(t *testing.T) {
 
 // A restored heap counts as live until the next collection. A percentage based on the earlier live size would
 // trigger one immediately.
-func TestGarbageBehindASnapshotIsBounded(t *testing.T) {
+func TestGarbageIsBoundedAfterARestore(t *testing.T) {
 	for objects := uint64(0); objects < 8<<30; objects += 3 << 20 {
 		restored := heapState{live: 1 << 20, objects: objects, collections: 1}
-		goal := uint64(leastHeap) * uint64(100+startShare(restored, restored)) / 100
+		goal := uint64(minHeap) * uint64(100+startupGCPercent(restored, restored)) / 100
 		garbage := max(objects, startGarbage)
 		require.InDelta(t, objects+garbage, goal, float64(garbage)/10)
 	}
@@ -201,27 +201,27 @@ func TestNothingIsCollectedWhileASnapshotIsRestored(t *testing.T) {
 			}
 			return Started
 		}
-		last := (&garbageShare{}).start(t.Context(), func() heapState { return heap }, phase)
+		last := (&gcTuner{}).start(t.Context(), func() heapState { return heap }, phase)
 		require.Equal(t, 5*time.Second, time.Since(began))
-		require.Equal(t, startShare(heap, heap), last)
+		require.Equal(t, startupGCPercent(heap, heap), last)
 		require.Equal(t, last, percent())
 	})
 }
 
 // Startup ends when the member is ready, when it becomes idle while catching up, or on cancellation.
-func TestGarbageOfAStartEnds(t *testing.T) {
+func TestStartupGCTuningEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		set := debug.SetGCPercent(100) // restored at the end
 		defer debug.SetGCPercent(set)
 		var heap heapState
 		read := func() heapState { return heap }
-		looks := 0
-		(&garbageShare{}).start(t.Context(), read, func() Phase { looks++; return startedIf(looks == 7) })
-		require.Equal(t, 7, looks)
+		samples := 0
+		(&gcTuner{}).start(t.Context(), read, func() Phase { samples++; return startedIf(samples == 7) })
+		require.Equal(t, 7, samples)
 
 		// It allocates for three seconds, and then becomes idle.
 		began := time.Now()
-		(&garbageShare{}).start(t.Context(), read, func() Phase {
+		(&gcTuner{}).start(t.Context(), read, func() Phase {
 			if time.Since(began) < 3*time.Second {
 				heap.allocated += idleAllocation
 			}
@@ -231,14 +231,14 @@ func TestGarbageOfAStartEnds(t *testing.T) {
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		looks = 0
-		(&garbageShare{}).start(ctx, read, func() Phase { looks++; return CatchingUp })
-		require.LessOrEqual(t, looks, 1)
+		samples = 0
+		(&gcTuner{}).start(ctx, read, func() Phase { samples++; return CatchingUp })
+		require.LessOrEqual(t, samples, 1)
 
 		// Cancellation during a restore re-enables GC.
-		ctx, cancel = context.WithTimeout(t.Context(), 3*startEvery+startEvery/2)
+		ctx, cancel = context.WithTimeout(t.Context(), 3*startupSampleInterval+startupSampleInterval/2)
 		defer cancel()
-		require.Equal(t, leastGarbage, (&garbageShare{}).start(ctx, read, func() Phase { return Restoring }))
-		require.Equal(t, leastGarbage, debug.SetGCPercent(100))
+		require.Equal(t, minGCPercent, (&gcTuner{}).start(ctx, read, func() Phase { return Restoring }))
+		require.Equal(t, minGCPercent, debug.SetGCPercent(100))
 	})
 }

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// slackEvery is the interval between checks for new threads.
-const slackEvery = 100 * time.Millisecond
+// slackInterval is the interval between checks for new threads.
+const slackInterval = 100 * time.Millisecond
 
 // CalmMonitor makes the runtime's monitor thread wake less often. It may re-execute the process, so
 // it must be called before anything is opened. It does nothing if SlackSwitch is "off", if the slack
@@ -49,7 +49,7 @@ func CalmMonitor() {
 // of the process, because the monitor also creates threads, which inherit its slack.
 func keepUsualSlack() {
 	known := 0
-	for range time.Tick(slackEvery) {
+	for range time.Tick(slackInterval) {
 		SetSlack(UsualSlack) // over time, this reaches the threads that are never idle
 		if n := threadCount(); n > known {
 			resetIdleThreads(n)

@@ -18,11 +18,11 @@ import (
 // doubles the number when those it has are busy, or when its goroutines wait a long time to run
 // because other processes occupy the CPUs. Later changes to a container's CPU limit are ignored.
 const (
-	processorsEvery = 100 * time.Millisecond
+	processorsInterval = 100 * time.Millisecond
 	// Processors are added above fullyBusy utilization. One is released if the rest would stay below
-	// barelyBusy for barelyLooks consecutive samples.
+	// barelyBusy for underusedSamples consecutive samples.
 	fullyBusy, barelyBusy = 0.85, 0.6
-	barelyLooks           = 10
+	underusedSamples      = 10
 	// The member is starved if more than the fraction longWaits of scheduling delays exceed longWait
 	// seconds, which is one time slice.
 	longWait  = 0.01
@@ -49,7 +49,7 @@ func BoundProcessors(ctx context.Context, held func() bool) {
 }
 
 func followLoad(ctx context.Context, held func() bool) {
-	tick := time.NewTicker(processorsEvery)
+	tick := time.NewTicker(processorsInterval)
 	defer tick.Stop()
 	p := processors{least: 1, most: available, n: available}
 	last := readUsage()
@@ -63,12 +63,12 @@ func followLoad(ctx context.Context, held func() bool) {
 		if p.least = 1; held() {
 			p.least = 2
 		}
-		wanted := p.look((now.used-last.used).Seconds()/now.at.Sub(last.at).Seconds(), now.waits.since(last.waits))
+		wanted := p.sample((now.used-last.used).Seconds()/now.at.Sub(last.at).Seconds(), now.waits.since(last.waits))
 		if last = now; wanted != n {
 			runtime.GOMAXPROCS(wanted)
 			// That may have waited for a garbage collection, which must not count as load.
 			last = readUsage()
-			tick.Reset(processorsEvery)
+			tick.Reset(processorsInterval)
 		}
 	}
 }
@@ -91,8 +91,8 @@ type processors struct {
 	barely         int // consecutive samples in which one fewer would have sufficed
 }
 
-// look returns the new GOMAXPROCS, given the CPUs used and the fraction of long scheduling delays.
-func (p *processors) look(busy, waited float64) int {
+// sample returns the new GOMAXPROCS, given the CPUs used and the fraction of long scheduling delays.
+func (p *processors) sample(busy, waited float64) int {
 	if p.barely++; busy > barelyBusy*float64(p.n-1) || waited > longWaits {
 		p.barely = 0
 	}
@@ -100,7 +100,7 @@ func (p *processors) look(busy, waited float64) int {
 	case busy > fullyBusy*float64(p.n), waited > longWaits:
 		p.n = min(2*p.n, p.most)
 		p.barely = 0
-	case p.barely >= barelyLooks && p.n > p.least:
+	case p.barely >= underusedSamples && p.n > p.least:
 		p.n--
 		p.barely = 0
 	}

@@ -31,7 +31,7 @@ func TestEnvironmentDisablesTuning(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				BoundGarbage(t.Context(), func() Phase { return Started })
 				BoundProcessors(t.Context(), func() bool { return false })
-				time.Sleep(2 * garbageEvery)
+				time.Sleep(2 * gcSampleInterval)
 			})
 			require.Equal(t, c.tunesGC, debug.SetGCPercent(percent) != percent)
 			require.Equal(t, c.tunesCPUs, runtime.GOMAXPROCS(0) != cpus)

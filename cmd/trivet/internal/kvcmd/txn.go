@@ -84,17 +84,17 @@ only to read-only transactions.`,
 			return cli.Failf(cli.ExitUsage, "bad_request: the document on standard input: %v", err)
 		}
 		// Members ignore the idempotency key of a read-only transaction.
-		answer, err := f.Send(client.JSONRequest{Method: http.MethodPost, Path: "/v1/txn", Query: query, Body: document, IdempotencyKey: rand.Text()})
+		response, err := f.Send(client.JSONRequest{Method: http.MethodPost, Path: "/v1/txn", Query: query, Body: document, IdempotencyKey: rand.Text()})
 		if err != nil {
 			return err
 		}
 		var result struct {
 			Succeeded *bool `json:"succeeded"`
 		}
-		if err := json.Unmarshal(answer, &result); err != nil || result.Succeeded == nil {
+		if err := json.Unmarshal(response, &result); err != nil || result.Succeeded == nil {
 			return cli.Failf(cli.ExitUnknown, "bad_response: not a Trivet response")
 		}
-		if _, err := cmd.OutOrStdout().Write(answer); err != nil {
+		if _, err := cmd.OutOrStdout().Write(response); err != nil {
 			return cli.AfterWrite(err)
 		}
 		if !*result.Succeeded {

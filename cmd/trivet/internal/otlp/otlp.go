@@ -35,8 +35,8 @@ const (
 	pause = time.Second
 	// timeout limits each request to the collector.
 	timeout = 10 * time.Second
-	// lastTime limits the final flush at shutdown.
-	lastTime = time.Second
+	// flushTimeout limits the final flush at shutdown.
+	flushTimeout = time.Second
 )
 
 // Exporter sends spans to a collector. It is safe for concurrent use.
@@ -74,7 +74,7 @@ func (e *Exporter) Add(s Span) {
 func (e *Exporter) Run(ctx context.Context) {
 	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(lastTime, cancel) })()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(flushTimeout, cancel) })()
 	for failing := false; sending.Err() == nil; {
 		spans := e.gather(ctx)
 		if len(spans) == 0 {

@@ -83,7 +83,7 @@ func TestTheLastSpansAreSent(t *testing.T) {
 	require.EqualValues(t, 3, got.Load())
 }
 
-func TestACollectorIsAURL(t *testing.T) {
+func TestCollectorMustBeAURL(t *testing.T) {
 	for _, text := range []string{"", "127.0.0.1:4318", "grpc://127.0.0.1:4317", "http://"} {
 		_, err := New(text, "trivet", "n1", slog.New(slog.DiscardHandler))
 		require.ErrorContains(t, err, "expected a URL such as http://127.0.0.1:4318", text)

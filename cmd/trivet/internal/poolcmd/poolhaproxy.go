@@ -260,7 +260,7 @@ func followerID(host, socket string) string {
 // watchPool sends the current keys of a pool, and then their changes, until ctx is done.
 func watchPool(ctx context.Context, c *client.Client, pool string, changes chan<- haproxy.Change) error {
 	prefix := "pools/" + pool + "/"
-	change := haproxy.Change{Pool: pool, Anew: true}
+	change := haproxy.Change{Pool: pool, Reset: true}
 	// The range omits followers/, which routing does not depend on.
 	for frame, err := range c.Watch(ctx, client.Between(prefix+"instances/", prefix+"settings0"), client.Initial(), client.WithResync()) {
 		if err != nil {
@@ -274,7 +274,7 @@ func watchPool(ctx context.Context, c *client.Client, pool string, changes chan<
 		}
 		switch frame.Kind {
 		case client.FrameReset:
-			change = haproxy.Change{Pool: pool, Anew: true}
+			change = haproxy.Change{Pool: pool, Reset: true}
 		case client.FrameSynced, client.FrameChange:
 			change.Revision = frame.Revision
 			select {

@@ -15,8 +15,8 @@ import (
 
 // poolLife maintains an instance's pool membership while its command runs.
 type poolLife struct {
-	run      *poolRun
-	answered atomic.Bool
+	run        *poolRun
+	wasHealthy atomic.Bool
 	// leaving is closed to request a drain, and left when the drain has ended.
 	leaving, left chan struct{}
 	// refused is closed if the membership fails, for example because the pool rejects the instance. over
@@ -60,14 +60,14 @@ func (l *poolLife) live(running context.Context) error {
 		}
 	}()
 	for hung, drained := false, false; ; {
-		if err := l.awaitAnswer(joining); err != nil {
+		if err := l.awaitHealthy(joining); err != nil {
 			return err
 		}
 		m, err := l.enter(joining, drained)
 		if joining.Err() != nil && m == nil {
 			close(l.left)
 			<-running.Done()
-			if l.answered.Load() {
+			if l.wasHealthy.Load() {
 				l.run.remove(false) // the canceled join may have been applied
 			}
 			return nil
@@ -137,7 +137,7 @@ func (r *poolRun) hold() {
 // watch replaces live for a command that joins the pool itself (--joins). It only removes the instance if the
 // command exits without leaving.
 func (l *poolLife) watch(running context.Context) error {
-	l.answered.Store(true)
+	l.wasHealthy.Store(true)
 	r := l.run
 	// Watching the instance's key saves a read and keeps a connection open, which speeds up the removal.
 	var there atomic.Bool
@@ -190,21 +190,21 @@ func (r *poolRun) isMine(item client.Item) bool {
 	return json.Unmarshal(item.Value, &in) == nil && in.Address == r.address
 }
 
-// reportWaitAfter is how long the command may be unhealthy before awaitAnswer prints why.
+// reportWaitAfter is how long the command may be unhealthy before awaitHealthy prints why.
 const reportWaitAfter = 5 * time.Second
 
-// awaitAnswer waits until the command passes a health check or ctx is done. It fails if the command has never
+// awaitHealthy waits until the command passes a health check or ctx is done. It fails if the command has never
 // passed one within --start.
-func (l *poolLife) awaitAnswer(ctx context.Context) error {
+func (l *poolLife) awaitHealthy(ctx context.Context) error {
 	r := l.run
 	said := false
 	for began, pause := time.Now(), time.Millisecond; ; pause = min(2*pause, connect.MaxBackoff/4) {
-		err := r.answers(ctx)
+		err := r.checkHealth(ctx)
 		if err == nil {
 			break
 		}
 		waited := time.Since(began)
-		if !l.answered.Load() && waited >= r.start {
+		if !l.wasHealthy.Load() && waited >= r.start {
 			return cli.Failf(cli.ExitNo, "pool %s: the command did not respond at %s within %v: %s", r.pool, r.address, r.start, cli.OneLine(err))
 		}
 		if !said && waited >= reportWaitAfter && ctx.Err() == nil {
@@ -217,7 +217,7 @@ func (l *poolLife) awaitAnswer(ctx context.Context) error {
 			return nil
 		}
 	}
-	l.answered.Store(true)
+	l.wasHealthy.Store(true)
 	return nil
 }
 
@@ -236,7 +236,7 @@ func (l *poolLife) awaitHang(ctx context.Context) <-chan struct{} {
 				return
 			}
 			check, cancel := context.WithTimeout(ctx, max(l.run.hung-time.Since(last), connect.ResponseTimeout))
-			err := l.run.answers(check)
+			err := l.run.checkHealth(check)
 			cancel()
 			if err == nil {
 				last = time.Now()

@@ -155,7 +155,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 	defer ended()
 	probe, cancel := context.WithTimeout(running, connect.ResponseTimeout)
 	defer cancel()
-	if r.answers(probe) == nil {
+	if r.checkHealth(probe) == nil {
 		return 0, cli.Failf(cli.ExitUsage, "another process is already serving at %s: stop it or choose another address", r.address)
 	}
 	// The thread that starts the command must live as long as the command, see ChildStarter.
@@ -198,7 +198,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 				return 0, err
 			case refusal != nil:
 				return 0, refusal
-			case kill == nil && !membership.answered.Load():
+			case kill == nil && !membership.wasHealthy.Load():
 				return 0, cli.Failf(max(status, cli.ExitNo), "pool %s: the command exited before responding at %s, with exit status %d", r.pool, r.address, status)
 			}
 			return status, nil
@@ -222,8 +222,8 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 	}
 }
 
-// answers runs one health check: a GET of --health, or else a TCP connect.
-func (r *poolRun) answers(ctx context.Context) error {
+// checkHealth runs one health check: a GET of --health, or else a TCP connect.
+func (r *poolRun) checkHealth(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.healthTimeout)
 	defer cancel()
 	if r.health == "" {

@@ -65,7 +65,7 @@ func TestFilesWithTabsAreNotMisreadSilently(t *testing.T) {
 }
 
 // Rows have children as json_agg, a json column and jq write them. One row may lose a structural character or its end.
-func TestADamagedRowIsSkippedWhole(t *testing.T) {
+func TestACorruptRowIsSkippedEntirely(t *testing.T) {
 	forms := []string{
 		`{"id":%d,"kids":[{"id":0}]}`,
 		"{\"id\":%d,\"kids\":[{\"id\":0}, \n {\"id\":0}, \n {\"id\":0}],\"x\":{\"y\":1}}",
@@ -77,15 +77,15 @@ func TestADamagedRowIsSkippedWhole(t *testing.T) {
 		for id := 1; id <= 5; id++ {
 			rows = append(rows, fmt.Sprintf(forms[r.IntN(len(forms))], id))
 		}
-		damaged := 1 + r.IntN(4)
-		at := 1 + r.IntN(len(rows[damaged])-1)
-		switch row := rows[damaged]; r.IntN(3) {
+		corrupted := 1 + r.IntN(4)
+		at := 1 + r.IntN(len(rows[corrupted])-1)
+		switch row := rows[corrupted]; r.IntN(3) {
 		case 0:
-			rows[damaged] = row[:at]
+			rows[corrupted] = row[:at]
 		case 1:
-			rows[damaged] = row[:at] + row[at+1:]
+			rows[corrupted] = row[:at] + row[at+1:]
 		default:
-			rows[damaged] = row[:at] + string(`}]"[`[r.IntN(4)]) + row[at:]
+			rows[corrupted] = row[:at] + string(`}]"[`[r.IntN(4)]) + row[at:]
 		}
 		file, loaded := strings.Join(rows, "\n")+"\n", map[string]bool{}
 		require.NoError(t, Read(strings.NewReader(file), Options{Key: mustTemplate("{id}")}, func(row Row) error {
@@ -97,9 +97,9 @@ func TestADamagedRowIsSkippedWhole(t *testing.T) {
 		}, func(int, string) {}), file)
 		for i, row := range rows {
 			id := fmt.Sprint(i + 1)
-			if i == damaged {
+			if i == corrupted {
 				require.True(t, json.Valid([]byte(row)) || !loaded[id], file)
-			} else if i != damaged+1 { // which may be a valid continuation
+			} else if i != corrupted+1 { // which may be a valid continuation
 				require.True(t, loaded[id], file)
 			}
 		}

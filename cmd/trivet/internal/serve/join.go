@@ -21,8 +21,8 @@ import (
 
 // Bounds of the backoff between join attempts.
 const (
-	firstJoinPause = 100 * time.Millisecond
-	mostJoinPause  = 2 * time.Second
+	minJoinBackoff = 100 * time.Millisecond
+	maxJoinBackoff = 2 * time.Second
 )
 
 const (
@@ -39,7 +39,7 @@ const (
 // yet. The member asks to become a voter itself once it has caught up.
 //
 // With replaces, the member takes the place of a dead one with its ID.
-func joinThrough(ctx context.Context, urls []string, access joinAccess, replaces bool, told func(why string)) (func(raftnode.JoinRequest) (raftnode.Joined, error), error) {
+func joinThrough(ctx context.Context, urls []string, access joinAccess, replaces bool, report func(why string)) (func(raftnode.JoinRequest) (raftnode.Joined, error), error) {
 	endpoints, err := access.endpoints(urls)
 	if err != nil {
 		return nil, err
@@ -50,39 +50,39 @@ func joinThrough(ctx context.Context, urls []string, access joinAccess, replaces
 			return raftnode.Joined{}, err
 		}
 		ask := client.JSONRequest{Method: http.MethodPost, Path: "/v1/cluster/members", Body: body, Idempotent: true}
-		answer, err := sendToAny(ctx, endpoints, access, ask, told)
+		response, err := sendToAny(ctx, endpoints, access, ask, report)
 		if refused := (*joinRefused)(nil); replaces && errors.As(err, &refused) && refused.code == trivetpb.Code_MEMBER_CONFLICT.Info().Name {
-			if err = removeDead(ctx, endpoints, access, r.ID, refused, told); err == nil {
-				answer, err = sendToAny(ctx, endpoints, access, ask, told)
+			if err = removeDead(ctx, endpoints, access, r.ID, refused, report); err == nil {
+				response, err = sendToAny(ctx, endpoints, access, ask, report)
 			}
 		}
 		if err != nil {
 			return raftnode.Joined{}, err
 		}
-		return joinedOf(answer)
+		return joinedOf(response)
 	}, nil
 }
 
 // sendToAny tries each endpoint in turn, with jittered exponential backoff, and reports new failure reasons to
 // report. It gives up only on a rejection or a permanent connection error.
-func sendToAny(ctx context.Context, endpoints []string, access joinAccess, r client.JSONRequest, told func(why string)) ([]byte, error) {
+func sendToAny(ctx context.Context, endpoints []string, access joinAccess, r client.JSONRequest, report func(why string)) ([]byte, error) {
 	var err error
 	if access.certificate, err = access.certificateFiles.Read(); err != nil {
 		return nil, err
 	}
-	waits := joinReasons{told: told, of: make([]string, len(endpoints))}
-	for pause := firstJoinPause; ; pause = min(2*pause, mostJoinPause) {
+	waits := joinReasons{report: report, of: make([]string, len(endpoints))}
+	for pause := minJoinBackoff; ; pause = min(2*pause, maxJoinBackoff) {
 		var final *client.Error
 		for i, endpoint := range endpoints {
 			silent := time.AfterFunc(joinSilence, func() {
 				waits.set(i, endpoint+": unavailable: "+connect.ErrNoResponse.Error())
 				waits.tell()
 			})
-			answer, err := access.ask(ctx, endpoint, r, joinTimeout/time.Duration(len(endpoints)))
+			response, err := access.ask(ctx, endpoint, r, joinTimeout/time.Duration(len(endpoints)))
 			silent.Stop()
 			switch {
 			case err == nil:
-				return answer, nil
+				return response, nil
 			case ctx.Err() != nil:
 				return nil, ctx.Err()
 			case !err.Retryable && err.Status != 0, err.Code == httpsRequired:
@@ -135,15 +135,15 @@ const (
 
 // removeDead removes the dead member that this process replaces. It returns refused if that member is
 // healthy, or does not exist, in which case the conflict has another cause.
-func removeDead(ctx context.Context, endpoints []string, access joinAccess, id string, refused *joinRefused, told func(why string)) error {
-	told("checking whether member " + id + " is healthy")
+func removeDead(ctx context.Context, endpoints []string, access joinAccess, id string, refused *joinRefused, report func(why string)) error {
+	report("checking whether member " + id + " is healthy")
 	for since := time.Now(); time.Since(since) < deadTime; {
-		answer, err := sendToAny(ctx, endpoints, access, client.JSONRequest{Method: http.MethodGet, Path: "/v1/cluster", Idempotent: true}, told)
+		response, err := sendToAny(ctx, endpoints, access, client.JSONRequest{Method: http.MethodGet, Path: "/v1/cluster", Idempotent: true}, report)
 		if err != nil {
 			return err
 		}
 		var cluster adminjson.Cluster
-		if err := json.Unmarshal(answer, &cluster); err != nil {
+		if err := json.Unmarshal(response, &cluster); err != nil {
 			return errors.New("--join: bad_response: not a Trivet response")
 		}
 		dead := false
@@ -159,8 +159,8 @@ func removeDead(ctx context.Context, endpoints []string, access joinAccess, id s
 			return ctx.Err()
 		}
 	}
-	told("the data directory of member " + id + " is lost; removing and re-adding the member")
-	_, err := sendToAny(ctx, endpoints, access, client.JSONRequest{Method: http.MethodDelete, Path: "/v1/cluster/members/" + id, Idempotent: true}, told)
+	report("the data directory of member " + id + " is lost; removing and re-adding the member")
+	_, err := sendToAny(ctx, endpoints, access, client.JSONRequest{Method: http.MethodDelete, Path: "/v1/cluster/members/" + id, Idempotent: true}, report)
 	if err != nil {
 		return fmt.Errorf("member %s has an empty data directory: an admin must run trivet cluster replace %s, which prints a join token: %w", id, id, err)
 	}
@@ -169,7 +169,7 @@ func removeDead(ctx context.Context, endpoints []string, access joinAccess, id s
 
 // joinReasons records the latest join failure for each endpoint.
 type joinReasons struct {
-	told func(why string)
+	report func(why string)
 
 	mu   sync.Mutex
 	of   []string
@@ -188,13 +188,13 @@ func (j *joinReasons) tell() {
 	known := slices.DeleteFunc(slices.Clone(j.of), func(why string) bool { return why == "" })
 	if why := strings.Join(known, "; "); why != j.last {
 		j.last = why
-		j.told(why)
+		j.report(why)
 	}
 }
 
-func joinedOf(answer []byte) (raftnode.Joined, error) {
+func joinedOf(response []byte) (raftnode.Joined, error) {
 	var a adminjson.MemberAdded
-	if err := json.Unmarshal(answer, &a); err != nil || a.Cluster == "" {
+	if err := json.Unmarshal(response, &a); err != nil || a.Cluster == "" {
 		return raftnode.Joined{}, errors.New("--join: bad_response: not a Trivet response")
 	}
 	joined := raftnode.Joined{Cluster: a.Cluster, Index: a.Index, RecoveredFrom: a.RecoveredFrom, Keys: a.Keys}

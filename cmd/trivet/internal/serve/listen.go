@@ -12,9 +12,9 @@ import (
 // lookupTimeout limits the resolution of a listen address.
 const lookupTimeout = 10 * time.Second
 
-// dyingTime is how long to retry an address that is in use. A member that was just killed holds its ports while
+// addressInUseTimeout is how long to retry an address that is in use. A member that was just killed holds its ports while
 // the kernel frees its memory.
-const dyingTime = 500 * time.Millisecond
+const addressInUseTimeout = 500 * time.Millisecond
 
 // listen opens a listener for a flag's address. Unless insecure is set, the address must be loopback, because
 // an unsecured API or peer port gives anyone who reaches it full access to the cluster.
@@ -29,8 +29,8 @@ func listen(ctx context.Context, flag, address string, insecure bool) (net.Liste
 		}
 	}
 	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
-	for began := time.Now(); errors.Is(err, syscall.EADDRINUSE) && time.Since(began) < dyingTime && ctx.Err() == nil; {
-		time.Sleep(dyingTime / 25)
+	for began := time.Now(); errors.Is(err, syscall.EADDRINUSE) && time.Since(began) < addressInUseTimeout && ctx.Err() == nil; {
+		time.Sleep(addressInUseTimeout / 25)
 		ln, err = new(net.ListenConfig).Listen(ctx, "tcp", address)
 	}
 	switch {
@@ -42,13 +42,13 @@ func listen(ctx context.Context, flag, address string, insecure bool) (net.Liste
 	// Check the bound address too, because the name may have resolved differently this time.
 	if !insecure && !isLoopback(ln.Addr()) {
 		ln.Close()
-		return nil, fmt.Errorf("--%s: %s %w", flag, address, beyondLoopback(ln.Addr().String()))
+		return nil, fmt.Errorf("--%s: %s %w", flag, address, notLoopbackError(ln.Addr().String()))
 	}
 	return ln, nil
 }
 
-// beyondLoopback returns the error for a non-loopback address.
-func beyondLoopback(what string) error {
+// notLoopbackError returns the error for a non-loopback address.
+func notLoopbackError(what string) error {
 	return fmt.Errorf("is not a loopback address (%s): use --certs with a directory from trivet cert init, or --insecure to allow unauthenticated access", what)
 }
 
@@ -58,7 +58,7 @@ const everywhere = "all interfaces"
 // onlyLoopback returns an error unless host resolves only to loopback addresses.
 func onlyLoopback(ctx context.Context, host string) error {
 	if host == "" {
-		return beyondLoopback(everywhere)
+		return notLoopbackError(everywhere)
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -69,9 +69,9 @@ func onlyLoopback(ctx context.Context, host string) error {
 	for _, a := range addrs {
 		switch {
 		case a.IP.IsUnspecified():
-			return beyondLoopback(everywhere)
+			return notLoopbackError(everywhere)
 		case !a.IP.IsLoopback():
-			return beyondLoopback(a.String())
+			return notLoopbackError(a.String())
 		}
 	}
 	return nil

@@ -10,10 +10,10 @@ import (
 	"trivet/internal/testports"
 )
 
-func TestAnAddressIsWaitedForWhileItsLastUserDies(t *testing.T) {
+func TestListenRetriesAnAddressInUse(t *testing.T) {
 	dying, err := net.Listen("tcp", testports.Address(t))
 	require.NoError(t, err)
-	defer time.AfterFunc(dyingTime/10, func() { dying.Close() }).Stop()
+	defer time.AfterFunc(addressInUseTimeout/10, func() { dying.Close() }).Stop()
 	ln, err := listen(t.Context(), "api", dying.Addr().String(), false)
 	require.NoError(t, err)
 	require.NoError(t, ln.Close())

@@ -32,16 +32,16 @@ func (f *serveFlags) ended(err error) error {
 	if raftnode.NeverAgain(err) {
 		return &cli.ExitError{Status: f.noRestartStatus, Err: err}
 	}
-	if advice := folderAdvice(f.data, err); advice != "" {
+	if advice := dataDirAdvice(f.data, err); advice != "" {
 		return fmt.Errorf("%w: %s", err, advice)
 	}
 	return err
 }
 
-// folderAdvice returns a remedy if the OS denies this process the use of its data directory, and otherwise "".
-func folderAdvice(folder string, err error) string {
+// dataDirAdvice returns a remedy if the OS denies this process the use of its data directory, and otherwise "".
+func dataDirAdvice(certDir string, err error) string {
 	failed := (*fs.PathError)(nil)
-	if !errors.As(err, &failed) || !within(failed.Path, folder) && !within(folder, failed.Path) {
+	if !errors.As(err, &failed) || !within(failed.Path, certDir) && !within(certDir, failed.Path) {
 		return ""
 	}
 	switch {
@@ -50,15 +50,15 @@ func folderAdvice(folder string, err error) string {
 		if u, err := user.Current(); err == nil && u.Username != "" {
 			name = u.Username
 		}
-		return fmt.Sprintf("the data directory and its contents must be owned by the member's user, %s: chown -R %s %s", name, name, folder)
+		return fmt.Sprintf("the data directory and its contents must be owned by the member's user, %s: chown -R %s %s", name, name, certDir)
 	case errors.Is(err, syscall.EROFS):
-		return fmt.Sprintf("the file system is read-only; under systemd, add this to the unit: ReadWritePaths=%s", folder)
+		return fmt.Sprintf("the file system is read-only; under systemd, add this to the unit: ReadWritePaths=%s", certDir)
 	}
 	return ""
 }
 
 // within reports whether a path is the directory or below it.
-func within(path, folder string) bool {
-	rest, err := filepath.Rel(folder, path)
+func within(path, certDir string) bool {
+	rest, err := filepath.Rel(certDir, path)
 	return err == nil && rest != ".." && !strings.HasPrefix(rest, "../")
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestFolderAdvice(t *testing.T) {
-	const folder = "/srv/trivet"
+func TestDataDirAdvice(t *testing.T) {
+	const certDir = "/srv/trivet"
 	of := func(path string, err error) error {
 		return fmt.Errorf("data folder: %w", &fs.PathError{Op: "open", Path: path, Err: err})
 	}
-	for _, path := range []string{"/srv", folder, folder + "/raft/stable.db"} {
-		require.Contains(t, folderAdvice(folder, of(path, syscall.EACCES)), "chown -R ", path)
-		require.Contains(t, folderAdvice(folder, of(path, syscall.EROFS)), "ReadWritePaths=/srv/trivet", path)
-		require.Empty(t, folderAdvice(folder, of(path, syscall.ENOSPC)), path)
+	for _, path := range []string{"/srv", certDir, certDir + "/raft/stable.db"} {
+		require.Contains(t, dataDirAdvice(certDir, of(path, syscall.EACCES)), "chown -R ", path)
+		require.Contains(t, dataDirAdvice(certDir, of(path, syscall.EROFS)), "ReadWritePaths=/srv/trivet", path)
+		require.Empty(t, dataDirAdvice(certDir, of(path, syscall.ENOSPC)), path)
 	}
 	for _, path := range []string{"/srv/trivet2", "/etc/trivet/certs/member.key", "/srv/..trivet"} {
-		require.Empty(t, folderAdvice(folder, of(path, syscall.EACCES)), path)
+		require.Empty(t, dataDirAdvice(certDir, of(path, syscall.EACCES)), path)
 	}
 }

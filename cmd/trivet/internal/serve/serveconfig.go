@@ -62,7 +62,7 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 	if err := f.sizingFlags.apply(&cfg); err != nil {
 		return cfg, err
 	}
-	if err := f.closedFlags.check(f.insecure, len(f.join) > 0); err != nil {
+	if err := f.securityFlags.check(f.insecure, len(f.join) > 0); err != nil {
 		return cfg, err
 	}
 	if f.initialCluster != "" {

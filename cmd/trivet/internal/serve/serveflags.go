@@ -37,7 +37,7 @@ type serveFlags struct {
 	noRestartStatus     int
 	shutdownDelay       time.Duration
 	holdLevel           uint64
-	closedFlags
+	securityFlags
 	allowHost []string
 
 	// listedAt is this member's address in --initial-cluster, "" if it is not there.

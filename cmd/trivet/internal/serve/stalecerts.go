@@ -17,19 +17,19 @@ var errNewCertificates = errors.New("the certificates were replaced")
 
 // replaceStaleCerts runs just before a member joins. Its certificates may predate a rotation of the CA, as when a
 // pod unpacks them from its original Secret. No peer would accept those, so it obtains new ones with its join token.
-func (f *process) replaceStaleCerts(ctx context.Context, endpoints []string, access joinAccess, told func(why string)) error {
+func (f *process) replaceStaleCerts(ctx context.Context, endpoints []string, access joinAccess, report func(why string)) error {
 	if access.token == "" || f.replacedCerts {
 		return nil
 	}
 	// The token's fingerprint does not tell, because it may name the issuer of a --tls-cert.
-	response, err := sendToAny(ctx, endpoints, access, client.JSONRequest{Method: http.MethodGet, Path: "/v1/ca", Idempotent: true}, told)
+	response, err := sendToAny(ctx, endpoints, access, client.JSONRequest{Method: http.MethodGet, Path: "/v1/ca", Idempotent: true}, report)
 	if err != nil {
 		return err
 	}
-	if ca, _ := pem.Decode(response); ca == nil || bytes.Equal(ca.Bytes, f.folder.CA.Cert.Raw) {
+	if ca, _ := pem.Decode(response); ca == nil || bytes.Equal(ca.Bytes, f.certDir.CA.Cert.Raw) {
 		return nil
 	}
-	if err := f.fetchCerts(ctx, f.id, f.role.Value, f.hosts(&raftnode.Config{}), endpoints, access, told); err != nil {
+	if err := f.fetchCerts(ctx, f.id, f.role.Value, f.hosts(&raftnode.Config{}), endpoints, access, report); err != nil {
 		return fmt.Errorf("the certificates in %s are not from this cluster's current CA, and cannot be replaced: %w", f.certs, err)
 	}
 	f.replacedCerts = true

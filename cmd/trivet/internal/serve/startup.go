@@ -27,7 +27,7 @@ type process struct {
 	cfg         raftnode.Config
 	spans       httpapi.SpanSink
 	endSpans    func() <-chan struct{}
-	folder      *certs.Folder // nil without certificates
+	certDir     *certs.Folder // nil without certificates
 	security    security
 	apiListener net.Listener
 	paused      pausedListener
@@ -52,7 +52,7 @@ func (f *process) prepareJoin(ctx context.Context) (signalled bool, err error) {
 	access.certificateFiles = f.joinCertificate
 	// Fetching certificates retries until a member responds, so a signal must be able to interrupt it.
 	if signalled, err := untilSignal(ctx, f.signals, func(ctx context.Context) (err error) {
-		f.folder, err = f.openCerts(ctx, access, func(why string) {
+		f.certDir, err = f.openCerts(ctx, access, func(why string) {
 			f.held.release()
 			f.log.Warn("no certificates yet; retrying", "node", f.id, "why", why)
 			cli.Notify(cli.StatusLine("waiting for certificates: " + why))
@@ -69,17 +69,17 @@ func (f *process) prepareJoin(ctx context.Context) (signalled bool, err error) {
 	}
 	f.cfg.FindClusters = connect.ClusterFinder(joinEndpoints, f.log.With("node", f.id))
 	if len(f.join) > 0 && f.cfg.InitialCluster == nil {
-		told := func(why string) {
+		report := func(why string) {
 			f.held.release() // joining may take long, so show its progress
 			f.log.Warn("cannot join yet; retrying", "node", f.id, "why", why)
 			cli.Notify(cli.StatusLine("waiting to join: " + why))
 		}
-		join, err := joinThrough(ctx, f.join, access, f.initialCluster != "", told)
+		join, err := joinThrough(ctx, f.join, access, f.initialCluster != "", report)
 		if err != nil {
 			return false, err
 		}
 		f.cfg.Join = func(r raftnode.JoinRequest) (raftnode.Joined, error) {
-			if err := f.replaceStaleCerts(ctx, joinEndpoints, access, told); err != nil {
+			if err := f.replaceStaleCerts(ctx, joinEndpoints, access, report); err != nil {
 				return raftnode.Joined{}, err
 			}
 			return join(r)
@@ -92,7 +92,7 @@ func (f *process) prepareJoin(ctx context.Context) (signalled bool, err error) {
 func (f *process) openPorts(ctx context.Context) (err error) {
 	// Both addresses are opened before the data directory: an address in use usually means that the
 	// member runs already, or that the directory does not belong to this command line.
-	api, err := listen(ctx, "api", f.api, f.insecure || f.folder != nil)
+	api, err := listen(ctx, "api", f.api, f.insecure || f.certDir != nil)
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (f *process) openPorts(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	peer, err := listen(ctx, "peer", f.peer, f.insecure || f.folder != nil)
+	peer, err := listen(ctx, "peer", f.peer, f.insecure || f.certDir != nil)
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (f *process) openPorts(ctx context.Context) (err error) {
 	if err := f.advertise(&f.cfg, api, peer); err != nil {
 		return err
 	}
-	if err := f.listenEtcd(ctx, &f.cfg, f.scheme(), f.insecure || f.folder != nil); err != nil {
+	if err := f.listenEtcd(ctx, &f.cfg, f.scheme(), f.insecure || f.certDir != nil); err != nil {
 		return err
 	}
 	f.atExit(f.closeEtcd)
@@ -123,7 +123,7 @@ func (f *process) openPorts(ctx context.Context) (err error) {
 		return err
 	}
 	f.atExit(endPprof)
-	f.security, err = f.secure(&f.cfg, f.folder)
+	f.security, err = f.secure(&f.cfg, f.certDir)
 	if err != nil {
 		return err
 	}
@@ -200,7 +200,7 @@ func (f *process) startAPIs(ctx context.Context, node *raftnode.Node, served cha
 	server, err := httpapi.New(node, httpapi.Config{
 		TLS:             f.security.api,
 		Certificate:     f.security.certificate(),
-		RequireToken:    f.folder != nil,
+		RequireToken:    f.certDir != nil,
 		TokenCache:      tokens,
 		Authority:       f.security.authority,
 		Audit:           f.security.audit,
@@ -223,7 +223,7 @@ func (f *process) startAPIs(ctx context.Context, node *raftnode.Node, served cha
 	}
 	if err := f.serveEtcd(node, etcdapi.Config{
 		TLS:              f.security.api,
-		RequireToken:     f.folder != nil,
+		RequireToken:     f.certDir != nil,
 		Audit:            f.security.audit,
 		MaxValueBytes:    int(f.longest),
 		MaxConns:         f.concurrent(cmp.Or(conns, 16_384)),
@@ -243,7 +243,7 @@ func (f *process) startAPIs(ctx context.Context, node *raftnode.Node, served cha
 	upkeep, endUpkeep := context.WithCancel(ctx)
 	f.atExit(endUpkeep)
 	go tokens.keep(upkeep)
-	f.keepSecure(upkeep, node, f.folder, f.security, f.log)
+	f.keepSecure(upkeep, node, f.certDir, f.security, f.log)
 	go func() { served <- server.Serve(f.apiListener) }()
 	f.log.Info("listening", "node", f.id, "api", f.cfg.AdvertiseAPI, "peer", f.cfg.AdvertisePeer,
 		"cluster", node.ClusterID(), "version", f.cfg.Version)

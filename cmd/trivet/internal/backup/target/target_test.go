@@ -159,7 +159,7 @@ func (b breaking) ReadAt(p []byte, off int64) (int, error) {
 }
 
 // An interrupted write leaves nothing behind.
-func TestNothingIsThereInPart(t *testing.T) {
+func TestInterruptedWritesLeaveNoObject(t *testing.T) {
 	everyTarget(t, func(t *testing.T, to Target) {
 		for _, size := range []int64{1 << 20, 5 * partBytes} {
 			require.Error(t, to.Create(t.Context(), "part", breaking{size / 2}, size))
@@ -178,7 +178,7 @@ func TestNothingIsThereInPart(t *testing.T) {
 }
 
 // Temporary files left by a crash are removed after a day.
-func TestLeftovers(t *testing.T) {
+func TestStaleTemporaryFilesAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	old, young := filepath.Join(dir, ".1.part"), filepath.Join(dir, ".2.part")
 	for _, name := range []string{old, young} {

@@ -29,55 +29,55 @@ import (
 	"trivet/internal/testports"
 )
 
-// closedSite is a working directory with two sets of certificates: certs for a cluster whose initial member is
+// securedSite is a working directory with two sets of certificates: certs for a cluster whose initial member is
 // n1, and own from an unrelated CA.
-type closedSite struct {
+type securedSite struct {
 	t     *testing.T
 	dir   string
 	ports int
 }
 
-func newClosedSite(t *testing.T) *closedSite {
+func newSecuredSite(t *testing.T) *securedSite {
 	t.Parallel()
-	s := &closedSite{t, t.TempDir(), testports.Block(t)}
+	s := &securedSite{t, t.TempDir(), testports.Block(t)}
 	s.must("cert init n1=" + s.api(1))
 	s.must("cert init --dir own x=127.0.0.1")
 	return s
 }
 
-func (s *closedSite) api(n int) string { return fmt.Sprint("127.0.0.1:", s.ports+n) }
+func (s *securedSite) api(n int) string { return fmt.Sprint("127.0.0.1:", s.ports+n) }
 
-func (s *closedSite) path(name string) string { return filepath.Join(s.dir, name) }
+func (s *securedSite) path(name string) string { return filepath.Join(s.dir, name) }
 
 // run runs trivet with line split into arguments, and returns its combined output.
-func (s *closedSite) run(line string) (string, error) {
+func (s *securedSite) run(line string) (string, error) {
 	cmd := exec.CommandContext(s.t.Context(), "trivet", strings.Fields(line)...)
 	cmd.Dir, cmd.Env = s.dir, []string{"TRIVET_CERTS=certs/admin", "TRIVET_TIMEOUT=30s"}
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
-func (s *closedSite) must(line string) string {
+func (s *securedSite) must(line string) string {
 	s.t.Helper()
 	out, err := s.run(line)
 	require.NoError(s.t, err, out)
 	return strings.TrimSpace(out)
 }
 
-func (s *closedSite) refuses(line, why string) {
+func (s *securedSite) refuses(line, why string) {
 	s.t.Helper()
 	out, err := s.run(line)
 	require.Error(s.t, err, out)
 	require.Contains(s.t, out, why)
 }
 
-func (s *closedSite) write(name, text string) {
+func (s *securedSite) write(name, text string) {
 	require.NoError(s.t, os.WriteFile(s.path(name), []byte(text), 0o600))
 }
 
 // serveLine returns the command line of member n. n1 bootstraps, and the others join it with the token in the
 // file t.
-func (s *closedSite) serveLine(n int, flags string) string {
+func (s *securedSite) serveLine(n int, flags string) string {
 	peer := fmt.Sprint("127.0.0.1:", s.ports+4+n)
 	begin := "--initial-cluster n1=" + peer
 	if n > 1 {
@@ -86,7 +86,7 @@ func (s *closedSite) serveLine(n int, flags string) string {
 	return fmt.Sprintf("serve --id n%[1]d --data data/n%[1]d --certs certs/n%[1]d --api %s --peer %s %s %s", n, s.api(n), peer, begin, flags)
 }
 
-func (s *closedSite) serve(n int, flags string) *process {
+func (s *securedSite) serve(n int, flags string) *process {
 	s.t.Helper()
 	p := startProcess(s.t, s.dir, []string{}, strings.Fields(s.serveLine(n, flags))...)
 	s.t.Cleanup(p.stop)
@@ -95,8 +95,8 @@ func (s *closedSite) serve(n int, flags string) *process {
 }
 
 // age replaces a directory's API certificate with an expired one, issued a year ago by the CA in signer.
-func (s *closedSite) age(folder, signer string) {
-	aged, err := certs.Open(s.path(folder), "")
+func (s *securedSite) age(dir, signer string) {
+	aged, err := certs.Open(s.path(dir), "")
 	require.NoError(s.t, err)
 	with, err := certs.Open(s.path(signer), "")
 	require.NoError(s.t, err)
@@ -107,9 +107,9 @@ func (s *closedSite) age(folder, signer string) {
 
 // A voter renews its own expired certificate. A replica needs a voter for that, and must wait if it starts
 // first.
-func TestMembersStartWithCertificatesThatEnded(t *testing.T) {
+func TestMembersStartWithExpiredCertificates(t *testing.T) {
 	longtest.Skip(t)
-	s := newClosedSite(t)
+	s := newSecuredSite(t)
 	voter := s.serve(1, "")
 	s.must("put k v")
 	s.write("t", s.must("token join"))
@@ -132,8 +132,8 @@ func TestMembersStartWithCertificatesThatEnded(t *testing.T) {
 	}
 }
 
-func TestACertificateOfOnesOwn(t *testing.T) {
-	s := newClosedSite(t)
+func TestCustomAPICertificate(t *testing.T) {
+	s := newSecuredSite(t)
 	s.refuses("cert init --dir= n1=127.0.0.1", "the value is empty")
 	s.refuses("cert renew own/x --authority=", "the value is empty")
 	const own = "--tls-cert own/x/api.crt --tls-key own/x/api.key"
@@ -158,7 +158,7 @@ func TestACertificateOfOnesOwn(t *testing.T) {
 
 // A join token pins the highest verified certificate that the member sends, with a note unless that is the
 // cluster's CA.
-func TestWhatAJoinTokenTrusts(t *testing.T) {
+func TestJoinTokenPinsTheHighestVerifiedCertificate(t *testing.T) {
 	cert := func(name string) *x509.Certificate {
 		return &x509.Certificate{Raw: []byte(name), Subject: pkix.Name{CommonName: name}}
 	}
@@ -180,9 +180,9 @@ func TestWhatAJoinTokenTrusts(t *testing.T) {
 	}
 }
 
-func TestCallersShowCertificates(t *testing.T) {
+func TestClientCARequiresClientCertificates(t *testing.T) {
 	longtest.Skip(t)
-	s := newClosedSite(t)
+	s := newSecuredSite(t)
 	const shown = " --client-cert own/x/member.crt --client-key own/x/member.key"
 	first := s.serve(1, "--client-ca own/x/ca.crt")
 	s.must("put k v" + shown)
@@ -202,8 +202,8 @@ func TestCallersShowCertificates(t *testing.T) {
 }
 
 // A long-running command presents the current contents of its certificate files.
-func TestACallersCertificateIsReadAgain(t *testing.T) {
-	s := newClosedSite(t)
+func TestClientCertificateIsReloaded(t *testing.T) {
+	s := newSecuredSite(t)
 	files := connect.ClientCertificate{Cert: s.path("own/x/api.crt"), Key: s.path("own/x/api.key")}
 	first, err := files.Read()
 	require.NoError(t, err)
@@ -226,14 +226,14 @@ func TestACallersCertificateIsReadAgain(t *testing.T) {
 }
 
 // After tokens are created, used, rejected and revoked, no member's files or output contain their secrets.
-func TestSecretsStayWithTheirOwners(t *testing.T) {
-	s := newClosedSite(t)
+func TestTokenSecretsAreNeverStoredOrLogged(t *testing.T) {
+	s := newSecuredSite(t)
 	const verbose = "--log-level debug --audit-log -"
 	members := []*process{s.serve(1, verbose)}
 	s.must("put k v")
 	admin, err := connect.ReadWord(s.path("certs/admin/token"))
 	require.NoError(t, err)
-	stranger, err := connect.ReadWord(s.path("own/admin/token"))
+	foreignToken, err := connect.ReadWord(s.path("own/admin/token"))
 	require.NoError(t, err)
 	join, app := s.must("token join"), s.must("token create shop-front --write app/")
 	s.write("t", join)
@@ -290,7 +290,7 @@ func TestSecretsStayWithTheirOwners(t *testing.T) {
 		require.True(t, strings.Contains(all[:told], there), there)
 	}
 	require.True(t, strings.Contains(all[told:], "shop-front"), "the files can be searched")
-	for name, token := range map[string]string{"admin": admin, "stranger": stranger, "join": join, "app": app} {
+	for name, token := range map[string]string{"admin": admin, "stranger": foreignToken, "join": join, "app": app} {
 		secret := token[strings.LastIndex(token, ".")+1:]
 		raw, err := base64.RawURLEncoding.DecodeString(secret)
 		require.NoError(t, err)

@@ -24,11 +24,11 @@ import (
 	"trivet/store"
 )
 
-// TestClosingAClusterThatRuns follows "Secure a running cluster" in docs/security.md, on real members under
+// TestSecuringARunningCluster follows "Secure a running cluster" in docs/security.md, on real members under
 // load. No request may fail, be lost or be applied twice, and unauthenticated clients must be refused
 // afterwards. With BINARY_OLD, the members start on that binary and are first upgraded to BINARY_NEW, also
 // under load.
-func TestClosingAClusterThatRuns(t *testing.T) {
+func TestSecuringARunningCluster(t *testing.T) {
 	longtest.Skip(t)
 	for _, order := range []string{"leader-last", "leader-first"} {
 		t.Run(order, func(t *testing.T) {
@@ -39,7 +39,7 @@ func TestClosingAClusterThatRuns(t *testing.T) {
 			if c.program != "" {
 				c.program = os.Getenv("BINARY_NEW")
 				load := startRollingLoad(t, client.Config{Endpoints: c.URLs()})
-				c.closeTooEarly(t, load, nextToRestart([]int{0, 1, 2}, c.leader(), order))
+				c.secureTooEarly(t, load, nextToRestart([]int{0, 1, 2}, c.leader(), order))
 				c.restartEach(t, load, order, func(int, []int) {})
 				load.stop(t)
 				load.verify(t, c, client.Config{})
@@ -54,14 +54,14 @@ func TestClosingAClusterThatRuns(t *testing.T) {
 			own := filepath.Join(c.Dir(), "load.token")
 			c.command(t, own, "token", "create", "load", "--write", "", "--lock", "",
 				"--certs", admin, "--endpoints", strings.Join(c.URLs(), ","))
-			c.close(t, order, roots, own)
+			c.secure(t, order, roots, own)
 		})
 	}
 }
 
-// closeTooEarly starts an upgraded member with certificates while the others still run the old version. It must
+// secureTooEarly starts an upgraded member with certificates while the others still run the old version. It must
 // report why it is not ready, and clients must fail over. It is then restarted unsecured.
-func (c *testCluster) closeTooEarly(t *testing.T, load *rollingLoad, i int) {
+func (c *testCluster) secureTooEarly(t *testing.T, load *rollingLoad, i int) {
 	t.Helper()
 	c.certs = filepath.Join(c.Dir(), "certs")
 	c.stop(i)
@@ -81,8 +81,8 @@ func (c *testCluster) closeTooEarly(t *testing.T, load *rollingLoad, i int) {
 // makeCerts creates the cluster's certificates, and returns the admin directory and a client TLS configuration.
 func (c *testCluster) makeCerts(t *testing.T) (admin string, roots *tls.Config) {
 	t.Helper()
-	folder := filepath.Join(c.Dir(), "certs")
-	args := []string{"cert", "init", "--dir", folder}
+	dir := filepath.Join(c.Dir(), "certs")
+	args := []string{"cert", "init", "--dir", dir}
 	for i := range c.nodes {
 		args = append(args, c.nodes[i].ID+"="+c.nodes[i].API)
 	}
@@ -92,19 +92,19 @@ func (c *testCluster) makeCerts(t *testing.T) (admin string, roots *tls.Config) 
 	return c.AdminDir, roots
 }
 
-// close secures the members one at a time, under load from clients that use the token file own.
-func (c *testCluster) close(t *testing.T, order string, roots *tls.Config, own string) {
+// secure secures the members one at a time, under load from clients that use the token file own.
+func (c *testCluster) secure(t *testing.T, order string, roots *tls.Config, own string) {
 	t.Helper()
 	c.certs = filepath.Join(c.Dir(), "certs")
 	cfg := client.Config{Endpoints: c.URLs(), TLS: roots, TokenFile: own}
-	load := startClosingLoad(t, cfg)
+	load := startSecuringLoad(t, cfg)
 	load.enough(t, 500)
 	c.restartEach(t, load.rollingLoad, order, func(int, []int) {})
 	load.finish(t)
 	load.verify(t, c, cfg)
 	t.Logf("%d requests, none failed, none lost or doubled; the slowest took %v",
 		load.acked.Load(), time.Duration(load.slowest.Load()).Round(10*time.Microsecond))
-	c.refusesStrangers(t, roots)
+	c.refusesUnauthenticated(t, roots)
 }
 
 // command runs trivet with standard output redirected to a file.
@@ -120,9 +120,9 @@ func (c *testCluster) command(t *testing.T, file string, args ...string) {
 	require.Empty(t, problems.String())
 }
 
-// closingLoad extends rollingLoad with session writes, gets, transactions, a watch, a lock that is held
+// securingLoad extends rollingLoad with session writes, gets, transactions, a watch, a lock that is held
 // throughout, and a contended lock.
-type closingLoad struct {
+type securingLoad struct {
 	*rollingLoad
 	session *client.Client
 	sums    [4]int64 // acknowledged additions, by counter
@@ -130,8 +130,8 @@ type closingLoad struct {
 	watched chan error // receives the watch's result
 }
 
-func startClosingLoad(t *testing.T, cfg client.Config) *closingLoad {
-	l := &closingLoad{rollingLoad: startRollingLoad(t, cfg), watched: make(chan error, 1)}
+func startSecuringLoad(t *testing.T, cfg client.Config) *securingLoad {
+	l := &securingLoad{rollingLoad: startRollingLoad(t, cfg), watched: make(chan error, 1)}
 	l.session = l.clients[0]
 	var err error
 	l.held, err = l.session.Lock(t.Context(), "closing/held")
@@ -190,7 +190,7 @@ func startClosingLoad(t *testing.T, cfg client.Config) *closingLoad {
 }
 
 // watch asserts that every addition in a session is seen once and in order, until the key closing/end.
-func (l *closingLoad) watch(c *client.Client, began chan struct{}) error {
+func (l *securingLoad) watch(c *client.Client, began chan struct{}) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*deadline)
 	defer cancel()
 	seen := map[string]int{}
@@ -221,7 +221,7 @@ func (l *closingLoad) watch(c *client.Client, began chan struct{}) error {
 }
 
 // finish ends the load, and asserts that the lock was held and the watch has seen everything.
-func (l *closingLoad) finish(t *testing.T) {
+func (l *securingLoad) finish(t *testing.T) {
 	t.Helper()
 	l.cancel()
 	_, err := l.session.Put(t.Context(), "closing/end", nil)
@@ -232,15 +232,15 @@ func (l *closingLoad) finish(t *testing.T) {
 	l.stop(t)
 }
 
-// refusesStrangers asserts that a secured cluster rejects clients without TLS or a token, and a member without
+// refusesUnauthenticated asserts that a secured cluster rejects clients without TLS or a token, and a member without
 // certificates.
-func (c *testCluster) refusesStrangers(t *testing.T, roots *tls.Config) {
+func (c *testCluster) refusesUnauthenticated(t *testing.T, roots *tls.Config) {
 	t.Helper()
-	stranger := &http.Client{Transport: &http.Transport{TLSClientConfig: roots}}
-	defer stranger.CloseIdleConnections()
+	anonymous := &http.Client{Transport: &http.Transport{TLSClientConfig: roots}}
+	defer anonymous.CloseIdleConnections()
 	for i := range c.nodes {
 		for scheme, want := range map[string]string{"https": "unauthenticated", "http": "https_required"} {
-			resp, err := stranger.Get(scheme + "://" + c.nodes[i].API + "/v1/kv/x")
+			resp, err := anonymous.Get(scheme + "://" + c.nodes[i].API + "/v1/kv/x")
 			require.NoError(t, err)
 			body, err := io.ReadAll(resp.Body)
 			resp.Body.Close()

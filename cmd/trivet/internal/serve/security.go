@@ -28,8 +28,8 @@ import (
 
 // This file obtains and loads the certificates of a secured member.
 
-// closedFlags holds the security flags of serve.
-type closedFlags struct {
+// securityFlags holds the security flags of serve.
+type securityFlags struct {
 	certs           string
 	tlsCert, tlsKey string
 	clientCA        string
@@ -42,7 +42,7 @@ type closedFlags struct {
 }
 
 // check rejects invalid flag combinations.
-func (f *closedFlags) check(insecure bool, joins bool) error {
+func (f *securityFlags) check(insecure bool, joins bool) error {
 	switch {
 	case f.certs != "" && insecure:
 		return errors.New("--certs and --insecure are mutually exclusive")
@@ -59,7 +59,7 @@ func (f *closedFlags) check(insecure bool, joins bool) error {
 }
 
 // scheme returns the URL scheme of the API.
-func (f *closedFlags) scheme() string {
+func (f *securityFlags) scheme() string {
 	if f.certs != "" || f.tlsCert != "" {
 		return "https"
 	}
@@ -68,7 +68,7 @@ func (f *closedFlags) scheme() string {
 
 // openCerts opens the certificate directory, first fetching it with the join token if it is missing.
 // It returns nil for an unsecured member.
-func (f *serveFlags) openCerts(ctx context.Context, access joinAccess, told func(why string)) (*certs.Folder, error) {
+func (f *serveFlags) openCerts(ctx context.Context, access joinAccess, report func(why string)) (*certs.Folder, error) {
 	if f.certs == "" {
 		return nil, nil
 	}
@@ -80,11 +80,11 @@ func (f *serveFlags) openCerts(ctx context.Context, access joinAccess, told func
 		if err != nil {
 			return nil, err
 		}
-		if err := f.fetchCerts(ctx, f.id, f.role.Value, f.hosts(&raftnode.Config{}), endpoints, access, told); err != nil {
+		if err := f.fetchCerts(ctx, f.id, f.role.Value, f.hosts(&raftnode.Config{}), endpoints, access, report); err != nil {
 			return nil, err
 		}
 	}
-	folder, err := certs.Open(f.certs, f.id)
+	certDir, err := certs.Open(f.certs, f.id)
 	if err != nil {
 		flag := "--certs"
 		if variable := cli.EnvName("certs"); os.Getenv(variable) == f.certs { // the variable is often meant for client commands
@@ -92,7 +92,7 @@ func (f *serveFlags) openCerts(ctx context.Context, access joinAccess, told func
 		}
 		return nil, fmt.Errorf("%s: %w", flag, err)
 	}
-	return folder, nil
+	return certDir, nil
 }
 
 // hosts returns the names and addresses that the API certificate must cover: those in the flags, and
@@ -132,20 +132,20 @@ func (s security) certificate() httpapi.CertificateSource {
 }
 
 // secure loads the security configuration and sets up peer TLS in cfg.
-func (f *serveFlags) secure(cfg *raftnode.Config, folder *certs.Folder) (s security, err error) {
+func (f *serveFlags) secure(cfg *raftnode.Config, certDir *certs.Folder) (s security, err error) {
 	s.hosts = f.hosts(cfg)
-	if s.api, s.server, err = f.apiTLS(folder, s.hosts); err != nil {
+	if s.api, s.server, err = f.apiTLS(certDir, s.hosts); err != nil {
 		return s, err
 	}
-	if folder != nil {
-		s.authority = authority{folder}
-		cfg.PeerTLS = &raftnode.PeerTLS{Certificate: folder.Member, CA: folder.CA.Cert}
-		if folder.CA.Key != nil {
+	if certDir != nil {
+		s.authority = authority{certDir}
+		cfg.PeerTLS = &raftnode.PeerTLS{Certificate: certDir.Member, CA: certDir.CA.Cert}
+		if certDir.CA.Key != nil {
 			cfg.Sign = func(member string, request []byte) ([]byte, error) {
-				return folder.SignRequest(member, request, time.Now())
+				return certDir.SignRequest(member, request, time.Now())
 			}
 		}
-		if s.first, err = folder.FirstToken(); err != nil {
+		if s.first, err = certDir.FirstToken(); err != nil {
 			return s, fmt.Errorf("--certs: %w", err)
 		}
 	}
@@ -153,19 +153,19 @@ func (f *serveFlags) secure(cfg *raftnode.Config, folder *certs.Folder) (s secur
 }
 
 // keepSecure renews and reloads certificates and adds admin tokens until ctx is done.
-func (f *serveFlags) keepSecure(ctx context.Context, node *raftnode.Node, folder *certs.Folder, s security, log *slog.Logger) {
+func (f *serveFlags) keepSecure(ctx context.Context, node *raftnode.Node, certDir *certs.Folder, s security, log *slog.Logger) {
 	go adoptTokens(ctx, node, s.first, f.data, log, s.audit)
 	if s.server != nil {
 		go s.server.Follow(ctx, log)
 	}
-	if folder != nil && folder.CA.Key == nil {
+	if certDir != nil && certDir.CA.Key == nil {
 		go f.warnOfMissingCAKey(ctx, node, log)
 	}
-	if folder != nil && f.tlsCert == "" {
+	if certDir != nil && f.tlsCert == "" {
 		if err := certs.CheckDates(s.server.Certificate().Leaf, time.Now()); err != nil {
 			log.Warn("clients cannot connect until a voter renews this member's certificate; requesting renewal", "error", err)
 		}
-		go folder.Keep(ctx, s.server, s.hosts, node.Certify, log)
+		go certDir.Keep(ctx, s.server, s.hosts, node.Certify, log)
 	}
 }
 
@@ -182,7 +182,7 @@ func (f *serveFlags) warnOfMissingCAKey(ctx context.Context, node *raftnode.Node
 }
 
 // apiTLS returns the API's TLS configuration and certificate source. Both are nil for plain HTTP.
-func (f *closedFlags) apiTLS(folder *certs.Folder, hosts []string) (*tls.Config, *certs.Server, error) {
+func (f *securityFlags) apiTLS(certDir *certs.Folder, hosts []string) (*tls.Config, *certs.Server, error) {
 	var server *certs.Server
 	var err error
 	switch {
@@ -190,8 +190,8 @@ func (f *closedFlags) apiTLS(folder *certs.Folder, hosts []string) (*tls.Config,
 		if server, err = certs.NewServer(f.tlsCert, f.tlsKey); err != nil {
 			return nil, nil, fmt.Errorf("--tls-cert, --tls-key: %w", err)
 		}
-	case folder != nil:
-		if server, err = folder.API(hosts); err != nil {
+	case certDir != nil:
+		if server, err = certDir.API(hosts); err != nil {
 			return nil, nil, fmt.Errorf("--certs: %w", err)
 		}
 	default:
@@ -258,7 +258,7 @@ func (f *serveFlags) joinToken(log *slog.Logger) (joinAccess, error) {
 	return joinAccess{}, nil
 }
 
-func (f *closedFlags) readJoinToken(log *slog.Logger) (joinAccess, error) {
+func (f *securityFlags) readJoinToken(log *slog.Logger) (joinAccess, error) {
 	text, err := connect.ReadWord(f.joinTokenFile)
 	if err != nil {
 		return joinAccess{}, fmt.Errorf("--join-token-file: %w", err)
@@ -300,7 +300,7 @@ func (a joinAccess) ask(ctx context.Context, endpoint string, r client.JSONReque
 
 // fetchCerts creates a new member's certificate directory. It generates the keys locally, and has an existing
 // member sign them.
-func (f *closedFlags) fetchCerts(ctx context.Context, id, role string, hosts, urls []string, access joinAccess, told func(why string)) error {
+func (f *securityFlags) fetchCerts(ctx context.Context, id, role string, hosts, urls []string, access joinAccess, report func(why string)) error {
 	memberRequest, memberKey, err := certs.Request(id, nil)
 	if err != nil {
 		return err
@@ -313,7 +313,7 @@ func (f *closedFlags) fetchCerts(ctx context.Context, id, role string, hosts, ur
 	if err != nil {
 		return err
 	}
-	answer, err := sendToAny(ctx, urls, access, client.JSONRequest{Method: http.MethodPost, Path: "/v1/join", Body: body, Idempotent: true}, told)
+	response, err := sendToAny(ctx, urls, access, client.JSONRequest{Method: http.MethodPost, Path: "/v1/join", Body: body, Idempotent: true}, report)
 	if err != nil {
 		return err
 	}
@@ -323,7 +323,7 @@ func (f *closedFlags) fetchCerts(ctx context.Context, id, role string, hosts, ur
 		API    []byte `json:"api"`
 		CAKey  []byte `json:"ca_key"`
 	}
-	if err := json.Unmarshal(answer, &got); err != nil {
+	if err := json.Unmarshal(response, &got); err != nil {
 		return errors.New("--join: bad_response: not a Trivet response")
 	}
 	var admission certs.Admission
