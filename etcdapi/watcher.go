@@ -87,7 +87,7 @@ func (w *watcher) close() {
 	w.stream.srv.metrics.watches.Dec()
 }
 
-// idle reports whether everything was sent. The watch must not have ended.
+// idle reports whether all events have been sent. The watch must not have ended.
 func (w *watcher) idle() bool {
 	return w.problem == nil && w.compacted == 0 && w.held == nil && w.store.Idle()
 }

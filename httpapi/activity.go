@@ -15,33 +15,33 @@ import (
 	"trivet/trivetpb"
 )
 
-// What happened lately, for people without a monitoring system: GET /v1/activity. Each node keeps the last ten minutes of its own, in
-// samples of two seconds that end at the same moments everywhere. The node that is asked adds up those of all (activitysum.go).
+// GET /v1/activity shows recent load without a monitoring system. Each member keeps ten minutes of two-second
+// samples, aligned to the wall clock. The member that serves the request aggregates everyone's
+// (activitysum.go).
 
 const (
 	activityStep = 2 * time.Second
 	activityKept = 300 // samples
-	// maxActivities is how many requests are answered at the same time: each asks all members.
+	// maxActivities limits concurrent activity requests, because each one queries all members.
 	maxActivities = 16
-	// silentAfter is how long the leader has not heard of a member that is called silent. They speak every second.
+	// silentAfter is how long after the leader's last contact a member is reported as silent.
 	silentAfter = 4 * time.Second
-	// eventContext is how far back a change is looked for.
+	// eventContext is how much earlier history is fetched in order to detect events.
 	eventContext = 20 * time.Second
 )
 
-// durationBounds are the upper bounds of the buckets of request durations, in seconds. There is one more bucket, for all that took
-// longer.
+// durationBounds are the upper bounds of the latency buckets, in seconds. A final bucket holds everything
+// slower.
 var durationBounds = []float64{.00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 60}
 
-// activity records what this node does.
+// activity holds this member's request counters and recent samples.
 type activity struct {
-	// durations counts requests for keys by how long they took: writes and reads. errors counts those of any kind with a status of
-	// 500 or more.
+	// writes and reads are latency histograms of short requests. errors counts all 5xx responses.
 	writes, reads [17]atomic.Uint64
 	errors        atomic.Uint64
 
 	mu      sync.Mutex
-	samples []*trivetpb.ActivitySample // none is changed once it is here
+	samples []*trivetpb.ActivitySample // each is immutable once added
 }
 
 // count records a request that has ended.
@@ -61,7 +61,7 @@ func (a *activity) count(c *call) {
 	times[i].Add(1)
 }
 
-// totals are counters as of one moment.
+// totals is a snapshot of the cumulative counters.
 type totals struct {
 	reads, writes, errors uint64
 	readTimes, writeTimes [17]uint64
@@ -123,7 +123,7 @@ func (a *activity) add(sample *trivetpb.ActivitySample) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.samples) == activityKept {
-		a.samples = append([]*trivetpb.ActivitySample(nil), a.samples[1:]...) // what was returned may still be read
+		a.samples = append([]*trivetpb.ActivitySample(nil), a.samples[1:]...) // copy: callers of after may still read the old slice
 	}
 	a.samples = append(a.samples, sample)
 }
@@ -151,14 +151,15 @@ func (s *Server) getActivity(c *call) *trivetpb.Problem {
 		return c.overloaded(refusedRequests, "too many concurrent activity requests")
 	}
 	defer s.activities.Release(c.name(), 1)
-	// What came shortly before says what is an event now.
+	// An event is a change from the preceding samples, so fetch those too.
 	from := since - min(since, uint64(eventContext.Milliseconds()))
 	members := map[string][]*trivetpb.ActivitySample{}
 	if node, ok := s.node.(activityNode); ok {
 		members = node.Activity(c.begin(), from)
 	}
 	members[s.node.ID()] = s.activity.after(from)
-	// A sample that another node has not taken yet would be missing for good.
+	// Omit the newest samples. Other members may not have taken theirs yet, and the client will not ask for
+	// that time again.
 	settled := uint64(time.Now().Add(-activityStep / 2).UnixMilli())
 	doc, stored := sumUp(members, since, settled), s.node.Store().Stats()
 	doc.Stored = storedNow{stored.Quota(), stored.Bytes, stored.Leases, stored.Locks, stored.Sessions}
@@ -170,8 +171,8 @@ func (s *Server) getActivity(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// quantile returns the duration in milliseconds that a part q of the requests did not exceed, by linear interpolation within its
-// bucket; nil if there were none.
+// quantile returns the q-quantile in milliseconds, interpolated linearly within its bucket, or nil if the
+// histogram is empty.
 func quantile(q float64, buckets []uint64) *float64 {
 	all := uint64(0)
 	for _, n := range buckets {
@@ -189,7 +190,7 @@ func quantile(q float64, buckets []uint64) *float64 {
 		if i > 0 {
 			least = durationBounds[i-1]
 		}
-		most := least // of the last bucket only the lower bound is known
+		most := least // the last bucket has no upper bound
 		if i < len(durationBounds) {
 			most = durationBounds[i]
 		}

@@ -9,21 +9,21 @@ import (
 	"trivet/trivetpb"
 )
 
-// activityDocument is the answer to GET /v1/activity. All lists of numbers have an element for each element of T; it is null if
-// nothing is known of that time.
+// activityDocument is the response to GET /v1/activity. Every series is parallel to T, with null for a missing
+// sample.
 type activityDocument struct {
 	// StepMS is the time between two elements, in milliseconds.
 	StepMS int64 `json:"step_ms"`
 	// T is the end of each step, in milliseconds since 1970.
 	T   []uint64       `json:"t"`
 	All activitySeries `json:"all"`
-	// Nodes has the nodes that have answered, by id.
+	// Nodes holds the series of the members that responded, by ID.
 	Nodes  map[string]nodeSeries `json:"nodes"`
 	Stored storedNow             `json:"stored"`
 	Events []activityEvent       `json:"events"`
 }
 
-// activitySeries has rates a second, and durations in milliseconds.
+// activitySeries holds rates per second and latencies in milliseconds.
 type activitySeries struct {
 	Reads    []*float64 `json:"reads"`
 	Writes   []*float64 `json:"writes"`
@@ -35,7 +35,7 @@ type activitySeries struct {
 	Revision []*uint64  `json:"revision"`
 }
 
-// storedNow is what the node that was asked has now.
+// storedNow is the current usage on the responding member.
 type storedNow struct {
 	QuotaBytes uint64 `json:"quota_bytes"` // 0 for none
 	DataBytes  uint64 `json:"data_bytes"`
@@ -49,8 +49,8 @@ type nodeSeries struct {
 	Writes []*float64 `json:"writes"`
 }
 
-// activityEvent is something that happened to a node: "leads", it became the leader; "gone", the leader has not heard of it any more;
-// "back", it has again.
+// activityEvent is a change in a member's state: "leads" (it became leader), "gone" (the leader lost contact
+// with it) or "back" (contact resumed).
 type activityEvent struct {
 	T    uint64 `json:"t"`
 	Kind string `json:"kind"`
@@ -58,7 +58,8 @@ type activityEvent struct {
 	Term uint64 `json:"term,omitempty"`
 }
 
-// sumUp adds up the samples of all nodes, from after since up to the time settled. Earlier samples say what is an event.
+// sumUp aggregates all members' samples in the interval (since, settled]. Earlier samples serve only to detect
+// events.
 func sumUp(members map[string][]*trivetpb.ActivitySample, since, settled uint64) *activityDocument {
 	doc := &activityDocument{StepMS: activityStep.Milliseconds(), T: []uint64{}, Nodes: map[string]nodeSeries{}, Events: []activityEvent{}}
 	times := map[uint64]map[string]*trivetpb.ActivitySample{}
@@ -77,7 +78,7 @@ func sumUp(members map[string][]*trivetpb.ActivitySample, since, settled uint64)
 	begin, _ := slices.BinarySearch(all, since+1)
 	doc.T = append(doc.T, all[begin:]...)
 	ids := slices.Sorted(maps.Keys(members))
-	none := []*float64{} // and not null
+	none := []*float64{} // encodes as [], not null
 	doc.All = activitySeries{none, none, none, none, none, none, none, []*uint64{}}
 	for _, t := range doc.T {
 		doc.All.add(times[t])
@@ -106,7 +107,7 @@ func perSecond(count uint64) *float64 {
 	return &rate
 }
 
-// add appends the sums of one time.
+// add appends the aggregate of one step's samples.
 func (a *activitySeries) add(samples map[string]*trivetpb.ActivitySample) {
 	var sum trivetpb.ActivitySample
 	readTimes, writeTimes := make([]uint64, len(durationBounds)+1), make([]uint64, len(durationBounds)+1)
@@ -124,12 +125,13 @@ func (a *activitySeries) add(samples map[string]*trivetpb.ActivitySample) {
 	a.Revision = append(a.Revision, &sum.Revision)
 }
 
-// eventsIn derives from the samples of the leaders who came and went. The samples of a leader that died are gone with it: that there
-// was an earlier one is known from the terms that the others saw.
+// eventsIn derives events from the leaders' samples. A dead leader's samples are unavailable, so a change of
+// leader is inferred from the terms that the other members recorded.
 func eventsIn(all []uint64, times map[uint64]map[string]*trivetpb.ActivitySample) (events []activityEvent) {
 	term, earliest := uint64(0), uint64(math.MaxUint64) // the newest leader's term, and the lowest that was seen
 	silent := map[string]bool{}
-	// Nodes that had no term yet. If one of them leads later, it has taken over; about other leaders a node that joins says nothing.
+	// Members seen at term 0. If one of them leads later, that is a new leader. Any other leader may predate
+	// them.
 	began := map[string]bool{}
 	for i, t := range all {
 		now := leaderIn(times[t])
@@ -154,7 +156,7 @@ func eventsIn(all []uint64, times map[uint64]map[string]*trivetpb.ActivitySample
 		for _, id := range s.Silent {
 			quiet[id] = true
 		}
-		if i > 0 { // what the first sample says may be older
+		if i > 0 { // silence in the first sample may have begun earlier
 			for _, id := range slices.Sorted(maps.Keys(quiet)) {
 				if !silent[id] {
 					events = append(events, activityEvent{T: t, Kind: "gone", Node: id})
@@ -171,7 +173,7 @@ func eventsIn(all []uint64, times map[uint64]map[string]*trivetpb.ActivitySample
 	return events
 }
 
-// leaderIn returns who led, by the newest term; "" if nobody did.
+// leaderIn returns the leader with the highest term, or "" if there is none.
 func leaderIn(samples map[string]*trivetpb.ActivitySample) string {
 	leaders := slices.DeleteFunc(slices.Collect(maps.Keys(samples)), func(id string) bool { return !samples[id].Leads })
 	if len(leaders) == 0 {

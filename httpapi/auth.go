@@ -15,43 +15,41 @@ import (
 	"trivet/trivetpb"
 )
 
-// Who sends a request, and what they may do.
+// Authentication and authorization
 //
-// A caller shows an API token: `Authorization: Bearer tv1.…`. The tokens are in the replicated state.
-// So each node has them, and looks them up without asking anybody. A request without that header uses
-// the token that is bound to its client certificate, if any.
+// A caller presents an API token as `Authorization: Bearer tv1.…`. Without that header, the token bound to its
+// client certificate applies, if any. Tokens are replicated state, so each member looks them up locally.
 //
-//   - What a write needs is decided when it is applied (store/apitoken.go): every command carries the
-//     id of its caller's token (call.propose). A write that the token does not allow now is refused
-//     here already, so that it does not fill the log.
-//   - A read is authorized here (call.may), before it touches the store and again before it responds.
-//     See gate.May.
-//   - What a request needs that is neither is in the table of routes: see need.
+//   - A write is authorized when it is applied (store/apitoken.go): every command carries its caller's token ID
+//     (call.propose). It is also checked here, to keep forbidden writes out of the log.
+//   - A read is authorized here (call.may), before it touches the store and again before it responds. See
+//     gate.May.
+//   - Other requests declare their requirement in the route table: see need.
 //
-// A caller without a token may do everything if the node asks for none (Config.RequireToken), and
-// nothing otherwise. A token that is shown must be valid in both cases, unless the cluster has never had any.
-// A node that has just started knows of none, so it asks the cluster first.
+// A caller without a token may do nothing if Config.RequireToken is set, and everything otherwise. In both
+// cases a presented token must be valid, unless the cluster has never had any. A member that has just started
+// knows no tokens, so it catches up before it rejects one.
 
-// need says what a request needs beside what it names.
+// need is the permission that a route requires.
 type need int
 
 const (
-	// needsRule: the token's rules decide, by the keys, locks and pools that the request names. The
-	// handler asks call.may for a read; the state machine decides about a write.
+	// needsRule leaves the decision to the token's rules for the keys, locks and pools in the request. The
+	// handler checks reads with call.may; the state machine checks writes.
 	needsRule need = iota
-	// needsToken: any valid token.
+	// needsToken accepts any valid token.
 	needsToken
 	needsAdmin
-	// needsJoin: an admin, or whoever has a join token. The handler uses the token up.
+	// needsJoin accepts an admin token or a join token, which the handler consumes.
 	needsJoin
 	needsMetrics
-	// needsNothing: everybody is answered.
+	// needsNothing accepts unauthenticated callers.
 	needsNothing
 )
 
 const bearer = "Bearer "
 
-// authenticate finds out who sends the request, and refuses it if that is not enough.
+// authenticate identifies the caller, and rejects the request if the caller lacks the route's permission.
 func (c *call) authenticate(needs need) *trivetpb.Problem {
 	var p *trivetpb.Problem
 	if c.caller = c.lastCaller(); c.caller == nil {
@@ -77,7 +75,7 @@ func (c *call) authenticate(needs need) *trivetpb.Problem {
 	return nil
 }
 
-// findCaller sets c.caller by the token that the request shows, or returns why there is none.
+// findCaller sets c.caller from the request's token or client certificate.
 func (c *call) findCaller(needs need) *trivetpb.Problem {
 	text, p := shownToken(c.r.Header, c.srv.cfg.RequireToken)
 	switch {
@@ -95,13 +93,13 @@ func (c *call) findCaller(needs need) *trivetpb.Problem {
 		return nil
 	}
 	if p := c.srv.gate.AwaitLevel(c.begin(), store.LevelTokens, "API tokens"); p != nil {
-		return p // callers need no token yet, and go to the other nodes
+		return p // below this level, clients should use the unsecured members
 	}
 	return gate.Unauthenticated("a token is missing: send Authorization: Bearer tv1.…, or pass --token-file to the trivet command; an admin can create one with trivet token create")
 }
 
-// mayAdminister refuses whoever is no admin. Such a call may change what is not in the state machine, so the
-// token is looked at when this node has all that was committed: it may have been revoked on another one.
+// mayAdminister requires an admin token. Admin calls can have effects outside the state machine, so the token
+// is checked again after a read barrier: it may have been revoked through another member.
 func (c *call) mayAdminister() *trivetpb.Problem {
 	if p := c.caller.ForAdmin(); p != nil {
 		return p
@@ -109,12 +107,12 @@ func (c *call) mayAdminister() *trivetpb.Problem {
 	if p := c.awaitRead(raftnode.ReadOptions{}); p != nil {
 		return p
 	}
-	c.fresh = false // the answer is not that of a read
+	c.fresh = false // omit the freshness headers
 	return c.may((*access.Token).ForAdmin)
 }
 
-// shownToken returns the token that the request shows; "" if there is none. An Authorization header of
-// another kind is for a proxy in front, unless this node asks for a token.
+// shownToken returns the request's bearer token, or "". Unless a token is required, other credentials are
+// ignored, because they may be meant for a proxy.
 func shownToken(h http.Header, required bool) (string, *trivetpb.Problem) {
 	values := h["Authorization"]
 	if len(values) == 0 {
@@ -174,8 +172,8 @@ func (c *call) identify(text string, identities []string, ask bool) (p *trivetpb
 	return nil
 }
 
-// lastCaller returns the caller who last showed a valid token on the connection, if this request has the
-// same header, as most have; nil otherwise.
+// lastCaller returns the connection's cached token, or nil if the Authorization header or the set of tokens has
+// changed.
 func (c *call) lastCaller() *access.Token {
 	if c.conn == nil {
 		return nil
@@ -187,17 +185,16 @@ func (c *call) lastCaller() *access.Token {
 	return last.caller
 }
 
-// identified is the last valid token that was shown on a connection. It is valid for as long as the store
-// has the same tokens.
+// identified caches the last valid token of a connection. It is stale once the store's tokens change.
 type identified struct {
 	header string // Authorization
 	tokens *store.APITokens
 	caller *access.Token
 }
 
-// may runs a check by the caller's token as it is now: see gate.May.
+// may runs a check against the current state of the caller's token: see gate.May.
 func (c *call) may(check func(*access.Token) *trivetpb.Problem) *trivetpb.Problem {
-	return c.srv.gate.May(c.caller, check) // c.caller stays: the writes of a batch read it at the same time
+	return c.srv.gate.May(c.caller, check) // do not update c.caller: a batch's writes read it concurrently
 }
 
 // permitted removes the elements of a list that fail the check for the caller's token.

@@ -14,10 +14,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// batch serves POST /v1/batch: many independent requests in one, each with its own result. All
-// writes are proposed in one call; with an idempotency key, the first write goes ahead alone. All
-// reads are answered from one view, after one proof of freshness. Writes and reads run at the same
-// time.
+// batch serves POST /v1/batch: many independent requests in one, each with its own result. All writes are
+// proposed in one call; with an idempotency key, the first write goes ahead alone. The reads share one
+// freshness check and, unless all are gets, one view. Writes and reads run concurrently.
 func (s *Server) batch(c *call) *trivetpb.Problem {
 	sent, p := request.BodyType(c.r.Header, media.JSON, media.Protobuf)
 	if p != nil {
@@ -53,9 +52,8 @@ func (s *Server) batch(c *call) *trivetpb.Problem {
 	if p == nil {
 		p = runBatch(c, req, freshness, media.Negotiate(c.r.Header, sent, media.JSON))
 	}
-	// The request is answered, so its memory can be used again: commands were encoded when they
-	// were proposed, and results and problems do not point into the request. After a panic nothing
-	// is reused, because a goroutine may still use it.
+	// The request's memory can now be reused: commands were encoded when proposed, and results do not alias it.
+	// This is not deferred, because after a panic a goroutine may still use it.
 	d.Reset()
 	decoders.Put(d)
 	body.release()
@@ -65,7 +63,7 @@ func (s *Server) batch(c *call) *trivetpb.Problem {
 // decoders decode batches in protobuf.
 var decoders = sync.Pool{New: func() any { return new(trivetpb.Decoder) }}
 
-// runBatch executes a batch and writes the answer.
+// runBatch executes a batch and writes the response.
 func runBatch(c *call, req *trivetpb.BatchRequest, freshness raftnode.ReadOptions, answer string) *trivetpb.Problem {
 	if req.Session != 0 && c.id.Key != "" {
 		return request.Invalid("a session and Idempotency-Key are mutually exclusive")
@@ -124,13 +122,12 @@ func (b *batchRun) reserveReads(c *call, partBytes int) {
 	}
 }
 
-// batchRun is a batch that is being executed. Its memory is reused after the answer, which is safe
-// because Node.Propose keeps nothing of its commands.
+// batchRun is a batch in execution. It is pooled, which is safe because Node.Propose does not retain its
+// commands.
 type batchRun struct {
 	ops []*trivetpb.BatchOp
-	// results has one result for each operation; it is nil for a read that is not done yet. Reads
-	// are done while the answer is written, so that only a few of their results are in memory at a
-	// time.
+	// results is parallel to ops, with nil for a pending read. Reads execute while the response is written, so
+	// that few of their results are in memory at once.
 	results []*trivetpb.Result
 	// writes and reads are the indexes of the operations that were accepted; commands holds the
 	// writes as they are proposed.
@@ -140,15 +137,15 @@ type batchRun struct {
 	slab []batchCommand
 	// refused is set if the whole batch is refused after it started.
 	refused *trivetpb.Problem
-	// view answers the reads. It is nil if all reads are gets: they do not need a common revision,
-	// and a view makes the next writes copy what they change.
+	// view serves the reads. It is nil if all are gets: those need no common revision, and an open view forces
+	// writes to copy what they change.
 	view  *store.View
 	store *store.Store
 	// writeBytes is the memory for the results of the writes, which are all in memory together.
 	writeBytes int64
 	// readBytes is the size of the results of the reads so far.
 	readBytes int
-	// gets is for the reads if there is no view.
+	// gets serves the reads if there is no view.
 	gets batchGets
 }
 
@@ -238,7 +235,7 @@ var batchRuns = sync.Pool{New: func() any { return new(batchRun) }}
 // maxKeptOps is the largest batch whose memory is reused; it takes about 200 KiB.
 const maxKeptOps = 1024
 
-// release makes the memory available to other batches. The answer must have been written.
+// release makes the memory available to other batches. The response must have been written.
 func (b *batchRun) release() {
 	if cap(b.results) > maxKeptOps || cap(b.slab) > maxKeptOps {
 		return
@@ -253,7 +250,7 @@ func (b *batchRun) release() {
 // run proposes the writes and waits until the store is fresh enough for the reads, both at the same
 // time. If one of the two fails, all of its operations get the same problem.
 func (b *batchRun) run(c *call, freshness raftnode.ReadOptions) {
-	// This must come first: two goroutines may call it from here on.
+	// Create the deadline first, because two goroutines may call begin from here on.
 	c.begin()
 	switch {
 	case len(b.reads) == 0:
@@ -312,8 +309,8 @@ func (b *batchRun) propose(c *call) {
 	}
 	done := 0
 	if c.id.Key != "" {
-		// The first write goes ahead alone. If the key belongs to another request, this write is
-		// refused, and then the whole batch can be refused because nothing of it was done.
+		// Propose the first write alone. If the idempotency key belongs to another request, the whole batch can
+		// then be rejected before any of it is applied.
 		done = min(1, len(b.writes))
 		b.proposePart(c, 0, done)
 		if done > 0 {
@@ -327,7 +324,7 @@ func (b *batchRun) propose(c *call) {
 	b.proposePart(c, done, len(b.writes))
 }
 
-// proposePart proposes the writes from index from up to index to.
+// proposePart proposes commands[from:to].
 func (b *batchRun) proposePart(c *call, from, to int) {
 	if from == to {
 		return
@@ -391,9 +388,8 @@ func (b *batchRun) revision() uint64 {
 	return newest
 }
 
-// result returns the result of an operation, and executes the operation if it is a read. The result
-// is valid until the next call. Once the results of the reads have answerBytes, each further read
-// fails as too large.
+// result returns the result of an operation, and executes the operation if it is a read. The result is valid
+// until the next call. Once the results of the reads reach answerBytes, each further read fails as too large.
 func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 	if r := b.results[place]; r != nil {
 		return r
@@ -410,7 +406,7 @@ func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 		r = b.view.DoInSteps(b.ops[place].Op, c.step)
 	} else {
 		r = b.nextGetResult()
-		if p := c.mayDo(b.ops[place].Op); p != nil { // after the read: see may
+		if p := c.mayDo(b.ops[place].Op); p != nil { // must follow the read: see gate.May
 			r = &trivetpb.Result{Problem: p}
 		}
 	}
@@ -424,7 +420,7 @@ func (b *batchRun) writeJSON(c *call) {
 	doc.end()
 }
 
-// writeProto writes a BatchResponse field by field, so that the whole answer is never in memory.
+// writeProto writes a BatchResponse field by field, so that the whole response is never in memory.
 func (b *batchRun) writeProto(c *call, partBytes int) {
 	var doc *document
 	if partBytes > 0 && b.view != nil {
@@ -434,7 +430,7 @@ func (b *batchRun) writeProto(c *call, partBytes int) {
 	}
 	doc.BeginProtoBatch(c.shownRevision())
 	for i, op := range b.ops {
-		// The frequent reads are encoded without messages.
+		// Encode the common reads directly, without allocating messages.
 		switch read := b.results[i] == nil && b.readBytes < answerBytes; {
 		case read && b.view == nil:
 			b.appendNextGet(doc, op.Op)

@@ -7,13 +7,14 @@ import (
 	"trivet/trivetpb"
 )
 
-// batchGets is the reads of a batch if all of them are gets. They are done several at a time, while the answer is written.
+// batchGets executes the reads of a batch that reads only single keys. It fetches them in groups while the
+// response is written.
 type batchGets struct {
-	done int // how many are answered
-	// items are those of the present group, as of revision.
+	done int // gets returned so far
+	// items is the current group, read at revision.
 	items    [store.Together]store.Item
 	revision uint64
-	// The messages of nextGetResult. Four allocations would be a third of the cost of a get.
+	// nextGetResult reuses these messages. Allocating them would be a third of the cost of a get.
 	result trivetpb.Result
 	oneof  trivetpb.Result_Get
 	get    trivetpb.GetResult
@@ -37,7 +38,7 @@ func (b *batchRun) nextGet() (*store.Item, uint64) {
 	if g.done++; it.Version == 0 {
 		return nil, g.revision
 	}
-	it.Key = unsafe.String(unsafe.SliceData(key), len(key)) // the request's memory stays until it is answered
+	it.Key = unsafe.String(unsafe.SliceData(key), len(key)) // the request's memory outlives the response
 	return it, g.revision
 }
 
@@ -58,7 +59,7 @@ func (b *batchRun) nextGetResult() *trivetpb.Result {
 // appendNextGet does the next read, which is op, and appends its result to a BatchResponse.
 func (b *batchRun) appendNextGet(doc *document, op *trivetpb.Op) {
 	it, revision := b.nextGet()
-	if p := doc.c.mayDo(op); p != nil { // after the read: see may
+	if p := doc.c.mayDo(op); p != nil { // must follow the read: see gate.May
 		refused := &trivetpb.Result{Problem: p}
 		b.readBytes += refused.SizeVT()
 		doc.ProtoResult(refused)

@@ -14,7 +14,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// checkBody refuses requests whose body would be only a part of what the caller means.
+// checkBody rejects requests whose body would be silently truncated.
 func (c *call) checkBody() *trivetpb.Problem {
 	if len(c.r.Header["Content-Range"]) > 0 {
 		return request.Invalid("Content-Range is not supported: send the whole body (curl: omit -C)")
@@ -69,7 +69,7 @@ func (c *call) readBody(limit int, what string) ([]byte, *trivetpb.Problem) {
 	return c.readBodyTo(func(n int) []byte { return make([]byte, n) }, limit, what)
 }
 
-// readJSON is the request.Body of the request.
+// readJSON implements request.Body.
 func (c *call) readJSON(maxBytes int) ([]byte, *trivetpb.Problem) {
 	if _, p := request.BodyType(c.r.Header, media.JSON); p != nil {
 		return nil, p
@@ -91,13 +91,13 @@ func (c *call) noBody() *trivetpb.Problem {
 // bodyBuffers holds the memory of borrowed bodies.
 var bodyBuffers bufpool.Buffers
 
-// borrowedBody is a body in memory that later requests use again.
+// borrowedBody is a request body in a pooled buffer.
 type borrowedBody struct {
 	bytes  []byte
 	buffer *bufpool.Buffer // nil if it is empty, or its length was not declared
 }
 
-// borrowBody is readBody into such memory.
+// borrowBody is like readBody, but uses a pooled buffer.
 func (c *call) borrowBody(limit int, what string) (body borrowedBody, p *trivetpb.Problem) {
 	body.bytes, p = c.readBodyTo(func(n int) []byte {
 		body.buffer = bodyBuffers.Get(n)
@@ -109,7 +109,7 @@ func (c *call) borrowBody(limit int, what string) (body borrowedBody, p *trivetp
 	return body, nil
 }
 
-// release ends the use of the bytes. Do not defer it: after a panic a goroutine may still read them.
+// release returns the buffer to the pool. Do not defer it: after a panic a goroutine may still read it.
 func (b borrowedBody) release() {
 	if b.buffer != nil {
 		bodyBuffers.Put(b.buffer)
@@ -196,7 +196,7 @@ func (c *call) readChunked(limit int, what string) ([]byte, *trivetpb.Problem) {
 	}
 }
 
-// bodyProblem returns the problem of a body that did not arrive whole. Nothing was done with it.
+// bodyProblem returns the problem for an incomplete body.
 func (c *call) bodyProblem(err error) *trivetpb.Problem {
 	c.abandonBody()
 	if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -205,8 +205,8 @@ func (c *call) bodyProblem(err error) *trivetpb.Problem {
 	return request.Invalid("the body is incomplete")
 }
 
-// abandonBody closes the connection after the answer. Otherwise net/http would read the rest of the
-// body first, however long it is. Over HTTP/2 the stream ends by itself, and the connection is other requests' too.
+// abandonBody closes an HTTP/1 connection after the response, because net/http would otherwise drain the body
+// first. An HTTP/2 connection is shared, and only the stream ends.
 func (c *call) abandonBody() {
 	if c.r.ProtoMajor == 1 {
 		c.set("Connection", "close")

@@ -15,12 +15,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// call is one request, with everything that its answer needs. It belongs to the goroutine that
-// serves the request. Its methods are what any handler may use; the steps of one resource are functions beside its handlers.
+// call is the state of one request and its response. It belongs to the goroutine that serves the request. Its
+// methods are what any handler may use; the steps of one resource are functions beside its handlers.
 //
-// With the header that Go's allocator adds, it has exactly 1 KiB, a size class: one more field would cost
-// each call an eighth more memory. A call that came through net/http is never reused, because net/http reads
-// header values that point into it after the handler has returned.
+// With the header that Go's allocator adds, it has exactly 1 KiB, a size class: one more field would cost each
+// call an eighth more memory. A call that came through net/http is never reused, because net/http reads header
+// values that point into it after the handler has returned.
 type call struct {
 	srv   *Server
 	w     http.ResponseWriter
@@ -33,15 +33,13 @@ type call struct {
 	took  time.Duration
 	// bytesIn and bytesOut are the sizes of the bodies.
 	bytesIn, bytesOut int64
-	// caller is the API token of who sends the request; nil if there is none, and everything is
-	// allowed.
+	// caller is the request's API token. If it is nil after authentication, everything is allowed.
 	caller *access.Token
-	// proof says how fresh the store was when it was read, for the headers of the answer. It is
-	// valid if fresh is set.
+	// proof is the freshness of a read, for the response headers. It is valid if fresh is set.
 	proof raftnode.Proof
 	fresh bool
-	// cacheable is set if caches may keep the answer and must ask before each use whether it is
-	// still current. All other answers are sent with no-store.
+	// cacheable allows caches to store the response, provided that they revalidate it. All others are sent with
+	// no-store.
 	cacheable bool
 	// started is set once the status line is sent.
 	started bool
@@ -50,7 +48,7 @@ type call struct {
 	// ownWrites says whether the local store has the call's writes. replayed: one was applied earlier.
 	ownWrites visibility
 	replayed  bool
-	// status is the status code of the answer, 0 until there is one.
+	// status is the response's status code, or 0 until the headers are written.
 	status int16
 	// id and guards come from the headers of a write; see identity.go.
 	id     request.Identity
@@ -65,24 +63,22 @@ type call struct {
 	held, resultBytes int64
 	// hostProblem is set if the request must be refused because of its Host; see checkHost.
 	hostProblem *trivetpb.Problem
-	// deadline ends when the caller's ?timeout= is over; see begin.
+	// deadline expires after the request's ?timeout=; see begin.
 	deadline context.Context
 	cancel   context.CancelFunc
 	// cpu measures a large request from its first step or chunk on. It is nil before.
 	cpu *cpushare.Meter
 	// conn is the connection of the request, nil if the request came from the same process.
 	conn *listen.Conn
-	// fields are the header fields of the answer, each name once. room and values are memory for
-	// them and for net/http's copies: an answer has about a dozen fields, and a slice for each
-	// would be most of its allocations.
+	// fields are the response headers, with unique names. room backs fields, and values backs net/http's
+	// copies: a slice per header would be most of a response's allocations.
 	fields []listen.Field
 	room   [14]listen.Field
 	values [13]string
 }
 
-// begin starts the time that the cluster has for the answer, and returns a context that ends with
-// it. The time for reading the body does not count, because it has its own limit. Calling begin
-// again changes nothing.
+// begin starts the request's timeout, and returns a context that expires with it. Reading the body does not
+// count, because it has its own limit. Later calls return the same context.
 func (c *call) begin() context.Context {
 	if c.deadline == nil {
 		from := c.start

@@ -10,7 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// compact serves POST /v1/compact, which forgets the history before a revision.
+// compact serves POST /v1/compact, which discards the history before a revision.
 func (s *Server) compact(c *call) *trivetpb.Problem {
 	compact, p := request.Compact(c.readJSON)
 	if p != nil {

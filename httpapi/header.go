@@ -8,11 +8,11 @@ import (
 	"trivet/httpapi/internal/listen"
 )
 
-// noStore is the Cache-Control of answers that no cache may keep. Without the header, a cache may
-// treat an answer as fresh for as long as it likes, even that of a linearizable read.
+// noStore forbids caching. Without it, a cache could serve any response heuristically, even that of a
+// linearizable read.
 const noStore = "no-store"
 
-// header sets the header fields that every answer has.
+// header sets the headers common to all responses.
 func (c *call) header() {
 	c.setNumber("Trivet-Revision", c.shownRevision())
 	c.set("Trivet-Node", c.srv.node.ID())
@@ -30,8 +30,7 @@ func (c *call) header() {
 	}
 }
 
-// set sets a header field of the answer. It must be called before writeHead, with a name in
-// canonical form.
+// set sets a response header. It must be called before writeHead, with a name in canonical form.
 func (c *call) set(name, value string) {
 	for i := range c.fields {
 		if c.fields[i].Name == name {

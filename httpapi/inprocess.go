@@ -21,7 +21,7 @@ func (s *Server) Transport() http.RoundTripper { return inProcess{s} }
 
 type inProcess struct{ s *Server }
 
-// RoundTrip returns once the headers are there. The body follows as it is written.
+// RoundTrip returns once the headers are written. The body is streamed.
 func (t inProcess) RoundTrip(req *http.Request) (*http.Response, error) {
 	body := req.Body
 	if body == nil {
@@ -40,7 +40,7 @@ func (t inProcess) RoundTrip(req *http.Request) (*http.Response, error) {
 	pr, pw := io.Pipe()
 	w := &localWriter{pipe: pw, header: http.Header{}, head: make(chan *http.Response, 1), request: req}
 	w.body = &localBody{PipeReader: pr, cancel: cancel}
-	// If the caller gives up, it no longer reads the body, and the handler must not wait for that.
+	// A canceled caller stops reading, which must not block the handler.
 	stop := context.AfterFunc(req.Context(), func() { pw.CloseWithError(req.Context().Err()) })
 	// Likewise, the handler must not wait for a request body that no longer comes.
 	endBody := context.AfterFunc(ctx, func() { body.Close() })
@@ -51,8 +51,8 @@ func (t inProcess) RoundTrip(req *http.Request) (*http.Response, error) {
 		defer body.Close()
 		defer endBody()
 		defer func() {
-			// net/http would close the connection here. The reader must get an error too, or it
-			// would take a part of the answer for the whole.
+			// net/http would close the connection here. Fail the reader too, so that a truncated response does
+			// not look complete.
 			if cause := recover(); cause != nil {
 				w.fail(io.ErrUnexpectedEOF)
 				if cause != http.ErrAbortHandler {
@@ -111,7 +111,7 @@ func (w *localWriter) Write(p []byte) (int, error) {
 	return w.pipe.Write(p)
 }
 
-// Flush does nothing: everything that was written has been read already.
+// Flush does nothing, because the pipe is unbuffered.
 func (w *localWriter) Flush() {}
 
 func (w *localWriter) fail(err error) {
@@ -122,7 +122,7 @@ func (w *localWriter) fail(err error) {
 	w.pipe.CloseWithError(err)
 }
 
-// localBody is the body of an answer. Closing it ends the request.
+// localBody is a response body. Closing it ends the request.
 type localBody struct {
 	*io.PipeReader
 	cancel context.CancelFunc

@@ -39,8 +39,7 @@ type Admission struct{ Member, API, CAKey []byte }
 // ErrNoAuthority means that this member does not have the CA key.
 var ErrNoAuthority = errors.New("httpapi: this member does not have the key of the cluster's CA")
 
-// getCA serves GET /v1/ca: the CA's certificate, for callers who want to check whom they talk to. Whoever
-// does not know the CA yet has to compare its fingerprint.
+// getCA serves GET /v1/ca: the CA certificate. A client that does not trust it yet must verify its fingerprint.
 func (s *Server) getCA(c *call) *trivetpb.Problem {
 	if p := request.NoPrecondition(c.r.Header); p != nil {
 		return p
@@ -52,8 +51,8 @@ func (s *Server) getCA(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// join serves POST /v1/join: a new member shows its join token, and gets its certificates. After that it
-// asks to be let in (POST /v1/cluster/members), with the same token.
+// join serves POST /v1/join, which issues certificates to the holder of a join token. The new member then adds
+// itself with the same token (POST /v1/cluster/members).
 func (s *Server) join(c *call) *trivetpb.Problem {
 	if s.cfg.Authority == nil {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "this member runs without certificates, so joining needs none: omit --join-token-file"}
@@ -66,7 +65,7 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 	if err := raftnode.CheckID(r.ID); err != nil {
 		return request.Invalid("%v", err)
 	}
-	// A certificate for the id of another member would be a way to pass for it.
+	// A certificate for an existing member's ID would allow impersonating it.
 	cluster, err := s.node.Cluster(c.begin())
 	if err != nil {
 		return s.problemOf(err, false)
@@ -100,8 +99,8 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// useJoinToken uses up the caller's join token for the member with this id. For an admin there is nothing
-// to do. The state machine decides, so that a token lets one member in, whichever nodes are asked.
+// useJoinToken binds the caller's join token to the member ID. It does nothing for other callers. The state
+// machine decides, so a token admits only one member even if it is sent to several.
 func useJoinToken(c *call, id string) *trivetpb.Problem {
 	if c.caller == nil || !c.caller.Join {
 		return nil
@@ -110,7 +109,7 @@ func useJoinToken(c *call, id string) *trivetpb.Problem {
 		return request.Invalid("field id is empty")
 	}
 	command := &trivetpb.Command{Command: &trivetpb.Command_TokenUse{TokenUse: &trivetpb.TokenUse{Id: c.caller.Id, By: []byte(id)}}}
-	// The token itself allows nothing, so the node asks, and not its caller.
+	// A join token has no permissions, so the command is proposed without it.
 	results, p := c.srv.gate.Propose(c.begin(), []*trivetpb.Command{command})
 	if p != nil {
 		return p

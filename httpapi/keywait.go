@@ -12,15 +12,14 @@ import (
 	"trivet/trivetpb"
 )
 
-// awaitKey waits until the key is not what it was at the revision since: it was written, made or deleted after that. A key
-// that is made and deleted again while nobody asks is as it was. For GET with wait_revision, by which a shell waits for a
-// change without a stream.
+// awaitKey implements the long poll of GET with wait_revision. It waits until the key differs from its state at
+// revision since. A key that was created and deleted again between polls counts as unchanged.
 //
-// It returns false once the caller's timeout is over. What is known of the key by then is from the revision c.revision.
+// It returns false when the request's timeout expires. c.revision is the revision of the last check.
 func awaitKey(c *call, key string, since uint64, o raftnode.ReadOptions) (changed bool, _ *trivetpb.Problem) {
 	s, data := c.srv, c.srv.node.Store()
 	if o.Consistency != raftnode.Stale {
-		o.MinRevision = max(o.MinRevision, since) // this node may be behind the one that told it
+		o.MinRevision = max(o.MinRevision, since) // the client may have since from a member that is ahead
 	}
 	if p := c.awaitKeyRead(o, key); p != nil {
 		return false, p
@@ -35,7 +34,7 @@ func awaitKey(c *call, key string, since uint64, o raftnode.ReadOptions) (change
 	}
 	defer s.watching.Release(c.name(), 1)
 	c.releaseSlot()
-	defer func() { c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout)) }() // the one that was set does not allow for the wait
+	defer func() { c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout)) }() // the original deadline excludes the wait
 
 	watched := &trivetpb.KeyRange{Start: []byte(key), End: append([]byte(key), 0)}
 	ctx := c.begin()
@@ -45,19 +44,19 @@ func awaitKey(c *call, key string, since uint64, o raftnode.ReadOptions) (change
 		defer stop()
 	}
 	for {
-		// The watcher comes first, so that no change is missed between the two.
+		// Watch before checking, so that no change is missed in between.
 		w, err := data.Watch(watched, 0)
 		if err != nil {
 			return false, s.problemOf(err, false)
 		}
 		changed, revision, p := c.srv.keyChanged(key, since)
 		if p == nil && !changed {
-			if frame, err := w.Next(); frame != nil || err != nil { // something has changed meanwhile
+			if frame, err := w.Next(); frame != nil || err != nil { // changed during the check
 				w.Close()
 				continue
 			}
 			if c.proof.Consistency == raftnode.Linearizable {
-				c.proof.Consistency = raftnode.Bounded // it was proven before the wait
+				c.proof.Consistency = raftnode.Bounded // the proof predates the wait
 			}
 			select {
 			case <-w.Ready():
@@ -81,21 +80,21 @@ func awaitKey(c *call, key string, since uint64, o raftnode.ReadOptions) (change
 	}
 }
 
-// keyChanged reports whether the key is another one now than at the revision since, and the revision of now.
+// keyChanged reports whether the key has changed after revision since, and returns the current revision.
 func (s *Server) keyChanged(key string, since uint64) (changed bool, revision uint64, _ *trivetpb.Problem) {
 	data := s.node.Store()
 	it, there, revision := data.Get([]byte(key))
 	switch {
 	case there:
 		return it.ModRevision > since, revision, nil
-	case since == 0: // there was nothing then
+	case since == 0: // no key exists at revision 0
 		return false, revision, nil
 	}
 	then, err := data.View(since)
 	var p *trivetpb.Problem
 	switch {
 	case errors.As(err, &p) && p.Code == trivetpb.Code_COMPACTED:
-		return true, revision, nil // it may have been there, and the caller gets a newer revision to go on from
+		return true, revision, nil // it may have existed; the client resumes from a newer revision
 	case err != nil:
 		return false, revision, s.problemOf(err, false)
 	}

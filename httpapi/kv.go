@@ -81,8 +81,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	}
 	tag := request.EntityTag(it.ModRevision, mediaType)
 	if s.node.Store().Level() < store.LevelPools {
-		// Members of the first release may still be in the cluster, and they refuse requests with
-		// the tag of the JSON form.
+		// Release 0.1 may still be in the cluster, and rejects the JSON form's ETag.
 		tag = request.EntityTag(it.ModRevision, media.OctetStream)
 	}
 	c.set("Etag", tag)
@@ -125,7 +124,7 @@ func keyMediaType(q *request.Query, h http.Header, values encode.ValueForm) (str
 	return media.Negotiate(h, media.OctetStream, media.JSON), p
 }
 
-// putCommand is the messages of a put's command, in memory that is used again.
+// putCommand holds the messages of a put in one pooled allocation.
 type putCommand struct {
 	command trivetpb.Command
 	isOp    trivetpb.Command_Op
@@ -145,7 +144,7 @@ func newPutCommand(key string) *putCommand {
 	return m
 }
 
-// release gives the memory to the next put. Nobody may use the command any more.
+// release returns m to the pool. The command must not be used afterwards.
 func (m *putCommand) release() {
 	*m = putCommand{}
 	putCommands.Put(m)
@@ -172,7 +171,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	put.Value = body.bytes
 	expires, ttlMS := mayExpire(put), put.TtlMs
 	result, p := c.stampAndPropose(&m.command)
-	// Neither the node nor its answer points into the command now (Node.Propose).
+	// Neither Node.Propose nor its result retains the command.
 	m.release()
 	body.release()
 	if p != nil {
@@ -189,8 +188,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// deleteKey serves DELETE /v1/kv/{key}. It is no error if the key does not exist, because then the
-// caller already has what it wants.
+// deleteKey serves DELETE /v1/kv/{key}. Deleting a missing key succeeds.
 func (s *Server) deleteKey(c *call) *trivetpb.Problem {
 	key, p := pathKey(c)
 	if p != nil {

@@ -26,7 +26,7 @@ func (s *Server) grantLease(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// keepLease serves PUT /v1/leases/{id}, which starts the ttl again.
+// keepLease serves PUT /v1/leases/{id}, which renews the lease.
 func (s *Server) keepLease(c *call) *trivetpb.Problem {
 	id, p := request.LeaseID(c.pathVariable("{id}"))
 	if p != nil {
@@ -92,9 +92,8 @@ func (s *Server) getLease(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// listLeases serves GET /v1/leases: one page of leases, ordered by id. The store keeps no old
-// states of leases, so each page shows the leases of its own moment. A lease that exists the whole
-// time is on exactly one page.
+// listLeases serves GET /v1/leases: one page of leases, ordered by ID. Leases have no history, so pages are not
+// a consistent snapshot. A lease that exists throughout appears exactly once.
 func (s *Server) listLeases(c *call) *trivetpb.Problem {
 	limit, p := c.query.ListLimit()
 	if p != nil {

@@ -177,7 +177,7 @@ func (c Config) withDefaults() (Config, error) {
 		c.TLS = c.TLS.Clone()
 		c.TLS.MinVersion = max(c.TLS.MinVersion, tls.VersionTLS12)
 		c.TLS.NextProtos = []string{"h2", "http/1.1"}
-		// An answer goes out in one write, so there is nothing that smaller records would bring earlier.
+		// Responses are sent in one write, so small initial records would not reduce latency.
 		c.TLS.DynamicRecordSizingDisabled = true
 	}
 	if c.Logger == nil {

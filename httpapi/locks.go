@@ -10,7 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// shownWaiters is how many waiting requests GET shows at most.
+// shownWaiters is the maximum number of waiters that GET lists.
 const shownWaiters = 100
 
 // pathName returns the name in the path: everything after the prefix, decoded once.
@@ -19,7 +19,7 @@ func pathName(c *call) ([]byte, *trivetpb.Problem) {
 	return name, request.CheckLockName(name)
 }
 
-// keepLock serves PUT /v1/locks/{name}, by which the holder starts the ttl again.
+// keepLock serves PUT /v1/locks/{name}, which renews the holder's TTL.
 func (s *Server) keepLock(c *call) *trivetpb.Problem {
 	name, p := pathName(c)
 	if p != nil {
@@ -86,8 +86,8 @@ func (s *Server) getLock(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// listLocks serves GET /v1/locks: one page of the locks that are held, ordered by name. The store keeps no old states of
-// locks, so each page shows the locks of its own moment. A lock that is held the whole time is on exactly one page.
+// listLocks serves GET /v1/locks: one page of held locks, ordered by name. Locks have no history, so pages are
+// not a consistent snapshot. A lock that is held throughout appears exactly once.
 func (s *Server) listLocks(c *call) *trivetpb.Problem {
 	prefix, _, p := c.query.Bytes("prefix")
 	if p != nil {

@@ -16,21 +16,17 @@ import (
 	"trivet/trivetpb"
 )
 
-// Waiting for a lock.
+// Waiting for a lock
 //
-// The queue is part of the replicated state. A request has a token there, which is its place in the
-// order of the log, the same on every node. The goroutine here only watches the local state until
-// that token holds the lock. So if a node or a leader fails, only the waiting HTTP request is lost,
-// never the place in the queue. Three rules follow:
+// The queue is replicated state, and a waiter's token is its position in log order. The handler only watches
+// the local store until that token holds the lock. The failure of a member therefore loses the HTTP request,
+// but not its place in the queue. Three rules follow:
 //
-//   - A request with an identity can be repeated, on any node: the state machine remembers its
-//     token, and with it the place in the queue. So it keeps its place if the caller disconnects or
-//     the node stops, until its wait is over by the replicated clock.
-//   - A request without an identity cannot be repeated, because nobody knows its token. It must
-//     neither block the lock nor hold it for a caller that is gone. So it is removed from the
-//     queue, and if it holds the lock, the lock is released.
-//   - If the wait ends just as the token gets the lock, only the result of LockCancel decides which
-//     of the two happened.
+//   - A request with an identity can be retried on any member, because its cached result has the token. It
+//     keeps its place after a disconnect or shutdown, until its wait expires on the replicated clock.
+//   - A request without an identity cannot be resumed, because the caller does not know its token. If the
+//     caller leaves, the request is dequeued, or its lock released.
+//   - If the wait expires just as the lock is granted, the result of LockCancel decides the race.
 
 // acquisition is a request for a lock.
 type acquisition struct {
@@ -68,9 +64,9 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 		c.releaseSlot()
 	}
 	holder, p := a.acquire(command)
-	// The deadline that net/http set does not allow for the wait.
+	// net/http's write deadline excludes the wait.
 	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout))
-	// The caller's token may have been revoked during the wait. A request that can be repeated keeps the lock, for
+	// The caller's token may have been revoked during the wait. A request with an identity keeps the lock, for
 	// another token of the same name.
 	if refused := c.may(func(t *access.Token) *trivetpb.Problem { return t.One(access.Locks, name, access.Write) }); refused != nil {
 		if p == nil && !c.id.Given() {
@@ -97,7 +93,7 @@ func knowsContinues(c *call) *trivetpb.Problem {
 	if p := c.awaitRead(raftnode.ReadOptions{}); p != nil {
 		return p
 	}
-	c.fresh = false // the answer is not that of a read
+	c.fresh = false // omit the freshness headers
 	if !data.Continues() {
 		return request.Invalid("field continues is supported only after all members are upgraded: complete the upgrade, or omit the field")
 	}
@@ -126,8 +122,8 @@ func (a *acquisition) acquire(command *trivetpb.LockAcquire) (*trivetpb.LockHold
 	return holder, p
 }
 
-// propose requests the lock. If the caller disconnects and cannot repeat the request, propose
-// continues, because only the result says what must be undone.
+// propose requests the lock. For a request without an identity it continues after a disconnect, because the
+// result is needed to undo the acquisition.
 func (a *acquisition) propose(command *trivetpb.LockAcquire) (*trivetpb.LockResult, *trivetpb.Problem) {
 	c := a.c
 	if c.deadline != nil {
@@ -137,8 +133,8 @@ func (a *acquisition) propose(command *trivetpb.LockAcquire) (*trivetpb.LockResu
 	return proposeFor(c, (*trivetpb.Result).GetLock, &trivetpb.Command{Command: &trivetpb.Command_LockAcquire{LockAcquire: command}})
 }
 
-// unlessAbandoned returns the context for the request's commands. If the caller cannot repeat the
-// request, the context does not end when the caller disconnects.
+// unlessAbandoned returns the context for the request's commands. A disconnect cancels it only if the request
+// has an identity.
 func (a *acquisition) unlessAbandoned() context.Context {
 	if a.c.id.Given() {
 		return a.c.r.Context()
@@ -146,7 +142,7 @@ func (a *acquisition) unlessAbandoned() context.Context {
 	return context.WithoutCancel(a.c.r.Context())
 }
 
-// abandoned reports whether the caller has disconnected and cannot repeat the request.
+// abandoned reports whether the caller has disconnected and has no identity to retry with.
 func (a *acquisition) abandoned() bool {
 	return a.c.r.Context().Err() != nil && !a.c.id.Given()
 }
@@ -164,20 +160,20 @@ func (a *acquisition) await() (*trivetpb.LockHolder, *trivetpb.Problem) {
 	}
 	go func() {
 		select {
-		case <-s.node.Done(): // a node that has failed never sees that the token holds the lock
+		case <-s.node.Done(): // a failed member will never apply the grant
 			cancel()
 		case <-ctx.Done():
 		}
 	}()
 	holder, err := s.node.Store().AwaitLock(ctx, string(a.name), a.token)
-	a.c.revision = 0 // the answer shows the state after the wait
+	a.c.revision = 0 // respond with the revision after the wait
 	var p *trivetpb.Problem
 	switch {
 	case err == nil:
 		return encode.HolderMessage(holder), nil
 	case errors.As(err, &p) && p.Code == trivetpb.Code_LOCKED:
-		// The token is no longer in the queue: its wait ended by the cluster's clock, or it held
-		// the lock and the lease of that has ended.
+		// The token has left the queue: its wait expired on the replicated clock, or it got the lock and lost
+		// it again.
 		return nil, a.locked(p.Holder)
 	case ctx.Err() == nil:
 		return nil, s.problemOf(err, true)
@@ -223,8 +219,8 @@ func (a *acquisition) locked(holder *trivetpb.LockHolder) *trivetpb.Problem {
 	}
 }
 
-// stopped answers a waiting request because the node stops. A request that can be repeated keeps
-// its place in the queue.
+// stopped returns the problem for a waiter whose member is stopping. A request with an identity keeps its place
+// in the queue.
 func (a *acquisition) stopped() *trivetpb.Problem {
 	if a.c.id.Given() {
 		return stillWaiting("the member is stopping, and the request remains in the lock's queue: retry on another member with the same identity")

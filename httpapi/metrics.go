@@ -14,19 +14,18 @@ import (
 	"trivet/trivetpb"
 )
 
-// metrics is what a node counts, for Prometheus. docs/metrics.md lists every metric, and a test
-// keeps that list complete.
+// metrics holds a member's Prometheus metrics. docs/metrics.md lists every metric, and a test keeps that list
+// complete.
 //
-// Each Server has its own registry, so that several nodes can run in one process. The metrics of
-// raft, the state and the node are read at each scrape (package nodemetrics); those of HTTP are counted
-// with each request (metricshttp.go).
+// Each Server has its own registry, so that several nodes can run in one process. The metrics of raft, the
+// state and the node are read at each scrape (package nodemetrics); those of HTTP are counted with each request
+// (metricshttp.go).
 type metrics struct {
 	registry *prometheus.Registry
 	http     *httpMetrics
 }
 
-// maxScrapes is how many scrapes are answered at the same time. An overloaded node answers them
-// too, so they must not add to the overload.
+// maxScrapes limits concurrent scrapes. They bypass admission control, so they need their own bound.
 const maxScrapes = 4
 
 // scrapeFormats are the supported formats. The first one, text, is the default.
@@ -86,7 +85,8 @@ func (s *Server) metricsPage(c *call) *trivetpb.Problem {
 		return s.problemOf(err, false)
 	}
 	format := expfmt.NegotiateAccept(c.r.Header, scrapeFormats...)
-	// OpenMetrics has exemplars, and writes the bounds of buckets in another way ("1.0" for "1"), which rules may name.
+	// Exemplars need OpenMetrics. It is opt-in, because it formats bucket bounds differently ("1.0" for "1"),
+	// which can break rules.
 	if exemplars {
 		format = expfmt.NewFormat(expfmt.TypeOpenMetrics)
 	}
@@ -98,7 +98,7 @@ func (s *Server) metricsPage(c *call) *trivetpb.Problem {
 		}
 	}
 	if closer, ok := encoder.(expfmt.Closer); ok {
-		if err := closer.Close(); err != nil { // OpenMetrics ends with a line of its own
+		if err := closer.Close(); err != nil { // writes the EOF line of OpenMetrics
 			return s.problemOf(err, false)
 		}
 	}

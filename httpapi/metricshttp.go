@@ -10,9 +10,8 @@ import (
 	"trivet/httpapi/internal/request"
 )
 
-// httpMetrics counts requests and connections. No label has a value that callers choose, because
-// each new value would take memory for good: the route is one of routes.go or none, the method is
-// one that the route has or "other", the status is one of HTTP's.
+// httpMetrics counts requests and connections. Clients cannot choose label values, because every new series
+// takes memory permanently: unknown routes count as "none", and unknown methods as "other".
 type httpMetrics struct {
 	requests *prometheus.CounterVec   // by route, method, status
 	seconds  *prometheus.HistogramVec // by route, method
@@ -177,8 +176,8 @@ func (m *httpMetrics) route(rs *resource) *routeMetrics {
 	return r
 }
 
-// answered counts a request that has ended. Its status is 0 if it was cut off before it had one.
-// The bytes of a watch are counted as they are sent.
+// answered counts a completed request. Its status is 0 if no response was started. A watch counts its own bytes
+// as it sends them.
 func (m *httpMetrics) answered(c *call, trace request.Trace) {
 	r := m.none
 	if c.resource != nil {
@@ -204,7 +203,7 @@ func (m *httpMetrics) answered(c *call, trace request.Trace) {
 	}
 }
 
-// unparsed counts a request that net/http could not parse, and so answered itself.
+// unparsed counts a request that net/http could not parse.
 func (m *httpMetrics) unparsed(status int) {
 	m.requests.WithLabelValues(noRoute, otherMethod, strconv.Itoa(status)).Inc()
 }

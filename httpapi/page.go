@@ -9,14 +9,14 @@ import (
 	"trivet/ui"
 )
 
-// uiPrefix comes before the names of the files of the page.
+// uiPrefix is the path prefix of the web UI.
 const uiPrefix = "/ui/"
 
-// page serves GET /ui/: the page and its files. Everybody gets them; what the page shows comes from the other calls.
+// page serves the web UI's static files. They need no token, because the UI gets its data through the API.
 func (s *Server) page(c *call) *trivetpb.Problem {
 	switch c.resource.path {
 	case "/":
-		return redirect(c, http.StatusFound) // browsers keep a permanent one, for whatever is at this port later on
+		return redirect(c, http.StatusFound) // a cached permanent redirect would affect later services on this port
 	case "/ui":
 		return redirect(c, http.StatusMovedPermanently)
 	}
@@ -49,7 +49,7 @@ func (s *Server) page(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// redirect leads to the page.
+// redirect redirects to the web UI.
 func redirect(c *call, status int) *trivetpb.Problem {
 	c.header()
 	c.set("Location", uiPrefix)

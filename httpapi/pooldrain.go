@@ -32,9 +32,9 @@ type drain struct {
 	waitingFor []string
 }
 
-// drainInstance serves POST /v1/pools/{pool}/instances/{id}/drain. It answers once the instance has
-// no partition left and all followers have stopped using it, or when the wait is over. The drain
-// itself belongs to the cluster, and continues whether or not a request waits for it.
+// drainInstance serves POST /v1/pools/{pool}/instances/{id}/drain. It responds once the instance has no
+// partition left and all followers have stopped using it, or when the wait is over. The drain itself belongs to
+// the cluster, and continues whether or not a request waits for it.
 func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 	pool, id, p := poolMember(c, "instance")
 	if p != nil {
@@ -74,7 +74,7 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 		return p
 	}
 	p = d.await(wait)
-	// The deadline that net/http set does not allow for the wait.
+	// net/http's write deadline excludes the wait.
 	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout))
 	if p != nil {
 		return p
@@ -220,7 +220,7 @@ func (d *drain) watch() (*drainChanges, *trivetpb.Problem) {
 	key := instanceKey(d.pool, d.id)
 	// The watch starts where the drain began, because the drain may have ended before now.
 	instance, err := data.Watch(&trivetpb.KeyRange{Start: []byte(key), End: []byte(key + "\x00")}, d.changedAt+1)
-	if err != nil { // that revision is no longer retained: the request is a late repeat
+	if err != nil { // compacted: the request is a late retry
 		instance, err = data.Watch(&trivetpb.KeyRange{Start: []byte(key), End: []byte(key + "\x00")}, 0)
 	}
 	if err != nil {

@@ -11,9 +11,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// A follower is a load balancer, or anything else that applies the state of a pool. It reports the
-// revision up to which it has done so, in its own key with a ttl. A request that waits for a drain
-// reads these keys, so a follower that has died delays it by no more than its ttl.
+// A follower is a consumer of a pool's state, such as a load balancer. It reports its applied revision in a key
+// with a TTL. Drain requests wait on these keys, so a dead follower delays them by at most its TTL.
 
 // The keys under which the state of a pool is published.
 func poolKey(pool, part string) string   { return "pools/" + pool + "/" + part }

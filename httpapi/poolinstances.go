@@ -23,8 +23,8 @@ func (s *Server) putInstance(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	// This must come before the defaults: the fingerprint must cover only what the request says, so
-	// that a repeat is recognized even if the instance has changed since.
+	// Stamp before filling in defaults. The fingerprint must cover only the request, so that a retry matches
+	// even if the instance has changed.
 	command := c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolJoin{PoolJoin: join}})
 	if p := c.may(func(t *access.Token) *trivetpb.Problem { return t.Command(command) }); p != nil {
 		return p
@@ -57,7 +57,7 @@ func fillInstance(c *call, join *trivetpb.PoolJoin, given request.InstanceGiven)
 	if p := c.awaitRead(raftnode.ReadOptions{}); p != nil {
 		return p
 	}
-	c.fresh = false // the answer is not that of a read
+	c.fresh = false // omit the freshness headers
 	have, _, ok := c.srv.node.Store().PoolInstance(string(join.Pool), string(join.Id))
 	if p := mayReadPool(c, string(join.Pool)); p != nil {
 		return p
@@ -96,8 +96,7 @@ func (s *Server) getInstance(c *call) *trivetpb.Problem {
 // ownershipBytes is the memory for a partition in the list of an instance, which may own all.
 const ownershipBytes = 128
 
-// answerInstance answers with the instance and its partitions. token is set if the instance has
-// just joined.
+// answerInstance responds with the instance and its partitions. token is set if the instance has just joined.
 func answerInstance(c *call, status int, pool, id string, token uint64) *trivetpb.Problem {
 	data := c.srv.node.Store()
 	// Most instances own a small part of the pool, and their renewals must not wait for memory.
@@ -108,8 +107,8 @@ func answerInstance(c *call, status int, pool, id string, token uint64) *trivetp
 		}
 	}
 	if token == 0 {
-		// The revision must be read before the instance, because an instance assumes that the
-		// answer has all changes up to it.
+		// The revision must be read before the instance, because an instance assumes that the response includes
+		// all changes up to it.
 		c.revision = data.Revision()
 	}
 	settings, known := data.PoolSettings(pool)

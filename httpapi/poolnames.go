@@ -8,8 +8,7 @@ import (
 // poolsPrefix comes before a pool's name in a path.
 const poolsPrefix = "/v1/pools/"
 
-// store.CheckCommand checks what is in a command. The checks here are for names that are needed
-// before there is a command, or that are never in one.
+// store.CheckCommand validates commands. These checks cover names that are used without one.
 
 // poolName returns the name in the path. It refuses guards, because commands on pools take none.
 func poolName(c *call) (string, *trivetpb.Problem) {

@@ -82,15 +82,15 @@ func proposePool(c *call, command *trivetpb.Command) (*trivetpb.PoolResult, *tri
 	return result.GetPool(), nil
 }
 
-// awaitOwnWrite waits until the local store has applied the write of this call, so that the answer
-// can be read from it.
+// awaitOwnWrite waits until the local store has applied the write of this call, so that the response can be
+// read from it.
 func awaitOwnWrite(c *call) *trivetpb.Problem {
 	if data := c.srv.node.Store(); data.Revision() < c.revision || data.Loading() {
 		if p := c.awaitRead(raftnode.ReadOptions{Consistency: raftnode.Session, MinRevision: c.revision}); p != nil {
 			return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true,
 				Detail: "the request was applied, but this member has not caught up yet: read the result, from another member if necessary"}
 		}
-		c.fresh = false // the answer is not that of a read
+		c.fresh = false // omit the freshness headers
 	}
 	c.revision = c.srv.node.Store().Revision()
 	return nil
@@ -103,8 +103,8 @@ func createdStatus(result *trivetpb.PoolResult) int {
 	return http.StatusOK
 }
 
-// goneAfterWrite returns the problem of a write that was applied, but whose object was removed
-// again before it could be read for the answer.
+// goneAfterWrite returns the problem of a write that was applied, but whose object was removed again before it
+// could be read for the response.
 func goneAfterWrite(detail string) *trivetpb.Problem {
 	return &trivetpb.Problem{Code: trivetpb.Code_POOL_NOT_FOUND, Unknown: true, Detail: detail}
 }
@@ -157,9 +157,8 @@ func (s *Server) getPool(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// readWholePool reads the parts of a pool one after the other, and starts again if a write came in
-// between, so that they belong to the same revision. If writes never pause for as long as that
-// takes, each part shows its own moment.
+// readWholePool reads a pool's parts, and retries if the revision changed in between. Under continuous writes
+// it eventually returns parts from different revisions.
 func readWholePool(c *call, name string) (pool encode.PoolDetails, _ *trivetpb.Problem) {
 	const attempts = 20
 	data := c.srv.node.Store()

@@ -8,8 +8,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// retryAfter is the Retry-After of 429 and 503, in seconds. It is the smallest value that HTTP has,
-// because an election and an overload usually last less.
+// retryAfter is the Retry-After of 429 and 503, in seconds. It is the smallest positive value, because
+// elections and overloads are usually shorter.
 const retryAfter = "1"
 
 const problemType = "application/problem+json"
@@ -25,7 +25,7 @@ func (c *call) writeProblem(p *trivetpb.Problem) {
 		c.set("Retry-After", retryAfter)
 	}
 	c.set("Content-Type", problemType)
-	// The handler may have set this for an answer that it then gave up.
+	// The handler may have set this before it failed.
 	c.unset("Etag")
 
 	buf := encode.TakeBuffer()

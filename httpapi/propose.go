@@ -13,8 +13,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// propose has the commands committed and applied for the caller, and returns one result for each.
-// Every member builds the results, so the reservation here bounds their memory too.
+// propose commits and applies commands on the caller's behalf, and returns one result for each. Every member
+// builds the results, so the reservation here bounds their memory too.
 func (c *call) propose(commands []*trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
 	var memory int64
 	for _, command := range commands {
@@ -39,7 +39,7 @@ func (s *Server) nodeStopped() *trivetpb.Problem {
 	}
 }
 
-// errWrongResult means that the node returned a result of another kind than the command has.
+// errWrongResult means that a result's type does not match its command.
 var errWrongResult = errors.New("the member returned a result of an unexpected type")
 
 // stampAndPropose proposes a single command, with the guards and the identity of the request. It returns
@@ -86,8 +86,7 @@ func (c *call) proposeOp(op *trivetpb.Op) (*trivetpb.Result, *trivetpb.Problem) 
 	return c.stampAndPropose(&trivetpb.Command{Command: &trivetpb.Command_Op{Op: op}})
 }
 
-// problemOf converts an error of the node to the problem for the answer. write must be set if the
-// cluster may have received the request as a write.
+// problemOf converts a member's error to an API problem. Set write if the cluster may have received a write.
 func (s *Server) problemOf(err error, write bool) *trivetpb.Problem {
 	return s.gate.Problem(err, write)
 }

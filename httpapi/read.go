@@ -10,10 +10,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// setFreshness sets the headers that say how the read was served, and how old the state can be. It
-// must be called after everything was read: the state ages between the proof and the answer, and
-// the header is an upper bound. The bound of a bounded read is an upper bound as well, because the
-// read was proven to have everything that was acknowledged that long before it began.
+// setFreshness sets Trivet-Consistency and Trivet-Staleness. It must follow the read, because the staleness is
+// an upper bound and grows with the age of the proof. For a bounded read it is capped at max_staleness: the
+// read includes every write acknowledged that long before it began.
 func (c *call) setFreshness() {
 	proof := &c.proof
 	c.set("Trivet-Consistency", request.Consistencies[proof.Consistency])
@@ -68,9 +67,8 @@ func (c *call) openView(revision uint64) (*store.View, error) {
 	return v, err
 }
 
-// awaitFreshness waits until the store is as fresh as the request asks, for reads of leases, locks
-// and the like. These do not create revisions. So the revision for the answer is read first, and
-// what is read after it cannot be older.
+// awaitFreshness waits for the requested freshness, for reads of unversioned state such as leases and locks. It
+// records the response's revision first, so that the state read afterwards is at least as new.
 func (c *call) awaitFreshness() *trivetpb.Problem {
 	if p := request.NoPrecondition(c.r.Header); p != nil {
 		return p
@@ -92,8 +90,8 @@ func (c *call) awaitFreshness() *trivetpb.Problem {
 	return nil
 }
 
-// awaitRead waits until the local store is as fresh as requested. The proof is kept for the headers
-// of the answer (setFreshness).
+// awaitRead waits until the local store is as fresh as requested. The proof is kept for the response headers
+// (setFreshness).
 func (c *call) awaitRead(o raftnode.ReadOptions) *trivetpb.Problem {
 	ctx := c.r.Context()
 	if o.Consistency != raftnode.Stale { // stale reads wait for nothing

@@ -21,7 +21,7 @@ const impairedConnLife = 500 * time.Millisecond
 func (c *call) writeHead(status int) {
 	c.started, c.status = true, int16(status)
 	if c.srv.leaving.Load() || c.srv.draining.Load() {
-		// A caller that kept the connection for later would find it closed.
+		// The connection will be closed soon, so the client must not reuse it.
 		c.set("Connection", "close")
 	}
 	if c.conn != nil && c.srv.impaired() && c.conn.Age() >= impairedConnLife {
@@ -50,7 +50,7 @@ func (c *call) writeHead(status int) {
 	c.w.WriteHeader(status)
 }
 
-// write writes a part of the body. An answer to HEAD has none.
+// write writes a part of the body. A response to HEAD has none.
 func (c *call) write(p []byte) error {
 	if c.r.Method == http.MethodHead || len(p) == 0 {
 		return nil
@@ -60,7 +60,7 @@ func (c *call) write(p []byte) error {
 	return err
 }
 
-// flush sends what net/http has buffered of the answer.
+// flush sends the buffered part of the response.
 func (c *call) flush() error {
 	switch w := c.w.(type) {
 	case interface{ FlushError() error }:
@@ -71,8 +71,8 @@ func (c *call) flush() error {
 	return nil
 }
 
-// writeAtOnce is write for data that does not fit net/http's buffer. The data and the headers go
-// out in one write. It is a plain write if other requests share the connection.
+// writeAtOnce is like write, but sends the headers and a body larger than net/http's buffer in one system call.
+// On a shared connection it is a plain write.
 func (c *call) writeAtOnce(p []byte) error {
 	const gathered = 3 << 10 // less than 4 KiB, which is net/http's buffer, to leave room for the headers
 	nc := c.ownConn()
@@ -87,7 +87,7 @@ func (c *call) writeAtOnce(p []byte) error {
 	return errors.Join(err, nc.Uncork())
 }
 
-// answer writes an answer with the given media type and body.
+// answer writes a complete response.
 func (c *call) answer(status int, mediaType string, body []byte) {
 	var memory responseMemory
 	defer memory.release(c)
@@ -107,13 +107,12 @@ func (c *call) answerWith(memory *responseMemory, status int, mediaType string, 
 	c.set("Content-Type", mediaType)
 	c.set("Content-Length", strconv.Itoa(len(body)))
 	c.writeHead(status)
-	// An error is ignored, because the caller has disconnected and the answer was given.
+	// A write error means that the client is gone, and cannot be reported to it.
 	_ = c.writeAtOnce(body)
 }
 
-// document is an answer that is written piece by piece and can become large. A short one is sent at
-// once, with its Content-Length. Beyond most bytes, or earlier if memory is short, it is sent in
-// chunks, each with its own write deadline.
+// document is a response that is encoded incrementally. A short one is sent whole, with a Content-Length.
+// Beyond most bytes, or earlier if memory is short, it is sent in chunks, each with its own write deadline.
 type document struct {
 	encode.Writer
 	c      *call

@@ -29,40 +29,38 @@ import (
 
 // Restoring a snapshot.
 //
-// The file goes through the log, like every change of the state. It is sent in chunks, which each
-// member stages beside its state, and then a commit replaces the state with the staged file in one
-// step. The members check the file again before that. Until the commit, any failure leaves the
-// state as it was.
+// The file goes through the log, like every change of the state. It is sent in chunks, which each member stages
+// beside its state, and then a commit replaces the state with the staged file in one step. The members check
+// the file again before that. Until the commit, any failure leaves the state as it was.
 //
-// Each chunk has its offset in the file. So if the answer to a chunk is lost with a leader, the
-// chunk can be sent again, even if it had arrived.
+// Each chunk has its offset in the file. So if a chunk's result is lost in a leader change, the chunk can
+// safely be retried.
 
 const (
 	// restoreChunk is the size of the part of the file that one command carries.
 	restoreChunk = 1 << 20
-	// restorePiece must arrive of the body within restorePieceTimeout. The whole file may take any
-	// time, but it must make progress. If half of that time has passed since the last chunk, the
-	// next chunk is sent although it is not full, because the members give up an upload one minute
-	// after its last chunk.
+	// restorePiece bytes of the body must arrive within restorePieceTimeout; the total time is unlimited. After
+	// half that timeout, a partial chunk is sent, because members discard an upload one minute after its last
+	// chunk.
 	restorePiece        = 64 << 10
 	restorePieceTimeout = 30 * time.Second
 	// restorePause is the pause before a chunk is sent again.
 	restorePause = 100 * time.Millisecond
-	// restoreLevelPause is the pause between two checks whether the cluster has the file's level.
+	// restoreLevelPause is the polling interval while waiting for the file's feature level.
 	restoreLevelPause = 20 * time.Millisecond
 	// restoreCommitTimeout is the longest time for the commit, in which the members verify and
 	// decode the whole file. It grows by a second for every restoreBytesPerSecond of data.
 	restoreCommitTimeout  = 2 * time.Minute
 	restoreBytesPerSecond = 8 << 20
-	// restoreAbortTimeout is the longest time for discarding a failed upload at once. If that
-	// fails, the members discard it later by themselves.
+	// restoreAbortTimeout limits the attempt to discard a failed upload. If that fails, the upload expires
+	// later.
 	restoreAbortTimeout = 5 * time.Second
 )
 
 // upload is a snapshot file that is being sent to the log.
 type upload struct {
 	c *call
-	// id tells the chunks of this upload from those of others.
+	// id distinguishes this upload's chunks from those of others.
 	id uint64
 	// size is the number of bytes that have been staged, or may have been.
 	size int64
@@ -97,7 +95,7 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 	defer s.restores.Release(c.name(), 1)
 	u := &upload{c: c, id: randomID(), sent: time.Now(), maxBytes: s.cfg.MaxRestoreBytes}
 	result, p := u.restore()
-	// The deadline that net/http set does not allow for such a long body.
+	// net/http's write deadline excludes the time of the upload.
 	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout))
 	if p != nil {
 		return p
@@ -247,7 +245,7 @@ func (u *upload) stageChunks(verify *io.PipeWriter) (last []byte, _ *trivetpb.Pr
 // missing.
 func (u *upload) prepare(file *trivetpb.SnapshotHeader) *trivetpb.Problem {
 	s := u.c.srv
-	u.c.setReadDeadline(time.Time{}) // this wait is not the caller's fault
+	u.c.setReadDeadline(time.Time{}) // this wait must not count against the body's deadline
 	ctx, cancel := context.WithTimeout(u.c.r.Context(), u.c.query.Timeout)
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
@@ -314,8 +312,7 @@ func (u *upload) read() (chunk []byte, last bool, _ *trivetpb.Problem) {
 	return chunk, false, nil
 }
 
-// sendChunk stages a chunk. It sends the chunk again, unless it was refused for good, until the
-// time for the chunk is over.
+// sendChunk stages a chunk, and retries transient failures until the request's timeout.
 func (u *upload) sendChunk(chunk []byte) *trivetpb.Problem {
 	first := u.size == 0
 	command := &trivetpb.Command{Command: &trivetpb.Command_RestoreChunk{RestoreChunk: &trivetpb.RestoreChunk{
@@ -330,7 +327,7 @@ func (u *upload) sendChunk(chunk []byte) *trivetpb.Problem {
 		case trivetpb.Code_NO_LEADER, trivetpb.Code_TIMEOUT:
 			return true
 		case trivetpb.Code_OVERLOADED:
-			// The first chunk may be refused because another upload is under way.
+			// The first chunk may be refused because another upload is in progress.
 			return !first
 		}
 		return false
@@ -342,9 +339,8 @@ func (u *upload) sendChunk(chunk []byte) *trivetpb.Problem {
 	return p
 }
 
-// commit replaces the state with the staged file. It is sent again only if it was certainly not
-// applied. Otherwise a second commit could find nothing staged, and it would be unknown whether the
-// first one was the reason.
+// commit replaces the state with the staged file. It is retried only if it was certainly not applied, because a
+// duplicate would find nothing staged and could not tell why.
 func (u *upload) commit() (*trivetpb.Result, *trivetpb.Problem) {
 	// Once the commit is proposed, it continues even if the caller disconnects.
 	timeout := restoreCommitTimeout + time.Duration(u.info.Bytes/restoreBytesPerSecond)*time.Second

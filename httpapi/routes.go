@@ -9,8 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// handler serves a call. It either writes the answer, or writes nothing and returns the problem to
-// answer with.
+// handler serves a call. It either writes the response, or writes nothing and returns a problem.
 type handler func(*call) *trivetpb.Problem
 
 // resource is what a path names, with its methods.
@@ -31,18 +30,19 @@ type resource struct {
 	// bounded is set if requests finish within the server's write timeout, so that over HTTP/2 they need no
 	// streamWriter.
 	bounded bool
-	// always is set if the resource answers even while the node is draining or overloaded.
-	// Otherwise such a node could not be told from a dead one.
+	// always is set if the resource is served even during a drain or overload, so that such a member does not
+	// look dead.
 	always bool
-	// anyHost is set if browsers may use any Host here: health checks often look like browsers, and
-	// a foreign web site learns nothing from these answers.
+	// anyHost is set if browsers may use any Host here: health checks often look like browsers, and a foreign
+	// web site learns nothing from these responses.
 	anyHost bool
 	// anyQuery is set if the server ignores the query, because it is for scripts in the browser.
 	anyQuery bool
 	// watch is set if requests stay open for as long as the caller likes. They have their own
 	// quota.
 	watch bool
-	// lasting is set if the caller says how long the answer goes on. Its time is no sign of anything.
+	// lasting is set if the client chooses the response's duration, which is then excluded from latency
+	// metrics.
 	lasting bool
 	// sized is set if reads get little from the store at a time, or reserve their results themselves.
 	// Otherwise they reserve a page of a list: see memory.go.
@@ -55,7 +55,7 @@ type method struct {
 	handle handler
 	// params are the query parameters that the call takes, besides timeout.
 	params []string
-	// needs is what the caller's token must have.
+	// needs is the required permission.
 	needs need
 }
 

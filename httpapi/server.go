@@ -211,8 +211,8 @@ func (c *call) serve() {
 	defer c.end()
 	defer c.recoverPanic()
 	if c.r.ContentLength != 0 {
-		// This is needed even if the handler does not read the body: net/http reads the rest of it
-		// before the answer, however slowly it arrives.
+		// This is needed even if the handler does not read the body: net/http reads the rest of it before the
+		// response, however slowly it arrives.
 		c.setReadDeadline(c.start.Add(c.srv.cfg.BodyTimeout))
 	}
 	if p := c.srv.handle(c); p != nil {
@@ -296,8 +296,8 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 	return m.handle(c)
 }
 
-// options serves OPTIONS for every resource, and for / and *. Load balancers use the last two as
-// health checks, HAProxy by default. So a node that is leaving answers them with an error.
+// options serves OPTIONS for every resource, and for / and *. Load balancers use the last two as health checks,
+// HAProxy by default. So they fail on a member that is leaving.
 func (s *Server) options(c *call) (p *trivetpb.Problem) {
 	allow := http.MethodOptions
 	if path := c.r.URL.Path; path != "/" && path != "*" {
@@ -315,8 +315,8 @@ func (s *Server) options(c *call) (p *trivetpb.Problem) {
 	return nil
 }
 
-// recoverPanic turns a panic into a problem if the answer has not begun. Otherwise it closes the
-// connection, so that the caller cannot take half an answer for the whole.
+// recoverPanic turns a panic into a problem if the response has not begun. Otherwise it aborts the response, so
+// that it does not look complete.
 func (c *call) recoverPanic() {
 	cause := recover()
 	if cause == nil {

@@ -26,7 +26,8 @@ func (s *Server) openSession(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// listSessions serves GET /v1/sessions: one page of the open sessions, ordered by id. Each page shows those of its own moment.
+// listSessions serves GET /v1/sessions: one page of open sessions, ordered by ID. Pages are not a consistent
+// snapshot.
 func (s *Server) listSessions(c *call) *trivetpb.Problem {
 	limit, p := c.query.ListLimit()
 	if p != nil {
@@ -46,8 +47,8 @@ func (s *Server) listSessions(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// keepSession serves PUT /v1/sessions/{id}, which starts the ttl again. Every write of the session
-// does so too, so only callers that write less often than the ttl need it.
+// keepSession serves PUT /v1/sessions/{id}, which renews the session. Its writes renew it too, so only idle
+// clients need this.
 func (s *Server) keepSession(c *call) *trivetpb.Problem {
 	id, p := namedSession(c)
 	if p != nil {
@@ -61,16 +62,14 @@ func (s *Server) keepSession(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// closeSession serves DELETE /v1/sessions/{id}. The state machine forgets the answers of the
-// session.
+// closeSession serves DELETE /v1/sessions/{id}. The state machine discards the session's cached results.
 func (s *Server) closeSession(c *call) *trivetpb.Problem {
 	id, p := namedSession(c)
 	if p != nil {
 		return p
 	}
 	if c.id.Session == id {
-		// The answer would be forgotten together with the session, so a repeat of this request
-		// would fail with "session expired".
+		// The cached result would be discarded with the session, so a retry would fail with "session expired".
 		return request.Invalid("a session cannot be closed by one of its own writes")
 	}
 	if _, p := proposeFor(c, (*trivetpb.Result).GetSession, &trivetpb.Command{Command: &trivetpb.Command_SessionClose{SessionClose: &trivetpb.SessionClose{Session: id}}}); p != nil {

@@ -23,11 +23,11 @@ const (
 	snapshotChunk = 256 << 10
 )
 
-// getSnapshot serves GET /v1/snapshot: the whole state, including every write that was acknowledged
-// before the request.
+// getSnapshot serves GET /v1/snapshot: the whole state, including every write that was acknowledged before the
+// request.
 //
-// If it fails midway, it cuts the connection, so that the caller sees that the answer is
-// incomplete. The missing checksum at the end of the file shows it too.
+// If it fails midway, it cuts the connection, so that the caller sees that the response is incomplete. The
+// missing checksum at the end of the file shows it too.
 func (s *Server) getSnapshot(c *call) *trivetpb.Problem {
 	if p := request.NoPrecondition(c.r.Header); p != nil {
 		return p
@@ -48,8 +48,8 @@ func (s *Server) getSnapshot(c *call) *trivetpb.Problem {
 	if c.r.Method == http.MethodHead {
 		return nil
 	}
-	// The head goes at once. Callers take a node that does not begin for one that hangs, and a busy one may need seconds for the first
-	// chunk of values that compress well.
+	// Flush the headers immediately. Clients treat a silent member as hung, and a busy one may need seconds to
+	// fill the first chunk with compressible values.
 	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout))
 	w := &chunkWriter{c: c, buf: make([]byte, 0, snapshotChunk), err: c.flush()}
 	err := v.WriteSnapshot(snapshotPacer{view: v, paced: s.node.Pace(w), direct: w, maxPinnedBytes: s.node.Stats().MemoryLimit / 64})
@@ -91,7 +91,7 @@ func fileName(name string) string {
 	}, name)
 }
 
-// chunkWriter writes an answer in chunks, each with its own write deadline.
+// chunkWriter writes a response in chunks, each with its own write deadline.
 type chunkWriter struct {
 	c   *call
 	buf []byte

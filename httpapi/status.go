@@ -12,7 +12,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// status serves GET /v1/status: the state of this node alone. It always answers.
+// status serves GET /v1/status: this member's local state. It needs no quorum.
 func (s *Server) status(c *call) *trivetpb.Problem {
 	st, data := s.node.Status(), s.node.Store().Stats()
 	c.revision = data.Revision
@@ -70,15 +70,14 @@ func (s *Server) cluster(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// livez serves GET /livez. A node that can answer is alive.
+// livez serves GET /livez, which always succeeds.
 func (s *Server) livez(c *call) *trivetpb.Problem {
 	c.answer(http.StatusOK, media.JSON, []byte("{\"live\":true}\n"))
 	return nil
 }
 
-// readyz serves GET /readyz: 200 if the node can serve, otherwise 503 with the reasons. The answer
-// is plain text and no problem document, because it is made for load balancers. A caller without a
-// token gets no names or addresses if the node asks for one.
+// readyz serves GET /readyz: 200 if the member can serve, otherwise 503. The body is JSON with the reasons, and
+// not a problem document. On a secured member, reasons for unauthenticated callers omit names and addresses.
 func (s *Server) readyz(c *call) *trivetpb.Problem {
 	maxLag, _, p := c.query.Uint("max_lag", 1, request.MaxNumber)
 	if p != nil {
@@ -117,6 +116,6 @@ func readiness(node Node, maxLag uint64) (reasons, public []string) {
 	return reasons, public
 }
 
-// closedTooEarly is why a closed node serves nobody while the cluster knows no tokens.
+// closedTooEarly is why a secured member is not ready while the cluster's feature level has no tokens.
 const closedTooEarly = "the cluster does not support API tokens yet; a new cluster will within seconds. If a member runs an older version, " +
 	"this one was secured too early: start it without --certs until all are upgraded and the upgrade is finalized"

@@ -12,8 +12,8 @@ import (
 	"trivet/httpapi/internal/request"
 )
 
-// A caller that traces its requests says so in the header traceparent (W3C Trace Context). The trace's ID is in the log of slow
-// requests and beside the histogram of durations, and Config.Spans gets the requests whose callers record the trace.
+// Requests may carry a traceparent header (W3C Trace Context). The trace ID appears in the slow request log.
+// Sampled traces also become latency exemplars, and go to Config.Spans.
 
 // Span describes one traced request.
 type Span struct {
@@ -29,7 +29,7 @@ type Span struct {
 // SpanSink receives spans. Add must not block, and must be safe for concurrent use.
 type SpanSink interface{ Add(Span) }
 
-// observe adds the duration of a request to its histogram, with the trace as an example if its caller records it.
+// observe records a request's latency, with an exemplar if its trace is sampled.
 func observe(o prometheus.Observer, took time.Duration, t request.Trace) {
 	if e, ok := o.(prometheus.ExemplarObserver); ok && t.Sampled {
 		e.ObserveWithExemplar(took.Seconds(), prometheus.Labels{"trace_id": strings.Clone(t.Trace)})
@@ -38,7 +38,7 @@ func observe(o prometheus.Observer, took time.Duration, t request.Trace) {
 	o.Observe(took.Seconds())
 }
 
-// report logs the request if it was slow, and passes it to Config.Spans if its caller records the trace.
+// report logs the request if it was slow, and passes it to Config.Spans if its trace is sampled.
 func (c *call) report(t request.Trace) {
 	cfg := &c.srv.cfg
 	took := c.took
@@ -60,7 +60,7 @@ func (c *call) report(t request.Trace) {
 	if !ok {
 		return
 	}
-	// No key or value: whoever reads the log may not be allowed to read those.
+	// Omit keys and values, which readers of the log may not be allowed to see.
 	attrs := []any{"method", c.r.Method, "route", route, "status", int(c.status), "took", took.Round(time.Millisecond), "bytes_in", c.bytesIn, "bytes_out", c.bytesOut}
 	if t.Trace != "" {
 		attrs = append(attrs, "trace", t.Trace)
@@ -85,16 +85,17 @@ func takesItsTime(rs *resource, method string, q *request.Query) bool {
 	return rs.watch || rs.lasting || q.Has("wait_revision")
 }
 
-// slowLogPause is the least time between two lines about slow requests: a node that is overloaded has many, and they are alike.
+// slowLogPause is the minimum interval between slow request log lines, so that an overload does not flood the
+// log.
 const slowLogPause = 100 * time.Millisecond
 
-// slowLog bounds the lines about slow requests.
+// slowLog rate-limits the slow request log.
 type slowLog struct {
-	last atomic.Int64 // when there was one, in nanoseconds since 1970
+	last atomic.Int64 // time of the last line, in Unix nanoseconds
 	left atomic.Uint64
 }
 
-// allow reports whether there may be a line now, and how many were left out before it.
+// allow reports whether a line may be logged now, and how many were suppressed since the last one.
 func (l *slowLog) allow(now time.Time) (left uint64, ok bool) {
 	last := l.last.Load()
 	if now.UnixNano()-last < int64(slowLogPause) || !l.last.CompareAndSwap(last, now.UnixNano()) {

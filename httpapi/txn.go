@@ -8,9 +8,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// txn serves POST /v1/txn. A txn that only reads does not go through the log: it is answered from
-// one view, as fresh as requested, and its identity is ignored. With a guard it goes through the
-// log, so that the guard is checked in the same step.
+// txn serves POST /v1/txn. A txn that only reads does not go through the log: it is served from one view, as
+// fresh as requested, and its identity is ignored. With a guard it goes through the log, so that the guard is
+// checked in the same step.
 func (s *Server) txn(c *call) *trivetpb.Problem {
 	if _, p := request.BodyType(c.r.Header, media.JSON); p != nil {
 		return p

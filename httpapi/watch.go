@@ -44,7 +44,7 @@ func (s *Server) watch(c *call) *trivetpb.Problem {
 	c.set("X-Accel-Buffering", "no") // otherwise nginx would collect frames before it sends them
 	c.writeHead(http.StatusOK)
 	if c.deadline != nil {
-		c.cancel() // the timeout covers only the start of the answer
+		c.cancel() // the timeout covers only the start of the response
 	}
 	if c.r.Method != http.MethodHead {
 		ws := newWatchStream(c, w, wq.Keys, form)
@@ -59,18 +59,17 @@ func (s *Server) watch(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// openWatcher opens the watcher and, if initial items are requested, a view of them that the watcher
-// continues.
+// openWatcher opens the watcher and, if initial items are requested, a view of them that the watcher continues.
 //
-// A watch from a revision that this node has begins at once, even without a leader. The caller is
-// probably reconnecting, perhaps because the leader has failed, and a browser's EventSource gives
-// up for good if the answer is an error. Only the synced frame, which makes a statement about the
-// present, waits for the cluster (watchStream.confirm).
+// A watch from a revision that this node has begins at once, even without a leader. The caller is probably
+// reconnecting, perhaps because the leader has failed, and a browser's EventSource gives up for good after an
+// error status. Only the synced frame, which makes a statement about the present, waits for the cluster
+// (watchStream.confirm).
 func openWatcher(c *call, wq *request.Watch) (*store.Watcher, *store.View, *trivetpb.Problem) {
 	data := c.srv.node.Store()
 	for wq.Oldest {
 		w, err := data.Watch(wq.Keys, data.Stats().CompactRevision+1)
-		if p := c.srv.watchProblem(err); p == nil || p.Code != trivetpb.Code_COMPACTED { // the history may have moved on just now
+		if p := c.srv.watchProblem(err); p == nil || p.Code != trivetpb.Code_COMPACTED { // retry after a concurrent compaction
 			return w, nil, p
 		}
 	}

@@ -136,7 +136,7 @@ func (p *progress) run(stop, done chan struct{}) {
 			continue
 		case <-ticker.C:
 		}
-		// Serving a slot more than once would have no use.
+		// Catch up by at most one round of the slots.
 		ticks := int(time.Since(start) / p.tick)
 		for gone = max(gone, ticks-len(p.slots)); gone < ticks; gone++ {
 			due = p.take(gone%len(p.slots), due, &out)
@@ -153,12 +153,12 @@ func (p *progress) take(slot int, due []*watchStream, out *directWriter) []*watc
 	for _, ws := range due {
 		ws.progressDue(out)
 	}
-	clear(due) // so that it does not keep ended watches in memory
+	clear(due) // do not retain ended watches
 	return due
 }
 
-// progressDue sends the progress of a watch. It writes the frame itself if the handler sleeps and
-// everything was sent. Otherwise the handler writes it later.
+// progressDue sends a progress frame directly if the handler is asleep and the watch is up to date. Otherwise
+// it leaves that to the handler.
 func (ws *watchStream) progressDue(out *directWriter) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -244,7 +244,7 @@ type directWriter struct {
 	text, chunk []byte
 	left        []byte                // the bytes that try writes
 	n           int                   // how many of them were written
-	try         func(fd uintptr) bool // created once, because a new function for each write would be garbage
+	try         func(fd uintptr) bool // cached, to avoid allocating a closure per write
 }
 
 // progress returns an encoded progress frame, as an HTTP chunk if the response is chunked. The

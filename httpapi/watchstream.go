@@ -37,9 +37,8 @@ type watchStream struct {
 	// memory is the spare memory of buf. split is set while a frame has been written in part.
 	memory responseMemory
 	split  bool
-	// synced is set once the synced frame is written. That happens when everything was sent that
-	// was committed before the watch was opened. The last such revision is syncAt or an earlier
-	// one. syncAt is 0 until confirmed delivers it.
+	// synced is set once the synced frame is written, after all events committed before the watch was opened.
+	// syncAt is an upper bound on their revision, or 0 until confirmed delivers it.
 	synced    bool
 	syncAt    uint64
 	once      bool // the watch ends after the synced frame
@@ -50,7 +49,7 @@ type watchStream struct {
 	// wrote is the time of the last write; deadline is the current write deadline, zero if unknown.
 	wrote, deadline time.Time
 	err             error // the first write error, or the reason given in the last frame
-	// keys is what is watched. tokens is the API tokens that allowed it last.
+	// keys is the watched range. tokens is the token set under which the watch was last authorized.
 	keys   *trivetpb.KeyRange
 	tokens *store.APITokens
 
@@ -59,9 +58,8 @@ type watchStream struct {
 	// handler.
 	mu     sync.Mutex
 	asleep bool
-	// due is set if a progress frame must be written. unsent is the rest of a frame that the
-	// connection accepted only in part. wakeup, which has room for one element, wakes the handler
-	// to deal with them.
+	// due is set if a progress frame must be written. unsent is the rest of a frame that the connection
+	// accepted only in part. wakeup, with capacity 1, wakes the handler to deal with them.
 	due    bool
 	unsent []byte
 	wakeup chan struct{}
@@ -260,8 +258,7 @@ func (ws *watchStream) wait(drained bool) (ended bool, p *trivetpb.Problem) {
 		case <-rested:
 			return false, nil
 		case <-ready:
-			// History is not delayed. Otherwise the watch would send only 64 KiB between two
-			// pauses.
+			// Do not pause while replaying history, or only 64 KiB would be sent per pause.
 			rest := ws.pause()
 			if !drained || rest <= 0 {
 				return false, nil
@@ -274,17 +271,15 @@ func (ws *watchStream) wait(drained bool) (ended bool, p *trivetpb.Problem) {
 	}
 }
 
-// If many watches follow the same keys, waking all of them for each log entry costs more processor
-// time than everything else: about 20 µs for each, including the reader, of which the frame is
-// almost nothing. So each watch pauses between two writes, and sends what came meanwhile in one
-// write. The pause is chosen so that all these watches together use about a twelfth of a core, and
-// is never long enough to be noticed. With 100 watches and 16 writers, this takes a third less
-// processor time and allows a third more puts, and because puts are answered sooner, events arrive
-// sooner too. A watch never pauses if it is the only one, or if it had nothing to send for as long
-// as a pause.
+// If many watches follow the same keys, waking them for each log entry dominates CPU time: about 20 µs each,
+// including the reader, and almost none of it for encoding. Each watch therefore pauses between writes and
+// coalesces the events. The pause grows with the number of such watches, so that together they use about a
+// twelfth of a core, up to a cap. With 100 watches and 16 writers, this saves a third of the CPU time and
+// allows a third more puts, so events also arrive sooner. A watch does not pause if it is the only one, or has
+// been idle for the length of a pause.
 //
-// Rejected: one timer that wakes all watches together. Measured in turns with this, it took 1.02
-// and 1.11 times the processor time for puts with a hundred watches.
+// Rejected: one timer that wakes all watches together. In alternating runs with a hundred watches, it took 1.02
+// and 1.11 times the CPU time per put.
 const (
 	pauseEach = 250 * time.Microsecond
 	pauseMost = 16 * time.Millisecond
@@ -338,7 +333,7 @@ func (ws *watchStream) gather() (drained bool, p *trivetpb.Problem) {
 	return false, nil
 }
 
-// sync collects the synced frame once everything up to syncAt was sent.
+// sync buffers the synced frame, unless it was already written or syncAt is unknown.
 func (ws *watchStream) sync(revision uint64) {
 	if !ws.synced && ws.syncAt != 0 {
 		ws.synced = true
@@ -347,7 +342,7 @@ func (ws *watchStream) sync(revision uint64) {
 	}
 }
 
-// ends reports whether the watch has sent everything, because it does not follow changes.
+// ends reports whether a watch with follow=false is complete.
 func (ws *watchStream) ends() bool { return ws.once && ws.synced }
 
 // begin makes sure that there is a buffer.
@@ -368,7 +363,7 @@ func (ws *watchStream) send() {
 	ws.buf, ws.split = nil, false
 }
 
-// Spill implements spiller: it writes a full buffer in the middle of a frame.
+// Spill implements encode.Spiller: it writes a full buffer in the middle of a frame.
 func (ws *watchStream) Spill(b []byte) []byte {
 	if len(b) < encode.PieceBytes || !ws.memory.full(ws.c, b, encode.SpillBytes) {
 		return b
@@ -385,7 +380,7 @@ func (ws *watchStream) mustSend() bool {
 	return ws.split || ws.memory.full(ws.c, ws.buf.B, encode.SpillBytes)
 }
 
-// errNotAllowed ends a watch whose caller may no longer see the keys. It was told so.
+// errNotAllowed ends a watch whose caller has lost permission, after the error frame was sent.
 var errNotAllowed = errors.New("the caller may no longer read the keys")
 
 // checkRights ends the watch with a last frame if its caller may no longer read the keys. It is called

@@ -27,7 +27,7 @@ type File struct {
 	Type string // the media type
 	// Tag changes whenever the content does.
 	Tag string
-	// Plain is the content, Gzip the same compressed.
+	// Plain is the content, and Gzip its compressed form.
 	Plain, Gzip []byte
 }
 
@@ -45,7 +45,7 @@ var all = sync.OnceValue(func() map[string]File {
 	found := map[string]File{}
 	entries, err := files.ReadDir(".")
 	if err != nil {
-		panic(err) // the files are in the program
+		panic(err) // the files are embedded
 	}
 	for _, e := range entries {
 		plain, err := files.ReadFile(e.Name())
@@ -53,7 +53,7 @@ var all = sync.OnceValue(func() map[string]File {
 			panic(err)
 		}
 		var b bytes.Buffer
-		w, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // fails only for another level
+		w, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // fails only for an invalid level
 		_, _ = w.Write(plain)
 		_ = w.Close()
 		sum := fnv.New64a()
@@ -63,7 +63,8 @@ var all = sync.OnceValue(func() map[string]File {
 	return found
 })
 
-// typeOf does not ask the machine's own table of types, which may be wrong.
+// typeOf returns a file's media type. It overrides the system's table, which may be wrong, for scripts, styles
+// and images.
 func typeOf(name string) string {
 	switch ext := path.Ext(name); ext {
 	case ".js":

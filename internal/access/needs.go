@@ -9,13 +9,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// This file is the one table from operations to rights: Command for what goes through the log, Op for
-// operations on keys, also those that only read, and One, Range, ForAdmin and ForMetrics for what is
-// neither. Each returns what the token lacks, as a problem; nil if it lacks nothing.
+// This file maps operations to permissions: Command for log entries, Op for operations on keys, and One, Range,
+// ForAdmin and ForMetrics for the rest. Each returns the missing permission as a problem, or nil.
 //
-// WRITE includes READ, because a write returns what was there: prev, the sum of an add, the revision
-// that a condition did not find. Of a txn, the token must allow both branches, whichever is done:
-// otherwise the choice would tell what a comparison may not.
+// WRITE implies READ, because writes reveal data: previous values, sums, and the revision in a failed
+// precondition. A txn needs permission for both branches. Otherwise a denial would reveal which branch its
+// comparisons chose.
 
 // Command returns nil if the token permits a command, and otherwise the missing permission. The
 // state machine checks ownership of leases and sessions.
@@ -68,7 +67,7 @@ func (t *Token) Command(c *trivetpb.Command) *trivetpb.Problem {
 		if c.SessionOpen.GetNode() {
 			return t.lacks("to be a member")
 		}
-		return t.writesAny(Keys, Locks, Pools, Enqueue) // a session is for writes, and the cluster has only so many
+		return t.writesAny(Keys, Locks, Pools, Enqueue) // sessions are limited in number, and only writers need them
 	}
 	return t.ForAdmin()
 }
@@ -188,8 +187,8 @@ func FollowedPool(key []byte) []byte {
 	return pool
 }
 
-// poolOf returns the name of the pool to which a key belongs; nil if it belongs to none. A pool's state
-// is published under pools/NAME/, and who may read the pool may follow it there.
+// poolOf returns the pool that a key belongs to, or nil. A pool's state is published under pools/NAME/, where
+// the pool's permissions also apply.
 func poolOf(key []byte) []byte {
 	rest, ok := bytes.CutPrefix(key, []byte(poolKeys))
 	name, _, inside := bytes.Cut(rest, []byte("/"))
@@ -300,7 +299,7 @@ func (t *Token) lacks(what string) *trivetpb.Problem {
 	return &trivetpb.Problem{Code: trivetpb.Code_PERMISSION_DENIED, Detail: fmt.Sprintf("token %s (%s) lacks: %s", FormatID(t.Id), strconv.Quote(t.Name), what)}
 }
 
-// shown returns a name as an error has it: quoted, and not too long.
+// shown quotes and truncates a name for an error message.
 func shown(name []byte) string {
 	const most = 100
 	if len(name) > most {

@@ -37,7 +37,8 @@ type rule struct {
 	exact  bool
 }
 
-// rules are those of one kind, with exact names and then longer prefixes first. So the first that fits decides.
+// rules holds the rules of one kind, sorted with exact names first and then longer prefixes, so the first match
+// wins.
 type rules []rule
 
 func rulesOf(list []*trivetpb.AccessRule, kind Kind) rules {
@@ -71,10 +72,10 @@ func (rs rules) of(name []byte) Right {
 	return None
 }
 
-// over returns the least right for any name n with start <= n < end; an empty end is for no end.
+// over returns the minimum permission for the names in [start, end). An empty end is unbounded.
 //
-// The right changes only where a prefix begins or ends. So it is enough to look at the start, and at
-// each of those places inside the range.
+// The permission changes only at the boundaries of rules, so it suffices to check start and each boundary
+// inside the range.
 func (rs rules) over(start, end []byte) Right {
 	least := rs.of(start)
 	look := func(at []byte) {

@@ -82,7 +82,7 @@ func FormatID(id uint64) string {
 	return strings.Repeat("0", idDigits-len(digits)) + digits
 }
 
-// ParseID is the opposite of FormatID.
+// ParseID is the inverse of FormatID.
 func ParseID(text string) (uint64, error) {
 	id, err := strconv.ParseUint(text, 16, 64)
 	if err != nil || len(text) != idDigits || id == 0 {

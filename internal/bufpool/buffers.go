@@ -52,7 +52,7 @@ func (p *Buffers) Put(b *Buffer) {
 			b.B[i] = 0xa5
 		}
 	}
-	// One that its user let grow is kept by what it is good for.
+	// A buffer may have grown, so choose the class by its capacity.
 	if class := bits.Len(uint(len(b.B))) - 1; class >= minBits && class <= maxBits {
 		p.sizes[class-minBits].Put(b)
 	}

@@ -19,7 +19,7 @@ func fillRandom(b []byte) error {
 	return err
 }
 
-// renewAPI makes a new key and certificate for callers. The folder must have the CA's key.
+// renewAPI creates a new API key and certificate. The directory must have the CA key.
 func (f *Folder) renewAPI(names []string, now time.Time) error {
 	key, err := newKey()
 	if err != nil {
@@ -54,7 +54,7 @@ func (f *Folder) writeAPI(cert *x509.Certificate, key crypto.Signer) (err error)
 	if err != nil {
 		return err
 	}
-	// The CA comes with it, for those who check its fingerprint (joining).
+	// Include the CA, because joining members check its fingerprint.
 	if err := writeFile(f.path(nextAPICertFile), pemOfCert(cert, f.CA.Cert), publicMode); err != nil {
 		return err
 	}
@@ -190,11 +190,12 @@ func (f *Folder) Keep(ctx context.Context, server *Server, names []string, elsew
 				retry = soon
 			} else if err == nil {
 				f.compareClocks(log)
-				// If the clock of the member that signs is days away from this one's, the new certificate is due at once.
+				// If the signer's clock is far off, the new certificate is already due. Do not renew in a tight
+				// loop.
 				wait, retry = max(f.untilRenewal(names, time.Now()), again), soon
 			} else if ctx.Err() == nil {
 				log.Warn("cannot renew the API certificate; will retry", "error", err)
-				wait, retry = retry, min(2*retry, again) // the voters may be starting just now
+				wait, retry = retry, min(2*retry, again) // the voters may still be starting
 			} else {
 				return
 			}
@@ -202,12 +203,12 @@ func (f *Folder) Keep(ctx context.Context, server *Server, names []string, elsew
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(min(wait, time.Hour)): // timers may not count the time of a machine that sleeps
+		case <-time.After(min(wait, time.Hour)): // timers may not advance while the machine is suspended
 		}
 	}
 }
 
-// compareClocks warns if a certificate that was made just now is not valid here.
+// compareClocks warns if a newly issued certificate is invalid by the local clock.
 func (f *Folder) compareClocks(log *slog.Logger) {
 	if cert, err := ReadCert(f.path(apiCertFile)); err == nil {
 		if err := CheckDates(cert, time.Now()); err != nil {
@@ -225,7 +226,8 @@ func CheckDates(cert *x509.Certificate, now time.Time) error {
 	return nil
 }
 
-// untilRenewal returns how long the present certificate will do.
+// untilRenewal returns the time until the API certificate is due for renewal. It is 0 if the certificate is
+// unreadable, lacks a name or is not yet valid.
 func (f *Folder) untilRenewal(names []string, now time.Time) time.Duration {
 	cert, err := ReadCert(f.path(apiCertFile))
 	if err != nil {
@@ -241,7 +243,7 @@ func (f *Folder) untilRenewal(names []string, now time.Time) time.Duration {
 			return 0
 		}
 	}
-	if now.Before(cert.NotBefore) { // the clock was ahead when it was made
+	if now.Before(cert.NotBefore) { // issued by a clock that was ahead
 		return 0
 	}
 	return cert.NotAfter.Add(RenewAfter - APILifetime).Sub(now)

@@ -24,12 +24,12 @@ const (
 	// difference lets a member be offline for a month.
 	APILifetime = 90 * 24 * time.Hour
 	RenewAfter  = 60 * 24 * time.Hour
-	// backdated is how far a new certificate begins in the past, for clocks that are behind.
+	// backdated is subtracted from NotBefore to tolerate slow clocks.
 	backdated = 24 * time.Hour
 )
 
-// forever is the end of what does not expire: the CA, and the certificates between members. RFC 5280,
-// section 4.1.2.5, has this date for it.
+// forever is the NotAfter of the CA and the peer certificates. RFC 5280, section 4.1.2.5, defines it as no
+// expiration.
 var forever = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 
 // Authority is a cluster's CA.
@@ -66,10 +66,10 @@ func NewAuthority(now time.Time) (*Authority, error) {
 	return &Authority{cert, key}, err
 }
 
-// Fingerprint is the SHA-256 of the CA's certificate. A join token has it.
+// Fingerprint returns the SHA-256 of the CA certificate, as used in join tokens.
 func (a *Authority) Fingerprint() [sha256.Size]byte { return sha256.Sum256(a.Cert.Raw) }
 
-// Pool returns the CA as the only root.
+// Pool returns a certificate pool with only the CA.
 func (a *Authority) Pool() *x509.CertPool {
 	pool := x509.NewCertPool()
 	pool.AddCert(a.Cert)
@@ -107,7 +107,7 @@ func (a *Authority) SignMember(id string, public crypto.PublicKey, now time.Time
 		NotAfter:    forever,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, public)
-	// Some characters end the id in a URI: a certificate for n1#x would be one for n1.
+	// Some characters end the ID in a URI: a certificate for n1#x would authenticate n1.
 	if err == nil && MemberID(cert) != id {
 		return nil, fmt.Errorf("%q is not a valid member ID: use letters, digits, '.', '-' and '_'", id)
 	}
@@ -126,7 +126,7 @@ func (a *Authority) SignAPI(id string, hosts []string, public crypto.PublicKey, 
 	return a.sign(template, public)
 }
 
-// split sorts hosts into names and addresses, each once.
+// split separates hosts into sorted, deduplicated DNS names and IP addresses.
 func split(hosts []string) (names []string, addresses []net.IP) {
 	for _, host := range hosts {
 		host = strings.Trim(strings.TrimSpace(host), "[]")
@@ -143,7 +143,7 @@ func split(hosts []string) (names []string, addresses []net.IP) {
 	return names, addresses
 }
 
-// newKey returns a key of the kind that every client knows.
+// newKey generates a P-256 key, which all clients support.
 func newKey() (*ecdsa.PrivateKey, error) { return ecdsa.GenerateKey(elliptic.P256(), rand.Reader) }
 
 func newSerial() *big.Int {
@@ -154,7 +154,7 @@ func newSerial() *big.Int {
 	return new(big.Int).SetBytes(b)
 }
 
-// caName begins the name of every cluster's CA.
+// caName is the prefix of a cluster CA's common name.
 const caName = "Trivet CA "
 
 // IsClusterCA reports whether a CA is named like a cluster CA. Use it only for messages, not for

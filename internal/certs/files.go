@@ -27,7 +27,7 @@ const (
 	EndpointsFile = "endpoints"
 )
 
-// The other names in a member's folder.
+// The other files in a member's directory.
 const (
 	caKeyFile      = "ca.key"
 	memberCertFile = "member.crt"
@@ -183,7 +183,7 @@ func isPrivate(mode fs.FileMode, ownedByRoot bool) bool {
 	return mode&0o077 == 0
 }
 
-// readSecret reads a file that nobody else may read.
+// readSecret reads a file, and fails if other users can read it.
 func readSecret(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -191,7 +191,7 @@ func readSecret(path string) ([]byte, error) {
 	}
 	if mode := info.Mode().Perm(); !isPrivate(mode, ownedByRoot(info)) {
 		mend := "chmod 600 " + path
-		if dir := filepath.Dir(path); KindOf(dir) == OfMember { // which has more secrets
+		if dir := filepath.Dir(path); KindOf(dir) == OfMember { // it holds other secrets too
 			mend = "chmod -R go= " + dir
 		}
 		return nil, fmt.Errorf("%s is readable by other users (%v): run %s%s", path, mode, mend, afterLeak(path))
@@ -203,8 +203,7 @@ func readSecret(path string) ([]byte, error) {
 	return data, nil
 }
 
-// afterLeak says what to do if somebody may have read a key. A new CA is never the advice for the key of one
-// member.
+// afterLeak returns advice for a key that may have been exposed. Only the CA key calls for a new CA.
 func afterLeak(path string) string {
 	switch filepath.Base(path) {
 	case memberKeyFile:
@@ -217,7 +216,7 @@ func afterLeak(path string) string {
 	return ""
 }
 
-// explainRead says about a file that cannot be read what to do.
+// explainRead adds the cause and a remedy to a read error.
 func explainRead(path string, err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

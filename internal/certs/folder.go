@@ -19,7 +19,7 @@ import (
 	"trivet/internal/access"
 )
 
-// Host is a member with the names and addresses under which callers reach it, and one URL of its API.
+// Host describes a member: the names and addresses for its API certificate, and its API URL.
 type Host struct {
 	ID    string
 	Names []string
@@ -86,7 +86,7 @@ type Folder struct {
 
 func (f *Folder) path(name string) string { return filepath.Join(f.Dir, name) }
 
-// create makes the folder of a member for which the CA's key is here.
+// create creates a member's directory. It needs the CA key.
 func (f *Folder) create(names []string, now time.Time) error {
 	if err := os.MkdirAll(f.Dir, folderMode); err != nil {
 		return err
@@ -105,7 +105,8 @@ func (f *Folder) create(names []string, now time.Time) error {
 	return f.renewAPI(names, now)
 }
 
-// write writes what does not expire.
+// write saves the peer certificate, the CA certificate and their keys. CAFile is written last, because it marks
+// the directory as complete.
 func (f *Folder) write(cert *x509.Certificate, key crypto.Signer) error {
 	secret, err := pemOfKey(key)
 	if err != nil {
@@ -149,7 +150,7 @@ func (f *Folder) read(id string) error {
 		return err
 	}
 	f.CA = &Authority{Cert: cert}
-	// If others can read all of the folder, this is the key to tell of.
+	// Check the CA key first, because its exposure matters most.
 	if _, err := readSecret(f.path(caKeyFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -19,19 +19,19 @@ import (
 	"trivet/internal/access"
 )
 
-// A join token is an API token with the fingerprint of the CA before it:
+// A join token is an API token preceded by the CA's fingerprint:
 //
 //	tvj1.FINGERPRINT.ID.SECRET
 //
-// So the new member knows whom it talks to before it tells the secret.
+// The new member can thus authenticate the cluster before it sends the secret.
 const joinPrefix = "tvj1."
 
 // IsJoinToken reports whether text has the prefix of a join token.
 func IsJoinToken(text string) bool { return strings.HasPrefix(text, joinPrefix) }
 
-// Anchor returns the certificate that a join token should name, of a connection that was verified: the
-// highest one of the chain that the host has sent itself, since a new member has no others. That is the
-// cluster's CA, unless the host has a certificate of the user's own.
+// Anchor returns the certificate that a join token should pin, given a verified connection. It is the highest
+// one in the chain that the host sent, because a new member sees no others. That is the cluster's CA, unless
+// the host uses an external certificate.
 func Anchor(state tls.ConnectionState) *x509.Certificate {
 	for _, cert := range slices.Backward(state.VerifiedChains[0]) {
 		if slices.ContainsFunc(state.PeerCertificates, cert.Equal) {
@@ -47,8 +47,7 @@ func JoinToken(ca *x509.Certificate, token string) string {
 	return joinPrefix + base64.RawURLEncoding.EncodeToString(sum[:]) + "." + strings.TrimPrefix(token, access.SecretPrefix)
 }
 
-// ParseJoinToken returns the fingerprint of the CA and the API token. The error does not have the text
-// in it.
+// ParseJoinToken returns the fingerprint of the CA and the API token. Errors do not include the input.
 func ParseJoinToken(text string) (fingerprint []byte, token string, err error) {
 	rest, ok := strings.CutPrefix(text, joinPrefix)
 	if !ok && access.IsSecret(text) {
@@ -70,11 +69,10 @@ var ErrOtherCluster = errors.New("does not use the CA named in the join token, a
 func Trust(fingerprint []byte, host string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
-		// VerifyConnection does what this leaves out, with the CA that the host sends: its fingerprint
-		// is what is known.
+		// VerifyConnection verifies the chain against the certificate with the pinned fingerprint.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(state tls.ConnectionState) error {
-			if leaf := state.PeerCertificates[0]; MemberID(leaf) != "" { // the port for members, which is no port for callers
+			if leaf := state.PeerCertificates[0]; MemberID(leaf) != "" { // this is the peer port, not the API
 				return x509.HostnameError{Certificate: leaf, Host: host}
 			}
 			for _, cert := range state.PeerCertificates {
@@ -136,7 +134,7 @@ func CreateAdmitted(dir, id string, a Admission, memberKey, apiKey crypto.Signer
 			return err
 		}
 	}
-	// The CA's certificate comes last: a folder without it is not complete, and is made again.
+	// The CA certificate is written last: a directory without it is incomplete, and will be recreated.
 	if err := f.writeAPI(a.API, apiKey); err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 )
 
-// adminFolder is the caller's folder that Init makes beside those of the members.
+// adminFolder is the client directory that Init creates next to those of the members.
 const adminFolder = "admin"
 
 // Kind is the type of a certificate directory.
@@ -20,7 +20,7 @@ const (
 	OfMember
 	// OfAll is the top-level directory that Init creates.
 	OfAll
-	// OfNobody has none of these files.
+	// OfNobody is a directory with none of these files.
 	OfNobody
 )
 
@@ -63,8 +63,8 @@ func ForCaller(dir string) error {
 	return nil
 }
 
-// forMember returns why a folder is not that of the member with this id. The advice never leads to another
-// CA where a cluster has one.
+// forMember explains why dir is not the directory of the member with this ID. It never suggests creating a new
+// CA for an existing cluster.
 func forMember(dir, id string) error {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("directory %s does not exist: initial members get theirs from trivet cert init, and others with --join-token-file", dir)
@@ -84,7 +84,7 @@ func forMember(dir, id string) error {
 	return fmt.Errorf("%s has no certificates: initial members get theirs from trivet cert init, and others with --join-token-file", dir)
 }
 
-// named returns the path if it is a folder of that kind, and otherwise a description.
+// named returns the path if it is a directory of that kind, and otherwise a description.
 func named(path string, kind Kind, otherwise string) string {
 	if _, err := os.Stat(path); err == nil && KindOf(path) == kind {
 		return path

@@ -14,7 +14,7 @@ import (
 type Server struct {
 	certPath, keyPath string
 	current           atomic.Pointer[tls.Certificate]
-	// read is when the files were changed that are in current.
+	// read holds the files' modification times when current was loaded.
 	read [2]time.Time
 }
 
@@ -32,7 +32,7 @@ func newUnsavedServer(certPath, keyPath string, pair tls.Certificate) *Server {
 	return s
 }
 
-// Certificate returns the present certificate.
+// Certificate returns the current certificate.
 func (s *Server) Certificate() *tls.Certificate { return s.current.Load() }
 
 // GetCertificate implements tls.Config.GetCertificate.
@@ -74,7 +74,7 @@ func (s *Server) changed() (times [2]time.Time) {
 	return times
 }
 
-// lookEvery is how often files are looked at.
+// lookEvery is the interval at which Follow checks the files.
 const lookEvery = 2 * time.Second
 
 // Follow reloads changed files until ctx is done. If they are invalid, it logs once, keeps the last

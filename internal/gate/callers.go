@@ -42,7 +42,7 @@ func (g *Gate) Identify(secret string, ask func() context.Context) (*access.Toke
 			return nil, p
 		}
 		if tokens = g.Tokens(); g.Open(tokens) {
-			return nil, nil // this token is for later
+			return nil, nil // unsecured clusters ignore tokens
 		}
 		found = tokens.Find(id)
 	}
@@ -95,9 +95,9 @@ func (g *Gate) refreshTokens(ask func() context.Context) *trivetpb.Problem {
 	return g.awaitFirstToken(ctx)
 }
 
-// awaitFirstToken waits at a closed node until the cluster has had a token: the first one comes by itself.
-// Without that, the first calls would be refused. While members of an earlier version are there, nothing can be
-// said about a token, and the caller is not told that it is wrong.
+// awaitFirstToken makes a secured member wait for the cluster's first token, which is created automatically.
+// Otherwise the first requests would be rejected. While older members prevent tokens, it reports the upgrade
+// rather than an invalid token.
 func (g *Gate) awaitFirstToken(ctx context.Context) *trivetpb.Problem {
 	if !g.requireToken {
 		return nil

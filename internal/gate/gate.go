@@ -30,7 +30,7 @@ type Gate struct {
 	node         Node
 	requireToken bool
 	log          *slog.Logger
-	// unknownTokens limits the questions about tokens that this node does not know.
+	// unknownTokens limits the rate of read barriers for unknown tokens.
 	unknownTokens *rate.Limiter
 	waits         leaderWaits
 	// expiryTurn is held by the one read that may continue to delete its many overdue keys.
@@ -38,7 +38,7 @@ type Gate struct {
 	deletions  deletionLog
 }
 
-// New returns the gate of a node. With requireToken, only callers with an API token pass.
+// New returns a member's Gate. With requireToken, callers must authenticate.
 func New(node Node, requireToken bool, log *slog.Logger) *Gate {
 	return &Gate{
 		node: node, requireToken: requireToken, log: log, CPU: cpushare.New(),
@@ -46,15 +46,14 @@ func New(node Node, requireToken bool, log *slog.Logger) *Gate {
 	}
 }
 
-// Commands that older members do not know. Such a member would stop at the log entry, or execute it
-// differently. So a command is proposed only if the state has the level of that command. Every
-// command goes through Gate.Propose, which checks this.
+// An older member would stop at a command that it does not know, or apply it differently. Gate.Propose
+// therefore proposes a command only once the cluster has reached its feature level.
 
 // NewClusterWait is how long a request waits for a new cluster to reach the newest level, which
 // takes about a second. A cluster counts as new while its clock shows less than this.
 const NewClusterWait = 3 * time.Second
 
-// levelPause is the pause between two looks whether a new cluster has the level.
+// levelPause is the polling interval of await.
 const levelPause = 20 * time.Millisecond
 
 // Propose commits and applies commands, and returns a result for each. It rejects those that some
@@ -80,7 +79,7 @@ func (g *Gate) proposeAll(ctx context.Context, commands []*trivetpb.Command) ([]
 		return nil, g.Problem(err, true)
 	}
 	if len(results) != len(commands) {
-		// It is not known which result belongs to which command.
+		// The results cannot be matched to the commands.
 		return nil, g.Problem(errors.New("the number of results does not match the number of commands"), true)
 	}
 	if ranged {
@@ -102,7 +101,7 @@ func (g *Gate) Problem(err error, write bool) *trivetpb.Problem {
 	case errors.Is(err, context.DeadlineExceeded):
 		return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: write}
 	case errors.Is(err, context.Canceled):
-		// Nobody reads this answer, because the caller has disconnected.
+		// Nobody reads this response, because the caller has disconnected.
 		return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: write, Detail: "the caller closed the connection"}
 	default:
 		g.log.Error("internal error while serving a request", "write", write, "error", err)
@@ -142,7 +141,7 @@ func (g *Gate) AwaitLevel(ctx context.Context, level uint64, what string) *trive
 	return upgrading(what)
 }
 
-// await waits for something that comes by itself in a new cluster, but not longer than NewClusterWait.
+// await polls done until it is true, ctx is done, or NewClusterWait has elapsed.
 func await(ctx context.Context, done func() bool) {
 	ctx, cancel := context.WithTimeout(ctx, NewClusterWait)
 	defer cancel()
@@ -163,9 +162,8 @@ func upgrading(what string) *trivetpb.Problem {
 	}
 }
 
-// proposeSupported proposes the commands whose level the state has, and fails the others with p. A
-// batch may contain the writes of many callers, and only those that need the higher level should
-// fail.
+// proposeSupported proposes the commands that the cluster's feature level supports, and fails the others with
+// p. A batch may contain the writes of many callers, and only those that need the higher level should fail.
 func (g *Gate) proposeSupported(ctx context.Context, commands []*trivetpb.Command, p *trivetpb.Problem) []*trivetpb.Result {
 	results := make([]*trivetpb.Result, len(commands))
 	level := g.node.Store().Level()

@@ -22,8 +22,7 @@ const (
 	subBuckets = 1 << subBits
 )
 
-// bucketOf returns the bucket of a duration: below subBuckets each nanosecond
-// has its own, above each bucket is as wide as 2^shift nanoseconds.
+// bucketOf returns the bucket of a duration. Buckets are 1 ns wide below subBuckets, and 2^shift ns above.
 func bucketOf(d time.Duration) int {
 	n := uint64(max(d, 0))
 	if n < subBuckets {
@@ -33,7 +32,7 @@ func bucketOf(d time.Duration) int {
 	return (shift+1)<<subBits + int(n>>shift) - subBuckets
 }
 
-// bucketMost returns the longest duration of a bucket.
+// bucketMost returns a bucket's inclusive upper bound.
 func bucketMost(bucket int) time.Duration {
 	if bucket < subBuckets {
 		return time.Duration(bucket)
@@ -71,7 +70,7 @@ func (h *Histogram) Mean() time.Duration {
 
 // Quantile returns the given quantile, from 0 to 1, or 0 if there are no samples.
 func (h *Histogram) Quantile(part float64) time.Duration {
-	// The rank of the one that is asked for, from 1.
+	// Ranks start at 1.
 	rank := max(uint64(part*float64(h.Count)+0.5), 1)
 	seen := uint64(0)
 	for i, n := range h.buckets {

@@ -12,8 +12,6 @@ import (
 	"time"
 )
 
-// Failures of TLS, in words: what is wrong, and what to do about it.
-
 // WillNotPass reports whether err is a permanent TLS error, such as an untrusted certificate or a
 // port that serves plain HTTP.
 func WillNotPass(err error) bool {
@@ -21,7 +19,7 @@ func WillNotPass(err error) bool {
 	return errors.As(err, &untrusted) || speaksPlainHTTP(err) || AsksForCertificate(err)
 }
 
-// speaksPlainHTTP reports whether err says that a node was asked over TLS and has answered without.
+// speaksPlainHTTP reports whether err means that the server responded to TLS with plain HTTP.
 func speaksPlainHTTP(err error) bool {
 	var noTLS tls.RecordHeaderError
 	return errors.As(err, &noTLS) || errors.Is(err, http.ErrSchemeMismatch)
@@ -44,7 +42,7 @@ func AsksForCertificate(err error) bool {
 // RefusedCertificate reports whether a server handshake failed because the client certificate was missing or rejected.
 func RefusedCertificate(err error) bool {
 	var untrusted *tls.CertificateVerificationError
-	// crypto/tls has no value for the second.
+	// crypto/tls exports no error for a missing certificate.
 	return errors.As(err, &untrusted) || err != nil && err.Error() == "tls: client didn't provide a certificate"
 }
 

@@ -24,7 +24,8 @@ func PlainHTTP(err error) (c net.Conn, read []byte) {
 	return b.Conn, append(b.plain, b.left...)
 }
 
-// keepPlain keeps what TLS reads if the connection begins like a method of HTTP. That is little: TLS gives up once it has five bytes.
+// keepPlain saves the bytes read if the connection starts like an HTTP method. There are few, because TLS fails
+// after the five-byte record header.
 func (b *below) keepPlain(read []byte) {
 	switch {
 	case len(read) == 0:

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// maxRecord is how much of a message fits into one record.
+	// maxRecord is the maximum payload of a TLS record.
 	maxRecord = 16 << 10
-	// If a message is too long for the buffer of TLS, the rest is read into minRead bytes, and into maxRead while there is still more.
+	// minRead and maxRead are the read-ahead sizes after one full read and after several.
 	minRead, maxRead = 4 << 10, 64 << 10
-	// maxHeld is about how many bytes wait for the rest of their message.
+	// maxHeld limits the buffer in which the records of a message are collected.
 	maxHeld = 128 << 10
 )
 
@@ -76,28 +76,28 @@ func (c *Conn) WriteParts(parts ...[]byte) (written int, err error) {
 	return written, err
 }
 
-// below is the connection below TLS.
+// below is the transport under crypto/tls. It adds read-ahead and write coalescing.
 type below struct {
 	net.Conn
 
-	// These belong to Read, which TLS calls from one goroutine at a time. more says that the last read has filled its buffer, so that
-	// there may be more, and long that this was true of the one before as well. in has what was read ahead, and left what of it TLS does
-	// not have yet; they are nil if there is nothing.
+	// These belong to Read, which crypto/tls serializes. more is set if the last read filled its buffer, and
+	// long if reads keep doing so. in is the read-ahead buffer and left its unconsumed part; both are nil when
+	// it is empty.
 	more, long bool
 	in         *bufpool.Buffer
 	left       []byte
-	// plain is what was read of a connection that begins like HTTP; notPlain says that this one does not.
+	// plain holds the bytes read if the connection starts like HTTP. notPlain is set if it does not.
 	plain    []byte
 	notPlain bool
 
-	// mu keeps what is written in order: TLS itself writes alerts beside messages.
+	// mu orders writes, because crypto/tls may write alerts concurrently with messages.
 	mu      sync.Mutex
 	holders int // messages that are being written; while there are any, records go to held
 	held    *bufpool.Buffer
 	used    int // bytes of held
 }
 
-// NetConn returns the connection below, as that of a tls.Conn does.
+// NetConn returns the underlying connection, like tls.Conn.NetConn.
 func (b *below) NetConn() net.Conn { return b.Conn }
 
 func (b *below) Read(p []byte) (int, error) {
@@ -126,7 +126,7 @@ func (b *below) read(p []byte) (int, error) {
 			b.release()
 			return 0, err
 		}
-		// An error comes again with the next read.
+		// Ignore err: the next read will return it again.
 		b.left = b.in.B[:n]
 		b.more = n == size
 		b.long = b.more
@@ -138,7 +138,8 @@ func (b *below) read(p []byte) (int, error) {
 	return n, nil
 }
 
-// release gives back what was read into. A connection that waits holds no buffer, unless its last message ended where the buffer did.
+// release returns the read-ahead buffer. An idle connection holds none, unless its last read exactly filled a
+// buffer.
 func (b *below) release() {
 	buffers.Put(b.in)
 	b.in, b.left = nil, nil

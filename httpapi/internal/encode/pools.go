@@ -142,7 +142,7 @@ func appendFollower(b []byte, f *Follower) []byte {
 	return append(b, '}')
 }
 
-// Instance writes an instance and what it owns, in a pool of so many partitions.
+// Instance writes an instance and what it owns, given the pool's number of partitions.
 func (w *Writer) Instance(in *store.InstanceInfo, owned []store.OwnershipInfo, partitions int) {
 	b := appendInstance(append(w.Buf.B, '{'), in)
 	b = AppendDuration(b, `,"ttl":`, in.TTLMS)

@@ -8,8 +8,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Items, pages and watch frames are encoded to protobuf by hand, field by field: to create messages
-// first would be most of the cost. A test decodes the result with the generated code.
+// Items, pages and watch frames are encoded to protobuf by hand, field by field: building messages first would
+// be most of the cost. A test decodes the result with the generated code.
 
 // The field numbers in trivet.proto.
 const (
@@ -74,7 +74,7 @@ func appendFrameHead(b []byte, kind trivetpb.WatchFrame_Type, revision uint64) [
 	return protoout.Uint(protoout.Uint(b, frameType, uint64(kind)), frameRevision, revision)
 }
 
-// beginFrame appends the length and the first fields of a frame whose other fields have so many bytes.
+// beginFrame appends the length and the first fields of a frame whose other fields have rest bytes in total.
 func beginFrame(b []byte, kind trivetpb.WatchFrame_Type, revision uint64, rest int) []byte {
 	at := len(b)
 	b = appendFrameHead(appendRoom(b), kind, revision)

@@ -165,7 +165,7 @@ func (f WatchForm) EndItems(b []byte, at int) []byte {
 	return f.appendEnd(append(b, ']', '}'))
 }
 
-// watchEncoders has the functions that create the encodings of a frame.
+// watchEncoders holds the frame encoder of each cached form.
 var watchEncoders = func() (encoders [watchForms]func(*store.Frame) []byte) {
 	for form := range WatchForm(watchForms) {
 		encoders[form] = func(f *store.Frame) []byte {

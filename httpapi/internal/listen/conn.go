@@ -25,8 +25,8 @@ type Conn struct {
 	share     connShare
 	// missingTLS is set for cleartext HTTP/2 on a TLS port. Every request on it is rejected.
 	missingTLS bool
-	// leftover holds bytes that were read before net/http got the connection, and that it has yet
-	// to read. It belongs to the goroutine that reads.
+	// leftover holds bytes that were read before net/http got the connection, and that it has yet to read. The
+	// reading goroutine owns it.
 	leftover []byte
 	// framing parses what net/http reads.
 	framing framing
@@ -85,8 +85,8 @@ func (c *Conn) readNext(p []byte) (int, error) {
 	return n, nil
 }
 
-// Close closes the connection and frees its slot. In the middle of a body it lingers first. Only the
-// goroutine that serves the connection comes here then, unless the server stops.
+// Close closes the connection and frees its slot. In the middle of a request body it first lingers (linger.go),
+// unless the server is stopping.
 func (c *Conn) Close() error {
 	if nc, ok := c.Conn.(halfCloser); ok && c.framing.inBody.Swap(false) && !c.srv.stopping() {
 		c.srv.linger(nc, make([]byte, 32<<10), LingerBodyBytes)

@@ -7,12 +7,11 @@ import (
 	"trivet/internal/tlsconn"
 )
 
-// Cork collects what is written from now on. Without it, net/http sends a body or chunk of more
-// than 4 KiB in two or three writes (the headers or the chunk's size with as much as fits, the
-// rest, the end of the chunk), each of which costs a system call and wakes the reader.
+// Cork buffers writes until Uncork. Otherwise net/http sends a body or chunk larger than 4 KiB in two or three
+// writes, each of which costs a system call and wakes the reader.
 //
-// The handler must not change what it wrote before Uncork, because a long write is not copied. So
-// handlers may only use Write: io.Copy reuses its buffer.
+// Long writes are not copied, so the handler must not modify written bytes before Uncork. That rules out
+// io.Copy, which reuses its buffer.
 func (c *Conn) Cork() { c.corked = takeBuffer() }
 
 // Uncork sends what was collected since Cork.

@@ -47,7 +47,7 @@ type FastConn struct {
 	srv     *Server
 	handler FastHandler
 	l       *listener
-	// nc is the connection: over TCP, or over TLS and TCP.
+	// nc is the TCP or TLS connection.
 	nc halfCloser
 	// in holds the bytes that were read: at most fastBufferBytes, and what disconnectWatch reads after
 	// them. at is the index of the first unused byte.
@@ -137,7 +137,7 @@ func (s *FastConn) serve() {
 	s.srv.fast.end(s)
 }
 
-// await waits for the next request. It returns false if there will be none.
+// await reads the start of the next request. It returns false if the connection should be closed.
 func (s *FastConn) await() bool {
 	s.in, s.at = s.in[:0], 0
 	first := s.state.Load() == fastNew
@@ -216,7 +216,7 @@ func (s *FastConn) respond() (keepAlive bool) {
 		return false
 	}
 	if s.readBy.Sub(now) < s.srv.cfg.IdleTimeout {
-		// A quarter more than necessary, so that the deadline is not set for each request.
+		// Add 25%, so that the deadline need not be set for every request.
 		s.readUntil(now.Add(s.srv.cfg.IdleTimeout * 5 / 4))
 	}
 	return true

@@ -48,15 +48,14 @@ var fastFields = func() map[string]string {
 type fastHead struct {
 	method, target string
 	url            url.URL
-	// header has the fields that were parsed from lines. Most clients send the same fields with
-	// each request, so they are usually parsed only once.
+	// header caches the parsed form of lines. Most clients repeat the same headers in every request.
 	header http.Header
 	lines  []byte
-	// parsed is set if they were parsed for the current request.
+	// parsed is set if the current request missed that cache.
 	parsed bool
 	host   string
 	length int // of the body
-	// authorization is soleAuthorization of header.
+	// authorization caches soleAuthorization(header).
 	authorization string
 }
 
@@ -127,7 +126,7 @@ func (h *fastHead) parseFields(lines []byte) bool {
 	for len(lines) > 0 {
 		line, rest, ok := bytes.Cut(lines, []byte("\r\n"))
 		if !ok || !h.parseField(line) {
-			h.host = "" // header is incomplete until the end
+			h.host = "" // invalidate the partly parsed header
 			return false
 		}
 		lines = rest

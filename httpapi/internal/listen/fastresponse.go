@@ -128,7 +128,7 @@ func (s *FastConn) send(p []byte) {
 		return
 	}
 	if most := s.srv.cfg.ResponseTimeout; !a.deadlineSet && s.writeBy.Sub(a.start) < most {
-		// A quarter more than necessary, so that the deadline is not set for each response.
+		// Add 25%, so that the deadline need not be set for every response.
 		s.writeBy = a.start.Add(most * 5 / 4)
 		_ = s.nc.SetWriteDeadline(s.writeBy)
 	}

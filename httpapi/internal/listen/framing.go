@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 )
 
-// framing parses the message framing of an HTTP/1 connection, beside net/http, because net/http
-// hides two facts from handlers: it deletes the Content-Length of a chunked request, and the
-// Transfer-Encoding of a request over HTTP/1.0. A proxy in front may have used the deleted field.
-// Then it and this server disagree where the next request begins, which allows request smuggling.
+// framing parses the message framing of an HTTP/1 connection, independently of net/http, because net/http hides
+// two facts from handlers: it deletes the Content-Length of a chunked request, and the Transfer-Encoding of a
+// request over HTTP/1.0. A proxy in front may have used the deleted field. Then it and this server disagree
+// where the next request begins, which allows request smuggling.
 //
 // All fields except the atomic ones belong to the goroutine that reads.
 type framing struct {
@@ -159,7 +159,7 @@ func (f *framing) field(line string) {
 	}
 }
 
-// giveUp stops parsing, and has the connection closed after the next response.
+// giveUp stops parsing, and marks the connection to be closed after the next response.
 func (f *framing) giveUp() {
 	f.ambiguous.Store(true)
 	f.state = framingOver

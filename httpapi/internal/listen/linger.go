@@ -14,7 +14,7 @@ import (
 const (
 	// lingerPause is how long a lingering connection waits for more bytes.
 	lingerPause = 500 * time.Millisecond
-	// lingerTime is how long it lingers in all.
+	// lingerTime limits the total time spent lingering.
 	lingerTime = 10 * time.Second
 	// LingerBodyBytes is how much of a refused body is discarded, and lingerBytes how much of anything else: a request with the
 	// longest value.

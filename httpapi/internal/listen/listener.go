@@ -79,7 +79,7 @@ func (l *listener) serve(nc net.Conn) {
 	c := &Conn{Conn: nc, srv: l.srv, overLimit: surplus, accepted: time.Now()}
 	l.srv.addAnonymous(&c.share, nc, l.closed)
 	if l.srv.cfg.TLS != nil {
-		c.Conn = tlsconn.Server(nc, l.srv.cfg.TLS) // the first Read makes the handshake
+		c.Conn = tlsconn.Server(nc, l.srv.cfg.TLS) // the first Read performs the handshake
 	}
 	if _, ok := nc.(*net.TCPConn); ok {
 		l.srv.fast.start(newFastConn(l, c, c.Conn.(halfCloser)))

@@ -35,8 +35,8 @@ func Negotiate(h http.Header, offers ...string) string {
 	return best
 }
 
-// acceptRank returns how much the header prefers the type: 0 if it does not accept it, otherwise
-// first by quality, then by how exactly the type is named.
+// acceptRank ranks a media type by its quality in the Accept header, and then by the specificity of the match.
+// It returns 0 if the type is not accepted.
 func acceptRank(values []string, mediaType string) int {
 	rank, closest := 0, 0
 	for _, value := range values {
@@ -86,7 +86,7 @@ func quality(parameters string) int {
 	return 1000
 }
 
-// AcceptsGzip reports whether the caller takes gzip. One that takes it only under a condition gets the plain file.
+// AcceptsGzip reports whether the client accepts gzip. An entry with a quality value does not count.
 func AcceptsGzip(h http.Header) bool {
 	for _, value := range h["Accept-Encoding"] {
 		for coding := range strings.SplitSeq(value, ",") {

@@ -10,8 +10,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// form describes a document: the names of its fields, those that are required, and for each a
-// function that decodes it.
+// form is the schema of a JSON body: its field names, the required fields, and the function that decodes a
+// field.
 type form struct {
 	fields []string
 	needed strictjson.FieldSet

@@ -24,9 +24,9 @@ const (
 	defaultSessionTTL = time.Minute
 )
 
-// parseDuration parses a duration within bounds and returns it in milliseconds, the unit of the
-// replicated clock. Otherwise it returns what is wrong. A positive duration is rounded up, to least if
-// necessary, because callers compute them from deadlines.
+// parseDuration parses a duration within bounds and returns it in milliseconds, the unit of the replicated
+// clock. Otherwise it returns an error text. A positive duration is rounded up, to least if necessary, because
+// callers compute them from deadlines.
 func parseDuration(text string, least, most time.Duration) (ms uint64, wrong string) {
 	d, err := units.ParseDuration(text)
 	switch {

@@ -11,10 +11,10 @@ import (
 	"trivet/trivetpb"
 )
 
-// A fingerprint tells a repeat of a request from a different request with the same idempotency key.
-// It covers what the request does: the operations with all their parameters, and the guards. It
-// does not cover how long the caller waits (?timeout=) or which media type it accepts. The protobuf
-// encoding is suitable, because the schema has no maps and so equal messages have equal bytes.
+// A fingerprint distinguishes a retry from a different request with the same idempotency key. It covers what
+// the request does: the operations with all their parameters, and the guards. It does not cover how long the
+// caller waits (?timeout=) or which media type it accepts. The protobuf encoding is suitable, because the
+// schema has no maps and so equal messages have equal bytes.
 
 // fingerprintBytes is how many bytes of the SHA-256 are used.
 const fingerprintBytes = store.FingerprintBytes

@@ -116,8 +116,8 @@ func parseOwnership(text string) (*trivetpb.Guard, *trivetpb.Problem) {
 	return g, nil
 }
 
-// checkGuards checks the guards of one write and sorts them. Their order has no meaning, so a
-// repeat with another order must have the same fingerprint.
+// checkGuards checks the guards of one write and sorts them. Their order has no meaning, so a retry with
+// another order must have the same fingerprint.
 func checkGuards(guards []*trivetpb.Guard) *trivetpb.Problem {
 	if len(guards) == 0 {
 		return nil

@@ -14,15 +14,14 @@ import (
 // maxIdempotencyKey is the longest Idempotency-Key, in bytes.
 const maxIdempotencyKey = store.MaxIdempotencyKeyBytes
 
-// Identity names a write, so that the state machine recognizes a repeat. It is a session with a
-// seq, or an idempotency key. If the caller gives neither, the node assigns an identity that lasts
-// while it works on the request.
+// Identity identifies a write, so that the state machine can detect duplicates. It is a session with a seq, or
+// an idempotency key. Without either, the member assigns one that lasts for the request.
 type Identity struct {
 	Session, Seq, Ack uint64
 	Key               string
 }
 
-// Given reports whether the caller named the write, and so may repeat it.
+// Given reports whether the caller supplied an identity, and so may retry safely.
 func (id Identity) Given() bool { return id.Session != 0 || id.Key != "" }
 
 // ParseIdentity parses the Trivet-Session and Idempotency-Key headers. A request may have only one
@@ -86,7 +85,7 @@ func parseSession(text string) (Identity, *trivetpb.Problem) {
 	return id, nil
 }
 
-// wrong says which number of a session is invalid, "" if none is.
+// wrong describes the first invalid session field, or returns "".
 func (id Identity) wrong() string {
 	switch {
 	case id.Session == 0:

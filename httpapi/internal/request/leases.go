@@ -110,11 +110,11 @@ func LockKeepAlive(name []byte, body Body) (*trivetpb.LockKeepAlive, *trivetpb.P
 	return &trivetpb.LockKeepAlive{Name: name, Token: v.token}, p
 }
 
-// The ids of leases that were granted through etcd's API, or copied from etcd, can have all 64 bits.
-// JavaScript and jq round such a number, and since etcd's ids lie close together, the result may be the
-// id of another lease. So they are accepted only in hexadecimal, which no rounding has touched.
+// Lease IDs from etcd's API or from an etcd import can use all 64 bits. JavaScript and jq round such numbers,
+// and because etcd's IDs are close together, the result may identify another lease. Large IDs are therefore
+// accepted only in hexadecimal.
 
-// leaseIDForms says in a refusal what parseLeaseID accepts.
+// leaseIDForms describes, for error messages, what parseLeaseID accepts.
 var leaseIDForms = fmt.Sprintf("a whole number up to %d, or 0x and up to 16 hexadecimal digits", uint64(MaxNumber))
 
 // parseLeaseID parses the id of a lease in a path or a query. 0 is no lease.

@@ -66,7 +66,7 @@ func (v *memberDocument) form() form {
 	}}
 }
 
-// joinBytes is the longest document of a member that joins.
+// joinBytes is the maximum body size of a join request.
 const joinBytes = 16 << 10
 
 // The indexes in joinFields.

@@ -18,8 +18,8 @@ func CheckPoolName(name string) *trivetpb.Problem {
 	return checkWord("the name of the pool", name, store.MaxPoolNameBytes, "._-")
 }
 
-// checkWord checks that a word has at most so many characters, has only letters, digits and the
-// given signs, and does not begin with a dot.
+// checkWord checks that word is not empty or too long, consists of letters, digits and the characters in signs,
+// and does not begin with a dot.
 func checkWord(what, word string, most int, signs string) *trivetpb.Problem {
 	if len(word) < 1 || len(word) > most {
 		return Invalid("%s has %d characters; it must have 1 to %d", what, len(word), most)

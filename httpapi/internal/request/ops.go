@@ -254,7 +254,7 @@ func (d *decoder) bytes(place int) ([]byte, *strictjson.Error) {
 	return raw, nil
 }
 
-// buildOp returns the operation, or says what is wrong with the combination of its fields.
+// buildOp returns the operation, or an error text for an invalid combination of fields.
 func buildOp(v *opValues, seen strictjson.FieldSet, inTxn bool) (op *trivetpb.Op, wrong string) {
 	if !seen.Has(fieldOp) {
 		return nil, "field op is missing"
@@ -365,7 +365,7 @@ func (v *opValues) buildDelete(seen strictjson.FieldSet, key []byte) (*trivetpb.
 		if op.Range, wrong = v.keyRange(seen); wrong != "" {
 			return nil, wrong
 		}
-		// Most likely a variable was empty, as in DELETE /v1/kv?prefix=.
+		// An empty prefix most likely comes from an unset variable.
 		if len(op.Range.Start) == 0 && len(op.Range.End) == 0 && (seen.Has(fieldPrefix) || seen.Has(fieldPrefix64)) {
 			return nil, "an empty prefix would delete every key; use start and end if that is intended"
 		}

@@ -10,7 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// The documents for pools. store.CheckCommand checks the values.
+// Limits on pool settings. store.CheckCommand enforces them too.
 
 const (
 	MaxPartitions = store.MaxPartitions
@@ -219,7 +219,7 @@ func (d *decoder) fromOne() (uint32, *strictjson.Error) {
 	return n, err
 }
 
-// token decodes a token.
+// token decodes a fencing token, which must be positive.
 func (d *decoder) token() (uint64, *strictjson.Error) {
 	n, err := d.Uint(MaxNumber)
 	if err == nil && n == 0 {

@@ -7,7 +7,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// A range as an operation of a txn or batch. Its keys are decoded with those of the other operations.
+// Decoding of the fields specific to a range operation. Its bounds are decoded in ops.go.
 
 var rangeSorts = map[string]trivetpb.RangeOp_Sort{
 	"key":             trivetpb.RangeOp_KEY,
@@ -17,7 +17,7 @@ var rangeSorts = map[string]trivetpb.RangeOp_Sort{
 	"value":           trivetpb.RangeOp_VALUE,
 }
 
-// rangeOrders says which orders are descending.
+// rangeOrders maps each order to whether it is descending.
 var rangeOrders = map[string]bool{"asc": false, "desc": true}
 
 // decodeRangeField decodes a field that only ranges have.
@@ -51,8 +51,8 @@ func (d *decoder) decodeRangeField(place int, op *trivetpb.RangeOp) (err *strict
 	return err
 }
 
-// ofItems are the fields that say which items a range returns, and in which order. A count has the
-// whole range, so they would be ignored.
+// ofItems are the fields that filter or sort a range's items. They are rejected with count_only, which would
+// ignore them.
 var ofItems = strictjson.Fields(fieldAll, fieldSort, fieldOrder,
 	fieldMinModRevision, fieldMaxModRevision, fieldMinCreateRevision, fieldMaxCreateRevision)
 

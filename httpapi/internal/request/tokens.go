@@ -10,7 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// tokenBytes is the longest document of a new token: all prefixes, each byte as an escape.
+// tokenBytes is the maximum body size for creating a token. It allows for escaped prefixes.
 const tokenBytes = 64 << 10
 
 // The indexes in tokenFields.

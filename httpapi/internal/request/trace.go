@@ -2,7 +2,7 @@ package request
 
 import "net/http"
 
-// Trace is the value of a header traceparent.
+// Trace is a parsed traceparent header.
 type Trace struct {
 	Trace, Parent string // in hex
 	Sampled       bool   // the caller records the trace

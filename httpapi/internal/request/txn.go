@@ -37,11 +37,10 @@ func Txn(data []byte) (*trivetpb.TxnOp, []*trivetpb.Guard, *trivetpb.Problem) {
 	return txn, guards, nil
 }
 
-// decodeTxnField decodes `if`, `then` or `else`, for a txn that is a document or an operation. If a
-// list is too long, it keeps only enough of it for store.Check to notice.
+// decodeTxnField decodes `if`, `then` or `else`, for a txn that is a document or an operation. If a list is too
+// long, it keeps only enough of it for store.Check to notice.
 //
-// It refuses txns that are too deep in each other. Each takes a part of the stack, and a stack
-// overflow would end the process.
+// Nesting is limited, because decoding is recursive and a stack overflow would kill the process.
 func (d *decoder) decodeTxnField(place int, txn *trivetpb.TxnOp) *strictjson.Error {
 	if d.depth == store.MaxTxnDepth {
 		return d.Fail("transactions may be nested at most %d deep", store.MaxTxnDepth)
@@ -185,7 +184,7 @@ func needsDocument(cmp *trivetpb.Compare, seen strictjson.FieldSet) bool {
 	return false
 }
 
-// compareFault says what is wrong with the combination of fields, "" if nothing is.
+// compareFault describes an invalid combination of fields, or returns "".
 func compareFault(cmp *trivetpb.Compare, seen strictjson.FieldSet) string {
 	number, value := seen&strictjson.Fields(cmpNumber), seen&strictjson.Fields(cmpValue, cmpValue64, cmpJSON)
 	ofValue := cmp.Target == trivetpb.Compare_VALUE

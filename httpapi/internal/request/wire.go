@@ -21,7 +21,7 @@ import (
 // wireForm describes a message that a request may contain.
 type wireForm struct {
 	name protoreflect.Name
-	// fields is indexed by number. Those that the message does not have are without a name.
+	// fields is indexed by field number. Unused numbers have an empty name.
 	fields []wireField
 	limit  wireLimit
 }
@@ -95,8 +95,8 @@ func checkBatchWire(data []byte) *trivetpb.Problem {
 	return (&wireCheck{}).message(batchForm, data, 0)
 }
 
-// message checks one message, which is inside so many txns. Only txns can contain each other, so their
-// limit is that of the depth.
+// message checks a message nested in the given number of txns. Only txns are recursive, so limiting them bounds
+// the depth.
 func (w *wireCheck) message(form *wireForm, data []byte, txns int) *trivetpb.Problem {
 	for len(data) > 0 {
 		number, kind, n := protowire.ConsumeTag(data)

@@ -33,7 +33,7 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Text }
 
-// in adds a step to the path, from the inside out.
+// in prepends an enclosing field or index to the error's path.
 func (e *Error) in(step string) *Error {
 	if e != nil {
 		e.path = append(e.path, step)
@@ -75,7 +75,7 @@ func (d *Decoder) SkipSpace() byte {
 	return 0
 }
 
-// expect takes the given byte.
+// expect consumes ch, after any white space.
 func (d *Decoder) expect(ch byte, what string) *Error {
 	if d.SkipSpace() != ch {
 		return d.unexpected(what)
@@ -96,12 +96,12 @@ func (d *Decoder) unexpected(what string) *Error {
 	return d.Fail("expected %s", what)
 }
 
-// marked says that editors have put a byte order mark before a document, that of UTF-8 or UTF-16.
+// marked reports whether b begins with a UTF-8 or UTF-16 byte order mark.
 func marked(b []byte) bool {
 	return slices.ContainsFunc([]string{"\xEF\xBB\xBF", "\xFF\xFE", "\xFE\xFF"}, func(mark string) bool { return bytes.HasPrefix(b, []byte(mark)) })
 }
 
-// End reads the end of the document.
+// End checks that only white space remains.
 func (d *Decoder) End() *Error {
 	if d.SkipSpace(); d.Pos < len(d.Data) {
 		return d.Fail("unexpected data after the document")
@@ -197,7 +197,7 @@ func indexOf(form []string, name []byte) int {
 	return -1
 }
 
-// Array reads an array.
+// Array reads an array, and calls read to consume each element.
 func (d *Decoder) Array(read func() *Error) *Error {
 	if err := d.expect('[', "an array"); err != nil {
 		return err
@@ -264,8 +264,7 @@ func (d *Decoder) Int64() (int64, *Error) {
 	return n, nil
 }
 
-// number takes what looks like a number, whatever its form: which of these are
-// integers is for the caller to say.
+// number consumes a numeric literal without validating it.
 func (d *Decoder) number() (string, *Error) {
 	ch := d.SkipSpace()
 	if ch != '-' && (ch < '0' || ch > '9') {
@@ -320,8 +319,7 @@ func (d *Decoder) Raw() ([]byte, *Error) {
 	return nil, d.unexpected("the end of the string")
 }
 
-// escaped reads on in a string that started at from and has its first escape
-// here.
+// escaped continues Raw at the first escape of the string that began at from.
 func (d *Decoder) escaped(from int) ([]byte, *Error) {
 	out := append(make([]byte, 0, d.Pos-from+32), d.Data[from:d.Pos]...)
 	for d.Pos < len(d.Data) {
@@ -349,7 +347,7 @@ func (d *Decoder) escaped(from int) ([]byte, *Error) {
 	return nil, d.unexpected("the end of the string")
 }
 
-// escape reads one escape, both halves of a surrogate pair at once.
+// escape reads one escape sequence, or a surrogate pair.
 func (d *Decoder) escape() (rune, *Error) {
 	if d.Pos+1 >= len(d.Data) {
 		d.Pos = len(d.Data)
@@ -379,7 +377,7 @@ func (d *Decoder) escape() (rune, *Error) {
 	return (high-0xd800)<<10 | (low - 0xdc00) + 0x10000, nil
 }
 
-// unit reads \uXXXX at the given place.
+// unit parses the \uXXXX escape at the given offset.
 func (d *Decoder) unit(at int) (rune, bool) {
 	if at+6 > len(d.Data) || d.Data[at] != '\\' || d.Data[at+1] != 'u' {
 		return 0, false

@@ -6,17 +6,16 @@ import (
 	"unsafe"
 )
 
-// Text and bytes in JSON. They are most of what a page of values costs, so eight bytes
-// are looked at in one step if nothing is special about them.
+// String encoding dominates the cost of a page of values, so the scan for escapes checks eight bytes at a time.
 
 const hexDigits = "0123456789abcdef"
 
 // TextOf converts s to a string without copying. s must not change while the result is in use.
 func TextOf[T ~string | ~[]byte](s T) string {
-	return *(*string)(unsafe.Pointer(&s)) // a slice begins as a string does
+	return *(*string)(unsafe.Pointer(&s)) // a slice header begins with a string header
 }
 
-// eight is the eight bytes of s from i on, the first in the lowest place.
+// eight returns s[i:i+8] as a little-endian integer.
 func eight(s string, i int) uint64 {
 	_ = s[i+7]
 	return uint64(s[i]) | uint64(s[i+1])<<8 | uint64(s[i+2])<<16 | uint64(s[i+3])<<24 |
@@ -28,9 +27,9 @@ const (
 	highs = 0x8080808080808080
 )
 
-// plain says that none of eight bytes must be escaped. (x - n·ones) &^ x & highs is not
-// 0 if, and only if, a byte of x is less than n, for n up to 128: see "Bit Twiddling
-// Hacks", S. E. Anderson, "Determine if a word has a byte less than n".
+// plain reports whether none of the eight bytes in x needs escaping. (x - n·ones) &^ x & highs is not 0 if, and
+// only if, a byte of x is less than n, for n up to 128: see "Bit Twiddling Hacks", S. E. Anderson, "Determine
+// if a word has a byte less than n".
 func plain(x uint64) bool {
 	quote, backslash := x^(ones*'"'), x^(ones*'\\')
 	return ((x-ones*' ')&^x|(quote-ones)&^quote|(backslash-ones)&^backslash)&highs == 0
@@ -75,7 +74,7 @@ func AppendEscaped(b []byte, s string) []byte {
 			i += 8
 			continue
 		}
-		// One of the next eight, or those that are left.
+		// Slow path: up to eight bytes, one at a time.
 		for end := min(i+8, len(s)); i < end; i++ {
 			ch := s[i]
 			if ch >= ' ' && ch != '"' && ch != '\\' {
