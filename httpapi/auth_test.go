@@ -179,7 +179,7 @@ func TestEveryCallNeedsItsRight(t *testing.T) {
 		require.Less(t, r.status, 300, "%s: %s", name, r.body)
 	}
 
-	// These need ids that only an answer has, and have tests of their own; a batch is of all others.
+	// These need IDs from an earlier response, and have their own tests. A batch combines all the others.
 	elsewhere := "PUT /v1/leases/{id} GET /v1/leases/{id} DELETE /v1/leases/{id} PUT /v1/locks/{name} DELETE /v1/locks/{name} " +
 		"PUT /v1/sessions/{id} DELETE /v1/sessions/{id} DELETE /v1/tokens/{id} PUT /v1/snapshot POST /v1/batch POST /v1/join"
 	for _, rs := range d.srv.resources() {
@@ -381,7 +381,7 @@ func TestNoTokenIsWrongDuringAnUpgrade(t *testing.T) {
 	require.Contains(t, r.body, closedTooEarly)
 }
 
-// A closed node of a cluster that never had a token waits for the first one, however old the cluster is.
+// A secured member waits for the cluster's first token, regardless of the cluster's age.
 func TestAClosedNodeWaitsForTheFirstToken(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	node.advance(t, gate.NewClusterWait)
@@ -501,7 +501,7 @@ func TestTokensOverHTTP(t *testing.T) {
 	}
 }
 
-// Health checks are answered whatever the state of the cluster is, and tell strangers nothing more.
+// Health checks respond in any cluster state, and reveal no details to unauthenticated callers.
 func TestHealthChecksWithoutAToken(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	good := node.withToken(t, 1, &trivetpb.APIToken{Name: "svc"})

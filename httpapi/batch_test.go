@@ -180,7 +180,7 @@ func TestBatchAnswersAreBounded(t *testing.T) {
 	require.Equal(t, 6, strings.Count(r.body, `"code":"too_large"`))
 }
 
-// protoBatch sends a batch as protobuf and reads the answer as such.
+// protoBatch sends a batch and decodes its response, both in protobuf.
 func (d *door) protoBatch(ops []*trivetpb.Op, headers ...string) *trivetpb.BatchResponse {
 	d.t.Helper()
 	req := &trivetpb.BatchRequest{}

@@ -16,9 +16,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Batches of all shapes use the same memory one after the other, and beside each
-// other: each gets its own answers, and what it wrote is what is there. (Bodies are
-// overwritten as they come back: TestMain.)
+// Sequential and concurrent batches reuse pooled memory without corrupting each other's results or writes.
+// TestMain makes the pool overwrite released bodies.
 func TestBatchesReuseMemory(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})

@@ -25,10 +25,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// benchPeer is a part of a benchmark in a process of its own, so that what the
-// processor does for it is counted apart: servers, or their callers. It is this
-// test binary, told by its environment to be that (TestBenchPeer); it takes a
-// command a line and answers each with a line.
+// benchPeer is a part of a benchmark in a process of its own, so that its CPU time is measured separately:
+// servers, or their callers. It is this test binary, told by its environment to be that (TestBenchPeer); it
+// takes a command a line and answers each with a line.
 //
 //	cluster N        start N members: their addresses
 //	fill N           put N keys with values of 256 bytes
@@ -64,7 +63,7 @@ func startBenchPeer(t testing.TB) *benchPeer {
 	return &benchPeer{in, bufio.NewReader(out)}
 }
 
-// say gives a command and returns the answer.
+// say sends a command and returns the reply.
 func (p *benchPeer) say(t testing.TB, format string, args ...any) string {
 	t.Helper()
 	_, err := fmt.Fprintf(p.in, format+"\n", args...)
@@ -74,7 +73,7 @@ func (p *benchPeer) say(t testing.TB, format string, args ...any) string {
 	return strings.TrimSpace(line)
 }
 
-// do is say if the answer is a number.
+// do is like say, for a numeric reply.
 func (p *benchPeer) do(t testing.TB, format string, args ...any) int {
 	t.Helper()
 	line := p.say(t, format, args...)

@@ -23,7 +23,7 @@ func startFullCluster(t *testing.T) []member {
 	return doors
 }
 
-// do sends a request to a member, of which nothing is asked but an answer.
+// do sends a request to a member, and accepts any response.
 func (m member) do(t testing.TB, method, path, body string, headers ...string) response {
 	t.Helper()
 	return m.send(t, method, path, strings.NewReader(body), headers...)
@@ -108,7 +108,7 @@ func TestClusterLocksAreHandedOver(t *testing.T) {
 	second := <-answers[1]
 	require.Equal(t, 200, second.status, second.body)
 
-	// A repeat, on another member, finds the same.
+	// A retry on another member gets the same result.
 	r = doors[1].do(t, "POST", "/v1/locks/l", `{"ttl":"1m","wait":"1m"}`, "Idempotency-Key: w1")
 	require.Equal(t, second.body, r.body)
 	require.Equal(t, "true", r.header.Get("Trivet-Replayed"))
@@ -118,7 +118,7 @@ func TestClusterLocksAreHandedOver(t *testing.T) {
 	require.Equal(t, 201, doors[1].do(t, "PUT", "/v1/kv/k", "1", "Trivet-Guard: l="+second.number(t, "token")).status)
 }
 
-// A repeat has the first one's answer, whatever member gets it.
+// A retry gets the cached result on any member.
 func TestClusterRepeats(t *testing.T) {
 	doors := startFullCluster(t)
 	session := doors[1].do(t, "POST", "/v1/sessions", "").number(t, "session")

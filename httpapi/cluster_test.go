@@ -150,7 +150,7 @@ func TestClusterWithoutAMajority(t *testing.T) {
 			require.NotEmpty(t, resp.Header.Get("Retry-After"))
 			break
 		}
-		// At first the write may have been under way to the leader that died.
+		// The first attempt may have been forwarded to the dead leader.
 		require.Contains(t, string(body), `"code":"timeout"`)
 		require.True(t, time.Now().Before(deadline))
 	}
@@ -171,12 +171,11 @@ func TestClusterWithoutAMajority(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// BenchmarkCluster measures three real members in this process, over HTTP
-// keep-alive, with callers that cost little themselves: prepared requests, and
-// answers of which no more than the length is looked at.
+// BenchmarkCluster measures three real members in this process, over HTTP keep-alive, with callers that cost
+// little themselves: prepared requests, and responses of which only the length is parsed.
 //
-// put and get are a request each; batch sends 256 puts in one /v1/batch in
-// protobuf, from 8 callers. The figure to look at is ops/s.
+// put and get are a request each; batch sends 256 puts in one /v1/batch in protobuf, from 8 callers. The figure
+// to look at is ops/s.
 func BenchmarkCluster(b *testing.B) {
 	value := strings.Repeat("x", 256)
 	key := func(i int) string { return fmt.Sprintf("key-%028d", i%100_000) }
@@ -248,7 +247,7 @@ func BenchmarkCluster(b *testing.B) {
 	}
 }
 
-// exchange sends a request and reads past its answer.
+// exchange sends a request and discards its response.
 func exchange(b testing.TB, conn net.Conn, r *bufio.Reader, request []byte) {
 	if err := exchangeOnce(conn, r, request); err != nil {
 		b.Error(err)

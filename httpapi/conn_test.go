@@ -59,9 +59,8 @@ func TestFramesGoOutInOneWrite(t *testing.T) {
 	}
 }
 
-// An answer goes out in one write, also if it is more than net/http's buffer: a
-// value, a page, what reads of a batch return, and each piece of what is longer. What
-// is long goes out by itself here, as above.
+// A response is sent in one write, even if it exceeds net/http's buffer: a value, a page, what reads of a batch
+// return, and each piece of what is longer. What is long goes out by itself here, as above.
 func TestAnswersGoOutInOneWrite(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -34,8 +34,7 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-// A member whose state is not that of the others says so wherever one would look:
-// /readyz, /metrics, the log, and every answer. The others go on.
+// A diverged member reports it in /readyz, /metrics, the log and every response. The other members continue.
 func TestMemberWithAnotherStateReportsIt(t *testing.T) {
 	var log logBuffer
 	doors := startClusterWith(t, 3, Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})

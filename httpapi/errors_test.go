@@ -106,7 +106,7 @@ func TestNodeErrorsThatAreNoProblem(t *testing.T) {
 	}
 }
 
-// A node that does not answer in ?timeout= is a 504.
+// A request that exceeds its ?timeout= gets a 504.
 func TestTimeouts(t *testing.T) {
 	synctest.Test(t, proposalTimesOut)
 }
@@ -146,7 +146,7 @@ func TestPanics(t *testing.T) {
 	require.EqualValues(t, 0, d.srv.held.Used())
 }
 
-// An answer that broke off is never taken for a whole one.
+// A truncated response never looks complete.
 func TestPanicsDuringAnAnswer(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	mux := http.NewServeMux()
@@ -192,7 +192,7 @@ func TestCallersThatDisconnect(t *testing.T) {
 	require.Empty(t, d.log.String())
 }
 
-// What net/http answers by itself has the form of all other answers.
+// Errors that net/http generates have the same format as the API's.
 func TestRequestsThatCannotBeParsed(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxHeaderBytes: 32 << 10})
 	for name, row := range map[string]struct {

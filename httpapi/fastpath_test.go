@@ -48,8 +48,7 @@ var (
 		"X-Envoy-Expected-Rq-Timeout-Ms: 15000", "x-amzn-trace-id: Root=1"}
 )
 
-// What goes through the two servers, the fast path and net/http's for all, is
-// answered alike: status, header fields and body of each.
+// The fast path and net/http return the same status, headers and body.
 func TestFastPathAsNetHTTP(t *testing.T) {
 	long := strings.Repeat("v", 100<<10)
 	// stays: the connection is still on the fast path after the last request.
@@ -137,7 +136,7 @@ func TestFastPathAsNetHTTP(t *testing.T) {
 			}
 			require.Equal(t, row.stays, fast.fast() == 1)
 			require.Zero(t, netHTTP.fast())
-			// In one write, all answers come too.
+			// Requests that are pipelined in one write all get responses.
 			c := fast.dial()
 			c.send(strings.Join(row.requests, ""))
 			for i, request := range row.requests {
@@ -187,8 +186,7 @@ func TestFastPathBodyInParts(t *testing.T) {
 	require.Eventually(t, func() bool { return hasty.srv.conns.Open() == 0 }, waitAtMost, waitStep)
 }
 
-// Shutdown closes the connections that wait, has those under way close behind their
-// answers, and waits for them no longer than it may.
+// Shutdown closes idle connections, closes busy ones after their responses, and respects its deadline.
 func TestFastPathShutdown(t *testing.T) {
 	node, entered, leave := gatedNode()
 	d := openDoor(t, node, Config{})
@@ -221,7 +219,7 @@ func TestFastPathShutdown(t *testing.T) {
 	close(leave)
 }
 
-// A node that leaves has each connection closed behind its next answer.
+// A leaving member closes each connection after its next response.
 func TestFastPathLeaving(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	c := d.dial()
@@ -236,7 +234,7 @@ func TestFastPathLeaving(t *testing.T) {
 	c.requireClosed()
 }
 
-// A connection that is new when the server stops still gets an answer.
+// A connection accepted just before shutdown still gets a response.
 func TestFastPathShutdownAnswersAFirstRequest(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	c, silent := d.dial(), d.dial()
@@ -251,8 +249,7 @@ func TestFastPathShutdownAnswersAFirstRequest(t *testing.T) {
 	require.NoError(t, <-down)
 }
 
-// A handler that panics behind the head of its answer has its connection cut: nothing
-// looks like a whole answer.
+// A panic after the headers cuts the connection, so that the response does not look complete.
 func TestFastPathPanic(t *testing.T) {
 	node := newSoloNode()
 	for i := range 20 {

@@ -18,8 +18,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// The same batch has the same results on two equal stores, one asked in JSON and
-// one in protobuf, whichever of them the answers come in.
+// A batch has the same results in JSON and in protobuf, whichever format the response uses.
 func TestBatchesMeanTheSameInBothForms(t *testing.T) {
 	d1, d2 := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{})
 	rapid.Check(t, func(rt *rapid.T) {
@@ -54,7 +53,7 @@ func TestBatchesMeanTheSameInBothForms(t *testing.T) {
 		require.True(t, proto.Equal(want, got))
 		require.Equal(t, d1.node.data.Stats(), d2.node.data.Stats())
 
-		// And the answer in JSON is that of the results in protobuf.
+		// The JSON response matches the protobuf results.
 		again := d1.do("POST", "/v1/batch", `{"ops":[{"op":"range","prefix":""},{"op":"get","key":"a"}]}`)
 		through := d2.protoBatch([]*trivetpb.Op{
 			{Op: &trivetpb.Op_Range{Range: &trivetpb.RangeOp{Range: &trivetpb.KeyRange{}}}},
@@ -89,7 +88,7 @@ type jsonAndOp struct {
 	op   *trivetpb.Op
 }
 
-// genOp draws an operation that is in so many txns.
+// genOp generates an operation at the given nesting depth.
 func genOp(rt *rapid.T, txns int) jsonAndOp {
 	inTxn := txns > 0
 	key := rapid.SampledFrom([]string{"a", "b", "n", "k/\xff", "", "é\"\n"}).Draw(rt, "key")

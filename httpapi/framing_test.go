@@ -43,7 +43,7 @@ func TestTwoLengthsEndTheConnection(t *testing.T) {
 	}
 }
 
-// receiveFinal receives an answer, past 100 Continue, and says whether the connection ends.
+// receiveFinal reads a response, skipping 100 Continue, and reports whether the connection closes.
 func (c *rawConn) receiveFinal() (ends bool) {
 	c.t.Helper()
 	for {

@@ -14,8 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Every kind of read, on every member, with every kind of freshness: the answer
-// says how it was served.
+// Every kind of read reports how it was served, on every member and at every consistency level.
 func TestEveryReadOnEveryMember(t *testing.T) {
 	doors := startCluster(t, 3)
 	send := func(d member, method, target, body string, headers []string) *http.Response {

@@ -11,11 +11,11 @@ import (
 	"trivet/trivetpb"
 )
 
-// Protection against DNS rebinding. Any web site can make its own name resolve to this node's
-// address. The browser then treats the node as part of that site, and lets the site's pages read
-// and write it. But the browser still sends the site's name as Host. So requests from browsers are
-// answered only if Host is an address, localhost or a configured name. Other callers may use any
-// name, because proxies often pass on names of their own.
+// Protection against DNS rebinding. Any web site can make its own name resolve to this node's address. The
+// browser then treats the node as part of that site, and lets the site's pages read and write it. But the
+// browser still sends the site's name as Host. So requests from browsers are served only if Host is an address,
+// localhost or a configured name. Other callers may use any name, because proxies often pass on names of their
+// own.
 
 // checkHost refuses a request from a browser if its Host may belong to a foreign web site.
 func (s *Server) checkHost(r *http.Request) *trivetpb.Problem {

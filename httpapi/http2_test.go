@@ -150,9 +150,8 @@ func TestTooManyConnectionsOverHTTP2(t *testing.T) {
 	first.resp.Body.Close()
 }
 
-// Frames of several streams gather, so that a write to the connection may begin in the
-// middle of a value. What it begins with is none of net/http's own answers, whatever it
-// looks like.
+// HTTP/2 frames are coalesced, so a write may begin in the middle of a value. It must never be mistaken for one
+// of net/http's error responses.
 func TestValuesThatLookLikeAnswersOverHTTP2(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	client := http2Client(t, 0)

@@ -122,8 +122,7 @@ func TestIdentityHeaders(t *testing.T) {
 	}
 }
 
-// The answer to a repeat says so, whether it is one of success or of failure,
-// and has the status of the first.
+// A replayed success or failure is marked as replayed, and keeps its original status.
 func TestReplays(t *testing.T) {
 	node := newRecordingNode(func(c *trivetpb.Command) *trivetpb.Result {
 		switch {

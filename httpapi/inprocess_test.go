@@ -132,7 +132,7 @@ func TestFailedRequestsInTheSameProcess(t *testing.T) {
 	defer end()
 	require.NoError(t, s.Shutdown(over))
 
-	// An answer that nobody reads ends with its context.
+	// An unread response ends with its context.
 	node = newSoloNode()
 	node.put(t, "large", strings.Repeat("x", 1<<20))
 	s, err = New(node, Config{})

@@ -14,7 +14,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// folderAuthority is the Authority of a member's folder.
+// folderAuthority implements Authority with a member's certificate directory.
 type folderAuthority struct{ *certs.Folder }
 
 func (a folderAuthority) Certificate() []byte { return a.CA.Cert.Raw }

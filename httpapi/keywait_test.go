@@ -67,7 +67,7 @@ func TestWaitingForAKey(t *testing.T) {
 	require.Zero(t, d.srv.watching.Used())
 }
 
-// Whoever waits takes no slot from short requests, and there are only so many.
+// Long polls take no slots from short requests, and have their own limit.
 func TestWaitersForKeysHaveTheirOwnQuota(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxRequests: 1, MaxWatchers: 2})
 	one, two := d.later("/v1/kv/k?timeout=60s&wait_revision=1"), d.later("/v1/kv/k?timeout=60s&wait_revision=1")

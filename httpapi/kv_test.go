@@ -199,8 +199,7 @@ func TestMatchHeadersThatAreRefused(t *testing.T) {
 	require.Equal(t, "1", d.do("GET", "/v1/kv/a", "").body)
 }
 
-// Entity tags come back from caches and proxies in lists, and weak if the answer was
-// compressed.
+// Entity tags come back from caches and proxies in lists, and weak if the response was compressed.
 func TestEntityTags(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1")

@@ -36,9 +36,8 @@ func openFiles(t *testing.T) []string {
 	return open
 }
 
-// A member with its API in somebody else's process leaves nothing there once both
-// are closed, with watches open, a lock waited for and requests on their way, over
-// connections and in the process; again and again over the same folder.
+// An embedded member and its API leak nothing when closed with watches, a lock wait and requests in flight,
+// both over connections and in process. The test restarts it repeatedly on one data directory.
 func TestAnEmbeddedMemberLeavesNothingBehind(t *testing.T) {
 	dir, quiet := t.TempDir(), slog.New(slog.DiscardHandler)
 	goroutines := goleak.IgnoreCurrent()

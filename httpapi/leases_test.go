@@ -11,9 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// The calls on leases, locks and sessions become these commands, and their
-// results these answers; with an identity and, if there is something to
-// guard, with guards.
+// Lease, lock and session requests map to these commands and responses, including their identity and guards.
 func TestCallsBecomeCommands(t *testing.T) {
 	node := newRecordingNode(nil)
 	d := openDoor(t, node.soloNode, Config{})
@@ -85,7 +83,7 @@ func TestCallsBecomeCommands(t *testing.T) {
 			require.Empty(t, node.taken())
 		}
 	}
-	// What its caller relies on cannot be had: the answer goes with the session.
+	// The write could not be retried, because closing the session discards its cached result.
 	p := d.do("DELETE", "/v1/sessions/5", "", "Trivet-Session: 5;seq=1").requireProblem(t, trivetpb.Code_BAD_REQUEST)
 	require.Contains(t, p.Detail, "of its own")
 	require.Empty(t, node.taken())
@@ -192,7 +190,7 @@ func TestLeasesLocksAndSessionsThatAreRefused(t *testing.T) {
 	require.Empty(t, node.taken())
 }
 
-// A node that answers with something else is a failure of the node.
+// A result of the wrong type is an internal error.
 func TestResultsOfAnotherKind(t *testing.T) {
 	node := newRecordingNode(func(*trivetpb.Command) *trivetpb.Result { return &trivetpb.Result{Revision: 1} })
 	d := openDoor(t, node.soloNode, Config{})

@@ -15,8 +15,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// A node that is about to stop serves everything, says so to load balancers, and
-// closes each connection behind an answer, never between two.
+// A leaving member still serves all requests, reports that to load balancers, and closes connections only right
+// after a response.
 func TestLeaving(t *testing.T) {
 	node, entered, leave := gatedNode()
 	d := openDoor(t, node, Config{})

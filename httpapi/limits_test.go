@@ -287,7 +287,7 @@ func TestDraining(t *testing.T) {
 	require.Equal(t, 200, d.do("GET", "/livez", "").status)
 	require.Equal(t, 200, d.do("GET", "/v1/status", "").status)
 
-	// Shutdown waits for what is under way.
+	// Shutdown waits for requests in flight.
 	stopped := make(chan error, 1)
 	go func() { stopped <- d.srv.Shutdown(context.Background()) }()
 	<-d.srv.stopping

@@ -49,7 +49,7 @@ func (d *door) wait(n int, name, document string, headers ...string) *waiting {
 	return w
 }
 
-// waitFor waits until so many stand in the queue.
+// waitFor waits until the queue has the given length.
 func (d *door) waitFor(name string, n int) {
 	d.t.Helper()
 	require.Eventually(d.t, func() bool {
@@ -156,8 +156,7 @@ func (n *soloNode) onCancel(f func() *trivetpb.Problem) {
 	}
 }
 
-// If the lock comes at the very end of the wait, the answer to the
-// cancellation decides.
+// If the lock is granted just as the wait ends, the result of the cancellation decides.
 func TestLocksGrantedAsTheWaitEnds(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})

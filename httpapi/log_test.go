@@ -17,7 +17,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// applyLog applies the entries of an answer to a store, and returns the header and the index after the last one.
+// applyLog applies the entries of a response to a store, and returns the header and the index after the last
+// one.
 func applyLog(t *testing.T, s *store.Store, body io.Reader) (logstream.Header, uint64) {
 	t.Helper()
 	r, err := logstream.NewReader(body)
@@ -76,7 +77,7 @@ func TestLog(t *testing.T) {
 	d.srv.logs.Release("", maxLogs)
 }
 
-// An answer is limited, and the next one goes on where it ended.
+// A response is limited in size, and the next one continues where it ended.
 func TestALongLogComesInParts(t *testing.T) {
 	node := newSoloNode()
 	node.keepsLog = true
@@ -92,7 +93,7 @@ func TestALongLogComesInParts(t *testing.T) {
 	require.Equal(t, node.data.Stats(), copied.Stats())
 }
 
-// follow opens an answer that goes on.
+// follow opens a streaming response.
 func (d *door) follow(headers ...string) *logstream.Reader {
 	d.t.Helper()
 	req, err := http.NewRequest("GET", "http://"+d.addr+"/v1/log?wait=1m", nil)

@@ -10,8 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Each call reaches the node as the change that it names, and its answer says
-// whether anything was changed.
+// Each request reaches the node as the right change, and the response reports whether anything changed.
 func TestMembershipCalls(t *testing.T) {
 	n := newSoloNode()
 	var what string

@@ -48,7 +48,7 @@ func (c *call) awaitMemory(budget *fair.Budget, bytes int64) bool {
 // and leave room for small ones.
 func (s *Server) maxResultBytes() int64 { return s.results.Limit() * 3 / 4 }
 
-// reserveResults grows the request's reservation for results to so many bytes.
+// reserveResults grows the request's reservation for results to the given size.
 func (c *call) reserveResults(bytes int64) *trivetpb.Problem {
 	if bytes <= freeResponseBytes {
 		return nil

@@ -177,8 +177,7 @@ func TestMetricsAreClean(t *testing.T) {
 	d.do("GET", "/metrics?name=x", "").requireProblem(t, trivetpb.Code_BAD_REQUEST)
 }
 
-// It answers while everything else is refused, and labels take nothing from
-// outside.
+// Metrics are served while all other requests are rejected, and labels contain no client input.
 func TestMetricsWhileNothingElseAnswers(t *testing.T) {
 	node := newSoloNode()
 	entered, leave := make(chan struct{}), make(chan struct{})
@@ -209,7 +208,7 @@ func TestMetricsWhileNothingElseAnswers(t *testing.T) {
 	m = scrape(t, base)
 	require.EqualValues(t, 0, m["trivet_http_requests_in_flight"])
 	require.EqualValues(t, 1, m["trivet_node_draining"])
-	// A place is given back some time after the answer has arrived.
+	// A slot is released shortly after the response arrives.
 	require.Eventually(t, func() bool { return d.srv.scrapes.Used() == 0 }, 10*time.Second, time.Millisecond)
 	for i := range maxScrapes {
 		require.True(t, d.srv.scrapes.Take("", 1), i)
@@ -316,7 +315,7 @@ func metricsCount(t *testing.T) bool {
 	require.Contains(t, f, "trivet_state_staleness_seconds")
 	watch.Body.Close()
 
-	// Without a majority it still answers, and says so.
+	// Without a quorum, metrics are still served and show the outage.
 	now, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, d := range doors[1:] {

@@ -51,7 +51,7 @@ func TestFiguresOfPools(t *testing.T) {
 	require.Equal(t, want, figures())
 }
 
-// However many pools there are, there are so many labels.
+// The number of labels is bounded, regardless of the number of pools.
 func TestFiguresOfManyPools(t *testing.T) {
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	defer http.DefaultClient.CloseIdleConnections()

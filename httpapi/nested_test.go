@@ -14,7 +14,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// nested returns a txn in so many others, with the operations in its then.
+// nested returns a txn at the given depth, with the operations in its then branch.
 func nested(others int, ops string) string {
 	return strings.Repeat(`{"op":"txn","then":[`, others) + `{"op":"txn","then":[` + ops + `]}` + strings.Repeat("]}", others)
 }
@@ -74,8 +74,7 @@ func TestTxnsInATxn(t *testing.T) {
 	require.Equal(t, before, node.data.Stats().Index)
 }
 
-// During an upgrade, a write that some member does not know is refused, and only that one. A read is
-// answered by the node itself.
+// During an upgrade, only the unsupported write is rejected. Reads are served locally.
 func TestNewOperationsWaitForTheUpgrade(t *testing.T) {
 	node := newSoloNode()
 	_, err := node.apply(nil, &trivetpb.Settings{Level: store.LevelEtcd - 1})

@@ -86,7 +86,7 @@ func TestTTLsInDaysAreDescribed(t *testing.T) {
 	require.Greater(t, found, 6)
 }
 
-// Answers are as the document says: status, media type, body and headers.
+// Responses match the OpenAPI document in status, media type, body and headers.
 func TestAnswersAreAsDescribed(t *testing.T) {
 	doc := openAPIRoot(t)
 	d := openDoor(t, newSoloNode(), Config{MaxValueBytes: 100})

@@ -95,7 +95,7 @@ func TestAPoolsSettings(t *testing.T) {
 	require.Contains(t, r.body, `"ttl":"5s","moves":4,"settle":"0s"`)
 	p := d.do("PUT", "/v1/pools/b", `{"partitions":255}`).requireProblem(t, trivetpb.Code_POOL_CONFLICT)
 	require.Contains(t, p.Detail, "has 256 partitions")
-	// A repeat is known by what it says, though the pool has other settings by now.
+	// A retry is recognized by its content, even after the pool's settings have changed.
 	r = d.do("PUT", "/v1/pools/b", "", "Idempotency-Key: k")
 	require.Equal(t, 201, r.status)
 	require.Equal(t, "true", r.header.Get("Trivet-Replayed"))
@@ -184,7 +184,7 @@ func TestAnInstancesLife(t *testing.T) {
 	require.Contains(t, p.Detail, "has no instance")
 }
 
-// An answer that was remembered, of an instance that is gone: nobody is told that it is there.
+// A replayed join must not report an instance that has left as present.
 func TestRepeatedJoinOfAnInstanceThatLeft(t *testing.T) {
 	d := openPool(t, `{"partitions":2}`)
 	const path, body = "/v1/pools/b/instances/i", `{"address":"h:1"}`
@@ -344,7 +344,7 @@ func TestWaitingForADrainEnds(t *testing.T) {
 	require.Contains(t, p.Detail, "the drain continues")
 }
 
-// A member that does not lead answers from its own state, once that has what was written.
+// A follower responds from its own state, once it has applied the write.
 func TestAnswersAboutPoolsComeAfterTheirWrites(t *testing.T) {
 	leader, node := newSoloNode().withPools(t), newSoloNode().withPools(t)
 	var behind [][]*trivetpb.Command // what the leader has applied and the member has not

@@ -170,8 +170,8 @@ func TestRangeQueriesThatAreRefused(t *testing.T) {
 	require.Equal(t, []string{"b", "c"}, d.list("revision=4&cursor="+next).names())
 }
 
-// Pages that are put together are the range as it was when the first was asked,
-// whatever is written in between, in either direction and with folders.
+// The pages add up to the range at the first page's revision despite concurrent writes, in either direction and
+// with a delimiter.
 func TestPagesAddUpToTheRange(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	rapid.Check(t, func(rt *rapid.T) {
@@ -382,8 +382,8 @@ func TestStreamsThatAreNotReadAreCut(t *testing.T) {
 	require.Eventually(t, func() bool { return d.srv.underWay.Used() == 0 && d.srv.conns.Open() == 0 }, waitAtMost, waitStep)
 }
 
-// A stream says beforehand how many lines it has: where the end of the connection is the
-// end of the answer, nothing else tells a whole one from a part.
+// A stream announces its line count. If closing the connection ends the response, nothing else reveals
+// truncation.
 func TestAStreamSaysHowLongItIs(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for _, key := range []string{"a", "b/1", "b/2", "b/3", "c/1", "d"} {

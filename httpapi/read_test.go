@@ -74,7 +74,7 @@ func TestFreshnessThatIsRefused(t *testing.T) {
 	require.EqualValues(t, 1, d.node.data.Revision())
 }
 
-// A bounded read never says that it is older than it may be, however long its answer took.
+// A bounded read never reports a staleness above its bound, however slow the response.
 func TestFreshnessIsWithinTheBound(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "a", "1")
@@ -85,8 +85,7 @@ func TestFreshnessIsWithinTheBound(t *testing.T) {
 	require.Equal(t, "50", r.header.Get("Trivet-Staleness"))
 }
 
-// What is told of the state's age is so when the answer goes out, not when the
-// proof was given.
+// Staleness is measured when the response is sent, not when the proof was obtained.
 func TestFreshnessIsShown(t *testing.T) {
 	for name, row := range map[string]struct {
 		proof       raftnode.Proof

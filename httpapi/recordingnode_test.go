@@ -9,8 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// recordingNode is a node that writes down what was proposed to it and applies nothing.
-// How it answers is set by the test; by default, that it was done.
+// recordingNode records proposals without applying them. The test sets the results; the default is success.
 type recordingNode struct {
 	*soloNode
 	mu       sync.Mutex

@@ -67,8 +67,7 @@ func newUploads() *uploads {
 	return n
 }
 
-// A snapshot goes into the log in chunks, in order, and then the commit, whatever
-// happens to the answers on the way.
+// A snapshot's chunks and then its commit are proposed in order, even if results are lost.
 func TestRestores(t *testing.T) {
 	longtest.Skip(t)
 	file := backup(t)
@@ -149,7 +148,7 @@ func TestFilesThatAreNotRestored(t *testing.T) {
 			d := openDoor(t, node.soloNode, Config{})
 			resp, err := d.client.Do(mustRequest(t, "PUT", "http://"+d.addr+"/v1/snapshot", row.body))
 			if err != nil {
-				// The answer was given before all of the body was read.
+				// The response was sent before the whole body was read.
 				require.Empty(t, node.commits)
 				return
 			}
@@ -371,7 +370,7 @@ func TestSnapshotsAreRestored(t *testing.T) {
 	to.node.advance(t, 10*time.Second)
 	require.Equal(t, 404, to.do("GET", "/v1/kv/leased", "").status)
 
-	// One that is under way keeps others out, and one that fails leaves nothing.
+	// A restore in progress excludes others, and a failed one leaves nothing behind.
 	require.NoError(t, to.stageSome(file[:100], 1))
 	to.do("PUT", "/v1/snapshot", file).requireProblem(t, trivetpb.Code_OVERLOADED)
 	to.node.advance(t, time.Minute)

@@ -24,9 +24,9 @@ func TestSessions(t *testing.T) {
 	}
 	require.Equal(t, "true", d.do("POST", "/v1/kv/n?add=5", "", session+";seq=1").header.Get("Trivet-Replayed"))
 	require.Equal(t, `{"value":6,"revision":3}`+"\n", d.do("POST", "/v1/kv/n?add=1", "", session+";seq=2;ack=0").body)
-	// A repeat may come after later ones, and is the first one's whatever it says.
+	// A retry may follow later writes, and gets the original result regardless of its content.
 	require.Equal(t, `{"value":5,"revision":2}`+"\n", d.do("POST", "/v1/kv/n?add=5", "", session+";seq=1").body)
-	// The status of the first stays, and failures are answers too.
+	// The original status is kept, and failures are cached too.
 	require.Equal(t, 201, d.do("PUT", "/v1/kv/a", "x", session+";seq=3").status)
 	require.Equal(t, 201, d.do("PUT", "/v1/kv/a", "x", session+";seq=3").status)
 	d.do("POST", "/v1/kv/a?add=1", "", session+";seq=4").requireProblem(t, trivetpb.Code_NOT_A_NUMBER)

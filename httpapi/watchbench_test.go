@@ -77,8 +77,7 @@ func (r *rawWatch) count(sample func(time.Duration)) {
 	}
 }
 
-// writeFor has callers put values, each after the answer to its last, until n
-// puts are done.
+// writeFor runs closed-loop writers until n puts are done.
 func writeFor(b testing.TB, doors []member, callers, n int) {
 	var next atomic.Int64
 	var wg sync.WaitGroup
@@ -102,10 +101,9 @@ func writeFor(b testing.TB, doors []member, callers, n int) {
 	wg.Wait()
 }
 
-// BenchmarkWatchFanOut has 100 watches of one prefix, spread over three members,
-// and 16 writers of it, each waiting for its answer. The figures are events/s,
-// from the first put to the last event received by the last watch, and the
-// delay from before a put is sent to its arrival at a watch.
+// BenchmarkWatchFanOut has 100 watches of one prefix, spread over three members, and 16 writers of it, each
+// waiting for its response. The figures are events/s, from the first put to the last event received by the last
+// watch, and the delay from before a put is sent to its arrival at a watch.
 func BenchmarkWatchFanOut(b *testing.B) {
 	const watchers, writers = 100, 16
 	doors := startCluster(b, 3)

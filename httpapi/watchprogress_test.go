@@ -153,7 +153,7 @@ func progressNamesTheProblem(t *testing.T) {
 	require.Equal(t, "progress", lines.next().Type)
 }
 
-// If an answer has no chunks, progress has none.
+// Progress frames are not chunked if the response is not.
 func TestWatchProgressWithoutChunks(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{ProgressInterval: 5 * time.Millisecond})
 	c := d.dial()

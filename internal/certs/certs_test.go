@@ -314,7 +314,7 @@ func TestRenewalPausesWhenClocksDiffer(t *testing.T) {
 	})
 }
 
-// A member whose folder cannot be read has to say so. It must not ask the cluster for another one.
+// An unreadable directory must be reported, not replaced with a new one from the cluster.
 func TestExistsIfItCannotBeRead(t *testing.T) {
 	dir := t.TempDir()
 	require.False(t, Exists(filepath.Join(dir, "none")))

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// work simulates a request of so many slices. Sleeping stands for computing.
+// work simulates a request of the given number of slices. Sleeping stands for computing.
 func work(s *Share, slices int) {
 	var m Meter
 	for range slices {

@@ -56,7 +56,7 @@ func (n *backlogNode) AwaitRead(ctx context.Context, _ raftnode.ReadOptions) (ra
 	return testProof, ctx.Err()
 }
 
-// read waits for a range with so many overdue keys.
+// read waits for a range with the given number of overdue keys.
 func (n *backlogNode) read(ctx context.Context, prefix string, overdue int) *trivetpb.Problem {
 	first := 0
 	return n.gate.ExpireAll(ctx, testProof, func(uint64) (keys []string) {
