@@ -16,7 +16,7 @@ import (
 )
 
 // Watches that share a stream receive the same events as on separate streams, in whatever order they are served.
-func TestWatchesThatShareAnswersGetWhatTheyGetAlone(t *testing.T) {
+func TestGroupedWatchesGetTheSameEventsAsSingleOnes(t *testing.T) {
 	t.Parallel()
 	s, random := serve(t, Config{}), rand.New(rand.NewPCG(1, 2))
 	c, k := s.client(nil), []byte("k")
@@ -69,7 +69,7 @@ func TestWatchesThatShareAnswersGetWhatTheyGetAlone(t *testing.T) {
 }
 
 // Watches that share events keep their own fragment and progress options.
-func TestWatchesThatShareAnAnswerKeepTheirOwnOptions(t *testing.T) {
+func TestGroupedWatchesKeepTheirOwnOptions(t *testing.T) {
 	t.Parallel()
 	const most = 4096
 	s, k := serve(t, Config{MaxRequestBytes: most}), []byte("k")

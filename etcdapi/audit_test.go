@@ -46,7 +46,7 @@ func TestEveryAdministrativeCallIsRecorded(t *testing.T) {
 // A call with an unknown token times out if the member cannot catch up with the cluster, or if its deadline is short.
 func TestOnlyAnAdminsTimeoutCountsAsAChange(t *testing.T) {
 	t.Parallel()
-	const calls = 10 * gate.StrangersAtOnce
+	const calls = 10 * gate.AuditBurst
 	for _, requireToken := range []bool{true, false} {
 		log := &lines{}
 		s := &Server{cfg: Config{RequireToken: requireToken}, audited: gate.NewAudit(nil, slog.New(slog.NewTextHandler(log, nil)), "n1")}

@@ -32,7 +32,7 @@ func TestPutsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 
 // Re-encoding a response with the generated code yields the same bytes, for puts, deletes, fragments and
 // previous values.
-func TestAnswersOfWatchesAreEncodedAsByTheGeneratedCode(t *testing.T) {
+func TestWatchResponseEncodingMatchesGeneratedCode(t *testing.T) {
 	t.Parallel()
 	s, ctx := serve(t, Config{MaxRequestBytes: 1000}), soon(t)
 	c := s.client(nil)

@@ -285,7 +285,7 @@ func TestBrowsersAreRejected(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 }
 
-func TestAWatchInJSONThatCannotBeRead(t *testing.T) {
+func TestMalformedJSONWatchRequest(t *testing.T) {
 	t.Parallel()
 	s, transport := serve(t, Config{}), &http.Transport{}
 	defer transport.CloseIdleConnections()

@@ -74,7 +74,7 @@ func TestMaxValueBytes(t *testing.T) {
 }
 
 // The size of a JSON body is limited before authentication.
-func TestABodyHasABound(t *testing.T) {
+func TestBodySizeIsLimited(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{RequireToken: true})
 	c, err := net.Dial("tcp", s.addr)
@@ -120,7 +120,7 @@ func (f *failing) Accept() (net.Conn, error) {
 }
 
 // The port recovers when file descriptors become available.
-func TestAPortOutlivesTooManyFiles(t *testing.T) {
+func TestPortSurvivesFileDescriptorExhaustion(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	_, plain := split(t.Context(), &failing{Listener: l, left: 3}, Config{}.withDefaults(), fair.NewBudget("conns", 10))

@@ -107,7 +107,7 @@ func TestNoProgressBeforeAWatchBegins(t *testing.T) {
 }
 
 // Events committed during a progress request are sent afterwards.
-func TestWhatIsAfterAProofIsNotLost(t *testing.T) {
+func TestEventsAfterAProgressResponseAreNotLost(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	ws, c := stepped(t, s, &pb.WatchCreateRequest{Key: []byte("k")}), s.client(nil)
@@ -124,7 +124,7 @@ func TestWhatIsAfterAProofIsNotLost(t *testing.T) {
 	require.Equal(t, []string{"0: 1 events to 3"}, ws.next(t))
 }
 
-func TestNoProofOfProgressRightAfterAWatchWasEnded(t *testing.T) {
+func TestNoProgressResponseRightAfterACancellation(t *testing.T) {
 	t.Parallel()
 	ws := stepped(t, serve(t, Config{}), &pb.WatchCreateRequest{Key: []byte("k")})
 	require.NoError(t, ws.watches[0].fail(&trivetpb.Problem{Code: trivetpb.Code_UNAUTHENTICATED}))

@@ -167,7 +167,7 @@ func (s *Server) getActivity(c *call) *trivetpb.Problem {
 	if err != nil {
 		return s.problemOf(err, false)
 	}
-	c.answer(http.StatusOK, media.JSON, append(body, '\n'))
+	c.respond(http.StatusOK, media.JSON, append(body, '\n'))
 	return nil
 }
 
@@ -186,16 +186,16 @@ func quantile(q float64, buckets []uint64) *float64 {
 		if before += float64(n); before < wanted || n == 0 {
 			continue
 		}
-		least := 0.0
+		lower := 0.0
 		if i > 0 {
-			least = durationBounds[i-1]
+			lower = durationBounds[i-1]
 		}
-		most := least // the last bucket has no upper bound
+		upper := lower // the last bucket has no upper bound
 		if i < len(durationBounds) {
-			most = durationBounds[i]
+			upper = durationBounds[i]
 		}
 		share := 1 - (before-wanted)/float64(n)
-		ms := math.Round((least+(most-least)*share)*1e5) / 100
+		ms := math.Round((lower+(upper-lower)*share)*1e5) / 100
 		return &ms
 	}
 	return nil

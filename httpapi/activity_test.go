@@ -57,7 +57,7 @@ func TestTheActivityOfAllNodesIsSummedUp(t *testing.T) {
 	require.Equal(t, append(doc.Events[1:], activityEvent{8000, "back", "n1", 0}), later.Events, "what came before says what is new")
 }
 
-func TestALeaderThatDiedIsMissed(t *testing.T) {
+func TestActivityReportsADeadLeader(t *testing.T) {
 	members := map[string][]*trivetpb.ActivitySample{ // n1 led in term 2, and took its samples with it
 		"n2": {{Time: 2000, Term: 2}, {Time: 4000, Term: 3, Leads: true}, {Time: 6000, Term: 3, Leads: true, Silent: []string{"n1"}}},
 		"n3": {{Time: 2000, Term: 2}, {Time: 4000, Term: 3}, {Time: 6000, Term: 3}},
@@ -68,7 +68,7 @@ func TestALeaderThatDiedIsMissed(t *testing.T) {
 }
 
 // The first leader may have handed over between two samples, so it cannot be said that the leader stayed.
-func TestALeaderAfterTheClusterBeganTookOver(t *testing.T) {
+func TestActivityReportsTheFirstLeader(t *testing.T) {
 	members := map[string][]*trivetpb.ActivitySample{
 		"n1": {{Time: 2000}, {Time: 4000, Term: 3}},
 		"n2": {{Time: 2000}, {Time: 4000, Term: 3, Leads: true}},
@@ -78,7 +78,7 @@ func TestALeaderAfterTheClusterBeganTookOver(t *testing.T) {
 	require.Empty(t, sumUp(members, 0, 5000).Events, "n1 has only joined")
 }
 
-func TestANodeRemembersTenMinutes(t *testing.T) {
+func TestActivityKeepsTenMinutesOfSamples(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		s, err := New(node, Config{})
@@ -98,7 +98,7 @@ func TestANodeRemembersTenMinutes(t *testing.T) {
 	})
 }
 
-func TestThePage(t *testing.T) {
+func TestWebUIIsServed(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{RequireToken: true})
 	r := d.do("GET", "/ui", "")
 	require.Equal(t, 200, r.status, "it leads to /ui/")

@@ -27,6 +27,6 @@ func (s *Server) advance(c *call) *trivetpb.Problem {
 	}
 	c.audit().describe(slog.Uint64("revision", result.Revision))
 	b := encode.AppendNumber(nil, `{"revision":`, result.Revision)
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }

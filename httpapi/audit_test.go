@@ -126,7 +126,7 @@ func TestOnlyHarmlessRecordsAreLimited(t *testing.T) {
 	node, admin := adminNode(t)
 	reader := node.withToken(t, 2, &trivetpb.APIToken{Name: "reader", Rules: []*trivetpb.AccessRule{rule(access.Keys, "", access.Read)}})
 	d := openDoor(t, node, Config{RequireToken: true})
-	const spec, n = `{"prefix":"users/","fields":[{"field":"/email","type":"text"}]}`, 2 * gate.StrangersAtOnce
+	const spec, n = `{"prefix":"users/","fields":[{"field":"/email","type":"text"}]}`, 2 * gate.AuditBurst
 	d.do("PUT", "/v1/indexes/email", spec, admin)
 	for range n {
 		require.Equal(t, 200, d.do("PUT", "/v1/indexes/email", spec, reader).status)

@@ -77,7 +77,7 @@ func (c *call) authenticate(needs need) *trivetpb.Problem {
 
 // findCaller sets c.caller from the request's token or client certificate.
 func (c *call) findCaller(needs need) *trivetpb.Problem {
-	text, p := shownToken(c.r.Header, c.srv.cfg.RequireToken)
+	text, p := bearerToken(c.r.Header, c.srv.cfg.RequireToken)
 	switch {
 	case p != nil:
 		return p
@@ -111,9 +111,9 @@ func (c *call) mayAdminister() *trivetpb.Problem {
 	return c.may((*access.Token).ForAdmin)
 }
 
-// shownToken returns the request's bearer token, or "". Unless a token is required, other credentials are
+// bearerToken returns the request's bearer token, or "". Unless a token is required, other credentials are
 // ignored, because they may be meant for a proxy.
-func shownToken(h http.Header, required bool) (string, *trivetpb.Problem) {
+func bearerToken(h http.Header, required bool) (string, *trivetpb.Problem) {
 	values := h["Authorization"]
 	if len(values) == 0 {
 		return "", nil

@@ -133,7 +133,7 @@ var everyCall = []struct {
 
 // Each call is refused to whoever has no token, another right, or the right for something else, and is
 // open to a token with just that right.
-func TestEveryCallNeedsItsRight(t *testing.T) {
+func TestEveryRouteRequiresItsPermission(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	node.put(t, "k", "v", "doc", "{}")
 	d := openDoor(t, node, Config{RequireToken: true, Authority: newAuthority(t)})
@@ -194,7 +194,7 @@ func TestEveryCallNeedsItsRight(t *testing.T) {
 	}
 }
 
-func TestCallsWithAnID(t *testing.T) {
+func TestPermissionsOfCallsByID(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	d := openDoor(t, node, Config{RequireToken: true})
 	all := []*trivetpb.AccessRule{rule(access.Keys, "", access.Write), rule(access.Locks, "a", access.Write)}
@@ -224,7 +224,7 @@ func TestCallsWithAnID(t *testing.T) {
 }
 
 // Each operation of a batch succeeds or fails for itself.
-func TestABatchByRights(t *testing.T) {
+func TestBatchAuthorizesEachOperation(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	node.put(t, "a", "1", "b", "2")
 	d := openDoor(t, node, Config{RequireToken: true})
@@ -260,7 +260,7 @@ func TestABatchHasOneCallerForWritesAndReads(t *testing.T) {
 	}
 }
 
-func TestTokensThatAreNone(t *testing.T) {
+func TestInvalidTokensAreRejected(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	good := node.withToken(t, 1, &trivetpb.APIToken{Name: "svc", Rules: []*trivetpb.AccessRule{rule(access.Keys, "", access.Read)}})
 	text := strings.TrimPrefix(good, "Authorization: Bearer ")
@@ -316,7 +316,7 @@ func TestAMemberThatKnowsNoTokensYet(t *testing.T) {
 }
 
 // Callers of a cluster that is about to be closed have their tokens before it has any.
-func TestATokenForAnOpenCluster(t *testing.T) {
+func TestTokenOnAnUnsecuredCluster(t *testing.T) {
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	text, _ := access.Secret([32]byte{1})
 	for range gate.UnknownTokensAtOnce + 1 {
@@ -325,7 +325,7 @@ func TestATokenForAnOpenCluster(t *testing.T) {
 }
 
 // What is not decided by the state machine is decided by a state that has all that was committed.
-func TestAdminsWhoWereRevokedElsewhere(t *testing.T) {
+func TestAdminTokenRevokedOnAnotherMember(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})
 	behind := true
@@ -363,7 +363,7 @@ func TestAFloodOfUnknownTokensIsPacedButGets401(t *testing.T) {
 
 // While members of an earlier version are there, no node can know a token. So a closed one tells no caller that
 // its token is wrong or missing, but to try again, and the caller goes to an open one.
-func TestNoTokenIsWrongDuringAnUpgrade(t *testing.T) {
+func TestTokensAreNotCalledInvalidDuringAnUpgrade(t *testing.T) {
 	node := newSoloNode()
 	node.advance(t, gate.NewClusterWait)
 	text, _ := access.Secret([32]byte{1})
@@ -378,11 +378,11 @@ func TestNoTokenIsWrongDuringAnUpgrade(t *testing.T) {
 	require.Equal(t, 200, openDoor(t, node, Config{}).do("GET", "/v1/status", "", "Authorization: Bearer "+text).status)
 	r := closed.do("GET", "/readyz", "")
 	require.Equal(t, 503, r.status)
-	require.Contains(t, r.body, closedTooEarly)
+	require.Contains(t, r.body, securedTooEarly)
 }
 
 // A secured member waits for the cluster's first token, regardless of the cluster's age.
-func TestAClosedNodeWaitsForTheFirstToken(t *testing.T) {
+func TestSecuredMemberWaitsForTheFirstToken(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	node.advance(t, gate.NewClusterWait)
 	asked := make(chan struct{})
@@ -402,7 +402,7 @@ func TestAClosedNodeWaitsForTheFirstToken(t *testing.T) {
 
 // A watch ends with a frame that says why when its caller may no longer see the keys, and does not tell
 // what was written after that.
-func TestAWatchEndsWithItsRight(t *testing.T) {
+func TestWatchEndsWhenItsPermissionIsRevoked(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	for name, also := range map[string]func(){
 		"at the next change":   func() { node.put(t, "a/secret", "2") },
@@ -553,10 +553,10 @@ func TestAudit(t *testing.T) {
 	require.Contains(t, log.String(), `"path":"/v1/tokens/tv1.…"`)
 	require.NotContains(t, log.String(), made.Token[21:])
 
-	for range 2 * gate.StrangersAtOnce {
+	for range 2 * gate.AuditBurst {
 		d.do("GET", "/v1/snapshot", "")
 	}
-	require.Less(t, strings.Count(log.String(), "unauthenticated"), 2*gate.StrangersAtOnce, "strangers can fill the disk")
+	require.Less(t, strings.Count(log.String(), "unauthenticated"), 2*gate.AuditBurst, "strangers can fill the disk")
 }
 
 // In a cluster with members of an earlier version there are no tokens yet.

@@ -64,7 +64,7 @@ func (s *Server) batch(c *call) *trivetpb.Problem {
 var decoders = sync.Pool{New: func() any { return new(trivetpb.Decoder) }}
 
 // runBatch executes a batch and writes the response.
-func runBatch(c *call, req *trivetpb.BatchRequest, freshness raftnode.ReadOptions, answer string) *trivetpb.Problem {
+func runBatch(c *call, req *trivetpb.BatchRequest, freshness raftnode.ReadOptions, mediaType string) *trivetpb.Problem {
 	if req.Session != 0 && c.id.Key != "" {
 		return request.Invalid("a session and Idempotency-Key are mutually exclusive")
 	}
@@ -72,15 +72,15 @@ func runBatch(c *call, req *trivetpb.BatchRequest, freshness raftnode.ReadOption
 	if p != nil {
 		return p
 	}
-	p = b.answer(c, freshness, answer)
+	p = b.execute(c, freshness, mediaType)
 	// A panic skips this, because another goroutine may still use the batch.
 	b.release()
 	return p
 }
 
-// answer executes the operations and writes their results. It returns a problem if the batch is
+// execute runs the operations and writes their results. It returns a problem if the batch is
 // refused as a whole.
-func (b *batchRun) answer(c *call, freshness raftnode.ReadOptions, form string) *trivetpb.Problem {
+func (b *batchRun) execute(c *call, freshness raftnode.ReadOptions, form string) *trivetpb.Problem {
 	defer b.close()
 	b.run(c, freshness)
 	if b.refused != nil {
@@ -104,18 +104,18 @@ func (b *batchRun) reserveReads(c *call, partBytes int) {
 		return
 	}
 	var large []int
-	var most int64
+	var largest int64
 	for _, place := range b.reads {
 		if op := b.ops[place].Op; b.results[place] == nil && !inParts(op, partBytes) {
 			if memory := b.view.ResultMemory(op); memory > freeResponseBytes {
-				large, most = append(large, place), max(most, memory)
+				large, largest = append(large, place), max(largest, memory)
 			}
 		}
 	}
 	if len(large) == 0 {
 		return
 	}
-	if p := c.reserveResults(b.writeBytes + most); p != nil {
+	if p := c.reserveResults(b.writeBytes + largest); p != nil {
 		for _, place := range large {
 			b.results[place] = &trivetpb.Result{Problem: p}
 		}
@@ -184,7 +184,7 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 			continue
 		}
 		if memory := c.srv.node.Store().ResultMemory(op.Op); memory > 0 {
-			if b.writeBytes > 0 && b.writeBytes+memory > max(c.srv.maxResultBytes(), answerBytes) {
+			if b.writeBytes > 0 && b.writeBytes+memory > max(c.srv.maxResultBytes(), maxBatchReadBytes) {
 				b.results[i] = &trivetpb.Result{Problem: c.overloaded(refusedResponses, "the writes of the batch return too many items together: retry this one")}
 				continue
 			}
@@ -293,11 +293,11 @@ func (b *batchRun) reserveWrites(c *call) *trivetpb.Problem {
 	if b.writeBytes <= freeResponseBytes {
 		return nil
 	}
-	var most int64
+	var largest int64
 	for _, place := range b.reads {
-		most = max(most, c.srv.node.Store().ResultMemory(b.ops[place].Op))
+		largest = max(largest, c.srv.node.Store().ResultMemory(b.ops[place].Op))
 	}
-	return c.reserveResults(b.writeBytes + most)
+	return c.reserveResults(b.writeBytes + largest)
 }
 
 func (b *batchRun) propose(c *call) {
@@ -389,14 +389,14 @@ func (b *batchRun) revision() uint64 {
 }
 
 // result returns the result of an operation, and executes the operation if it is a read. The result is valid
-// until the next call. Once the results of the reads reach answerBytes, each further read fails as too large.
+// until the next call. Once the results of the reads reach maxBatchReadBytes, each further read fails as too large.
 func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 	if r := b.results[place]; r != nil {
 		return r
 	}
-	if b.readBytes >= answerBytes {
-		return &trivetpb.Result{Problem: request.TooLarge(answerBytes,
-			"the reads of the batch return more than %d bytes together", answerBytes)}
+	if b.readBytes >= maxBatchReadBytes {
+		return &trivetpb.Result{Problem: request.TooLarge(maxBatchReadBytes,
+			"the reads of the batch return more than %d bytes together", maxBatchReadBytes)}
 	}
 	var r *trivetpb.Result
 	if b.view != nil {
@@ -431,7 +431,7 @@ func (b *batchRun) writeProto(c *call, partBytes int) {
 	doc.BeginProtoBatch(c.shownRevision())
 	for i, op := range b.ops {
 		// Encode the common reads directly, without allocating messages.
-		switch read := b.results[i] == nil && b.readBytes < answerBytes; {
+		switch read := b.results[i] == nil && b.readBytes < maxBatchReadBytes; {
 		case read && b.view == nil:
 			b.appendNextGet(doc, op.Op)
 		case read && inParts(op.Op, partBytes):

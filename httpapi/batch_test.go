@@ -170,7 +170,7 @@ func TestBatchSizes(t *testing.T) {
 
 // The reads of a batch return so much together and no more; those behind fail
 // each by itself.
-func TestBatchAnswersAreBounded(t *testing.T) {
+func TestBatchResponsesAreBounded(t *testing.T) {
 	longtest.Skip(t)
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", strings.Repeat("v", 1<<20))

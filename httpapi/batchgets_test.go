@@ -22,7 +22,7 @@ func getOps(keys ...string) (ops []*trivetpb.Op) {
 }
 
 // Gets alone are encoded by hand, and beside a range by the generated code.
-func TestGetsAloneAreAnsweredAsBesideOtherReads(t *testing.T) {
+func TestGetOnlyBatchesMatchMixedBatches(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	var keys []string
 	for i := range 3*store.Together + 1 {
@@ -46,7 +46,7 @@ func TestGetsAloneAreAnsweredAsBesideOtherReads(t *testing.T) {
 	require.True(t, proto.Equal(want, got), "%v\nand not %v", got, want)
 }
 
-func TestGetsInProtobufGoByRights(t *testing.T) {
+func TestProtobufGetsAreAuthorized(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	node.put(t, "a", "1", "b", "2", "aa", "3")
 	d := openDoor(t, node, Config{RequireToken: true})
@@ -67,6 +67,6 @@ func TestGetsInProtobufAreBounded(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", strings.Repeat("v", 1<<20))
 	for i, r := range d.protoBatch(slices.Repeat(getOps("a"), 70)).Results {
-		require.Equal(t, i >= answerBytes>>20, r.Problem.GetCode() == trivetpb.Code_TOO_LARGE, "result %d", i)
+		require.Equal(t, i >= maxBatchReadBytes>>20, r.Problem.GetCode() == trivetpb.Code_TOO_LARGE, "result %d", i)
 	}
 }

@@ -15,8 +15,8 @@ type budgets struct {
 	// held, results and responses count the bytes of request bodies, of what was read from the store for
 	// responses, and of response buffers: see memory.go.
 	held, results, responses *fair.Budget
-	// underWay counts requests. Those that may wait for long move to one of the others.
-	underWay, watching, lockWaits, receiving *fair.Budget
+	// inFlight counts requests. Those that may wait for long move to one of the others.
+	inFlight, watching, lockWaits, receiving *fair.Budget
 	// connections counts connections that have shown a token. See serveStream for the others.
 	connections, streams, anonymousStreams *fair.Budget
 	// These count the requests of one expensive route each.
@@ -32,7 +32,7 @@ func newBudgets(cfg Config) budgets {
 		held:             fair.NewBudget("http_request_bytes", cfg.MaxHeldBytes),
 		results:          fair.NewBudget("http_result_bytes", cfg.MaxResponseBytes),
 		responses:        fair.NewBudget("http_response_bytes", cfg.MaxResponseBytes),
-		underWay:         fair.NewBudget("http_requests", int64(cfg.MaxRequests)),
+		inFlight:         fair.NewBudget("http_requests", int64(cfg.MaxRequests)),
 		watching:         fair.NewBudget("http_watches", int64(cfg.MaxWatchers)),
 		lockWaits:        fair.NewBudget("http_lock_waits", int64(cfg.MaxLockWaits)),
 		receiving:        fair.NewBudget("http_queue_waits", maxQueueWaits),
@@ -52,7 +52,7 @@ func (c *call) name() string { return access.NameOf(c.caller) }
 
 // admit gives an authenticated request its slot.
 func (c *call) admit() *trivetpb.Problem {
-	slots, what := c.srv.underWay, refusedRequests
+	slots, what := c.srv.inFlight, refusedRequests
 	if c.resource.watch {
 		slots, what = c.srv.watching, refusedWatches
 	}

@@ -103,7 +103,7 @@ func (c *call) end() {
 		c.conn.EndRequest(c.r, c.start, c.took, c.short())
 	}
 	trace := request.ParseTrace(c.r.Header)
-	c.srv.metrics.http.answered(c, trace)
+	c.srv.metrics.http.countRequest(c, trace)
 	c.srv.activity.count(c)
 	c.report(trace)
 	if c.deadline != nil {

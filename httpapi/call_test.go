@@ -18,7 +18,7 @@ func TestACallFitsItsSizeClass(t *testing.T) {
 	require.LessOrEqual(t, unsafe.Sizeof(call{})+allocatorsHeader, uintptr(1024))
 }
 
-func TestPutsUseTheMemoryOfTheirBodiesAgain(t *testing.T) {
+func TestPutsReuseBodyBuffers(t *testing.T) {
 	const puts, size = 200, 256 << 10
 	s, err := New(quickNode{newSoloNode(), []*trivetpb.Result{{}}}, Config{})
 	require.NoError(t, err)

@@ -119,7 +119,7 @@ func TestClusterLocksAreHandedOver(t *testing.T) {
 }
 
 // A retry gets the cached result on any member.
-func TestClusterRepeats(t *testing.T) {
+func TestClusterDeduplicatesRetries(t *testing.T) {
 	doors := startFullCluster(t)
 	session := doors[1].do(t, "POST", "/v1/sessions", "").number(t, "session")
 	for i := range 6 {

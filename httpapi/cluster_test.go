@@ -93,7 +93,7 @@ func startClusterWith(t testing.TB, n int, cfg Config) []member {
 }
 
 // Every member takes every request, and a read anywhere sees the write before.
-func TestClusterTakesEverythingEverywhere(t *testing.T) {
+func TestEveryMemberServesEveryOperation(t *testing.T) {
 	doors := startCluster(t, 3)
 	for i, w := range doors {
 		value := fmt.Sprint("value ", i)
@@ -121,7 +121,7 @@ func TestClusterTakesEverythingEverywhere(t *testing.T) {
 
 // Without a majority, a write says that it was not applied if it was not,
 // and reads that need no leader work.
-func TestClusterWithoutAMajority(t *testing.T) {
+func TestClusterWithoutAQuorum(t *testing.T) {
 	doors := startCluster(t, 3)
 	resp, err := http.Get("http://" + doors[2].addr + "/v1/kv/k") // it has a state then
 	require.NoError(t, err)

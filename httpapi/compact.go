@@ -21,6 +21,6 @@ func (s *Server) compact(c *call) *trivetpb.Problem {
 		return p
 	}
 	b := encode.AppendNumber(nil, `{"compact_revision":`, compact.Revision)
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }

@@ -38,7 +38,7 @@ func (c *countedConn) Write(p []byte) (int, error) {
 // What a watch has to say at one time goes out in one write, also if it is
 // more than net/http's buffer. What is long is not copied for that: over this connection,
 // which is not TCP's own, it is written by itself, between what comes before and behind it.
-func TestFramesGoOutInOneWrite(t *testing.T) {
+func TestFramesAreSentInOneWrite(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -61,7 +61,7 @@ func TestFramesGoOutInOneWrite(t *testing.T) {
 
 // A response is sent in one write, even if it exceeds net/http's buffer: a value, a page, what reads of a batch
 // return, and each piece of what is longer. What is long goes out by itself here, as above.
-func TestAnswersGoOutInOneWrite(t *testing.T) {
+func TestResponsesAreSentInOneWrite(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -80,7 +80,7 @@ func TestProblemsOfTheStore(t *testing.T) {
 	require.Equal(t, "42", r.header.Get("Trivet-Revision"))
 }
 
-func TestNodeErrorsThatAreNoProblem(t *testing.T) {
+func TestPlainNodeErrorsBecomeProblems(t *testing.T) {
 	for name, row := range map[string]struct {
 		err    error
 		code   trivetpb.Code
@@ -123,7 +123,7 @@ func proposalTimesOut(t *testing.T) {
 }
 
 // A number of results that fits no commands proves nothing about any of them.
-func TestResultsThatDoNotFit(t *testing.T) {
+func TestWrongNumberOfResults(t *testing.T) {
 	node := newSoloNode()
 	node.onPropose = func(context.Context, []*trivetpb.Command) ([]*trivetpb.Result, error) { return nil, nil }
 	d := openDoor(t, node, Config{})
@@ -142,12 +142,12 @@ func TestPanics(t *testing.T) {
 	require.Equal(t, "not_applied", p.Outcome)
 	require.Contains(t, d.log.String(), "boom")
 	require.Contains(t, d.log.String(), "errors_test.go", "the stack is there")
-	require.EqualValues(t, 0, d.srv.underWay.Used())
+	require.EqualValues(t, 0, d.srv.inFlight.Used())
 	require.EqualValues(t, 0, d.srv.held.Used())
 }
 
 // A truncated response never looks complete.
-func TestPanicsDuringAnAnswer(t *testing.T) {
+func TestPanicDuringAResponse(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
@@ -188,7 +188,7 @@ func TestCallersThatDisconnect(t *testing.T) {
 	<-waiting
 	require.NoError(t, c.Conn.Close())
 	require.ErrorIs(t, <-gone, context.Canceled)
-	require.Eventually(t, func() bool { return d.srv.underWay.Used() == 0 && d.srv.conns.Open() == 0 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.srv.inFlight.Used() == 0 && d.srv.conns.Open() == 0 }, waitAtMost, waitStep)
 	require.Empty(t, d.log.String())
 }
 

@@ -159,7 +159,7 @@ func TestFastPathBodyInParts(t *testing.T) {
 	c := d.dial()
 	for _, target := range []string{"/v1/kv/a", "/v1/kv/a?nonsense=1", "/v1/kv/a"} {
 		c.send(head("PUT", target, "Content-Length: 4") + "ab")
-		require.Eventually(t, func() bool { return d.srv.underWay.Used() == 1 || strings.Contains(target, "?") }, waitAtMost, waitStep)
+		require.Eventually(t, func() bool { return d.srv.inFlight.Used() == 1 || strings.Contains(target, "?") }, waitAtMost, waitStep)
 		c.send("cd")
 		r := c.receive("PUT")
 		require.Equal(t, strings.Contains(target, "?"), r.status == 400, r.body)
@@ -235,7 +235,7 @@ func TestFastPathLeaving(t *testing.T) {
 }
 
 // A connection accepted just before shutdown still gets a response.
-func TestFastPathShutdownAnswersAFirstRequest(t *testing.T) {
+func TestFastPathShutdownServesAFirstRequest(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	c, silent := d.dial(), d.dial()
 	require.Eventually(t, func() bool { return d.fast() == 2 }, waitAtMost, waitStep)

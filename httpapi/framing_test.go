@@ -11,7 +11,7 @@ import (
 
 // Somebody in front may have gone by the length of a request that is chunked. What it takes
 // for the rest of that body is never served as a request.
-func TestTwoLengthsEndTheConnection(t *testing.T) {
+func TestAmbiguousFramingClosesTheConnection(t *testing.T) {
 	chunked := "PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n"
 	body := "2;x=y\r\nab\r\n0\r\nA: trailer\r\n\r\n"
 	for name, before := range map[string]string{
@@ -104,7 +104,7 @@ func TestBodiesOverHTTP10(t *testing.T) {
 }
 
 // A client that goes on with an upload (curl -C) sends the rest of the value.
-func TestPartsOfValuesAreRefused(t *testing.T) {
+func TestPartialBodiesAreRejected(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "12345678")
 	for _, path := range []string{"/v1/kv/a", "/v1/snapshot"} {

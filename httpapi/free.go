@@ -57,7 +57,7 @@ func (s *Server) free(c *call) *trivetpb.Problem {
 	}
 	c.audit().describe(slog.Int("sessions", done.Sessions), slog.Int("lock_waits", done.LockWaits), slog.Int("leases", done.Leases), slog.Uint64("deleted", done.Deleted))
 	body, _ := json.Marshal(done) // numbers always encode
-	c.answer(http.StatusOK, media.JSON, append(body, '\n'))
+	c.respond(http.StatusOK, media.JSON, append(body, '\n'))
 	return nil
 }
 

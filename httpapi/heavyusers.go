@@ -20,7 +20,7 @@ func (s *Server) SetUsageSource(source UsageSource) { s.otherUsage.Store(&source
 // heavyUsers returns the heavy users of the replicated state and of this member.
 func (s *Server) heavyUsers() []store.Usage {
 	heavy := slices.Concat(s.node.Store().HeavyUsers(),
-		fair.HeavyUsers(s.held, s.results, s.responses, s.underWay, s.watching, s.lockWaits, s.receiving, s.connections, s.streams))
+		fair.HeavyUsers(s.held, s.results, s.responses, s.inFlight, s.watching, s.lockWaits, s.receiving, s.connections, s.streams))
 	if node, ok := s.node.(UsageSource); ok {
 		heavy = append(heavy, node.HeavyUsers()...)
 	}

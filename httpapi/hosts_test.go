@@ -12,7 +12,7 @@ import (
 
 // A web page whose name leads to the node (DNS rebinding) reads and writes nothing; those
 // who are no browsers may use any name.
-func TestBrowsersUnderForeignNames(t *testing.T) {
+func TestDNSRebindingIsRejected(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{AllowedHosts: "other.example, Trivet.Example,"})
 	d.node.put(t, "a", "1")
 	ask := func(method, path, host string, headers []string) response {

@@ -152,7 +152,7 @@ func TestTooManyConnectionsOverHTTP2(t *testing.T) {
 
 // HTTP/2 frames are coalesced, so a write may begin in the middle of a value. It must never be mistaken for one
 // of net/http's error responses.
-func TestValuesThatLookLikeAnswersOverHTTP2(t *testing.T) {
+func TestValuesThatLookLikeResponsesOverHTTP2(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	client := http2Client(t, 0)
 	value := strings.Repeat("HTTP/1.1 400 ", 250)
@@ -185,7 +185,7 @@ func TestValuesThatLookLikeAnswersOverHTTP2(t *testing.T) {
 }
 
 // A connection whose other end takes nothing any more is cut off with all of its watches.
-func TestAConnectionThatTakesNothingOverHTTP2(t *testing.T) {
+func TestStalledConnectionIsCutOverHTTP2(t *testing.T) {
 	// If the streams' own deadlines come first, and what ends them still fits into
 	// the kernel, the connection is idle from then on.
 	d := openDoor(t, newSoloNode(), Config{WriteTimeout: time.Second, IdleTimeout: time.Second})
@@ -242,7 +242,7 @@ func (c *stallingConn) Close() error {
 }
 
 // The time for the headers bounds a connection's beginning alone.
-func TestAConnectionOutlivesTheTimeForHeadersOverHTTP2(t *testing.T) {
+func TestHTTP2ConnectionOutlivesHeaderTimeout(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{HeaderTimeout: 300 * time.Millisecond, ProgressInterval: 100 * time.Millisecond})
 	w := openWatch(t, http2Client(t, 0), d.addr, "prefix=k", "Accept: application/x-protobuf")
 	require.Equal(t, trivetpb.WatchFrame_SYNCED, protoFrame(t, w.in).Type)

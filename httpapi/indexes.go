@@ -43,7 +43,7 @@ func (s *Server) createIndex(c *call) *trivetpb.Problem {
 	if created {
 		status = http.StatusAccepted
 	}
-	c.answer(status, media.JSON, encode.Index(info))
+	c.respond(status, media.JSON, encode.Index(info))
 	return nil
 }
 
@@ -61,7 +61,7 @@ func confirmIndex(c *call, spec *trivetpb.IndexSpec, denied *trivetpb.Problem) *
 	}
 	c.audit().describeChanged(false)
 	info, _ := v.Index(spec.Name)
-	c.answer(http.StatusOK, media.JSON, encode.Index(info))
+	c.respond(http.StatusOK, media.JSON, encode.Index(info))
 	return nil
 }
 
@@ -76,7 +76,7 @@ func (s *Server) dropIndex(c *call) *trivetpb.Problem {
 		return p
 	}
 	b := strconv.AppendBool([]byte(`{"deleted":`), deleted)
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -105,7 +105,7 @@ func (s *Server) getIndex(c *call) *trivetpb.Problem {
 		return p
 	}
 	info, _ := v.Index(name)
-	c.answer(http.StatusOK, media.JSON, encode.Index(info))
+	c.respond(http.StatusOK, media.JSON, encode.Index(info))
 	return nil
 }
 

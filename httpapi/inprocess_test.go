@@ -63,7 +63,7 @@ func TestClientInTheSameProcess(t *testing.T) {
 	stop()
 	require.NoError(t, s.Shutdown(ctx))
 	require.Zero(t, node.data.Watchers())
-	require.EqualValues(t, 0, s.underWay.Used())
+	require.EqualValues(t, 0, s.inFlight.Used())
 	_, err = s.Transport().RoundTrip(localRequest(ctx, "GET", "http://x/livez"))
 	require.ErrorIs(t, err, http.ErrServerClosed)
 }
@@ -125,7 +125,7 @@ func TestFailedRequestsInTheSameProcess(t *testing.T) {
 		_, err := s.Transport().RoundTrip(r)
 		done <- err
 	}()
-	require.Eventually(t, func() bool { return s.underWay.Used() == 1 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return s.inFlight.Used() == 1 }, time.Minute, time.Millisecond)
 	cancel()
 	require.ErrorIs(t, <-done, context.Canceled)
 	over, end = context.WithTimeout(t.Context(), 10*time.Second)

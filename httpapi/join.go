@@ -47,7 +47,7 @@ func (s *Server) getCA(c *call) *trivetpb.Problem {
 	if s.cfg.Authority == nil {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "this member runs without certificates"}
 	}
-	c.answer(http.StatusOK, "application/x-pem-file", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.cfg.Authority.Certificate()}))
+	c.respond(http.StatusOK, "application/x-pem-file", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.cfg.Authority.Certificate()}))
 	return nil
 }
 
@@ -95,7 +95,7 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 			b = encode.AppendText(append(b, ','), f.name, base64.StdEncoding.EncodeToString(f.der))
 		}
 	}
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 

@@ -14,26 +14,26 @@ import (
 	"trivet/trivetpb"
 )
 
-// folderAuthority implements Authority with a member's certificate directory.
-type folderAuthority struct{ *certs.Folder }
+// dirAuthority implements Authority with a member's certificate directory.
+type dirAuthority struct{ *certs.MemberDir }
 
-func (a folderAuthority) Certificate() []byte { return a.CA.Cert.Raw }
+func (a dirAuthority) Certificate() []byte { return a.CA.Cert.Raw }
 
-func (a folderAuthority) Admit(r AdmitRequest) (Admission, error) {
+func (a dirAuthority) Admit(r AdmitRequest) (Admission, error) {
 	if a.CA.Key == nil {
 		return Admission{}, ErrNoAuthority
 	}
-	member, api, err := a.Folder.Admit(r.ID, r.Member, r.API, time.Now())
+	member, api, err := a.MemberDir.Admit(r.ID, r.Member, r.API, time.Now())
 	return Admission{Member: member, API: api}, err
 }
 
-func newAuthority(t testing.TB) folderAuthority {
+func newAuthority(t testing.TB) dirAuthority {
 	t.Helper()
 	dir := t.TempDir() + "/certs"
 	require.NoError(t, certs.Init(dir, []certs.Host{{ID: "n1", Names: []string{"127.0.0.1"}}}, time.Now()))
-	folder, err := certs.Open(dir+"/n1", "n1")
+	member, err := certs.Open(dir+"/n1", "n1")
 	require.NoError(t, err)
-	return folderAuthority{folder}
+	return dirAuthority{member}
 }
 
 // joinDocument is what a new member sends.

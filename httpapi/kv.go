@@ -48,7 +48,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 		}
 		if changed, p := awaitKey(c, key, since, freshness); p != nil || !changed {
 			if p == nil {
-				c.answerUnchanged()
+				c.respondNotModified()
 			}
 			return p
 		}
@@ -93,7 +93,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 		}
 	}
 	if ifNoneMatch.Given && ifNoneMatch.MatchesTag(tag) {
-		c.answerUnchanged()
+		c.respondNotModified()
 		return nil
 	}
 	c.setNumber("Trivet-Create-Revision", it.CreateRevision)
@@ -105,7 +105,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 		doc.end()
 		return nil
 	}
-	c.answer(http.StatusOK, media.OctetStream, it.Value)
+	c.respond(http.StatusOK, media.OctetStream, it.Value)
 	return nil
 }
 

@@ -382,7 +382,7 @@ func TestLargeCounters(t *testing.T) {
 }
 
 // Puts use the same memory one after the other, and none has anything of the one before.
-func TestAPutHasNothingOfTheOneBefore(t *testing.T) {
+func TestPooledPutCommandIsReset(t *testing.T) {
 	node := newRecordingNode(nil)
 	d := openDoor(t, node.soloNode, Config{})
 	long := strings.Repeat("k", 200)

@@ -22,7 +22,7 @@ func (s *Server) grantLease(c *call) *trivetpb.Problem {
 	}
 	b := encode.AppendNumber(nil, `{"lease":`, lease.Lease)
 	b = encode.AppendDuration(b, `,"ttl":`, lease.TtlMs)
-	c.answer(http.StatusCreated, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusCreated, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -42,7 +42,7 @@ func (s *Server) keepLease(c *call) *trivetpb.Problem {
 	b := encode.AppendNumber(nil, `{"lease":`, lease.Lease)
 	b = encode.AppendDuration(b, `,"ttl":`, lease.TtlMs)
 	b = encode.AppendDuration(b, `,"remaining":`, lease.TtlMs)
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -61,7 +61,7 @@ func (s *Server) revokeLease(c *call) *trivetpb.Problem {
 	}
 	b := encode.AppendNumber(nil, `{"deleted":`, lease.Deleted)
 	b = encode.AppendNumber(b, `,"revision":`, c.revision)
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 

@@ -191,7 +191,7 @@ func TestLeasesLocksAndSessionsThatAreRefused(t *testing.T) {
 }
 
 // A result of the wrong type is an internal error.
-func TestResultsOfAnotherKind(t *testing.T) {
+func TestResultsOfTheWrongType(t *testing.T) {
 	node := newRecordingNode(func(*trivetpb.Command) *trivetpb.Result { return &trivetpb.Result{Revision: 1} })
 	d := openDoor(t, node.soloNode, Config{})
 	for _, call := range []struct{ method, path, body string }{

@@ -17,9 +17,9 @@ const (
 	// restored is in the memory of every member.
 	HardMaxRestoreBytes = 1 << 40
 
-	// answerBytes limits what all reads of one batch return together. A read beyond it fails as
+	// maxBatchReadBytes limits what all reads of one batch return together. A read beyond it fails as
 	// too_large, and the others succeed.
-	answerBytes = 64 << 20
+	maxBatchReadBytes = 64 << 20
 	// maxStreams is the largest number of concurrent requests on one HTTP/2 connection. It keeps
 	// one caller from occupying the connection's goroutine. A caller that needs more can open
 	// another connection.

@@ -37,7 +37,7 @@ func (s *Server) keepLock(c *call) *trivetpb.Problem {
 	if h == nil {
 		return s.problemOf(errWrongResult, true)
 	}
-	c.answer(http.StatusOK, media.JSON, encode.LockRenewed(name, h))
+	c.respond(http.StatusOK, media.JSON, encode.LockRenewed(name, h))
 	return nil
 }
 
@@ -61,7 +61,7 @@ func (s *Server) releaseLock(c *call) *trivetpb.Problem {
 		return p
 	}
 	b := encode.AppendNumber(nil, `{"released":true,"revision":`, c.revision)
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -82,7 +82,7 @@ func (s *Server) getLock(c *call) *trivetpb.Problem {
 	if p := c.mayRead(access.Locks, name); p != nil {
 		return p
 	}
-	c.answer(http.StatusOK, media.JSON, encode.Lock(name, info))
+	c.respond(http.StatusOK, media.JSON, encode.Lock(name, info))
 	return nil
 }
 

@@ -78,7 +78,7 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.answer(http.StatusOK, media.JSON, encode.LockAcquired(name, holder))
+	c.respond(http.StatusOK, media.JSON, encode.LockAcquired(name, holder))
 	return nil
 }
 
@@ -187,13 +187,13 @@ func (a *acquisition) await() (*trivetpb.LockHolder, *trivetpb.Problem) {
 	case gate.Isolated(ctx):
 		return nil, stillWaiting("this member cannot reach a leader, and the request remains in the lock's queue: retry on another member with the same identity")
 	default:
-		return a.waitIsOver()
+		return a.resolveTimeout()
 	}
 }
 
-// waitIsOver removes the request from the queue, unless it holds the lock by now or a later request
+// resolveTimeout removes the request from the queue, unless it holds the lock by now or a later request
 // has taken over its place.
-func (a *acquisition) waitIsOver() (*trivetpb.LockHolder, *trivetpb.Problem) {
+func (a *acquisition) resolveTimeout() (*trivetpb.LockHolder, *trivetpb.Problem) {
 	lock, p := a.cancel(false)
 	switch {
 	case p == nil && lock.GetHolder() != nil:

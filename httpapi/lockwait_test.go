@@ -99,7 +99,7 @@ func TestLocksHaveAQueue(t *testing.T) {
 		last = w.Token
 		tokens = append(tokens, w.Token)
 	}
-	require.EqualValues(t, 0, d.srv.underWay.Used(), "those who wait are counted by themselves")
+	require.EqualValues(t, 0, d.srv.inFlight.Used(), "those who wait are counted by themselves")
 	require.EqualValues(t, 3, d.srv.lockWaits.Used())
 
 	d.release("l", a.Token)
@@ -182,7 +182,7 @@ func TestLocksGrantedAsTheWaitEnds(t *testing.T) {
 }
 
 // A wait whose end cannot be told to the cluster has an unknown outcome.
-func TestWaitsThatCannotBeEnded(t *testing.T) {
+func TestLockWaitsThatCannotBeCanceled(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	d.lock("l", "")
@@ -284,7 +284,7 @@ func TestLocksOfCallersThatDisconnected(t *testing.T) {
 				goAway()
 				close(goOn)
 				<-served
-				require.EqualValues(t, 0, d.srv.underWay.Used()+d.srv.lockWaits.Used())
+				require.EqualValues(t, 0, d.srv.inFlight.Used()+d.srv.lockWaits.Used())
 				info, _ := node.data.Lock("l", 10)
 				mine := len(info.Queue) == 1 || (document == "" && info.Holder != nil)
 				require.Equal(t, header != "", mine)
@@ -363,7 +363,7 @@ func TestTooManyWaits(t *testing.T) {
 	d.release("l", a.Token)
 	w.held(t)
 	require.Eventually(t, func() bool { return d.srv.lockWaits.Used() == 0 }, waitAtMost, waitStep)
-	require.EqualValues(t, 0, d.srv.underWay.Used())
+	require.EqualValues(t, 0, d.srv.inFlight.Used())
 }
 
 // shutDown stops the server, which must not wait for those that wait.
@@ -375,7 +375,7 @@ func (d *door) shutDown() {
 }
 
 // A request that continues another has its place, once the cluster knows of that.
-func TestWaitsThatGoOn(t *testing.T) {
+func TestLockWaitsCanBeContinued(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	a := d.lock("l", "")
 	first := d.wait(1, "l", `{"wait":"30s"}`, "Idempotency-Key: k1")

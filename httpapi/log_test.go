@@ -123,7 +123,7 @@ func TestTheLogIsFollowed(t *testing.T) {
 		require.Contains(t, string(e.Data), itoa(i))
 	}
 	require.EqualValues(t, 1, d.srv.logs.Used())
-	require.EqualValues(t, 0, d.srv.underWay.Used(), "it takes a slot from short requests")
+	require.EqualValues(t, 0, d.srv.inFlight.Used(), "it takes a slot from short requests")
 
 	// Whose token was revoked sees nothing that was written after that.
 	node.revoke(t, admin)
@@ -142,7 +142,7 @@ func TestTheLogIsFollowed(t *testing.T) {
 }
 
 // A caller that reads nothing for too long is cut off.
-func TestLogsThatAreCut(t *testing.T) {
+func TestInterruptedLogStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		node.keepsLog = true

@@ -58,7 +58,7 @@ func (s *Server) addMember(c *call) *trivetpb.Problem {
 	for _, m := range change.Members {
 		doc.Members = append(doc.Members, adminjson.Peer{ID: m.ID, Peer: m.Peer, Role: roleName(m.Voter)})
 	}
-	c.answerJSON(status, doc)
+	c.respondJSON(status, doc)
 	return nil
 }
 
@@ -113,7 +113,7 @@ func changeMember(c *call, change func(context.Context, string) (raftnode.Member
 		return c.srv.problemOf(err, true)
 	}
 	c.audit().describeChanged(done.Changed)
-	c.answerJSON(http.StatusOK, adminjson.MemberChanged{ID: id, Changed: done.Changed, Index: done.Index, UnknownMember: done.UnknownMember})
+	c.respondJSON(http.StatusOK, adminjson.MemberChanged{ID: id, Changed: done.Changed, Index: done.Index, UnknownMember: done.UnknownMember})
 	return nil
 }
 
@@ -132,7 +132,7 @@ func (s *Server) transfer(c *call) *trivetpb.Problem {
 		return s.problemOf(err, true)
 	}
 	c.audit().describe(slog.String("leader", leader))
-	c.answerJSON(http.StatusOK, adminjson.Transferred{Leader: leader})
+	c.respondJSON(http.StatusOK, adminjson.Transferred{Leader: leader})
 	return nil
 }
 
@@ -149,6 +149,6 @@ func (s *Server) finalize(c *call) *trivetpb.Problem {
 		level = s.node.Store().KnownLevel()
 	}
 	c.audit().describe(slog.Uint64("level", level))
-	c.answer(http.StatusOK, media.JSON, append(encode.AppendNumber(nil, `{"level":`, level), '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(encode.AppendNumber(nil, `{"level":`, level), '}', '\n'))
 	return nil
 }

@@ -102,6 +102,6 @@ func (s *Server) metricsPage(c *call) *trivetpb.Problem {
 			return s.problemOf(err, false)
 		}
 	}
-	c.answer(http.StatusOK, string(format), b.Bytes())
+	c.respond(http.StatusOK, string(format), b.Bytes())
 	return nil
 }

@@ -178,7 +178,7 @@ func TestMetricsAreClean(t *testing.T) {
 }
 
 // Metrics are served while all other requests are rejected, and labels contain no client input.
-func TestMetricsWhileNothingElseAnswers(t *testing.T) {
+func TestMetricsAreServedWhileRequestsAreRejected(t *testing.T) {
 	node := newSoloNode()
 	entered, leave := make(chan struct{}), make(chan struct{})
 	node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {

@@ -102,7 +102,7 @@ func newHTTPMetrics(s *Server) *httpMetrics {
 	}
 	m.all = []prometheus.Collector{
 		m.requests, m.seconds, m.in, m.out, m.refused, m.late, m.frames, m.writes,
-		gauge("trivet_http_requests_in_flight", "Requests in flight, excluding watches, lock waits and queue waits.", s.underWay.Used),
+		gauge("trivet_http_requests_in_flight", "Requests in flight, excluding watches, lock waits and queue waits.", s.inFlight.Used),
 		gauge("trivet_http_watches", "Open HTTP watches.", s.watching.Used),
 		gauge("trivet_http_lock_waits", "Requests waiting for a lock or for a drain to finish.", s.lockWaits.Used),
 		gauge("trivet_http_queue_waits", "Receive requests that are waiting for a job.", s.receiving.Used),
@@ -176,9 +176,9 @@ func (m *httpMetrics) route(rs *resource) *routeMetrics {
 	return r
 }
 
-// answered counts a completed request. Its status is 0 if no response was started. A watch counts its own bytes
+// countRequest counts a completed request. Its status is 0 if no response was started. A watch counts its own bytes
 // as it sends them.
-func (m *httpMetrics) answered(c *call, trace request.Trace) {
+func (m *httpMetrics) countRequest(c *call, trace request.Trace) {
 	r := m.none
 	if c.resource != nil {
 		r = m.routes[c.resource]

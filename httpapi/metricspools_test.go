@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestFiguresOfPools(t *testing.T) {
+func TestPoolMetrics(t *testing.T) {
 	d := openPool(t, `{"partitions":4,"handover":"10s","ttl":"1h","settle":"0s"}`)
 	defer http.DefaultClient.CloseIdleConnections()
 	d.join("a", `{"address":"h:1"}`, 201)
@@ -52,7 +52,7 @@ func TestFiguresOfPools(t *testing.T) {
 }
 
 // The number of labels is bounded, regardless of the number of pools.
-func TestFiguresOfManyPools(t *testing.T) {
+func TestPoolMetricLabelsAreBounded(t *testing.T) {
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	defer http.DefaultClient.CloseIdleConnections()
 	for i := range 103 {

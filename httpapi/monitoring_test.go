@@ -11,7 +11,7 @@ import (
 )
 
 // Alert rules and the dashboard name metrics that there are.
-func TestMonitoringNamesWhatIsThere(t *testing.T) {
+func TestMonitoringFilesNameExistingMetrics(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	there := map[string]bool{}
 	for _, f := range described(t, d.srv) {

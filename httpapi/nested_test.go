@@ -20,7 +20,7 @@ func nested(others int, ops string) string {
 }
 
 // Txns may be in each other, but no document makes a decoder go deep.
-func TestTheDepthOfTxns(t *testing.T) {
+func TestTxnDepthIsLimited(t *testing.T) {
 	deepest := `{"ops":[` + nested(store.MaxTxnDepth-1, `{"op":"get","key":"a"}`) + `]}`
 	req, p := request.Batch([]byte(deepest))
 	require.Nil(t, p)

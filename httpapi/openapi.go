@@ -15,6 +15,6 @@ var openAPIDocument []byte
 
 // openAPI serves GET /v1/openapi.json.
 func (s *Server) openAPI(c *call) *trivetpb.Problem {
-	c.answer(http.StatusOK, media.JSON, openAPIDocument)
+	c.respond(http.StatusOK, media.JSON, openAPIDocument)
 	return nil
 }

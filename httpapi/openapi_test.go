@@ -16,7 +16,7 @@ import (
 )
 
 // The document and the routes name the same paths, methods and parameters.
-func TestTheDocumentDescribesEveryResource(t *testing.T) {
+func TestOpenAPIDescribesEveryResource(t *testing.T) {
 	doc := openAPIRoot(t)
 	s, err := New(newSoloNode(), Config{})
 	require.NoError(t, err)
@@ -87,7 +87,7 @@ func TestTTLsInDaysAreDescribed(t *testing.T) {
 }
 
 // Responses match the OpenAPI document in status, media type, body and headers.
-func TestAnswersAreAsDescribed(t *testing.T) {
+func TestResponsesMatchOpenAPI(t *testing.T) {
 	doc := openAPIRoot(t)
 	d := openDoor(t, newSoloNode(), Config{MaxValueBytes: 100})
 	d.node.put(t, "a", "1", "b/1", "2", "text", "x", "\xff/\xfe", "\xff", "c", "3")
@@ -305,7 +305,7 @@ func hasHeader(headers *specObject, name string) bool {
 }
 
 // The document that is served is the one that is embedded.
-func TestTheDocumentIsServed(t *testing.T) {
+func TestOpenAPIIsServed(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	r := d.do("GET", "/v1/openapi.json", "")
 	body, err := io.ReadAll(strings.NewReader(r.body))

@@ -42,10 +42,10 @@ func (s *Server) page(c *call) *trivetpb.Problem {
 	c.set("Cross-Origin-Opener-Policy", "same-origin")
 	if ifNoneMatch.Given && ifNoneMatch.MatchesTag(tag) {
 		c.unset("Content-Encoding")
-		c.answerUnchanged()
+		c.respondNotModified()
 		return nil
 	}
-	c.answer(http.StatusOK, file.Type, body)
+	c.respond(http.StatusOK, file.Type, body)
 	return nil
 }
 

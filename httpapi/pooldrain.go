@@ -93,7 +93,7 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 		}
 		b = strictjson.AppendString(b, follower)
 	}
-	c.answer(http.StatusOK, media.JSON, append(b, ']', '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, ']', '}', '\n'))
 	return nil
 }
 
@@ -115,7 +115,7 @@ func (s *Server) undrainInstance(c *call) *trivetpb.Problem {
 		return p
 	}
 	b := encode.AppendNumber(nil, `{"undrained":true,"revision":`, c.revision)
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 

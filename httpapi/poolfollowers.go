@@ -72,7 +72,7 @@ func (s *Server) putFollower(c *call) *trivetpb.Problem {
 	b := encode.AppendText([]byte{'{'}, "id", id)
 	b = encode.AppendNumber(b, `,"revision":`, report.Revision)
 	b = encode.AppendDuration(b, `,"ttl":`, ttlMS)
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -92,7 +92,7 @@ func (s *Server) deleteFollower(c *call) *trivetpb.Problem {
 	}
 	b := encode.AppendNumber(nil, `{"deleted":`, result.GetDelete().GetDeleted())
 	b = encode.AppendNumber(b, `,"revision":`, c.revision)
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 

@@ -39,7 +39,7 @@ func (s *Server) putInstance(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	return answerInstance(c, createdStatus(result), pool, id, result.GetToken())
+	return respondWithInstance(c, createdStatus(result), pool, id, result.GetToken())
 }
 
 // fillInstance sets the fields that the request does not have: to their current values if the
@@ -90,14 +90,14 @@ func (s *Server) getInstance(c *call) *trivetpb.Problem {
 	if p := c.awaitFreshness(); p != nil {
 		return p
 	}
-	return answerInstance(c, http.StatusOK, pool, id, 0)
+	return respondWithInstance(c, http.StatusOK, pool, id, 0)
 }
 
 // ownershipBytes is the memory for a partition in the list of an instance, which may own all.
 const ownershipBytes = 128
 
-// answerInstance responds with the instance and its partitions. token is set if the instance has just joined.
-func answerInstance(c *call, status int, pool, id string, token uint64) *trivetpb.Problem {
+// respondWithInstance responds with the instance and its partitions. token is set if the instance has just joined.
+func respondWithInstance(c *call, status int, pool, id string, token uint64) *trivetpb.Problem {
 	data := c.srv.node.Store()
 	// Most instances own a small part of the pool, and their renewals must not wait for memory.
 	if settings, _ := data.PoolSettings(pool); settings.Partitions*ownershipBytes > freeResponseBytes {
@@ -151,7 +151,7 @@ func (s *Server) removeInstance(c *call) *trivetpb.Problem {
 		return p
 	}
 	b := encode.AppendNumber(nil, `{"left":true,"revision":`, c.revision)
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -176,6 +176,6 @@ func (s *Server) releasePartitions(c *call) *trivetpb.Problem {
 	}
 	b := encode.AppendNumber(nil, `{"released":`, released)
 	b = encode.AppendNumber(b, `,"revision":`, c.shownRevision())
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }

@@ -41,7 +41,7 @@ func (s *Server) putPool(c *call) *trivetpb.Problem {
 	if !ok {
 		return goneAfterWrite("pool " + strictjson.Shown(name) + " was deleted immediately afterwards")
 	}
-	c.answer(createdStatus(result), media.JSON, encode.Pool(&info))
+	c.respond(createdStatus(result), media.JSON, encode.Pool(&info))
 	return nil
 }
 
@@ -63,7 +63,7 @@ func (s *Server) deletePool(c *call) *trivetpb.Problem {
 		return p
 	}
 	b := encode.AppendNumber(nil, `{"deleted":true,"revision":`, c.revision)
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 
@@ -247,7 +247,7 @@ func (s *Server) getOwner(c *call) *trivetpb.Problem {
 		return &trivetpb.Problem{Code: trivetpb.Code_POOL_NOT_FOUND,
 			Detail: "partition " + strconv.FormatUint(partition, 10) + " has no owner: retry shortly, or add an instance to the pool"}
 	}
-	c.answer(http.StatusOK, media.JSON, encode.Owner(partition, &owned, instance.Address))
+	c.respond(http.StatusOK, media.JSON, encode.Owner(partition, &owned, instance.Address))
 	return nil
 }
 

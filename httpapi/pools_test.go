@@ -158,7 +158,7 @@ func TestCallsOnPoolsThatAreRefused(t *testing.T) {
 
 // Nothing that names a pool, or has a ttl beyond a day, is proposed while a member may not know
 // that, whatever way it comes, and all else is.
-func TestNothingIsProposedBeforeAllMembersKnowIt(t *testing.T) {
+func TestCommandsRequireTheirFeatureLevel(t *testing.T) {
 	synctest.Test(t, nothingIsProposedEarly)
 }
 

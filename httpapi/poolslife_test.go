@@ -121,7 +121,7 @@ func TestAPoolsSettings(t *testing.T) {
 	d.do("GET", "/v1/pools/a", "").requireProblem(t, trivetpb.Code_POOL_NOT_FOUND)
 }
 
-func TestAnInstancesLife(t *testing.T) {
+func TestInstanceLifecycle(t *testing.T) {
 	d := openPool(t, `{"partitions":2,"ttl":"10s","handover":"4s"}`)
 	p := d.do("GET", "/v1/pools/b/owner?partition=1", "").requireProblem(t, trivetpb.Code_POOL_NOT_FOUND)
 	require.Contains(t, p.Detail, "partition 1 has no owner: retry shortly")
@@ -199,7 +199,7 @@ func TestRepeatedJoinOfAnInstanceThatLeft(t *testing.T) {
 	require.Contains(t, p.Detail, "joined, but has already left the pool")
 }
 
-func TestAWholePool(t *testing.T) {
+func TestGetPoolDetails(t *testing.T) {
 	d := openPool(t, `{"partitions":4,"settle":"1s","moves":1,"ttl":"1h"}`)
 	a := d.join("a", `{"address":"h:1","weight":2}`, 201)
 	b := d.join("b", `{"address":"h:2","zone":"z"}`, 201)
@@ -271,7 +271,7 @@ func TestDrains(t *testing.T) {
 	}
 	waiting := func(n int64) {
 		t.Helper()
-		require.Eventually(t, func() bool { return d.srv.lockWaits.Used() == n && d.srv.underWay.Used() == 0 }, waitAtMost, waitStep)
+		require.Eventually(t, func() bool { return d.srv.lockWaits.Used() == n && d.srv.inFlight.Used() == 0 }, waitAtMost, waitStep)
 	}
 	waiting(2)
 	d.releaseAll("a")
@@ -345,7 +345,7 @@ func TestWaitingForADrainEnds(t *testing.T) {
 }
 
 // A follower responds from its own state, once it has applied the write.
-func TestAnswersAboutPoolsComeAfterTheirWrites(t *testing.T) {
+func TestPoolResponsesReflectTheirWrites(t *testing.T) {
 	leader, node := newSoloNode().withPools(t), newSoloNode().withPools(t)
 	var behind [][]*trivetpb.Command // what the leader has applied and the member has not
 	node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {

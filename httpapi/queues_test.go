@@ -143,10 +143,10 @@ func TestLongPollHoldsNoSharedResources(t *testing.T) {
 	}
 	woken := poll()
 	// The poll takes its new slot before it releases these.
-	require.Eventually(t, func() bool { return d.srv.held.Used()+d.srv.underWay.Used() == 0 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.srv.held.Used()+d.srv.inFlight.Used() == 0 }, waitAtMost, waitStep)
 	d.expect("POST /v1/queues/q/jobs", `{"value":"x"}`, 201, "")
 	require.Contains(t, (<-woken).body, `"value":"x"`)
-	require.Eventually(t, func() bool { return d.srv.receiving.Used()+d.srv.underWay.Used() == 0 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return d.srv.receiving.Used()+d.srv.inFlight.Used() == 0 }, time.Minute, time.Millisecond)
 
 	d.expect("POST /v1/queues/q/receive", `{"wait":"1ms"}`, 200, `"jobs":[]`)
 	require.Eventually(t, func() bool { return d.srv.receiving.Used() == 0 }, time.Minute, time.Millisecond)

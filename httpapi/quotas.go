@@ -43,7 +43,7 @@ func setQuota(c *call, set *trivetpb.QuotaSet) *trivetpb.Problem {
 	if _, p := c.stampAndPropose(command); p != nil {
 		return p
 	}
-	c.answer(http.StatusOK, media.JSON, encode.Quota(prefix, set.LimitBytes))
+	c.respond(http.StatusOK, media.JSON, encode.Quota(prefix, set.LimitBytes))
 	return nil
 }
 

@@ -243,7 +243,7 @@ func TestCompactedRanges(t *testing.T) {
 }
 
 // A page ends where its bytes do, however few items that is.
-func TestPagesEndAtTheirBytes(t *testing.T) {
+func TestPagesAreLimitedInBytes(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	value := strings.Repeat("v", 1<<20)
 	for i := range 6 {
@@ -339,7 +339,7 @@ func lastLine(t *testing.T, resp *http.Response) string {
 }
 
 // A stream that cannot go on says so in its last line.
-func TestStreamsThatCannotGoOn(t *testing.T) {
+func TestInterruptedStreamsEndWithAnErrorLine(t *testing.T) {
 	node := newSoloNode()
 	for i := range 64 {
 		node.put(t, "k"+strconv.Itoa(i), strings.Repeat("v", 1<<20))
@@ -379,12 +379,12 @@ func TestStreamsThatAreNotReadAreCut(t *testing.T) {
 	c := d.dial()
 	c.send("GET /v1/kv HTTP/1.1\r\nHost: x\r\nAccept: application/x-ndjson\r\n\r\n")
 	<-asked
-	require.Eventually(t, func() bool { return d.srv.underWay.Used() == 0 && d.srv.conns.Open() == 0 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.srv.inFlight.Used() == 0 && d.srv.conns.Open() == 0 }, waitAtMost, waitStep)
 }
 
 // A stream announces its line count. If closing the connection ends the response, nothing else reveals
 // truncation.
-func TestAStreamSaysHowLongItIs(t *testing.T) {
+func TestStreamReportsItsLineCount(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for _, key := range []string{"a", "b/1", "b/2", "b/3", "c/1", "d"} {
 		d.node.put(t, key, "1")

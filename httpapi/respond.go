@@ -87,15 +87,15 @@ func (c *call) writeAtOnce(p []byte) error {
 	return errors.Join(err, nc.Uncork())
 }
 
-// answer writes a complete response.
-func (c *call) answer(status int, mediaType string, body []byte) {
+// respond writes a complete response.
+func (c *call) respond(status int, mediaType string, body []byte) {
 	var memory responseMemory
 	defer memory.release(c)
-	c.answerWith(&memory, status, mediaType, body)
+	c.respondWith(&memory, status, mediaType, body)
 }
 
-// answerWith is answer for a body whose memory may be reserved already.
-func (c *call) answerWith(memory *responseMemory, status int, mediaType string, body []byte) {
+// respondWith is like respond, for a body whose memory may be reserved already.
+func (c *call) respondWith(memory *responseMemory, status int, mediaType string, body []byte) {
 	c.releaseResults()                  // they are encoded
 	if mediaType != media.OctetStream { // raw values are not copied
 		if p := memory.cover(c, body); p != nil {
@@ -112,13 +112,13 @@ func (c *call) answerWith(memory *responseMemory, status int, mediaType string, 
 }
 
 // document is a response that is encoded incrementally. A short one is sent whole, with a Content-Length.
-// Beyond most bytes, or earlier if memory is short, it is sent in chunks, each with its own write deadline.
+// Beyond chunkBytes, or earlier if memory is short, it is sent in chunks, each with its own write deadline.
 type document struct {
 	encode.Writer
-	c      *call
-	status int
-	most   int
-	memory responseMemory
+	c          *call
+	status     int
+	chunkBytes int
+	memory     responseMemory
 	// err is the first write error, or the problem of finding no memory. Everything after it is skipped.
 	err error
 }
@@ -130,10 +130,10 @@ func (c *call) newDocument(mediaType string) *document {
 	return takeDocument(c, mediaType, encode.TakeBuffer(), encode.SpillBytes)
 }
 
-func takeDocument(c *call, mediaType string, buf *encode.Buffer, most int) *document {
+func takeDocument(c *call, mediaType string, buf *encode.Buffer, chunkBytes int) *document {
 	d := documents.Get().(*document)
 	d.Writer = encode.Writer{Buf: buf, MediaType: mediaType, Values: c.valueForm, Out: d}
-	d.c, d.status, d.most = c, http.StatusOK, most
+	d.c, d.status, d.chunkBytes = c, http.StatusOK, chunkBytes
 	return d
 }
 
@@ -159,7 +159,7 @@ func (d *document) Spill() bool {
 	return d.err == nil
 }
 
-func (d *document) full() bool { return d.memory.full(d.c, d.Buf.B, d.most) }
+func (d *document) full() bool { return d.memory.full(d.c, d.Buf.B, d.chunkBytes) }
 
 func (d *document) flush() {
 	if d.err != nil {
@@ -195,7 +195,7 @@ func (d *document) end() {
 	case !d.c.started && overloaded:
 		d.c.writeProblem(p)
 	case !d.c.started:
-		d.c.answerWith(&d.memory, d.status, d.MediaType, d.Buf.B)
+		d.c.respondWith(&d.memory, d.status, d.MediaType, d.Buf.B)
 	case overloaded && d.MediaType == media.NDJSON:
 		_ = d.c.write(encode.AppendErrorLine(d.Buf.B, p)) // after the lines that were not sent yet
 	case overloaded:
@@ -203,17 +203,17 @@ func (d *document) end() {
 	}
 }
 
-// answerJSON responds with a small document of strings, integers and booleans, which always encode.
-func (c *call) answerJSON(status int, doc any) {
+// respondJSON responds with a small document of strings, integers and booleans, which always encode.
+func (c *call) respondJSON(status int, doc any) {
 	var body bytes.Buffer
 	e := json.NewEncoder(&body)
 	e.SetEscapeHTML(false)
 	_ = e.Encode(doc)
-	c.answer(status, media.JSON, body.Bytes())
+	c.respond(status, media.JSON, body.Bytes())
 }
 
-// answerUnchanged responds with 304 Not Modified.
-func (c *call) answerUnchanged() {
+// respondNotModified responds with 304 Not Modified.
+func (c *call) respondNotModified() {
 	c.header()
 	c.writeHead(http.StatusNotModified)
 }

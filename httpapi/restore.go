@@ -109,7 +109,7 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 	if u.warning != "" {
 		b = strconv.AppendQuote(append(b, `,"warning":`...), u.warning)
 	}
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 

@@ -22,7 +22,7 @@ func (s *Server) openSession(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.answer(http.StatusCreated, media.JSON, encode.Session(session))
+	c.respond(http.StatusCreated, media.JSON, encode.Session(session))
 	return nil
 }
 
@@ -58,7 +58,7 @@ func (s *Server) keepSession(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	c.answer(http.StatusOK, media.JSON, encode.Session(session))
+	c.respond(http.StatusOK, media.JSON, encode.Session(session))
 	return nil
 }
 
@@ -76,7 +76,7 @@ func (s *Server) closeSession(c *call) *trivetpb.Problem {
 		return p
 	}
 	b := encode.AppendNumber(nil, `{"closed":true,"session":`, id)
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }
 

@@ -68,7 +68,7 @@ func TestSnapshots(t *testing.T) {
 
 // A caller that takes nothing for too long is cut off, and does not take what it
 // has for the whole.
-func TestSnapshotsThatAreCut(t *testing.T) {
+func TestInterruptedSnapshots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		for i := range 64 {
@@ -106,7 +106,7 @@ func TestSnapshotBeginsAtOnce(t *testing.T) {
 }
 
 // All of a snapshot is written at the pace that the node allows.
-func TestSnapshotGivesWay(t *testing.T) {
+func TestSnapshotIsThrottled(t *testing.T) {
 	node := newSoloNode()
 	var paced bytes.Buffer
 	node.onPace = func(w io.Writer) io.Writer { return io.MultiWriter(w, &paced) }

@@ -20,7 +20,7 @@ func (s *Server) status(c *call) *trivetpb.Problem {
 	if data.Settings.Level >= store.LevelReserve {
 		reserved = &data.ReservedBytes
 	}
-	c.answerJSON(http.StatusOK, adminjson.Status{
+	c.respondJSON(http.StatusOK, adminjson.Status{
 		Node: st.Node, Cluster: st.Cluster, Role: st.Role, Leader: st.Leader, Version: st.Version,
 		Uptime: st.Uptime.Round(time.Millisecond).String(), StateHash: fmt.Sprintf("%016x", st.StateHash),
 		Failed: st.Failed, Twins: st.Twins, Term: st.Term, RecoveredFrom: recoveredFrom(s.node), HoldLevel: st.HoldLevel,
@@ -66,13 +66,13 @@ func (s *Server) cluster(c *call) *trivetpb.Problem {
 		}
 		doc.Members = append(doc.Members, member)
 	}
-	c.answerJSON(http.StatusOK, doc)
+	c.respondJSON(http.StatusOK, doc)
 	return nil
 }
 
 // livez serves GET /livez, which always succeeds.
 func (s *Server) livez(c *call) *trivetpb.Problem {
-	c.answer(http.StatusOK, media.JSON, []byte("{\"live\":true}\n"))
+	c.respond(http.StatusOK, media.JSON, []byte("{\"live\":true}\n"))
 	return nil
 }
 
@@ -90,7 +90,7 @@ func (s *Server) readyz(c *call) *trivetpb.Problem {
 	}
 	// A member that is not ready may merely be behind, so its level says nothing about the cluster's.
 	if ready && s.cfg.RequireToken && s.node.Store().Level() < store.LevelTokens {
-		ready, reasons = false, []string{closedTooEarly}
+		ready, reasons = false, []string{securedTooEarly}
 	}
 	if s.connLimit.unready.Load() {
 		ready, reasons = false, append(reasons[:len(reasons):len(reasons)], atConnLimit)
@@ -103,7 +103,7 @@ func (s *Server) readyz(c *call) *trivetpb.Problem {
 		status = http.StatusServiceUnavailable
 		c.set("Retry-After", retryAfter)
 	}
-	c.answerJSON(status, adminjson.Readiness{Ready: ready, Reasons: append([]string{}, reasons...)})
+	c.respondJSON(status, adminjson.Readiness{Ready: ready, Reasons: append([]string{}, reasons...)})
 	return nil
 }
 
@@ -116,6 +116,6 @@ func readiness(node Node, maxLag uint64) (reasons, public []string) {
 	return reasons, public
 }
 
-// closedTooEarly is why a secured member is not ready while the cluster's feature level has no tokens.
-const closedTooEarly = "the cluster does not support API tokens yet; a new cluster will within seconds. If a member runs an older version, " +
+// securedTooEarly is why a secured member is not ready while the cluster's feature level has no tokens.
+const securedTooEarly = "the cluster does not support API tokens yet; a new cluster will within seconds. If a member runs an older version, " +
 	"this one was secured too early: start it without --certs until all are upgraded and the upgrade is finalized"

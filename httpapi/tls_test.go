@@ -56,7 +56,7 @@ func TestOverTLS(t *testing.T) {
 }
 
 // Who meant the other protocol is told so in a form that HTTP clients can read.
-func TestTheOtherProtocol(t *testing.T) {
+func TestTLSMismatchIsExplained(t *testing.T) {
 	server, caller := withTLS(t)
 	plain, closed := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{TLS: server})
 	r := closed.do("GET", "/v1/kv/a", "")
@@ -112,7 +112,7 @@ type fixedCertificate struct{ certificate *tls.Certificate }
 
 func (f fixedCertificate) Certificate() *tls.Certificate { return f.certificate }
 
-func TestTheEndOfTheCertificateIsAMetric(t *testing.T) {
+func TestCertificateExpiryIsAMetric(t *testing.T) {
 	const name = "trivet_certificate_expiry_timestamp_seconds"
 	ending := fixedCertificate{&tls.Certificate{Leaf: &x509.Certificate{NotAfter: time.Unix(1_800_000_000, 0)}}}
 	require.EqualValues(t, 1_800_000_000, scrape(t, "http://"+openDoor(t, newSoloNode(), Config{Certificate: ending}).addr)[name])

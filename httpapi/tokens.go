@@ -47,7 +47,7 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 		}
 	}
 	c.set("Location", tokensPrefix+access.FormatID(token.Id))
-	c.answer(http.StatusCreated, media.JSON, encode.Token(token, secret, s.node.Store().ClockMS()))
+	c.respond(http.StatusCreated, media.JSON, encode.Token(token, secret, s.node.Store().ClockMS()))
 	return nil
 }
 
@@ -79,7 +79,7 @@ func (s *Server) ownToken(c *call) *trivetpb.Problem {
 	if c.caller == nil {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "the request has no token; this member does not require one"}
 	}
-	c.answer(http.StatusOK, media.JSON, encode.Token(c.caller.APIToken, "", s.node.Store().ClockMS()))
+	c.respond(http.StatusOK, media.JSON, encode.Token(c.caller.APIToken, "", s.node.Store().ClockMS()))
 	return nil
 }
 
@@ -99,6 +99,6 @@ func (s *Server) revokeToken(c *call) *trivetpb.Problem {
 	c.audit().describeToken(token, 0)
 	b := encode.AppendText([]byte(`{"revoked":true,`), "id", access.FormatID(token.Id))
 	b = encode.AppendText(append(b, ','), "name", token.Name)
-	c.answer(http.StatusOK, media.JSON, append(b, '}', '\n'))
+	c.respond(http.StatusOK, media.JSON, append(b, '}', '\n'))
 	return nil
 }

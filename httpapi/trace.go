@@ -42,7 +42,7 @@ func observe(o prometheus.Observer, took time.Duration, t request.Trace) {
 func (c *call) report(t request.Trace) {
 	cfg := &c.srv.cfg
 	took := c.took
-	slow := cfg.SlowRequest > 0 && took >= cfg.SlowRequest && !takesItsTime(c.resource, c.r.Method, &c.query)
+	slow := cfg.SlowRequest > 0 && took >= cfg.SlowRequest && !isLongRunning(c.resource, c.r.Method, &c.query)
 	if !slow && (!t.Sampled || cfg.Spans == nil) {
 		return
 	}
@@ -71,8 +71,8 @@ func (c *call) report(t request.Trace) {
 	cfg.Logger.Warn("slow request", attrs...)
 }
 
-// takesItsTime reports whether the caller decides how long the request takes.
-func takesItsTime(rs *resource, method string, q *request.Query) bool {
+// isLongRunning reports whether the caller decides how long the request takes.
+func isLongRunning(rs *resource, method string, q *request.Query) bool {
 	if rs == nil {
 		return false
 	}

@@ -18,7 +18,7 @@ type spanQueue chan Span
 
 func (q spanQueue) Add(s Span) { q <- s }
 
-func TestTracedRequestsAreToldAndShown(t *testing.T) {
+func TestTracedRequestsProduceSpansAndExemplars(t *testing.T) {
 	spans := make(spanQueue, 10)
 	d := openDoor(t, newSoloNode(), Config{Spans: spans})
 	d.do("GET", "/v1/kv/a", "", notTraced)

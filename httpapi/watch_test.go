@@ -172,7 +172,7 @@ func deleteOp(key string) *trivetpb.Op {
 	return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Key: []byte(key)}}}
 }
 
-func TestWatchGivesFrames(t *testing.T) {
+func TestWatchSendsFrames(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "a/1", "old", "b", "x")
 	d := openDoor(t, node, Config{})
@@ -189,7 +189,7 @@ func TestWatchGivesFrames(t *testing.T) {
 	require.Equal(t, []string{`{"type":"change","revision":2,"events":[{"type":"put","key":"a/1","value":"old","create_revision":2,"mod_revision":2,"version":1,"lease":0}]}`,
 		synced}, backlog.lines(2))
 	require.Contains(t, d.do("GET", "/v1/status", "").body, `"watchers":4`)
-	require.EqualValues(t, 0, d.srv.underWay.Used())
+	require.EqualValues(t, 0, d.srv.inFlight.Used())
 
 	node.apply1(t, &trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: &trivetpb.TxnOp{Then: []*trivetpb.Op{
 		putOp("a/2", "\xff"), putOp("a/1", "new\n\"line\""), putOp("c", ""),
@@ -260,7 +260,7 @@ func TestWatchWithInitialItems(t *testing.T) {
 }
 
 // Whatever is written while a watch opens is among its items or its changes.
-func TestWatchHasNoGapBehindItsItems(t *testing.T) {
+func TestWatchHasNoGapAfterInitialItems(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "k", "")
 	d := openDoor(t, node, Config{})

@@ -16,7 +16,7 @@ import (
 // A watch goes on at another member after its own died, with no gap and no
 // repeat, beside a writer that never stops; by from_revision, and by the id that
 // a browser sends.
-func TestWatchGoesOnAtAnotherMember(t *testing.T) {
+func TestWatchResumesOnAnotherMember(t *testing.T) {
 	doors := startCluster(t, 3)
 	leader, first, second := doors[0], doors[1], doors[2]
 	transport := &http.Transport{}

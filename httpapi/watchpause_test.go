@@ -90,7 +90,7 @@ func counted(t *testing.T, c prometheus.Counter) float64 {
 // for no longer. A change after a quiet time goes out at once.
 func TestWatchesOfOneRangePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const n, pause = 8, 8 * pauseEach
+		const n, pause = 8, 8 * pausePerWatch
 		node := newSoloNode()
 		srv, watches := openRecorded(t, node, n, "")
 		for _, w := range watches {
@@ -148,12 +148,12 @@ func TestTheNodeIsToldOfPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		openRecorded(t, node, 8, "")
-		time.Sleep(pauseMost)
-		for _, want := range []time.Duration{0, 7 * pauseEach} {
+		time.Sleep(maxWatchPause)
+		for _, want := range []time.Duration{0, 7 * pausePerWatch} {
 			node.put(t, "k", "v")
 			synctest.Wait()
 			require.Equal(t, want, node.paused)
-			time.Sleep(pauseEach)
+			time.Sleep(pausePerWatch)
 		}
 	})
 }
@@ -170,7 +170,7 @@ func TestWatchAloneNeverWaits(t *testing.T) {
 			got := watches[0].take()
 			require.Len(t, got, 1)
 			require.Equal(t, at, got[0].at)
-			time.Sleep(pauseEach / 10)
+			time.Sleep(pausePerWatch / 10)
 		}
 	})
 }
@@ -196,7 +196,7 @@ func TestWatchOfHistoryDoesNotPause(t *testing.T) {
 
 // What is held back when the server stops, or its node, is told before the end, and
 // the end does not wait for that of the pause.
-func TestWatchEndsWithWhatWasHeldBack(t *testing.T) {
+func TestWatchFlushesDelayedEventsBeforeItEnds(t *testing.T) {
 	for name, stop := range map[string]func(*soloNode, *Server){
 		"server stops": func(_ *soloNode, srv *Server) { _ = srv.Shutdown(context.Background()) },
 		"node fails":   func(n *soloNode, _ *Server) { n.stop() },
@@ -205,7 +205,7 @@ func TestWatchEndsWithWhatWasHeldBack(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				node := newSoloNode()
 				srv, watches := openRecorded(t, node, 4, "")
-				time.Sleep(10 * pauseEach)
+				time.Sleep(10 * pausePerWatch)
 				node.put(t, "k", "at once")
 				for _, w := range watches {
 					require.Contains(t, w.take()[1].text, "at once")

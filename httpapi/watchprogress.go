@@ -60,10 +60,10 @@ const textProgressInterval = 3 * time.Second
 const progressTick = 50 * time.Millisecond
 
 // leaderlessFor is how long a member must know no leader before it tells its watches: twice as long
-// as an election takes on a fast network. leaderEvery is how often it checks.
+// as an election takes on a fast network. leaderCheckInterval is how often it checks.
 const (
-	leaderlessFor = 750 * time.Millisecond
-	leaderEvery   = 100 * time.Millisecond
+	leaderlessFor       = 750 * time.Millisecond
+	leaderCheckInterval = 100 * time.Millisecond
 )
 
 func newProgress(interval time.Duration, led func() bool) *progress {
@@ -113,7 +113,7 @@ func (p *progress) run(stop, done chan struct{}) {
 	defer close(done)
 	ticker := time.NewTicker(p.tick)
 	defer ticker.Stop()
-	look := time.NewTicker(leaderEvery)
+	look := time.NewTicker(leaderCheckInterval)
 	defer look.Stop()
 	start, gone := time.Now(), 0
 	ledAt := start

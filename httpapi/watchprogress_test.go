@@ -21,7 +21,7 @@ import (
 
 // Each watch is due once an interval, those that join and leave meanwhile
 // included, and never many at the same moment.
-func TestProgressTakesTurns(t *testing.T) {
+func TestProgressIsSpreadOverTheInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const interval = 9 * time.Second
 		p := newProgress(interval, func() bool { return true })
@@ -105,14 +105,14 @@ func TestProgressWithoutALeader(t *testing.T) {
 		time.Sleep(time.Second)
 		require.Zero(t, due(), "that was an election")
 		led.Store(false)
-		time.Sleep(leaderlessFor + 2*leaderEvery)
+		time.Sleep(leaderlessFor + 2*leaderCheckInterval)
 		require.Equal(t, 10, due())
 		join()
 		require.Equal(t, 1, due())
 		time.Sleep(time.Minute)
 		require.Zero(t, due(), "it is told once")
 		led.Store(true)
-		time.Sleep(2 * leaderEvery)
+		time.Sleep(2 * leaderCheckInterval)
 		join()
 		require.Zero(t, due())
 	})

@@ -281,8 +281,8 @@ func (ws *watchStream) wait(drained bool) (ended bool, p *trivetpb.Problem) {
 // Rejected: one timer that wakes all watches together. In alternating runs with a hundred watches, it took 1.02
 // and 1.11 times the CPU time per put.
 const (
-	pauseEach = 250 * time.Microsecond
-	pauseMost = 16 * time.Millisecond
+	pausePerWatch = 250 * time.Microsecond
+	maxWatchPause = 16 * time.Millisecond
 )
 
 // pause returns how long the watch must wait before its next write, 0 or less if it can write now.
@@ -291,7 +291,7 @@ func (ws *watchStream) pause() time.Duration {
 	if sharing == 1 {
 		return 0
 	}
-	return min(time.Duration(sharing)*pauseEach, pauseMost) - time.Since(ws.wrote)
+	return min(time.Duration(sharing)*pausePerWatch, maxWatchPause) - time.Since(ws.wrote)
 }
 
 // always is a channel that is always ready.

@@ -35,13 +35,13 @@ func TestTextWatchesLeaveAnIsolatedMember(t *testing.T) {
 			for range 3 {
 				require.Equal(t, "progress", w.next().Type)
 				heard := time.Now()
-				time.Sleep(textProgressInterval - leaderlessFor - 2*leaderEvery)
+				time.Sleep(textProgressInterval - leaderlessFor - 2*leaderCheckInterval)
 				d.node.leaderless.Store(true)
 				time.Sleep(request.DefaultTimeout - 300*time.Millisecond)
 				d.node.leaderless.Store(false)
 				led := time.Now()
 				require.Equal(t, "progress", w.next().Type)
-				require.LessOrEqual(t, time.Since(led), leaderEvery, "the missed progress is sent at once")
+				require.LessOrEqual(t, time.Since(led), leaderCheckInterval, "the missed progress is sent at once")
 				require.Less(t, time.Since(heard), proxyTimeout)
 			}
 			time.Sleep(time.Second)

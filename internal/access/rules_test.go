@@ -54,7 +54,7 @@ func rightOf(list []*trivetpb.AccessRule, name string) (right Right) {
 
 // A range has the least right of all names in it, of which there are any number: the test looks at more
 // than the rules can tell apart.
-func TestARangeHasTheLeastRightInIt(t *testing.T) {
+func TestRangePermissionIsTheMinimumOverItsKeys(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		list := genRules(t)
 		rs := rulesOf(list, Keys)
@@ -76,7 +76,7 @@ func TestARangeHasTheLeastRightInIt(t *testing.T) {
 }
 
 // The name after a prefix is found by its bytes, which need not be text.
-func TestARangeBehindAPrefixOfBytes(t *testing.T) {
+func TestRangeAfterABinaryPrefix(t *testing.T) {
 	rs := rulesOf([]*trivetpb.AccessRule{
 		{Kind: Keys, Prefix: []byte("a"), Right: Read},
 		{Kind: Keys, Prefix: []byte("a\xfe"), Right: Write},

@@ -20,7 +20,7 @@ func fillRandom(b []byte) error {
 }
 
 // renewAPI creates a new API key and certificate. The directory must have the CA key.
-func (f *Folder) renewAPI(names []string, now time.Time) error {
+func (f *MemberDir) renewAPI(names []string, now time.Time) error {
 	key, err := newKey()
 	if err != nil {
 		return err
@@ -44,7 +44,7 @@ func (e *unsavedError) Unwrap() error { return e.cause }
 // writeAPI saves the certificate under another name before it replaces the key, so that a crash or a full disk
 // never leaves a key without its certificate. A running member that finds a mismatch tries again.
 // The error is an *unsavedError.
-func (f *Folder) writeAPI(cert *x509.Certificate, key crypto.Signer) (err error) {
+func (f *MemberDir) writeAPI(cert *x509.Certificate, key crypto.Signer) (err error) {
 	defer func() {
 		if err != nil {
 			err = &unsavedError{tls.Certificate{Certificate: [][]byte{cert.Raw, f.CA.Cert.Raw}, PrivateKey: key, Leaf: cert}, err}
@@ -65,13 +65,13 @@ func (f *Folder) writeAPI(cert *x509.Certificate, key crypto.Signer) (err error)
 }
 
 // finishRenewal installs the saved certificate. If a crash undoes the rename, the next start repeats it.
-func (f *Folder) finishRenewal() error {
+func (f *MemberDir) finishRenewal() error {
 	return os.Rename(f.path(nextAPICertFile), f.path(apiCertFile))
 }
 
 // Renew issues a new API certificate for the current names plus the given ones. A running member
 // reloads it within seconds.
-func (f *Folder) Renew(names []string, now time.Time) (*x509.Certificate, error) {
+func (f *MemberDir) Renew(names []string, now time.Time) (*x509.Certificate, error) {
 	defer f.lock(context.Background())()
 	f = f.current()
 	if f.CA.Key == nil {
@@ -95,7 +95,7 @@ func ChangeAuthority(dir string, to *Authority, names []string, now time.Time) (
 	if KindOf(dir) != OfMember {
 		return nil, forMember(dir, "")
 	}
-	f := &Folder{Dir: dir, CA: &Authority{Cert: to.Cert}}
+	f := &MemberDir{Dir: dir, CA: &Authority{Cert: to.Cert}}
 	defer f.lock(context.Background())()
 	member, err := ReadPair(f.path(memberCertFile), f.path(memberKeyFile))
 	if err != nil {
@@ -144,7 +144,7 @@ func Request(id string, names []string) (request []byte, key crypto.Signer, err 
 }
 
 // SignRequest issues an API certificate for the member with this ID.
-func (f *Folder) SignRequest(id string, request []byte, now time.Time) ([]byte, error) {
+func (f *MemberDir) SignRequest(id string, request []byte, now time.Time) ([]byte, error) {
 	r, err := x509.ParseCertificateRequest(request)
 	if err == nil {
 		err = r.CheckSignature()
@@ -168,7 +168,7 @@ func (f *Folder) SignRequest(id string, request []byte, now time.Time) ([]byte, 
 //
 // A certificate that cannot be saved goes straight to server. The files then remain due, so the renewal is repeated
 // every hour until they can be written.
-func (f *Folder) Keep(ctx context.Context, server *Server, names []string, elsewhere Sign, log *slog.Logger) {
+func (f *MemberDir) Keep(ctx context.Context, server *Server, names []string, elsewhere Sign, log *slog.Logger) {
 	const soon, again = time.Second, time.Minute
 	for retry := soon; ; {
 		wait := f.untilRenewal(names, time.Now())
@@ -209,7 +209,7 @@ func (f *Folder) Keep(ctx context.Context, server *Server, names []string, elsew
 }
 
 // compareClocks warns if a newly issued certificate is invalid by the local clock.
-func (f *Folder) compareClocks(log *slog.Logger) {
+func (f *MemberDir) compareClocks(log *slog.Logger) {
 	if cert, err := ReadCert(f.path(apiCertFile)); err == nil {
 		if err := CheckDates(cert, time.Now()); err != nil {
 			log.Warn("the signing voter's clock differs: correct the clock of this machine, or of the voters", "error", err)
@@ -228,7 +228,7 @@ func CheckDates(cert *x509.Certificate, now time.Time) error {
 
 // untilRenewal returns the time until the API certificate is due for renewal. It is 0 if the certificate is
 // unreadable, lacks a name or is not yet valid.
-func (f *Folder) untilRenewal(names []string, now time.Time) time.Duration {
+func (f *MemberDir) untilRenewal(names []string, now time.Time) time.Duration {
 	cert, err := ReadCert(f.path(apiCertFile))
 	if err != nil {
 		return 0
@@ -249,7 +249,7 @@ func (f *Folder) untilRenewal(names []string, now time.Time) time.Duration {
 	return cert.NotAfter.Add(RenewAfter - APILifetime).Sub(now)
 }
 
-func (f *Folder) makeAPI(ctx context.Context, names []string, elsewhere Sign) error {
+func (f *MemberDir) makeAPI(ctx context.Context, names []string, elsewhere Sign) error {
 	f = f.current()
 	if cert, err := ReadCert(f.path(apiCertFile)); err == nil {
 		names = append(Names(cert), names...)
@@ -280,7 +280,7 @@ func (f *Folder) makeAPI(ctx context.Context, names []string, elsewhere Sign) er
 
 // API returns an API certificate for these names, issuing one if necessary and possible. The directory need not be
 // writable: Keep reports that.
-func (f *Folder) API(names []string) (*Server, error) {
+func (f *MemberDir) API(names []string) (*Server, error) {
 	defer f.lock(context.Background())()
 	certPath, keyPath := f.path(apiCertFile), f.path(apiKeyFile)
 	if pair, err := ReadPair(f.path(nextAPICertFile), keyPath); err == nil && f.finishRenewal() != nil {

@@ -19,7 +19,7 @@ func TestMemberStartsAfterAnInterruptedRenewal(t *testing.T) {
 			// A directory in the file's place ends the renewal where a crash or a full disk would.
 			path := f.path(unwritten)
 			require.NoError(t, os.Rename(path, path+".kept"))
-			require.NoError(t, os.Mkdir(path, folderMode))
+			require.NoError(t, os.Mkdir(path, dirMode))
 			_, err := f.Renew([]string{"10.0.0.1"}, time.Now())
 			require.Error(t, err)
 			require.NoError(t, os.Remove(path))
@@ -43,7 +43,7 @@ func TestRenewalNeedsNoWritableDirectory(t *testing.T) {
 				if !hasKey {
 					f.CA.Key = nil
 				}
-				require.NoError(t, os.Mkdir(f.path(nextAPICertFile), folderMode)) // permissions would not stop root
+				require.NoError(t, os.Mkdir(f.path(nextAPICertFile), dirMode)) // permissions would not stop root
 				time.Sleep(time.Until(now.Add(APILifetime - time.Hour)))
 				server, err := f.API(nil)
 				require.NoError(t, err)

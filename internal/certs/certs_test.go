@@ -31,14 +31,14 @@ func newCluster(t testing.TB) string {
 	return dir
 }
 
-func open(t testing.TB, dir, id string) *Folder {
+func open(t testing.TB, dir, id string) *MemberDir {
 	t.Helper()
 	f, err := Open(filepath.Join(dir, id), id)
 	require.NoError(t, err)
 	return f
 }
 
-func TestFoldersOfANewCluster(t *testing.T) {
+func TestDirectoriesOfANewCluster(t *testing.T) {
 	dir := newCluster(t)
 	n1, n2 := open(t, dir, "n1"), open(t, dir, "n2")
 	require.Equal(t, n1.CA.Cert, n2.CA.Cert)
@@ -63,7 +63,7 @@ func TestFoldersOfANewCluster(t *testing.T) {
 }
 
 // Each message names the file, and what to do.
-func TestFoldersThatAreNotRight(t *testing.T) {
+func TestInvalidDirectories(t *testing.T) {
 	for says, harm := range map[string]func(t *testing.T, dir string){
 		"is incomplete, it has no ca.crt: copy it again": func(t *testing.T, dir string) {
 			require.NoError(t, os.Remove(dir+"/n1/ca.crt"))
@@ -116,7 +116,7 @@ func TestFoldersThatAreNotRight(t *testing.T) {
 
 // The certificate for callers is made anew in time, and with every name that is wanted. A replica asks a
 // voter.
-func TestCertificatesForCallersStayValid(t *testing.T) {
+func TestAPICertificatesAreRenewed(t *testing.T) {
 	dir := newCluster(t)
 	f := open(t, dir, "n1")
 	require.Equal(t, RenewAfter, f.untilRenewal([]string{"10.0.0.1"}, now))
@@ -141,7 +141,7 @@ func TestCertificatesForCallersStayValid(t *testing.T) {
 }
 
 // A file that was replaced is used for the next connections, as soon as it can be.
-func TestChangedFilesAreReadAgain(t *testing.T) {
+func TestChangedFilesAreReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(now))
 		f := open(t, newCluster(t), "n1")
@@ -160,25 +160,25 @@ func TestChangedFilesAreReadAgain(t *testing.T) {
 		serves := func(name string) bool { return slices.Contains(Names(s.Certificate().Leaf), name) }
 
 		renew("new.example", now)
-		pass(lookEvery)
+		pass(reloadInterval)
 		require.True(t, serves("new.example"))
 
 		renew("readable.example", now)
 		require.NoError(t, os.Chmod(f.path(apiKeyFile), 0o644))
-		pass(5 * lookEvery)
+		pass(5 * reloadInterval)
 		require.False(t, serves("readable.example"))
 		require.Equal(t, 1, strings.Count(log.String(), "cannot load the new certificate"))
 		require.NoError(t, os.Chmod(f.path(apiKeyFile), 0o600))
-		pass(lookEvery)
+		pass(reloadInterval)
 		require.True(t, serves("readable.example"))
 
 		renew("ended.example", now.AddDate(-1, 0, 0))
-		pass(lookEvery)
+		pass(reloadInterval)
 		require.False(t, serves("ended.example"))
 		require.Contains(t, log.String(), "the current time is")
 
 		require.NoError(t, os.WriteFile(f.path(apiCertFile), []byte("x"), 0o600))
-		pass(lookEvery)
+		pass(reloadInterval)
 		require.True(t, serves("readable.example"))
 	})
 }
@@ -217,7 +217,7 @@ func TestPairsAsTheyWereSaved(t *testing.T) {
 
 // A member changes to another CA and keeps its key, by which the others know it. A replica does not get the
 // CA's key.
-func TestAnotherAuthority(t *testing.T) {
+func TestChangeAuthority(t *testing.T) {
 	dir, other := newCluster(t), newCluster(t)
 	for id, voter := range map[string]bool{"n1": true, "n2": false} {
 		f, from := open(t, dir, id), open(t, other, "n1")
@@ -243,7 +243,7 @@ func TestAnotherAuthority(t *testing.T) {
 }
 
 // Who has a join token finds out whom it talks to before it tells the secret.
-func TestJoinTokensKnowTheirCluster(t *testing.T) {
+func TestJoinTokensPinTheirCA(t *testing.T) {
 	dir, other := newCluster(t), newCluster(t)
 	secret, _ := access.Secret([32]byte{1})
 	text := JoinToken(open(t, dir, "n1").CA.Cert, secret)

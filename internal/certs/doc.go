@@ -15,6 +15,6 @@
 // Private keys never appear in logs, errors or the replicated state. Files are replaced atomically.
 // Every error names the file and a remedy.
 //
-// Start with authority.go and folder.go. api.go renews certificates, server.go reloads them,
+// Start with authority.go and memberdir.go. api.go renews certificates, server.go reloads them,
 // join.go provisions new members, and savedca.go reads a CA that is kept apart from them.
 package certs

@@ -64,7 +64,7 @@ func writeFile(path string, data []byte, mode fs.FileMode) error {
 const (
 	secretMode = 0o600
 	publicMode = 0o644
-	folderMode = 0o700
+	dirMode    = 0o700
 )
 
 // ReadCerts returns the certificates in a file; there is at least one.

@@ -101,7 +101,7 @@ type Admission struct {
 }
 
 // Admit signs the requests of a new member.
-func (f *Folder) Admit(id string, member, api []byte, now time.Time) (memberCert, apiCert []byte, err error) {
+func (f *MemberDir) Admit(id string, member, api []byte, now time.Time) (memberCert, apiCert []byte, err error) {
 	r, err := x509.ParseCertificateRequest(member)
 	if err == nil {
 		err = r.CheckSignature()
@@ -125,10 +125,10 @@ func CreateAdmitted(dir, id string, a Admission, memberKey, apiKey crypto.Signer
 			return fmt.Errorf("the cluster sent a certificate that its CA has not signed: %w", err)
 		}
 	}
-	if err := os.MkdirAll(dir, folderMode); err != nil {
+	if err := os.MkdirAll(dir, dirMode); err != nil {
 		return err
 	}
-	f := &Folder{Dir: dir, ID: id, CA: &Authority{Cert: a.CA, Key: a.CAKey}}
+	f := &MemberDir{Dir: dir, ID: id, CA: &Authority{Cert: a.CA, Key: a.CAKey}}
 	if Exists(dir) {
 		if err := f.setAside(); err != nil {
 			return err
@@ -143,7 +143,7 @@ func CreateAdmitted(dir, id string, a Admission, memberKey, apiKey crypto.Signer
 
 // setAside moves the certificates and keys to a new subdirectory. After a crash, the directory is either usable or
 // incomplete, and the CA's key has not been overwritten.
-func (f *Folder) setAside() error {
+func (f *MemberDir) setAside() error {
 	aside, err := os.MkdirTemp(f.Dir, "replaced-")
 	if err != nil {
 		return err
@@ -159,6 +159,6 @@ func (f *Folder) setAside() error {
 // Exists reports whether the directory is complete or unreadable. Open reports the latter as an
 // error.
 func Exists(dir string) bool {
-	_, err := os.Stat((&Folder{Dir: dir}).path(CAFile))
+	_, err := os.Stat((&MemberDir{Dir: dir}).path(CAFile))
 	return !errors.Is(err, fs.ErrNotExist)
 }

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 )
 
-// adminFolder is the client directory that Init creates next to those of the members.
-const adminFolder = "admin"
+// adminDir is the client directory that Init creates next to those of the members.
+const adminDir = "admin"
 
 // Kind is the type of a certificate directory.
 type Kind int
@@ -39,7 +39,7 @@ func KindOf(dir string) Kind {
 		return OfMember
 	case has(CAFile, TokenFile, EndpointsFile):
 		return OfCaller
-	case has(filepath.Join(adminFolder, CAFile)):
+	case has(filepath.Join(adminDir, CAFile)):
 		return OfAll
 	}
 	if found, _ := filepath.Glob(filepath.Join(dir, "*", memberCertFile)); len(found) > 0 {
@@ -50,8 +50,8 @@ func KindOf(dir string) Kind {
 
 // ForCaller returns an error, naming the right directory, if the given one is not for clients.
 func ForCaller(dir string) error {
-	beside := filepath.Join(filepath.Dir(filepath.Clean(dir)), adminFolder)
-	inside := filepath.Join(dir, adminFolder)
+	beside := filepath.Join(filepath.Dir(filepath.Clean(dir)), adminDir)
+	inside := filepath.Join(dir, adminDir)
 	switch KindOf(dir) {
 	case OfMember:
 		return fmt.Errorf("%s is a member's directory: clients use %s", dir, named(beside, OfCaller, "the admin directory created by trivet cert init"))

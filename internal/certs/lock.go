@@ -12,7 +12,7 @@ const lockWait = 5 * time.Second
 
 // lock makes commands and the member take turns at the directory's files. If it cannot get the lock, the caller
 // continues without it: a stuck process must not keep a member from starting, or let its certificate expire.
-func (f *Folder) lock(ctx context.Context) (unlock func()) {
+func (f *MemberDir) lock(ctx context.Context) (unlock func()) {
 	ctx, cancel := context.WithTimeout(ctx, lockWait)
 	defer cancel()
 	unlock, err := dirlock.Lock(ctx, f.Dir)
@@ -23,8 +23,8 @@ func (f *Folder) lock(ctx context.Context) (unlock func()) {
 }
 
 // current returns f, or the directory as it is now if its CA was replaced after Open. The caller holds the lock.
-func (f *Folder) current() *Folder {
-	now := &Folder{Dir: f.Dir}
+func (f *MemberDir) current() *MemberDir {
+	now := &MemberDir{Dir: f.Dir}
 	if now.read(f.ID) != nil || now.CA.Cert.Equal(f.CA.Cert) {
 		return f
 	}

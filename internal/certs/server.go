@@ -74,13 +74,13 @@ func (s *Server) changed() (times [2]time.Time) {
 	return times
 }
 
-// lookEvery is the interval at which Follow checks the files.
-const lookEvery = 2 * time.Second
+// reloadInterval is the interval at which Follow checks the files.
+const reloadInterval = 2 * time.Second
 
 // Follow reloads changed files until ctx is done. If they are invalid, it logs once, keeps the last
 // valid certificate and retries, since chmod, chown or time may fix them.
 func (s *Server) Follow(ctx context.Context, log *slog.Logger) {
-	look := time.NewTicker(lookEvery)
+	look := time.NewTicker(reloadInterval)
 	defer look.Stop()
 	reported := s.read
 	for {

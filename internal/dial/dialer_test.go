@@ -65,7 +65,7 @@ func TestALookupOutlivesItsAttempt(t *testing.T) {
 	})
 }
 
-func TestAddressesSurviveAnOutageButNotAnAnswer(t *testing.T) {
+func TestCachedAddressesSurviveOnlyAFailedLookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := fakeDialer(t, answer(0, nil, "a"))
 		require.Equal(t, "a:1", attempt(d))

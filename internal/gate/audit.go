@@ -21,14 +21,14 @@ type Audit struct {
 
 // These limit the rate of records about requests that changed nothing.
 const (
-	strangersPerSecond = 10
-	// StrangersAtOnce is the burst.
-	StrangersAtOnce = 100
+	auditRecordsPerSecond = 10
+	// AuditBurst is the burst.
+	AuditBurst = 100
 )
 
 // NewAudit returns an Audit that writes to log. If that is nil, it writes to main, and omits reads.
 func NewAudit(log, main *slog.Logger, node string) *Audit {
-	a := &Audit{log: main, shared: log == nil, harmless: rate.NewLimiter(strangersPerSecond, StrangersAtOnce)}
+	a := &Audit{log: main, shared: log == nil, harmless: rate.NewLimiter(auditRecordsPerSecond, AuditBurst)}
 	if log != nil {
 		a.log = log.With("node", node)
 	}

@@ -32,8 +32,8 @@ func bucketOf(d time.Duration) int {
 	return (shift+1)<<subBits + int(n>>shift) - subBuckets
 }
 
-// bucketMost returns a bucket's inclusive upper bound.
-func bucketMost(bucket int) time.Duration {
+// bucketUpperBound returns a bucket's inclusive upper bound.
+func bucketUpperBound(bucket int) time.Duration {
 	if bucket < subBuckets {
 		return time.Duration(bucket)
 	}
@@ -75,7 +75,7 @@ func (h *Histogram) Quantile(part float64) time.Duration {
 	seen := uint64(0)
 	for i, n := range h.buckets {
 		if seen += n; n > 0 && seen >= rank {
-			return min(bucketMost(i), h.Max)
+			return min(bucketUpperBound(i), h.Max)
 		}
 	}
 	return h.Max

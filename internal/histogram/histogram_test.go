@@ -16,11 +16,11 @@ func TestHistogramBuckets(t *testing.T) {
 	last := bucketOf(math.MaxInt64)
 	require.Less(t, last, len(Histogram{}.buckets))
 	for b := 0; b < last; b++ {
-		most := bucketMost(b)
+		most := bucketUpperBound(b)
 		require.Equal(t, b, bucketOf(most))
 		require.Equal(t, b+1, bucketOf(most+1))
 	}
-	require.Equal(t, time.Duration(math.MaxInt64), bucketMost(last))
+	require.Equal(t, time.Duration(math.MaxInt64), bucketUpperBound(last))
 	require.Equal(t, 0, bucketOf(-1))
 }
 

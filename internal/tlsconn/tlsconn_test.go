@@ -95,7 +95,7 @@ func TestOneWriteForAMessage(t *testing.T) {
 }
 
 // Writes of several goroutines arrive whole.
-func TestWritesAtOnce(t *testing.T) {
+func TestConcurrentWrites(t *testing.T) {
 	from, _, to := pair(t)
 	const writers, each, size = 4, 50, 40_000
 	var all sync.WaitGroup

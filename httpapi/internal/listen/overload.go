@@ -24,8 +24,8 @@ const (
 	// paceInterval is how often the pace is adjusted, and lobbyTick how often connections are accepted.
 	paceInterval = 100 * time.Millisecond
 	lobbyTick    = 20 * time.Millisecond
-	// leastPace keeps admitting two connections per second, however slow the responses are.
-	leastPace = 0.2
+	// minPace keeps admitting two connections per second, however slow the responses are.
+	minPace = 0.2
 	// harmlessChurn is the number of new connections per delivered response below which all are admitted.
 	harmlessChurn = 0.2
 )
@@ -149,7 +149,7 @@ func (p pace) next(short bool, o outcomes) pace {
 	case !short:
 		return min(2*p+1, unpaced)
 	case 2*o.slow > o.finished || 10*o.wasted > o.finished:
-		return max(min(p, finished)/2, leastPace)
+		return max(min(p, finished)/2, minPace)
 	case p/2 <= finished && finished <= 2*p: // one request per connection: only new ones carry the load
 		return min(1.25*p+0.5, unpaced)
 	case p < max(2, finished/8):

@@ -24,7 +24,7 @@ func TestOnlyAShortageOfCPULowersThePace(t *testing.T) {
 	for range 10 {
 		p = p.next(true, allSlow)
 	}
-	require.Equal(t, pace(leastPace), p)
+	require.Equal(t, pace(minPace), p)
 	require.Greater(t, p.next(true, prompt), p)
 	for range 20 {
 		p = p.next(false, outcomes{})
@@ -173,7 +173,7 @@ func TestTheLobbyDelaysNewConnectionsOnlyIfTheyAreTheLoad(t *testing.T) {
 }
 
 func TestThePaceRecoversWithOneRequestPerConnection(t *testing.T) {
-	p := pace(leastPace)
+	p := pace(minPace)
 	for range 30 { // on a busy machine, with prompt responses
 		p = p.next(true, outcomes{finished: int64(p)})
 	}

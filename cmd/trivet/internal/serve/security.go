@@ -68,7 +68,7 @@ func (f *securityFlags) scheme() string {
 
 // openCerts opens the certificate directory, first fetching it with the join token if it is missing.
 // It returns nil for an unsecured member.
-func (f *serveFlags) openCerts(ctx context.Context, access joinAccess, report func(why string)) (*certs.Folder, error) {
+func (f *serveFlags) openCerts(ctx context.Context, access joinAccess, report func(why string)) (*certs.MemberDir, error) {
 	if f.certs == "" {
 		return nil, nil
 	}
@@ -132,7 +132,7 @@ func (s security) certificate() httpapi.CertificateSource {
 }
 
 // secure loads the security configuration and sets up peer TLS in cfg.
-func (f *serveFlags) secure(cfg *raftnode.Config, certDir *certs.Folder) (s security, err error) {
+func (f *serveFlags) secure(cfg *raftnode.Config, certDir *certs.MemberDir) (s security, err error) {
 	s.hosts = f.hosts(cfg)
 	if s.api, s.server, err = f.apiTLS(certDir, s.hosts); err != nil {
 		return s, err
@@ -153,7 +153,7 @@ func (f *serveFlags) secure(cfg *raftnode.Config, certDir *certs.Folder) (s secu
 }
 
 // keepSecure renews and reloads certificates and adds admin tokens until ctx is done.
-func (f *serveFlags) keepSecure(ctx context.Context, node *raftnode.Node, certDir *certs.Folder, s security, log *slog.Logger) {
+func (f *serveFlags) keepSecure(ctx context.Context, node *raftnode.Node, certDir *certs.MemberDir, s security, log *slog.Logger) {
 	go adoptTokens(ctx, node, s.first, f.data, log, s.audit)
 	if s.server != nil {
 		go s.server.Follow(ctx, log)
@@ -182,7 +182,7 @@ func (f *serveFlags) warnOfMissingCAKey(ctx context.Context, node *raftnode.Node
 }
 
 // apiTLS returns the API's TLS configuration and certificate source. Both are nil for plain HTTP.
-func (f *securityFlags) apiTLS(certDir *certs.Folder, hosts []string) (*tls.Config, *certs.Server, error) {
+func (f *securityFlags) apiTLS(certDir *certs.MemberDir, hosts []string) (*tls.Config, *certs.Server, error) {
 	var server *certs.Server
 	var err error
 	switch {
@@ -212,7 +212,7 @@ func (f *securityFlags) apiTLS(certDir *certs.Folder, hosts []string) (*tls.Conf
 }
 
 // authority issues certificates to joining members.
-type authority struct{ *certs.Folder }
+type authority struct{ *certs.MemberDir }
 
 func (a authority) Certificate() []byte { return a.CA.Cert.Raw }
 

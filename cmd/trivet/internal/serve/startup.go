@@ -27,7 +27,7 @@ type process struct {
 	cfg         raftnode.Config
 	spans       httpapi.SpanSink
 	endSpans    func() <-chan struct{}
-	certDir     *certs.Folder // nil without certificates
+	certDir     *certs.MemberDir // nil without certificates
 	security    security
 	apiListener net.Listener
 	paused      pausedListener

@@ -52,7 +52,7 @@ func (a *Authority) Init(dir string, hosts []Host, now time.Time) error {
 	}
 	secret, hash := access.Secret(random)
 	for _, h := range hosts {
-		f := &Folder{Dir: filepath.Join(dir, h.ID), ID: h.ID, CA: a}
+		f := &MemberDir{Dir: filepath.Join(dir, h.ID), ID: h.ID, CA: a}
 		if err := f.create(h.Names, now); err != nil {
 			return err
 		}
@@ -60,8 +60,8 @@ func (a *Authority) Init(dir string, hosts []Host, now time.Time) error {
 			return err
 		}
 	}
-	admin := filepath.Join(dir, adminFolder)
-	if err := os.MkdirAll(admin, folderMode); err != nil {
+	admin := filepath.Join(dir, adminDir)
+	if err := os.MkdirAll(admin, dirMode); err != nil {
 		return err
 	}
 	var endpoints []string
@@ -75,8 +75,8 @@ func (a *Authority) Init(dir string, hosts []Host, now time.Time) error {
 	)
 }
 
-// Folder is a member's certificate directory.
-type Folder struct {
+// MemberDir is a member's certificate directory.
+type MemberDir struct {
 	Dir string
 	ID  string
 	CA  *Authority
@@ -84,11 +84,11 @@ type Folder struct {
 	Member tls.Certificate
 }
 
-func (f *Folder) path(name string) string { return filepath.Join(f.Dir, name) }
+func (f *MemberDir) path(name string) string { return filepath.Join(f.Dir, name) }
 
 // create creates a member's directory. It needs the CA key.
-func (f *Folder) create(names []string, now time.Time) error {
-	if err := os.MkdirAll(f.Dir, folderMode); err != nil {
+func (f *MemberDir) create(names []string, now time.Time) error {
+	if err := os.MkdirAll(f.Dir, dirMode); err != nil {
 		return err
 	}
 	member, err := newKey()
@@ -107,7 +107,7 @@ func (f *Folder) create(names []string, now time.Time) error {
 
 // write saves the peer certificate, the CA certificate and their keys. CAFile is written last, because it marks
 // the directory as complete.
-func (f *Folder) write(cert *x509.Certificate, key crypto.Signer) error {
+func (f *MemberDir) write(cert *x509.Certificate, key crypto.Signer) error {
 	secret, err := pemOfKey(key)
 	if err != nil {
 		return err
@@ -132,8 +132,8 @@ func (f *Folder) write(cert *x509.Certificate, key crypto.Signer) error {
 
 // Open reads a member's directory and checks that its files match each other and the ID, unless
 // that is empty.
-func Open(dir, id string) (*Folder, error) {
-	f := &Folder{Dir: dir}
+func Open(dir, id string) (*MemberDir, error) {
+	f := &MemberDir{Dir: dir}
 	defer f.lock(context.Background())()
 	if err := f.read(id); err != nil {
 		return nil, err
@@ -141,7 +141,7 @@ func Open(dir, id string) (*Folder, error) {
 	return f, nil
 }
 
-func (f *Folder) read(id string) error {
+func (f *MemberDir) read(id string) error {
 	cert, err := ReadCert(f.path(CAFile))
 	if errors.Is(err, fs.ErrNotExist) || (err == nil && KindOf(f.Dir) != OfMember) {
 		return forMember(f.Dir, id)
@@ -191,7 +191,7 @@ func MemberID(cert *x509.Certificate) string {
 }
 
 // FirstToken returns the hash of a new cluster's initial token, or nil if there is none.
-func (f *Folder) FirstToken() ([]byte, error) {
+func (f *MemberDir) FirstToken() ([]byte, error) {
 	data, err := readSecret(f.path(firstTokenFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
