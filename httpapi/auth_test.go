@@ -49,8 +49,8 @@ func rule(kind access.Kind, prefix string, right access.Right) *trivetpb.AccessR
 	return &trivetpb.AccessRule{Kind: kind, Prefix: []byte(prefix), Right: right}
 }
 
-// everyCall has a request for each method of each path, which is fine but for the caller's rights.
-// rights is what it takes: nil if any token will do, and everybody if that is in open.
+// everyCall has a valid request for each route, with the rules that it requires: nil if any token will do.
+// Routes marked open need no token.
 var everyCall = []struct {
 	method, path, target, body string
 	rights                     []*trivetpb.AccessRule
@@ -131,8 +131,8 @@ var everyCall = []struct {
 	{"GET", "/v1/openapi.json", "/v1/openapi.json", "", nil, "nobody"},
 }
 
-// Each call is refused to whoever has no token, another right, or the right for something else, and is
-// open to a token with just that right.
+// Each call is rejected without a token, with the wrong permission or with permission for another name, and
+// succeeds with exactly the right one.
 func TestEveryRouteRequiresItsPermission(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	node.put(t, "k", "v", "doc", "{}")
@@ -247,8 +247,7 @@ func TestBatchAuthorizesEachOperation(t *testing.T) {
 	require.Equal(t, "2", string(item.Value))
 }
 
-// The writes and the reads of a batch run at the same time, and both ask who the caller is. The race detector
-// sees it if one of them changes that.
+// A batch's writes and reads use the caller concurrently. The race detector catches it if either modifies it.
 func TestABatchHasOneCallerForWritesAndReads(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	d := openDoor(t, node, Config{RequireToken: true})
@@ -282,13 +281,13 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 			require.Contains(t, r.body, says)
 			require.NotContains(t, r.body, text[30:], "the answer has the secret")
 		}
-		// What is no token is for somebody else, unless one is needed.
+		// Other credentials are left to a proxy, unless a token is required.
 		for header, advice := range map[string]string{"Authorization: Basic dXNlcjpwYXNz": "as Bearer tv1.", "Authorization: Bearer eyJhbGciOi": "lacks the tv1. prefix"} {
 			r := d.do("GET", "/v1/kv/k", "", header)
 			require.Equal(t, map[bool]int{true: 401, false: 200}[required], r.status, header)
 			require.Equal(t, required, strings.Contains(r.body, advice), r.body)
 		}
-		// The connection knows the good one, which counts for no request that shows another one too, or none.
+		// The connection's cached token must not apply to a request with other or no credentials.
 		for _, headers := range [][]string{{good, "Authorization: Bearer " + other}, nil} {
 			require.Equal(t, 403, d.do("PUT", "/v1/kv/k", "v", good).status)
 			require.Equal(t, map[bool]int{true: 401, false: 200}[required], d.do("PUT", "/v1/kv/k", "v", headers...).status, headers)
@@ -297,8 +296,7 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	}
 }
 
-// A member that has just started, or is behind, has no tokens yet. It must not take the caller for one without
-// a token, who may do everything: it asks the cluster.
+// A new or lagging member has no tokens yet. It must catch up, rather than treat the caller as unrestricted.
 func TestAMemberThatKnowsNoTokensYet(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	var good string
@@ -315,7 +313,7 @@ func TestAMemberThatKnowsNoTokensYet(t *testing.T) {
 	require.Equal(t, 401, d.do("PUT", "/v1/kv/b", "v", "Authorization: Bearer "+other).status)
 }
 
-// Callers of a cluster that is about to be closed have their tokens before it has any.
+// While a cluster is being secured, clients send tokens before it has any.
 func TestTokenOnAnUnsecuredCluster(t *testing.T) {
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	text, _ := access.Secret([32]byte{1})
@@ -324,7 +322,7 @@ func TestTokenOnAnUnsecuredCluster(t *testing.T) {
 	}
 }
 
-// What is not decided by the state machine is decided by a state that has all that was committed.
+// Calls outside the state machine are authorized after a read barrier.
 func TestAdminTokenRevokedOnAnotherMember(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})
@@ -361,8 +359,8 @@ func TestAFloodOfUnknownTokensIsPacedButGets401(t *testing.T) {
 	})
 }
 
-// While members of an earlier version are there, no node can know a token. So a closed one tells no caller that
-// its token is wrong or missing, but to try again, and the caller goes to an open one.
+// While older members prevent tokens, a secured member reports a retryable error rather than a bad token, so
+// that clients move to an unsecured member.
 func TestTokensAreNotCalledInvalidDuringAnUpgrade(t *testing.T) {
 	node := newSoloNode()
 	node.advance(t, gate.NewClusterWait)
@@ -400,8 +398,7 @@ func TestSecuredMemberWaitsForTheFirstToken(t *testing.T) {
 	require.Equal(t, 200, <-status)
 }
 
-// A watch ends with a frame that says why when its caller may no longer see the keys, and does not tell
-// what was written after that.
+// A watch whose permission is revoked ends with an error frame, and reveals no later write.
 func TestWatchEndsWhenItsPermissionIsRevoked(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	for name, also := range map[string]func(){
@@ -468,7 +465,7 @@ func TestTokensOverHTTP(t *testing.T) {
 	require.Contains(t, list, made.ID)
 	require.NotContains(t, list, made.Token[21:])
 
-	// A caller that makes the secret itself may repeat the request.
+	// A client that generates the secret itself may retry.
 	text, hash := access.Secret([32]byte{7})
 	own := `{"name":"own","hash":"` + hex.EncodeToString(hash[:]) + `"}`
 	for range 2 {
@@ -520,7 +517,7 @@ func TestHealthChecksWithoutAToken(t *testing.T) {
 	require.Contains(t, d.do("GET", "/readyz", "", good).body, "10.0.0.2")
 }
 
-// Each administrative call leaves a line, which says who made it and has no secret.
+// Each administrative call is logged with its caller and without secrets.
 func TestAudit(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})

@@ -75,8 +75,7 @@ func TestBatches(t *testing.T) {
 	require.Equal(t, `{"revision":8,"results":[]}`+"\n", d.do("POST", "/v1/batch", `{"ops":[]}`).body)
 }
 
-// All writes of a batch are proposed at once, all reads are proven at once, and
-// a failure of one side leaves the other alone.
+// A batch makes one proposal and one freshness check, and they fail independently.
 func TestBatchesAskTheNodeOnce(t *testing.T) {
 	const ops = `{"ops":[{"op":"put","key":"a","value":"1"},{"op":"get","key":"a"},{"op":"put","key":"b","value":"1"},{"op":"range","prefix":"a"},{"op":"put","key":"","value":""}]}`
 	proposed, read := make(chan int, 9), make(chan bool, 9)
@@ -137,7 +136,7 @@ func TestBatchesAskTheNodeOnce(t *testing.T) {
 	}
 }
 
-// A panic beside the request's own goroutine costs the request, not the process.
+// A panic in a batch's second goroutine fails the request, not the process.
 func TestBatchesThatPanic(t *testing.T) {
 	node := newSoloNode()
 	node.onPropose = func(context.Context, []*trivetpb.Command) ([]*trivetpb.Result, error) { panic("boom") }
@@ -168,8 +167,7 @@ func TestBatchSizes(t *testing.T) {
 	require.EqualValues(t, request.MaxElements, *p.Limit)
 }
 
-// The reads of a batch return so much together and no more; those behind fail
-// each by itself.
+// A batch's reads share a size limit. Those beyond it fail individually.
 func TestBatchResponsesAreBounded(t *testing.T) {
 	longtest.Skip(t)
 	d := openDoor(t, newSoloNode(), Config{})
@@ -227,7 +225,7 @@ func TestProtobufThatIsRefused(t *testing.T) {
 		r := d.do("POST", "/v1/batch", string(row.body), "Content-Type: application/x-protobuf")
 		require.Contains(t, r.requireProblem(t, row.code).Detail, row.says, name)
 	}
-	// What is well-formed and means nothing is its own op's problem.
+	// A well-formed but invalid operation fails alone.
 	resp := d.protoBatch([]*trivetpb.Op{
 		nil, {}, {Op: &trivetpb.Op_Put{}}, {Op: &trivetpb.Op_Range{Range: &trivetpb.RangeOp{}}},
 		{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte("a"), Precondition: &trivetpb.Precondition{Kind: 99}}}},

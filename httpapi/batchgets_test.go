@@ -21,7 +21,7 @@ func getOps(keys ...string) (ops []*trivetpb.Op) {
 	return ops
 }
 
-// Gets alone are encoded by hand, and beside a range by the generated code.
+// A batch of only gets is encoded by hand, and one with a range by the generated code.
 func TestGetOnlyBatchesMatchMixedBatches(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	var keys []string

@@ -110,7 +110,7 @@ func TestBatchesReuseMemory(t *testing.T) {
 	wg.Wait()
 }
 
-// batchOf sends a batch, from other goroutines than the test's too.
+// batchOf sends a batch. Any goroutine may call it.
 func (d *door) batchOf(req *trivetpb.BatchRequest) ([]*trivetpb.Result, error) {
 	body, err := req.MarshalVT()
 	if err != nil {

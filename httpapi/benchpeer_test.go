@@ -82,8 +82,7 @@ func (p *benchPeer) do(t testing.TB, format string, args ...any) int {
 	return n
 }
 
-// TestBenchPeer is the process, and nothing if it is not started as that. It
-// ends with its input.
+// TestBenchPeer is the helper process, and does nothing in a normal test run. It exits when its input ends.
 func TestBenchPeer(t *testing.T) {
 	if os.Getenv(benchPeerEnv) == "" {
 		return
@@ -157,9 +156,8 @@ func fill(node *raftnode.Node, n int) error {
 	return nil
 }
 
-// holdWatches opens watches until there are n of them. What they are is sockets:
-// nobody reads them once they have begun, what they are sent is little, and it
-// stays in the kernel.
+// holdWatches opens watches until there are n. They are never read: their few progress frames stay in the
+// kernel's buffers.
 func holdWatches(fds []int, addrs []string, n int) ([]int, error) {
 	var opened []int
 	for i := len(fds); i < n; i++ {

@@ -31,6 +31,6 @@ func TestPutsReuseBodyBuffers(t *testing.T) {
 		require.Equal(t, http.StatusOK, w.Code)
 	}
 	runtime.ReadMemStats(&after)
-	// The race detector has sync.Pool drop a quarter.
+	// Under the race detector, sync.Pool drops a quarter of its items.
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(puts*size*3/4))
 }

@@ -53,8 +53,7 @@ func (r response) number(t testing.TB, field string) string {
 	return string(fields[field])
 }
 
-// A lease made on one member holds a key written on another, and ends on all at
-// one revision.
+// A lease granted on one member holds a key written on another, and expires on all at the same revision.
 func TestClusterLeasesExpire(t *testing.T) {
 	doors := startFullCluster(t)
 	r := doors[1].do(t, "POST", "/v1/leases", `{"ttl":"5s"}`)
@@ -78,8 +77,7 @@ func TestClusterLeasesExpire(t *testing.T) {
 	}
 }
 
-// A lock goes from hand to hand in the order of the queue, whatever member each
-// asks, and whoever leads.
+// A lock is granted in queue order, regardless of the waiters' members and of the leader.
 func TestClusterLocksAreHandedOver(t *testing.T) {
 	doors := startFullCluster(t)
 	r := doors[0].do(t, "POST", "/v1/locks/l", `{"ttl":"1m"}`)
@@ -98,7 +96,7 @@ func TestClusterLocksAreHandedOver(t *testing.T) {
 	first := <-answers[0]
 	require.Equal(t, 200, first.status, first.body)
 
-	// The leader stops. What is in the queue is not its own.
+	// The queue survives the leader.
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	require.NoError(t, doors[0].server.Shutdown(ctx))
@@ -133,8 +131,7 @@ func TestClusterDeduplicatesRetries(t *testing.T) {
 	require.Equal(t, 422, doors[2].do(t, "POST", "/v1/kv/n?add=2", "", "Idempotency-Key: k").status)
 }
 
-// A backup of one member is restored through another, and is then the state of
-// all; also if the leader stops in the middle.
+// A backup from one member is restored to all through another, even if the leader stops midway.
 func TestClusterSnapshots(t *testing.T) {
 	doors := startFullCluster(t)
 	for i := range 3 {
@@ -153,7 +150,7 @@ func TestClusterSnapshots(t *testing.T) {
 		require.True(t, r.body == noise(1<<20, 2))
 		require.Equal(t, revision, r.header.Get("Trivet-Revision"))
 	}
-	// Writes go on, those of members whose sessions ended with the old state too.
+	// Writes continue, even on members whose sessions the restore has discarded.
 	for i, d := range doors {
 		r := d.do(t, "PUT", "/v1/kv/after"+itoa(i), "1")
 		require.Equal(t, 201, r.status, r.body)

@@ -24,7 +24,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// member is a real member with its HTTP door.
+// member is a real member with its HTTP server.
 type member struct {
 	node   *raftnode.Node
 	server *Server
@@ -38,7 +38,7 @@ func startCluster(t testing.TB, n int) []member {
 	return startClusterWith(t, n, Config{ProgressInterval: time.Hour}) // see openDoor
 }
 
-// startClusterWith is startCluster with a configuration of the doors.
+// startClusterWith is like startCluster, with a configuration for the HTTP servers.
 func startClusterWith(t testing.TB, n int, cfg Config) []member {
 	t.Helper()
 	dir := t.TempDir()
@@ -92,7 +92,7 @@ func startClusterWith(t testing.TB, n int, cfg Config) []member {
 	return doors
 }
 
-// Every member takes every request, and a read anywhere sees the write before.
+// Every member serves every request, and a read on any member sees the preceding write.
 func TestEveryMemberServesEveryOperation(t *testing.T) {
 	doors := startCluster(t, 3)
 	for i, w := range doors {
@@ -119,8 +119,7 @@ func TestEveryMemberServesEveryOperation(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// Without a majority, a write says that it was not applied if it was not,
-// and reads that need no leader work.
+// Without a quorum, an unapplied write is reported as such, and reads that need no leader succeed.
 func TestClusterWithoutAQuorum(t *testing.T) {
 	doors := startCluster(t, 3)
 	resp, err := http.Get("http://" + doors[2].addr + "/v1/kv/k") // it has a state then

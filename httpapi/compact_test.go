@@ -46,7 +46,7 @@ func TestCompactionOnDemand(t *testing.T) {
 	require.Equal(t, "3", d.do("GET", "/v1/kv/a", "").body, "what is there stays")
 }
 
-// Only an admin may forget the history of all, and each attempt leaves a line.
+// Only an admin may compact, and each attempt is logged.
 func TestCompactionIsForAdmins(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// tools/scripts/compat/names says where the OpenAPI document of the released version is, and is told of
-// what it has and today's has not.
+// tools/scripts/compat/names passes the released OpenAPI document, and learns which of its names are missing
+// today.
 func TestDocumentLosesNothing(t *testing.T) {
 	path := os.Getenv("RELEASED_OPENAPI")
 	if path == "" {
@@ -36,7 +36,7 @@ func TestDocumentLosesNothing(t *testing.T) {
 	}
 }
 
-// documentNames returns what callers go by: each call with its parameters, each field, each word of those that a field may have.
+// documentNames returns the names that clients depend on: calls, parameters, fields and enum values.
 func documentNames(document map[string]any) map[string]bool {
 	names := map[string]bool{}
 	var walk func(at string, v any)

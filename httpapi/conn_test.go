@@ -35,9 +35,8 @@ func (c *countedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// What a watch has to say at one time goes out in one write, also if it is
-// more than net/http's buffer. What is long is not copied for that: over this connection,
-// which is not TCP's own, it is written by itself, between what comes before and behind it.
+// A watch's pending frames are sent in one write, even beyond net/http's buffer. Long parts are not copied, so
+// on this wrapped connection, which lacks writev, they take a write of their own.
 func TestFramesAreSentInOneWrite(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -51,16 +50,15 @@ func TestFramesAreSentInOneWrite(t *testing.T) {
 		before := counted.writes.Load()
 		d.node.put(t, "k", strings.Repeat("v", size))
 		require.Len(t, w.next().Events[0].Value, size)
-		// A frame can be read before the last of its writes. Once the next one
-		// is there all were counted.
+		// A frame can be read before its last write is counted, so wait for the next one.
 		d.node.put(t, "k", "")
 		require.Empty(t, w.next().Events[0].Value)
 		require.EqualValues(t, writes+1, counted.writes.Load()-before, "%d bytes", size)
 	}
 }
 
-// A response is sent in one write, even if it exceeds net/http's buffer: a value, a page, what reads of a batch
-// return, and each piece of what is longer. What is long goes out by itself here, as above.
+// A response is sent in one write, even beyond net/http's buffer: a value, a page, a batch, or a chunk of a
+// longer one. As above, long parts take a write of their own.
 func TestResponsesAreSentInOneWrite(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	l, err := net.Listen("tcp", "127.0.0.1:0")

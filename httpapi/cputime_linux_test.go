@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// processTime is the processor time that this process has used, the kernel's for
-// it included: on a machine that others use too it tells more than the clock.
+// processTime returns the process's user and system CPU time, which is steadier than wall time on a shared
+// machine.
 func processTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)

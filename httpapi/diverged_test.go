@@ -16,7 +16,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// logBuffer takes a log and can be read meanwhile.
+// logBuffer collects log output, and is safe for concurrent use.
 type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -60,7 +60,7 @@ func TestDivergedMemberReportsIt(t *testing.T) {
 	status, _ = do(bad, "GET", "/v1/kv/a", "") // it has all that there is
 	require.Equal(t, 200, status)
 
-	// Bits flip in its memory: from here on its state is another one.
+	// Simulate memory corruption, so that its state diverges.
 	wrong := store.New()
 	_, err := wrong.Apply(bad.node.Store().Index(), &trivetpb.Entry{Commands: []*trivetpb.Command{{Command: &trivetpb.Command_Op{
 		Op: &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte("a"), Value: []byte("wrong")}}},

@@ -17,8 +17,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Every problem that the node or the store can return goes out with the status
-// of the table, on every kind of call, with the outcome that was said.
+// Every problem from the node or the store keeps its documented status and its outcome, on every kind of call.
 func TestProblemsOfTheNode(t *testing.T) {
 	for code := range trivetpb.Code_name {
 		code := trivetpb.Code(code)
@@ -122,7 +121,7 @@ func proposalTimesOut(t *testing.T) {
 	require.Equal(t, "unknown", p.Outcome)
 }
 
-// A number of results that fits no commands proves nothing about any of them.
+// If the number of results is wrong, every command's outcome is unknown.
 func TestWrongNumberOfResults(t *testing.T) {
 	node := newSoloNode()
 	node.onPropose = func(context.Context, []*trivetpb.Command) ([]*trivetpb.Result, error) { return nil, nil }
@@ -172,7 +171,7 @@ func TestPanicDuringAResponse(t *testing.T) {
 	require.Contains(t, d.log.String(), "boom")
 }
 
-// A caller that goes away ends the wait for the cluster, and nothing is logged.
+// A disconnect ends the wait for the cluster, and nothing is logged.
 func TestCallersThatDisconnect(t *testing.T) {
 	node := newSoloNode()
 	waiting, gone := make(chan struct{}), make(chan error, 1)
@@ -251,7 +250,7 @@ func TestRequestsThatCannotBeParsed(t *testing.T) {
 func TestValuesAreNeverTakenForErrorResponses(t *testing.T) {
 	const fake = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n400 Bad Request"
 	d := openDoor(t, newSoloNode(), Config{})
-	// With headers and filling in front that end just at the buffer of net/http.
+	// Pad the response so that the value begins exactly at the end of net/http's buffer.
 	for size := 3600; size < 4096; size++ {
 		value := strings.Repeat("x", size) + fake
 		d.node.put(t, "a", value)

@@ -22,7 +22,7 @@ import (
 // fast returns the number of connections on the fast path.
 func (d *door) fast() int { return d.srv.conns.OnFastPath() }
 
-// withoutFastPath has net/http serve all connections.
+// withoutFastPath makes net/http serve all connections.
 func withoutFastPath(s *Server) {
 	s.cfg.DisableFastPath = true
 	s.conns = newListenServer(s)
@@ -37,7 +37,7 @@ func withBody(method, target, body string, lines ...string) string {
 	return head(method, target, append(lines, "Content-Length: "+itoa(len(body)))...) + body
 }
 
-// What ordinary clients send beside what they are told to.
+// Headers that common clients add.
 var (
 	nodeFetch = []string{"connection: keep-alive", "accept: */*", "accept-language: *", "sec-fetch-mode: cors", "user-agent: node",
 		"accept-encoding: gzip, deflate"}
@@ -152,8 +152,7 @@ func TestFastPathAsNetHTTP(t *testing.T) {
 	}
 }
 
-// A body that comes late is waited for, here and where nobody reads it, and not for
-// longer than BodyTimeout.
+// A late body is awaited for up to BodyTimeout, even if the handler does not read it.
 func TestFastPathBodyInParts(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	c := d.dial()
@@ -168,7 +167,7 @@ func TestFastPathBodyInParts(t *testing.T) {
 	require.Equal(t, "abcd", c.receive("GET").body)
 	require.Equal(t, 1, d.fast())
 
-	// Who is told that the connection closes is not waited for.
+	// With Connection: close, the rest of the body is not awaited.
 	d.srv.leaving.Store(true)
 	c.send(head("PUT", "/v1/kv/a?nonsense=1", "Content-Length: 4") + "ab")
 	c.receive("PUT").requireProblem(t, trivetpb.Code_BAD_REQUEST)

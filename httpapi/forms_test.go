@@ -27,7 +27,7 @@ func TestBatchesMeanTheSameInBothForms(t *testing.T) {
 		var protos []*trivetpb.Op
 		writes := false
 		for _, op := range ops {
-			// A read may or may not see the writes beside it, so they come apart.
+			// A read may or may not see the writes of its batch, so send them separately.
 			if isRead := strings.Contains(op.text, `"op":"get"`) || strings.Contains(op.text, `"op":"range"`); isRead && writes {
 				continue
 			} else if !isRead {
@@ -149,7 +149,7 @@ func genOp(rt *rapid.T, txns int) jsonAndOp {
 	}
 }
 
-// genSelection draws an order and bounds for a range, and returns their JSON.
+// genSelection generates a range's order and filters, and returns their JSON.
 func genSelection(rt *rapid.T, op *trivetpb.RangeOp) (text string) {
 	sort := rapid.SampledFrom([]string{"key", "version", "create_revision", "mod_revision", "value"}).Draw(rt, "sort")
 	op.Sort = trivetpb.RangeOp_Sort(trivetpb.RangeOp_Sort_value[strings.ToUpper(sort)])

@@ -9,8 +9,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Somebody in front may have gone by the length of a request that is chunked. What it takes
-// for the rest of that body is never served as a request.
+// A proxy may have used the Content-Length of a chunked request. Bytes that it considers part of the body must
+// never be served as a request.
 func TestAmbiguousFramingClosesTheConnection(t *testing.T) {
 	chunked := "PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n"
 	body := "2;x=y\r\nab\r\n0\r\nA: trailer\r\n\r\n"
@@ -56,7 +56,7 @@ func (c *rawConn) receiveFinal() (ends bool) {
 	}
 }
 
-// Some clients end a body with a line end that belongs to nothing.
+// Some clients send a stray line break after the body.
 func TestBlankLinesBeforeARequest(t *testing.T) {
 	for _, path := range []string{"/v1/kv", "/v1/leases"} { // the fast path, and net/http
 		d := openDoor(t, newSoloNode(), Config{})
@@ -82,7 +82,7 @@ func TestBodiesOverHTTP10(t *testing.T) {
 		{"PUT /v1/kv/a HTTP/1.0\r\nTransfer-Encoding: chunked\r\nContent-Length: 2\r\n\r\n2\r\nab\r\n0\r\n\r\n", 400},
 		{"POST /v1/leases HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n", 400},
 		{"POST /v1/sessions HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\nd\r\n{\"ttl\":\"12h\"}\r\n0\r\n\r\nGET /livez HTTP/1.0\r\n\r\n", 400},
-		// A proxy takes the Transfer-Encoding away, and the body with it.
+		// A proxy drops the Transfer-Encoding, and with it the body.
 		{"PUT /v1/kv/a HTTP/1.0\r\n\r\n", 400},
 		{"PUT /v1/kv/b HTTP/1.0\r\nContent-Length: 0\r\n\r\n", 201},
 		{"PUT /v1/kv/b HTTP/1.0\r\nContent-Length: 2\r\n\r\nab", 200},
@@ -103,7 +103,7 @@ func TestBodiesOverHTTP10(t *testing.T) {
 	require.Equal(t, "ab", d.do("GET", "/v1/kv/b", "").body)
 }
 
-// A client that goes on with an upload (curl -C) sends the rest of the value.
+// A client that resumes an upload (curl -C) sends only the rest of the value.
 func TestPartialBodiesAreRejected(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "12345678")

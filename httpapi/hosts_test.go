@@ -10,8 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// A web page whose name leads to the node (DNS rebinding) reads and writes nothing; those
-// who are no browsers may use any name.
+// A web page cannot read or write through DNS rebinding. Other clients may use any host name.
 func TestDNSRebindingIsRejected(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{AllowedHosts: "other.example, Trivet.Example,"})
 	d.node.put(t, "a", "1")
@@ -42,7 +41,7 @@ func TestDNSRebindingIsRejected(t *testing.T) {
 				p := ask("GET", path, host, headers).requireProblem(t, trivetpb.Code_PERMISSION_DENIED)
 				require.Contains(t, p.Detail, "--allow-host", "%s at %s", name, host)
 			}
-			// On one connection too, between those of others.
+			// The check applies to each request on a shared connection.
 			c := d.dial()
 			for _, fields := range [][]string{headers, headers, nil, headers} {
 				c.send("GET /v1/kv/a HTTP/1.1\r\nHost: " + host + "\r\n" + strings.Join(append(fields, "", ""), "\r\n"))

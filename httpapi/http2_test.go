@@ -23,7 +23,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// http2Client speaks HTTP/2 in the clear, with that much of a stream's window.
+// http2Client returns a cleartext HTTP/2 client with the given stream window.
 func http2Client(t testing.TB, window int) *http.Client {
 	transport := &http.Transport{Protocols: new(http.Protocols), HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: window}}
 	transport.Protocols.SetUnencryptedHTTP2(true)
@@ -49,8 +49,7 @@ func TestHTTP2(t *testing.T) {
 	require.Len(t, r.body, 1<<20)
 }
 
-// A thousand watches take one connection, and hear of what they follow and of their
-// progress.
+// A thousand watches share one connection, and receive their events and progress.
 func TestAThousandWatchesOverOneConnection(t *testing.T) { synctest.Test(t, thousandWatches) }
 
 func thousandWatches(t *testing.T) {
@@ -84,8 +83,7 @@ func thousandWatches(t *testing.T) {
 	require.Eventually(t, func() bool { return d.srv.watching.Used() == 0 }, 10*time.Second, time.Millisecond)
 }
 
-// One of a hundred watches of a connection that is not read holds up none of the
-// others. It is cut off, alone.
+// An unread watch is cut off without delaying the others on its connection.
 func TestAStalledWatchAmongOthersOfItsConnection(t *testing.T) { synctest.Test(t, stalledAmongOthers) }
 
 func stalledAmongOthers(t *testing.T) {
@@ -121,7 +119,7 @@ func stalledAmongOthers(t *testing.T) {
 	require.Error(t, err, "it is not taken for the end")
 }
 
-// A server that stops tells its watches so, and closes the connection behind them.
+// A stopping server sends its watches an error frame, and then closes the connection.
 func TestShutdownOverHTTP2(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	w := openWatch(t, http2Client(t, 0), d.addr, "prefix=k", "Accept: application/x-protobuf")
@@ -138,7 +136,7 @@ func TestShutdownOverHTTP2(t *testing.T) {
 	require.Zero(t, d.srv.conns.Open())
 }
 
-// A connection more than are served is told so over HTTP/2 too.
+// The connection limit is also reported over HTTP/2.
 func TestTooManyConnectionsOverHTTP2(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxConns: 1})
 	first := openWatch(t, http2Client(t, 0), d.addr, "prefix=k")
@@ -184,7 +182,7 @@ func TestValuesThatLookLikeResponsesOverHTTP2(t *testing.T) {
 	reading.Wait()
 }
 
-// A connection whose other end takes nothing any more is cut off with all of its watches.
+// A connection whose client stops reading is closed with all its watches.
 func TestStalledConnectionIsCutOverHTTP2(t *testing.T) {
 	// If the streams' own deadlines come first, and what ends them still fits into
 	// the kernel, the connection is idle from then on.
@@ -219,7 +217,7 @@ func TestStalledConnectionIsCutOverHTTP2(t *testing.T) {
 	}, 20*time.Second, 10*time.Millisecond)
 }
 
-// stallingConn takes nothing off the network once stalled is closed.
+// stallingConn stops reading once stalled is closed.
 type stallingConn struct {
 	net.Conn
 	stalled, closed chan struct{}
@@ -241,7 +239,7 @@ func (c *stallingConn) Close() error {
 	return c.Conn.Close()
 }
 
-// The time for the headers bounds a connection's beginning alone.
+// HeaderTimeout applies only to the start of a connection.
 func TestHTTP2ConnectionOutlivesHeaderTimeout(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{HeaderTimeout: 300 * time.Millisecond, ProgressInterval: 100 * time.Millisecond})
 	w := openWatch(t, http2Client(t, 0), d.addr, "prefix=k", "Accept: application/x-protobuf")
@@ -277,7 +275,7 @@ func TestHTTP2MatchesHTTP1(t *testing.T) {
 	require.EqualValues(t, 1, h2.srv.conns.Open())
 }
 
-// What clients' libraries do not send is refused, writes nothing, and leaves the connection to the other requests.
+// Malformed requests are rejected, write nothing, and do not affect others on the connection.
 func TestBadRequestsOverHTTP2(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{BodyTimeout: 200 * time.Millisecond, MaxHeaderBytes: 32 << 10})
 	c := d.dial()

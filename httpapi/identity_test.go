@@ -22,7 +22,7 @@ var writes = []struct{ method, path, body string }{
 	{"POST", "/v1/txn", `{"then":[{"op":"put","key":"a","value":"1"}]}`},
 }
 
-// What a caller says of a write is on the command of every kind of write.
+// Every kind of write carries the request's identity and guards in its command.
 func TestWritesCarryTheirIdentityAndGuards(t *testing.T) {
 	node := newRecordingNode(nil)
 	d := openDoor(t, node.soloNode, Config{})
@@ -152,8 +152,7 @@ func TestReplays(t *testing.T) {
 	require.Empty(t, r.header["Trivet-Replayed"])
 }
 
-// Repeats of a request have one fingerprint however long their callers wait, and
-// whatever matters makes another.
+// A fingerprint ignores the timeout, and covers everything that affects the result.
 func TestFingerprints(t *testing.T) {
 	node := newRecordingNode(nil)
 	d := openDoor(t, node.soloNode, Config{})
@@ -226,7 +225,7 @@ func TestFingerprintsOfBothForms(t *testing.T) {
 		require.Empty(t, seen[print], inner)
 		seen[print] = "as " + inner
 	}
-	// What a request may leave out makes no difference.
+	// Omitted defaults do not change the fingerprint.
 	first := map[string]string{}
 	for _, op := range []string{`{"op":"range","prefix":"a"}`, `{"op":"range","prefix":"a","sort":"key","order":"asc","all":false}`} {
 		d.do("POST", "/v1/txn", `{"then":[{"op":"put","key":"k","value":"v"},`+op+`]}`, "Idempotency-Key: k")
@@ -235,8 +234,8 @@ func TestFingerprintsOfBothForms(t *testing.T) {
 	require.Len(t, first, 1)
 }
 
-// A batch under one idempotency key: each write has a key of its own, the first
-// goes ahead, and where the key belongs to another request nothing is done.
+// In a batch with an idempotency key, each write has a derived key and the first is proposed alone. If the key
+// belongs to another request, nothing is applied.
 func TestBatchesWithAnIdempotencyKey(t *testing.T) {
 	reused := false
 	node := newRecordingNode(func(c *trivetpb.Command) *trivetpb.Result {
@@ -324,8 +323,7 @@ func TestProtobufBatchesWithASession(t *testing.T) {
 	}
 }
 
-// A txn that only reads is a read, whatever its caller calls it; with a guard it
-// is done where guards are checked.
+// A read-only txn is a read even with an identity. With a guard, it goes through the log.
 func TestReadOnlyTxnsWithAnIdentityOrAGuard(t *testing.T) {
 	node := newRecordingNode(func(*trivetpb.Command) *trivetpb.Result {
 		return &trivetpb.Result{Revision: 3, Result: &trivetpb.Result_Txn{Txn: &trivetpb.TxnResult{Succeeded: true, Results: []*trivetpb.Result{{Result: &trivetpb.Result_Get{Get: &trivetpb.GetResult{}}}}}}}

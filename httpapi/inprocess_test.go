@@ -17,7 +17,7 @@ import (
 	"trivet/raftnode"
 )
 
-// inside is a client over a server in the process.
+// inside returns a client with an in-process transport.
 func inside(t *testing.T, s *Server) *client.Client {
 	t.Helper()
 	c, err := client.Open(t.Context(), client.Config{Endpoints: []string{"http://inside"}, DisableDiscovery: true, Transport: s.Transport()})
@@ -52,7 +52,7 @@ func TestClientInTheSameProcess(t *testing.T) {
 	}
 	require.Equal(t, 300, count)
 
-	// A stream ends when its reader has enough, and leaves nothing.
+	// A stream ends, without leaks, when its reader stops early.
 	watching, stop := context.WithCancel(ctx)
 	for e, err := range c.Watch(watching, client.Prefix("many/"), client.FromRevision(3)) {
 		require.NoError(t, err)
@@ -76,8 +76,7 @@ func localRequest(ctx context.Context, method, url string) *http.Request {
 	return r
 }
 
-// The caller's patience, a handler that fails, and a Shutdown that does not wait
-// for ever.
+// Covers client timeouts, failing handlers and the deadline of Shutdown.
 func TestFailedRequestsInTheSameProcess(t *testing.T) {
 	node := newSoloNode()
 	entered := make(chan struct{}, 1)

@@ -48,7 +48,7 @@ func joinDocument(t testing.TB, id string) string {
 	return string(body)
 }
 
-// A join token gets certificates for one new member, which is let in with it, and works for nobody else.
+// A join token issues certificates for one new member and admits it, and works for no other.
 func TestJoiningWithAToken(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	_, hash := access.Secret([32]byte{5})

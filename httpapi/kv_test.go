@@ -204,7 +204,7 @@ func TestEntityTags(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1")
 	asJSON := "Accept: application/json"
-	// The first release refuses other tags, and some of its members may still be there.
+	// Release 0.1 rejects other tags, and may still be in the cluster.
 	require.Equal(t, `"2"`, d.do("GET", "/v1/kv/a", "", asJSON).header.Get("Etag"))
 	d.node.withPools(t)
 	require.Equal(t, `"2"`, d.do("GET", "/v1/kv/a", "").header.Get("Etag"))
@@ -219,7 +219,7 @@ func TestEntityTags(t *testing.T) {
 		{304, []string{`If-None-Match: W/"2-json"`, asJSON}},
 		{304, []string{`If-None-Match: *`, asJSON}},
 		{200, []string{`If-None-Match: "3", "02", "", "2-gzip"`}},
-		// The tag of the other form is of other bytes.
+		// The other media type has a different tag.
 		{200, []string{`If-None-Match: "2-json"`}},
 		{200, []string{`If-None-Match: "2"`, asJSON}},
 		{200, []string{`If-Match: "1", "2"`}},
@@ -230,7 +230,7 @@ func TestEntityTags(t *testing.T) {
 			require.Equal(t, row.status, d.do(method, "/v1/kv/a", "", row.headers...).status, "%s %q", method, row.headers)
 		}
 	}
-	// On a write all of them are of the revision.
+	// For a write, all tags stand for the revision.
 	for i, tag := range []string{`"2"`, `W/"3"`, `"4-json"`, `W/"5-json", "5"`} {
 		require.Equal(t, 412, d.do("PUT", "/v1/kv/a", "x", "If-Match: "+strings.ReplaceAll(tag, itoa(i+2), "99")).status)
 		require.Equal(t, 200, d.do("PUT", "/v1/kv/a", itoa(i), "If-Match: "+tag).status, tag)
@@ -309,8 +309,7 @@ func TestMethodsThatAreNotAllowed(t *testing.T) {
 	}
 }
 
-// OPTIONS says what there is, and to load balancers that a node is there, until it is to
-// leave.
+// OPTIONS lists the allowed methods, and passes as a health check until the member is leaving.
 func TestOptions(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for target, allow := range map[string]string{
@@ -364,7 +363,7 @@ func TestQueriesThatAreRefused(t *testing.T) {
 	require.Equal(t, 404, d.raw("GET", "/v1/kv/a?timeout=1m&&", "").status)
 }
 
-// A counter that many readers of JSON would round is there as text too, wherever it stands.
+// A counter that JSON readers might round is also returned as text, in every kind of response.
 func TestLargeCounters(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for _, row := range []struct{ delta, value string }{
@@ -381,7 +380,7 @@ func TestLargeCounters(t *testing.T) {
 	}
 }
 
-// Puts use the same memory one after the other, and none has anything of the one before.
+// Consecutive puts reuse one command, and inherit none of its fields.
 func TestPooledPutCommandIsReset(t *testing.T) {
 	node := newRecordingNode(nil)
 	d := openDoor(t, node.soloNode, Config{})

@@ -224,7 +224,7 @@ func (d *door) grant(ttl string) uint64 {
 	return l.Lease
 }
 
-// A lease holds its keys for as long as it is kept, and takes them with it.
+// A lease keeps its keys while it is renewed, and deletes them when it ends.
 func TestLeases(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	id := d.grant("10s")
@@ -257,7 +257,7 @@ func TestLeases(t *testing.T) {
 	require.Equal(t, "500ms", l.Remaining)
 	require.Equal(t, 200, d.do("GET", "/v1/kv/b", "").status)
 
-	// What a write attaches elsewhere, or to nothing, is the lease's no more.
+	// A write with another lease, or none, detaches the key.
 	require.Equal(t, 200, d.do("PUT", "/v1/kv/c", "v").status)
 	d.node.advance(t, 500*time.Millisecond)
 	d.do("GET", path, "").requireProblem(t, trivetpb.Code_LEASE_NOT_FOUND)
@@ -290,7 +290,7 @@ func TestTTLs(t *testing.T) {
 	require.Equal(t, 404, d.do("GET", "/v1/kv/a", "").status)
 }
 
-// Pages of leases have each that lives through all of them once.
+// Paging returns each lease that exists throughout exactly once.
 func TestListsOfLeases(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	require.Equal(t, `{"revision":1,"leases":[]}`+"\n", d.do("GET", "/v1/leases", "").body)

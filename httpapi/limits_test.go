@@ -17,7 +17,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// gatedNode is a node whose reads wait until the test lets them.
+// gatedNode is a node whose reads block until the test releases them.
 func gatedNode() (node *soloNode, entered, leave chan struct{}) {
 	node, entered, leave = newSoloNode(), make(chan struct{}, 16), make(chan struct{})
 	node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {
@@ -135,7 +135,7 @@ func TestBodiesThatDoNotArrive(t *testing.T) {
 	require.Contains(t, p.Detail, "incomplete")
 }
 
-// The deadline of the body does not cut the wait for the cluster behind it.
+// The body's deadline does not limit the subsequent wait for the cluster.
 func TestTheBodysDeadlineEndsWithTheBody(t *testing.T) {
 	node := newSoloNode()
 	node.onPropose = func(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
@@ -159,7 +159,7 @@ func TestHeadersThatDoNotArrive(t *testing.T) {
 	c := d.dial()
 	c.send("GET /livez HTTP/1.1\r\nHost:")
 	c.requireClosed()
-	// Nor does what could yet become HTTP/2, or nothing at all, hold a connection.
+	// Neither an incomplete HTTP/2 preface nor silence keeps a connection open.
 	for _, start := range []string{"", "G", "PRI * HTTP/2.0", "PRI * HTTP/2.0\r\n\r\nSM"} {
 		c := d.dial()
 		c.send(start)
@@ -235,7 +235,7 @@ func TestTooManyConnections(t *testing.T) {
 	surplus.requireClosed()
 	require.Eventually(t, func() bool { return d.srv.conns.Open() == 2 }, waitAtMost, waitStep)
 
-	// Past the surplus the next one waits, and is served once there is room.
+	// Beyond the reserve, a connection waits until a slot is free.
 	second := d.dial()
 	second.send("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")
 	require.Equal(t, 200, second.receive("GET").status)
@@ -247,7 +247,7 @@ func TestTooManyConnections(t *testing.T) {
 	require.LessOrEqual(t, d.srv.conns.Open(), int64(3))
 }
 
-// A server that waits for room can be stopped, and a listener that fails is said.
+// A server that waits for a slot can be stopped, and a listener's failure is reported.
 func TestServeEnds(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxConns: 1})
 	for range 2 {

@@ -67,7 +67,7 @@ func (w *waiting) held(t testing.TB) lockJSON {
 	return l
 }
 
-// Who waits for a lock gets neither the lock nor its state once the token was revoked.
+// A waiter whose token was revoked gets neither the lock nor its state.
 func TestWaitsWhoseTokenIsRevoked(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	d := openDoor(t, node, Config{})
@@ -128,7 +128,7 @@ func TestLongQueuesAreShownInPart(t *testing.T) {
 	require.Equal(t, shownWaiters+5, state.Waiting)
 }
 
-// A wait ends by the caller's time or by the cluster's, whichever is first.
+// A wait ends at the request's deadline or on the replicated clock, whichever is first.
 func TestWaitsThatTimeOut(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	a := d.lock("l", `{"ttl":"1m","owner":"A"}`)
@@ -144,7 +144,7 @@ func TestWaitsThatTimeOut(t *testing.T) {
 	require.Equal(t, a.Token, p.Holder.Token)
 }
 
-// onCancel has something happen before a cancellation is applied.
+// onCancel runs a hook before a cancellation is applied.
 func (n *soloNode) onCancel(f func() *trivetpb.Problem) {
 	n.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 		if commands[0].GetLockCancel() != nil {
@@ -166,12 +166,12 @@ func TestLocksGrantedAsTheWaitEnds(t *testing.T) {
 		require.NoError(t, err)
 		return nil
 	})
-	// The local state must not say so first: nothing but the cancellation may.
+	// The grant must become visible only through the cancellation's result.
 	b := d.lock("l", `{"wait":"20ms"}`)
 	require.Greater(t, b.Token, a.Token)
 	require.Equal(t, b.Token, d.lockState("l").Holder.Token)
 
-	// Or it came and went.
+	// The lock was granted and lost again.
 	node.onCancel(func() *trivetpb.Problem {
 		node.advance(t, time.Minute)
 		return nil
@@ -181,7 +181,7 @@ func TestLocksGrantedAsTheWaitEnds(t *testing.T) {
 	require.Nil(t, d.lockState("l").Holder)
 }
 
-// A wait whose end cannot be told to the cluster has an unknown outcome.
+// If the cancellation cannot be committed, the outcome is unknown.
 func TestLockWaitsThatCannotBeCanceled(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})
@@ -192,7 +192,7 @@ func TestLockWaitsThatCannotBeCanceled(t *testing.T) {
 	require.Contains(t, p.Detail, "no_leader")
 }
 
-// A caller that goes away leaves the queue, unless it can come back.
+// A disconnected caller leaves the queue, unless it has an identity.
 func TestWaitingCallersThatDisconnect(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	a := d.lock("l", `{"ttl":"1h"}`)
@@ -207,7 +207,7 @@ func TestWaitingCallersThatDisconnect(t *testing.T) {
 		<-w.done
 		require.Eventually(t, func() bool { return d.srv.lockWaits.Used() == 0 }, waitAtMost, waitStep)
 		require.Equal(t, token, d.lockState("l").Queue[0].Token, "its place is kept")
-		// It comes back, to this node or another, and finds it again.
+		// A retry on any member finds its place again.
 		again := d.wait(1, "l", `{"wait":"30s"}`, header)
 		require.Equal(t, 1, d.lockState("l").Waiting)
 		d.release("l", a.Token)
@@ -241,7 +241,7 @@ func (d *door) session() string {
 	return "Trivet-Session: " + itoa(int(s.Session))
 }
 
-// A lock that comes to a caller that has gone is released.
+// A lock granted to a disconnected caller is released.
 func TestLocksOfCallersThatDisconnected(t *testing.T) {
 	for name, document := range map[string]string{"at once": "", "after a wait": `{"wait":"30s"}`} {
 		for _, header := range []string{"", "Idempotency-Key: k"} {
@@ -294,8 +294,7 @@ func TestLocksOfCallersThatDisconnected(t *testing.T) {
 	}
 }
 
-// A node that stops lets those that wait go: with their place, if they can take
-// it elsewhere.
+// A stopping member ends its lock waits. Those with an identity keep their place.
 func TestWaitsEndWithTheServer(t *testing.T) {
 	for _, header := range []string{"", "Idempotency-Key: k"} {
 		node := newSoloNode()
@@ -322,7 +321,7 @@ func TestWaitsEndWithTheServer(t *testing.T) {
 		other.release("l", a.Token)
 		require.Greater(t, again.held(t).Token, a.Token)
 	}
-	// One whose leaving cannot be told.
+	// A waiter whose cancellation cannot be committed.
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	d.lock("l", `{"ttl":"1h"}`)
@@ -333,7 +332,7 @@ func TestWaitsEndWithTheServer(t *testing.T) {
 	require.Equal(t, "unknown", r.requireProblem(t, trivetpb.Code_TIMEOUT).Outcome)
 }
 
-// So does a node that has failed, which cannot take anybody out of the queue.
+// A failed member ends them too, but cannot dequeue them.
 func TestWaitsEndWithTheNode(t *testing.T) {
 	for _, header := range []string{"", "Idempotency-Key: k"} {
 		node := newSoloNode()
@@ -350,7 +349,7 @@ func TestWaitsEndWithTheNode(t *testing.T) {
 	}
 }
 
-// Those who wait are bounded, and take nothing from the others.
+// Lock waits have their own limit, and take no slots from other requests.
 func TestTooManyWaits(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxLockWaits: 1, MaxRequests: 1})
 	a := d.lock("l", "")
@@ -374,7 +373,7 @@ func (d *door) shutDown() {
 	require.NoError(d.t, d.srv.Shutdown(ctx))
 }
 
-// A request that continues another has its place, once the cluster knows of that.
+// A request that continues another takes its place, once the cluster supports that.
 func TestLockWaitsCanBeContinued(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	a := d.lock("l", "")

@@ -125,13 +125,13 @@ func TestTheLogIsFollowed(t *testing.T) {
 	require.EqualValues(t, 1, d.srv.logs.Used())
 	require.EqualValues(t, 0, d.srv.inFlight.Used(), "it takes a slot from short requests")
 
-	// Whose token was revoked sees nothing that was written after that.
+	// A revoked token sees no later entry.
 	node.revoke(t, admin)
 	node.put(t, "k", "secret")
 	_, err := r.Next()
 	require.ErrorIs(t, err, io.EOF)
 
-	// It holds up no stop.
+	// The stream does not delay a shutdown.
 	r = d.follow(node.withToken(t, 2, &trivetpb.APIToken{Name: "admin", Admin: true}))
 	stopped := make(chan error, 1)
 	go func() { stopped <- d.srv.Shutdown(t.Context()) }()

@@ -84,7 +84,7 @@ func TestEveryMetricIsDocumented(t *testing.T) {
 		}
 	}
 	require.Equal(t, want, have, "run the test with TRIVET_WRITE_DOCS=1")
-	// What is alerted on exists.
+	// The metrics used in alerts exist.
 	for _, name := range regexp.MustCompile(`trivet_[a-z_]+`).FindAllString(string(text), -1) {
 		require.True(t, slices.ContainsFunc(described(t, s), func(f figure) bool {
 			return name == f.name || f.kind == "histogram" && strings.TrimSuffix(name, "_bucket") == f.name
@@ -130,8 +130,7 @@ func scrape(t testing.TB, base string) map[string]float64 {
 	return values
 }
 
-// Prometheus' own linter finds nothing, all that is documented is there once
-// something has happened, and nothing is there twice.
+// The output passes Prometheus' linter, has every documented metric after some activity, and has no duplicates.
 func TestMetricsAreClean(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	node.counted = raftnode.Stats{
@@ -150,7 +149,7 @@ func TestMetricsAreClean(t *testing.T) {
 	for _, token := range []string{`"ttl":"2h"`, `"ttl":"1h"`, `"ttl":"1m","join":true`, `"admin":true`} {
 		d.do("POST", "/v1/tokens", `{"name":"a",`+token+"}")
 	}
-	// A second server in the process has figures of its own.
+	// A second server in the process has its own metrics.
 	other := openDoor(t, newSoloNode(), Config{})
 	body := d.do("GET", "/metrics", "").body
 	problems, err := promlint.New(strings.NewReader(body)).Lint()
@@ -217,7 +216,7 @@ func TestMetricsAreServedWhileRequestsAreRejected(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// The figures move with what they count.
+// Metrics change with the events that they count.
 func TestMetricsCount(t *testing.T) {
 	for range 5 {
 		counted := false
@@ -229,8 +228,7 @@ func TestMetricsCount(t *testing.T) {
 	t.Fatal("the leader changes all the time")
 }
 
-// metricsCount is false if the leader changed meanwhile, so that the figures
-// are others.
+// metricsCount returns false if a leader change has invalidated the counts.
 func metricsCount(t *testing.T) bool {
 	doors := startCluster(t, 3)
 	leader, follower := doors[0], doors[1]
@@ -329,7 +327,7 @@ func metricsCount(t *testing.T) bool {
 	return true
 }
 
-// Scrapes beside a load; the race detector looks on.
+// Scrape under load, for the race detector.
 func TestScrapesUnderLoad(t *testing.T) {
 	doors := startCluster(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), waitAtMost)

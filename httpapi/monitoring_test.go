@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Alert rules and the dashboard name metrics that there are.
+// Alert rules and the dashboard refer only to existing metrics.
 func TestMonitoringFilesNameExistingMetrics(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	there := map[string]bool{}

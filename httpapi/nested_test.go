@@ -19,7 +19,7 @@ func nested(others int, ops string) string {
 	return strings.Repeat(`{"op":"txn","then":[`, others) + `{"op":"txn","then":[` + ops + `]}` + strings.Repeat("]}", others)
 }
 
-// Txns may be in each other, but no document makes a decoder go deep.
+// Txns may be nested, but the decoders' depth is bounded.
 func TestTxnDepthIsLimited(t *testing.T) {
 	deepest := `{"ops":[` + nested(store.MaxTxnDepth-1, `{"op":"get","key":"a"}`) + `]}`
 	req, p := request.Batch([]byte(deepest))

@@ -32,8 +32,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
 }
 
-// soloNode is a Node without a cluster: what is proposed is applied at once to a
-// real store, in the bytes that a log entry would have.
+// soloNode is a Node without a cluster. It encodes each proposal as a log entry, and applies it to a real store
+// immediately.
 type soloNode struct {
 	unixMS uint64 // of its entries
 	data   *store.Store
@@ -45,7 +45,7 @@ type soloNode struct {
 	// paused is what WatchPauses was last told.
 	paused time.Duration
 
-	// What a test wants to go otherwise; set before the server starts.
+	// Hooks that override its behavior. Set them before the server starts.
 	onPropose  func(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error)
 	onRead     func(ctx context.Context, o raftnode.ReadOptions) (raftnode.Proof, error)
 	onPace     func(w io.Writer) io.Writer
@@ -163,8 +163,7 @@ func (n *soloNode) AwaitApplied(ctx context.Context, index uint64) error {
 	}
 }
 
-// advance moves the replicated clock on and, as a leader does, has ended what is
-// due by then.
+// advance advances the replicated clock and, like a leader, expires what is due.
 func (n *soloNode) advance(t testing.TB, d time.Duration) {
 	t.Helper()
 	n.mu.Lock()
@@ -196,7 +195,7 @@ func (n *soloNode) ClusterID() string   { return "c-test" }
 
 func (n *soloNode) Done() <-chan struct{} { return n.done }
 
-// stop makes the node one that takes no part any more.
+// stop simulates a failed or closed member.
 func (n *soloNode) stop() {
 	gone := &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the node has failed"}
 	n.mu.Lock()
@@ -272,7 +271,7 @@ func (n *soloNode) lastRead() raftnode.ReadOptions {
 	return n.asked[len(n.asked)-1]
 }
 
-// put puts keys beside the server, each at a revision of its own.
+// put writes keys directly to the node, each in its own revision.
 func (n *soloNode) put(t testing.TB, keysAndValues ...string) {
 	t.Helper()
 	for i := 0; i < len(keysAndValues); i += 2 {
@@ -349,15 +348,14 @@ func (l *lockedBuffer) String() string {
 	return l.b.String()
 }
 
-// answer is a response that was read to its end.
+// response is an HTTP response with its whole body.
 type response struct {
 	status int
 	header http.Header
 	body   string
 }
 
-// do sends a request and checks what holds of every response. Headers are given
-// as "Name: value".
+// do sends a request and checks the invariants of all responses. Headers are given as "Name: value".
 func (d *door) do(method, path, body string, headers ...string) response {
 	d.t.Helper()
 	var reader io.Reader
@@ -383,7 +381,7 @@ func (d *door) read(method string, resp *http.Response) response {
 	return d.check(method, response{resp.StatusCode, resp.Header, string(body)})
 }
 
-// check is what holds of every response, whatever the request was.
+// check verifies the invariants of all responses.
 func (d *door) check(method string, r response) response {
 	d.t.Helper()
 	require.Equal(d.t, []string{"n1"}, r.header["Trivet-Node"])

@@ -55,7 +55,7 @@ func TestOpenAPIDescribesEveryResource(t *testing.T) {
 	}
 }
 
-// Whatever may last for years may be said in days: who checks requests by the document must not refuse it.
+// The document's schemas must accept days for long durations, or validating clients would reject them.
 func TestTTLsInDaysAreDescribed(t *testing.T) {
 	var document any
 	require.NoError(t, json.Unmarshal(openAPIDocument, &document))

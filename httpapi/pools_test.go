@@ -19,7 +19,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// withPools makes the node one of a cluster whose members all know pools.
+// withPools raises the node to the feature level of pools.
 func (n *soloNode) withPools(t testing.TB) *soloNode {
 	t.Helper()
 	_, err := n.apply(nil, &trivetpb.Settings{Level: store.Level})
@@ -156,8 +156,7 @@ func TestCallsOnPoolsThatAreRefused(t *testing.T) {
 	}
 }
 
-// Nothing that names a pool, or has a ttl beyond a day, is proposed while a member may not know
-// that, whatever way it comes, and all else is.
+// Below their feature level, no route proposes pool commands or TTLs beyond a day. Other writes are unaffected.
 func TestCommandsRequireTheirFeatureLevel(t *testing.T) {
 	synctest.Test(t, nothingIsProposedEarly)
 }
@@ -190,7 +189,7 @@ func nothingIsProposedEarly(t *testing.T) {
 		require.Contains(t, p.Detail, "only after all members are upgraded")
 		require.Empty(t, node.taken())
 	}
-	// Who shares a batch with such a write has his own done.
+	// The other writes of the batch are applied.
 	node.advance(t, gate.NewClusterWait)
 	batch := `{"ops":[{"op":"put","key":"a","value":""},
 		{"op":"put","key":"b","value":"","guard":[{"pool":"b","partition":17,"token":4711}]},{"op":"add","key":"c","delta":1}]}`
@@ -207,7 +206,7 @@ func nothingIsProposedEarly(t *testing.T) {
 	require.Equal(t, 1, strings.Count(r.body, `"code":"upgrading"`), r.body)
 }
 
-// An upgrade may take hours: nobody waits for it.
+// An upgrade may take hours, so requests do not wait for it.
 func TestAnUpgradeIsNotWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
@@ -222,7 +221,7 @@ func TestAnUpgradeIsNotWaitedFor(t *testing.T) {
 	})
 }
 
-// A cluster that has just begun comes to know pools while the first request waits.
+// In a new cluster, the first request waits for the feature level.
 func TestTheFirstPoolOfANewCluster(t *testing.T) {
 	node := newSoloNode()
 	asked := make(chan struct{})

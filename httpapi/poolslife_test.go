@@ -47,7 +47,7 @@ func openPool(t testing.TB, settings string) *door {
 	return d
 }
 
-// join has an instance join pool b, or renew, and returns it.
+// join registers or renews an instance of pool b, and returns it.
 func (d *door) join(id, document string, status int) (in instanceJSON) {
 	d.t.Helper()
 	r := d.do("PUT", "/v1/pools/b/instances/"+id, document)
@@ -87,7 +87,7 @@ func TestAPoolsSettings(t *testing.T) {
 	require.Equal(t, "2", r.header.Get("Trivet-Revision"))
 	require.Empty(t, r.header.Get("Trivet-Consistency"), "it is a write")
 
-	// What is not named stays.
+	// Omitted settings are kept.
 	r = d.do("PUT", "/v1/pools/b", `{"ttl":"5s","settle":"0s"}`)
 	require.Equal(t, 200, r.status)
 	require.Contains(t, r.body, `"ttl":"5s","moves":16,"settle":"0s"`)
@@ -138,7 +138,7 @@ func TestInstanceLifecycle(t *testing.T) {
 	require.Equal(t, r.body, got.body)
 	require.Equal(t, r.header.Get("Trivet-Revision"), got.header.Get("Trivet-Revision"))
 
-	// Who owns a key: as HAProxy computes it, crc32,mod(2).
+	// A key's partition matches HAProxy's crc32,mod(2).
 	for key, partition := range map[string]int{"": 0, "a": 1, "carts/ann": int(partitionOf([]byte("carts/ann"), 2))} {
 		var own ownedJSON
 		d.do("GET", "/v1/pools/b/owner?key="+key, "").decode(t, &own)
@@ -162,7 +162,7 @@ func TestInstanceLifecycle(t *testing.T) {
 	require.Equal(t, 200, d.do("PUT", fmt.Sprintf("/v1/leases/%d", in.Lease), "").status)
 	require.Contains(t, d.do("GET", fmt.Sprintf("/v1/leases/%d", in.Lease), "").body, `"pool":"b"`)
 
-	// The id is taken for another address, and not for this one: that is a restart.
+	// Another address cannot take the ID. The same address can, as after a restart.
 	p = d.do("PUT", "/v1/pools/b/instances/10.0.0.1:80", `{"address":"10.0.0.2:80"}`).requireProblem(t, trivetpb.Code_POOL_CONFLICT)
 	require.Contains(t, p.Detail, "10.0.0.1:80")
 	again := d.join("10.0.0.1:80", `{"address":"10.0.0.1:80"}`, 201)
@@ -249,7 +249,7 @@ func TestGetPoolDetails(t *testing.T) {
 	require.Equal(t, 404, d.do("GET", "/v1/kv/pools/none/followers/f", "").status, "nothing stands in the way of a pool of that name")
 }
 
-// A drain ends once the instance has nothing left and those that follow the pool know it.
+// A drain ends once the instance has no partitions and all followers have applied that.
 func TestDrains(t *testing.T) {
 	d := openPool(t, `{"partitions":8,"handover":"10m"}`)
 	d.join("a", `{"address":"h:1"}`, 201)
@@ -289,7 +289,7 @@ func TestDrains(t *testing.T) {
 	require.Equal(t, ends[0], d.drain("a", "?wait=1h"), "there is nothing to wait for")
 }
 
-// Whatever ends an instance ends its drain, whoever has its id afterwards.
+// A drain ends when its instance leaves, even if the ID is reused.
 func TestDrainOfAnInstanceThatLeaves(t *testing.T) {
 	for name, leave := range map[string]func(d *door){
 		"leaves":   func(d *door) { d.do("DELETE", "/v1/pools/b/instances/a", "") },
@@ -314,7 +314,7 @@ func TestDrainOfAnInstanceThatLeaves(t *testing.T) {
 	}
 }
 
-// A request that waits ends with its caller, and with its node: the drain goes on.
+// A waiting request ends with its caller or its member, but the drain continues.
 func TestWaitingForADrainEnds(t *testing.T) {
 	d := openPool(t, `{"partitions":8}`)
 	d.join("a", `{"address":"h:1"}`, 201)
@@ -370,7 +370,7 @@ func TestPoolResponsesReflectTheirWrites(t *testing.T) {
 	require.Equal(t, 2, strings.Count(r.body, `"state":"owned"`), r.body)
 	require.GreaterOrEqual(t, r.header.Get("Trivet-Revision"), "3")
 	require.Equal(t, "draining", d.drain("a", "").State)
-	// What was applied is never said not to be.
+	// An applied write is never reported as not applied.
 	late = true
 	p := d.do("PUT", "/v1/pools/b/instances/b", `{"address":"h:2"}`).requireProblem(t, trivetpb.Code_TIMEOUT)
 	require.Equal(t, "unknown", p.Outcome)

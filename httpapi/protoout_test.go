@@ -39,7 +39,7 @@ func readProtoFrame(in *bufio.Reader) (*trivetpb.WatchFrame, error) {
 	return f, f.UnmarshalVT(text)
 }
 
-// said is what a frame says, in the words of its JSON.
+// said converts a protobuf frame to its JSON equivalent.
 func said(f *trivetpb.WatchFrame) watchFrame {
 	types := map[trivetpb.WatchFrame_Type]string{
 		trivetpb.WatchFrame_CHANGE: "change", trivetpb.WatchFrame_ITEMS: "items", trivetpb.WatchFrame_SYNCED: "synced",
@@ -65,7 +65,7 @@ func said(f *trivetpb.WatchFrame) watchFrame {
 	return out
 }
 
-// A watch in protobuf says what one in JSON says.
+// A protobuf watch carries the same information as a JSON watch.
 func TestWatchInProtobuf(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for i := range 2000 {
@@ -122,7 +122,7 @@ func TestWatchInProtobuf(t *testing.T) {
 		d.do("PUT", "/v1/kv/k/1999", "again")
 		d.do("DELETE", "/v1/kv/k/1", "")
 	}
-	// The last word.
+	// The final frame.
 	coded := d.watch("prefix=k/", "Accept: application/x-protobuf")
 	require.Equal(t, trivetpb.WatchFrame_SYNCED, protoFrame(t, coded.in).Type)
 	d.srv.stop()
@@ -133,7 +133,7 @@ func TestWatchInProtobuf(t *testing.T) {
 	require.Equal(t, io.EOF, err)
 }
 
-// A page in protobuf has what one in JSON has, and its cursor goes on in either.
+// A protobuf page matches the JSON page, and its cursor works in both formats.
 func TestRangeInProtobuf(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for i := range 50 {
@@ -170,7 +170,7 @@ func TestRangeInProtobuf(t *testing.T) {
 	}
 }
 
-// A range in a batch ends where its caller says, and says so.
+// A range in a batch ends at the requested part size, and reports that there is more.
 func TestPartsOfARangeInABatch(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for i := range 50 {
@@ -215,8 +215,8 @@ func TestPartsOfARangeInABatch(t *testing.T) {
 	}
 }
 
-// Many lists go out as one piece, with its length: each piece wakes the one who reads it.
-// What is longer than encode.RangesBytes goes out in pieces of no less.
+// Many ranges are sent in one write with a Content-Length, because each write wakes the reader. Beyond
+// encode.RangesBytes, they are sent in chunks of at least that size.
 func TestRangesOfABatchAreSentTogether(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	value := strings.Repeat("v", 1<<10)

@@ -207,8 +207,7 @@ func TestPagesAddUpToTheRange(t *testing.T) {
 	})
 }
 
-// A page after the first asks no leader: its revision holds what it holds. It
-// only waits for the node to have reached it.
+// Later pages need no leader, because their revision is immutable. They only wait for the member to reach it.
 func TestACursorOnlyWaitsForItsRevision(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1", "b", "2")
@@ -242,7 +241,7 @@ func TestCompactedRanges(t *testing.T) {
 	}
 }
 
-// A page ends where its bytes do, however few items that is.
+// A page ends at its size limit, regardless of the number of items.
 func TestPagesAreLimitedInBytes(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	value := strings.Repeat("v", 1<<20)
@@ -338,7 +337,7 @@ func lastLine(t *testing.T, resp *http.Response) string {
 	return last
 }
 
-// A stream that cannot go on says so in its last line.
+// An interrupted stream gives the reason in its last line.
 func TestInterruptedStreamsEndWithAnErrorLine(t *testing.T) {
 	node := newSoloNode()
 	for i := range 64 {
@@ -364,7 +363,7 @@ func TestInterruptedStreamsEndWithAnErrorLine(t *testing.T) {
 	}
 }
 
-// A caller that does not read is cut off, and its view of the store is given back.
+// A client that does not read is disconnected, and its view is closed.
 func TestStreamsThatAreNotReadAreCut(t *testing.T) {
 	node := newSoloNode()
 	for i := range 64 {

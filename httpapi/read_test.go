@@ -14,8 +14,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// What a test waits for comes within microseconds; the bound is for machines
-// that are busy.
+// Tests normally wait for microseconds. The limit allows for busy machines.
 const (
 	waitAtMost = 10 * time.Second
 	waitStep   = time.Millisecond

@@ -119,8 +119,8 @@ func TestRestores(t *testing.T) {
 	}
 }
 
-// What is no whole snapshot is refused before all of it is staged; what does not even
-// begin as one, or fits into a chunk, before anything of it is proposed.
+// A corrupt file is rejected before it is fully staged. Nothing is proposed if its header is invalid or it fits
+// in one chunk.
 func TestFilesThatAreNotRestored(t *testing.T) {
 	file := backup(t)
 	altered := bytes.Clone(file)
@@ -165,7 +165,7 @@ func TestFilesThatAreNotRestored(t *testing.T) {
 	}
 }
 
-// A small file can hold more than there is room for. Nobody stages it, let alone builds it.
+// A small file may expand beyond the available space. It is rejected before staging.
 func TestABackupBeyondTheQuotaIsNotProposed(t *testing.T) {
 	src := newSoloNode()
 	var ops []*trivetpb.Command
@@ -236,7 +236,7 @@ func TestRestoresThatAreRefused(t *testing.T) {
 		require.Equal(t, 2, node.chunks)
 		require.Len(t, node.aborts, 1)
 
-		// One that does not come, and one that stops coming.
+		// A body that never arrives, and one that stalls.
 		for _, body := range []string{"", file[:1<<20+100]} {
 			c = d.dial()
 			c.send("PUT /v1/snapshot HTTP/1.1\r\nHost: x\r\nContent-Length: 2000000\r\n\r\n" + body)
@@ -258,8 +258,7 @@ func TestRestoresThatAreRefused(t *testing.T) {
 	})
 }
 
-// A body that takes longer than any other may is restored as long as it moves,
-// and what has arrived of it is sent on in time.
+// A slow body is accepted while it makes progress, and partial chunks are proposed in time.
 func TestRestoresOfSlowBodies(t *testing.T) {
 	file := backup(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -287,7 +286,7 @@ func TestRestoresOfSlowBodies(t *testing.T) {
 	})
 }
 
-// A server that stops gives a restore up; the state is as it was.
+// A stopping server aborts a restore, and the state is unchanged.
 func TestRestoresEndWithTheServer(t *testing.T) {
 	file := backup(t)
 	node := newUploads()
@@ -304,8 +303,8 @@ func TestRestoresEndWithTheServer(t *testing.T) {
 	require.Len(t, node.aborts, 1)
 }
 
-// The last step, once it is proposed, is carried through for a caller that has
-// gone, and not given up in the middle: what would become of it is anybody's guess.
+// Once proposed, the commit continues after a disconnect, because abandoning it would leave the outcome
+// unknown.
 func TestCommitOfARestoreOutlivesItsCaller(t *testing.T) {
 	node := newUploads()
 	d := openDoor(t, node.soloNode, Config{})
@@ -326,8 +325,8 @@ func TestCommitOfARestoreOutlivesItsCaller(t *testing.T) {
 	require.Empty(t, node.aborts)
 }
 
-// What was backed up is what there is after restoring it, at a revision above all
-// that anybody has seen, with the locks and sessions of before gone.
+// A restore reproduces the backup at a revision above all earlier ones, and discards the previous locks and
+// sessions.
 func TestSnapshotsAreRestored(t *testing.T) {
 	from := openDoor(t, newSoloNode(), Config{})
 	lease := from.grant("10s")
@@ -378,14 +377,13 @@ func TestSnapshotsAreRestored(t *testing.T) {
 	require.Equal(t, 200, to.do("PUT", "/v1/snapshot", file).status)
 }
 
-// stageSome stages a part of a file beside the server.
+// stageSome stages part of a file directly on the node.
 func (d *door) stageSome(part string, upload uint64) error {
 	_, err := d.node.apply([]*trivetpb.Command{{Command: &trivetpb.Command_RestoreChunk{RestoreChunk: &trivetpb.RestoreChunk{Upload: upload, Data: []byte(part)}}}}, nil)
 	return err
 }
 
-// Whoever waits for a lock when the state is replaced is told that it waits no
-// more.
+// A restore ends lock waits with an error.
 func TestRestoresEndWaits(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	file := d.do("GET", "/v1/snapshot", "").body
@@ -396,8 +394,8 @@ func TestRestoresEndWaits(t *testing.T) {
 	r.requireProblem(t, trivetpb.Code_LOCKED)
 }
 
-// A new cluster is at an earlier level for a moment, and a member that has just started does not
-// know what the cluster has. A backup is restored all the same.
+// A restore succeeds although a new cluster, or a member that has just started, is briefly at an earlier
+// feature level.
 func TestRestoresWaitForTheLevel(t *testing.T) {
 	synctest.Test(t, restoresWaitForTheLevel)
 }
@@ -426,7 +424,7 @@ func restoresWaitForTheLevel(t *testing.T) {
 	_, there, _ := node.data.Get([]byte("a"))
 	require.True(t, there)
 
-	// One that stays at its level, as not all members know a later one.
+	// A cluster that stays at its level, because some members support no later one.
 	old := openVirtualDoor(t, newSoloNode(), Config{})
 	p := old.do("PUT", "/v1/snapshot?timeout=50ms", file).requireProblem(t, trivetpb.Code_BAD_REQUEST)
 	require.Contains(t, p.Detail, "the cluster has level 0 until all members")

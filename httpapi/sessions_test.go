@@ -32,7 +32,7 @@ func TestSessions(t *testing.T) {
 	d.do("POST", "/v1/kv/a?add=1", "", session+";seq=4").requireProblem(t, trivetpb.Code_NOT_A_NUMBER)
 	require.Equal(t, 200, d.do("PUT", "/v1/kv/a", "1").status)
 	d.do("POST", "/v1/kv/a?add=1", "", session+";seq=4").requireProblem(t, trivetpb.Code_NOT_A_NUMBER)
-	// What was acknowledged is forgotten, and not done again.
+	// An acknowledged result is discarded, and its write is not applied again.
 	require.Equal(t, 200, d.do("POST", "/v1/kv/n?add=1", "", session+";seq=5;ack=4").status)
 	p := d.do("POST", "/v1/kv/n?add=5", "", session+";seq=1").requireProblem(t, trivetpb.Code_BAD_REQUEST)
 	require.Equal(t, "unknown", p.Outcome)
@@ -44,7 +44,7 @@ func TestSessions(t *testing.T) {
 	require.Contains(t, r.body, `"value":8}`)
 	require.Equal(t, `{"value":8,"revision":`+r.header.Get("Trivet-Revision")+"}\n", d.do("POST", "/v1/kv/n?add=1", "", session+";seq=6").body)
 
-	// It lives as long as it is used, or kept.
+	// Writes and renewals keep the session alive.
 	for range 3 {
 		d.node.advance(t, 50*time.Second)
 		require.Equal(t, `{"session":`+id+`,"ttl":"1m0s"}`+"\n", d.do("PUT", "/v1/sessions/"+id, "").body)
@@ -66,7 +66,7 @@ func TestSessions(t *testing.T) {
 	d.do("POST", "/v1/kv/n?add=1", "", session+";seq=1").requireProblem(t, trivetpb.Code_SESSION_EXPIRED)
 }
 
-// A request of an idempotency key is done once, and is one request.
+// An idempotency key applies its request once, and cannot be used for another.
 func TestIdempotencyKeys(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	const key = "Idempotency-Key: 8e03978e-40d5-43dd-bc93-6894a57f9324"
@@ -108,7 +108,7 @@ func TestIdempotencyKeys(t *testing.T) {
 	r := d.do("POST", "/v1/batch", `{"ops":[`+strings.Repeat(`{"op":"get","key":"a"},`, request.MaxBatchOps-2)+`{"op":"delete","key":"x"},{"op":"delete","key":"x"}]}`, long)
 	require.Equal(t, 2, strings.Count(r.body, `"deleted":0`), "the longest keys are taken")
 
-	// It is remembered for ten minutes.
+	// The result is cached for ten minutes.
 	d.node.advance(t, 9*time.Minute)
 	require.Equal(t, 201, d.do("PUT", "/v1/kv/a?ttl=1h", "1", key).status)
 	d.node.advance(t, 2*time.Minute)

@@ -18,7 +18,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// noise is what does not get smaller by compressing it.
+// noise returns incompressible data.
 func noise(n, seed int) string {
 	b := make([]byte, n)
 	_, _ = rand.NewChaCha8([32]byte{byte(seed)}).Read(b)
@@ -66,8 +66,7 @@ func TestSnapshots(t *testing.T) {
 	require.EqualValues(t, 0, d.srv.snapshots.Used())
 }
 
-// A caller that takes nothing for too long is cut off, and does not take what it
-// has for the whole.
+// A stalled client is disconnected, and its response does not look complete.
 func TestInterruptedSnapshots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
@@ -87,7 +86,7 @@ func TestInterruptedSnapshots(t *testing.T) {
 	})
 }
 
-// A caller learns that the node has begun before any of the snapshot is written, which a busy node may take long over.
+// The headers are sent before the snapshot, which a busy member may be slow to start.
 func TestSnapshotBeginsAtOnce(t *testing.T) {
 	node := newSoloNode()
 	begun := make(chan struct{})

@@ -55,7 +55,7 @@ func TestOverTLS(t *testing.T) {
 	}
 }
 
-// Who meant the other protocol is told so in a form that HTTP clients can read.
+// A client that uses the wrong scheme gets a readable HTTP error.
 func TestTLSMismatchIsExplained(t *testing.T) {
 	server, caller := withTLS(t)
 	plain, closed := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{TLS: server})

@@ -139,7 +139,7 @@ func (w *watchReader) lines(n int) (lines []string) {
 	return lines
 }
 
-// end reads the error frame and the clean end of the stream behind it.
+// end reads the error frame and the clean end of the stream.
 func (w *watchReader) end(code string) *problemJSON {
 	w.t.Helper()
 	return w.requireEnd(w.next(), code)
@@ -216,7 +216,7 @@ func TestWatchSendsFrames(t *testing.T) {
 	require.Eventually(t, func() bool { return node.data.Watchers() == 0 && d.srv.watching.Used() == 0 }, waitAtMost, waitStep)
 }
 
-// The items of one revision, then what changed after it: nothing between.
+// The initial items are followed by all later changes, without a gap.
 func TestWatchWithInitialItems(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})
@@ -385,8 +385,7 @@ func TestWatchesThatAreRefused(t *testing.T) {
 	d.do("GET", "/v1/watch", "").requireProblem(t, trivetpb.Code_DRAINING)
 }
 
-// A watch from now on, or from a revision that this node has not seen yet, asks
-// the cluster first; one from a revision that is here does not.
+// A watch from now or from a future revision needs a read barrier. One from a local revision does not.
 func TestWatchIsFresh(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "k", "1")
@@ -412,8 +411,7 @@ func TestWatchIsFresh(t *testing.T) {
 	require.Equal(t, `{"type":"synced","revision":7}`, d.watch("").next().line)
 }
 
-// A watch from a revision that is here begins at once, but is synced only when
-// this node has all that was committed before: it may lag, or nobody may lead.
+// A watch from a local revision starts immediately, but is synced only once the member has caught up.
 func TestWatchIsSyncedWithTheCluster(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "k", "1")
@@ -443,13 +441,13 @@ func TestWatchIsSyncedWithTheCluster(t *testing.T) {
 	node.put(t, "k", "4")
 	require.EqualValues(t, 5, w.next().Revision)
 
-	// Nothing is left of one that goes away before.
+	// A watch that disconnects before that leaks nothing.
 	w = d.watch("from_revision=6")
 	w.resp.Body.Close()
 	require.Eventually(t, func() bool { return node.data.Watchers() == 1 }, waitAtMost, waitStep)
 }
 
-// timeout bounds the time to the first byte alone.
+// timeout limits only the time to the first byte.
 func TestWatchTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
@@ -477,8 +475,7 @@ func TestWatchTimeout(t *testing.T) {
 	})
 }
 
-// Progress comes whether anything is sent or not, and counts what did not
-// concern the watch.
+// Progress is sent with or without events, and advances past revisions of other keys.
 func TestWatchProgress(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{ProgressInterval: 20 * time.Millisecond})

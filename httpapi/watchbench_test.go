@@ -198,8 +198,8 @@ func BenchmarkPutBesideWatches(b *testing.B) {
 		require.Equal(b, watchers, c.watches.do(b, "watch %s %d", c.addrs, watchers))
 		held := c.servers.do(b, "memory") - before
 		clusters[1-to].servers.do(b, "memory") // collects there too
-		// A heap that has just grown goes round in pages that the kernel has to make
-		// first, which is a fifth of what a put costs and over after a collection.
+		// A heap that has just grown causes page faults, which add a fifth to the cost of a put until the next
+		// collection.
 		for _, c := range clusters {
 			for goal := c.servers.do(b, "collections") + 2; c.servers.do(b, "collections") < goal; {
 				writer.do(b, "put %s %d %v", c.addrs, writers, turn)

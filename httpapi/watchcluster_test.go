@@ -13,9 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A watch goes on at another member after its own died, with no gap and no
-// repeat, beside a writer that never stops; by from_revision, and by the id that
-// a browser sends.
+// Under continuous writes, a watch resumes on another member without gaps or duplicates, by from_revision or
+// Last-Event-ID.
 func TestWatchResumesOnAnotherMember(t *testing.T) {
 	doors := startCluster(t, 3)
 	leader, first, second := doors[0], doors[1], doors[2]
@@ -80,7 +79,7 @@ func TestWatchResumesOnAnotherMember(t *testing.T) {
 	first.server.Close()
 	first.node.Close(now)
 
-	// Neither is at the end of what it was sent: they go on from what they have.
+	// Neither has read all that it was sent, so each resumes from its last event.
 	byRevision = openWatch(t, client, second.addr, fmt.Sprint("prefix=w/&from_revision=", last+1))
 	byID = openWatch(t, client, second.addr, "prefix=w/", "Accept: text/event-stream", fmt.Sprint("Last-Event-ID: ", idLast))
 	take(byRevision, at+100, &at, &last)
@@ -92,8 +91,7 @@ func TestWatchResumesOnAnotherMember(t *testing.T) {
 	require.Equal(t, last, idLast)
 }
 
-// What a member is told to have been written, a watch that is opened at any
-// other afterwards does not give, and what is written after it is opened it does.
+// A new watch on any member omits writes acknowledged before it was opened, and includes all later ones.
 func TestWatchFromNowIsFreshEverywhere(t *testing.T) {
 	doors := startCluster(t, 3)
 	transport := &http.Transport{}

@@ -41,7 +41,7 @@ func TestWatchEndsWithTheServer(t *testing.T) {
 	require.Zero(t, d.node.data.Watchers())
 }
 
-// However much there is for a watch that lags, it ends when the server does.
+// A lagging watch ends with the server, regardless of its backlog.
 func TestWatchThatLagsEndsWithTheServer(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	slow := d.openStalled("key=k")
@@ -65,8 +65,7 @@ func TestWatchThatLagsEndsWithTheServer(t *testing.T) {
 	require.NoError(t, <-stopped)
 }
 
-// A node that has failed learns of nothing any more: who watches there is told, to
-// go on elsewhere, and nobody begins.
+// A failed member ends its watches with an error, so that clients move on, and rejects new ones.
 func TestWatchEndsWithItsNode(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "k", "1")
@@ -97,8 +96,7 @@ func (d *door) openStalled(query string) net.Conn {
 	return nc
 }
 
-// One that falls behind hears that it did, after everything that it was still
-// given; writes and others go on meanwhile.
+// A watch that falls behind gets an error after its last events, and delays neither writes nor other watches.
 func TestWatchThatFallsBehind(t *testing.T) {
 	longtest.Skip(t)
 	synctest.Test(t, watchFallsBehind)
@@ -141,7 +139,7 @@ func watchFallsBehind(t *testing.T) {
 func TestWatchersThatDoNotReadAreCut(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{WriteTimeout: 50 * time.Millisecond})
 	d.openStalled("")
-	// With time enough: on a busy machine nobody is fast.
+	// Allow plenty of time for busy machines.
 	fast := openDoor(t, d.node, Config{}).watch("")
 	require.Equal(t, "synced", fast.next().Type)
 	value := strings.Repeat("v", 1<<20)

@@ -11,8 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Watches that nobody reads cost bounded memory, however much there is to tell
-// them: the frames that all share, and a part of the history each.
+// Unread watches use bounded memory: the shared frames, and a part of the history each.
 func TestWatchesThatNobodyReadTakeBoundedMemory(t *testing.T) {
 	longtest.Skip(t)
 	const watches, events, valueBytes = 20, 3000, 64 << 10

@@ -18,8 +18,7 @@ import (
 	"trivet/httpapi/internal/encode"
 )
 
-// writesRecorder is a response that keeps each write of its handler with the time
-// that it came at.
+// writesRecorder is a ResponseWriter that records each write and its time.
 type writesRecorder struct {
 	http.ResponseWriter
 	mu     sync.Mutex
@@ -48,8 +47,7 @@ func (r *writesRecorder) take() []timedWrite {
 	return writes
 }
 
-// openRecorded opens n watches of the same in virtual time, of a server without
-// connections, and returns once all they have to say was said.
+// openRecorded opens n identical in-process watches in virtual time, and returns once they are idle.
 func openRecorded(t *testing.T, node *soloNode, n int, query string) (*Server, []*writesRecorder) {
 	srv, err := New(node, Config{ProgressInterval: time.Hour})
 	require.NoError(t, err)
@@ -86,8 +84,8 @@ func counted(t *testing.T, c prometheus.Counter) float64 {
 	return families[0].Metric[0].Counter.GetValue()
 }
 
-// Watches that share a range pause between two writes, and what comes meanwhile waits
-// for no longer. A change after a quiet time goes out at once.
+// Watches that share a range pause between writes, and delay events by at most one pause. An event after an
+// idle period is sent immediately.
 func TestWatchesOfOneRangePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n, pause = 8, 8 * pausePerWatch
@@ -158,7 +156,7 @@ func TestTheNodeIsToldOfPauses(t *testing.T) {
 	})
 }
 
-// Who watches alone is told of each change at once, however many there are.
+// A sole watch gets each change immediately.
 func TestWatchAloneNeverWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
@@ -175,8 +173,7 @@ func TestWatchAloneNeverWaits(t *testing.T) {
 	})
 }
 
-// A history to be told is not held back: it comes as fast as it is taken, however
-// many there are that share the range.
+// History is replayed without pauses, however many watches share the range.
 func TestWatchOfHistoryDoesNotPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
@@ -194,8 +191,7 @@ func TestWatchOfHistoryDoesNotPause(t *testing.T) {
 	})
 }
 
-// What is held back when the server stops, or its node, is told before the end, and
-// the end does not wait for that of the pause.
+// When the server or node stops, delayed events are sent immediately, before the final frame.
 func TestWatchFlushesDelayedEventsBeforeItEnds(t *testing.T) {
 	for name, stop := range map[string]func(*soloNode, *Server){
 		"server stops": func(_ *soloNode, srv *Server) { _ = srv.Shutdown(context.Background()) },

@@ -19,8 +19,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Each watch is due once an interval, those that join and leave meanwhile
-// included, and never many at the same moment.
+// Each watch is due once per interval, even as others join and leave, and few are due at once.
 func TestProgressIsSpreadOverTheInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const interval = 9 * time.Second
@@ -73,8 +72,7 @@ func TestProgressIsSpreadOverTheInterval(t *testing.T) {
 	}) // and ends with the last: synctest waits for it
 }
 
-// A member that knows no leader tells all its watches at once, and the ones that come later,
-// but for an election it does not.
+// A member without a leader tells all current and new watches, but not during a brief election.
 func TestProgressWithoutALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var led atomic.Bool
@@ -118,8 +116,8 @@ func TestProgressWithoutALeader(t *testing.T) {
 	})
 }
 
-// Such a frame is one of progress, with the problem that the member has. As JSON there is none:
-// a reader takes progress for a sign of life.
+// In protobuf this is a progress frame with a problem. JSON watches get none, because their clients take
+// progress as a sign of health.
 func TestProgressNamesTheProblem(t *testing.T) { synctest.Test(t, progressNamesTheProblem) }
 
 func progressNamesTheProblem(t *testing.T) {
@@ -200,7 +198,7 @@ type pipeWriter struct {
 
 func (w pipeWriter) Write(b []byte) (int, error) { return w.body.Write(b) }
 
-// smallBuffers is a listener of connections that take little before they block.
+// smallBuffers is a listener whose connections have small send buffers.
 type smallBuffers struct{ net.Listener }
 
 func (l smallBuffers) Accept() (net.Conn, error) {
@@ -211,8 +209,8 @@ func (l smallBuffers) Accept() (net.Conn, error) {
 	return nc, err
 }
 
-// What a connection does not take of a progress frame comes before all else, and
-// who does not take it at all is cut off.
+// The unsent rest of a progress frame precedes all other output, and a client that never reads it is
+// disconnected.
 func TestWatchProgressToACallerThatDoesNotRead(t *testing.T) {
 	// The first write must also meet the short timeout.
 	for _, timeout := range []time.Duration{time.Minute, 500 * time.Millisecond} {

@@ -11,8 +11,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// short is every name of up to two of a few bytes, for prefixes and the ends of ranges; names is every one
-// of up to three, with a byte behind each of those. So each place where a right can change is among them.
+// short holds all names of up to two bytes from a small alphabet, for prefixes and range bounds. names holds
+// longer ones, so that it includes every boundary at which a permission can change.
 var short, names = namesOf(2, "\x00ab\xfe\xff"), namesOf(3, "\x00\x01abc\xfe\xff")
 
 func namesOf(most int, bytes string) []string {
@@ -52,8 +52,8 @@ func rightOf(list []*trivetpb.AccessRule, name string) (right Right) {
 	return right
 }
 
-// A range has the least right of all names in it, of which there are any number: the test looks at more
-// than the rules can tell apart.
+// A range's permission is the minimum over its names. The test checks more names than the rules can
+// distinguish.
 func TestRangePermissionIsTheMinimumOverItsKeys(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		list := genRules(t)

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A buffer of lists does not become one of those that others hold.
+// A long buffer must not end up in the pool of ordinary ones.
 func TestLongBuffersHaveTheirOwnPool(t *testing.T) {
 	b := TakeLongBuffer()
 	b.B = append(b.B, make([]byte, maxKeptBytes+1)...)

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// writeCalls is how often this thread has asked the kernel to write.
+// writeCalls returns the number of write system calls made by this thread.
 func writeCalls(t *testing.T) (n int) {
 	text, err := os.ReadFile("/proc/thread-self/io")
 	if err != nil {
@@ -26,8 +26,7 @@ func writeCalls(t *testing.T) (n int) {
 	return n
 }
 
-// Over TCP what was held back is one system call, with a long write in it that is not
-// copied.
+// Over TCP, corked writes take one system call, and a long one is not copied.
 func TestCorkWritesInOneCall(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -19,8 +19,7 @@ func (c *recordedConn) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// What is long is not copied to go out with what was held back before it, over no
-// kind of connection, and comes in its order.
+// On any connection, long writes are sent in order and without a copy.
 func TestCorkHoldsNothingLong(t *testing.T) {
 	nc := &recordedConn{}
 	c := &Conn{Conn: nc, responding: true, corked: &buffer{}}

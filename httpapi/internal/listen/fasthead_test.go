@@ -20,8 +20,8 @@ var (
 		"X-Envoy-Expected-Rq-Timeout-Ms: 15000", "x-amzn-trace-id: Root=1"}
 )
 
-// FuzzFastPathHead: a head that the fast path accepts is a request in net/http's eyes, and says
-// the same there, also when the one before was another.
+// FuzzFastPathHead checks that net/http parses every head that the fast path accepts in the same way,
+// regardless of the previous head.
 func FuzzFastPathHead(f *testing.F) {
 	for _, request := range []string{
 		head("GET", "/v1/kv/a"), withBody("PUT", "/v1/kv/a%2Fb?ttl=1s", "abc", `If-Match: "1"`),

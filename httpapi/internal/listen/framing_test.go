@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What net/http gets is what came, but for blank lines before a request; what is seen in
-// it does not depend on the pieces in which it came.
+// net/http receives the input unchanged, except for blank lines before a request. Parsing does not depend on
+// how the input is split.
 func TestFramingInPieces(t *testing.T) {
 	chunks := "PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
 	long := "GET /" + strings.Repeat("x", 100) + " HTTP/1.1\nA: " + strings.Repeat("Content-Length: 5", 10) + "\n\n"
@@ -49,7 +49,7 @@ func TestFramingInPieces(t *testing.T) {
 	}
 }
 
-// Where requests end is what net/http takes it to be, or the connection ends.
+// Request boundaries match those of net/http, or the connection is closed.
 func FuzzFraming(f *testing.F) {
 	chunked := "PUT / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
 	for _, seed := range []string{

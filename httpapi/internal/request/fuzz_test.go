@@ -23,9 +23,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// What the decoders take is JSON in the eyes of encoding/json too, has the same
-// strings in it, and means the same when it is decoded again from what the
-// operations are in protobuf.
+// Accepted input is valid for encoding/json, has the same strings there, and survives a round trip through
+// protobuf.
 func FuzzBatchJSON(f *testing.F) {
 	for _, seed := range []string{
 		`{"ops":[]}`,
@@ -90,7 +89,7 @@ func FuzzTxnJSON(f *testing.F) {
 	})
 }
 
-// A batch in protobuf is refused, or it is what its operations make again.
+// A protobuf batch is either rejected or survives a round trip.
 func FuzzBatchProtobuf(f *testing.F) {
 	req, p := Batch([]byte(`{"session":7,"ops":[{"op":"put","key":"a","value":"1","if_match":2,"seq":1,"guard":[{"lock":"l","token":2}]},{"op":"txn","if":[{"key":"a","target":"value","op":"!=","value64":""}],"then":[{"op":"get","key":"a"}]},{"op":"range","prefix":"b"},{"op":"add","key":"n","delta":-5,"seq":2}]}`))
 	require.Nil(f, p)
@@ -209,7 +208,7 @@ func FuzzStringJSON(f *testing.F) {
 	})
 }
 
-// A session header that is taken has one text, and its numbers are in order.
+// An accepted session header is canonical, and its numbers are consistent.
 func FuzzSession(f *testing.F) {
 	for _, seed := range []string{"5;seq=2;ack=1", "5;seq=1", "5;seq=1;ack=0", "05;seq=1", "5; seq=1", "5;ack=1;seq=2", "5;seq=1;ack=1", ";;", "9007199254740992;seq=1"} {
 		f.Add(seed)
@@ -231,7 +230,7 @@ func FuzzSession(f *testing.F) {
 	})
 }
 
-// Guards that are taken come back the same from what they are written as.
+// Accepted guards survive a round trip.
 func FuzzGuards(f *testing.F) {
 	for _, seed := range []string{"a=1", "a/b%2C%3D=1, c=d=2", "a=1,a=1", "=1", "a=0", "a=01", "%zz=1", ",", "\xff=1", "a=9007199254740992"} {
 		f.Add(seed)
@@ -282,7 +281,7 @@ func FuzzOwnerships(f *testing.F) {
 	})
 }
 
-// The documents of pools are taken as JSON has them.
+// Accepted pool documents have the same values as with encoding/json.
 func FuzzPoolDocuments(f *testing.F) {
 	for _, seed := range []string{
 		`{"partitions":256,"ttl":"10s","moves":16,"settle":"0s","handover":"10m"}`, `{"address":"10.0.0.1:80","weight":7,"zone":"a","token":9,"replace":true}`,
@@ -308,7 +307,7 @@ func FuzzPoolDocuments(f *testing.F) {
 	})
 }
 
-// A duration that is taken is written as one that is taken for the same.
+// An accepted duration survives a round trip.
 func FuzzDuration(f *testing.F) {
 	for _, seed := range []string{"10s", "1.5s", "24h", "1500ms", "1e9s", "-1s", "0s", "1s1us", "25h", "30d", "1d12h", "3650d", ""} {
 		f.Add(seed)
@@ -325,8 +324,8 @@ func FuzzDuration(f *testing.F) {
 	})
 }
 
-// The small documents are taken as JSON has them, each field by the calls that
-// have it.
+// Accepted small documents have the same values as with encoding/json, and each call accepts only its own
+// fields.
 func FuzzSmallDocuments(f *testing.F) {
 	for _, seed := range []string{`{"ttl":"10s"}`, `{"wait":"1h","owner":"\u0000é","ttl":"1.5s"}`, `{"token":9007199254740991}`, `{}`, `{"ttl":"1s","ttl":"1s"}`, `{"owner":"\ud800"}`, `[]`} {
 		f.Add([]byte(seed))

@@ -7,8 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Eight bytes that are taken together are none that end a string, begin an escape or must be
-// escaped, whatever stands beside them.
+// The eight-byte check finds every quote, backslash and control character, regardless of the adjacent bytes.
 func TestPlainIsWhatNeedsNoEscape(t *testing.T) {
 	for _, beside := range []byte{' ', '!', '#', 'A', '[', ']', 0x7f, 0x80, 0xff} {
 		for b := range 256 {

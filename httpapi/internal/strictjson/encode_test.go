@@ -7,8 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Whatever byte stands wherever in a text of whatever length, what is written reads back
-// as it was: eight bytes are looked at together, and what follows them one by one.
+// Every byte at every offset survives a round trip, in both the eight-byte path and the tail.
 func TestTextOfEveryByteAndLength(t *testing.T) {
 	for length := range 20 {
 		for at := range length {
