@@ -50,7 +50,7 @@ func rule(kind access.Kind, prefix string, right access.Right) *trivetpb.AccessR
 }
 
 // everyCall has a valid request for each route, with the rules that it requires: nil if any token will do.
-// Routes marked open need no token.
+// Routes marked "nobody" need no token.
 var everyCall = []struct {
 	method, path, target, body string
 	rights                     []*trivetpb.AccessRule
