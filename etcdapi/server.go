@@ -78,13 +78,13 @@ type Config struct {
 }
 
 const (
-	defaultRequestBytes    = 3 << 19
-	defaultMaxMessageBytes = 1 << 30
-	defaultWatches         = 100_000
-	defaultConns           = 16_384
-	defaultCalls           = 100_000
-	defaultHeldBytes       = 256 << 20
-	defaultResponseBytes   = 128 << 20
+	defaultRequestBytes  = 3 << 19
+	defaultRangeBytes    = 1 << 30
+	defaultWatches       = 100_000
+	defaultConns         = 16_384
+	defaultCalls         = 100_000
+	defaultHeldBytes     = 256 << 20
+	defaultResponseBytes = 128 << 20
 	// framingBytes is the allowance for encoding overhead in a message.
 	framingBytes = 512 << 10
 )
@@ -108,7 +108,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.MaxValueBytes = min(c.MaxValueBytes, store.HardMaxValueBytes)
 	if c.MaxAnswerBytes <= 0 {
-		c.MaxAnswerBytes = defaultMaxMessageBytes
+		c.MaxAnswerBytes = defaultRangeBytes
 	}
 	if c.MaxWatches <= 0 {
 		c.MaxWatches = defaultWatches

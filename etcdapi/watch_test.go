@@ -124,7 +124,7 @@ func TestEventsAfterAProgressResponseAreNotLost(t *testing.T) {
 	require.Equal(t, []string{"0: 1 events to 3"}, ws.next(t))
 }
 
-func TestNoProgressResponseRightAfterACancellation(t *testing.T) {
+func TestNoProgressResponseRightAfterAWatchIsCanceled(t *testing.T) {
 	t.Parallel()
 	ws := stepped(t, serve(t, Config{}), &pb.WatchCreateRequest{Key: []byte("k")})
 	require.NoError(t, ws.watches[0].fail(&trivetpb.Problem{Code: trivetpb.Code_UNAUTHENTICATED}))

@@ -46,7 +46,7 @@ func TestGetOnlyBatchesMatchMixedBatches(t *testing.T) {
 	require.True(t, proto.Equal(want, got), "%v\nand not %v", got, want)
 }
 
-func TestProtobufGetsAreAuthorized(t *testing.T) {
+func TestGetsInProtobufAreAuthorized(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	node.put(t, "a", "1", "b", "2", "aa", "3")
 	d := openDoor(t, node, Config{RequireToken: true})

@@ -142,7 +142,7 @@ func TestTheLogIsFollowed(t *testing.T) {
 }
 
 // A caller that reads nothing for too long is cut off.
-func TestInterruptedLogStreams(t *testing.T) {
+func TestInterruptedLogResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		node.keepsLog = true

@@ -16,7 +16,7 @@ import (
 )
 
 // The document and the routes name the same paths, methods and parameters.
-func TestOpenAPIDescribesEveryResource(t *testing.T) {
+func TestOpenAPIDocumentDescribesEveryResource(t *testing.T) {
 	doc := openAPIRoot(t)
 	s, err := New(newSoloNode(), Config{})
 	require.NoError(t, err)
@@ -305,7 +305,7 @@ func hasHeader(headers *specObject, name string) bool {
 }
 
 // The document that is served is the one that is embedded.
-func TestOpenAPIIsServed(t *testing.T) {
+func TestOpenAPIDocumentIsServed(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	r := d.do("GET", "/v1/openapi.json", "")
 	body, err := io.ReadAll(strings.NewReader(r.body))

@@ -199,7 +199,7 @@ func TestRepeatedJoinOfAnInstanceThatLeft(t *testing.T) {
 	require.Contains(t, p.Detail, "joined, but has already left the pool")
 }
 
-func TestGetPoolDetails(t *testing.T) {
+func TestPoolDetails(t *testing.T) {
 	d := openPool(t, `{"partitions":4,"settle":"1s","moves":1,"ttl":"1h"}`)
 	a := d.join("a", `{"address":"h:1","weight":2}`, 201)
 	b := d.join("b", `{"address":"h:2","zone":"z"}`, 201)

@@ -89,7 +89,7 @@ func TestStreamsAreReadAsTheyWereWritten(t *testing.T) {
 }
 
 // No changed byte goes unnoticed, except in the header's numbers, which whoever reads compares.
-func TestDamageIsFound(t *testing.T) {
+func TestCorruptStreamsAreDetected(t *testing.T) {
 	good := example()
 	for i := range good {
 		for bit := range 8 {

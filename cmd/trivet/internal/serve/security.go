@@ -220,7 +220,7 @@ func (a authority) Admit(r httpapi.AdmitRequest) (httpapi.Admission, error) {
 	if a.CA.Key == nil {
 		return httpapi.Admission{}, httpapi.ErrNoAuthority
 	}
-	member, api, err := a.Folder.Admit(r.ID, r.Member, r.API, time.Now())
+	member, api, err := a.MemberDir.Admit(r.ID, r.Member, r.API, time.Now())
 	if err != nil || !r.Voter {
 		return httpapi.Admission{Member: member, API: api}, err
 	}
