@@ -11,7 +11,7 @@ from ._runtime import TASKS, THREADS, Flag, blocking, run
 from ._schedule import Schedule
 from ._values import Duration, Item, in_seconds
 from ._watch import AsyncWatch, Watch
-from ._worker import MAX_ATTEMPTS, Worker
+from ._worker import Worker
 
 
 class Client(BaseClient):
@@ -76,7 +76,7 @@ class Client(BaseClient):
         *,
         stop: threading.Event | None = None,
         concurrency: int = 1,
-        max_attempts: int = MAX_ATTEMPTS,
+        max_attempts: int = 25,
         visibility: Duration = 30,
         job_timeout: Duration = 1800,
         grace: Duration = 20,
@@ -149,7 +149,7 @@ class AsyncClient(Calls):
         *,
         stop: Flag | None = None,
         concurrency: int = 1,
-        max_attempts: int = MAX_ATTEMPTS,
+        max_attempts: int = 25,
         visibility: Duration = 30,
         job_timeout: Duration = 1800,
         grace: Duration = 20,

@@ -17,7 +17,6 @@ from ._runtime import TICK, Background, Flag
 from ._values import duration, present
 
 Job = BaseJob[Any]
-MAX_ATTEMPTS = 25
 SHORTEST_ISOLATION = 15.0
 DENIED_FOR = 60.0  # how long a worker waits for its token to be replaced
 
@@ -41,8 +40,7 @@ class Worker:
     ordered: bool
 
     def __post_init__(self) -> None:
-        if self.max_attempts is None:  # the only option for which None would pass the checks below
-            self.max_attempts = MAX_ATTEMPTS
+        self.max_attempts = self.max_attempts or 0  # None is unlimited, as in the HTTP API
         if not callable(self.handler):
             raise TypeError("the handler must be a function")
         if not 1 <= self.concurrency <= 10_000:

@@ -20,8 +20,8 @@ export function warnOfUnknown(call, options, ...known) {
   for (const name of Object.keys(options)) if (!known.includes(name)) warn(`${call} ignores the unknown option ${name}`);
 }
 
-/** Null is passed on for these, and the cluster refuses it. Leaving it out would remove a bound or a condition. */
-const strict = /^(add|min|max|ifRevision|if[-_].*)$/i;
+/** Null is passed on for these. Leaving it out would remove a bound or a condition, which the cluster refuses, or limit a worker's attempts. */
+const strict = /^(add|min|max|ifRevision|if[-_].*|maxAttempts)$/i;
 
 /** Reports whether an option, parameter or header is set. Null means absent, as in the HTTP API. @type {(name: string, value: unknown) => boolean} */
 export const given = (name, value) => value !== undefined && (value !== null || strict.test(name));

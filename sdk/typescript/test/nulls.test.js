@@ -71,10 +71,12 @@ test('null settings of a client and a worker have their defaults', async (t) => 
     assert.equal(tokens.calls.at(-1).this.timeout, 10_000);
     await client.close();
   }
-  const names = ['signal', 'concurrency', 'maxAttempts', 'visibility', 'jobTimeout', 'grace', 'backoff', 'maxBackoff', 'ordered', 'onError'];
+  const names = ['signal', 'concurrency', 'visibility', 'jobTimeout', 'grace', 'backoff', 'maxBackoff', 'ordered', 'onError'];
   for (const options of [{}, Object.fromEntries(names.map((name) => [name, null]))]) await trivet.work('q', () => {}, options);
   const [expected, actual] = runs.calls.map((call) => Object.entries(call.this.options).map(String));
   assert.deepEqual(actual, expected);
+  await trivet.work('q', () => {}, { maxAttempts: null });
+  assert.ok(!runs.calls.at(-1).this.options.maxAttempts, 'unlimited, as in the HTTP API');
 });
 
 test('a null bound, condition, delta or prefix is refused', async () => {
