@@ -119,6 +119,7 @@ class CacheTest(BackendTest):
         self.assertEqual([item.key for item in self.client.list(self.prefix[:-1])], neighbors)
         for prefix in ("", "cache", None):
             self.assertRaises(ImproperlyConfigured, TrivetCache, "", {"OPTIONS": {"prefix": prefix}})
+        self.assertRaisesRegex(ImproperlyConfigured, "PREFIX", TrivetCache, "", {"OPTIONS": {"PREFIX": "other/", "MAX_ENTRIES": 5}})
 
 
 class SessionTest(BackendTest):

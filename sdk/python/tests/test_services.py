@@ -265,11 +265,11 @@ class TestServerTest(ServiceTest):
 import pytest, trivet
 from trivet.django.cache import TrivetCache
 from django.conf import settings
-settings.configure()
+settings.configure(TRIVET={"endpoints": "https://127.0.0.1:1", "ca": "/missing", "timeout": 60})
 
 @pytest.mark.parametrize("run", [1, 2])
 def test(trivet_server, run):
-    assert trivet.Client().add("n").value == 1 and TrivetCache("", {}).add("n", 1)
+    assert trivet.Client().add("n").value == 1 and TrivetCache("https://127.0.0.1:2" if run == 2 else "", {}).add("n", 1)
     assert len(list(trivet_server.client.list(""))) == 2
 """)
         command, environment = [sys.executable, "-B", "-m", "pytest", "-q"], {**os.environ, "PYTHONPATH": os.getcwd()}

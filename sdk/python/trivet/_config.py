@@ -13,6 +13,9 @@ FilePath = str | os.PathLike[str]
 DEFAULT_ENDPOINTS = "http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073"
 RELOAD_EVERY = 3.0
 
+test_endpoint: str | None = None
+"""The server of the running test's fixture, which Django's backends use whatever their settings name."""
+
 
 def _read_text(path: FilePath) -> str:
     data = Path(path).read_bytes()

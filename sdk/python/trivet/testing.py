@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from time import monotonic
 from types import MappingProxyType
 
+from . import _config
 from ._client import Client
 from ._errors import TrivetError
 
@@ -125,9 +126,10 @@ if "pytest" in sys.modules:
 
     @pytest.fixture
     def trivet_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
-        """An empty server for one test. Clients that are created during the test, and Django's backends, use it by default."""
+        """An empty server for one test. Django's backends always use it, and clients that are created during the test do by default."""
         with start_server() as server:
             for name in [name for name in os.environ if name.startswith("TRIVET_")]:
                 monkeypatch.delenv(name)
             monkeypatch.setenv("TRIVET_ENDPOINTS", server.endpoint)
+            monkeypatch.setattr(_config, "test_endpoint", server.endpoint)
             yield server

@@ -7,6 +7,7 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 
+from .. import _config
 from .._calls import Calls
 from .._client import AsyncClient
 from .._runtime import THREADS
@@ -25,9 +26,12 @@ _clients: dict[tuple[object, ...], Calls] = {}
 
 
 def _shared(kind: type[Calls], endpoints: str) -> Calls:
-    key = kind, endpoints, os.environ.get("TRIVET_ENDPOINTS")  # a test fixture changes the variable
+    endpoints = _config.test_endpoint or endpoints
+    key = kind, endpoints, os.environ.get("TRIVET_ENDPOINTS")  # a test may change the variable
     if not (client := _clients.get(key)):
         options = {**getattr(settings, "TRIVET", {}), **({"endpoints": endpoints} if endpoints else {})}
+        if _config.test_endpoint:  # without the credentials of another cluster
+            options = {name: options[name] for name in options.keys() & {"endpoints", "timeout", "on_call", "traceparent"}}
         client = _clients.setdefault(key, kind(**options))
     return client
 

@@ -9,6 +9,7 @@ from time import monotonic
 from typing import Any
 
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.core.exceptions import ImproperlyConfigured
 
 from .._api import Parameters
 from .._calls import MAX_OPERATIONS, Calls
@@ -47,6 +48,8 @@ class TrivetCache(BaseCache):
     def __init__(self, location: str | Sequence[str], params: Mapping[str, Any]) -> None:
         super().__init__(params)
         self._endpoints = location if isinstance(location, str) else ",".join(location)
+        if unknown := params.get("OPTIONS", {}).keys() - {"prefix", "MAX_ENTRIES", "CULL_FREQUENCY"}:
+            raise ImproperlyConfigured(f"the cache has no option {min(unknown)}: its own option is prefix, and the client's go in TRIVET")
         self._prefix = checked_prefix(params.get("OPTIONS", {}).get("prefix", "cache/"), "the cache's prefix")
 
     def get(self, key: object, default: object = None, version: int | None = None) -> Any:
