@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"trivet/internal/certs"
@@ -106,7 +107,9 @@ func splitEndpoints(list string, secured bool) (endpoints []string, err error) {
 			if secured && !strings.Contains(text, "://") {
 				u.Scheme = "https"
 			}
-			endpoints = append(endpoints, u.String())
+			if !slices.Contains(endpoints, u.String()) {
+				endpoints = append(endpoints, u.String())
+			}
 		}
 	}
 	if list != "" && endpoints == nil {

@@ -39,7 +39,7 @@ func TestConfigFromEnvReadsTheVariablesOfTheOtherClients(t *testing.T) {
 		secured          bool
 	}{
 		{},
-		{variables: []string{"ENDPOINTS=a, b:1,", "TOKEN=secret\n"}, endpoints: "http://a:7071 http://b:1", token: "secret"},
+		{variables: []string{"ENDPOINTS=a, b:1, a:7071,", "TOKEN=secret\n"}, endpoints: "http://a:7071 http://b:1", token: "secret"},
 		{variables: []string{"ENDPOINTS=a", "CA=" + ca, "TOKEN=secret", "TOKEN_FILE=f"}, endpoints: "https://a:7071", tokenFile: "f", secured: true},
 		{variables: []string{"ENDPOINTS=a", "CERTS=" + r.dir}, endpoints: "https://a:7071", tokenFile: token, secured: true},
 		{variables: []string{"ENDPOINTS=a", "CERTS=" + r.dir, "TOKEN=secret"}, endpoints: "https://a:7071", token: "secret", secured: true},

@@ -98,11 +98,11 @@ func TestEverySkipsThePeriodsOfAnOutage(t *testing.T) {
 	})
 }
 
-func TestEveryUsesTheShortestPeriodThatIsRunning(t *testing.T) {
+func TestEveryEnqueuesTheStartsOfAllPeriodsThatAreRunning(t *testing.T) {
 	withSchedules(t, func(s *schedules) {
 		s.run(11, 41, 10, 0)
-		s.run(23, 29, 2, 0)
-		require.Equal(t, []int{10, 20, 22, 24, 26, 28, 30, 40}, s.jobs())
+		s.run(25, 34, 3, 0)
+		require.Equal(t, []int{10, 20, 24, 27, 30, 33, 40}, s.jobs())
 	})
 }
 

@@ -38,6 +38,7 @@ def me(request: HttpRequest) -> HttpResponse:
 @route("logout-all")
 def logout_all(request: HttpRequest) -> HttpResponse:
     request.session.delete_all_of(request.session.get(SESSION_KEY, ""))
+    request.session.flush()  # as django.contrib.auth.logout does
     return HttpResponse()
 
 
