@@ -281,7 +281,7 @@ func TestTxn(t *testing.T) {
 
 // If the client took a txn for a read and the server for a write, or the other way round, it would
 // be retried wrongly.
-func TestTxnOfComparisonsAlone(t *testing.T) {
+func TestTxnWithOnlyComparisonsIsARead(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	res, err := c.Txn().If(client.Exists("no such key")).Commit(ctx, client.MaxStaleness(time.Second), client.MinRevision(1))
 	require.NoError(t, err)

@@ -309,7 +309,7 @@ func TestMalformedJSONWatchRequest(t *testing.T) {
 }
 
 // An unread stream with many watches blocks neither writes nor other watches.
-func TestWatchesThatAreNotRead(t *testing.T) {
+func TestUnreadWatchesBlockNeitherWritesNorOtherWatches(t *testing.T) {
 	t.Parallel()
 	s, ctx := serve(t, Config{MaxWatches: 1000}), soon(t)
 	conn, err := grpc.NewClient(s.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -126,7 +126,7 @@ func TestWatchesGetEveryEvent(t *testing.T) {
 
 // Canceling a stream while it creates watches leaks none, and a progress response follows the events of the
 // compacted revision.
-func TestStreamsThatEndEarly(t *testing.T) {
+func TestCanceledStreamsLeakNoWatches(t *testing.T) {
 	t.Parallel()
 	s, ctx := serve(t, Config{}), soon(t)
 	c := s.client(nil)

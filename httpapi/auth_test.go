@@ -297,7 +297,7 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 }
 
 // A new or lagging member has no tokens yet. It must catch up, rather than treat the caller as unrestricted.
-func TestAMemberThatKnowsNoTokensYet(t *testing.T) {
+func TestAMemberWithoutTokensCatchesUpBeforeAuthorizing(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	var good string
 	node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {
@@ -569,7 +569,7 @@ func TestTokensWaitForTheUpgrade(t *testing.T) {
 }
 
 // A proxy sends the requests of many callers over one connection of HTTP/2. Each has the rights of its own token.
-func TestCallersOfOneConnectionOverHTTP2(t *testing.T) {
+func TestRequestsOnOneHTTP2ConnectionAreAuthorizedSeparately(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "a", "1")
 	may := node.withToken(t, 1, &trivetpb.APIToken{Name: "a", Rules: []*trivetpb.AccessRule{rule(access.Keys, "a", access.Read)}})

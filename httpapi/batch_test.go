@@ -137,7 +137,7 @@ func TestBatchesAskTheNodeOnce(t *testing.T) {
 }
 
 // A panic in a batch's second goroutine fails the request, not the process.
-func TestBatchesThatPanic(t *testing.T) {
+func TestAPanicInABatchFailsOnlyItsRequest(t *testing.T) {
 	node := newSoloNode()
 	node.onPropose = func(context.Context, []*trivetpb.Command) ([]*trivetpb.Result, error) { panic("boom") }
 	d := openDoor(t, node, Config{})
@@ -195,7 +195,7 @@ func (d *door) protoBatch(ops []*trivetpb.Op, headers ...string) *trivetpb.Batch
 	return resp
 }
 
-func TestProtobufThatIsRefused(t *testing.T) {
+func TestInvalidProtobufIsRejected(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	wrap := func(field protowire.Number, inner []byte) []byte {
 		return protowire.AppendBytes(protowire.AppendTag(nil, field, protowire.BytesType), inner)

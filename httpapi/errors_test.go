@@ -172,7 +172,7 @@ func TestPanicDuringAResponse(t *testing.T) {
 }
 
 // A disconnect ends the wait for the cluster, and nothing is logged.
-func TestCallersThatDisconnect(t *testing.T) {
+func TestADisconnectEndsTheRequestWithoutLogging(t *testing.T) {
 	node := newSoloNode()
 	waiting, gone := make(chan struct{}), make(chan error, 1)
 	node.onPropose = func(ctx context.Context, _ []*trivetpb.Command) ([]*trivetpb.Result, error) {

@@ -49,7 +49,7 @@ var (
 )
 
 // The fast path and net/http return the same status, headers and body.
-func TestFastPathAsNetHTTP(t *testing.T) {
+func TestFastPathMatchesNetHTTP(t *testing.T) {
 	long := strings.Repeat("v", 100<<10)
 	// stays: the connection is still on the fast path after the last request.
 	for name, row := range map[string]struct {
@@ -219,7 +219,7 @@ func TestFastPathShutdown(t *testing.T) {
 }
 
 // A leaving member closes each connection after its next response.
-func TestFastPathLeaving(t *testing.T) {
+func TestFastPathClosesConnectionsAfterAResponseWhileLeaving(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	c := d.dial()
 	for _, leaving := range []bool{false, true} {

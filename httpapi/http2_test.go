@@ -84,7 +84,9 @@ func thousandWatches(t *testing.T) {
 }
 
 // An unread watch is cut off without delaying the others on its connection.
-func TestAStalledWatchAmongOthersOfItsConnection(t *testing.T) { synctest.Test(t, stalledAmongOthers) }
+func TestAStalledWatchDelaysNoOtherOnItsConnection(t *testing.T) {
+	synctest.Test(t, stalledAmongOthers)
+}
 
 func stalledAmongOthers(t *testing.T) {
 	d := virtualHTTP2(t, Config{WriteTimeout: 2 * time.Second, ProgressInterval: time.Hour}, 16<<10)

@@ -17,7 +17,7 @@ import (
 
 // A leaving member still serves all requests, reports that to load balancers, and closes connections only right
 // after a response.
-func TestLeaving(t *testing.T) {
+func TestALeavingMemberServesAndClosesConnectionsAfterResponses(t *testing.T) {
 	node, entered, leave := gatedNode()
 	d := openDoor(t, node, Config{})
 	type keeper struct {
@@ -81,7 +81,7 @@ func TestLeaving(t *testing.T) {
 }
 
 // Callers who do not leave are not waited for.
-func TestLeavingEnds(t *testing.T) {
+func TestLeaveDoesNotWaitForCallersThatStay(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	quiet, err := net.Dial("tcp", d.addr)
 	require.NoError(t, err)

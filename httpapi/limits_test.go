@@ -109,7 +109,7 @@ func TestValuesInDocumentsHaveTheSameLimit(t *testing.T) {
 	require.Contains(t, r.body, `{"status":201,`)
 }
 
-func TestBodiesThatDoNotArrive(t *testing.T) {
+func TestIncompleteBodiesTimeOut(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{BodyTimeout: 20 * time.Millisecond})
 	for _, head := range []string{"Content-Length: 5\r\n\r\nabc", "Transfer-Encoding: chunked\r\n\r\n5\r\nabc"} {
 		c := d.dial()
@@ -154,7 +154,7 @@ func TestTheBodysDeadlineEndsWithTheBody(t *testing.T) {
 	}
 }
 
-func TestHeadersThatDoNotArrive(t *testing.T) {
+func TestIncompleteHeadersTimeOut(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{HeaderTimeout: 200 * time.Millisecond})
 	c := d.dial()
 	c.send("GET /livez HTTP/1.1\r\nHost:")
@@ -354,7 +354,7 @@ func TestStatus(t *testing.T) {
 	require.Equal(t, []uint64{5, 0}, node.lagged)
 }
 
-func TestNodesThatCannotServe(t *testing.T) {
+func TestAnUnreadyMemberReportsItsReasons(t *testing.T) {
 	node := newSoloNode()
 	node.reasons = []string{"no leader is known", `"x"`}
 	node.failed = "the state differs from the leader's"

@@ -68,7 +68,7 @@ func (w *waiting) held(t testing.TB) lockJSON {
 }
 
 // A waiter whose token was revoked gets neither the lock nor its state.
-func TestWaitsWhoseTokenIsRevoked(t *testing.T) {
+func TestAWaiterWithARevokedTokenGetsNoLock(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	d := openDoor(t, node, Config{})
 	token := node.withToken(t, 1, &trivetpb.APIToken{Name: "svc", Rules: []*trivetpb.AccessRule{rule(access.Locks, "l", access.Write)}})
@@ -129,7 +129,7 @@ func TestLongQueuesAreShownInPart(t *testing.T) {
 }
 
 // A wait ends at the request's deadline or on the replicated clock, whichever is first.
-func TestWaitsThatTimeOut(t *testing.T) {
+func TestLockWaitsEndAtTheEarlierDeadline(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	a := d.lock("l", `{"ttl":"1m","owner":"A"}`)
 	p := d.do("POST", "/v1/locks/l", `{"wait":"20ms"}`).requireProblem(t, trivetpb.Code_LOCKED)
@@ -157,7 +157,7 @@ func (n *soloNode) onCancel(f func() *trivetpb.Problem) {
 }
 
 // If the lock is granted just as the wait ends, the result of the cancellation decides.
-func TestLocksGrantedAsTheWaitEnds(t *testing.T) {
+func TestCancellationDecidesIfALockIsGrantedAsTheWaitEnds(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	a := d.lock("l", "")
@@ -182,7 +182,7 @@ func TestLocksGrantedAsTheWaitEnds(t *testing.T) {
 }
 
 // If the cancellation cannot be committed, the outcome is unknown.
-func TestLockWaitsThatCannotBeCanceled(t *testing.T) {
+func TestAFailedLockCancellationLeavesTheOutcomeUnknown(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	d.lock("l", "")
@@ -193,7 +193,7 @@ func TestLockWaitsThatCannotBeCanceled(t *testing.T) {
 }
 
 // A disconnected caller leaves the queue, unless it has an identity.
-func TestWaitingCallersThatDisconnect(t *testing.T) {
+func TestADisconnectedWaiterLeavesTheQueueUnlessItCanRetry(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	a := d.lock("l", `{"ttl":"1h"}`)
 	w := d.wait(1, "l", `{"wait":"30s"}`)
@@ -242,7 +242,7 @@ func (d *door) session() string {
 }
 
 // A lock granted to a disconnected caller is released.
-func TestLocksOfCallersThatDisconnected(t *testing.T) {
+func TestALockGrantedToADisconnectedCallerIsReleased(t *testing.T) {
 	for name, document := range map[string]string{"at once": "", "after a wait": `{"wait":"30s"}`} {
 		for _, header := range []string{"", "Idempotency-Key: k"} {
 			t.Run(name+" "+header, func(t *testing.T) {
@@ -396,7 +396,7 @@ func TestLockWaitsCanBeContinued(t *testing.T) {
 }
 
 // The end of a request does not end the wait of the one that has taken over its place.
-func TestWaitsOutliveTheRequestBefore(t *testing.T) {
+func TestAContinuedLockWaitOutlivesTheEarlierRequest(t *testing.T) {
 	node := newSoloNode()
 	goneOn := make(chan struct{})
 	node.onPropose = func(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {

@@ -222,7 +222,7 @@ func TestAnUpgradeIsNotWaitedFor(t *testing.T) {
 }
 
 // In a new cluster, the first request waits for the feature level.
-func TestTheFirstPoolOfANewCluster(t *testing.T) {
+func TestTheFirstPoolRequestWaitsForTheFeatureLevel(t *testing.T) {
 	node := newSoloNode()
 	asked := make(chan struct{})
 	var once sync.Once

@@ -290,7 +290,7 @@ func TestDrains(t *testing.T) {
 }
 
 // A drain ends when its instance leaves, even if the ID is reused.
-func TestDrainOfAnInstanceThatLeaves(t *testing.T) {
+func TestADrainEndsWhenItsInstanceLeaves(t *testing.T) {
 	for name, leave := range map[string]func(d *door){
 		"leaves":   func(d *door) { d.do("DELETE", "/v1/pools/b/instances/a", "") },
 		"expires":  func(d *door) { d.node.advance(d.t, time.Minute) },

@@ -10,7 +10,7 @@ import (
 
 // A watch that does not follow ends with the synced frame, and its connection can be
 // used again.
-func TestWatchThatDoesNotFollow(t *testing.T) {
+func TestWatchWithoutFollowEndsOnceSynced(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a/1", "one")
 	first := d.node.Store().Revision()

@@ -86,7 +86,7 @@ func counted(t *testing.T, c prometheus.Counter) float64 {
 
 // Watches that share a range pause between writes, and delay events by at most one pause. An event after an
 // idle period is sent immediately.
-func TestWatchesOfOneRangePause(t *testing.T) {
+func TestWatchesOfOneRangeCoalesceEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n, pause = 8, 8 * pausePerWatch
 		node := newSoloNode()
@@ -142,7 +142,7 @@ func TestWatchesOfOneRangePause(t *testing.T) {
 	})
 }
 
-func TestTheNodeIsToldOfPauses(t *testing.T) {
+func TestWatchDelaysAreReportedToTheNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		openRecorded(t, node, 8, "")

@@ -211,7 +211,7 @@ func (l smallBuffers) Accept() (net.Conn, error) {
 
 // The unsent rest of a progress frame precedes all other output, and a client that never reads it is
 // disconnected.
-func TestWatchProgressToACallerThatDoesNotRead(t *testing.T) {
+func TestUnreadWatchProgressStaysInOrderAndTimesOut(t *testing.T) {
 	// The first write must also meet the short timeout.
 	for _, timeout := range []time.Duration{time.Minute, 500 * time.Millisecond} {
 		t.Run(fmt.Sprint(timeout), func(t *testing.T) {
@@ -279,7 +279,7 @@ func (d *door) awake() bool {
 }
 
 // Progress that becomes due while a handler is on its way to sleep keeps it awake.
-func TestProgressDueBeforeSleep(t *testing.T) {
+func TestDueProgressKeepsAHandlerFromSleeping(t *testing.T) {
 	ws := &watchStream{c: &call{r: &http.Request{ProtoMajor: 1}}, wakeup: make(chan struct{}, 1)}
 	require.False(t, ws.takeDue())
 	ws.progressDue(new(directWriter))

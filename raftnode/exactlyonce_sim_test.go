@@ -204,7 +204,7 @@ func TestSimIdleNodeOpensAnotherSession(t *testing.T) {
 
 // A caller's expired session must not be mistaken for the member's own. Otherwise the member would open
 // sessions and retry until the session table is full.
-func TestSimCallersExpiredSessionDoesNotEndTheMembers(t *testing.T) {
+func TestSimCallersExpiredSessionIsNotMistakenForTheMembersOwn(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for _, n := range s.up() {
 			simDo(t, n, addOne("n"), time.Second)

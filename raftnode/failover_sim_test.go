@@ -220,7 +220,7 @@ func TestSimFailedLeaderIsReplacedAtOnce(t *testing.T) {
 }
 
 // A partition closes no connection, so raft's timeouts decide.
-func TestSimPartitionedLeaderIsNotDead(t *testing.T) {
+func TestSimPartitionedLeaderIsReplacedOnlyAfterATimeout(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := s.leader()
 		s.converge()

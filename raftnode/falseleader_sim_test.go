@@ -9,7 +9,7 @@ import (
 
 // A replacement of release 0.5 elects itself in a term that the cluster uses too, and is then upgraded. Its entries
 // have the same indexes and terms as the cluster's, so Log Matching does not reveal the fork.
-func TestSimAFormerFalseLeaderServesNothingOfItsFork(t *testing.T) {
+func TestSimASelfElectedMemberServesNoForkedDataAfterAnUpgrade(t *testing.T) {
 	t.Run("same term", func(t *testing.T) { upgradeFalseLeader(t, false) })
 	t.Run("later term", func(t *testing.T) { upgradeFalseLeader(t, true) })
 }

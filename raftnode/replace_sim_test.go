@@ -110,7 +110,7 @@ func TestSimAReplacementRefusesEarlierMembers(t *testing.T) {
 }
 
 // A replacement of release 0.5 elects itself. Here it is told to.
-func TestSimAFalseLeaderStopsNobodyElse(t *testing.T) {
+func TestSimASelfElectedReplicaStopsNoOtherMember(t *testing.T) {
 	unchecked := func(c *Config) { c.onApplied, c.onLeading = nil, nil }
 	runSecuredSim(t, 1, 2, false, unchecked, func(s *securedSim) {
 		n := s.replaceHalfway("n1")

@@ -12,7 +12,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestSimAForeignBackupEndsOnlyALeftoverHold(t *testing.T) {
+func TestSimAForeignBackupEndsALevelHoldExceptDuringAnUpgrade(t *testing.T) {
 	const held = store.LevelLineage - 1
 	runSim(t, 1, onFiles(t.TempDir(), LogStoreWAL, func(c *Config) { c.HoldLevel, c.firstLevel = held, 0 }), func(s *sim) {
 		n := s.leader()
@@ -41,7 +41,7 @@ func TestSimAForeignBackupEndsOnlyALeftoverHold(t *testing.T) {
 	})
 }
 
-func TestSimAMemberThatJoinedEndsTheHoldOnlyOfAnEmptyCluster(t *testing.T) {
+func TestSimARestoreAtAJoinedMemberEndsALevelHoldOnlyIfTheClusterIsEmpty(t *testing.T) {
 	const held = store.LevelLineage - 1
 	dir := &dataDir{path: t.TempDir()}
 	joiner, _, err := dir.claim(&Config{ID: "n2", Join: func(JoinRequest) (Joined, error) { return Joined{}, nil }})

@@ -368,7 +368,7 @@ func slowNextSnapshot(next *atomic.Int64) func(*Config) {
 
 // A member's own snapshot ends after it has installed the leader's, which is one entry further. So raft remembers the entry before the newest
 // snapshot's last. Then the member leads, and the log of a follower ends at that entry.
-func TestSimLeaderThatRemembersAnOlderSnapshot(t *testing.T) {
+func TestSimFollowerCatchesUpThoughTheLeadersSnapshotsFinishedOutOfOrder(t *testing.T) {
 	var slow atomic.Int64
 	runSim(t, 5, slowNextSnapshot(&slow), func(s *sim) {
 		s.slow(time.Millisecond, time.Millisecond)

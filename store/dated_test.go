@@ -147,7 +147,7 @@ func TestWrongUnixTimeHasNoLastingEffect(t *testing.T) {
 	require.NotNil(t, atUnix(t, s, 19, txnOp(getOp("k"))).GetTxn().Results[0].GetGet().Item)
 }
 
-func TestARestoreKeepsDates(t *testing.T) {
+func TestARestoreKeepsAbsoluteExpiryTimes(t *testing.T) {
 	s := storeAt(t, LevelDated)
 	atUnix(t, s, 1, datedPut("early", "", 100), datedPut("late", "", 200))
 	info, err := VerifySnapshot(snapshotOf(t, s))

@@ -39,7 +39,7 @@ func TestARetryIsRecognizedWithOrWithoutItsToken(t *testing.T) {
 	}
 }
 
-func TestARetryWithoutATokenRevealsNothingToOtherNames(t *testing.T) {
+func TestCachedResultsReplayWithoutATokenButNotForAnotherTokenName(t *testing.T) {
 	add := func(request string) *trivetpb.Command { return under(opCommand(addOp("n", 1)), "key", request) }
 	s := teams(t, Level)
 	require.True(t, fine(t, s, 0, by(shop, add("same")), add("same")).Replayed)

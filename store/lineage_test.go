@@ -14,7 +14,7 @@ import (
 
 // IDs and tokens issued after a recovery differ from all issued before it or after an earlier recovery.
 // Repeating a recovery is harmless.
-func TestSkipDraws(t *testing.T) {
+func TestIDsAndTokensAreNotReissuedAfterARecovery(t *testing.T) {
 	s := New()
 	for recoveries := 1; recoveries < 4; recoveries++ {
 		first := uint64(recoveries) << 32

@@ -18,7 +18,7 @@ func storeAt(t testing.TB, level uint64) *Store {
 
 func documentOf(bytes int) string { return `{"n":0,"pad":"` + strings.Repeat("x", bytes) + `"}` }
 
-func TestASpentEntryDefersOnlyExpensiveCommands(t *testing.T) {
+func TestAnEntryOverItsWorkBudgetDefersOnlyExpensiveCommands(t *testing.T) {
 	increment := &trivetpb.Increment{Field: "/n", Delta: 1}
 	for name, expensive := range map[string]*trivetpb.Op{
 		"increment":    patchOp("medium", "", increment),
@@ -48,7 +48,7 @@ func TestASpentEntryDefersOnlyExpensiveCommands(t *testing.T) {
 	}
 }
 
-func TestIndexUpkeepIsWork(t *testing.T) {
+func TestIndexMaintenanceCountsTowardTheWorkBudget(t *testing.T) {
 	const keys = 100
 	s := storeAt(t, levelWork)
 	do(t, s, putOp("plain", documentOf(1000)))

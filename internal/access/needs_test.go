@@ -105,7 +105,7 @@ func all() []*trivetpb.AccessRule {
 	return slices.Concat(needs(Keys, "", Write), needs(Locks, "", Write), needs(Pools, "", Write), needs(Indexes, "", Write), needs(Enqueue, "", Write))
 }
 
-func TestRows(t *testing.T) {
+func TestEachCommandRequiresExactlyItsPermissions(t *testing.T) {
 	for _, r := range rows() {
 		t.Run(r.name, func(t *testing.T) {
 			with := func(admin bool, rules ...*trivetpb.AccessRule) *trivetpb.Problem {

@@ -184,7 +184,7 @@ func TestChangedFilesAreReloaded(t *testing.T) {
 }
 
 // A certificate and its key work as editors save them, or the error names the cause.
-func TestPairsAsTheyWereSaved(t *testing.T) {
+func TestEditedKeyPairFilesLoadOrNameTheError(t *testing.T) {
 	f := open(t, newCluster(t), "n1")
 	cert, err := os.ReadFile(f.path(apiCertFile))
 	require.NoError(t, err)
@@ -315,7 +315,7 @@ func TestRenewalPausesWhenClocksDiffer(t *testing.T) {
 }
 
 // An unreadable directory must be reported, not replaced with a new one from the cluster.
-func TestExistsIfItCannotBeRead(t *testing.T) {
+func TestAnUnreadableDirectoryCountsAsExisting(t *testing.T) {
 	dir := t.TempDir()
 	require.False(t, Exists(filepath.Join(dir, "none")))
 	file := filepath.Join(dir, "file")

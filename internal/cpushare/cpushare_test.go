@@ -19,7 +19,7 @@ func work(s *Share, slices int) {
 	m.Stop(s)
 }
 
-func TestLargeRequestsTogetherGetTheShare(t *testing.T) {
+func TestConcurrentLargeRequestsShareOneCPUBudget(t *testing.T) {
 	for _, c := range []struct{ cpus, requests, slowdown int }{{1, 1, 1}, {4, 4, 1}, {1, 20, 20}, {4, 20, 5}} {
 		synctest.Test(t, func(t *testing.T) {
 			s, start := &Share{cpus: c.cpus}, time.Now()

@@ -143,7 +143,7 @@ func TestRefusedExpiriesBackOff(t *testing.T) {
 	})
 }
 
-func TestFailedReadsReleaseTheTurn(t *testing.T) {
+func TestFailedReadsDoNotBlockLaterOnes(t *testing.T) {
 	for _, code := range []trivetpb.Code{trivetpb.Code_TIMEOUT, trivetpb.Code_NO_LEADER} {
 		withBacklogNode(t, func(t *testing.T, n *backlogNode) {
 			ctx, cancel := context.WithCancel(t.Context())

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestDeadlinesAsPeopleWriteThem(t *testing.T) {
+func TestParseDeadlineAcceptsCommonFormats(t *testing.T) {
 	for _, text := range []string{
 		"2030-01-02T15:04:05Z", "2030-01-02t15:04:05z\r\n", "2030-01-02T17:04:05+02:00", "2030-01-02T17:04:05 02:00",
 		"2030-01-02 15:04:05+00", "2030-01-02 10:04:05 -0500", "2030-01-02T15:04:04.999001Z",

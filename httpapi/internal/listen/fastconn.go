@@ -22,7 +22,7 @@ import (
 // of header fields, a new Request. Here a connection reuses what it can, and checks for a
 // disconnect only if a response takes long.
 //
-// Clients see no difference. httpapi's TestFastPathAsNetHTTP compares the responses, and
+// Clients see no difference. httpapi's TestFastPathMatchesNetHTTP compares the responses, and
 // FuzzFastPathHead how heads are parsed.
 
 // FastHandler serves the requests of one FastConn, one at a time.

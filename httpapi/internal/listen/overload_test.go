@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 )
 
-func TestOnlyAShortageOfCPULowersThePace(t *testing.T) {
+func TestOnlyACPUShortageLowersTheAdmissionRate(t *testing.T) {
 	allSlow, prompt := outcomes{finished: 100, slow: 100, wasted: 100}, outcomes{finished: 100}
 	require.Equal(t, unpaced, unpaced.next(false, allSlow), "an election or a slow disk")
 	require.GreaterOrEqual(t, unpaced.next(true, prompt), pace(100), "a busy member that keeps up")
@@ -109,7 +109,7 @@ func (s *fakeSockets) open(fd int) (net.Conn, error) {
 
 func (s *fakeSockets) drop(fd int) { s.dropped = append(s.dropped, fd) }
 
-func TestTheLobbyLimitsOnlyAStarvedMemberAndLetsGo(t *testing.T) {
+func TestAdmissionIsThrottledOnlyWhileAMemberIsStarved(t *testing.T) {
 	for name, stall := range map[string]time.Duration{"healthy": 0, "starved": paceInterval} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -172,7 +172,7 @@ func TestTheLobbyDelaysNewConnectionsOnlyIfTheyAreTheLoad(t *testing.T) {
 	}
 }
 
-func TestThePaceRecoversWithOneRequestPerConnection(t *testing.T) {
+func TestAdmissionRateRecoversWithOneRequestPerConnection(t *testing.T) {
 	p := pace(minPace)
 	for range 30 { // on a busy machine, with prompt responses
 		p = p.next(true, outcomes{finished: int64(p)})
@@ -180,7 +180,7 @@ func TestThePaceRecoversWithOneRequestPerConnection(t *testing.T) {
 	require.Greater(t, p, pace(100))
 }
 
-func TestTheLobbyLetsGoWhileAClientKeepsCanceling(t *testing.T) {
+func TestAdmissionThrottlingEndsThoughAClientKeepsCanceling(t *testing.T) {
 	for name, c := range map[string]struct {
 		stall     time.Duration
 		perSecond int64

@@ -115,7 +115,7 @@ func TestADiskThatStaysWithoutFreeSpaceIsFull(t *testing.T) {
 	require.False(t, fullWith(512*MiB))
 }
 
-func TestAFutileRescueEndsBeforeTheDiskTimeout(t *testing.T) {
+func TestWaitingForFreeSpaceEndsBeforeTheDiskTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, _ := newGuard(t, DefaultLogBytes)
 		dir, err := snapshotdir.Open(t.TempDir(), g.cfg.Log)

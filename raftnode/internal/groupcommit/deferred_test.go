@@ -69,7 +69,7 @@ func TestDeferredCommandsEndUnapplied(t *testing.T) {
 	require.True(t, d.Idle())
 }
 
-func TestADeferredCommandThatMayHaveACopyKeepsItsIdentity(t *testing.T) {
+func TestADeferredCommandThatMayHaveBeenAppliedKeepsItsSeq(t *testing.T) {
 	d := newFakeQueue()
 	d.lead(3)
 	p, _ := d.submit(commandsOf(1, 30), false)

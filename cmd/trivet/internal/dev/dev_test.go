@@ -17,7 +17,7 @@ func TestDevEnvironment(t *testing.T) {
 }
 
 // After a crash in the middle of --fresh, the new cluster inherits no files from the old one.
-func TestFreshIsFinishedAfterACrash(t *testing.T) {
+func TestFreshLeavesNoOldFilesAfterACrash(t *testing.T) {
 	path := t.TempDir()
 	open := func(w devOptions) *devDir {
 		d, err := openDevDir(path, w)

@@ -158,7 +158,7 @@ func TestAKeyWithAnExpiryTimeKeepsIt(t *testing.T) {
 }
 
 // Keys must not be attached to another client's lease with the same ID. The lease of an earlier copy is reused.
-func TestALeaseWhoseIDIsTaken(t *testing.T) {
+func TestKeysAreNotAttachedToAnotherLeaseWithTheSameID(t *testing.T) {
 	from, to := cluster(t), cluster(t)
 	id := grant(t, from, "leased")
 	copyBeside := func(ttl int64) error {

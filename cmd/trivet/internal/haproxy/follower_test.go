@@ -188,7 +188,7 @@ func TestRequestsToARemovedInstanceCompleteOrAreRetried(t *testing.T) {
 }
 
 // A request goes to the owner of its key's partition, with that ownership's token.
-func TestOwners(t *testing.T) {
+func TestRequestsAreRoutedToThePartitionOwner(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, func(s *Settings) { s.Key = "req.hdr(X-Key)" })
 	x, y := startBackend(t, "x"), startBackend(t, "yy")

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestOnlyLastingGapsAreDefragmented(t *testing.T) {
+func TestOnlyLastingFragmentationTriggersDefragmentation(t *testing.T) {
 	passes := func(samples int, sample func(i uint64) heapState) (n int) {
 		var w gapWatch
 		for i := range uint64(samples) {

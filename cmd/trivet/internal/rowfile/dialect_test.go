@@ -202,7 +202,7 @@ func TestCopyTextWithoutNulls(t *testing.T) {
 	assertLines(t, "1,a\tb\n2,c\n", columns, `1 u/1 {"id":"1","s":"a\u0009b"}`, `2 u/2`)
 }
 
-func TestAFileWithTwoReadingsIsRefused(t *testing.T) {
+func TestAFileWithAnAmbiguousFormatIsRefused(t *testing.T) {
 	for _, o := range []Options{{}, {Null: `\N`}} {
 		for _, value := range []string{`CORP\robert`, `\\host`, `"Smith, Ann"`} {
 			file := "id\ts\n1\t\\N\n2\t" + value + "\n"
@@ -222,7 +222,7 @@ func TestAFileWithTwoReadingsIsRefused(t *testing.T) {
 	assertLines(t, byteOrderMark+"\"id\",\"s\"\n\"1\",\"'tis\"\n", Options{}, `2 u/1 {"id":"1","s":"'tis"}`)
 }
 
-func TestUnannouncedMarksAreNotRemovedSilently(t *testing.T) {
+func TestRemovingLeadingApostrophesWarnsUnlessRequested(t *testing.T) {
 	const file = byteOrderMark + "\"id\",\"s\"\n\"1\",\"'95\"\n"
 	assertLines(t, file, Options{}, "2 warning: removed a leading apostrophe", `2 u/1 {"id":"1","s":"95"}`)
 	assertLines(t, file, Options{Dialect: MarkedCSV}, `2 u/1 {"id":"1","s":"95"}`)

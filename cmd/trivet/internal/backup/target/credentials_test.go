@@ -119,7 +119,7 @@ func TestCredentialsOutliveAFailedRenewal(t *testing.T) {
 }
 
 // Nothing is sent without credentials, nothing but the named endpoint is asked, and the failure is not permanent.
-func TestRolesThatFail(t *testing.T) {
+func TestNothingIsSentIfARoleYieldsNoCredentials(t *testing.T) {
 	for says, fault := range map[string]http.HandlerFunc{
 		"403 Forbidden": func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) },
 		"no access key": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"Expiration":"2999-01-01T00:00:00Z"}`) },
