@@ -143,7 +143,7 @@ type receiver struct {
 	// fallback permits claims without server-side queues, and fellBack reports that the last claim
 	// was one.
 	fallback, fellBack bool
-	// revision is that of the last claim that found no job.
+	// revision is the store's revision at the last claim that found no job.
 	revision uint64
 }
 

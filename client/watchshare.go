@@ -143,8 +143,8 @@ type feed struct {
 	c      *Client
 	group  *watchGroup
 	cancel context.CancelFunc
-	// started is closed once from is known, done when the feed has ended. timeline is that of from;
-	// it is set before started is closed.
+	// started is closed once from is known, done when the feed has ended. timeline is the history that from
+	// belongs to; it is set before started is closed.
 	started, done chan struct{}
 	timeline      *timeline
 	// from is the first revision from which the list has every change, or 0 until it is known. It only grows.

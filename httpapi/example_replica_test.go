@@ -48,9 +48,8 @@ func Example_replica() {
 		log.Fatal(err)
 	}
 
-	// The instance. Join tells a member of it: elsewhere with POST
-	// /v1/cluster/members to any member's API. It is called at the first start only;
-	// after that the data folder knows the cluster.
+	// The instance. Join tells a member of it: elsewhere with POST /v1/cluster/members to any member's API. It
+	// is called at the first start only; after that the data directory knows the cluster.
 	replica, err := raftnode.Open(raftnode.Config{
 		ID:           "service-7",
 		DataDir:      filepath.Join(dir, "service-7"),

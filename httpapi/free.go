@@ -68,7 +68,7 @@ func nextReleases(c *call, name string, leases bool) (commands []*trivetpb.Comma
 		return nil, false, p
 	}
 	defer v.Close()
-	c.fresh, c.revision = false, 0 // the response is that of a write
+	c.fresh, c.revision = false, 0 // respond as to a write
 	var keys uint64
 	for command := range v.Releases(name, leases) {
 		if len(commands) == request.MaxBatchOps || keys >= store.MaxLeaseKeys {

@@ -27,7 +27,7 @@ type storage struct {
 	where           string // the stable store's path, for errors
 	snapshots       raft.SnapshotStore
 	snapWhere       string
-	// sized and firstLevel are those of member.json.
+	// sized and firstLevel are read from member.json.
 	sized      bool
 	firstLevel uint64
 	// fresh is set if the stores were just created.

@@ -12,7 +12,7 @@ import (
 const (
 	// carts is how many there are: each is added to less often than the service allows.
 	carts = 4000
-	// pace is how long a caller waits after an answer.
+	// pace is how long a caller waits after a response.
 	pace = 10 * time.Millisecond
 	// timeout is how long a caller waits for one. A request that takes longer has failed.
 	timeout = 30 * time.Second
@@ -82,7 +82,7 @@ func (l *load) add(url string, cart int) error {
 	return err
 }
 
-// end ends the callers once they have their answers.
+// end stops the callers, and waits for their requests in flight.
 func (l *load) end() {
 	close(l.stop)
 	l.done.Wait()

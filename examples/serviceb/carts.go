@@ -51,7 +51,7 @@ type Order struct {
 
 const maxQuantity = 1000
 
-// service answers requests. It has nothing that another instance would miss.
+// service handles requests. It has nothing that another instance would miss.
 type service struct {
 	store  *client.Client
 	carts  client.View[Cart]
@@ -113,14 +113,12 @@ func (s *service) deleteItem(w http.ResponseWriter, r *http.Request) {
 	s.change(w, r, func(int) int { return 0 })
 }
 
-// change changes the quantity of the item that the request names, and replies
-// with the cart as it is then.
+// change changes the quantity of the item that the request names, and replies with the cart as it is then.
 //
-// Two instances may do this to one cart at the same time. Update reads the cart,
-// has it changed, and writes it back on the condition that it is still at the
-// revision that was read; of two such writes one succeeds, and the other starts again
-// from what the first one left. So no change is lost. And none is made twice: the
-// client repeats a write whose answer was lost under the identity that it had.
+// Two instances may do this to one cart at the same time. Update reads the cart, has it changed, and writes it
+// back on the condition that it is still at the revision that was read; of two such writes one succeeds, and
+// the other starts again from what the first one left. So no change is lost. And none is made twice: the client
+// retries a write whose response was lost under its original identity.
 func (s *service) change(w http.ResponseWriter, r *http.Request, to func(had int) int) {
 	item := r.PathValue("item")
 	most, err := s.limits.of(r.Context(), item)

@@ -42,7 +42,7 @@ func TestAPoolOfInstances(t *testing.T) {
 	}
 	enough := func(n int64) {
 		for from := added[0].Load(); added[0].Load() < from+n && !t.Failed(); {
-			time.Sleep(time.Millisecond) // until so many requests were answered
+			time.Sleep(time.Millisecond) // until that many requests have been served
 		}
 	}
 	enough(5)

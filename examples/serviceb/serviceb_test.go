@@ -75,7 +75,7 @@ func startWith(t testing.TB, endpoints []string, args ...string) *instance {
 	return in
 }
 
-// do sends a request and decodes the answer into v, unless that is nil.
+// do sends a request and decodes the response into v, unless that is nil.
 func (in *instance) do(method, path string, v any) int {
 	req, err := http.NewRequest(method, in.url+path, nil)
 	if err == nil {

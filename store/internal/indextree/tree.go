@@ -13,7 +13,8 @@ const minWidth, maxWidth = 24, 64
 // Tree is an ordered set of entries. It has one writer; copies are safe for concurrent reads.
 type Tree struct {
 	root child
-	// epoch is that of the nodes which no copy shares.
+	// epoch increases with each Copy. Nodes of the current epoch are modified in place; older ones may be
+	// shared, and are copied first.
 	epoch uint64
 }
 
@@ -90,7 +91,7 @@ func (t *Tree) Len() int { return t.root.count }
 
 func (n *node) width() int { return len(n.refs) + len(n.children) }
 
-// find returns the child that e belongs in. head is that of its values.
+// find returns the index of the child that e belongs in. head is the head of e.Values.
 func (n *node) find(head uint64, e Entry) int {
 	rest := n.children[1:]
 	return sort.Search(len(rest), func(i int) bool {

@@ -174,7 +174,7 @@ func (a *Archive) hasLater(ctx context.Context, f Full, at time.Time) (late bool
 		} else if errors.Is(err, errNoIdentity) {
 			return false, err
 		}
-		late = true // unless another copy says otherwise
+		late = true // assume the worst of an unreadable segment, unless an overlapping one is readable
 	}
 	anchors, err := a.anchors(ctx)
 	return late || slices.ContainsFunc(anchors, func(n anchor) bool { return n.index == f.Index && n.at.Sub(at) > maxClockSkew }), err

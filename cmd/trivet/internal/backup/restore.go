@@ -54,9 +54,9 @@ type Restored struct {
 	Ancestor string
 	// DataBytes is what the state counts toward the quota, and FileBytes the size of its snapshot, if one was written.
 	DataBytes, FileBytes uint64
-	// ReservedBytes is that of store.Stats, or sizing.UnknownReserve.
+	// ReservedBytes is the state's store.Stats.ReservedBytes, or sizing.UnknownReserve.
 	ReservedBytes uint64
-	// HeapBytes is that of store.SnapshotInfo.
+	// HeapBytes estimates the memory that loading the state takes; see store.SnapshotInfo.
 	HeapBytes uint64
 	// CreatedAt is the first log entry that created an index at the requested revision, which is included, and DroppedAt
 	// the first that dropped one, which is not; 0 if there is none.

@@ -14,7 +14,8 @@ type followed struct {
 	Backend
 	mapFile string // empty if there is no partition map
 	pool    pool
-	// revision is that of pool, or 0 if nothing is known yet. See Report for applied and settled.
+	// revision is the revision that pool reflects, or 0 if nothing is known yet. See Report for applied and
+	// settled.
 	revision, applied, settled uint64
 	// pending is set if HAProxy may be out of date, and polling if a drain or handover waits for requests.
 	pending, polling bool

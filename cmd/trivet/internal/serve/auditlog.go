@@ -19,7 +19,7 @@ const (
 	auditTimeout = time.Second
 	// auditMessage is the message of the audit records of both APIs.
 	auditMessage = "admin"
-	// divertedMessage is that of an audit record that goes to the main log in place of the file.
+	// divertedMessage is the message of an audit record that goes to the main log instead of the file.
 	divertedMessage = "cannot write a record to the audit log"
 )
 
