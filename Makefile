@@ -94,7 +94,7 @@ shell-check: ## run ShellCheck on the scripts that are newer than release 0.4; a
 race-check: ## run the most concurrent packages under the race detector
 	$(GO) test -race -vet=off $(addprefix ./raftnode/internal/,groupcommit peer raftstore transport) ./client/internal/h1 ./store/internal/indextree
 	GODEBUG=clobberfree=1 $(GO) test -vet=off -gcflags=trivet/store/internal/...=-d=checkptr ./store/internal/indextree
-	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimSearch|RoundsOverlap|OlderCopy|DuplicateClusters|ReadersWhileApplying|WatchersWithConcurrentWriter|IndexesLoad' -skip 'DuplicateClusters/TLS' ./raftnode ./store
+	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimSearch|RoundsOverlap|OlderCopy|DuplicateClusters|ReadersWhileApplying|WatchersWithConcurrentWriter|IndexesLoad' -skip 'DuplicateClusters/TLS' ./raftnode ./raftnode/internal/readindex ./store
 	$(GO) test -race -vet=off -run 'Batch|Session|Cache|Recovery' ./client
 	$(GO) test -race -vet=off -run 'Connection|Disconnect|Shutdown|Stream|Watch' ./httpapi ./httpapi/internal/listen ./etcdapi
 
