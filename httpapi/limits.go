@@ -13,8 +13,7 @@ import (
 // Fixed limits of the API. They are not configurable, so that all members treat a request alike.
 const (
 
-	// HardMaxRestoreBytes is the largest allowed Config.MaxRestoreBytes. A snapshot that is being
-	// restored is in the memory of every member.
+	// HardMaxRestoreBytes is the default and the largest allowed value of Config.MaxRestoreBytes.
 	HardMaxRestoreBytes = 1 << 40
 
 	// maxBatchReadBytes limits what all reads of one batch return together. A read beyond it fails as

@@ -25,11 +25,11 @@ type lease struct {
 	instance uint64
 	// own marks a per-key lease, which implements a TTL and ends with its last key.
 	own bool
-	// delay marks the own lease of a delayed job, which becomes ready when the lease ends.
+	// delay marks the per-key lease of a delayed job, which becomes ready when the lease ends.
 	delay bool
-	// dated marks an own lease whose deadline is a Unix time. It has no TTL.
+	// dated marks a per-key lease whose deadline is a Unix time. It has no TTL.
 	dated bool
-	// urgent marks the own lease of a job in flight or a follower entry, from LevelMeter.
+	// urgent marks the per-key lease of a job in flight or a follower entry, from LevelMeter.
 	urgent bool
 	// run is owned by the writer, and shared by all copies of the lease.
 	run *leaseRun

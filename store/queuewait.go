@@ -58,7 +58,8 @@ func (s *Store) AwaitJob(ctx context.Context, queue string, ordered bool) (relea
 	return s.AwaitReceive(ctx, &trivetpb.ReceiveOp{Queue: []byte(queue), Ordered: ordered})
 }
 
-// CanReceive reports whether a receive would find a job in the current state. While the Store is Loading, it may.
+// CanReceive reports whether a receive would find a job in the current state. It returns true while the Store
+// is Loading, because the state is unknown.
 func (s *Store) CanReceive(op *trivetpb.ReceiveOp) bool {
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()

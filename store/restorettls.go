@@ -2,7 +2,7 @@ package store
 
 import "slices"
 
-// ttlSummary is what verification keeps of a key's own lease. Every key may have one, and whole leases would
+// ttlSummary is what verification keeps of a per-key lease. Every key may have one, and whole leases would
 // amount to most of a second state.
 type ttlSummary struct {
 	unixMS uint64 // the deadline if it is dated, or else 0
@@ -59,7 +59,7 @@ func (t *ttlSummaries) all(yield func(uint64, ttlSummary) bool) {
 	}
 }
 
-// addTTL counts an own lease as addLease does, but keeps only its summary.
+// addTTL counts a per-key lease as addLease does, but keeps only its summary.
 func (in *restReader) addTTL(id uint64, l lease) {
 	in.rest.countLease(&l, 1)
 	in.rest.totals.rest += l.hash(id)

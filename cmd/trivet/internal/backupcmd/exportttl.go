@@ -41,7 +41,7 @@ type ttlFinder struct {
 	denied atomic.Bool
 }
 
-// leaseTTL has the TTL 0 for a lease that a load cannot recreate as a TTL.
+// leaseTTL is a lease's ID and TTL. ttl is 0 if a load cannot recreate the lease as a TTL; see ttlOf.
 type leaseTTL struct {
 	id  uint64
 	ttl time.Duration

@@ -108,7 +108,7 @@ func (m owners) file() []byte {
 	return b.Bytes()
 }
 
-// commandsTo returns the commands that turn the map of that name into another one.
+// commandsTo returns the HAProxy commands that change the named map's entries from m to to.
 func (m owners) commandsTo(to owners, name string) (commands []string) {
 	for key := range m {
 		if _, stays := to[key]; !stays && key != foreignKey {
