@@ -172,7 +172,7 @@ func TestEveryCommandHasARow(t *testing.T) {
 }
 
 // Who may read a pool may follow it by its keys.
-func TestThePoolsKeys(t *testing.T) {
+func TestPoolReadPermissionCoversOnlyThatPoolsKeys(t *testing.T) {
 	token := New(&trivetpb.APIToken{Id: 1, Name: "lb", Rules: needs(Pools, "b", Read)})
 	for _, c := range []struct {
 		start, end string
