@@ -341,13 +341,14 @@ func (c *Client) headerFor(n *node, r *request, h []h1.Field) []h1.Field {
 	return h
 }
 
-// queryWithin appends the request's query parameters to q, including a timeout derived from left.
+// queryWithin appends the request's query parameters to q, including a timeout derived from the remaining time.
 func (r *request) queryWithin(left time.Duration, q queryOf) queryOf {
 	return append(append(q, r.query...), "timeout="+serverTimeout(left))
 }
 
-// serverTimeout returns the timeout to send to the member. It is slightly less than left, so that the member's
-// response arrives before the caller's deadline. Otherwise the outcome of a write would be unknown.
+// serverTimeout returns the timeout to send to the member. It is slightly less than the remaining time, so that
+// the member's response arrives before the caller's deadline. Otherwise the outcome of a write would be
+// unknown.
 func serverTimeout(left time.Duration) string {
 	d := min(left-min(left/10, 100*time.Millisecond), maxServerTimeout)
 	return strconv.FormatInt(max(d.Milliseconds(), 1), 10) + "ms"

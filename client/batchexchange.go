@@ -57,8 +57,9 @@ func (c *Client) reconnect(n *node) {
 	}
 }
 
-// exchangeDirectly is exchange over Client.batchConns. If these cannot take the request, it does nothing, and done is false.
-// The caller interrupts x when its context ends, at the latest after left.
+// exchangeDirectly is exchange over Client.batchConns. If these cannot take the request, it does nothing, and
+// done is false. The caller interrupts x when its context ends, at the latest when the remaining time has
+// passed.
 func (c *Client) exchangeDirectly(x *h1.Exchange, n *node, r *request, limit, left time.Duration) (_ *Error, done bool) {
 	if wait := limit + r.grace; wait < left {
 		x.Watchdog = h1.NewWatchdog(wait, func() { x.Interrupt(errSlow) })

@@ -13,8 +13,9 @@ import (
 // that, such as big.Int. Others use such a marshaler to hide fields from API responses, and must be stored
 // by value. What a view would read back tells them apart.
 
-// losslessEncoding returns byPointer, which represents value as marshalDocument does, unless that loses
-// something which the encoding by value keeps. It then returns the result of byValue for that encoding.
+// losslessEncoding chooses between two JSON encodings of value. It prefers byPointer, which was made with
+// pointer marshalers. If that loses data which marshaling by value keeps, it passes the latter encoding to
+// byValue and returns the result.
 func losslessEncoding[T any](value *T, byPointer []byte, byValue func(plain []byte) []byte) ([]byte, error) {
 	marshalers := pointerMarshalersOf(reflect.TypeFor[T]())
 	if !marshalers.present {

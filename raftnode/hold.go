@@ -34,7 +34,8 @@ func (n *Node) awaitRelease(ctx context.Context, c Consistency) error {
 	return nil
 }
 
-// heldResults is what Propose returns for commands that were never released. NO_LEADER belongs in the results.
+// heldResults converts an error of awaitRelease to the return values of Propose, which reports NO_LEADER in
+// each command's result and never as its error.
 func heldResults(commands int, p *trivetpb.Problem) ([]*trivetpb.Result, error) {
 	if p.Code != trivetpb.Code_NO_LEADER {
 		return nil, p

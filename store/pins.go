@@ -44,7 +44,7 @@ func (p *pins) views() (n int) {
 	return n
 }
 
-// oldest returns the minimum of none and all pinned revisions.
+// oldest returns the oldest pinned revision, or its argument if that is lower or nothing is pinned.
 func (p *pins) oldest(none uint64) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

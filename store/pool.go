@@ -332,7 +332,7 @@ func setPoolResult(result *trivetpb.Result, r *trivetpb.PoolResult) {
 	result.Result = &trivetpb.Result_Pool{Pool: r}
 }
 
-// poolSettings returns the settings in c, with omitted ones taken from others.
+// poolSettings returns the settings in c, with omitted ones taken from the given defaults.
 func poolSettings(c *trivetpb.PoolPut, others PoolSettings) PoolSettings {
 	s := PoolSettings{
 		Partitions: cmp.Or(int(c.GetPartitions()), others.Partitions),

@@ -94,7 +94,7 @@ func (s *Store) JobIDs(queue string, state JobState, after string, limit int) (i
 	return ids[:min(len(ids), limit)], nil
 }
 
-// idsOfPart lists the jobs that have a key, starting at from.
+// idsOfPart lists the jobs that have a key, starting at the given ID.
 func (s *Store) idsOfPart(from job, part jobPart, limit int) (ids []string, _ error) {
 	v, err := s.View(0)
 	if err != nil {
@@ -113,7 +113,7 @@ func (s *Store) idsOfPart(from job, part jobPart, limit int) (ids []string, _ er
 	return ids, nil
 }
 
-// firstIDs returns up to limit keys of m, starting at from. skip may be nil.
+// firstIDs returns up to limit keys of m, starting at the given key. skip may be nil.
 func firstIDs[V any](m *sortedMap[string, V], from string, limit int, skip func(V) bool) (ids []string) {
 	btreeOf(m).Ascend(from, func(id string, v V) bool {
 		if skip == nil || !skip(v) {

@@ -33,7 +33,8 @@ type Gate struct {
 	// unknownTokens limits the rate of read barriers for unknown tokens.
 	unknownTokens *rate.Limiter
 	waits         leaderWaits
-	// expiryTurn is held by the one read that may continue to delete its many overdue keys.
+	// expiryTurn is a semaphore of capacity 1. It serializes the reads that must first delete many overdue
+	// keys; see freeExpiries.
 	expiryTurn chan struct{}
 	deletions  deletionLog
 }

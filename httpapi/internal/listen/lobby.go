@@ -186,7 +186,7 @@ func (b *lobby) admitNewest(n int, eligible func(arrival) bool) (admitted int) {
 	return admitted
 }
 
-// remove passes the selected connections to then, and takes them out of the lobby.
+// remove passes the selected connections to the callback, and takes them out of the lobby.
 func (b *lobby) remove(selected func(i int) bool, then func(arrival)) {
 	kept := b.waiting[:0]
 	for i := range b.waiting {

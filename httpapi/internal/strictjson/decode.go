@@ -319,7 +319,7 @@ func (d *Decoder) Raw() ([]byte, *Error) {
 	return nil, d.unexpected("the end of the string")
 }
 
-// escaped continues Raw at the first escape of the string that began at from.
+// escaped continues Raw at the first escape of the string that began at the given offset.
 func (d *Decoder) escaped(from int) ([]byte, *Error) {
 	out := append(make([]byte, 0, d.Pos-from+32), d.Data[from:d.Pos]...)
 	for d.Pos < len(d.Data) {

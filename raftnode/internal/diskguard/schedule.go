@@ -106,7 +106,8 @@ func (s *schedule) restored(size int64) {
 	s.mu.Unlock()
 }
 
-// ended records an attempt that began when the count was before. size is that of the latest snapshot.
+// ended records a snapshot attempt. before is the value of s.bytes when it began, and size is the size of the
+// latest snapshot.
 func (s *schedule) ended(before, size int64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,7 +19,7 @@ type waiter struct {
 	place  int // in the heap; -1 once out of it
 }
 
-// advance raises the counter to at, and wakes the waiters whose target it has reached.
+// advance raises the counter to the given value, and wakes the waiters whose target it has reached.
 func (w *waiters) advance(at uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

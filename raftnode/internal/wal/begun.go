@@ -47,7 +47,8 @@ func (b *begunSegment) load(meta types.MetaStore) error {
 
 func (b *begunSegment) is(id uint64) bool { return b.known && b.id == id }
 
-// missing handles the loss of the recorded segment at path. It returns why, or nil if the loss is tolerated.
+// missing handles the loss of the recorded segment at path. It returns the given error, or nil if the loss is
+// tolerated.
 func (b *begunSegment) missing(path string, why error) error {
 	if b.tolerant {
 		b.lost, b.lostPath = why, path

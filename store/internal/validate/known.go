@@ -166,8 +166,8 @@ func KnownIndexSpec(spec *trivetpb.IndexSpec) error {
 // KnownOp is KnownEntry for one operation.
 func KnownOp(op *trivetpb.Op) error { return knownOpIn(op, 0) }
 
-// knownOpIn is KnownOp for an operation with txns enclosing txns. It does not descend into a txn that is nested
-// too deeply, because that is rejected as a whole.
+// knownOpIn is KnownOp for an operation nested in the given number of txns. It does not descend into a txn that
+// is nested too deeply, because that is rejected as a whole.
 func knownOpIn(op *trivetpb.Op, txns int) error {
 	if op == nil {
 		return errEmpty

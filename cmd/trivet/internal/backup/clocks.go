@@ -64,8 +64,9 @@ func (a *Archive) checkTime(ctx context.Context, m Moment, fulls []Full, base in
 	return ambiguous
 }
 
-// timeline samples the log's times from a snapshot on, including the entries on both sides of each place where they
-// pass at or step back. It reads the segments from at to the next snapshot, and others if their names show such a place.
+// timeline samples the log's times from a snapshot on, including the entries on both sides of each place where
+// they pass the requested time or step back. It reads the segments from at to the next snapshot, and others if
+// their names show such a place.
 func (a *Archive) timeline(ctx context.Context, at time.Time, fulls []Full, base int) ([]anchor, error) {
 	horizon := uint64(math.MaxUint64)
 	if i := slices.IndexFunc(fulls[base:], func(f Full) bool { return f.At.After(at) && !inFuture(f.At) }); i >= 0 {

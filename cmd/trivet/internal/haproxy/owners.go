@@ -108,7 +108,8 @@ func (m owners) file() []byte {
 	return b.Bytes()
 }
 
-// commandsTo returns the HAProxy commands that change the named map's entries from m to to.
+// commandsTo returns the HAProxy commands that update the named map, whose entries are m, to the desired
+// entries.
 func (m owners) commandsTo(to owners, name string) (commands []string) {
 	for key := range m {
 		if _, stays := to[key]; !stays && key != foreignKey {

@@ -131,8 +131,8 @@ func bit(b bool) int {
 	return 0
 }
 
-// commandsFor returns the commands that change the slots from now to to. It enables servers before
-// disabling others, so that one is always available.
+// commandsFor returns the commands that change the slots from their current to the desired state. It enables
+// servers before disabling others, so that one is always available.
 func commandsFor(backend string, now, to []server) []string {
 	var in, out []string
 	for i, s := range to {
