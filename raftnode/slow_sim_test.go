@@ -55,7 +55,7 @@ func (s *sim) writeFor(d time.Duration) map[string]string {
 	return causes
 }
 
-func TestSimSlowLeaderStandsAsideUntilItRecovers(t *testing.T) {
+func TestSimSlowLeaderDeclinesLeadershipUntilItRecovers(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.writeFor(2 * time.Second)
 		sick := s.leader()

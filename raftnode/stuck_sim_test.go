@@ -70,7 +70,7 @@ func lastFailedWrite(via []*Node, d time.Duration, bytes func(i int) int) (last 
 
 func smallWrites(int) int { return 100 }
 
-func TestSimAStuckLeaderGivesWay(t *testing.T) {
+func TestSimAStuckLeaderIsReplaced(t *testing.T) {
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
 		leader, followers := s.leader(), s.followers()
 		leader.health.HandedOver() // rules out the handover of a slow leader
@@ -85,7 +85,7 @@ func TestSimAStuckLeaderGivesWay(t *testing.T) {
 	})
 }
 
-func TestSimAStuckLeaderGivesWayThoughAVoterIsBehind(t *testing.T) {
+func TestSimAStuckLeaderIsReplacedThoughAVoterIsBehind(t *testing.T) {
 	longtest.Skip(t)
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
 		leader, current, behind := s.leader(), s.followers()[0], s.followers()[1]

@@ -27,7 +27,7 @@ func TestSimAStuckLeaderIsUnreadyWhileAVoterIsDown(t *testing.T) {
 }
 
 // A voter's absence is no evidence that the entry is slow for all.
-func TestSimAStuckLeaderGivesWayOnceAVoterReturns(t *testing.T) {
+func TestSimAStuckLeaderIsReplacedOnceAVoterReturns(t *testing.T) {
 	longtest.Skip(t)
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
 		leader, stays, away := s.leader(), s.followers()[0], s.followers()[1].ID()
@@ -42,7 +42,7 @@ func TestSimAStuckLeaderGivesWayOnceAVoterReturns(t *testing.T) {
 	})
 }
 
-func TestSimAStuckMemberStaysAsideAfterAVoterRestarts(t *testing.T) {
+func TestSimAStuckMemberDeclinesLeadershipAfterAVoterRestarts(t *testing.T) {
 	longtest.Skip(t)
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
 		stuck, via := s.leader(), s.followers()[0]

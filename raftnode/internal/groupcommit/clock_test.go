@@ -60,7 +60,7 @@ func TestTheClockStopsInAPausedProcess(t *testing.T) {
 	})
 }
 
-func TestAnExpireThatWaitsForAStoppedClockIsProposed(t *testing.T) {
+func TestAPendingExpireIsProposedOnceAStalledEntryCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, proposed := newFakeQueue(), make(chan raft.Log, 2)
 		d.Apply = func(l raft.Log) { proposed <- l }
