@@ -233,7 +233,8 @@ type newTokenJSON struct {
 	credentialJSON
 }
 
-// credentialJSON says how clients authenticate as a new token. One field is set.
+// credentialJSON says how clients authenticate as a new token. Either Hash or Certificate is set; Replace
+// applies only to the latter.
 type credentialJSON struct {
 	Hash        string  `json:"hash,omitempty"`
 	Certificate *string `json:"certificate,omitempty"`

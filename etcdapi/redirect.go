@@ -18,7 +18,8 @@ var (
 	// errRedirect makes the client retry a unary call, even a write, so nothing may have been applied. After its last
 	// attempt, the client converts it to rpctypes.ErrNoLeader.
 	errRedirect = status.Error(codes.DeadlineExceeded, rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader))
-	// errRedirectRenewal does the same for KeepAliveOnce, which gives up on any text that it knows.
+	// errRedirectRenewal is errRedirect for KeepAliveOnce, which does not retry after an error text that etcd's
+	// client recognizes.
 	errRedirectRenewal = status.Error(codes.Unavailable, "etcdserver: this member cannot reach a leader")
 )
 

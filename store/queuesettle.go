@@ -7,7 +7,7 @@ type unsettledJobs struct {
 	deletions []jobDeletion
 	// delays have ended with their leases. Each is also among the deletions.
 	delays []job
-	// groups may have no holder.
+	// groups lists the groups that may have lost their holder, so that their next job must be made ready.
 	groups []groupName
 }
 

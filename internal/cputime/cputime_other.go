@@ -4,5 +4,5 @@ package cputime
 
 import "time"
 
-// Used is not known here.
+// Used reports false: the process's CPU time is unavailable on this platform.
 func Used() (time.Duration, bool) { return 0, false }

@@ -27,7 +27,8 @@ func (g *Gate) Receive(ctx, waiting context.Context, caller *access.Token, recei
 		return nil, p
 	}
 	data := g.node.Store()
-	// This member may not have applied an acknowledged job yet. Without a state, it would wake no worker for one.
+	// Catch up first, because this member may not have applied an acknowledged job yet. Also do so before
+	// waiting on a Store that is Loading, which would wake no worker for that job.
 	if !data.CanReceive(receive) || data.Loading() && waiting.Err() == nil {
 		if _, err := g.node.AwaitRead(ctx, raftnode.ReadOptions{}); err != nil {
 			return nil, g.Problem(err, false)
