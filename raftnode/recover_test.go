@@ -329,7 +329,7 @@ func TestRecoverIgnoresConfigurationsThatASnapshotReplaces(t *testing.T) {
 	require.Equal(t, whole.NewCluster, resumed.NewCluster)
 }
 
-func TestRecoveringOneCopyTwiceReusesNothing(t *testing.T) {
+func TestRecoveringOneCopyTwiceReusesNoClusterIDOrRevision(t *testing.T) {
 	original := written(t, 5, nil)
 	var cluster string
 	var revision uint64

@@ -99,7 +99,7 @@ func withBacklogNode(t *testing.T, test func(*testing.T, *backlogNode)) {
 	})
 }
 
-func TestAReadAloneWaitsOnlyForItsCommits(t *testing.T) {
+func TestAnUncontendedReadWaitsOnlyForItsOwnExpiries(t *testing.T) {
 	withBacklogNode(t, func(t *testing.T, n *backlogNode) {
 		require.Zero(t, n.latency(t, "none/", 0))
 		require.Zero(t, n.proposals.Load())
