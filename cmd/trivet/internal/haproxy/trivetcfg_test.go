@@ -275,7 +275,7 @@ func TestWaitingWritesBlockNeitherStaleReadsNorWaits(t *testing.T) {
 			for range 10 {
 				for _, target := range []string{
 					"/v1/kv/k?consistency=stale", "/v1/kv?prefix=k&consistency=stale", "/v1/kv/k?consistency=session&min_revision=1",
-					"/v1/kv/k?max_staleness=1m", "/v1/kv/k?wait_revision=1", "/v1/watch?key=k",
+					"/v1/kv/k?max_staleness=1m", "/v1/kv/k?wait_revision=1", "/v1/kv/k?wait%5Frevision=1", "/v1/kv/k?min_revision=9", "/v1/watch?key=k",
 				} {
 					require.Equal(t, 200, p.get(target), target)
 				}
