@@ -30,11 +30,7 @@ var scheduleEnd = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 // The period is a whole number of milliseconds, and at least a second. Periods are counted from the Unix
 // epoch by the members' clocks, so the caller's clock has no effect. The current period is enqueued at once
 // unless it has its job. Periods in which no process reaches the cluster are skipped. A queue has one
-<<<<<<< HEAD
 // schedule: while processes use different periods, each start of any of them gets a job.
-=======
-// schedule: while processes use different periods, the start of each gets a job, and starts that coincide share one.
->>>>>>> 5984e7c1 (docs: say what two periods of a schedule do)
 //
 // The token needs to write the queue and the key schedules/NAME. Failures are logged as in Work, and
 // retried. Every returns nil when ctx is done. It returns an error if the client is closed, or if the
