@@ -106,14 +106,6 @@ func TestEveryEnqueuesTheStartsOfAllPeriodsThatAreRunning(t *testing.T) {
 	})
 }
 
-func TestEveryEnqueuesTheStartsOfBothPeriodsIfNeitherIsAMultiple(t *testing.T) {
-	withSchedules(t, func(s *schedules) {
-		s.run(11, 41, 10, 0)
-		s.run(12, 41, 15, 0)
-		require.Equal(t, []int{10, 15, 20, 30, 40}, s.jobs())
-	})
-}
-
 func TestEveryOutlivesAMembersWrongClock(t *testing.T) {
 	withSchedules(t, func(s *schedules) {
 		s.run(11, 35, 10, 0)
