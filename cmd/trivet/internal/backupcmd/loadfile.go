@@ -14,6 +14,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/duplicates"
 	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/cmd/trivet/internal/rowfile"
@@ -23,6 +24,8 @@ import (
 // Only key-value pairs from a pipe are validated while they are written.
 type fileLoad struct {
 	c *client.Client
+	// source has the settings for streaming a prefix from the same cluster.
+	source connect.Stream
 	// rows is nil without --key.
 	rows        *rowfile.Options
 	prefix      string
@@ -70,7 +73,7 @@ func (f *loadFlags) loadFile(cmd *cobra.Command, path string) error {
 		return err
 	}
 	defer end()
-	l.c = c
+	l.c, l.source = c, connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout}
 	if err := l.checkConnection(ctx); err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"trivet/client"
+	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/store"
 )
@@ -241,28 +242,56 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 	return l.advanceGroups(ctx, prefix, slices.Sorted(maps.Keys(waiting)))
 }
 
-// listJobs sets inCluster, and returns the groups that have jobs in the cluster. It lists the payloads last, so a job
-// that has one but had no state is out of any worker's reach.
+// listJobs sets inCluster, and returns the groups that have jobs in the cluster.
 func (l *fileLoad) listJobs(ctx context.Context, prefix string, jobs map[string]*heldJob) (groups map[string]bool, _ error) {
-	groups = map[string]bool{}
+	reset := func(parts jobPart) {
+		groups = map[string]bool{}
+		for _, j := range jobs {
+			j.inCluster = parts
+		}
+	}
+	visit := func(key, value string) {
+		_, id, part := parseJobKey(key)
+		if part == partGroup {
+			groups[value] = true
+		}
+		if j := jobs[id]; j != nil {
+			j.inCluster |= part
+		}
+	}
+	reset(0)
+	err := l.listQueue(ctx, prefix, visit)
+	switch {
+	case errors.Is(err, client.ErrCompacted): // a stream outlasts the history, but also transfers the payloads
+		reset(0)
+		stream := l.source
+		stream.Prefix = prefix
+		err = stream.Each(ctx, func(it connect.StreamedItem) error {
+			visit(string(it.Key64)+*cmp.Or(it.Key, new("")), string(it.Value64)+*cmp.Or(it.Value, new("")))
+			return nil
+		})
+	case errors.Is(err, client.ErrPermissionDenied):
+		l.log.printf("warning: the token cannot read all of %.200q, so jobs that are already there may run twice", prefix)
+		reset(partData)
+		err = nil
+	}
+	return groups, err
+}
+
+// listQueue lists the payloads last, so a job that has one but had no state is out of any worker's reach.
+func (l *fileLoad) listQueue(ctx context.Context, prefix string, visit func(key, value string)) error {
 	for _, list := range []iter.Seq2[client.Item, error]{
 		l.c.List(ctx, client.Between(prefix+"dead/", prefix+"unique0")), // the other parts, in byte order
 		l.c.List(ctx, client.Prefix(prefix+"data/"), client.KeysOnly()),
 	} {
 		for item, err := range list {
 			if err != nil {
-				return nil, err
+				return err
 			}
-			_, id, part := parseJobKey(item.Key)
-			if part == partGroup {
-				groups[string(item.Value)] = true
-			}
-			if j := jobs[id]; j != nil {
-				j.inCluster |= part
-			}
+			visit(item.Key, string(item.Value))
 		}
 	}
-	return groups, nil
+	return nil
 }
 
 // inDeliveryOrder yields the jobs by ID, except that the holder of a group precedes its other jobs.

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,6 +24,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/internal/longtest"
 	"trivet/store"
@@ -340,4 +342,41 @@ func TestJobKeysWithoutPayloadsKeepTheirOrder(t *testing.T) {
 		return nil
 	}))
 	require.Equal(t, want, got)
+}
+
+func TestJobsLoadWhileTheHistoryIsShorterThanTheirListing(t *testing.T) {
+	cluster := trivettest.Start(t, trivettest.Nodes(1))
+	c, q := cluster.Client(), cluster.Client().Queue("q")
+	var file strings.Builder
+	for i := range 3000 {
+		fmt.Fprintf(&file, "queues/q/data/%d,x\nqueues/q/jobs/%d,\n", i, i)
+	}
+	status, _, stderr := loadRows(t, cluster, file.String())
+	require.Zero(t, status, stderr)
+	_, err := q.Receive(t.Context(), client.Visibility(time.Hour))
+	require.NoError(t, err)
+
+	var compactions atomic.Int32
+	compacting := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("revision") {
+			compactions.Add(1)
+			put, _ := c.Put(r.Context(), "other", nil)
+			_ = c.Compact(r.Context(), put.Revision)
+		}
+		cluster.Handler(0).ServeHTTP(w, r)
+	}))
+	defer compacting.Close()
+	behind, err := client.Open(t.Context(), client.Config{Endpoints: []string{compacting.URL}, DisableDiscovery: true})
+	require.NoError(t, err)
+	defer behind.Close()
+	l := &fileLoad{
+		c: behind, source: connect.Stream{Endpoints: []string{compacting.URL}, Timeout: time.Minute},
+		held: semaphore.NewWeighted(maxWaitingBytes), log: loadLog{out: io.Discard, progress: cli.NewProgress(io.Discard, "")},
+	}
+	require.NoError(t, l.run(t.Context(), strings.NewReader(file.String()+"queues/q/data/new,x\nqueues/q/jobs/new,\n"), 0))
+	require.NotZero(t, compactions.Load())
+	stats, err := q.Stats(t.Context())
+	require.NoError(t, err)
+	require.EqualValues(t, 3000, stats.Ready)
+	require.EqualValues(t, 1, stats.InFlight)
 }
