@@ -53,7 +53,7 @@ func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry
 	return err
 }
 
-// DeleteCtx ends a session. It also succeeds if the store is full.
+// DeleteCtx ends a session. If the store has no room for the empty value, it only deletes the session.
 func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	if token == "" || len(token) > maxTokenBytes { // scs also destroys sessions that it never stored
 		return nil
