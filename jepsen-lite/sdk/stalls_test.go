@@ -63,9 +63,12 @@ func TestDroppedIdleConnections(t *testing.T) {
 	const burst = 32 // reads, and as many writes
 	w := newWorld(t, false)
 	var arrived, tried sync.Map
-	var inBurst, dropped, wasted atomic.Int64
+	var inBurst, lingering, dropped, wasted atomic.Int64
 	complete := make(chan struct{})
 	p := w.intercept(func(r *http.Request) {
+		if r.URL.Path == "/readyz" || strings.Contains(r.URL.Path, "burst") {
+			lingering.Add(1)
+		}
 		switch {
 		case connection(r) <= dropped.Load():
 			if _, again := tried.LoadOrStore(connection(r), true); !again {
@@ -93,6 +96,10 @@ func TestDroppedIdleConnections(t *testing.T) {
 	w.each(func(s *subject) error {
 		return w.atOnce(s, 2*burst, func(i int) Command { return Command{Op: []string{"get", "add"}[i%2], Key: key(s, i)} })
 	})
+	// The stalled burst has caused more attempts and probes. Those that are still in flight must not count.
+	for n := int64(-1); n != lingering.Load() && w.ctx.Err() == nil; time.Sleep(500 * time.Millisecond) {
+		n = lingering.Load()
+	}
 	dropped.Store(p.accepted.Load())
 	w.each(w.traffic(1, 1))
 	require.Less(t, wasted.Load(), int64(burst), "attempts on the %d dropped connections", dropped.Load())
