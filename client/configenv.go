@@ -63,7 +63,7 @@ func configFromEnv() (cfg Config, err error) {
 		if err != nil {
 			return cfg, fmt.Errorf("TRIVET_CERTS: %s: %w", path, err)
 		}
-		list = string(data)
+		list = string(data) + "\n" // an empty file is an error too
 	}
 	cfg.Endpoints, err = splitEndpoints(list, cfg.TLS != nil)
 	return cfg, err

@@ -56,7 +56,8 @@ func TestConfigFromEnvReadsTheVariablesOfTheOtherClients(t *testing.T) {
 	require.NoError(t, err)
 	mustPut(t, open(t, cfg), "k", "v")
 
-	for _, variable := range []string{"CERTS=" + t.TempDir(), "CERTS=" + ca, "CA=" + token, "CA=missing", "CLIENT_CERT=" + ca, "ENDPOINTS=,", "ENDPOINTS=ftp://a"} {
+	require.NoError(t, os.WriteFile(filepath.Join(listed, "endpoints"), nil, 0o600))
+	for _, variable := range []string{"CERTS=" + listed, "CERTS=" + t.TempDir(), "CERTS=" + ca, "CA=" + token, "CA=missing", "CLIENT_CERT=" + ca, "ENDPOINTS=,", "ENDPOINTS=ftp://a"} {
 		_, err := configFrom(t, variable)
 		name, _, _ := strings.Cut(variable, "=")
 		require.ErrorContains(t, err, "TRIVET_"+name)
