@@ -62,7 +62,7 @@ func (s *Server) watch(c *call) *trivetpb.Problem {
 // openWatcher opens the watcher and, if initial items are requested, a view of them that the watcher continues.
 //
 // A watch from a revision that this node has begins at once, even without a leader. The caller is probably
-// reconnecting, perhaps because the leader has failed, and a browser's EventSource gives up for good after an
+// reconnecting, perhaps because the leader has failed, and a browser's EventSource never reconnects after an
 // error status. Only the synced frame, which makes a statement about the present, waits for the cluster
 // (watchStream.confirm).
 func openWatcher(c *call, wq *request.Watch) (*store.Watcher, *store.View, *trivetpb.Problem) {

@@ -178,7 +178,7 @@ func (n *Node) awaitPins(ctx context.Context) {
 	}
 }
 
-// requireTLSOncePinned makes TLS mandatory for good once a committed configuration pins all members.
+// requireTLSOncePinned makes TLS permanently mandatory once a committed configuration pins all members.
 func (n *Node) requireTLSOncePinned(conf raft.Configuration) {
 	if n.cfg.PeerTLS == nil || n.storage.tlsOnly.Load() || !raftconf.AllPinned(conf) {
 		return
