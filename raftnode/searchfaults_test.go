@@ -45,7 +45,13 @@ var faults = map[string]func(r *search, id string) harm{
 	},
 	"slow link": func(r *search, id string) harm {
 		if r.rnd.Intn(2) == 0 {
-			r.shape(id, memnet.Shape{Rate: 3 * r.loadRate()})
+			loads := 3
+			if id == r.ledAtStrike && r.voters+r.replicas-1 == loads {
+				// A link that carries exactly the load of all followers delays no commit, so the leader stays. But it has no
+				// bandwidth left for a follower to catch up.
+				loads++
+			}
+			r.shape(id, memnet.Shape{Rate: loads * r.loadRate()})
 			return harm{catchesUp: true}
 		}
 		r.shape(id, memnet.Shape{Rate: r.loadRate() / 3})
