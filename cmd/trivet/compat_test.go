@@ -12,7 +12,7 @@ import (
 )
 
 // tools/scripts/compat/names passes a release's flags in RELEASED_TOLD, as lines such as "trivet put: --ttl".
-// The test appends to LOST those whose environment variable no longer has an effect.
+// The test appends to the file that LOST names each flag whose environment variable no longer has an effect.
 func TestReleasedVariablesStillApply(t *testing.T) {
 	path := os.Getenv("RELEASED_TOLD")
 	if path == "" {

@@ -1,15 +1,15 @@
 // Command trivet is Trivet's server and command-line client.
 //
-// This package only assembles the command tree. The commands are in the packages under internal:
-// serve, dev, kvcmd, poolcmd, backupcmd, admincmd and benchcmd. They share cli (flags and exit
+// This package only assembles the command tree. The commands are in the packages under internal: serve, dev,
+// kvcmd, indexcmd, queuecmd, poolcmd, backupcmd, admincmd and benchcmd. They share cli (flags and exit
 // statuses), connect (cluster access) and proc (child processes).
 //
 // # Rules
 //
 //  1. Each command has its own file, which contains its flags and help text.
 //  2. Commands handle flags, output and exit statuses. Libraries such as raftnode and client do the work.
-//  3. Standard output carries only the requested result. An error is one line on standard error,
-//     classified by the exit status (cli/exit.go).
+//  3. Standard output carries only the requested result. An error is one line on standard error, classified by
+//     the exit status (cli/exit.go).
 //  4. Commands keep no global state, so tests can call run repeatedly.
 package main
 
@@ -22,7 +22,7 @@ import (
 )
 
 func main() {
-	hosttune.LimitMemory(memlimit.Own()) // backup, restore and recover hold a member's state too
+	hosttune.LimitMemory(memlimit.Own()) // applies to all commands, because backup, restore and recover also hold a member's state
 	os.Exit(run(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 

@@ -187,7 +187,7 @@ func (o *operator) copyData(i int) (rollBack func()) {
 func (o *operator) rollBackOne() {
 	i := o.rnd.IntN(3)
 	rollBack := o.copyData(i)
-	o.load.awaitWrites(60) // paced, so several of the peers' polling intervals
+	o.load.awaitWrites(60) // the writes are paced, so this spans several of the peers' polling intervals
 	o.await(i)
 	rollBack()
 	o.start(i)

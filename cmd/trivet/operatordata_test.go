@@ -30,7 +30,8 @@ func (o *operator) seedData() {
 	}
 }
 
-// fillQuota stores compressible values until even small ones are refused, and then fails some jobs, which adds to that.
+// fillQuota stores compressible values until even small ones are refused, and then fails some jobs, whose retry
+// data adds to the size.
 func (o *operator) fillQuota() {
 	c, ctx := o.load.client, o.t.Context()
 	const jobs = 20
@@ -91,7 +92,7 @@ func (o *operator) loseFullCluster(round int) {
 	o.fillQuota()
 	began := time.Now()
 	want, before := o.contents()
-	_, err := o.load.client.DeleteRange(o.t.Context(), client.Prefix("absent/")) // takes the log's clock past those reads
+	_, err := o.load.client.DeleteRange(o.t.Context(), client.Prefix("absent/")) // advances the replicated clock past the reads above
 	require.NoError(o.t, err)
 	at, lost := o.load.checkpoint(), o.cluster()
 	o.awaitCovered()

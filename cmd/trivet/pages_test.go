@@ -37,7 +37,7 @@ type scene struct {
 
 var pages = []page{
 	{file: "README.md"},
-	// Its service responds in plain text, also with errors.
+	// The tutorial's service responds in plain text, also with errors.
 	{file: "docs/tutorial.md", begins: `curl() { command curl -sS "$@"; }`, scenes: map[string]scene{
 		"mkdir ../signup":   {before: `checkout=$(cd "$TESTDATA/../../../.." && pwd)`},
 		"go mod tidy":       {after: "curl 127.0.0.1:8081 && curl 127.0.0.1:8082 && go vet"},
@@ -73,7 +73,7 @@ var pages = []page{
 			after:  "trivet status | grep 'n3 *leader *ok'",
 		},
 	}},
-	// This page names no keys, and waits for uploads, so it runs beside the others.
+	// This page names no keys, and waits for uploads, so it runs concurrently with the others.
 	{file: "docs/backups.md", begins: `make cluster; . "$TESTDATA/backups.sh"`, scenes: map[string]scene{
 		// A moment after the first snapshot.
 		"trivet restore --from /mnt/backups --to ": {before: `past() { trivet restore --from /mnt/backups --to "$(date -u +%FT%TZ)" -o try; }; soon past`},

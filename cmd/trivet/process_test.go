@@ -74,7 +74,8 @@ func (p *process) ended() (int, error) {
 	return p.Wait(ctx)
 }
 
-// stop lets a dev stop its members. After SIGKILL, they could still write to a directory that the test removes.
+// stop ends a process with SIGTERM, so that trivet dev stops its members. After SIGKILL, they could still write
+// to a directory that the test removes.
 func (p *process) stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), deadline)
 	defer cancel()

@@ -23,7 +23,8 @@ import (
 	"trivet/cmd/trivet/internal/serve"
 )
 
-// services are the commands that others depend on, and that must therefore outlive their log output.
+// services are the long-running commands that others depend on. They must keep running if their log output
+// blocks or closes.
 var services = []string{"trivet serve", "trivet dev", "trivet backup run", "trivet pool haproxy", "trivet pool run", "trivet lock"}
 
 // run runs one command line and returns its exit status. If ctx is done, that has the same effect as

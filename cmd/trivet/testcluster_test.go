@@ -22,7 +22,7 @@ type testCluster struct {
 
 	// These apply to each member at its next start.
 	args    []string
-	program string // empty for this one
+	program string // the binary to run; empty for the test binary
 	certs   string // the parent of the members' certificate directories; empty without TLS
 }
 
@@ -32,7 +32,7 @@ func startTestCluster(t testing.TB) *testCluster {
 	return c
 }
 
-// newTestCluster does not start the members.
+// newTestCluster returns a cluster whose members are not started yet.
 func newTestCluster(t testing.TB, args ...string) *testCluster {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	c := cluster.ForTest(t, cluster.Config{Nodes: 3})

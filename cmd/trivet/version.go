@@ -36,8 +36,9 @@ func version() string {
 // untagged matches the time and commit in the pseudo-version that Go gives a commit without a tag.
 var untagged = regexp.MustCompile(`[-.](\d{14}-[0-9a-f]{12}(\+dirty)?)$`)
 
-// versionOf returns a module version, with the release number in place of an earlier one. An untagged commit
-// is a prerelease, so that package managers order it by its time, and before the release's tag.
+// versionOf returns the program's version for a module version. A pseudo-version that precedes the current
+// release number becomes a prerelease of that number, so that package managers order it by its commit time, and
+// before the release's tag.
 func versionOf(module string) string {
 	v := "v" + number + ".0"
 	if m := untagged.FindStringSubmatch(module); m != nil && slices.Compare(majorMinor(module), majorMinor(v)) < 0 {

@@ -63,7 +63,7 @@ Keep a copy of ca.crt and ca.key. If all members are lost, pass its directory as
 	var authority string
 	cmd.Flags().StringVar(&authority, "authority", "", "use the CA in this directory's ca.crt and ca.key; - reads both from standard input")
 	_ = cmd.MarkFlagDirname("authority")
-	cli.NotFromEnv(cmd, "authority") // a variable for cert renew would make a rotation keep the old CA
+	cli.NotFromEnv(cmd, "authority") // TRIVET_AUTHORITY, if set for cert renew, would make init reuse a CA during a rotation
 	cli.NeedValues(cmd, "dir", "authority")
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, args []string) error {
 		hosts, err := parseHosts(args)
@@ -242,7 +242,8 @@ func initCerts(stdin io.Reader, dir, authority string, hosts []certs.Host) error
 	return ca.Init(dir, hosts, time.Now())
 }
 
-// maxAuthorityBytes leaves room for a bundle of all public CAs.
+// maxAuthorityBytes limits the CA input read from standard input. It leaves room for a bundle of all public
+// CAs.
 const maxAuthorityBytes = 4 << 20
 
 // readAuthority reads the CA from a directory, or from standard input for "-".

@@ -47,7 +47,8 @@ of the remaining voters are healthy.`,
 	return cmd
 }
 
-// removeDeadMember refuses to remove a running member, so that a mistyped ID does not cost a second one.
+// removeDeadMember removes a member that is down. It refuses a running member, so that a mistyped ID does not
+// cost the cluster a second member.
 func removeDeadMember(cmd *cobra.Command, f *connect.Flags, id string) error {
 	var list memberList
 	if _, err := sendChange(f, client.JSONRequest{Method: http.MethodGet, Path: "/v1/cluster"}, &list); err != nil {

@@ -282,7 +282,8 @@ func reach(ctx context.Context, address string) (shortest time.Duration, err err
 	return shortest, nil
 }
 
-// maxClockSkew must exceed the one-second resolution of the Date header.
+// maxClockSkew is the clock difference above which a member is reported. It must exceed the one-second
+// resolution of the Date header.
 const maxClockSkew = 3 * time.Second
 
 // clockSkew returns how far the member's clock is ahead of ours, or 0 if unknown. The only error is

@@ -77,7 +77,7 @@ func TestDoctorExplainsConnections(t *testing.T) {
 	}{
 		{[]string{healthy}, `ok +certificates`},
 		{[]string{member(certs.APILifetime, day, 200, ready)}, `warning +certificate of n1 +expires in 24h.*\n.*ca\.key`},
-		{[]string{member(day, 7*time.Hour, 200, ready)}, `ok +certificates`}, // its issuer renews it about now
+		{[]string{member(day, 7*time.Hour, 200, ready)}, `ok +certificates`}, // not reported: a third of its lifetime remains, so it is about to be renewed
 		{[]string{member(day, time.Hour, 200, ready)}, `warning +certificate of n1 +expires in 1h`},
 		{[]string{expired}, `problem +connection to .*certificate expired`},
 		{[]string{healthy, expired}, `problem +connection to .*certificate expired`},

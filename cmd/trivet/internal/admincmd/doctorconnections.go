@@ -38,20 +38,22 @@ func explainConnection(n nodeRow) (f doctor.Finding, responded bool) {
 		f.Remedy = "pass a valid token with --certs or --token-file; if no admin token is left, run trivet token reset on a member's machine"
 	case n.Health == healthNotReady:
 		f.Remedy = "start a quorum of voters, and check the member's log"
-	case !unusable && !refused: // whose reasons say what to do
+	case !unusable && !refused: // no response; the error in Found already includes the remedy
 		f.Level = doctor.Warning
 		return f, false
 	}
 	return f, true
 }
 
-// certificateNotice returns how long before its expiry a certificate is reported: two weeks, as by the alert
-// TrivetCertificateEnds, or less for a short-lived one, which is usually renewed when a third of its lifetime remains.
+// certificateNotice returns how long before its expiry a certificate is reported: two weeks, as in the alert
+// TrivetCertificateEnds, or a sixth of its lifetime if that is less. Certificates are usually renewed when a
+// third of their lifetime remains.
 func certificateNotice(cert *x509.Certificate) time.Duration {
 	return min(14*24*time.Hour, cert.NotAfter.Sub(cert.NotBefore)/6)
 }
 
-// examineConnections reports the members that reject this client or that it rejects, and the certificates that expire soon.
+// examineConnections reports the members that reject this client's credentials or that this client cannot
+// trust, and the certificates that expire soon.
 func examineConnections(ctx context.Context, c *connect.RawClient, nodes []nodeRow, timeout time.Duration) (findings []doctor.Finding) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -14,7 +14,8 @@ import (
 // tokenNotice is how long before its expiry a token is reported. The alert TrivetTokenExpires uses the same time.
 const tokenNotice = 7 * 24 * time.Hour
 
-// examineTokens reports the tokens that expire soon. Without admin permission, it sees only the caller's.
+// examineTokens reports the tokens that expire soon. Without admin permission, it sees only the caller's own
+// token.
 func examineTokens(ctx context.Context, c *connect.RawClient, endpoint string, timeout time.Duration) (findings []doctor.Finding) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -27,7 +28,7 @@ func examineTokens(ctx context.Context, c *connect.RawClient, endpoint string, t
 		}
 	}
 	for _, t := range list.Tokens {
-		remaining, err := units.ParseDuration(t.Remaining) // empty if it never expires
+		remaining, err := units.ParseDuration(t.Remaining) // Remaining is empty, which is an error, if the token never expires
 		if err != nil || t.Join || remaining >= tokenNotice {
 			continue
 		}

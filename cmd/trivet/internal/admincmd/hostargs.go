@@ -13,8 +13,8 @@ import (
 	"trivet/raftnode"
 )
 
-// This file validates the arguments of trivet cert init, because mistakes in certificates surface
-// late.
+// This file validates the arguments of trivet cert init, because a wrong host in a certificate would otherwise
+// be noticed only when a client connects.
 
 // parseHosts parses ID=HOST[:PORT][,HOST…].
 func parseHosts(args []string) ([]certs.Host, error) {

@@ -28,7 +28,7 @@ type readyFlags struct {
 	api    string
 	wait   time.Duration
 	maxLag uint64
-	// container is set by the image's health check.
+	// container is the --container flag, which the container image's health check passes.
 	container bool
 }
 
@@ -87,14 +87,14 @@ file in --certs, all listed members must be ready.`,
 	return cmd
 }
 
-// runsNoMember reports whether a command line from /proc is certain not to start a member. It may begin with an init
-// process, as with docker run --init.
+// runsNoMember reports whether a command line from /proc is a trivet command other than serve and dev. The
+// command line may begin with an init process, as with docker run --init.
 func runsNoMember(commandLine string) bool {
 	args := strings.Split(commandLine, "\x00")
 	if len(args) > 2 && args[1] == "--" {
 		args = args[2:]
 	}
-	isTrivet := args[0] == "trivet" || args[0] == "/usr/bin/trivet" // elsewhere, it may be a user's name
+	isTrivet := args[0] == "trivet" || args[0] == "/usr/bin/trivet" // in a later argument, "trivet" may be a user name
 	return isTrivet && !slices.Contains(args, "serve") && !slices.Contains(args, "dev")
 }
 

@@ -34,11 +34,11 @@ func (s *recoverySource) addFlags(cmd *cobra.Command) {
 	flags.Uint64Var(&s.stopBefore, "stop-before", 0, "leave out the log entry with this `index` and all later ones")
 	cli.NotFromEnv(cmd, "stop-before")
 	cli.NeedValues(cmd, "data")
-	// These fail only if there is no such flag.
+	// The Mark calls fail only if the flag does not exist.
 	_ = cmd.MarkFlagRequired("data")
 	_ = cmd.MarkFlagDirname("data")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
-		if flags.Changed("stop-before") && s.stopBefore == 0 { // it would mean the whole log
+		if flags.Changed("stop-before") && s.stopBefore == 0 { // RecoverOptions would take 0 to mean "keep the whole log"
 			return cli.Failf(cli.ExitUsage, "--stop-before: log entries start at 1: pass the index of an entry, or omit the flag to keep the whole log")
 		}
 		return nil
@@ -124,7 +124,8 @@ the entry's index to --stop-before. What that discards is shown first.`,
 	return cmd
 }
 
-// printReplayed describes the state that was found, and what it lacks.
+// printReplayed describes the state recovered from the data directory, and any log entries that are lost or
+// discarded.
 func printReplayed(out io.Writer, r raftnode.Recovery) {
 	log := "its log"
 	if r.Discarded != nil {

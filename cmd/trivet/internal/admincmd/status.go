@@ -82,7 +82,8 @@ type clusterStatus struct {
 	Nodes []nodeRow `json:"nodes"`
 }
 
-// nodeRow is one member. Status is nil if the member did not respond.
+// nodeRow is one member's row in the output of trivet status. Status is nil if the member did not return its
+// status.
 type nodeRow struct {
 	Endpoint string `json:"endpoint"`
 	// Node is the member's ID, "" if it is unknown.
@@ -138,7 +139,7 @@ func fetchClusterStatus(ctx context.Context, c *connect.RawClient, endpoints []s
 		seen[name] = true
 		return again
 	})
-	committed := map[string]uint64{} // by cluster
+	committed := map[string]uint64{} // highest commit index, by cluster ID
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
 		if n.Status != nil {
@@ -161,8 +162,8 @@ func fetchClusterStatus(ctx context.Context, c *connect.RawClient, endpoints []s
 	return s
 }
 
-// noAddress returns the reason in the row of a member whose address is unknown. An endpoint that did not
-// respond has a row too, and may or may not be the same member.
+// noAddress returns the reason to show for a member whose API address is unknown. It names the endpoints that
+// did not respond and match no listed member, because one of them may be this member.
 func noAddress(asked []nodeRow, members []member) string {
 	var silent []string
 	for _, n := range asked {
@@ -225,7 +226,7 @@ type member struct {
 // known. Lists are merged per cluster, because the endpoints may belong to several.
 func fetchMembers(ctx context.Context, c *connect.RawClient, nodes []nodeRow) []member {
 	var all []member
-	complete := map[string]bool{} // by cluster
+	complete := map[string]bool{} // by cluster ID: whether all API addresses are known
 	for _, n := range nodes {
 		var cluster memberList
 		if n.Status == nil || complete[n.cluster()] || c.GetJSON(ctx, n.Endpoint+"/v1/cluster", &cluster, 200) != nil {
@@ -273,7 +274,7 @@ func (s clusterStatus) leftBehind() string {
 	return "stop " + strings.Join(names, ", ") + ", left behind by trivet recover or restore, and start no other member of the old cluster: a quorum of them would accept writes that the new cluster never sees"
 }
 
-// splitBrain describes the evidence that a cluster runs twice, or returns "" if there is none.
+// splitBrain describes the evidence that two copies of a cluster are running, or returns "" if there is none.
 func (s clusterStatus) splitBrain() string {
 	const remedy = "; both may accept writes, so stop the one that should not exist"
 	for _, a := range s.Nodes {
@@ -376,7 +377,7 @@ func (s clusterStatus) print(out io.Writer) error {
 		return err
 	}
 	for _, n := range s.Nodes {
-		if n.Status != nil && n.Status.HoldLevel != 0 && n.Health == healthOK { // a member that is not ready may only be lagging
+		if n.Status != nil && n.Status.HoldLevel != 0 && n.Health == healthOK { // a member that is not ready may not have applied the finalize yet
 			if _, err := fmt.Fprintf(out, "%s: holds feature level %d until trivet cluster finalize\n", n.name(), n.Status.HoldLevel); err != nil {
 				return err
 			}

@@ -269,7 +269,7 @@ the cluster, obtain certificates and join.`,
 
 // printJoinToken creates and prints a join token. f must be checked and have a CA.
 func printJoinToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON) error {
-	var lastConn atomic.Pointer[tls.ConnectionState] // of the last connection, which delivered the response
+	var lastConn atomic.Pointer[tls.ConnectionState] // TLS state of the last connection, which delivered the response
 	f.TLS.VerifyConnection = func(state tls.ConnectionState) error {
 		lastConn.Store(&state)
 		return nil
@@ -439,7 +439,7 @@ The exit status is 1 if the token does not exist.`,
 		if err := f.Check(); err != nil {
 			return err
 		}
-		// Check first, because this command may revoke its own token.
+		// List the admin tokens before the revocation, because this command may revoke its own token.
 		last := isLastAdmin(f, id)
 		var gone tokenJSON
 		err := changeCluster(cmd, f, client.JSONRequest{Method: http.MethodDelete, Path: "/v1/tokens/" + id}, &gone, func(out io.Writer) error {

@@ -18,16 +18,19 @@ import (
 type Archive struct {
 	// Name is the archive's directory in the target.
 	Name string
-	// Spool is the directory for the file of a restore that is in the log; empty for the system's temporary one.
+	// Spool is the directory for the temporary file that replaying a logged snapshot restore needs; empty for
+	// the system's temporary directory.
 	Spool string
 	// memoryBytes, if not 0, replaces the process's memory limit.
 	memoryBytes uint64
 
 	target target.Target
 	keys   Keys
-	// superseded is set by Series.For if the backup continues in another archive, so that this one ends in a gap.
+	// superseded is set by Series.For if the backup continues in another archive, in which case this one ends
+	// in a gap.
 	superseded bool
-	// history is set by Archives to the number of the latest generation up to this one that a rollback started.
+	// history is set by Archives to the number of the latest generation, up to and including this one, that was
+	// started because of a rollback; 0 if there is none.
 	history uint64
 }
 
@@ -45,8 +48,9 @@ func directories(ctx context.Context, t target.Target, keys Keys) ([]*Archive, e
 	return all, err
 }
 
-// Archives returns the archives in a target, ordered by cluster and generation, including those without a snapshot.
-// Those with only anchors, which failed backups leave behind, do not count. It fails if there are none.
+// Archives returns the archives in a target, ordered by cluster and generation, including those without a
+// snapshot. It skips directories that hold only anchors, which failed backups leave behind. It fails if there
+// is no archive.
 func Archives(ctx context.Context, t target.Target, keys Keys) ([]*Archive, error) {
 	all, err := directories(ctx, t, keys)
 	if err != nil {
@@ -171,7 +175,7 @@ func (a *Archive) checkWritable(ctx context.Context) error {
 	if err := a.write(ctx, name, nil); err != nil {
 		return fmt.Errorf("cannot write to %s: %w", a.target, err)
 	}
-	_ = a.target.Remove(ctx, a.path(name)) // append-only targets keep it, and readers ignore it
+	_ = a.target.Remove(ctx, a.path(name)) // an append-only target keeps the probe, and readers ignore it
 	return nil
 }
 

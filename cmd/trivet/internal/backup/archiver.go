@@ -17,8 +17,8 @@ type Config struct {
 	Source Source
 	Target target.Target
 	Keys   Keys
-	// Every is the interval between log segments, from a second to a minute. That much is lost if the cluster and this
-	// process fail together.
+	// Every is the interval between log segments, from a second to a minute. The writes of one interval can be
+	// lost if the cluster and this process fail together.
 	Every time.Duration
 	// FullEvery is the interval between snapshots.
 	FullEvery time.Duration
@@ -100,8 +100,8 @@ type session struct {
 	gaplessFrom uint64
 
 	mu sync.Mutex
-	// position is the last entry copied. Only the log goroutine changes it, and closes moved when it does. Its compare is
-	// nil if the cluster had already compacted that entry when the archive was started.
+	// position is the last entry copied. Only the log goroutine changes it, and closes moved when it does.
+	// position.compare is nil if the cluster had already compacted that entry when the archive was started.
 	position mark
 	moved    chan struct{}
 	// Every write acknowledged before copiedAt is at or before position.
@@ -157,7 +157,7 @@ func (s *session) resume(ctx context.Context, end mark) error {
 		return err
 	}
 	logEnd := last(c.logs).Last
-	var span Span // the last one with a log, or else the first
+	var span Span // the last span that has log segments, or else the first span
 	for i, candidate := range c.Spans {
 		if i == 0 || candidate.Fulls[0].Index <= logEnd {
 			span = candidate
@@ -180,7 +180,7 @@ func (s *session) resume(ctx context.Context, end mark) error {
 			s.update(func(r *Report) { r.Gaps++ })
 		}
 		s.position = markOf(e)
-		return s.cluster.contains(ctx, end) // again, to show that e is of the archive's history
+		return s.cluster.contains(ctx, end) // check end again, so that e is known to belong to the archive's history
 	}
 	return errUnproven
 }

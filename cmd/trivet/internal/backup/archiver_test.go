@@ -33,7 +33,7 @@ type work struct {
 	to      *memory
 	cfg     Config
 	log     lockedBuffer
-	stop    func() error // stops the archiver, and returns what Run did
+	stop    func() error // stops the archiver, and returns Run's result
 	mu      sync.Mutex
 	present Report
 }
@@ -258,7 +258,7 @@ func TestCorruptionIsDetected(t *testing.T) {
 	}
 }
 
-// No later snapshot vouches for the log after the newest one, so it is verified by a restore.
+// The log after the newest snapshot cannot be compared with a later snapshot, so it is verified by a restore.
 func TestTheEndOfTheLogIsVerified(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		w.write(40)

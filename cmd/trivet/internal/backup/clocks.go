@@ -13,9 +13,10 @@ import (
 	"trivet/internal/logstream"
 )
 
-// Entries are dated by their leader's clock, and snapshots by the archiver's. Either can be wrong for a while. If the
-// log's time steps back, nothing says whether it was ahead before the step or behind after it, so a restore to a time
-// that the step affects leaves the choice to the user.
+// Entries are timestamped by their leader's clock, and snapshots by the archiver's. Either clock can be wrong
+// for a while. If the timestamps in the log step back, it is unknown whether the clock was ahead before the
+// step or behind after it. A restore to a time that the step affects therefore fails, and lets the user choose
+// a state.
 
 // AmbiguousError is returned by Restore if the requested time matches several states.
 type AmbiguousError struct {
@@ -30,8 +31,8 @@ func (e *AmbiguousError) Error() string {
 // maxChoices limits the states that an AmbiguousError describes, because each takes a replay.
 const maxChoices = 4
 
-// checkTime returns an *AmbiguousError if m's time matches different revisions. fulls[base] is the newest snapshot
-// that precedes it.
+// checkTime returns an *AmbiguousError if m.Time matches states with different revisions. fulls[base] is the
+// newest snapshot that precedes m.
 func (a *Archive) checkTime(ctx context.Context, m Moment, fulls []Full, base int) error {
 	if m.Time.IsZero() {
 		return nil
@@ -64,15 +65,16 @@ func (a *Archive) checkTime(ctx context.Context, m Moment, fulls []Full, base in
 	return ambiguous
 }
 
-// timeline samples the log's times from a snapshot on, including the entries on both sides of each place where
-// they pass the requested time or step back. It reads the segments from at to the next snapshot, and others if
-// their names show such a place.
+// timeline returns a sample of the log's timestamps, starting at a snapshot. It includes the entries on both
+// sides of each point where the timestamps cross at or step back. It reads the segments between at and the next
+// snapshot, and other segments only if their names indicate such a point.
 func (a *Archive) timeline(ctx context.Context, at time.Time, fulls []Full, base int) ([]anchor, error) {
 	horizon := uint64(math.MaxUint64)
 	if i := slices.IndexFunc(fulls[base:], func(f Full) bool { return f.At.After(at) && !inFuture(f.At) }); i >= 0 {
 		horizon = fulls[base+i].Index
 	}
-	// A base that is dated before an earlier snapshot does not prove that everything in it precedes at.
+	// If the base snapshot has an older timestamp than an earlier snapshot, it may contain entries written
+	// after at, so start from the earlier snapshot.
 	start := fulls[base]
 	if i := slices.IndexFunc(fulls[:base], func(f Full) bool { return f.At.After(start.At) && !inFuture(f.At) }); i >= 0 {
 		start = fulls[i]
@@ -84,7 +86,8 @@ func (a *Archive) timeline(ctx context.Context, at time.Time, fulls []Full, base
 	times := []anchor{{start.Index, fulls[base].At}}
 	for i, l := range logs {
 		through := last(times).index
-		// A name has only the segment's latest time, so it takes the next name to show that the time turns in it.
+		// A segment's name has only its latest timestamp, so the next segment's name is needed to tell whether
+		// the timestamps may cross at or step back within this segment.
 		next := logs[min(i+1, len(logs)-1)].At
 		turns := next.Before(l.At) || !last(times).at.After(at) && (l.At.After(at) || next.After(at))
 		if l.Last > through && (turns || l.At.After(at) && through <= horizon) {
@@ -98,7 +101,8 @@ func (a *Archive) timeline(ctx context.Context, at time.Time, fulls []Full, base
 	return times, ctx.Err()
 }
 
-// appendTurns extends a timeline by the first and last entry, and those between which the time passes at or steps back.
+// appendTurns appends to a timeline the first and last of entries, and each pair of adjacent entries between
+// which the timestamps cross at or step back.
 func appendTurns(times []anchor, entries []logstream.Entry, at time.Time) []anchor {
 	turns := func(i int) bool {
 		return i == 0 || i == len(entries) || entries[i].At.Before(entries[i-1].At) || entries[i].At.After(at) != entries[i-1].At.After(at)
@@ -112,10 +116,12 @@ func appendTurns(times []anchor, entries []logstream.Entry, at time.Time) []anch
 }
 
 const (
-	// leaderSkew is how much healthy clocks may differ. States that close to the requested time are not ambiguous: the
-	// first is restored, because it has no later write by any of the clocks.
+	// leaderSkew is how much healthy leaders' clocks may differ. If all matching states are within leaderSkew
+	// of the requested time, the earliest is restored, because no clock dates any of its writes after that
+	// time.
 	leaderSkew = 10 * time.Second
-	// suspectPeriod is how long after a pause in the log any step back casts doubt on all of that pause.
+	// suspectPeriod applies to a jump forward in the log's timestamps. If they step back within this period
+	// after the jump, the clock may have been wrong, and every time that the jump skipped is ambiguous.
 	suspectPeriod = 24 * time.Hour
 )
 
@@ -123,7 +129,8 @@ const (
 func matchTime(times []anchor, at time.Time) (matches []int) {
 	for i, t := range times {
 		passes := !t.at.After(at) && (i+1 == len(times) || times[i+1].at.After(at))
-		// An entry dated well before the snapshot that it follows is contradicted by two clocks.
+		// After the first match, ignore an entry dated well before the starting snapshot: both the archiver's
+		// clock and the earlier entries contradict its timestamp.
 		if passes && (len(matches) == 0 || times[0].at.Sub(t.at) < maxClockSkew) {
 			matches = append(matches, i)
 		}
@@ -135,7 +142,8 @@ func matchTime(times []anchor, at time.Time) (matches []int) {
 	if len(matches) != 1 || matches[0]+1 == len(times) {
 		return matches
 	}
-	// If the clock was wrong at that very time, the log jumps over it, and steps back by as much before or afterwards.
+	// If the leader's clock was wrong at the requested time, the timestamps jump over that time, and step back
+	// by at most the length of the jump, either earlier or later in the log. Look for such a step.
 	match := matches[0]
 	before, after := times[match].at, times[match+1].at
 	times = append(slices.Clip(times), anchor{at: time.Now()}) // a clock that is still ahead has yet to step back
@@ -175,7 +183,7 @@ func (a *Archive) hasLater(ctx context.Context, f Full, at time.Time) (late bool
 		} else if errors.Is(err, errNoIdentity) {
 			return false, err
 		}
-		late = true // assume the worst of an unreadable segment, unless an overlapping one is readable
+		late = true // assume that an unreadable segment has a later entry, unless an overlapping segment is readable
 	}
 	anchors, err := a.anchors(ctx)
 	return late || slices.ContainsFunc(anchors, func(n anchor) bool { return n.index == f.Index && n.at.Sub(at) > maxClockSkew }), err

@@ -20,18 +20,18 @@ import (
 	"trivet/trivetpb"
 )
 
-// cluster is a Source of one store, in virtual time.
+// cluster is a fake Source that is backed by one store, in virtual time.
 type cluster struct {
 	mu      sync.Mutex
 	id      string
 	state   *store.Store
-	entries []logstream.Entry // from first on
+	entries []logstream.Entry // the log, from index first on
 	first   uint64
 	clock   uint64
 	ends    []uint64      // the revision after each command
 	written chan struct{} // closed at the next entry
-	err     error         // of every call, if not nil
-	ahead   time.Duration // of the leader's clock
+	err     error         // if not nil, every call fails with it
+	ahead   time.Duration // how far the leader's clock is ahead
 	// snapshotErr is the error of snapshots, if not nil.
 	snapshotErr error
 }
@@ -187,7 +187,7 @@ func (c *cluster) LogSave(ctx context.Context, from uint64, wait time.Duration, 
 type memory struct {
 	mu      sync.Mutex
 	objects map[string][]byte
-	err     error // of every call, if not nil
+	err     error // if not nil, every call fails with it
 	// garbles is how many snapshots are corrupted in transit.
 	garbles int
 	// readOnly rejects writes, and denied is a prefix that cannot be listed.
@@ -195,7 +195,8 @@ type memory struct {
 	denied   string
 	// locked rejects removals.
 	locked bool
-	// capacity, if not nil, limits the size of all objects, each with a byte for its name.
+	// capacity, if not nil, limits the total size of the objects. Each object counts one extra byte for its
+	// name.
 	capacity *int
 	opens    []string
 }

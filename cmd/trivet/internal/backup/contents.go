@@ -41,8 +41,8 @@ type Contents struct {
 
 	fulls  []Full
 	checks []Check
-	logs   []Log // without the corrupt ones
-	// end is the last entry that the archive is known to have contained.
+	logs   []Log // segments, except those marked as corrupt
+	// end is the index of the last entry that the archive is known to have contained.
 	end uint64
 }
 
@@ -70,7 +70,8 @@ func (a *Archive) Contents(ctx context.Context) (Contents, error) {
 
 // listSnapshots lists snapshots and checks, but not the much longer log.
 func (a *Archive) listSnapshots(ctx context.Context) (c Contents, err error) {
-	// A check is written after its snapshot. Listing in the opposite order keeps a new snapshot from looking lost.
+	// A check is written after its snapshot, so list the checks first. Otherwise a snapshot stored between the
+	// two listings would appear to be lost.
 	if c.checks, err = a.Checks(ctx); err != nil {
 		return c, err
 	}

@@ -18,16 +18,18 @@ type cutter struct {
 	*replayer
 	to     Moment
 	result Restored
-	// view and stats hold the state at the restore point if the last applied entry went past it.
+	// view, stats, heapBytes and ancestor describe the state saved by keep. That is the state at the restore
+	// point if the last applied entry went past that point.
 	view      *store.View
 	stats     store.Stats
 	heapBytes uint64
 	ancestor  string
-	// passed is set instead if memory cannot hold that state too. rewind then rebuilds it.
+	// passed is set if an entry went past the restore point and memory does not allow a second copy of the
+	// state. rewind then rebuilds the state by replaying the log again.
 	passed *cutPoint
 }
 
-// cutPoint is the place after the first commands of an entry.
+// cutPoint is a position inside a log entry, after the given number of its commands.
 type cutPoint struct {
 	entry    logstream.Entry
 	commands int
@@ -40,7 +42,7 @@ func (c *cutter) close() {
 	}
 }
 
-// keep makes the current state the one to write.
+// keep saves a view of the current state as the result of the restore.
 func (c *cutter) keep() (err error) {
 	c.stats, c.heapBytes, c.ancestor = c.state.Stats(), c.state.HeapBytes(), last(c.state.Lineage().Ancestors)
 	c.view, err = c.state.View(0)
@@ -64,7 +66,8 @@ func (c *cutter) apply(e logstream.Entry) (done bool, err error) {
 		_, err := c.state.Apply(e.Index, entry)
 		return false, err
 	}
-	// The entry may pass the revision, so keep the state before it, unless the entry replaces all of that.
+	// The entry may go past the requested revision, so save the state before it. Skip that if the entry commits
+	// a restore, which replaces the whole state.
 	if !slices.ContainsFunc(entry.Commands, func(c *trivetpb.Command) bool { return c.GetRestoreCommit() != nil }) {
 		if err := c.keep(); err != nil {
 			return false, err
@@ -104,17 +107,19 @@ func (c *cutter) included(index uint64, entry *trivetpb.Entry, results []*trivet
 	return len(results)
 }
 
-// maxRevisions returns an upper bound on how far an entry advances the revision, if nothing is overdue before it.
+// maxRevisions returns an upper bound on how far an entry advances the revision, provided that no expiry is
+// overdue when it is applied.
 func maxRevisions(entry *trivetpb.Entry) uint64 {
 	for _, command := range entry.Commands {
 		if level, _ := store.LevelOf(command); command.GetOp() == nil || level >= store.LevelDated {
 			return 1 << 62 // lease expiry, a restore or a revision jump
 		}
 	}
-	return uint64(len(entry.Commands)) + 1 // a last revision may delete the remaining keys of jobs
+	return uint64(len(entry.Commands)) + 1 // one extra revision may delete the remaining keys of jobs
 }
 
-// cutCopy reaches a point from a copy of the state before its entry.
+// cutCopy builds the state at a point inside an entry, from a copy of the state that was saved before that
+// entry.
 func (c *cutter) cutCopy(at cutPoint) error {
 	before, again := c.view, newReplayer(c.load)
 	r, w := io.Pipe()
@@ -132,8 +137,9 @@ func (c *cutter) cutCopy(at cutPoint) error {
 	return err
 }
 
-// cut applies the commands before a point to p. It reports false if p then is past the restore point, which is
-// therefore before the entry: the commands were retries, whose results hid the expiries before them.
+// cut applies to p the commands that precede a point inside an entry. It reports false if that takes p past the
+// restore point. The restore point is then before the entry: the commands were retries, whose cached results
+// did not show that keys expired before them.
 func (c *cutter) cut(p *replayer, at cutPoint) (reached bool, err error) {
 	entry, err := p.decoder.Entry(at.entry.Data)
 	if err == nil {

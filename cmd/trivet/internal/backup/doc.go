@@ -1,12 +1,14 @@
-// Package backup archives a cluster as periodic snapshots plus the log between them. The state is a function of the
-// log, so every intermediate state can be restored byte for byte.
+// Package backup archives a cluster as periodic snapshots plus the log between them. The state is a function of
+// the log, so every intermediate state can be restored byte for byte.
 //
 // It maintains four invariants:
 //
 //  1. Objects are never overwritten.
-//  2. An archive holds one history. A writer extends it only after finding the archive's last entry in the cluster's log.
+//  2. An archive holds one history. A writer extends it only after finding the archive's last entry in the
+//     cluster's log.
 //  3. Nothing is reported as verified unless it was read back from the target.
-//  4. A restore uses any intact copy of the data, and fails rather than stop at a gap or guess between two states.
+//  4. A restore uses any intact copy of the data, and fails rather than stop at a gap or guess between two
+//     states.
 //
 // # Reading order
 //
@@ -16,6 +18,7 @@
 //	contents.go  what a listing says can be restored
 //	read.go      reading objects and classifying failures
 //	replay.go    applying the log to a snapshot
+//	state.go     the memory limits of a replay
 //	restore.go   point-in-time restore
 //	cut.go       stopping inside a log entry
 //	clocks.go    detecting times that wrong clocks make ambiguous
@@ -33,6 +36,6 @@
 //
 // # Tests
 //
-// TestAnyPointInTimeIsReproduced compares restores with snapshots of a real cluster under mixed load. The other tests run in
-// virtual time against a fake cluster and target that inject faults.
+// TestAnyPointInTimeIsReproduced compares restores with snapshots of a real cluster under mixed load. The other
+// tests run in virtual time against a fake cluster and target that inject faults.
 package backup

@@ -13,13 +13,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// Whatever the leader's clock did for a while, a restore to a time yields the state of that time or offers choices
-// that enclose it.
+// Even if the leader's clock was wrong for a while, a restore to a time yields the state at that time, or
+// offers choices on both sides of it.
 func TestAWrongClockNeverYieldsAnotherState(t *testing.T) {
 	longtest.Skip(t)
 	const year = 365 * 24 * time.Hour
 	for _, offset := range []time.Duration{0, 2 * time.Hour, -2 * time.Hour, year, -20 * year} {
-		for _, wrong := range []int{1, 7, 25} { // entries; a segment has ten
+		for _, wrong := range []int{1, 7, 25} { // entries written with the wrong clock; a segment has ten
 			scenario(t, fmt.Sprint(offset, ",", wrong), func(t *testing.T, w *work) {
 				w.cfg.FullEvery = 2 * time.Minute
 				w.start()

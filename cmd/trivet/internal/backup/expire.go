@@ -27,14 +27,17 @@ type Expiry struct {
 	Corrupt []error
 }
 
-// retention is what expiry remembers. Its mutex is held throughout an expiry, which either goroutine may start.
+// retention is the state kept between expiries of old backups. Its mutex is held throughout an expiry, which
+// both the log goroutine and the snapshot goroutine can start.
 type retention struct {
 	sync.Mutex
 	// applied is the start of the retention period that was last applied.
 	applied time.Time
-	// stalls has how long the backup was waiting for the target after each snapshot, by its time in Unix milliseconds.
+	// stalls records how long the backup waited for the target after each snapshot. The key is the snapshot's
+	// time in Unix milliseconds.
 	stalls map[int64]stall
-	// After an expiry has failed at failedAt, a full target causes no other for pause.
+	// failedAt is when an expiry last failed. Until pause has elapsed since then, a full target triggers no new
+	// expiry.
 	failedAt time.Time
 	pause    time.Duration
 }
@@ -42,10 +45,11 @@ type retention struct {
 // maxExpiryPause bounds the exponential backoff of expiries that fail, as in a bucket that denies removals.
 const maxExpiryPause = time.Hour
 
-// stall is a period that this process has measured on the monotonic clock.
+// stall is a period during which the backup waited for the target, measured on this process's monotonic clock.
 type stall struct{ first, last time.Time }
 
-// noteUpload records when the upload of a snapshot began. One that had to wait for space is already old when it is stored.
+// noteUpload records the duration of a snapshot's upload as a stall, because a snapshot that had to wait for
+// space is already old when it is stored.
 func (s *session) noteUpload(f Full, began time.Time) {
 	if s.cfg.Keep > 0 {
 		s.retention.Lock()
@@ -57,8 +61,8 @@ func (s *session) noteUpload(f Full, began time.Time) {
 // expire applies the retention period at startup and after a snapshot.
 func (s *session) expire(ctx context.Context) { s.tryExpiry(ctx, false) }
 
-// makeRoom applies the retention period if err says that the target is full, or the spool directory, which may be on the
-// same disk. It removes nothing that expire would keep.
+// makeRoom applies the retention period if err shows that the target or the spool directory is full; the two
+// may share a disk. It removes nothing that expire would keep.
 func (s *session) makeRoom(ctx context.Context, err error) {
 	if errors.Is(err, target.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		s.tryExpiry(ctx, true)
@@ -88,7 +92,7 @@ func (s *session) applyRetention(ctx context.Context, full bool) error {
 	if err != nil || oldest.IsZero() || full && (oldest.Equal(r.applied) || time.Since(r.failedAt) < r.pause) {
 		return err
 	}
-	covered := false // by a later archive
+	covered := false // whether a later archive covers the start of the retention period
 	for _, a := range slices.Backward(all) {
 		var e Expiry
 		switch {
@@ -121,12 +125,13 @@ const snapshotSlack = time.Hour
 
 // retainFrom returns the start of the retention period, or zero if the backups do not span that long.
 //
-// A clock that jumps ahead would expire everything, and the leader's is no safeguard, because it may be the same clock.
-// So the period must also be filled with snapshots. The latest implausibly long interval between two counts as
-// snapshotSlack. Earlier ones count as up to a day, so that a backup that is stopped every night still expires.
+// A clock that jumps ahead would expire everything, and the leader's clock is no safeguard, because it may be
+// the same clock. So the period is measured as the sum of the intervals between snapshots. The latest
+// implausibly long interval counts as only snapshotSlack. Earlier ones count as up to a day, so that a backup
+// that is stopped every night still expires.
 //
-// A full target takes no snapshots, and would therefore never expire any. So the time for which this process has seen it
-// full counts as well; full says that it is now.
+// A full target receives no snapshots, so nothing in it would ever expire. The time for which this process has
+// seen the target full therefore counts as well. full says whether the target is full now.
 func (s *session) retainFrom(ctx context.Context, all []*Archive, full bool) (time.Time, error) {
 	keep, stalls := max(s.cfg.Keep, minRetention), s.retention.stalls
 	next, age, outage := time.Now(), time.Duration(0), snapshotSlack
@@ -164,7 +169,8 @@ func (a *Archive) Expire(ctx context.Context, oldest time.Time) (e Expiry, err e
 	if err != nil {
 		return e, err
 	}
-	// A snapshot dated too early by a wrong clock must not expire the recent ones before it.
+	// Stop at the first snapshot within the retention period, so that a later snapshot that a wrong clock dated
+	// too early cannot expire the recent snapshots before it.
 	old := c.fulls
 	if i := slices.IndexFunc(old, func(f Full) bool { return f.At.After(oldest) && !inFuture(f.At) }); i >= 0 {
 		old = old[:i]
@@ -185,7 +191,7 @@ func (a *Archive) Expire(ctx context.Context, oldest time.Time) (e Expiry, err e
 		e.Removed, err = a.removeBefore(ctx, c, f)
 		break
 	}
-	if saveErr := v.Save(ctx); !errors.Is(saveErr, target.ErrFull) { // the next expiry finds the corruption again
+	if saveErr := v.Save(ctx); !errors.Is(saveErr, target.ErrFull) { // if the target is full, the next expiry finds the corruption again
 		err = errors.Join(err, saveErr)
 	}
 	return e, err
@@ -200,7 +206,8 @@ func (a *Archive) removeIfOlder(ctx context.Context, oldest time.Time) (removed 
 	return a.removeBefore(ctx, c, Full{Index: maxNumber})
 }
 
-// removeBefore removes everything that precedes base. Snapshots go before the log, so that an interruption leaves no gap.
+// removeBefore removes everything that precedes base. Snapshots are removed before the log, so that an
+// interruption leaves no gap.
 func (a *Archive) removeBefore(ctx context.Context, c Contents, base Full) (removed int, err error) {
 	logs, logErr := a.Logs(ctx, 0)
 	corrupt, corruptErr := a.corruptLogs(ctx)

@@ -18,7 +18,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// spooled is a downloaded snapshot.
+// spooled is a snapshot that was downloaded to a temporary file.
 type spooled struct {
 	Full
 	stateHash uint64
@@ -89,7 +89,7 @@ func (a *Archiver) spool(ctx context.Context, progress func(bytes int64), admit 
 		return nil, fmt.Errorf("cannot create a temporary file for the snapshot (see --spool): %w", err)
 	}
 	t := &spooled{file: file}
-	_ = os.Remove(file.Name()) // so that a crash leaves nothing; close covers systems that cannot unlink open files
+	_ = os.Remove(file.Name()) // unlink now, so that a crash leaves no file; close retries on systems that cannot unlink open files
 	defer func() {
 		if err != nil {
 			t.close()

@@ -15,13 +15,14 @@ import (
 	"trivet/trivetpb"
 )
 
-// A recovered or replaced cluster has a new ID or seed. A rolled-back cluster keeps both and writes different entries at
-// the same indexes, so only its log gives it away.
+// A recovered or replaced cluster has a new ID or seed. A rolled-back cluster keeps both and writes different
+// entries at the same indexes, so only its log reveals the rollback.
 //
-// Every entry carries the wall-clock millisecond at which its leader appended it, and an entry rewritten after a rollback
-// carries another. Two logs that agree on an entry therefore agree on everything before it, and comparing the archive's
-// last entry is enough. Raft terms would not do, because a rolled-back cluster reuses them. Index and time are part of
-// object names, so the comparison works without the decryption key; the data is compared too when it can be read.
+// Every entry carries the wall-clock millisecond at which its leader appended it, and an entry rewritten after
+// a rollback carries another. Two logs that agree on an entry therefore agree on everything before it, and
+// comparing the archive's last entry is enough. Raft terms would not do, because a rolled-back cluster reuses
+// them. Index and time are part of object names, so the comparison works without the decryption key; the data
+// is compared too when it can be read.
 
 // Reasons why a cluster may not extend an archive.
 var (
@@ -36,7 +37,7 @@ func historyChanged(err error) bool {
 	return errors.Is(err, errOtherCluster) || errors.Is(err, errDiverged) || errors.Is(err, errUnproven) || errors.Is(err, errSuperseded)
 }
 
-// mark is what is known about one entry of a history.
+// mark identifies a log entry, so that another copy of the log can be checked for the same entry.
 type mark struct {
 	index uint64
 	// compare returns nil for that entry, errDiverged for a different one, and errUnproven if it cannot tell.

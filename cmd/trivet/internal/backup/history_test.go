@@ -44,7 +44,7 @@ func (w *work) once() {
 	time.Sleep(time.Second)
 }
 
-// encrypt gives the archiver a public key, and returns the identities that it does not get.
+// encrypt gives the archiver only a public key, and returns the matching identities.
 func (w *work) encrypt() []age.Identity {
 	key, err := age.GenerateX25519Identity()
 	require.NoError(w.t, err)

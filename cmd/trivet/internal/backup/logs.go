@@ -23,7 +23,8 @@ const (
 // copyLog copies the log until ctx is canceled or the history changes. It holds one segment at a time, so a slow target
 // delays the next request and never blocks the cluster.
 func (s *session) copyLog(ctx context.Context) error {
-	// Entries that were received may be the only copy left, so writes outlive ctx.
+	// Received entries may be the only copy left, so writes to the target use a context that outlives ctx by
+	// flushTimeout.
 	flush, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { sleep(flush, flushTimeout); cancel() })()
@@ -76,7 +77,7 @@ func (c *copier) copySegment(ctx, flush context.Context, wait time.Duration) err
 	if at := last(entries).At; c.truncated() && at.Before(covered) {
 		covered = at
 	} else if c.truncated() && inFuture(at) {
-		return nil // the leader's clock says nothing about how far behind the archive is
+		return nil // the leader's clock is ahead, so it cannot show how far the archive lags
 	}
 	c.updateCovered(func() { c.copiedAt = covered })
 	return nil
@@ -97,7 +98,7 @@ func (c *copier) next(ctx context.Context, wait time.Duration) ([]logstream.Entr
 		return nil, err
 	case len(entries) == 0, p.compare == nil, p.compare(entries[0]) != nil:
 		return nil, errDiverged
-	case len(entries) == 1 && c.truncated(): // the repeated entry filled the response
+	case len(entries) == 1 && c.truncated(): // the entry that was requested again filled the whole response
 		return c.request(ctx, p.index+1, wait)
 	}
 	return entries[1:], err
@@ -117,8 +118,9 @@ func (c *copier) request(ctx context.Context, from uint64, wait time.Duration) (
 	return entries, errors.Join(err, invalid)
 }
 
-// checkOtherWriters catches a rollback to a point after the current position, but before the end of what a snapshot or
-// another archiver has stored. A rollback causes an election or a failed request, so the target is listed only then.
+// checkOtherWriters detects a rollback to a point after the current position, but before the end of what a
+// snapshot or another archiver has stored. A rollback always causes an election or a failed request, so the
+// target is listed only after one of those.
 func (c *copier) checkOtherWriters(ctx context.Context, entries []logstream.Entry) error {
 	if !c.interrupted && !slices.ContainsFunc(entries, func(e logstream.Entry) bool { return e.Kind != logstream.Command }) {
 		return nil

@@ -24,14 +24,14 @@ type monitor struct {
 	broken bool
 	// takenAt is when this process last completed a snapshot.
 	takenAt time.Time
-	// reported holds the indexes of the snapshots before which a loss was already reported.
+	// reported holds the indexes of the snapshots whose preceding log was already reported as lost.
 	reported []uint64
 }
 
 // run takes snapshots when they are due or needed, until active is canceled or the history changes.
 //
-// A snapshot in flight is interrupted only by ctx. Otherwise a target too slow for the log, whose sessions all end in a
-// gap, would never receive one.
+// A snapshot in flight is interrupted only by ctx. If a target is too slow to keep up with the log, every
+// session ends in a gap and cancels active, so the target would otherwise never receive a snapshot.
 func (m *monitor) run(ctx, active context.Context) error {
 	if err := m.scrub(active); err != nil && active.Err() == nil {
 		m.alarm("cannot read the existing archive; taking a new snapshot", err)
@@ -96,7 +96,7 @@ func (m *monitor) audit(ctx context.Context) (due time.Time, err error) {
 			return due, errSuperseded
 		}
 	}
-	through, _ := m.copied() // before the listing, which must then include it
+	through, _ := m.copied() // read before the listing, so that the listing must include this entry
 	c, err := m.archive.listSnapshots(ctx)
 	if err != nil {
 		return due, err

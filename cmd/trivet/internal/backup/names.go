@@ -73,20 +73,20 @@ type Check struct {
 // snapshot. See history.go.
 type anchor struct {
 	index uint64
-	at    time.Time // when the leader appended it
+	at    time.Time // when the leader appended the entry
 }
 
 // generation is the parsed name of an archive.
 type generation struct {
 	cluster string // CLUSTER-SEED
-	number  uint64 // from 1
-	cause   string // empty for the first
+	number  uint64 // counts the cluster's archives from 1
+	cause   string // causeGap or causeRollback; empty for the first generation
 }
 
 // Causes of a new generation.
 const (
-	causeGap      = "gap"      // continuity could not be proven
-	causeRollback = "rollback" // continuity was disproven
+	causeGap      = "gap"      // the cluster's log could not be compared with the previous archive
+	causeRollback = "rollback" // the cluster's log differed from the previous archive
 )
 
 // name returns the name of a generation after the first.

@@ -12,7 +12,7 @@ import (
 
 // Report holds an Archiver's metrics. Counters start at 0 in each process.
 type Report struct {
-	// Target is the label of the target. The Archiver leaves it to its caller.
+	// Target is the label of the target. The Archiver leaves it empty, for the Config.Report callback to set.
 	Target string
 	// Archive is the name of the archive being written.
 	Archive string

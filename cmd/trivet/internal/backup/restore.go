@@ -15,8 +15,9 @@ import (
 
 // Moment is a restore point: the last state that exceeds none of its limits. The zero Moment is the latest state.
 type Moment struct {
-	// Revision is the last revision to include; 0 for no limit. It may fall inside a log entry. Indexes are created and
-	// dropped without a revision, so the restore also stops before the first drop at this one.
+	// Revision is the last revision to include; 0 for no limit. It may fall inside a log entry. Creating or
+	// dropping an index does not advance the revision, so the restore also stops before the first index drop at
+	// this revision.
 	Revision uint64
 	// Index is the last log entry to include; 0 for no limit.
 	Index uint64
@@ -58,8 +59,8 @@ type Restored struct {
 	ReservedBytes uint64
 	// HeapBytes estimates the memory that loading the state takes; see store.SnapshotInfo.
 	HeapBytes uint64
-	// CreatedAt is the first log entry that created an index at the requested revision, which is included, and DroppedAt
-	// the first that dropped one, which is not; 0 if there is none.
+	// CreatedAt is the first log entry that created an index at the requested revision, and DroppedAt the first
+	// that dropped one; 0 if there is none. The restored state includes the creation, but not the drop.
 	CreatedAt, DroppedAt uint64
 	// At is when the last entry was written or the snapshot was taken.
 	At time.Time
@@ -81,13 +82,14 @@ func (a *Archive) Restore(ctx context.Context, m Moment, w io.Writer, progress f
 	return r, err
 }
 
-// View is like Restore, but passes the state to use, which must not retain it.
+// View is like Restore, but calls use with the state instead of writing it. use must not retain the state.
 func (a *Archive) View(ctx context.Context, m Moment, use func(*store.View) error, progress func(entries uint64)) (Restored, error) {
 	listed, err := a.listSnapshots(ctx)
 	if err != nil {
 		return Restored{}, err
 	}
-	// A snapshot of the requested revision may already lack an index, so the log that leads to it is preferred.
+	// A snapshot at the requested revision may have been taken after an index was dropped at that revision, so
+	// first try to replay the log from an earlier snapshot.
 	if same := slices.DeleteFunc(slices.Clone(listed.fulls), func(f Full) bool { return f.Revision != m.Revision }); len(same) > 0 {
 		c := &cutter{to: m}
 		err := a.rebuild(ctx, c, listed, max(1, slices.Index(listed.fulls, same[0])), progress)
@@ -104,7 +106,7 @@ func (a *Archive) View(ctx context.Context, m Moment, use func(*store.View) erro
 	return a.finish(ctx, c, use)
 }
 
-// rebuild brings c to its restore point, starting from the newest suitable one of the first n snapshots.
+// rebuild brings c to its restore point. It starts from the newest suitable snapshot in listed.fulls[:n].
 func (a *Archive) rebuild(ctx context.Context, c *cutter, listed Contents, n int, progress func(uint64)) (err error) {
 	m, result := c.to, &c.result
 	for i, base := range slices.Backward(listed.fulls[:n]) {
@@ -176,7 +178,7 @@ func (a *Archive) replayTo(ctx context.Context, c *cutter, listed Contents, prog
 	if !result.Reached && (r.through < end || a.superseded) {
 		reason := cmp.Or(last(result.Skipped), r.stopReason())
 		if len(r.skipped) > 0 && !isLoss(reason) {
-			return reason // the entries may well be intact
+			return reason // the read failed for another reason than data loss, so this is not a gap
 		}
 		return fmt.Errorf("the backup has a gap before %s (%w); to restore the last state before the gap, revision %d of %s, use --archive %s --index %d",
 			m, reason, c.state.Revision(), result.At.UTC().Format(time.RFC3339), a.Name, r.through)

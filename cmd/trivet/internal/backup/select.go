@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// Series is archives of one cluster that are separated only by gaps, oldest first. Nothing suggests a
-// rollback between them, so a point in time identifies one. Only the user can choose between two series.
+// Series is a list of one cluster's archives, oldest first, that are separated only by gaps. Nothing suggests a
+// rollback between them, so a point in time identifies one archive. Only the user can choose between two
+// series.
 type Series []*Archive
 
 // Select groups the result of Archives into series. If name is the name or a unique prefix of an archive, it returns only
@@ -103,8 +104,9 @@ func (a *Archive) goesBackTo(ctx context.Context, m Moment) (bool, error) {
 	return false, err
 }
 
-// Rivals returns, for each later history that goes back to m, the archive to restore m from. It returns none unless s
-// starts with a cluster's first archive, whose name is also that of the whole cluster.
+// Rivals returns, for each later history of the cluster that goes back to m, the archive to restore m from. It
+// returns none unless s starts with the cluster's first archive: only that archive's name is ambiguous, because
+// it also names the cluster as a whole.
 func (s Series) Rivals(ctx context.Context, all []*Archive, m Moment) (rivals []*Archive, err error) {
 	later := slices.DeleteFunc(slices.Clone(all), func(a *Archive) bool {
 		return a.generation().cluster != s[0].Name || slices.Contains(s, a)

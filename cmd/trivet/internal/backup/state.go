@@ -10,7 +10,8 @@ import (
 	"trivet/store"
 )
 
-// loadOptions makes a replay hold one large state at a time, as a member with this process's memory does.
+// loadOptions returns options with which a replay holds only one large state in memory at a time, like a member
+// with this process's memory limit.
 func (a *Archive) loadOptions() store.LoadOptions {
 	return store.LoadOptions{
 		LargeBytes: sizing.LargeState(cmp.Or(a.memoryBytes, memlimit.Own())),
@@ -19,7 +20,8 @@ func (a *Archive) loadOptions() store.LoadOptions {
 	}
 }
 
-// openSpool returns a file without a name. If a replay ends during an upload, the garbage collector closes it.
+// openSpool returns an unlinked temporary file for a snapshot upload in the log. If the replay ends in the
+// middle of the upload, the garbage collector closes the file.
 func (a *Archive) openSpool() (store.SpoolFile, error) {
 	return atomicfile.CreateUnlinked(a.Spool, "trivet-replay-*.part")
 }

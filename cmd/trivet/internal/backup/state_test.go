@@ -15,7 +15,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// stageOwnBackup uploads a snapshot of the cluster to it, and returns the commit.
+// stageOwnBackup uploads a snapshot of the cluster to the same cluster, and returns the command that commits
+// the restore.
 func (w *work) stageOwnBackup() *trivetpb.Command {
 	file := w.c.snapshot(w.t)
 	w.c.apply(w.t, &trivetpb.Command{Command: &trivetpb.Command_RestoreChunk{RestoreChunk: &trivetpb.RestoreChunk{Upload: 1, Data: file}}})
@@ -52,7 +53,7 @@ func TestMemoryDoesNotChangeWhatIsRestored(t *testing.T) {
 func liveHeapBytes() int {
 	var m runtime.MemStats
 	runtime.GC()
-	runtime.GC() // pools outlive one collection
+	runtime.GC() // objects in a sync.Pool survive one collection
 	runtime.ReadMemStats(&m)
 	return int(m.HeapAlloc)
 }

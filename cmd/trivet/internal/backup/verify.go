@@ -27,7 +27,7 @@ type Verifier struct {
 	replay bool
 	// gaplessFrom is the index after which any gap is a loss.
 	gaplessFrom uint64
-	// Unsaved results: the text of each check, and the names of corrupt segments.
+	// checks and corrupt hold the results for Save: the text of each check, and the names of corrupt segments.
 	checks  map[Check][]byte
 	corrupt []string
 }

@@ -94,7 +94,7 @@ Use trivet backup verify to detect corruption.`,
 			described := describe(a.Name, contents)
 			if n := len(contents.Spans); n > 0 {
 				if newest := contents.Spans[n-1].Fulls[len(contents.Spans[n-1].Fulls)-1]; !newest.Encrypted {
-					described.Ancestor, _ = a.Ancestor(ctx, newest) // a listing needs no permission to read
+					described.Ancestor, _ = a.Ancestor(ctx, newest) // ignore errors, so that listing works without permission to read objects
 				}
 			}
 			all = append(all, described)

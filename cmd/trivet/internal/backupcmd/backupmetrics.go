@@ -13,7 +13,7 @@ import (
 
 // backupMetrics publishes the latest report of backup run in a file, on a port, or both.
 type backupMetrics struct {
-	file, address string // either may be empty
+	file, address string // --metrics-file and --metrics-listen; either may be empty
 	latest        atomic.Pointer[backup.Report]
 }
 

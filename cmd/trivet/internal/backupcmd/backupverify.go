@@ -59,7 +59,7 @@ The exit status is 1 if verification fails.`,
 			} else if err != nil {
 				failed = errors.Join(failed, fmt.Errorf("history %s: %w", series[0].Name, err))
 			}
-			debug.FreeOSMemory() // so that the next state takes the place of this one
+			debug.FreeOSMemory() // release this history's state before the next one is loaded
 		}
 		return failed
 	})
@@ -84,7 +84,7 @@ func verifyHistory(ctx context.Context, stdout, stderr io.Writer, series backup.
 			return errors.Join(failed, err)
 		}
 		if len(fulls) == 0 && a != latest {
-			continue // part of a gap
+			continue // an archive without a snapshot is part of a gap
 		}
 		if !all {
 			fulls = fulls[max(0, len(fulls)-1):]

@@ -1,2 +1,2 @@
-// Package backupcmd implements the commands that move data in bulk: backup, restore, snapshot and load.
+// Package backupcmd implements the commands that move data in bulk: backup, restore, snapshot, load and export.
 package backupcmd

@@ -60,7 +60,8 @@ The output is complete only if the exit status is 0.`,
 		if *revision != 0 {
 			at = append(at, client.AtRevision(*revision))
 		}
-		// The client explains connection errors and missing revisions best.
+		// Count first, because the client's errors explain connection failures and missing revisions better
+		// than the stream's.
 		if _, err := c.Count(ctx, client.Prefix(args[0]), at...); err != nil {
 			return err
 		}
@@ -84,16 +85,17 @@ The output is complete only if the exit status is 0.`,
 }
 
 type export struct {
-	source connect.Stream // each pass reads a copy
+	source connect.Stream // each pass over the keys uses its own copy of this Stream
 	w      rowfile.Writer
 	log    loadLog
 	ttls   ttlFinder
-	// undated counts the keys of an earlier revision whose expiry time is no longer known.
+	// undated counts the keys, in an export of an earlier revision, whose expiry time is no longer known.
 	undated int64
 }
 
-// findColumns uses the selected columns. If there are none, CSV takes an extra pass to find them, and to learn whether
-// the header must announce marked cells.
+// findColumns sets the output columns to the selected ones. If none are selected, a CSV export takes an extra
+// pass over the keys to find the columns, and to learn whether any cell needs an apostrophe, which the header
+// must then announce.
 func (e *export) findColumns(ctx context.Context, selected []string) error {
 	scan := !e.w.Selected && e.w.Format != rowfile.JSONLines
 	if scan {
@@ -121,7 +123,7 @@ func (e *export) findColumns(ctx context.Context, selected []string) error {
 		return nil
 	})
 	if err == nil && hasTTL {
-		return e.w.Columns.Add(rowfile.TTLColumn) // last, so that the other columns do not depend on it
+		return e.w.Columns.Add(rowfile.TTLColumn) // added last, so that it does not affect the positions of the other columns
 	}
 	return err
 }
@@ -161,7 +163,8 @@ func (e *export) run(ctx context.Context) error {
 	return nil
 }
 
-// pass calls visit for each key. Keys whose TTL the stream lacks are visited in batches, for which it is read concurrently.
+// pass calls visit for each key, in order. If the stream lacks a key's TTL, pass collects a batch of keys and
+// looks up their TTLs concurrently before it visits them.
 func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) error) (connect.Stream, error) {
 	s := e.source
 	var batch []kvfile.Pair

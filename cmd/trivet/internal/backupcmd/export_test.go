@@ -79,7 +79,7 @@ func TestSessionsKeepTheirTTL(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	c, ctx := cluster.Client(), t.Context()
 	var rows strings.Builder
-	const sessions = 6 * lookupRows // from an older member, the later ones come from the list of leases
+	const sessions = 6 * lookupRows // enough that, with an older member, the later TTLs come from the list of leases
 	for i := range sessions {
 		fmt.Fprintf(&rows, `{"id":"%04d","ttl":%d}`+"\n", i, 3600+i)
 	}

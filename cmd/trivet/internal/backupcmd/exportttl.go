@@ -17,12 +17,13 @@ import (
 )
 
 const (
-	// lookupRows and lookupBytes limit the rows that wait for their TTLs.
+	// lookupRows and lookupBytes limit the batch of rows that is buffered until its TTLs have been looked up.
 	lookupRows  = 256
 	lookupBytes = 4 << 20
 	// lookupRequests is the number of leases that are read at once.
 	lookupRequests = 32
-	// listStep is the number of leases listed between two batches. A member cuts a stream that is not read for long.
+	// listStep is the number of leases listed per batch of rows. It is limited because the key stream is not
+	// read meanwhile, and a member closes a stream that stays unread for long.
 	listStep = 20_000
 )
 
@@ -32,10 +33,10 @@ type ttlFinder struct {
 	c *client.Client
 	// listed has the cluster's leases in ID order, once there have been too many to read one by one.
 	listed []leaseTTL
-	// nextLease and stopList are set once that listing has begun.
+	// nextLease and stopList pull from the listing of all leases. They are nil until list is first called.
 	nextLease func() (client.LeaseInfo, error, bool)
 	stopList  func()
-	// shared has the leases that have several keys.
+	// shared caches the TTLs of the leases that have several keys, or that the token may not read.
 	shared map[uint64]time.Duration
 	// denied is set if the token may not read some lease.
 	denied atomic.Bool
@@ -54,8 +55,8 @@ func ttlOf(l client.LeaseInfo) time.Duration {
 	return l.TTL
 }
 
-// fill sets the TTL of the pairs that have one, and the expiry time where the stream lacked it. If many is set, far more
-// pairs with leases are likely to follow.
+// fill sets the TTL of the pairs that have one, and the expiry time where the stream lacked it. many says that
+// far more pairs with leases are likely to follow, so that listing all leases pays off.
 func (f *ttlFinder) fill(ctx context.Context, pairs []kvfile.Pair, many bool) error {
 	if many {
 		f.list(ctx)
@@ -94,7 +95,8 @@ func (f *ttlFinder) fill(ctx context.Context, pairs []kvfile.Pair, many bool) er
 	return err
 }
 
-// list continues to read all leases, which is much faster per lease. It needs admin permission, and fill can do without.
+// list appends up to listStep leases to f.listed, which is much faster than reading them one by one. It ignores
+// errors: listing needs admin permission, and fill falls back to single reads.
 func (f *ttlFinder) list(ctx context.Context) {
 	if f.nextLease == nil {
 		f.nextLease, f.stopList = iter.Pull2(f.c.Leases(ctx))
@@ -123,8 +125,8 @@ func (f *ttlFinder) fillFromCache(p *kvfile.Pair) (found bool) {
 	return found
 }
 
-// apply updates a pair with the result of reading its lease. If that has ended since the export's revision, the key's
-// present state decides.
+// apply updates a pair with the result of reading its lease. If the lease has ended since the export's
+// revision, apply uses the key's current lease instead.
 func (f *ttlFinder) apply(ctx context.Context, p *kvfile.Pair, l client.LeaseInfo, err error) error {
 	if errors.Is(err, client.ErrLeaseNotFound) {
 		var item client.Item

@@ -15,7 +15,7 @@ import (
 	"trivet/store"
 )
 
-// history is one of several that a restore could use.
+// history describes one of the backup histories among which the user must choose for a restore.
 type history struct {
 	series backup.Series
 	// start and end are the first and last restorable times. If there are none, start is empty and problem says why.
@@ -36,10 +36,10 @@ func listHistory(ctx context.Context, series backup.Series) history {
 	return h
 }
 
-// lastState describes the history's last state. It rebuilds that, because the newest snapshot may predate a restore, or
-// all the data.
+// lastState describes the history's last state. It rebuilds that state, because the newest snapshot may predate
+// a restore, or the first write.
 func (h history) lastState(ctx context.Context, progress *cli.Progress) string {
-	defer debug.FreeOSMemory() // so that the next state takes the place of this one
+	defer debug.FreeOSMemory() // release this history's state before the next one is loaded
 	defer progress.End()
 	progress.Show("loading %s", h.series[0].Name)
 	var r backup.Restored
@@ -60,8 +60,9 @@ func (h history) lastState(ctx context.Context, progress *cli.Progress) string {
 	return size + ", " + ancestor
 }
 
-// chooseHistory describes several histories, and returns the error that asks the user to choose one with a flag. No
-// rule can choose: the one that ends last may be an empty replacement, a test restore or an abandoned cluster.
+// chooseHistory describes several histories, and returns the error that asks the user to choose one with a
+// flag. The choice cannot be automatic: the history that ends last may be an empty replacement, a test restore
+// or an abandoned cluster.
 func chooseHistory(ctx context.Context, stderr io.Writer, target, flag string, all []backup.Series) error {
 	var histories []history
 	for _, series := range all {

@@ -24,7 +24,7 @@ type loadFlags struct {
 	// etcdConfig is built from etcdTLS. It is nil without TLS.
 	etcdConfig *tls.Config
 
-	// These apply only to a file.
+	// The remaining flags apply only to loading a file.
 	ifAbsent, leased, dryRun bool
 	ttl                      time.Duration
 	rows                     rowFlags
@@ -97,7 +97,7 @@ With --to-etcd, copy from Trivet to etcd. etcd's revision is not advanced.`,
 	f.rows.add(cmd)
 	fileFlags := append([]string{"key", "ttl", "dry-run"}, keyOnlyFlags...)
 	for _, name := range fileFlags {
-		cli.NotFromEnv(cmd, name) // they describe one file, and TRIVET_TTL may be set for another command
+		cli.NotFromEnv(cmd, name) // these flags describe one file, and TRIVET_TTL may be set for another command
 	}
 	flags.BoolVar(&f.once, "once", false, "copy, verify and exit without following changes")
 	flags.BoolVar(&f.merge, "merge", false, "allow a destination that already has keys, and overwrite those with the same name")

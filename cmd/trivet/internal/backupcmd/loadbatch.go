@@ -20,14 +20,14 @@ type batchWriter struct {
 	endpoints []string
 	timeout   time.Duration
 
-	failures int       // selects the endpoint
-	resumeAt time.Time // keeps an unresponsive endpoint from delaying every batch
+	failures int       // failed batches so far; each failure moves on to the next endpoint
+	resumeAt time.Time // no batch is sent before this time, so that an unresponsive endpoint does not delay every batch
 }
 
 func newBatchWriter(by connect.Credentials, endpoints []string, timeout time.Duration) *batchWriter {
 	c := connect.NewRawClient(by)
 	c.ContentType = "application/x-protobuf"
-	c.HTTP.Transport = &http.Transport{TLSClientConfig: by.TLS} // with keep-alive
+	c.HTTP.Transport = &http.Transport{TLSClientConfig: by.TLS} // unlike RawClient's default transport, this one reuses connections
 	return &batchWriter{client: c, endpoints: endpoints, timeout: timeout}
 }
 

@@ -34,7 +34,8 @@ const (
 	maxBadRowsShown = 20
 )
 
-// checkConnection fails unless the cluster is available and knows the credentials. The keys are not known yet.
+// checkConnection fails unless the cluster is available and accepts the credentials. A denied permission is not
+// a failure, because the keys to load are not known yet.
 func (l *fileLoad) checkConnection(ctx context.Context) error {
 	prefix := l.prefix
 	if l.rows != nil {
@@ -62,8 +63,8 @@ func (l *fileLoad) checkAndRewind(ctx context.Context, file *os.File) (checkedFi
 	return checked, err
 }
 
-// check validates the input, and reports every problem. Except in a dry run, it stops at once if it may not write the
-// first key.
+// check validates the input, and reports every problem. Except in a dry run, it stops at once if the token
+// lacks permission to write the first key.
 func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile, err error) {
 	err = l.read(in, l.log.warn, func(position int64, p kvfile.Pair) error {
 		l.log.progress.Show("checked %d rows", position)
@@ -169,7 +170,8 @@ func (l *fileLoad) reportDuplicates() (dropped int64, err error) {
 	return dropped, nil
 }
 
-// neverRevision is the highest revision that the API accepts.
+// neverRevision is the highest revision that the API accepts. No key has it, so a precondition on it always
+// fails.
 const neverRevision = 1<<53 - 1
 
 // checkLength checks a value against the members' size limit, by writing it with a precondition that no key meets.
@@ -180,7 +182,7 @@ func (l *fileLoad) checkLength(ctx context.Context, p kvfile.Pair) error {
 		return nil
 	case errors.Is(err, client.ErrTooLarge):
 		err = l.inLine(p, err)
-	case errors.Is(err, client.ErrUnknown): // the write changes nothing in either case
+	case errors.Is(err, client.ErrUnknown): // the precondition fails, so nothing was written even if the outcome is unknown
 		err = &cli.ExitError{Status: cli.ExitUnserved, Err: err}
 	}
 	return cli.PartlyDone{Err: err, Done: "nothing was loaded"}
@@ -189,7 +191,7 @@ func (l *fileLoad) checkLength(ctx context.Context, p kvfile.Pair) error {
 // dryRun validates the input and prints its first rows as they would be stored.
 func (l *fileLoad) dryRun(ctx context.Context, in io.Reader, out io.Writer) error {
 	checked, err := l.check(ctx, in)
-	defer l.reportDialect() // below the rows that it explains
+	defer l.reportDialect() // printed last, below the rows that it explains
 	if err != nil {
 		return err
 	}
@@ -210,7 +212,7 @@ func (l *fileLoad) dryRun(ctx context.Context, in io.Reader, out io.Writer) erro
 			ttl = fmt.Sprintf("  (expires %s)", p.ExpiresAt.UTC().Format(time.RFC3339Nano))
 		}
 		value := string(p.Value)
-		if l.rows == nil || strings.ContainsFunc(value, unicode.IsControl) { // JSON escapes only some of them
+		if l.rows == nil || strings.ContainsFunc(value, unicode.IsControl) { // JSON escapes only some control characters
 			value = connect.Printable(value)
 		}
 		if _, err := fmt.Fprintf(out, "%s  %s%s\n", connect.Printable(p.Key), value, ttl); err != nil {

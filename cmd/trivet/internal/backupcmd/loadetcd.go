@@ -35,7 +35,7 @@ type migration struct {
 	out      io.Writer
 	// advance raises the destination's revision. It is nil if the revision is to be kept.
 	advance func(ctx context.Context, atLeast uint64) (uint64, error)
-	// advancedTo is the result of the latest successful advance.
+	// advancedTo is the revision that the latest successful advance returned.
 	advancedTo int64
 }
 

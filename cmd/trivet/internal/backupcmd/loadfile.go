@@ -26,7 +26,7 @@ type fileLoad struct {
 	c *client.Client
 	// source has the settings for streaming a prefix from the same cluster.
 	source connect.Stream
-	// rows is nil without --key.
+	// rows says how table rows become documents. It is nil without --key.
 	rows        *rowfile.Options
 	prefix      string
 	ttl         time.Duration
@@ -41,7 +41,7 @@ type fileLoad struct {
 	keys duplicates.Finder
 	// keysErr is the reason why duplicate detection was abandoned.
 	keysErr error
-	// checked reports whether the input was validated.
+	// checked is set once the first pass has validated the input.
 	checked bool
 	// held limits the size of the values waiting to be written.
 	held  *semaphore.Weighted
@@ -159,8 +159,8 @@ func (l *fileLoad) spool(in io.Reader) (*os.File, error) {
 	return file, nil
 }
 
-// read calls visit for each valid row that is to be loaded, with its position among all rows, and bad for each invalid
-// one. It counts the others in l.count.
+// read calls visit for each valid row that is to be loaded, with its position among all rows, and bad for each
+// invalid row. It counts the rows that it leaves out in l.count.
 func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kvfile.Pair) error, bad func(line int, err error) error) error {
 	position := int64(-1)
 	filter := func(r rowfile.Row) error {

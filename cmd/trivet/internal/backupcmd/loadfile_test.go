@@ -40,7 +40,7 @@ func TestAFailedLoadCompletesItsWritesInFlight(t *testing.T) {
 	})
 }
 
-// Its input stays open and silent, and its only write is in flight.
+// The load is interrupted while its input is open but idle, and its only write is in flight.
 func TestAnInterruptedLoadReportsUnknownOutcomes(t *testing.T) {
 	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, l *fileLoad) {
 		ctx, interrupt := context.WithCancel(t.Context())

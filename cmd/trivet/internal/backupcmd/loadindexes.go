@@ -10,15 +10,15 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
-// readyIndexes returns the ready indexes that the caller may list. They serve only warnings, so it
-// ignores errors.
+// readyIndexes returns the ready indexes that the caller may list. The result is used only for warnings, so
+// errors are ignored.
 func (l *fileLoad) readyIndexes(ctx context.Context) (ready []client.IndexInfo) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	all, _ := l.c.Indexes(ctx)
 	for _, index := range all {
 		if l.rows != nil && !strings.HasPrefix(index.Prefix, l.rows.Key.Prefix()) && !strings.HasPrefix(l.rows.Key.Prefix(), index.Prefix) {
-			continue // only other clients write its documents
+			continue // this load writes no key under the index's prefix
 		}
 		if index.State == client.IndexReady && index.Total >= index.Documents+index.Skipped { // older members send no total
 			ready = append(ready, index)

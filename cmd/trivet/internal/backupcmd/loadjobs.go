@@ -19,24 +19,27 @@ import (
 	"trivet/store"
 )
 
-// A job consists of several keys (see store/queue.go). Workers and expiry act on whichever have arrived, so a load
-// cannot write them one by one. Instead:
+// A job consists of several keys (see store/queue.go). Workers and expiry would act on a partially written job,
+// so a load cannot write its keys one by one. Instead:
 //
-//  1. Payloads and settings are written like other keys. Nothing acts on a payload alone.
-//  2. The queue is listed. A job that already has a state keeps it: it may have run since an earlier load.
-//  3. Each other job gets its remaining keys in one transaction, in the order of delivery.
-//  4. Groups with blocked jobs are advanced, because their holder may have finished before those arrived.
+//   1. Payloads and settings are written like other keys. Nothing acts on a payload alone.
+//   2. The queue is listed. A job that already has a state keeps it: it may have run since an earlier load.
+//   3. Every other job gets its remaining keys in one transaction, in the order of delivery.
+//   4. Groups with blocked jobs are advanced, because the job that held the group may have finished before the
+//      blocked jobs were written.
 //
 // A load that is interrupted at any point can therefore be repeated.
 
 const (
 	// queueWriters is the number of queues that are written at once.
 	queueWriters = 64
-	// jobTxnOps is the size of a transaction, unless the members accept only smaller ones.
+	// jobTxnOps is the maximum number of operations in a transaction. commitUnits splits it if the members'
+	// limit is lower.
 	jobTxnOps = store.DefaultMaxTxnOps
 )
 
-// jobPart identifies one of a job's keys. It is a single bit, so it also serves as a set.
+// jobPart identifies one of a job's keys. Each value is a single bit, so the type also represents a set of
+// parts.
 type jobPart uint16
 
 const (
@@ -50,7 +53,8 @@ const (
 	partError
 	partUnique
 
-	// stateParts give a job a state. With partGroup alone, it is blocked.
+	// stateParts are the keys that give a job a state. A job that has none of them but has partGroup is blocked
+	// by its group.
 	stateParts = partJobs | partTaken | partDelayed | partDead
 )
 
@@ -79,12 +83,12 @@ func isTimer(key []byte) bool {
 	return part&(partTaken|partDelayed|partDead) != 0
 }
 
-// heldJob is what the input says about a job.
+// heldJob is a job of the input whose keys are held back until loadJobs writes them.
 type heldJob struct {
 	id string
-	// keys are those other than the payload.
+	// keys are the job's keys, except its payload.
 	keys []heldKey
-	// inInput and inCluster are the parts that exist there.
+	// inInput and inCluster are the sets of the job's parts that exist in the input and in the cluster.
 	inInput, inCluster jobPart
 }
 
@@ -102,7 +106,8 @@ func (j *heldJob) group() string {
 	return ""
 }
 
-// holdsGroup reports whether a grouped job blocks the others: it is ready, in flight or waiting for a retry.
+// holdsGroup reports whether a job blocks the other jobs of its group: it is ready, in flight or waiting for a
+// retry.
 func (j *heldJob) holdsGroup() bool {
 	const retrying = partDelayed | partTries
 	return j.group() != "" && (j.inInput&(partJobs|partTaken) != 0 || j.inInput&retrying == retrying)
@@ -114,7 +119,7 @@ type heldQueues map[string]map[string]*heldJob
 // hold records a job's key, and reports whether it is held back for loadJobs.
 func (l *fileLoad) hold(queues heldQueues, p kvfile.Pair) bool {
 	queue, id, part := parseJobKey(string(p.Key))
-	if part == 0 || part != partData && len(p.Value) > store.MaxJobErrorBytes { // no queue writes such a value
+	if part == 0 || part != partData && len(p.Value) > store.MaxJobErrorBytes { // no queue writes such a large value, so this is an ordinary key
 		return false
 	}
 	if queues[queue] == nil {
@@ -167,8 +172,8 @@ func (queues heldQueues) releaseFragments(write func(kvfile.Pair) error) error {
 	return nil
 }
 
-// loadJobs writes the keys that were held back. All others must have been written. After a failure, the transactions
-// in flight still complete, so that they are counted.
+// loadJobs writes the keys that were held back. All other keys must already have been written. After a failure,
+// the transactions in flight still complete, so that they are counted.
 func (l *fileLoad) loadJobs(ctx context.Context, queues heldQueues) error {
 	writers, failed := errgroup.WithContext(ctx)
 	writers.SetLimit(queueWriters)
@@ -203,7 +208,7 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 		if group != "" && j.inInput&stateParts&^skip == 0 {
 			waiting[group] = true
 		}
-		if j.inCluster&(stateParts|partGroup) != 0 || j.inCluster&partData == 0 { // without a payload, it has just finished
+		if j.inCluster&(stateParts|partGroup) != 0 || j.inCluster&partData == 0 { // if the payload is gone, a worker has just finished the job
 			l.count.ofKnownJobs.Add(int64(len(j.keys)))
 			continue
 		}
@@ -242,7 +247,7 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 	return l.advanceGroups(ctx, prefix, slices.Sorted(maps.Keys(waiting)))
 }
 
-// listJobs sets inCluster, and returns the groups that have jobs in the cluster.
+// listJobs sets inCluster for each job, and returns the groups that have jobs in the cluster.
 func (l *fileLoad) listJobs(ctx context.Context, prefix string, jobs map[string]*heldJob) (groups map[string]bool, _ error) {
 	reset := func(parts jobPart) {
 		groups = map[string]bool{}
@@ -262,7 +267,7 @@ func (l *fileLoad) listJobs(ctx context.Context, prefix string, jobs map[string]
 	reset(0)
 	err := l.listQueue(ctx, prefix, visit)
 	switch {
-	case errors.Is(err, client.ErrCompacted): // a stream outlasts the history, but also transfers the payloads
+	case errors.Is(err, client.ErrCompacted): // fall back to a stream, which survives compaction but also transfers the payloads
 		reset(0)
 		stream := l.source
 		stream.Prefix = prefix
@@ -278,10 +283,11 @@ func (l *fileLoad) listJobs(ctx context.Context, prefix string, jobs map[string]
 	return groups, err
 }
 
-// listQueue lists the payloads last, so a job that has one but had no state is out of any worker's reach.
+// listQueue calls visit for the keys of a queue's jobs. It lists the payloads last, so that a job that finishes
+// during the listing cannot appear to have a payload but no state, and be loaded again.
 func (l *fileLoad) listQueue(ctx context.Context, prefix string, visit func(key, value string)) error {
 	for _, list := range []iter.Seq2[client.Item, error]{
-		l.c.List(ctx, client.Between(prefix+"dead/", prefix+"unique0")), // the other parts, in byte order
+		l.c.List(ctx, client.Between(prefix+"dead/", prefix+"unique0")), // every part except data/
 		l.c.List(ctx, client.Prefix(prefix+"data/"), client.KeysOnly()),
 	} {
 		for item, err := range list {
@@ -350,9 +356,10 @@ func (l *fileLoad) commitUnits(ctx context.Context, units [][]client.Op) (applie
 	return first + second, unknown, err
 }
 
-// advanceGroups makes the next job of each group ready, unless another holds the group. Only the state machine can
-// decide that atomically, and it does so when a holder leaves. So each group briefly gets a holder that no worker can
-// receive: the two keys of a job that was deleted in flight. They expire if the load is interrupted.
+// advanceGroups makes the next job of each group ready, unless another job holds the group. Only the state
+// machine can decide that atomically, and it does so when a holder is removed. So advanceGroups adds and then
+// removes a placeholder holder for each group. The placeholder consists of the two keys of a job that was
+// deleted in flight, so no worker can receive it. The keys expire if the load is interrupted.
 func (l *fileLoad) advanceGroups(ctx context.Context, prefix string, groups []string) error {
 	ttl := client.WithTTL(5 * time.Second)
 	for some := range slices.Chunk(groups, jobTxnOps/2) {

@@ -261,7 +261,7 @@ func TestWorkersMayRunDuringALoad(t *testing.T) {
 				require.Equal(t, slices.Sorted(maps.Keys(want)), slices.Sorted(maps.Keys(got)))
 				for group, ids := range got {
 					scheduled := func(id string) bool { return bytes.Contains(file, []byte("/delayed/"+id)) }
-					if !interrupted && !strings.HasSuffix(group, "/") { // a scheduled job takes the place of its ID
+					if !interrupted && !strings.HasSuffix(group, "/") { // a scheduled job is ordered by its ID
 						require.Equal(t, slices.DeleteFunc(slices.Clone(want[group]), scheduled), slices.DeleteFunc(slices.Clone(ids), scheduled), group)
 					}
 					if slices.Sort(ids); interrupted { // a job that had finished runs again

@@ -13,9 +13,9 @@ import (
 
 // loadCounts counts rows by outcome.
 type loadCounts struct {
-	// The writers update these. unknown counts writes that failed and may have been applied.
+	// The writer goroutines update these counters. unknown counts writes that failed and may have been applied.
 	loaded, kept, ofPool, ofKnownJobs, ofBusyGroups, rejected, unknown atomic.Int64
-	// The reader updates these.
+	// Only the goroutine that reads the input updates these counters.
 	outside, withLease, bad int64
 	expired, padded         lineCount
 }
@@ -62,13 +62,14 @@ const maxWarnings = 50
 
 // loadLog prints the diagnostics of a load. printf and error are safe for concurrent use.
 type loadLog struct {
-	name     string // of the input
+	name     string // the input's name in messages
 	progress *cli.Progress
 
 	mu  sync.Mutex // guards out
 	out io.Writer
 
-	// warnings counts the lines of each text in order.
+	// warnings counts the lines for each warning text, and order lists the texts by first occurrence. overflow
+	// counts the warnings beyond maxWarnings.
 	warnings map[string]*lineCount
 	order    []string
 	overflow int64
@@ -85,7 +86,7 @@ func (l *loadLog) error(line int, err error) {
 	l.printf("%s: line %d: %s", l.name, line, cli.OneLine(err))
 }
 
-// warn records a warning for flushWarnings, which prints one that repeats only once.
+// warn records a warning for flushWarnings, which prints each distinct text once.
 func (l *loadLog) warn(line int, text string) {
 	if l.warnings[text] == nil {
 		if len(l.order) == maxWarnings {

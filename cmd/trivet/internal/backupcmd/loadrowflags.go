@@ -54,7 +54,7 @@ func (f *rowFlags) add(cmd *cobra.Command) {
 	cli.NeedValues(cmd, "key", "ttl-column", "expiry-column")
 }
 
-// options returns nil without --key.
+// options converts the flags to rowfile options. It returns nil without --key.
 func (f *rowFlags) options(cmd *cobra.Command) (*rowfile.Options, error) {
 	if f.key == "" {
 		if name := firstGiven(cmd, keyOnlyFlags); name != "" {
@@ -139,7 +139,8 @@ func parseSeparator(text string) (byte, error) {
 	return text[0], nil
 }
 
-// parseEncoding returns nil for Unicode, which is detected.
+// parseEncoding returns the single-byte encoding with the given name. It returns nil for UTF-8 and UTF-16,
+// which are detected automatically.
 func parseEncoding(name string) (encoding.Encoding, error) {
 	normalize := func(name string) string {
 		return strings.NewReplacer(" ", "", "-", "", "_", "", "windows", "cp", "win", "cp", "latin1", "iso88591").Replace(strings.ToLower(name))

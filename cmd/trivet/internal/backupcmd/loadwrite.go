@@ -17,8 +17,8 @@ import (
 const (
 	// loadWriters is the number of writes in flight: enough to fill the cluster's batches.
 	loadWriters = 256
-	// The rows of a table are written in transactions, which cost the members much less. A group ends at
-	// groupRows or groupBytes, and groupWriters of them are in flight.
+	// The rows of a table are grouped into transactions, which cost the members much less than single writes. A
+	// group ends at groupRows or groupBytes, and up to groupWriters groups are in flight.
 	groupRows, groupBytes, groupWriters = 128, 64 << 10, 8
 	// maxWaitingBytes is the approximate memory limit for values waiting to be written.
 	maxWaitingBytes = 64 << 20
@@ -31,7 +31,7 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 	defer cancel(nil)
 	var writers sync.WaitGroup
 	queues, groupSize := make([]chan []kvfile.Pair, loadWriters), 1
-	if l.rows != nil && !l.ifAbsent { // the keys are distinct, and few writes will fail
+	if l.rows != nil && !l.ifAbsent { // transactions pay off: the keys are distinct, and few writes will fail
 		queues, groupSize = queues[:groupWriters], groupRows
 	}
 	for i := range queues {
@@ -142,7 +142,8 @@ func (l *fileLoad) inLine(p kvfile.Pair, err error) error {
 	return fmt.Errorf("%s: line %d: %w", l.log.name, p.Line, cli.InnerError{Err: err})
 }
 
-// untilDone returns a reader that fails once ctx is canceled, even if in is blocked. That read may last until the process exits.
+// untilDone returns a reader that fails once ctx is canceled, even if a read from in is blocked. The goroutine
+// with the blocked read may last until the process exits.
 func untilDone(ctx context.Context, in io.Reader) io.Reader {
 	r, w := io.Pipe()
 	context.AfterFunc(ctx, func() { r.Close() })
@@ -172,7 +173,8 @@ func (l *fileLoad) stopped(err error) error {
 	return &cli.ExitError{Status: status, Err: cli.PartlyDone{Err: err, Done: done + "; " + next}}
 }
 
-// weight is below maxWaitingBytes for any group, because checkSize limits each pair.
+// weight returns the bytes that pairs count against maxWaitingBytes. No group exceeds that limit, because
+// checkSize limits each pair.
 func weight(pairs ...kvfile.Pair) (bytes int64) {
 	for _, p := range pairs {
 		bytes += int64(len(p.Key) + len(p.Value))
@@ -202,7 +204,7 @@ func (l *fileLoad) write(ctx context.Context, group []kvfile.Pair, stop func(err
 		l.count.unknown.Add(int64(len(group)))
 		stop(l.inLine(group[0], err))
 	case rejectsRow(err), errors.Is(err, client.ErrQuota), errors.Is(err, client.ErrPermissionDenied):
-		var each sync.WaitGroup // single writes show which rows are at fault
+		var each sync.WaitGroup // retry the rows one by one, to find out which are at fault
 		for _, p := range group {
 			each.Go(func() { one(p) })
 		}
@@ -217,7 +219,7 @@ type expiryOption interface {
 	client.OpPutOption
 }
 
-// expiryOf returns nil for a permanent key.
+// expiryOf returns the option that sets a pair's TTL or expiry time, or nil for a permanent key.
 func expiryOf(p kvfile.Pair) expiryOption {
 	switch {
 	case p.TTL > 0:

@@ -32,8 +32,8 @@ func (f *replaceFlags) add(cmd *cobra.Command) {
 	cli.NotFromEnv(cmd, "tokens")
 }
 
-// replaceState verifies a snapshot, says what it will replace, asks for confirmation unless --yes is set, and restores
-// it into the cluster. If saved has no snapshot, the tokens are those in the file.
+// replaceState verifies a snapshot, says what it will replace, asks for confirmation unless --yes is set, and
+// restores it into the cluster. If saved.SnapshotInfo is nil, --tokens takes the API tokens from file.
 func (f *replaceFlags) replaceState(cmd *cobra.Command, file *os.File, name string, saved savedTokens) error {
 	stderr := cmd.ErrOrStderr()
 	info, err := verifyUserSnapshot(file)
@@ -118,7 +118,8 @@ func (f *replaceFlags) announce(ctx context.Context, w io.Writer, c *client.Clie
 func confirm(ctx context.Context, cmd *cobra.Command, question string) error {
 	const no = "not restored"
 	confirmed := make(chan error, 1)
-	// Not joined: a read from the terminal cannot be canceled, and the process is about to exit.
+	// This goroutine is not joined: a read from the terminal cannot be canceled, and after an interrupt the
+	// process exits.
 	go func() { confirmed <- cli.Ask(cmd, question, needsConfirmation, no) }()
 	select {
 	case err := <-confirmed:

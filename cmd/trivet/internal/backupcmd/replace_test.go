@@ -79,7 +79,7 @@ func TestARestoreNamesTheClusterThatItReplaces(t *testing.T) {
 		_, err := s.Put(t.Context(), fmt.Sprint(i), nil)
 		require.NoError(t, err)
 	}
-	file := s.save() // an empty one would draw a warning
+	file := s.save() // an empty snapshot would cause a warning
 	cluster, err := s.Cluster(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, fmt.Sprintf("trivet: about to replace cluster %s at %s, which has 7 keys\n", cluster.ID, s.endpoint), s.restore(file))
@@ -100,7 +100,7 @@ func TestARestoreWithoutAResponseSaysWhatToDo(t *testing.T) {
 		maps.Copy(w.Header(), response.Header())
 		w.Header().Del("Content-Length")
 		w.WriteHeader(response.Code)
-		_, _ = io.WriteString(w, strings.ReplaceAll(response.Body.String(), target.Host, r.Host)) // or discovery bypasses the proxy
+		_, _ = io.WriteString(w, strings.ReplaceAll(response.Body.String(), target.Host, r.Host)) // otherwise discovery would bypass the proxy
 	}))
 	defer proxy.Close()
 	status, stderr := execute(t, NewSnapshot(), nil, io.Discard, "restore", s.save(), "--yes", "--endpoints", proxy.URL)

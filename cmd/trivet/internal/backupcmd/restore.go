@@ -165,7 +165,7 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	if f.yes && f.archive == "" { // a warning would come too late
+	if f.yes && f.archive == "" { // with --yes, the user could not react to the warning about a newer history
 		if rivals, err := series.Rivals(ctx, all, m); err != nil {
 			return err
 		} else if len(rivals) > 0 {
@@ -203,7 +203,7 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 	case "":
 		return f.intoCluster(cmd, write, func() (savedTokens, error) {
 			f.notice(cmd.ErrOrStderr(), m, r)
-			if f.yes && m != (backup.Moment{}) && !r.Reached { // with --yes, the notice would come too late
+			if f.yes && m != (backup.Moment{}) && !r.Reached { // with --yes, the user could not react to the notice
 				return savedTokens{}, errors.New("the backup does not reach that point, so nothing was restored: retry in a few seconds, specify an earlier point, or omit it for the latest state")
 			}
 			if !f.tokens || m == (backup.Moment{}) {
@@ -248,7 +248,7 @@ func warnSkipped(w io.Writer, skipped []error) {
 // notice identifies the restored state, and explains how it may differ from the requested one.
 func (f *restoreFlags) notice(w io.Writer, m backup.Moment, r backup.Restored) {
 	warnSkipped(w, r.Skipped)
-	if f.prefix == "" && (f.out == "" || f.out == "-" || f.JSON) { // otherwise standard output says it
+	if f.prefix == "" && (f.out == "" || f.out == "-" || f.JSON) { // in the other cases, the summary on standard output gives the revision
 		fmt.Fprintf(w, "trivet: the backup has revision %d, with %d keys, as of %s\n", r.Revision, r.Keys, moment(r.At))
 	}
 	if r.CreatedAt != 0 {
@@ -265,7 +265,8 @@ func (f *restoreFlags) notice(w io.Writer, m backup.Moment, r backup.Restored) {
 	}
 }
 
-// intoCluster replaces the cluster's state with the restored one. check runs once that is written.
+// intoCluster replaces the cluster's state with the snapshot that write produces. check runs after write, and
+// before the cluster is changed.
 func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) error, check func() (savedTokens, error)) error {
 	if !f.yes && !cli.CanAsk(cmd) { // fail before the restore, which may take minutes
 		return cli.Failf(cli.ExitUsage, "%s, or -o FILE for a file", needsConfirmation)
@@ -274,7 +275,7 @@ func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) err
 	if err != nil {
 		return fmt.Errorf("cannot create a temporary file for the snapshot (see --spool): %w", err)
 	}
-	if os.Remove(file.Name()) != nil { // now if possible, so that a crash leaves no decrypted copy
+	if os.Remove(file.Name()) != nil { // unlink now if possible, so that a crash leaves no decrypted copy
 		defer os.Remove(file.Name())
 	}
 	defer file.Close()
@@ -283,12 +284,12 @@ func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) err
 	} else if err != nil {
 		return err
 	}
-	debug.FreeOSMemory() // check may rebuild another state
+	debug.FreeOSMemory() // release the rebuilt state, because check may rebuild another
 	saved, err := check()
 	if err != nil {
 		return err
 	}
-	debug.FreeOSMemory() // a member on this machine is about to need as much as the rebuilt state took
+	debug.FreeOSMemory() // a member on this machine is about to need as much memory as the rebuilt state took
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}

@@ -23,8 +23,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// A restore leaves the cluster's API tokens as they are. --tokens then creates the backup's through the API, from their
-// hashes, so each has an audit record and the state machine needs no rule for it.
+// A restore leaves the cluster's API tokens as they are. With --tokens, the backup's tokens are then recreated
+// from their hashes through the API. Each thus gets an audit record, and the state machine needs no special
+// case.
 
 // savedTokens are the API tokens of a backup.
 type savedTokens struct {
@@ -33,7 +34,8 @@ type savedTokens struct {
 	at time.Time
 }
 
-// latestTokens returns the tokens of a backup's latest state. An earlier one would have those revoked since.
+// latestTokens returns the tokens of a backup's latest state. An earlier state would include tokens that were
+// revoked since.
 func latestTokens(ctx context.Context, series backup.Series, progress func(entries uint64)) (savedTokens, error) {
 	archive, err := series.For(ctx, backup.Moment{})
 	if err != nil {
@@ -66,7 +68,8 @@ func (s *savedTokens) expired(t *trivetpb.APIToken) bool {
 	return t.DeadlineMs != 0 && s.remaining(t) <= 0
 }
 
-// plan returns the tokens to add to a cluster, which are none unless wanted, and says what is added or left out.
+// plan returns the tokens to add to a cluster, and prints which are added or left out. It returns none unless
+// wanted (--tokens) is set.
 func (s *savedTokens) plan(ctx context.Context, w io.Writer, c *client.Client, cluster string, wanted bool) ([]*trivetpb.APIToken, error) {
 	if len(s.APITokens()) == 0 {
 		if wanted {
@@ -77,7 +80,7 @@ func (s *savedTokens) plan(ctx context.Context, w io.Writer, c *client.Client, c
 	current, err := c.Tokens(ctx)
 	if err != nil && wanted {
 		return nil, err
-	} else if err != nil { // a restore without tokens does not depend on them
+	} else if err != nil { // without --tokens, the list is needed only for a message
 		fmt.Fprintf(w, "trivet: leaving out the backup's %s\n", plural(int64(len(s.APITokens())), "API token"))
 		return nil, nil
 	}
@@ -91,7 +94,8 @@ func (s *savedTokens) plan(ctx context.Context, w io.Writer, c *client.Client, c
 		return exists || t.Join || s.expired(t)
 	})
 	count := plural(int64(len(missing)), "API token")
-	// With a member of an earlier release, a new cluster can have the ID of the lost one.
+	// Compare revisions too: if a member runs an earlier release, a new cluster can have the same ID as the
+	// lost one.
 	own := s.Header.Cluster == cluster && s.Header.Revision <= c.Revision()
 	switch {
 	case len(missing) == 0:
@@ -130,7 +134,7 @@ func (s *savedTokens) describe(t *trivetpb.APIToken) string {
 	return fmt.Sprintf("%s %q %s", access.FormatID(t.Id), t.Name, strings.Join(parts, ", "))
 }
 
-// add creates the tokens. One that the cluster refuses does not keep the others out.
+// add creates the tokens. If the cluster refuses one, add continues with the others and fails at the end.
 func (s *savedTokens) add(ctx context.Context, w io.Writer, c *client.Client, tokens []*trivetpb.APIToken) error {
 	if len(tokens) == 0 {
 		return nil
@@ -138,7 +142,7 @@ func (s *savedTokens) add(ctx context.Context, w io.Writer, c *client.Client, to
 	p := cli.NewProgress(w, "")
 	added, failure := 0, error(nil)
 	for _, t := range tokens {
-		if s.expired(t) { // during the restore
+		if s.expired(t) { // the token expired during the restore
 			continue
 		}
 		_, err := c.DoJSON(ctx, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: s.document(t), Idempotent: true})
@@ -188,6 +192,6 @@ func (s *savedTokens) document(t *trivetpb.APIToken) []byte {
 			doc.Rules = append(doc.Rules, map[string]string{field: text, "right": strings.ToLower(r.Right.String())})
 		}
 	}
-	body, _ := json.Marshal(doc) // text always encodes
+	body, _ := json.Marshal(doc) // strings and booleans always encode
 	return body
 }

@@ -334,10 +334,10 @@ func (b *bench) work(ctx context.Context, w *benchWorker, start time.Time) {
 			h, began = &w.gets, time.Now()
 			err = b.get(context.WithoutCancel(ctx), key)
 		} else {
-			value = values.next(value) // before the clock starts
+			value = values.next(value) // generated before the latency is measured
 			h, began = &w.puts, time.Now()
 			if err = b.put(context.WithoutCancel(ctx), key, value); err != nil {
-				value = nil // net/http may still be sending it
+				value = nil // do not reuse the buffer: net/http may still be sending it
 			}
 		}
 		took := time.Since(began)

@@ -25,8 +25,8 @@ type plainLoad struct {
 	header  http.Header
 	timeout time.Duration
 	leader  string
-	// members has one slot per concurrent request, which spreads the load evenly and keeps the set of
-	// connections stable.
+	// members holds one member URL per concurrent request. A get takes a URL and puts it back, which spreads
+	// the load evenly and keeps the set of connections stable.
 	members chan string
 	query   string
 }

@@ -34,7 +34,7 @@ func (c *Choice) Type() string { return "name" }
 func ChoiceFlag(cmd *cobra.Command, name, usage string, names ...string) *Choice {
 	c := &Choice{Value: names[0], names: names}
 	cmd.Flags().Var(c, name, usage+": "+strings.Join(names, ", "))
-	// This fails only if there is no such flag.
+	// This cannot fail for a flag that was just added.
 	_ = cmd.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }

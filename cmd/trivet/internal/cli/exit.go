@@ -59,10 +59,9 @@ func Failf(status int, format string, args ...any) error {
 	return &ExitError{Status: status, Err: fmt.Errorf(format, args...)}
 }
 
-// AfterWrite handles an error that occurred while the result of a successful write was printed. The
-// write was applied, so the status must not say otherwise. It is ExitUnknown, because the caller
-// does not know the result. An error that already has a status has another cause, and is returned
-// unchanged.
+// AfterWrite handles an error that occurred while the result of a successful write was printed. The write was
+// applied, so the status must not say otherwise. It is ExitUnknown, because the caller does not know the
+// result. An error that already has a status is not a printing error, and is returned unchanged.
 func AfterWrite(err error) error {
 	if own := (*ExitError)(nil); err == nil || errors.As(err, &own) {
 		return err
@@ -108,8 +107,8 @@ func clientStatus(err *client.Error) int {
 	return ExitUnserved
 }
 
-// OneLine returns the error's text without line breaks, and without the program's name, which run
-// adds to every error.
+// OneLine returns the error's text without line breaks, and without the prefix "trivet: ", which package main
+// adds when it prints an error.
 func OneLine(err error) string {
 	lines := strings.FieldsFunc(err.Error(), func(r rune) bool { return r == '\n' || r == '\r' })
 	for i := range lines {

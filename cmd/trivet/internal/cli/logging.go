@@ -7,8 +7,8 @@ import (
 	"trivet/cmd/trivet/internal/logqueue"
 )
 
-// NewLogger returns a logger with a level and format that the flags have validated. If w is a queue, its
-// notices take the same format.
+// NewLogger returns a logger with a level and format that the flags have validated. If w is a *logqueue.Queue,
+// its notices about dropped lines use the same format.
 func NewLogger(w io.Writer, level, format string) *slog.Logger {
 	if q, ok := w.(*logqueue.Queue); ok {
 		q.SetNotice(DropNotice(format))

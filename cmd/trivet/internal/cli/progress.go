@@ -31,7 +31,7 @@ func (p *Progress) Update(bytes int64) {
 	p.Show("%s %.1f MiB", p.what, float64(bytes)/(1<<20))
 }
 
-// Show shows a text. It can be called concurrently.
+// Show replaces the status line, at most once per 200 ms. It can be called concurrently.
 func (p *Progress) Show(format string, args ...any) {
 	if p.w == nil {
 		return
@@ -45,7 +45,7 @@ func (p *Progress) Show(format string, args ...any) {
 	fmt.Fprintf(p.w, "\r\x1b[K"+format+" ", args...)
 }
 
-// End removes the line.
+// End erases the status line.
 func (p *Progress) End() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -23,15 +23,17 @@ func QueueStderr(cmd *cobra.Command) *logqueue.Queue {
 	q := logqueue.New(out)
 	cmd.SetErr(q)
 	if out == io.Writer(os.Stderr) {
-		// Writes now fail with EPIPE. Child processes would inherit signal.Ignore.
+		// Make writes to a closed pipe fail with EPIPE instead of killing the process. signal.Ignore would do
+		// that too, but child processes would inherit it.
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-		log.SetOutput(q) // libraries such as net/http use it
+		log.SetOutput(q) // libraries such as net/http write to the standard logger
 	}
 	return q
 }
 
-// FinishStderr writes the command's last output, which may be empty, and flushes any queue. It returns the
-// exit status, which is a failure if audit records are lost: nothing else is left to report that.
+// FinishStderr writes the command's last output, which may be empty, and flushes any queue. It returns the exit
+// status. That is a failure if audit records were dropped unreported, because no other way to report the loss
+// is left.
 func FinishStderr(cmd *cobra.Command, last string, status int) int {
 	if q, ok := cmd.ErrOrStderr().(*logqueue.Queue); ok {
 		if q.Flush(last); status == ExitDone && q.AuditUnreported() {
@@ -43,7 +45,8 @@ func FinishStderr(cmd *cobra.Command, last string, status int) int {
 	return status
 }
 
-// DropNotice returns a notice in the given log format. It is an error, so that no log level hides it.
+// DropNotice returns the notice about dropped log lines, in the given log format. It is logged at error level,
+// so that no --log-level hides it.
 func DropNotice(format string, attrs ...any) logqueue.Notice {
 	return func(lines, auditRecords uint64) []byte {
 		var line bytes.Buffer

@@ -16,7 +16,8 @@ func Value(cmd *cobra.Command, args []string) ([]byte, error) {
 	if len(args) > 1 && args[1] != "-" {
 		return []byte(args[1]), nil
 	}
-	// The member's limit is usually lower, and it reports that itself.
+	// Enforce only the hard limit. The member's --max-value is usually lower, and the member reports a
+	// violation itself.
 	value, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), store.HardMaxValueBytes+1))
 	switch {
 	case err != nil:
@@ -27,8 +28,9 @@ func Value(cmd *cobra.Command, args []string) ([]byte, error) {
 	return value, nil
 }
 
-// DottedFieldAdvice explains a field such as profile.email, which is a JSON Pointer without its leading slash, and so
-// names one member. It returns "" for a field without dots, or with a leading slash.
+// DottedFieldAdvice returns advice for a field such as profile.email. That looks like a nested field, but is
+// read as one top-level field with a dot in its name. It returns "" for a field without dots, or with a leading
+// slash.
 func DottedFieldAdvice(field string) string {
 	if field = strings.TrimSpace(field); strings.HasPrefix(field, "/") || !strings.Contains(field, ".") {
 		return ""

@@ -25,9 +25,10 @@ type Credentials struct {
 	// Certs is a directory with ca.crt, token and endpoints, each of which may be missing.
 	Certs, CA, Token, tokenFile string
 	certificate                 ClientCertificate
-	// TLS is nil if neither a CA nor a certificate is given. Without a CA the system's are used.
+	// TLS is nil if neither a CA nor a client certificate is given. Without a CA, the system's root CAs are
+	// used.
 	TLS    *tls.Config
-	loaded bool // by Flags.LoadCredentials
+	loaded bool // set once Flags.LoadCredentials has succeeded
 	// reloaded is the last valid content of tokenFile. It is nil unless the token is from a file that can be read again.
 	reloaded *atomic.Pointer[string]
 }

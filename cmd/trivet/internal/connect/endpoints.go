@@ -33,7 +33,7 @@ type Flags struct {
 	Endpoints []string
 	Timeout   time.Duration
 	JSON      bool
-	// Logger receives the client's log. If it is nil, that is discarded.
+	// Logger receives the client's log. If it is nil, the log is discarded.
 	Logger *slog.Logger
 }
 
@@ -43,7 +43,7 @@ func AddClusterFlags(cmd *cobra.Command) *Flags {
 	return f
 }
 
-// AddConnectionFlags is AddClusterFlags for commands without output of their own.
+// AddConnectionFlags is like AddClusterFlags, but adds no --json flag.
 func AddConnectionFlags(cmd *cobra.Command) *Flags {
 	f := &Flags{Cmd: cmd}
 	flags := cmd.Flags()
@@ -146,12 +146,11 @@ func WarnOfPaths(cmd *cobra.Command, to io.Writer) {
 	}
 }
 
-// Open returns a client, a context that ends after the timeout or with a signal, and a function
-// that releases both.
+// Open returns a client whose calls are limited by --timeout, a context that is canceled by Ctrl-C or SIGTERM,
+// and a function that releases both.
 //
-// discover lets the client find the other members. A single call does not need that, and a user who
-// names a member means that member. It does not need a session either, which would cost two more
-// writes.
+// discover enables sessions and the discovery of other members. A command that makes a single call needs
+// neither: a user who names a member means that member, and a session would cost two more writes.
 func (f *Flags) Open(cmd *cobra.Command, discover bool) (*client.Client, context.Context, func(), error) {
 	if err := f.Check(); err != nil {
 		return nil, nil, nil, err

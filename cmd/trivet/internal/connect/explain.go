@@ -65,5 +65,5 @@ func gotNoResponse(e *client.Error) bool {
 	return e.Status == 0 && (errors.Is(e, client.ErrUnavailable) || errors.Is(e, context.DeadlineExceeded) || errors.Is(e, ErrNoFrame))
 }
 
-// ErrNoFrame means that no member serves the watch.
+// ErrNoFrame means that a watch timed out before any member sent its first frame.
 var ErrNoFrame = errors.New("no member is serving the watch")

@@ -12,8 +12,8 @@ import (
 	"trivet/client"
 )
 
-// ItemJSON is an item in the format of the HTTP API. Bytes are text if they are valid UTF-8.
-// Otherwise they are base64, under another name.
+// ItemJSON is an item in the format of the HTTP API. A key or value that is valid UTF-8 is in Key or Value.
+// Otherwise it is in Key64 or Value64, which JSON encodes as base64.
 type ItemJSON struct {
 	Key            *string `json:"key,omitempty"`
 	Key64          []byte  `json:"key64,omitempty"`

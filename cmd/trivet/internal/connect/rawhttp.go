@@ -25,8 +25,8 @@ import (
 
 // This file sends single attempts to a specific member. For failover and retries, use Flags.Send.
 
-// Dialer is shared by the whole process, so that a retry with a new RawClient finds the name lookup
-// of the previous attempt.
+// Dialer is shared by the whole process, so that a retry with a new RawClient reuses the DNS lookup of the
+// previous attempt.
 var Dialer = dial.New(context.Background())
 
 // RawClient sends plain HTTP requests to members.
@@ -42,9 +42,8 @@ type RawClient struct {
 
 func NewRawClient(by Credentials) *RawClient {
 	return &RawClient{token: by.CurrentToken, tlsOnly: by.TLS != nil && access.IsSecret(by.Token), HTTP: &http.Client{
-		// It uses no proxy from the environment, because the members are usually on this machine or
-		// near it. It reuses no connections: on a reused one, a write error would not show whether
-		// the request was sent.
+		// The transport ignores proxy variables, because the members are usually on this machine or near it. It
+		// reuses no connections: on a reused one, a write error would not show whether the request was sent.
 		Transport: &http.Transport{DialContext: Dialer.DialContext, DisableKeepAlives: true, TLSClientConfig: by.TLS},
 		CheckRedirect: func(*http.Request, []*http.Request) error {
 			return errors.New("unexpected redirect")
@@ -114,7 +113,7 @@ func (c *RawClient) open(ctx context.Context, method, target string, body []byte
 	return resp, nil
 }
 
-// Problem is an error of the API in JSON.
+// Problem is the JSON body of an error response of the HTTP API.
 type Problem struct {
 	Code      string `json:"code"`
 	Title     string `json:"title"`
@@ -137,8 +136,8 @@ type statusAndReadiness struct {
 	adminjson.Readiness
 }
 
-// Ask returns a member's status and readiness. Reasons may be set despite an error, because a
-// member without a leader cannot verify a token that it does not know.
+// Ask returns a member's status and readiness. The readiness reasons may be set despite an error: /readyz needs
+// no token, whereas /v1/status fails if a member without a leader cannot verify the token.
 func (c *RawClient) Ask(ctx context.Context, endpoint string) (statusAndReadiness, error) {
 	var a statusAndReadiness
 	err := c.GetJSON(ctx, endpoint+"/readyz", &a.Readiness, http.StatusOK, http.StatusServiceUnavailable)

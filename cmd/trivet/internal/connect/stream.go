@@ -19,14 +19,14 @@ type StreamedItem struct {
 	ItemJSON
 	// ExpiresAt is zero if the key has no lease, or the member does not know when that ends.
 	ExpiresAt time.Time `json:"expires_at"`
-	// TTL is a duration, which is zero if the key cannot be renewed. It is empty if ExpiresAt is zero, and from
-	// members of earlier releases.
+	// TTL is the TTL of the key's lease as a duration string, which is zero if the key cannot be renewed. It is
+	// empty if ExpiresAt is zero, or if the member runs an earlier release.
 	TTL string `json:"ttl"`
 }
 
-// A Stream reads a prefix at one revision. Unlike the pages of client.List, a streamed response
-// survives compaction, which takes only seconds in a busy cluster. If the response is cut, the Stream
-// continues at any member that still has the revision.
+// A Stream reads a prefix at one revision. Unlike the pages of client.List, a streamed response survives the
+// compaction of that revision, which a busy cluster reaches within seconds. If the response is cut off, the
+// Stream resumes at any member that still has the revision.
 type Stream struct {
 	Credentials
 	Endpoints []string
@@ -40,11 +40,11 @@ type Stream struct {
 	Revision, Total, Done uint64
 
 	after, cluster string
-	// noExpiry is set once a member of an earlier release has refused that parameter.
+	// noExpiry is set once a member of an earlier release has refused the expiry query parameter.
 	noExpiry bool
 }
 
-// Each calls visit for every item in key order. If it returns nil, none was missed or repeated.
+// Each calls visit for every item in key order. If Each returns nil, no item was missed or repeated.
 func (s *Stream) Each(ctx context.Context, visit func(StreamedItem) error) error {
 	c := NewRawClient(s.Credentials)
 	c.accept = "application/x-ndjson"
@@ -66,7 +66,7 @@ func (s *Stream) Each(ctx context.Context, visit func(StreamedItem) error) error
 	}
 }
 
-// read reads the rest from one member.
+// read streams the remaining items from one member. retry reports whether another attempt may succeed.
 func (s *Stream) read(ctx context.Context, c *RawClient, endpoint string, visit func(StreamedItem) error) (retry bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

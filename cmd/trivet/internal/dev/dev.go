@@ -114,8 +114,8 @@ type devCluster struct {
 	seen     chan observation
 	restarts chan *devNode
 
-	leader     string    // as last reported
-	term       uint64    // of that leader
+	leader     string    // ID of the last reported leader
+	term       uint64    // the term of the last reported leader
 	leaderless time.Time // when the cluster lost its leader; zero while it has one
 }
 
@@ -338,7 +338,7 @@ func (c *devCluster) printNodes() {
 		endpoints = " --endpoints " + urlsOf(nodes)
 	}
 	status := shellLine([]string{c.called}) + " status" + endpoints
-	if os.Getenv(cli.EnvName("certs")) != "" { // it belongs to another cluster, which status would query instead
+	if os.Getenv(cli.EnvName("certs")) != "" { // TRIVET_CERTS names another cluster, which status would query instead
 		status = cli.EnvName("certs") + "= " + status
 	}
 	fmt.Fprintf(c.out, `

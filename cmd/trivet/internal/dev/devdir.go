@@ -106,7 +106,7 @@ func lockDevDir(path string) (*os.File, error) {
 
 func (d *devDir) close() { d.lock.Close() }
 
-// data and log return the paths of a member's data directory and log.
+// data returns the path of a member's data directory.
 func (d *devDir) data(id string) string { return filepath.Join(d.path, id) }
 func (d *devDir) log(id string) string  { return filepath.Join(d.path, id+".log") }
 

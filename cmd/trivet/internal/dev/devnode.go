@@ -18,10 +18,10 @@ import (
 // devNode is one member of the local cluster. Its fields belong to the goroutine of dev (dev.go).
 type devNode struct {
 	id, url   string
-	api, peer string // addresses
+	api, peer string // addresses of the HTTP API and the peer port
 	etcd      string // address of etcd's API; empty if the member serves none
 	pprof     string // address for pprof; empty if disabled
-	data, log string // directory, file
+	data, log string // paths of the data directory and the log file
 	command   []string
 
 	// process is the running process, nil if there is none.

@@ -22,7 +22,7 @@ const (
 	devMaxBackoff = 30 * time.Second
 )
 
-// observation is the last response of a member.
+// observation is the result of polling a member's status.
 type observation struct {
 	node *devNode
 	// respondedAt is when the last successful request was sent.

@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	// Sampling stops after syncs calls or syncTime.
+	// Syncs stops measuring after syncs calls or after syncTime, whichever comes first.
 	syncs    = 200
 	syncTime = 400 * time.Millisecond
 	syncSize = 4 << 10
-	// slowSync is the p99 threshold. A median below fastSync suggests that fsync is ignored.
+	// slowSync is the highest acceptable p99 latency of fsync. A median below fastSync suggests that fsync is
+	// ignored.
 	slowSync, fastSync = 10 * time.Millisecond, 20 * time.Microsecond
 )
 

@@ -165,7 +165,7 @@ func (f *Finder) Marked(row int64) (bool, error) {
 
 // Close releases the temporary files.
 func (f *Finder) Close() {
-	f.runs.Close() // a nil file only returns an error
+	f.runs.Close() // closing a nil *os.File is harmless
 	f.marks.Close()
 }
 

@@ -17,7 +17,7 @@ import (
 type entry struct {
 	key                    string
 	fromCreated, toCreated int64 // creation revisions; toCreated is zero if the destination lacks the key
-	bytes                  int32 // of key and value
+	bytes                  int32 // size of the key and its value
 	equal                  bool  // the destination has the same value and lease
 	create                 bool  // the key must be created, or re-created to restore the order
 }
@@ -125,8 +125,9 @@ func (c *Copier) checkKey(key string) error {
 
 // planWrites sorts entries by creation, in place, and returns those that must be written.
 //
-// A copy is in order if it was created after floor and after the copies of all older keys. Creating a key makes it
-// the newest, so every younger key must then be created too. Keys from one transaction have no order among them.
+// A key in the destination is in order if it was created after floor and after the copies of all older keys.
+// Creating a key makes it the newest, so every younger key must then be created too. Keys from one transaction
+// have no order among them.
 func planWrites(entries []entry, floor int64) []entry {
 	slices.SortFunc(entries, func(a, b entry) int {
 		if a.fromCreated != b.fromCreated {

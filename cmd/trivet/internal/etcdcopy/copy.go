@@ -38,7 +38,7 @@ type Copier struct {
 	// The etcd API needs a round trip for each revision, and is the fallback if PutOrdered fails.
 	PutOrdered func(context.Context, []*mvccpb.KeyValue) error
 
-	revision int64            // of the source at the latest comparison
+	revision int64            // the source's revision at the latest comparison
 	copied   map[string]int64 // the source's modification revision of each key that is copied or in batch
 	batch    batch
 
@@ -48,9 +48,9 @@ type Copier struct {
 
 // Summary describes the result of a comparison, once its differences have been written.
 type Summary struct {
-	Revision int64 // of the source
-	Keys     int   // in the source
-	Extra    int   // only in the destination
+	Revision int64 // the source's revision at the comparison
+	Keys     int   // number of keys in the source
+	Extra    int   // number of keys that only the destination has
 }
 
 // Copy copies the source's current keys. After each batch, it calls progress with the number of keys written so
@@ -71,8 +71,8 @@ func (c *Copier) Verify(ctx context.Context, grace time.Duration) (Summary, erro
 			return Summary{}, err
 		}
 		if matched {
-			// The revision also advances when a lease expires or a key outside the prefix changes. A second match
-			// distinguishes that from a write that this comparison missed.
+			// The source's revision also advances when a lease expires or a key outside the prefix changes. A
+			// second consecutive match distinguishes those cases from a write that this comparison missed.
 			if revision, err := c.SourceRevision(ctx); err != nil || revision == summary.Revision || matchedBefore {
 				return summary, err
 			}
@@ -83,8 +83,8 @@ func (c *Copier) Verify(ctx context.Context, grace time.Duration) (Summary, erro
 	}
 }
 
-// reconcile compares the clusters and writes the difference. matched reports that there was none, apart from keys
-// whose leases have expired: that continues after the applications have stopped.
+// reconcile compares the clusters and writes the difference. matched reports that there was no difference,
+// apart from keys whose leases have expired, because leases keep expiring after the applications have stopped.
 func (c *Copier) reconcile(ctx context.Context, progress func(done, total int)) (_ Summary, matched bool, err error) {
 	d, err := c.compare(ctx)
 	for pass := 1; errors.Is(err, rpctypes.ErrCompacted) && pass < maxPasses; pass++ {
@@ -143,7 +143,8 @@ func (c *Copier) copyEntries(ctx context.Context, entries []entry) error {
 		kv, exists := kvs[i], e.toCreated != 0
 		ch := change{key: e.key, remove: exists && e.create, put: kv, create: e.create}
 		if kv == nil || kv.CreateRevision != e.fromCreated || expired[kv.Lease] {
-			// It was deleted after the comparison. If it was also re-created, it belongs later in the order.
+			// The key was deleted after the comparison. If it was also re-created, it belongs later in the
+			// creation order.
 			ch = change{key: e.key, remove: exists}
 		}
 		if err := c.enqueue(ctx, ch); err != nil {

@@ -66,7 +66,7 @@ func (c *Copier) apply(ctx context.Context, events []*clientv3.Event) error {
 		case e.Kv.ModRevision <= revision: // the copy has read this version or a later one
 		case e.Type == mvccpb.Event_DELETE:
 			err = c.enqueue(ctx, change{key: key, remove: true})
-		case expired[e.Kv.Lease]: // a later event deletes or replaces it
+		case expired[e.Kv.Lease]: // the lease has expired, so a later event deletes or replaces the key
 		default:
 			// Overwriting a key that only the destination had would keep its old creation revision.
 			err = c.enqueue(ctx, change{key: key, remove: c.Merge && !exists, put: e.Kv, create: !exists})

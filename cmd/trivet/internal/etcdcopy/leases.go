@@ -20,8 +20,8 @@ import (
 const (
 	// leaseConcurrency is the maximum number of lease requests in flight.
 	leaseConcurrency = 128
-	// maxRaisedTTLSeconds bounds the minimum TTL to which a cluster raises shorter ones. etcd's minimum is one and
-	// a half election timeouts, or two seconds by default.
+	// maxRaisedTTLSeconds is the highest TTL to which a cluster is assumed to raise a shorter one. etcd's
+	// minimum TTL is one and a half election timeouts, or two seconds by default.
 	maxRaisedTTLSeconds = 10
 )
 
@@ -189,7 +189,8 @@ func (c *Copier) copyKeyless(ctx context.Context, id clientv3.LeaseID) (tooLong 
 	return false, err
 }
 
-// renewOrRevoke never grants a lost lease again: its owner would renew it and assume that its keys still exist.
+// renewOrRevoke renews a lease in the destination, or revokes it there if it has expired in the source. It
+// never grants a lost lease again: its owner would renew it and assume that its keys still exist.
 func (c *Copier) renewOrRevoke(ctx context.Context, id clientv3.LeaseID) error {
 	source, err := readLease(ctx, c.From, id)
 	if err != nil {
@@ -215,8 +216,9 @@ func (c *Copier) renewOrRevoke(ctx context.Context, id clientv3.LeaseID) error {
 	return nil
 }
 
-// shorten moves the keys of a lease that counts down to a new one with the remaining time, so that they do not outlive
-// their expiry time by as long as the copy took. The TTL of a lease cannot change, and nobody renews this one.
+// shorten moves the keys of a fixed-expiry lease (see countsDown) to a new lease whose TTL is the remaining
+// time. Otherwise they would outlive their expiry time by as long as the copy took. A new lease is needed
+// because a TTL cannot change; the new ID is harmless because no client renews such a lease.
 func (c *Copier) shorten(ctx context.Context, id clientv3.LeaseID, ttlSeconds int64) error {
 	old, err := readLease(ctx, c.To, id, clientv3.WithAttachedKeys())
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// grant returns a new lease, with the keys.
+// grant returns a new lease with the given keys attached.
 func grant(t *testing.T, c *clientv3.Client, keys ...string) clientv3.LeaseID {
 	t.Helper()
 	lease, err := c.Grant(t.Context(), 600)
@@ -86,7 +86,7 @@ func (l told) TimeToLive(ctx context.Context, id clientv3.LeaseID, options ...cl
 	return r, err
 }
 
-// Its owner may still renew it.
+// A lease whose remaining TTL rounds down to zero is still alive, and its owner may renew it.
 func TestALeaseInItsLastSecondKeepsItsKeys(t *testing.T) {
 	from, to := cluster(t), cluster(t)
 	grant(t, from, "leader")
@@ -162,7 +162,7 @@ func TestKeysAreNotAttachedToAnotherLeaseWithTheSameID(t *testing.T) {
 	from, to := cluster(t), cluster(t)
 	id := grant(t, from, "leased")
 	copyBeside := func(ttl int64) error {
-		_, _ = to.Revoke(t.Context(), id) // there is none at first
+		_, _ = to.Revoke(t.Context(), id) // fails in the first iteration, when the lease does not exist yet
 		_, err := pb.NewLeaseClient(to.ActiveConnection()).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: int64(id), TTL: ttl})
 		require.NoError(t, err)
 		c := &Copier{From: from, To: to}
@@ -175,7 +175,7 @@ func TestKeysAreNotAttachedToAnotherLeaseWithTheSameID(t *testing.T) {
 	require.NoError(t, copyBeside(600))
 }
 
-// etcd grants up to 285 years.
+// etcd grants TTLs of up to 285 years, which exceeds Trivet's limit.
 func TestAKeylessLeaseThatIsTooLongIsLeftOut(t *testing.T) {
 	from, to := cluster(t), cluster(t)
 	long, short := grant(t, from), grant(t, from)
@@ -208,7 +208,7 @@ func TestAKeylessLeaseThatExpiresAtTheHandOverIsNotGranted(t *testing.T) {
 	require.Zero(t, grants.n.Load())
 }
 
-// grantsSeen counts the leases that are kept alive, as each is after its grant.
+// grantsSeen counts granted leases by counting the keep-alives, one of which follows each grant.
 type grantsSeen struct {
 	clientv3.Lease
 	n atomic.Int32

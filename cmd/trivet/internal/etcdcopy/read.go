@@ -12,7 +12,7 @@ import (
 // Pages are large because etcd counts all keys of the requested range for each one.
 const (
 	maxPageKeys = 10_000
-	pageBytes   = 8 << 20 // a target: the size of the next values is unknown
+	pageBytes   = 8 << 20 // a target rather than a limit, because the sizes of the next values are unknown
 )
 
 // keyRange returns the bounds of the keys to copy.
@@ -63,8 +63,8 @@ func (c *Copier) scan(cluster *clientv3.Client, revision int64, known []string) 
 // fill reads the next page if the current one is consumed. The page stays empty only at the end of the range.
 func (s *scanner) fill(ctx context.Context) error {
 	for len(s.page) == 0 && s.next != "" {
-		// Requesting the whole remainder each time takes quadratic time. The ranges are contiguous, so they also
-		// cover unknown keys.
+		// End the range at a known key, because etcd counts the whole range, so requesting the remainder each
+		// time takes quadratic time. The ranges are contiguous, so they also cover unknown keys.
 		end, next := s.end, ""
 		if i, _ := slices.BinarySearch(s.known, s.next); i+s.limit < len(s.known) {
 			next = s.known[i+s.limit]

@@ -85,7 +85,7 @@ func (c *Copier) write(ctx context.Context, changes []change) error {
 // splitByCreation groups the puts into transactions. A transaction has a single revision, so it may create several
 // keys only if the source also created them together.
 func splitByCreation(changes []change) (txns [][]*mvccpb.KeyValue) {
-	var created int64 // source revision of the latest creation
+	var created int64 // the source's creation revision of the last key created so far
 	for _, ch := range changes {
 		if ch.put == nil {
 			continue

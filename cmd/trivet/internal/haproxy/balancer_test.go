@@ -69,7 +69,7 @@ func (b *balancer) configure() {
 	require.NoError(b.t, b.settings.Write(&text))
 	config := strings.Replace(text.String(), "bind "+b.settings.Bind, "bind "+filepath.Join(b.dir, "front.sock"), 1)
 	require.NoError(b.t, os.WriteFile(filepath.Join(b.dir, "cfg"), []byte(config), 0o600))
-	for _, p := range b.settings.Backends { // as Open does
+	for _, p := range b.settings.Backends { // create the maps, as Follower.Open does
 		f, err := os.OpenFile(filepath.Join(b.dir, p.Pool+".map"), os.O_CREATE, 0o600)
 		require.NoError(b.t, err)
 		f.Close()

@@ -107,7 +107,8 @@ func (s Settings) Write(w io.Writer) error {
 	}{s, sections})
 }
 
-// routeAddress is where HAProxy connects to itself. An abstract socket also works after chroot.
+// routeAddress returns the address of the socket through which HAProxy sends waiting requests to itself. On
+// Linux it is an abstract socket, which also works after chroot.
 func (s Settings) routeAddress(b Backend) string {
 	if runtime.GOOS != "linux" {
 		return "unix@" + s.Socket + "." + b.Name
@@ -124,9 +125,11 @@ func slotsLine(prefix, count string) string {
 	return "server-template " + prefix + " " + count + " " + slotHost + ":1 init-addr last,127.0.0.1 disabled"
 }
 
-// HAProxy evaluates rules once per request, not per retry. To wait for an owner, a request therefore
-// passes through HAProxy twice: the second pass responds with 425 until there is an owner, and the first
-// retries. Only a request that fits HAProxy's buffer can be retried.
+// configuration is the template of a generated configuration.
+//
+// HAProxy evaluates rules once per request, not per retry. To wait for an owner, a request therefore passes
+// through HAProxy twice: the second pass responds with 425 until there is an owner, and the first pass retries.
+// Only a request that fits HAProxy's buffer can be retried.
 var configuration = template.Must(template.New("").Parse(`# HAProxy ` + oldestVersion + ` or later, with "trivet pool haproxy" beside it, which fills the slots.
 global
     # Keep the user, group, chroot and log that your system's configuration has.

@@ -36,8 +36,8 @@ func (p *followed) saveMap() error {
 	return nil
 }
 
-// saveState writes the state file if it has changed. It has only slots, because HAProxy would prefer
-// it to the configuration of any other server.
+// saveState writes the state file if it has changed. The file lists only slots, because for any other server
+// its saved state would override the configuration.
 func (f *Follower) saveState() error {
 	if f.StateFile == "" {
 		return nil
@@ -56,7 +56,8 @@ func (f *Follower) saveState() error {
 				local, _ = net.InterfaceAddrs()
 			}
 			if !survivesLegacyReload(row.get("srv_addr"), local) {
-				// It is better that requests fail for a moment than that they reach another program.
+				// After a reload, HAProxy would send this legacy slot's requests to 127.0.0.1, where another
+				// program may listen. Save the slot as disabled: it is better that requests fail for a moment.
 				row.set("srv_admin_state", strconv.Itoa(adminForcedMaint|adminConfigured))
 				row.set("srv_op_state", "0")
 			}
@@ -91,7 +92,7 @@ func (f *Follower) isSlot(row stateRow) bool {
 
 // savedProcesses returns the HAProxy processes that a state file lists.
 func savedProcesses(path string) []string {
-	content, _ := os.ReadFile(path) // without the file, none is known
+	content, _ := os.ReadFile(path) // a missing file lists no processes
 	_, rest, _ := strings.Cut(string(content), processesComment)
 	list, _, _ := strings.Cut(rest, "\n")
 	return strings.Fields(list)

@@ -17,29 +17,32 @@ type followed struct {
 	// revision is the revision that pool reflects, or 0 if nothing is known yet. See Report for applied and
 	// settled.
 	revision, applied, settled uint64
-	// pending is set if HAProxy may be out of date, and polling if a drain or handover waits for requests.
+	// pending is set if HAProxy may be out of date. polling is set while a drain or handover waits for requests
+	// in flight.
 	pending, polling bool
 
-	// slots, owners and holds are HAProxy's state. The last two are valid only if loaded is set.
+	// slots, owners and holds mirror HAProxy's state. owners and holds are valid only if loaded is set.
 	slots []server
-	// owners is nil if the configuration does not use the map.
+	// owners is the partition map in HAProxy; nil if the configuration does not use the map.
 	owners owners
 	// holds is set if the configuration makes requests wait for an owner.
 	holds, loaded bool
 
 	names names
-	// addresses has each instance's IP:PORT, and plan its slot, as of applied.
+	// addresses has each instance's IP:PORT, and plan the slot assignment, both as of the revision in applied.
 	addresses map[string]string
 	plan      plan
-	// wanted is the desired map. saved is the content of its file, or nil if unknown.
+	// wanted is the desired partition map. saved is the content of mapFile, or nil if unknown.
 	wanted owners
 	saved  []byte
 
-	// lost has the addresses of instances that vanished without a drain, and when they were last enabled.
+	// lost maps the address of each instance that vanished without a drain to the time when its slot was last
+	// enabled.
 	lost map[string]time.Time
 	// deleted is set from the deletion of the pool until it has a ready instance again.
 	deleted bool
-	// examined lists the removed addresses whose requests were counted, and lingering those that had any.
+	// examined lists the addresses of removed instances whose requests in flight were counted. lingering has
+	// those with a nonzero count.
 	examined  []string
 	lingering since
 	// finishing has the drained instances with requests in flight, by ID.
@@ -48,7 +51,8 @@ type followed struct {
 	logged logged
 }
 
-// load reads what the configuration provides for the pool.
+// load checks that HAProxy has slots for the pool. Unless p.loaded is set, it also reads the pool's map, and
+// whether the configuration holds requests.
 func (f *Follower) load(ctx context.Context, p *followed) error {
 	if len(p.slots) == 0 {
 		return fmt.Errorf(`%w in HAProxy for the pool %s: its configuration needs "%s" in a backend %s`,
@@ -81,7 +85,7 @@ func (f *Follower) apply(ctx context.Context, p *followed) (changed bool, err er
 		f.Log.Error("cannot resolve instance addresses", "pool", p.Pool, "err", err)
 	}
 	if p.applied == 0 && p.names.resolving() {
-		return false, nil // until then, slots in use would seem to belong to no instance
+		return false, nil // wait for the first lookups, or slots in use would seem to belong to no instance
 	}
 	to := planSlots(&p.pool, addresses, p.slots, p.idle, p.isLost)
 	commands := commandsFor(p.Name, p.slots, to.slots)
@@ -128,7 +132,8 @@ func (f *Follower) updateSlots(ctx context.Context, p *followed, commands []stri
 	return nil
 }
 
-// updateMap gives HAProxy's map this content, if the configuration uses it.
+// updateMap changes the pool's map in HAProxy to the given entries. It does nothing if the configuration does
+// not use the map.
 func (f *Follower) updateMap(ctx context.Context, p *followed, to owners) error {
 	if p.owners == nil {
 		return nil
@@ -164,8 +169,9 @@ func (p *followed) abortHung(to plan) (commands []string) {
 	return commands
 }
 
-// isLost reports whether a slot without an instance lost it recently, and without a drain. Leases
-// that end for one reason end within one TTL.
+// isLost reports whether the instance of a now unassigned slot vanished recently and without a drain. Recently
+// means within two TTLs, because leases that expire for a common cause, such as a partition, do so within one
+// TTL of each other.
 func (p *followed) isLost(s server) bool {
 	return !p.deleted && (s.mode == ready || time.Since(p.lost[s.address]) < 2*p.pool.ttl)
 }

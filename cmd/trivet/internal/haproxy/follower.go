@@ -53,7 +53,7 @@ type Follower struct {
 	// states is the latest "show servers state" response, and saved the content last written to the state file.
 	states  states
 	saved   string
-	failure string // the last one logged
+	failure string // the last logged error that affected all pools
 }
 
 // New returns a Follower. It does not contact HAProxy.
@@ -146,7 +146,7 @@ func (f *Follower) Run(ctx context.Context, changes <-chan Change) {
 		}
 		pause := probeInterval
 		if err == nil && slices.ContainsFunc(f.followed, func(p *followed) bool { return p.polling }) {
-			pause = min(max(minPollInterval, 4*time.Since(began)), checkInterval) // counting costs more in a large pool
+			pause = min(max(minPollInterval, 4*time.Since(began)), checkInterval) // poll a large pool less often, because counting its requests takes longer
 		}
 		timer.Reset(pause)
 	}
@@ -212,7 +212,8 @@ func (f *Follower) round(ctx context.Context) error {
 		}
 		var failure error
 		if fresh {
-			// A map must not be newer than the slots that it names.
+			// Save the map only after the state file, so that the saved map never names slots that the state
+			// file lacks.
 			if failure = unsaved; failure == nil {
 				failure = p.saveMap()
 			}
@@ -302,7 +303,7 @@ func (f *Follower) observe(ctx context.Context) error {
 	return nil
 }
 
-// run runs commands in the current process. It returns errRestarted if another one has responded.
+// run runs commands in HAProxy's current process. It returns errRestarted if a different process responded.
 func (f *Follower) run(ctx context.Context, commands ...string) ([]reply, error) {
 	from, replies, err := f.socket.run(ctx, commands...)
 	if err == nil && from != f.processes.current.process {

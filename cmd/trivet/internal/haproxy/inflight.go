@@ -8,15 +8,16 @@ import (
 )
 
 const (
-	// drainTimeout is how long a drain waits for an instance's requests, unless the handover time is
-	// longer. It is also how long a removed instance keeps its slot for them.
+	// drainTimeout is how long a drain waits for an instance's requests in flight, unless the pool's handover
+	// time is longer. It is also how long a removed instance keeps its slot while it has requests in flight.
 	drainTimeout = time.Minute
 	showStat     = "show stat -1 4 -1"
 )
 
 // Report is a pool's state in HAProxy.
 type Report struct {
-	// Applied is the revision by which HAProxy routes. Settled is the last one with an empty Busy.
+	// Applied is the pool revision by which HAProxy routes. Settled is the last applied revision at which Busy
+	// was empty.
 	Applied, Settled uint64
 	// Busy lists the drained instances that have requests in flight.
 	Busy []string
@@ -27,7 +28,8 @@ type Report struct {
 	Down map[string]string
 }
 
-// usage reads request counts from all processes. It queries each at most once.
+// usage reads the counts of requests in flight from all HAProxy processes. It caches each process's statistics
+// for one round.
 type usage struct {
 	f     *Follower
 	stats map[*tracked]map[string]serverStat
@@ -56,7 +58,7 @@ func (f *Follower) query(ctx context.Context, t *tracked, command string) (strin
 	return replies[0].text, replies[0].err()
 }
 
-// in returns the pool's slots in a process, and whether that process holds requests.
+// in returns the pool's slots in an HAProxy process, and whether that process makes requests wait for an owner.
 func (p *followed) in(t *tracked) ([]server, bool) {
 	if old := t.pools[p]; old != nil {
 		return old.slots, old.holds
@@ -111,7 +113,7 @@ func (u *usage) moving(ctx context.Context, p *followed) ([]int, error) {
 // showTable is the command that lists the partitions with requests in flight.
 func (p *followed) showTable() string { return "show table " + p.Name + ":wait data.conn_cur gt 0" }
 
-// report returns the pool's progress, and notes whether it must be polled.
+// report returns the pool's progress, and sets p.polling if a drain or handover is still waiting for requests.
 func (u *usage) report(ctx context.Context, p *followed) (r Report, err error) {
 	var drained []string
 	for id, in := range p.pool.instances {
@@ -178,7 +180,7 @@ func (p *followed) idle(s server) bool {
 	return slices.Contains(p.examined, s.address) && (!busy || time.Since(since) >= drainTimeout)
 }
 
-// since records when each member of a set entered it.
+// since maps each element of a set to the time when it was added.
 type since map[string]time.Time
 
 func (s *since) update(members []string) {

@@ -12,8 +12,8 @@ import (
 // the address of such a slot on reload, and those configurations also send a down owner's requests,
 // with its token, to other instances.
 
-// revokedToken replaces a down owner's token in a legacy configuration. No ownership has it, because
-// the pool itself takes an earlier token than any of its ownerships.
+// revokedToken replaces a down owner's token in a legacy configuration. It never matches a partition's token,
+// because the creation of the pool takes an earlier token than any partition ownership.
 const revokedToken = 1
 
 // legacyChanges returns the edits that bring a legacy configuration up to date.
@@ -35,8 +35,9 @@ func (p *followed) legacyChanges() []string {
 	return changes
 }
 
-// survivesLegacyReload reports whether an instance is still the one reached when its host is replaced
-// with 127.0.0.1. That is assumed for this machine's own addresses, except other loopback ones.
+// survivesLegacyReload reports whether an instance at host is still reached after a reload resets its legacy
+// slot to 127.0.0.1. That is assumed for this machine's own addresses, except loopback addresses other than
+// 127.0.0.1.
 func survivesLegacyReload(host string, local []net.Addr) bool {
 	ip, err := netip.ParseAddr(host)
 	if err != nil || ip.IsLoopback() {

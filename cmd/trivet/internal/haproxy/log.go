@@ -4,11 +4,11 @@ import "path/filepath"
 
 // logged is what has been logged about a pool, so that it is not repeated.
 type logged struct {
-	instances          map[string]server // by ID
+	instances          map[string]server // each instance's slot, by instance ID
 	down               map[string]string
 	waiting            int
 	weightless, cutOff bool
-	process            process // the one whose configuration was examined
+	process            process // the last HAProxy process whose configuration was checked for problems
 	failure            string
 }
 
@@ -31,7 +31,7 @@ func (f *Follower) logConfiguration(p *followed, maps []string) {
 	}
 	p.logged.process = f.processes.current.process
 	for _, path := range maps {
-		// This is not an error, because a map of the user's may have such a name.
+		// This is only a warning, because an unrelated map of the user's may have the same name.
 		if p.owners == nil && filepath.Base(path) == p.Pool+".map" {
 			f.Log.Warn("HAProxy uses a map that is not being updated, so keys go to former owners: set --map-dir to its directory",
 				"pool", p.Pool, "map", path)

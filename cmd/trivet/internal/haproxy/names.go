@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// lookUpInterval is the interval at which a host name is resolved again, and lookUpTimeout the timeout.
+	// lookUpInterval is the interval at which a host name is resolved again, and lookUpTimeout limits each
+	// lookup.
 	lookUpInterval = 5 * time.Second
 	lookUpTimeout  = 5 * time.Second
 	// lookUpWait is how long lookUp waits for new names before it continues without them.
@@ -31,12 +32,14 @@ type names struct {
 
 	mu    sync.Mutex
 	known map[nameKey]*name
-	// changed and failed record results since the last call of lookUp.
+	// changed is set if a lookup has produced a new result since the last call of lookUp. failed joins the
+	// errors of the lookups that began to fail since then.
 	changed bool
 	failed  error
 }
 
-// nameKey includes the token, because a new instance with an old name may have another IP address.
+// nameKey identifies a lookup. It includes the instance's token, because a new instance with the same host name
+// may have another IP address.
 type nameKey struct {
 	address string
 	token   uint64
@@ -83,7 +86,8 @@ wait:
 	return addresses, failed
 }
 
-// start starts the lookups that are due. It returns a channel for each new name, closed when that is done.
+// start starts the lookups that are due. It returns a channel for each new name, which is closed when its first
+// lookup ends.
 func (n *names) start(ctx context.Context, hosts map[string]nameKey) (first []chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -129,7 +133,8 @@ func (n *names) hasChanged() bool {
 	return n.changed
 }
 
-// resolving reports whether the last lookUp lacked the first result for any name.
+// resolving reports whether the result of the last lookUp may be incomplete: a name's first lookup is still
+// running, or a lookup has produced a new result since.
 func (n *names) resolving() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

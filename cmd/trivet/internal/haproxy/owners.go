@@ -11,11 +11,11 @@ import (
 	"strings"
 )
 
-// owners is an HAProxy map. countKey maps to the partition count, and PARTITION/COUNT to SLOT:TOKEN,
-// so that a request reads the owner and its token atomically. If the configuration holds requests, the
-// suffix :wait makes them wait, and waitKey maps to the limit in seconds.
+// owners is the content of a pool's partition map in HAProxy. countKey maps to the partition count, and
+// PARTITION/COUNT to SLOT:TOKEN, so that a request reads the owner and its token atomically. If the
+// configuration holds requests, the suffix :wait makes them wait, and waitKey maps to the limit in seconds.
 //
-// A stale count would route a key to the wrong owner with a valid guard. It is therefore kept in the
+// A stale count would route a key to the wrong owner with a valid guard. The count is therefore kept in the
 // map, and repeated in each key in case the pool is recreated between a request's two lookups.
 type owners map[string]string
 
@@ -26,7 +26,8 @@ const foreignKey = ""
 
 var ownerKey = regexp.MustCompile(`^[0-9]+/[0-9]+$`)
 
-// replaceFrom is the number of changes at which the map is replaced, since each update scans it.
+// replaceFrom is the number of changes from which the whole map is replaced instead, because HAProxy scans the
+// map for each single update.
 const replaceFrom = 64
 
 // ownersOf builds a pool's map for a slot assignment. It omits partitions whose owner has no slot: their

@@ -16,7 +16,7 @@ import (
 
 func partitionOf(key string) int { return int(crc32.ChecksumIEEE([]byte(key)) % 256) }
 
-// owning is the pool's key that makes the instance the owner of a routing key.
+// owning returns the pool key that makes the instance the owner of a routing key's partition.
 func (in *backend) owning(key string, token int, state string) Key {
 	return Key{fmt.Sprint("partitions/", partitionOf(key)), fmt.Appendf(nil, `{"owner":%q,"token":%d,"state":%q}`, in.name, token, state)}
 }

@@ -26,7 +26,7 @@ type tracked struct {
 	pools map[*followed]*frozen
 }
 
-// frozen is a pool in a former process.
+// frozen is a pool's state in a former HAProxy process.
 type frozen struct {
 	slots  []server
 	owners owners
@@ -38,7 +38,7 @@ type frozen struct {
 func identify(pid string) string {
 	stat, _ := os.ReadFile("/proc/" + pid + "/stat")
 	end := bytes.LastIndexByte(stat, ')')
-	const state, startTime = 0, 19 // positions after the name, see proc_pid_stat(5)
+	const state, startTime = 0, 19 // field positions after the process name; see proc_pid_stat(5)
 	fields := strings.Fields(string(stat[end+1:]))
 	if len(fields) <= startTime || fields[state] == "Z" || !bytes.Contains(stat[:max(end, 0)], []byte("haproxy")) {
 		return ""
@@ -79,7 +79,8 @@ func (ps *processes) replace(with process, pools []*followed) {
 		ps.former = append(ps.former, old)
 	}
 	next := &tracked{process: with, identity: identify(strconv.Itoa(with.pid))}
-	// During a reload, the two processes may respond in turn.
+	// During a reload, the old and new processes may respond in turn, so the new current process may already be
+	// listed as a former one.
 	ps.former = slices.DeleteFunc(ps.former, func(t *tracked) bool {
 		same := t.process == with || t.identity != "" && t.identity == next.identity
 		if same {
@@ -93,7 +94,7 @@ func (ps *processes) replace(with process, pools []*followed) {
 // keepAttached opens a session with the current process, or keeps it from timing out.
 func (ps *processes) keepAttached(ctx context.Context, s socket) {
 	if t := ps.current; t.query("show info") == "" {
-		t.session, _ = s.attach(ctx, t.process) // the next check retries
+		t.session, _ = s.attach(ctx, t.process) // on failure, the next check tries again
 	}
 }
 

@@ -133,13 +133,14 @@ func slotNumber(name, prefix string) (int, bool) {
 
 // serverStat is a server's line of "show stat".
 type serverStat struct {
-	// requests counts those queued and in flight.
+	// requests is the number of the server's requests that are queued or in flight.
 	requests int
 	// check is the result of the last health check, such as L4CON or L7STS 500.
 	check string
 }
 
-// The columns of "show stat" that are used. Their positions are fixed, and none before them is quoted.
+// The positions of the "show stat" columns that are used. They are fixed, and no column before them is quoted,
+// so splitting at commas is safe.
 const statQueued, statSessions, statCheckStatus, statCheckCode = 2, 4, 36, 37
 
 // parseStats returns a response to "show stat", indexed by BACKEND/SERVER.

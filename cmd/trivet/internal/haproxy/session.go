@@ -12,8 +12,9 @@ import (
 // sessionTimeout bounds one command of a session, so that a stopped process cannot stall the Follower.
 const sessionTimeout = time.Second
 
-// session is an interactive connection to one HAProxy process. After a reload the socket's path leads
-// to the new process, so this is the only way to reach the old one. An open session keeps it from exiting.
+// session is an interactive connection to one HAProxy process. After a reload the socket's path leads to the
+// new process, so this is the only way to reach the old one. An open session keeps the old process from
+// exiting.
 type session struct{ conn net.Conn }
 
 // attach opens a session with the given process.

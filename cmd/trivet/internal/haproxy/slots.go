@@ -18,7 +18,7 @@ type plan struct {
 	waiting int
 	// serving counts the ready instances that have a slot.
 	serving int
-	// lost are the healthy slots whose instances vanished without a drain.
+	// lost are the indexes of the healthy slots whose instances vanished without a drain.
 	lost []int
 	// lingering are the addresses of instances that are gone, but may have requests in flight.
 	lingering []string

@@ -37,7 +37,7 @@ const (
 	lineBytes = 7 << 10
 	// responseTimeout is the timeout for one command line, which usually takes a millisecond.
 	responseTimeout = 5 * time.Second
-	// maxResponseBytes bounds a response. 10,000 servers are a megabyte.
+	// maxResponseBytes bounds a response. The state of 10,000 servers takes about a megabyte.
 	maxResponseBytes = 64 << 20
 	// oldestVersion is the oldest HAProxy version that is tested.
 	oldestVersion = "2.6"
@@ -49,7 +49,7 @@ type socket struct{ path string }
 // process identifies the HAProxy process that responded. It changes with each reload.
 type process struct {
 	pid int
-	// started tells processes apart that have the same ID, as in a restarted container.
+	// started distinguishes processes with the same PID, as in a restarted container.
 	started, version string
 }
 
@@ -138,7 +138,7 @@ func (s socket) payload(ctx context.Context, command string, lines []byte) error
 	return nil
 }
 
-// ask sends text, and returns all of the response.
+// ask sends text on a new connection, and returns the whole response.
 func (s socket) ask(ctx context.Context, text string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()

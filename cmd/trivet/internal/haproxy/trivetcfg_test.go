@@ -113,7 +113,7 @@ func startMemberProxy(t *testing.T, options proxyOptions) *memberProxy {
 		cmd.Env = append(os.Environ(), fmt.Sprint("TRIVET_BURST=", options.burst))
 	}
 	require.NoError(t, cmd.Start())
-	t.Cleanup(func() { cmd.Wait() }) // the context has killed it
+	t.Cleanup(func() { cmd.Wait() }) // the canceled context has killed HAProxy
 
 	p.until("every check has a result", func() bool {
 		states := p.stats("", "check_status")

@@ -9,14 +9,16 @@ import (
 )
 
 const (
-	// Gaps are tolerated up to a quarter of the live heap, or minGaps.
+	// Heap gaps (free bytes in spans that are in use) are tolerated up to minGaps or a quarter of the live
+	// heap, whichever is larger.
 	minGaps      = 16 << 20
 	gapsInterval = 500 * time.Millisecond
 	// gapSamples is the minimum number of samples per decision.
 	gapSamples = 3
-	// futileSamples is how many samples to wait after a pass that did not help, unless the gaps grow.
+	// futileSamples is how many samples to wait after a defragmentation pass that did not help, unless the size
+	// of the gaps changes.
 	futileSamples = 600
-	// A pass is followed by a rest that is this many times as long.
+	// restPerPass is the pause after a defragmentation pass, as a multiple of the pass's duration.
 	restPerPass = 4
 )
 
@@ -41,13 +43,14 @@ func BoundFragments(ctx context.Context, defragment func(proceed func() bool) in
 	}
 }
 
-// gapWatch tells lasting gaps from those that each collection leaves and the next allocations fill. It
-// takes their minimum over a whole GC cycle, or while the member is idle.
+// gapWatch distinguishes lasting heap gaps from those that each collection leaves and the next allocations
+// fill. It uses the minimum of the gaps over a whole GC cycle, or over a period in which the member is idle.
 type gapWatch struct {
 	start, last    heapState // the first and the latest sample of this period
 	least          uint64
 	samples, quiet int
-	// before is the gaps that caused the last pass, and since counts the samples after it.
+	// before is the size of the gaps that triggered the last pass, and since counts the samples after that
+	// pass.
 	before uint64
 	since  int
 }

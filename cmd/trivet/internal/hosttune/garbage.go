@@ -23,7 +23,8 @@ const (
 	busyGarbage = 128 << 20
 	// maxSmallHeapGCPercent caps the GC percentage that results from freeGarbage.
 	maxSmallHeapGCPercent = 400
-	// The GC's CPU budget is frugalCollecting up to busyGarbage, and busyCollecting beyond it.
+	// The GC's CPU budget, as a fraction of all CPUs: frugalCollecting while the heap growth is below
+	// busyGarbage, and busyCollecting above that.
 	busyCollecting, frugalCollecting = 0.01, 0.005
 	// rateDecay is the decay factor per sample of the allocation rate. It smooths over short idle periods.
 	rateDecay = 0.9
@@ -172,7 +173,7 @@ func (g *gcTuner) start(ctx context.Context, read func() heapState, phase func()
 // feedback loop would need several slow collections to react to a burst.
 type gcTuner struct {
 	seen  heapState // the previous sample
-	cost  float64   // of the last collection, in seconds of CPU time
+	cost  float64   // CPU seconds that the last collection took
 	rate  float64   // decaying peak allocation rate, in bytes per second
 	quiet int       // consecutive idle samples
 }
@@ -213,12 +214,13 @@ type heapState struct {
 	objects    uint64  // bytes in live and unswept objects
 	held       uint64  // objects plus free bytes not yet returned to the OS
 	gaps       uint64  // free bytes in spans that are in use
-	collecting float64 // seconds of CPU time so far
+	collecting float64 // cumulative CPU seconds spent in GC
 	// collections and allocated are the cumulative numbers of GC cycles and allocated bytes.
 	collections, allocated uint64
 }
 
-// costSince returns the mean seconds of CPU time of the collections after an earlier state. There must have been one.
+// costSince returns the mean CPU seconds per collection since an earlier state. At least one collection must
+// have run since then.
 func (h heapState) costSince(earlier heapState) float64 {
 	return (h.collecting - earlier.collecting) / float64(h.collections-earlier.collections)
 }

@@ -58,8 +58,8 @@ func keepUsualSlack() {
 	}
 }
 
-// resetIdleThreads restores the default slack on this thread and on all idle ones. It occupies one
-// thread after another until the runtime runs out and has to exceed the given number of threads.
+// resetIdleThreads restores the default slack on this thread and on all idle ones. It locks one thread after
+// another, until the runtime has no idle thread left and creates more than the given number of threads.
 func resetIdleThreads(threads int) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

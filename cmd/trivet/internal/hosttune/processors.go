@@ -32,11 +32,11 @@ const (
 // available is GOMAXPROCS at process start.
 var available = runtime.GOMAXPROCS(0)
 
-// BoundProcessors adjusts GOMAXPROCS until ctx is done. It does nothing if the environment variable
-// GOMAXPROCS is set.
+// BoundProcessors adjusts GOMAXPROCS until ctx is done. It does nothing if the environment variable GOMAXPROCS
+// is set.
 //
-// While held reports that the member makes long system calls or computations, it keeps at least two
-// processors, because the runtime's monitor is slow to reclaim the occupied one (monitor.go).
+// While held reports that the member makes long system calls or computations, it keeps at least two processors,
+// because the runtime's monitor thread is slow to reclaim a processor that such work occupies (monitor.go).
 func BoundProcessors(ctx context.Context, held func() bool) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return
@@ -66,7 +66,8 @@ func followLoad(ctx context.Context, held func() bool) {
 		wanted := p.sample((now.used-last.used).Seconds()/now.at.Sub(last.at).Seconds(), now.waits.since(last.waits))
 		if last = now; wanted != n {
 			runtime.GOMAXPROCS(wanted)
-			// That may have waited for a garbage collection, which must not count as load.
+			// GOMAXPROCS may have waited for a garbage collection, which must not count as load, so start a new
+			// sample.
 			last = readUsage()
 			tick.Reset(processorsInterval)
 		}
@@ -88,7 +89,7 @@ func readUsage() usage {
 // processors computes GOMAXPROCS.
 type processors struct {
 	n, least, most int
-	barely         int // consecutive samples in which one fewer would have sufficed
+	barely         int // consecutive samples in which one processor fewer would have sufficed
 }
 
 // sample returns the new GOMAXPROCS, given the CPUs used and the fraction of long scheduling delays.

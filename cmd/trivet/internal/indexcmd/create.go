@@ -114,8 +114,8 @@ func warnIfNothingMatches(ctx context.Context, stderr io.Writer, c *client.Clien
 	}
 }
 
-// warnOfEncodedTwice names the first documents that are strings with an object inside. A build accepts them without
-// seeing their fields, even for a unique index.
+// warnOfEncodedTwice names up to three documents that were encoded as JSON twice, so that they are strings with
+// an object inside. An index build accepts them without seeing their fields, even for a unique index.
 func warnOfEncodedTwice(ctx context.Context, stderr io.Writer, c *client.Client, info client.IndexInfo) {
 	hasDefault := slices.ContainsFunc(info.Fields, func(f client.IndexField) bool { return f.Default != nil })
 	if info.State != client.IndexReady || info.Documents+info.Skipped >= info.Total && !hasDefault {

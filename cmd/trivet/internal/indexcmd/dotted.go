@@ -15,8 +15,9 @@ import (
 // sampledDocuments is the number of documents that checkDots examines.
 const sampledDocuments = 100
 
-// checkDots examines a field such as profile.email, which names a single member but is usually meant as a path. It
-// fails if the documents have only the path, and warns unless they have the member.
+// checkDots examines a field such as profile.email, which names one top-level field with a dot in its name, but
+// is usually meant as a nested field. It samples the documents: it fails if they have only the nested field,
+// and warns if they have neither.
 func checkDots(ctx context.Context, stderr io.Writer, c *client.Client, prefix, field string) error {
 	advice := cli.DottedFieldAdvice(field)
 	literal, valid := jsondoc.ParsePointer(jsonobj.Pointer(field))
@@ -25,7 +26,7 @@ func checkDots(ctx context.Context, stderr io.Writer, c *client.Client, prefix, 
 	}
 	nested := false
 	for item, err := range c.List(ctx, client.Prefix(prefix), client.Limit(sampledDocuments)) {
-		if err != nil { // the warning needs no permission to read
+		if err != nil { // without permission to read, fall back to the warning
 			break
 		}
 		if document := jsonobj.Document(item.Value); document != nil && document[0] == '{' {

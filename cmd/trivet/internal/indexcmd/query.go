@@ -146,7 +146,8 @@ func valueOf(fields []client.IndexField, field int, text string) (any, error) {
 		}
 		return b, nil
 	case client.IndexTime:
-		// What a member reads is left alone, because the text of a default is part of the index's definition.
+		// Normalize only the times that a member would not accept, because the exact text of a default is part
+		// of the index's definition.
 		t, _, err := units.ParseTime(text, units.TimeOptions{DateZone: time.UTC})
 		if text = strings.TrimSpace(text); err == nil && text != t.Format(time.DateOnly) {
 			if _, accepted := jsondoc.AppendTime(nil, jsonobj.AppendString(nil, text)); !accepted {

@@ -79,19 +79,20 @@ func duplicateLines(groups []client.DuplicateGroup) (lines []string) {
 	return lines
 }
 
-// reportWait bounds a report that the user did not ask for.
+// reportWait limits the time spent on an index report that is fetched only for a warning or hint.
 const reportWait = 2 * time.Second
 
-// reportHint points to the report if it has findings, with an example if that is quickly found.
+// reportHint returns advice to run trivet index report if the index omits documents, or else "". It includes an
+// example if one is found within reportWait.
 func reportHint(ctx context.Context, c *client.Client, i client.IndexInfo) string {
 	hint := "see trivet index report " + connect.Printable(i.Name)
 	switch {
-	case i.Total == 0: // also from a member that has no reports
+	case i.Total == 0: // the prefix is empty, or the member is too old to have reports
 		return ""
 	case i.State == client.IndexFailed || i.Skipped > 0:
 		ctx, cancel := context.WithTimeout(ctx, reportWait)
 		defer cancel()
-		r, _ := c.IndexReport(ctx, i.Name, 1) // the hint is useful without it
+		r, _ := c.IndexReport(ctx, i.Name, 1) // on failure, the hint has no example
 		if examples := append(duplicateLines(r.Duplicates), omittedLines(r.Skipped)...); len(examples) > 0 {
 			return examples[0] + "; " + hint
 		}

@@ -44,7 +44,8 @@ func Compact(text []byte) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// Document is a fast Compact and CheckDocument. It returns nil if text is not a valid document; they say why.
+// Document combines Compact and CheckDocument, and is faster. It returns nil if text is not a valid document;
+// call those two functions for the reason.
 func Document(text []byte) []byte {
 	if !jsondoc.Valid(text) {
 		return nil
@@ -69,7 +70,7 @@ func appendCompact(out, text []byte) []byte {
 var ErrSurrogate = errors.New(`unpaired surrogate (\ud800 to \udfff)`)
 
 func hasUnpairedSurrogate(text []byte) bool {
-	unit := func(at int) rune { // of the escape that begins there
+	unit := func(at int) rune { // the UTF-16 code unit of the \u escape at that offset, or 0
 		if at+6 > len(text) || text[at] != '\\' || text[at+1] != 'u' {
 			return 0
 		}
@@ -81,7 +82,7 @@ func hasUnpairedSurrogate(text []byte) bool {
 			continue
 		}
 		if first := unit(at); !utf16.IsSurrogate(first) {
-			at++ // the escaped byte, which may be a backslash
+			at++ // skip the escaped byte, which may be a backslash
 		} else if utf16.DecodeRune(first, unit(at+6)) == utf8.RuneError {
 			return true
 		} else {
@@ -94,8 +95,8 @@ func hasUnpairedSurrogate(text []byte) bool {
 // Members returns the members of an object, which must be a result of Compact. The values share its memory.
 func Members(object []byte) []Member { return AppendMembers(nil, object) }
 
-// AppendMembers appends the Members of an object. It reuses the names in the spare capacity of members, because rows
-// tend to have the same ones.
+// AppendMembers appends the Members of an object. It reuses the name strings left in the spare capacity of
+// members, because consecutive rows tend to have the same names.
 func AppendMembers(members []Member, object []byte) []Member {
 	for at := 1; at < len(object)-1; {
 		colon := stringEnd(object, at)
@@ -139,8 +140,8 @@ func (s *Splitter) Split(text []byte) (document []byte, members []Member) {
 	return document, members
 }
 
-// CheckDocument reports whether a result of Compact has duplicate names or exceeds MaxDepth. A cluster can neither index
-// nor patch such a value.
+// CheckDocument returns an error if a result of Compact has duplicate names or exceeds MaxDepth. A cluster can
+// neither index nor patch such a value.
 func CheckDocument(text []byte) error {
 	if jsondoc.Valid(text) {
 		return nil
@@ -205,7 +206,7 @@ func Unquote(value []byte) string {
 		return string(value[1 : len(value)-1])
 	}
 	var text string
-	_ = json.Unmarshal(value, &text) // it is valid
+	_ = json.Unmarshal(value, &text) // cannot fail for a valid JSON string
 	return text
 }
 

@@ -28,8 +28,8 @@ func Lookup(members []Member, name string) []byte {
 	return nil
 }
 
-// Find returns the value of a field, or nil. A field that is not the name of a member is a Pointer, or else a path
-// with dots, such as address.city.
+// Find returns the value of a field, or nil. It tries field as the name of a member, then as a Pointer, and
+// then as a path with dots, such as address.city.
 func Find(members []Member, field string) []byte {
 	if value := Lookup(members, field); value != nil {
 		return value

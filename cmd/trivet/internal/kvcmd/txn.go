@@ -52,7 +52,7 @@ only to read-only transactions.`,
 		if err := f.Check(); err != nil {
 			return err
 		}
-		// The member checks these again. Here the error can name the flags.
+		// The member validates the consistency parameters too, but an error from here can name the flags.
 		if _, err := read.Freshness(cmd); err != nil {
 			return err
 		}

@@ -72,7 +72,7 @@ func (w *watchExec) run(ctx context.Context, l eventLine) error {
 		}
 		fmt.Fprintf(w.cmd.ErrOrStderr(), "trivet: --exec: %v, at %s of %s at revision %d\n", err, l.name, connect.Printable(l.item.Key), l.item.ModRevision)
 	}
-	proc.ReapOrphans() // including those of earlier commands
+	proc.ReapOrphans() // also reaps the orphans of earlier commands
 	return nil
 }
 
@@ -83,7 +83,7 @@ func isBrokenPipe(out io.Writer) bool {
 		return false
 	}
 	if info, err := f.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
-		return false // a watch may outlive its terminal
+		return false // a closed terminal does not count, because a watch may outlive its terminal
 	}
 	polled := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLOUT}}
 	_, err := unix.Poll(polled, 0)
@@ -100,7 +100,8 @@ func (l eventLine) environment() []string {
 		return env
 	}
 	env = append(env,
-		// Not TRIVET_REVISION: a trivet get in the command would use that as --revision, and read an old value.
+		// The variable is not named TRIVET_REVISION, because a trivet get in the command would use that as
+		// --revision, and read an old value.
 		fmt.Sprintf("TRIVET_MOD_REVISION=%d", l.item.ModRevision),
 		"TRIVET_KEY64="+base64.StdEncoding.EncodeToString([]byte(l.item.Key)))
 	if !strings.Contains(l.item.Key, "\x00") {

@@ -15,7 +15,8 @@ import (
 	"trivet/internal/textfile"
 )
 
-// readCSV reads two columns. The first line, numbered line, determines the separator and may be a header.
+// readCSV reads a two-column CSV file. line is the number of its first line, which determines the separator and
+// may be a header.
 func readCSV(in *bufio.Reader, line int, visit func(Pair) error, warn WarnFunc) error {
 	comma, line, err := findSeparator(in, line)
 	if err != nil {
@@ -52,9 +53,10 @@ type table struct {
 	comma     rune
 	width     int // columns in the first non-empty row; 0 until then
 	keyColumn int
-	// begun is set by a header or a value. A row without a value before that may be a title.
+	// begun is set once a header or a non-empty value has been read. Until then, a row without a value may be a
+	// title above the header.
 	begun bool
-	// suspect is the first row, until the second shows whether it looks like a header.
+	// suspect holds the first row if it may be a header, until the second row decides that.
 	suspect Pair
 }
 
@@ -182,5 +184,6 @@ func title(field string) string {
 
 func padded(field string) bool { return strings.Trim(field, " \t") != field }
 
-// isExportKeyColumn allows for the apostrophe of an export for spreadsheets.
+// isExportKeyColumn reports whether name is the key column of trivet export, with or without the apostrophe
+// that an export for spreadsheets adds.
 func isExportKeyColumn(name string) bool { return strings.TrimPrefix(name, "'") == exportKeyColumn }

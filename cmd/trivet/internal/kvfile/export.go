@@ -11,7 +11,7 @@ import (
 	"trivet/store"
 )
 
-// exportedKey is a line that readJSON reads.
+// exportedKey is one line of Export's output, in the format that readJSON reads.
 type exportedKey struct {
 	Key     *string `json:"key,omitempty"`
 	Key64   []byte  `json:"key64,omitempty"`
@@ -22,17 +22,19 @@ type exportedKey struct {
 	ExpiresAt time.Time `json:"trivet_expires_at,omitzero"`
 }
 
-// ExportStart begins the output of Export, unless that is empty.
+// ExportStart is the prefix of every non-empty output of Export.
 const ExportStart = `{"key`
 
 // Exported counts the keys that Export has visited.
 type Exported struct {
-	// Keys were written. LeftOut belong to a lock or a pool.
+	// Keys is the number of keys written. LeftOut is the number skipped because they belong to a lock or a
+	// pool.
 	Keys, LeftOut uint64
 }
 
-// Export writes the keys with a prefix as JSON Lines for Read, each with its fixed expiry time or remaining TTL. It
-// leaves out those of locks, and those of pools, which would prevent creating the pool again.
+// Export writes the keys with a prefix as JSON Lines for Read, each with its fixed expiry time or remaining
+// TTL. It leaves out the keys of locks and of pools; loading a pool's keys would prevent creating that pool
+// again.
 func Export(w io.Writer, view *store.View, prefix string) (n Exported, err error) {
 	out := bufio.NewWriter(w)
 	lines := json.NewEncoder(out)
@@ -47,7 +49,7 @@ func Export(w io.Writer, view *store.View, prefix string) (n Exported, err error
 		line.Value, line.Value64 = textOrBinary(string(item.Value))
 		if ms := view.FixedExpiryMS(item.Lease); ms != 0 {
 			line.ExpiresAt = time.UnixMilli(int64(ms)).UTC()
-		} else if view.RenewableTTLMS(item.Lease) != 0 { // even if it is overdue, because a delayed job becomes ready only when its key expires
+		} else if view.RenewableTTLMS(item.Lease) != 0 { // an overdue key is exported too, because a delayed job becomes ready only when its key expires
 			line.TTL = fmt.Sprintf("%dms", min(max(view.ExpiresAtMS(item.Lease, 0), store.MinTTLMS), store.MaxTTLMS))
 		}
 		if err := lines.Encode(line); err != nil {

@@ -54,7 +54,7 @@ func readLine(in *bufio.Reader) (line []byte, err error) {
 
 const expectedItem = "expected one object per line, as written by trivet list --json; use --key to load other objects as documents"
 
-// exportKeyColumn identifies a file written by trivet export.
+// exportKeyColumn is the key column of trivet export, by which its files are recognized.
 const exportKeyColumn = "trivet_key"
 
 const exportHint = "to load the output of trivet export, use --key '{" + exportKeyColumn + "}'"
@@ -150,7 +150,7 @@ func (it *item) set(name string, value []byte) (known bool, err error) {
 		}
 	case name == "trivet_expires_at":
 		err = decode(&it.ExpiresAt, "an RFC 3339 time")
-	case name == "create_revision", name == "mod_revision", name == "version": // the cluster assigns new ones
+	case name == "create_revision", name == "mod_revision", name == "version": // ignored: the cluster assigns new revisions and versions
 	default:
 		return false, nil
 	}

@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	// maxBytes limits the queued lines of each class. A line may exceed it if it is the last to fit.
+	// maxBytes limits the size of the queued lines of each class. A line is accepted while the queue is below
+	// the limit, even if it then exceeds it.
 	maxBytes = 1 << 20
-	// waitPerSecond limits the time that callers of Write wait for an idle output.
+	// waitPerSecond limits the total time per second that callers of Write wait for their lines to be written.
 	waitPerSecond = 20 * time.Millisecond
 	// flushTimeout limits how long a blocked output delays the exit.
 	flushTimeout = 2 * time.Second
@@ -44,16 +45,17 @@ type Notice func(lines, auditRecords uint64) []byte
 // Queue writes lines to an output, in order. It is safe for concurrent use.
 type Queue struct {
 	out  io.Writer
-	torn bool // the output ends within a line; belongs to drain
+	torn bool // the last write ended in the middle of a line; only drain uses it
 
 	mu                sync.Mutex // never held during a write
 	notice            Notice
 	pending           []line
 	bytes             [classes]int
 	dropped, reported [classes]uint64
-	// drained is nil while the output is idle. Otherwise drain runs, and closes it when it ends.
+	// drained is nil while the output is idle. Otherwise the drain goroutine is running, and closes the channel
+	// when it exits.
 	drained chan struct{}
-	// waited is the time that callers have waited in the second from window.
+	// waited is the total time that callers have waited in the one-second period that starts at window.
 	window time.Time
 	waited time.Duration
 }
@@ -87,7 +89,8 @@ func (q *Queue) Dropped() (lines, auditRecords uint64) {
 	return q.dropped[ordinary], q.dropped[audit]
 }
 
-// AuditUnreported reports whether there is an audit record of which the output has neither the text nor a notice.
+// AuditUnreported reports whether an audit record is still queued, or was dropped without a notice in the
+// output.
 func (q *Queue) AuditUnreported() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -111,7 +114,7 @@ func (q *Queue) write(p []byte, c class) (int, error) {
 	if written, err := q.add(p, c); err == nil {
 		began := time.Now()
 		if left := q.spend(0); left > 0 {
-			_ = await(written, left) // drain counts a failure
+			_ = await(written, left) // drain counts a failed write as dropped
 			q.spend(time.Since(began))
 		}
 	}
@@ -152,7 +155,7 @@ func await(written <-chan error, timeout time.Duration) error {
 // written, but for two seconds at most: a blocked write cannot be canceled, and is abandoned.
 func (q *Queue) Flush(last string) {
 	if last != "" {
-		_, _ = q.add([]byte(last), final) // awaited below
+		_, _ = q.add([]byte(last), final) // the wait for drained below covers this line
 	}
 	q.mu.Lock()
 	drained := q.drained
@@ -209,7 +212,7 @@ func (q *Queue) drain() {
 	q.drained = nil
 }
 
-// report writes a notice if there are unreported drops. It needs mu.
+// report writes a notice if there are unreported drops. The caller must hold mu.
 func (q *Queue) report() {
 	dropped := q.dropped
 	lines, records := dropped[ordinary]-q.reported[ordinary], dropped[audit]-q.reported[audit]
@@ -218,7 +221,7 @@ func (q *Queue) report() {
 	}
 }
 
-// output writes p, and releases mu meanwhile.
+// output writes p. The caller must hold mu, which is released during the write.
 func (q *Queue) output(p []byte) error {
 	q.mu.Unlock()
 	defer q.mu.Lock()

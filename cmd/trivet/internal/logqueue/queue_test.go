@@ -107,7 +107,7 @@ func TestEveryLineIsWrittenInOrderOrReported(t *testing.T) {
 			last := -1
 			for text := range strings.Lines(out.String()) {
 				if !strings.HasSuffix(text, ".\n") {
-					continue // torn
+					continue // a partially written line
 				}
 				var kind string
 				var a, b int

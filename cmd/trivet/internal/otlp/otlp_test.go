@@ -58,7 +58,7 @@ func TestSpansReachTheCollector(t *testing.T) {
 	require.Equal(t, statusError, s.Status.Code)
 	cancel()
 	<-done
-	for range 2 * queued { // nobody takes them, and nobody waits
+	for range 2 * queued { // nothing drains the queue, and Add must not block
 		e.Add(Span{})
 	}
 }

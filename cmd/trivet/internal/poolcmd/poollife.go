@@ -134,12 +134,13 @@ func (r *poolRun) hold() {
 	r.say("the command exited while drained, and stays drained after a restart")
 }
 
-// watch replaces live for a command that joins the pool itself (--joins). It only removes the instance if the
-// command exits without leaving.
+// watch is used instead of the loop in live if the command joins the pool itself (--joins). It only removes the
+// instance if the command exits without leaving.
 func (l *poolLife) watch(running context.Context) error {
 	l.wasHealthy.Store(true)
 	r := l.run
-	// Watching the instance's key saves a read and keeps a connection open, which speeds up the removal.
+	// Track whether the instance is in the pool with a watch on its key. That saves a read and keeps a
+	// connection open, which speeds up the removal.
 	var there atomic.Bool
 	go func() {
 		for frame := range r.client.Watch(running, client.Key(r.key()), client.Initial(), client.WithResync()) {

@@ -16,7 +16,7 @@ import (
 const (
 	// followTTL is how long drains wait for a HAProxy that no longer reports.
 	followTTL = 10 * time.Second
-	// maxDownReported keeps a report small when a whole pool is down.
+	// maxDownReported limits the down instances in a report, which keeps it small when a whole pool is down.
 	maxDownReported = 1000
 )
 
@@ -24,7 +24,7 @@ const (
 type reporter struct {
 	pool   *client.Pool
 	id     string
-	latest chan haproxy.Report // holds the next one to send
+	latest chan haproxy.Report // capacity 1; holds the next report to send
 	log    *slog.Logger
 }
 

@@ -25,7 +25,8 @@ type GroupCommand struct {
 	Log io.Writer
 }
 
-// SetStreams connects the command to this process's streams. Its own output bypasses any log queue.
+// SetStreams connects the command to this process's streams. The command's standard error bypasses any log
+// queue, which only c.Log uses.
 func (c *GroupCommand) SetStreams(stdin io.Reader, stdout, stderr io.Writer) {
 	c.Cmd.Stdin, c.Cmd.Stdout, c.Cmd.Stderr, c.Log = stdin, stdout, logqueue.Unwrap(stderr), stderr
 }
@@ -45,8 +46,8 @@ func (c *GroupCommand) EndRest(finish bool) {
 	endGroup(id, c.Grace)
 }
 
-// AwaitRest is EndRest for a group that has already received SIGTERM. It sends no second one, which
-// many services take as an order to abort their shutdown, and kills the group at the deadline.
+// AwaitRest is like EndRest, for a group that has already received SIGTERM. It sends no second SIGTERM, which
+// makes many services abort their graceful shutdown, and kills the group at the deadline.
 func (c *GroupCommand) AwaitRest(deadline time.Time) {
 	run := func() bool { return groupRuns(c.Cmd.Process.Pid) }
 	if !awaitEnd(run, time.Until(deadline)) {
@@ -102,8 +103,8 @@ func (c *GroupCommand) GiveTerminal() (takeBack func()) {
 // ForwardedSignals are relayed to the command instead of terminating this process.
 var ForwardedSignals = WithHangup(os.Interrupt, syscall.SIGTERM, syscall.SIGQUIT)
 
-// WithHangup adds SIGHUP to the signals unless it is ignored, as under nohup. A handler would undo
-// that for child processes too.
+// WithHangup adds SIGHUP to the signals unless it is ignored, as under nohup. Installing a handler would stop
+// child processes from ignoring it too.
 func WithHangup(signals ...os.Signal) []os.Signal {
 	if signal.Ignored(syscall.SIGHUP) {
 		return signals

@@ -7,7 +7,8 @@ import (
 
 // A command's process group includes all of its descendants, except those that call setsid or setpgid.
 
-// endGroup terminates a process group, so that, for example, none of it overlaps with a lock's next holder.
+// endGroup terminates a process group, for example so that none of its processes still runs when a lock passes
+// to the next holder.
 func endGroup(id int, grace time.Duration) {
 	endAll(func(s syscall.Signal) { _ = syscall.Kill(-id, s) }, func() bool { return groupRuns(id) }, grace)
 }

@@ -6,16 +6,17 @@ import (
 	"syscall"
 )
 
-// StartWatchdog arranges that the started command's whole group is killed if this process dies. The
-// kernel's parent-death signal reaches only the command, not a service that it has started as a wrapper.
-// Call stop once the group has ended.
+// StartWatchdog makes sure that the started command's whole process group is killed if this process dies. The
+// kernel's parent-death signal reaches only the command, and not the service that a wrapper script has started.
+// Call stop once the group has exited.
 //
-// The watchdog is a shell that waits for the end of a pipe. Without /bin/sh there is none.
+// The watchdog is a shell that kills the group when a pipe from this process closes. Without /bin/sh, there is
+// no watchdog.
 func (c *GroupCommand) StartWatchdog() (stop func()) {
 	const script = `trap '' HUP INT QUIT TERM; read -r line; kill -s KILL -- "-$1"`
 	watchdog := exec.Command("/bin/sh", "-c", script, "trivet-watchdog", strconv.Itoa(c.Cmd.Process.Pid))
 	watchdog.Env = []string{}
-	watchdog.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it survives a signal to this process's group
+	watchdog.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // its own process group lets the watchdog survive a signal to ours
 	// The pipe stays open until Wait, or until this process dies.
 	if _, err := watchdog.StdinPipe(); err != nil || watchdog.Start() != nil {
 		return func() {}

@@ -40,7 +40,7 @@ func newEnqueue() *cobra.Command {
 			}
 			when = client.RunAt(time.UnixMilli(int64(ms)))
 		}
-		value, err := cli.Value(cmd, args) // before Open, which intercepts Ctrl-C
+		value, err := cli.Value(cmd, args) // read before Open, whose signal handler would keep Ctrl-C from ending the read
 		if err != nil {
 			return err
 		}

@@ -35,7 +35,7 @@ func infoOf(job client.JobInfo) jobInfoJSON {
 	return j
 }
 
-// optional formats a duration that is omitted if it is 0.
+// optional formats a duration, or returns "" if it is 0.
 func optional(d time.Duration) string {
 	if d == 0 {
 		return ""
@@ -85,7 +85,7 @@ tabs. --json prints one object per job.`,
 		Args:    cli.TakesNames(2, 2),
 	}
 	return action(cmd, func(ctx context.Context, q *client.Queue, args []string, asJSON bool) error {
-		state := strings.NewReplacer("-", "_", " ", "_").Replace(strings.ToLower(args[1])) // as queue status and queue list print it
+		state := strings.NewReplacer("-", "_", " ", "_").Replace(strings.ToLower(args[1])) // also accept "in flight", as queue status and queue list print it
 		for job, err := range q.Jobs(ctx, client.JobState(state)) {
 			if err == nil && asJSON {
 				err = connect.NewJSON(cmd.OutOrStdout()).Encode(infoOf(job))

@@ -35,7 +35,8 @@ func statsOf(q client.QueueInfo) statsJSON {
 	}
 }
 
-// timedOut is the error that the cluster records when a worker reports nothing.
+// timedOut is the error that the cluster records for a job whose worker neither acknowledged nor released it in
+// time.
 const timedOut = "the visibility timeout expired"
 
 func newList() *cobra.Command {
@@ -67,7 +68,7 @@ func newList() *cobra.Command {
 				}{name, name64, statsOf(q)})
 			} else if err == nil {
 				fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\n", connect.Printable(q.Name), q.Ready, q.InFlight, q.Delayed, q.Dead)
-				if q.Blocked > 0 { // scripts rely on the columns
+				if q.Blocked > 0 { // printed as a note, because scripts rely on the table's columns
 					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: %s also has %d blocked in groups: see trivet queue status\n", connect.Printable(q.Name), q.Blocked)
 				}
 				if q.Paused {
@@ -141,7 +142,7 @@ nack --dead, and stay until they are retried or deleted, or their retention ends
 				err = connect.NewJSON(cmd.OutOrStdout()).Encode(j)
 			} else if err == nil {
 				line := fmt.Sprintf("%s\t%d\t%s", connect.Printable(job.ID), job.Attempts, connect.Printable(job.Value))
-				if job.Error != "" && job.Error != timedOut { // scripts for older workers expect three columns
+				if job.Error != "" && job.Error != timedOut { // without a worker's error, keep the three columns that older scripts expect
 					line += "\t" + connect.Printable(job.Error)
 				}
 				_, err = fmt.Fprintln(cmd.OutOrStdout(), line)

@@ -39,7 +39,7 @@ run it again.`,
 	})
 	purge := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !*yes { // before connecting, which intercepts Ctrl-C
+		if !*yes { // ask before connecting, whose signal handler would keep Ctrl-C from ending the prompt
 			if err := cli.Ask(cmd, fmt.Sprintf("Delete all jobs of queue %q?", args[0]), "this deletes all jobs of the queue: confirm with --yes", "not purged"); err != nil {
 				return err
 			}
@@ -49,7 +49,7 @@ run it again.`,
 	return cmd
 }
 
-// bulkChange is a method that changes many jobs.
+// bulkChange is a client.Queue method that changes many jobs, such as Purge or RetryDead.
 type bulkChange func(q *client.Queue, ctx context.Context, progress func(ids []string)) (int, error)
 
 // run makes the change and shows its progress. show, if not nil, prints a changed job.

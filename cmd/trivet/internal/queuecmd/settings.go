@@ -72,14 +72,15 @@ starts now. 0s keeps them, which is the default.`,
 	})
 }
 
-// warnIfEmpty points out a possible typo: every name is a queue, so a setting always succeeds.
+// warnIfEmpty warns if the queue has no jobs, because its name may be mistyped. Queues need not be created, so
+// changing a setting succeeds for any name.
 func warnIfEmpty(ctx context.Context, cmd *cobra.Command, q *client.Queue) {
 	if info, err := q.Info(ctx); err == nil && info.Ready+info.InFlight+info.Delayed+info.Blocked+info.Dead == 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: warning: queue %q has no jobs; check its name with trivet queue list\n", info.Name)
 	}
 }
 
-// reportSetting prints the new value of a setting, or text.
+// reportSetting prints the new value of a setting as JSON, or else prints text.
 func reportSetting[V bool | string](cmd *cobra.Command, asJSON bool, name string, value V, text string) (err error) {
 	if asJSON {
 		err = connect.NewJSON(cmd.OutOrStdout()).Encode(map[string]V{name: value})

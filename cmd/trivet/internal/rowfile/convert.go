@@ -24,7 +24,7 @@ type converter struct {
 	types     map[string]Type
 	omit      map[string]bool
 	ttlColumn string
-	// expiryColumn is ExpiresColumn by default.
+	// expiryColumn is the column with each row's expiry time; ExpiresColumn by default.
 	expiryColumn string
 	warn         kvfile.WarnFunc
 	rowLine      int
@@ -32,8 +32,8 @@ type converter struct {
 	numbers map[string]*numberParser
 }
 
-// newConverter returns a converter. spell maps a name in the options to the name in the file. pointIsDecimal reports
-// whether the file's format implies that 1.234 is less than two.
+// newConverter returns a converter. spell maps a name in the options to the name in the file. pointIsDecimal
+// says whether the file's format implies that the point in 1.234 is a decimal mark, not a thousands separator.
 func newConverter(o *Options, pointIsDecimal bool, spell func(string) string, warn kvfile.WarnFunc) *converter {
 	c := &converter{Options: o, warn: warn, expiryColumn: ExpiresColumn, key: slices.Clone(o.Key), types: map[string]Type{}, omit: map[string]bool{}, numbers: map[string]*numberParser{}}
 	for i, s := range c.key {
@@ -101,8 +101,8 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 	return row, jsonobj.CheckDocument(row.Value)
 }
 
-// setExpiry sets the TTL or the expiry time of a row. An exported row with a TTL has both. It gets the time, so
-// that it does not outlive its original, unless the options name the TTL.
+// setExpiry sets the TTL or the expiry time of a row. An exported row with a TTL has both columns. Unless the
+// options name the TTL column, such a row gets the expiry time, so that it does not outlive the original key.
 func (c *converter) setExpiry(row *Row, members []jsonobj.Member) (err error) {
 	ttlColumn := c.ttlColumn
 	if ttlColumn == TTLColumn || isEmpty(scalar(members, ttlColumn)) {
@@ -196,7 +196,7 @@ func (c *converter) keyText(members []jsonobj.Member, name string) (string, erro
 	case typed:
 	case strings.Contains(text, "E+") && roundedID.MatchString(text):
 		return "", columnError(name, value, errRounded)
-	case strings.HasSuffix(text, ".0") && allDigits(text[:len(text)-2]): // how data frames write IDs that became floats
+	case strings.HasSuffix(text, ".0") && allDigits(text[:len(text)-2]): // data frames write integer IDs like this after converting them to floats
 		return "", columnError(name, value, errors.New("give the column the type integer to drop .0 from the key, or text to keep it"))
 	}
 	return text, nil

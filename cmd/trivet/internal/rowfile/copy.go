@@ -62,8 +62,8 @@ func numericEscape(rest []byte) (c byte, more int) {
 	return rest[0], 0
 }
 
-// looksLikeCopy reports whether the start of a file has tabs and \N, and is not better explained as CSV.
-// orCSV reports whether CSV explains it as well.
+// looksLikeCopy reports whether the start of a file has tabs and \N, and parses at least as well as COPY text
+// as it does as CSV. orCSV reports whether it parses equally well as CSV.
 func looksLikeCopy(head []byte, o *Options) (isCopy, orCSV bool) {
 	if o.Separator != 0 && o.Separator != '\t' || bytes.IndexByte(head, '\t') < 0 {
 		return false, false
@@ -78,7 +78,8 @@ func looksLikeCopy(head []byte, o *Options) (isCopy, orCSV bool) {
 	return (asCopy.hasNull || o.Null == copyNull) && asCopy.faults <= asCSV.faults && (asCopy.faults < asCSV.faults || !asCSV.quotesMatter), asCopy.faults == asCSV.faults
 }
 
-// checkTie fails if a record that was read as COPY text has other values in CSV, which fits the file too.
+// checkTie applies to a file that parses equally well as COPY text and as CSV. It fails if a record has
+// different values in the two formats.
 func (t *table) checkTie(rec record, escaped []int) error {
 	if !t.orCSV || len(rec.fields) != len(t.names) {
 		return nil
@@ -104,12 +105,13 @@ func (t *table) checkTie(rec record, escaped []int) error {
 	return nil
 }
 
-// trial describes a reading of tab-separated records.
+// trial is the result of parsing the start of a tab-separated file in one dialect.
 type trial struct {
 	// faults counts invalid records, and those whose width differs from the first.
 	faults  int
 	hasNull bool
-	// quotesMatter is set if a quote is doubled within quotes, or the values of the last record are all quoted.
+	// quotesMatter is set if the quotes look like CSV quoting: a quoted field contains a doubled quote, or all
+	// values of the last record are quoted.
 	quotesMatter bool
 }
 

@@ -19,15 +19,16 @@ import (
 type table struct {
 	layout
 	*converter
-	// guessed is set if the file has tabs and no dialect was given. Several dialects use tabs.
+	// guessed is set if the separator is a tab and no dialect was given, so that the dialect had to be guessed.
 	guessed bool
-	// mayBeEscaped is set if the file is read as CSV by default, but has \N for null, as MySQL writes it.
+	// mayBeEscaped is set if the file is read as CSV by default but has \N for null. MySQL writes such files,
+	// and also escapes with backslashes.
 	mayBeEscaped bool
-	// firstNull has the text of the first null in each column.
+	// firstNull has the text of the first null in each column, to detect a column that spells null in two ways.
 	firstNull map[string]string
 	// firstNamed is the index of the first column with a name.
 	firstNamed int
-	members    []jsonobj.Member // reused
+	members    []jsonobj.Member // buffer that is reused for each row
 }
 
 func readCSV(in *bufio.Reader, head []byte, hasBOM bool, o *Options, visit func(Row) error, warn kvfile.WarnFunc) error {
@@ -109,8 +110,9 @@ func newTable(head []byte, hasBOM bool, o *Options, warn kvfile.WarnFunc) (*tabl
 	}, nil
 }
 
-// checkGuess fails if a record shows that a file with tabs has another dialect, so that earlier rows may be misread
-// too. It warns where the dialects merely differ.
+// checkGuess checks a record against the guessed dialect of a tab-separated file. It fails if the record proves
+// the guess wrong, because earlier rows may have been misread too. It warns if another dialect would merely
+// read the record differently.
 func (t *table) checkGuess(rec record, lastLine int) error {
 	if !t.guessed {
 		return nil
@@ -161,7 +163,7 @@ func (t *table) warnOfEscapes(rec record) {
 		case !strings.Contains(f.text, `\`):
 		case !f.quoted && f.text == copyNull:
 			t.mayBeEscaped = t.Dialect == Detected && t.dialect == CSV
-		case i < len(t.names) && t.omit[t.names[i]], t.guessed && !f.quoted: // checkGuess covers the latter
+		case i < len(t.names) && t.omit[t.names[i]], t.guessed && !f.quoted: // checkGuess already warns about unquoted fields in a guessed dialect
 		case t.mayBeEscaped && mysqlEscape.MatchString(f.text):
 			t.warn(rec.line, "kept a backslash as text: if MySQL's INTO OUTFILE wrote the file, export it without a FIELDS clause and use --format copy; otherwise use --format csv")
 		}
@@ -205,7 +207,7 @@ func (t *table) row(rec record) (Row, error) {
 		case name != "":
 			t.members = append(t.members, jsonobj.Member{Name: name, Value: t.value(name, f, rec.line)})
 		case f.text == "":
-		case i < t.firstNamed: // the row numbers that data frames write
+		case i < t.firstNamed: // data frames write row numbers in unnamed leading columns
 			t.warn(rec.line, fmt.Sprintf("ignored column %d, which has no name", i+1))
 		default:
 			return Row{}, fmt.Errorf("column %d has a value but no name: name it in the header, or quote fields that contain %q", i+1, t.separator)
@@ -239,7 +241,7 @@ func (t *table) value(name string, f field, line int) []byte {
 	case t.marked && strings.Contains(f.text, "E+") && roundedID.MatchString(f.text):
 		t.warn(line, fmt.Sprintf("a spreadsheet may have rounded a number in column %.60q: format the column as a number, and save it again", name))
 	case t.marked, t.exported && f.quoted && (isMarked(f.text) || name == ValueColumn && f.text == textMark):
-		if !t.marked { // other programs can write the same header
+		if !t.marked { // warn, because other programs can write the same header as trivet export
 			t.warn(line, "removed a leading apostrophe, as for a file of trivet export: use --format raw-csv to keep it")
 		}
 		f.text = strings.TrimPrefix(f.text, textMark)

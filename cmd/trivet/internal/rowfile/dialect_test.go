@@ -140,7 +140,7 @@ func TestAnExportSurvivesASpreadsheet(t *testing.T) {
 			assertLines(t, saved, Options{}, "2 u/7 "+document)
 		}
 	}
-	// The fourth release marked no header.
+	// Release 0.4 did not mark the header.
 	const released = "\"trivet_key\",\"id\"\n\"u/7\",\"'7\"\n"
 	assertLines(t, byteOrderMark+released, Options{}, `2 u/7 {"id":"7"}`)
 	assertLines(t, released, Options{}, `2 warning: kept a leading apostrophe`, `2 u/'7`)
@@ -240,7 +240,7 @@ func TestMySQLsEscapesAreNotKeptSilently(t *testing.T) {
 	o.Dialect = CSV
 	assertLines(t, file, o, `1 u/1`, `2 u/2`)
 
-	// Its default format has tabs, and escapes a tab or a line break with the character itself.
+	// MySQL's default format has tabs, and escapes a tab or a line break with the character itself.
 	o = Options{Columns: o.Columns, Dialect: Copy}
 	assertLines(t, "1\ta\\\tb\\\nc\\\\d\\0e\t\\N\n", o, `1 u/1 {"id":"1","s":"a\u0009b\nc\\d\u0000e","n":null}`)
 }

@@ -33,10 +33,11 @@ type layout struct {
 	line, headerLine int
 	// spaced reports whether the header has a space after every separator, which is then not part of any field.
 	spaced bool
-	// marked reports whether cells have marks, as in SpreadsheetCSV. quoted reports whether the header has quotes.
+	// marked is set if an apostrophe marks text cells, as in SpreadsheetCSV. quoted is set if the header has
+	// quotes.
 	marked, quoted bool
-	// exported reports whether the header is written exactly as by an export of selected columns, which does not
-	// announce its marks.
+	// exported is set if the header has exactly the form that trivet export --columns writes. Such a file may
+	// have marked cells, although its header has no mark.
 	exported bool
 	// orCSV is set if Copy was detected, and CSV fits as well.
 	orCSV bool
@@ -85,8 +86,8 @@ func findLayout(head []byte, hasBOM bool, dialect Dialect, o *Options) (layout, 
 		listNames(o.Key.columns()), max(1, widest.headerLine), listNames(widest.names))
 }
 
-// searchHeader looks for the header with the dialect and separator of assumed, after its line. It also returns the widest
-// row, for error messages.
+// searchHeader looks for the header after line assumed.line, using assumed's dialect and separator. It also
+// returns the widest row, for error messages.
 func searchHeader(head []byte, hasBOM bool, assumed layout, o *Options) (found, widest layout) {
 	start := assumed.line
 	r := recordReader{in: bufio.NewReader(bytes.NewReader(head)), dialect: assumed.dialect, separator: assumed.separator}

@@ -38,7 +38,7 @@ func readJSON(in *bufio.Reader, o *Options, visit func(Row) error, warn kvfile.W
 		var row Row
 		document, members := r.document, r.members
 		if escapes.add(text, line) {
-			document = nil // convert normalizes the escapes in names
+			document = nil // rebuild the document in convert, which normalizes the escapes in names
 		}
 		if document == nil {
 			members, err = splitObject(text)
@@ -46,11 +46,11 @@ func readJSON(in *bufio.Reader, o *Options, visit func(Row) error, warn kvfile.W
 		if _, syntax := errors.AsType[*json.SyntaxError](err); syntax && o.Dialect != Copy && isCopied(text) {
 			return fmt.Errorf("line %d: the JSON has the doubled backslashes of COPY: use --format copy", line)
 		} else if syntax && r.arrays {
-			return fmt.Errorf("line %d: %w", line, err) // it is unknown where the next row starts
+			return fmt.Errorf("line %d: %w", line, err) // fatal in an array, because it is unknown where the next row starts
 		}
 		if err == nil && o.Dialect == MongoDB {
 			document, err = nil, unwrapMembers(members)
-		} else if err == nil && bytes.IndexByte(text, '$') >= 0 && bytes.Contains(text, []byte(`"$`)) { // the first is faster
+		} else if err == nil && bytes.IndexByte(text, '$') >= 0 && bytes.Contains(text, []byte(`"$`)) { // IndexByte is a cheap pre-check for Contains
 			c.warnOfWrappers(members, line)
 		}
 		if err == nil {
@@ -97,10 +97,10 @@ func isCopied(text []byte) bool {
 // escapeCheck detects JSON in the text format of PostgreSQL's COPY, which turns \n into \\n and is often still valid.
 type escapeCheck struct {
 	doubledAt int  // the first line with what looks like a doubled escape
-	single    bool // some backslash rules that format out
+	single    bool // a backslash is not part of a doubled escape, which rules out COPY text
 }
 
-// add reports whether text has a backslash.
+// add records the backslashes in a row's text, and reports whether there are any.
 func (e *escapeCheck) add(text []byte, line int) bool {
 	if bytes.IndexByte(text, '\\') < 0 {
 		return false

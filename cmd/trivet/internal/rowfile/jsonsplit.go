@@ -22,15 +22,17 @@ type valueReader struct {
 	text []byte
 	// document is a compact copy of text if that is known to be a valid object, and otherwise nil.
 	document []byte
-	members  []jsonobj.Member // of document
+	members  []jsonobj.Member // the members of document
 	splitter jsonobj.Splitter
-	// tried is the last line that readLine has examined.
+	// tried is the number of the last line on which readLine was attempted.
 	tried int
-	// indent is the indentation of the last line outside a row. indented is set once it is complete.
+	// indent is the indentation of the last line that began outside a row. indented is set once that line's
+	// first row has begun.
 	indent   int
 	indented bool
 
-	// arrays reports whether the input started with an array, whose elements are then the rows.
+	// begun is set once the first row or array has been seen. arrays is set if the input started with an array,
+	// whose elements are then the rows.
 	begun, arrays bool
 	// inArray is set between the brackets of such an array, and afterRow between an element and its comma.
 	inArray, afterRow bool
@@ -75,7 +77,7 @@ func (r *valueReader) next() (text []byte, line int, err error) {
 	}
 }
 
-// readRow reads at least one byte into r.text.
+// readRow reads the next row, valid or not, into r.text. It consumes at least one byte.
 func (r *valueReader) readRow() error {
 	r.text, r.document = r.text[:0], nil
 	if r.arrays {
@@ -99,7 +101,7 @@ func (r *valueReader) readRow() error {
 // readLine is the fast path of readValue, for a buffered line that is one valid object.
 func (r *valueReader) readLine() bool {
 	buffered, _ := r.in.Peek(r.in.Buffered())
-	if r.tried == r.line { // many rows in one line would take quadratic time
+	if r.tried == r.line { // try each line only once, or many rows on one line would take quadratic time
 		return false
 	}
 	r.tried = r.line
@@ -118,7 +120,7 @@ func (r *valueReader) readLine() bool {
 // readValue reads to the end of a value. cut reports that the value is incomplete, and the next line starts another row.
 func (r *valueReader) readValue() (cut bool, err error) {
 	depth, inString, escaped := 0, false, false
-	var last byte // that is not a space
+	var last byte // the last byte that is not whitespace
 	for len(r.text) < maxRowBytes {
 		c, err := r.in.ReadByte()
 		if err == io.EOF {
@@ -162,7 +164,8 @@ func (r *valueReader) readValue() (cut bool, err error) {
 	return false, errLongRow
 }
 
-// isCutAfter reports whether the line after the next byte, a line break inside brackets, cannot continue the row.
+// isCutAfter reports whether a row is truncated at the next byte, a line break inside brackets: that is,
+// whether the following line cannot continue the row. last is the row's last byte that is not whitespace.
 func (r *valueReader) isCutAfter(last byte) bool {
 	at, first := r.peekText(1)
 	switch {
@@ -173,17 +176,18 @@ func (r *valueReader) isCutAfter(last byte) bool {
 	case first != '{':
 		return false
 	}
-	// An object is allowed here, unless another one follows it without a comma.
+	// The next line may be a nested object. It is a new row only if another object follows it without a comma.
 	ahead, _ := r.in.Peek(max(r.in.Buffered(), r.in.Size()/2))
 	line, rest, _ := bytes.Cut(ahead[min(at, len(ahead)):], []byte("\n"))
 	rest = bytes.TrimSpace(rest)
 	return len(rest) > 0 && rest[0] == '{' && json.Valid(line)
 }
 
-// endsRow reports whether what follows a valid value belongs to no row or to another. If not, a bracket has closed early.
+// endsRow reports whether a valid value is followed by the end of the input or by another row. If not, the row
+// is invalid because one of its brackets closed too early.
 func (r *valueReader) endsRow() bool {
 	at, c := r.peekText(0)
-	if c == ',' && r.indent == 0 { // the elements of an array without its brackets
+	if c == ',' && r.indent == 0 { // accept the elements of an array whose enclosing brackets are missing
 		if at, c = r.peekText(at + 1); c != '\n' && c != 0 {
 			return false
 		}
@@ -217,7 +221,8 @@ func (r *valueReader) readRest() error {
 	return errLongRow
 }
 
-// peekText returns the first unread byte from an offset that is not a space within a line, or 0 if there is none.
+// peekText returns the offset and value of the first unread byte at or after from that is not a space, tab or
+// carriage return. The byte is 0 if there is none.
 func (r *valueReader) peekText(from int) (at int, c byte) {
 	for at = from; ; at++ {
 		ahead, _ := r.in.Peek(at + 1) // the next read returns the error again

@@ -10,9 +10,10 @@ import (
 )
 
 // A spreadsheet changes text that looks like a formula, number or date, even if it is quoted. The format
-// SpreadsheetCSV protects such a cell with an apostrophe. Saving the file drops its quotes and often its byte order
-// mark, so the first name in the header gets an apostrophe too, which tells Read to remove them. Selected columns
-// keep their names, so Read recognizes such a file only as it was written.
+// SpreadsheetCSV protects such a cell with a leading apostrophe, called a mark. Saving the file drops its
+// quotes and often its byte order mark, so the first name in the header gets a mark too, which tells Read to
+// remove the marks. An export of selected columns adds no such mark, so Read recognizes that file only until a
+// spreadsheet saves it.
 
 const (
 	byteOrderMark = "\ufeff"
@@ -53,7 +54,8 @@ func isLongNumber(value []byte) bool {
 	return len(strings.TrimLeft(strings.Replace(digits, ".", "", 1), "-0")) > spreadsheetDigits
 }
 
-// looksMarked reports whether the text of a cell is more likely marked than in single quotes.
+// looksMarked reports whether a cell's leading apostrophe is probably a mark, rather than the first of two
+// single quotes.
 func looksMarked(text string) bool {
 	return isMarked(text) && !strings.HasSuffix(text, textMark)
 }
@@ -64,7 +66,8 @@ func isMarked(text string) bool {
 	return found && reinterpreted.MatchString(rest)
 }
 
-// exportedHeader matches quoted names, commas and a line feed.
+// exportedHeader matches a header as trivet export writes it: quoted names, separated by commas and ended by a
+// line feed.
 var exportedHeader = regexp.MustCompile(`^("[^"]*")+(,("[^"]*")+)*\n`)
 
 // hasMarkedHeader reports whether a header says that cells are marked. Earlier releases said so only with a byte order
@@ -73,11 +76,12 @@ func hasMarkedHeader(names []string, hasBOM bool, o *Options) bool {
 	if slices.Contains(names, textMark+KeyColumn) || hasBOM && slices.Contains(names, KeyColumn) {
 		return true
 	}
-	// A name that the options spell with an apostrophe is an ordinary one.
+	// If the options spell the first name with its apostrophe, that is part of the name and not a mark.
 	return strings.HasPrefix(names[0], textMark) && !slices.Contains(o.named(), names[0]) && slices.ContainsFunc(names, announcesMarks)
 }
 
-// announcesMarks reports whether a name in a header has a mark, unlike 'id' and '90s.
+// announcesMarks reports whether a name in a header begins with a mark. The apostrophes in 'id' and '90s are
+// not marks.
 func announcesMarks(name string) bool { return markedName.MatchString(name) || looksMarked(name) }
 
 var markedName = regexp.MustCompile(`^'[^0-9'][^']*$`)

@@ -66,7 +66,7 @@ func appendUnwrapped(out, value []byte) []byte {
 			out = append(appendUnwrapped(out, element), ',')
 		}
 		return append(out[:len(out)-1], ']')
-	case bytes.HasPrefix(value, []byte(`{"$date":`)): // out of range
+	case bytes.HasPrefix(value, []byte(`{"$date":`)): // a date that unwrap could not convert stays as it is
 		return append(out, value...)
 	}
 	out = append(out, '{')
@@ -82,7 +82,7 @@ func unwrapMembers(members []jsonobj.Member) error {
 		if !bytes.Contains(m.Value, []byte(`{"$`)) {
 			continue
 		}
-		if err := jsonobj.CheckDocument(m.Value); err != nil { // bounds the recursion
+		if err := jsonobj.CheckDocument(m.Value); err != nil { // its depth limit bounds the recursion of appendUnwrapped
 			return err
 		}
 		members[i].Value = appendUnwrapped(nil, m.Value)
@@ -100,7 +100,8 @@ func (o *Options) spellInJSON(field string) string {
 
 var wrapperSuffix = regexp.MustCompile(`[./]\$(oid|date|number[A-Za-z]+)$`)
 
-// warnOfWrappers warns of the dates and numbers that would be stored as objects.
+// warnOfWrappers warns about MongoDB's $date and $number values, which are stored as objects without --format
+// mongo.
 func (c *converter) warnOfWrappers(members []jsonobj.Member, line int) {
 	for _, m := range members {
 		_, typed := c.types[m.Name]

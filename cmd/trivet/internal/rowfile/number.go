@@ -19,9 +19,10 @@ var (
 	errNotANumber      = errors.New("expected a number, without a unit or currency")
 	errAmbiguousNumber = errors.New("the separator may mark decimals or thousands: use --decimal-mark point or --decimal-mark comma")
 
-	// Spaces and apostrophes only ever group digits.
+	// normalizeNumber maps variants of the minus sign, exponent and digit grouping to one form each. Spaces and
+	// apostrophes are never decimal marks.
 	normalizeNumber = strings.NewReplacer("\u2212", "-", "\u00a0", " ", "\u202f", " ", "\u2009", " ", "'", " ", "\u2019", " ", "E", "e")
-	// groupedDigits also matches Indian grouping, as in 12,34,567.
+	// groupedDigits matches digits with thousands separators, including Indian grouping, as in 12,34,567.
 	groupedDigits = regexp.MustCompile(`^[1-9][0-9]{0,2}((( [0-9]{3})+)|((\.[0-9]{3})+)|((,[0-9]{3})+))$|^[1-9][0-9]?(,[0-9]{2})+,[0-9]{3}$`)
 )
 
@@ -29,9 +30,10 @@ var (
 type numberParser struct {
 	// mark is the decimal mark, or 0 if it is inferred from each value.
 	mark byte
-	// pointIsDecimal resolves values such as 1.234, unless they are to be integers.
+	// pointIsDecimal makes the point in a value such as 1.234 a decimal mark, unless the column's type is
+	// Integer.
 	pointIsDecimal bool
-	// inferred is the mark of the earlier values, or 0.
+	// inferred is the decimal mark that the column's earlier values used, or 0.
 	inferred byte
 }
 
@@ -101,7 +103,7 @@ func (p *numberParser) inferMark(text string, scientific, integer bool) (byte, e
 		return 0, nil
 	}
 	switch mark := text[last]; {
-	case strings.IndexByte(text, mark) < last: // only a group separator can repeat
+	case strings.IndexByte(text, mark) < last: // only a thousands separator can repeat, so the decimal mark is the other character
 		return '.' + ',' - mark, nil
 	case scientific, len(text)-last != 4, mark == '.' && p.pointIsDecimal && !integer, !groupedDigits.MatchString(text):
 		return mark, nil

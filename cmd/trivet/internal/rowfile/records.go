@@ -48,7 +48,7 @@ type recordReader struct {
 	separator byte
 	// null is the text for null, or "".
 	null string
-	// detected makes the escapes that COPY never writes errors.
+	// detected is set if the dialect was guessed. An escape that COPY never writes is then an error.
 	detected bool
 	// trim removes spaces around fields.
 	trim bool
@@ -133,7 +133,8 @@ func (r *recordReader) readField(rec *record, budget *int) (last bool, err error
 	}
 }
 
-// quoteAdvice continues an error about quotes in a file that may have none.
+// quoteAdvice returns advice to append to an error about quotes. It is empty unless the separator is a tab,
+// because only such files may have no quoting.
 func (r *recordReader) quoteAdvice() string {
 	if r.separator != '\t' {
 		return ""

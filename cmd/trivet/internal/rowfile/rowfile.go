@@ -17,7 +17,8 @@ import (
 	"trivet/internal/units"
 )
 
-// Dialect is a way to read a file. JSON is always detected, but only Copy and MongoDB affect it.
+// Dialect selects how a file is parsed. JSON input is detected in every dialect; only Copy and MongoDB change
+// how it is read.
 type Dialect int
 
 const (
@@ -25,8 +26,8 @@ const (
 	Detected Dialect = iota
 	// CSV has quoted fields. Its cells are marked, as in SpreadsheetCSV, if its header says so.
 	CSV
-	// MarkedCSV and UnmarkedCSV are CSV whatever the header says. The latter follows PostgreSQL, for which an empty
-	// field is not null if Options.Null is set.
+	// MarkedCSV and UnmarkedCSV are CSV with and without marked cells, whatever the header says. UnmarkedCSV
+	// follows PostgreSQL, for which an empty field is not null if Options.Null is set.
 	MarkedCSV
 	UnmarkedCSV
 	// TSV has neither quotes nor escapes.
@@ -75,7 +76,7 @@ func (o *Options) named() []string {
 	for name := range o.Types {
 		names = append(names, name)
 	}
-	if o.TTLColumn != "" && o.TTLColumn != TTLColumn { // an export has that only if some key has a TTL
+	if o.TTLColumn != "" && o.TTLColumn != TTLColumn { // not required to exist: an export has TTLColumn only if some key has a TTL
 		names = append(names, o.TTLColumn)
 	}
 	if o.ExpiryColumn != "" {
@@ -141,7 +142,8 @@ func (o *Options) recognize(description string) {
 	}
 }
 
-// spanning adds the last line to the error of a row, if it is not the first. It returns nil if err is nil.
+// spanning adds the number of a row's last line to its error, if the row spans several lines. It returns nil if
+// err is nil.
 func spanning(err error, first, last int) error {
 	if err == nil || last <= first {
 		return err

@@ -6,8 +6,9 @@ import (
 	"fmt"
 )
 
-// settleSeparator returns the separator that yields the most valid rows at the start of a CSV file without a
-// header, and fails if two yield as many. first fits the first row, and is replaced only if it yields none.
+// settleSeparator chooses the separator of a CSV file without a header. first is the one that fits the first
+// row. It returns the separator that yields the most valid rows at the start of the file. It fails if two are
+// tied, or if the best is not first although first also yields valid rows.
 func settleSeparator(head []byte, first byte, o Options) (byte, error) {
 	if len(head) == lookaheadBytes {
 		head = head[:bytes.LastIndexAny(head, "\r\n")+1]
@@ -16,7 +17,7 @@ func settleSeparator(head []byte, first byte, o Options) (byte, error) {
 	best, rival, most, firstFits := first, byte(0), 0, false
 	for _, o.Separator = range []byte(",;|") {
 		valid := 0
-		// Rows after an error do not count.
+		// Ignore the error: it only ends the count of valid rows.
 		_ = readCSV(bufio.NewReader(bytes.NewReader(head)), head, false, &o, func(row Row) error {
 			if row.Err == nil {
 				valid++

@@ -66,7 +66,7 @@ func (t Template) columns() (names []string) {
 
 // expand builds a key. lookup returns the text of a column.
 func (t Template) expand(lookup func(column string) (string, error)) ([]byte, error) {
-	key := make([]byte, 0, 128) // on the stack
+	key := make([]byte, 0, 128) // a constant capacity keeps the buffer on the stack
 	for _, s := range t {
 		if s.column == "" {
 			key = append(key, s.text...)

@@ -24,7 +24,7 @@ const (
 	Date
 )
 
-// typeNames includes the names that SQL uses.
+// typeNames maps the accepted type names, including those of SQL, to types.
 var typeNames = map[string]Type{
 	"text": Text, "string": Text, "varchar": Text, "uuid": Text,
 	"integer": Integer, "int": Integer, "bigint": Integer, "smallint": Integer,
@@ -43,7 +43,7 @@ func ParseType(name string) (Type, error) {
 	return t, nil
 }
 
-// booleans includes the words that localized spreadsheets write.
+// booleans maps the accepted spellings, including those of localized spreadsheets, to values.
 var booleans = map[string]bool{
 	"true": true, "t": true, "yes": true, "y": true, "on": true, "1": true, "wahr": true, "vrai": true, "verdadero": true,
 	"false": false, "f": false, "no": false, "n": false, "off": false, "0": false, "falsch": false, "faux": false, "falso": false,

@@ -57,7 +57,7 @@ const (
 	SpreadsheetCSV
 )
 
-// maxColumns is the width of a spreadsheet.
+// maxColumns is the column limit of a spreadsheet.
 const maxColumns = maxFields / 2
 
 // Columns is an ordered set of names. The zero value is empty.
@@ -91,16 +91,17 @@ func (c *Columns) Has(name string) bool {
 type Writer struct {
 	Out    *bufio.Writer
 	Format Format
-	// Columns may be empty for JSONLines, which then has all fields.
+	// Columns are the columns to write. It may be empty for JSONLines, which then writes all fields.
 	Columns Columns
 	// Selected makes Write drop the fields that are not in Columns, instead of failing.
 	Selected bool
-	// MarkHeader marks the first name. Unless Selected is set, it must be if NeedsMarks is true for some row.
+	// MarkHeader marks the first name in the header. Unless Selected is set, the caller must set it if
+	// NeedsMarks is true for any row.
 	MarkHeader bool
 	// Marked counts the cells that were marked as text, and Inexact the numbers that a spreadsheet would round.
 	Marked, Inexact int64
 
-	cells []jsonobj.Member // by column
+	cells []jsonobj.Member // the current row, in column order
 	used  []bool
 	line  []byte
 }
@@ -128,7 +129,8 @@ func (w *Writer) NeedsMarks(row []jsonobj.Member) bool {
 	return slices.ContainsFunc(row, w.marks)
 }
 
-// marks reports whether a cell gets a mark. An empty value needs one, because an empty cell would mean a document.
+// marks reports whether a cell gets a mark. An empty string in ValueColumn needs one, because an empty cell
+// there means that the row is a document.
 func (w *Writer) marks(m jsonobj.Member) bool {
 	return w.Format == SpreadsheetCSV && (needsMark(m.Value) || m.Name == ValueColumn && string(m.Value) == `""`)
 }

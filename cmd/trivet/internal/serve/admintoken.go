@@ -28,8 +28,9 @@ import (
 // resetFile is the file that trivet token reset creates in a data directory. It contains a token's hash in hex.
 const resetFile = "new-admin-token"
 
-// ResetToken writes the hash of a new admin token to a data directory, passes its secret to deliver, and reports
-// whether the member has added it. It replaces the token of an earlier reset that the member does not add in time.
+// ResetToken writes the hash of a new admin token to a data directory, passes its secret to deliver, and
+// reports whether the member has added it. If the member has not added an earlier reset's token within
+// adoptedWait, that token is replaced.
 func ResetToken(ctx context.Context, data string, deliver func(secret string) error) (active bool, err error) {
 	if info, err := os.Stat(filepath.Join(data, "member.json")); err != nil || info.IsDir() {
 		return false, fmt.Errorf("--data: %s is not a member's data directory: it has no member.json", data)
@@ -55,7 +56,8 @@ func ResetToken(ctx context.Context, data string, deliver func(secret string) er
 	return awaitAdopted(ctx, data), nil
 }
 
-// lockResets excludes other resets, so that none takes another's confirmation for its own.
+// lockResets serializes the resets of a data directory, so that one reset cannot mistake the confirmation of
+// another's token for its own.
 func lockResets(ctx context.Context, data string) (unlock func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -84,13 +86,14 @@ func awaitAdopted(ctx context.Context, data string) bool {
 }
 
 const (
-	// adoptedWait spans several of the member's polling intervals.
+	// adoptedWait is how long a reset waits for the member to add its token. It spans several of the member's
+	// polls.
 	adoptedWait = 5 * time.Second
 	resetPoll   = 50 * time.Millisecond
 )
 
-// adoptTokens proposes admin tokens until ctx is done: the initial token with the hash first, if not
-// nil, and any found in the data directory. It records them in audit, which may be nil.
+// adoptTokens proposes admin tokens until ctx is done: the initial token, whose hash is first (if not nil), and
+// any that a reset leaves in the data directory. It records them in audit, which may be nil.
 func adoptTokens(ctx context.Context, node *raftnode.Node, first []byte, data string, log, audit *slog.Logger) {
 	added := func(id, from string) {
 		if audit != nil {
@@ -173,7 +176,7 @@ func adoptReset(path string, adopted *string, add func(hash []byte) error) error
 	return adoptReset(path, adopted, add) // another reset may have replaced the file meanwhile
 }
 
-// addAdmin adds an admin token. It may be called again: the token's ID follows from its hash.
+// addAdmin adds an admin token. It is safe to retry, because the token's ID is derived from its hash.
 func addAdmin(ctx context.Context, node *raftnode.Node, hash []byte, first bool) (id string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()

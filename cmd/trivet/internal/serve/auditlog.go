@@ -37,7 +37,8 @@ func openAuditLog(path string, reopen <-chan os.Signal, stderr io.Writer, log *s
 		return nil, nil, fmt.Errorf("--audit-log: %w", err)
 	}
 	stop := make(chan struct{})
-	// Not joined: a failed member must exit even if the disk hangs. Any record that is still queued is in the main log.
+	// This goroutine is not joined, because a failed member must exit even if the disk hangs. Any record that
+	// is still queued has already been written to the main log.
 	go func() {
 		defer out.replace(nil)
 		for {
@@ -78,7 +79,7 @@ func (a auditOutput) Write(record []byte) (int, error) {
 // isInDirectory reports whether path names an entry of dir, which need not exist yet.
 func isInDirectory(path, dir string) bool {
 	resolve := func(path string) string {
-		path, _ = filepath.Abs(path) // without a working directory, opening it fails too
+		path, _ = filepath.Abs(path) // Abs fails only without a working directory, and opening the path then fails too
 		if resolved, err := filepath.EvalSymlinks(path); err == nil {
 			return resolved
 		}

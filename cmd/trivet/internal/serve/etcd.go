@@ -45,7 +45,7 @@ func (f *etcdFlags) listenEtcd(ctx context.Context, cfg *raftnode.Config, scheme
 	}
 	if advertised == "" {
 		address := reachable(f.etcd, ln)
-		if address == "" { // a wildcard address also covers the HTTP API's host
+		if address == "" { // the listener is on a wildcard address, so it is also reachable at the HTTP API's host
 			if u, err := url.Parse(cfg.AdvertiseAPI); err == nil {
 				address = net.JoinHostPort(u.Hostname(), portOf(ln))
 			}

@@ -32,11 +32,10 @@ const (
 	joinSilence = time.Second
 )
 
-// joinThrough returns a function that adds a member to the cluster through the API of any of the
-// members.
+// joinThrough returns a function that adds a member to the cluster through the API of any of the members.
 //
-// It always adds the member as a replica, which is quick, because no new member has the whole log
-// yet. The member asks to become a voter itself once it has caught up.
+// It always adds the member as a replica, because a new member does not have the log yet, and adding a replica
+// does not wait for it to catch up. The member asks to become a voter itself once it has caught up.
 //
 // With replaces, the member takes the place of a dead one with its ID.
 func joinThrough(ctx context.Context, urls []string, access joinAccess, replaces bool, report func(why string)) (func(raftnode.JoinRequest) (raftnode.Joined, error), error) {

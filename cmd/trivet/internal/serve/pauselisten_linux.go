@@ -10,8 +10,8 @@ import (
 )
 
 // pause stops listening but keeps the address bound. On Linux, shutdown(2) has that effect on a listening
-// socket; HAProxy pauses its listeners the same way. A port that the kernel chose would be released, so such a
-// listener is not paused.
+// socket; HAProxy pauses its listeners the same way. If the kernel chose the port, shutdown would release it,
+// so such a listener is not paused.
 func pause(ln net.Listener, asked string) (pausedListener, error) {
 	p := pausedListener{ln.(*net.TCPListener), asked}
 	if _, port, _ := net.SplitHostPort(asked); port != portOf(ln) {

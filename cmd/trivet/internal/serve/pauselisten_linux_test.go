@@ -34,7 +34,7 @@ func TestPausedListenerRefuses(t *testing.T) {
 		require.NoError(t, out.Close())
 	}
 
-	// Another process has taken it.
+	// Another process has taken the address.
 	p, err = pause(ln, address)
 	require.NoError(t, err)
 	other, err := listen(t.Context(), "api", address, false)

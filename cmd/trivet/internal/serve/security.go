@@ -87,7 +87,7 @@ func (f *serveFlags) openCerts(ctx context.Context, access joinAccess, report fu
 	certDir, err := certs.Open(f.certs, f.id)
 	if err != nil {
 		flag := "--certs"
-		if variable := cli.EnvName("certs"); os.Getenv(variable) == f.certs { // the variable is often meant for client commands
+		if variable := cli.EnvName("certs"); os.Getenv(variable) == f.certs { // name the variable, which is often set for client commands and not meant for serve
 			flag += ", by " + variable
 		}
 		return nil, fmt.Errorf("%s: %w", flag, err)
@@ -169,7 +169,8 @@ func (f *serveFlags) keepSecure(ctx context.Context, node *raftnode.Node, certDi
 	}
 }
 
-// warnOfMissingCAKey warns once the member votes. A replica keeps its --role when it is promoted or recovered.
+// warnOfMissingCAKey logs a warning once this member, which has no CA key, is a voter. It polls the actual
+// role, because a replica keeps its --role flag when it is promoted or recovered.
 func (f *serveFlags) warnOfMissingCAKey(ctx context.Context, node *raftnode.Node, log *slog.Logger) {
 	for f.role.Value == "replica" && node.Status().Role == "replica" {
 		select {
@@ -197,7 +198,8 @@ func (f *securityFlags) apiTLS(certDir *certs.MemberDir, hosts []string) (*tls.C
 	default:
 		return nil, nil, nil
 	}
-	// A replica with an expired certificate must be able to start in order to request renewal.
+	// Only a --tls-cert must be valid now. A member whose own certificate has expired must be able to start in
+	// order to request renewal.
 	if err := certs.CheckDates(server.Certificate().Leaf, time.Now()); err != nil && f.tlsCert != "" {
 		return nil, nil, fmt.Errorf("%w: set the clock, or renew the certificate", err)
 	}

@@ -79,8 +79,8 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 	if len(f.join) > 0 && (!listed || cfg.Replica || f.late) {
 		cfg.InitialCluster = nil // join instead of bootstrapping
 	}
-	// This directory has no cluster yet. Errors are reported here, so that they can name the flags and
-	// no directory is created in vain.
+	// If the data directory is not initialized, check the bootstrap flags here, so that errors can name them
+	// and no directory is created in vain.
 	if _, err := os.Stat(filepath.Join(f.data, "member.json")); errors.Is(err, fs.ErrNotExist) && len(f.join) == 0 {
 		switch {
 		case f.initialCluster == "":

@@ -120,7 +120,7 @@ and notifies systemd (Type=notify).`,
 	flags.Uint64Var(&f.holdLevel, "hold-level", 0, "highest feature level to enable before trivet cluster finalize, so that an upgrade can be rolled back (default: no hold)")
 	f.timing = cli.ChoiceFlag(cmd, "timing", "timeout profile for the network between members", "lan", "wan")
 	f.logStore = cli.ChoiceFlag(cmd, "log-store", "log storage engine; without this flag, an existing data directory keeps its own", raftnode.LogStoreWAL, raftnode.LogStoreBoltDB)
-	f.logStore.Value = "" // use the kind that the directory has
+	f.logStore.Value = "" // no default, so that an existing data directory keeps its log store
 	flags.BoolVar(&f.directIO, "direct-io", true, "write the log with io_uring and O_DIRECT where available; if false, use the page cache and fdatasync")
 	f.etcdFlags.add(flags)
 	f.sizingFlags.add(flags)

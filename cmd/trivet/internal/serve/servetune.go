@@ -8,8 +8,8 @@ import (
 	"trivet/raftnode"
 )
 
-// tuneHost adapts the garbage collector and the number of processors to the member of cfg, until the
-// context is done. Call opened with that member once it is open.
+// tuneHost adapts the garbage collector and GOMAXPROCS to the load of the member that cfg describes, until ctx
+// is done. Call opened with the member once it is open.
 func tuneHost(ctx context.Context, cfg *raftnode.Config) (opened func(*raftnode.Node)) {
 	var serving atomic.Pointer[raftnode.Node]
 	var restoring atomic.Bool

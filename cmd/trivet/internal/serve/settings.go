@@ -16,7 +16,8 @@ import (
 // serviceSettings is the environment file of the packaged systemd service (deploy/systemd/trivet.env).
 const serviceSettings = "/etc/trivet/trivet.env"
 
-// checkSettings detects common mistakes in environment files. file is the systemd service's.
+// checkSettings detects common mistakes in environment files. file is the environment file of the systemd
+// service.
 func checkSettings(cmd *cobra.Command, file string) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		name := cli.EnvName(f.Name)

@@ -25,7 +25,9 @@ type sizingFlags struct {
 	historyRevisions                   uint64
 	autoCompact                        bool
 
-	// keepsClientLimits is set on an upgraded member, whose clients may rely on the fixed limits.
+	// keepsClientLimits is set on a member upgraded from an earlier release, unless it has --quota auto. Its
+	// limits on clients then do not scale with memory, because existing clients may rely on the old fixed
+	// limits.
 	keepsClientLimits bool
 }
 
@@ -97,7 +99,7 @@ func (f *sizingFlags) warn(log *slog.Logger) {
 	}
 }
 
-// clientMemory returns the memory that the limits on clients follow; 0 for none.
+// clientMemory returns the memory size by which the limits on clients are scaled, or 0 if they are not scaled.
 func (f *sizingFlags) clientMemory() uint64 {
 	if f.keepsClientLimits {
 		return 0
@@ -108,7 +110,8 @@ func (f *sizingFlags) clientMemory() uint64 {
 // buffers returns the limit in bytes of each budget for requests or responses in flight.
 func (f *sizingFlags) buffers() int64 { return int64(sizing.Scale(256<<20, f.clientMemory())) }
 
-// concurrent returns a limit on connections, requests or streams, which is full on a large machine.
+// concurrent returns a limit on connections, requests or streams: full, or less on a machine with little
+// memory.
 func (f *sizingFlags) concurrent(full int) int {
 	return int(sizing.Least(uint64(full), sizing.Connections(f.clientMemory())))
 }

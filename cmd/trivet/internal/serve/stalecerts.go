@@ -21,7 +21,8 @@ func (f *process) replaceStaleCerts(ctx context.Context, endpoints []string, acc
 	if access.token == "" || f.replacedCerts {
 		return nil
 	}
-	// The token's fingerprint does not tell, because it may name the issuer of a --tls-cert.
+	// Fetch the current CA. The join token's fingerprint cannot identify it, because that may name the issuer
+	// of a --tls-cert.
 	response, err := sendToAny(ctx, endpoints, access, client.JSONRequest{Method: http.MethodGet, Path: "/v1/ca", Idempotent: true}, report)
 	if err != nil {
 		return err

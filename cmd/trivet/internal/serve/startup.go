@@ -34,7 +34,7 @@ type process struct {
 	cleanups    []func()
 }
 
-// atExit is like a defer in serve.
+// atExit registers a function to run when serve returns. Like deferred calls, they run in reverse order.
 func (f *process) atExit(cleanup func()) { f.cleanups = append(f.cleanups, cleanup) }
 
 func (f *process) cleanUp() {
@@ -107,7 +107,7 @@ func (f *process) openPorts(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() {
-		if err != nil { // otherwise the member closes it
+		if err != nil { // on success, the Node owns the peer listener
 			peer.Close()
 		}
 	}()
@@ -127,8 +127,9 @@ func (f *process) openPorts(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	// A path that cannot be opened should stop the member before it joins a cluster. But a file in a new data
-	// directory would make that look corrupt, so startAPIs opens those.
+	// An audit log that cannot be opened should stop the member before it joins a cluster. But a file in a new
+	// data directory would make the directory look corrupt, so startAPIs opens an audit log that is in the data
+	// directory.
 	if !isInDirectory(f.auditLog, f.data) {
 		if err := f.openAudit(); err != nil {
 			return err
@@ -265,7 +266,7 @@ func untilSignal(ctx context.Context, signals <-chan os.Signal, step func(contex
 		return false, err
 	case <-signals:
 		cancel()
-		<-done // the step may be writing files
+		<-done // wait for the step, which may be writing files
 		return true, nil
 	}
 }

@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// tokenCacheFile is in the data directory. It may be lost, and earlier releases ignore it.
+	// tokenCacheFile is the cache's name in the data directory. Losing it is harmless, and earlier releases
+	// ignore it.
 	tokenCacheFile     = "token-cache.json"
 	tokenCacheInterval = 250 * time.Millisecond
 )
@@ -66,7 +67,8 @@ func openTokenCache(node *raftnode.Node, data string, first []byte, log *slog.Lo
 	return c
 }
 
-// Find also accepts the initial admin token before the bootstrap, while the member has no data.
+// Find returns a cached token, until the store has caught up with the cache. Before the bootstrap, while the
+// member has no data, it also returns the initial admin token.
 func (c *tokenCache) Find(id uint64) *trivetpb.APIToken {
 	if c.node.ClusterID() == "" && c.first != nil && access.IDOf(c.first) == id {
 		return &trivetpb.APIToken{Id: id, Name: "admin", Hash: c.first, Admin: true}

@@ -16,8 +16,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// findCredentials returns the first that exist of the access key variables, a profile, and a role that the environment
-// names. A role's credentials are fetched by the first request.
+// findCredentials returns the first credentials that it finds in the access key variables, an AWS profile, or a
+// role that the environment names. A role's credentials are fetched by the first request.
 func findCredentials(region string) (*credentials.Credentials, error) {
 	static := credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
 	if v, err := static.GetWithContext(nil); err == nil && v.AccessKeyID != "" {
@@ -63,7 +63,8 @@ var ecsAgent = credentials.DefaultECSRoleEndpoint
 // agentHosts are the addresses of the credential agents of ECS and EKS.
 var agentHosts = []string{"169.254.170.2", "169.254.170.23", "fd00:ec2::23"}
 
-// awsLocalServices is the IPv6 range in which AWS runs what is link-local in IPv4.
+// awsLocalServices is the IPv6 range of the AWS services that have link-local addresses in IPv4, such as
+// instance metadata.
 var awsLocalServices = netip.MustParsePrefix("fd00:ec2::/32")
 
 // roleSource is the URL that issues a role's credentials, and the variable that selected it.
@@ -99,7 +100,7 @@ func (s roleSource) check() error {
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
 		return fmt.Errorf("%s is set, but the endpoint for its credentials, %q, is not an HTTP URL", s.variable, s.endpoint)
 	}
-	ip, _ := netip.ParseAddr(u.Hostname()) // invalid for a name
+	ip, _ := netip.ParseAddr(u.Hostname()) // the zero Addr if the host is a name
 	switch {
 	case slices.Contains(agentHosts, u.Hostname()), ip.IsLoopback(), u.Hostname() == "localhost":
 	case ip.IsLinkLocalUnicast(), awsLocalServices.Contains(ip):
@@ -127,7 +128,8 @@ func (r *role) RetrieveWithCredContext(cc *credentials.CredContext) (credentials
 		r.current = v
 		return v, nil
 	}
-	// The next attempt is after a pause, so that an endpoint that hangs does not delay every request.
+	// Keep the current credentials for a minute before the next attempt, so that a hanging endpoint does not
+	// delay every request.
 	if retry := time.Now().Add(time.Minute); retry.Before(r.current.Expiration) {
 		r.SetExpiration(retry, 0)
 		return r.current, nil

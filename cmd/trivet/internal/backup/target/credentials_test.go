@@ -23,7 +23,7 @@ func isolateFromAWS() {
 	}
 	os.Setenv("AWS_SHARED_CREDENTIALS_FILE", os.DevNull)
 	os.Setenv("AWS_CONFIG_FILE", os.DevNull)
-	ecsAgent = "http://ecs-agent-is-not-mocked:x" // does not parse
+	ecsAgent = "http://ecs-agent-is-not-mocked:x" // an invalid URL, so that no request can be sent
 }
 
 // issuer is a mock of STS and of the credential agents. Its nth response has the access key "role-n".

@@ -46,7 +46,7 @@ func (d *directory) Create(ctx context.Context, name string, r io.ReaderAt, size
 		return fmt.Errorf("%s: %w", path, ErrExists)
 	}
 	if err = explain(err); errors.Is(err, ErrFull) {
-		atomicfile.RemoveStaleTemps(d.root) // those that were too recent at the first write
+		atomicfile.RemoveStaleTemps(d.root) // frees the temporary files that were too recent to remove at the first write
 	}
 	return err
 }

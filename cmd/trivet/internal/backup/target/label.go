@@ -27,8 +27,8 @@ func Label(t Target) string {
 	return label
 }
 
-// redact hides a whole name if it has any of the characters that set off credentials in a URL. A secret may itself
-// contain those, so there is no safe place to cut.
+// redact replaces name with a short hash if it contains any character of suspect, the characters that delimit
+// credentials in a URL. A secret may itself contain those characters, so no part of the name is safe to show.
 func redact(name, suspect string) string {
 	if !strings.ContainsAny(name, suspect) {
 		return name

@@ -35,7 +35,7 @@ type mock struct {
 	mu      sync.Mutex
 	objects map[string][]byte // by bucket and name
 	uploads map[string]map[int][]byte
-	begun   int // uploads
+	begun   int // number of multipart uploads started
 	// fault may handle a request instead of the mock. It is called without holding mu.
 	fault func(w http.ResponseWriter, r *http.Request) (done bool)
 }
@@ -222,7 +222,7 @@ func TestTransientFaults(t *testing.T) {
 			}
 			once()
 			if err := create(to, "o", content); err != nil {
-				// It was written, and the response lost.
+				// The object was written, but the response was lost.
 				require.ErrorIs(t, err, ErrExists)
 			}
 			once()
@@ -287,7 +287,7 @@ func TestMultipartUploadRestartsAfterAConflict(t *testing.T) {
 }
 
 func TestUploadsOverPlainHTTPHaveALength(t *testing.T) {
-	newMock(t) // for its credentials
+	newMock(t) // the mock sets the credentials in the environment
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Content-Length") == "" {
 			refuse(w, http.StatusLengthRequired, "MissingContentLength")

@@ -36,7 +36,7 @@ type bucket struct {
 var partBytes int64 = 16 << 20
 
 const (
-	// maxParts is less than the 10,000 parts that S3 allows.
+	// maxParts limits the parts of a multipart upload. It is below the 10,000 that S3 allows.
 	maxParts = 9000
 	// attempts is the maximum number of times a request is sent.
 	attempts = 5
@@ -70,7 +70,8 @@ func newBucket(path string, o Options) (*bucket, error) {
 	}
 	core, err := minio.NewCore(u.Host, &minio.Options{
 		Creds: from, Secure: u.Scheme == "https", BucketLookup: lookup,
-		// The library would retry with the same reader, which the previous attempt may still be using.
+		// Disable the library's retries: it would reuse the reader, which the previous attempt may still be
+		// using.
 		MaxRetries: 1,
 		Region:     region,
 	})

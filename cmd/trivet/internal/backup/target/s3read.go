@@ -19,8 +19,9 @@ type bucketReader struct {
 	body io.ReadCloser // nil if there is no connection
 	w    *watchdog
 	etag string
-	// size is negative until it is known. Without a Content-Length, a broken connection can look like the end of the
-	// object, so the end counts only once a second response confirms it.
+	// offset is the position of the next byte to read. size is the object's size, negative until it is known.
+	// Without a Content-Length, a broken connection can look like the end of the object, so the end counts only
+	// once a second response confirms it.
 	offset, size int64
 	// ended is set if a response of unknown size has ended at offset.
 	ended  bool

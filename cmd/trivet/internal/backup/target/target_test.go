@@ -148,7 +148,7 @@ func TestLargeObjects(t *testing.T) {
 	})
 }
 
-// breaking fails after some bytes.
+// breaking is a reader that fails after some bytes.
 type breaking struct{ after int64 }
 
 func (b breaking) ReadAt(p []byte, off int64) (int, error) {
