@@ -17,7 +17,7 @@ import (
 
 // Every command has a summary, a description and an example that fit a terminal, and every flag has a usage
 // text.
-func TestHelp(t *testing.T) {
+func TestHelpIsCompleteAndFitsATerminal(t *testing.T) {
 	var visit func(cmd *cobra.Command)
 	visit = func(cmd *cobra.Command) {
 		if cmd.HasParent() {
@@ -39,7 +39,7 @@ func TestHelp(t *testing.T) {
 	visit(newRoot())
 }
 
-func TestNegativeDelta(t *testing.T) {
+func TestAddAcceptsANegativeNumberAsItsArgument(t *testing.T) {
 	for line, want := range map[string]string{
 		"add k -5":            "add k -- -5",
 		"add k -5 --json":     "add k --json -- -5",

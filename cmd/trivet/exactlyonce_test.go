@@ -17,9 +17,9 @@ import (
 	"trivet/internal/testports"
 )
 
-// TestPlainWritesAreAppliedOnce increments a counter through a surviving member while successive leaders are
+// TestPlainHTTPWritesApplyOnceAcrossLeaderFailures increments a counter through a surviving member while successive leaders are
 // killed. It uses plain HTTP, without retries or idempotency keys. Every request must succeed and count once.
-func TestPlainWritesAreAppliedOnce(t *testing.T) {
+func TestPlainHTTPWritesApplyOnceAcrossLeaderFailures(t *testing.T) {
 	dir, ports := t.TempDir(), testports.Block(t)
 	dev := startProcess(t, dir, os.Environ(), "dev", "--restart",
 		"--api-port", strconv.Itoa(ports), "--peer-port", strconv.Itoa(ports+10))

@@ -15,7 +15,7 @@ import (
 )
 
 // A leader's graceful shutdown fails no request on any member, provided that clients honor Connection: close.
-func TestStopOfTheLeaderFailsNoRequest(t *testing.T) {
+func TestGracefulLeaderShutdownFailsNoRequest(t *testing.T) {
 	longtest.Skip(t)
 	c := startTestCluster(t)
 	for range 2 {

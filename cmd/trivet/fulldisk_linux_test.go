@@ -79,7 +79,7 @@ func (c *testCluster) wasFull(t *testing.T, i int) {
 
 // A leader with a full disk reports that and exits. The others continue without losing an acknowledged write,
 // and it recovers after a restart with more space.
-func TestFullDiskOfTheLeader(t *testing.T) {
+func TestALeaderWithAFullDiskExitsAndLosesNoWrite(t *testing.T) {
 	longtest.Skip(t)
 	for _, kind := range []struct{ store, size string }{{"wal", "65m"}, {"boltdb", "4m"}} {
 		t.Run(kind.store, func(t *testing.T) {
@@ -128,7 +128,7 @@ func TestFullDiskOfTheLeader(t *testing.T) {
 
 // When all disks are full, writes fail and no acknowledged one is lost. Writes resume after a restart with more
 // space.
-func TestFullDisksOfAll(t *testing.T) {
+func TestNoAcknowledgedWriteIsLostWhenAllDisksFillUp(t *testing.T) {
 	longtest.Skip(t)
 	c := newTestCluster(t, "--log-store", "boltdb")
 	var resize [3]func(string)

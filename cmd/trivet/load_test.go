@@ -53,7 +53,7 @@ func TestAFileWithAnOversizedRowChangesNothing(t *testing.T) {
 	}
 }
 
-func TestALoadThatFailsCountsItsKeys(t *testing.T) {
+func TestAFailedLoadReportsHowManyKeysItWrote(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	status, said, keys := loadInto(t, cluster, "-", around("long,"+strings.Repeat("v", store.DefaultMaxValueBytes+1)))
 	require.Equal(t, cli.ExitUsage, status, said)

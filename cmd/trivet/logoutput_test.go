@@ -35,7 +35,7 @@ func brokenPipe(t *testing.T, closed bool) *os.File {
 	return w
 }
 
-func TestServicesOutliveTheirLogOutput(t *testing.T) {
+func TestLongRunningCommandsSurviveABrokenLogOutput(t *testing.T) {
 	for name, closed := range map[string]bool{"blocked": false, "closed": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -92,7 +92,7 @@ func TestServicesOutliveTheirLogOutput(t *testing.T) {
 	}
 }
 
-func TestServicesAreCommands(t *testing.T) {
+func TestEveryEntryOfTheServicesListIsACommand(t *testing.T) {
 	for _, path := range services {
 		cmd, _, err := newRoot().Find(strings.Fields(path)[1:])
 		require.NoError(t, err)

@@ -83,7 +83,7 @@ func slackOf(t *testing.T, how string) (pid int, lines []string) {
 
 // The monitor thread gets the high slack and the main thread keeps the default. The re-exec preserves the PID
 // and the parent-death signal, and leaves no marker in the environment.
-func TestCalmMonitor(t *testing.T) {
+func TestCalmMonitorRaisesTheTimerSlackOfSysmon(t *testing.T) {
 	if hosttune.Slack() != hosttune.UsualSlack {
 		t.Skip("somebody has set the slack")
 	}
@@ -98,7 +98,7 @@ func TestCalmMonitor(t *testing.T) {
 
 // Called on another thread, CalmMonitor must not lose the parent-death signal, which belongs to the main
 // thread.
-func TestCalmMonitorIsForTheMainThread(t *testing.T) {
+func TestCalmMonitorOffTheMainThreadKeepsPdeathsig(t *testing.T) {
 	if hosttune.Slack() != hosttune.UsualSlack {
 		t.Skip("somebody has set the slack")
 	}
@@ -108,7 +108,7 @@ func TestCalmMonitorIsForTheMainThread(t *testing.T) {
 
 // Children die with their starter on any thread. With this many starters, one usually begins on the main
 // thread, which never terminates.
-func TestChildrenDieWithTheirStarter(t *testing.T) {
+func TestChildProcessesDieWhenTheirStarterCloses(t *testing.T) {
 	starters := make([]*proc.ChildStarter, 32)
 	children := make([]*exec.Cmd, len(starters))
 	for i := range starters {
@@ -173,7 +173,7 @@ func TestCalmMonitorKeepsAnExplicitSlack(t *testing.T) {
 	require.True(t, slices.ContainsFunc(lines, func(l string) bool { return strings.Contains(l, "own 70000") }), lines)
 }
 
-func TestIsNode(t *testing.T) {
+func TestOnlyServeArgumentsStartAMember(t *testing.T) {
 	require.True(t, isNode([]string{"trivet", "serve", "--dir", "d"}))
 	for _, args := range [][]string{nil, {"trivet"}, {"trivet", "dev"}, {"trivet", "put", "serve", "1"}} {
 		require.False(t, isNode(args), args)

@@ -81,6 +81,6 @@ func TestSystemdIsNotifiedOfStartupAndReadiness(t *testing.T) {
 }
 
 // A status may contain newlines, which would start another assignment.
-func TestStatusIsOneLine(t *testing.T) {
+func TestSystemdStatusIsOneLine(t *testing.T) {
 	require.Equal(t, "STATUS=no answer: READY=1", cli.StatusLine("no answer:\r\nREADY=1\n"))
 }

@@ -58,8 +58,8 @@ func TestOperatorActions(t *testing.T) {
 		{"roll back all members and recover", o.rollBackAll},
 		{"restore a backup into two new clusters in turn", o.restoreTwice},
 		{"restart the archiver", o.startArchiver},
-		{"lose an object", func() { o.damage(os.Remove) }},
-		{"corrupt an object", func() { o.damage(flipAByte) }},
+		{"lose an object", func() { o.harmObject(os.Remove) }},
+		{"corrupt an object", func() { o.harmObject(flipAByte) }},
 		{"prune a one-off backup, and fail another", o.pruneAndFailOneOffs},
 		{"lead with a clock that is ahead", func() { o.leadWithWrongClock(2 * time.Hour) }},
 		{"lead with a clock that is behind", func() { o.leadWithWrongClock(-2 * time.Hour) }},
@@ -270,9 +270,9 @@ func (o *operator) restoreLatest(at checkpoint) (ok bool, output string) {
 	return true, output
 }
 
-// damage corrupts or removes one object of the archive, except the last log segment, whose loss is
+// harmObject corrupts or removes one object of the archive, except the last log segment, whose loss is
 // undetectable.
-func (o *operator) damage(harm func(path string) error) {
+func (o *operator) harmObject(harm func(path string) error) {
 	at := o.load.checkpoint()
 	o.awaitCovered()
 	o.archiver.Kill()

@@ -21,7 +21,7 @@ import (
 
 var updateReference = flag.Bool("update-reference", false, "regenerate docs/reference/cli.md")
 
-func TestReferenceIsCurrent(t *testing.T) {
+func TestReferencePageMatchesTheCommands(t *testing.T) {
 	const path = "../../docs/reference/cli.md"
 	intro, err := os.ReadFile("testdata/reference-intro.md")
 	require.NoError(t, err)

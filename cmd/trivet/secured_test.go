@@ -132,7 +132,7 @@ func TestMembersStartWithExpiredCertificates(t *testing.T) {
 	}
 }
 
-func TestCustomAPICertificate(t *testing.T) {
+func TestAMemberServesAndJoinsWithACustomAPICertificate(t *testing.T) {
 	s := newSecuredSite(t)
 	s.refuses("cert init --dir= n1=127.0.0.1", "the value is empty")
 	s.refuses("cert renew own/x --authority=", "the value is empty")

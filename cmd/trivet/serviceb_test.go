@@ -19,10 +19,10 @@ import (
 	"trivet/internal/testports"
 )
 
-// TestInstancesShareTheirState runs the README's scenario on real processes: three members and two instances of
+// TestExampleServiceInstancesSeeEachOthersWrites runs the README's scenario on real processes: three members and two instances of
 // the example service. Each instance sees the other's writes, also after the leader is killed or an instance is
 // replaced.
-func TestInstancesShareTheirState(t *testing.T) {
+func TestExampleServiceInstancesSeeEachOthersWrites(t *testing.T) {
 	longtest.Skip(t)
 	dir, ports, binary := t.TempDir(), testports.Block(t), buildServiceb(t)
 

@@ -50,7 +50,7 @@ func TestLaterBuildsHaveHigherPackageVersions(t *testing.T) {
 	}
 }
 
-func TestReleasesAreListed(t *testing.T) {
+func TestDocsAndPackagesListTheCurrentRelease(t *testing.T) {
 	read := func(name string) string {
 		text, err := os.ReadFile("../../" + name)
 		require.NoError(t, err)

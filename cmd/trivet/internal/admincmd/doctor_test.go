@@ -48,7 +48,7 @@ func TestDoctorBlamesOnlyTheMemberThatHangs(t *testing.T) {
 	require.Equal(t, doctor.Problem, levels["member n2"], findings)
 }
 
-func TestDoctorExplainsConnections(t *testing.T) {
+func TestDoctorExplainsConnectionAndCertificateProblems(t *testing.T) {
 	const day = 24 * time.Hour
 	ca, err := certs.NewAuthority(time.Now().Add(-365 * day))
 	require.NoError(t, err)

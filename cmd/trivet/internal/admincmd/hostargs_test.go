@@ -8,7 +8,7 @@ import (
 	"trivet/internal/certs"
 )
 
-func TestCertInitHostArguments(t *testing.T) {
+func TestCertInitParsesAndValidatesItsHostArguments(t *testing.T) {
 	hosts, err := parseHosts([]string{"n1=10.0.0.1:9000,n1.example", "n2=[fd00::2]:7071 n3=fd00::3", "n4=a_b.example."})
 	require.NoError(t, err)
 	require.Equal(t, []certs.Host{

@@ -9,7 +9,7 @@ import (
 	"trivet/internal/adminjson"
 )
 
-func TestStatusNamesShortages(t *testing.T) {
+func TestStatusReportsLowDiskSpaceAndANearlyFullQuota(t *testing.T) {
 	m, status := &member{}, &connect.NodeStatus{Status: adminjson.Status{Role: "leader", Bytes: 50, QuotaBytes: 100}}
 	s := clusterStatus{Nodes: []nodeRow{{Node: "n1", Status: status, member: m}, {Node: "n2"}}}
 	require.Empty(t, s.shortages())
@@ -21,7 +21,7 @@ func TestStatusNamesShortages(t *testing.T) {
 	require.Contains(t, s.shortages(), "n1: its disk is not responding")
 }
 
-func TestAMemberThatItsPeersReachIsNotDown(t *testing.T) {
+func TestStatusDoesNotCallAMemberDownIfItsPeersReachIt(t *testing.T) {
 	s := clusterStatus{Nodes: []nodeRow{{Node: "n2", Health: healthUnreachable, member: &member{Member: adminjson.Member{Role: "voter", Healthy: true}}}}}
 	require.Equal(t, "n2 is running, but its API is unreachable from here", s.gone())
 }

@@ -8,7 +8,7 @@ import (
 	"trivet/internal/adminjson"
 )
 
-func TestStatusSaysThatAMajorityIsGone(t *testing.T) {
+func TestStatusReportsLossOfQuorum(t *testing.T) {
 	voter := func(id, health string) nodeRow {
 		return nodeRow{Node: id, Health: health, member: &member{Member: adminjson.Member{ID: id, Role: "voter"}, cluster: "c"}}
 	}

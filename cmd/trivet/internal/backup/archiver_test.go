@@ -286,7 +286,7 @@ func TestTheEndOfTheLogIsVerified(t *testing.T) {
 }
 
 // A snapshot that reads back differently is replaced.
-func TestSnapshotCorruptedInTransit(t *testing.T) {
+func TestASnapshotCorruptedInTransitIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWork(t)
 		w.to.garbles = 2
@@ -324,7 +324,7 @@ func TestInconsistentLogIsDetected(t *testing.T) {
 }
 
 // Two archivers can share a target.
-func TestTwoArchivers(t *testing.T) {
+func TestTwoArchiversCanShareATarget(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		time.Sleep(5 * time.Second)
 		cfg := w.cfg
@@ -426,7 +426,7 @@ func TestEncryptionThatIsTurnedOnStaysOn(t *testing.T) {
 }
 
 // With a public key alone an archiver writes backups that only the secret key can read.
-func TestEncryptedBackups(t *testing.T) {
+func TestEncryptedBackupsAreReadableOnlyWithTheSecretKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		key, err := age.GenerateX25519Identity()
 		require.NoError(t, err)
@@ -467,7 +467,7 @@ func TestEncryptedBackups(t *testing.T) {
 	})
 }
 
-func TestMetricsFile(t *testing.T) {
+func TestMetricsFileHasTheReportInPrometheusFormat(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "trivet.prom")
 	for i := range 2 {
 		require.NoError(t, WriteMetrics(path, Report{Archive: "a", Covered: time.UnixMilli(1_700_000_000_500), Failures: uint64(i)}))

@@ -15,7 +15,7 @@ import (
 
 // Even if the leader's clock was wrong for a while, a restore to a time yields the state at that time, or
 // offers choices on both sides of it.
-func TestAWrongClockNeverYieldsAnotherState(t *testing.T) {
+func TestAWrongLeaderClockNeverSelectsTheWrongState(t *testing.T) {
 	longtest.Skip(t)
 	const year = 365 * 24 * time.Hour
 	for _, offset := range []time.Duration{0, 2 * time.Hour, -2 * time.Hour, year, -20 * year} {
@@ -155,7 +155,7 @@ func TestPrunedAndFailedBackupsDoNotHideTheNewest(t *testing.T) {
 	}
 }
 
-func TestARevisionKeepsItsIndexes(t *testing.T) {
+func TestIndexesChangedAtTheRequestedRevisionAreKept(t *testing.T) {
 	create := &trivetpb.Command{Command: &trivetpb.Command_IndexCreate{IndexCreate: &trivetpb.IndexSpec{
 		Name: "email", Prefix: []byte("users/"), Fields: []*trivetpb.IndexField{{Field: "/email"}}}}}
 	drop := &trivetpb.Command{Command: &trivetpb.Command_IndexDrop{IndexDrop: &trivetpb.IndexDrop{Name: "email"}}}
@@ -210,7 +210,7 @@ func TestAClockJumpExpiresNothing(t *testing.T) {
 	})
 }
 
-func TestABackupThatRunsOnceADayExpires(t *testing.T) {
+func TestOldBackupsExpireIfTheArchiverRunsOnlyOnceADay(t *testing.T) {
 	scenario(t, "but not because of a clock jump", func(t *testing.T, w *work) {
 		const day = 24 * time.Hour
 		w.cfg.Keep = 3 * day

@@ -27,7 +27,7 @@ func (w *work) twoSnapshots() {
 }
 
 // After a loss, Covered falls back to what can be restored and stays there until a snapshot succeeds.
-func TestCoveredTimeIsAlwaysRestorable(t *testing.T) {
+func TestTheReportedBackupTimeIsAlwaysRestorable(t *testing.T) {
 	for name, lose := range map[string]func(*work){
 		"missing segment":      func(w *work) { w.remove(w.to.of("/log/")[4]) },
 		"missing last segment": func(w *work) { w.remove(w.to.of("/log/")[5]) },
@@ -61,7 +61,7 @@ func TestCoveredTimeIsAlwaysRestorable(t *testing.T) {
 	}
 }
 
-func TestLostSegments(t *testing.T) {
+func TestLostLogSegmentsAreReportedOrCopiedAgain(t *testing.T) {
 	scenario(t, "before the newest snapshot", func(t *testing.T, w *work) {
 		w.twoSnapshots()
 		w.remove(w.to.of("/log/")[1])
@@ -142,7 +142,7 @@ func (w *work) redate(years int) {
 	require.NoError(w.t, a.record(w.t.Context(), f.check(), nil))
 }
 
-func TestWrongTimestamps(t *testing.T) {
+func TestMisdatedSnapshotsAffectNeitherScheduleNorExpiry(t *testing.T) {
 	scenario(t, "future", func(t *testing.T, w *work) {
 		w.once()
 		w.redate(1)
@@ -176,7 +176,7 @@ func TestExpiryRereadsTheSnapshotThatItReliesOn(t *testing.T) {
 	})
 }
 
-func TestRestrictedTargets(t *testing.T) {
+func TestReadOnlyAndPartlyUnreadableTargetsAreHandled(t *testing.T) {
 	scenario(t, "read-only", func(t *testing.T, w *work) {
 		w.backUp(5)
 		w.to.readOnly = true

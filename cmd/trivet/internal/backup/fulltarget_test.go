@@ -39,7 +39,7 @@ func (w *work) requireCurrent() {
 	require.Zero(w.t, w.report().FailedChecks)
 }
 
-func TestAFullTargetRecovers(t *testing.T) {
+func TestBackupResumesAfterItsTargetWasFull(t *testing.T) {
 	longtest.Skip(t)
 	scenario(t, "when restarted with a shorter retention", func(t *testing.T, w *work) {
 		w.sevenSnapshots(30 * day)

@@ -98,7 +98,7 @@ func (w *work) requireFirstArchive(want []byte) {
 }
 
 // Every kind of writer extends an archive only if the cluster provably continues it.
-func TestAnArchiveHoldsOneHistory(t *testing.T) {
+func TestAnArchiveIsExtendedOnlyByTheSameClusterHistory(t *testing.T) {
 	writers := map[string]func(*work){
 		"run":  func(w *work) { w.backUp(20) },
 		"once": func(w *work) { w.write(20); w.once() },
@@ -145,7 +145,7 @@ func TestAnArchiveHoldsOneHistory(t *testing.T) {
 	}
 }
 
-func TestHistoryChangesUnderARunningArchiver(t *testing.T) {
+func TestARunningArchiverDetectsARollbackOrANewCluster(t *testing.T) {
 	// With the second delay, a snapshot is due before the next log request.
 	for _, delay := range []time.Duration{0, 63 * time.Second} {
 		for next, id := range map[string]string{firstArchive + ".2-rollback": "c", "d-00000007": "d"} {
@@ -191,7 +191,7 @@ func TestHistoryChangesUnderARunningArchiver(t *testing.T) {
 }
 
 // Earlier releases wrote no anchors.
-func TestSnapshotWithoutAnAnchor(t *testing.T) {
+func TestAnArchiveWithoutAnchorsContinuesUnlessRolledBack(t *testing.T) {
 	for _, rollback := range []bool{false, true} {
 		scenario(t, fmt.Sprint("rollback=", rollback), func(t *testing.T, w *work) {
 			w.write(20)
@@ -209,7 +209,7 @@ func TestSnapshotWithoutAnAnchor(t *testing.T) {
 	}
 }
 
-func TestGaps(t *testing.T) {
+func TestCompactionDuringABackupLeavesAReportedGap(t *testing.T) {
 	gap := func(w *work) {
 		w.backUp(20)
 		w.write(30)

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-func TestAgeIdentityFileEncodings(t *testing.T) {
+func TestAgeIdentityFilesMayHaveABOMOrBeUTF16(t *testing.T) {
 	identity, err := age.GenerateX25519Identity()
 	require.NoError(t, err)
 	text := "# public key: " + identity.Recipient().String() + "\r\n" + identity.String() + "\r\n"

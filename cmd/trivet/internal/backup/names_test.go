@@ -8,7 +8,7 @@ import (
 )
 
 // Existing archives depend on these names.
-func TestNamesAreGolden(t *testing.T) {
+func TestArchiveObjectNamesDoNotChange(t *testing.T) {
 	at := time.Date(2026, 12, 24, 15, 4, 5, 6_000_000, time.UTC)
 	for name, object := range map[string]interface{ name() string }{
 		"full/0000000000000012-0000000000000034-20261224T150405.006Z.snapshot":                    Full{Index: 12, Revision: 34, At: at},

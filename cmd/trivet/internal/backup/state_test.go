@@ -23,7 +23,7 @@ func (w *work) stageOwnBackup() *trivetpb.Command {
 	return &trivetpb.Command{Command: &trivetpb.Command_RestoreCommit{RestoreCommit: &trivetpb.RestoreCommit{Upload: 1, Size: uint64(len(file))}}}
 }
 
-func TestMemoryDoesNotChangeWhatIsRestored(t *testing.T) {
+func TestTheMemoryLimitDoesNotChangeWhatIsRestored(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		time.Sleep(time.Second)
 		w.write(2)
@@ -58,7 +58,7 @@ func liveHeapBytes() int {
 	return int(m.HeapAlloc)
 }
 
-func TestAReplayHoldsOneLargeState(t *testing.T) {
+func TestAReplayKeepsOnlyOneLargeStateInMemory(t *testing.T) {
 	const stateBytes = 4 << 20
 	run(t, func(t *testing.T, w *work) {
 		time.Sleep(time.Second)

@@ -26,7 +26,7 @@ func exportRows(t *testing.T, endpoints string, args ...string) (status int, std
 	return status, out.String(), stderr
 }
 
-func TestAnExportLoadsAgain(t *testing.T) {
+func TestExportAndLoadRoundTripInEveryFormat(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	const rows = `{"trivet_key":"u/1","n":9007199254740993,"s":"=1+1","j":{"a":[1.50]}}
 {"trivet_key":"u/2","trivet_expires_at":"2999-01-02T03:04:05.006Z","n":-0.10,"s":"'a,\"é\"\n","j":null}
@@ -75,7 +75,7 @@ func (w withoutTTLs) Write(p []byte) (int, error) {
 	return w.ResponseWriter.Write(bytes.ReplaceAll(p, []byte(`Z","ttl":`), []byte(`Z","xxx":`)))
 }
 
-func TestSessionsKeepTheirTTL(t *testing.T) {
+func TestKeysKeepTheirTTLThroughExportAndLoad(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	c, ctx := cluster.Client(), t.Context()
 	var rows strings.Builder
@@ -116,7 +116,7 @@ func TestSessionsKeepTheirTTL(t *testing.T) {
 }
 
 // A stream that continues on another member has no expiry time for a lease that has ended meanwhile.
-func TestAnEndedLeaseDoesNotFailAnExport(t *testing.T) {
+func TestALeaseThatExpiresDuringAnExportDoesNotFailIt(t *testing.T) {
 	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, _ *fileLoad) {
 		c, ctx := cluster.Client(), t.Context()
 		_, err := c.Put(ctx, "rewritten", nil, client.WithTTL(time.Hour))

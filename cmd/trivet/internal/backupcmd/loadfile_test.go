@@ -58,7 +58,7 @@ func TestAnInterruptedLoadReportsUnknownOutcomes(t *testing.T) {
 	})
 }
 
-func TestACheckWithoutAResponseHasLoadedNothing(t *testing.T) {
+func TestAnUnknownOutcomeOfTheSizeCheckIsNotAnUnknownLoad(t *testing.T) {
 	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, l *fileLoad) {
 		cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/batch"), trivettest.Times(1000))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -108,7 +108,7 @@ func TestLoadReadsNothingWithoutACluster(t *testing.T) {
 	require.EqualValues(t, in.Size(), in.Len())
 }
 
-func TestLoadRows(t *testing.T) {
+func TestLoadReportsBadAndDuplicateRows(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	c := cluster.Client()
 	requireKeys := func(want uint64) {
@@ -172,7 +172,7 @@ func TestARejectedRowIsReportedAndDoesNotStopTheLoad(t *testing.T) {
 	require.EqualValues(t, 1, l.count.rejected.Load())
 }
 
-func TestALoadStopsAtAnOldCluster(t *testing.T) {
+func TestALoadStopsAndAsksToUpgradeAnOldCluster(t *testing.T) {
 	for _, refusal := range []*client.Error{{Code: "bad_request", Detail: "PutOp has an unknown field 9"}, {Code: "upgrading"}} {
 		l := &fileLoad{rows: &rowfile.Options{}}
 		err := l.record(kvfile.Pair{}, refusal)

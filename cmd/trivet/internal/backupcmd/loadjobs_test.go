@@ -297,7 +297,7 @@ func TestALoadedJobWaitsForTheHolderOfItsGroup(t *testing.T) {
 	})
 }
 
-func TestLoadOfPartialJobs(t *testing.T) {
+func TestLoadHandlesJobsWithMissingKeysOrExpiryTimes(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	c := cluster.Client()
 	// Without its payload in the file, a job's key is overwritten like any other.
@@ -344,7 +344,7 @@ func TestJobKeysWithoutPayloadsKeepTheirOrder(t *testing.T) {
 	require.Equal(t, want, got)
 }
 
-func TestJobsLoadWhileTheHistoryIsShorterThanTheirListing(t *testing.T) {
+func TestJobsLoadEvenIfCompactionInterruptsTheQueueListing(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	c, q := cluster.Client(), cluster.Client().Queue("q")
 	var file strings.Builder

@@ -85,7 +85,7 @@ func TestARestoreNamesTheClusterThatItReplaces(t *testing.T) {
 	require.Equal(t, fmt.Sprintf("trivet: about to replace cluster %s at %s, which has 7 keys\n", cluster.ID, s.endpoint), s.restore(file))
 }
 
-func TestARestoreWithoutAResponseSaysWhatToDo(t *testing.T) {
+func TestARestoreWithAnUnknownOutcomePrintsAdvice(t *testing.T) {
 	s := newSite(t)
 	target, err := url.Parse(s.endpoint)
 	require.NoError(t, err)

@@ -41,7 +41,7 @@ func TestBenchWritesNoValueTwice(t *testing.T) {
 	require.Equal(t, keys+puts, len(seen))
 }
 
-func TestMix(t *testing.T) {
+func TestMixFlagParsesGetAndPutPercentages(t *testing.T) {
 	for text, gets := range map[string]int{"put": 0, "get": 100, "90/10": 90, "0/100": 0} {
 		var m mix
 		require.NoError(t, m.Set(text))

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestTypedIntegers(t *testing.T) {
+func TestIntegerFlagsAreValidatedAndNormalized(t *testing.T) {
 	for _, text := range []string{"", "seven", "1.5", "-1", "18446744073709551616"} {
 		_, err := typedUint(text)
 		require.ErrorContains(t, err, "must be an unsigned integer", text)
@@ -16,7 +16,7 @@ func TestTypedIntegers(t *testing.T) {
 	require.Equal(t, "-10", signed)
 }
 
-func TestTypedBooleans(t *testing.T) {
+func TestBooleanFlagsAcceptInformalSpellings(t *testing.T) {
 	for text, want := range map[string]string{"TRUE": "true", "1": "true", "Yes\r": "true", "F": "false", " no": "false", "off": "false"} {
 		plain, err := typedBool(text)
 		require.NoError(t, err, text)

@@ -12,7 +12,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 )
 
-func TestExitStatus(t *testing.T) {
+func TestErrorsMapToExitStatusesAndOneLineMessages(t *testing.T) {
 	for _, tc := range []struct {
 		err    client.Error
 		status int

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPrintable(t *testing.T) {
+func TestPrintableQuotesTextThatWouldBreakALine(t *testing.T) {
 	for text, want := range map[string]string{
 		"plain":     "plain",
 		"a b é €":   "a b é €",

@@ -39,7 +39,7 @@ func flagsFor(t *testing.T, endpoints ...string) *Flags {
 	return f
 }
 
-func TestSendLeavesNoWriteAtAHungMember(t *testing.T) {
+func TestSendPrefersAHealthyMemberToAHungOne(t *testing.T) {
 	hung, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer hung.Close()

@@ -38,7 +38,7 @@ func TestAWorldReadableTokenFileCausesAWarning(t *testing.T) {
 }
 
 // Only a new, empty file is made private: not a log that is appended to, or a file that is shared with a group.
-func TestKeepSecret(t *testing.T) {
+func TestKeepSecretMakesOnlyANewEmptyFilePrivate(t *testing.T) {
 	for _, c := range []struct {
 		has           string
 		before, after fs.FileMode

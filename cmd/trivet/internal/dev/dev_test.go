@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestDevEnvironment(t *testing.T) {
+func TestDevMembersDoNotInheritPerMemberVariables(t *testing.T) {
 	require.Equal(t, []string{"PATH=/bin", "TRIVET_QUOTA=1GiB", "TRIVET_DATADOG=x"}, devEnv([]string{
 		"TRIVET_ID=n9", "PATH=/bin", "TRIVET_API=0.0.0.0:1", "TRIVET_QUOTA=1GiB", "TRIVET_ADVERTISE_PEER=x:1", "TRIVET_DATADOG=x",
 		"TRIVET_DATA=d", "TRIVET_PPROF=127.0.0.1:6060",
@@ -17,7 +17,7 @@ func TestDevEnvironment(t *testing.T) {
 }
 
 // After a crash in the middle of --fresh, the new cluster inherits no files from the old one.
-func TestFreshLeavesNoOldFilesAfterACrash(t *testing.T) {
+func TestDevFreshLeavesNoOldFilesAfterACrash(t *testing.T) {
 	path := t.TempDir()
 	open := func(w devOptions) *devDir {
 		d, err := openDevDir(path, w)
@@ -59,7 +59,7 @@ func TestFreshLeavesNoOldFilesAfterACrash(t *testing.T) {
 	d.close()
 }
 
-func TestLastLine(t *testing.T) {
+func TestLastLineReturnsTheLastLogLineAfterAnOffset(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "log")
 	require.Empty(t, lastLine(name, 0))
 	require.NoError(t, os.WriteFile(name, []byte("one\ntwo\nthree\n"), 0o600))

@@ -11,7 +11,7 @@ import (
 	"trivet/internal/sizing"
 )
 
-func TestSyncs(t *testing.T) {
+func TestFsyncCheckRatesLatencyAndLeavesNoFile(t *testing.T) {
 	dir := t.TempDir()
 	f := Syncs(dir)
 	require.NotEqual(t, Problem, f.Level, f.Found)
@@ -26,7 +26,7 @@ func TestSyncs(t *testing.T) {
 	require.Contains(t, judgeSyncs("", 5*time.Microsecond, time.Millisecond, 1).Remedy, "honors fsync")
 }
 
-func TestSpace(t *testing.T) {
+func TestDiskSpaceCheckWarnsIfDataOrLogCannotFit(t *testing.T) {
 	dir := t.TempDir()
 	for _, f := range Space(dir, 1, 0) {
 		require.Equal(t, OK, f.Level, f.Found)
@@ -35,7 +35,7 @@ func TestSpace(t *testing.T) {
 	require.Equal(t, Warning, Space(dir, 1<<58, 0)[0].Level, "or for such data")
 }
 
-func TestCapacity(t *testing.T) {
+func TestCapacityCheckWarnsNearTheQuotaMemoryOrDiskLimit(t *testing.T) {
 	const memory, disk = 512 << 20, 10 << 30
 	require.Equal(t, OK, Capacity(Data{70 << 20, sizing.UnknownReserve}, 96<<20, memory, disk).Level)
 	require.Equal(t, Warning, Capacity(Data{80 << 20, sizing.UnknownReserve}, 96<<20, memory, disk).Level)

@@ -28,7 +28,7 @@ func findings(t *testing.T, files map[string]string, examine func(machine) []Fin
 	return levels
 }
 
-func TestHostFindings(t *testing.T) {
+func TestHostChecksReportProblemsFromProcAndSys(t *testing.T) {
 	files := map[string]string{
 		"proc/pressure/cpu":                          "some avg10=60.50 avg60=0.00 avg300=0.00 total=1\n",
 		"proc/pressure/io":                           "some avg10=1.00 avg60=0.00 avg300=0.00 total=1\nfull avg10=90.00\n",
@@ -77,7 +77,7 @@ func TestDataDirectoryLockIdentifiesTheProcess(t *testing.T) {
 	require.Equal(t, os.Getpid(), m.holder(path))
 }
 
-func TestALockOnAnotherDiskIsNotTheMembers(t *testing.T) {
+func TestLockHolderIsMatchedByDeviceAndInode(t *testing.T) {
 	m := machine{root: t.TempDir()}
 	require.NoError(t, os.Mkdir(filepath.Join(m.root, "proc"), 0o700))
 	locks := "1: FLOCK  ADVISORY  WRITE 100 07:00:13 0 EOF\n2: FLOCK  ADVISORY  WRITE 200 07:1a:13 0 EOF\n3: FLOCK  ADVISORY  WRITE 300 00:20:14 0 EOF\n"

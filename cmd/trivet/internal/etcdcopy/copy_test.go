@@ -110,7 +110,7 @@ func followAll(t *testing.T, c *Copier) {
 	require.NoError(t, c.Follow(ctx))
 }
 
-func TestEveryStepPreservesValuesLeasesAndCreationOrder(t *testing.T) {
+func TestEveryCopyStepKeepsValuesLeasesAndCreationOrder(t *testing.T) {
 	for seed, name := range []string{"etcd API", "failing batches"} {
 		t.Run(name, func(t *testing.T) {
 			c, ctx, random := newCopier(t), t.Context(), rand.New(rand.NewPCG(uint64(seed), 0))
@@ -204,7 +204,7 @@ func (b *beforeGet) Get(ctx context.Context, key string, opts ...clientv3.OpOpti
 	return b.KV.Get(ctx, key, opts...)
 }
 
-func TestVerifyFailsOnlyWhileCopiedKeysAreWritten(t *testing.T) {
+func TestVerifyToleratesExpiriesButNotWritesUnderThePrefix(t *testing.T) {
 	c, ctx := newCopier(t), t.Context()
 	c.Prefix = "in/"
 	var leases []clientv3.LeaseID

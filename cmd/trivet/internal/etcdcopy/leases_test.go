@@ -113,7 +113,7 @@ func TestALostLeaseIsNotRegrantedWithoutItsKeys(t *testing.T) {
 	require.Empty(t, all.Leases)
 }
 
-func TestALeaseWhoseKeysCameTooLateFailsTheHandOver(t *testing.T) {
+func TestHandOverFailsIfALeasedKeyAppearsAfterTheCopy(t *testing.T) {
 	from, to := cluster(t), cluster(t)
 	c := &Copier{From: from, To: to}
 	defer c.Close()
@@ -134,7 +134,7 @@ func TestHandOverVerifiesTTLs(t *testing.T) {
 }
 
 // The source reports what Trivet does for a key with expires_at, after a copy that took 500 seconds.
-func TestAKeyWithAnExpiryTimeKeepsIt(t *testing.T) {
+func TestAMigratedKeyKeepsItsFixedExpiryTime(t *testing.T) {
 	for _, interrupted := range []bool{false, true} {
 		c := newCopier(t)
 		id := grant(t, c.From, "reset")

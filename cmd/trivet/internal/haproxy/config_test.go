@@ -11,7 +11,7 @@ import (
 )
 
 // HAProxy accepts the configuration and files without a warning, for each combination of settings.
-func TestConfigurations(t *testing.T) {
+func TestHAProxyAcceptsEveryGeneratedConfiguration(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	f := b.follow()

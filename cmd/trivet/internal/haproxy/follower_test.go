@@ -59,7 +59,7 @@ func (b *balancer) slot(name string) server {
 }
 
 // A reload keeps the slots, and the Follower repairs them after a restart that lost the state file.
-func TestReloadAndRestart(t *testing.T) {
+func TestSlotsSurviveAnHAProxyReloadAndRestart(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	x, y := startBackend(t, "x"), startBackend(t, "yy")
@@ -126,7 +126,7 @@ func TestExternalSlotChangesAreReverted(t *testing.T) {
 }
 
 // The last instances keep receiving traffic, even if the pool is deleted, until another one is ready.
-func TestTheLastInstancesKeepTheirTraffic(t *testing.T) {
+func TestTheLastInstancesKeepTrafficUntilAnotherIsReady(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	x, y := startBackend(t, "x"), startBackend(t, "yy")
@@ -142,7 +142,7 @@ func TestTheLastInstancesKeepTheirTraffic(t *testing.T) {
 }
 
 // Instances without a slot are logged, and get the next one that becomes free.
-func TestTooFewSlots(t *testing.T) {
+func TestAnInstanceWithoutASlotGetsTheNextFreeOne(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, func(s *Settings) { s.Slots = 2 })
 	f := b.follow()

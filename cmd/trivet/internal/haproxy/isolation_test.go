@@ -10,7 +10,7 @@ import (
 )
 
 // A drain waits for requests in a former process, and delays no other drain.
-func TestDrainsAcrossAReload(t *testing.T) {
+func TestADrainWaitsForRequestsInAFormerHAProxyProcess(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	x, y := startBackend(t, "x"), startBackend(t, "yy")
@@ -39,7 +39,7 @@ func TestDrainsAcrossAReload(t *testing.T) {
 	await(t, exited)
 }
 
-func TestInstancesStayIfMostVanish(t *testing.T) {
+func TestVanishedInstancesKeepTrafficIfTheyAreTheMajority(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	x, y, z := startBackend(t, "x"), startBackend(t, "yy"), startBackend(t, "zzz")
@@ -54,7 +54,7 @@ func TestInstancesStayIfMostVanish(t *testing.T) {
 	require.Equal(t, map[string]int{"x": 3, "zzz": 3}, b.countResponders(6))
 }
 
-func TestOtherBackendsAreIndependent(t *testing.T) {
+func TestAMissingOrForeignBackendDoesNotAffectAPool(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	b.edit("\nbackend back\n", "\nbackend mine\n    server one1 127.0.0.1:1\n\nbackend back\n")

@@ -23,7 +23,7 @@ func (in *backend) owning(key string, token int, state string) Key {
 
 func byHeader(s *Settings) { s.Key = "req.hdr(X-Key)" }
 
-func TestATokenReachesOnlyItsOwner(t *testing.T) {
+func TestAnOwnershipTokenReachesOnlyThePartitionOwner(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, byHeader)
 	b.edit("retries 10", "retries 1")
@@ -41,7 +41,7 @@ func TestATokenReachesOnlyItsOwner(t *testing.T) {
 	require.Contains(t, f.log.String(), "a ready instance receives no requests")
 }
 
-func TestAKeyHasOnePartition(t *testing.T) {
+func TestEverySpellingOfARoutingKeyHasTheSamePartition(t *testing.T) {
 	t.Parallel()
 	for expression, spellings := range map[string][][]string{
 		"path,field(3,/)": {{"/c/a@b,+c%2Fd/x"}, {"/c/a%40b%2C%2Bc%2fd"}},
@@ -86,7 +86,7 @@ func TestRequestsWaitForAHandover(t *testing.T) {
 	require.Equal(t, "yy: a body p/67=9", await(t, held))
 }
 
-func TestRequestsOfADeadOwnerReachTheNextWithItsToken(t *testing.T) {
+func TestRequestsToADeadOwnerAreRetriedAtTheNextOwner(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, func(s *Settings) { s.Key, s.RetryBroken = "req.hdr(X-Key)", true })
 	b.edit("retries 3", "retries 1")
@@ -102,7 +102,7 @@ func TestRequestsOfADeadOwnerReachTheNextWithItsToken(t *testing.T) {
 }
 
 // A WebSocket reaches the owner with the caller's address, and does not delay a handover.
-func TestUpgradedConnections(t *testing.T) {
+func TestWebSocketsReachTheOwnerAndDoNotDelayAHandover(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, func(s *Settings) { s.Key, s.Wait = "req.hdr(X-Key)", true })
 	front := testports.Address(t)
@@ -127,7 +127,7 @@ func TestUpgradedConnections(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func TestTheReleasedConfigurationKeepsWorking(t *testing.T) {
+func TestAnEarlierReleasesHAProxyConfigurationStillWorks(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, byHeader)
 	old, err := os.ReadFile("testdata/b60dee51.cfg")

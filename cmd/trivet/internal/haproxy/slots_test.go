@@ -85,7 +85,7 @@ func TestSlotIsFreedWhenIdleOrAfterTheDrainTimeout(t *testing.T) {
 
 // After any history, each ready instance has its own slot unless none is left, no instance changes slots, and
 // planning is idempotent.
-func TestPlansOfRandomPools(t *testing.T) {
+func TestSlotPlansOfRandomPoolsAreStableAndIdempotent(t *testing.T) {
 	for seed := range uint64(300) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		slots := make([]server, 1+r.IntN(8))

@@ -15,7 +15,7 @@ import (
 )
 
 // fakeSocket sends a scripted response to each line, and closes the connection.
-func fakeSocket(t *testing.T, answer func(line string) string) string {
+func fakeSocket(t *testing.T, respond func(line string) string) string {
 	dir, err := os.MkdirTemp("", "haproxy")
 	require.NoError(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
@@ -31,7 +31,7 @@ func fakeSocket(t *testing.T, answer func(line string) string) string {
 			}
 			buffer := make([]byte, 64<<10)
 			n, _ := c.Read(buffer)
-			io.WriteString(c, answer(string(buffer[:n])))
+			io.WriteString(c, respond(string(buffer[:n])))
 			c.Close()
 		}
 	}()
@@ -79,13 +79,13 @@ func TestSocketErrorsHaveRemedies(t *testing.T) {
 // A request to a hung HAProxy ends with its context.
 func TestAHungSocketHonorsTheContext(t *testing.T) {
 	t.Parallel()
-	asked, answer := make(chan struct{}), make(chan struct{})
+	asked, release := make(chan struct{}), make(chan struct{})
 	path := fakeSocket(t, func(string) string {
 		close(asked)
-		<-answer
+		<-release
 		return ""
 	})
-	defer close(answer)
+	defer close(release)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	why := errors.New("why")
 	go func() {

@@ -267,7 +267,7 @@ func TestUnfinishedDownloadsBlockNobody(t *testing.T) {
 	p.holdWrites()
 }
 
-func TestWaitingWritesBlockNeitherStaleReadsNorWaits(t *testing.T) {
+func TestQueuedWritesBlockNeitherStaleReadsNorWatches(t *testing.T) {
 	for _, dead := range []int{0, 2} {
 		t.Run(fmt.Sprint(dead, " dead members"), func(t *testing.T) {
 			p := startMemberProxy(t, proxyOptions{noQuorum: true, deadMembers: dead})
@@ -297,7 +297,7 @@ func TestAFullQueueRejectsUntilItDrains(t *testing.T) {
 	require.Equal(t, 200, p.get("/v1/kv/k"))
 }
 
-func TestSilentConnectionsBlockNobody(t *testing.T) {
+func TestConnectionsThatSendNothingBlockNoRequest(t *testing.T) {
 	p := startMemberProxy(t, proxyOptions{burst: 10})
 	for range 100 {
 		if conn, err := net.Dial("tcp", p.address); err == nil { // HAProxy resets those beyond its limit

@@ -144,7 +144,7 @@ func TestOnlyASmallIdleHeapIsCollectedTwice(t *testing.T) {
 }
 
 // The runtime provides the requested metrics.
-func TestReadHeap(t *testing.T) {
+func TestTheRuntimeProvidesTheHeapMetrics(t *testing.T) {
 	runtime.GC()
 	heap := readHeap()
 	require.NotZero(t, heap.allocated)

@@ -30,7 +30,7 @@ func utf16le(text string) string {
 	return string(b)
 }
 
-func TestRead(t *testing.T) {
+func TestReadParsesCSVAndJSONLinesInEveryEncoding(t *testing.T) {
 	two := []string{`1 "a"="1" 0`, `2 "b ü"="2,\"3\"" 0`}
 	for name, file := range map[string]string{
 		"CSV":            "a,1\nb ü,\"2,\"\"3\"\"\"\n",
@@ -70,7 +70,7 @@ func TestRead(t *testing.T) {
 	}
 }
 
-func TestReadNamesTheLine(t *testing.T) {
+func TestReadErrorsNameTheInvalidLine(t *testing.T) {
 	for file, why := range map[string]string{
 		"price;1,5\n":                          "the separator is ambiguous",
 		`[{"key":"a","value":"b"}]`:            "line 1",
@@ -111,7 +111,7 @@ func TestReadNamesTheLine(t *testing.T) {
 	require.Equal(t, stop, Read(strings.NewReader("a,1"), func(Pair) error { return stop }, ignore))
 }
 
-func TestSpacesAroundAFieldAreKeptAndNoted(t *testing.T) {
+func TestSpacesAroundACSVFieldAreKeptAndFlagged(t *testing.T) {
 	var got []Pair
 	require.NoError(t, Read(strings.NewReader("a b,1 2\nc ,3\nd, 4\n"), func(p Pair) error { got = append(got, p); return nil }, ignore))
 	require.Equal(t, []Pair{
@@ -140,7 +140,7 @@ func TestJSONItemsKeepTheirTTLAndDocument(t *testing.T) {
 	require.EqualError(t, err, `line 1: field "ttl": a TTL must be between 1s and 3650 days`)
 }
 
-func TestWarnings(t *testing.T) {
+func TestReadWarnsOfLikelyHeadersAndIgnoredFields(t *testing.T) {
 	for file, want := range map[string]string{
 		"id,email\n1,a@example.com\n":                     `^1 this looks like a header, but is treated as the key "id"[^\n]*\n$`,
 		"\nItem,Price\nA-1,3\nA-2,4\n":                    `^2 this looks like a header[^\n]*\n$`,

@@ -31,7 +31,7 @@ func taking(d time.Duration) *output {
 	return &output{before: func() error { time.Sleep(d); return nil }} // virtual
 }
 
-func TestAHealthyOutputHasEachLineBeforeACrash(t *testing.T) {
+func TestWriteReturnsAfterAFastOutputHasTheLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		out := taking(10 * time.Microsecond)
 		q := New(out)
@@ -42,7 +42,7 @@ func TestAHealthyOutputHasEachLineBeforeACrash(t *testing.T) {
 	})
 }
 
-func TestASlowOutputCostsCallersLittle(t *testing.T) {
+func TestASlowOutputDelaysCallersOnlyBriefly(t *testing.T) {
 	for _, latency := range []time.Duration{time.Millisecond, 15 * time.Millisecond, time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			q, began := New(taking(latency)), time.Now()

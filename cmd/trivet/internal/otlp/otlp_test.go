@@ -63,7 +63,7 @@ func TestSpansReachTheCollector(t *testing.T) {
 	}
 }
 
-func TestTheLastSpansAreSent(t *testing.T) {
+func TestQueuedSpansAreFlushedAtShutdown(t *testing.T) {
 	var got atomic.Int64
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)

@@ -24,7 +24,7 @@ func assertLines(t *testing.T, file string, o Options, want ...string) {
 	assert.True(t, slices.EqualFunc(got, want, strings.HasPrefix), "%.200q:\n got %q\nwant %q", file, got, want)
 }
 
-func TestCopyText(t *testing.T) {
+func TestPostgreSQLCopyTextIsDetectedAndUnescaped(t *testing.T) {
 	// As PostgreSQL 15 writes it, and as pg_dump ends it.
 	const file = "1\ta\\tb\\nc\\\\d\\r\\b\\f\\v\t\\N\n2\t\t1.500\n3\t\"Weird\" Al\t\\N\n4\t\\\\N\t\\N\n5\t\"open\t\\N\n6\tclose\"\t\\N\n\\.\n\n"
 	for _, o := range []Options{{}, {Null: `\N`}, {Dialect: Copy}} {
@@ -109,7 +109,7 @@ func TestACorruptRowIsSkippedEntirely(t *testing.T) {
 	require.Contains(t, read("{\"id\":1,\"a\":[x, \n {\"id\":0}]}\n", Options{}), "(the row ends in line 2)")
 }
 
-func TestMongoTypes(t *testing.T) {
+func TestMongoDBExtendedJSONIsConvertedOrReported(t *testing.T) {
 	const row = `{"_id":{"$oid":"5c"},"at":{"$date":{"$numberLong":"-86400000"}},"a":[{"n":{"$numberDecimal":"19.90"}},{"$numberDouble":"NaN"},{"$date":"1977-03-02T02:20:31.5Z"}]}`
 	for _, key := range []string{"{_id}", "{_id.$oid}", "{/_id/$oid}"} {
 		assertLines(t, row, Options{Key: mustTemplate(key), Dialect: MongoDB},
@@ -191,7 +191,7 @@ func FuzzCopyTextKeepsValues(f *testing.F) {
 }
 
 // COPY text without a null is read as CSV. Wherever that differs, a warning must name the format.
-func TestCopyTextWithoutNulls(t *testing.T) {
+func TestCopyTextWithoutNullsIsReadAsCSVWithAWarning(t *testing.T) {
 	columns := Options{Columns: []string{"id", "s"}}
 	assertLines(t, "1\tDoe, J\n2\tRoe, K\n", columns, `1 u/1 {"id":"1","s":"Doe, J"}`, `2 u/2 {"id":"2","s":"Roe, K"}`)
 	assertLines(t, "1\t\n", columns, `1 warning: read an empty field as null: use --format copy`, `1 u/1`)

@@ -54,7 +54,7 @@ func utf16le(text string) string {
 	return string(b)
 }
 
-func TestPostgreSQLExport(t *testing.T) {
+func TestAPostgreSQLCSVExportBecomesTypedDocuments(t *testing.T) {
 	require.Equal(t, `2 u/9223372036854775807 {"id":9223372036854775807,"zip":"01067","note":null,"ok":true,"at":"2026-01-02T03:04:05.6Z","doc":{"a":[1,2.50]}}
 3 u/2 {"id":2,"zip":"","note":"a\u000d\n\"b\"","ok":false,"at":"2026-01-01T21:34:05Z","doc":null}
 5 u/3 {"id":3,"zip":null,"note":"NULL","ok":null,"at":null,"doc":"x"}
@@ -91,7 +91,7 @@ func TestEveryLayoutGivesTheSameDocument(t *testing.T) {
 	}
 }
 
-func TestNothingIsDroppedSilently(t *testing.T) {
+func TestIgnoredOrInvalidInputIsAlwaysReported(t *testing.T) {
 	for file, want := range map[string][]string{
 		"Users, 2026;\n\nID;a\n1;x\n":        {`1 warning: ignored "Users, 2026" above the header`, `4 u/1 {"ID":"1","a":"x"}`},
 		",id\n0,1\n":                         {`2 warning: ignored column 1`, `2 u/1 {"id":"1"}`},
@@ -133,7 +133,7 @@ func TestOptionsMustNameExistingColumns(t *testing.T) {
 	}
 }
 
-func TestTemplate(t *testing.T) {
+func TestKeyTemplatesExpandColumnsAndRejectBadSyntax(t *testing.T) {
 	o := Options{Key: mustTemplate("{{{ Customer ID }}}/{n:04}")}
 	require.Equal(t, `2 {a}/0042 {"customer id":"a","n":"42"}
 3 bad: key column "n": "12345" is not an unsigned number of up to 4 digits
@@ -144,7 +144,7 @@ func TestTemplate(t *testing.T) {
 	}
 }
 
-func TestTTLColumn(t *testing.T) {
+func TestTTLColumnAcceptsDurationsAndTimes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the clock starts on 1 January 2000
 		require.Equal(t, `2 u/1 30m0s false
 3 u/2 1m30s false
@@ -170,7 +170,7 @@ func TestADateKeepsItsDay(t *testing.T) {
 	}
 }
 
-func TestExpiryColumn(t *testing.T) {
+func TestExpiryColumnAcceptsTimesButNotDurations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the clock starts on 1 January 2000
 		for text, want := range map[string]string{
 			"1893456000": "expires 1893456000000", "1893456000.25": "expires 1893456000250", "1893456000001": "expires 1893456000001",
@@ -197,7 +197,7 @@ func TestDoubledBackslashesAreReported(t *testing.T) {
 }
 
 // The first line of a file never takes the fast path.
-func TestEveryJSONLineIsReadAlike(t *testing.T) {
+func TestFastAndSlowPathsReadAJSONLineAlike(t *testing.T) {
 	for _, line := range []string{`{ "id": 1, "a" : [ "x y" ] }` + "\r", `{"\u0069d":1}`, `{"id":1,"id":2}`, `{"id":1,"n":"5","x":1}`, `{"id":1,"trivet_key":"k"}`} {
 		for _, o := range []Options{{}, {Omit: []string{"id"}}, {Types: map[string]Type{"id": Text}}} {
 			rows := strings.Split(read(strings.Repeat(line+"\n", 2), o), "\n")

@@ -22,7 +22,7 @@ func requireResult(t *testing.T, input, want, got string, err error) {
 	require.Equal(t, want, got, input)
 }
 
-func TestNumbers(t *testing.T) {
+func TestNumbersInLocalFormatsAreParsedOrRejected(t *testing.T) {
 	for _, c := range []struct {
 		parser  numberParser
 		integer bool
@@ -51,7 +51,7 @@ func TestNumbers(t *testing.T) {
 	require.Contains(t, read("id,n\n1,1.234\n2,\"2,5\"\n", Options{Types: map[string]Type{"n": Decimal}}), "earlier rows use '.' as the decimal mark")
 }
 
-func TestTimes(t *testing.T) {
+func TestTimesInCommonFormatsAreParsedOrRejected(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	require.NoError(t, err)
 	for _, c := range []struct {

@@ -16,7 +16,7 @@ import (
 )
 
 // trivet token reset returns once the member has added the token, and times out if the member is not running.
-func TestAwaitAdopted(t *testing.T) {
+func TestTokenResetWaitsUntilTheMemberAddsTheToken(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, resetFile)
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
@@ -27,7 +27,7 @@ func TestAwaitAdopted(t *testing.T) {
 	})
 }
 
-func TestOverlappingResetsConfirmOnlyActiveTokens(t *testing.T) {
+func TestConcurrentTokenResetsConfirmOnlyActiveTokens(t *testing.T) {
 	for _, commit := range []time.Duration{310 * time.Millisecond, 2*adoptedWait + 1310*time.Millisecond} {
 		for gap := time.Millisecond; gap < 2*time.Second; gap += 230 * time.Millisecond {
 			t.Run(fmt.Sprintf("commit %v gap %v", commit, gap), func(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestDataDirAdvice(t *testing.T) {
+func TestDataDirectoryAccessErrorsGetARemedy(t *testing.T) {
 	const certDir = "/srv/trivet"
 	of := func(path string, err error) error {
 		return fmt.Errorf("data folder: %w", &fs.PathError{Op: "open", Path: path, Err: err})

@@ -12,7 +12,7 @@ import (
 
 // A paused listener refuses connections until it resumes. Resuming fails only if another socket listens on its
 // address.
-func TestPausedListenerRefuses(t *testing.T) {
+func TestAPausedListenerRefusesConnectionsUntilResumed(t *testing.T) {
 	address := testports.Address(t)
 	ln, err := listen(t.Context(), "api", address, false)
 	require.NoError(t, err)

@@ -9,7 +9,7 @@ import (
 )
 
 // Browsers may also use the advertised host name.
-func TestAllowedHosts(t *testing.T) {
+func TestAllowedHostsIncludeTheAdvertisedHost(t *testing.T) {
 	f := &serveFlags{allowHost: []string{"a.example"}}
 	require.Equal(t, []string{"a.example", "n1.example"}, f.allowedHosts("https://n1.example:7071"))
 	require.Equal(t, []string{"a.example", "::1"}, f.allowedHosts("http://[::1]:7071"))
@@ -18,7 +18,7 @@ func TestAllowedHosts(t *testing.T) {
 }
 
 // --advertise-api accepts the syntax of --endpoints.
-func TestAdvertisedAPI(t *testing.T) {
+func TestAdvertiseAPIFlagAcceptsEndpointSyntax(t *testing.T) {
 	for typed, want := range map[string]string{
 		"10.0.0.1:7071":               "http://10.0.0.1:7071",
 		" http://10.0.0.1:7071/v1/ ":  "http://10.0.0.1:7071",

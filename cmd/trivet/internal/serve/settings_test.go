@@ -11,7 +11,7 @@ import (
 )
 
 // Common mistakes in the service's environment file get specific errors.
-func TestCheckSettings(t *testing.T) {
+func TestMistakesInTheEnvironmentFileGetSpecificErrors(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "trivet.env")
 	for _, c := range []struct {
 		name, text string

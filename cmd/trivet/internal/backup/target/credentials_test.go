@@ -80,7 +80,7 @@ func withRole(t *testing.T, variables ...string) (*issuer, *bucket) {
 	return i, to.(*bucket)
 }
 
-func TestRolesAreUsedAndRenewed(t *testing.T) {
+func TestAWSRoleCredentialsAreUsedAndRenewed(t *testing.T) {
 	for name, row := range map[string]struct{ variables, proofs []string }{
 		"EKS service account": {[]string{webIdentityVariable + "=FILE", "AWS_ROLE_ARN=arn"}, []string{"/ arn first", "/ arn rotated"}},
 		"EKS Pod Identity":    {[]string{fullURIVariable + "=URL/v1", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=FILE"}, []string{"/v1 first", "/v1 rotated"}},
@@ -138,7 +138,7 @@ func TestNothingIsSentIfARoleYieldsNoCredentials(t *testing.T) {
 }
 
 // This test only parses text. It opens no target and no connection.
-func TestFindRole(t *testing.T) {
+func TestTheEnvironmentSelectsTheAWSRoleEndpoint(t *testing.T) {
 	for _, row := range []struct {
 		env           map[string]string
 		endpoint, err string

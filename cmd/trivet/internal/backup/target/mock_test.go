@@ -184,7 +184,7 @@ func hijack(w http.ResponseWriter) {
 }
 
 // Transient faults delay a request but do not fail it.
-func TestTransientFaults(t *testing.T) {
+func TestTransientS3ErrorsAreRetried(t *testing.T) {
 	content := bytes.Repeat([]byte("0123456789"), 100_000)
 	for what, fault := range map[string]func(m *mock, w http.ResponseWriter, r *http.Request){
 		"500":                 func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 500, "InternalError") },
@@ -234,7 +234,7 @@ func TestTransientFaults(t *testing.T) {
 }
 
 // Permanent faults produce an error with a remedy.
-func TestPermanentFaults(t *testing.T) {
+func TestPermanentS3ErrorsNameARemedy(t *testing.T) {
 	m, to := newMock(t)
 	for code, want := range map[string]struct {
 		status int
@@ -256,7 +256,7 @@ func TestPermanentFaults(t *testing.T) {
 }
 
 // A request that makes no progress times out.
-func TestStalledRequests(t *testing.T) {
+func TestStalledS3RequestsTimeOut(t *testing.T) {
 	m, to := newMock(t)
 	require.NoError(t, create(to, "o", []byte("x")))
 	to.(*bucket).wait = 10 * time.Millisecond

@@ -38,7 +38,7 @@ func TestRequestsGoToTheGivenEndpoint(t *testing.T) {
 }
 
 // A download is exact however it is framed, wherever it is first cut, and whether or not the service honors ranges.
-func TestDownloadsOfAnyFraming(t *testing.T) {
+func TestInterruptedDownloadsResumeWithAnyHTTPFraming(t *testing.T) {
 	m, to := newMock(t)
 	for _, size := range []int{0, 10_000} {
 		content := make([]byte, size)
@@ -95,7 +95,7 @@ func reframe(m *mock, framing string, cut int, ranges bool) func(http.ResponseWr
 }
 
 // S3 sends the status of a completion before it knows the result.
-func TestAnErrorInASuccessfulCompletionIsRetried(t *testing.T) {
+func TestAMultipartErrorWithStatus200IsRetried(t *testing.T) {
 	m, to := newMock(t)
 	bodies := make(chan string, 2)
 	bodies <- "\n\n<Error><Code>InternalError</Code><Message>Please try again.</Message></Error>"

@@ -92,7 +92,7 @@ func namesOf(t *testing.T, to Target, prefix, after string) []string {
 	return names
 }
 
-func TestTargets(t *testing.T) {
+func TestEveryTargetCreatesListsAndRemovesObjects(t *testing.T) {
 	everyTarget(t, func(t *testing.T, to Target) {
 		require.Empty(t, namesOf(t, to, "", ""))
 		dirs, err := to.Dirs(t.Context())
@@ -120,7 +120,7 @@ func TestTargets(t *testing.T) {
 }
 
 // Exactly one of several concurrent multipart uploads to the same name succeeds.
-func TestLargeObjects(t *testing.T) {
+func TestOnlyOneConcurrentUploadOfALargeObjectSucceeds(t *testing.T) {
 	everyTarget(t, func(t *testing.T, to Target) {
 		contents := make([][]byte, 2)
 		var writers sync.WaitGroup
@@ -193,7 +193,7 @@ func TestStaleTemporaryFilesAreRemoved(t *testing.T) {
 	require.Equal(t, []string{"a/b"}, namesOf(t, to, "", ""))
 }
 
-func TestNamesOfTargets(t *testing.T) {
+func TestOpenParsesAndValidatesTargetNames(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	for name, want := range map[string]string{
