@@ -23,9 +23,11 @@ const (
 	// Bounds on the wait of one request. The cluster retains an idempotency key for ten minutes.
 	minLockRequestWait = 4 * time.Second
 	maxLockRequestWait = 5 * time.Minute
-	// enqueueTimeout is the initial time limit for a member to commit a request that will be continued.
+	// enqueueTimeout is the initial time limit for a member to commit a lock request whose queue position a
+	// later request will take over (untilContinued).
 	enqueueTimeout = 1500 * time.Millisecond
-	// minOverlap is the time reserved, after a single failure, for the next request to take over the position.
+	// minOverlap is how long before a lock request's wait ends its successor is sent at the latest, if only one
+	// attempt has failed. The successor needs that time to take over the queue position.
 	minOverlap = 400 * time.Millisecond
 	// leavingWait is the longest wait of a request with LeaveWithConnection. Such a request has no idempotency
 	// key, and leaves the queue when its connection closes.
@@ -79,7 +81,7 @@ func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lo
 		wait = min(wait, p.wait)
 	}
 	a.until = time.Now().Add(wait)
-	if c.track() == nil { // otherwise the request fails with ErrClosed and leaves nothing to undo
+	if c.track() == nil { // fails only if the client is closed; the request then fails too, and leaves nothing to undo
 		defer c.running.Done()
 	}
 	return a.run(ctx)
@@ -113,14 +115,14 @@ type acquisition struct {
 	leaves bool
 	// until is when the wait ends, unless the context ends first.
 	until time.Time
-	// plain is set if the cluster is too old to support continues. Each request then starts at the back of the
-	// queue.
+	// plain is set if the cluster is too old to support the continues field. Each request then starts at the
+	// back of the queue.
 	plain bool
-	// served is shared by all requests of the call; see request.served.
+	// served is when a member last served any request of the call; see request.served.
 	served time.Time
 }
 
-// errContinued ends the wait of a request because the next one takes over its position.
+// errContinued ends the wait of a lock request when the next request is due to take over its queue position.
 var errContinued = errors.New("superseded by the next request, which keeps the queue position")
 
 // waits reports whether there is time left to wait. The API counts waits in whole milliseconds.
@@ -150,16 +152,16 @@ func (a *acquisition) run(ctx context.Context) (*Lock, error) {
 		lock, err := req.run(ctx)
 		if before != nil && errors.Is(err, ErrBadRequest) {
 			a.plain = true
-			req = before // it is still queued
+			req = before // the earlier request is still queued, so resume it
 			lock, err = req.run(ctx)
 		} else if before != nil && req.failedEarly(err) {
-			before.undo() // its position may not have been taken over
+			before.undo() // req may have failed before taking over the earlier position
 		}
 		before = nil
 		switch {
 		case err == nil:
 			return lock, nil
-		case errors.Is(err, errContinued): // if ctx has ended meanwhile, the next round undoes this one
+		case errors.Is(err, errContinued): // if ctx has ended meanwhile, the next iteration undoes req
 			before, round = req, -1
 			continue
 		case a.leaves && errors.Is(err, errFailover) && ctx.Err() == nil:
@@ -182,7 +184,8 @@ func (a *acquisition) run(ctx context.Context) (*Lock, error) {
 	}
 }
 
-// pause is retryPause, which Close cuts short: the next request then fails with ErrClosed.
+// pause backs off like retryPause, and reports whether ctx is still live. Close interrupts the backoff, and the
+// next request then fails with ErrClosed.
 func (a *acquisition) pause(ctx context.Context, round int) bool {
 	if open, detach, err := a.c.attach(ctx); err == nil {
 		defer detach()
@@ -198,7 +201,7 @@ type lockRequest struct {
 	key   string // the idempotency key; empty for none
 	wait  time.Duration
 	began time.Time
-	held  LockHolder // set once the lock is held
+	held  LockHolder // the grant; set once the lock is held
 	// continues is set if the request takes over an earlier one's position. The lock may then have been granted
 	// before this request was sent.
 	continues bool
@@ -265,7 +268,7 @@ func (k *lockRequest) failedEarly(err error) bool {
 func (k *lockRequest) run(ctx context.Context) (*Lock, error) {
 	requestCtx := ctx
 	if k.r.noTimeout {
-		// After the wait, allow the usual Config.Timeout for the response.
+		// Allow for the wait in the queue, plus the usual Config.Timeout for the response.
 		var cancel context.CancelFunc
 		least := k.wait + k.c.cfg.Timeout
 		if !k.leaves {
@@ -306,10 +309,10 @@ func (k *lockRequest) run(ctx context.Context) (*Lock, error) {
 	return lock, err
 }
 
-// untilContinued returns a context that ends when the next request should take over. The takeover needs this
-// request to be committed, and the only evidence of that is the absence of a failure within the member's
-// timeout. So the timeout is short, and each failure postpones the takeover. The position does not expire
-// during an outage.
+// untilContinued returns a context that ends when the next request should take over this request's queue
+// position. A takeover requires this request to be committed, and the only evidence of that is that the
+// member's timeout has passed without an error. That timeout is therefore short, and each failure postpones the
+// takeover. Postponing is safe, because queue positions do not expire during an outage.
 func (k *lockRequest) untilContinued(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	due := k.began.Add(k.wait - min(k.wait*2/5, time.Minute))
@@ -318,7 +321,7 @@ func (k *lockRequest) untilContinued(ctx context.Context) (context.Context, cont
 	allow := func(d time.Duration) { r.nodeTimeout, r.grace = d, lockAttemptTimeout-d }
 	if k.continues {
 		allow(timeout)
-	} else { // no earlier position is about to expire
+	} else { // first request: no earlier queue position is about to expire, so allow more time
 		allow(min(k.wait*2/5, lockAttemptTimeout))
 	}
 	r.onFailure = func(e *Error) {
@@ -327,7 +330,7 @@ func (k *lockRequest) untilContinued(ctx context.Context) (context.Context, cont
 		}
 		allow(timeout)
 		delay := maxRetryPause + timeout
-		if r.failedAttempts == 0 { // probably no outage, so the position does expire
+		if r.failedAttempts == 0 { // one failure is probably no outage, so the position still expires on time
 			delay = min(delay, k.wait-minOverlap-time.Since(k.began))
 		}
 		timer.Reset(max(time.Until(due), delay))

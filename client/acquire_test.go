@@ -106,7 +106,7 @@ func TestALockRequestKeepsItsPosition(t *testing.T) {
 				return nil, errors.New("the connection broke")
 			case 2:
 				return response(r, 503, "application/problem+json", `{"code":"draining","outcome":"unknown","retryable":true}`), nil
-			case 3, 4: // it waits, or hangs: nobody can tell
+			case 3, 4: // the member waits or hangs; the client cannot tell which
 				<-r.Context().Done()
 				return nil, r.Context().Err()
 			}
@@ -231,7 +231,7 @@ func TestLockGrantedToACanceledRequestIsReleased(t *testing.T) {
 			case 1:
 				<-r.Context().Done()
 				return nil, r.Context().Err()
-			case 2: // it is to take over the position of the first, which has not arrived yet
+			case 2: // the undo request, which takes over the position of the first before that has arrived
 				return refuseLocked(r)
 			}
 			time.Sleep(10 * time.Second)
@@ -373,7 +373,7 @@ func TestLockWaitersStayFIFODespiteMemberFailures(t *testing.T) {
 			cluster.Restart(i)
 			time.Sleep(time.Minute)
 		}
-		time.Sleep(5 * time.Minute) // so each has waited for longer than the cluster remembers a key
+		time.Sleep(5 * time.Minute) // so each has waited for longer than the cluster retains an idempotency key
 		require.Empty(t, order)
 		require.NoError(t, holder.Unlock(ctx))
 		wg.Wait()
@@ -479,7 +479,7 @@ func TestCloseResignsForACandidateThatHasJustWon(t *testing.T) {
 	})
 }
 
-// If the request that was to take over a position is refused, the position is given up.
+// If the request that was to take over a queue position is rejected, the client leaves the queue.
 func TestRejectedLockContinuationLeavesTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLockScript(nil)

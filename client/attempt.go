@@ -28,43 +28,45 @@ type request struct {
 	path   string
 	query  queryOf
 	header http.Header
-	// traceparent is from Config.Traceparent.
+	// traceparent is the Traceparent header from Config.Traceparent, or empty.
 	traceparent string
 	// contentType is the media type of body. The caller owns body.
 	contentType string
 	body        []byte
-	// upload replaces body if that is too large to hold in memory.
+	// upload, if set, is sent instead of body. It is for a body that is too large to hold in memory.
 	upload *upload
 	// write is set if the request may change state.
 	write bool
 	// batchSize is the approximate size of a batch's body, and 0 for other requests.
 	batchSize int
-	// local marks a read that needs no confirmation from the leader. probe selects the health check connection.
+	// local marks a read that needs no confirmation from the leader. probe sends the request over the
+	// connection that is reserved for health checks.
 	local, probe bool
-	// patient gives the request the full timeout instead of one derived from recent latencies.
+	// patient gives the request the full timeout instead of one derived from recent latencies. A patient stream
+	// also gets a connection of its own.
 	patient bool
 	exchangeState
-	failedAttempts int // for CallInfo
+	failedAttempts int // reported as CallInfo.FailedAttempts
 	// identified is set if the request has an idempotency key or session seqs: it is applied at most once, and
 	// duplicates get the cached result. idempotent is set if applying it twice is harmless. noOverloadWait
-	// makes "overloaded" final.
+	// disables retries after an "overloaded" error.
 	identified, idempotent, noOverloadWait bool
-	// noUpgradeWait makes "upgrading" final, for a caller that has a fallback.
+	// noUpgradeWait disables retries after an "upgrading" error, for a caller that has a fallback.
 	noUpgradeWait bool
 	// ownLog is set if the request reads a member's Raft log. Members compact their logs independently, so
 	// another member may still have the entries.
 	ownLog bool
 	// bestEffort makes the request fail after one round if no member responds.
 	bestEffort bool
-	// hasSession is set if the request is identified by a session, which no other cluster knows. wantsSession
-	// requests a session for an unbatched write. In that case, kind and key describe the write for Resolve, and
-	// numbered holds its session and seq.
+	// hasSession is set if the request is identified by a session, so that any other cluster would reject it.
+	// wantsSession requests a session for an unbatched write. In that case, kind and key describe the write for
+	// Resolve, and numbered holds its session and seq.
 	hasSession, wantsSession bool
 	kind                     callKind
 	key                      string
 	numbered                 *call
-	// shown is the token sent with the last attempt. kept is set if all attempts must use the same token (see
-	// keptCredential).
+	// shown is the API token sent with the last attempt. kept is set if all attempts must use the same token
+	// (see keptCredential).
 	shown *credential
 	kept  *keptCredential
 	// timeline and revision are set from the successful response.
@@ -93,12 +95,13 @@ type request struct {
 	// addedDeadline is set if the client, not the caller, set the context's deadline. Config.Timeout then
 	// applies as it does for noTimeout.
 	addedDeadline bool
-	// served, if set, is when a member last served the call, which is where Config.Timeout starts. The
-	// consecutive requests of one call share it.
+	// served, if set, points to the time when a member last served the call. Config.Timeout counts from that
+	// time. The consecutive requests of one call share it.
 	served *time.Time
 	// attemptFunc, if set, replaces the default attempt, and decode is unused. Streams and batches set it.
 	attemptFunc func(ctx context.Context, n *node, timeout time.Duration) *Error
-	// direct: it is a POST that only reads, and may use the connections of batches.
+	// direct marks a read-only POST (an index query), which may use the fast path's connections
+	// (Client.batchConns).
 	direct bool
 	// reusesBody is set if decode keeps no reference to the response body, so its buffer can be reused.
 	reusesBody bool
@@ -109,7 +112,7 @@ type request struct {
 
 // exchangeState describes a request's current or last exchange.
 type exchangeState struct {
-	tracker  *h1.SendTracker // nil on the fast path
+	tracker  *h1.SendTracker // tracks whether bytes were sent; nil on the fast path (h1.Conns)
 	link     *h1.Link
 	watchdog h1.Watchdog
 	// sharedConn is the connection of a stream over HTTP/2.
@@ -129,7 +132,8 @@ func (r *request) latencyKind() failover.Kind {
 	return failover.ConfirmedRead
 }
 
-// brief reports whether the request is repeatable, and a healthy member responds to it at once.
+// brief reports whether the request is a small, repeatable write or batch, to which a healthy member responds
+// at once. Such a request gets a timeout derived from recent latencies.
 func (r *request) brief() bool {
 	return (r.write || r.batchSize > 0) && r.repeatable() && r.checkInterval == 0 && r.nodeTimeout <= readTimeout &&
 		max(r.batchSize, len(r.body)) <= h1.Chunk && !r.patient
@@ -158,7 +162,7 @@ const (
 	octetStream = "application/octet-stream"
 	problemType = "application/problem+json"
 
-	// maxServerTimeout is the longest that ?timeout= may be.
+	// maxServerTimeout is the largest value that members accept for the timeout query parameter.
 	maxServerTimeout = 60 * time.Second
 )
 
@@ -167,7 +171,7 @@ const (
 func (c *Client) attempt(ctx context.Context, n *node, r *request, timeout time.Duration) *Error {
 	left := timeLeft(ctx)
 	if ctx.Err() != nil || left <= 0 {
-		// A custom Transport might not check the context.
+		// Fail here, because a custom Transport might not check the context.
 		return r.noResponse(n, true, context.DeadlineExceeded)
 	}
 	if r.attemptFunc != nil {
@@ -188,7 +192,8 @@ func (c *Client) attempt(ctx context.Context, n *node, r *request, timeout time.
 	return e
 }
 
-// exchange sends the request to one node and decodes the response. It fails after limit without progress.
+// exchange sends the request to one member and decodes the response. It fails if no bytes move for the duration
+// limit.
 func (c *Client) exchange(ctx context.Context, n *node, r *request, limit time.Duration) *Error {
 	if r.direct {
 		if e, done := c.exchangeQuery(ctx, n, r, limit); done {
@@ -309,7 +314,7 @@ func (c *Client) httpRequest(ctx context.Context, n *node, r *request, body *h1.
 	if r.upload != nil {
 		req.Body, req.ContentLength = body, r.upload.size
 	} else if len(r.body) > 0 {
-		// GetBody stays nil: see h1.NewBody.
+		// GetBody stays nil, so that net/http cannot resend the request by itself.
 		req.Body, req.ContentLength = body, int64(len(r.body))
 	} else if r.write {
 		req.Body = http.NoBody // so that Content-Length: 0 is sent
@@ -473,7 +478,7 @@ func (r *request) badResponse(n *node, a *response, err error) *Error {
 	return e
 }
 
-// excerpt returns the start of a body, for an error.
+// excerpt returns the quoted beginning of a body, for an error message.
 func excerpt(body []byte) string {
 	const most = 80
 	text := strings.TrimSpace(strings.ToValidUTF8(string(body[:min(len(body), most)]), ""))
@@ -486,7 +491,7 @@ func excerpt(body []byte) string {
 	return strconv.Quote(text)
 }
 
-// isDialError reports whether err says that no connection was made.
+// isDialError reports whether err is a failure to connect, in which case nothing was sent.
 func isDialError(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op) && op.Op == "dial"

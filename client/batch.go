@@ -37,7 +37,7 @@ type batch struct {
 	batcher  *batcher
 	calls    []*call
 	initial  int  // number of calls at creation
-	late     bool // see batcher.markLate; guarded by the batcher's mu
+	late     bool // set by batcher.markLate if the response is overdue; guarded by the batcher's mu
 	tried    bool // attempted at least once
 	size     int  // estimate of the body's size
 	deadline time.Time
@@ -71,7 +71,8 @@ func (b *batch) send() {
 	}
 	if !b.batcher.write {
 		r.query = b.batcher.fresh.query(c.Revision())
-		// A scan takes as long as its range is large, and each retry starts it again.
+		// A scan takes time in proportion to its range, and each retry restarts it. So do not shorten the
+		// timeout if there is no other member to read from.
 		r.patient = c.members.Readers() == 1 && slices.ContainsFunc(b.calls, func(a *call) bool { return a.kind == countCall || a.kind == listCall })
 	}
 	if b.batcher.fresh.lists {
@@ -131,7 +132,7 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 		}
 		counted := true
 		r.decode = func(a *response) (err error) {
-			// Decrement first: decode wakes the callers, which may call again immediately.
+			// Decrement InFlight first: decode wakes the callers, which may call again immediately.
 			n.InFlight.Add(-1)
 			counted = false
 			worst, err = b.decode(r, n, a, len(part))
@@ -169,7 +170,7 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 				b.session.noteResponse(r.received)
 			}
 			if worst != nil {
-				b.batcher.dispatch() // the other calls are done
+				b.batcher.dispatch() // only the calls to retry remain, so the batch may no longer block waiting calls
 				return worst
 			}
 			if b.maxPart == most {
@@ -195,8 +196,8 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 	}
 }
 
-// moveToNewSession gives the calls new seqs (reassignSeqs). It drops calls that were canceled meanwhile,
-// because their tickets may hold the old seqs.
+// moveToNewSession gives the calls seqs in a new session (reassignSeqs). It drops calls that were canceled
+// meanwhile, because Resolve would query them by their old seqs.
 func (b *batch) moveToNewSession(ctx context.Context) (e *Error) {
 	if b.session, e = b.batcher.c.sessions.reassignSeqs(ctx, b, b.session); e == nil {
 		b.dropCanceled()
@@ -298,7 +299,7 @@ func (b *batch) encode(part []*call) {
 	b.body = body
 }
 
-// releaseBody returns the body's buffer to the pool. The request must be over.
+// releaseBody returns the body's buffer to the pool. The exchange that sent it must have ended.
 func (b *batch) releaseBody() {
 	if cap(b.body) <= 2*batchBytes {
 		body := b.body
@@ -322,8 +323,9 @@ func markSent(part []*call) bool {
 	return true
 }
 
-// decode decodes the results of the first asked calls and ends those whose result is final. The others stay in
-// the batch, and the most informative of their errors is returned.
+// decode decodes the response to a request that carried the first asked calls of the batch. It ends the calls
+// whose result is final. The remaining calls stay in the batch for a retry, and decode returns the most
+// informative of their errors.
 func (b *batch) decode(r *request, n *node, a *response, asked int) (*Error, error) {
 	if a.mediaType != protobufType {
 		return nil, errors.New("expected a batch response")
@@ -366,13 +368,14 @@ func (b *batch) decode(r *request, n *node, a *response, asked int) (*Error, err
 		e := r.errorOfProblem(res.Problem, name)
 		b.batcher.c.noteRefusal(r, e)
 		if e.Code == "too_large" && !a.write && asked > 1 {
-			// The results in one response share a size limit.
+			// The results in one response share a size limit, so retry with fewer calls per request.
 			b.maxPart = asked / 2
 			return true
 		}
 		if !r.retries(e) || e.Code == "upgrading" || a.unknown && e.resultCacheFull() && b.session.isFull() {
-			// A batch that is retried keeps other calls waiting. An upgrade may take hours, and a write
-			// that may yet be applied cannot leave its session.
+			// Besides final errors, two retryable ones end the call, because retrying the batch would keep
+			// other calls waiting: "upgrading" may last for hours, and a write of unknown outcome cannot move
+			// out of its full session.
 			a.err = e
 			final = append(final, a)
 			return false

@@ -18,10 +18,10 @@ import (
 	"trivet/trivetpb"
 )
 
-const underWay = 2 // batches of writes at the same time
+const underWay = 2 // the number of write batches that can be in flight
 
-// Calls that come while all batches are in flight share the next one. A call whose context ends
-// before that is not in it.
+// Calls that arrive while the maximum of batches is in flight share the next batch. A call whose context ends
+// before that is left out.
 func TestWaitingCallsShareTheNextBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
@@ -75,8 +75,8 @@ func heldPuts(t *testing.T, f *fake, wg *sync.WaitGroup) (*client.Client, chan c
 	}
 }
 
-// While many calls are in flight, new calls wait for them and share one batch. They do not go as
-// soon as a small batch beside those has completed.
+// While many calls are in flight, new calls wait for them and share one batch. The completion of a small
+// concurrent batch does not release them.
 func TestNewCallsWaitWhileManyAreInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
@@ -98,7 +98,7 @@ func TestNewCallsWaitWhileManyAreInFlight(t *testing.T) {
 	})
 }
 
-// Hundreds of writers go in two halves that are in flight together, and never in more.
+// Hundreds of writers are split into two concurrent batches, and never into more.
 func TestManyWritersAreSplitIntoTwoRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
@@ -116,7 +116,7 @@ func TestManyWritersAreSplitIntoTwoRequests(t *testing.T) {
 		put(100)
 		land(2)
 		land(2)
-		put(95) // too few to go beside those
+		put(95) // too few for a concurrent batch
 		land(1)
 		land(1)
 		wg.Wait()
@@ -176,8 +176,7 @@ func TestTheTimeoutEndsCallsThatWaitAndCallsInFlight(t *testing.T) {
 	})
 }
 
-// If a server refuses a batch as a whole, the batch is sent in smaller parts, until the call that
-// is the reason gets the error alone.
+// If a server rejects a whole batch, the batch is split until only the offending call gets the error.
 func TestRejectedBatchIsSplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
@@ -305,7 +304,7 @@ func TestCloseEndsCallsInBatches(t *testing.T) {
 func TestOnlyNonFinalErrorsAreRetried(t *testing.T) {
 	for _, tt := range []struct {
 		problem *trivetpb.Problem
-		asked   int // 0 for until the call's time is over
+		asked   int // the expected attempts; 0 means until the deadline
 		outcome client.Outcome
 		kind    error
 	}{
@@ -369,8 +368,8 @@ func TestMismatchedResultsAreRejected(t *testing.T) {
 	require.NotErrorAs(t, err, &dial)
 }
 
-// If a call is withdrawn while its request waits for a connection, it is not sent: its caller was
-// told so.
+// A call that is withdrawn while its request waits for a connection is not sent, because its caller was told
+// that it was not applied.
 func TestAWithdrawnCallIsNotSent(t *testing.T) {
 	letGo := make(chan struct{})
 	f := startFaulty(t, func(string, string) string {

@@ -18,11 +18,11 @@ type batchContext struct {
 	client   *Client
 	deadline time.Time
 	timer    *time.Timer
-	// values supplies the values, such as a trace, but not the cancellation. It may be nil.
+	// values supplies context values, such as a trace, but no cancellation. It may be nil.
 	values context.Context
 
 	mu       sync.Mutex
-	cause    error        // set by cancel
+	cause    error        // why the context ended; nil until cancel is called
 	exchange *h1.Exchange // the current exchange, or nil
 	// standard is created on demand by the context method.
 	standard       context.Context

@@ -15,7 +15,8 @@ import (
 	"trivet/client/internal/h1"
 )
 
-// The context of a batch ends like one of context.WithDeadline, whether or not something waited for that, and so does its exchange.
+// A batch's context ends like one from context.WithDeadline, whether or not anything waits on it, and
+// interrupts its exchange.
 func TestBatchContextBehavesLikeWithDeadline(t *testing.T) {
 	mine := errors.New("mine")
 	for name, tc := range map[string]struct {

@@ -22,9 +22,10 @@ const (
 	// megabyte already takes milliseconds to write, and a larger batch would only delay other calls.
 	batchCalls = 4096
 	batchBytes = 1 << 20
-	// batchLists limits a batch of lists, each of whose results has up to partBytes.
+	// batchLists is the maximum number of List calls in one batch. Each result can have up to partBytes.
 	batchLists = 64
-	// minBatchBytes is the lowest limit that a batcher adopts after a batch was too large.
+	// minBatchBytes is the lower bound of batcher.maxBytes, which shrinks when a member rejects a batch as too
+	// large.
 	minBatchBytes = 16 << 10
 
 	// queueCalls and queueBytes limit a batcher's queue to roughly a second of work or more. Beyond that, it is
@@ -43,8 +44,8 @@ const (
 	// dominates, and the client can process one half while the cluster processes the other.
 	halfCalls = 96
 
-	// An overdue batch of reads no longer counts as in flight, so it delays no other call. Late or
-	// not, there are at most batchesPerNode batches for each node that accepts them.
+	// batchesPerNode limits the batches in flight for each eligible member. The limit includes overdue batches
+	// of reads, which otherwise no longer count as in flight, so that they delay no other call.
 	batchesPerNode = 2
 )
 
@@ -59,18 +60,19 @@ type batcher struct {
 	// not count.
 	queue          []*call
 	waiting, bytes int
-	// window limits the calls in a batch after batches were too slow or too large.
+	// window is the adaptive limit on the calls in a batch. It shrinks after a batch was too slow or too large.
 	window int
 	// maxBytes is batchBytes, or less if a batch was refused as too large.
 	maxBytes int
-	// fastest is a slowly rising minimum of the time that a batch takes.
+	// fastest estimates the round trip time of a batch. It is the minimum observed, and rises slowly.
 	fastest time.Duration
 	// maxCalls is batchCalls, or batchLists for lists; spread is spreadCalls or spreadLists.
 	maxCalls, spread int
 	// senders is the number of goroutines that send batches; inFlight holds their batches.
 	senders  int
 	inFlight []*batch
-	// expected counts the calls that the next batch waits for, until expectTimer fires.
+	// expected is the number of further calls that the next batch waits for, until expectTimer fires. See
+	// expect.
 	expected    int
 	expectTimer *time.Timer
 }
@@ -132,7 +134,7 @@ func (br *batcher) submit(a *call) *Error {
 		br.c.cfg.Logger.Debug("trivet: refusing a call because the queue is full", "calls", waiting, "bytes", bytes)
 		return a.overloaded(fmt.Sprintf("client queue is full with %d calls and %d bytes", waiting, bytes))
 	}
-	deadline, noDeadline := a.deadline, a.noDeadline // read now: once the call is queued, others may change them
+	deadline, noDeadline := a.deadline, a.noDeadline // read now: once the call is queued, other goroutines may change it
 	br.queue = append(br.queue, a)
 	br.waiting++
 	br.bytes += len(a.wire)
@@ -155,8 +157,8 @@ func (br *batcher) submit(a *call) *Error {
 	return nil
 }
 
-// expect holds back the next batch, for a millisecond at most, until more calls have been submitted.
-// They then share one request and one commit.
+// expect holds back the next batch, for a millisecond at most, until the given number of calls have been
+// submitted. They then share one request and one commit.
 func (br *batcher) expect(calls int) {
 	br.mu.Lock()
 	defer br.mu.Unlock()
@@ -172,13 +174,13 @@ func (br *batcher) expect(calls int) {
 	})
 }
 
-// removeCanceled stops counting a canceled call. The call stays in the queue until it reaches the front, or
-// until most of the queue is canceled calls.
+// removeCanceled subtracts a canceled call from the queue's counts. The call stays in the queue until it
+// reaches the front, or until most of the queue is canceled calls.
 func (br *batcher) removeCanceled(a *call) {
 	br.mu.Lock()
 	defer br.mu.Unlock()
 	if !slices.Contains(br.queue, a) {
-		return // it is in a batch
+		return // a sender has already moved it to a batch
 	}
 	br.uncount(a)
 	if len(br.queue) > 64 && br.waiting < len(br.queue)/2 {
@@ -186,8 +188,8 @@ func (br *batcher) removeCanceled(a *call) {
 	}
 }
 
-// uncount stops counting a canceled call. It is idempotent, because both sweepTimeouts and the call's own
-// goroutine may report the cancellation. The caller must hold mu.
+// uncount subtracts a canceled call from waiting and bytes. It is idempotent, because both sweepTimeouts and
+// the call's own goroutine may report the cancellation. The caller must hold mu.
 func (br *batcher) uncount(a *call) {
 	if a.wire != nil {
 		br.waiting--
@@ -196,10 +198,10 @@ func (br *batcher) uncount(a *call) {
 	}
 }
 
-// maySend reports whether one more batch may be sent while this many senders are busy. The caller
-// must hold mu.
+// maySend reports whether another batch may be sent while the given number of senders are busy. The caller must
+// hold mu.
 func (br *batcher) maySend(senders int) bool {
-	nodes := 1 // the leader
+	nodes := 1 // writes go only to the leader
 	if !br.write {
 		nodes = br.c.members.Readers()
 	}
@@ -220,7 +222,9 @@ func (br *batcher) maySend(senders int) bool {
 			under += len(b.calls)
 		}
 	}
-	// A sole sender that is completing its batch divides the waiting calls itself. Taking the first halfCalls from it could leave too few for another batch.
+	// Start a second batch of writes if enough calls are waiting. The exception is a sole sender that is
+	// completing its batch: it is about to split the waiting calls in half itself, and taking halfCalls of them
+	// now could leave too few for the second batch.
 	if br.write && senders == 1 && br.waiting >= halfCalls && !(completing && br.senders == 1) {
 		return true
 	}
@@ -245,7 +249,7 @@ func (br *batcher) take(completed *batch) *batch {
 	b := &batch{batcher: br, calls: make([]*call, 0, min(br.waiting, most))}
 	for _, a := range br.queue {
 		if a.wire == nil {
-			n++ // canceled
+			n++ // skip a canceled call
 			continue
 		}
 		if len(b.calls) == most || (len(b.calls) > 0 && size+len(a.wire) > br.maxBytes) {
@@ -309,7 +313,7 @@ func (br *batcher) dispatch() {
 type batchers struct {
 	writes, reads *batcher // reads serves linearizable reads other than lists
 	mu            sync.Mutex
-	// weak holds the batchers for all other reads, including lists.
+	// weak holds the batchers for reads that are weaker than linearizable, and for all lists.
 	weak map[freshness]*batcher
 }
 

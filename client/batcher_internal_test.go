@@ -139,7 +139,7 @@ func TestALateBatchDelaysNoOther(t *testing.T) {
 		}
 		began := time.Now()
 		get()
-		get() // beside a batch with a single call
+		get() // concurrent with a batch of one call
 		time.Sleep(failover.MinLate / 2)
 		hang = false
 		done := make(chan time.Duration)
@@ -207,7 +207,8 @@ func TestACanceledWaitingCallIsUncountedOnce(t *testing.T) {
 	})
 }
 
-// Otherwise callers that retry after each error would keep a sender busy, and Close would block.
+// A closed client must queue no call. Otherwise callers that retry after each error would keep a sender busy,
+// and Close would block.
 func TestAClosedClientQueuesNoCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := openOver(t, nil)

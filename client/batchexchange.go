@@ -9,8 +9,8 @@ import (
 	"trivet/internal/tlsconn"
 )
 
-// exchange is Client.exchange for a batch. It prefers the fast path, because on a short request net/http and
-// its contexts cost more than the system calls.
+// exchange is Client.exchange for a batch. It prefers the fast path (h1.Conns), because for a short request
+// net/http and its contexts cost more than the system calls.
 func (b *batch) exchange(n *node, r *request, limit time.Duration) *Error {
 	c := b.batcher.c
 	if c.batchConns != nil && r.repeatable() {
@@ -23,10 +23,12 @@ func (b *batch) exchange(n *node, r *request, limit time.Duration) *Error {
 	return c.exchange(&b.ctx, n, r, limit)
 }
 
-// directQueryDivisor limits queries to a quarter of the connections of batches, which renewals need.
+// directQueryDivisor limits index queries on the fast path to MaxConnsPerNode/8, a quarter of its connections.
+// Slow queries thus cannot take the connections that batches need.
 const directQueryDivisor = 8
 
-// exchangeQuery is exchangeDirectly for a query. Only net/http reports to a ClientTrace.
+// exchangeQuery is exchangeDirectly for an index query. It declines a context with a ClientTrace, which only
+// net/http reports to.
 func (c *Client) exchangeQuery(ctx context.Context, n *node, r *request, limit time.Duration) (_ *Error, done bool) {
 	if c.batchConns == nil || httptrace.ContextClientTrace(ctx) != nil {
 		return nil, false
@@ -45,8 +47,9 @@ func (c *Client) exchangeQuery(ctx context.Context, n *node, r *request, limit t
 	return e, done
 }
 
-// reconnect replaces the connection that ended with a query's context. Otherwise queries whose deadlines
-// leave no time to connect would fail forever. It counts as a query meanwhile.
+// reconnect dials in the background, to replace a connection that was closed when a query's context ended.
+// Otherwise queries whose deadlines leave no time to connect would fail forever. The dial counts in
+// directQueries.
 func (c *Client) reconnect(n *node) {
 	c.directQueries.Add(1)
 	if c.background(func() {
@@ -57,9 +60,8 @@ func (c *Client) reconnect(n *node) {
 	}
 }
 
-// exchangeDirectly is exchange over Client.batchConns. If these cannot take the request, it does nothing, and
-// done is false. The caller interrupts x when its context ends, at the latest when the remaining time has
-// passed.
+// exchangeDirectly is exchange over the fast path, Client.batchConns. If that cannot take the request, nothing
+// is sent and done is false. The caller must interrupt x when its context ends, and after left at the latest.
 func (c *Client) exchangeDirectly(x *h1.Exchange, n *node, r *request, limit, left time.Duration) (_ *Error, done bool) {
 	if wait := limit + r.grace; wait < left {
 		x.Watchdog = h1.NewWatchdog(wait, func() { x.Interrupt(errSlow) })

@@ -118,7 +118,7 @@ func TestDisableFastPathSendsBatchesThroughNetHTTP(t *testing.T) {
 	}
 }
 
-// Otherwise no such query would ever get a connection.
+// If dialing ended with the query, no query with such a short deadline would ever get a connection.
 func TestQueriesRecoverIfConnectingOutlastsTheirDeadline(t *testing.T) {
 	const deadline, response = 100 * time.Millisecond, 20 * time.Millisecond
 	for _, tc := range []struct {

@@ -8,28 +8,31 @@ import (
 	"trivet/client/internal/h1"
 )
 
-// Two rules keep an overloaded queue useful. Without them, the wait grows to the callers' timeout,
-// and then every call expires while it is being executed.
+// Two rules maintain throughput under overload: slow batches are made smaller (resize), and a backlog is served
+// newest first (backlogged). Without them, the queueing delay grows to the callers' timeout, and then every
+// call expires while it is being executed.
 
 const (
-	// maxBatchTime is the time that a batch should take at most. It is below batchTimeout.
+	// maxBatchTime caps the target duration of a batch. It is below batchTimeout.
 	maxBatchTime = 750 * time.Millisecond
-	// A batch of up to smallBatchCalls and h1.Chunk bytes is not slow because of its size.
+	// If a batch of at most smallBatchCalls calls and h1.Chunk bytes is slow, its size is not the cause.
 	smallBatchCalls = 128
 )
 
-// resize adjusts the window after a request, so that a batch takes a third of its callers' time.
+// resize adjusts the limit on the calls per batch after a request that took the given time. The target duration
+// is a third of left, the time that its callers had until their deadline.
 func (br *batcher) resize(calls, bytes int, took, left time.Duration) {
 	target := min(left/3, maxBatchTime)
 	br.mu.Lock()
 	defer br.mu.Unlock()
-	// Smaller batches cannot shorten the round trip to a distant cluster.
+	// Discount the round trip time, which smaller batches cannot shorten.
 	br.fastest = min(took, cmp.Or(br.fastest, took)+took/1024)
 	switch took -= br.fastest; {
 	case took <= target/2:
 		br.window = max(br.window, 2*calls)
 	case took > target && calls <= smallBatchCalls && bytes <= h1.Chunk:
-		// The round trip itself has become longer, even if the batch waited for the others in flight.
+		// A small batch was slow, so the round trip itself has become longer. Raise the estimate, allowing for
+		// the time that the batch spent waiting for the other batches in flight.
 		own := (br.fastest + took) / time.Duration(max(br.senders, 1))
 		br.fastest += max(own-br.fastest, 0) / 4
 		fallthrough
@@ -44,17 +47,18 @@ func (br *batcher) resize(calls, bytes int, took, left time.Duration) {
 // then go first, because they can still succeed. The caller must hold mu.
 func (br *batcher) backlogged() bool {
 	if br.waiting <= br.nextBatchLimit() && br.bytes <= br.maxBytes {
-		return false // all fit into one batch
+		return false // all waiting calls fit into one batch
 	}
 	i := slices.IndexFunc(br.queue, func(a *call) bool { return a.wire != nil })
 	return i >= 0 && br.c.now()-br.queue[i].began > time.Until(br.queue[i].deadline)
 }
 
-// keepsPlace reports whether newer calls must not overtake the call. If it expired, a queue worker
-// would stall or repeat finished work.
+// keepsPlace reports whether newer calls must not overtake this call in a backlog. If it timed out, a queue
+// worker would stall or repeat finished work.
 func (a *call) keepsPlace() bool { return a.kind == receiveCall || a.kind == jobCall || a.endsJob }
 
-// newestFirst moves the calls that keep their place to the front, and reverses the others.
+// newestFirst reorders a backlog: calls for which keepsPlace is true come first, in their order, followed by
+// the other calls from newest to oldest.
 func newestFirst(queue []*call) {
 	var kept []*call
 	others := slices.DeleteFunc(queue, func(a *call) bool {

@@ -28,8 +28,7 @@ func keysOf(t testing.TB, k *client.Cache, keys client.KeyRange) (list []string)
 	return list
 }
 
-// A cache has what existed before. It also has every write of its client as soon as the write has
-// returned, whatever kind of write it is.
+// A cache holds the existing keys, and every kind of write of its client as soon as the write has returned.
 func TestCacheReadsItsOwnWrites(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	_, err := c.Put(ctx, "c/1", []byte("one"))
@@ -83,7 +82,7 @@ func TestCacheReadsItsOwnWrites(t *testing.T) {
 	require.Empty(t, keysOf(t, k, client.Prefix("c/")))
 }
 
-// Writes of others arrive by the watch. A cache with a short maximum age asks for them.
+// Other clients' writes arrive through the watch. A cache with a short maximum age also polls for them.
 func TestCacheSeesOtherClientsWrites(t *testing.T) {
 	urls := endpoints(t)
 	other, c, ctx := open(t, client.Config{Endpoints: urls}), open(t, client.Config{Endpoints: urls}), within(t)
@@ -222,7 +221,7 @@ func cacheIsNeverStaler(t *testing.T, cluster *trivettest.Cluster) {
 				if w == 0 {
 					faults <- n
 				}
-				time.Sleep(5 * time.Millisecond) // virtual
+				time.Sleep(5 * time.Millisecond) // virtual time
 			}
 		})
 		reading.Go(func() {

@@ -13,9 +13,8 @@ import (
 	"trivet/trivettest"
 )
 
-// A cache that was cut off while the history was compacted gets the present state when it is back.
-// No read in between is older than the maximum age. A watch of the same keys is told to begin
-// again, and gets the present items.
+// A cache that was partitioned while the history was compacted reloads the current state afterwards. No read in
+// between is older than the maximum age. A watch of the same keys is reset, and gets the current items.
 func TestACacheSurvivesACompaction(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
@@ -82,7 +81,7 @@ func TestACacheSurvivesACompaction(t *testing.T) {
 					current++
 				}
 				mu.Unlock()
-				time.Sleep(20 * time.Millisecond) // virtual
+				time.Sleep(20 * time.Millisecond) // virtual time
 			}
 		})
 

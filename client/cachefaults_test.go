@@ -63,7 +63,7 @@ func TestInvalidResponsesDoNotRefreshACache(t *testing.T) {
 				it, err := k.Get(t.Context(), "k")
 				require.NoError(t, err)
 				require.Equal(t, "v", string(it.Value))
-				time.Sleep(1001 * time.Millisecond) // virtual
+				time.Sleep(1001 * time.Millisecond) // virtual time
 				require.Equal(t, 1001*time.Millisecond, k.Age())
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				defer cancel()

@@ -41,7 +41,7 @@ func (x *index) chunkOf(key string) int {
 	return sort.Search(len(x.chunks), func(i int) bool { return x.chunks[i].first > key }) - 1
 }
 
-// at returns the position of the key in the chunk, or where it would be.
+// at returns the position of the key in the chunk, or its insertion point, and whether the key exists.
 func (c *chunk) at(key string) (int, bool) {
 	i := sort.Search(len(c.items), func(i int) bool { return c.items[i].Key >= key })
 	return i, i < len(c.items) && c.items[i].Key == key

@@ -75,7 +75,7 @@ func (k *Cache) follow(synced chan<- error) {
 			w.initial = true
 		}
 		w.onFailure = func(e *Error) {
-			if synced != nil { // explains the error if the initial load times out
+			if synced != nil { // record the failure, to report it if the initial load times out
 				k.failed(e)
 			}
 		}
@@ -131,7 +131,7 @@ func (k *Cache) keepFresh() {
 		switch {
 		case errors.Is(err, ErrCompacted):
 			err = k.reload(s.timeline)
-		case err == nil && tl == s.timeline: // otherwise the revisions belong to another timeline
+		case err == nil && tl == s.timeline: // revisions of another timeline are not comparable
 			k.apply(tl, frames, revision, sent)
 		}
 		if err == nil {
@@ -171,7 +171,7 @@ func (k *Cache) reload(tl *timeline) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if old := k.state.Load(); old != nil && old.timeline == tl && k.c.timeline() == tl {
-		if old.revision > s.revision { // the watch has overtaken the list
+		if old.revision > s.revision { // the watch has advanced beyond the listed revision
 			s.items, s.revision = old.items, old.revision
 		}
 		s.confirmed = max(s.confirmed, old.confirmed)
@@ -255,7 +255,7 @@ func (k *Cache) failed(err error) {
 	k.notify(err)
 }
 
-// notify wakes the reads that wait. The caller must hold mu.
+// notify records the result of an update attempt and wakes the waiting reads. The caller must hold mu.
 func (k *Cache) notify(failure error) {
 	k.failure = failure
 	close(k.changed)

@@ -152,7 +152,7 @@ func TestACacheIsNotReadBeyondItsMaxAge(t *testing.T) {
 		k, err := c.Cache(ctx, client.Prefix("k/"), client.WithMaxAge(time.Second))
 		require.NoError(t, err)
 		defer k.Close()
-		_, err = cluster.Client().Put(ctx, "k/1", nil) // what the watch yields proves nothing about the present
+		_, err = cluster.Client().Put(ctx, "k/1", nil) // a watch event does not confirm freshness
 		require.NoError(t, err)
 		time.Sleep(100 * time.Millisecond)
 		for i := range 3 {

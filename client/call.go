@@ -28,16 +28,16 @@ type call struct {
 	deadline   time.Time
 	noDeadline bool
 	began      time.Duration // by Client.now
-	// values is the caller's context if there is a Config.Transport to read it.
+	// values is the caller's context, kept only if there is a Config.Transport to read its values.
 	values context.Context
-	// traceparent is from Config.Traceparent.
+	// traceparent is the Traceparent header from Config.Traceparent, or empty.
 	traceparent string
 
 	state atomic.Uint32
 	// unsending is held while state reverts from sent to notSent, and while cancel creates the ticket of a sent
 	// call. This ensures that the ticket has the seq with which the call was sent.
 	unsending sync.Mutex
-	// ready gets a value when result, err or cancelErr is set.
+	// ready is signaled once result, err or cancelErr is set.
 	ready chan struct{}
 
 	// session and seq identify a write. They do not change while state is sent.
@@ -58,11 +58,11 @@ type call struct {
 	// result and err are owned by the sender until state is ended. cancelErr is set instead if the call was
 	// canceled by a goroutine other than its caller, such as sweepTimeouts.
 	result *trivetpb.Result
-	page   *listPage // of a listCall
-	// keysOnly applies to a listCall.
+	page   *listPage // the result of a listCall
+	// keysOnly is set for a listCall that omits values.
 	keysOnly  bool
 	node      string
-	timeline  *timeline // of result
+	timeline  *timeline // the timeline that result belongs to
 	err       *Error
 	cancelErr *Error
 
@@ -90,12 +90,12 @@ const (
 	txnCall
 	touchCall
 	patchCall
-	// The key of a queue call is the queue's prefix.
+	// For the three queue calls, key is the queue's key prefix.
 	enqueueCall
 	jobCall
 	receiveCall
-	// otherCall is a write that is not an operation on keys, such as granting a lease; key is its
-	// name.
+	// otherCall is a write that is not an operation on keys, such as granting a lease. Its key field holds its
+	// description.
 	otherCall
 )
 
@@ -125,13 +125,13 @@ func (c *Client) newCall(kind callKind, write bool) *call {
 	return a
 }
 
-// maxPooledWire is the largest buffer that a pooled call keeps.
+// maxPooledWire is the capacity of the largest wire buffer that a pooled call keeps.
 const maxPooledWire = 16 << 10
 
 // free returns an ended call to the pool. The caller must hold the only reference to it.
 func (a *call) free() {
 	if a.state.Load() != ended {
-		return // its sender may still use it
+		return // the call was canceled, and its sender may still use it
 	}
 	wire := a.wire[:0]
 	if cap(wire) > maxPooledWire {
@@ -150,7 +150,7 @@ func (a *call) free() {
 	a.page, a.keysOnly = nil, false
 	a.messages.result.Result, a.messages.result.Problem = nil, nil
 	if a.kind == getCall {
-		a.messages.item.Key, a.messages.item.Value = nil, nil // they belong to the caller
+		a.messages.item.Key, a.messages.item.Value = nil, nil // the caller now owns these bytes
 	}
 	a.state.Store(notSent)
 	a.client.calls.Put(a)
@@ -196,7 +196,7 @@ func (a *call) wait(ctx context.Context) *Error {
 			if e := a.cancel(context.Cause(ctx)); e != nil {
 				return e
 			}
-			<-a.ready // it has just ended, or another goroutine canceled it
+			<-a.ready // the call has just ended, or another goroutine canceled it
 		}
 	}
 	if a.state.Load() != ended {
@@ -233,7 +233,7 @@ func (a *call) cancel(cause error) *Error {
 	}
 }
 
-// cancelError is the error of a canceled call.
+// cancelError returns the error for a canceled call, including its most informative failed attempt.
 func (a *call) cancelError(cause error, outcome Outcome) *Error {
 	past := attemptLog{}
 	if p := a.past.Load(); p != nil {
@@ -263,7 +263,7 @@ func (a *call) end() bool {
 	}
 }
 
-// canceled reports whether the caller no longer waits.
+// canceled reports whether the call was canceled, before or after it was sent.
 func (a *call) canceled() bool {
 	s := a.state.Load()
 	return s == withdrawn || s == abandoned
@@ -287,8 +287,8 @@ func (a *call) failed(e *Error) {
 	}
 }
 
-// unsend reverts the state to notSent, so that the caller can withdraw the call again. No attempt may have been
-// applied.
+// unsend reverts the state to notSent, so that the caller can withdraw the call again. It must be called only
+// if no attempt can have been applied.
 func (a *call) unsend() {
 	a.unsending.Lock()
 	defer a.unsending.Unlock()

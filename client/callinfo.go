@@ -17,7 +17,8 @@ type CallInfo struct {
 	Description string
 	Start       time.Time
 	Duration    time.Duration
-	// FailedAttempts counts the requests that failed on the way, including a final one of a batched call.
+	// FailedAttempts is the number of attempts that failed and were retried. For a batched call, it includes a
+	// final failed attempt.
 	FailedAttempts int
 	// Queued is the number of calls that were waiting for a batch when this one arrived.
 	Queued int
@@ -31,7 +32,7 @@ var opNames = [...]string{
 	receiveCall: "receive", otherCall: "other",
 }
 
-// doObserved is batcher.do with Config.OnCall.
+// doObserved is batcher.do, and also reports the call to Config.OnCall.
 func (br *batcher) doObserved(ctx context.Context, a *call) *Error {
 	info := CallInfo{Op: opNames[a.kind], Description: a.name(), Start: time.Now()}
 	br.mu.Lock()
@@ -51,7 +52,7 @@ func (br *batcher) doObserved(ctx context.Context, a *call) *Error {
 
 // observe reports an unbatched call to Config.OnCall.
 func (c *Client) observe(ctx context.Context, r *request, start time.Time, err error) {
-	if errors.Is(err, errContinued) { // the call goes on
+	if errors.Is(err, errContinued) { // the Lock call continues with another request
 		return
 	}
 	route := strings.SplitN(r.path, "/", 4)

@@ -19,7 +19,7 @@ import (
 	"trivet/internal/testports"
 )
 
-// awkward are keys that proxies like to clean up, and values that JSON cannot express.
+// awkward holds keys that proxies may normalize, and values that JSON cannot express.
 var awkward = []string{
 	"plain", "a/b", "/", "//", "a//b", ".", "..", "../..", "a/../b", "./a", "a/.", "a/",
 	"%2F", "%", "%%", "a b", "a+b", "a?b=c&d", "a#b", "a;b", `"quoted"`, "\\", "<&>", "\u2028",
@@ -279,8 +279,7 @@ func TestTxn(t *testing.T) {
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)
 }
 
-// If the client took a txn for a read and the server for a write, or the other way round, it would
-// be retried wrongly.
+// If the client and the server disagreed on whether a txn is a read or a write, it would be retried wrongly.
 func TestTxnWithOnlyComparisonsIsARead(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	res, err := c.Txn().If(client.Exists("no such key")).Commit(ctx, client.MaxStaleness(time.Second), client.MinRevision(1))

@@ -138,8 +138,8 @@ func TestACallEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// A caller that gives up while the client's session is being opened does not stop that. Otherwise a
-// program with short deadlines would open one session after the other, and never write.
+// Opening a session continues even if the caller that triggered it cancels. Otherwise a program with short
+// deadlines would open one session after another, and never write.
 func TestSessionOpensEvenIfItsCallerCancels(t *testing.T) {
 	h := serveHeld(t)
 	h.hold("/v1/sessions")

@@ -20,16 +20,16 @@ type Client struct {
 	start       time.Time
 	members     *failover.Set
 	connGroups  h1.Groups
-	// currentTimeline is never nil.
+	// currentTimeline is the revision history of the cluster that the client is bound to. It is never nil.
 	currentTimeline   atomic.Pointer[timeline]
 	warnedUnreachable atomic.Bool
 	// transport carries all requests that have no dedicated transport below. ownTransport is the same value, or
-	// nil if it is Config.Transport. batchConns is the fast path for repeatable batches. It is nil with
-	// Config.Transport, DialContext or DisableFastPath.
+	// nil if it is Config.Transport. batchConns is the fast path for repeatable batches and index queries. It
+	// is nil with Config.Transport, DialContext or DisableFastPath.
 	transport    http.RoundTripper
 	ownTransport *http.Transport
 	batchConns   *h1.Conns
-	// directQueries counts the queries that use batchConns.
+	// directQueries counts the index queries that are using batchConns.
 	directQueries atomic.Int64
 	// healthTransport carries health checks on separate connections. It is nil with Config.Transport.
 	healthTransport *http.Transport
@@ -37,12 +37,12 @@ type Client struct {
 	// of the same keys share a stream.
 	streams     *streams
 	watchGroups watchGroups
-	watchRivals atomic.Int32 // at most maxWatchRivals
+	watchRivals atomic.Int32 // background attempts to open a watch (watchopen.go); at most maxWatchRivals
 
 	// batchers queue the batched calls, and sessions deduplicate writes. idleSenders passes a batcher to an
 	// idle sender goroutine; idleSenderCount counts those goroutines.
 	batchers        batchers
-	calls           sync.Pool // of *call
+	calls           sync.Pool // recycles *call values
 	sessions        sessions
 	updateTurns     *updateTurns
 	timeouts        timeouts
@@ -63,7 +63,7 @@ type Client struct {
 	// running counts the calls and background goroutines that Close waits for. Nothing is added once closed is
 	// set.
 	running sync.WaitGroup
-	// timelineMu is held while the client moves to a recovered cluster (timeline.go).
+	// timelineMu is held while the client switches to a recovered cluster (timeline.go).
 	timelineMu sync.Mutex
 	mu         sync.Mutex
 	closed     bool
@@ -101,7 +101,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	c.undos.ctx, c.undos.cancel = context.WithCancelCause(context.Background())
 	c.transport = cfg.Transport
 	if c.transport == nil {
-		c.ownTransport = h1.NewTransport(c.undos.ctx, cfg.conns()) // an undo may need a new connection
+		c.ownTransport = h1.NewTransport(c.undos.ctx, cfg.conns()) // undos run after c.ctx ends, and may need to dial
 		c.transport = c.ownTransport
 		c.healthTransport = h1.NewTransport(c.ctx, cfg.conns())
 		c.healthTransport.MaxIdleConnsPerHost = 1 // at most one health check runs at a time for each node
@@ -194,8 +194,9 @@ func (c *Client) enter(ctx context.Context) (_ context.Context, end func(), err 
 	}, nil
 }
 
-// attach is enter for a call that runs the caller's code. Close cancels such a call but does not wait for it,
-// because that code may itself call Close or wait for a goroutine that does.
+// attach returns a context that ends with ctx or on Close, for a call that runs the caller's code. Unlike with
+// enter, Close does not wait for the call, because that code may itself call Close or wait for a goroutine that
+// does.
 func (c *Client) attach(ctx context.Context) (_ context.Context, detach func(), err error) {
 	if c.ctx.Err() != nil {
 		return nil, nil, ErrClosed

@@ -62,7 +62,7 @@ type Status struct {
 	Version     string
 	// Failed is the reason why the member stopped serving, or empty if it has not.
 	Failed string
-	// Twins describes the members of another cluster with the same origin that are in contact with
+	// Twins describes the members of a duplicate cluster, one with the same origin, that are in contact with
 	// this member. If it is not empty, there is a split brain.
 	Twins string
 	// QuotaBytes is the storage quota, or 0 if there is none.
@@ -78,7 +78,8 @@ type Status struct {
 
 // Contention describes the use of nearly exhausted resources.
 type Contention struct {
-	// HeavyUsers has only the caller's own name, unless its token may read the metrics.
+	// HeavyUsers lists the token names that hold much of such a resource. It has only the caller's own name,
+	// unless the caller's token may read the metrics.
 	HeavyUsers []HeavyUser
 }
 
@@ -140,7 +141,7 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 	defer end()
 	e := c.attempt(ctx, c.members.At(u), r, maxServerTimeout)
 	if e != nil && e.Retryable && (e.Code == codeHTTPSRequired || e.Code == codeUnauthenticated) {
-		// The failure switched the client to HTTPS or to a new token.
+		// Retry once, because the failure switched the client to HTTPS or to a new token.
 		e = c.attempt(ctx, c.members.At(u), r, maxServerTimeout)
 	}
 	if e != nil {

@@ -137,7 +137,8 @@ func (t FieldTarget) compare(op string, v any) Compare {
 	if cmp.value, err = json.Marshal(v); err != nil {
 		cmp.invalid = refusal("txn", trivetpb.Code_BAD_REQUEST, "cannot compare field %s: %v", shown(t.field), err)
 	}
-	// This also matches pointers and types that embed a time, unless they encode as something else.
+	// Detect a time by its UTC method, so that pointers and types that embed a time match too, provided that
+	// they encode as one.
 	if _, ok := v.(interface{ UTC() time.Time }); ok && string(cmp.value) != "null" && new(time.Time).UnmarshalJSON(cmp.value) == nil {
 		cmp.target = "time"
 	}

@@ -159,7 +159,7 @@ func (c Config) withDefaults() (Config, []*url.URL, error) {
 	return c, endpoints, nil
 }
 
-// noLogger stands for a nil Config.Logger.
+// noLogger discards all records. It replaces a nil Config.Logger.
 var noLogger = slog.New(slog.DiscardHandler)
 
 // ParseEndpoint returns the normalized URL of an endpoint. It accepts a URL, HOST:PORT, or HOST for

@@ -63,13 +63,14 @@ func configFromEnv() (cfg Config, err error) {
 		if err != nil {
 			return cfg, fmt.Errorf("TRIVET_CERTS: %s: %w", path, err)
 		}
-		list = string(data) + "\n" // an empty file is an error too
+		list = string(data) + "\n" // never empty, so that splitEndpoints rejects an empty file
 	}
 	cfg.Endpoints, err = splitEndpoints(list, cfg.TLS != nil)
 	return cfg, err
 }
 
-// tlsFromEnv returns nil if there is neither a CA nor a client certificate.
+// tlsFromEnv returns the TLS configuration for the CA file and the client certificate in the environment, or
+// nil if there is neither.
 func tlsFromEnv(ca string) (_ *tls.Config, err error) {
 	cert, key := os.Getenv("TRIVET_CLIENT_CERT"), os.Getenv("TRIVET_CLIENT_KEY")
 	if (cert == "") != (key == "") {
@@ -94,8 +95,8 @@ func tlsFromEnv(ca string) (_ *tls.Config, err error) {
 	return config, nil
 }
 
-// splitEndpoints returns the URLs in a list, in which # begins a comment. A list that is not empty must have one,
-// since Open would otherwise fall back to localhost.
+// splitEndpoints returns the URLs in a list, in which # begins a comment. It rejects a non-empty list without
+// any URL, since Open would otherwise fall back to localhost.
 func splitEndpoints(list string, secured bool) (endpoints []string, err error) {
 	for line := range strings.Lines(list) {
 		line, _, _ = strings.Cut(line, "#")

@@ -191,7 +191,7 @@ func TestRevokingItsLeaseLosesALock(t *testing.T) {
 	})
 }
 
-// A waiting request that was given up does not get the lock when its turn comes.
+// A canceled waiter does not get the lock when its turn comes.
 func TestLockSkipsACanceledWaiter(t *testing.T) {
 	for name, options := range map[string][]client.LockOption{"kept": nil, "left": {client.LeaveWithConnection()}} {
 		t.Run(name, func(t *testing.T) { whoGivesUpLeaves(t, append(options, client.WithTTL(time.Hour))...) })

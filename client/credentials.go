@@ -26,7 +26,7 @@ const tokenReloadInterval = 3 * time.Second
 
 // credential is an immutable token, ready to send. nil means no token. Credentials are compared by pointer.
 type credential struct {
-	header string // the value of Authorization
+	header string // the value of the Authorization header
 	// ofCluster is set for a Trivet API token, as opposed to a token for a proxy in front of the members.
 	ofCluster bool
 }
@@ -111,8 +111,8 @@ func (cs *credentials) reload() {
 	}
 }
 
-// after returns the current token after a member has rejected shown. It rereads the file unless the token has
-// already changed.
+// after returns the token to use after a member has rejected the token shown. It rereads the file unless the
+// token has already changed.
 func (cs *credentials) after(shown *credential) *credential {
 	if cs.present.Load() == shown {
 		cs.reload()

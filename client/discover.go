@@ -13,7 +13,7 @@ import (
 
 const (
 	// learnPause is the minimum interval between discovery rounds. While calls keep failing it grows to
-	// maxLearnPause, because each round makes a member contact all others.
+	// maxLearnPause, because each round makes a member contact all other members.
 	learnPause    = 100 * time.Millisecond
 	maxLearnPause = time.Second
 	// learnTimeout is how long a member may take to describe the cluster, for which it queries all other

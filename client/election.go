@@ -36,7 +36,7 @@ func (e *Election) Campaign(ctx context.Context, value []byte, opts ...LockOptio
 	if err := checkKey("campaign for "+shown(e.name), e.name); err != nil {
 		return nil, err
 	}
-	if e.c.track() == nil { // makes Close wait until releaseInBackground has started
+	if e.c.track() == nil { // makes Close wait, so that releaseInBackground below is guaranteed to run
 		defer e.c.running.Done()
 	}
 	lock, err := e.c.Lock(ctx, e.name, opts...)

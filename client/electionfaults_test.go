@@ -65,7 +65,7 @@ func TestElectionsSurviveFaults(t *testing.T) {
 				require.Greater(t, first.Token(), last, at)
 				require.Equal(t, "a, "+at, <-seen)
 				if what == "PUT /v1/locks/" {
-					time.Sleep(2 * ttl) // virtual
+					time.Sleep(2 * ttl) // virtual time
 				}
 				require.NoError(t, first.Err(), at)
 				require.NoError(t, first.Proclaim(ctx, []byte("still a")), at)
@@ -172,7 +172,7 @@ func TestAtMostOneLeader(t *testing.T) {
 	}
 }
 
-// Without a cluster, or without time, the errors are clear, and nothing is left in the queue.
+// After an outage or a timeout, the errors are clear, and nothing is left in the lock's queue.
 func TestElectionErrorsOnOutageAndTimeout(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -188,7 +188,7 @@ func TestElectionErrorsOnOutageAndTimeout(t *testing.T) {
 			require.ErrorIs(t, err, context.Canceled)
 		}
 
-		// It gives up while it waits, and is not in the queue when its turn would have come.
+		// A candidate that times out while waiting is no longer in the queue when its turn would have come.
 		first, err := e.Campaign(ctx, []byte("first"), client.WithTTL(time.Minute))
 		require.NoError(t, err)
 		_, err = cluster.Client().Election("e").Campaign(shortly(t), []byte("gave up"))
@@ -207,7 +207,7 @@ func TestElectionErrorsOnOutageAndTimeout(t *testing.T) {
 			require.Nil(t, leader)
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 		}
-		time.Sleep(3 * time.Minute) // virtual
+		time.Sleep(3 * time.Minute) // virtual time
 		g.open()
 		require.ErrorIs(t, again.Err(), client.ErrLockLost)
 		requireError(t, again.Proclaim(ctx, nil), client.NotApplied, client.ErrGuardFailed)

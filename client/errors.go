@@ -154,11 +154,11 @@ const (
 	// codeLocal means that the caller's reader or writer failed.
 	codeLocal  = "local_failure"
 	codeClosed = "closed"
-	// The API reports these as not_found, like an unknown path.
+	// The API reports these three as not_found, like an unknown path. The client assigns the specific code.
 	codeTokenNotFound = "token_not_found"
 	codeJobNotFound   = "job_not_found"
 	codeIndexNotFound = "index_not_found"
-	// codeIndexFailed: the build that AwaitIndex waited for has failed.
+	// codeIndexFailed means that the build that AwaitIndex waited for has failed.
 	codeIndexFailed = "index_failed"
 	// codeUnauthenticated and codeHTTPSRequired are API codes that the client handles itself: see
 	// credentials.go and members.UseHTTPS.
@@ -231,9 +231,9 @@ var sentinels = map[string][]error{
 	codeDocument:     {ErrDocument},
 }
 
-// Error describes a failed call. All calls except Open and Close return errors of type *Error. With
-// [errors.Is], it matches this package's sentinel errors as well as underlying causes such as
-// context.DeadlineExceeded.
+// Error describes a failed call. Calls to the cluster return errors of type *Error, except that Update passes
+// on the error of its function. With [errors.Is], it matches this package's sentinel errors as well as
+// underlying causes such as context.DeadlineExceeded.
 type Error struct {
 	// Code is an error code of the HTTP API or one of these client codes: unavailable (no
 	// response), bad_response (invalid response), wrong_cluster (response from another cluster),

@@ -260,7 +260,7 @@ func TestReadsSurviveFaults(t *testing.T) {
 	for _, tt := range faults {
 		switch tt.kind {
 		case client.ErrConflict, client.ErrDenied, client.ErrQuota, client.ErrSessionExpired, nil:
-			continue // the fault is the request's own
+			continue // the fault blames the request itself
 		}
 		bad := startFaulty(t, func(string, string) string { return tt.raw })
 		c := open(t, client.Config{Endpoints: []string{bad.url, good.url}, DisableDiscovery: true})
@@ -283,7 +283,7 @@ func TestFaultyReadResponses(t *testing.T) {
 	} {
 		f := startFaulty(t, func(string, string) string { return wireText })
 		c := open(t, client.Config{Endpoints: []string{f.url}, DisableDiscovery: true})
-		_, err := c.Get(t.Context(), "k", client.AtRevision(4)) // which does not go in a batch
+		_, err := c.Get(t.Context(), "k", client.AtRevision(4)) // AtRevision is not batched
 		require.Equal(t, "bad_response", requireError(t, err, client.NotApplied, client.ErrUnavailable).Code, name)
 		require.NotErrorIs(t, err, client.ErrNotFound, name)
 		for _, opts := range [][]client.ListOption{nil, {client.Reverse()}} { // in a batch, and in a request of its own
@@ -302,7 +302,7 @@ func TestEmptyPageWithACursorEndsAList(t *testing.T) {
 	})
 	c := open(t, client.Config{Endpoints: []string{f.url}, DisableDiscovery: true})
 	n := 0
-	for _, err := range c.List(t.Context(), client.All(), client.Reverse()) { // which does not go in a batch
+	for _, err := range c.List(t.Context(), client.All(), client.Reverse()) { // Reverse is not batched
 		require.ErrorContains(t, requireError(t, err, client.NotApplied, client.ErrUnavailable), "empty page")
 		n++
 	}
@@ -400,7 +400,7 @@ func TestClose(t *testing.T) {
 	}
 }
 
-// The bytes are counted below TLS too.
+// Sent bytes are also tracked beneath TLS.
 func TestTLS(t *testing.T) {
 	puts := 0
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -428,8 +428,8 @@ func TestTLS(t *testing.T) {
 	requireError(t, err, client.Unknown, client.ErrUnavailable)
 	require.Equal(t, 2, puts)
 
-	// If the certificate is not trusted, nothing was sent and nothing ever would be. So the call
-	// fails at once, and not at the end of its time.
+	// If the certificate is not trusted, nothing was sent and a retry cannot help. So the call fails at once,
+	// and not at its deadline.
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
 	for _, u := range []string{srv.URL, "https" + plain.URL[4:]} {

@@ -16,7 +16,7 @@ type Freed struct {
 
 // FreeRequest selects what [Client.Free] releases.
 type FreeRequest struct {
-	// Name is a token name. No token needs to have it any more.
+	// Name is the token name whose resources are released. It may be the name of tokens that no longer exist.
 	Name string `json:"name"`
 	// Leases also cancels the name's lock waits and revokes its leases, which deletes their keys,
 	// releases its locks, and removes its pool instances and follower entries.

@@ -17,8 +17,8 @@ import (
 type freshness struct {
 	class     freshnessClass
 	staleness time.Duration
-	// beyond is a required revision that the client has not seen, or 0. It may never be reached, so other reads
-	// must not share the batch.
+	// beyond is a minimum revision that is higher than any the client has seen, or 0. The cluster may never
+	// reach it, so other reads must not share the batch.
 	beyond uint64
 	// lists selects a separate batcher for lists, so that gets do not wait for these slower reads.
 	lists bool
@@ -33,7 +33,8 @@ const (
 	anyState
 )
 
-// query returns the query parameters for a client that has seen this revision.
+// query returns the query parameters for this consistency level. seen is the highest revision that the client
+// has seen.
 func (f freshness) query(seen uint64) (q queryOf) {
 	min := max(f.beyond, seen)
 	switch f.class {
@@ -57,8 +58,8 @@ func (f freshness) query(seen uint64) (q queryOf) {
 	return q
 }
 
-// freshness returns the freshness that the options ask for, for a client that has seen this
-// revision.
+// freshness validates the options and returns the consistency level that they select. seen is the highest
+// revision that the client has seen.
 func (p *params) freshness(op func() string, seen uint64) (f freshness, e *Error) {
 	switch {
 	case p.linearizable && (p.bounded || p.stale || p.anyState):

@@ -32,7 +32,7 @@ type gate struct {
 	conns   []net.Conn
 }
 
-// gated opens a client behind a gate, which knows these members; all if none are named.
+// gated opens a client behind a gate. The client knows the given members, or all if none are given.
 func gated(t *testing.T, cluster *trivettest.Cluster, members ...int) (*client.Client, *gate) {
 	t.Helper()
 	g := &gate{cluster: cluster}
@@ -79,8 +79,8 @@ func (g *gate) open() {
 	g.shut = false
 }
 
-// everyFault is all faults that a request can survive. The captive portal is a special case: with
-// another node to ask it does no harm, but in front of all nodes it fails the call.
+// everyFault lists the faults that a request can survive. The captive portal is a special case: it is harmless
+// if another member can be tried, but in front of all members it fails the call.
 var everyFault = []struct {
 	name string
 	how  trivettest.Fault

@@ -18,21 +18,22 @@ type node = failover.Node
 
 const (
 	probeTimeout = time.Second
-	// firstCheck is how long a long poll waits before its node is probed, and maxCheckPause the
-	// longest pause between its probes.
+	// firstCheck is how long a long poll waits before its member's health is first checked. maxCheckPause is
+	// the longest interval between checks.
 	firstCheck    = failover.MinProbePause
 	maxCheckPause = failover.MaxProbePause
 )
 
-// errFailover ends a request at a member that cannot serve it, because another one can.
+// errFailover cancels a request whose member has failed a health check while another member is ready.
 var errFailover = errors.New("member is unavailable; switching to a healthy one")
 
-// noteFailure records what a failed attempt says about its node and its connection.
+// noteFailure updates the health of a member, and of the connection to it, after a failed attempt.
 func (c *Client) noteFailure(ctx context.Context, n *node, r *request, e *Error, took time.Duration) {
 	ended := (ctx.Err() != nil || timeLeft(ctx) <= 0) && e.Code == codeUnavailable
 	switch {
 	case errors.Is(e, h1.ErrTooLarge), ended && timeLeft(ctx) > 0, r.checkInterval > 0 && (ended || e.timedOut()):
-		// These do not indicate a fault: the caller's limit, the caller's cancellation, or an idle long poll.
+		// These do not indicate a faulty member: a response over the caller's size limit, cancellation by the
+		// caller, or an idle long poll.
 	case ended && took < failover.MinStall, e.timedOut() && took < failover.MinSlow:
 		c.members.Doubt(n) // the deadline may have been too short for any member
 	case e.timedOut(), e.Code == codeUnavailable, e.Code == codeBadResponse, e.Code == codeWrongCluster, e.Code == "draining", e.Code == "no_leader":
@@ -40,11 +41,12 @@ func (c *Client) noteFailure(ctx context.Context, n *node, r *request, e *Error,
 		if e.Code == codeUnavailable {
 			state = failover.Silent
 		}
-		// Reconnecting to a member that responds would only add TLS handshakes to its load.
+		// Drop the connections, unless the member responded and a new connection would reach the same member.
+		// Reconnecting would then only add TLS handshakes to its load.
 		if responds := e.Code == codeTimeout || e.Code == "not_fresh" || e.Code == "no_leader"; !responds || !c.members.Direct(n) {
 			r.link.RetireGroup()
 			if conn := r.sharedConn; conn != nil && (errors.Is(e, errFailover) || errors.Is(e, errSlow) || e.Code == "no_leader") {
-				_ = c.background(func() { conn.Close() }) // TLS may block
+				_ = c.background(func() { conn.Close() }) // in the background, because closing a TLS connection may block
 			}
 		}
 		c.members.Failed(n, state)
@@ -52,7 +54,7 @@ func (c *Client) noteFailure(ctx context.Context, n *node, r *request, e *Error,
 	}
 }
 
-// timedOut reports whether the client or the member gave up waiting.
+// timedOut reports whether the attempt timed out, at the client or at the member.
 func (e *Error) timedOut() bool {
 	return e.Code == codeTimeout || e.Code == "not_fresh" || errors.Is(e, errSlow)
 }
@@ -64,7 +66,8 @@ func (c *Client) noteResponder(n *node, r *request, resp *http.Response) {
 	c.members.Responded(n, member)
 }
 
-// checkHealth uses a separate connection, because waiting requests may occupy all others.
+// checkHealth probes a member and returns its state and ID. It uses a separate connection, because waiting
+// requests may occupy all regular ones.
 func (c *Client) checkHealth(n *node) (failover.State, string) {
 	if c.members.Unreachable() && !c.warnedUnreachable.Swap(true) {
 		c.cfg.Logger.Warn("trivet: the members' advertised addresses are unreachable; using Endpoints. Set DisableDiscovery if they lead to a proxy or load balancer",
@@ -73,7 +76,8 @@ func (c *Client) checkHealth(n *node) (failover.State, string) {
 	return c.ready(c.ctx, n, &request{probe: true}, probeTimeout)
 }
 
-// ready sends r as GET /readyz. Only 503 means "not ready": a proxy may not know the path.
+// ready sends r as GET /readyz, and returns the member's state and ID. Among the statuses, only 503 means "not
+// ready", because a proxy may not know the path.
 func (c *Client) ready(ctx context.Context, n *node, r *request, timeout time.Duration) (_ failover.State, member string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -93,8 +97,9 @@ func (c *Client) ready(ctx context.Context, n *node, r *request, timeout time.Du
 	return failover.Ready, resp.Header.Get("Trivet-Node")
 }
 
-// preconnect tries to leave a connection to a known and ready member for net/http to reuse. A long
-// poll on a new connection through a load balancer would not know its member.
+// preconnect opens a connection to a ready member through a load balancer, for net/http to reuse in the long
+// poll that follows. On a new connection, the client would not know which member serves the poll until it
+// responds, and could not monitor that member.
 func (c *Client) preconnect(ctx context.Context, n *node) {
 	ctx, cancel := context.WithTimeout(ctx, min(probeTimeout, timeLeft(ctx)/2))
 	defer cancel()
@@ -121,14 +126,15 @@ func (c *Client) unhealthy(n *node) (ids []string) {
 	return ids
 }
 
-// monitor cancels a long poll if it should wait at another member. It ends with ctx.
+// monitor checks the member's health during a long poll, and cancels the poll if it should fail over.
+// Monitoring ends with ctx. stop prevents it from starting.
 func (c *Client) monitor(ctx context.Context, n *node, r *request, cancel context.CancelCauseFunc) (stop func() bool) {
 	every, tracker := r.checkInterval, r.tracker
-	// Most responses arrive before the first check.
+	// Start after a delay, because most responses arrive before a check is needed.
 	return time.AfterFunc(firstCheck, func() {
 		context.AfterFunc(ctx, c.members.Monitor(n, &failover.Wait{
 			Member: tracker.Link().Member(), Every: every, Move: func() { cancel(errFailover) },
-			PatientAt: time.Now().Add(probeTimeout), // by then, moving may cost its place in a queue
+			PatientAt: time.Now().Add(probeTimeout), // after that, moving could cost the request its queue position
 		}))
 		c.members.Doubt(n)
 	}).Stop

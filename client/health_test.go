@@ -141,7 +141,7 @@ func TestALockIsAcquiredWhileTheNodeOfTheRequestHangs(t *testing.T) {
 	})
 }
 
-// If no node serves, a request that waits stays at its node, however long that lasts.
+// If no member can serve, a waiting lock request stays at its member, however long the outage lasts.
 func TestLockWaitSurvivesAClusterOutage(t *testing.T) {
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		holder, err := cluster.Client().Lock(t.Context(), "l", client.WithTTL(time.Hour))
@@ -237,7 +237,7 @@ func TestAWatchStaysAtItsNodeIfThereIsNoLeader(t *testing.T) {
 		require.Equal(t, client.FrameSynced, (<-seen).Kind)
 		cluster.Partition([]int{0}, []int{1, 2})
 		cluster.Partition([]int{1}, []int{2})
-		time.Sleep(5 * time.Second) // until all of them know
+		time.Sleep(5 * time.Second) // until all members know that there is no leader
 		for len(seen) > 0 {
 			<-seen
 		}

@@ -206,7 +206,7 @@ func (c *Client) Indexes(ctx context.Context, opts ...Freshness) ([]IndexInfo, e
 // it requires a [RuleOfIndexes].
 func (c *Client) DropIndex(ctx context.Context, name string) (dropped bool, err error) {
 	r, e := indexRequest("drop", http.MethodDelete, name)
-	// The key keeps a delayed retry from dropping a newer index of the same name.
+	// The idempotency key keeps a delayed retry from dropping a newer index of the same name.
 	if e = firstOf(e, r.identify([]IdempotencyOption{WithIdempotencyKey(randomKey())})); e != nil {
 		return false, e
 	}
@@ -226,7 +226,8 @@ func (c *Client) DropIndex(ctx context.Context, name string) (dropped bool, err 
 	return dropped, err
 }
 
-// indexRequest returns a request for an index, even if its name is invalid.
+// indexRequest returns a request for the named index. The request is non-nil even if there is an error because
+// the name is empty.
 func indexRequest(verb, method, name string) (*request, *Error) {
 	r := &request{op: verb + " index " + shown(name), method: method, path: indexesPath + "/" + escaped(name)}
 	if name == "" {
@@ -239,7 +240,7 @@ type indexSpecJSON struct {
 	Prefix   *string          `json:"prefix,omitempty"`
 	Prefix64 []byte           `json:"prefix64,omitempty"`
 	Unique   bool             `json:"unique"`
-	Strict   bool             `json:"strict,omitempty"` // members that do not know it reject it
+	Strict   bool             `json:"strict,omitempty"` // omitted if false, because older members reject unknown fields
 	Fields   []indexFieldJSON `json:"fields"`
 }
 
@@ -283,7 +284,7 @@ func (j *indexJSON) info() IndexInfo {
 		field := IndexField{Field: f.Field, Type: f.Type, FoldASCII: f.Fold == "ascii", Each: f.Each}
 		d := json.NewDecoder(bytes.NewReader(f.Default))
 		d.UseNumber()
-		_ = d.Decode(&field.Default) // fails only if there is none
+		_ = d.Decode(&field.Default) // fails only if there is no default
 		info.Fields = append(info.Fields, field)
 	}
 	return info

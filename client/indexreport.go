@@ -63,7 +63,7 @@ func (c *Client) IndexReport(ctx context.Context, name string, limit int, opts .
 	}
 	if err := c.do(ctx, r); err != nil {
 		var refused *Error
-		if errors.As(err, &refused) && refused.Code == "not_found" { // the index, or the route on an older member
+		if errors.As(err, &refused) && refused.Code == "not_found" { // either the index is missing, or an older member lacks the route
 			if _, err := c.Index(ctx, name, opts...); err != nil {
 				return IndexReport{}, err
 			}

@@ -40,7 +40,7 @@ func (d *durationJSON) UnmarshalText(text []byte) error {
 	return err
 }
 
-// durationText formats milliseconds for a field that is omitted if it is 0.
+// durationText formats milliseconds as a duration. It returns "" for 0, so that the JSON field is omitted.
 func durationText(ms uint64) string {
 	if ms == 0 {
 		return ""

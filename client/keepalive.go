@@ -19,7 +19,7 @@ type KeptLease struct {
 // returns [ErrLeaseNotFound] if the lease no longer exists.
 func (c *Client) KeepAlive(ctx context.Context, id uint64) (*KeptLease, error) {
 	sent := time.Now()
-	credential := c.credentials.keep() // the token's name may own the lease
+	credential := c.credentials.keep() // keep the current token, because its name may own the lease
 	lease, err := c.leaseKeepAlive(ctx, id, 0, credential)
 	if err != nil {
 		return nil, err
@@ -59,10 +59,10 @@ type keeper struct {
 	// op names the operation in errors. lost is the error code for a loss.
 	op, lost string
 	ttl      time.Duration
-	// renew renews it once. It may take until its context ends, and may be called concurrently.
+	// renew renews the resource once. It may take until its context ends, and may be called concurrently.
 	renew func(ctx context.Context, nodeTimeout time.Duration) error
-	// While patient returns true, renewal continues past the local deadline, until the cluster refuses.
-	// It may be nil.
+	// patient may be nil. While it returns true, the resource does not count as lost at the local deadline:
+	// renewal continues until the cluster rejects it.
 	patient func() bool
 	// overdue is called whenever the local deadline is found to have passed while the keeper is patient.
 	// It must be set if patient is.
@@ -73,7 +73,7 @@ type keeper struct {
 	end  context.CancelCauseFunc
 	// stopped is closed when the renewal goroutine has exited.
 	stopped chan struct{}
-	// expiryTimer ends life at expires.
+	// expiryTimer fires at expires, to detect the loss.
 	expiryTimer *time.Timer
 
 	mu sync.Mutex
@@ -141,10 +141,11 @@ func (k *keeper) renewOnce() {
 	case errors.Is(err, ErrLeaseNotFound), errors.Is(err, ErrGuardFailed):
 		k.lose("it has expired or was revoked", err)
 	}
-	_ = k.err() // patience may have ended
+	_ = k.err() // recheck the deadline, since the keeper may no longer be patient
 }
 
-// isPatient is false while the token is denied, because the cluster is then running, and so is the TTL.
+// isPatient reports whether renewal continues past the local deadline. It is false while the token is denied,
+// because that shows that the cluster is up, so the TTL is running.
 func (k *keeper) isPatient() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

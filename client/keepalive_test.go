@@ -113,7 +113,7 @@ func TestLeaseIsRenewedThreeTimesPerTTL(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		kept, err := c.KeepAlive(ctx, 7)
 		require.NoError(t, err)
-		time.Sleep(time.Minute) // virtual
+		time.Sleep(time.Minute) // virtual time
 		require.InDelta(t, 18, s.count()-1, 1)
 		require.NoError(t, kept.Err())
 		failing.Store(true)

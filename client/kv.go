@@ -16,7 +16,8 @@ import (
 type Item struct {
 	// Key may contain arbitrary bytes.
 	Key string
-	// Value is owned by the caller. It is nil only if values were omitted with KeysOnly.
+	// Value is owned by the caller, except in a watch. It is nil only if values were omitted with KeysOnly, or
+	// in the event of a deletion.
 	Value []byte
 	// CreateRevision is the revision at which the key was most recently created.
 	CreateRevision uint64

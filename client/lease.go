@@ -93,7 +93,7 @@ func (c *Client) LeaseRevoke(ctx context.Context, id uint64, opts ...Idempotency
 		return DeleteResult{}, e
 	}
 	r := &request{op: op, method: http.MethodDelete, path: leasePath(id), wantsSession: true, kind: otherCall, key: op}
-	return c.sendDeletion(ctx, r, All(), paramsOf(opts, IdempotencyOption.toWrite)) // any key may be attached to it
+	return c.sendDeletion(ctx, r, All(), paramsOf(opts, IdempotencyOption.toWrite)) // All, because any key may be attached to the lease
 }
 
 // LeaseInfo returns a lease and its keys, or [ErrLeaseNotFound] if the lease does not exist.
@@ -188,7 +188,7 @@ func freshnessParams(opts []Freshness) (p params) {
 	return p
 }
 
-// identify adds the idempotency key, if there is one.
+// identify adds the idempotency key from opts to the request, if there is one.
 func (r *request) identify(opts []IdempotencyOption) *Error {
 	var p params
 	for _, o := range opts {
@@ -199,7 +199,7 @@ func (r *request) identify(opts []IdempotencyOption) *Error {
 
 func leasePath(id uint64) string { return leasesPath + "/" + leaseText(id) }
 
-// maxNumber is the largest number that the HTTP API takes in decimal.
+// maxNumber is the largest integer that the HTTP API accepts in decimal.
 const maxNumber = 1<<53 - 1
 
 // leaseText formats a lease ID for the HTTP API. Large IDs, which come from the etcd API, must be in
@@ -211,7 +211,7 @@ func leaseText(id uint64) string {
 	return strconv.FormatUint(id, 10)
 }
 
-// leaseInJSON is leaseText for a JSON document.
+// leaseInJSON returns a lease ID for a JSON document: a number, or a hexadecimal string if it is too large.
 func leaseInJSON(id uint64) any {
 	if id > maxNumber {
 		return leaseText(id)

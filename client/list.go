@@ -17,7 +17,7 @@ import (
 // part's revision. The server ends a page after 4 MiB.
 const (
 	firstPartItems = 1_000
-	// partBytes is the size at which a server ends the first part.
+	// partBytes is the size in bytes at which a member truncates the first part, as a header value.
 	partBytes = "262144"
 	pageItems = 10_000
 )
@@ -129,7 +129,7 @@ func (l *listing) skip(key string) {
 	}
 }
 
-// want returns how many items to ask for.
+// want returns the number of items to request: most, or fewer if the list's limit is near.
 func (l *listing) want(most int) int {
 	if l.hasLimit {
 		return min(most, l.left)
@@ -185,7 +185,7 @@ func (l *listing) page(ctx context.Context) (*listPage, error) {
 		r.query.add("revision", revision)
 		r.query.add("consistency", "session")
 		r.query.add("min_revision", revision)
-		l.keys = KeyRange{kind: rangeFrom, start: l.after + "\x00"} // the response will have a cursor
+		l.keys = KeyRange{kind: rangeFrom, start: l.after + "\x00"} // the next cursor will refer to this narrowed range
 		if end != "" {
 			l.keys = Between(l.after+"\x00", end)
 		}

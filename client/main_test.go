@@ -16,8 +16,8 @@ import (
 	"trivet/trivettest"
 )
 
-// shared is one cluster for all tests and examples that do not damage it. Each of them starts with
-// it empty (emptied).
+// shared is one cluster for all tests and examples that inject no faults. Each of them starts with it empty
+// (emptied).
 var shared = sync.OnceValues(func() (*trivettest.Cluster, error) {
 	sharedStarted = true
 	return trivettest.Open()
@@ -57,7 +57,7 @@ func emptied() ([]string, error) {
 		return nil, err
 	}
 	pools, err := c.Pools(context.Background())
-	for _, pool := range pools { // nobody else may delete their keys
+	for _, pool := range pools { // a pool's keys can only be deleted with the pool
 		err = errors.Join(err, c.Pool(pool.Name).Delete(context.Background(), true))
 	}
 	_, deleted := c.DeleteRange(context.Background(), client.All())

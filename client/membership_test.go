@@ -10,7 +10,8 @@ import (
 	"trivet/trivettest"
 )
 
-// In real time, a stall of the machine makes the client retry, and a retry finds nothing left to change.
+// This runs in virtual time. In real time, a stall of the machine makes the client retry, and a retry finds
+// nothing left to change.
 func TestMembership(t *testing.T) { inBubble(t, testMembership) }
 
 func testMembership(t *testing.T, cluster *trivettest.Cluster) {
@@ -20,7 +21,7 @@ func testMembership(t *testing.T, cluster *trivettest.Cluster) {
 		require.NoError(t, err)
 		require.Equal(t, client.AddedMember{Role: "replica", Changed: want}, added)
 	}
-	for ; ; time.Sleep(10 * time.Millisecond) { // the node that is asked may not have heard of it yet
+	for ; ; time.Sleep(10 * time.Millisecond) { // the responding member may not have applied the change yet
 		members, err := c.Cluster(ctx)
 		require.NoError(t, err)
 		if len(members.Members) == 4 {
@@ -48,7 +49,7 @@ func testMembership(t *testing.T, cluster *trivettest.Cluster) {
 	removed, err := c.RemoveKnownMember(ctx, "r1") // it was a member
 	require.NoError(t, err)
 	require.False(t, removed)
-	for ; ; time.Sleep(10 * time.Millisecond) { // a new cluster needs a second to find out what its members can do
+	for ; ; time.Sleep(10 * time.Millisecond) { // a new cluster takes a second to raise its feature level
 		if _, err = c.RemoveKnownMember(ctx, "R1"); err != nil {
 			break
 		}
@@ -62,7 +63,7 @@ func testMembership(t *testing.T, cluster *trivettest.Cluster) {
 		leader, err := c.TransferLeadership(ctx, id)
 		require.NoError(t, err)
 		require.Equal(t, id, leader)
-		changed, err := c.DemoteMember(ctx, id) // it must first hand over leadership
+		changed, err := c.DemoteMember(ctx, id) // the member must first transfer leadership
 		require.NoError(t, err)
 		require.True(t, changed)
 		changed, err = c.PromoteMember(ctx, id)

@@ -100,7 +100,7 @@ func OpTxn(t *Txn) Op {
 	return Op{kind: opTxn, txn: &inner, params: &noParams}
 }
 
-// reads reports whether the operation changes nothing.
+// reads reports whether the operation is read-only.
 func (op *Op) reads() bool {
 	switch op.kind {
 	case opGet, opRange, opCount:
@@ -133,7 +133,7 @@ func (op *Op) check(call string, txns int) *Error {
 	case opDelete, opGet, opPatch:
 		return checkKey(call, op.key)
 	case opEnqueue, opJob, opReceive:
-		return nil // see Queue.op
+		return nil // Queue.op has validated these
 	case opDeleteRange:
 		return op.keys.check(call, true)
 	case opRange, opCount:

@@ -66,7 +66,7 @@ func selecting(change func(*selection)) SelectOption {
 	}}
 }
 
-// selected returns the selection, which must not be changed.
+// selected returns the sort order and revision bounds, or the zero selection if none were given.
 func (p *params) selected() selection {
 	if p.selection == nil {
 		return selection{}

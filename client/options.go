@@ -29,7 +29,7 @@ type (
 	// WithOwnership or WithIdempotencyKey.
 	DeleteOption interface{ toDelete(*params) }
 	// WriteOption is an option for DeleteRange, Add, Touch, Update and changes to jobs: WithGuard,
-	// WithOwnership or WithIdempotencyKey.
+	// WithOwnership or, except for Update, WithIdempotencyKey.
 	WriteOption interface{ toWrite(*params) }
 	// WatchOption is an option for Watch: FromRevision, Initial, WithProgress, WithResync or
 	// WithPrev.
@@ -75,7 +75,7 @@ type (
 	QueueOption struct{ set func(*params) }
 	// GuardOption is accepted by every write to keys or queues. The zero value is invalid.
 	GuardOption struct{ guard guard }
-	// IdempotencyOption is accepted by every write.
+	// IdempotencyOption is accepted by writes to keys, queues and leases, and by Compact.
 	IdempotencyOption struct{ set func(*params) }
 )
 
@@ -257,7 +257,7 @@ func WithLease(id uint64) LeaseOption {
 // have reached it. A time in the past expires the key at once; the zero time is an error. It replaces an
 // earlier WithLease, WithTTL or KeepLease, and needs feature level 8.
 func WithExpiresAt(t time.Time) LeaseOption {
-	ms, _ := units.DeadlineMS(t) // checkLease rejects 0
+	ms, _ := units.DeadlineMS(t) // an invalid time yields 0, which checkLease rejects
 	return LeaseOption{func(p *params) { p.forgetExpiry(); p.expiresAtMS, p.hasExpiresAt = ms, true }}
 }
 
@@ -384,7 +384,7 @@ type params struct {
 	idempotencyKey    string
 }
 
-// noParams is for a call without options. It must not be changed.
+// noParams is shared by all calls without options. It must not be modified.
 var noParams params
 
 // paramsOf combines a call's options by applying set to each. The result must not be modified. Without options

@@ -11,8 +11,8 @@ import (
 // are decoded lazily in the caller's goroutine, and their keys and values point into one copy of the page.
 // Copying each key and value separately was half the cost of a list.
 type listPage struct {
-	// blocks holds a copy of the message, split between fields. Items have the field number field, and there
-	// are n of them.
+	// blocks holds a copy of the message, split at field boundaries. field is the protobuf field number of the
+	// items, and n is their count.
 	blocks   [][]byte
 	field    int
 	n        int

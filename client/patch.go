@@ -69,7 +69,7 @@ func patchOp(key string, patch []byte, p *params) Op {
 	if len(patch) > 0 && !json.Valid(patch) {
 		return Op{invalid: refusal("patch "+shown(key), trivetpb.Code_BAD_REQUEST, "the patch is not valid JSON: %v", json.Unmarshal(patch, new(json.RawMessage)))}
 	}
-	if fault := jsondoc.PatchFault(patch); len(patch) > 0 && fault != "" { // older members would apply it
+	if fault := jsondoc.PatchFault(patch); len(patch) > 0 && fault != "" { // checked here, because older members would apply such a patch
 		return Op{invalid: refusal("patch "+shown(key), trivetpb.Code_BAD_REQUEST, "%s", fault)}
 	}
 	for _, add := range p.increments {
@@ -114,7 +114,7 @@ func (v View[T]) OpPatch(key string, patch map[string]any, fields ...FieldOption
 
 func (v View[T]) encodePatch(key string, patch map[string]any) ([]byte, *Error) {
 	if patch == nil {
-		return nil, nil // not the patch null
+		return nil, nil // no patch; marshaling would yield the JSON value null
 	}
 	text, err := marshalDocument(&patch)
 	if err != nil {

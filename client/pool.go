@@ -312,7 +312,7 @@ func (p *Pool) Undrain(ctx context.Context, id string) error {
 	})
 }
 
-// drain is Drain for the instance with this token. Token 0 matches any instance with the ID.
+// drain is Drain for the instance with this ID and instance token. Token 0 matches any instance with the ID.
 func (p *Pool) drain(ctx context.Context, id string, token uint64, wait time.Duration) (DrainStatus, error) {
 	until := time.Now().Add(wait)
 	for first := true; ; first = false {
@@ -320,7 +320,7 @@ func (p *Pool) drain(ctx context.Context, id string, token uint64, wait time.Dur
 		status, err := p.drainPart(ctx, id, token, part)
 		switch {
 		case err != nil && !first && errors.Is(err, ErrPoolNotFound) && !errors.Is(err, ErrUnknown):
-			return DrainStatus{ID: id, State: InstanceLeft}, nil // it has left since the last request
+			return DrainStatus{ID: id, State: InstanceLeft}, nil // the instance has left since the last request
 		case err != nil, status.Done(), status.State == InstanceReady, time.Until(until) < time.Millisecond:
 			return status, err
 		}

@@ -28,7 +28,7 @@ func TestADrainLastsUntilUndrain(t *testing.T) {
 		p := pool(t, open(t, cluster.Config()), client.PoolSettings{Partitions: 4})
 		one := joined(t, c.Pool("b"), 1)
 		state := func() client.InstanceState {
-			time.Sleep(20 * time.Second) // virtual
+			time.Sleep(20 * time.Second) // virtual time
 			status, err := p.Describe(ctx)
 			require.NoError(t, err)
 			if len(status.Instances) == 0 {
@@ -73,12 +73,12 @@ func TestHandoverTimeIsHonored(t *testing.T) {
 			p := pool(t, open(t, cluster.Config()), client.PoolSettings{Partitions: 1, Handover: 30 * time.Second})
 			one := joined(t, p, 1)
 			route := one.Route(http.NotFoundHandler(), func(*http.Request) string { return "k" })
-			time.Sleep(phase) // virtual
+			time.Sleep(phase) // virtual time
 			own, _ := one.Owner(ctx, "k")
 			defer own.Done()
 			_, err := p.Drain(ctx, "i1", 0)
 			require.NoError(t, err)
-			time.Sleep(time.Second) // virtual
+			time.Sleep(time.Second) // virtual time
 
 			waiting, cancel := context.WithTimeout(ctx, 27500*time.Millisecond)
 			defer cancel()
@@ -132,7 +132,7 @@ func TestRejoinAndLeaveDoNotReadThePool(t *testing.T) {
 		m := joined(t, open(t, cfg).Pool("b"), 1)
 		token := m.Token()
 		require.NoError(t, p.Remove(t.Context(), m.ID()))
-		time.Sleep(time.Second) // virtual
+		time.Sleep(time.Second) // virtual time
 		require.Greater(t, m.Token(), token)
 		require.NoError(t, m.Leave(t.Context()))
 		require.Less(t, read.Load(), int64(30_000), "bytes read")

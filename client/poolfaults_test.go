@@ -28,9 +28,9 @@ func TestRejoinSurvivesALostResponse(t *testing.T) {
 		require.NoError(t, p.Remove(ctx, one.ID()))
 		<-lost
 		g.close()
-		time.Sleep(10 * time.Second) // virtual
+		time.Sleep(10 * time.Second) // virtual time
 		g.open()
-		time.Sleep(10 * time.Second) // virtual
+		time.Sleep(10 * time.Second) // virtual time
 		require.NoError(t, one.Context().Err())
 		require.Equal(t, []int{4}, owners(t, partitionKeys(4), one))
 		status, err := p.Describe(ctx)
@@ -47,11 +47,11 @@ func TestLeaveDoesNotRemoveTheReplacement(t *testing.T) {
 		c, g := gated(t, cluster)
 		p := pool(t, open(t, cluster.Config()), client.PoolSettings{Partitions: 4})
 		one := joined(t, c.Pool("b"), 1)
-		g.close() // it hears nothing of what follows
+		g.close() // the instance sees nothing of what follows
 		two := joined(t, p, 1)
 		g.open()
 		require.NoError(t, one.Leave(ctx))
-		time.Sleep(time.Second) // virtual
+		time.Sleep(time.Second) // virtual time
 		require.Equal(t, []int{4}, owners(t, partitionKeys(4), two))
 		select {
 		case <-two.Leaving():
@@ -116,7 +116,7 @@ func TestAPartitionWaitsForDone(t *testing.T) {
 			<-own.Context().Done()
 			left := make(chan error)
 			go func() { left <- one.Leave(t.Context()) }()
-			time.Sleep(5 * time.Second) // virtual: it writes what it has
+			time.Sleep(5 * time.Second) // virtual time, in which the owner finishes its writes
 			require.Equal(t, []int{0}, owners(t, []string{"k"}, two))
 			own.Done()
 			require.NoError(t, <-left)
@@ -125,8 +125,8 @@ func TestAPartitionWaitsForDone(t *testing.T) {
 	})
 }
 
-// If somebody removes a living instance from the pool, its partitions go to others. The instance
-// notices at once, not only with its next renewal.
+// If a live instance is removed from the pool, its partitions are reassigned. The instance notices at once, not
+// only with its next renewal.
 func TestARemovedInstanceNoticesAtOnce(t *testing.T) {
 	t.Parallel()
 	for name, take := range map[string]func(t *testing.T, c *client.Client, p *client.Pool){
@@ -147,18 +147,18 @@ func TestARemovedInstanceNoticesAtOnce(t *testing.T) {
 				c := open(t, cluster.Config())
 				p := pool(t, c, client.PoolSettings{Partitions: 4, TTL: time.Hour, Handover: 10 * time.Minute})
 				one := joined(t, open(t, cluster.Config()).Pool("b"), 1)
-				time.Sleep(time.Second) // virtual
+				time.Sleep(time.Second) // virtual time
 				own, ok := one.Owner(t.Context(), "k")
 				require.True(t, ok)
 				take(t, c, p)
-				time.Sleep(time.Second) // virtual
+				time.Sleep(time.Second) // virtual time
 				require.Error(t, own.Context().Err())
 			})
 		})
 	}
 }
 
-// A long drain does not delay a Leave with less time.
+// A long drain does not delay a Leave with a shorter deadline.
 func TestALongDrainDoesNotDelayLeave(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
@@ -167,7 +167,7 @@ func TestALongDrainDoesNotDelayLeave(t *testing.T) {
 		require.NoError(t, p.Follow(t.Context(), "one-that-hangs", 1, time.Hour))
 		drained := make(chan error)
 		go func() { drained <- one.Drain(t.Context()) }()
-		time.Sleep(time.Second) // virtual
+		time.Sleep(time.Second) // virtual time
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		began := time.Now()

@@ -12,8 +12,9 @@ type FollowerReport struct {
 	// Revision is the latest revision that the follower has applied with no requests in flight at any
 	// drained instance.
 	Revision uint64 `json:"revision"`
-	// Applied is the latest revision that the follower has applied. Drains up to it wait only for the
-	// instance IDs in Busy.
+	// Applied is the latest revision that the follower has applied. A drain that began at or before it waits
+	// for this follower only if its instance ID is in Busy, which lists the draining instances with requests in
+	// flight.
 	Applied uint64   `json:"applied,omitzero"`
 	Busy    []string `json:"busy,omitzero"`
 	// Moving lists the releasing partitions that have requests in flight. It must be nil unless the

@@ -21,7 +21,7 @@ var errNotOwner = errors.New("the instance does not own the partition")
 type forwarding struct {
 	*routing
 	owner poolOwner
-	// streamed is nil if the body is buffered.
+	// streamed is the request body if it is streamed, and nil if it is buffered.
 	streamed *routebody.Stream
 	// decided is set by whichever happens first: accepting the response or abandoning the wait for it.
 	decided atomic.Bool
@@ -107,7 +107,7 @@ func (f *forwarding) rewrite(p *httputil.ProxyRequest) {
 		}
 	}
 	p.Out.Header.Set(routeHeader, strconv.FormatUint(f.owner.token, 10))
-	if p.Out.Header.Get(ownerHeader) != "" { // the load balancer's token may be another instance's
+	if p.Out.Header.Get(ownerHeader) != "" { // replace the load balancer's header, whose token may belong to another owner
 		p.Out.Header.Set(ownerHeader, ownerHeaderValue(f.m.p.name, f.owner.partition, f.owner.token))
 	}
 	if len(p.Out.Trailer) > 0 && p.Out.Body != nil {

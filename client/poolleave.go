@@ -60,7 +60,7 @@ func (m *PoolMember) closeLeaving() {
 	}
 }
 
-// resumeDrain drains an instance again that was undrained while shutting down.
+// resumeDrain restarts the drain if the instance was undrained while shutting down.
 func (m *PoolMember) resumeDrain() {
 	m.mu.Lock()
 	again, token := m.drainAgain && !m.drained, m.token
@@ -107,12 +107,12 @@ func (m *PoolMember) Drain(ctx context.Context) error {
 	for !m.isDrained {
 		token := m.Token()
 		if token == 0 || m.life.Err() != nil {
-			return nil // it has already left, and an instance that has replaced it must not be drained
+			return nil // the instance has left, and a replacement with its ID must not be drained
 		}
 		status, err := m.p.drain(ctx, m.in.ID, token, max(timeLeft(ctx), time.Second))
 		switch {
 		case errors.Is(err, ErrPoolNotFound):
-			return nil // it has already left
+			return nil // the instance has already left
 		case err != nil:
 			return err
 		}
@@ -156,7 +156,8 @@ func (m *PoolMember) awaitQuiet(ctx context.Context) {
 }
 
 // followed reports whether a load balancer follows the pool. If so, it has acknowledged the drain.
-// Transports do not count, because they say nothing about how outside requests arrive.
+// PoolTransport followers do not count, because external requests may still arrive through a load balancer that
+// only polls Healthz.
 func (m *PoolMember) followed(ctx context.Context) bool {
 	all, err := m.p.c.Count(ctx, Prefix(m.p.key("followers/")))
 	if err != nil || all == 0 {
@@ -193,7 +194,7 @@ func (m *PoolMember) Leave(ctx context.Context) error {
 		return nil
 	})
 	if errors.Is(err, ErrPoolNotFound) {
-		err = nil // its lease had ended, or another instance has replaced it
+		err = nil // its lease has expired, or another instance has replaced it
 	}
 	if drained != nil {
 		return drained

@@ -41,9 +41,10 @@ type Instance struct {
 
 const (
 	defaultLinger = 5 * time.Second
-	// drainSlack is how much longer than a handover Drain waits if its context has no deadline.
+	// drainSlack is added to the pool's handover time to get the timeout of a Drain whose context has no
+	// deadline.
 	drainSlack = 20 * time.Second
-	// minDrain is the lower bound of that wait.
+	// minDrain is the lower bound of that timeout.
 	minDrain = 30 * time.Second
 )
 
@@ -64,7 +65,7 @@ type PoolMember struct {
 	draining   chan struct{}
 	isDrained  bool
 	routing    sync.Once
-	lastRouted atomic.Pointer[time.Time] // when a request was last forwarded to it
+	lastRouted atomic.Pointer[time.Time] // when Route last received a forwarded request
 	// instanceChanged is signaled when the pool changes this instance's state.
 	instanceChanged chan struct{}
 
@@ -79,7 +80,7 @@ type PoolMember struct {
 	drained, stopping bool
 	// leaving is the channel that Leaving returns. An undrain replaces it.
 	leaving chan struct{}
-	// renewNow and drainAgain are requests to keepAlive.
+	// renewNow asks the keepAlive goroutine to renew immediately, and drainAgain to restart the drain.
 	renewNow, drainAgain bool
 	ttl                  time.Duration
 	handover             time.Duration
@@ -94,7 +95,7 @@ type PoolMember struct {
 	routes   poolRoutes
 	// changed is closed, and replaced, when parts or routes have changed.
 	changed chan struct{}
-	// toRelease queues ownerships for releasePartitions, which releaseReady wakes.
+	// toRelease queues ownerships for the releasePartitions goroutine. releaseReady wakes that goroutine.
 	toRelease    []*tenure
 	releaseReady chan struct{}
 }
@@ -185,7 +186,7 @@ type joinedJSON struct {
 	Handover durationJSON `json:"handover"`
 	State    string       `json:"state"`
 	revision uint64
-	// written is set in the response to a join or renewal.
+	// written is set if this is the response to a write (a join or renewal) rather than a read.
 	written bool
 	// Count is the number of partitions in the pool.
 	Count      int `json:"partition_count"`
@@ -247,8 +248,8 @@ func (m *PoolMember) join(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.token, m.lease = doc.Token, doc.Lease
-	m.drained = m.drained || doc.State != string(InstanceReady) // joining under a hold does not close leaving
-	m.lastAsked = m.joinSent                                    // no partition can have been requested from the instance before it existed
+	m.drained = m.drained || doc.State != string(InstanceReady) // set here so that joining as drained does not close the leaving channel
+	m.lastAsked = m.joinSent                                    // the pool cannot have requested a release before the instance joined
 	m.renewed(m.joinSent, &doc)
 	return nil
 }
@@ -291,8 +292,9 @@ func (m *PoolMember) watchInstance() {
 	}
 }
 
-// refresh reads what the instance owns. It returns true if a renewal is needed now: the pool no longer
-// knows the instance, or a partition in use has a new deadline. After a failure, the next renewal tells.
+// refresh reads the instance's partitions from the pool. It returns true if a renewal is needed now: the pool
+// no longer knows the instance, or a partition in use has a new deadline. Other errors are ignored, because the
+// next renewal returns the same information.
 func (m *PoolMember) refresh(ctx context.Context) (renew bool) {
 	var doc joinedJSON
 	asked := time.Now()
@@ -368,7 +370,7 @@ func (m *PoolMember) rejoin(ctx context.Context) {
 		return
 	}
 	if m.joinKey != "" {
-		_ = m.join(ctx) // it may already be in the pool
+		_ = m.join(ctx) // retry the join of unknown outcome: the instance may already be in the pool
 		return
 	}
 	status, err := m.p.describeAt(ctx, m.in.ID, m.in.Address)

@@ -86,7 +86,7 @@ func TestPartitionsAreHandedOver(t *testing.T) {
 			busy = append(busy, own)
 		}
 		two := joined(t, p, 2)
-		time.Sleep(4 * time.Second) // virtual
+		time.Sleep(4 * time.Second) // virtual time
 		require.Equal(t, []int{4, 0}, owners(t, keys, one, two), "four are asked for, and in use")
 		ctx := t.Context()
 		for _, own := range busy {
@@ -96,7 +96,7 @@ func TestPartitionsAreHandedOver(t *testing.T) {
 			own.Done()
 			require.Error(t, own.Context().Err())
 		}
-		time.Sleep(time.Second) // virtual
+		time.Sleep(time.Second) // virtual time
 		require.Equal(t, []int{4, 4}, owners(t, keys, one, two))
 		failed := 0
 		for _, own := range busy {
@@ -136,8 +136,8 @@ func TestPartitionsAreHandedOver(t *testing.T) {
 	})
 }
 
-// An instance that is cut off or suspended gives up its partitions before others get them, and
-// joins again by itself.
+// An instance that is partitioned or suspended stops using its partitions before others get them, and rejoins
+// by itself.
 func TestAnInstanceThatIsCutOffGivesUpItsPartitions(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -169,14 +169,14 @@ func TestAnInstanceThatIsCutOffGivesUpItsPartitions(t *testing.T) {
 				}
 			})
 			<-own.Context().Done()
-			time.Sleep(10 * time.Second) // virtual
+			time.Sleep(10 * time.Second) // virtual time
 			require.Equal(t, []int{0}, owners(t, keys, one))
 			_, err := other.Put(ctx, "k", nil, own.Guard())
 			require.ErrorIs(t, err, client.ErrGuardFailed)
 			stop()
 			taken.Wait()
 			g.open()
-			time.Sleep(10 * time.Second) // virtual
+			time.Sleep(10 * time.Second) // virtual time
 			require.Greater(t, one.Token(), token)
 			require.NotEqual(t, []int{0}, owners(t, keys, one))
 			require.NoError(t, one.Context().Err())
@@ -230,9 +230,9 @@ func TestMembersNoticeADeletionAndADrain(t *testing.T) {
 		require.NoError(t, p.Delete(ctx, true))
 		<-own.Context().Done()
 		require.NoError(t, one.Context().Err())
-		time.Sleep(10 * time.Second) // virtual
+		time.Sleep(10 * time.Second) // virtual time
 		pool(t, c, client.PoolSettings{Partitions: 6})
-		time.Sleep(10 * time.Second) // virtual
+		time.Sleep(10 * time.Second) // virtual time
 		require.Equal(t, []int{6}, owners(t, partitionKeys(6), one), "it joins the one that comes in its place")
 
 		health := func() int {
@@ -261,7 +261,7 @@ func TestADrainWaitsForTheBalancers(t *testing.T) {
 		require.NoError(t, p.Follow(ctx, "haproxy", c.Revision(), time.Hour))
 		drained := make(chan error, 1)
 		go func() { drained <- one.Drain(ctx) }()
-		time.Sleep(5 * time.Second) // virtual
+		time.Sleep(5 * time.Second) // virtual time
 		require.Empty(t, drained)
 		require.Equal(t, []int{0, 4}, owners(t, partitionKeys(4), one, two))
 		require.NoError(t, p.Follow(ctx, "haproxy", c.Revision(), time.Hour))

@@ -74,7 +74,7 @@ func (m *PoolMember) Owner(ctx context.Context, key string) (*Ownership, bool) {
 		return nil, false
 	}
 	o := m.use(ctx, t, t.owned)
-	// Registering with ctx would keep the ownership in memory for as long as ctx lives.
+	// Register with o.ctx, not ctx, which would keep the ownership in memory for as long as ctx lives.
 	context.AfterFunc(o.ctx, o.Done)
 	return o, true
 }
@@ -138,9 +138,9 @@ func (m *PoolMember) nextAssigned(ctx context.Context, given map[int]*tenure) (*
 
 // partition is this instance's record of one partition.
 type partition struct {
-	token    uint64  // of this instance's latest ownership
+	token    uint64  // fencing token of this instance's latest ownership
 	own      *tenure // nil if not currently owned
-	released bool    // that ownership has been released
+	released bool    // the ownership with that token has been released
 }
 
 // tenure is one period during which this instance owns a partition.
@@ -152,11 +152,11 @@ type tenure struct {
 	confirmed time.Time
 	// releasing is set once the pool has requested a release.
 	releasing bool
-	// requestedBy is a revision at which the pool had asked for it, or 0. unusedAt is when it was queued
-	// for release. Both belong to releasePartitions once it is queued.
+	// requestedBy is a revision by which the pool had requested the release, or 0. unusedAt is when the tenure
+	// was queued for release. From then on, releasePartitions owns both fields.
 	requestedBy uint64
 	unusedAt    time.Time
-	users       int // how many Ownerships are not Done
+	users       int // number of Ownerships whose Done has not been called
 	// assigned is canceled when the pool requests a release, and owned when another instance may own the
 	// partition.
 	assigned, owned       context.Context
@@ -208,7 +208,7 @@ var (
 	errOwnershipAsked = errors.New("trivet: partition is being handed over to another instance")
 )
 
-// startRelease records that the pool has asked for the partition.
+// startRelease records that the pool has requested the release of the partition.
 func (m *PoolMember) startRelease(t *tenure) {
 	if !t.releasing {
 		t.releasing = true
@@ -246,7 +246,7 @@ func (m *PoolMember) recordResponse(asked time.Time, doc *joinedJSON) {
 		part := &m.parts[p.Partition]
 		switch {
 		case p.Token == part.token && part.released:
-			continue // it was released after the request was sent
+			continue // this instance released it after the request was sent
 		case part.own == nil || p.Token != part.token:
 			m.addTenure(p.Partition, p.Token, m.lastAsked)
 		}
@@ -255,8 +255,8 @@ func (m *PoolMember) recordResponse(asked time.Time, doc *joinedJSON) {
 			t.confirmed = asked
 			continue
 		}
-		// A read reports the time that remained at the last log entry, which may be long ago. Only a
-		// write's response is no older than its request.
+		// Infer from Remaining when the release was requested, but only in the response to a write. A read
+		// reports the time that remained at the last log entry, which may be long ago.
 		if doc.written {
 			if requested := asked.Add(time.Duration(p.Remaining) - m.handover); requested.After(t.confirmed) {
 				t.confirmed = requested

@@ -32,7 +32,8 @@ func (m *PoolMember) releasePartitions() {
 		if pending = nil; m.in.AwaitFollowers && len(batch) > 0 {
 			batch, pending = m.splitUnused(batch)
 		}
-		// Any other error means that there is nothing left to release.
+		// Retry only if the cluster was unavailable. Any other error means that there is nothing left to
+		// release.
 		if len(batch) > 0 && errors.Is(m.release(batch), ErrUnavailable) {
 			pending = append(pending, batch...)
 		}
@@ -42,7 +43,8 @@ func (m *PoolMember) releasePartitions() {
 	}
 }
 
-// splitUnused separates the ownerships that no follower uses any more from the others.
+// splitUnused separates the ownerships that can be released from those for which a follower may still have
+// requests in flight. After the handover time, an ownership counts as unused regardless.
 func (m *PoolMember) splitUnused(all []*tenure) (unused, used []*tenure) {
 	ctx, cancel := context.WithTimeout(m.life, m.interval())
 	defer cancel()
@@ -69,7 +71,7 @@ func (m *PoolMember) splitUnused(all []*tenure) (unused, used []*tenure) {
 	return unused, used
 }
 
-// holdingFollowers returns the reports of the followers that hold requests for releasing partitions.
+// holdingFollowers returns the reports of the followers that hold back new requests for releasing partitions.
 // Waiting for any other follower would be useless, because it keeps sending requests.
 func (m *PoolMember) holdingFollowers(ctx context.Context) (reports []FollowerReport, _ error) {
 	for item, err := range m.p.c.List(ctx, Prefix(m.p.key("followers/"))) {

@@ -10,7 +10,7 @@ import (
 
 // Pool requests and their JSON responses.
 
-// request returns a request for the pool's path followed by behind. Errors describe it as what, followed by
+// request returns a request for the pool's path followed by suffix. Errors describe it as what, followed by
 // "pool NAME".
 func (p *Pool) request(what, method, suffix string) *request {
 	return &request{op: what + " pool " + shown(p.name), method: method, path: poolsPath + "/" + escaped(p.name) + suffix}

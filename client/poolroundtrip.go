@@ -17,8 +17,8 @@ import (
 	"trivet/client/internal/routebody"
 )
 
-// maxResends is how often an idempotent request is sent again after it may have been received. It
-// keeps a request that crashes its instance from crashing all of them.
+// maxResends is the number of times that an idempotent request is resent after it may have been received. The
+// limit keeps a request that crashes its instance from crashing all instances.
 const maxResends = 2
 
 var errInstanceReplaced = errors.New("the instance was replaced before it responded")
@@ -57,7 +57,8 @@ func (t *PoolTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 		resp, err := t.send(r, body, to)
-		// http.Client.Timeout may cancel a request just before its context expires.
+		// Record the outcome unless the caller canceled the request. A cancellation at the deadline counts as a
+		// timeout, because http.Client.Timeout may cancel a request just before its context expires.
 		if canceled := r.Context().Err() != nil && timeLeft(r.Context()) > 0; !canceled {
 			t.mu.Lock()
 			to.target.record(err != nil || resp.StatusCode == http.StatusServiceUnavailable)
@@ -77,7 +78,7 @@ func (t *PoolTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 			if resends++; resends > maxResends || !isIdempotent(r) || !body.Replayable() {
 				return nil, failure
 			}
-			began = time.Now() // the attempt may have taken long
+			began = time.Now() // restart the wait for an instance, since the attempt may have taken long
 		}
 		if !body.Rewind() {
 			return nil, failure
@@ -91,11 +92,12 @@ func leavesPool(r *http.Request) bool {
 	for first.Response != nil && first.Response.Request != nil {
 		first = first.Response.Request
 	}
-	// An instance builds absolute redirects from the Host header.
+	// Also compare with the Host header, from which an instance builds absolute redirects.
 	return !strings.EqualFold(r.URL.Hostname(), first.URL.Hostname()) && !strings.EqualFold(r.URL.Host, first.Host)
 }
 
-// roundTripError keeps the Timeout method of its cause, which url.Error does not unwrap to find.
+// roundTripError exposes the Timeout method of its cause, because url.Error looks for that method only on the
+// error that it wraps directly.
 type roundTripError struct{ error }
 
 func (e roundTripError) Unwrap() error { return e.error }
@@ -132,7 +134,8 @@ func (t *PoolTransport) await(r *http.Request, key string, began time.Time, fail
 		}
 		err := fmt.Errorf("%w in pool %s", ErrNoInstance, t.p.name)
 		if cause != nil {
-			// The cause is text only: its outcome, such as ErrUnknown, is not that of this request.
+			// Include the cause as text only, so that the error does not match sentinels such as ErrUnknown,
+			// which describe another request.
 			err = fmt.Errorf("%w (%v)", err, cause)
 		}
 		if r.Context().Err() != nil {
@@ -168,7 +171,7 @@ func (t *PoolTransport) choose(r *http.Request, key string) *destination {
 			return nil
 		}
 		to.owner, to.replaced = ownerHeaderValue(t.p.name, partition, part.token), t.routes.replaced(partition, part.token)
-		if r.Header.Get("Upgrade") == "" { // a handover does not wait for the end of a WebSocket
+		if r.Header.Get("Upgrade") == "" { // upgrades are not counted, so that a handover does not wait for a WebSocket to end
 			token = part.token
 			t.inFlight[token]++
 		}

@@ -18,7 +18,7 @@ const (
 	// notOwnerHeader marks the response of an instance that does not own the partition and has not processed
 	// the request.
 	notOwnerHeader = "Trivet-Not-Owner"
-	// ownerHeader gives an owner the guard for its writes.
+	// ownerHeader passes the pool, partition and fencing token to the owner, which guards its writes with them.
 	ownerHeader = "Trivet-Owner"
 	// routeRetry is the delay before retrying an unresponsive owner if no new owner is known.
 	routeRetry = 50 * time.Millisecond
@@ -115,7 +115,7 @@ type routing struct {
 	w                http.ResponseWriter
 	r                *http.Request
 	key              string
-	// body is nil until the request is forwarded.
+	// body is nil until the first attempt to forward the request.
 	body *routebody.Body
 }
 
@@ -168,7 +168,7 @@ func (t *routing) forwardOrReject(owner poolOwner) bool {
 	token, _ := strconv.ParseUint(from, 10, 64)
 	switch {
 	case owner.token < token || owner.token == token && owner.mine:
-		return false // the sender's view is newer
+		return false // the sender's view is newer, so wait for this instance to catch up
 	case routebody.MayBeStreamed(t.r) && t.m.life.Err() == nil:
 		// The token increases with each hop, which prevents forwarding loops.
 		return owner.token > token && owner.address != "" && t.forward(owner)

@@ -230,7 +230,7 @@ func TestRequestsFindTheirOwner(t *testing.T) {
 	status, _ := one.post(t, theirs, "x", "Trivet-Routed", fmt.Sprint(owner.Token))
 	require.Equal(t, http.StatusMisdirectedRequest, status)
 
-	// If an owner breaks off, the request is sent again only if that does no harm.
+	// If the connection to an owner breaks, the request is resent only if that is safe.
 	served := two.served.Load()
 	two.breaks.Store(2)
 	status, _ = one.post(t, theirs, "x", "Idempotency-Key", "k")
@@ -338,7 +338,7 @@ func TestLongBodyFollowsItsPartition(t *testing.T) {
 	longtest.Skip(t)
 	body := make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
-	// Each of these has the partition move while a request is on its way to the owner.
+	// In each of these cases, the partition moves while a request is in transit to the owner.
 	for name, move := range map[string]func(t *testing.T, owner *routed){
 		"the owner drains": func(t *testing.T, owner *routed) {
 			drain := func() { assert.NoError(t, owner.Drain(t.Context())) }

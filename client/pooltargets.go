@@ -27,10 +27,11 @@ type target struct {
 	// per backoff, until one succeeds.
 	failures int
 	backoff  failover.Backoff
-	// removed is canceled once the instance is no longer used, which retries requests that hang there.
+	// removed is canceled once the instance is no longer used. Idempotent requests that hang at the instance
+	// are then retried elsewhere.
 	removed context.Context
 	remove  context.CancelFunc
-	// lostAt is when it vanished from the pool without a drain.
+	// lostAt is when the instance vanished from the pool without a drain, or zero.
 	lostAt time.Time
 }
 
@@ -38,10 +39,12 @@ type target struct {
 type targets struct {
 	zone string
 	byID map[string]*target
-	// lost has, by address, the instances that vanished without a drain. While they outnumber the ready
-	// ones, they have more likely lost contact with Trivet than died, and keep receiving requests.
+	// lost holds, by address, the instances that vanished without a drain. While they outnumber the ready
+	// instances, they keep receiving requests, because they have more likely lost contact with Trivet than
+	// died.
 	lost map[string]*target
-	// local and all are the candidates. They must be rebuilt if stale is set.
+	// all holds the instances that may get requests without a key, and local those of them in the caller's
+	// zone. Both must be rebuilt if stale is set.
 	local, all []*target
 	stale      bool
 }
@@ -74,14 +77,14 @@ func (ts *targets) update(id string, in instanceView) {
 		t.removed, t.remove = context.WithCancel(context.Background())
 	}
 	if t.State != in.State || !t.lostAt.IsZero() {
-		t.failures = 0 // it has probably restarted
+		t.failures = 0 // the instance has probably restarted
 	}
 	t.instanceView, t.lostAt = in, time.Time{}
 	ts.byID[id] = t
 }
 
-// rebuild selects the candidates. Leases that end for one reason end within one ttl, so a lost
-// instance that is not needed by then is forgotten.
+// rebuild recomputes local and all. Leases that expire for a common reason do so within one ttl, so a lost
+// instance that is still unused after twice that time is forgotten.
 func (ts *targets) rebuild(ttl time.Duration) {
 	ts.stale, ts.local, ts.all = false, ts.local[:0], ts.all[:0]
 	for _, t := range ts.byID {
@@ -112,7 +115,8 @@ func (ts *targets) rebuild(ttl time.Duration) {
 	}
 }
 
-// failed records a failed connection. A lost instance that refuses connections has died.
+// failed records a connection failure. A lost instance that cannot be dialed is dropped as dead, unless it is
+// the only candidate.
 func (ts *targets) failed(t *target, unreachable bool) {
 	t.failedAt = time.Now()
 	if unreachable && ts.lost[t.Address] == t && len(ts.all) > 1 {
@@ -145,7 +149,8 @@ func (ts *targets) pick() *target {
 			return t
 		}
 	}
-	// The failure is common to all. With long backoffs, the first to recover would get the whole load.
+	// All instances are failing, so reset their backoffs. With long backoffs, the first instance to recover
+	// would get the whole load.
 	for _, t := range ts.all {
 		t.backoff = failover.Backoff{}
 	}

@@ -33,24 +33,24 @@ type TransportOptions struct {
 	Base http.RoundTripper
 }
 
-// PoolTransport is an http.RoundTripper that sends requests directly to a pool's instances. The
-// URL's host is used only as the Host header. It is safe for concurrent use.
+// PoolTransport is an http.RoundTripper that sends requests directly to a pool's instances. The URL's host is
+// used only as the Host header. It is safe for concurrent use.
 //
-// A request without a key goes to the ready instance with the fewest requests in flight for its
-// weight. A request with a key goes only to the key's owner, with a Trivet-Owner header, and waits
-// while the partition moves. After the longer of the pool's TTL and handover time, plus five seconds,
-// a waiting request fails with [ErrNoInstance].
+// A request without a key goes to the ready instance with the fewest requests in flight for its weight. A
+// request with a key goes only to the key's owner, with a Trivet-Owner header, and waits while the partition
+// moves. After the longer of the pool's TTL and handover time, plus five seconds, but no sooner than 15
+// seconds, a waiting request fails with [ErrNoInstance].
 //
-// A request is retried if no connection could be made. An idempotent request (GET, HEAD, OPTIONS, or
-// one with an Idempotency-Key header) is also retried, twice at most, if its connection breaks or its
-// instance is replaced before responding. That requires Request.GetBody if there is a body. Responses
-// are never retried, whatever their status. Redirects to another host bypass the pool.
+// A request is retried if no connection could be made. An idempotent request (GET, HEAD, OPTIONS, or one with
+// an Idempotency-Key header) is also retried, twice at most, if its connection breaks or its instance is
+// replaced before responding. That requires Request.GetBody if there is a body. Responses are never retried,
+// whatever their status. Redirects to another host bypass the pool.
 //
-// After three errors, timeouts or 503 responses in a row, requests without a key avoid an instance
-// if there is another. One request tries it after a second, and then after up to 30 seconds.
+// After three errors, timeouts or 503 responses in a row, requests without a key avoid an instance if there is
+// another. One request tries it after a second, and then after up to 30 seconds.
 //
-// The transport is a follower of the pool, so drains wait until its response bodies have been read or
-// closed. It keeps its last view while Trivet is unreachable. It needs permission to read the pool.
+// The transport is a follower of the pool, so drains wait until its response bodies have been read or closed.
+// It keeps its last view while Trivet is unreachable. It needs permission to read the pool.
 type PoolTransport struct {
 	p    *Pool
 	id   string
@@ -66,13 +66,13 @@ type PoolTransport struct {
 	mu      sync.Mutex
 	routes  poolRoutes
 	targets targets
-	// inFlight counts requests by ownership token.
+	// inFlight counts the requests in flight by the fencing token of their partition.
 	inFlight map[uint64]int
-	// applied and settled are FollowerReport's Applied and Revision.
+	// applied and settled are reported as FollowerReport.Applied and FollowerReport.Revision.
 	applied, settled uint64
 	// changed is closed and replaced when routes changes.
 	changed chan struct{}
-	// reportErr is the result of the last report. It explains why no instance is known.
+	// reportErr is the error of the last report, or nil. It is added to ErrNoInstance as a likely cause.
 	reportErr error
 }
 
@@ -108,7 +108,8 @@ func (t *PoolTransport) Close() error {
 func (t *PoolTransport) follow() {
 	for change := range t.p.changes(t.life) {
 		t.mu.Lock()
-		// Only drains and handovers wait for a report, so joins cost no write.
+		// Report early only for drains and handovers, which wait for it, and after a resync or a failed report.
+		// A join thus costs no write.
 		due := change.complete || t.reportErr != nil
 		for _, id := range t.routes.apply(change) {
 			in := t.routes.instances[id]

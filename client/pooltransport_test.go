@@ -136,7 +136,7 @@ func (c poolCaller) call(method, path string, body io.Reader) string {
 func (c poolCaller) begin(path string) <-chan string {
 	result := make(chan string, 1)
 	go func() { result <- c.call("GET", path, nil) }()
-	time.Sleep(100 * time.Millisecond) // virtual
+	time.Sleep(100 * time.Millisecond) // virtual time
 	return result
 }
 
@@ -215,9 +215,9 @@ func TestTransportLosesNoRequestInAHandover(t *testing.T) {
 		first, slow := owner(), c.begin("/slow?key=k")
 		drained := make(chan error, 1)
 		go func() { drained <- one.Drain(t.Context()) }()
-		time.Sleep(time.Second) // virtual
+		time.Sleep(time.Second) // virtual time
 		held := c.begin("/?key=k")
-		time.Sleep(6 * time.Second) // virtual
+		time.Sleep(6 * time.Second) // virtual time
 		require.Equal(t, first, owner())
 		require.Empty(t, held)
 		one.proceed <- struct{}{}
@@ -263,12 +263,12 @@ func TestTransportSurvivesLossOfContact(t *testing.T) {
 		c := n.caller(callers.Pool("b"), "")
 		keyed := c.call("GET", "/?key=k", nil)
 		callerGate.close()
-		time.Sleep(time.Minute) // virtual
+		time.Sleep(time.Minute) // virtual time
 		require.Len(t, c.spread(), 3)
 		require.Equal(t, keyed, c.call("GET", "/?key=k", nil))
 
 		callerGate.open()
-		time.Sleep(10 * time.Second) // virtual
+		time.Sleep(10 * time.Second) // virtual time
 		instanceGate.close()
 		time.Sleep(time.Minute) // virtual: the leases expire one by one
 		require.Len(t, c.spread(), 3)

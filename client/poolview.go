@@ -57,14 +57,15 @@ func (v *poolRoutes) maxWait() time.Duration {
 	return max(v.ttl, v.handover, 10*time.Second) + 5*time.Second
 }
 
-// notifyChanged wakes the goroutines that wait for another owner. The caller must hold mu.
+// notifyChanged wakes the goroutines that wait for a change of ownership. The caller must hold mu.
 func (m *PoolMember) notifyChanged() {
 	close(m.changed)
 	m.changed = make(chan struct{})
 }
 
-// followKeys is Watch with Initial and WithResync, until the context ends. After any error it begins
-// again, as after a loss of the history. If the cluster refuses the token, it first waits for another.
+// followKeys is Watch with Initial and WithResync, but runs until the context ends or the client is closed.
+// After an error it yields FrameReset and restarts the watch. If the cluster rejects the API token, it first
+// waits for a new token, and stops if the token cannot change.
 func (c *Client) followKeys(ctx context.Context, keys KeyRange) iter.Seq[WatchFrame] {
 	return func(yield func(WatchFrame) bool) {
 		for {
@@ -96,7 +97,7 @@ func (c *Client) followKeys(ctx context.Context, keys KeyRange) iter.Seq[WatchFr
 // poolChange is an update of a pool's keys.
 type poolChange struct {
 	revision uint64
-	// complete means that keys that are not listed do not exist.
+	// complete is set if values holds the entire state, so that keys missing from it do not exist.
 	complete bool
 	// values is indexed by names such as instances/ID. A deleted key has an empty value.
 	values map[string][]byte
@@ -161,7 +162,7 @@ func (v *poolRoutes) apply(c poolChange) (instances []string) {
 			instances = append(instances, id)
 		}
 	}
-	// Departures come first, because an instance may take over the address of another.
+	// Sort departed instances, whose address is empty, first: a new instance may take over their address.
 	slices.SortFunc(instances, func(a, b string) int { return cmp.Compare(v.instances[a].Address, v.instances[b].Address) })
 	return instances
 }
@@ -230,9 +231,9 @@ func (v *poolRoutes) replaced(i int, token uint64) <-chan struct{} {
 	return part.replaced
 }
 
-// poolOwner is the owner of a partition, as far as this member knows.
+// poolOwner is the owner of a partition, as far as this instance knows.
 type poolOwner struct {
-	address   string // of another instance; empty if none is known
+	address   string // the owner's address; empty if it is unknown or this instance
 	leaving   bool
 	partition int
 	token     uint64

@@ -85,7 +85,7 @@ type arena struct {
 
 const arenaBlock = 16 << 10
 
-// room allocates memory for keys and values of about these sizes.
+// room preallocates a block each for keys and values, whose total sizes are estimated in bytes.
 func (a *arena) room(keys, values int) {
 	a.keys, a.values = make([]byte, 0, min(keys, arenaBlock)), make([]byte, 0, min(values, arenaBlock))
 	a.left = values
@@ -116,13 +116,14 @@ func (a *arena) value(b []byte) []byte {
 	return a.values[at:len(a.values):len(a.values)]
 }
 
-// rawItem is an item whose key and value are still in the buffer.
+// rawItem is an item whose key and value still alias the input buffer.
 type rawItem struct {
 	key, value []byte
 	Item
 }
 
-// plainItemTags has a bit for the tag of each field that every item has.
+// plainItemTags is a bit set of the one-byte tags of an Item's fields 1 to 5: key, value, revisions and
+// version.
 const plainItemTags uint64 = 1<<(1<<3|2) | 1<<(2<<3|2) | 1<<(3<<3) | 1<<(4<<3) | 1<<(5<<3)
 
 // read decodes an item. err reports malformed data, and lacks reports a missing required field.
@@ -167,7 +168,7 @@ func (it *rawItem) read(b []byte) (err, lacks error) {
 			return errMalformed, nil
 		}
 		b = rest
-		// protoField negates the numbers of fields of a fixed size.
+		// Check the wire type of the known fields. protoField negates the numbers of fixed-size fields.
 		if n := max(field, -field); n <= 6 && (field < 0 || (n <= 2) != (data != nil)) {
 			return errMalformed, nil // wrong wire type
 		}
@@ -217,7 +218,7 @@ const (
 func protoItems(b []byte, in, n int) ([]Item, error) {
 	items := make([]Item, 0, min(n, len(b)/minItemSize))
 	var mem arena
-	// An estimate for the keys is enough: more is allocated when it is needed.
+	// An estimate of the key sizes is enough, because the arena grows on demand.
 	mem.room(n*32, len(b))
 	for len(b) > 0 {
 		field, _, data, rest, _ := protoField(b)

@@ -158,7 +158,7 @@ func TestTheGreatestRevisionIsRefused(t *testing.T) {
 	}
 }
 
-// A progress frame that is late does not take back what was yielded.
+// A late progress frame does not move the watch's revision backwards.
 func TestProgressDoesNotGoBack(t *testing.T) {
 	w := &watch{next: 101, synced: true}
 	w.progress = true

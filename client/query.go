@@ -40,7 +40,8 @@ type Query struct {
 	Count bool
 	// StartAfter (exclusive) can replace Start, and EndAt (inclusive) can replace End.
 	StartAfter, EndAt any
-	// Prefix, unless empty, is the beginning of the bounded field, which must be a text.
+	// Prefix, unless empty, selects the values of the next field that begin with it. That field must be a text
+	// field.
 	Prefix string
 }
 
@@ -95,7 +96,8 @@ func (c *Client) QueryPage(ctx context.Context, index string, q Query, opts ...F
 	return page, nil
 }
 
-// encode omits what is not set, because members reject the fields that they do not know.
+// encode returns the query as JSON. It omits unset fields, because older members reject fields that they do not
+// know.
 func (q Query) encode() ([]byte, error) {
 	if !utf8.ValidString(q.Prefix) {
 		return nil, errors.New("the prefix is not valid UTF-8")

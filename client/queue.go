@@ -61,7 +61,7 @@ func (q *Queue) tries() string  { return q.prefix() + "tries/" }
 func (q *Queue) dead() string   { return q.prefix() + "dead/" }
 func (q *Queue) path() string   { return queuesPath + "/" + escaped(q.name) }
 
-// op wraps a message that may change any key of the queue.
+// op returns the Op for a message that may change any key of the queue.
 func (q *Queue) op(kind opKind, message *trivetpb.Op) Op {
 	if e := q.check("queue " + shown(q.name)); e != nil {
 		return Op{invalid: e}
@@ -134,7 +134,7 @@ func (q *Queue) OpEnqueue(job []byte, opts ...DelayOption) Op {
 
 func (q *Queue) enqueueOp(job []byte, p *params) Op {
 	m := &trivetpb.EnqueueOp{Queue: []byte(q.name), Value: job, DelayMs: delayMS(p.delay), Group: []byte(p.group), Unique: []byte(p.unique)}
-	if !utf8.ValidString(p.group) || !utf8.ValidString(p.unique) { // JSON would change it
+	if !utf8.ValidString(p.group) || !utf8.ValidString(p.unique) { // JSON encoding would alter invalid UTF-8
 		return Op{invalid: refusal("enqueue to "+shown(q.name), trivetpb.Code_BAD_REQUEST, "a group or unique key must be UTF-8 text")}
 	}
 	if p.runAt.After(time.UnixMilli(0)) {

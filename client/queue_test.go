@@ -50,7 +50,7 @@ func TestAQueueIsFirstInFirstOut(t *testing.T) {
 	require.Zero(t, left)
 }
 
-// Many workers in several processes do each job once, also those that others have given back.
+// Many workers in several processes complete each job once, including jobs that other workers have released.
 func TestEachJobIsDoneOnce(t *testing.T) {
 	ctx := within(t)
 	const jobs, workers = 200, 24

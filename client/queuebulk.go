@@ -9,14 +9,15 @@ import (
 	"trivet/trivetpb"
 )
 
-// bulkJobs is the number of jobs per transaction. One runs at a time, so other writes wait only briefly.
+// bulkJobs is the number of jobs per transaction of a bulk change. The transactions run one at a time, so other
+// writes wait only briefly.
 const bulkJobs = 128
 
 // Purge deletes the queue's jobs in all states, and returns their number. Jobs that are enqueued
 // meanwhile remain. It commits small batches, and calls progress, unless that is nil, with the IDs of
 // each. After an error, calling it again continues the work.
 func (q *Queue) Purge(ctx context.Context, progress func(ids []string)) (int, error) {
-	// Newest first, so that no blocked job becomes ready.
+	// Delete newest first, so that deleting a job does not unblock the next job of its group.
 	return q.changeAll(ctx, trivetpb.JobOp_DELETE, q.data(), progress, Reverse())
 }
 

@@ -11,13 +11,14 @@ import (
 )
 
 // The key schedules/QUEUE holds the start of the last period that was enqueued, in Unix milliseconds. It
-// expires at scheduleEnd, so the time that it has left tells the member's clock. The TypeScript and Python
-// clients follow the same protocol (docs/writing-a-client.md).
+// expires at the fixed time scheduleEnd, so a client can compute the member's clock from the key's remaining
+// time. The TypeScript and Python clients follow the same protocol (docs/writing-a-client.md).
 const (
 	schedulesPrefix = "schedules/"
 	// maxScheduleSleep limits how late a job can be after the process was suspended or a clock was corrected.
 	maxScheduleSleep = time.Minute
-	// maxScheduleSkew is how far a member's clock may be ahead before the periods that it began are disregarded.
+	// maxScheduleSkew is the tolerated clock skew between members. A recorded period that starts more than a
+	// period and this much in the future came from a wrong clock, and is overwritten.
 	maxScheduleSkew = time.Minute
 	scheduleRetry   = time.Second
 )
@@ -68,7 +69,8 @@ func (q *Queue) Every(ctx context.Context, period time.Duration) error {
 	return nil
 }
 
-// enqueuePeriod enqueues the current period unless it has its job, and returns the time until the next check.
+// enqueuePeriod enqueues the job of the current period unless that was already done, and returns the time until
+// the next check.
 func (q *Queue) enqueuePeriod(ctx context.Context, op string, period time.Duration) (time.Duration, error) {
 	// Each round has its own timeout, however distant the caller's deadline is.
 	ctx, cancel := context.WithTimeout(ctx, q.c.cfg.Timeout)
@@ -99,8 +101,8 @@ func (q *Queue) enqueuePeriod(ctx context.Context, op string, period time.Durati
 	return time.Until(end), nil
 }
 
-// readSchedule returns the schedule's key, and the member's time in Unix milliseconds, or 0 if the key does not
-// tell it. A missing key has the value 0.
+// readSchedule returns the schedule's item and the member's clock in Unix milliseconds. The clock is 0 if the
+// key has no expiry to compute it from. A missing key is returned with the value "0".
 func (q *Queue) readSchedule(ctx context.Context, op string) (item Item, now int64, err error) {
 	key := schedulesPrefix + q.name
 	r := &request{op: op, method: http.MethodGet, path: keyPath(key), header: http.Header{"Accept": {octetStream}}}

@@ -58,8 +58,8 @@ func (r *receiver) claimByTxn(ctx context.Context) ([]*Job, error) {
 	}
 }
 
-// search returns the IDs of the oldest ready jobs. The two lists need not be consistent, because the
-// claim checks again, and a watch from the first reports whatever the search missed.
+// search returns the IDs of the oldest ready jobs. Its two lists need not be consistent: the claim checks the
+// job again, and a watch from the first list's revision reports any job that the search missed.
 func (r *receiver) search(ctx context.Context) (ids []string, _ error) {
 	q, taken := r.q, map[string]bool{}
 	for it, err := range q.c.List(ctx, Prefix(q.taken()), KeysOnly(), RevisionTo(&r.revision)) {
@@ -101,7 +101,8 @@ func (r *receiver) watch(ctx context.Context, wait time.Duration) error {
 	return nil
 }
 
-// nack ends the attempt, and edits the job's keys if the cluster does not know the nack.
+// nack ends the current attempt. If the cluster is too old to support this nack, it edits the job's keys in a
+// transaction instead.
 func (j *Job) nack(ctx context.Context, n Nack) error {
 	q := j.q
 	if !j.byTxn {
@@ -119,7 +120,7 @@ func (j *Job) nack(ctx context.Context, n Nack) error {
 	case n.Refund:
 		ops = append(ops, OpAdd(q.tries()+j.id, -1))
 	case n.Delay > 0:
-		return q.Nack(ctx, j.id, j.receipt, n.Delay) // on its own, it ignores the quota
+		return q.Nack(ctx, j.id, j.receipt, n.Delay) // outside a transaction, a nack is exempt from the quota
 	}
 	return j.commitIfOwner(ctx, ops...)
 }

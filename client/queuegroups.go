@@ -12,7 +12,8 @@ type groupHolders struct {
 	jobs map[string]*Job
 }
 
-// tryAcquire makes job the holder of a group and returns nil, or returns the holder that has yet to end.
+// tryAcquire makes job the holder of the group and returns nil. If another job holds the group and has not
+// ended, it returns that job instead.
 func (g *groupHolders) tryAcquire(group string, job *Job) (holder *Job) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

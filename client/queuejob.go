@@ -21,23 +21,26 @@ type Job struct {
 	group       string
 	// suspect is set if the job may have crashed its earlier workers.
 	suspect bool
-	// retrying, set by Work, makes Done and ReleaseWith outlast outages until it ends.
+	// retrying is set by Work. Until it is canceled, Done and ReleaseWith keep retrying through outages.
 	retrying context.Context
 	// byTxn is set if the job was claimed without server-side queues.
 	byTxn bool
 
-	// keeper extends the job. lost ends with it, unless unhook was called first.
+	// keeper extends the job's visibility timeout. lost is canceled when the keeper stops, unless unhook was
+	// called first.
 	keeper *keeper
 	lost   context.Context
 	unhook func() bool
-	// abandoned stops the extensions, so that the job expires. ended is set once it is done or released.
+	// abandoned stops the extensions, so that the job expires. ended is set once the job is acknowledged or
+	// released, and done only if it is acknowledged.
 	abandoned, ended, done atomic.Bool
-	// watched makes the job lost at its local deadline, since its worker may then drop it without ending it.
+	// watched is set once the worker checks for a loss. The job then counts as lost once its local deadline
+	// passes, since the worker may drop it without ending it.
 	watched atomic.Bool
 	// held continues the extensions even if the job is abandoned or counts as lost, so that its group stays
 	// blocked. Work sets it while a handler runs.
 	held atomic.Bool
-	// over ends when ended is set.
+	// over is canceled when ended is set.
 	over    context.Context
 	setOver context.CancelFunc
 
@@ -119,7 +122,7 @@ func (j *Job) Err() error {
 	}
 	j.watched.Store(true)
 	err := j.keeper.err()
-	if j.lost.Err() != nil && (err == nil || err == context.Canceled) { // it was held past its deadline
+	if j.lost.Err() != nil && (err == nil || err == context.Canceled) { // the job was held past its local deadline
 		return j.lostError("job was not extended in time")
 	}
 	if !errors.Is(err, ErrLeaseLost) {
@@ -154,8 +157,8 @@ func (j *Job) Done(ctx context.Context, ops ...Op) error {
 	return err
 }
 
-// persist calls end, and within Work repeats it until the cluster responds. The receipt keeps it from
-// taking effect twice.
+// persist calls end. Within Work, it retries end while the cluster is unavailable or the outcome is unknown.
+// The job's receipt keeps end from taking effect twice.
 func (j *Job) persist(ctx context.Context, end func() error) error {
 	for round := 0; ; round++ {
 		err := end()

@@ -23,14 +23,15 @@ const (
 	// claimGrace is how long a claim may continue after it was canceled.
 	claimGrace = time.Second
 
-	// pollWait is the longest wait of one poll, and pollGrace the time for its response.
+	// pollWait is the longest wait of one long poll, and pollGrace is the additional time allowed for its
+	// response.
 	pollWait  = 20 * time.Second
 	pollGrace = 5 * time.Second
 	// maxQueueWaiters is how many of a client's calls wait at the cluster for one queue. Others wait
 	// for their turn.
 	maxQueueWaiters = 8
-	// Each poll occupies a connection, so polls may use only one in pollConnShare. Further waiters
-	// use watches, which share a connection.
+	// Each long poll occupies a connection, so polls are limited to MaxConnsPerNode/pollConnShare. Further
+	// waiters use watches, which share a connection.
 	pollConnShare = 4
 )
 
@@ -140,8 +141,8 @@ type receiver struct {
 	limit, maxAttempts    int
 	visibility, wait      time.Duration
 	ordered, skipSuspects bool
-	// fallback permits claims without server-side queues, and fellBack reports that the last claim
-	// was one.
+	// fallback permits claiming by transaction if the cluster has no server-side queues. fellBack is set if the
+	// last claim did so.
 	fallback, fellBack bool
 	// revision is the store's revision at the last claim that found no job.
 	revision uint64
@@ -171,7 +172,8 @@ func (r *receiver) run(ctx context.Context) (jobs []*Job, err error) {
 		return nil, (&request{op: r.op}).contextError(err, &attemptLog{})
 	}
 	defer detach()
-	// The last poll ends before the context does, so that no job is sent to a caller that has left.
+	// End the last poll before the context's deadline, so that no job is delivered to a caller that has already
+	// returned.
 	left := timeLeft(ctx)
 	patience := left - min(left/10, 100*time.Millisecond)
 	until := time.Now().Add(min(r.wait, patience, forever))
@@ -198,7 +200,7 @@ func (r *receiver) run(ctx context.Context) (jobs []*Job, err error) {
 	return nil, (&request{op: r.op}).errorOfProblem(&trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND, Detail: "no job is available"}, "")
 }
 
-// await waits for jobs. It returns none when the time is over.
+// await waits for jobs. It returns none if the time until is reached first.
 func (r *receiver) await(ctx context.Context, until time.Time) (jobs []*Job, err error) {
 	c := r.q.c
 	over := time.NewTimer(time.Until(until))
@@ -247,8 +249,8 @@ func (r *receiver) awaitOnce(ctx context.Context, wait time.Duration) ([]*Job, e
 	return r.claim(ctx)
 }
 
-// claim takes jobs without waiting. If ctx is canceled, it finishes and releases them, since the caller
-// may close the client next.
+// claim takes jobs without waiting. If ctx is canceled meanwhile, it still completes the claim and releases the
+// jobs before returning, since the caller may close the client next.
 func (r *receiver) claim(ctx context.Context) ([]*Job, error) {
 	if ctx.Err() != nil {
 		return nil, (&request{op: r.op}).contextError(context.Cause(ctx), &attemptLog{})
@@ -260,7 +262,7 @@ func (r *receiver) claim(ctx context.Context) ([]*Job, error) {
 		defer cancel()
 	}
 	jobs, err := r.claimOnce(finishing)
-	if errors.Is(err, ErrSessionExpired) { // the first write after a restore
+	if errors.Is(err, ErrSessionExpired) { // retry once: the first write after a restore fails this way
 		jobs, err = r.claimOnce(finishing)
 	}
 	if err != nil || ctx.Err() != context.Canceled {
@@ -274,7 +276,8 @@ func (r *receiver) claim(ctx context.Context) ([]*Job, error) {
 	return nil, (&request{op: r.op}).contextError(context.Cause(ctx), &attemptLog{})
 }
 
-// outliving returns a context with the values of parent that ends d after it.
+// outliving returns a context that has the values of parent, and ends d after parent does, or at once if the
+// client is closed.
 func outliving(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(parent, func() {
@@ -307,7 +310,7 @@ func (r *receiver) claimOnce(ctx context.Context) ([]*Job, error) {
 			return r.claimByTxn(ctx)
 		case err != nil:
 			return nil, err
-		case len(got.Jobs) > 0 || got.Dead == 0: // otherwise more jobs may follow the dead ones
+		case len(got.Jobs) > 0 || got.Dead == 0: // if the claim only dead-lettered jobs, try again: ready ones may follow
 			r.revision = res.Revision
 			if jobs, err := r.confirmed(ctx, sent, got.Jobs); len(jobs) > 0 || len(got.Jobs) == 0 || err != nil {
 				return jobs, err
@@ -316,8 +319,9 @@ func (r *receiver) claimOnce(ctx context.Context) ([]*Job, error) {
 	}
 }
 
-// confirmed is like received, for a claim. A late response may replay a claim that has since expired, so it
-// then keeps only the jobs that can still be extended.
+// confirmed is like received, for the jobs of a claim that was sent at the given time. A late response may be
+// the cached result of a claim that has since expired, so in that case it keeps only the jobs that can still be
+// extended.
 func (r *receiver) confirmed(ctx context.Context, sent time.Time, list []*trivetpb.Job) ([]*Job, error) {
 	if time.Since(sent) < r.visibility/3 {
 		return r.received(sent, list)
@@ -335,8 +339,8 @@ func (r *receiver) confirmed(ctx context.Context, sent time.Time, list []*trivet
 	return r.received(sent, slices.DeleteFunc(list, func(job *trivetpb.Job) bool { return job == nil }))
 }
 
-// releaseUnknown releases, in the background, whatever a claim of unknown outcome has taken. If that
-// fails, the visibility timeout does it. byTxn is the job of a claimByTxn, or nil.
+// releaseUnknown releases, in the background, the jobs that a claim of unknown outcome has taken. If that
+// fails, they are redelivered after the visibility timeout. byTxn is the job of a claimByTxn, or nil.
 func (q *Queue) releaseUnknown(claim error, byTxn *Job) {
 	_ = q.c.background(func() {
 		ctx, cancel := context.WithTimeout(q.c.ctx, time.Minute)
@@ -353,7 +357,8 @@ func (q *Queue) releaseUnknown(claim error, byTxn *Job) {
 
 // poll takes jobs with a request that waits at the member.
 func (r *receiver) poll(ctx context.Context, wait time.Duration) ([]*Job, error) {
-	// A repeated poll can only cost a job one attempt, which is better than failing the worker.
+	// The poll is marked as idempotent: a retry costs a job at most one attempt, which is better than failing
+	// the worker.
 	req := &request{
 		op: r.op, method: http.MethodPost, path: r.q.path() + "/receive", contentType: jsonType, write: true, idempotent: true,
 		noTimeout: true, longPoll: true, nodeTimeout: wait + pollGrace, checkInterval: maxCheckPause, noUpgradeWait: r.skipSuspects,
@@ -385,7 +390,8 @@ func (r *receiver) poll(ctx context.Context, wait time.Duration) ([]*Job, error)
 	if len(jobs) > 0 {
 		r.q.c.caches.wroteKeys(Prefix(r.q.prefix()), req.timeline, req.revision)
 	}
-	// A long poll does not reveal when the jobs were claimed. The keeper's margin covers the response.
+	// A long poll does not reveal when the jobs were claimed, so count from now. The keeper's safety margin
+	// covers the response's time in transit.
 	return r.received(time.Now(), jobs)
 }
 

@@ -258,7 +258,7 @@ func TestARetriedPollWaitsOnlyForTheRemainingTime(t *testing.T) {
 		q, began := c.Queue("q"), time.Now()
 		cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/queues/q/receive"), trivettest.Times(2))
 		requireNoJob(t, q, 8*time.Second)
-		require.Less(t, time.Since(began), 10*time.Second) // virtual
+		require.Less(t, time.Since(began), 10*time.Second) // virtual time
 	})
 }
 

@@ -16,17 +16,19 @@ import (
 
 const (
 	maxConcurrency = 10_000
-	// workPoll is the wait of a worker's polls. They run to their end at shutdown, because canceling one
-	// could lose a job that is on its way.
+	// workPoll is the wait of a worker's long polls. It is short because shutdown lets a poll finish: canceling
+	// it could lose a job that is in transit.
 	workPoll = 2 * time.Second
-	// suspectPoll replaces workPoll while a suspect runs, since the next suspect waits for the poll to end.
+	// suspectPoll replaces workPoll while a suspect job (Job.Suspect) runs, since the next suspect cannot be
+	// received until the poll ends.
 	suspectPoll = 200 * time.Millisecond
-	// minIsolation is the shortest time for which a running suspect excludes other suspects.
+	// minIsolation is the lower bound of worker.isolation, the time for which a running suspect job excludes
+	// other suspects.
 	minIsolation = 15 * time.Second
 	// workStall is how long a receive may take before the worker warns.
 	workStall = workPoll + pollGrace
-	// handlerExit is how long a canceled handler has to return, and jobEnd how long its job's outcome then
-	// has to commit at shutdown.
+	// handlerExit is how long a canceled handler has to return. At shutdown, jobEnd is the additional time
+	// allowed for committing its job's outcome.
 	handlerExit = 3 * time.Second
 	jobEnd      = 3 * time.Second
 	// deniedFor is how long a worker waits for its token to be replaced.
@@ -146,16 +148,17 @@ type worker struct {
 	concurrency                              int
 	timeout, grace, firstBackoff, maxBackoff time.Duration
 
-	// A job holds a slot of claimed until its handler returns, and one of running until its outcome is
-	// committed. So its successor is claimed in the commit of its ack, but starts only afterwards.
+	// claimed and running are semaphores. A job holds a slot of claimed until its handler returns, and a slot
+	// of running until its outcome is committed. The next job can thus be claimed in the same commit as the
+	// ack, but starts only afterwards.
 	claimed, running chan struct{}
 	// full is set while receiveAll waits for a slot.
 	full   atomic.Bool
 	groups groupHolders
-	// suspect is closed when the running suspect has finished or its isolation is over; nil if there is none.
-	// receiveAll owns it.
+	// suspect is closed when the running suspect job has finished or its isolation time is over. It is nil if
+	// no suspect is running. receiveAll owns it.
 	suspect <-chan struct{}
-	// At shutdown, handling bounds the handlers, and ending the acks and nacks.
+	// At shutdown, handling is canceled to stop the handlers, and ending later, to stop the acks and nacks.
 	handling, ending context.Context
 	jobs             sync.WaitGroup
 }
@@ -183,7 +186,7 @@ func (w *worker) receiveAll(ctx context.Context) error {
 	for w.awaitSlots(ctx) {
 		var jobs []*Job
 		var err error
-		// A poll does not fail while members without a leader keep it waiting.
+		// Warn from a timer, because a poll at a member without a leader waits instead of failing.
 		stalled := time.AfterFunc(workStall, func() {
 			w.log.Warn("trivet: the cluster is not responding; waiting for it", "queue", w.q.name)
 		})
@@ -225,13 +228,14 @@ func (w *worker) receiveAll(ctx context.Context) error {
 	return nil
 }
 
-// awaitSlots sets the limit to the number of free slots once there is one, or returns false if ctx is done.
+// awaitSlots waits for a free slot, and sets w.limit to the number of free slots. It returns false if ctx is
+// done.
 func (w *worker) awaitSlots(ctx context.Context) bool {
 	w.full.Store(true)
 	defer w.full.Store(false)
 	select {
 	case w.claimed <- struct{}{}:
-		<-w.claimed // only this goroutine takes slots
+		<-w.claimed // the slot stays free, because only this goroutine takes slots
 	case <-ctx.Done():
 	}
 	w.limit = min(w.concurrency-len(w.claimed), maxReceiveJobs)
@@ -254,8 +258,8 @@ func (w *worker) start(ctx context.Context, job *Job) {
 	})
 }
 
-// isolation returns how long a suspect excludes others. It grows, so that a job that crashes late costs them
-// only a few attempts.
+// isolation returns how long a running suspect job keeps other suspects from starting. It doubles with each
+// attempt, so that a job that crashes the process late in its run costs other jobs only a few attempts.
 func (w *worker) isolation(job *Job) time.Duration {
 	if w.maxAttempts > 0 && job.attempt >= w.maxAttempts {
 		return forever
@@ -267,8 +271,8 @@ func (w *worker) isolation(job *Job) time.Duration {
 	return d
 }
 
-// runsSuspect reports whether a job is running that may crash the process. No second one may start, or they
-// would use up each other's attempts.
+// runsSuspect reports whether a suspect job, one that may crash the process, is running. A second suspect must
+// not start, because a crash would cost both of them an attempt.
 func (w *worker) runsSuspect() bool {
 	select {
 	case <-w.suspect:
@@ -278,15 +282,16 @@ func (w *worker) runsSuspect() bool {
 	return w.suspect != nil
 }
 
-// receiveOthers receives jobs that are not suspects. It polls, because an older member would reject a whole
-// batch for the field that it does not know.
+// receiveOthers receives jobs that are not suspects. It uses a poll instead of a batched claim, because an
+// older member would reject the whole batch for the unknown skip_suspects field.
 func (w *worker) receiveOthers(ctx context.Context) ([]*Job, error) {
 	others := w.receiver
 	others.skipSuspects = true
 	return others.poll(ctx, suspectPoll)
 }
 
-// awaitSuspect is for a cluster that cannot skip suspects. Its limit keeps a long job from stalling the worker.
+// awaitSuspect waits for the running suspect job, on a cluster that cannot skip suspects. It waits for at most
+// the visibility timeout, so that a long job does not stall the worker.
 func (w *worker) awaitSuspect(ctx context.Context) {
 	select {
 	case <-w.suspect:
@@ -308,7 +313,7 @@ func (w *worker) process(ctx context.Context, job *Job) {
 			group = ""
 		}
 		defer w.groups.release(group, job)
-		stuck := time.AfterFunc(handlerExit, freeClaimed) // so that other groups proceed
+		stuck := time.AfterFunc(handlerExit, freeClaimed) // free the slot during a long wait, so that other groups proceed
 		w.groups.acquire(ctx, group, job)
 		stuck.Stop()
 	}
@@ -327,17 +332,17 @@ func (w *worker) process(ctx context.Context, job *Job) {
 	if err != nil {
 		n = w.nackFor(job, err, interrupted)
 	}
-	if job.byTxn && n.Delay > 0 { // the cluster has no delays
+	if job.byTxn && n.Delay > 0 { // without server-side queues there are no delays, so wait here
 		sleep(ctx, min(n.Delay, w.visibility))
 		n.Delay = 0
 	}
 	if w.full.Swap(false) {
-		w.q.c.batchers.writes.expect(2) // this outcome and the next claim
+		w.q.c.batchers.writes.expect(2) // batch this job's outcome with the next claim
 	}
 	freeClaimed()
 	if err == nil {
 		if err = job.Done(w.ending); errors.Is(err, ErrJobLost) && job.group != "" {
-			_ = job.nack(w.ending, Nack{Refund: true}) // a deleted job holds its group until then
+			_ = job.nack(w.ending, Nack{Refund: true}) // a deleted job blocks its group until it is nacked
 		}
 	} else {
 		err = job.ReleaseWith(w.ending, n)
@@ -353,7 +358,7 @@ func (w *worker) attempt(working context.Context, job *Job, freeSlots func()) (i
 	if err := errors.Join(working.Err(), job.keeper.err(), job.lost.Err()); err != nil {
 		return true, err
 	}
-	if w.maxAttempts > 0 && job.attempt > w.maxAttempts { // only without server-side queues
+	if w.maxAttempts > 0 && job.attempt > w.maxAttempts { // server-side queues enforce this themselves
 		return false, errors.New("the job has used up its attempts")
 	}
 	job.held.Store(w.exclusive(job))

@@ -79,7 +79,8 @@ func TestAWriteThatIsCanceledBetweenTwoSessionsIsNotSent(t *testing.T) {
 	require.Zero(t, w.sentIn.Load())
 }
 
-// Its ticket has the old session. If it were sent in the new one, Resolve would say that it was not applied although it was.
+// The write's ticket has the old session. If the write were sent in the new one, Resolve would wrongly report
+// it as not applied.
 func TestWriteCanceledBeforeItsSeqIsReassignedIsNotSent(t *testing.T) {
 	w := newMovingWrite(t)
 	old := w.session

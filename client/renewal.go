@@ -11,8 +11,8 @@ type renewalLoop struct {
 	ttl func() time.Duration
 	// renew renews the resource once, using raceRenewal.
 	renew func()
-	// After a value on changed, refresh is called, with the time until the next renewal. It reports whether
-	// to renew at once. Both may be nil.
+	// When changed is signaled, refresh is called with a context that ends when the next renewal is due. It
+	// reports whether to renew at once. Both may be nil.
 	changed <-chan struct{}
 	refresh func(context.Context) bool
 }
@@ -36,13 +36,13 @@ func (l renewalLoop) run(ctx context.Context) {
 	}
 }
 
-// renewTimeout is how long one member may take over a renewal, so that there is time to ask others
-// before the TTL is over.
+// renewTimeout returns the per-member timeout of a renewal. It leaves time to try other members before the TTL
+// ends.
 func renewTimeout(ttl time.Duration) time.Duration { return min(readTimeout, ttl/6) }
 
-// raceRenewal gives each member a short time, which finds a healthy one soon. If all are slow, every such
-// attempt would end just before its response, so a second call of send with a longer timeout races the
-// first. sent is when the winner began.
+// raceRenewal renews a resource by calling send with a short per-member timeout, which finds a healthy member
+// quickly. If all members are slow, every such attempt would time out just before its response, so a second
+// call with a longer timeout then races the first. sent is when the successful call began.
 func raceRenewal[T any](ctx context.Context, ttl time.Duration, send func(ctx context.Context, nodeTimeout time.Duration) (T, error)) (response T, sent time.Time, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

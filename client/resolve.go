@@ -29,7 +29,7 @@ type ticket struct {
 	// rejected, and neither if it never arrived.
 	known    bool
 	result   *trivetpb.Result
-	timeline *timeline // of result
+	timeline *timeline // the timeline that result belongs to
 	err      *Error
 	// lost is set once the outcome can no longer be determined.
 	lost bool
@@ -69,7 +69,7 @@ func (t *ticket) setOps(ops []Op) {
 	t.ops = ops
 }
 
-// recordIn records the write in the caches, if it is now known to be applied.
+// recordIn notifies the client's caches of the write, if it is now known to be applied.
 func (t *ticket) recordIn(l *caches) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -217,7 +217,7 @@ func (t *ticket) setOutcome(op, node string, tl *timeline, result *trivetpb.Resu
 // write is probed with a transaction. The probe must be a write, because reads bypass deduplication. It targets
 // the write's own keys, for which the caller has permission.
 
-// neverRevision is the upper limit on revisions, which no key reaches.
+// neverRevision is the upper limit on revisions. No key reaches it, so a precondition on it always fails.
 const neverRevision = maxNumber
 
 func (t *ticket) probe() *trivetpb.Op {

@@ -72,7 +72,7 @@ func TestResolve(t *testing.T) {
 						_, err := c.Put(t.Context(), "other", nil)
 						require.NoError(t, err)
 					}
-					for i := range 2 { // the second time without asking
+					for i := range 2 { // the second call uses the stored outcome
 						asked := s.count()
 						res, rerr := c.Resolve(t.Context(), fmt.Errorf("wrapped: %w", err))
 						require.NoError(t, rerr)
@@ -93,7 +93,7 @@ func TestResolve(t *testing.T) {
 						want = 1
 					}
 					require.Equal(t, want, f.applied["x"])
-					f.respond(late) // it was on its way all the time
+					f.respond(late) // the write was in transit all along
 					require.Equal(t, want, f.applied["x"])
 
 					// Now its seq is acknowledged, because its batch has ended.

@@ -13,8 +13,8 @@ import (
 
 var errMalformedResults = errors.New("malformed batch response")
 
-// results decodes the BatchResponse for the first asked calls, each result into its call's storage. It also
-// returns the highest revision in the response.
+// results decodes the BatchResponse to a request that carried the first asked calls. Each result is decoded
+// into its call's storage. It also returns the highest revision in the response.
 func (b *batch) results(body []byte, asked int) (newest uint64, list []*trivetpb.Result, err error) {
 	list = slices.Grow(b.decoded[:0], asked)
 	for len(body) > 0 {
@@ -46,7 +46,7 @@ func (b *batch) results(body []byte, asked int) (newest uint64, list []*trivetpb
 			list = append(list, res)
 			body = body[number:]
 		default:
-			if tag&7 == 2 { // from a newer server
+			if tag&7 == 2 { // skip an unknown field from a newer server
 				if number > uint64(len(body)) {
 					return 0, nil, errMalformedResults
 				}
@@ -328,7 +328,7 @@ func resolutionOf(kind callKind, res *trivetpb.Result) *Resolution {
 	return r
 }
 
-// errorOfProblem returns the Error for a problem in a batch.
+// errorOfProblem converts a protobuf Problem from the named member to an Error.
 func (r *request) errorOfProblem(p *trivetpb.Problem, node string) *Error {
 	info := p.Cause().Info()
 	e := r.newError(!p.Unknown)

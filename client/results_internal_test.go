@@ -89,7 +89,7 @@ func known(t *testing.T, r *trivetpb.Result) *trivetpb.Result {
 	require.NoError(t, err)
 	without := &trivetpb.Result{}
 	if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, without) != nil {
-		return r // a text that is no UTF-8
+		return r // a string that is not valid UTF-8
 	}
 	return without
 }

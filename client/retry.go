@@ -35,7 +35,7 @@ func (c *Client) do(ctx context.Context, r *request) (err error) {
 	begin := c.begin
 	switch {
 	case r.runsCallerCode:
-		begin = c.attach // such a call has noTimeout as well
+		begin = c.attach // these requests also have noTimeout set
 	case r.noTimeout:
 		begin = c.enter
 	}
@@ -74,8 +74,8 @@ func (c *Client) runInSession(ctx context.Context, r *request) error {
 	return err
 }
 
-// reassignSeq moves an unbatched write to a new session if its own is spent, provided that the write was never
-// sent or was rejected because of that session (noteRefused).
+// reassignSeq moves an unbatched write to a new session if its current one is full or may have expired,
+// provided that the write was never sent or was rejected because of that session (noteRefused).
 func (c *Client) reassignSeq(ctx context.Context, r *request) *Error {
 	a := r.numbered
 	if a == nil || a.session == nil || a.maybeSent || !a.session.spent() {
@@ -94,7 +94,7 @@ func (r *request) in(s *session) {
 	}
 }
 
-// run is do for a call whose context already ends with the Client.
+// run is the retry loop of do. The caller must ensure that ctx ends when the client is closed.
 func (c *Client) run(ctx context.Context, r *request) error {
 	c.refresh()
 	var past attemptLog
@@ -107,8 +107,8 @@ func (c *Client) run(ctx context.Context, r *request) error {
 	for round := 0; ; round++ {
 		var asked time.Duration
 		otherNodes, responded, otherClusters := false, false, true
-		var gone *Error   // from a member that has compacted its log
-		var tooSlow *node // a shared node is listed repeatedly, but the request may just need more time
+		var gone *Error   // the error from a member that has compacted its log
+		var tooSlow *node // skipped if the round lists it again: the request probably needs a longer timeout
 	nodes:
 		for _, n := range c.members.Order(r.latencyKind(), r.batchSize > 0 && round == 0) {
 			began := time.Now()
@@ -120,7 +120,7 @@ func (c *Client) run(ctx context.Context, r *request) error {
 			case n == tooSlow:
 				continue
 			}
-			timeout := r.timeoutIn(round) // onFailure may change it
+			timeout := r.timeoutIn(round) // computed for each attempt, because onFailure may change nodeTimeout
 			limit := timeout
 			if r.brief() {
 				limit = c.members.Timeout(n, r.latencyKind(), past.attempts, timeout)
@@ -128,7 +128,7 @@ func (c *Client) run(ctx context.Context, r *request) error {
 			r.exchangeState = exchangeState{responded: -1}
 			e := c.attempt(ctx, n, r, limit)
 			if e == nil {
-				if r.responded >= 0 || r.batchSize == 0 { // a canceled batch sends nothing
+				if r.responded >= 0 || r.batchSize == 0 { // a batch whose calls were all canceled sends nothing
 					c.members.Succeeded(n)
 				}
 				return nil
@@ -141,7 +141,8 @@ func (c *Client) run(ctx context.Context, r *request) error {
 					tooSlow = n
 				}
 			}
-			// A write that was never sent spent its time connecting, not waiting at a member.
+			// Restart Config.Timeout if a member has been serving the request. That excludes a write that was
+			// never sent, which spent its time connecting.
 			waited := r.longPoll && time.Since(began) > readTimeout/2 && !(r.write && e.unsent())
 			if waited || time.Since(began) > 2*timeout || errors.Is(e, errFailover) {
 				*served = time.Now()
@@ -222,8 +223,9 @@ func (c *attemptLog) add(r *request, e *Error) {
 	c.last = moreInformative(c.last, e)
 }
 
-// keyOwnedByOldToken reports whether an idempotency key conflict may be with this same write, sent earlier under
-// a token that has since been rejected. Such an error does not settle earlier attempts.
+// keyOwnedByOldToken reports whether an idempotency key conflict may be with this same write, sent earlier
+// under a token that has since been rejected. Such an error does not prove that earlier attempts were not
+// applied.
 func (r *request) keyOwnedByOldToken(e *Error) bool {
 	return e.Code == "idempotency_key_reused" && r.kept != nil && r.kept.replaced.Load()
 }
@@ -255,8 +257,9 @@ func (c *attemptLog) error(e *Error) *Error {
 }
 
 // finalProblems are the error codes that the cluster caches as a write's result, under its idempotency key or
-// seq. They settle earlier attempts of unknown outcome, which got or will get the same result. Any other error,
-// such as a member's failure to accept the write, says nothing about earlier attempts.
+// seq. Such an error proves that earlier attempts of unknown outcome were not applied either, since they got or
+// will get the same result. Any other error, such as a member's failure to accept the write, says nothing about
+// earlier attempts.
 var finalProblems = map[string]bool{
 	"precondition_failed":    true,
 	"not_a_number":           true,
@@ -297,7 +300,8 @@ const (
 // retries reports whether the request will be sent again after this failure.
 func (r *request) retries(e *Error) bool { return r.verdict(e) != final }
 
-// verdict is the only place that decides whether a request is sent again.
+// verdict decides whether and where to retry a request after a failed attempt. A request that is not repeatable
+// is retried only if it was certainly not applied.
 func (r *request) verdict(e *Error) verdict {
 	if !r.repeatable() && e.Outcome != NotApplied {
 		return final
@@ -325,8 +329,8 @@ func (r *request) verdict(e *Error) verdict {
 	return final
 }
 
-// failure is the error of a call that ends with e. If the attempt failed because the context ended,
-// it is the context's error.
+// failure returns the error for a call whose last attempt failed with e. If the attempt failed because the
+// context ended, that is the context's error.
 func (r *request) failure(ctx context.Context, e *Error, past *attemptLog) error {
 	if ctx.Err() != nil && (e.Status == 0 || errors.Is(e, ctx.Err())) {
 		past.last = e
@@ -346,7 +350,7 @@ func (r *request) contextError(cause error, past *attemptLog) error {
 		e.Code, e.Detail, e.Retryable = codeTimeout, "deadline exceeded", true
 	default:
 		e.Code, e.Detail, e.Retryable = codeCanceled, cause.Error(), true
-		if !errors.Is(cause, context.Canceled) { // a cause that the caller has set
+		if !errors.Is(cause, context.Canceled) { // the caller canceled with a custom cause
 			e.causes = append(e.causes, context.Canceled)
 		}
 	}
@@ -391,7 +395,7 @@ func (c *Client) retryPause(ctx context.Context, round int, asked time.Duration)
 	return sleep(ctx, d)
 }
 
-// sleep returns false if the context ended first.
+// sleep waits for d. It returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

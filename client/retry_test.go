@@ -251,7 +251,7 @@ func TestACallLeavesANodeThatHangs(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{"GET n2", "GET n2"}, s.asked[2:])
 
-		time.Sleep(2 * time.Second) // virtual
+		time.Sleep(2 * time.Second) // virtual time
 		s.plain = true
 		one := s.open(t, "n1")
 		defer one.Close()
@@ -373,7 +373,7 @@ func TestMembersAreRefreshed(t *testing.T) {
 		// A new leader, without any failure.
 		tell(cluster("n3", "n1", "n2", "n3"))
 		require.Equal(t, "PUT n2", put())
-		time.Sleep(11 * time.Second) // virtual
+		time.Sleep(11 * time.Second) // virtual time
 		put()
 		require.Equal(t, "PUT n3", put())
 
@@ -386,7 +386,7 @@ func TestMembersAreRefreshed(t *testing.T) {
 			}
 			return done(r)
 		}
-		time.Sleep(time.Second) // longer than the pause between two rounds of learning
+		time.Sleep(time.Second) // longer than the pause between two discovery rounds
 		require.NotEqual(t, "PUT n3", put())
 		require.Equal(t, "PUT n1", put())
 

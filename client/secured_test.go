@@ -87,7 +87,7 @@ func newHeldRealm(t testing.TB, members int, level uint64) *realm {
 	}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithCancel(context.Background())
-		cancel() // nothing is handed over
+		cancel() // stop without transferring leadership
 		for _, m := range r.members {
 			m.stop(t)
 			if err := m.node.Close(ctx); !errors.Is(err, context.Canceled) {

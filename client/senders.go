@@ -2,9 +2,9 @@ package client
 
 import "runtime"
 
-// The goroutines that send the batches of a batcher.
+// This file has the sender goroutines, which send the batches of a batcher.
 
-// run sends batches until no call waits.
+// run sends batches until no calls are left for this sender.
 func (br *batcher) run() {
 	var b *batch
 	for {
@@ -12,7 +12,7 @@ func (br *batcher) run() {
 			return
 		}
 		if br.write && b.initial >= halfCalls {
-			br.dispatch() // send the other half concurrently
+			br.dispatch() // the waiting writes were probably split in half, so send the other half concurrently
 		}
 		b.send()
 		runtime.Gosched() // let the woken callers run before the next batch is formed
@@ -55,7 +55,7 @@ func (c *Client) sender(br *batcher) {
 	}
 }
 
-// failWaiting fails the calls that wait in the batcher of a closed client.
+// failWaiting fails the queued calls with ErrClosed. It takes the place of a sender once the client is closed.
 func (br *batcher) failWaiting() {
 	var b *batch
 	for {

@@ -43,8 +43,7 @@ const (
 	maxHeld    = 1024
 	heldFor    = 10 * time.Minute
 	maxRetired = 8
-	// noSessionFor is how long writes go without a session after the cluster has refused to open
-	// one.
+	// noSessionFor is how long writes are sent without a session after the cluster has refused to open one.
 	noSessionFor = 5 * time.Second
 	// closeTimeout is how long Close spends closing sessions. unreachableCloseTimeout applies if no member has
 	// responded recently: the attempt will probably fail, and the sessions expire anyway.
@@ -57,10 +56,10 @@ type session struct {
 	client   *Client
 	id       uint64
 	ttl      time.Duration
-	timeline *timeline // of the cluster that has the session
+	timeline *timeline // the timeline of the cluster that holds the session
 	// credential is the token that opened the session. Its name owns the session.
 	credential keptCredential
-	// closesWhenIdle is set once closeWhenIdle runs.
+	// closesWhenIdle is set once the closeWhenIdle goroutine has been started.
 	closesWhenIdle atomic.Bool
 
 	mu sync.Mutex
@@ -93,21 +92,21 @@ func (s *session) assignSeqs(list []*call) bool {
 	return true
 }
 
-// ack returns the seq up to which all are done, for the next request.
+// ack returns the acknowledgment for the next request: the highest seq up to which all seqs are done.
 func (s *session) ack() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.acked
 }
 
-// conclude marks the seqs of calls with a known outcome as done, and holds the others. The calls must belong to
-// this session and must not be in flight.
+// conclude marks the seqs of calls with a known outcome as done, and holds the seqs of the remaining calls for
+// Resolve. The calls must belong to this session and must not be in flight.
 func (s *session) conclude(list []*call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, a := range list {
 		if a.session == nil {
-			continue // it was moved to another session
+			continue // the call has left this session (reassignSeqs)
 		}
 		known := a.result != nil || !a.unknown
 		if a.err != nil {
@@ -143,7 +142,8 @@ func (s *session) advance() {
 	}
 }
 
-// hold keeps the seq of a ticket from being acknowledged.
+// hold keeps a ticket's seq unacknowledged, so that the cluster retains its result for Resolve. It does not
+// hold a seq whose outcome is already known or whose session is over.
 func (s *session) hold(t *ticket) {
 	switch {
 	case t.isKnown():
@@ -236,8 +236,9 @@ func (e *Error) resultCacheFull() bool {
 	return e.Code == "overloaded" && strings.HasPrefix(e.Detail, "the answers of session ")
 }
 
-// noteNoRoom records such a rejection and reports whether the session is full, meaning that acks cannot free
-// space: a seq is held, or the call was already rejected at the same ack.
+// noteNoRoom records that a call was rejected because the session's result cache is full. It reports whether
+// the session is full for good, meaning that acks cannot free space: a seq is held, or the call was already
+// rejected at the same ack.
 func (s *session) noteNoRoom(a *call) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -246,7 +247,7 @@ func (s *session) noteNoRoom(a *call) bool {
 	return s.full
 }
 
-// isFull accepts a nil session, which is never full.
+// isFull reports whether the session's result cache is full for good. A nil session is never full.
 func (s *session) isFull() bool {
 	if s == nil {
 		return false
@@ -274,7 +275,8 @@ func (s *session) header(seq uint64) string {
 	return strconv.FormatUint(s.id, 10) + ";seq=" + strconv.FormatUint(seq, 10) + ";ack=" + strconv.FormatUint(s.ack(), 10)
 }
 
-// openSessionOp is the op of requests that open sessions. Writes wait for these.
+// openSessionOp is the op of a request that opens a session. contextError uses it to report that a write was
+// still waiting for its session.
 const openSessionOp = "open a session"
 
 // sessions manages a client's current and retired sessions.
@@ -314,7 +316,7 @@ func (s *sessions) assignSeqs(ctx context.Context, b *batch) (*session, *Error) 
 //
 // A call that is canceled by the time this returns must not be sent: its ticket may hold the old seq.
 func (s *sessions) reassignSeqs(ctx context.Context, b *batch, old *session) (*session, *Error) {
-	old.conclude(b.calls) // they were not applied, and with these seqs never will be
+	old.conclude(b.calls) // the calls were not applied, and under these seqs never will be
 	for _, a := range b.calls {
 		a.unsend() // markSent may have marked it for a request that was never sent
 		a.session, a.seq, a.noRoomAt = nil, 0, 0
@@ -431,7 +433,8 @@ func (c *Client) openSession(ctx context.Context, failed func(*Error)) (*session
 	return s, nil
 }
 
-// retire stops using a session for new writes, because its window is full or it is over.
+// retire stops using a session for new writes, because it is full, has no seqs left or is over. It does nothing
+// if the session was already replaced.
 func (s *sessions) retire(full *session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -441,8 +444,8 @@ func (s *sessions) retire(full *session) {
 	s.rotateLocked()
 }
 
-// rotateLocked makes new writes get a new session. The current one is retired if it has something
-// outstanding. The caller must hold mu.
+// rotateLocked makes new writes use a new session. The current one is added to retired if it is full or has
+// outstanding seqs. The caller must hold mu.
 func (s *sessions) rotateLocked() {
 	cur := s.current
 	s.current = nil
@@ -451,7 +454,7 @@ func (s *sessions) rotateLocked() {
 		return
 	case cur.isFull():
 		// A full session takes an eighth of the cluster's result cache. So always retire it, for maintain to
-		// close, and keep only the latest one.
+		// close, and close any older full session now.
 		if i := slices.IndexFunc(s.retired, (*session).isFull); i >= 0 {
 			older := s.retired[i]
 			s.retired = slices.Delete(s.retired, i, i+1)
@@ -462,13 +465,14 @@ func (s *sessions) rotateLocked() {
 	}
 	s.retired = append(s.retired, cur)
 	if len(s.retired) > maxRetired {
-		// Its held writes can no longer be resolved. Those in flight continue.
+		// Drop the oldest session. Its held writes can no longer be resolved, but those in flight continue.
 		s.retired[0].expire()
 		s.retired = s.retired[1:]
 	}
 }
 
-// rotate makes new writes get a new session. Writes that are in flight or unknown keep theirs.
+// rotate makes new writes use a new session. Writes that are in flight or have an unknown outcome keep their
+// session.
 func (s *sessions) rotate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -57,7 +57,7 @@ func TestWriteWithALostResponseIsAppliedOnce(t *testing.T) {
 				s := over(f, func(r *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
 					resp := respond()
 					if lost++; lost <= 5 {
-						if lost%2 == 0 { // a node that hangs after it has done its work
+						if lost%2 == 0 { // a member that hangs after applying the write
 							<-r.Context().Done()
 						}
 						return nil, errCut
@@ -154,8 +154,8 @@ func TestNewWritesSurviveAnExpiredSession(t *testing.T) {
 	})
 }
 
-// An unused session is closed, and a new one is opened when it is needed. If a write of unknown
-// outcome needs a session, it is kept alive for as long as the outcome is remembered.
+// An unused session is closed, and a new one is opened on demand. A session with a write of unknown outcome is
+// renewed for as long as that outcome can be resolved.
 func TestSessionsLastAsLongAsTheyAreNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, cut, kept := newFake(), false, 0
@@ -281,7 +281,7 @@ func TestAWriteWithoutAnOpenSessionIsNotApplied(t *testing.T) {
 						_, err = c.Add(ctx, "n", 1)
 					}
 					requireError(t, err, client.NotApplied, client.ErrUnavailable)
-					time.Sleep(time.Second) // the rest of the opening ends; virtual
+					time.Sleep(time.Second) // virtual time, in which the attempt to open a session ends
 					good.Store(true)
 					for range 3 {
 						_, err = c.Add(t.Context(), "n", 1)

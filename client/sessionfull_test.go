@@ -102,7 +102,7 @@ func TestLargeResultsAfterASlowWriteDoNotBlockWrites(t *testing.T) {
 		cluster.Fail(trivettest.AnyMember, trivettest.Delay(300*time.Millisecond))
 		var slow sync.WaitGroup
 		slow.Go(func() { largeResult(t, c) })
-		time.Sleep(50 * time.Millisecond) // virtual
+		time.Sleep(50 * time.Millisecond) // virtual time
 		for range fillingWrites {
 			largeResult(t, c)
 		}

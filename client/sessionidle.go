@@ -13,7 +13,7 @@ const (
 // noteResponse records the size of a response to the session's writes.
 func (s *session) noteResponse(bytes int) {
 	if bytes > maxIdleResponseBytes && !s.closesWhenIdle.Swap(true) {
-		_ = s.client.background(s.closeWhenIdle) // otherwise Close closes it
+		_ = s.client.background(s.closeWhenIdle) // fails only after Close, which closes the session itself
 	}
 }
 

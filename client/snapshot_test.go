@@ -112,8 +112,8 @@ func (f *failing) Seek(offset int64, whence int) (int64, error) {
 
 const octets = "application/octet-stream"
 
-// If a snapshot breaks off after a part was written, it does not start again: the new one would
-// come after that part.
+// A snapshot download that fails after partial output is not retried, because the retry would append to that
+// output.
 func TestInterruptedSnapshotIsNotRestarted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		connections := []string{"", "half a", "never"}
@@ -163,7 +163,7 @@ type broken struct{}
 
 func (broken) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
-// A restore is tried at another node as long as no node can have got the complete file.
+// A restore is retried at another member only while no member can have received the complete file.
 func TestRestoreWithUnknownOutcomeIsNotRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const file = "0123456789"

@@ -229,7 +229,7 @@ func (s *streams) turn(ctx context.Context, n *node) (done func(), err error) {
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	if s.connected(n, address) { // otherwise all that have waited would take a round trip each, in turn
+	if s.connected(n, address) { // skip the turn, or the waiting watches would open one at a time, a round trip each
 		<-turn
 		return func() {}, nil
 	}
@@ -257,7 +257,7 @@ func (c *Client) sendStream(ctx context.Context, n *node, r *request, left time.
 	over := sync.OnceFunc(func() { c.streams.active.Add(-1) })
 	var resp *http.Response
 	var e *Error
-	if alone || r.patient || !c.triesHTTP2(n) { // the timeout of another stream closes a shared connection
+	if alone || r.patient || !c.triesHTTP2(n) { // a patient stream does not share: another stream's timeout may close the connection
 		resp, e = c.send(ctx, n, r, left)
 	} else {
 		resp, e = c.sendOverHTTP2(ctx, n, r, left)
@@ -277,7 +277,7 @@ func (c *Client) sendOverHTTP2(ctx context.Context, n *node, r *request, left ti
 		return nil, r.noResponse(n, true, err)
 	}
 	defer done()
-	if !c.triesHTTP2(n) { // another watch has found out meanwhile
+	if !c.triesHTTP2(n) { // another watch has meanwhile found that the node lacks HTTP/2
 		return c.send(ctx, n, r, left)
 	}
 	proven := n.HTTP2.Load() == http2Proven
@@ -302,7 +302,7 @@ func (c *Client) sendOverHTTP2(ctx context.Context, n *node, r *request, left ti
 	}
 	cancel(nil)
 	if proven {
-		n.HTTP2.Store(0) // support must be proven again
+		n.HTTP2.Store(0) // reset to unknown, so that the next attempt may fall back to HTTP/1.1
 	}
 	left -= time.Since(began)
 	if proven || ctx.Err() != nil || isDialError(err) || tlsconn.WillNotPass(err) || left <= 0 {

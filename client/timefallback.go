@@ -10,8 +10,8 @@ import (
 // Below feature level 8, a cluster can compare a time only as text. Commit then sends the transaction
 // again as earlier releases of this package did, so that a program can be upgraded before its cluster.
 
-// lacksTimeTarget reports whether a member may have refused a transaction for the target "time". The
-// messages are those of released members, for protobuf and for JSON.
+// lacksTimeTarget reports whether err may mean that a member does not support the comparison target "time". It
+// matches the error texts of released members, for protobuf and for JSON.
 func lacksTimeTarget(err error) bool {
 	e, ok := err.(*Error)
 	if !ok {
@@ -24,7 +24,7 @@ func lacksTimeTarget(err error) bool {
 // mayResend reports whether a transaction that was refused with err can be sent in another form without being
 // applied twice. An earlier attempt, whose response was lost, may have reached a member that accepted it.
 func (t *Txn) mayResend(ctx context.Context, p *params, err error) bool {
-	if !errors.Is(err, ErrUnknown) || p.hasIdempotencyKey { // the cluster applies one request per key
+	if !errors.Is(err, ErrUnknown) || p.hasIdempotencyKey { // the cluster applies at most one request per idempotency key
 		return true
 	}
 	r, err := t.c.Resolve(ctx, err)

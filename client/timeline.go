@@ -18,7 +18,7 @@ import (
 // the client remembers by revision is discarded: watches end as compacted or resynchronize, and
 // caches reload. Sessions, leases and locks continue if the successor has them.
 
-// timeline is one sequence of revisions: a cluster from its start, or from its recovery.
+// timeline is one sequence of revisions: that of a cluster since its bootstrap, or since its recovery.
 type timeline struct {
 	// cluster is the cluster ID, or nil until a member has reported it.
 	cluster atomic.Pointer[string]
@@ -88,7 +88,8 @@ func (tl *timeline) noteAncestors(header string) {
 	}
 }
 
-// precedes reports whether a cluster with these ancestors and this revision is a successor.
+// precedes reports whether the cluster with the given ID, ancestors and revision is a successor of this
+// timeline.
 func (tl *timeline) precedes(cluster, ancestors string, revision uint64) bool {
 	var ours []string
 	if header := tl.ancestors.Load(); header != nil {
@@ -98,13 +99,14 @@ func (tl *timeline) precedes(cluster, ancestors string, revision uint64) bool {
 	if slices.Contains(theirs, tl.id()) && !slices.Contains(ours, cluster) {
 		return true
 	}
-	// Revisions jump to the wall clock, so the later of two related clusters has the higher one.
+	// A recovery or restore raises the revision to the wall clock, so the later of two related clusters has the
+	// higher revision.
 	related := slices.ContainsFunc(theirs, func(id string) bool { return id == tl.id() || slices.Contains(ours, id) })
 	return related && revision > max(tl.revision.Load(), minJumpedRevision)
 }
 
-// minJumpedRevision is below every revision that follows a jump. Recoveries by earlier releases
-// did not jump, so their revisions do not tell which cluster is later.
+// minJumpedRevision is lower than any revision that was raised to the wall clock. Recoveries by earlier
+// releases did not raise the revision, so lower revisions do not show which cluster is later.
 const minJumpedRevision = 1 << 48
 
 // followRecovery moves the client to the cluster and returns the new timeline. It returns nil if

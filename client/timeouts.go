@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Config.Timeout for calls that wait for a batch or are in one, if their context has no deadline.
-// They share one timer.
+// This file enforces Config.Timeout for batched calls whose context has no deadline. All such calls share one
+// timer.
 
 // expire cancels the calls that have exceeded Config.Timeout, and returns the earliest remaining deadline. It
 // holds mu throughout. A call leaves its batch under mu before it is recycled, so no call found here has been
@@ -47,7 +47,7 @@ type timeouts struct {
 	timer *time.Timer // nil if no sweep is scheduled
 }
 
-// schedule schedules a sweep at the deadline, unless there will be one before.
+// schedule schedules a sweep at the deadline, unless one is already scheduled. That sweep schedules the next.
 func (t *timeouts) schedule(c *Client, deadline time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -16,10 +16,10 @@ type Tx struct {
 	c   *Client
 	// read has the items that were read, by key. For a key that did not exist, only Key is set.
 	read map[string]Item
-	// ops are the operations to commit. written maps a key to the index of the one that writes it.
+	// ops are the operations to commit. written maps a key to the index in ops of the operation that writes it.
 	ops     []Op
 	written map[string]int
-	// yielded is how long reads have waited to let other clients go first.
+	// yielded is the total time for which reads have waited to let other clients go first (updateturns.go).
 	yielded time.Duration
 	// readFailed is set once a read has failed for a reason other than a missing key.
 	readFailed bool

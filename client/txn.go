@@ -99,7 +99,7 @@ func (t *Txn) commit(ctx context.Context, p *params) (TxnResult, error) {
 	if !write {
 		br = t.c.readBatcher(fresh)
 	}
-	a.key = t.writtenKey() // for Resolve
+	a.key = t.writtenKey() // the key that Resolve's probe will target
 	a.encodeOp(t.proto(), p.guards)
 	a.endsJob = t.endsJob()
 	if e := br.do(ctx, a); e != nil {

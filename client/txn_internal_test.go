@@ -11,7 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// One call encodes them all, so each follows others in the same buffer.
+// One call value encodes all transactions, so that each reuses the buffer of the previous one.
 func TestTxnEncoding(t *testing.T) {
 	put := func(key, value string) *trivetpb.Op {
 		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte(key), Value: []byte(value)}}}

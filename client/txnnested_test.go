@@ -19,7 +19,7 @@ func TestNestedTxnResults(t *testing.T) {
 			a, b, n := name+"/a", name+"/b", name+"/n"
 			res, err := c.Txn().
 				Then(client.OpPut(a, []byte("1")), client.OpTxn(c.Txn().
-					If(client.Absent(a)). // as it was before the whole
+					If(client.Absent(a)). // evaluated against the state before the outer transaction
 					Then(client.OpAdd(n, 7), client.OpTxn(c.Txn().
 						If(client.Exists(a)).
 						Else(client.OpPut(b, []byte("2"), client.WithPrev()), client.OpRange(client.Prefix(name), client.KeysOnly())))))).
@@ -37,14 +37,14 @@ func TestNestedTxnResults(t *testing.T) {
 			require.Equal(t, []uint64{res.Revision, res.Revision}, []uint64{inner.Revision, innermost.Revision})
 		}
 
-		// One that only reads takes a freshness, however deep its reads are.
+		// A read-only transaction accepts a freshness option, however deeply its reads are nested.
 		read := c.Txn().Else(client.OpTxn(c.Txn().Then(client.OpGet("batch/a"))))
 		_, err := c.Txn().Then(client.OpTxn(read)).Commit(ctx, client.Stale())
 		require.NoError(t, err)
 		_, err = c.Txn().Then(client.OpTxn(read.Else(client.OpDelete("x")))).Commit(ctx, client.Stale())
 		requireError(t, err, client.NotApplied, client.ErrBadRequest)
 
-		// An operation is the transaction as it was then, so that none can be in itself.
+		// OpTxn copies its transaction, so a transaction cannot contain itself.
 		self := c.Txn().Then(client.OpAdd("self", 1))
 		_, err = self.Else(client.OpTxn(self)).Commit(ctx)
 		require.NoError(t, err)

@@ -34,8 +34,8 @@ type viewOptions struct{ strict bool }
 // with newer documents.
 func DisallowUnknownFields() ViewOption { return func(o *viewOptions) { o.strict = true } }
 
-// JSON returns a typed view of a prefix that uses encoding/json. A marshaler with a pointer receiver
-// is used, unless it omits data that the view reads back without it.
+// JSON returns a typed view of a prefix that uses encoding/json. Marshalers with pointer receivers are used,
+// unless they would lose data that marshaling by value preserves.
 func JSON[T any](c *Client, prefix string, opts ...ViewOption) View[T] {
 	var o viewOptions
 	for _, opt := range opts {

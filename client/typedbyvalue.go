@@ -9,9 +9,9 @@ import (
 	"sync"
 )
 
-// encoding/json calls a marshaler with a pointer receiver only if it is given a pointer. Some types need
-// that, such as big.Int. Others use such a marshaler to hide fields from API responses, and must be stored
-// by value. What a view would read back tells them apart.
+// encoding/json calls a marshaler with a pointer receiver only if it is given a pointer. Some types need that,
+// such as big.Int. Other types use such a marshaler to hide fields from API responses, and must be stored by
+// value. To tell the two cases apart, the view decodes each encoding and checks whether data was lost.
 
 // losslessEncoding chooses between two JSON encodings of value. It prefers byPointer, which was made with
 // pointer marshalers. If that loses data which marshaling by value keeps, it passes the latter encoding to
@@ -33,7 +33,7 @@ func losslessEncoding[T any](value *T, byPointer []byte, byValue func(plain []by
 	text := byValue(plain)
 	switch {
 	case !readable && bytes.Count(text, []byte("{}")) > bytes.Count(byPointer, []byte("{}")):
-		return byPointer, nil // a type with private fields that is only ever written
+		return byPointer, nil // a type with private fields, which can be encoded but not decoded
 	case json.Unmarshal(text, &fromValue) != nil, !encodeAlike(&fromValue, value):
 		if readable && marshalers.oneWay != nil {
 			return nil, fmt.Errorf("the marshaler of *%v omits data, but other fields need their pointer marshalers: make those fields pointers", marshalers.oneWay)

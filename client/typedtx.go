@@ -79,9 +79,10 @@ func encodeChange[T any](stored, before []byte, value *T) ([]byte, error) {
 	})
 }
 
-// mergeChange applies the change from before to after, which are results of marshal, to the stored document.
-// It writes more if the result would decode differently, as it can when a custom decoder requires a missing
-// member or prefers a preserved one.
+// mergeChange applies the change from before to after, which are results of marshal, to the stored document. If
+// the minimal merge would not decode to the same value as after, it adds the missing members too, or finally
+// replaces the whole document. That can be necessary when a custom decoder requires a missing member or prefers
+// a preserved one.
 func mergeChange[T any](stored, before, after []byte, marshal func(*T) ([]byte, error)) []byte {
 	if before == nil || bytes.Equal(stored, before) {
 		return after

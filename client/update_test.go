@@ -211,7 +211,7 @@ func TestUpdatesOfOneKeyTakeTurns(t *testing.T) {
 		it, err := c.Get(t.Context(), "hot")
 		require.NoError(t, err)
 		require.Equal(t, strconv.Itoa(callers), string(it.Value))
-		// Its first run, its own turn, and one more that it lost to another caller's first run.
+		// Per update: its first run, its own turn, and one more that it lost to another caller's first run.
 		require.LessOrEqual(t, int(runs.Load()), 3*callers)
 	})
 }

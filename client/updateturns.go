@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-// Updates that contend for a key share it by three rules. A round is the duration of one attempt.
+// Three rules give fair access to updates that contend for a key. A round is the duration of one attempt.
 //
-//   - Within a client, updates that have conflicted retry one at a time. Retrying together would
-//     cost work quadratic in their number.
-//   - The pause after a conflict stays within a few rounds. Exponential backoff would favor new
-//     updates over those that have waited longest.
-//   - The winner yields. It learns of its commit first, so its next attempt would start first and
-//     win again. Once it has seen another client's commit, it yields until yieldTries yields in a row
-//     were unused. A client that always wins never sees one, so it also yields every maxStreak commits.
+//   - Within a client, updates that have conflicted retry one at a time. Retrying together would cost work
+//     quadratic in their number.
+//   - The pause after a conflict stays within a few rounds. Exponential backoff would favor new updates over
+//     those that have waited longest.
+//   - The client that wins pauses (yields) before its next read of the key. It learns of its commit first, so
+//     it would otherwise start first and win again. Once it has seen another client's commit, it yields after
+//     each commit, until no other client has committed during yieldTries consecutive yields. A client that
+//     always wins never sees another's commit, so it also yields every maxStreak commits.
 //
 // A cluster lock would be strictly fair, but needs permissions that the caller may not have.
 const (
@@ -25,8 +26,8 @@ const (
 	yieldTries     = 3
 	maxStreak      = 32
 
-	// turnTimeout bounds the wait for a turn. Its holder may be waiting for this update, if its
-	// function calls Update.
+	// turnTimeout bounds the wait for a turn. This prevents a deadlock if the function of the update that holds
+	// the turn calls Update itself.
 	turnTimeout = time.Second
 )
 
@@ -36,14 +37,15 @@ func conflictPause(round time.Duration, conflicts int) time.Duration {
 	return rand.N(min(max(window, time.Millisecond), maxRetryPause)) + 1
 }
 
-// updateTurns holds a fixed number of turns. Keys may share one, which costs only time.
+// updateTurns holds a fixed number of turns, each of which lets one conflicting update retry at a time. Keys
+// map to turns by hash; a collision only causes extra waiting.
 type updateTurns struct {
 	seed  maphash.Seed
 	turns [64]updateTurn
 }
 
 type updateTurn struct {
-	// taken is full while an update has the turn.
+	// taken is a semaphore of capacity 1, held by the update that has the turn.
 	taken chan struct{}
 
 	mu sync.Mutex
@@ -69,7 +71,7 @@ func (t *updateTurns) of(key string) *updateTurn {
 	return &t.turns[maphash.String(t.seed, key)%uint64(len(t.turns))]
 }
 
-// committed records a commit for each key that it both read and wrote.
+// committed records a successful commit for each key that the Tx both read and wrote.
 func (t *updateTurns) committed(tx *Tx, revision uint64, round time.Duration, conflicted bool) {
 	for key := range tx.written {
 		if read, ok := tx.read[key]; ok {
@@ -94,8 +96,8 @@ func (t *updateTurn) committed(read Item, revision uint64, round time.Duration, 
 	t.revision = revision
 }
 
-// yield waits while this client is yielding the key, and returns how long that was. It leaves most
-// of the context's time to the update.
+// yield waits while this client is yielding the key to other clients, and returns the time waited. It uses at
+// most a quarter of the context's remaining time.
 func (t *updateTurn) yield(ctx context.Context, key string) time.Duration {
 	t.mu.Lock()
 	until, same := t.yieldUntil, t.key == key

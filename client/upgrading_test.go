@@ -15,8 +15,7 @@ import (
 	"trivet/trivettest"
 )
 
-// In its first second a new cluster does not know yet what its members support. Even then it
-// accepts a ttl of years.
+// In its first second, a new cluster has not raised its feature level yet. Even then it accepts a TTL of years.
 func TestNewClusterAcceptsLongTTLs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := trivettest.Start(t, trivettest.InMemory()).Client()

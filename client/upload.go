@@ -66,7 +66,7 @@ func (u *upload) Read(p []byte) (int, error) {
 		return n, err
 	}
 	if u.n == u.size {
-		u.stall.Reset(uploadResponseTimeout + time.Duration(u.size>>30)*time.Minute) // and a minute per GiB
+		u.stall.Reset(uploadResponseTimeout + time.Duration(u.size>>30)*time.Minute) // plus a minute per GiB
 	} else {
 		u.stall.Reset(uploadIdle)
 	}

@@ -58,7 +58,7 @@ func newWatchScript(t *testing.T, connections ...string) *watchScript {
 type resting struct{}
 
 func (resting) Read([]byte) (int, error) {
-	time.Sleep(2 * time.Second) // virtual
+	time.Sleep(2 * time.Second) // virtual time
 	return 0, io.EOF
 }
 
@@ -240,7 +240,7 @@ func TestAWatchEndsAfterManyMalformedFrames(t *testing.T) {
 	})
 }
 
-// It does not fail if each stream has lasted for a while.
+// Malformed frames do not fail the watch if each stream has lasted for a while.
 func TestOccasionalMalformedFramesAreTolerated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		now := synced(10) + "rest" + malformed
@@ -278,8 +278,8 @@ func TestAWatchLeavesASilentNode(t *testing.T) {
 		for f, err := range c.Watch(t.Context(), client.All()) {
 			if err == nil {
 				require.Equal(t, client.FrameSynced, f.Kind)
-				// If the caller takes long, the node does not count as silent.
-				time.Sleep(time.Hour) // virtual
+				// A slow caller does not make the member count as silent.
+				time.Sleep(time.Hour) // virtual time
 				s.start = time.Now()
 			}
 		}

@@ -83,7 +83,7 @@ func TestWatch(t *testing.T) {
 	for f, err := range c.Watch(ctx, client.Prefix("watch/"), client.FromRevision(revisions[0]), client.WithPrev()) {
 		require.NoError(t, err)
 		if f.Kind == client.FrameSynced {
-			continue // the revision that that node had reached
+			continue // the revision that this member had reached
 		}
 		if again = append(again, f); len(again) == len(seen[2:]) {
 			break

@@ -19,15 +19,15 @@ type wireFrame struct {
 	revision uint64
 	events   []Event
 	items    []Item
-	// problem is the error that ends the stream or, in a progress frame, that degrades the member. It is nil
-	// otherwise.
+	// problem is the error that ends the stream or, in a progress frame, the reason why the member may be
+	// missing changes. It is nil otherwise.
 	problem *trivetpb.Problem
 }
 
 type wireKind uint8
 
 const (
-	wireUnknown wireKind = iota // from a newer server
+	wireUnknown wireKind = iota // a frame type from a newer server
 	wireNone                    // the frame has no type
 	wireItems
 	wireSynced

@@ -5,10 +5,12 @@ import (
 	"time"
 )
 
-// A watch that resumes gives each member a short time, to notice the end of an outage soon. As with
-// renewals (raceRenewal), a rival with a long timeout races those attempts, in case all members are slow.
+// A resuming watch uses a short timeout for each member, to notice the end of an outage quickly. In case all
+// members are merely slow, a background attempt with a long timeout, the rival, races those attempts. Renewals
+// do the same (raceRenewal).
 const (
-	// rivalAfter is the number of timeouts that start a rival. One hung member causes fewer.
+	// rivalAfter is the number of timed-out attempts after which a rival is started. A single hung member
+	// causes fewer.
 	rivalAfter = 2
 	// maxWatchRivals limits the rivals of a client, because each needs a connection.
 	maxWatchRivals = 64
@@ -21,7 +23,8 @@ type opening struct {
 	s *stream
 	e *Error
 
-	// These are set if it runs in the background. from is the revision that it asks for.
+	// These fields are set for an attempt that runs in the background. from is the revision at which a rival
+	// starts.
 	from   uint64
 	done   chan struct{}
 	cancel context.CancelFunc

@@ -43,9 +43,10 @@ type watch struct {
 	synced bool
 	// begun is set once any initial items have been yielded.
 	begun bool
-	// malformed counts the streams that ended in a malformed frame since next last grew.
+	// malformed counts the streams that have ended in a malformed frame since the watch last made progress.
 	malformed int
-	// timeouts counts the attempts that timed out since a stream was open. rival races them, or is nil.
+	// timeouts counts the attempts that have timed out since a stream was last open. rival is the background
+	// attempt with a long timeout (watchopen.go), or nil.
 	timeouts int
 	rival    *opening
 
@@ -153,8 +154,9 @@ rounds:
 					return nil
 				}
 			}
-			// Like a read, a watch that is starting waits longer in each round, in case all members are slow. One that
-			// resumes keeps short timeouts, and has a rival instead.
+			// Reset the backoff after a stream that lasted, or a slow attempt to resume. A watch that is still
+			// starting keeps its round, so that its timeout grows like a read's, in case all members are slow.
+			// A resuming watch keeps short timeouts, and has a rival (watchopen.go) for that case.
 			if time.Since(began) > stableAfter && (how != notOpened || w.synced) {
 				past, round, otherNodes, asked = attemptLog{}, -1, true, 0
 				break nodes
@@ -190,11 +192,11 @@ func (w *watch) request() *request {
 	return r
 }
 
-// follow reads the frames of one node and gives them to visit. There is an error only with
-// streamFailed and notOpened.
+// follow reads the frames of one stream and passes them to visit. It returns an error only with streamFailed
+// and notOpened.
 //
-// Close waits for connecting and reading, both of which end with the client, but not for visit,
-// which may be what calls Close.
+// Close waits for connecting and reading, both of which end with the client, but not for visit, which may be
+// what calls Close.
 func (w *watch) follow(ctx context.Context, o *opening, visit func(WatchFrame) bool) (e *Error, how ending) {
 	defer o.close()
 	if o.e != nil {

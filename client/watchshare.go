@@ -24,10 +24,10 @@ import (
 // watch is reading.
 
 const (
-	// maxFeedBytes is how many bytes a list holds for slower watches. The newest part is kept even
+	// maxFeedBytes is the number of bytes that a feed retains for slower watches. The newest part is kept even
 	// if it is larger.
 	maxFeedBytes = 1 << 20
-	// feedAhead is how far beyond the fastest watch a feed reads.
+	// feedAhead is the number of bytes that a feed may read beyond its fastest watch.
 	feedAhead = 64 << 10
 	// feedRetry is the delay before a permanently failed feed may be restarted.
 	feedRetry = 10 * time.Second
@@ -41,7 +41,7 @@ type watchGroups struct {
 	groups          map[watchKey]*watchGroup
 }
 
-// watchKey is what the watches of a group have in common.
+// watchKey identifies a group of watches: their key range and WithPrev setting.
 type watchKey struct {
 	start, end string
 	prev       bool
@@ -120,7 +120,8 @@ func (g *watchGroup) needsFeed() bool {
 	return ended == 0 || g.c.now()-time.Duration(ended) > feedRetry
 }
 
-// feedCovers reports whether the watch, which has its own stream, can continue with the feed.
+// feedCovers reports whether a watch that is using its own stream can switch to the group's feed without
+// missing a change.
 func (g *watchGroup) feedCovers(w *watch) bool {
 	f := g.feed.Load()
 	if f == nil {
@@ -232,7 +233,8 @@ func (f *wireFrame) bytes() int {
 	return n
 }
 
-// publish adds what was read to the list.
+// publish appends the pending frames to the list as one part, evicts the oldest parts beyond the size limit,
+// and wakes the watches.
 func (f *feed) publish() {
 	if len(f.pending) == 0 {
 		return
@@ -306,7 +308,7 @@ func (f *feed) attach(w *watch) *feedPart {
 	if w.fellBehind && f.tail.end-at.end > int64(f.c.watchGroups.maxBytes/2) {
 		return nil
 	}
-	f.noteConsumed(at) // it has yielded everything up to here, and may be the fastest
+	f.noteConsumed(at) // the watch has yielded everything up to here, and may be the fastest
 	return at
 }
 
@@ -410,7 +412,7 @@ func (w *watch) startOnFeed(ctx context.Context, f *feed, past *attemptLog, visi
 	return !visit(WatchFrame{Kind: FrameSynced, Revision: revision}), nil
 }
 
-// ended reports whether the context or the client has ended.
+// ended reports whether ctx is done or the client is closed, and if so returns the watch's error.
 func (w *watch) ended(ctx context.Context, f *feed, past *attemptLog) (bool, error) {
 	cause := context.Cause(ctx)
 	if cause == nil {

@@ -104,7 +104,7 @@ func (b *begun) check(n *logNode, whole bool) error {
 			}
 		case FrameChange:
 			if next == 0 && f.Revision > b.atStart {
-				next = f.Revision // its first stream broke before it said where it began
+				next = f.Revision // its first stream broke before it reported the start revision
 			}
 			if f.Revision != next {
 				return fmt.Errorf("frame %d: revision %d in the place of %d", i, f.Revision, next)
@@ -248,7 +248,7 @@ func TestSharedWatchesYieldMonotonicProgress(t *testing.T) {
 		late := start(n, c, 0, nil, WithProgress())
 		synctest.Wait()
 		n.cut()
-		time.Sleep(5 * time.Second) // less than the time after which a silent stream is given up
+		time.Sleep(5 * time.Second) // less than watchIdle
 		n.progress()
 		synctest.Wait()
 		require.Equal(t, 1, n.open)
@@ -336,8 +336,8 @@ func TestASingleWatchHasNoFeed(t *testing.T) {
 	})
 }
 
-// A slow watch falls behind, continues by itself, delays no other, and comes back. If all are slow,
-// the feed stops reading.
+// A slow watch moves to its own stream, delays no other watch, and later rejoins the feed. If all watches are
+// slow, the feed stops reading.
 func TestASlowWatchDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newLogNode()
@@ -417,7 +417,7 @@ func TestAFeedIsNotFarAheadOfTheFastestWatch(t *testing.T) {
 	})
 }
 
-// If the feed cannot go on, here because the history is gone, each watch deals with that by itself.
+// If the feed fails, here because of a compaction, each watch handles the error itself.
 func TestSharedWatchesSurviveACompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newLogNode()

@@ -24,15 +24,15 @@ func (c *Client) write(ctx context.Context, kind callKind, name string, op Op, p
 		e.op = name
 		return nil, e
 	}
-	// The call's Result is reused, but not the message within it.
+	// Copy the Result, because free recycles it. The message within it is not recycled.
 	result := &trivetpb.Result{Revision: a.result.Revision, Result: a.result.Result}
 	c.caches.wroteOps([]Op{op}, a.timeline, result.Revision)
 	a.free()
 	return result, nil
 }
 
-// writeKeyed is write with an idempotency key, which applies to a whole request. It sends a batch
-// of one operation. Older members require that form; see idempotent.go.
+// writeKeyed is write with an idempotency key. The key applies to a whole request, so the operation is sent in
+// a batch of its own. Older members require that form; see idempotent.go.
 func (c *Client) writeKeyed(ctx context.Context, kind callKind, name string, op Op, p *params) (*trivetpb.Result, error) {
 	r := &request{op: name, method: http.MethodPost, path: batchPath, contentType: protobufType, write: true}
 	if e := r.addGuardsAndKey(p); e != nil {

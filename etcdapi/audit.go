@@ -12,7 +12,7 @@ import (
 	"trivet/internal/gate"
 )
 
-// audit logs a call that requires admin permission, with its result and what it applied to.
+// audit logs a call that requires admin permission, with its result. The object attributes name its target.
 func (s *Server) audit(ctx context.Context, method string, caller *access.Token, err error, object ...slog.Attr) {
 	r := gate.Record{Remote: remote(ctx), Method: "gRPC", Path: method, Caller: caller, Object: object}
 	r.Result = []slog.Attr{slog.String("status", status.Code(err).String())}
@@ -21,7 +21,7 @@ func (s *Server) audit(ctx context.Context, method string, caller *access.Token,
 	}
 	switch status.Code(err) {
 	case codes.OK:
-	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled: // it may have been applied, if it was permitted
+	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled: // the call may have been applied, unless the caller lacked permission
 		if caller == nil && s.cfg.RequireToken || caller != nil && !caller.Admin {
 			r.Effect = gate.Refused
 		}

@@ -11,7 +11,7 @@ var errBuffersFull = errors.New("too many requests in flight: retry later")
 
 // limitBody bounds the size, arrival time and memory of a JSON request body.
 func (c *call) limitBody(w http.ResponseWriter, body io.ReadCloser) io.ReadCloser {
-	maxBytes := int64(c.srv.cfg.maxMessageBytes()) * 4 / 3 // as base64
+	maxBytes := int64(c.srv.cfg.maxMessageBytes()) * 4 / 3 // base64 adds a third
 	return &jsonBody{ReadCloser: http.MaxBytesReader(w, body, maxBytes), call: c}
 }
 

@@ -21,21 +21,21 @@ var errTooManyCalls = status.Error(codes.ResourceExhausted, "etcdserver: too man
 // callBudgets limits the number of calls and the bytes of their requests.
 type callBudgets struct{ calls, bytes *fair.Budget }
 
-// call records what one unary call or stream holds of the server's budgets.
+// call tracks the shares of the server's budgets that one unary call or stream holds.
 type call struct {
 	srv *Server
 	// caller is nil until the call is authenticated, and on an unsecured member.
 	caller        atomic.Pointer[access.Token]
 	slot, request reservation
 
-	// transport is done once the transport holds no response of the call.
+	// transport is done once the transport can no longer hold any response of the call in memory.
 	transport context.Context
-	// conn is nil if the call did not come through the port.
+	// conn is the client's connection, or nil if the call did not arrive through Serve.
 	conn *countedConn
-	// response pays for the next response; it may be nil. It belongs to the handler's goroutine.
+	// response is the memory reserved for the next response, or nil. The handler's goroutine owns it.
 	response *charge
-	// redirect is the error that sends the call to another member, or nil if that is not possible. It also belongs
-	// to the handler's goroutine.
+	// redirect is the error that makes the client retry at another member (redirect.go), or nil if the call
+	// cannot be redirected. The handler's goroutine owns it.
 	redirect error
 
 	// These are only set for calls that net/http serves.
@@ -52,8 +52,8 @@ func callOf(ctx context.Context) *call {
 	return c
 }
 
-// admit reserves a slot for the call, and reports whether one was available. On a secured member, calls
-// that are not authenticated yet have separate budgets, which are shared by client address.
+// admit reserves a slot for the call, and reports whether one was available. On a secured member, calls that
+// are not authenticated yet use separate budgets, which are divided fairly among client addresses.
 func (c *call) admit(caller *access.Token) bool {
 	budgets, name := c.srv.named, access.NameOf(caller)
 	if caller == nil && c.srv.cfg.RequireToken {

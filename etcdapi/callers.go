@@ -164,7 +164,7 @@ func (s *Server) awaitApplied(ctx context.Context, commands []*trivetpb.Command,
 	for i, r := range results {
 		last = max(last, r.Revision)
 		switch commands[i].Command.(type) {
-		case *trivetpb.Command_Compact, *trivetpb.Command_LeaseGrant, *trivetpb.Command_LeaseRevoke: // these may not create a revision
+		case *trivetpb.Command_Compact, *trivetpb.Command_LeaseGrant, *trivetpb.Command_LeaseRevoke: // these may not create a revision to wait for
 			_, _ = s.node.AwaitRead(ctx, raftnode.ReadOptions{Consistency: raftnode.Linearizable})
 			return
 		}

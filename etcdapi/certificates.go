@@ -34,7 +34,8 @@ func (s *Server) certificateCaller(ctx context.Context, identities []string) (*a
 	case p == nil:
 		return token, nil
 	case p.Code == trivetpb.Code_UNAUTHENTICATED:
-		// Clients that have a password recognize this error by its text, and log in.
+		// Return etcd's error for a missing user name: clients that have a password recognize its text and log
+		// in.
 		s.unboundCertificates.Do(func() { s.cfg.Logger.Warn("etcd client rejected: "+p.Detail, "caller", remote(ctx)) })
 		return nil, rpctypes.ErrGRPCUserEmpty
 	}

@@ -21,7 +21,7 @@ func appendCompare(all []*trivetpb.Compare, c *pb.Compare) []*trivetpb.Compare {
 	case pb.Compare_VALUE:
 		one.Target, one.Relation, one.Value = trivetpb.Compare_VALUE, relation, c.GetValue()
 		if known && c.Result != pb.Compare_NOT_EQUAL {
-			return append(all, one) // false for a missing key
+			return append(all, one) // already false for a missing key, as in etcd
 		}
 		exists := &trivetpb.Compare{Key: one.Key, Range: one.Range, OrMissing: one.OrMissing, Target: trivetpb.Compare_VERSION, Relation: trivetpb.Compare_GREATER}
 		if !known {
@@ -42,8 +42,8 @@ func appendCompare(all []*trivetpb.Compare, c *pb.Compare) []*trivetpb.Compare {
 	switch {
 	case !known:
 		return append(all, constant(one, true))
-	case c.Target == pb.Compare_LEASE && (c.Result == pb.Compare_EQUAL || c.Result == pb.Compare_NOT_EQUAL): // IDs may be negative
-	case number < 0: // less than any stored value
+	case c.Target == pb.Compare_LEASE && (c.Result == pb.Compare_EQUAL || c.Result == pb.Compare_NOT_EQUAL): // etcd's lease IDs may be negative, so compare the bits
+	case number < 0: // a negative number is less than any stored value
 		return append(all, constant(one, c.Result == pb.Compare_GREATER || c.Result == pb.Compare_NOT_EQUAL))
 	}
 	one.Relation, one.Number = relation, uint64(number)

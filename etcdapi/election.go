@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 )
 
-// elections implements etcd's Election service on the queues of lock.go.
+// elections implements etcd's Election service. It uses the same queues of keys as locks (lock.go).
 type elections struct {
 	v3electionpb.UnimplementedElectionServer
 	srv *Server
@@ -30,7 +30,7 @@ func (e elections) Campaign(ctx context.Context, r *v3electionpb.CampaignRequest
 
 func (e elections) Proclaim(ctx context.Context, r *v3electionpb.ProclaimRequest) (*v3electionpb.ProclaimResponse, error) {
 	put := putRequest(r.Leader.GetKey(), r.Value, r.Leader.GetLease())
-	put.GetRequestPut().IgnoreLease = r.Leader.GetLease() == 0 // a leader's key must always expire
+	put.GetRequestPut().IgnoreLease = r.Leader.GetLease() == 0 // never detach the leader's key from its lease
 	resp, err := e.asLeader(ctx, r.Leader, put)
 	if err != nil {
 		return nil, err

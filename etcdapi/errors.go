@@ -45,7 +45,7 @@ func errorOf(ctx context.Context, p *trivetpb.Problem) error {
 	if p.Code == trivetpb.Code_TIMEOUT && ctx.Err() != nil && context.Cause(ctx) != errDefaultTimeout {
 		return status.FromContextError(ctx.Err()).Err()
 	}
-	if p.Code == trivetpb.Code_NO_LEADER && p.Unknown { // "no leader" tells clients that a retry is safe
+	if p.Code == trivetpb.Code_NO_LEADER && p.Unknown { // the write may have been applied, but etcd's "no leader" invites a retry
 		return rpctypes.ErrGRPCTimeoutDueToLeaderFail
 	}
 	if p.Code == trivetpb.Code_QUOTA_EXCEEDED && p.Limit != 0 { // only a prefix is full, and the detail names it

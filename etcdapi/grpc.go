@@ -56,7 +56,8 @@ func methodsOf(g *grpc.Server) map[string]grpc.MethodInfo {
 	return methods
 }
 
-// errDefaultTimeout is the cause of a context that expired before the client's deadline, if any.
+// errDefaultTimeout is the cause of a context that ended because of requestTimeout, and not because of the
+// client's own deadline.
 var errDefaultTimeout = errors.New("default request timeout exceeded")
 
 func (s *Server) interceptUnary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (response any, err error) {
@@ -70,7 +71,7 @@ func (s *Server) interceptUnary(ctx context.Context, request any, info *grpc.Una
 		return nil, err
 	}
 	defer c.leave()
-	if c.writer == nil && !c.request.grow(int64(proto.Size(request.(proto.Message)))) { // net/http counts it as it arrives
+	if c.writer == nil && !c.request.grow(int64(proto.Size(request.(proto.Message)))) { // for calls through net/http, the body was counted as it arrived
 		return nil, errTooManyCalls
 	}
 	c.redirect = errRedirect
@@ -111,7 +112,7 @@ func (s *Server) interceptStream(service any, stream grpc.ServerStream, info *gr
 	if c.writer != nil {
 		c.writer.streaming.Store(true)
 	}
-	if strings.HasPrefix(info.FullMethod, "/grpc.reflection.") { // an open stream costs memory
+	if strings.HasPrefix(info.FullMethod, "/grpc.reflection.") { // require a token, because an open stream costs memory
 		if _, err := s.caller(ctx); err != nil {
 			return err
 		}

@@ -20,10 +20,12 @@ func isGRPC(r *http.Request) bool {
 	return r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc")
 }
 
-// serveGRPC adds the limits that grpc.Server.ServeHTTP lacks.
+// serveGRPC serves a gRPC call that arrived through net/http, and adds the limits that grpc.Server.ServeHTTP
+// lacks.
 func (s *Server) serveGRPC(c *call, r *http.Request) {
 	method := s.methods[r.URL.Path]
-	// All client streams require credentials, and grpc-go would allocate buffers and goroutines first.
+	// All client streams require credentials. Reject a call without any here, before grpc-go allocates buffers
+	// and goroutines for it.
 	if method.IsClientStream && s.cfg.RequireToken && headerToken(r) == "" && len(identitiesOf(r.Context())) == 0 {
 		err := rpctypes.ErrGRPCUserEmpty
 		s.metrics.streamEnded(r.URL.Path, &err)
@@ -37,15 +39,15 @@ func (s *Server) serveGRPC(c *call, r *http.Request) {
 		done: ctx.Done(), cancel: cancel, pending: make(chan int64, 2),
 	}
 	body.timeout = time.AfterFunc(math.MaxInt64, func() {
-		// net/http queues a stream's window updates behind its data, so a client that is slow to read
-		// may be unable to finish its message.
+		// Extend the timeout while a response is being written: net/http queues a stream's window updates
+		// behind its data, so a client that reads slowly may be unable to finish sending its message.
 		if body.streaming && c.writer.writing.Load() {
 			body.timeout.Reset(receiveTimeout)
 		} else {
 			body.source.Close()
 		}
 	})
-	body.timeout.Reset(receiveTimeout) // only now, because the callback reads the field
+	body.timeout.Reset(receiveTimeout) // start the timer only after body.timeout is set, because the callback reads it
 	defer body.timeout.Stop()
 	r = r.WithContext(withReceiveHook(ctx, body.consumed))
 	r.Body = body
@@ -120,8 +122,8 @@ func (b *grpcBody) startMessage(p []byte) error {
 	}
 }
 
-// consumed is the receive hook. The message of a unary call stays reserved until the call returns, at
-// its decompressed size.
+// consumed is the receive hook (withReceiveHook). It releases the memory of a stream's message. The message of
+// a unary call stays reserved until the call returns, at its decompressed size.
 func (b *grpcBody) consumed(m proto.Message) error {
 	received := <-b.pending
 	if b.streaming {

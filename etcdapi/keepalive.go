@@ -73,7 +73,7 @@ func (s *Server) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKeepAliv
 
 // keepAlive renews leases and sends one response for each. A missing lease is reported with a TTL of 0.
 func (s *Server) keepAlive(ctx context.Context, caller *access.Token, ids []int64, stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
-	header := s.headerNow() // read first, so that a lease never appears alive at a revision after its expiry
+	header := s.headerNow() // read before renewing, so that a lease never appears alive at a revision after its expiry
 	commands := make([]*trivetpb.Command, len(ids))
 	for i, id := range ids {
 		commands[i] = &trivetpb.Command{Command: &trivetpb.Command_LeaseKeepAlive{LeaseKeepAlive: &trivetpb.LeaseKeepAlive{Lease: uint64(id)}}}

@@ -28,7 +28,7 @@ func (v *virtualServer) whileLoading(t *testing.T, f func()) {
 	require.NoError(t, data.Install(bytes.NewReader(file.Bytes()), func() (io.ReadCloser, error) { return io.NopCloser(&file), nil }))
 }
 
-// Clients resume after Unavailable, but give up a canceled watch.
+// Clients resume a stream after Unavailable, but do not resume a canceled watch.
 func TestAWatchThatIsBehindResumesAfterALoad(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		const puts = 40
@@ -60,7 +60,8 @@ func TestAWatchThatIsBehindResumesAfterALoad(t *testing.T) {
 	})
 }
 
-// A client resumes from the revision of the response to its create. That of a dropped state is usually compacted.
+// A client resumes from the revision in the response to its create request. The revision of a state that was
+// dropped for a load is usually compacted.
 func TestNoWatchIsCreatedDuringALoad(t *testing.T) {
 	for _, from := range []int64{0, 2} {
 		t.Run("from="+strconv.FormatInt(from, 10), func(t *testing.T) {

@@ -46,7 +46,7 @@ func (l *localConn) Invoke(ctx context.Context, method string, request, reply an
 	if err != nil {
 		return err
 	}
-	return assign(reply, response) // a charge lasts until the end of the HTTP request
+	return assign(reply, response) // the response's memory stays reserved until the HTTP request ends
 }
 
 func (l *localConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
@@ -58,7 +58,7 @@ func (l *localConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method st
 	return &localClientStream{localPipe: p}, nil
 }
 
-// incoming presents the metadata that the gateway sends as received.
+// incoming converts the gateway's outgoing gRPC metadata to the incoming metadata that handlers read.
 func incoming(ctx context.Context) context.Context {
 	md, _ := metadata.FromOutgoingContext(ctx)
 	return metadata.NewIncomingContext(ctx, md)
@@ -83,7 +83,7 @@ func assign(dst, src any) error {
 type localPipe struct {
 	ctx                 context.Context
 	requests, responses chan any
-	err                 error // the handler's; set before responses is closed
+	err                 error // the handler's result; set before responses is closed
 }
 
 func (p *localPipe) Context() context.Context { return p.ctx }
@@ -135,7 +135,7 @@ func (s *localClientStream) RecvMsg(m any) error {
 	if written, ok := s.last.(charged); ok {
 		written.charge.unref()
 	}
-	s.last = nil // do not retain it while the stream is idle
+	s.last = nil // drop the old response before blocking, so that an idle stream does not retain it
 	if s.last = <-s.responses; s.last == nil {
 		return cmp.Or(s.err, io.EOF)
 	}

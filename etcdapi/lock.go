@@ -15,8 +15,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// An etcd lock or election is a queue of leased keys NAME/LEASE, in the order of their creation. The first
-// key holds it. Clients that implement this convention themselves share the queue with these services.
+// An etcd lock or election is a queue of leased keys NAME/LEASE, in the order of their creation. The owner of
+// the first key is the holder. Clients that implement this convention themselves share the queue with these
+// services.
 
 const (
 	// defaultLockTTLSeconds is the TTL of the lease that is granted if a request names none.
@@ -47,7 +48,7 @@ func (l locks) Unlock(ctx context.Context, r *v3lockpb.UnlockRequest) (*v3lockpb
 	return &v3lockpb.UnlockResponse{Header: deleted.Header}, nil
 }
 
-// firstInQueue returns the request for the holder of a lock or election.
+// firstInQueue returns a request that reads the first key of a queue, which is that of the holder.
 func firstInQueue(name []byte) *pb.RangeRequest {
 	return &pb.RangeRequest{
 		Key: fmt.Appendf(nil, "%s/", name), RangeEnd: fmt.Appendf(nil, "%s0", name),
@@ -77,7 +78,7 @@ func (s *Server) acquire(ctx context.Context, name []byte, lease int64, value []
 	switch first := queued.Responses[2].GetResponseRange().Kvs[0]; {
 	case first.CreateRevision != own.CreateRevision:
 		header, err = s.awaitTurn(ctx, name, own)
-	case own.Version == 1: // otherwise an earlier call may have acquired it
+	case own.Version == 1: // a rewritten key must stay, because an earlier call may have acquired the lock with it
 		err = contextError(ctx)
 	}
 	if err != nil {
@@ -87,10 +88,10 @@ func (s *Server) acquire(ctx context.Context, name []byte, lease int64, value []
 	return own, header, nil
 }
 
-// enqueue writes the lease's key, and reads it and the holder's. The write is conditional, so that it has no
-// effect if the client has given up and its retry was applied first.
+// enqueue writes the lease's key, and reads both that key and the holder's. The write is conditional, so that
+// it has no effect if the client has abandoned this call and its retry was applied first.
 func (s *Server) enqueue(ctx context.Context, name []byte, lease int64, value []byte) (*pb.TxnResponse, error) {
-	// The client cannot cancel a write: without its outcome, the key could not be removed.
+	// The write ignores the client's cancellation, because its outcome is needed to remove the key afterwards.
 	write, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), requestTimeout, errDefaultTimeout)
 	defer cancel()
 	key, holder := fmt.Appendf(nil, "%s/%x", name, lease), firstInQueue(name)
@@ -149,8 +150,8 @@ func (s *Server) reclaim(ctx context.Context, own *mvccpb.KeyValue) (*pb.Respons
 	return resp.GetHeader(), err
 }
 
-// awaitChange returns the first revision after the given one that changes the range, or 0 if it is no longer
-// known.
+// awaitChange waits for the first revision after the given one that changes the range, and returns it. It
+// returns 0 if the store cannot provide that history, as after a compaction.
 func (s *Server) awaitChange(ctx context.Context, keys *trivetpb.KeyRange, after int64) (int64, error) {
 	w, err := s.node.Store().Watch(keys, uint64(after)+1)
 	if err != nil {

@@ -95,7 +95,8 @@ func (s *Server) superviseLongCalls(ctx context.Context) {
 		}
 		checked = tokens
 		for _, c := range s.long.list() {
-			// A caller's token may be newer than tokens.
+			// Look the caller up in the current tokens: its token may have been created after the set above was
+			// read.
 			if caller := c.caller.Load(); caller != nil && s.gate.Tokens().Find(caller.Id) == nil {
 				c.end(rpctypes.ErrGRPCInvalidAuthToken)
 				if c.writer != nil {

@@ -69,10 +69,10 @@ func (s *Server) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.D
 // MoveLeader transfers leadership to another member. It must be sent to the leader.
 func (s *Server) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (_ *pb.MoveLeaderResponse, err error) {
 	caller, err := s.caller(ctx)
-	to := strconv.FormatUint(r.TargetID, 16) // as etcdctl prints it, until the member is found
+	to := strconv.FormatUint(r.TargetID, 16) // for the audit log: etcdctl's format, replaced below by the member's name
 	defer func() { s.audit(ctx, pb.Maintenance_MoveLeader_FullMethodName, caller, err, slog.String("to", to)) }()
 	if err == nil {
-		// The empty read catches up with a revocation at another member.
+		// A linearizable read of nothing ensures that a token revoked at another member is rejected.
 		err = s.read(ctx, caller, (*access.Token).ForAdmin, nil, false, func() error { return nil })
 	}
 	if err != nil {

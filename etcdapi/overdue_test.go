@@ -10,7 +10,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// The member has no leader's clock, so only the reads' own entries delete overdue keys.
+// The member has no clock from a leader, so overdue keys are deleted only by the entries that the reads
+// propose.
 func TestOnlyReadsOfThePresentWaitForOverdueKeys(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		const backlog = 3000

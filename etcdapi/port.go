@@ -18,12 +18,12 @@ import (
 // preface is the HTTP/2 client connection preface (RFC 9113, section 3.4).
 const preface = http2.ClientPreface
 
-// split accepts connections from l, within the budget, and divides them between two listeners. They
+// split accepts connections from l, within the budget, and divides them between two listeners. The connections
 // are closed when ctx is done.
 //
-// As in etcd, cleartext HTTP/2 goes to grpc-go's own transport. On a secured port, net/http serves
-// every connection and routes each request by its content type, because a proxy that negotiates
-// HTTP/2 sends both gRPC and JSON over it.
+// As in etcd, cleartext HTTP/2 goes to grpc-go's own transport. On a secured port, net/http serves every
+// connection and routes each request by its content type, because a proxy that negotiates HTTP/2 sends both
+// gRPC and JSON over it.
 func split(ctx context.Context, l net.Listener, cfg Config, conns *fair.Budget) (forGRPC, forHTTP net.Listener) {
 	config := cfg.TLS.Clone()
 	if config != nil {
@@ -46,7 +46,7 @@ type port struct {
 	budget     *fair.Budget
 	closed     chan struct{}
 	once       sync.Once
-	err        error // set before closed is closed
+	err        error // the error for Accept to return; set before closed is closed
 }
 
 func (p *port) run(ctx context.Context, config *tls.Config, forHTTP1, forHTTP2 *half) {
@@ -114,7 +114,7 @@ func (p *port) close(err error) {
 	})
 }
 
-// half is the listener of one protocol. Closing it closes the port.
+// half is the listener for one of the two servers, gRPC or HTTP. Closing it closes the port.
 type half struct {
 	*port
 	conns chan net.Conn
@@ -134,11 +134,12 @@ func (h *half) Close() error {
 	return nil
 }
 
-// countedConn holds a share of the connection budget until it is closed. It is charged to the client's
-// address, and then to the name of the first token that it shows.
+// countedConn holds a share of the connection budget until it is closed. The share is charged to the client's
+// address at first, and to a token name once a call has authenticated.
 type countedConn struct {
 	net.Conn
-	// open is canceled only after the connection is closed, so that a canceled call cannot respond.
+	// open is canceled after the connection is closed. That order keeps a canceled call from sending its error
+	// to the client.
 	open   context.Context
 	cancel context.CancelFunc
 	slot   reservation
@@ -163,7 +164,8 @@ func newCountedConn(ctx context.Context, c net.Conn, conns *fair.Budget) *counte
 	return counted
 }
 
-// chargeTo moves the connection to its first token name, and closes it if that name has too many.
+// chargeTo charges the connection to a token name, unless it already has one. If that name has too many
+// connections, it closes the connection and returns false.
 func (c *countedConn) chargeTo(name string) bool {
 	if c == nil || c.named.Swap(true) || c.slot.rename(name) {
 		return true
@@ -172,8 +174,8 @@ func (c *countedConn) chargeTo(name string) bool {
 	return false
 }
 
-// localAddr carries a connection to its calls. The alternative, a grpc-go stats handler,
-// would allocate for every message.
+// localAddr is a local address that also points to its connection, so that calls can find the connection
+// through their context. The alternative, a grpc-go stats handler, would allocate for every message.
 type localAddr struct {
 	net.Addr
 	conn *countedConn

@@ -24,12 +24,12 @@ type check struct {
 func (s *Server) addProbes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /health", s.serveHealth)
 	for path, checks := range map[string][]check{
-		"/livez": {{"serializable_read", s.hasFailed}}, // a restart would not help a member that is waiting for its first entry
+		"/livez": {{"serializable_read", s.hasFailed}}, // not checkSerializableRead: a restart would not help a member that awaits its first entry
 		"/readyz": {
 			{"data_corruption", s.hasFailed}, // a member that has diverged takes itself out of service
 			{"serializable_read", s.checkSerializableRead},
 			{"linearizable_read", func(context.Context) []string { return s.notReady() }},
-			{"non_learner", func(context.Context) []string { return nil }}, // a replica serves every call, unlike a learner
+			{"non_learner", func(context.Context) []string { return nil }}, // always passes: unlike an etcd learner, a replica serves every call
 		},
 	} {
 		mux.Handle("GET "+path, probe(checks...))

@@ -129,7 +129,7 @@ func (s *Server) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		capacity = min(limit, 1000)
 	}
 	resp.Kvs = make([]*mvccpb.KeyValue, 0, capacity)
-	size, scanned := 0, 0 // scanned excludes the values, which are not copied before they are encoded
+	size, scanned := 0, 0 // scanned excludes the values, which alias the store until they are encoded
 	for item := range v.Range(keys, store.RangeOptions{}) {
 		if cut && int64(len(resp.Kvs)) > limit {
 			break
@@ -279,8 +279,8 @@ func readPart(v *store.View, r *pb.RangeRequest, keys *trivetpb.KeyRange, sent *
 	return true
 }
 
-// presentKeys names the keys that must not be overdue when r is read. A given revision has none, because
-// expiry does not change it.
+// presentKeys returns the keys whose pending expiry must be applied before r is read. It returns nil for a read
+// at a given revision, whose result expiry cannot change.
 func presentKeys(r *pb.RangeRequest) *trivetpb.Op {
 	if r.Revision > 0 {
 		return nil

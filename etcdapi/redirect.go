@@ -15,8 +15,9 @@ import (
 // calls keep waiting for a leader.
 
 var (
-	// errRedirect makes the client retry a unary call, even a write, so nothing may have been applied. After its last
-	// attempt, the client converts it to rpctypes.ErrNoLeader.
+	// errRedirect makes etcd's Go client retry a unary call at its next endpoint. It retries writes too, so
+	// return this only if nothing was applied. After its last attempt, the client converts it to
+	// rpctypes.ErrNoLeader.
 	errRedirect = status.Error(codes.DeadlineExceeded, rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader))
 	// errRedirectRenewal is errRedirect for KeepAliveOnce, which does not retry after an error text that etcd's
 	// client recognizes.
@@ -24,8 +25,8 @@ var (
 )
 
 const (
-	// isolatedChecks is the number of consecutive checks without a leader from which calls are redirected. Until
-	// then they wait for an election.
+	// isolatedChecks is the number of consecutive checks without a leader after which calls are redirected.
+	// Until then they wait for an election.
 	isolatedChecks = 3
 	// clientAttempts is how often etcd's Go client tries a unary call by default.
 	clientAttempts = 100
@@ -36,7 +37,9 @@ func followsRedirects(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0 && !needsLeader(ctx)
 }
 
-// redirectIfIsolated precedes each step of a call that needs a quorum. Only the first can be redirected.
+// redirectIfIsolated returns the redirect error if the member is isolated and the client will retry elsewhere.
+// It is called before each step of a call that needs a quorum. Only the first step can be redirected, because
+// after it something may have been applied.
 func (s *Server) redirectIfIsolated(ctx context.Context) error {
 	c := callOf(ctx)
 	if c == nil {
@@ -54,8 +57,9 @@ func (s *Server) redirectIfIsolated(ctx context.Context) error {
 	return redirect
 }
 
-// redirectPause makes the client's attempts last for requestTimeout, in case no member has a leader. Half of them
-// are kept for the last second, so that a call with a short deadline loses little time.
+// redirectPause returns how long to delay a redirect, so that the client's limited attempts last for
+// requestTimeout if no member has a leader. Half of the attempts are reserved for the last second before the
+// deadline, so that a call with a short deadline loses little time.
 func redirectPause(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= time.Second {
 		return time.Second / (clientAttempts / 2)

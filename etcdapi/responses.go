@@ -23,22 +23,24 @@ import (
 // or dropped it. A call waits for that memory, so that a burst of large reads is served in turn.
 
 const (
-	// freeResponseBytes is the size up to which responses are limited only by the number of calls.
+	// freeResponseBytes is the size up to which a response reserves no memory. Only MaxCalls limits the total
+	// of such responses.
 	freeResponseBytes = 32 << 10
 	// kvBytes is the approximate size of a mvccpb.KeyValue without its key and value.
 	kvBytes = 160
-	// jsonFactor allows for base64 and for the growth of the JSON encoder's buffer.
+	// jsonFactor multiplies the reservation for a JSON response, to allow for base64 and for the growth of the
+	// encoder's buffer.
 	jsonFactor = 3
 )
 
-// errResponseMemory has the code of a timeout, because a write may have been applied.
+// errResponseMemory has the same code as etcd's timeout, because a write may already have been applied.
 var errResponseMemory = status.Error(codes.Unavailable, "etcdserver: timed out waiting for memory for the response: read open streams, and paginate large ranges")
 
 // charge is reserved response memory. The handler and each unsent message hold a reference.
 type charge struct {
 	reservation
 	refs atomic.Int32
-	// detach cancels the release at the end of the transport.
+	// detach cancels the automatic release of the memory when call.transport is done.
 	detach func() bool
 	// stalled fires if the client has not read the response within writeTimeout.
 	stalled *time.Timer
@@ -52,7 +54,8 @@ func (h *charge) unref() {
 	}
 }
 
-// cost returns the budget that a response needs. One that exceeds the budget is still served, one at a time.
+// cost returns the bytes to reserve for a response of the given size. It is capped below the budget's limit, so
+// that even larger responses are served, one at a time.
 func (c *call) cost(size int) int64 {
 	if c == nil || size <= freeResponseBytes {
 		return 0
@@ -64,7 +67,7 @@ func (c *call) cost(size int) int64 {
 	return min(n, c.srv.responses.Limit()*3/4)
 }
 
-// hold makes bytes that were taken from the budget pay for the next response.
+// hold records bytes, already taken from the budget for name, as the reservation for the call's next response.
 func (c *call) hold(name string, bytes int64) {
 	h := &charge{reservation: reservation{budget: c.srv.responses, name: name, units: bytes}}
 	h.refs.Store(1)
@@ -73,8 +76,9 @@ func (c *call) hold(name string, bytes int64) {
 	c.response = h
 }
 
-// evictIfStalled closes the connection if h stays unread for a whole writeTimeout in which another call
-// timed out waiting for memory. A stream may otherwise stay unread forever. Clients resume their watches.
+// evictIfStalled closes the connection if the response that holds h stays unread for a whole writeTimeout
+// during which another call timed out waiting for memory. A stream could otherwise hold the memory forever.
+// Clients resume their watches on a new connection.
 func (c *call) evictIfStalled(h *charge) *time.Timer {
 	starved := c.srv.starved.Load()
 	return time.AfterFunc(writeTimeout, func() {
@@ -127,9 +131,9 @@ func (c *call) dropResponse() {
 	}
 }
 
-// responseSize returns what to reserve before a result that takes so much memory is built: the result, its
-// copy in etcd's messages, and a guess at their encoding. If the guess is too low, the call waits again
-// with its result in memory, but that has few items then.
+// responseSize returns the bytes to reserve before building a result that takes resultMemory bytes. It covers
+// the result, its copy in etcd's messages, and an estimate of their encoding. If the estimate is too low, the
+// call waits again while holding its result, which in that case has only a few items.
 func responseSize(resultMemory int64) int {
 	if resultMemory <= freeResponseBytes {
 		return 0
@@ -137,12 +141,14 @@ func responseSize(resultMemory int64) int {
 	return int(2*resultMemory + min(16*resultMemory, store.MaxResultBytes))
 }
 
-// needMemory is the error of a read that discarded its result, and can be repeated with this many bytes.
+// needMemory is the error of a read that discarded its result for lack of memory. The read can be retried after
+// reserving this many bytes.
 type needMemory int
 
 func (n needMemory) Error() string { return fmt.Sprintf("the response needs %d bytes", int(n)) }
 
-// reserveOrRetry reserves memory within Server.read.
+// reserveOrRetry reserves response memory without waiting. If there is none, it returns needMemory, which makes
+// Server.read wait for the memory and retry.
 func reserveOrRetry(ctx context.Context, size int) error {
 	if !callOf(ctx).tryReserve(size) {
 		return needMemory(size)
@@ -150,14 +156,15 @@ func reserveOrRetry(ctx context.Context, size int) error {
 	return nil
 }
 
-// charged is a response with a reference to its memory.
+// charged is a response together with a reference to the memory reserved for it.
 type charged struct {
 	message any
 	charge  *charge
 }
 
-// pay returns what to hand to the transport for a response. Watches reserve and drop memory themselves,
-// because several responses share the same events.
+// pay reserves memory for a response, and returns the value to hand to the transport: the response, wrapped in
+// charged if it holds a reservation. Watches reserve and release the memory of pre-encoded responses
+// themselves, because several responses share the same events.
 func (c *call) pay(ctx context.Context, response any) (any, error) {
 	if m, ok := response.(proto.Message); ok {
 		defer c.dropResponse()
@@ -177,8 +184,8 @@ func sendUncompressed(ctx context.Context) {
 	_ = grpc.SetSendCompressor(ctx, encoding.Identity) // fails for the JSON gateway, which never compresses
 }
 
-// marshal encodes the response. Its last byte gets a buffer of its own, whose return to the pool is the only
-// sign from grpc-go that a message has been sent.
+// marshal encodes the response. Its last byte gets a separate pooled buffer, because returning a buffer to its
+// pool is the only signal from grpc-go that a message has been sent.
 func (r charged) marshal() (mem.BufferSlice, error) {
 	encoded, ok := r.message.(encodedWatch)
 	if !ok {
@@ -191,14 +198,15 @@ func (r charged) marshal() (mem.BufferSlice, error) {
 	}
 	buffers, last := encoded.buffers(), encoded[len(encoded)-1]
 	buffers[len(buffers)-1] = mem.SliceBuffer(last[:len(last)-1])
-	end := append(make([]byte, 0, 2<<10), last[len(last)-1]) // grpc-go does not pool 1 KiB or less
+	end := append(make([]byte, 0, 2<<10), last[len(last)-1]) // grpc-go does not return buffers of 1 KiB or less to the pool
 	h := r.charge
 	release := sync.OnceFunc(func() {
-		if h.held() > 0 { // otherwise the end of the transport has released it
+		if h.held() > 0 { // otherwise it was already released when the transport ended
 			h.unref()
 		}
 	})
-	// grpc-go drops a message without freeing it if the stream is reset just as the message is queued.
+	// Also release the memory on garbage collection: grpc-go drops a message without freeing it if the stream
+	// is reset just as the message is queued.
 	runtime.AddCleanup(&end, func(release func()) { release() }, release)
 	return append(buffers, mem.NewBuffer(&end, releasingPool{release: release})), nil
 }

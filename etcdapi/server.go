@@ -43,8 +43,8 @@ var _ Node = (*raftnode.Node)(nil)
 
 // Config configures a Server. The zero value selects the defaults.
 //
-// MaxWatches, MaxCalls, MaxConns, MaxHeldBytes and MaxResponseBytes are shared by token names.
-// Once a limit is reached, those that hold little can use another quarter of it.
+// MaxWatches, MaxCalls, MaxConns, MaxHeldBytes and MaxResponseBytes are shared fairly among token names. Once a
+// limit is reached, names that hold little of it can together use another quarter.
 type Config struct {
 	// TLS enables TLS on the port. If it is nil, connections are not encrypted.
 	TLS *tls.Config
@@ -69,8 +69,8 @@ type Config struct {
 	Logger *slog.Logger
 	// MaxCalls is the maximum number of concurrent calls, including streams and lock waiters. The default is 100,000.
 	MaxCalls int
-	// MaxHeldBytes limits the memory for requests, but always fits the largest one. The default is 256 MiB. With
-	// RequireToken, unauthenticated requests get an additional eighth.
+	// MaxHeldBytes limits the memory for requests. It is raised if necessary to fit the largest request. The
+	// default is 256 MiB. With RequireToken, unauthenticated requests get an additional eighth.
 	MaxHeldBytes int
 	// MaxResponseBytes limits the memory for unsent responses of more than 32 KiB. Calls wait for it, and responses
 	// that exceed it are sent one at a time. The default is 128 MiB.
@@ -92,7 +92,7 @@ const (
 // maxMessageBytes is the maximum size of a received gRPC message.
 func (c Config) maxMessageBytes() int { return c.MaxRequestBytes + framingBytes }
 
-// minHeldBytes fits the largest request as JSON, with its headers.
+// minHeldBytes returns the memory that the largest request takes as JSON, with its headers.
 func (c Config) minHeldBytes() int { return c.maxMessageBytes() * 3 / 2 }
 
 func (c Config) withDefaults() Config {
@@ -151,7 +151,8 @@ type Server struct {
 	// unboundCertificates limits the warnings about client certificates without a token.
 	unboundCertificates rate.Sometimes
 
-	// named is for authenticated calls, and for all calls of an unsecured member.
+	// named is the budget of authenticated calls, and of all calls on an unsecured member. anonymous is that of
+	// unauthenticated calls on a secured member.
 	named, anonymous           callBudgets
 	responses, watching, conns *fair.Budget
 	// starved counts the calls that gave up waiting for response memory.
@@ -165,12 +166,13 @@ type Server struct {
 	http     *http.Server
 	stopping chan struct{}
 	stopOnce sync.Once
-	// closeConns cancels open, which closes all client connections.
+	// open is canceled by closeConns, which closes all client connections.
 	open context.Context
 	*incomparable
 }
 
-// incomparable is behind a pointer because Server was released as a comparable type.
+// incomparable holds the fields whose types are not comparable. It is embedded as a pointer, because Server was
+// released as a comparable type.
 type incomparable struct {
 	methods    map[string]grpc.MethodInfo
 	closeConns context.CancelFunc
@@ -222,7 +224,7 @@ func New(node Node, cfg Config) (*Server, error) {
 		},
 	}
 	s.http.Protocols.SetHTTP1(true)
-	s.http.Protocols.SetUnencryptedHTTP2(true) // the port has already removed TLS
+	s.http.Protocols.SetUnencryptedHTTP2(true) // the port has already terminated TLS
 	// etcd's leader announces each commit immediately, so clients expect serializable reads to lag very little.
 	node.FollowClosely()
 	return s, nil
@@ -265,7 +267,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	}
 	defer s.closeConns()
 	inTime := context.AfterFunc(ctx, s.closeConns)
-	// In this order: GracefulStop aborts the calls that came through net/http.
+	// Shut down net/http first, because GracefulStop aborts the calls that came through it.
 	err := s.http.Shutdown(ctx)
 	s.grpc.GracefulStop()
 	if !inTime() {

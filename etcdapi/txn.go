@@ -65,7 +65,7 @@ func (s *Server) readTxn(ctx context.Context, caller *access.Token, op *trivetpb
 		if done.Problem != nil {
 			return errorOf(ctx, done.Problem)
 		}
-		if err := reserveOrRetry(ctx, 2*done.SizeVT()); err != nil { // the items and their encoding
+		if err := reserveOrRetry(ctx, 2*done.SizeVT()); err != nil { // twice the size: the items and their encoding
 			return err
 		}
 		result = done
@@ -163,7 +163,7 @@ func rangeOp(r *pb.RangeRequest) *trivetpb.Op {
 		MinCreateRevision: uint64(max(r.MinCreateRevision, 0)), MaxCreateRevision: uint64(max(r.MaxCreateRevision, 0)),
 	}
 	if r.MaxModRevision < 0 || r.MaxCreateRevision < 0 {
-		op.MinModRevision = math.MaxInt64 // no item has a revision below zero
+		op.MinModRevision = math.MaxInt64 // a negative maximum matches no item
 	}
 	limit := max(r.Limit, 0)
 	if inOrder(r) && !filtered(r) {

@@ -29,7 +29,8 @@ type watcher struct {
 	noDel   bool
 	// opened is the store's revision when the watch was created, and from is the requested start revision.
 	opened, from uint64
-	// compacted is the compact revision if the watch begins there; 0 otherwise.
+	// compacted is nonzero if the watch starts exactly at the compacted revision and has yet to send its events
+	// (takeCompacted). It is that revision.
 	compacted uint64
 	// problem is set if the watch could not be opened.
 	problem *trivetpb.Problem
@@ -56,7 +57,7 @@ func newWatcher(ws *watchStream, id int64, r *pb.WatchCreateRequest) *watcher {
 	data := ws.srv.node.Store()
 	start := w.from
 	follow, err := data.Watch(w.keys, start)
-	if p := problemIn(err); p != nil && p.Code == trivetpb.Code_FUTURE_REVISION { // watch from now; take skips earlier revisions
+	if p := problemIn(err); p != nil && p.Code == trivetpb.Code_FUTURE_REVISION { // watch from the current revision; take skips the revisions before from
 		if follow, err = data.Watch(w.keys, 0); err == nil && follow.Opened() >= start { // the store reached it in the meantime
 			follow.Close()
 			follow, err = data.Watch(w.keys, start)
@@ -261,7 +262,8 @@ func (w *watcher) takeCompacted(events *parts) (taken, error) {
 	}
 }
 
-// tryTakeCompacted returns needMemory instead of waiting, because its view pins the history.
+// tryTakeCompacted is one attempt of takeCompacted. It returns needMemory instead of waiting for memory,
+// because its view pins the history.
 func (w *watcher) tryTakeCompacted(events *parts) (taken, error) {
 	t := taken{last: w.compacted, more: true}
 	v, err := w.stream.srv.node.Store().View(t.last)
@@ -270,13 +272,13 @@ func (w *watcher) tryTakeCompacted(events *parts) (taken, error) {
 	}
 	defer v.Close()
 	deleted, known := v.CompactDeletes()
-	if !known && !w.noDel { // clients restart from the revision in the error
+	if !known && !w.noDel { // the deletes are unknown, so make the client restart after this revision
 		return taken{err: &trivetpb.Problem{Code: trivetpb.Code_COMPACTED, CompactRevision: t.last + 1}}, nil
 	}
 	each := func(visit func(item *store.Item, deleted bool)) {
 		for item := range v.Range(w.keys, store.RangeOptions{}) {
 			if item.ModRevision == t.last && !w.noPut {
-				put := item // only this copy escapes
+				put := item // copy here, so that only matching items escape to the heap
 				visit(&put, false)
 			}
 		}
@@ -314,7 +316,7 @@ func (w *watcher) eventsOf(f *store.Frame) (b []byte) {
 	}
 	for i := range f.Events {
 		if e := &f.Events[i]; e.Deleted() && !w.noDel || !e.Deleted() && !w.noPut {
-			if b == nil { // growing it would take several times what was reserved
+			if b == nil { // allocate once: growing the slice would take several times the reserved memory
 				b = make([]byte, 0, frameSize(f, w.request.PrevKv))
 			}
 			b = appendEvent(b, e, w.request.PrevKv)
@@ -332,7 +334,7 @@ func (w *watcher) send(events parts, revision uint64) error {
 		return w.sendPart(events, revision, false)
 	}
 	whole := events[0]
-	if len(events) > 1 { // only small revisions are combined
+	if len(events) > 1 { // a cheap copy, since only small revisions share a response
 		whole = bytes.Join(events, nil)
 	}
 	for {

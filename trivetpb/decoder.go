@@ -94,8 +94,8 @@ const (
 	compareValue    = 6<<3 | delimited
 )
 
-// Entry decodes a log entry, which is valid until Reset. Only the nesting of transactions is
-// limited.
+// Entry decodes a log entry, which is valid until Reset. The only limit on the input is the nesting depth of
+// transactions; see unmarshalLogged.
 func (d *Decoder) Entry(data []byte) (*Entry, error) {
 	n := 0
 	for rest := data; len(rest) > 0; {
@@ -230,7 +230,7 @@ func (d *Decoder) batchOp(m *BatchOp, data []byte) bool {
 		case tag == batchOpSeq:
 			m.Seq = number
 		default:
-			return false // including guards
+			return false // any other field, including guards
 		}
 	}
 	return true
@@ -332,7 +332,7 @@ func (m *Compare) decode(data []byte) bool {
 		case compareValue:
 			m.Value = content
 		default:
-			return false // including comparisons of ranges
+			return false // any other field, including a range
 		}
 	}
 	return true

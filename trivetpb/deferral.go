@@ -1,7 +1,7 @@
 package trivetpb
 
-// NewDeferral returns the problem of a command that was not applied because its log entry had done
-// enough work. The member that proposed the command proposes it again, so clients never see this.
+// NewDeferral returns the problem of a command that was not applied because its log entry had reached its work
+// limit. The member that proposed the command proposes it again, so clients never see this.
 func NewDeferral() *Problem {
 	return &Problem{Code: Code_OVERLOADED, Reason: Code_OVERLOADED, Detail: "deferred to another log entry"}
 }

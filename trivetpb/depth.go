@@ -12,7 +12,8 @@ const (
 	maxDepth = 100
 	shallow  = -1
 	leftOut  = shallow - maxDepth
-	// deepest needs tens of megabytes of stack, well below Go's limit of 1 GB on 64-bit systems.
+	// deepest is the depth limit of UnmarshalDeep. It needs tens of megabytes of stack, well below Go's limit
+	// of 1 GB on 64-bit systems.
 	deepest = 100_000
 )
 

@@ -14,7 +14,7 @@ func (p *Problem) Locate(list string, i int, key []byte) *Problem {
 		return p
 	}
 	p.Operation = element
-	if p.Code != Code_BAD_KEY { // which may be of any length
+	if p.Code != Code_BAD_KEY { // a bad key is omitted, because it may be of any length
 		p.Key = bytes.Clone(key)
 	}
 	return p

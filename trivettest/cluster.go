@@ -288,7 +288,7 @@ func (c *Cluster) Close() error {
 	errs := make([]error, len(c.members))
 	var wg sync.WaitGroup
 	for i, m := range c.members {
-		defer m.releasePort() // not in close: after Recover, clients still dial the lost members
+		defer m.releasePort() // not in member.close: after Recover, clients still dial the lost members
 		wg.Go(func() { errs[i] = m.close() })
 	}
 	wg.Wait()

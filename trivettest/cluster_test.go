@@ -57,7 +57,7 @@ func killAndRestart(t *testing.T, opts ...trivettest.Option) {
 	var last uint64
 	for i := range 3 {
 		cluster.Kill(i)
-		cluster.Kill(i) // is down already
+		cluster.Kill(i) // no effect: it is already down
 		put, err := c.Put(ctx, fmt.Sprint("k", i), []byte("v"))
 		require.NoError(t, err)
 		require.NotEqual(t, i, cluster.Leader())
@@ -66,7 +66,7 @@ func killAndRestart(t *testing.T, opts ...trivettest.Option) {
 		require.NoError(t, err)
 		last = put.Revision
 	}
-	cluster.Restart(cluster.Leader()) // runs, and is killed before
+	cluster.Restart(cluster.Leader()) // restarting a running member kills it first
 	count, err := c.Count(ctx, client.All(), client.MinRevision(last))
 	require.NoError(t, err)
 	require.EqualValues(t, 3, count)
@@ -145,7 +145,7 @@ func TestClusterSizeBounds(t *testing.T) {
 func TestCloseTwice(t *testing.T) {
 	cluster, err := trivettest.Open(trivettest.Nodes(1))
 	require.NoError(t, err)
-	cluster.Pause(0) // is no reason to hang
+	cluster.Pause(0) // a paused member must not block Close
 	require.NoError(t, cluster.Close())
 	require.NoError(t, cluster.Close())
 	_, err = cluster.Client().Get(t.Context(), "k")

@@ -13,10 +13,9 @@ import (
 	"trivet/trivettest"
 )
 
-// The tests that docs/client.md shows. What stands there is cut from here; a test of the client
-// compares the two.
+// docs/client.md quotes these tests. A test in package client checks that the two match.
 
-// Orders is what they test.
+// Orders is the service under test.
 type Orders struct{ c *client.Client }
 
 func NewOrders(c *client.Client) *Orders { return &Orders{c} }

@@ -38,7 +38,7 @@ func fail(t *testing.T, opts ...trivettest.Option) {
 	for _, tt := range []struct {
 		name    string
 		how     trivettest.Fault
-		err     error // of a write that is sent once; nil: it is got over
+		err     error // the error of a write that is sent only once; nil if the write succeeds anyway
 		applied bool
 		raw     func(*testing.T, *http.Response, error) // what an http.Client gets
 	}{

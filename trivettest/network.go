@@ -103,7 +103,7 @@ func (n *network) connect(ctx context.Context, address string) (net.Conn, error)
 // listenAPI opens a member's first API listener. Its port stays reserved until release is called, so that
 // the kernel does not assign it to another socket while the member is down.
 func (n *network) listenAPI(i int) (l net.Listener, release func(), err error) {
-	address := "127.0.0.1:0" // if no port can be reserved
+	address := "127.0.0.1:0" // the fallback if no port can be reserved
 	if n.memory != nil {
 		address = fmt.Sprintf("n%d.trivettest:7071", i+1)
 	} else if port, release, err := testports.Reserve(); err == nil {

@@ -120,7 +120,7 @@ type half struct {
 	// ended is set when the writer closes; the reader gets io.EOF after data. gone is set when the reader
 	// closes.
 	ended, gone         bool
-	reading, writing    time.Time // deadlines
+	reading, writing    time.Time // the read and write deadlines
 	readWake, writeWake *time.Timer
 }
 

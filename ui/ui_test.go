@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The whole page is smaller than one photo, so that it opens at once from a node far away.
+// The whole UI must stay small, so that it loads quickly from a distant member.
 func TestThePageIsSmall(t *testing.T) {
 	size := 0
 	for _, f := range all() {

@@ -12,7 +12,8 @@ import (
 const (
 	// tombstoneTTL is how long a deleted session refuses commits. It must exceed the duration of a request.
 	tombstoneTTL = time.Hour
-	// maxTokenBytes is far above the 43 bytes of scs's tokens, and far below the limit of a key.
+	// maxTokenBytes limits session tokens. It is far above the 43 bytes of scs's tokens, and far below the
+	// maximum key size.
 	maxTokenBytes = 512
 )
 
@@ -30,7 +31,7 @@ func New(c *client.Client, prefix string) *Store {
 
 // FindCtx returns a session's data. A token that is unknown, expired, deleted or malformed is not found.
 func (s *Store) FindCtx(ctx context.Context, token string) (data []byte, found bool, err error) {
-	if len(token) > maxTokenBytes { // it comes from a cookie
+	if len(token) > maxTokenBytes { // the token comes from a cookie, so it can be anything
 		return nil, false, nil
 	}
 	item, err := s.client.Get(ctx, s.prefix+token)

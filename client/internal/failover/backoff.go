@@ -4,8 +4,9 @@ import "time"
 
 const minBackoff, maxBackoff = time.Second, 30 * time.Second
 
-// A Backoff is a period that doubles each time it starts, from 1 to 30 seconds. Only 30 quiet seconds
-// reset it, because an intermittent fault lets many requests succeed. The zero value is inactive.
+// A Backoff is a period that doubles each time it starts, from 1 to 30 seconds. It is reset only by 30 seconds
+// of inactivity, and not by a success, because an intermittent fault lets many requests succeed. The zero value
+// is inactive.
 type Backoff struct {
 	length time.Duration
 	until  time.Time

@@ -11,8 +11,8 @@ type State int
 
 const (
 	Ready    State = iota
-	NotReady       // it responds, but cannot serve
-	Silent         // it does not respond
+	NotReady       // the node responds, but cannot serve requests
+	Silent         // the node does not respond
 )
 
 // The bounds of the pause between two probes of a node.
@@ -24,18 +24,19 @@ type Prober struct {
 	Go func(func()) error
 	// Probe returns the node's state, and the ID of the member that responded.
 	Probe func(*Node) (State, string)
-	// Unhealthy returns the IDs of the members that a member with a leader considers unhealthy.
+	// Unhealthy asks the node for the IDs of the members that it considers unhealthy. It returns none if the
+	// node knows no leader.
 	Unhealthy func(*Node) []string
 }
 
 type health struct {
 	state   State
-	changed time.Time // when it last became ready or stopped being ready
+	changed time.Time // when the node last became ready or stopped being ready
 	waits   map[*Wait]struct{}
 
-	timer        *time.Timer // of the next or running probe; nil if there is none
+	timer        *time.Timer // starts the next probe; nil if none is scheduled or running
 	due, probed  time.Time
-	failedProbes int // in a row
+	failedProbes int // consecutive failed probes
 }
 
 func (h *health) setState(state State) {
@@ -68,7 +69,7 @@ func (s *Set) Failed(n *Node, state State) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for kind := range n.latency {
-		if n.state == Ready { // one outage counts once
+		if n.state == Ready { // back off once per outage, not once per failed request
 			n.latency[kind].backoff.Start(time.Now())
 		}
 	}
@@ -77,7 +78,8 @@ func (s *Set) Failed(n *Node, state State) {
 	if s.leader == n {
 		s.leader = nil
 	}
-	// If no advertised address has worked yet, probes try the others instead of calls.
+	// If no advertised address has worked yet, they may all be unreachable. Mark them as not ready, so that
+	// probes test them and calls do not.
 	if slices.Contains(s.members, n) && !slices.ContainsFunc(s.members, func(m *Node) bool { return m.reached }) {
 		for _, m := range s.members {
 			m.setState(max(m.state, NotReady))
@@ -88,7 +90,7 @@ func (s *Set) Failed(n *Node, state State) {
 	}
 }
 
-// Doubt probes a node soon. It is for evidence that may not be the node's fault.
+// Doubt schedules an early probe of the node. It is for a failure that may not be the node's fault.
 func (s *Set) Doubt(n *Node) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,15 +99,18 @@ func (s *Set) Doubt(n *Node) {
 	}
 }
 
-// A Wait is a watch or a long poll. Its silence proves nothing, so its node is probed.
+// A Wait is a watch or long poll in progress. Such a request is silent even at a healthy member, so probes must
+// detect a failure of its node.
 type Wait struct {
-	// Member is the ID of the member that serves it, if known.
+	// Member is the ID of the member that serves the request, if known.
 	Member string
 	// Every is the longest pause between probes.
 	Every time.Duration
-	// After PatientAt, unless it is zero, one probe without a response is not enough to move the wait.
+	// PatientAt, unless zero, is the time from which a single probe without a response no longer moves the
+	// request; two consecutive probes must fail.
 	PatientAt time.Time
-	// Move is called at most once, if the member cannot serve and another one can. It must not block.
+	// Move makes the request fail over. It is called at most once, when the member cannot serve and another
+	// member can. It must not block.
 	Move func()
 }
 
@@ -125,7 +130,8 @@ func (s *Set) Monitor(n *Node, w *Wait) (stop func()) {
 	}
 }
 
-// scheduleProbe ensures a probe within the delay, or as soon as the pause allows.
+// scheduleProbe schedules a probe of the node after delay, unless one is due earlier. It keeps a minimum pause
+// after the previous probe, which grows while the node is not ready.
 func (s *Set) scheduleProbe(n *Node, delay time.Duration) {
 	pause := MinProbePause
 	if n.state != Ready {
@@ -137,7 +143,8 @@ func (s *Set) scheduleProbe(n *Node, delay time.Duration) {
 	}
 }
 
-// probe updates the node's state, and moves the waits that another member would serve better.
+// probe checks the node's health, and moves its watches and long polls if their member has failed and another
+// can serve them.
 func (s *Set) probe(n *Node) {
 	began := time.Now()
 	state, member := s.prober.Probe(n)
@@ -147,7 +154,7 @@ func (s *Set) probe(n *Node) {
 	} else {
 		n.failedProbes++
 	}
-	// Members do not all learn of a new leader at once, so "not ready" needs confirmation.
+	// Members do not all learn of a new leader at once, so act on "not ready" only after a second failed probe.
 	confirmed := n.failedProbes > 1
 	waits, nodes := slices.Collect(maps.Keys(n.waits)), slices.Clone(s.all)
 	s.mu.Unlock()
@@ -159,7 +166,8 @@ func (s *Set) probe(n *Node) {
 			return confirmed || state == Silent && (w.PatientAt.IsZero() || began.Before(w.PatientAt))
 		}
 	case state == Ready && member != "" && slices.ContainsFunc(waits, func(w *Wait) bool { return w.Member != "" && w.Member != member }):
-		// A load balancer sent the probe to another member.
+		// A load balancer sent the probe to another member than the one that serves a wait. Ask the cluster
+		// about the health of the serving member.
 		unhealthy := s.prober.Unhealthy(n)
 		moves = func(w *Wait) bool { return slices.Contains(unhealthy, w.Member) }
 	}

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A Kind separates requests whose latencies are not comparable: a linearizable read in the client's
-// zone takes as long as a weaker one in another.
+// A Kind is a class of requests with comparable latencies. They are tracked separately because, for example, a
+// linearizable read in the client's zone takes as long as a weaker read in another zone.
 type Kind uint8
 
 const (
@@ -17,14 +17,16 @@ const (
 )
 
 const (
-	// A batch is late after lateFactor times the typical latency, and at least MinLate. If it also
-	// takes MinSlow, it counts against its node.
+	// A batch is late after lateFactor times the typical latency, but no sooner than MinLate. If it also takes
+	// at least MinSlow, it adds to its node's slowness.
 	lateFactor = 5
 	MinLate    = 20 * time.Millisecond
 	MinSlow    = 50 * time.Millisecond
-	// maxSlowness is exceeded by two slow responses among about twenty.
+	// maxSlowness is the slowness above which a node is avoided. Two slow responses among about twenty exceed
+	// it.
 	maxSlowness = 1.5
-	// A first attempt has stalled after stallFactor times the typical latency, and at least MinStall.
+	// A first attempt counts as stalled after stallFactor times the typical latency, but no sooner than
+	// MinStall.
 	stallFactor = 10
 	MinStall    = 200 * time.Millisecond
 )
@@ -36,7 +38,8 @@ type latency struct {
 	fastest, typical time.Duration
 	slowness         float64 // a decaying count of slow responses
 	late             bool    // a response is overdue
-	// Other nodes are preferred during backoff. A distant node gets no reads during remeasure.
+	// While backoff is active, other nodes are preferred. remeasure spaces out the reads that are sent to a
+	// distant node only to measure its latency.
 	backoff, remeasure Backoff
 }
 
@@ -82,7 +85,8 @@ func (s *Set) LateAfter(n *Node, kind Kind) time.Duration {
 	return max(MinLate, lateFactor*n.latency[kind].typical)
 }
 
-// Late records an overdue response. Until its next one, the node makes no other node distant.
+// Late records that a response from the node is overdue. Until the node responds again, its latency is ignored
+// when deciding which other nodes are distant.
 func (s *Set) Late(n *Node, kind Kind) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -6,12 +6,13 @@ import (
 )
 
 const (
-	// stay is how long consecutive batches prefer one of several near nodes. A member that has just
-	// served a batch needs less CPU for the next than one that has slept.
+	// stay is how long consecutive batches keep going to the same node among equally near ones. A member that
+	// has just served a batch needs less CPU for the next than one that has been idle.
 	stay = 250 * time.Millisecond
-	// distanceSlack is the smallest difference in latency that counts as distance.
+	// distanceSlack is the latency difference up to which a node counts as equally near as the fastest.
 	distanceSlack = 250 * time.Microsecond
-	// sharedTries is how often a round tries a shared node, each time over another connection.
+	// sharedTries is the number of attempts per round at a shared node, which leads to several members. Each
+	// uses another connection.
 	sharedTries = 3
 )
 
@@ -39,7 +40,7 @@ func (s *Set) Order(kind Kind, batch bool) []*Node {
 		s.usable.Store(int32(equal))
 		first = slices.Index(order, nearest(order[:equal], kind, turn, batch, now))
 	}
-	// Rotate, so that retries are spread too.
+	// Rotate the equally ranked nodes so that the chosen one is first. This spreads retries too.
 	slices.Reverse(order[:first])
 	slices.Reverse(order[first:equal])
 	slices.Reverse(order[:equal])
@@ -54,13 +55,13 @@ func (s *Set) Order(kind Kind, batch bool) []*Node {
 	return order
 }
 
-// rank is lower for a better node.
+// rank returns the node's priority for a kind of request. Lower is better.
 func (s *Set) rank(n *Node, kind Kind, now time.Time) int {
 	switch {
 	case n.state != Ready:
 		return 3 + int(n.state)
 	case kind == Write && n == s.leader:
-		return 0 // even if it is slow, because other members would forward to it
+		return 0 // even if the leader is slow, because other members would forward to it
 	case s.fallback(n):
 		return 3
 	case n.latency[kind].backoff.Active(now):
@@ -69,11 +70,12 @@ func (s *Set) rank(n *Node, kind Kind, now time.Time) int {
 	return 1
 }
 
-// nearest returns the least busy of the near nodes, or a distant one that is due to be measured.
+// nearest returns the least busy of the near nodes, or a distant node whose latency is due to be measured
+// again.
 //
-// Zones differ by no more than the noise in an average, but noise only adds time. So a node is distant
-// if its fastest responses are slower than another's typical ones. When the nearest node gets busy,
-// its typical latency rises until other zones share its load.
+// The latency difference between zones is no larger than the noise in an average, but noise only adds time. So
+// a node is distant if its fastest responses are slower than another node's typical ones. When the nearest node
+// gets busy, its typical latency rises until other zones share its load.
 func nearest(nodes []*Node, kind Kind, turn int, batch bool, now time.Time) *Node {
 	best := bestLatency(nodes, kind)
 	near := make([]*Node, 0, 8)

@@ -18,13 +18,14 @@ type Node struct {
 	URL  string // Base as text
 	// Given is the URL as configured or advertised. It differs from Base after UseHTTPS.
 	Given *url.URL
-	// InFlight counts the client's batches at the node. HTTP2 belongs to the client's streams.
+	// InFlight counts the client's batches in flight at the node. HTTP2 records whether the node supports
+	// HTTP/2; package client defines its values.
 	InFlight atomic.Int32
 	HTTP2    atomic.Int64
 
 	// The rest is guarded by Set.mu.
-	member  string // the last one to respond
-	shared  bool   // different members have responded
+	member  string // ID of the member that responded last
+	shared  bool   // several members have responded at this address, as behind a load balancer
 	reached bool   // a request or a probe has succeeded
 	failing bool   // the last request has failed
 	latency [kinds]latency
@@ -35,8 +36,8 @@ type Node struct {
 type Set struct {
 	prober Prober
 	start  time.Time
-	offset int          // keeps clients that started together from reading from the same member
-	usable atomic.Int32 // see Readers
+	offset int          // random, so that clients that started together read from different members
+	usable atomic.Int32 // the result of Readers
 
 	mu   sync.Mutex
 	turn int
@@ -44,7 +45,7 @@ type Set struct {
 	endpoints, members, all []*Node
 	leader                  *Node // nil if unknown
 	discovered              time.Time
-	https                   map[string]bool // by HOST:PORT
+	https                   map[string]bool // the addresses (HOST:PORT) that UseHTTPS has switched
 }
 
 // NewSet returns a Set of at least one endpoint.
@@ -127,7 +128,7 @@ type Member struct {
 	Leader, Healthy bool
 }
 
-// maxKept bounds the members that incomplete lists accumulate.
+// maxKept limits the members that are retained while member lists are incomplete (see Replace).
 const maxKept = 64
 
 // Replace adopts the member list that source has reported.
@@ -140,8 +141,8 @@ func (s *Set) Replace(source *Node, members []Member) {
 	if complete || len(s.members) > maxKept {
 		s.members = nil
 	}
-	// An isolated member reports all others as unhealthy. Believing it would send every request to
-	// it, including the next discovery.
+	// Ignore the health in a list without a leader. An isolated member reports all others as unhealthy, and
+	// believing it would send every request to it, including the next discovery.
 	led := slices.ContainsFunc(members, func(m Member) bool { return m.Leader })
 	if !led {
 		source.setState(NotReady)
@@ -152,7 +153,8 @@ func (s *Set) Replace(source *Node, members []Member) {
 			continue
 		}
 		n := s.add(m.URL)
-		// A member that replaces another at the same address must not look like a load balancer forever.
+		// A complete list resets shared unless it has the address twice. Otherwise a member that replaces
+		// another at the same address would look like a load balancer forever.
 		n.shared, listed[n] = listed[n] || n.shared && !complete, true
 		if !slices.Contains(s.members, n) {
 			s.members = append(s.members, n)
@@ -174,7 +176,7 @@ func (s *Set) Outdated() bool {
 	if s.leader == nil {
 		maxAge = 100 * time.Millisecond
 	} else if l := &s.leader.latency[Write]; l.slowness > maxSlowness && l.backoff.Active(time.Now()) {
-		maxAge = 500 * time.Millisecond // it may have handed over
+		maxAge = 500 * time.Millisecond // a slow leader may have transferred leadership
 	}
 	return time.Since(s.discovered) > maxAge
 }
@@ -210,5 +212,6 @@ func (s *Set) Unreachable() bool {
 		slices.ContainsFunc(s.all, func(n *Node) bool { return n.state == Ready && s.fallback(n) })
 }
 
-// fallback reports whether the node is an endpoint that the members have superseded.
+// fallback reports whether the node is a configured endpoint that is not among the discovered members, and so
+// is used only if they fail.
 func (s *Set) fallback(n *Node) bool { return len(s.members) > 0 && !slices.Contains(s.members, n) }

@@ -13,7 +13,7 @@ type Body struct {
 	mu     sync.Mutex
 	r      bytes.Reader
 	Upload io.Reader // if set, it is read instead of r
-	// Watchdog is told of the progress of a long body.
+	// Watchdog is reset by each read of a body larger than Chunk.
 	Watchdog Watchdog
 }
 

@@ -38,7 +38,8 @@ func (c *conn) mayKeepLong() bool {
 	return c.keepsLong
 }
 
-// releaseBuffer puts a buffer that is too large to keep into the pool.
+// releaseBuffer empties the connection's response buffer, and returns it to the pool if it is too large to
+// keep.
 func (c *conn) releaseBuffer() {
 	if c.in == nil {
 		return

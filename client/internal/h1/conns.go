@@ -42,7 +42,7 @@ type Conns struct {
 	nodes  map[address]*nodeConns // only addresses that have a connection
 	reaper *time.Timer            // runs reap; nil while no connection is idle
 
-	longConns atomic.Int64 // connections with keepsLong
+	longConns atomic.Int64 // number of connections that have keepsLong set
 }
 
 const (
@@ -59,7 +59,7 @@ const (
 // interrupted with its cause.
 func NewConns(ctx context.Context, cfg Config, t *http.Transport) *Conns {
 	cs := &Conns{Dial: t.DialContext, ctx: ctx, maxPerNode: cfg.PerNode / batchShareDivisor, nodes: map[address]*nodeConns{}}
-	// The Transport gets the rest of the connections.
+	// The Transport gets the rest of the connection limit.
 	t.MaxConnsPerHost -= cs.maxPerNode
 	cs.tls = cfg.clientTLS()
 	cs.tls.NextProtos = []string{"http/1.1"}
@@ -73,7 +73,7 @@ type address struct{ scheme, host string }
 type nodeConns struct {
 	address
 	idle  []*conn // most recently used last
-	count int     // idle and in use
+	count int     // number of connections, idle or in use
 }
 
 type conn struct {
@@ -88,7 +88,7 @@ type conn struct {
 	limit     limitedReader
 	heads     headReader
 	out       bytes.Buffer
-	in        *bytes.Buffer // see buffer; nil until it is needed
+	in        *bytes.Buffer // the response buffer; nil until buffer is called
 	keepsLong bool          // it may keep a buffer of keptBufferSize until it is closed
 	used      time.Time
 }
@@ -112,7 +112,8 @@ func (cs *Conns) take(node *url.URL) *conn {
 	}
 }
 
-// Add tries to make one more idle connection to the node. Those that are idle now may be too few for the next burst.
+// Add dials one more idle connection to the node if the limit allows, even if some are idle already: they may
+// be too few for the next burst.
 func (cs *Conns) Add(node *url.URL) {
 	cs.mu.Lock()
 	c := cs.reserve(address{node.Scheme, node.Host})
@@ -139,7 +140,8 @@ func (cs *Conns) takeAny(to address) *conn {
 	return cs.reserve(to)
 }
 
-// reserve returns a connection that is not connected yet; nil if the maximum exists. The caller must hold cs.mu.
+// reserve returns a connection that is not connected yet, or nil if the limit is reached or the pool is closed.
+// The caller must hold cs.mu.
 func (cs *Conns) reserve(to address) *conn {
 	n := cs.nodes[to]
 	if n == nil {

@@ -56,7 +56,7 @@ type Field struct{ Name, Value string }
 // The zero value is ready for a single use. Interrupt is safe for concurrent use; everything else is confined
 // to the goroutine that calls Do.
 type Exchange struct {
-	// Watchdog is told of progress. Do sets Link once it has a connection.
+	// Watchdog is reset whenever bytes move. Link identifies the connection; Do sets it before sending.
 	Watchdog Watchdog
 	Link     *Link
 
@@ -156,7 +156,7 @@ func (x *Exchange) dial(c *conn) error {
 	return c.connect(ctx)
 }
 
-// explain returns why x was interrupted, if it was, and otherwise err.
+// explain returns the cause of the interruption if x was interrupted, and otherwise err.
 func (x *Exchange) explain(err error) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -175,7 +175,7 @@ func (x *Exchange) release(clean bool) {
 	c, interrupted := x.c, x.cause != nil
 	x.c = nil
 	x.mu.Unlock()
-	if clean && !interrupted { // an interrupt has expired its deadline
+	if clean && !interrupted { // an interrupt leaves the connection with an expired deadline
 		c.put()
 	} else {
 		c.abort()

@@ -12,7 +12,8 @@ type Link struct {
 	group   atomic.Pointer[group] // nil before the first response
 }
 
-// group is the connections that reach one member through one address.
+// group represents all connections that reach one member through one address, so that they can be retired
+// together.
 type group struct {
 	member  string
 	retired atomic.Bool
@@ -33,8 +34,8 @@ func (l *Link) Retire() {
 	}
 }
 
-// RetireGroup also retires the other connections to the same member. Those to other members behind
-// the same load balancer are kept, because their replacements could reach the failed one.
+// RetireGroup retires the connection and all others to the same member. Connections to other members behind the
+// same load balancer are kept, because their replacements could reach the failed member.
 func (l *Link) RetireGroup() {
 	if l.Retire(); l != nil && l.group.Load() != nil {
 		l.group.Load().retired.Store(true)
@@ -48,13 +49,14 @@ func (l *Link) usable() bool {
 
 const maxGroups = 1024
 
-// Groups groups a client's connections. The zero value is ready, and safe for concurrent use.
+// Groups tracks a client's connections by address and member, for Link.RetireGroup. The zero value is ready to
+// use. It is safe for concurrent use.
 type Groups struct {
 	mu      sync.Mutex
 	current map[[2]string]*group
 }
 
-// Join records where a connection leads, unless that is known.
+// Join adds a connection to the group for an address and member, unless it already has a group.
 func (gs *Groups) Join(l *Link, address, member string) {
 	if l == nil || l.group.Load() != nil {
 		return

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Chunk is the amount of data that counts as progress. A shorter request fits into the kernel's
-// buffer, so writing it says nothing about the other end.
+// Chunk is the number of written bytes that counts as progress. A shorter request fits into the kernel's
+// buffer, so writing it does not show that the peer is reading.
 const Chunk = 64 << 10
 
 // A Watchdog ends an exchange when no bytes have moved for too long. The zero value does nothing.
@@ -44,5 +44,5 @@ type watchedBody struct {
 
 func (b watchedBody) Read(p []byte) (int, error) {
 	b.watchdog.moved()
-	return b.ReadCloser.Read(p[:min(len(p), Chunk)]) // a chunked body blocks until p is full
+	return b.ReadCloser.Read(p[:min(len(p), Chunk)]) // read at most Chunk, because a chunked body blocks until p is full
 }

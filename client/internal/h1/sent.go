@@ -12,7 +12,7 @@ import (
 // does not report. So each connection counts its writes, and an attempt compares the count with its value when
 // the attempt acquired the connection.
 
-// countedConn counts the writes that have begun.
+// countedConn is a connection that counts the Write calls that have begun.
 type countedConn struct {
 	net.Conn
 	begun  atomic.Int64
@@ -47,7 +47,7 @@ type SendTracker struct {
 	// blind is set if the attempt got a connection that does not count writes. refused is set if OnConn
 	// returned false.
 	blind, refused bool
-	// retired: the last connection was retired, and nothing was written to it.
+	// retired is set if net/http last chose a retired connection, to which nothing was written.
 	retired bool
 	// OnConn, if set, is called for each connection before anything is written to it. Returning false prevents
 	// the write.

@@ -18,7 +18,7 @@ type Config struct {
 	// DialContext creates connections. The default is a dial.Dialer.
 	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
 	TLS         *tls.Config // nil for the defaults
-	// PerNode is the maximum number of connections to one address, at least 2.
+	// PerNode is the maximum number of connections to one address.
 	PerNode int
 }
 
@@ -62,13 +62,14 @@ func NewTransport(ctx context.Context, cfg Config) *http.Transport {
 	return t
 }
 
-// clientTLS returns the configuration of TLS for new connections.
+// clientTLS returns the TLS configuration for new connections.
 func (cfg Config) clientTLS() *tls.Config {
 	c := cfg.TLS.Clone()
 	if c == nil {
 		c = &tls.Config{}
 	}
-	// Small initial records help browsers render early. A request is useless until it is complete.
+	// Use full-size TLS records from the start. Small initial records help browsers render early, but a member
+	// cannot use a partial request.
 	c.DynamicRecordSizingDisabled = true
 	return c
 }

@@ -5,10 +5,11 @@ import (
 	"strings"
 )
 
-// An element that was moved and modified, as when a list is reordered and renumbered, looks like one that
-// was modified in place. The values that it shares with each new element tell which is more likely.
+// An array element that was both moved and modified, as when a list is reordered and renumbered, looks like one
+// that was modified in place. This file decides which is more likely, by comparing the values that the old
+// element shares with each new element.
 
-// leaf is a scalar within an element.
+// leaf is a scalar value within an array element, with its path.
 type leaf struct{ path, value string }
 
 type leaves map[leaf]bool
@@ -31,10 +32,11 @@ func (l leaves) add(path string, value []byte) {
 
 func (l leaf) isID() bool { return l.path == "/id" || l.path == "/_id" || l.path == "/uuid" }
 
-// isState reports whether the leaf has a value that usually passes from one element to another, such as "active".
+// isState reports whether the leaf is a state or status. Such a value, like "active", often passes from one
+// element to another, so it is weak evidence of identity.
 func (l leaf) isState() bool { return l.path == "/state" || l.path == "/status" }
 
-// The weights of leaves. Each outweighs 63 of the next.
+// The weights of leaves as evidence of an element's identity, in descending order. Each is 64 times the next.
 const (
 	weightID = 1 << (24 - 6*iota)
 	weightText
@@ -43,7 +45,7 @@ const (
 	weightOther
 )
 
-// weight says how well a leaf identifies the element at a position.
+// weight returns how strongly the leaf identifies the element at the given position.
 func (l leaf) weight(position int) int {
 	positional := l.value == strconv.Itoa(position) || l.value == strconv.Itoa(position+1)
 	switch {
@@ -61,7 +63,8 @@ func (l leaf) weight(position int) int {
 	return weightNumber
 }
 
-// weightBeyond sums the leaves of the element at a position that are in a but not in b.
+// weightBeyond returns the total weight of the leaves of l that are in a but not in b. l is the element at the
+// given position.
 func (l leaves) weightBeyond(position int, a, b leaves) (sum int) {
 	for x := range l {
 		if a[x] && !b[x] {
@@ -71,11 +74,13 @@ func (l leaves) weightBeyond(position int, a, b leaves) (sum int) {
 	return sum
 }
 
-// maxHolders is the number of elements beyond which a value identifies none. It keeps the work linear.
+// maxHolders is the number of elements that may share a value before it is ignored as evidence of identity. The
+// limit keeps the work linear.
 const maxHolders = 8
 
-// modifiedInPlace returns those of the changed positions that still have the same element. It returns none
-// if any old element resembles a new one elsewhere at least as much as its successor.
+// modifiedInPlace returns the changed positions at which the element was modified rather than replaced. It
+// returns none if any old element resembles a new element at another position at least as much as the new
+// element at its own.
 func modifiedInPlace(before, after []child, changed []int) (same []int) {
 	now, holders := map[int]leaves{}, map[leaf][]int{}
 	for _, i := range changed {

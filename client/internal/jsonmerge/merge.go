@@ -10,15 +10,15 @@ import (
 type Mode int
 
 const (
-	// Sparse leaves them out.
+	// Sparse does not add such members to the document.
 	Sparse Mode = iota
-	// Complete adds them to every object that changed.
+	// Complete adds such members to every object that changed.
 	Complete
 )
 
-// Merge returns stored with the changes from before to after. Before is stored as the Go type
-// encodes it, and after is the encoding of the modified value. All three must be valid JSON. Values
-// that did not change keep their stored bytes.
+// Merge applies the changes from before to after to the stored document, and returns the result. before is the
+// stored document as the Go type re-encodes it, and after is the encoding of the modified value. All three must
+// be valid JSON. Values that did not change keep their stored bytes.
 func (m Mode) Merge(stored, before, after []byte) []byte {
 	stored = bytes.TrimSpace(stored)
 	switch {
@@ -39,7 +39,7 @@ func (m Mode) Merge(stored, before, after []byte) []byte {
 // child is a member of an object or an element of an array.
 type child struct {
 	name    string
-	rawName []byte // quoted; nil for an element
+	rawName []byte // the quoted name; nil for an array element
 	value   json.RawMessage
 }
 
@@ -108,7 +108,7 @@ func (m Mode) mergeObjects(stored, before, after []child) []byte {
 			continue
 		case was[name] != nil:
 			c.value = m.Merge(c.value, was[name], is[name])
-		case is[name] != nil && is[name][0] == '{' && c.value[0] == '{': // an omitted struct can have unknown members
+		case is[name] != nil && is[name][0] == '{' && c.value[0] == '{': // before omits the struct, but the stored one may have unknown members
 			c.value = m.mergeObjects(children(c.value), nil, children(is[name]))
 		case is[name] != nil:
 			c.value = is[name]
@@ -140,7 +140,7 @@ func (m Mode) mergeArrays(stored, before, after []child) []byte {
 	stayed := func(i int) bool {
 		return i < len(before) && i < len(after) && bytes.Equal(before[i].value, after[i].value)
 	}
-	left := map[string][]int{} // the previous positions of values that are no longer there
+	left := map[string][]int{} // old positions of the elements that moved or changed, by value
 	for i, c := range before {
 		if !stayed(i) {
 			left[string(c.value)] = append(left[string(c.value)], i)

@@ -78,14 +78,15 @@ func Reject(w http.ResponseWriter, err error) {
 // that starts its response before reading.
 type Stream struct {
 	body io.Reader
-	// want closes wanted to release the body. over is canceled when forwarding ends.
+	// Read blocks until wanted is closed, which want does. over is canceled when forwarding ends.
 	wanted chan struct{}
 	want   func()
 	over   context.Context
 	// end is the error that ended the body, or io.EOF if it was complete.
 	end atomic.Pointer[error]
-	// The server fills in trailerIn at the body's end, and the transport then sends TrailerOut. They
-	// cannot be one map: the server may read the body to its end while the transport is at the header.
+	// The server fills in trailerIn at the end of the body, and Read then copies it to TrailerOut, which the
+	// transport sends. One map would race: the server may reach the end of the body while the transport is
+	// still writing the header.
 	trailerIn, TrailerOut http.Header
 }
 

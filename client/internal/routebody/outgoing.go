@@ -72,11 +72,11 @@ func (o *Outgoing) Finish() {
 // attemptBody is the body as one attempt sees it. Transports may use it after they have returned.
 type attemptBody struct {
 	body io.ReadCloser
-	sent bool // it was given to a transport
+	sent bool // this attempt's body was passed to a transport
 
 	mu           sync.Mutex
 	read, closed bool
-	// detached means that body belongs to a later attempt, and last that there will be none.
+	// detached is set once body has passed to a later attempt. last is set once there will be no later attempt.
 	detached, last bool
 }
 
