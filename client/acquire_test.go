@@ -98,7 +98,7 @@ func got(r *http.Request) (*http.Response, error) {
 var longRequests = client.WithTTL(time.Hour)
 
 // After any failure the same request is sent again, with the same key.
-func TestALockRequestKeepsItsPosition(t *testing.T) {
+func TestLockRequestIsRetriedWithTheSameIdempotencyKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLockScript(func(r *http.Request, nth int) (*http.Response, error) {
 			switch nth {
@@ -167,7 +167,7 @@ func refuseLocked(r *http.Request) (*http.Response, error) {
 }
 
 // A wait longer than one request takes several requests, each with a key of its own.
-func TestALongWaitTakesSeveralRequests(t *testing.T) {
+func TestLongLockWaitIsSplitIntoSeveralRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// The lock is never free, so the cluster responds when the wait times out.
 		waits := map[string]time.Time{}
@@ -384,7 +384,7 @@ func TestLockWaitersStayFIFODespiteMemberFailures(t *testing.T) {
 }
 
 // A program that ends while it waits leaves nothing in the queue.
-func TestAWaiterHasLeftTheQueueWhenCloseReturns(t *testing.T) {
+func TestLockWaiterHasLeftTheQueueWhenCloseReturns(t *testing.T) {
 	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		other := cluster.Client()
@@ -480,7 +480,7 @@ func TestCloseResignsForACandidateThatHasJustWon(t *testing.T) {
 }
 
 // If the request that was to take over a queue position is rejected, the client leaves the queue.
-func TestRejectedLockContinuationLeavesTheQueue(t *testing.T) {
+func TestLockWaiterIsDequeuedIfItsFollowUpRequestIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLockScript(nil)
 		var left []string
@@ -512,7 +512,7 @@ func (u unlocker) Unlock(ctx context.Context) error { return u(ctx) }
 
 // In a cluster without `continues`, the first request waits to its end, and each next one starts at
 // the end of the queue.
-func TestLongLockWaitsWorkWithoutContinuations(t *testing.T) {
+func TestLongLockWaitsWorkOnClustersWithoutTheContinuesField(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		waits := map[string]time.Time{}
 		s := newLockScript(nil)

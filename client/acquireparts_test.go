@@ -55,7 +55,7 @@ func TestAShortLockWaitIsOneRequest(t *testing.T) {
 	})
 }
 
-func TestAShortWaitGetsAFreeLockOverASlowLink(t *testing.T) {
+func TestFreeLockIsAcquiredWithAShortWaitOverASlowLink(t *testing.T) {
 	withLockPosts(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client, posts *lockPosts) {
 		posts.intercept = func(_ int32, r *http.Request) (*http.Response, error) {
 			if err := inTransit(r, 40*time.Millisecond); err != nil {
@@ -81,7 +81,7 @@ func inTransit(r *http.Request, d time.Duration) error {
 	return r.Context().Err()
 }
 
-func TestAWaiterKeepsItsPlaceWheneverItsConnectionBreaks(t *testing.T) {
+func TestLockWaiterKeepsItsPositionWheneverItsConnectionBreaks(t *testing.T) {
 	for _, after := range []time.Duration{time.Second, 2100 * time.Millisecond, 2390 * time.Millisecond} {
 		withLockPosts(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client, posts *lockPosts) {
 			held, err := cluster.Client().Lock(t.Context(), "l")

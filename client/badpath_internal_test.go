@@ -78,7 +78,7 @@ func TestATransferThatMakesProgressIsNotRestarted(t *testing.T) {
 	})
 }
 
-func TestARetrySkipsConnectionsThatAFirewallHasForgotten(t *testing.T) {
+func TestRetrySkipsConnectionsThatAFirewallHasDropped(t *testing.T) {
 	overBothPaths(t, func(t *testing.T, open func(func() net.Conn) *Client) {
 		var dials, forgotten, lost atomic.Int32
 		c := open(func() net.Conn {
@@ -132,7 +132,7 @@ func TestCallsSucceedWhenEveryMemberBehindABalancerBecomesSlow(t *testing.T) {
 }
 
 // A lock request gets no response while the lock is held, which says nothing about the member.
-func TestWaitsForALockDoNotCountAsFailures(t *testing.T) {
+func TestLockWaitsDoNotCountAsMemberFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := openOver(t, func(r *http.Request) (*http.Response, error) {
 			if r.URL.Path == readyPath {
@@ -153,7 +153,7 @@ func TestWaitsForALockDoNotCountAsFailures(t *testing.T) {
 	})
 }
 
-func TestUnreachableAdvertisedAddressesCostOnlyTheFirstCalls(t *testing.T) {
+func TestUnreachableAdvertisedAddressesDelayOnlyTheFirstCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var logged bytes.Buffer
 		c, err := Open(t.Context(), Config{

@@ -125,7 +125,7 @@ func TestManyWritersAreSplitIntoTwoRequests(t *testing.T) {
 }
 
 // If the queue is full, the next call fails at once.
-func TestAFullQueueFailsAtOnce(t *testing.T) {
+func TestCallFailsAtOnceIfTheClientQueueIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
 		s, letGo := hold(f, underWay)
@@ -152,7 +152,7 @@ func TestAFullQueueFailsAtOnce(t *testing.T) {
 }
 
 // A call without a deadline ends after Config.Timeout, whether it waits or is in flight.
-func TestTheTimeoutEndsCallsThatWaitAndCallsInFlight(t *testing.T) {
+func TestConfigTimeoutEndsQueuedAndInFlightCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
 		s, _ := hold(f, 1<<30)
@@ -370,7 +370,7 @@ func TestMismatchedResultsAreRejected(t *testing.T) {
 
 // A call that is withdrawn while its request waits for a connection is not sent, because its caller was told
 // that it was not applied.
-func TestAWithdrawnCallIsNotSent(t *testing.T) {
+func TestCallCanceledWhileConnectingIsNotSent(t *testing.T) {
 	letGo := make(chan struct{})
 	f := startFaulty(t, func(string, string) string {
 		<-letGo

@@ -52,7 +52,7 @@ func openOver(t *testing.T, f roundTripper) *Client {
 }
 
 // If one call of a batch is retried after the others have completed, new calls do not wait for it.
-func TestARetriedCallDelaysNoOther(t *testing.T) {
+func TestRetriedCallDoesNotDelayOtherCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked, refused atomic.Int32
 		c := openOver(t, func(r *http.Request) (*http.Response, error) {
@@ -114,7 +114,7 @@ func TestARetriedCallDelaysNoOther(t *testing.T) {
 }
 
 // If a batch of reads hangs at its node, later calls wait only until it counts as late.
-func TestALateBatchDelaysNoOther(t *testing.T) {
+func TestOverdueReadBatchDoesNotDelayOtherCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		hang := true
@@ -157,7 +157,7 @@ func TestALateBatchDelaysNoOther(t *testing.T) {
 
 // A waiting call that is canceled is taken off the count once, although both sweepTimeouts and its
 // caller may report it. Otherwise the batcher would count too few waiting calls for ever.
-func TestACanceledWaitingCallIsUncountedOnce(t *testing.T) {
+func TestCanceledCallIsSubtractedFromTheQueueCountOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		up := make(chan struct{})
 		// One node accepts two batches at a time; later calls wait.

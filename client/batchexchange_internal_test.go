@@ -18,7 +18,7 @@ import (
 )
 
 // A call that is withdrawn while its batch waits for a connection is not sent. The other calls go out at once, as if nothing had failed.
-func TestBatchOmitsACallWithdrawnWhileConnecting(t *testing.T) {
+func TestBatchOmitsACallCanceledWhileConnecting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := Open(t.Context(), Config{Endpoints: []string{"http://a.test"}, DisableDiscovery: true})
 		require.NoError(t, err)

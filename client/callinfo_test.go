@@ -12,7 +12,7 @@ import (
 	"trivet/client"
 )
 
-func TestTheHookAndTheTransportSeeTheCallersContext(t *testing.T) {
+func TestOnCallAndTransportSeeTheCallersContext(t *testing.T) {
 	type traceKey struct{}
 	for op, opts := range map[string][]client.PutOption{"put": nil, "PUT /v1/kv": {client.WithIdempotencyKey("once")}} {
 		synctest.Test(t, func(t *testing.T) {

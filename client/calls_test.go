@@ -27,7 +27,7 @@ var awkward = []string{
 	strings.Repeat("\xff", 4096),
 }
 
-func TestKeysAndValuesOfAnyBytes(t *testing.T) {
+func TestKeysAndValuesOfArbitraryBytesRoundTrip(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	const room = "awkward/"
 	for _, name := range awkward {
@@ -71,7 +71,7 @@ func TestKeysAndValuesOfAnyBytes(t *testing.T) {
 	}
 }
 
-func TestIfExistsLeavesIfRevisionInForce(t *testing.T) {
+func TestIfExistsDoesNotOverrideIfRevision(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	old, err := c.Put(ctx, "k", nil)
 	require.NoError(t, err)
@@ -85,7 +85,7 @@ func TestIfExistsLeavesIfRevisionInForce(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func TestAZeroGuardIsRefused(t *testing.T) {
+func TestZeroValueGuardOptionIsRejected(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	_, err := c.Put(ctx, "k", nil, client.GuardOption{})
 	require.ErrorContains(t, requireError(t, err, client.NotApplied, client.ErrBadRequest), "empty guard")
@@ -93,7 +93,7 @@ func TestAZeroGuardIsRefused(t *testing.T) {
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)
 }
 
-func TestConditions(t *testing.T) {
+func TestPutAndDeleteHonorTheirPreconditions(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	const key = "conditions"
 	_, err := c.Put(ctx, key, []byte("a"), client.IfExists())
@@ -131,7 +131,7 @@ func TestConditions(t *testing.T) {
 	require.GreaterOrEqual(t, requireError(t, err, client.NotApplied, client.ErrFutureRevision).Revision, gone.Revision)
 }
 
-func TestAdd(t *testing.T) {
+func TestAddSumsAndRejectsOverflowAndNonNumbers(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	sum, err := c.Add(ctx, "counter", math.MaxInt64)
 	require.NoError(t, err)
@@ -147,7 +147,7 @@ func TestAdd(t *testing.T) {
 	requireError(t, err, client.NotApplied, client.ErrNotANumber)
 }
 
-func TestListPagesAtOneRevision(t *testing.T) {
+func TestListReadsAllPagesAtOneRevision(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	const n = 1300 // more than the first page has
 	for at := 0; at < n; at += 100 {
@@ -233,7 +233,7 @@ func TestListedItemsBelongToTheCaller(t *testing.T) {
 	wg.Wait()
 }
 
-func TestTxn(t *testing.T) {
+func TestTxnRunsTheBranchThatItsComparisonsSelect(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	res, err := c.Txn().
 		If(client.Absent("txn/a"), client.ModRevisionOf("txn/").OfPrefix().Less(1)).
@@ -287,7 +287,7 @@ func TestTxnWithOnlyComparisonsIsARead(t *testing.T) {
 	require.False(t, res.Succeeded)
 }
 
-func TestFreshness(t *testing.T) {
+func TestReadsHonorTheirFreshnessOptions(t *testing.T) {
 	urls, ctx := endpoints(t), within(t)
 	c, other := open(t, client.Config{Endpoints: urls}), open(t, client.Config{Endpoints: urls})
 	for i := range 20 {
@@ -338,7 +338,7 @@ func TestOversizedValuesAndResponsesFail(t *testing.T) {
 	requireError(t, err, client.Unknown) // it was applied, but the client cannot know that
 }
 
-func TestDeletingEverythingNeedsAll(t *testing.T) {
+func TestDeletingEveryKeyRequiresTheAllRange(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	for _, keys := range []client.KeyRange{{}, client.Prefix(""), client.From(""), client.Between("a", "")} {
 		_, err := c.DeleteRange(ctx, keys)
@@ -348,7 +348,7 @@ func TestDeletingEverythingNeedsAll(t *testing.T) {
 	}
 }
 
-func TestClusterAndStatus(t *testing.T) {
+func TestClusterAndStatusDescribeEveryMember(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	_, err := c.Put(ctx, "status", nil)
 	require.NoError(t, err)
@@ -401,7 +401,7 @@ func (h inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // The client can call a node in its own process, without a connection.
-func TestTheClientWorksWithoutANetwork(t *testing.T) {
+func TestClientWorksOverAnInProcessTransport(t *testing.T) {
 	endpoints(t)
 	cluster, err := shared()
 	require.NoError(t, err)

@@ -172,7 +172,7 @@ func TestCloseEndsACall(t *testing.T) {
 }
 
 // Queries share the connections of batches, but cannot take them all.
-func TestStalledQueriesLeaveRoomAndEndWithTheirContext(t *testing.T) {
+func TestStalledQueriesDoNotBlockGetsAndEndWithTheirContext(t *testing.T) {
 	const conns, queries, admitted = 16, 20, 16/2 + 16/8
 	f, arrived := newFake(), make(chan struct{}, queries)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

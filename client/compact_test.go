@@ -10,7 +10,7 @@ import (
 	"trivet/trivettest"
 )
 
-func TestCompact(t *testing.T) {
+func TestCompactDiscardsHistoryAndSurvivesALostResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := trivettest.Start(t, trivettest.InMemory())
 		c := cluster.Client()

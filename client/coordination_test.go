@@ -13,7 +13,7 @@ import (
 	"trivet/trivettest"
 )
 
-func TestLeases(t *testing.T) {
+func TestLeasesAreGrantedListedRenewedAndRevoked(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	key := client.WithIdempotencyKey(fmt.Sprint("lease-", time.Now().UnixNano()))
 	lease, err := c.LeaseGrant(ctx, time.Hour, key)
@@ -79,7 +79,7 @@ func TestLeases(t *testing.T) {
 }
 
 // If somebody revokes a lease, the client notices with the next renewal.
-func TestARevokedLeaseIsLostAtTheNextRenewal(t *testing.T) {
+func TestRevokedLeaseIsReportedLostAtTheNextRenewal(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	lease, err := c.LeaseGrant(ctx, time.Second)
 	require.NoError(t, err)
@@ -104,7 +104,7 @@ func TestARevokedLeaseIsLostAtTheNextRenewal(t *testing.T) {
 	require.NotErrorIs(t, kept.Err(), client.ErrLeaseLost)
 }
 
-func TestLocks(t *testing.T) {
+func TestLockExcludesOthersAndPassesToTheNextWaiter(t *testing.T) {
 	urls, ctx := endpoints(t), within(t)
 	c, other := open(t, client.Config{Endpoints: urls}), open(t, client.Config{Endpoints: urls})
 	for i, name := range []string{"lock", "lock/a b,c=d", "\xff\x00/../x"} {
@@ -177,7 +177,7 @@ func TestLocks(t *testing.T) {
 }
 
 // If somebody revokes the lease of a lock, the lock is lost, and its holder notices.
-func TestRevokingItsLeaseLosesALock(t *testing.T) {
+func TestLockIsLostWhenItsLeaseIsRevoked(t *testing.T) {
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		c, ctx := cluster.Client(), within(t)
 		lock, err := c.Lock(ctx, "taken", client.WithTTL(time.Second))
@@ -229,7 +229,7 @@ func whoGivesUpLeaves(t *testing.T, options ...client.LockOption) {
 
 // The leader dies while several clients increment a counter under a lock. No two are ever inside at
 // the same time, and those that wait go on waiting.
-func TestLocksOutliveALeader(t *testing.T) {
+func TestLocksStayExclusiveAcrossALeaderFailure(t *testing.T) {
 	cluster := trivettest.Start(t)
 	ctx := within(t)
 	first := open(t, client.Config{Endpoints: cluster.Endpoints()})

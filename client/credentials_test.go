@@ -358,7 +358,7 @@ func TestPoolWatchResumesWithANewToken(t *testing.T) {
 }
 
 // With Config.TLS, an API token is never sent unencrypted. A token for a proxy is still sent.
-func TestNoTokenOverPlainHTTP(t *testing.T) {
+func TestTokenIsNotSentOverPlainHTTPIfTLSIsConfigured(t *testing.T) {
 	shown := make(chan string, 1)
 	plain := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {

@@ -90,7 +90,7 @@ func TestReadsStayInTheirZoneUntilItsMemberIsBusy(t *testing.T) {
 	}
 }
 
-func TestAHungMemberInTheOwnZoneDelaysFewReads(t *testing.T) {
+func TestHungMemberInTheClientsZoneDelaysFewReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var z zonedCluster
 		c := openOver(t, z.roundTrip)

@@ -12,10 +12,10 @@ import (
 
 // All Go code in the pages is cut from tests and examples in these files, so it runs. A line of
 // three dots in a page stands for code that is left out.
-func TestDocumentedCodeRuns(t *testing.T) {
+func TestGoCodeInTheDocsIsQuotedFromTests(t *testing.T) {
 	var sources []string
 	for _, file := range []string{
-		"example_start_test.go", "example_recipes_test.go", "example_data_test.go", "example_pools_test.go", "example_closed_test.go",
+		"example_start_test.go", "example_recipes_test.go", "example_data_test.go", "example_pools_test.go", "example_secured_test.go",
 		"../trivettest/example_docs_test.go", "../httpapi/example_inside_test.go", "../examples/shop/guide_test.go",
 		"../examples/webservice/sessions.go", "../examples/webservice/data.go", "../examples/webservice/main.go",
 	} {
@@ -46,7 +46,7 @@ func TestDocumentedCodeRuns(t *testing.T) {
 }
 
 // The services are those that make sdk-check runs.
-func TestTheWebServicesPageQuotesItsServices(t *testing.T) {
+func TestWebServicesDocMatchesTheSDKExamples(t *testing.T) {
 	page, err := os.ReadFile("../docs/web-services.md")
 	require.NoError(t, err)
 	for language, glob := range map[string]string{"js": "../sdk/typescript/examples/*.cjs", "python": "../sdk/python/examples/web_service/*.py"} {

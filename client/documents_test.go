@@ -42,7 +42,7 @@ func TestIncrementKeepsItsBoundsAndFirstTTL(t *testing.T) {
 	})
 }
 
-func TestTouchAndKeepLease(t *testing.T) {
+func TestTouchRestartsATTLAndKeepLeasePreservesIt(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx := t.Context()
 		mustPut(t, c, "login", "a", client.WithTTL(3*time.Second))
@@ -66,7 +66,7 @@ func TestTouchAndKeepLease(t *testing.T) {
 	})
 }
 
-func TestPatch(t *testing.T) {
+func TestPatchMergesFieldsAndRejectsInvalidInput(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx, items := t.Context(), client.JSON[struct{ Stock int }](c, "items/")
 		first := mustPut(t, c, "items/1", `{"stock":5,"old":1,"price":1.10}`)
@@ -100,7 +100,7 @@ func TestPatch(t *testing.T) {
 }
 
 // A transaction is sent as protobuf, or as JSON if it has an idempotency key.
-func TestDocumentOperationsWorkInBothEncodings(t *testing.T) {
+func TestDocumentOperationsWorkOverProtobufAndJSON(t *testing.T) {
 	for _, keyed := range []bool{false, true} {
 		alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 			ctx, q := t.Context(), c.Queue("q")
@@ -201,7 +201,7 @@ func fillDocuments(t *testing.T, c *client.Client, n int) (keys []string) {
 	return keys
 }
 
-func TestAListAfterAKeyOutlivesTheHistory(t *testing.T) {
+func TestListWithAfterSurvivesCompaction(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx, keys, all := t.Context(), fillDocuments(t, c, 1100), client.Prefix("d/")
 		for _, opts := range [][]client.ListOption{{client.After("")}, {client.After(""), client.Reverse()}} {

@@ -14,7 +14,7 @@ import (
 
 // Three candidates lead one after the other, while the cluster's leader dies. An observer sees each
 // of them, and nothing else in between.
-func TestElection(t *testing.T) {
+func TestCandidatesLeadInTurnAndObserversSeeEach(t *testing.T) {
 	cluster, ctx := trivettest.Start(t), within(t)
 	observer := open(t, client.Config{Endpoints: cluster.Endpoints()}).Election("jobs/leader")
 	_, err := observer.Leader(ctx)

@@ -98,7 +98,7 @@ func TestElectionsSurviveFaults(t *testing.T) {
 
 // No two candidates believe that they lead at the same time. A leader that cannot renew notices before its
 // successor wins, however it is cut off, and its later writes are rejected.
-func TestAtMostOneLeader(t *testing.T) {
+func TestElectionHasAtMostOneLeaderDespiteFaults(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		cut  func(cluster *trivettest.Cluster, node int, g *gate)

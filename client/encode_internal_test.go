@@ -14,7 +14,7 @@ import (
 
 // The hand-written encoders for gets and puts match the generated code. The sizes straddle the points at which
 // a length varint grows.
-func TestPlainCallsAreEncodedAsByTheGeneratedCode(t *testing.T) {
+func TestGetAndPutEncodingMatchesGeneratedCode(t *testing.T) {
 	var a call
 	requireWire := func(op *trivetpb.Op) {
 		t.Helper()
@@ -34,7 +34,7 @@ func TestPlainCallsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 	}
 }
 
-func TestOptionsOfAPutAreEncodedAsByTheGeneratedCode(t *testing.T) {
+func TestPutOptionEncodingMatchesGeneratedCode(t *testing.T) {
 	const most = 1<<64 - 1
 	for _, c := range []struct {
 		params params
@@ -63,7 +63,7 @@ func TestOptionsOfAPutAreEncodedAsByTheGeneratedCode(t *testing.T) {
 }
 
 // These messages are encoded by hand. A field that is added to one must be encoded too, unless this client has no use for it.
-func TestTheEncoderKnowsAllFields(t *testing.T) {
+func TestHandWrittenEncoderCoversAllProtoFields(t *testing.T) {
 	for _, known := range []struct {
 		message       proto.Message
 		sent, notSent []string

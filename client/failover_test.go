@@ -18,7 +18,7 @@ import (
 
 // No call fails when the leader dies under load, because each is retried. A counter equals the sum of its
 // increments, and a write-once key is written once. Resolve settles every call that missed a short deadline.
-func TestLeaderDiesUnderLoad(t *testing.T) {
+func TestWritesApplyExactlyOnceWhenTheLeaderDiesUnderLoad(t *testing.T) {
 	cluster := trivettest.Start(t)
 	c, ctx := open(t, client.Config{Endpoints: cluster.Endpoints(), Timeout: 30 * time.Second}), within(t)
 	_, err := c.Add(ctx, "counter", 0)
@@ -109,7 +109,7 @@ func TestLeaderDiesUnderLoad(t *testing.T) {
 }
 
 // No read fails when a member dies.
-func TestReadsOutliveAnyMember(t *testing.T) {
+func TestReadsSurviveTheLossOfAnyMember(t *testing.T) {
 	cluster := trivettest.Start(t)
 	c, ctx := open(t, client.Config{Endpoints: cluster.Endpoints()}), within(t)
 	_, err := c.Put(ctx, "k", []byte("v"))
@@ -144,7 +144,7 @@ func TestReadsOutliveAnyMember(t *testing.T) {
 }
 
 // Without a quorum, a write fails with an accurate outcome, and a stale read still works.
-func TestCallsWithoutAQuorum(t *testing.T) {
+func TestOnlyStaleReadsSucceedWithoutAQuorum(t *testing.T) {
 	cluster := trivettest.Start(t)
 	c, ctx := open(t, client.Config{Endpoints: cluster.Endpoints()}), within(t)
 	_, err := c.Put(ctx, "k", []byte("v"))

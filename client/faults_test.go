@@ -218,7 +218,7 @@ func TestFaultyWriteResponsesReportTheRightOutcome(t *testing.T) {
 }
 
 // The same for all other writes.
-func TestNoWriteIsSentTwice(t *testing.T) {
+func TestNoWriteWithoutDeduplicationIsSentTwice(t *testing.T) {
 	for name, write := range map[string]func(context.Context, *client.Client) error{
 		"DELETE": func(ctx context.Context, c *client.Client) error { _, err := c.Delete(ctx, "k"); return err },
 		"DELETE ": func(ctx context.Context, c *client.Client) error {
@@ -273,7 +273,7 @@ func TestReadsSurviveFaults(t *testing.T) {
 	}
 }
 
-func TestFaultyReadResponses(t *testing.T) {
+func TestReadsRejectResponsesThatAreNotFromTrivet(t *testing.T) {
 	for name, wireText := range map[string]string{
 		"an unknown length": raw("200 OK", value+"Connection: close", "half a va"),
 		"no headers":        raw("200 OK", "Content-Type: application/octet-stream\r\nContent-Length: 2", "ok"),
@@ -309,7 +309,7 @@ func TestEmptyPageWithACursorEndsAList(t *testing.T) {
 	require.Equal(t, 1, n)
 }
 
-func TestAWriteIsRetriedAtAnotherNodeIfThatIsSafe(t *testing.T) {
+func TestWriteIsRetriedAtAnotherMemberIfThatIsSafe(t *testing.T) {
 	refusing := "http://" + testports.Address(t)
 	for name, wireText := range map[string]string{
 		"refused":   "",
@@ -373,7 +373,7 @@ func TestContextExpiryReportsTheRightOutcome(t *testing.T) {
 	requireError(t, err, client.NotApplied, client.ErrUnavailable, context.DeadlineExceeded)
 }
 
-func TestClose(t *testing.T) {
+func TestCloseFailsInFlightAndLaterCalls(t *testing.T) {
 	f := startFaulty(t, func(string, string) string { return hang })
 	c := open(t, client.Config{Endpoints: []string{f.url}})
 	for method := "GET"; method == "GET"; { // discovery hangs as well
@@ -401,7 +401,7 @@ func TestClose(t *testing.T) {
 }
 
 // Sent bytes are also tracked beneath TLS.
-func TestTLS(t *testing.T) {
+func TestFailuresOverTLSReportTheRightOutcome(t *testing.T) {
 	puts := 0
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer s3cret" {

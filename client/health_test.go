@@ -18,7 +18,7 @@ const maxDetour = 2 * time.Second
 
 // One node hangs: the leader, or the one that a new client asks first. A free lock can still be
 // acquired, and a write is applied once.
-func TestCallsWhileANodeHangs(t *testing.T) {
+func TestWritesAndLocksSucceedWhileAMemberHangs(t *testing.T) {
 	calls := map[string]func(ctx context.Context, c *client.Client, key string) error{
 		"put": func(ctx context.Context, c *client.Client, key string) error {
 			_, err := c.Put(ctx, key, nil, client.IfAbsent())
@@ -103,7 +103,7 @@ func TestCallsWhileANodeHangs(t *testing.T) {
 
 // If the node of a request that waits for a lock hangs, the client still learns of its turn before
 // the ttl is over.
-func TestALockIsAcquiredWhileTheNodeOfTheRequestHangs(t *testing.T) {
+func TestLockIsAcquiredWhileTheWaitersMemberHangs(t *testing.T) {
 	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		holder, err := cluster.Client().Lock(t.Context(), "l")
@@ -222,7 +222,7 @@ func TestWatchesLeaveAMemberThatIsCutOff(t *testing.T) {
 
 // If every member is cut off from the others, a watch stays at its node, and gets the changes that
 // come afterwards.
-func TestAWatchStaysAtItsNodeIfThereIsNoLeader(t *testing.T) {
+func TestWatchStaysAtItsMemberIfThereIsNoLeader(t *testing.T) {
 	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		seen := make(chan client.WatchFrame, 10)
@@ -256,7 +256,7 @@ func TestAWatchStaysAtItsNodeIfThereIsNoLeader(t *testing.T) {
 }
 
 // A silent watch leaves a node that hangs, even if its client sends that node nothing else.
-func TestAQuietWatchLeavesANodeThatHangs(t *testing.T) {
+func TestIdleWatchFailsOverFromAHungMember(t *testing.T) {
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		hangs := (cluster.Leader() + 1) % 3
 		urls := cluster.Endpoints()

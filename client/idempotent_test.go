@@ -37,7 +37,7 @@ func TestWritesWithAnIdempotencyKeySurviveFaults(t *testing.T) {
 }
 
 // After an attempt with an unknown outcome, only a cached result settles the write.
-func TestOnlyAFinalResultSettlesAnUnknownAttempt(t *testing.T) {
+func TestOnlyAStoredResultResolvesAnUnknownOutcome(t *testing.T) {
 	for _, tt := range []struct {
 		status  int
 		code    string

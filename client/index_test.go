@@ -57,7 +57,7 @@ func TestAUniqueIndexIsCreatedEnforcedAndDropped(t *testing.T) {
 	})
 }
 
-func TestAStrictIndexAndATextPrefix(t *testing.T) {
+func TestStrictIndexRejectsWrongTypesAndIsQueriedByPrefix(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx, spec := t.Context(), client.IndexSpec{Prefix: "u/", Strict: true, Fields: []client.IndexField{{Field: "/name", Type: client.IndexText}}}
 		info, err := c.CreateIndex(ctx, "name", spec)

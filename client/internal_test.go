@@ -16,7 +16,7 @@ import (
 	"trivet/client/internal/h1"
 )
 
-func TestKeyPath(t *testing.T) {
+func TestKeyPathIsPercentEncoded(t *testing.T) {
 	for key, want := range map[string]string{
 		"a":         "/v1/kv/a",
 		"carts/7":   "/v1/kv/carts/7",
@@ -41,7 +41,7 @@ func TestKeyPath(t *testing.T) {
 	}
 }
 
-func TestReadOptions(t *testing.T) {
+func TestReadOptionsBecomeQueryParameters(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		options []GetOption
@@ -83,7 +83,7 @@ func TestReadOptions(t *testing.T) {
 	}
 }
 
-func TestWriteOptions(t *testing.T) {
+func TestWritePreconditionsBecomeHTTPHeaders(t *testing.T) {
 	for _, tt := range []struct {
 		option PutOption
 		want   http.Header
@@ -101,7 +101,7 @@ func TestWriteOptions(t *testing.T) {
 	}
 }
 
-func TestRangesInAQuery(t *testing.T) {
+func TestKeyRangesBecomeQueryParameters(t *testing.T) {
 	for _, tt := range []struct {
 		keys KeyRange
 		want string
@@ -120,7 +120,7 @@ func TestRangesInAQuery(t *testing.T) {
 	}
 }
 
-func TestTxnDocument(t *testing.T) {
+func TestTxnIsEncodedAsJSON(t *testing.T) {
 	txn := (&Client{}).Txn().
 		If(Absent("a"), Exists("b"), Unchanged(Item{Key: "c", ModRevision: 9}), ValueOf("d\xff").NotEqual([]byte("<\xff")),
 			LeaseOf("p/").OfPrefix().GreaterOrEqual(1), ValueOf("e").Equal(nil)).
@@ -179,7 +179,7 @@ func TestEndpointParsingAcceptsCommonForms(t *testing.T) {
 	}
 }
 
-func TestConfig(t *testing.T) {
+func TestOpenRejectsAnInvalidConfig(t *testing.T) {
 	for _, tt := range []struct {
 		cfg  Config
 		want string
@@ -207,7 +207,7 @@ func TestConfig(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
-func TestMemberURL(t *testing.T) {
+func TestAdvertisedAddressBecomesAURLWithoutDowngradingTLS(t *testing.T) {
 	for _, tt := range []struct{ asked, api, want string }{
 		{"http://h:1", "10.0.0.2:7071", "http://10.0.0.2:7071"},
 		{"https://h", "10.0.0.2:7071", "https://10.0.0.2:7071"},
@@ -228,7 +228,7 @@ func TestMemberURL(t *testing.T) {
 	}
 }
 
-func TestErrorStrings(t *testing.T) {
+func TestErrorMessagesNameTheCallCodeAndOutcome(t *testing.T) {
 	e := &Error{op: `put "k"`, Code: "precondition_failed", ModRevision: 7, Outcome: NotApplied, Node: "n2"}
 	require.EqualError(t, e, `trivet: put "k": precondition_failed: the key is at revision 7 (node n2)`)
 	require.EqualError(t, &Error{Code: "timeout"}, `trivet: timeout (outcome unknown)`)
@@ -239,7 +239,7 @@ func TestErrorStrings(t *testing.T) {
 
 // A write that was never sent is certainly not applied, even if the outcome of an earlier step,
 // such as opening a session, is unknown.
-func TestTheOutcomeOfAnAttemptIsNotThatOfTheCall(t *testing.T) {
+func TestErrorDoesNotInheritErrUnknownFromAWrappedAttempt(t *testing.T) {
 	cut := errors.New("the connection was cut")
 	attempt := &Error{Code: "no_leader", Outcome: Unknown, causes: []error{cut}}
 	err := (&request{op: "put", write: true}).contextError(context.DeadlineExceeded, &attemptLog{attempts: 1, last: attempt})

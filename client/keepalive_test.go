@@ -20,7 +20,7 @@ const leaseBody = `{"lease":7,"ttl":"10s","remaining":"10s"}`
 
 // The client reports a lease as lost one ttl, less the margin, after it sent the last successful
 // renewal, whatever the cluster does meanwhile.
-func TestALeaseMayBeLostOneTTLAfterItsLastRenewalWasSent(t *testing.T) {
+func TestLeaseIsReportedLostWithinATTLOfItsLastRenewal(t *testing.T) {
 	for name, tt := range map[string]struct {
 		// then handles the third and later renewals. slow delays the responses to the first two.
 		then func(r *http.Request) (*http.Response, error)

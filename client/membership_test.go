@@ -12,7 +12,7 @@ import (
 
 // This runs in virtual time. In real time, a stall of the machine makes the client retry, and a retry finds
 // nothing left to change.
-func TestMembership(t *testing.T) { inBubble(t, testMembership) }
+func TestMembershipCallsAreIdempotentAndValidated(t *testing.T) { inBubble(t, testMembership) }
 
 func testMembership(t *testing.T, cluster *trivettest.Cluster) {
 	c, ctx := cluster.Client(), within(t)

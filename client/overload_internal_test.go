@@ -84,7 +84,7 @@ func getWithin(c *Client, timeout time.Duration) error {
 	return err
 }
 
-func TestALoadThatMeetsItsDeadlinesIsNotRefused(t *testing.T) {
+func TestCallsThatCanMeetTheirDeadlinesAreNotShed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := openOverLimitedCluster(t)
 		defer c.Close()

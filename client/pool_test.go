@@ -43,7 +43,7 @@ func newPool(t testing.TB, s client.PoolSettings) (c *client.Client, pool *clien
 	return c, pool, urls[0]
 }
 
-func TestPools(t *testing.T) {
+func TestPoolIsCreatedUpdatedAndDescribed(t *testing.T) {
 	urls := endpoints(t)
 	c, ctx := open(t, client.Config{Endpoints: urls}), within(t)
 	pool := c.Pool("b")
@@ -109,7 +109,7 @@ func TestPools(t *testing.T) {
 	requireError(t, pool.Follow(ctx, "f", 7, 0), client.NotApplied, client.ErrBadRequest)
 }
 
-func TestWritesGuardedByPartition(t *testing.T) {
+func TestPartitionGuardRejectsAFormerOwnersWrites(t *testing.T) {
 	c, pool, endpoint := newPool(t, client.PoolSettings{Partitions: 2})
 	ctx := within(t)
 	joinPool(t, endpoint, "b", "i", "h:1")

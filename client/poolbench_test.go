@@ -66,7 +66,7 @@ func BenchmarkAThousandJoin(b *testing.B) {
 		quiet50, quiet99 := writes(after(2 * time.Second))
 		// The instances are in another process with the lowest priority, because in reality a
 		// thousand instances run on other machines.
-		joining := exec.Command("nice", "-n", "19", os.Args[0], "-test.run", "^TestAThousandJoin$", "-test.v")
+		joining := exec.Command("nice", "-n", "19", os.Args[0], "-test.run", "^TestChildProcessForPoolJoinBenchmark$", "-test.v")
 		joining.Env = append(os.Environ(), "TRIVET_TEST_JOIN="+strings.Join(cluster.Endpoints(), ","))
 		stay, err := joining.StdinPipe()
 		require.NoError(b, err)
@@ -107,8 +107,8 @@ func BenchmarkAThousandJoin(b *testing.B) {
 	}
 }
 
-// TestAThousandJoin is the other process of BenchmarkAThousandJoin.
-func TestAThousandJoin(t *testing.T) {
+// TestChildProcessForPoolJoinBenchmark is the other process of BenchmarkAThousandJoin.
+func TestChildProcessForPoolJoinBenchmark(t *testing.T) {
 	endpoints := os.Getenv("TRIVET_TEST_JOIN")
 	if endpoints == "" {
 		t.Skip("it is for BenchmarkAThousandJoin")

@@ -65,7 +65,7 @@ func TestADrainLastsUntilUndrain(t *testing.T) {
 
 // Work gets almost the whole handover time, wherever the drain falls between two renewals, and still
 // ends before the next owner starts.
-func TestHandoverTimeIsHonored(t *testing.T) {
+func TestDrainedOwnerGetsAlmostTheFullHandoverTime(t *testing.T) {
 	t.Parallel()
 	for _, phase := range []time.Duration{100 * time.Millisecond, 3200 * time.Millisecond} {
 		inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
@@ -116,7 +116,7 @@ func (c meteredConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func TestRejoinAndLeaveDoNotReadThePool(t *testing.T) {
+func TestRejoinAndLeaveDoNotReadTheWholePool(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		p := pool(t, open(t, cluster.Config()), client.PoolSettings{Partitions: 4096, Settle: time.Minute})

@@ -40,7 +40,7 @@ func TestRejoinSurvivesALostResponse(t *testing.T) {
 }
 
 // If another instance has replaced this one, Leave does not remove it.
-func TestLeaveDoesNotRemoveTheReplacement(t *testing.T) {
+func TestLeaveDoesNotRemoveAReplacementInstance(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		ctx := t.Context()
@@ -63,7 +63,7 @@ func TestLeaveDoesNotRemoveTheReplacement(t *testing.T) {
 
 // Work in the background starts again if the instance was without contact to the cluster for a
 // while, and still owns the partition.
-func TestAssignedResumesAfterAnOutage(t *testing.T) {
+func TestAssignedYieldsPartitionsAgainAfterAnOutage(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		c, g := gated(t, cluster)
@@ -103,7 +103,7 @@ func TestAssignedResumesAfterAnOutage(t *testing.T) {
 }
 
 // No other instance gets a partition before Done, even if the context of the work has ended.
-func TestAPartitionWaitsForDone(t *testing.T) {
+func TestPartitionHandoverWaitsForOwnershipDone(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		p := pool(t, open(t, cluster.Config()), client.PoolSettings{Partitions: 1})
@@ -127,7 +127,7 @@ func TestAPartitionWaitsForDone(t *testing.T) {
 
 // If a live instance is removed from the pool, its partitions are reassigned. The instance notices at once, not
 // only with its next renewal.
-func TestARemovedInstanceNoticesAtOnce(t *testing.T) {
+func TestInstanceNoticesItsRemovalFromThePoolAtOnce(t *testing.T) {
 	t.Parallel()
 	for name, take := range map[string]func(t *testing.T, c *client.Client, p *client.Pool){
 		"removed":  func(t *testing.T, _ *client.Client, p *client.Pool) { require.NoError(t, p.Remove(t.Context(), "i1")) },

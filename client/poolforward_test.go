@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-func TestTargetAsSent(t *testing.T) {
+func TestForwardedRequestKeepsItsOriginalPathAndQuery(t *testing.T) {
 	for _, c := range []struct{ name, sent, want string }{
 		{"a path in its own spelling", "/api/a%2Fb|c?d=1;e", "/api/a%2Fb|c?d=1;e"},
 		{"two slashes", "//a?b", "//a?b"},

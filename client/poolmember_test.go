@@ -64,7 +64,7 @@ func partitionKeys(partitions int) []string {
 	return keys
 }
 
-func TestPartitionOf(t *testing.T) {
+func TestPartitionOfMatchesHAProxyCRC32(t *testing.T) {
 	// As HAProxy's crc32,mod(256) does: the check value of CRC-32 is cbf43926.
 	require.Equal(t, 0x26, client.PartitionOf("123456789", 256))
 }
@@ -138,7 +138,7 @@ func TestPartitionsAreHandedOver(t *testing.T) {
 
 // An instance that is partitioned or suspended stops using its partitions before others get them, and rejoins
 // by itself.
-func TestAnInstanceThatIsCutOffGivesUpItsPartitions(t *testing.T) {
+func TestIsolatedInstanceStopsUsingItsPartitions(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	for _, handover := range []time.Duration{2 * time.Second, 20 * time.Second} {
@@ -217,7 +217,7 @@ func TestInstanceIsReplacedByAnotherAtItsAddress(t *testing.T) {
 }
 
 // One pool is deleted while it has instances; in another, somebody else drains an instance.
-func TestMembersNoticeADeletionAndADrain(t *testing.T) {
+func TestInstanceNoticesPoolDeletionAndAnExternalDrain(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {

@@ -187,7 +187,7 @@ func (in *routed) post(t *testing.T, key, body string, header ...string) (status
 	return resp.StatusCode, string(b)
 }
 
-func TestRequestsFindTheirOwner(t *testing.T) {
+func TestRouteForwardsRequestsToThePartitionOwner(t *testing.T) {
 	cluster := trivettest.Start(t)
 	c := open(t, cluster.Config())
 	p := pool(t, c, client.PoolSettings{Partitions: 8, Settle: -1, TTL: 30 * time.Second})
@@ -334,7 +334,7 @@ func twoRouted(t *testing.T) (one, two *routed, key string) {
 	return one, two, key
 }
 
-func TestLongBodyFollowsItsPartition(t *testing.T) {
+func TestStreamedBodyReachesTheNewOwnerAfterAHandover(t *testing.T) {
 	longtest.Skip(t)
 	body := make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
@@ -442,7 +442,7 @@ func TestDoublyEncodedResponseListsBothEncodings(t *testing.T) {
 	require.Equal(t, []string{"own", "own"}, resp.Header["Content-Encoding"])
 }
 
-func TestAnUpgradeIsForwardedOnce(t *testing.T) {
+func TestHTTPUpgradeIsForwardedOnce(t *testing.T) {
 	one, two, key := twoRouted(t)
 	served := two.served.Load()
 	upgrade := func(mode string) *http.Response {
@@ -477,7 +477,7 @@ func TestAnUpgradeIsForwardedOnce(t *testing.T) {
 }
 
 // A caller that sends Expect gets one "100 Continue", and only if the owner wants the body.
-func TestOwnerDecidesExpectContinue(t *testing.T) {
+func TestPartitionOwnerDecidesWhetherToSend100Continue(t *testing.T) {
 	client.WaitForContinue(t, time.Hour)
 	one, _, key := twoRouted(t)
 	for _, c := range []struct {
@@ -557,7 +557,7 @@ func TestOversizedBodyIsNotReportedAsAGatewayError(t *testing.T) {
 	require.Equal(t, http.StatusRequestEntityTooLarge, status, text)
 }
 
-func TestLongBodyIsSentOnlyOnce(t *testing.T) {
+func TestStreamedBodyIsForwardedOnlyOnce(t *testing.T) {
 	one, two, key := twoRouted(t)
 	served := two.served.Load()
 	two.breaks.Store(1)

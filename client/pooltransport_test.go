@@ -232,7 +232,7 @@ func TestTransportLosesNoRequestInAHandover(t *testing.T) {
 	})
 }
 
-func TestADrainWaitsOnlyForItsOwnRequests(t *testing.T) {
+func TestDrainWaitsOnlyForRequestsToItsOwnInstance(t *testing.T) {
 	withNetwork(t, client.PoolSettings{}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
 		one, c := n.start(p, 1, client.Instance{}), n.caller(p, "")
 		slow := c.begin("/slow")
@@ -252,7 +252,7 @@ func TestADrainWaitsOnlyForItsOwnRequests(t *testing.T) {
 	})
 }
 
-func TestTransportSurvivesLossOfContact(t *testing.T) {
+func TestPoolTransportSurvivesLossOfContactWithTrivet(t *testing.T) {
 	longtest.Skip(t)
 	withNetwork(t, client.PoolSettings{}, func(t *testing.T, cluster *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
 		instances, instanceGate := gated(t, cluster)
@@ -287,7 +287,7 @@ func TestTransportAbandonsAHungOwner(t *testing.T) {
 }
 
 // On a reused connection, http.Transport retries by itself, and reports only that it cannot connect.
-func TestARequestDoesNotCrashAllInstances(t *testing.T) {
+func TestTransportLimitsRetriesOfARequestThatCrashesInstances(t *testing.T) {
 	withNetwork(t, client.PoolSettings{}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
 		for i := range 5 {
 			n.start(p, i+1, client.Instance{})

@@ -15,7 +15,7 @@ import (
 
 // Decoding gives what the generated code has encoded. The result shares no memory with anything
 // else, and does not change with the buffer.
-func TestProtoFramesAndPages(t *testing.T) {
+func TestWatchFramesAndListPagesAreDecodedFromProtobuf(t *testing.T) {
 	item := func(key, value string, n uint64) *trivetpb.Item {
 		return &trivetpb.Item{Key: []byte(key), Value: []byte(value), CreateRevision: n, ModRevision: n + 1, Version: 2, Lease: n << 40}
 	}
@@ -152,14 +152,14 @@ func TestDeclaredSizesDoNotDriveAllocation(t *testing.T) {
 }
 
 // The maximum revision has no successor. Accepting it would wrap the next revision to 0 and restart the watch.
-func TestTheGreatestRevisionIsRefused(t *testing.T) {
+func TestWatchFrameWithTheMaximumRevisionIsRejected(t *testing.T) {
 	for _, kind := range []wireKind{wireChange, wireProgress, wireSynced, wireItems} {
 		require.Error(t, (&wireFrame{kind: kind, revision: math.MaxUint64}).check())
 	}
 }
 
 // A late progress frame does not move the watch's revision backwards.
-func TestProgressDoesNotGoBack(t *testing.T) {
+func TestWatchProgressRevisionNeverDecreases(t *testing.T) {
 	w := &watch{next: 101, synced: true}
 	w.progress = true
 	for _, kind := range []wireKind{wireProgress, wireSynced} {
@@ -212,7 +212,7 @@ func FuzzProtoFrames(f *testing.F) {
 
 // An item is decoded as the generated code does it, wherever the bytes end, with lengths and
 // numbers of every size, and with unknown fields of every type.
-func TestItemsAreReadAsTheGeneratedCodeDoes(t *testing.T) {
+func TestItemDecodingMatchesGeneratedCode(t *testing.T) {
 	newer := [][]byte{nil}
 	for _, tail := range []string{"\xff\xff\xff\xff\xff\xff\xff\xff", "\x00\x80\xff\x7f\x01\x00\x00\x00"} {
 		newer = append(newer,

@@ -114,7 +114,7 @@ func TestEachJobIsDoneOnce(t *testing.T) {
 }
 
 // A job whose worker is gone goes to the next one, and the first can neither end it nor write for it.
-func TestAJobOutlivesItsWorker(t *testing.T) {
+func TestJobOfALostWorkerIsRedelivered(t *testing.T) {
 	ctx := within(t)
 	c, other := open(t, client.Config{Endpoints: endpoints(t)}), open(t, client.Config{Endpoints: endpoints(t)})
 	q := c.Queue(t.Name())

@@ -77,7 +77,7 @@ func (s skewedClock) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-func TestEveryEnqueuesOneJobPerPeriod(t *testing.T) {
+func TestQueueEveryEnqueuesOneJobPerPeriod(t *testing.T) {
 	withSchedules(t, func(s *schedules) {
 		for i := range 6 {
 			s.run(11+i/3*5, 25+i, 4, time.Duration(i-3)*10*time.Millisecond)
@@ -87,7 +87,7 @@ func TestEveryEnqueuesOneJobPerPeriod(t *testing.T) {
 	})
 }
 
-func TestEverySkipsThePeriodsOfAnOutage(t *testing.T) {
+func TestQueueEverySkipsThePeriodsOfAnOutage(t *testing.T) {
 	withSchedules(t, func(s *schedules) {
 		s.run(11, 55, 10, 0)
 		time.Sleep(time.Until(s.at(15)))
@@ -98,7 +98,7 @@ func TestEverySkipsThePeriodsOfAnOutage(t *testing.T) {
 	})
 }
 
-func TestEveryEnqueuesTheStartsOfAllPeriodsThatAreRunning(t *testing.T) {
+func TestQueueEveryWithDifferentPeriodsEnqueuesForEach(t *testing.T) {
 	withSchedules(t, func(s *schedules) {
 		s.run(11, 41, 10, 0)
 		s.run(25, 34, 3, 0)
@@ -106,7 +106,7 @@ func TestEveryEnqueuesTheStartsOfAllPeriodsThatAreRunning(t *testing.T) {
 	})
 }
 
-func TestEveryOutlivesAMembersWrongClock(t *testing.T) {
+func TestQueueEveryRecoversFromAMembersWrongClock(t *testing.T) {
 	withSchedules(t, func(s *schedules) {
 		s.run(11, 35, 10, 0)
 		s.run(13, 15, 10, time.Hour)
@@ -115,7 +115,7 @@ func TestEveryOutlivesAMembersWrongClock(t *testing.T) {
 }
 
 // Services of release 0.6 kept the same key themselves, without an expiry.
-func TestEveryContinuesAScheduleWithoutAnExpiry(t *testing.T) {
+func TestQueueEveryAdoptsAScheduleKeyWithoutAnExpiry(t *testing.T) {
 	withSchedules(t, func(s *schedules) {
 		mustPut(s.t, s.cluster.Client(), "schedules/ticks", strconv.FormatInt(s.at(10).UnixMilli(), 10))
 		s.run(11, 25, 10, 0)
@@ -123,7 +123,7 @@ func TestEveryContinuesAScheduleWithoutAnExpiry(t *testing.T) {
 	})
 }
 
-func TestEveryReturnsOnPermanentErrors(t *testing.T) {
+func TestQueueEveryReturnsOnPermanentErrors(t *testing.T) {
 	r := newSecuredRealm(t, 1)
 	secret, err := CreateOrdersToken(within(t), open(t, r.config()))
 	require.NoError(t, err)

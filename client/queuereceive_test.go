@@ -169,7 +169,7 @@ func TestWaitingWorkersOutlastAnOutage(t *testing.T) {
 	})
 }
 
-func TestAJobThatCouldNotBeEndedIsRedelivered(t *testing.T) {
+func TestJobThatCouldNotBeAckedOrReleasedIsRedelivered(t *testing.T) {
 	inEachMode(t, func(t *testing.T, cluster *trivettest.Cluster, q *client.Queue) {
 		ctx := within(t)
 		ids := []string{enqueue(t, q, ""), enqueue(t, q, ""), enqueue(t, q, "")}
@@ -195,7 +195,7 @@ func TestAJobThatCouldNotBeEndedIsRedelivered(t *testing.T) {
 	})
 }
 
-func TestAClaimOfUnknownOutcomeIsReleased(t *testing.T) {
+func TestJobClaimedWithUnknownOutcomeIsReleased(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		q := c.Queue("q")
 		enqueue(t, q, "")

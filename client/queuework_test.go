@@ -127,7 +127,7 @@ func TestWorkRetriesAndRecordsFailures(t *testing.T) {
 	}
 }
 
-func TestAShutdownCostsNoAttempt(t *testing.T) {
+func TestWorkerShutdownDoesNotCountAsAJobAttempt(t *testing.T) {
 	inEachMode(t, func(t *testing.T, _ *trivettest.Cluster, q *client.Queue) {
 		enqueue(t, q, "3s")
 		enqueue(t, q, "1h")
@@ -147,7 +147,7 @@ func TestAShutdownCostsNoAttempt(t *testing.T) {
 	})
 }
 
-func TestACanceledClaimReturnsItsAttempt(t *testing.T) {
+func TestCanceledReceiveDoesNotCountAsAJobAttempt(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		enqueue(t, c.Queue("q"), "")
 		ctx, cancel := context.WithCancel(t.Context())
@@ -157,7 +157,7 @@ func TestACanceledClaimReturnsItsAttempt(t *testing.T) {
 	})
 }
 
-func TestAClaimThatExpiredInTransitIsDropped(t *testing.T) {
+func TestJobClaimThatExpiredInTransitIsDropped(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		enqueue(t, c.Queue("q"), "")
 		cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/batch"))
@@ -351,7 +351,7 @@ func (o *overlap) enter() (leave func()) {
 	return func() { o.running.Add(-1) }
 }
 
-func TestAnOutageCancelsAHandlerButKeepsItsGroup(t *testing.T) {
+func TestOutageCancelsAJobHandlerButKeepsItsGroupBlocked(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		enqueue(t, c.Queue("q"), "slow", client.Group("g"))
 		enqueue(t, c.Queue("q"), "next", client.Group("g"))
@@ -452,7 +452,7 @@ func TestAPanicAfterDoneIsLogged(t *testing.T) {
 	})
 }
 
-func TestDeleteDeadKeepsJobsThatDieMeanwhile(t *testing.T) {
+func TestDeleteDeadKeepsJobsThatAreDeadLetteredMeanwhile(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		q := c.Queue("q")
 		fail := func() {
@@ -468,7 +468,7 @@ func TestDeleteDeadKeepsJobsThatDieMeanwhile(t *testing.T) {
 	})
 }
 
-func TestDeleteDeadKeepsAListedJobThatDiedAgain(t *testing.T) {
+func TestDeleteDeadKeepsAJobThatIsDeadLetteredAgain(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		q := c.Queue("q")
 		enqueue(t, q, "")

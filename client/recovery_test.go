@@ -170,7 +170,7 @@ func TestResponsesFromAnotherClusterAreRejected(t *testing.T) {
 
 // A recovery may undo a handover. The former owner must then serve the partition again, with a
 // fencing token above that of the lost owner.
-func TestOwnerResumesAfterARecoveryUndoesAHandover(t *testing.T) {
+func TestPartitionOwnerResumesIfARecoveryUndoesItsHandover(t *testing.T) {
 	longtest.Skip(t)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		survivor := (cluster.Leader() + 1) % 3

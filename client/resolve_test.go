@@ -18,7 +18,7 @@ import (
 
 // Resolve determines the outcome of a write, and the result is final: a write that arrives later is not
 // applied.
-func TestResolve(t *testing.T) {
+func TestResolveReportsTheFinalOutcomeOfAWrite(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		write func(context.Context, *client.Client) error

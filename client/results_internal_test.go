@@ -95,7 +95,7 @@ func known(t *testing.T, r *trivetpb.Result) *trivetpb.Result {
 }
 
 // Decoding gets and puts allocates only the values, which belong to the callers.
-func TestUsualResultsAllocateOnlyValues(t *testing.T) {
+func TestDecodingGetAndPutResultsAllocatesOnlyValues(t *testing.T) {
 	item := &trivetpb.Item{Key: []byte("k"), Value: []byte("v"), CreateRevision: 1, ModRevision: 2, Version: 3}
 	put := &trivetpb.Result{Revision: 7, Result: &trivetpb.Result_Put{Put: &trivetpb.PutResult{Version: 1, Created: true}}}
 	body, err := (&trivetpb.BatchResponse{Results: []*trivetpb.Result{

@@ -179,7 +179,7 @@ func TestOverloadedMemberIsRetriedAfterRetryAfter(t *testing.T) {
 }
 
 // Without a quorum, the error reports the missing leader, not the dead members.
-func TestAMissingLeaderIsReportedBeforeADeadNode(t *testing.T) {
+func TestErrorReportsAMissingLeaderRatherThanADeadMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {
 			if r.URL.Host == "n1" {
@@ -228,7 +228,7 @@ func TestBackoffGrowsUntilTheContextEnds(t *testing.T) {
 
 // A member accepts requests but hangs. A read is only delayed; the outcome of a write without a session is
 // unknown.
-func TestACallLeavesANodeThatHangs(t *testing.T) {
+func TestCallFailsOverFromAHungMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &script{}
 		s.respond = func(r *http.Request, nth int) (*http.Response, error) {
@@ -340,7 +340,7 @@ func cluster(leader string, hosts ...string) string {
 
 // Writes go to the leader, reads to all nodes in turn. A new leader is found after a failure, and
 // without one after a while.
-func TestMembersAreRefreshed(t *testing.T) {
+func TestClientRediscoversMembersAndTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		doc := cluster("n2", "n1", "n2", "n3")

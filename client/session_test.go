@@ -96,7 +96,7 @@ func hold(f *fake, n int) (*script, chan struct{}) {
 
 // A write that stays unknown uses up the window of its session. New writes then get a new session,
 // so that none waits, and the unknown write can still be resolved.
-func TestAWriteOfUnknownOutcomeDelaysNoOther(t *testing.T) {
+func TestWriteOfUnknownOutcomeDoesNotDelayOtherWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, cut := newFake(), true
 		s := over(f, func(_ *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {

@@ -15,7 +15,7 @@ import (
 
 // Even if every deadline is shorter than the per-member timeout, a silent member is avoided once the waits add
 // up to that timeout.
-func TestShortDeadlinesLeaveASilentNode(t *testing.T) {
+func TestCallsWithShortDeadlinesFailOverFromASilentMember(t *testing.T) {
 	longtest.Skip(t)
 	add := func(ctx context.Context, c *client.Client) error { _, err := c.Add(ctx, "n", 1); return err }
 	get := func(ctx context.Context, c *client.Client) error { _, err := c.Get(ctx, "n"); return err }

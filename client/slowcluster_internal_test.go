@@ -112,7 +112,7 @@ func TestALongPollSurvivesABalancerThatDropsHealthChecks(t *testing.T) {
 	})
 }
 
-func TestAStrugglingClusterGetsFewConnectionsAndDiscoveries(t *testing.T) {
+func TestFailingClusterCausesFewReconnectsAndDiscoveryRequests(t *testing.T) {
 	for code, status := range map[string]int{"timeout": 504, "no_leader": 503} {
 		t.Run(code, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -179,7 +179,7 @@ func TestALimitOnTheRequestSizeIsRemembered(t *testing.T) {
 	})
 }
 
-func TestJobsKeepTheirPlaceInABacklog(t *testing.T) {
+func TestJobCallsAreNotOvertakenInAClientBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		br := openWithLatency(t, 1, nil).batchers.writes
 		var calls []*call

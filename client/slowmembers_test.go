@@ -16,7 +16,7 @@ import (
 	"trivet/trivettest"
 )
 
-func TestNothingIsLostWhileEveryMemberIsSlow(t *testing.T) {
+func TestRenewedResourcesSurviveWhileEveryMemberIsSlow(t *testing.T) {
 	for _, delay := range []time.Duration{2 * time.Second, 3200 * time.Millisecond} {
 		inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 			holdings, err := service.Hold(t.Context(), cluster.Client(), "h")
@@ -28,7 +28,7 @@ func TestNothingIsLostWhileEveryMemberIsSlow(t *testing.T) {
 	}
 }
 
-func TestHoldingsNoticeAnEvictionFromThePool(t *testing.T) {
+func TestServiceCheckReportsAnEvictionFromThePool(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		holdings, err := service.Hold(t.Context(), c, "h")
 		require.NoError(t, err)
@@ -102,7 +102,7 @@ func TestCrashedWaitersDelayALockByOneTTL(t *testing.T) {
 	})
 }
 
-func TestWaitersKeepTheirPlacesThroughAnOutage(t *testing.T) {
+func TestLockWaitersKeepTheirPositionsThroughAnOutage(t *testing.T) {
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		held, err := cluster.Client().Lock(t.Context(), "l", client.WithTTL(time.Hour))
 		require.NoError(t, err)
@@ -131,7 +131,7 @@ func TestWaitersKeepTheirPlacesThroughAnOutage(t *testing.T) {
 	})
 }
 
-func TestALongSuspectHoldsUpOthersOnlyOnItsLastAttempt(t *testing.T) {
+func TestLongCrashSuspectJobBlocksOthersOnlyOnItsLastAttempt(t *testing.T) {
 	for maxAttempts, want := range map[int]int{3: 1, 25: 2} {
 		alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 			q, started := c.Queue("q"), make(chan struct{}, 9)

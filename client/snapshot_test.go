@@ -16,7 +16,7 @@ import (
 	"trivet/client"
 )
 
-func TestSnapshots(t *testing.T) {
+func TestSnapshotIsSavedAndRestored(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	_, err := c.Put(ctx, "kept", []byte("before"))
 	require.NoError(t, err)
@@ -40,9 +40,9 @@ func TestSnapshots(t *testing.T) {
 	before := c.Revision()
 
 	// A corrupt file changes nothing.
-	damaged := bytes.Clone(file.Bytes())
-	damaged[len(damaged)/2] ^= 1
-	_, err = c.SnapshotRestore(ctx, bytes.NewReader(damaged), nil)
+	corrupted := bytes.Clone(file.Bytes())
+	corrupted[len(corrupted)/2] ^= 1
+	_, err = c.SnapshotRestore(ctx, bytes.NewReader(corrupted), nil)
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)
 	_, err = c.SnapshotRestore(ctx, strings.NewReader("no snapshot"), nil)
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)

@@ -162,7 +162,7 @@ func checkPlainWatches(t *testing.T, endpoint string) {
 }
 
 // Watches of one client, some of which share a stream, survive the loss of their nodes.
-func TestSharedWatchesOutliveMembers(t *testing.T) {
+func TestSharedWatchesSurviveMemberFailures(t *testing.T) {
 	cluster := trivettest.Start(t)
 	ctx := within(t)
 	writer, c := open(t, client.Config{Endpoints: cluster.Endpoints()}), open(t, client.Config{Endpoints: cluster.Endpoints()})

@@ -11,7 +11,7 @@ import (
 
 func errorOfCall[T any](_ T, err error) error { return err }
 
-func TestNamedRulesGrantNoMoreThanTheyName(t *testing.T) {
+func TestTokenRulesGrantAccessOnlyToTheNamedResources(t *testing.T) {
 	t.Parallel()
 	r, ctx := newSecuredRealm(t, 1), within(t)
 	admin := open(t, r.config())

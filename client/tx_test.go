@@ -55,7 +55,7 @@ func TestUpdateReturnsOnlyErrorsFromConsistentReads(t *testing.T) {
 }
 
 // With equal attempt durations, the client that won last would always win again.
-func TestUpdatesOfSeveralClientsShareAKey(t *testing.T) {
+func TestContendedUpdatesStarveNoClient(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, _ *client.Client) {
 		const commits = 200
 		var mu sync.Mutex
@@ -101,7 +101,7 @@ func (r *renamed) UnmarshalJSON(data []byte) error {
 	return err
 }
 
-func TestTypedUpdatePreservesWhatItsTypeCannotHold(t *testing.T) {
+func TestTypedUpdatePreservesDataThatItsTypeCannotRepresent(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		type user struct {
 			Name string `json:"name"`
@@ -121,7 +121,7 @@ func TestTypedUpdatePreservesWhatItsTypeCannotHold(t *testing.T) {
 	})
 }
 
-func TestViewsAndQueuesJoinATx(t *testing.T) {
+func TestUpdateCommitsViewAndQueueOperationsTogether(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx, numbers, in, out := t.Context(), client.JSON[int](c, "n/"), c.Queue("in"), c.Queue("out")
 		mustPut(t, c, "n/a", "1", client.WithTTL(time.Hour))
@@ -154,7 +154,7 @@ func TestViewsAndQueuesJoinATx(t *testing.T) {
 	})
 }
 
-func TestAQuietCacheOutlivesTheHistory(t *testing.T) {
+func TestCacheOfAnUnchangedRangeSurvivesCompaction(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		mustPut(t, c, "quiet/a", "1")
 		cache, err := open(t, cluster.Config()).Cache(t.Context(), client.Prefix("quiet/"), client.WithMaxAge(time.Second))

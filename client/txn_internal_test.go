@@ -12,7 +12,7 @@ import (
 )
 
 // One call value encodes all transactions, so that each reuses the buffer of the previous one.
-func TestTxnEncoding(t *testing.T) {
+func TestTxnIsEncodedAsProtobuf(t *testing.T) {
 	put := func(key, value string) *trivetpb.Op {
 		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte(key), Value: []byte(value)}}}
 	}

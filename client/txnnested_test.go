@@ -11,7 +11,7 @@ import (
 )
 
 // A Txn has the same results in a batch and, with an idempotency key, as a JSON document.
-func TestNestedTxnResults(t *testing.T) {
+func TestNestedTxnReturnsTheSameResultsOverProtobufAndJSON(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := trivettest.Start(t, trivettest.InMemory()).Client()
 		ctx := t.Context()
@@ -83,7 +83,7 @@ func TestNestedTxnWritesAreVisibleToTheNextRead(t *testing.T) {
 	})
 }
 
-func TestOptionsOfOpRange(t *testing.T) {
+func TestOpRangeSortsFiltersAndLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := trivettest.Start(t, trivettest.InMemory()).Client()
 		ctx := t.Context()

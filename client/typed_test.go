@@ -17,7 +17,7 @@ type user struct {
 	Score  *float64 `json:"score,omitempty"`
 }
 
-func TestTypedView(t *testing.T) {
+func TestTypedViewPutsGetsUpdatesAndListsDocuments(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	users := client.JSON[user](c, "users/")
 	put, err := users.Put(ctx, "7", user{Name: "Ada"}, client.IfAbsent())
@@ -70,7 +70,7 @@ func TestTypedView(t *testing.T) {
 }
 
 // A value that is not a document is named, and the list continues after it.
-func TestTypedViewOfInvalidDocuments(t *testing.T) {
+func TestTypedViewReportsInvalidDocuments(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	users := client.JSON[user](c, "users/")
 	strict := client.JSON[user](c, "users/", client.DisallowUnknownFields())

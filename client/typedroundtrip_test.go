@@ -206,7 +206,7 @@ func requireUpdatedTo[T any](t *testing.T, c *client.Client, stored string, edit
 	require.Equal(t, want, string(mustGet(t, c, "d").Value))
 }
 
-func TestAPointerMarshalerHidesNothingFromAView(t *testing.T) {
+func TestViewStoresFieldsThatAPointerMarshalerOmits(t *testing.T) {
 	type mixed struct {
 		A account
 		N big.Int

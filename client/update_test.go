@@ -107,7 +107,7 @@ func TestUpdateIsAtomic(t *testing.T) {
 	wg.Wait()
 }
 
-func TestUpdate(t *testing.T) {
+func TestUpdateRetriesOnConflictAndAbortsOnError(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	// Somebody else writes once between the read and the write.
 	runs := 0

@@ -33,7 +33,7 @@ func TestNewClusterAcceptsLongTTLs(t *testing.T) {
 
 // While the cluster has members of an earlier version, a ttl of more than a day is refused. A
 // caller that asks for one does not delay other writes.
-func TestARefusedTTLDelaysNoOtherWrite(t *testing.T) {
+func TestWriteWithAnUnsupportedTTLDoesNotDelayOtherWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
 		f.lenient = true

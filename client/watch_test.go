@@ -74,7 +74,7 @@ func (s *watchScript) open(t *testing.T) *client.Client {
 	return c
 }
 
-func TestAWatchContinuesAtAnotherNode(t *testing.T) {
+func TestWatchResumesAtAnotherMember(t *testing.T) {
 	for name, tt := range map[string]struct {
 		options     []client.WatchOption
 		connections []string // the last one must end with compacted
@@ -181,7 +181,7 @@ func TestAWatchContinuesAtAnotherNode(t *testing.T) {
 	}
 }
 
-func TestMalformedFrames(t *testing.T) {
+func TestWatchResumesAfterAMalformedFrame(t *testing.T) {
 	key := &trivetpb.Item{Key: []byte("k")}
 	deletion := &trivetpb.WatchEvent{Item: &trivetpb.Item{Key: []byte("k"), ModRevision: 11}, Deleted: true}
 	changeOf := func(revision uint64, events ...*trivetpb.WatchEvent) string {
@@ -270,7 +270,7 @@ func describe(f client.WatchFrame) string {
 }
 
 // A watch leaves a node that is silent.
-func TestAWatchLeavesASilentNode(t *testing.T) {
+func TestWatchFailsOverFromASilentMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newWatchScript(t, synced(10)+"hang", "hang", compacted)
 		c := s.open(t)

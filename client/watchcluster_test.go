@@ -29,7 +29,7 @@ func TestAWatchStartsThoughAllMembersAreSlow(t *testing.T) {
 	})
 }
 
-func TestWatch(t *testing.T) {
+func TestWatchYieldsInitialItemsAndThenChanges(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	first, err := c.Put(ctx, "watch/\xff", []byte("\xfe"))
 	require.NoError(t, err)
@@ -110,7 +110,7 @@ func TestWatch(t *testing.T) {
 
 // Watches see every write in order under load, while all members but the last two are killed one by
 // one.
-func TestWatchesOutliveMembers(t *testing.T) {
+func TestWatchesSurviveMemberFailures(t *testing.T) {
 	cluster := trivettest.Start(t)
 	ctx := within(t)
 	writer := open(t, client.Config{Endpoints: cluster.Endpoints()})

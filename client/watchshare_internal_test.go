@@ -133,7 +133,7 @@ func (b *begun) check(n *logNode, whole bool) error {
 
 // Each of many watches yields exactly the log, whatever its start, end and speed, while streams break, members
 // fail and the feed's list is as short as possible.
-func TestWatchesYieldTheWholeLog(t *testing.T) {
+func TestSharedWatchesYieldEveryChangeDespiteFaults(t *testing.T) {
 	longtest.Skip(t)
 	type watcher struct {
 		After, Kind, Pause, Every, Stop int
@@ -320,7 +320,7 @@ func TestWatchesOfTheSameKeysShareAStream(t *testing.T) {
 }
 
 // A single watch has only its own stream.
-func TestASingleWatchHasNoFeed(t *testing.T) {
+func TestSingleWatchStartsNoSharedStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newLogNode()
 		c := openOn(n)
@@ -338,7 +338,7 @@ func TestASingleWatchHasNoFeed(t *testing.T) {
 
 // A slow watch moves to its own stream, delays no other watch, and later rejoins the feed. If all watches are
 // slow, the feed stops reading.
-func TestASlowWatchDelaysNoOther(t *testing.T) {
+func TestSlowWatchDoesNotDelayOtherWatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newLogNode()
 		c := openOn(n)
@@ -386,7 +386,7 @@ func (f *feed) holds() int {
 	return f.held
 }
 
-func TestAFeedIsNotFarAheadOfTheFastestWatch(t *testing.T) {
+func TestSharedStreamReadsLittleAheadOfTheFastestWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newLogNode()
 		c := openOn(n)

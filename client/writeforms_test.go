@@ -21,7 +21,7 @@ func txnEncodings() [][]client.TxnOption {
 	return [][]client.TxnOption{nil, {client.WithIdempotencyKey(rand.Text())}}
 }
 
-func TestKeyedWriteIsReplayedInEveryForm(t *testing.T) {
+func TestIdempotencyKeyDeduplicatesAWriteInEveryRequestFormat(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		type write func(key string) error
 		ctx, with := t.Context(), client.WithIdempotencyKey
@@ -92,7 +92,7 @@ func TestFailedTxnNamesItsOperationAndKey(t *testing.T) {
 	})
 }
 
-func TestFieldsCompareAsTimesAndWithNull(t *testing.T) {
+func TestTxnComparesJSONFieldsWithTimesAndNull(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		mustPut(t, c, "d", `{"at":"2026-03-01T13:00:00+01:00","none":null}`)
 		at, noon := client.FieldOf("d", "/at"), time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
@@ -149,7 +149,7 @@ func TestTimeComparisonAtLevel7SurvivesALostResponse(t *testing.T) {
 	}
 }
 
-func TestComputedDurationsAreRoundedUp(t *testing.T) {
+func TestFractionalDurationsAreRoundedUp(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx := t.Context()
 		post := func(path, format string, d time.Duration) string {

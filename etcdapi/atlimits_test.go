@@ -39,12 +39,12 @@ type generator struct {
 	entries uint64
 }
 
-// TestRequestsAtTheLimits sends the largest requests of every method. Package httpapi has the same test for
+// TestLargestRequestsStayWithinMemoryAndWorkLimits sends the largest requests of every method. Package httpapi has the same test for
 // its routes.
 //
 // Each is first sent while no memory is available, and must not allocate much. If it waited, it is sent
 // again and must succeed.
-func TestRequestsAtTheLimits(t *testing.T) {
+func TestLargestRequestsStayWithinMemoryAndWorkLimits(t *testing.T) {
 	longtest.Skip(t)
 	withVirtualServer(t, []bool{false}, func(t *testing.T, v *virtualServer) {
 		v.member.commits.Store(true)

@@ -17,7 +17,7 @@ import (
 )
 
 // Implementing another of etcd's administrative calls fails this test until the call leaves a record.
-func TestEveryAdministrativeCallIsRecorded(t *testing.T) {
+func TestEveryAdministrativeCallIsAudited(t *testing.T) {
 	t.Parallel()
 	log := &lines{}
 	s, ctx := serve(t, Config{Logger: slog.New(slog.NewTextHandler(log, nil))}), soon(t)
@@ -44,7 +44,7 @@ func TestEveryAdministrativeCallIsRecorded(t *testing.T) {
 }
 
 // A call with an unknown token times out if the member cannot catch up with the cluster, or if its deadline is short.
-func TestOnlyAnAdminsTimeoutCountsAsAChange(t *testing.T) {
+func TestAuditRateLimitsTimeoutsOfUnauthenticatedCalls(t *testing.T) {
 	t.Parallel()
 	const calls = 10 * gate.AuditBurst
 	for _, requireToken := range []bool{true, false} {

@@ -16,7 +16,7 @@ import (
 )
 
 // The sizes cross the boundaries at which a length prefix grows by a byte.
-func TestPutsAreEncodedAsByTheGeneratedCode(t *testing.T) {
+func TestPutEventEncodingMatchesGeneratedCode(t *testing.T) {
 	for size := range 140 {
 		for _, item := range []store.Item{
 			{Key: "k"},
@@ -58,13 +58,13 @@ func TestWatchResponseEncodingMatchesGeneratedCode(t *testing.T) {
 		for len(events) < 2*len(sizes)+2 {
 			var raw emptypb.Empty // preserves the raw fields
 			require.NoError(t, stream.RecvMsg(&raw))
-			sent, answer := []byte(raw.ProtoReflect().GetUnknown()), &pb.WatchResponse{}
-			require.NoError(t, proto.Unmarshal(sent, answer))
-			again, err := proto.Marshal(answer)
+			sent, response := []byte(raw.ProtoReflect().GetUnknown()), &pb.WatchResponse{}
+			require.NoError(t, proto.Unmarshal(sent, response))
+			again, err := proto.Marshal(response)
 			require.NoError(t, err)
 			require.Equal(t, again, sent)
-			require.EqualValues(t, id, answer.WatchId)
-			events, fragments = append(events, answer.Events...), fragments || answer.Fragment
+			require.EqualValues(t, id, response.WatchId)
+			events, fragments = append(events, response.Events...), fragments || response.Fragment
 		}
 		last := events[len(events)-1]
 		require.Equal(t, mvccpb.DELETE, last.Type)

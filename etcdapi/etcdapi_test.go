@@ -27,7 +27,7 @@ import (
 
 // etcdsuites compares responses with a real etcd. This file has smoke tests and Trivet-specific behavior.
 
-func TestTxn(t *testing.T) {
+func TestEtcdTxnSupportsNestingAndRejectsDuplicateKeys(t *testing.T) {
 	t.Parallel()
 	c, ctx := serve(t, Config{}).client(nil), soon(t)
 	for _, key := range []string{"a", "c", "b"} {
@@ -57,7 +57,7 @@ func TestTxn(t *testing.T) {
 	require.ErrorIs(t, err, rpctypes.ErrFutureRev)
 }
 
-func TestANegativeRevisionInATxnIsTheNewest(t *testing.T) {
+func TestNegativeRevisionInATxnReadsTheCurrentRevision(t *testing.T) {
 	t.Parallel()
 	c, ctx := serve(t, Config{}).client(nil), soon(t)
 	_, err := c.Put(ctx, "a", "newest")
@@ -87,7 +87,7 @@ func TestSerializableReadsAreKeptFresh(t *testing.T) {
 	require.True(t, node.told)
 }
 
-func TestWatch(t *testing.T) {
+func TestWatchDeliversHistoryProgressAndFragments(t *testing.T) {
 	t.Parallel()
 	c, ctx := serve(t, Config{MaxRequestBytes: 4096}).client(nil), soon(t)
 	for _, value := range []string{"1", "2", "3"} {
@@ -144,7 +144,7 @@ func TestWatch(t *testing.T) {
 	require.Equal(t, at, r.CompactRevision)
 }
 
-func TestLeasesAndLocks(t *testing.T) {
+func TestEtcdClientCanUseLeasesAndMutexes(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	c, ctx := s.client(nil), soon(t)
@@ -176,7 +176,7 @@ func TestLeasesAndLocks(t *testing.T) {
 	require.Equal(t, []string{"http://" + s.addr}, members.Members[0].ClientURLs)
 }
 
-func TestLockServiceAndJSONWatch(t *testing.T) {
+func TestLockServiceQueuesAndJSONWatchDeliversEvents(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	c, ctx := s.client(nil), soon(t)
@@ -201,10 +201,10 @@ func TestLockServiceAndJSONWatch(t *testing.T) {
 
 	ask, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+s.addr+"/v3/watch", strings.NewReader(`{"create_request":{"key":"YQ==","start_revision":1}}`))
 	require.NoError(t, err)
-	answer, err := http.DefaultClient.Do(ask)
+	response, err := http.DefaultClient.Do(ask)
 	require.NoError(t, err)
-	defer answer.Body.Close()
-	lines := json.NewDecoder(answer.Body)
+	defer response.Body.Close()
+	lines := json.NewDecoder(response.Body)
 	next := func() (line struct {
 		Result struct {
 			Created bool
@@ -221,15 +221,15 @@ func TestLockServiceAndJSONWatch(t *testing.T) {
 }
 
 // A secured member accepts API tokens over TLS, for both gRPC and JSON.
-func TestEtcdWithTokens(t *testing.T) {
+func TestSecuredMemberEnforcesAPITokenPermissions(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir() + "/certs"
 	require.NoError(t, certs.Init(dir, []certs.Host{{ID: "n1", Names: []string{"127.0.0.1"}}}, time.Now()))
-	folder, err := certs.Open(dir+"/n1", "n1")
+	memberDir, err := certs.Open(dir+"/n1", "n1")
 	require.NoError(t, err)
-	api, err := folder.API(nil)
+	api, err := memberDir.API(nil)
 	require.NoError(t, err)
-	server, caller := &tls.Config{GetCertificate: api.GetCertificate}, &tls.Config{RootCAs: folder.CA.Pool()}
+	server, caller := &tls.Config{GetCertificate: api.GetCertificate}, &tls.Config{RootCAs: memberDir.CA.Pool()}
 
 	s, ctx := serve(t, Config{TLS: server, RequireToken: true}), soon(t)
 	secret, hash := access.Secret([32]byte{1})
@@ -285,7 +285,7 @@ func TestBrowsersAreRejected(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 }
 
-func TestMalformedJSONWatchRequest(t *testing.T) {
+func TestMalformedJSONWatchRequestIsRejected(t *testing.T) {
 	t.Parallel()
 	s, transport := serve(t, Config{}), &http.Transport{}
 	defer transport.CloseIdleConnections()

@@ -38,13 +38,13 @@ func (c *changes) write(ctx context.Context, client *clientv3.Client, r *rand.Ra
 			e := event{key: fmt.Sprint("k", n), value: fmt.Sprint(i) + strings.Repeat("x", r.IntN(2000))}
 			ops, made = append(ops, clientv3.OpPut(e.key, e.value)), append(made, e)
 		}
-		answer, err := client.Txn(ctx).Then(ops...).Commit()
+		response, err := client.Txn(ctx).Then(ops...).Commit()
 		if err != nil {
 			return err
 		}
 		c.mu.Lock()
 		for _, e := range made {
-			e.revision = answer.Header.Revision
+			e.revision = response.Header.Revision
 			c.events = append(c.events, e)
 		}
 		c.grown.Broadcast()
@@ -105,8 +105,8 @@ func TestWatchesGetEveryEvent(t *testing.T) {
 				from, key := max(2, now-100+r.Int64N(104)), fmt.Sprint("k", r.IntN(10))
 				watch, end := context.WithCancel(ctx)
 				var got []event
-				for answer := range reader.Watch(watch, key, clientv3.WithRev(from), clientv3.WithFragment()) {
-					for _, e := range answer.Events {
+				for response := range reader.Watch(watch, key, clientv3.WithRev(from), clientv3.WithFragment()) {
+					for _, e := range response.Events {
 						got = append(got, event{e.Kv.ModRevision, string(e.Kv.Key), string(e.Kv.Value)})
 					}
 					if len(got) > 20 {

@@ -71,7 +71,7 @@ func TestCallsThatRequireALeaderEndWithoutOne(t *testing.T) {
 	})
 }
 
-func TestAbandonedWaiterLeavesTheQueue(t *testing.T) {
+func TestCanceledLockWaiterLeavesTheQueue(t *testing.T) {
 	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
 		require.NoError(t, <-v.lock(v.ctx, 1))
 		impatient, giveUp := context.WithCancel(v.ctx)
@@ -119,7 +119,7 @@ func TestDelayedCampaignDoesNotAffectItsRetry(t *testing.T) {
 	})
 }
 
-func TestDelayedCleanupDoesNotRemoveAHolder(t *testing.T) {
+func TestDelayedCleanupDoesNotRemoveALockHoldersKey(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		require.NoError(t, <-v.lock(v.ctx, 1))
 		retry := v.lock(v.ctx, 2)
@@ -161,7 +161,7 @@ func TestObserveReportsEveryLeaderAndValue(t *testing.T) {
 	})
 }
 
-func TestShutdownEndsWaitersAndAdvancesQuietWatches(t *testing.T) {
+func TestShutdownEndsLockWaitersAndSendsIdleWatchesProgress(t *testing.T) {
 	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
 		quiet := v.watch(v.ctx, t, "quiet", 0)
 		require.True(t, next(t, quiet).Created)

@@ -14,7 +14,7 @@ import (
 )
 
 // Callers of etcd's API choose ids of 64 bits. Trivet's own API and client work with those leases too.
-func TestLargeIDsOfLeasesInTrivetsAPI(t *testing.T) {
+func TestLargeEtcdLeaseIDsWorkInTheHTTPAPI(t *testing.T) {
 	t.Parallel()
 	s, ctx := serve(t, Config{}), soon(t)
 	api, err := httpapi.New(s.node, httpapi.Config{})

@@ -29,7 +29,7 @@ func (v *virtualServer) whileLoading(t *testing.T, f func()) {
 }
 
 // Clients resume a stream after Unavailable, but do not resume a canceled watch.
-func TestAWatchThatIsBehindResumesAfterALoad(t *testing.T) {
+func TestLaggingWatchResumesAfterASnapshotLoad(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		const puts = 40
 		first := int64(v.member.data.Revision()) + 1
@@ -62,7 +62,7 @@ func TestAWatchThatIsBehindResumesAfterALoad(t *testing.T) {
 
 // A client resumes from the revision in the response to its create request. The revision of a state that was
 // dropped for a load is usually compacted.
-func TestNoWatchIsCreatedDuringALoad(t *testing.T) {
+func TestNoWatchIsCreatedDuringASnapshotLoad(t *testing.T) {
 	for _, from := range []int64{0, 2} {
 		t.Run("from="+strconv.FormatInt(from, 10), func(t *testing.T) {
 			withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
@@ -78,7 +78,7 @@ func TestNoWatchIsCreatedDuringALoad(t *testing.T) {
 }
 
 // A quiet watch would otherwise resume from its last event, which may have been compacted long ago.
-func TestAStreamThatALoadEndsAdvancesItsQuietWatches(t *testing.T) {
+func TestIdleWatchesGetProgressBeforeASnapshotLoadEndsTheStream(t *testing.T) {
 	for name, busy := range map[string]bool{"by a new watch": false, "by a watch that is behind": true} {
 		t.Run(name, func(t *testing.T) {
 			withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {

@@ -12,7 +12,7 @@ import (
 
 // The member has no clock from a leader, so overdue keys are deleted only by the entries that the reads
 // propose.
-func TestOnlyReadsOfThePresentWaitForOverdueKeys(t *testing.T) {
+func TestOnlyReadsOfTheCurrentRevisionWaitForKeyExpiry(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		const backlog = 3000
 		put := func(key string, unixMS uint64) int64 {

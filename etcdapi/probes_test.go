@@ -29,7 +29,7 @@ func (n troubledNode) AwaitRead(context.Context, raftnode.ReadOptions) (raftnode
 func (troubledNode) Ready(uint64) []string     { return []string{"no leader is known"} }
 func (n troubledNode) Status() raftnode.Status { return raftnode.Status{Failed: n.failed} }
 
-func TestProbes(t *testing.T) {
+func TestHealthEndpointsReflectTheMembersState(t *testing.T) {
 	const ok, down = http.StatusOK, http.StatusServiceUnavailable
 	ask := func(n Node, path string) *httptest.ResponseRecorder {
 		mux, w := http.NewServeMux(), httptest.NewRecorder()

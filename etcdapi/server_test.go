@@ -40,7 +40,7 @@ func (l *lines) String() string {
 }
 
 // Admin calls are audited with the client's address, over both gRPC and JSON.
-func TestAdminsAreAudited(t *testing.T) {
+func TestAdminCallsAreAuditedWithTheClientAddress(t *testing.T) {
 	t.Parallel()
 	audit := &lines{}
 	s, ctx := serve(t, Config{Audit: slog.New(slog.NewTextHandler(audit, nil))}), soon(t)
@@ -58,7 +58,7 @@ func TestAdminsAreAudited(t *testing.T) {
 }
 
 // MaxValueBytes limits values if it is set.
-func TestMaxValueBytes(t *testing.T) {
+func TestMaxValueBytesLimitsValues(t *testing.T) {
 	t.Parallel()
 	for most, refused := range map[int]int{0: 3 << 19, 1000: 1001, 1_700_000: 1_700_001} {
 		c, ctx := serve(t, Config{MaxValueBytes: most}).client(nil), soon(t)

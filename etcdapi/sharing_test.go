@@ -73,7 +73,7 @@ func TestUnreadWatchesDoNotHoldMemoryForever(t *testing.T) {
 	})
 }
 
-func TestResponseThatTheTransportNeverFreesIsReleased(t *testing.T) {
+func TestResponseMemoryIsReleasedIfTheTransportNeverFreesIt(t *testing.T) {
 	c := &call{srv: &Server{responses: fair.NewBudget("", 1<<20)}, transport: t.Context()}
 	response, err := c.pay(t.Context(), &pb.StatusResponse{Version: strings.Repeat("v", 2*freeResponseBytes)})
 	require.NoError(t, err)
@@ -86,7 +86,7 @@ func TestResponseThatTheTransportNeverFreesIsReleased(t *testing.T) {
 	}, 30*time.Second, 100*time.Millisecond)
 }
 
-func TestJSONResponsesCountUntilTheyAreRead(t *testing.T) {
+func TestJSONResponsesHoldTheirMemoryUntilTheyAreRead(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		for path, body := range map[string]string{"kv/range": `{"key":"bGFyZ2U="}`, "watch": `{"create_request":{"key":"bGFyZ2U=","start_revision":2}}`} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -105,7 +105,7 @@ func TestJSONResponsesCountUntilTheyAreRead(t *testing.T) {
 	})
 }
 
-func TestHeavyUserOfStreamsOrWatchesGetsTheError(t *testing.T) {
+func TestStreamAndWatchLimitsRejectOnlyTheHeavyUser(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		heavy, _ := v.team(t, "heavy")
 		for _, b := range []*fair.Budget{v.named.calls, v.watching} {
@@ -133,7 +133,7 @@ func TestRevocationFreesStreamsThatAreNotRead(t *testing.T) {
 	})
 }
 
-func TestLeasesOfOtherNamesAreNotListed(t *testing.T) {
+func TestLeasesOfOtherTokenNamesAreNotListed(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		v.member.commits.Store(true)
 		leases := pb.NewLeaseClient(v.conn)
@@ -149,7 +149,7 @@ func TestLeasesOfOtherNamesAreNotListed(t *testing.T) {
 	})
 }
 
-func TestConnectionsFromOneAddressAreSharedByName(t *testing.T) {
+func TestConnectionsFromOneAddressAreLimitedPerTokenName(t *testing.T) {
 	s := &Server{conns: fair.NewBudget("", 16), named: callBudgets{calls: fair.NewBudget("", 100)}}
 	connect := func(name string) bool {
 		near, _ := net.Pipe()

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/net/http2"
 )
 
-func TestCallersWithoutTLS(t *testing.T) {
+func TestCleartextClientOnATLSPortIsRejectedAndLogged(t *testing.T) {
 	t.Parallel()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	require.NoError(t, err)
@@ -28,8 +28,8 @@ func TestCallersWithoutTLS(t *testing.T) {
 		defer c.Close()
 		_, err = io.WriteString(c, http2.ClientPreface)
 		require.NoError(t, err)
-		answer, _ := io.ReadAll(c)
-		require.Empty(t, answer, "gRPC must not take the connection for a good one")
+		response, _ := io.ReadAll(c)
+		require.Empty(t, response, "gRPC must not take the connection for a good one")
 	}
 	logged, err := os.ReadFile(log.Name())
 	require.NoError(t, err)
@@ -44,7 +44,7 @@ func TestCallersWithoutTLS(t *testing.T) {
 	require.Contains(t, string(body), "use https://")
 }
 
-func TestTLSOnCleartextPort(t *testing.T) {
+func TestTLSClientOnACleartextPortIsLogged(t *testing.T) {
 	t.Parallel()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	require.NoError(t, err)

@@ -82,7 +82,7 @@ func (ws *steppedStream) next(t *testing.T) []string {
 
 // A watch that is behind sends its events before a progress response, so that progress requests succeed under
 // load.
-func TestProgressOfABusyWatch(t *testing.T) {
+func TestBusyWatchSendsPendingEventsBeforeProgress(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	ws := stepped(t, s, &pb.WatchCreateRequest{Key: []byte("busy"), ProgressNotify: true}, &pb.WatchCreateRequest{Key: []byte("quiet"), ProgressNotify: true})
@@ -94,7 +94,7 @@ func TestProgressOfABusyWatch(t *testing.T) {
 	require.Equal(t, []string{"0: all to 2"}, ws.next(t), "it is told in its turn, and nothing is sent twice")
 }
 
-func TestNoProgressBeforeAWatchBegins(t *testing.T) {
+func TestWatchReportsNoProgressBeforeItsStartRevision(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	ws := stepped(t, s, &pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 3, ProgressNotify: true})
@@ -135,7 +135,7 @@ func TestNoProgressResponseRightAfterAWatchIsCanceled(t *testing.T) {
 	require.Equal(t, []string{"-1: all to 1"}, ws.step(t, ws.progress))
 }
 
-func TestAWatchThatCatchesUpLetsOthersHaveTheirTurn(t *testing.T) {
+func TestWatchThatIsCatchingUpDoesNotStarveOthers(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	c := s.client(nil)

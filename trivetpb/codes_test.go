@@ -35,7 +35,7 @@ func TestEveryCodeHasInfo(t *testing.T) {
 }
 
 // The wire format of /v1/batch and of peer messages must stay readable.
-func TestWireIsGolden(t *testing.T) {
+func TestWireFormatMatchesGoldenBytes(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		m    interface{ MarshalVT() ([]byte, error) }

@@ -115,7 +115,7 @@ func requireDecodes(t *testing.T, d *Decoder, data []byte) {
 }
 
 // The result does not depend on what was decoded before, and Reset retains nothing.
-func TestDecoder(t *testing.T) {
+func TestReusedDecoderMatchesGeneratedCode(t *testing.T) {
 	var d Decoder
 	all := append(allEntries(t), allBatches(t)...)
 	for range 2 {

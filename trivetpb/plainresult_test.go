@@ -15,7 +15,7 @@ func txnResult(results ...*Result) *Result {
 }
 
 // The state machine charges for these bytes, so any difference would make members of two releases diverge.
-func TestPlainResultsAreEncodedAsByTheGeneratedCode(t *testing.T) {
+func TestAppendPlainMatchesGeneratedCode(t *testing.T) {
 	plain := []*Result{{Result: &Result_Put{Put: &PutResult{}}}, putResult(&PutResult{Version: 1, Created: true})}
 	for _, n := range []int64{0, 1, -1, 64, math.MaxInt64, math.MinInt64} {
 		plain = append(plain, putResult(&PutResult{Version: uint64(n)}), &Result{Revision: uint64(n), Result: &Result_Add{Add: &AddResult{Value: n}}})
@@ -31,7 +31,7 @@ func TestPlainResultsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 	}
 }
 
-func TestOtherResultsAreNotPlain(t *testing.T) {
+func TestAppendPlainDeclinesComplexResults(t *testing.T) {
 	unknown, put := []byte{15 << 3, 1}, putResult(&PutResult{Version: 1})
 	for _, r := range []*Result{
 		{}, putResult(nil), putResult(&PutResult{Prev: &Item{}}), putResult(&PutResult{unknownFields: unknown}),

@@ -48,7 +48,7 @@ func only(t testing.TB, cluster *trivettest.Cluster, i int) *client.Client {
 }
 
 // Each member is killed and restarted in turn. Writes survive, and reach the members that were down.
-func TestKillAndRestart(t *testing.T) { everywhere(t, killAndRestart) }
+func TestWritesSurviveKillingAndRestartingEachMember(t *testing.T) { everywhere(t, killAndRestart) }
 
 func killAndRestart(t *testing.T, opts ...trivettest.Option) {
 	cluster, ctx := trivettest.Start(t, opts...), within(t)
@@ -74,7 +74,7 @@ func killAndRestart(t *testing.T, opts ...trivettest.Option) {
 
 // A paused leader is replaced, and its clients get no response. Once resumed, it becomes a follower and serves
 // the pending requests.
-func TestPauseAndResume(t *testing.T) { everywhere(t, pauseAndResume) }
+func TestPausedLeaderIsReplacedAndRespondsAfterResume(t *testing.T) { everywhere(t, pauseAndResume) }
 
 func pauseAndResume(t *testing.T, opts ...trivettest.Option) {
 	cluster, ctx := trivettest.Start(t, opts...), within(t)
@@ -102,7 +102,7 @@ func pauseAndResume(t *testing.T, opts ...trivettest.Option) {
 
 // A partitioned member is still reachable by clients. It serves local reads, but nothing that needs the other
 // members.
-func TestPartitionAndHeal(t *testing.T) { everywhere(t, partitionAndHeal) }
+func TestPartitionedMemberServesOnlyLocalReadsUntilHealed(t *testing.T) { everywhere(t, partitionAndHeal) }
 
 func partitionAndHeal(t *testing.T, opts ...trivettest.Option) {
 	cluster, ctx := trivettest.Start(t, opts...), within(t)
@@ -131,7 +131,7 @@ func partitionAndHeal(t *testing.T, opts ...trivettest.Option) {
 	require.Equal(t, "new", string(it.Value))
 }
 
-func TestClusterSizeBounds(t *testing.T) {
+func TestClusterSizeMustBeOneToNine(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	require.Len(t, cluster.Endpoints(), 1)
 	require.Equal(t, 0, cluster.Leader())
@@ -142,7 +142,7 @@ func TestClusterSizeBounds(t *testing.T) {
 }
 
 // A cluster that was closed leaves a client whose calls fail.
-func TestCloseTwice(t *testing.T) {
+func TestCloseIsIdempotentAndClosesTheClient(t *testing.T) {
 	cluster, err := trivettest.Open(trivettest.Nodes(1))
 	require.NoError(t, err)
 	cluster.Pause(0) // a paused member must not block Close

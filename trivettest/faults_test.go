@@ -28,7 +28,7 @@ func bare(t testing.TB, cluster *trivettest.Cluster) *client.Client {
 }
 
 // Each fault affects exactly the next request, as documented.
-func TestFail(t *testing.T) { everywhere(t, fail) }
+func TestFailInjectsEachKindOfFault(t *testing.T) { everywhere(t, fail) }
 
 func fail(t *testing.T, opts ...trivettest.Option) {
 	cluster, ctx := trivettest.Start(t, opts...), within(t)

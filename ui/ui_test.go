@@ -7,7 +7,7 @@ import (
 )
 
 // The whole UI must stay small, so that it loads quickly from a distant member.
-func TestThePageIsSmall(t *testing.T) {
+func TestUIStaysWithinItsSizeLimit(t *testing.T) {
 	size := 0
 	for _, f := range all() {
 		size += len(f.Gzip)

@@ -59,7 +59,7 @@ func TestACommitAfterTheLogoutHasNoEffect(t *testing.T) {
 	})
 }
 
-func TestAMalformedTokenIsNoSessionButAnOutageIsAnError(t *testing.T) {
+func TestMalformedTokenFindsNoSessionButAnOutageIsAnError(t *testing.T) {
 	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, s *scsstore.Store) {
 		for _, token := range []string{"", "\x00\xff", "../x?y#z%", strings.Repeat("x", 1<<16)} {
 			require.Empty(t, find(t, s, token))

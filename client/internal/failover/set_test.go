@@ -51,7 +51,7 @@ func (f *fixture) read(seconds int, latency func(*Node) time.Duration) map[*Node
 
 func fast(*Node) time.Duration { return time.Millisecond }
 
-func TestEqualMembersShareReads(t *testing.T) {
+func TestReadsAreSpreadOverEquallyFastMembers(t *testing.T) {
 	withSet(t, func(t *testing.T, f *fixture) {
 		require.Len(t, f.read(1, fast), 3)
 		require.Same(t, f.Order(ConfirmedRead, true)[0], f.Order(ConfirmedRead, true)[0], "consecutive batches")
@@ -85,7 +85,7 @@ func TestASlowMemberIsAvoidedUntilItRecovers(t *testing.T) {
 	}
 }
 
-func TestProbesRecheckAFailedMemberInsteadOfCalls(t *testing.T) {
+func TestFailedMemberIsRecheckedByProbesAndNotByCalls(t *testing.T) {
 	withSet(t, func(t *testing.T, f *fixture) {
 		f.read(1, fast)
 		f.down.Store(f.b)
@@ -97,14 +97,14 @@ func TestProbesRecheckAFailedMemberInsteadOfCalls(t *testing.T) {
 	})
 }
 
-func TestAnIsolatedMemberCannotDiscreditTheOthers(t *testing.T) {
+func TestHealthReportsOfAnIsolatedMemberAreIgnored(t *testing.T) {
 	withSet(t, func(t *testing.T, f *fixture) {
 		f.Replace(f.a, []Member{{URL: f.a.Base, Healthy: true}, {URL: f.b.Base}, {URL: f.c.Base}})
 		require.Same(t, f.a, f.Order(ConfirmedRead, false)[2])
 	})
 }
 
-func TestOnlyWaitsAtAnUnhealthyMemberBehindABalancerMove(t *testing.T) {
+func TestBehindABalancerOnlyLongPollsAtUnhealthyMembersMove(t *testing.T) {
 	withSet(t, func(t *testing.T, f *fixture) {
 		moved := make(chan string, 4)
 		for _, member := range []string{"", "a", "b", "c"} {
@@ -116,7 +116,7 @@ func TestOnlyWaitsAtAnUnhealthyMemberBehindABalancerMove(t *testing.T) {
 	})
 }
 
-func TestOnlyACompleteListRemovesMembers(t *testing.T) {
+func TestOnlyACompleteMemberListRemovesMembers(t *testing.T) {
 	withSet(t, func(t *testing.T, f *fixture) {
 		f.endpoints = f.endpoints[:1]
 		f.Replace(f.a, []Member{{URL: f.a.Base}, {}, {}})

@@ -151,7 +151,7 @@ func TestAClosedIdleConnIsNotReused(t *testing.T) {
 
 // A connection is not used again if the other end is about to close it, has sent something without
 // being asked, or has more to send.
-func TestAnUncleanConnIsNotReused(t *testing.T) {
+func TestConnThatIsClosingOrHasUnreadDataIsNotReused(t *testing.T) {
 	for name, text := range map[string]string{
 		"to be closed": "HTTP/1.1 200 OK\r\nContent-Length: 4\r\nConnection: close\r\n\r\nfine",
 		"more":         fine + "HTTP/1.1 200 OK\r\n",
@@ -178,7 +178,7 @@ func TestAnUncleanConnIsNotReused(t *testing.T) {
 }
 
 // A connection that switches to another protocol is not used again.
-func TestASwitchedConnIsNotReused(t *testing.T) {
+func TestConnIsNotReusedAfterSwitchingProtocols(t *testing.T) {
 	s := serveScript(t, []string{"HTTP/1.1 101 Switching Protocols\r\n\r\n", fine}, []string{fine})
 	cs := newConns(t, Config{})
 	_, err := exchangeOn(cs, post("http://"+s.address+"/", "x"))
@@ -301,7 +301,7 @@ func TestAnInterruptedConnIsNotReused(t *testing.T) {
 
 // Conns and the Transport together make no more connections than Config allows. A batch that finds
 // no free one in Conns is left to the Transport.
-func TestConnsAndTransportShareOneLimit(t *testing.T) {
+func TestConnsAndTransportShareOneConnectionLimit(t *testing.T) {
 	for most, own := range map[int]int{1: 0, 2: 1, 6: 3} {
 		s := serveScript(t, []string{fine, fine})
 		cfg := Config{PerNode: most}
@@ -328,7 +328,7 @@ func TestConnsAndTransportShareOneLimit(t *testing.T) {
 
 // If OnConn refuses the connection, because a call of the batch was withdrawn, nothing is sent. The
 // client knows that, and can send the batch without that call.
-func TestNothingIsSentOverARefusedConn(t *testing.T) {
+func TestExchangeSendsNothingIfOnConnReturnsFalse(t *testing.T) {
 	s := serveScript(t, []string{fine, fine})
 	cs := newConns(t, Config{})
 	for _, text := range []string{"first", "second"} { // over a new connection, and over an idle one
@@ -494,7 +494,7 @@ func TestConnKeepsItsResponseBuffer(t *testing.T) {
 
 // Only a limited number of connections keep long buffers; the others return them to the pool. Closing one frees
 // a slot.
-func TestFewConnsKeepLongBuffers(t *testing.T) {
+func TestOnlyALimitedNumberOfConnsKeepLargeBuffers(t *testing.T) {
 	long := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", longResponse+1, strings.Repeat("l", longResponse+1))
 	s := serveScript(t, []string{long, long, fine})
 	cs := newConns(t, Config{})

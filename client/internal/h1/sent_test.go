@@ -25,7 +25,7 @@ func TestASealedConnSendsNothing(t *testing.T) {
 }
 
 // If OnConn refuses a connection of the Transport, nothing is sent, and the tracker knows that.
-func TestTheTransportSendsNothingOverARefusedConn(t *testing.T) {
+func TestTransportSendsNothingIfOnConnReturnsFalse(t *testing.T) {
 	s := serveScript(t, []string{fine, fine})
 	transport := NewTransport(t.Context(), Config{PerNode: 2})
 	defer transport.CloseIdleConnections()
