@@ -21,7 +21,7 @@ import (
 
 const (
 	activityStep = 2 * time.Second
-	activityKept = 300 // samples
+	activityKept = 300 // the number of samples that a member keeps
 	// maxActivities limits concurrent activity requests, because each one queries all members.
 	maxActivities = 16
 	// silentAfter is how long after the leader's last contact a member is reported as silent.
@@ -53,7 +53,7 @@ func (a *activity) count(c *call) {
 		return
 	}
 	times := &a.writes
-	if c.safe() || c.fresh { // the Go client reads through batches
+	if c.safe() || c.fresh { // c.fresh marks a POST that has read data, as the Go client's batches do
 		times = &a.reads
 	}
 	took := c.took.Seconds()

@@ -130,8 +130,8 @@ func (a *activitySeries) add(samples map[string]*trivetpb.ActivitySample) {
 func eventsIn(all []uint64, times map[uint64]map[string]*trivetpb.ActivitySample) (events []activityEvent) {
 	term, earliest := uint64(0), uint64(math.MaxUint64) // the newest leader's term, and the lowest that was seen
 	silent := map[string]bool{}
-	// Members seen at term 0. If one of them leads later, that is a new leader. Any other leader may predate
-	// them.
+	// began holds the members that were seen at term 0. If one of them leads later, its election is an event.
+	// Otherwise, the leader of the earliest term may have been elected before the first sample.
 	began := map[string]bool{}
 	for i, t := range all {
 		now := leaderIn(times[t])

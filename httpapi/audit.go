@@ -17,7 +17,8 @@ func (c *call) isAudited(m method) bool {
 	return m.needs == needsAdmin || m.needs == needsJoin || c.resource.auditWrites && !c.safe()
 }
 
-// recordKey is the context key of an administrative call's record. A field would make every call larger.
+// recordKey is the context key of an administrative call's audit record. A field in call would make every call
+// larger.
 type recordKey struct{}
 
 // beginAudit starts the record of an administrative call, which its handler completes with describe.
@@ -30,8 +31,8 @@ type auditRecord struct{ gate.Record }
 
 func (c *call) audit() *auditRecord { return c.r.Context().Value(recordKey{}).(*auditRecord) }
 
-// describe adds to what an administrative call's record says about its object. Handlers call it before they propose,
-// so that it is also known for a request whose outcome is not.
+// describe adds attributes of the call's object to its audit record. Handlers call it before they propose, so
+// that the object is recorded even if the outcome is unknown.
 func (r *auditRecord) describe(attrs ...slog.Attr) {
 	r.Object = append(r.Object, attrs...)
 }
@@ -63,7 +64,7 @@ func (c *call) endAudit(p *trivetpb.Problem) {
 		r.Effect = gate.RefusedRead
 	case c.safe():
 		r.Effect = gate.Read
-	case p.GetUnknown(), p == nil && c.status == 0: // the latter after a panic
+	case p.GetUnknown(), p == nil && c.status == 0: // no problem and no status means that the handler panicked
 		r.Result = append(r.Result, slog.String("outcome", "unknown"))
 	case p != nil:
 		r.Effect = gate.Refused
@@ -97,7 +98,7 @@ func (r *auditRecord) describeIndex(spec *trivetpb.IndexSpec) {
 	}
 }
 
-// describeRestore records which state is about to replace which.
+// describeRestore records the backup and the state that it is about to replace.
 func (u *upload) describeRestore() {
 	file, now := u.info.Header, u.c.srv.node.Store().Stats()
 	u.c.audit().describe(slog.String("cluster", file.Cluster), slog.Uint64("revision", file.Revision), slog.Uint64("keys", u.info.Keys),

@@ -66,7 +66,7 @@ func (c *call) authenticate(needs need) *trivetpb.Problem {
 	case c.caller == nil:
 		return nil
 	case needs == needsJoin && c.caller.Join:
-		return nil // the state machine decides (useJoinToken)
+		return nil // the state machine decides whether the token is still usable (useJoinToken)
 	case needs == needsAdmin, needs == needsJoin:
 		return c.mayAdminister()
 	case needs == needsMetrics:
@@ -144,9 +144,9 @@ func (c *call) certificateIdentities() []string {
 	return nil
 }
 
-// identify sets c.caller to the token with this text or, if it is empty, to the one bound to the
-// certificate identities. With ask, it asks the cluster about a token that this node does not know; a
-// health check must not wait for that.
+// identify sets c.caller to the token with this text or, if text is empty, to the token bound to the
+// certificate identities. If ask is set and this member does not know the token, it first catches up with the
+// cluster. A health check must not wait for that.
 func (c *call) identify(text string, identities []string, ask bool) (p *trivetpb.Problem) {
 	if c.caller = cachedCaller(c.srv.cfg.TokenCache, c.resource, text, identities); c.caller != nil {
 		return nil
@@ -187,7 +187,7 @@ func (c *call) lastCaller() *access.Token {
 
 // identified caches the last valid token of a connection. It is stale once the store's tokens change.
 type identified struct {
-	header string // Authorization
+	header string // the value of the Authorization header
 	tokens *store.APITokens
 	caller *access.Token
 }

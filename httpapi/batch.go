@@ -60,7 +60,7 @@ func (s *Server) batch(c *call) *trivetpb.Problem {
 	return p
 }
 
-// decoders decode batches in protobuf.
+// decoders pools the decoders of protobuf batches.
 var decoders = sync.Pool{New: func() any { return new(trivetpb.Decoder) }}
 
 // runBatch executes a batch and writes the response.
@@ -97,8 +97,8 @@ func (b *batchRun) execute(c *call, freshness raftnode.ReadOptions, form string)
 	return nil
 }
 
-// reserveReads reserves the largest result of the reads, which are done one at a time. If that fails, so do
-// the reads that need memory.
+// reserveReads reserves memory for the largest result of the reads, which suffices because they execute one at
+// a time. If the reservation fails, so do the reads that need memory.
 func (b *batchRun) reserveReads(c *call, partBytes int) {
 	if b.view == nil {
 		return
@@ -287,8 +287,8 @@ func inParallel(f func()) (wait func()) {
 	}
 }
 
-// reserveWrites reserves the results of the writes together with the largest read, so that the batch need
-// not wait again while it has them in memory.
+// reserveWrites reserves memory for the results of the writes and of the largest read in one step, so that the
+// batch need not wait for memory again while it holds the results of the writes.
 func (b *batchRun) reserveWrites(c *call) *trivetpb.Problem {
 	if b.writeBytes <= freeResponseBytes {
 		return nil

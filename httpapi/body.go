@@ -60,11 +60,11 @@ func (c *call) isHTTP2() bool { return c.conn != nil && c.r.ProtoMajor == 2 }
 // net/http ignores a Transfer-Encoding, and proxies drop it.
 func isHTTP10(r *http.Request) bool { return r.ProtoMajor == 1 && r.ProtoMinor == 0 }
 
-// readBody returns the whole body, which may have at most limit bytes. If the length is declared, a
-// body that is too long is refused before any of it is read.
+// readBody returns the whole body, which may have at most limit bytes. If the length is declared, a body that
+// is too long is refused before any of it is read.
 //
-// ServeHTTP has set a deadline for the body. readBody removes it at the end, so that it does not
-// cut the wait for the cluster short.
+// call.serve has set a deadline for the body. readBody removes it at the end, so that it does not cut the wait
+// for the cluster short.
 func (c *call) readBody(limit int, what string) ([]byte, *trivetpb.Problem) {
 	return c.readBodyTo(func(n int) []byte { return make([]byte, n) }, limit, what)
 }
@@ -94,7 +94,7 @@ var bodyBuffers bufpool.Buffers
 // borrowedBody is a request body in a pooled buffer.
 type borrowedBody struct {
 	bytes  []byte
-	buffer *bufpool.Buffer // nil if it is empty, or its length was not declared
+	buffer *bufpool.Buffer // nil if the body is empty, or its length was not declared
 }
 
 // borrowBody is like readBody, but uses a pooled buffer.
@@ -168,7 +168,8 @@ func (c *call) readChunked(limit int, what string) ([]byte, *trivetpb.Problem) {
 	var body []byte
 	for {
 		if len(body) == cap(body) {
-			// The byte that shows an oversized body is not reserved: the budget may be as small as the limit.
+			// Read one byte beyond the limit to detect an oversized body. That byte is not reserved, because
+			// the budget may be as small as the limit.
 			next := max(2*cap(body), 4096)
 			if next >= limit {
 				next = limit + 1

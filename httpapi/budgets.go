@@ -9,21 +9,25 @@ import (
 	"trivet/trivetpb"
 )
 
-// budgets are the server's bounded resources, charged to token names. A request waits only for the memory
-// of its response. Otherwise it is rejected immediately, because a queue would hide that another one is full.
+// budgets are the server's bounded resources, charged to token names. A request waits only for the memory of
+// its response. If any other budget is exhausted, it is rejected immediately, because queuing it would hide the
+// overload from the client.
 type budgets struct {
 	// held, results and responses count the bytes of request bodies, of what was read from the store for
 	// responses, and of response buffers: see memory.go.
 	held, results, responses *fair.Budget
-	// inFlight counts requests. Those that may wait for long move to one of the others.
+	// inFlight counts requests. Watches, and requests that may wait for a lock or a job, count in the other
+	// three budgets instead.
 	inFlight, watching, lockWaits, receiving *fair.Budget
-	// connections counts connections that have shown a token. See serveStream for the others.
+	// connections counts the connections that have presented a token. streams and anonymousStreams limit HTTP/2
+	// streams; see serveStream.
 	connections, streams, anonymousStreams *fair.Budget
 	// These count the requests of one expensive route each.
 	activities, snapshots, restores, logs, scrapes *fair.Budget
 }
 
-// maxQueueWaits leaves room for its reserve within the store's limit.
+// maxQueueWaits is the budget for waiting receives. With the budget's reserve of another quarter, it equals the
+// store's limit.
 const maxQueueWaits = store.MaxQueueWaiters * 4 / 5
 
 func newBudgets(cfg Config) budgets {
@@ -50,7 +54,7 @@ func newBudgets(cfg Config) budgets {
 // name returns the token name that the request is charged to. It is fixed once the request is authenticated.
 func (c *call) name() string { return access.NameOf(c.caller) }
 
-// admit gives an authenticated request its slot.
+// admit takes a slot in the budget of requests or watches for an authenticated request.
 func (c *call) admit() *trivetpb.Problem {
 	slots, what := c.srv.inFlight, refusedRequests
 	if c.resource.watch {

@@ -43,9 +43,10 @@ type call struct {
 	cacheable bool
 	// started is set once the status line is sent.
 	started bool
-	// encode.ValueForm is how a JSON response represents values, as selected by ?values=.
+	// valueForm is how a JSON response represents values, as selected by ?values=.
 	valueForm encode.ValueForm
-	// ownWrites says whether the local store has the call's writes. replayed: one was applied earlier.
+	// ownWrites records whether the local store has applied the call's writes. replayed is set if one of them
+	// was a duplicate, and returned a cached result.
 	ownWrites visibility
 	replayed  bool
 	// status is the response's status code, or 0 until the headers are written.
@@ -66,7 +67,7 @@ type call struct {
 	// deadline expires after the request's ?timeout=; see begin.
 	deadline context.Context
 	cancel   context.CancelFunc
-	// cpu measures a large request from its first step or chunk on. It is nil before.
+	// cpu measures the CPU time of a large request. It is nil until the request's first step or chunk.
 	cpu *cpushare.Meter
 	// conn is the connection of the request, nil if the request came from the same process.
 	conn *listen.Conn
@@ -90,8 +91,8 @@ func (c *call) begin() context.Context {
 	return c.deadline
 }
 
-// untilIsolated returns the context for a wait. It outlasts an outage for as long as any other request would, and
-// at least for the default timeout.
+// untilIsolated returns the context for a long wait. It is canceled once the member has been isolated from the
+// cluster for the request's timeout, or for the default timeout if that is longer.
 func (c *call) untilIsolated(ctx context.Context) (context.Context, context.CancelFunc) {
 	return c.srv.gate.UntilIsolated(ctx, max(c.query.Timeout, request.DefaultTimeout))
 }
@@ -126,7 +127,8 @@ func (c *call) startMeter() {
 	c.cpu.Start()
 }
 
-// stopMeter must precede every wait of a large request. It may sleep.
+// stopMeter stops measuring the request's CPU time, and may sleep so that other requests get their share. A
+// large request must call it before every wait.
 func (c *call) stopMeter() {
 	if c.cpu != nil {
 		c.cpu.Stop(c.srv.gate.CPU)

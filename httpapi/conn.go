@@ -43,7 +43,8 @@ func newListenServer(s *Server) *listen.Server {
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: maxStreams,
 			MaxReadFrameSize:     16 << 10,
-			// An unread body leaves half of the connection's window to other requests.
+			// The connection's window is twice a stream's, so that one unread body cannot block the other
+			// requests.
 			MaxReceiveBufferPerStream: streamWindowBytes, MaxReceiveBufferPerConnection: 2 * streamWindowBytes,
 			// The deadline of a response ends its stream with a frame. If the connection accepts no
 			// data, that frame would wait behind all others.
@@ -52,7 +53,8 @@ func newListenServer(s *Server) *listen.Server {
 	})
 }
 
-// responseTimeout starts at the end of the headers, so it includes everything that precedes the response.
+// responseTimeout returns the write timeout of a response. It counts from the end of the request's headers, so
+// it includes reading the body and waiting for the cluster.
 func (c Config) responseTimeout() time.Duration {
 	return c.BodyTimeout + request.MaxTimeout + c.WriteTimeout
 }
@@ -81,7 +83,8 @@ func (h *fastHandler) Serve(r *http.Request, newHeaders bool) (ended time.Time, 
 		if complete {
 			return
 		}
-		// call.serve has logged every other cause.
+		// call.serve has already recovered and logged the panics of handlers, and re-panics with
+		// ErrAbortHandler.
 		if cause := recover(); cause != nil && cause != http.ErrAbortHandler {
 			h.srv.cfg.Logger.Error("httpapi: a handler panicked", "panic", cause)
 		}

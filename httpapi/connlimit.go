@@ -17,13 +17,15 @@ import (
 
 const (
 	atConnLimit = "the member is at its connection limit"
-	// roomySamples is for how many samples a peer must have accepted connections.
+	// roomySamples is the number of recent samples in which a peer must have accepted connections to count as
+	// available.
 	roomySamples = 3
 )
 
 // connLimit is a server's state with respect to Config.MaxConns.
 type connLimit struct {
-	// full lasts from an excess until a sixteenth of the limit is free. It belongs to recordActivity.
+	// full is set when a connection exceeds the limit, and cleared once a sixteenth of the limit is free again.
+	// It belongs to recordActivity.
 	full    bool
 	unready atomic.Bool
 }
@@ -33,7 +35,7 @@ func (s *Server) sampleConnLimit() (accepts bool) {
 	l := &s.connLimit
 	nearLimit := s.conns.Open() >= int64(s.cfg.MaxConns-s.cfg.MaxConns/16)
 	if l.full = s.conns.TakeExceeded() || l.full && nearLimit; !l.full {
-		l.unready.Store(false) // before the peers count on this member
+		l.unready.Store(false) // become ready before the sample tells the peers that they can rely on this member
 	}
 	return !l.full && !nearLimit
 }
@@ -46,8 +48,9 @@ func (s *Server) judgeConnLimit() {
 	}
 }
 
-// quorumAcceptsConns reports whether this member is a voter, and a quorum of others is ready and accepts connections.
-// Replicas may have a load balancer of their own, and no rule would keep one of them ready.
+// quorumAcceptsConns reports whether this member is a voter, and a quorum of others is ready and accepts
+// connections. A replica always stays ready: replicas may have a load balancer of their own, and nothing would
+// keep all of them from dropping out of it.
 func (s *Server) quorumAcceptsConns() bool {
 	node, ok := s.node.(activityNode)
 	if !ok {

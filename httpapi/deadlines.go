@@ -6,7 +6,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// awaitExpiry follows awaitRead, and waits until op can see no overdue key.
+// awaitExpiry waits until the overdue keys that op could see are deleted. It must be called after awaitRead.
 func (c *call) awaitExpiry(op *trivetpb.Op) *trivetpb.Problem {
 	if op == nil || !c.srv.gate.MayBeOverdue(c.proof) {
 		return nil

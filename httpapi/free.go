@@ -50,7 +50,7 @@ func (s *Server) free(c *call) *trivetpb.Problem {
 			done.Leases++
 			done.Deleted += r.GetLease().Deleted
 		case code == trivetpb.Code_SESSION_EXPIRED, code == trivetpb.Code_GUARD_FAILED, code == trivetpb.Code_LEASE_NOT_FOUND:
-			// It ended in the meantime.
+			// The session, lock wait or lease has already ended.
 		default:
 			return &trivetpb.Problem{Code: code, Detail: r.Problem.GetDetail(), Unknown: true}
 		}
@@ -61,14 +61,15 @@ func (s *Server) free(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// nextReleases returns a batch that is small enough to delay other writes only briefly.
+// nextReleases returns the next commands that free what the token name holds, and whether more remain. The
+// batch is small enough to delay other writes only briefly.
 func nextReleases(c *call, name string, leases bool) (commands []*trivetpb.Command, more bool, _ *trivetpb.Problem) {
 	v, p := c.view(raftnode.ReadOptions{}, 0)
 	if p != nil {
 		return nil, false, p
 	}
 	defer v.Close()
-	c.fresh, c.revision = false, 0 // respond as to a write
+	c.fresh, c.revision = false, 0 // omit the read's freshness headers and revision, because this is a write
 	var keys uint64
 	for command := range v.Releases(name, leases) {
 		if len(commands) == request.MaxBatchOps || keys >= store.MaxLeaseKeys {

@@ -11,8 +11,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Protection against DNS rebinding. Any web site can make its own name resolve to this node's address. The
-// browser then treats the node as part of that site, and lets the site's pages read and write it. But the
+// Protection against DNS rebinding. Any web site can make its own name resolve to this member's address. The
+// browser then treats the member as part of that site, and lets the site's pages read and write it. But the
 // browser still sends the site's name as Host. So requests from browsers are served only if Host is an address,
 // localhost or a configured name. Other callers may use any name, because proxies often pass on names of their
 // own.
@@ -52,7 +52,7 @@ func fromBrowser(h http.Header) bool {
 func (s *Server) knowsHost(host string) bool {
 	name := hostName(host)
 	if name == "" || name == "localhost" || strings.HasSuffix(name, ".localhost") || s.hosts[name] {
-		return true // browsers always send Host
+		return true // an empty name is safe, because browsers always send Host
 	}
 	_, err := netip.ParseAddr(name)
 	return err == nil
@@ -76,7 +76,7 @@ func hostNames(names string) (map[string]bool, error) {
 			continue
 		}
 		if _, err := netip.ParseAddr(name); err == nil {
-			continue // always allowed
+			continue // IP addresses are always allowed
 		}
 		if strings.ContainsAny(name, "/*: \t") {
 			return nil, fmt.Errorf("httpapi: AllowedHosts: %q is not a host name without a port, such as trivet.example", name)

@@ -25,7 +25,8 @@ func (c *call) refuseGuards() *trivetpb.Problem {
 	return nil
 }
 
-// refuseIdentityAndGuards refuses both.
+// refuseIdentityAndGuards rejects a session, an idempotency key or guards, on a call that supports none of
+// them.
 func (c *call) refuseIdentityAndGuards() *trivetpb.Problem {
 	switch {
 	case c.id.Session != 0:

@@ -34,7 +34,7 @@ func (s *Server) createIndex(c *call) *trivetpb.Problem {
 		return &trivetpb.Problem{Code: p.Code, Unknown: true, Detail: "the index was created, but its state could not be read: repeat the request"}
 	}
 	defer v.Close()
-	c.fresh = false // respond as to a write
+	c.fresh = false // omit the freshness headers, because this is a write
 	info, ok := v.Index(spec.Name)
 	if !ok {
 		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Unknown: true, Detail: "the index was created, and has been dropped since"}

@@ -59,7 +59,7 @@ func withoutOverdue(c *call, v *store.View, index string, q request.IndexQuery) 
 	v.Close()
 	var err error
 	p := c.srv.gate.ExpireAll(c.begin(), c.proof, func(unixMS uint64) []string {
-		keys := c.srv.node.Store().Overdue(unixMS, prefix) // before the view, so that it has no others
+		keys := c.srv.node.Store().Overdue(unixMS, prefix) // checked before the view is opened, so that the view has no overdue keys that this misses
 		if v, err = c.openView(0); err != nil || len(keys) == 0 {
 			return nil
 		}
@@ -78,7 +78,7 @@ func withoutOverdue(c *call, v *store.View, index string, q request.IndexQuery) 
 		return nil, c.srv.problemOf(err, false)
 	}
 	c.revision = v.Revision()
-	if _, p := readableIndex(c, v); p != nil { // it may have been replaced
+	if _, p := readableIndex(c, v); p != nil { // the index may have been replaced since the first view
 		v.Close()
 		return nil, p
 	}

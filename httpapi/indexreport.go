@@ -8,7 +8,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// The length of each list in an index report.
+// The default and maximum length of each list in an index report.
 const defaultReportItems, maxReportItems = 100, 1000
 
 // reportIndex serves GET /v1/indexes/{index}/report.

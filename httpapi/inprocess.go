@@ -83,7 +83,7 @@ type localWriter struct {
 	pipe    *io.PipeWriter
 	body    *localBody
 	header  http.Header
-	head    chan *http.Response // gets one response, nil if the handler failed before it
+	head    chan *http.Response // receives the response once, or nil if the handler failed before writing the headers
 	request *http.Request
 	written bool
 }

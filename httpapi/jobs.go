@@ -9,7 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// jobPageBytes ends a page of jobs early.
+// jobPageBytes is the total size of payloads at which a page of jobs ends, even before its limit.
 const jobPageBytes = store.MaxReceiveBytes
 
 // getJob serves GET /v1/queues/{queue}/jobs/{id}.

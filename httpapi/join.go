@@ -82,7 +82,7 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 	case err != nil:
 		return request.Invalid("%v", err)
 	}
-	// Last, so that a refused request leaves the token unused.
+	// Use the join token last, so that a rejected request does not consume it.
 	if p := useJoinToken(c, r.ID); p != nil {
 		return p
 	}

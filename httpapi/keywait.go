@@ -19,7 +19,7 @@ import (
 func awaitKey(c *call, key string, since uint64, o raftnode.ReadOptions) (changed bool, _ *trivetpb.Problem) {
 	s, data := c.srv, c.srv.node.Store()
 	if o.Consistency != raftnode.Stale {
-		o.MinRevision = max(o.MinRevision, since) // the client may have since from a member that is ahead
+		o.MinRevision = max(o.MinRevision, since) // the client may have learned this revision from a member that is ahead
 	}
 	if p := c.awaitKeyRead(o, key); p != nil {
 		return false, p
@@ -40,7 +40,7 @@ func awaitKey(c *call, key string, since uint64, o raftnode.ReadOptions) (change
 	ctx := c.begin()
 	if o.Consistency != raftnode.Stale {
 		var stop context.CancelFunc
-		ctx, stop = s.gate.UntilIsolated(ctx, request.DefaultTimeout) // the request's timeout is its wait
+		ctx, stop = s.gate.UntilIsolated(ctx, request.DefaultTimeout) // the request's own timeout is the length of the poll, so use the default to detect isolation
 		defer stop()
 	}
 	for {
@@ -51,12 +51,12 @@ func awaitKey(c *call, key string, since uint64, o raftnode.ReadOptions) (change
 		}
 		changed, revision, p := c.srv.keyChanged(key, since)
 		if p == nil && !changed {
-			if frame, err := w.Next(); frame != nil || err != nil { // changed during the check
+			if frame, err := w.Next(); frame != nil || err != nil { // the key changed during the check
 				w.Close()
 				continue
 			}
 			if c.proof.Consistency == raftnode.Linearizable {
-				c.proof.Consistency = raftnode.Bounded // the proof predates the wait
+				c.proof.Consistency = raftnode.Bounded // the proof predates the wait, so the response can no longer claim to be linearizable
 			}
 			select {
 			case <-w.Ready():
@@ -94,7 +94,7 @@ func (s *Server) keyChanged(key string, since uint64) (changed bool, revision ui
 	var p *trivetpb.Problem
 	switch {
 	case errors.As(err, &p) && p.Code == trivetpb.Code_COMPACTED:
-		return true, revision, nil // it may have existed; the client resumes from a newer revision
+		return true, revision, nil // the key may have existed then, so report a change; the client resumes from a newer revision
 	case err != nil:
 		return false, revision, s.problemOf(err, false)
 	}

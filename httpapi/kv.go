@@ -87,7 +87,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	c.set("Etag", tag)
 	c.set("Vary", "Accept")
 	c.cacheable = true
-	if revision == 0 { // not in the body, which must not change under its tag
+	if revision == 0 { // the remaining time is a header, because the body must not change while its ETag stays the same
 		if ms := c.leaseRemainingMS(it.Lease); ms != 0 {
 			c.setNumber("Trivet-Remaining", ms)
 		}

@@ -6,13 +6,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// While a member hangs, the kernel keeps receiving requests for it. Their clients time out, retry
-// elsewhere and move on. If the member applied such a write on resuming, it could undo a later one.
-// So a request that may write is rejected if it waited unread for longer than its timeout.
+// While a member hangs, the kernel keeps receiving requests for it. Their clients time out, retry elsewhere and
+// move on. If the member applied such a write on resuming, it could undo a later one. So a request that may
+// write is rejected if it waited unread for longer than its timeout.
 //
-// The kernel reports when a connection last received data, so a request has waited at least that
-// long. Later bytes, such as a TLS close alert, hide a part of the wait: this narrows the window,
-// and only an identity closes it.
+// The kernel reports when a connection last received data, so a request has waited at least that long. Later
+// bytes, such as a TLS close alert, hide a part of the wait: this check only narrows the window, and only a
+// write with an identity is fully protected.
 
 // rejectLate returns a problem if the request has waited too long. It is called after the head was
 // read and again after the body, which may arrive later.

@@ -72,7 +72,8 @@ type Config struct {
 	Certificate CertificateSource
 	// Authority, if set, signs the certificates of joining members.
 	Authority Authority
-	// RequireToken rejects requests without a valid API token, except health checks. Otherwise they are
+	// RequireToken rejects requests without a valid API token, except those for health checks, the web UI's
+	// files, the CA certificate and the OpenAPI document. If it is false, requests without a token are
 	// unrestricted. A request with a token is always limited to that token's permissions.
 	RequireToken bool
 	// TokenCache, if set, authenticates requests for status and metrics until the member has caught up.
@@ -95,8 +96,8 @@ type Config struct {
 	// ProgressInterval is the time between two progress frames of a watch. Default 3 s, and 9 s in
 	// protobuf, because the API promises one every 10 s and a frame needs time to arrive.
 	ProgressInterval time.Duration
-	// DisableFastPath makes net/http parse and serve every request. By default, common HTTP/1.1
-	// requests for keys bypass net/http, which saves CPU time. The responses are the same.
+	// DisableFastPath makes net/http parse and serve every request. By default, common HTTP/1.1 requests, such
+	// as those for keys, bypass net/http, which saves CPU time. The responses are the same.
 	DisableFastPath bool
 	// SlowRequest, if not 0, logs requests that take at least this long, without their keys. Watches,
 	// lock waits and drains are excluded.

@@ -35,7 +35,7 @@ type acquisition struct {
 	wait time.Duration
 	// token is the request's place in the queue, once it has one.
 	token uint64
-	// deadline is the end of its wait by the replicated clock, 0 if unknown.
+	// deadline is when the request's wait ends on the replicated clock, or 0 if unknown.
 	deadline uint64
 }
 
@@ -153,7 +153,7 @@ func (a *acquisition) await() (*trivetpb.LockHolder, *trivetpb.Problem) {
 	ctx, cancel := context.WithTimeout(a.c.r.Context(), a.wait)
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
-	if a.c.id.Given() { // any other request could neither leave the queue nor continue elsewhere
+	if a.c.id.Given() { // without an identity, an isolated request could neither leave the queue nor be retried elsewhere
 		var stop context.CancelFunc
 		ctx, stop = a.c.untilIsolated(ctx)
 		defer stop()
@@ -240,7 +240,7 @@ func stillWaiting(detail string) *trivetpb.Problem {
 func (a *acquisition) leave() *trivetpb.Problem {
 	_, p := a.cancel(true)
 	if p != nil && p.Code == trivetpb.Code_GUARD_FAILED {
-		return nil // it had left the queue already
+		return nil // the request had already left the queue
 	}
 	return p
 }

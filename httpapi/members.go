@@ -142,7 +142,7 @@ func (s *Server) finalize(c *call) *trivetpb.Problem {
 		return p
 	}
 	level := s.node.Store().Level()
-	if node, ok := s.node.(finalizer); ok { // others cannot hold one
+	if node, ok := s.node.(finalizer); ok { // other implementations of Node cannot hold back a feature level
 		if err := node.FinalizeUpgrade(c.begin()); err != nil {
 			return s.problemOf(err, true)
 		}

@@ -13,17 +13,18 @@ import (
 
 // A response takes memory twice, and both are reserved before they are allocated:
 //
-//  1. Results are what a handler gets from the store. Every write reserves them in propose, and every read
-//     in awaitFreshness or view, unless its resource is marked as sized.
-//  2. Buffers hold the encoded bytes. A document is sent in pieces, which need no reservation. It takes
-//     spare memory to send larger chunks, and waits only for an item that is larger than a piece. A watch
-//     splits even its values, so it never waits.
+//  1. Results are what a handler gets from the store. Every write reserves them in propose, and every read in
+//     awaitFreshness or view, unless its resource is marked as sized.
+//  2. Buffers hold the encoded bytes. A document is sent in pieces, which need no reservation. It takes spare
+//     memory to send larger chunks, and waits only for an item that is larger than a piece. A watch splits even
+//     its values, so it never waits.
 //
-// They have a budget each. A request waits for results before it has a buffer, and gives up its buffer
-// before it waits for a larger one, so waiting requests do not deadlock.
+// Each of the two has its own budget. A request waits for results before it has a buffer, and gives up its
+// buffer before it waits for a larger one, so waiting requests do not deadlock.
 
 const (
-	// freeResponseBytes is how much of each budget is covered by a request's slot.
+	// freeResponseBytes is how much memory a request may use for results, and again for its buffer, without a
+	// reservation. The limit on requests bounds the total.
 	freeResponseBytes = 2 * encode.PieceBytes
 	// listEntryBytes is the memory for an entry of a list from the store, whose strings are not copied.
 	listEntryBytes = 256
@@ -44,8 +45,8 @@ func (c *call) awaitMemory(budget *fair.Budget, bytes int64) bool {
 	return budget.Wait(ctx, c.name(), bytes)
 }
 
-// maxResultBytes is the most that one request reserves for results. Larger ones are served one at a time,
-// and leave room for small ones.
+// maxResultBytes returns the most that one request reserves for results. Requests that need more reserve only
+// this much, so they are served one at a time and leave room for small ones.
 func (s *Server) maxResultBytes() int64 { return s.results.Limit() * 3 / 4 }
 
 // reserveResults grows the request's reservation for results to the given size.
@@ -61,7 +62,7 @@ func (c *call) reserveResults(bytes int64) *trivetpb.Problem {
 		c.resultBytes = bytes
 		return nil
 	}
-	c.releaseResults() // requests that wait while they hold some could deadlock
+	c.releaseResults() // requests that wait while they hold a reservation could deadlock
 	if !c.awaitMemory(c.srv.results, bytes) {
 		return c.overloaded(refusedResponses, "timed out waiting for memory for the result: retry, or read fewer items at once")
 	}
@@ -69,7 +70,7 @@ func (c *call) reserveResults(bytes int64) *trivetpb.Problem {
 	return nil
 }
 
-// reserveList reserves the results of a read, as a page of a list.
+// reserveList reserves memory for one page of the list that the request reads, unless the resource is sized.
 func (c *call) reserveList() *trivetpb.Problem {
 	if c.resource.sized {
 		return nil
@@ -147,12 +148,12 @@ func (m *responseMemory) grow(c *call, size int) bool {
 	return ok
 }
 
-// spare is grow for a buffer that could be sent instead.
+// spare is like grow, but takes only spare memory. It is for a buffer that can be sent instead of growing.
 func (m *responseMemory) spare(c *call, size int) bool {
 	if m.holds(size) {
 		return true
 	}
-	size += encode.SpillBytes - encode.PieceBytes // so that the following pieces need not ask
+	size += encode.SpillBytes - encode.PieceBytes // reserve a whole chunk, so that the following pieces need no reservation of their own
 	ok := c.srv.responses.TakeSpare(c.name(), int64(size)-int64(*m))
 	if ok {
 		*m = responseMemory(size)
@@ -168,7 +169,7 @@ func (m *responseMemory) full(c *call, buffer []byte, most int) bool {
 // cover grows the reservation to a buffer that is already filled, and therefore must not wait. Call it
 // before a write, which a slow client can block.
 func (m *responseMemory) cover(c *call, buffer []byte) *trivetpb.Problem {
-	// An overloaded member must still report on itself.
+	// Health checks, status and metrics are exempt, because an overloaded member must still report on itself.
 	if m.holds(len(buffer)) || c.resource.always || m.grow(c, len(buffer)) {
 		return nil
 	}
@@ -186,7 +187,8 @@ func (c *call) noResponseMemory() *trivetpb.Problem {
 	return c.afterExecution(c.overloaded(refusedResponses, "the memory limit for unread responses has been reached"))
 }
 
-// afterExecution turns a 429, which promises that a write was not applied, into a timeout.
+// afterExecution adapts a problem that arises after a request was executed. For a write, it turns a 429, which
+// promises that nothing was applied, into a timeout with an unknown outcome.
 func (c *call) afterExecution(p *trivetpb.Problem) *trivetpb.Problem {
 	if !c.safe() {
 		p.Code, p.Unknown = trivetpb.Code_TIMEOUT, true
@@ -205,7 +207,7 @@ func (d *document) Room(size int) bool {
 				return false
 			}
 		}
-		d.Buf.B = append([]byte(nil), d.Buf.B...) // drops the capacity
+		d.Buf.B = append([]byte(nil), d.Buf.B...) // copy, to free the buffer's unused capacity
 		d.memory.release(d.c)
 		need := min(int64(len(d.Buf.B)+size), d.c.srv.responses.Limit())
 		if !d.c.awaitMemory(d.c.srv.responses, need) {

@@ -17,9 +17,9 @@ import (
 // metrics holds a member's Prometheus metrics. docs/metrics.md lists every metric, and a test keeps that list
 // complete.
 //
-// Each Server has its own registry, so that several nodes can run in one process. The metrics of raft, the
-// state and the node are read at each scrape (package nodemetrics); those of HTTP are counted with each request
-// (metricshttp.go).
+// Each Server has its own registry, so that several members can run in one process. The metrics of Raft, the
+// state and the member are read at each scrape (package nodemetrics); those of HTTP are counted with each
+// request (metricshttp.go).
 type metrics struct {
 	registry *prometheus.Registry
 	http     *httpMetrics

@@ -48,7 +48,7 @@ const (
 	refusedRestores    refusal = "restores"
 	refusedLogs        refusal = "logs"
 	refusedScrapes     refusal = "scrapes"
-	refusedTokens      refusal = "tokens" // always 0; the series was released
+	refusedTokens      refusal = "tokens" // no longer counted, but kept because earlier releases exported the series
 	refusedResponses   refusal = "responses"
 	refusedCPU         refusal = "cpu"
 	refusedStreams     refusal = "streams"
@@ -139,7 +139,7 @@ type routeMetrics struct {
 // methodMetrics creates its counters at the first request. Otherwise each scrape would have about a
 // hundred histograms of zeros.
 type methodMetrics struct {
-	seconds func() prometheus.Observer // nil for watches
+	seconds func() prometheus.Observer // nil for watches and other requests whose duration the client chooses
 	// counters has one counter for each status.
 	counters sync.Map
 	counter  func(status int) prometheus.Counter

@@ -11,7 +11,7 @@ type LogDrops interface {
 // counterFunc distinguishes a prometheus.CounterFunc from a GaugeFunc, which has the same methods.
 type counterFunc struct{ prometheus.CounterFunc }
 
-// logMetrics returns the counters of drops, which are 0 if that is nil.
+// logMetrics returns the counters of dropped log output. They stay 0 if drops is nil.
 func logMetrics(drops LogDrops) []prometheus.Collector {
 	counter := func(name, help string, pick func(lines, auditRecords uint64) uint64) prometheus.Collector {
 		return counterFunc{prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 {

@@ -36,7 +36,8 @@ type (
 	}
 )
 
-// Without this, a changed signature would compile and silently disable a feature.
+// This asserts that *raftnode.Node implements every optional interface. Otherwise a changed signature would
+// compile, and silently disable a feature.
 var _ interface {
 	Node
 	UsageSource

@@ -152,7 +152,7 @@ func (d *drain) follow(ctx context.Context, changes *drainChanges, over <-chan t
 		if err := d.refresh(); err != nil {
 			return true, s.problemOf(err, true)
 		}
-		if d.state == store.InstanceReady { // it was undrained
+		if d.state == store.InstanceReady { // the drain was canceled by an undrain
 			return true, nil
 		}
 		var followers <-chan struct{}
@@ -220,7 +220,7 @@ func (d *drain) watch() (*drainChanges, *trivetpb.Problem) {
 	key := instanceKey(d.pool, d.id)
 	// The watch starts where the drain began, because the drain may have ended before now.
 	instance, err := data.Watch(&trivetpb.KeyRange{Start: []byte(key), End: []byte(key + "\x00")}, d.changedAt+1)
-	if err != nil { // compacted: the request is a late retry
+	if err != nil { // that revision is compacted, because the request is a late retry
 		instance, err = data.Watch(&trivetpb.KeyRange{Start: []byte(key), End: []byte(key + "\x00")}, 0)
 	}
 	if err != nil {

@@ -93,7 +93,8 @@ func (s *Server) getInstance(c *call) *trivetpb.Problem {
 	return respondWithInstance(c, http.StatusOK, pool, id, 0)
 }
 
-// ownershipBytes is the memory for a partition in the list of an instance, which may own all.
+// ownershipBytes is the memory reserved for each partition in the response about an instance, which may own all
+// of them.
 const ownershipBytes = 128
 
 // respondWithInstance responds with the instance and its partitions. token is set if the instance has just joined.

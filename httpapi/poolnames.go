@@ -8,7 +8,7 @@ import (
 // poolsPrefix comes before a pool's name in a path.
 const poolsPrefix = "/v1/pools/"
 
-// store.CheckCommand validates commands. These checks cover names that are used without one.
+// store.CheckCommand validates the names in commands. These checks also cover requests that propose no command.
 
 // poolName returns the name in the path. It refuses guards, because commands on pools take none.
 func poolName(c *call) (string, *trivetpb.Problem) {

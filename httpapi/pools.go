@@ -237,7 +237,7 @@ func (s *Server) getOwner(c *call) *trivetpb.Problem {
 		return request.Invalid("parameter partition is %d, but pool %s has partitions 0 to %d", partition, strictjson.Shown(name), settings.Partitions-1)
 	}
 	owned, instance, ok := s.node.Store().PoolOwner(name, int(partition))
-	if p := mayReadPool(c, name); p != nil { // again, because more was read
+	if p := mayReadPool(c, name); p != nil { // check again after this read, in case the token was revoked meanwhile
 		return p
 	}
 	if !ok {

@@ -29,7 +29,7 @@ func (c *call) propose(commands []*trivetpb.Command) ([]*trivetpb.Result, *trive
 	return results, p
 }
 
-// nodeStopped returns a problem if the node no longer takes part in its cluster, else nil.
+// nodeStopped returns a problem if the member no longer takes part in its cluster, else nil.
 func (s *Server) nodeStopped() *trivetpb.Problem {
 	select {
 	case <-s.node.Done():
@@ -48,7 +48,8 @@ func (c *call) stampAndPropose(command *trivetpb.Command) (*trivetpb.Result, *tr
 	return c.authorizeAndPropose(c.stamp(command))
 }
 
-// proposeFor is stampAndPropose for a command whose result get returns.
+// proposeFor is like stampAndPropose, but returns the part of the result that get extracts. It fails if the
+// result is of another type.
 func proposeFor[R any](c *call, get func(*trivetpb.Result) *R, command *trivetpb.Command) (*R, *trivetpb.Problem) {
 	result, p := c.stampAndPropose(command)
 	if p != nil {
@@ -119,7 +120,7 @@ func (c *call) proposeTryingFingerprints(command *trivetpb.Command) ([]*trivetpb
 	return results, p
 }
 
-// checkAndWriteOp is writeOp for an operation that may be invalid, which then stays out of the log.
+// checkAndWriteOp is like writeOp, but first validates the operation, to keep an invalid one out of the log.
 func (c *call) checkAndWriteOp(op *trivetpb.Op) *trivetpb.Problem {
 	if p := store.Check(op, c.srv.limits); p != nil {
 		return p

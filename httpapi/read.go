@@ -37,7 +37,8 @@ func (c *call) view(o raftnode.ReadOptions, revision uint64) (*store.View, *triv
 	return c.viewFor(nil, o, revision)
 }
 
-// viewFor is view for an operation, which must not see overdue keys in the present.
+// viewFor is like view. For a read of the current revision, it also waits until the overdue keys that op could
+// see are deleted.
 func (c *call) viewFor(op *trivetpb.Op, o raftnode.ReadOptions, revision uint64) (*store.View, *trivetpb.Problem) {
 	p := c.awaitRead(o)
 	if p == nil && revision == 0 {
@@ -83,7 +84,7 @@ func (c *call) awaitFreshness() *trivetpb.Problem {
 	if p := c.reserveList(); p != nil {
 		return p
 	}
-	if c.srv.node.Store().Loading() { // the drop of a state frees the memory that the list may have waited for
+	if c.srv.node.Store().Loading() { // the wait for memory may have ended because the state was dropped for a snapshot load
 		return store.NotLoaded()
 	}
 	c.revision = c.srv.node.Store().Revision()

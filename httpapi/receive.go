@@ -21,7 +21,7 @@ func (s *Server) receive(c *call) *trivetpb.Problem {
 	}
 	full := wait > 0 && !s.receiving.Take(c.name(), 1)
 	if full {
-		wait = 0 // a job that is ready needs no slot
+		wait = 0 // no slot to wait in, but a job that is already ready can still be returned
 	}
 	ctx, cancel := context.WithTimeout(c.r.Context(), wait+c.query.Timeout)
 	defer cancel()
@@ -33,7 +33,7 @@ func (s *Server) receive(c *call) *trivetpb.Problem {
 		defer s.receiving.Release(c.name(), 1)
 		c.releaseSlot()
 		c.releaseBody()
-		go func() { // ends with the request
+		go func() { // this goroutine ends with the request
 			select {
 			case <-waiting.Done():
 			case <-s.stopping:
@@ -43,7 +43,7 @@ func (s *Server) receive(c *call) *trivetpb.Problem {
 		}()
 	}
 	result, p := s.gate.Receive(ctx, waiting, c.caller, op)
-	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout)) // the earlier one did not allow for the wait
+	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout)) // the original deadline excludes the wait
 	if p != nil {
 		return p
 	}

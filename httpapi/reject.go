@@ -32,7 +32,8 @@ func (c *call) reject(p *trivetpb.Problem) {
 }
 
 // awaitsBody reports whether the request has an HTTP/1 body that is worth discarding to keep the connection.
-// For a longer one, or one that the caller has only announced, net/http responds at once and closes.
+// For a longer one, or one that the caller has only announced with Expect: 100-continue, net/http responds at
+// once and closes.
 func (c *call) awaitsBody() bool {
 	length := c.r.ContentLength
 	return c.conn != nil && c.r.ProtoMajor == 1 && length != 0 && length <= listen.LingerBodyBytes && c.r.Header.Get("Expect") == ""

@@ -9,11 +9,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// Responses say how long a key has left. The member looks that up as it responds, so the figure is
-// not part of the replicated state, and a replay does not report the time of the first response.
+// Responses report how long a key has left until it expires. The member looks that up as it responds, so the
+// figure is not part of the replicated state, and a replayed response does not repeat an outdated figure.
 //
-// A follower first waits for its copy of the write. If it is far behind or loading a snapshot, it omits what
-// the request does not tell, because the responses to forwarded writes must not wait that long.
+// A follower first waits until it has applied the write. If it is far behind or loading a snapshot, it omits
+// the figure unless the request's own TTL determines it, because the responses to forwarded writes must not
+// wait that long.
 
 // visibility says whether the local store has a call's writes.
 type visibility uint8
@@ -99,7 +100,7 @@ func (c *call) noteRemaining(commands []*trivetpb.Command, results []*trivetpb.R
 		if res.GetProblem() == nil || res.Problem.Cause() != trivetpb.Code_OUT_OF_BOUNDS {
 			continue
 		}
-		key := res.Problem.Key // in a transaction
+		key := res.Problem.Key // a problem names its key only in a transaction
 		switch op := commands[i].GetOp().GetOp().(type) {
 		case *trivetpb.Op_Add:
 			key = op.Add.Key
@@ -107,7 +108,7 @@ func (c *call) noteRemaining(commands []*trivetpb.Command, results []*trivetpb.R
 			key = op.Patch.Key
 		}
 		if ms := c.keyRemainingMS(key, 0); ms != 0 {
-			results[i] = proto.CloneOf(res) // the store may have remembered the problem
+			results[i] = proto.CloneOf(res) // copy, because the problem may be shared with a cached result
 			results[i].Problem.RemainingMs = ms
 		}
 	}

@@ -15,7 +15,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// impairedConnLife spares an impaired member a handshake for each request of clients that return to it.
+// impairedConnLife is the age from which an impaired member closes a connection after its response. Keeping
+// younger ones spares it a handshake for each request of clients that reconnect to it.
 const impairedConnLife = 500 * time.Millisecond
 
 func (c *call) writeHead(status int) {
@@ -96,8 +97,8 @@ func (c *call) respond(status int, mediaType string, body []byte) {
 
 // respondWith is like respond, for a body whose memory may be reserved already.
 func (c *call) respondWith(memory *responseMemory, status int, mediaType string, body []byte) {
-	c.releaseResults()                  // they are encoded
-	if mediaType != media.OctetStream { // raw values are not copied
+	c.releaseResults()                  // the results are already encoded in body
+	if mediaType != media.OctetStream { // a raw value aliases the store's memory, and needs no reservation
 		if p := memory.cover(c, body); p != nil {
 			c.writeProblem(p)
 			return
@@ -119,11 +120,12 @@ type document struct {
 	status     int
 	chunkBytes int
 	memory     responseMemory
-	// err is the first write error, or the problem of finding no memory. Everything after it is skipped.
+	// err is the first write error, or the problem of a failed memory reservation. All later output is skipped.
 	err error
 }
 
-// documents saves an allocation in each response: a document is its writer's output, and so cannot be on the stack.
+// documents pools documents, which saves an allocation per response. A document escapes to the heap, because it
+// is its own Writer's Output.
 var documents = sync.Pool{New: func() any { return new(document) }}
 
 func (c *call) newDocument(mediaType string) *document {

@@ -197,9 +197,10 @@ func (u *upload) stage() *trivetpb.Problem {
 	return p
 }
 
-// stageChunks sends all chunks of the body but the last, and returns that one. It is empty if the
-// body's length was unknown and the body ended after a full chunk. Nothing is proposed if the body
-// does not begin like a snapshot. A file that cannot fit is only verified, to tell what it needs.
+// stageChunks sends all chunks of the body but the last, and returns that one. It is empty if the body's length
+// was unknown and the body ended after a full chunk. Nothing is proposed if the body does not begin like a
+// snapshot. A file that is too large for the cluster is still verified, but not sent, so that the error can
+// state the resources that it needs.
 func (u *upload) stageChunks(verify *io.PipeWriter) (last []byte, _ *trivetpb.Problem) {
 	for size := int64(0); ; {
 		chunk, whole, p := u.read()
@@ -236,13 +237,12 @@ func (u *upload) stageChunks(verify *io.PipeWriter) (last []byte, _ *trivetpb.Pr
 	}
 }
 
-// prepare finds the limits of the restore.
+// prepare determines the size limits of the restore.
 //
-// It also waits until the cluster has the file's level. The check uses the settings of the
-// cluster, which a member that has just started does not know yet, and a new cluster needs a few
-// seconds to reach the level of its version. Many new clusters begin with a backup of the same
-// version, so it is worth waiting. If the level is not reached in time, the check reports what is
-// missing.
+// It also waits until the cluster has the file's feature level. The check of the file uses the cluster's
+// settings, which a member that has just started does not know yet, and a new cluster needs a few seconds to
+// reach the level of its version. Many new clusters begin with a backup of the same version, so it is worth
+// waiting. If the level is not reached in time, the check reports what is missing.
 func (u *upload) prepare(file *trivetpb.SnapshotHeader) *trivetpb.Problem {
 	s := u.c.srv
 	u.c.setReadDeadline(time.Time{}) // this wait must not count against the body's deadline
@@ -287,7 +287,7 @@ func (u *upload) read() (chunk []byte, last bool, _ *trivetpb.Problem) {
 	timeout := min(c.srv.cfg.BodyTimeout, restorePieceTimeout)
 	chunk = make([]byte, 0, restoreChunk)
 	if c.isHTTP2() {
-		defer c.setReadDeadline(time.Time{}) // it would expire even between reads
+		defer c.setReadDeadline(time.Time{}) // an HTTP/2 read deadline ends the stream even while no read is in progress
 	}
 	for len(chunk) < cap(chunk) {
 		end := min(len(chunk)+restorePiece, cap(chunk))
@@ -382,8 +382,8 @@ func (u *upload) newCommit(ctx context.Context) (*trivetpb.RestoreCommit, *trive
 	if commit.UnixMicros <= max(file.Revision, file.NextToken) {
 		s.cfg.Logger.Warn("the wall clock is behind the backup's revision, so revisions may be issued twice; correct the clock", "revision", file.Revision)
 	}
-	// An older file does not name its cluster. If that was started with the same command line as
-	// this one, its ID was the origin.
+	// An older file does not name its cluster. If that cluster was started with the same command line as this
+	// one, its ID equals this cluster's origin, so record that as the source.
 	if n, ok := s.node.(originNode); ok && file.Cluster == "" {
 		commit.Source = n.Origin()
 	}

@@ -38,14 +38,13 @@ type resource struct {
 	anyHost bool
 	// anyQuery is set if the server ignores the query, because it is for scripts in the browser.
 	anyQuery bool
-	// watch is set if requests stay open for as long as the caller likes. They have their own
-	// quota.
+	// watch is set if requests stay open for as long as the caller likes. They have their own budget.
 	watch bool
 	// lasting is set if the client chooses the response's duration, which is then excluded from latency
 	// metrics.
 	lasting bool
-	// sized is set if reads get little from the store at a time, or reserve their results themselves.
-	// Otherwise they reserve a page of a list: see memory.go.
+	// sized is set if the resource's reads need little memory, or reserve it themselves. Otherwise each read
+	// reserves memory for one page of a list: see memory.go.
 	sized bool
 	// auditWrites is set if writes are administrative, although they need no admin token.
 	auditWrites bool

@@ -33,21 +33,21 @@ type Node interface {
 	Pace(w io.Writer) io.Writer
 	// Store returns the local state.
 	Store() *store.Store
-	// Done is closed when the node has failed or was closed. Store no longer changes after that.
+	// Done is closed when the member has failed or was closed. Store no longer changes after that.
 	Done() <-chan struct{}
 	ID() string
 	ClusterID() string
 	Status() raftnode.Status
 	Cluster(ctx context.Context) (raftnode.ClusterStatus, error)
-	// Ready returns the reasons why the node cannot serve, none if it can.
+	// Ready returns the reasons why the member cannot serve, none if it can.
 	Ready(maxLag uint64) []string
 	// Stats returns the member's metrics.
 	Stats() raftnode.Stats
 	Membership
 }
 
-// Server serves the HTTP API of one node. It is an http.Handler for callers in the same process,
-// and can serve listeners, with all limits of its Config. All methods can be called concurrently.
+// Server serves the HTTP API of one member. It is an http.Handler for callers in the same process, and can
+// serve listeners, with all limits of its Config. All methods can be called concurrently.
 type Server struct {
 	node        Node
 	gate        *gate.Gate
@@ -55,7 +55,7 @@ type Server struct {
 	limits      store.Limits
 	router      *router
 	crossOrigin *http.CrossOriginProtection
-	hosts       map[string]bool // for knowsHost
+	hosts       map[string]bool // the names in Config.AllowedHosts
 	conns       *listen.Server
 	budgets
 	otherUsage atomic.Pointer[UsageSource]
@@ -63,7 +63,7 @@ type Server struct {
 	activity   activity
 	recording  sync.Once
 	audited    *gate.Audit
-	// progress writes the progress frames of text watches, and protoProgress those of the others.
+	// progress writes the progress frames of text watches, and protoProgress those of protobuf watches.
 	progress, protoProgress *progress
 	metrics                 *metrics
 	// reportSlot is held while an index report is computed.
@@ -82,7 +82,7 @@ type Server struct {
 	endLife  context.CancelFunc
 }
 
-// New returns the server of a node. It only fails if cfg is invalid.
+// New returns the server of a member. It only fails if cfg is invalid.
 func New(node Node, cfg Config) (*Server, error) {
 	textInterval := cmp.Or(cfg.ProgressInterval, textProgressInterval)
 	cfg, err := cfg.withDefaults()
@@ -191,7 +191,7 @@ func (s *Server) stop() {
 func (s *Server) Close() error {
 	s.Drain()
 	s.local.close()
-	defer s.stop() // last, or only some streams would get a final frame
+	defer s.stop() // stop after closing the connections, or only some streams would get a final frame
 	return s.conns.Close()
 }
 
@@ -260,8 +260,8 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 	if c.hostProblem != nil && !rs.anyHost {
 		return c.hostProblem
 	}
-	// Without this check, any web page could write to the node through the browser of a user who
-	// can reach it. For a node on loopback it is the only protection.
+	// Without this check, any web page could write to the member through the browser of a user who can reach
+	// it. For a member on loopback it is the only protection.
 	if err := s.crossOrigin.Check(c.r); err != nil {
 		return &trivetpb.Problem{Code: trivetpb.Code_PERMISSION_DENIED, Detail: "writes from web pages of another origin are refused"}
 	}

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// maxSnapshots is how many snapshots a node sends at the same time. Each of them keeps an old
-	// state of the store in memory.
+	// maxSnapshots is how many snapshots a member sends at the same time. Each of them keeps an old state of
+	// the store in memory.
 	maxSnapshots = 2
 	// snapshotChunk is the size of one write. The caller must accept each chunk within
 	// WriteTimeout, but the whole snapshot may take any time.
@@ -80,7 +80,7 @@ func (p snapshotPacer) Write(b []byte) (int, error) {
 	return p.paced.Write(b)
 }
 
-// fileName removes the characters that are not safe in file names on every system.
+// fileName replaces the characters that are not safe in file names on every system with underscores.
 func fileName(name string) string {
 	return strings.Map(func(r rune) rune {
 		switch {

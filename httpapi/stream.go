@@ -11,13 +11,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// streamRange writes the range as NDJSON: one item on each line, and a common prefix as
-// {"prefix":…}. All lines belong to the revision in Trivet-Revision.
+// streamRange writes the range as NDJSON: one item on each line, and a common prefix as {"prefix":…}. All lines
+// belong to the revision in Trivet-Revision.
 //
-// The header Trivet-Items has the number of lines. A complete stream ends with the last chunk of
-// HTTP. But behind a proxy that speaks HTTP/1.0, a complete stream looks like one whose connection
-// was cut, and only the number of lines shows the difference. If the stream must end early, because
-// the node stops or is overloaded, or StreamTimeout is over, its last line is
+// The header Trivet-Items has the number of lines. A complete stream ends with the last chunk of HTTP. But
+// behind a proxy that speaks HTTP/1.0, a complete stream looks like one whose connection was cut, and only the
+// number of lines shows the difference. If the stream must end early, because the member stops or is
+// overloaded, or StreamTimeout is over, its last line is
 //
 //	{"type":"error","problem":{…}}
 //

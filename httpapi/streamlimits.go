@@ -47,12 +47,12 @@ func (w *streamWriter) FlushError() error {
 // sends the body or does not read the response, so streams beyond their budget are reset. On a secured
 // server, those without a valid token are charged to their address, with the bytes that they can hold.
 func (c *call) serveStream() {
-	_ = c.authenticate(needsNothing) // which neither waits nor fails
+	_ = c.authenticate(needsNothing) // with needsNothing, it neither waits nor fails
 	budget, name, units := c.srv.streams, c.name(), int64(1)
 	if c.caller == nil && c.srv.cfg.RequireToken {
 		budget = c.srv.anonymousStreams
 		name, _, _ = net.SplitHostPort(c.r.RemoteAddr)
-		units = int64(c.srv.cfg.MaxHeaderBytes) + int64(min(uint64(c.r.ContentLength), streamWindowBytes)) // an unknown length is -1
+		units = int64(c.srv.cfg.MaxHeaderBytes) + int64(min(uint64(c.r.ContentLength), streamWindowBytes)) // an unknown length is -1, and so counts as a full window
 	}
 	if !budget.Take(name, units) {
 		c.srv.metrics.http.refused.WithLabelValues(string(refusedStreams)).Inc()
@@ -74,6 +74,6 @@ func (c *call) finishStream() {
 	}
 	if w, ok := c.w.(*streamWriter); ok {
 		w.deadline = time.Now().Add(c.srv.cfg.WriteTimeout)
-		w.arm() // for what net/http still has buffered
+		w.arm() // net/http still has to send what it has buffered
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// TokenCache supplies the tokens that a member knew before it restarted. A member applies its log
-// only once it has a leader, so without them nobody could ask it why it has none.
+// TokenCache supplies the tokens that a member knew before it restarted. A member applies its log only once it
+// has a leader, so without the cache, nobody could authenticate to ask a leaderless member for its status.
 type TokenCache interface {
 	// Find returns the token with this ID. It returns nil if there is none, or if the member's state
 	// is at least as recent as the cache.
@@ -33,7 +33,7 @@ func cachedCaller(cache TokenCache, rs *resource, secret string, identities []st
 	for _, identity := range identities {
 		if t := cache.Find(access.IDOf(access.IdentityHash(identity))); t != nil && t.Certificate == identity {
 			if bound != nil && bound.Id != t.Id {
-				return nil // ambiguous
+				return nil // the identities are bound to different tokens
 			}
 			bound = access.New(t)
 		}

@@ -41,7 +41,8 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 		return p
 	}
 	if token.Certificate != "" && create.TtlMs != 0 && max(token.DeadlineMs, token.CreatedMs)-token.CreatedMs != create.TtlMs {
-		// Below that level, the command has left the existing binding as it was.
+		// The binding does not have the requested lifetime. Below LevelRebind, the command leaves an existing
+		// binding unchanged, so report that.
 		if p := s.gate.AwaitLevel(c.begin(), store.LevelRebind, "changing the lifetime of a certificate binding"); p != nil {
 			return p
 		}

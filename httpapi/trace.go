@@ -78,7 +78,7 @@ func isLongRunning(rs *resource, method string, q *request.Query) bool {
 	}
 	switch rs.path {
 	case "/v1/locks/{name}", "/v1/pools/{pool}/instances/{id}/drain":
-		return method == http.MethodPost // it may wait
+		return method == http.MethodPost // a POST may wait for the lock or the drain
 	case "/v1/snapshot":
 		return true
 	}

@@ -12,8 +12,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// watch serves GET /v1/watch. It ends when the caller disconnects, when the server or the node
-// stops, or when the watcher needs a revision that is no longer retained.
+// watch serves GET /v1/watch. It ends when the caller disconnects, when the server or the member stops, or when
+// the watcher needs a revision that is no longer retained.
 func (s *Server) watch(c *call) *trivetpb.Problem {
 	wq, p := request.ParseWatch(&c.query, c.r.Header)
 	if p != nil {
@@ -33,7 +33,7 @@ func (s *Server) watch(c *call) *trivetpb.Problem {
 	}
 	defer w.Close()
 	if items != nil {
-		defer items.Close() // the stream closes it as soon as the items are sent
+		defer items.Close() // for early returns; the stream closes the view as soon as the items are sent
 	}
 	if p := c.mayReadRange(wq.Keys); p != nil {
 		return p
@@ -49,7 +49,7 @@ func (s *Server) watch(c *call) *trivetpb.Problem {
 	if c.r.Method != http.MethodHead {
 		ws := newWatchStream(c, w, wq.Keys, form)
 		ws.once = wq.Once
-		if !c.fresh { // openWatcher did not ask the cluster
+		if !c.fresh { // openWatcher did not wait for the cluster, so this member may be behind
 			defer ws.confirm()()
 			// The headers are sent now, because the first frame may come much later.
 			ws.err = ws.flush()
@@ -61,10 +61,10 @@ func (s *Server) watch(c *call) *trivetpb.Problem {
 
 // openWatcher opens the watcher and, if initial items are requested, a view of them that the watcher continues.
 //
-// A watch from a revision that this node has begins at once, even without a leader. The caller is probably
-// reconnecting, perhaps because the leader has failed, and a browser's EventSource never reconnects after an
-// error status. Only the synced frame, which makes a statement about the present, waits for the cluster
-// (watchStream.confirm).
+// A watch from a revision that this member already has begins at once, even without a leader. The caller is
+// probably reconnecting, perhaps because the leader has failed, and a browser's EventSource never reconnects
+// after an error status. Only the synced frame, which makes a statement about the present, waits for the
+// cluster (watchStream.confirm).
 func openWatcher(c *call, wq *request.Watch) (*store.Watcher, *store.View, *trivetpb.Problem) {
 	data := c.srv.node.Store()
 	for wq.Oldest {
@@ -78,7 +78,8 @@ func openWatcher(c *call, wq *request.Watch) (*store.Watcher, *store.View, *triv
 		if p := c.srv.watchProblem(err); p == nil || p.Code != trivetpb.Code_FUTURE_REVISION {
 			return w, nil, p
 		}
-		// The caller may come from another node, which may be ahead of this one.
+		// The revision is in this member's future. The caller may have learned it from a member that is ahead,
+		// so catch up first.
 	}
 	if p := c.awaitRead(raftnode.ReadOptions{}); p != nil {
 		return nil, nil, p

@@ -13,33 +13,34 @@ import (
 	"trivet/httpapi/internal/encode"
 )
 
-// progress sends the progress frames of all watches of a server, one to each watch in every
-// ProgressInterval.
+// progress sends one progress frame per interval to each watch. A server has one instance for text watches, and
+// one for protobuf watches.
 //
-// With ten thousand watches, that is a thousand frames a second. If each watch had its own timer,
-// waking its goroutine, building the frame there and passing it through net/http would double the
-// cost of the system call that sends it. So one goroutine does it for all. The interval is divided
-// into slots, each watch is in one slot, and the slots take turns. While a watch's handler sleeps,
-// this goroutine writes to the connection itself. It never blocks: what the connection does not
-// accept at once is left to the handler, which has a deadline for it.
+// With ten thousand watches, that is over a thousand frames a second. If each watch had its own timer, waking
+// its goroutine, building the frame there and passing it through net/http would double the cost of the system
+// call that sends it. So one goroutine does it for all. The interval is divided into slots, each watch is in
+// one slot, and the slots take turns. While a watch's handler sleeps, this goroutine writes to the connection
+// itself. It never blocks: what the connection does not accept at once is left to the handler, which has a
+// deadline for it.
 //
-// The goroutine runs while there is any watch. The first watch that joins starts it; the last one
-// that leaves stops it and waits for its end.
+// The goroutine runs while there is any watch. The first watch that joins starts it; the last one that leaves
+// stops it and waits for its end.
 //
-// A member that knows no leader may be cut off from a cluster that continues without it. Its
-// watches would get no events, and could not tell that from a quiet cluster. So once the member has
-// known no leader for leaderlessFor, it tells all watches at once, and again in each progress
-// frame. Text watches get no progress frames during that time, and end if it lasts (watchStream.run).
-// A member that is far behind counts as one without a leader.
+// A member that knows no leader may be cut off from a cluster that continues without it. Its watches would get
+// no events, and could not tell that from a quiet cluster. So once the member has known no leader for
+// leaderlessFor, it tells all watches at once, and again in each progress frame. Text watches get no progress
+// frames during that time, and end if it lasts (watchStream.run). A member that is far behind counts as one
+// without a leader.
 type progress struct {
 	slots []progressSlot
 	// tick is the time between two slots.
 	tick time.Duration
-	// hasLeader reports whether the node knows a leader. leaderless is set once it has known none
-	// for leaderlessFor.
+	// hasLeader reports whether the member knows a leader. leaderless is set once it has known none for
+	// leaderlessFor.
 	hasLeader  func() bool
 	leaderless atomic.Bool
-	// catchesUp makes all watches due when there is a leader again, because they have missed frames.
+	// catchesUp is set if all watches get a progress frame as soon as there is a leader again. Text watches
+	// need that, because they get none while there is no leader.
 	catchesUp bool
 
 	mu      sync.Mutex // guards the fields below and the slots
@@ -50,9 +51,9 @@ type progress struct {
 
 type progressSlot []*watchStream
 
-// textProgressInterval is the default for text watches, whose clients and proxies notice a hung member only by
-// its silence. With the request.DefaultTimeout for which a watch outlasts an election, it sets the timeout in
-// deploy/haproxy/trivet.cfg.
+// textProgressInterval is the default interval for text watches, whose clients and proxies notice a hung member
+// only by its silence. The timeout in deploy/haproxy/trivet.cfg is derived from it and from
+// request.DefaultTimeout, which is how long a text watch survives without a leader.
 const textProgressInterval = 3 * time.Second
 
 // progressTick is the approximate length of a slot. With ten thousand watches, that is a few dozen
@@ -168,7 +169,7 @@ func (ws *watchStream) progressDue(out *directWriter) {
 	}
 	leaderless := ws.progress.leaderless.Load()
 	if leaderless && !ws.form.IsProto() {
-		return // this form has no frame for it
+		return // text watches have no progress frame that can report a missing leader
 	}
 	changedTokens := ws.c.caller != nil && ws.c.srv.node.Store().APITokens() != ws.tokens
 	if ws.direct == nil || !ws.w.Idle() || changedTokens {

@@ -30,11 +30,11 @@ type watchStream struct {
 	w    *store.Watcher
 	form encode.WatchForm
 	buf  *encode.Buffer // nil if nothing is collected
-	// progress sends its progress frames. ctx ends when the caller disconnects or, for a text watch,
+	// progress sends the watch's progress frames. ctx ends when the caller disconnects or, for a text watch,
 	// when the member is isolated.
 	progress *progress
 	ctx      context.Context
-	// memory is the spare memory of buf. split is set while a frame has been written in part.
+	// memory is the reservation for buf. split is set while only a part of the current frame has been written.
 	memory responseMemory
 	split  bool
 	// synced is set once the synced frame is written, after all events committed before the watch was opened.
@@ -86,9 +86,9 @@ func newWatchStream(c *call, w *store.Watcher, keys *trivetpb.KeyRange, form enc
 	return ws
 }
 
-// confirm asks the cluster, in another goroutine and for as long as necessary, which revisions were
-// committed when the watch was opened. Until then this node may be behind, and must not send the
-// synced frame. The returned function stops the goroutine and waits for its end.
+// confirm asks the cluster, in another goroutine and for as long as necessary, which revisions were committed
+// when the watch was opened. Until then this member may be behind, and must not send the synced frame. The
+// returned function stops the goroutine and waits for its end.
 func (ws *watchStream) confirm() (stop func()) {
 	ctx, cancel := context.WithCancel(ws.c.r.Context())
 	confirmed, done := make(chan uint64, 1), make(chan struct{})
@@ -125,7 +125,7 @@ const confirmAgain = 100 * time.Millisecond
 // A text watch ends if the member is isolated, because clients such as EventSource reconnect only
 // then. In protobuf, progress frames report that, and the client decides.
 func (ws *watchStream) run(items *store.View, keys *trivetpb.KeyRange) {
-	defer ws.memory.release(ws.c) // in case of a panic
+	defer ws.memory.release(ws.c) // send normally releases it; this covers a panic
 	if !ws.form.IsProto() {
 		var stop context.CancelFunc
 		ws.ctx, stop = ws.c.srv.gate.UntilIsolated(ws.ctx, request.DefaultTimeout)
@@ -301,8 +301,8 @@ var always = func() chan struct{} {
 	return c
 }()
 
-// gather collects frames, and writes them once they fill the buffer. drained is set if there
-// are no more. It returns after that much, so that the caller can check whether the watch must end.
+// gather buffers the available frames, and writes them once they fill the buffer. It returns after one such
+// write, so that the caller can check whether the watch must end. drained is set if no frames are left.
 func (ws *watchStream) gather() (drained bool, p *trivetpb.Problem) {
 	frames := 0
 	defer func() { ws.c.srv.metrics.http.frames.Add(float64(frames)) }()

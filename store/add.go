@@ -42,8 +42,8 @@ func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Pro
 	return nil
 }
 
-// boundedSum returns n+delta. A bound restricts only a move towards it, so that a counter outside its
-// bounds can return.
+// boundedSum returns n+delta. The lower bound restricts only decrements and the upper bound only increments, so
+// a counter that is outside its bounds can move back within them.
 func boundedSum(n, delta int64, lower, upper *int64) (int64, *trivetpb.Problem) {
 	var p *trivetpb.Problem
 	switch sum := n + delta; {

@@ -26,7 +26,7 @@ const (
 	maxCertificateBytes = 1024
 )
 
-// The names of features in errors about the level.
+// The names of features, for the error that the cluster's feature level is too low.
 const (
 	certificatesFeature = "certificate bindings"
 	rebindFeature       = "replacing certificate bindings"
@@ -156,8 +156,8 @@ func (a *applier) allowed(c *trivetpb.Command) *trivetpb.Problem {
 	return nil
 }
 
-// mayCreateIndex refuses the name of an index that the caller may not manage, and limits the caller to
-// half of the slots that such indexes leave.
+// mayCreateIndex rejects the name of an existing index that the caller may not manage. It also limits the
+// caller to half of the index slots that are not taken by indexes of others.
 func (a *applier) mayCreateIndex(name string) *trivetpb.Problem {
 	if i, exists := findIndex(a.indexes, name); exists {
 		return a.caller.Index(a.indexes[i].spec)
@@ -175,8 +175,8 @@ func (a *applier) mayCreateIndex(name string) *trivetpb.Problem {
 	return nil
 }
 
-// mayAttach refuses puts that attach a key to a lease that the caller may not use. It checks each lease
-// once, because that can take as long as the lease has keys.
+// mayAttach refuses puts that attach a key to a lease that the caller may not use. It checks each lease once,
+// because a check can take time linear in the lease's keys.
 func (a *applier) mayAttach(op *trivetpb.Op, checked *[]uint64) *trivetpb.Problem {
 	if id := op.GetPut().GetLease(); id != 0 && !slices.Contains(*checked, id) {
 		*checked = append(*checked, id)
@@ -309,7 +309,7 @@ func (a *applier) rebind(old apiToken, c *trivetpb.TokenCreate, result *trivetpb
 	if !c.Replace && !sameToken(old.APIToken, c.Token) {
 		return problemf(trivetpb.Code_PRECONDITION_FAILED, "%s is already bound to token %s with other permissions: use --replace to change them", old.Certificate, access.FormatID(old.Id))
 	}
-	if c.Replace || c.TtlMs != 0 { // a forgotten TTL must not remove the expiry
+	if c.Replace || c.TtlMs != 0 { // a renewal that omits the TTL must not remove the expiry
 		a.removeAPIToken(old)
 		old = a.issueToken(c)
 	}

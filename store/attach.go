@@ -42,7 +42,8 @@ func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Pr
 	return 0, nil
 }
 
-// grantTTL creates the lease of a key with a TTL, which ends with its last key or an undo.
+// grantTTL creates the lease that implements a key's TTL. The lease also ends when its last key is detached, or
+// when the command is undone.
 func (a *applier) grantTTL(ttlMS uint64, delay bool) uint64 {
 	return a.grantOwn(lease{ttlMS: ttlMS, delay: delay})
 }

@@ -6,8 +6,8 @@ import "cmp"
 // for its quota, removing stale index entries, and applying a queue's retention. The leader proposes Expire
 // commands while there is any.
 //
-// Each command divides its work equally among the sources that have some, and each source completes at least
-// one item. So no backlog delays another, and a duplicate Expire is harmless.
+// Each command divides its work equally among the sources that have some, and a source that gets a turn
+// completes at least one item. So no backlog starves another, and a duplicate Expire is harmless.
 //
 // The constants are part of the state machine and must never change.
 const (
@@ -57,7 +57,7 @@ func (a *applier) steps() (steps []step) {
 	return steps
 }
 
-// hasSteps reports whether there is background work that needs no deadline.
+// hasSteps reports whether there is background work that can run now, without waiting for a deadline.
 func (st *state) hasSteps() bool {
 	return st.stale.len() > 0 || st.retaining.Len() > 0 || st.building() != nil || st.quotas.counting() != nil
 }
@@ -116,8 +116,8 @@ func (a *applier) end(d due) (keys int) {
 	return 0
 }
 
-// expireLease ends a lease, and returns the number of its keys. It is a revision of its own, so a watcher
-// sees the keys of one lease deleted together, whatever else was due.
+// expireLease ends a lease, and returns the number of its keys. The expiry gets a revision of its own, so a
+// watcher sees the keys of one lease deleted together, whatever else was due.
 func (a *applier) expireLease(id uint64) int {
 	a.meter(deadlineWork)
 	l, _ := a.leases.get(id)

@@ -188,8 +188,8 @@ func (in *snapshotReader) moveLeases(st *state) {
 	}
 }
 
-// checkBounds checks what was read so far against in.bounds. Until the end of the file, the usage of in.rest
-// consists only of its TTLs.
+// checkBounds checks what was read so far against in.bounds. in.rest has no keys, so until the end of the file
+// its usage is only the charge for TTLs.
 func (in *snapshotReader) checkBounds() error {
 	switch b, ttls := &in.bounds, in.rest.totals.usage(MaxLeases); {
 	case b.quota != 0 && in.backup+ttls > b.quota:

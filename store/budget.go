@@ -27,10 +27,11 @@ type budget struct {
 	walked, maxWalked uint64
 	// stale counts the compacted tombstones that were passed without charge; see reading.charge.
 	stale uint64
-	// work includes walked. If light is set, the command is deferred beyond lightWork.
+	// work is the total work so far, including walked. light is set if the command must be deferred once work
+	// exceeds lightWork, and deferred is set when it does.
 	work            uint64
 	light, deferred bool
-	// metered is set from LevelMeter.
+	// metered is set from LevelMeter on, where all kinds of work are charged.
 	metered bool
 	// between, unless nil, is called by a read after each stepWork. stepped is the work at the last call.
 	between func()

@@ -56,7 +56,8 @@ func (s Settings) HistoryLimit() uint64 {
 	return sizing.Least(MaxHistoryBytes, s.Capacity.HistoryBytes)
 }
 
-// quotaCause returns the end of an error message that explains a quota that no flag has set.
+// quotaCause returns a suffix for a QUOTA_EXCEEDED message that names what limits the quota. It returns "" if
+// the configured quota is the limit.
 func (st *state) quotaCause(t totals) string {
 	switch s := &st.settings; {
 	case st.quota(t) < s.Quota():
@@ -67,7 +68,7 @@ func (st *state) quotaCause(t totals) string {
 	return ""
 }
 
-// scaled returns a table's limit for the voters' memory.
+// scaled returns the limit of a table, reduced from full to fit the voters' memory if the quota is automatic.
 func (st *state) scaled(full uint64) uint64 {
 	if c := &st.settings.Capacity; c.Automatic {
 		return sizing.Scale(full, c.MemoryBytes)

@@ -7,8 +7,9 @@ import (
 	"trivet/store/internal/keyindex"
 )
 
-// changeList is a queue of changes, stored in fixed-size blocks. An open View prevents cuts, so it can reach
-// millions of changes; growing a single slice of that size would stall the writer for about 100 ms.
+// changeList is a queue of changes, stored in fixed-size blocks. An open View keeps old changes from being
+// freed, so the list can reach millions of changes; growing a single slice of that size would stall the writer
+// for about 100 ms.
 type changeList struct {
 	blocks []*changeBlock
 	// starts has the position of each block's first change, even after that change was popped. A separate slice
@@ -23,8 +24,9 @@ type changeList struct {
 // write may have to call listVersions on a different one.
 const changeBlockLen = 125
 
-// changeBlock holds changeBlockLen changes. While they have all created keys that were not overwritten since,
-// as after an import, it needs only chains: less than a third of its full size.
+// changeBlock holds changeBlockLen changes. As long as each of them created a key that has not been overwritten
+// since, as after an import, the block needs only the chains array, which is less than a third of its full
+// size.
 type changeBlock struct {
 	chains [changeBlockLen]*keyindex.Chain
 	// versions holds the version of each change. While it is nil, each version is the head of its chain and has

@@ -82,7 +82,7 @@ func Check(op *trivetpb.Op, l Limits) *trivetpb.Problem {
 		return problemf(trivetpb.Code_BAD_REQUEST, "%v", err)
 	}
 	b := l.bounds()
-	b.objectPatches = true // not in CheckCommand, which also sees what older members have accepted
+	b.objectPatches = true // not set in CheckCommand, which also validates commands that members of older releases have accepted
 	return check(op, b, 0)
 }
 

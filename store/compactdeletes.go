@@ -6,7 +6,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// maxCompactDeleteBytes limits the keys that the compact revision deleted, which are stored in the
+// maxCompactDeleteBytes limits the total size of the keys in a compactDeletes, because they are stored in the
 // header of a snapshot.
 const maxCompactDeleteBytes = 16 << 10
 
@@ -37,7 +37,7 @@ func (st *state) noteCompactDeletes() {
 	h.deletes = d
 }
 
-// compactDeletesOf returns the list of a snapshot.
+// compactDeletesOf returns the compactDeletes that a snapshot's header records.
 func compactDeletesOf(h *trivetpb.SnapshotHeader) compactDeletes {
 	unrecorded := h.Settings.Level < levelCompactDeletes && h.CompactRevision > 1
 	return compactDeletes{h.CompactRevision, h.CompactDeletes, h.CompactDeletesUnknown || unrecorded}
@@ -46,7 +46,7 @@ func compactDeletesOf(h *trivetpb.SnapshotHeader) compactDeletes {
 // CompactDeletes returns the keys that were deleted at the compact revision, and whether they are known. They
 // are unknown if they exceed 16 KiB or were compacted below feature level 7. The keys must not be modified.
 func (v *View) CompactDeletes() (keys [][]byte, known bool) {
-	if v.rest.deletes.revision != v.stats.CompactRevision { // the first revision, or a jump
+	if v.rest.deletes.revision != v.stats.CompactRevision { // the compact revision is revision 1 or a revision jump, and deleted nothing
 		return nil, true
 	}
 	return v.rest.deletes.keys, !v.rest.deletes.unknown

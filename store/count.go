@@ -41,7 +41,7 @@ func (r *reading) count(keys *trivetpb.KeyRange) uint64 {
 		return few
 	})
 	if !few {
-		if newer := uint64(r.newer.n); newer > 0 && !r.budget.walk(newer) { // only in a View
+		if newer := uint64(r.newer.n); newer > 0 && !r.budget.walk(newer) { // only a View has newer changes
 			return 0
 		}
 		n = r.countByRank(keys)

@@ -9,15 +9,14 @@ import (
 	"trivet/trivetpb"
 )
 
-// A dated lease ends at a Unix time instead of after a TTL. It implements expires_at and run_at. The
-// time comes with each entry (Entry.UnixMs) and is not kept, so a wrong one has no lasting effect beyond
-// what it expired.
+// A dated lease ends at a Unix time instead of after a TTL. It implements expires_at and run_at. The time comes
+// with each entry (Entry.UnixMs) and is not kept, so a wrong one has no lasting effect beyond what it expired.
 //
-// No command sees an overdue key. Every entry begins by ending some overdue leases, which normally are
-// all. During a backlog, a command first expires the keys that it names, or is deferred if it names too
-// many. Reads do the same through Overdue. Either way a key is deleted at a revision, not hidden, so
-// counts, indexes and watches agree. A key that is overdue when it is written expires at the end of its
-// entry, because a concurrent read may already have called Overdue.
+// No command sees an overdue key. Every entry begins by expiring a bounded number of overdue leases, which is
+// normally all of them. During a backlog, a command first expires the keys that it names, or is deferred if it
+// names too many. Reads do the same through Overdue. Either way a key is deleted at a revision, not hidden, so
+// counts, indexes and watches agree. A key that is overdue when it is written expires at the end of its entry,
+// because a concurrent read may already have called Overdue.
 //
 // The constants are part of the state machine and must never change.
 const (
@@ -26,18 +25,20 @@ const (
 
 	// datedShare is the work that an entry spends on overdue leases before its commands.
 	datedShare = EntryWork / 8
-	// namedChanges is the number of changes after which an entry expires nothing for a command that it defers.
+	// namedChanges limits the expiry that is done on behalf of deferred commands. Once an entry has made this
+	// many changes, a command that names too many overdue keys is deferred without expiring any.
 	namedChanges = 1024
 	// datedPerRange limits the overdue keys that are collected from all ranges of a command or read.
 	datedPerRange = 256
 )
 
-// grantUntil is grantTTL for a Unix time.
+// grantUntil is like grantTTL, but the lease ends at a Unix time.
 func (a *applier) grantUntil(unixMS uint64, delay bool) uint64 {
 	return a.grantOwn(lease{deadlineMS: unixMS, dated: true, delay: delay})
 }
 
-// expires reports whether the lease's keys are in state.datedKeys. Nothing waits for a delay to end.
+// expires reports whether the lease implements an expires_at, so that its keys are in state.datedKeys. The keys
+// of a run_at are not, because no command has to wait for an overdue delay to end.
 func (l *lease) expires() bool { return l.dated && !l.delay }
 
 func (st *state) heapOf(l *lease) *dueHeap {
@@ -66,8 +67,8 @@ func (st *state) nextDate() uint64 {
 	return st.dates.of[0].deadlineMS
 }
 
-// NextDate returns the Unix time in milliseconds of the earliest expires_at or run_at, or false if there
-// is none. Any entry of that time ends it. It does not lock.
+// NextDate returns the Unix time in milliseconds of the earliest expires_at or run_at, or false if there is
+// none. Any entry with that time or a later one processes the deadline. It does not lock.
 func (s *Store) NextDate() (unixMS uint64, ok bool) {
 	next := s.nextDate.Load()
 	return next, next != never
@@ -102,7 +103,8 @@ func (a *applier) expireNamed(op *trivetpb.Op) bool {
 	if a.unixMS == 0 {
 		return len(keys) == 0
 	}
-	// A command that is deferred anyway makes progress only while its entry is short.
+	// This command will be deferred in any case. Expire some of its keys, so that its retry makes progress,
+	// unless the entry is already large.
 	if !all && a.history.changes.n-a.first > namedChanges {
 		return false
 	}
@@ -131,7 +133,7 @@ func (a *applier) conflictsWithOverdue() *trivetpb.Problem {
 			continue
 		}
 		for values := range x.entriesIn(change.new.values) {
-			// With more than two holders, the command conflicts with itself.
+			// Two holders suffice: with more, the command's own writes conflict with each other.
 			holders, n := x.holders(values)
 			for _, holder := range holders[:n] {
 				if d, ok := a.datedKeys.Get(holder.Key()); ok && mayBeDue(d.Deadline, a.unixMS) && holder.Newest().Mod <= a.revision {
@@ -146,7 +148,8 @@ func (a *applier) conflictsWithOverdue() *trivetpb.Problem {
 	return trivetpb.NewDeferral()
 }
 
-// overdue returns the overdue keys that op names, and whether these are certainly all.
+// overdue returns the overdue keys that op names. all is false if the ranges of op have more than datedPerRange
+// of them.
 func (st *state) overdue(unixMS uint64, op *trivetpb.Op) (keys []string, all bool) {
 	ranged := 0
 	for key, r := range namedKeys(op) {
@@ -166,8 +169,8 @@ func (st *state) overdue(unixMS uint64, op *trivetpb.Op) (keys []string, all boo
 	return keys, true
 }
 
-// MayBeOverdue reports whether anything may be overdue at a Unix time, where 0 is an unknown one. It does
-// not lock.
+// MayBeOverdue reports whether anything may be overdue at a Unix time. A time of 0 means that the time is
+// unknown. It does not lock.
 func (s *Store) MayBeOverdue(unixMS uint64) bool { return mayBeDue(s.nextDate.Load(), unixMS) }
 
 // Overdue returns keys that op names and that are overdue at a Unix time: at least one if there are any,
@@ -214,7 +217,8 @@ func yieldNamed(op *trivetpb.Op, yield func([]byte, *trivetpb.KeyRange) bool) bo
 // snapshotDates has the deadline of each dated key and job in a snapshot.
 type snapshotDates struct{ keys, jobs []uint64 }
 
-// dates may be called once the snapshot is verified.
+// dates returns the deadlines of the snapshot's dated keys and jobs, or nil if there are none. The snapshot
+// must have been verified.
 func (in *snapshotReader) dates() *snapshotDates {
 	var dates *snapshotDates
 	for _, ttl := range in.ttls.all {
@@ -262,7 +266,8 @@ func datedIn(op *trivetpb.Op) string {
 	return inBranches(op, datedIn)
 }
 
-// checkDate checks an optional Unix time, and that it is not combined with what it replaces.
+// checkDate validates an optional Unix time. combined is set if the request also has one of the options in
+// others, which exclude a Unix time.
 func checkDate(name string, unixMS uint64, combined bool, others string) *trivetpb.Problem {
 	switch {
 	case unixMS > MaxUnixMS:

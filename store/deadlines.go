@@ -42,7 +42,7 @@ type due struct {
 	at         uint64
 	deadlineMS uint64
 	id         uint64
-	index      int32 // in the heap
+	index      int32 // the position in the heap
 	kind       dueKind
 	class      dueClass
 }
@@ -63,7 +63,8 @@ const (
 	dueClasses
 )
 
-// urgent reports whether a failover waits for the class.
+// urgent reports whether the class has deadlines that delay an application's failover, such as the expiry of a
+// crashed lock holder's lease.
 func (c dueClass) urgent() bool { return c <= classTimeouts }
 
 // dueQueue has the deadlines on the replicated clock, by class.
@@ -78,9 +79,9 @@ func (d *due) before(e *due) bool {
 
 // dueHeap is a min-heap of deadlines with lazy updates.
 //
-// A busy session or lease extends its deadline in every entry. That changes only deadlineMS, and first corrects
-// the heap position once the deadline reaches the top. A deadline that moves earlier must be removed and pushed
-// again.
+// A busy session or lease extends its deadline in every entry. That changes only deadlineMS, and the method
+// first corrects the heap position once the deadline reaches the top. A deadline that moves earlier must be
+// removed and pushed again.
 type dueHeap struct{ of []*due }
 
 func (h *dueHeap) push(d *due) {
@@ -150,7 +151,8 @@ func (h *dueHeap) down(i int) {
 // earliest returns the next deadline, whether or not it has passed. Its deadlineMS is never if there is none.
 func (st *state) earliest() due { return st.earliestAmong(func(dueClass) bool { return true }) }
 
-// earliestAmong is earliest for some classes. For idempotency keys and uploads the id is 0.
+// earliestAmong is like earliest, but considers only the classes that include accepts. For idempotency keys and
+// uploads, the result's id is 0.
 func (st *state) earliestAmong(include func(dueClass) bool) due {
 	next := due{at: never, deadlineMS: never}
 	for class := range dueClasses {
@@ -158,7 +160,8 @@ func (st *state) earliestAmong(include func(dueClass) bool) due {
 			next = *d
 		}
 	}
-	// These two lose every tie, whatever their kind.
+	// Idempotency keys and the upload are not in the heaps. They lose every tie against a deadline that is,
+	// whatever its kind.
 	if _, k, ok := btreeOf(st.keyed.m).Min(); ok && k.deadlineMS() < next.deadlineMS && include(classRetries) {
 		next = due{deadlineMS: k.deadlineMS(), kind: dueKeyed, class: classRetries}
 	}
@@ -175,7 +178,7 @@ const cutPauseMS = 10
 // nextDeadline computes the value that NextDeadline returns.
 func (st *state) nextDeadline() uint64 {
 	if st.hasSteps() {
-		return 0 // the leader paces the steps
+		return 0 // due at once; the leader limits how often it proposes Expire
 	}
 	next := st.earliest().deadlineMS
 	if st.canCut() {

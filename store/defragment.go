@@ -2,9 +2,9 @@ package store
 
 import "trivet/store/internal/keyindex"
 
-// Go never moves an object. When most documents change their size or are deleted, the remaining ones keep
-// the memory of their old neighbors in use, which only objects of the same size can reuse. Copies fill
-// such gaps densely, and the other spans become free.
+// Go never moves an object. When most documents change their size or are deleted, each survivor keeps a mostly
+// empty span in use, whose free slots only objects of the same size class can reuse. Copying the survivors
+// packs them densely, so that the other spans can be freed.
 
 // A step of Defragment holds the lock for this many keys or bytes of values.
 const (
@@ -12,9 +12,10 @@ const (
 	defragmentBytes = 256 << 10
 )
 
-// retired lists the versions that were replaced by copies. An undone version may point to one without the
-// garbage collector's knowledge (keyindex.following), and only a View that was open then can have found
-// it. So each View refers to what was the end of the list when it was opened, and the state to its end.
+// retired is a linked list of the versions that Defragment has replaced by copies. It keeps them alive, because
+// an undone version may still point to one through a pointer that the garbage collector does not see
+// (keyindex's withPrev.prev). Only a View that was open at the time can hold such a version. So each View
+// refers to the node that was last when it was opened, and the state refers only to the last node.
 type retired struct {
 	versions []*keyindex.Version
 	next     *retired

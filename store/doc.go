@@ -11,13 +11,14 @@
 //
 //   - The state depends only on the applied entries. The package uses no network, clock, environment,
 //     randomness or map order.
-//   - Apply, Advance and Restore must be called by one goroutine at a time. All other methods are safe for
-//     concurrent use.
+//   - Apply, Advance, Restore and Install must be called by one goroutine at a time. All other methods are safe
+//     for concurrent use.
 //   - Readers and watchers never block the writer for long. Point reads take a brief read lock, and everything
 //     else uses a copy-on-write View.
 //   - Stored bytes are immutable. Returned bytes share that memory and must not be modified.
-//   - Time is the replicated clock in each entry. Nothing expires until an Expire command is applied;
-//     NextDeadline tells the leader when to propose one.
+//   - Time is the replicated clock in each entry. A TTL does not expire until an Expire command is applied;
+//     NextDeadline tells the leader when to propose one. Only expires_at and run_at follow the entry's Unix
+//     time instead (dated.go).
 //   - Commands are atomic. A failed key operation is undone, and other commands validate before they change
 //     anything.
 //   - Every table is bounded. A full table rejects new requests and never evicts.

@@ -28,7 +28,8 @@ func comparesTimeOrNull(op *trivetpb.Op) bool {
 		slices.ContainsFunc(txn.Then, comparesTimeOrNull) || slices.ContainsFunc(txn.Else, comparesTimeOrNull)
 }
 
-// checkFieldCompare checks what a comparison says about a field.
+// checkFieldCompare validates the field, relation and operand of a comparison on a document's field. Other
+// comparisons must not name a field.
 func checkFieldCompare(c *trivetpb.Compare) *trivetpb.Problem {
 	switch {
 	case testsNull(c) && (!isFieldCompare(c) || len(c.Value) > 0):

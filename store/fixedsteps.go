@@ -60,7 +60,8 @@ func (a *applier) expireDatedFixed() {
 	}
 }
 
-// limitArrayEntries counts the entries for array elements that deleting a live key of a range removes.
+// limitArrayEntries adds the index entries for array elements of a key that a range delete removes to the
+// command's total, and fails beyond MaxDeletedArrayEntries. It does nothing from LevelMeter on.
 func (a *applier) limitArrayEntries(c *keyindex.Chain) *trivetpb.Problem {
 	if a.settings.Level >= LevelMeter {
 		return nil

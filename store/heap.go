@@ -5,14 +5,16 @@ import (
 	"strings"
 )
 
-// This file has the only estimate of a state's memory. The automatic quota adds what jobs may need later
-// (reserve.go). Restore admission and the decision to drop a state add what no quota counts (heapBytes).
+// This file has the only estimate of a state's memory, dataHeapBytes. The automatic quota adds to it the memory
+// that jobs may need later (reserve.go). heapBytes adds the memory that no quota counts, and decides whether a
+// restore is admitted and whether a state is dropped before the next is loaded.
 
 // These constants are part of the state machine, and may change only with a feature level.
 const (
-	// ttlHeapBytes is for a TTL, and dateHeapBytes for what a Unix time adds to that.
+	// ttlHeapBytes is the memory of a key's TTL, and dateHeapBytes the additional memory if it ends at a Unix
+	// time.
 	ttlHeapBytes, dateHeapBytes = 368, 64
-	// groupHeapBytes is for a job's group, and uniqueHeapBytes for its unique key.
+	// groupHeapBytes is the memory of a job's group membership, and uniqueHeapBytes that of its unique key.
 	groupHeapBytes, uniqueHeapBytes = 256, 96
 	queueHeapBytes                  = 1024
 )
@@ -51,10 +53,11 @@ func (in *snapshotReader) heapBytes() uint64 {
 // otherHeapBytes covers leases other than TTLs, cached results, and the temporary memory for loading indexes
 // and groups.
 func (st *state) otherHeapBytes(leases int, t *totals) uint64 {
-	// Sorting takes this much more per entry than the entry is charged. ItemOverheadBytes covers half of that
-	// for one entry per key.
+	// sortHeapBytes is the memory that an index entry needs beyond its charge while the index is sorted. For
+	// one entry per key, the slack in ItemOverheadBytes covers half of it.
 	const sortHeapBytes = 24
-	// Without this, the largest admitted backup of grouped jobs peaks at the memory limit.
+	// groupLoadBytes is an allowance for loading each grouped job. Without it, restoring the largest admitted
+	// backup of such jobs peaks at the memory limit.
 	const groupLoadBytes = 48
 	sorted := make([]uint64, indexSorters)
 	for _, x := range st.indexes {
@@ -68,7 +71,8 @@ func (st *state) otherHeapBytes(leases int, t *totals) uint64 {
 	return bytes
 }
 
-// countJobKey counts a live key as loadQueues would. The keys of a queue are adjacent.
+// countJobKey adds a live key to the totals of jobs and queues, as loadQueues would. The keys of a queue are
+// adjacent, so comparing with the last name suffices to count the queues.
 func (in *snapshotReader) countJobKey(key string) {
 	if j, part, ok := parseJobKey(key); ok && in.rest.tracks(part) {
 		in.totals.retries.count(j, part, +1)

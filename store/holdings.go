@@ -11,7 +11,7 @@ import (
 // Idempotency keys are left to expire, because a retry would otherwise be applied twice.
 func (v *View) Releases(name string, leases bool) iter.Seq[*trivetpb.Command] {
 	return func(yield func(*trivetpb.Command) bool) {
-		more := name != "" // which would include members' sessions and all keys with a TTL
+		more := name != "" // the empty name would match members' sessions and all keys with a TTL
 		btreeOf(v.rest.sessions).Scan(func(id uint64, s *session) bool {
 			if more && s.owner == name {
 				more = yield(&trivetpb.Command{Command: &trivetpb.Command_SessionClose{SessionClose: &trivetpb.SessionClose{Session: id}}})

@@ -16,7 +16,7 @@ const (
 	MaxIndexesPerKey  = 8
 	MaxIndexNameBytes = 128
 	MaxIndexFields    = 4
-	// MaxIndexedBytes limits the values of one entry together.
+	// MaxIndexedBytes limits the total size of the field values in one index entry.
 	MaxIndexedBytes = 1024
 	// MaxIndexedElements limits an indexed array, and MaxIndexedArrayBytes the values of all its entries.
 	MaxIndexedElements   = 64
@@ -26,7 +26,7 @@ const (
 )
 
 // From levelIndexOptions, an entry is charged twice its values, which covers a half-empty page, and
-// packedEntryBytes. One of a document above reparsedBytes is also charged cachedEntryBytes.
+// packedEntryBytes. An entry of a document larger than reparsedBytes is also charged cachedEntryBytes.
 const (
 	packedEntryBytes = 24
 	cachedEntryBytes = 48
@@ -40,10 +40,12 @@ type index struct {
 	indexStatus
 	// entries does not keep its chains alive: see the invariant of package indextree.
 	entries *indextree.Tree
-	// cached has the values of documents above reparsedBytes, unless they are absent. Smaller documents
-	// are parsed again when they change. It belongs to the writer, and is never iterated.
+	// cached holds the indexed values of the documents larger than reparsedBytes, except for those whose values
+	// are absent. Smaller documents are parsed again when they change. The map belongs to the writer, and is
+	// never iterated.
 	cached map[*keyindex.Chain]string
-	// quotaBytes has what the entries add to each prefix quota that counts them. It belongs to the writer.
+	// quotaBytes maps the prefix of each quota that counts index entries to the bytes that this index adds to
+	// it. It belongs to the writer.
 	quotaBytes map[string]uint64
 	// frozen is a copy of the index for Views; nil until one needs it.
 	frozen *index
@@ -101,15 +103,15 @@ func (x *index) covers(key string) bool {
 		(x.state == trivetpb.SnapshotIndex_READY || x.building() && key <= x.cursor)
 }
 
-// indexed is what an index holds for a key. The zero value is nothing.
+// indexed is what an index holds for a key. The zero value means that the key has no entries.
 type indexed struct {
-	values string // from valuesOf
+	values string // the result of valuesOf
 	cached bool
 }
 
 // indexSource parses a version at most once for all indexes.
 type indexSource struct {
-	// scratch, if set, holds the values that were computed last, for a caller that keeps none.
+	// scratch, if set, is reused for the values that compute returns. The caller must then not retain them.
 	scratch  *[]byte
 	version  *keyindex.Version
 	document *jsondoc.Document
@@ -189,12 +191,13 @@ func (st *state) uncharge(x *index) {
 	clear(x.quotaBytes)
 }
 
-// setEntries replaces what an index holds for a key. Unless tied, no other key has any of the new values.
+// setEntries replaces what an index holds for a key. If it returns false, no other key has any of the new
+// values.
 func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) (tied bool) {
 	before := x.charge(st.settings.Level)
 	x.add(x.indexDefinition, c.Key(), old, -1)
 	x.add(x.indexDefinition, c.Key(), new, +1)
-	added := x.charge(st.settings.Level) - before // modulo 2^64
+	added := x.charge(st.settings.Level) - before // wraps around if the charge shrinks
 	st.totals.indexBytes += added
 	st.quotas.chargeEntries(x, c.Key(), added)
 	for values := range x.entriesIn(old.values) {
@@ -217,7 +220,9 @@ type indexChange struct {
 	index    *index
 	chain    *keyindex.Chain
 	old, new indexed
-	// encodedTwice rejects the write. It is not part of new, so stored documents keep their entries.
+	// encodedTwice is set if the value is a JSON string that contains a document with the index's fields. The
+	// write is then rejected. The flag is not part of new, so documents that are already stored keep their
+	// entries.
 	encodedTwice bool
 }
 
@@ -291,8 +296,9 @@ func (x *index) holders(values string) (holders [2]*keyindex.Chain, n int) {
 	return holders, n
 }
 
-// violation returns the reason why the index rejects a document that it already holds, or OK. It
-// looks for duplicates only if the document's insertion, or a later one, was tied.
+// violation returns the reason why the index rejects a document whose entries were already inserted, or OK. It
+// looks for duplicates only if tied is set, which means that this insertion or a later one may have met equal
+// values.
 func (x *index) violation(held indexed, tied bool) trivetpb.Code {
 	switch {
 	case held.values == unindexable && (x.spec.Unique || x.spec.Strict):

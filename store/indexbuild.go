@@ -11,8 +11,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// The first step of a build indexes at most this many live keys, or bytes beyond its first key. Below
-// LevelMeter, so do the others. Both are part of the state machine.
+// The first step of a build indexes at most buildStepKeys live keys and, unless its first key alone is larger,
+// buildStepBytes of values. Below LevelMeter, later steps have the same limits. Both constants are part of the
+// state machine.
 const (
 	buildStepKeys  = 1000
 	buildStepBytes = 1 << 20
@@ -86,7 +87,8 @@ func (st *state) building() *index {
 	return nil
 }
 
-// stepEnd reports whether a step ends before its next key. keys counts the earlier ones, and bytes includes the next.
+// stepEnd reports whether a build step must end before its next key. keys counts the keys that the step has
+// indexed, and bytes their values plus that of the next key.
 type stepEnd func(keys, bytes int) bool
 
 func afterKeys(limit int) stepEnd {
@@ -127,7 +129,7 @@ func (a *applier) buildStep(x *index, ends stepEnd) {
 		tied := a.setEntries(x, c, indexed{}, held)
 		quota := a.quota(a.totals)
 		full := quota != 0 && a.charged(a.totals) > max(quota, before) || a.quotas.entriesExceed(c.Key()) && x.countEntries(held.values) > 0
-		if full && a.stale.len() > 0 { // their removal may make room
+		if full && a.stale.len() > 0 { // removing the stale documents may free enough space, so retry this key later
 			a.setEntries(x, c, held, indexed{})
 			done = false
 			return false

@@ -31,7 +31,7 @@ type IndexQuery struct {
 	Start, End []byte
 	// StartAfter (exclusive) can replace Start, and EndAt (inclusive) can replace End.
 	StartAfter, EndAt []byte
-	// Prefix, unless nil, is a string with which the bounded field must start. That must be a text.
+	// Prefix, unless nil, is a string with which the bounded field must start. The field must be of type text.
 	Prefix  []byte
 	Reverse bool
 	// Limit is the maximum number of items; 0 means DefaultRangeItems.
@@ -40,7 +40,7 @@ type IndexQuery struct {
 	Offset uint64
 	// After is the Next of the previous page. It never expires.
 	After []byte
-	// NoCount says that the page's Count is not needed. Just after a large delete, it takes linear time.
+	// NoCount omits the page's Count. Counting takes linear time just after a large delete.
 	NoCount bool
 }
 
@@ -91,8 +91,8 @@ func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Pro
 // maxCheckedMatches limits the matches that OverdueMatches examines.
 const maxCheckedMatches = MaxRangeItems + MaxInOffset
 
-// OverdueMatches is [Store.Overdue] for the documents on which a query's page depends, or with counted its
-// Count. It returns false if those are too many to examine.
+// OverdueMatches is like [Store.Overdue] for the documents on which a query's page depends. If counted is set,
+// it covers all documents that the page's Count includes. It returns false if there are too many to examine.
 func (v *View) OverdueMatches(unixMS uint64, name string, q IndexQuery, counted bool) (keys []string, ok bool) {
 	defer runtime.KeepAlive(v)
 	if counted {
@@ -104,7 +104,7 @@ func (v *View) OverdueMatches(unixMS uint64, name string, q IndexQuery, counted 
 	}
 	needed := m.count
 	if !counted && q.Offset < needed {
-		needed = min(needed, q.Offset+uint64(cmp.Or(q.Limit, DefaultRangeItems))+1) // one more decides Next
+		needed = min(needed, q.Offset+uint64(cmp.Or(q.Limit, DefaultRangeItems))+1) // one more match determines whether the page has a Next
 	}
 	if needed > maxCheckedMatches {
 		return nil, false
@@ -171,7 +171,8 @@ func (x *index) positionTag(q IndexQuery) []byte {
 	return binary.BigEndian.AppendUint32(nil, uint32(x.digest+bit(q.In != nil)*uint64(1+len(q.Equal))))
 }
 
-// resumeAt returns the entry whose rank divides the earlier pages from the rest.
+// resumeAt decodes q.After into a pivot entry, whose rank separates the earlier pages from the remaining
+// results.
 func (x *index) resumeAt(q IndexQuery) (e indextree.Entry, _ *trivetpb.Problem) {
 	if len(q.After) == 0 {
 		return e, nil
@@ -196,7 +197,7 @@ func (x *index) bounds(q IndexQuery) (prefixes []string, start, end string, p *t
 		if !ok {
 			p = problemf(trivetpb.Code_BAD_REQUEST, "the value for field %q must be %s", f.Field, fieldTypes[f.Type])
 		}
-		return encoded[:min(len(encoded), indextree.MaxValuesBytes)] // longer than any entry, so the order is the same
+		return encoded[:min(len(encoded), indextree.MaxValuesBytes)] // a truncated value is still longer than any entry, so it sorts the same
 	}
 	equal, next := "", len(q.Equal)
 	for i, text := range q.Equal {
@@ -220,7 +221,7 @@ func (x *index) bounds(q IndexQuery) (prefixes []string, start, end string, p *t
 		}
 		return encode(next, text)
 	}
-	const beyond = "\xff" // no value's encoding starts with it, and no character's
+	const beyond = "\xff" // no encoded value or UTF-8 character starts with this byte
 	start, end = bound(q.Start, ""), bound(q.End, beyond)
 	if q.StartAfter != nil {
 		start = bound(q.StartAfter, "") + beyond
@@ -242,7 +243,8 @@ type matches struct {
 	step  int // -1 in reverse, otherwise 1
 	// count includes stale entries.
 	count uint64
-	// live tells stale entries from the others. It is nil if there are none.
+	// live is the View in which an entry's key is looked up, to skip stale entries. It is nil if the index has
+	// none.
 	live *View
 }
 
@@ -270,7 +272,7 @@ type entrySpan struct {
 	unordered int
 }
 
-// load sets first.
+// load reads the entry at s.rank into s.first.
 func (s *entrySpan) load() {
 	s.first = s.cursor.At(s.rank)
 	s.first.Values = s.first.Values[s.unordered:]
@@ -297,7 +299,7 @@ func (x *index) match(q IndexQuery, live *View) (m matches, _ *trivetpb.Problem)
 		from, to := x.entries.Rank(indextree.Entry{Values: prefix + start}), x.entries.Rank(indextree.Entry{Values: prefix + end})
 		m.count += uint64(max(to-from, 0))
 		if q.In == nil {
-			prefix = "" // a position has all fields
+			prefix = "" // without In, q.After already contains the values of all fields
 		}
 		if resume.Chain != nil {
 			if at := x.entries.Rank(indextree.Entry{Values: prefix + resume.Values, Chain: resume.Chain}); q.Reverse {

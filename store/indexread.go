@@ -14,9 +14,9 @@ type IndexInfo struct {
 	State trivetpb.SnapshotIndex_State
 	// Error explains why the build failed.
 	Error string
-	// Documents counts the keys that have entries, and Skipped those that are invalid or have a field of
-	// the wrong type or size. Bytes is the index's share of the quota. After a large delete, they take a
-	// moment to fall.
+	// Documents counts the keys that have entries, and Skipped those that are invalid or have a field of the
+	// wrong type or size. Bytes is the index's share of the quota. After a large delete, the counts fall only
+	// as background work removes the entries.
 	Entries, Documents, Skipped, Bytes uint64
 	// Total counts the keys with the prefix, and Scanned those that the build has reached.
 	Scanned, Total uint64
@@ -60,7 +60,7 @@ func (v *View) indexInfo(x *index) IndexInfo {
 	info.Bytes = x.charge(v.stats.Settings.Level)
 	info.Total = v.Count(PrefixRange(x.spec.Prefix))
 	info.Scanned = info.Total
-	info.Documents, info.Skipped = min(info.Documents, info.Total), min(info.Skipped, info.Total) // both include stale ones
+	info.Documents, info.Skipped = min(info.Documents, info.Total), min(info.Skipped, info.Total) // both counts include stale documents
 	if x.state != trivetpb.SnapshotIndex_READY {
 		info.Scanned = v.Count(&trivetpb.KeyRange{Start: x.spec.Prefix, End: []byte(x.cursor + "\x00")})
 	}

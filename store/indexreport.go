@@ -77,7 +77,8 @@ func (v *View) ReportIndex(ctx context.Context, name string, limit int) (IndexRe
 	return r, ctx.Err()
 }
 
-// findOmitted stops early if the index's totals are exact.
+// findOmitted lists and counts the skipped and incomplete documents. If exact is set, the index's totals
+// provide the counts, so it stops once the lists are full.
 func (r *IndexReport) findOmitted(x *index, documents iter.Seq2[Item, string], limit uint64, exact bool) {
 	incomplete := r.Total - x.documents - x.skipped
 	for item, values := range documents {
@@ -101,8 +102,9 @@ func (r *IndexReport) findOmitted(x *index, documents iter.Seq2[Item, string], l
 // "encoded as JSON twice".
 const whyEncodedTwice = "the document was encoded as JSON twice: write the object, not a string that contains it"
 
-// findEncodedTwice lists such documents first among the incomplete ones, where many that merely lack a field would hide
-// them. A strict index rejects them in a write, but its build does not.
+// findEncodedTwice lists the documents that were encoded as JSON twice. It puts them first among the incomplete
+// documents, where the many that merely lack a field would otherwise hide them. A strict index rejects such a
+// document in a write, but not during its build.
 func (r *IndexReport) findEncodedTwice(x *index, items iter.Seq[Item], limit int) {
 	var found []OmittedKey
 	var d jsondoc.Document
@@ -114,7 +116,7 @@ func (r *IndexReport) findEncodedTwice(x *index, items iter.Seq[Item], limit int
 		case unindexable: // listed as skipped
 			continue
 		case absent:
-		default: // indexed under the defaults, in place of its own values
+		default: // the document is indexed under the fields' defaults instead of its own values
 			r.IncompleteCount++
 		}
 		if len(found) < limit {

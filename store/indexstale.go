@@ -20,14 +20,14 @@ import (
 //   - Queries and unique checks ignore entries whose chain is not live.
 //   - Stale entries count toward quotas, but a write that exceeds one is deferred until they are gone.
 
-// defaultEagerWork is how much index upkeep a delete does before the rest becomes stale. It is part of the
-// state machine and must never change.
+// defaultEagerWork is the work that a delete spends on removing index entries. The remaining entries become
+// stale. It is part of the state machine and must never change.
 const defaultEagerWork = EntryWork / 4
 
 // staleDocument keeps alive the chain that its entries point to, which the key tree may have dropped.
 type staleDocument struct {
 	chain *keyindex.Chain
-	// version is the last live one.
+	// version is the key's last live version.
 	version *keyindex.Version
 }
 
@@ -91,7 +91,7 @@ func (a *applier) unindexErasedUnder(prefix string, work uint64) bool {
 func (a *applier) leaveStale() {
 	for _, c := range a.erased {
 		if slices.ContainsFunc(a.indexes, func(x *index) bool { return x.covers(c.Key()) }) {
-			btreeOf(a.stale.m).Load(c.Key(), staleDocument{c, c.Newest().Prev()}) // the keys are usually in order
+			btreeOf(a.stale.m).Load(c.Key(), staleDocument{c, c.Newest().Prev()}) // Load is fast for ascending keys, which is the usual order
 			a.stale.frozen = nil
 			a.totals.rest += staleHash(c.Key())
 		}
@@ -123,8 +123,9 @@ func (a *applier) removeStaleUnder(prefix string, until uint64) (none bool) {
 	return none
 }
 
-// sweepForSmallIndex removes stale documents that would keep a new index on few keys from being enforced at
-// once, and reports whether the creation can proceed. The removal is not undone when it is deferred.
+// sweepForSmallIndex removes the stale documents under the prefix of a new index with few keys, because they
+// would keep the index from being built and enforced at once. It reports whether the creation can proceed. If
+// the command is deferred instead, the removal is not undone.
 func (a *applier) sweepForSmallIndex(prefix string) bool {
 	if _, ok := firstStale(a.stale.m, prefix); !ok {
 		return true
@@ -140,7 +141,8 @@ func (a *applier) sweepForSmallIndex(prefix string) bool {
 	return !left
 }
 
-// sweepStale is the background step. It starts at any index, so that each gets its turn.
+// sweepStale is the background step that removes stale documents. It starts at the prefix of a pseudo-randomly
+// chosen index, so that no index starves.
 func (a *applier) sweepStale(until uint64) {
 	if n := uint64(len(a.indexes)); n > 0 {
 		a.removeStaleUnder(a.indexes[a.turn()>>32%n].prefix, until)
@@ -170,7 +172,7 @@ func (a *applier) unlessStale(prefix string, exceeded *trivetpb.Problem) *trivet
 	return exceeded
 }
 
-// writeStale writes the stale documents, from which a reader derives their entries like any others.
+// writeStale writes the stale documents. A reader derives their index entries as it does for live documents.
 func (v *View) writeStale(out *recordWriter) {
 	m := &trivetpb.SnapshotStale{}
 	record := &trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Stale{Stale: m}}
@@ -182,7 +184,7 @@ func (v *View) writeStale(out *recordWriter) {
 }
 
 func (in *restReader) addStale(m *trivetpb.SnapshotStale) string {
-	in.backlog.worker.Wait() // a corrupt file may have one among the keys
+	in.backlog.worker.Wait() // a corrupt file may have a stale document among the keys
 	switch {
 	case m == nil || validate.HasUnknown(m) || in.rest.settings.Level < LevelMeter:
 		return "a stale document has an unknown field"

@@ -56,7 +56,7 @@ func (def *indexDefinition) equal(other *indexDefinition) bool {
 	return proto.Equal(a, b) && slices.Equal(def.defaults, other.defaults)
 }
 
-// Two results of valuesOf stand for documents without an entry. No encoding starts with 0xff.
+// valuesOf returns one of these sentinels for a document without an entry. No encoded value starts with 0xff.
 const (
 	// absent means that the key is missing, or that a field is missing, null or an empty array.
 	absent = ""
@@ -91,7 +91,7 @@ func (def *indexDefinition) valuesIn(scratch *[]byte, d *jsondoc.Document, valid
 			return unindexable
 		}
 	}
-	limit := MaxIndexedBytes + 2*len(def.fields) // the terminator of a text is free
+	limit := MaxIndexedBytes + 2*len(def.fields) // the two-byte terminator of a text does not count toward the limit
 	switch {
 	case len(encoded) > limit:
 		return unindexable
@@ -103,7 +103,7 @@ func (def *indexDefinition) valuesIn(scratch *[]byte, d *jsondoc.Document, valid
 	case def.each < 0:
 		return string(encoded)
 	case elements == nil:
-		elements = []string{""} // encoded has the default
+		elements = []string{""} // the array is missing, and encoded already contains the field's default
 	}
 	var list []byte
 	total := 0

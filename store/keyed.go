@@ -9,7 +9,7 @@ import (
 )
 
 // The memory overhead of an idempotency key. These are part of the state machine and must never change.
-// TestChargeOfIdempotencyKeysCoversTheHeap measures the second.
+// TestChargeOfIdempotencyKeysCoversTheHeap checks compactOverheadBytes against the heap.
 const (
 	keyedOverheadBytes   = 256
 	compactOverheadBytes = 192
@@ -28,7 +28,8 @@ type keyed struct {
 	large *trivetpb.Result
 	// token is the ID of the owner's token; 0 below levelFair.
 	token uint64
-	// bytes is the charge against the limit. compact is set if it follows levelCompactKeyed.
+	// bytes is the charge against the limit on idempotency keys. compact is set if that is the lower charge of
+	// levelCompactKeyed.
 	bytes             uint64
 	ownerAt, resultAt uint16
 	compact           bool
@@ -36,8 +37,9 @@ type keyed struct {
 
 const deadlineBytes = 8
 
-// newKeyed returns an entry without a fingerprint and a token. It keeps no reference to the
-// arguments, except to a result that is not encodable. compact selects the charge, where both exist.
+// newKeyed returns an entry without a fingerprint and a token. It retains none of its arguments, except for a
+// result that is too large or too deeply nested to be stored encoded. compact requests the lower charge of
+// levelCompactKeyed, which applies only to successful, encoded results.
 func (st *state) newKeyed(key, owner string, deadlineMS uint64, r *trivetpb.Result, compact bool) *keyed {
 	k := &keyed{bytes: keyedBytes(key, st.chargeOf(r))}
 	size := r.SizeVT()
@@ -53,8 +55,8 @@ func (st *state) newKeyed(key, owner string, deadlineMS uint64, r *trivetpb.Resu
 		_, _ = r.MarshalToSizedBufferVT(b[k.resultAt:]) // cannot fail with a buffer of this size
 	}
 	k.record = keyString(b)
-	// The text of a problem depends on the version, so its size must not count. The eighth is what
-	// the allocator may round up.
+	// The text of a problem differs between releases, so its size must not be charged. The extra eighth covers
+	// the allocator's rounding.
 	if k.compact = compact && k.large == nil && r.Problem == nil; k.compact {
 		k.bytes = min(k.bytes, uint64(compactOverheadBytes+len(b)+len(b)/8))
 	}

@@ -9,7 +9,7 @@ import (
 // one.
 type keyOrder struct {
 	in    *snapshotReader
-	chain *keyindex.Chain   // of the current key; nil before the first
+	chain *keyindex.Chain   // the current key's chain; nil before the first key
 	last  *keyindex.Version // the current key's latest version; nil between keys
 	// A reader that keeps no versions needs only the last two, and reuses their memory in turn.
 	scratch [2]struct {

@@ -184,7 +184,7 @@ func (st *state) addLease(id uint64, l lease) {
 	st.scheduleLease(id, l)
 }
 
-// scheduleLease adds a lease with the keys of its run.
+// scheduleLease adds a lease whose run is already set, and may have keys, and schedules its deadline.
 func (st *state) scheduleLease(id uint64, l lease) {
 	l.run.due = due{deadlineMS: l.deadlineMS, kind: dueLease, class: l.class(), id: id}
 	st.leases.set(id, l)

@@ -11,8 +11,8 @@ package store
 // Every member has the same leftovers, so a snapshot reader that refused them would stop all members. It
 // loads them unchanged, since they are part of the state hash.
 
-// refusesLeftover records a leftover that a RestoreCommit accepts from the given level, and reports whether
-// it is an error.
+// refusesLeftover records that the file has a leftover that a RestoreCommit accepts only from the given level
+// on. It reports whether this reader must reject the file.
 func (in *restReader) refusesLeftover(level uint64) bool {
 	in.leftoversLevel = max(in.leftoversLevel, level)
 	return in.commitLevel != nil && *in.commitLevel < level

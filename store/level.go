@@ -106,17 +106,20 @@ const (
 	// levelLeftovers ends a TTL with its last key, and makes a RestoreCommit accept leftovers
 	// (leftovers.go). Members that support only lower levels reject such a file as corrupt.
 	levelLeftovers = 9
-	// LevelOneState is the first level at which all members drop a large state before they load the next,
-	// and spool a large staged file (loading.go). Only the admission of restores depends on it.
+	// LevelOneState is the first level at which all members drop a large state before they load the next, and
+	// spool a large staged file (loading.go). The admission of restores depends on it, but no result of a
+	// command does.
 	LevelOneState = 9
-	// LevelReserve raises automatic quotas, less what some items need beyond their size (reserve.go).
+	// LevelReserve is the first level at which automatic quotas are higher, but are reduced by the memory that
+	// some items need beyond their size (reserve.go).
 	LevelReserve = 9
 
 	// levelOneVersion ends the delays of jobs after all deletions of their revision, so that no key has two
 	// versions in it. A RestoreCommit accepts a file whose history has such versions (leftovers.go).
 	levelOneVersion = 10
-	// levelJobEnds lets an ack release the group of a deleted job, leaves no key of a job that a transaction
-	// changes and deletes, and expires no dead letter under a retention that was replaced.
+	// levelJobEnds changes three rules for jobs. The ack of a deleted job releases its group. A job that a
+	// transaction both changes and deletes leaves no keys. A dead letter does not expire under a retention that
+	// was replaced.
 	levelJobEnds = 10
 	// levelEncodedTwice makes a strict index reject a string that contains a document with its fields.
 	levelEncodedTwice = 10

@@ -44,7 +44,8 @@ func (l *Lineage) inherit(ids ...string) *Lineage {
 	return &Lineage{l.Cluster, all[max(0, len(all)-maxAncestors):]}
 }
 
-// hash is 0 for the empty lineage, so that states of earlier levels keep their hash.
+// hash returns the lineage's contribution to the state hash. It is 0 for the empty lineage, so that states of
+// earlier levels keep their hash.
 func (l *Lineage) hash() (h uint64) {
 	if l.Cluster != "" {
 		h = mix(hashLineage, textHash(l.Cluster))
@@ -68,7 +69,8 @@ func (st *state) jumpTo(n uint64) {
 	st.nextToken = max(st.nextToken, n)
 }
 
-// jumpTarget returns a number above all that another continuation of this state may have issued.
+// jumpTarget returns the number to jump to: one above all revisions and tokens that another cluster may have
+// issued after starting from this state.
 func (st *state) jumpTarget(unixMicros uint64) uint64 {
 	highest := max(st.revision, st.nextToken)
 	if unixMicros <= max(highest, blindJump) || unixMicros > MaxBackupRevision {

@@ -13,7 +13,7 @@ import (
 // A snapshot install or a restore replaces a large state in three steps, so that memory never holds two:
 //
 //  1. Verify the file. This is the decoder of step 3, told to keep almost nothing.
-//  2. Drop the state, and end what holds Views of it.
+//  2. Drop the state, and abort the readers that hold Views of it.
 //  3. Load the file. Only a read error can fail here, and then the member must restart.
 //
 // Each member decides for itself. No result, hash or file depends on it.
@@ -66,7 +66,7 @@ type stateLock struct {
 
 // gap is the time between two states.
 type gap struct {
-	stats Stats // of the old state
+	stats Stats // the Stats of the old state
 	ended chan struct{}
 }
 
@@ -83,7 +83,7 @@ func (l *stateLock) RLock() {
 	}
 }
 
-// rLockNow locks for reading even while there is only the remnant of a state.
+// rLockNow locks for reading without waiting for a load to finish. The state may then be only a remnant.
 func (l *stateLock) rLockNow() { l.RWMutex.RLock() }
 
 func (l *stateLock) endGap() {
@@ -92,7 +92,8 @@ func (l *stateLock) endGap() {
 	}
 }
 
-// remnant returns a state with only what outlasts a restore.
+// remnant returns a state without data. It has only the counters, settings, lineage and API tokens of st, which
+// outlast a restore.
 func (st *state) remnant() *state {
 	r := newState()
 	r.index, r.revision, r.clockMS, r.settings = st.index, st.revision, st.clockMS, st.settings
@@ -146,7 +147,7 @@ func (s *Store) Install(r io.Reader, reopen func() (io.ReadCloser, error)) error
 // ErrDropped ends the writing of a snapshot whose View would keep a dropped state in memory.
 var ErrDropped = errors.New("the state is being replaced")
 
-// untilDropped is the destination of a View's snapshot.
+// untilDropped is a writer for a View's snapshot that fails with ErrDropped once the View's state is dropped.
 type untilDropped struct {
 	w    io.Writer
 	pins *pins

@@ -36,7 +36,7 @@ type waiter struct {
 	lock       string
 	owner      string
 	account    string // the token name that it is charged to
-	ttlMS      uint64 // of the lease that it will get
+	ttlMS      uint64 // the TTL of the lease that it will get with the lock
 	deadlineMS uint64 // when the wait times out
 	due        *due   // owned by the writer
 }

@@ -120,7 +120,7 @@ func (s *Store) lookUp(name string, token uint64) (holder LockHolder, waits bool
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()
 	if token > s.state.nextToken || s.Loading() {
-		return LockHolder{}, true, nil // not known yet
+		return LockHolder{}, true, nil // this member has not applied the request yet, or is loading a snapshot
 	}
 	if w, ok := s.state.waiters.get(token); ok && w.lock == name {
 		return LockHolder{}, true, nil

@@ -16,7 +16,7 @@ const (
 	MaxIncrements = 16
 	// MaxFieldBytes is the maximum length of a JSON Pointer.
 	MaxFieldBytes = 1024
-	// parsedAsKey is how many parsed bytes cost one key of a command's budget.
+	// parsedAsKey is the number of parsed bytes that a command's budget counts as one visited key.
 	parsedAsKey = 16
 )
 
@@ -68,10 +68,10 @@ func (a *applier) patch(op *trivetpb.PatchOp, result *trivetpb.Result) *trivetpb
 	return nil
 }
 
-// unaffectedBy returns the key's indexes that have no field in the top-level members that a patch names. merge is
-// its parsed merge patch, if it has one.
+// unaffectedBy returns the indexes of the key whose values a patch cannot change, because it names none of the
+// top-level members that contain their fields. merge is the parsed merge patch, if there is one.
 func (a *applier) unaffectedBy(op *trivetpb.PatchOp, merge *jsondoc.Document) (unaffected indexSet) {
-	if len(op.Merge) > 0 && merge.Get(nil)[0] != '{' { // it replaces the document
+	if len(op.Merge) > 0 && merge.Get(nil)[0] != '{' { // a merge patch that is not an object replaces the whole document
 		return 0
 	}
 	for i, x := range a.indexes {

@@ -63,8 +63,8 @@ type instance struct {
 	id, address, zone string
 	weight            uint32
 	token, lease      uint64
-	// handoverMS is the pool's setting at the time of the join. The instance knows only that value, and relies
-	// on it when it is cut off and may miss a release request.
+	// handoverMS is the pool's handover timeout at the time of the join. The instance knows only that value,
+	// and relies on it when it is disconnected and may miss a release request.
 	handoverMS uint64
 	draining   bool
 }

@@ -11,9 +11,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// Read permission on a pool includes reporting progress under pools/NAME/followers/. From levelFair on,
-// that is all it includes: such a caller can put reports with a TTL, up to a total size, and replace or
-// delete those of its own name. The owner of an entry is recorded in the lease of its TTL.
+// Read permission on a pool lets a caller report its progress under pools/NAME/followers/. From levelFair on,
+// it allows only these writes there: putting reports with a TTL, up to a total size, and replacing or deleting
+// the reports of the caller's own token name. The owner of an entry is recorded in the lease of its TTL.
 
 // The entries of one name in one pool are limited to maxFollowerBytes, and to 1/followerShare of the
 // quota. These are part of the state machine and must never change.

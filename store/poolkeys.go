@@ -10,8 +10,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// The state of a pool is also in ordinary keys, which can be read, watched, cached and looked up in
-// the past like any others:
+// The state of a pool is also in ordinary keys, which can be read, watched, cached and looked up in the past
+// like any others:
 //
 //	pools/NAME/settings         its settings
 //	pools/NAME/instances/ID     an instance; attached to its lease
@@ -19,8 +19,8 @@ import (
 //	pools/NAME/holds/ID         an ID that stays drained across restarts
 //	pools/NAME/followers/ID     a load balancer, and the revision that it has reached
 //
-// The state machine writes all but the last, in reconcilePools and when a lease ends, and nobody
-// else may write them. The values are JSON. Nothing in them needs escaping (poolcheck.go).
+// Only the state machine may write these keys, except for those of followers. The values are JSON. Nothing in
+// them needs escaping (poolcheck.go).
 
 const poolPrefix = "pools/"
 
@@ -138,8 +138,8 @@ func (in *instance) json(h holding) []byte {
 	return append(b, '}')
 }
 
-// state reports drained only once the instance owns no partitions, so a watcher has by then seen all of them
-// move.
+// state returns the state of an instance that owns the given number of partitions. It is drained only once it
+// owns none, so a watcher has by then seen all of them move.
 func (in *instance) state(owned int) InstanceState {
 	switch {
 	case !in.draining:

@@ -124,7 +124,7 @@ func (in *restReader) finishPool() {
 			in.badOwnerPool = p.name
 		}
 	}
-	p.run.changedInstances = nil // its keys are already in the file
+	p.run.changedInstances = nil // the instances' keys are already in the file, and need not be published
 	in.rest.seal(p)
 	in.pool = nil
 }

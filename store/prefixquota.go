@@ -54,7 +54,8 @@ func (all prefixQuotas) charge(key string, from, to *keyindex.Version) {
 	}
 }
 
-// chargeEntries records that a key's entries in an index grew, modulo 2^64.
+// chargeEntries adds bytes to the quotas that count a key's entries in an index. A decrease is passed negated,
+// modulo 2^64.
 func (all prefixQuotas) chargeEntries(x *index, key string, bytes uint64) {
 	for i := range all {
 		if q := &all[i]; q.Indexes && q.counts(key) {
@@ -135,7 +136,7 @@ func (a *applier) startQuota(q *PrefixQuota, c *trivetpb.QuotaSet) {
 	}
 }
 
-// forgetEntries forgets what the indexes add to a quota.
+// forgetEntries discards each index's record of the bytes that it adds to the prefix's quota.
 func (st *state) forgetEntries(prefix string) {
 	for _, x := range st.indexes {
 		delete(x.quotaBytes, prefix)
@@ -183,7 +184,8 @@ func (a *applier) countEntries(q *PrefixQuota, c *keyindex.Chain) {
 	}
 }
 
-// exceededPrefixQuota returns the first quota beyond which the command increases the usage, or nil.
+// exceededPrefixQuota returns the first quota that is exceeded and whose usage the command has increased, or
+// nil.
 func (a *applier) exceededPrefixQuota(op *trivetpb.Op) *PrefixQuota {
 	for i := range a.quotas {
 		if q := &a.quotas[i]; q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && !a.relievesQueue(op) && a.grew(*q) {

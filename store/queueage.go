@@ -6,8 +6,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// readyTimes dates the revisions at which queues changed, which gives the age of a ready job. A time in
-// each job instead would take quota, and miss the jobs that released clients write as keys.
+// readyTimes maps the revisions at which queues changed to Unix times, which gives the age of a ready job.
+// Storing a time in each job instead would use quota, and would miss the jobs that released clients write
+// directly as keys.
 //
 // The slices are parallel and sorted. Views share them, so they are replaced and never modified.
 type readyTimes struct{ revisions, unixMS []uint64 }
@@ -42,7 +43,8 @@ func (t readyTimes) with(revision, nowMS uint64) (next readyTimes) {
 	return readyTimes{append(next.revisions, revision), append(next.unixMS, nowMS)}
 }
 
-// dateJobs records the entry's Unix time in readyTimes if needed. revision is the entry's first, if it has any.
+// dateJobs records the entry's Unix time in readyTimes if needed. revision is the first revision that the entry
+// created, if it created any.
 func (a *applier) dateJobs(revision uint64) {
 	if a.unixMS == 0 || a.replaced || btreeOf(&a.queues).Len() == 0 {
 		return

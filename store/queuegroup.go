@@ -10,9 +10,10 @@ import (
 	"trivet/trivetpb"
 )
 
-// One job holds each group: it is ready, in flight or waiting for a retry. The others are blocked: they
-// have only data/ID and group/ID. Without jobs/ID they are invisible even to released workers that claim
-// jobs by key. Dead jobs, and those still in the delay of their enqueue, are not members.
+// At most one job of a group, its holder, is ready, in flight or waiting for a retry. The group's other jobs
+// are blocked: they have data/ID and group/ID, but no jobs/ID, so even released workers that claim jobs by key
+// do not see them. Dead jobs, and jobs that were enqueued with a delay that has not ended, are not members of
+// their group.
 
 // MaxGroupBytes is the longest name of a group, and the longest unique key.
 const MaxGroupBytes = 256
@@ -22,7 +23,7 @@ type jobGroups struct {
 	byID sortedMap[string, groupMember]
 	// lines is sorted by group, with the holder first and then by place and ID.
 	lines *sortedItems[groupMember]
-	// blocked is sorted by since.
+	// blocked holds the blocked jobs of all groups, sorted by groupMember.since.
 	blocked rankedJobs
 }
 
@@ -94,8 +95,8 @@ func (g *jobGroups) successor(group string) (id string) {
 	return id
 }
 
-// placeOf returns what sorts a job with a group/ID among the blocked ones, and whether that differs from its
-// ID, which it never does below LevelQueueControl.
+// placeOf returns the sort key of a grouped job among the blocked jobs of its group, and whether that key
+// differs from the job's ID. Below LevelQueueControl it never does.
 //
 // Jobs are sorted by the revision of group/ID, which is written again when a scheduled job is due. Until then
 // the ID begins with that revision. Jobs that were copied key by key have arbitrary revisions, so they come
@@ -115,7 +116,7 @@ func (st *state) placeOf(j job) (place string, moved bool) {
 	return fmt.Sprintf("%016x", group.Mod), true
 }
 
-// revisionIn returns the revision of an ID that enqueue has made, or 0.
+// revisionIn returns the revision in a job ID that enqueue generated, or 0 for any other ID.
 func revisionIn(id string) uint64 {
 	text, sequence, _ := strings.Cut(id, "-")
 	if revision, err := strconv.ParseUint(text, 16, 64); err == nil && len(text) == 16 && len(sequence) == 16 {
@@ -157,7 +158,7 @@ func (a *applier) makeReady(j job) *trivetpb.Problem {
 // takeTurn puts a scheduled job that has become due behind the present members of its group.
 func (a *applier) takeTurn(j job) {
 	if v := a.jobChain(j, partGroup).Newest(); v.Live() && a.settings.Level >= LevelQueueControl {
-		_ = a.setPart(j, partGroup, v.Bytes(), v.Lease()) // if the command has written the key, that has the same effect
+		_ = a.setPart(j, partGroup, v.Bytes(), v.Lease()) // fails only if the command has already written the key, which has the same effect
 	}
 }
 
@@ -174,19 +175,20 @@ func (st *state) holdsFor(j job, receipt []byte) bool {
 	return st.holdsAfterDeletion(j) && string(st.partValue(j, partTaken)) == deletedReceipt+string(receipt)
 }
 
-// releaseOnAck follows an operation that failed with JOB_LOST. The ack of a deleted job still shows that
-// its worker has finished. op is nil for a transaction, which changes nothing if it fails.
+// releaseOnAck is called after an operation has failed with JOB_LOST. If that was the ack of a deleted job, the
+// worker has finished, so the job's group is released. op is nil for a transaction, which must change nothing
+// if it fails.
 func (a *applier) releaseOnAck(op *trivetpb.JobOp) {
 	if op == nil || op.Action != trivetpb.JobOp_ACK || a.settings.Level < levelJobEnds {
 		return
 	}
 	if j := (job{keyString(op.Queue), keyString(op.Id)}); a.holdsFor(j, op.Receipt) {
-		_ = a.deleteParts(j, partTaken) // the command has written nothing
+		_ = a.deleteParts(j, partTaken) // cannot fail, because the command was undone and has written no key
 	}
 }
 
-// holdGroup reports whether a job without a payload still holds its group. It replaces the receipt and its
-// lease, so that the worker learns that the job is lost.
+// holdGroup makes a grouped job that is deleted in flight keep holding its group, and reports whether it does.
+// It replaces the receipt and its lease, so that the worker learns that the job is lost.
 func (a *applier) holdGroup(j job) bool {
 	taken := a.jobChain(j, partTaken).Newest()
 	switch {

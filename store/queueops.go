@@ -32,8 +32,8 @@ const (
 	timedOut = "the visibility timeout expired"
 	// receiptFormat makes a receipt from the ID of its lease.
 	receiptFormat = "%013x"
-	// lastAttempt ends the receipt of the last attempt of a job that others wait for. Only a receive knows
-	// the maximum.
+	// lastAttempt is a suffix that marks the receipt of a job's last attempt, if the job has a group or the
+	// receive is ordered. A nack needs the mark, because only the receive knows the maximum number of attempts.
 	lastAttempt = "z"
 )
 
@@ -109,7 +109,9 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 			}
 			received.Dead++
 			if group := a.groupOf(j); fair && len(group) > 0 {
-				// Its successor may be the next job. One that might die too waits, since a key is written only once.
+				// The group's next job may be delivered by this receive. If it has earlier deliveries, it might
+				// be marked dead too, which would write its jobs/ID twice in one revision, so it is left to
+				// settleJobs.
 				if next := q.groups.successor(keyString(group)); a.deliveries(job{j.queue, next}) == 0 {
 					a.advanceGroup(groupName{j.queue, keyString(group)})
 				}
@@ -118,14 +120,14 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 		}
 		payload := a.jobChain(j, partData).Newest().Bytes()
 		last := fair && tries+1 == uint64(op.MaxAttempts)
-		alone := fair && tries > 1 || last && tries > 0 // so that a poison job does not take its batch with it
+		alone := fair && tries > 1 || last && tries > 0 // deliver it alone, so that a poison job does not make a whole batch fail
 		suspect := alone && a.timedOut(j)
 		alone = suspect || alone && a.settings.Level < LevelQueueControl
 		if size += len(payload); (alone || size > MaxReceiveBytes) && len(received.Jobs) > 0 {
 			break
 		}
 		lease := a.grantOwn(lease{ttlMS: cmp.Or(op.VisibilityMs, DefaultVisibilityMS), urgent: true})
-		receipt := fmt.Appendf(nil, receiptFormat, lease) // never issued twice
+		receipt := fmt.Appendf(nil, receiptFormat, lease) // lease IDs are not reissued, so the receipt is unique
 		if last && (op.Ordered || len(a.groupOf(j)) > 0) {
 			receipt = append(receipt, lastAttempt...)
 		}
@@ -144,8 +146,8 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 	return nil
 }
 
-// deliveries returns how often a job was received. A count that was overwritten with something else
-// starts again.
+// deliveries returns how often a job was received. It returns 0 if a client has overwritten tries/ID with an
+// invalid count.
 func (st *state) deliveries(j job) uint64 { return countIn(st.jobChain(j, partTries).Newest()) }
 
 func countIn(v *keyindex.Version) uint64 {
@@ -209,7 +211,8 @@ func (a *applier) deleteJob(j job) *trivetpb.Problem {
 	return a.deleteParts(j, partData, partJob, partTaken, partTries, partDelayed, partDead)
 }
 
-// deleteStrayKeys deletes the keys that deleteJob could not change again, in a revision of their own.
+// deleteStrayKeys deletes the keys that deleteJob could not delete because the same command had written them.
+// The deletions get a revision of their own.
 func (a *applier) deleteStrayKeys() {
 	if len(a.strayKeys) == 0 {
 		return
@@ -251,15 +254,16 @@ func (a *applier) recordError(j job, text []byte) *trivetpb.Problem {
 	if a.settings.Level < LevelGroups {
 		return nil
 	}
-	text = bytes.ToValidUTF8(text[:min(len(text), MaxJobErrorBytes)], nil) // a copy
+	text = bytes.ToValidUTF8(text[:min(len(text), MaxJobErrorBytes)], nil) // also copies the text
 	if len(text) == 0 || !a.hasPart(j, partData) || !a.roomForError(j) {
 		return a.deleteParts(j, partError)
 	}
 	return a.setPart(j, partError, text, 0)
 }
 
-// roomForError keeps failing jobs from stopping other writes, since a nack is never refused. A prefix gets
-// twice its quota, because a full queue exceeds it with attempts alone.
+// roomForError reports whether there is space to store a job's error. A nack is never rejected, so errors could
+// otherwise fill the store and block other writes. A prefix may use up to twice its quota, because the attempt
+// counts of a full queue alone exceed the quota.
 func (a *applier) roomForError(j job) bool {
 	key, quota := keyString(j.appendKey(nil, partError)), a.quota(a.totals)
 	full := func(q PrefixQuota) bool { return q.UsedBytes/2 > q.LimitBytes && strings.HasPrefix(key, q.Prefix) }

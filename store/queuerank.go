@@ -23,7 +23,7 @@ func (r *rankedJobs) add(rank uint64, id string) {
 	btreeGOf(r.tree).Set(rankedJob[uint64]{rank, id})
 }
 
-// remove must follow an add.
+// remove removes a job, which must have been added.
 func (r *rankedJobs) remove(rank uint64, id string) {
 	btreeGOf(r.tree).Delete(rankedJob[uint64]{rank, id})
 }
@@ -48,7 +48,7 @@ type jobsByRetention struct {
 	byID   sortedMap[string, uint64]
 }
 
-// add must not be given a job that is present.
+// add adds a job, which must not be present.
 func (l *jobsByRetention) add(retentionMS uint64, id string) {
 	l.sorted.add(retentionMS, id)
 	btreeOf(&l.byID).Set(id, retentionMS)
@@ -60,7 +60,7 @@ func (l *jobsByRetention) remove(id string) {
 	}
 }
 
-// without returns an ID that has another retention, or "".
+// without returns the ID of a dead letter whose retention differs from retentionMS, or "".
 func (l *jobsByRetention) without(retentionMS uint64) string {
 	first, ok := l.sorted.min()
 	if !ok || first.rank != retentionMS {
@@ -78,7 +78,7 @@ type jobsByUniqueKey struct {
 	byID   sortedMap[string, string]
 }
 
-// add must not be given a job that is present.
+// add adds a job, which must not be present.
 func (l *jobsByUniqueKey) add(key, id string) {
 	if l.sorted == nil {
 		l.sorted = newSortedItems(rankedJob[string].less)

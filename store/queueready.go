@@ -4,10 +4,11 @@ import "trivet/trivetpb"
 
 // readyJobs orders the ready jobs of a queue. The zero value is empty.
 type readyJobs struct {
-	// fresh maps the IDs of jobs without counted attempts to the revision of jobs/ID. retried has the others.
+	// fresh maps the IDs of jobs without counted attempts to the revision of jobs/ID. retried holds all other
+	// ready jobs.
 	fresh   sortedMap[string, uint64]
 	retried sortedMap[string, readyRetry]
-	// byRevision has all jobs, and retries those of retried.
+	// byRevision sorts all ready jobs by revision. retries does the same for the jobs in retried, by class.
 	byRevision rankedJobs
 	retries    [retryClasses]rankedJobs
 }
@@ -22,7 +23,8 @@ type retryClass uint8
 
 const (
 	retryFailed retryClass = iota
-	// retryFirstTimedOut is a suspect only if its second attempt is the last.
+	// retryFirstTimedOut means that the first attempt timed out. Such a job counts as a suspect only if the
+	// maximum is two attempts.
 	retryFirstTimedOut
 	retrySuspect
 	retryClasses
@@ -70,9 +72,9 @@ func (r *readyJobs) remove(id string) {
 	}
 }
 
-// next returns the ID of the job to deliver, or "" if none is ready. That is the lowest ID, except that
-// if fair is set, the oldest retry and the next first delivery go in the order in which they became ready,
-// and retries from the class skipped on are ignored.
+// next returns the ID of the job to deliver, or "" if none is ready. Unless fair is set, that is the lowest ID.
+// If it is set, the fresh job with the lowest ID and the oldest retry go in the order in which they became
+// ready, and retries of the class skipped or a later one are ignored.
 func (r *readyJobs) next(fair bool, skipped retryClass) string {
 	id, revision, _ := btreeOf(&r.fresh).Min()
 	if fair && btreeOf(&r.retried).Len() > 0 {

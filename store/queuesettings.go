@@ -7,13 +7,14 @@ import (
 	"trivet/trivetpb"
 )
 
-// The settings of a queue are keys too. One with an invalid value has no effect.
+// The settings of a queue are keys too. A setting with an invalid value has no effect.
 //
 //	queues/NAME/settings/paused             "true"
 //	queues/NAME/settings/dead_retention_ms  a number
 //
-// Under a retention, dead/ID has it as its TTL, and names it in its value. Background work rewrites the dead
-// letters that name another one, so a change also applies to existing ones, and to those of released workers.
+// If the queue has a retention, dead/ID is written with it as the TTL, and records it in the value. Background
+// work rewrites the dead letters that record a different retention. So a change also applies to existing dead
+// letters, and to those that released workers write directly.
 const (
 	settingPaused    = "paused"
 	settingRetention = "dead_retention_ms"
@@ -84,7 +85,7 @@ func parseRetention(text string) uint64 {
 	return ms
 }
 
-// trackRetention follows a change of a setting or of dead/ID.
+// trackRetention updates the queue's derived state after a change of a setting or of dead/ID.
 func (st *state) trackRetention(q *queue, j job, part jobPart) {
 	if part == partSettings {
 		q.paused = string(st.partValue(job{j.queue, settingPaused}, partSettings)) == "true"
@@ -130,8 +131,9 @@ func (a *applier) retainUntil(work uint64) {
 	a.commitChanges()
 }
 
-// retainInstead replaces a lease that is due, if it is the outdated retention of a dead letter that
-// retainUntil has not reached. It reports whether it did.
+// retainInstead is called for a lease that is due. If the lease implements an outdated retention of a dead
+// letter that retainUntil has not reached yet, it rewrites the dead letter with the current retention instead
+// of letting it expire. It reports whether it did.
 func (a *applier) retainInstead(l lease) bool {
 	if a.retaining.Len() == 0 || a.settings.Level < levelJobEnds || !l.own || l.run.keys.Len() != 1 {
 		return false

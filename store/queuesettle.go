@@ -1,17 +1,17 @@
 package store
 
-// unsettledJobs lists what the current revision did to queues that may have consequences. Those follow
-// from the keys, not the operations, so that they are the same for an ack, an expired lease and a
-// released worker's transaction. It is empty below LevelGroups.
+// unsettledJobs lists the current revision's changes to queues that may require further writes, which
+// settleJobs makes. The writes follow from the changed keys, not from the operations, so they are the same for
+// an ack, an expired lease and a released worker's transaction. The lists are empty below LevelGroups.
 type unsettledJobs struct {
 	deletions []jobDeletion
-	// delays have ended with their leases. Each is also among the deletions.
+	// delays lists the jobs whose delayed/ID was deleted with its lease. Each is also in deletions.
 	delays []job
 	// groups lists the groups that may have lost their holder, so that their next job must be made ready.
 	groups []groupName
 }
 
-// jobDeletion also stands for a change of a blocked job's group/ID.
+// jobDeletion records that one of a job's keys was deleted, or that a blocked job's group/ID was changed.
 type jobDeletion struct {
 	job
 	part    jobPart
@@ -24,8 +24,8 @@ func (u *unsettledJobs) reset() {
 	u.deletions, u.delays, u.groups = u.deletions[:0], u.delays[:0], u.groups[:0]
 }
 
-// settleJobs completes the current revision. It cannot fail: a key that the command has written itself
-// stays as it is.
+// settleJobs makes the writes that follow from a.unsettled, as part of the current revision. It cannot fail: it
+// leaves a key unchanged if the command has already written it.
 func (a *applier) settleJobs() {
 	if len(a.unsettled.deletions)+len(a.unsettled.groups) == 0 {
 		return
@@ -53,7 +53,8 @@ func (a *applier) settleJobs() {
 	a.unsettled.reset()
 }
 
-// settleDeletion leaves no job without a state, and no keys of a job without a payload.
+// settleDeletion restores two invariants after a job's key was deleted: a job with a payload has a state, and a
+// job without one has no other keys, except to hold its group (holdGroup).
 func (a *applier) settleDeletion(d jobDeletion) {
 	switch {
 	case !a.hasPart(d.job, partData):
@@ -95,8 +96,9 @@ func (a *applier) forgetDeletions(n int) {
 	}
 }
 
-// attemptEnded follows an attempt that did not finish its job. The first retry keeps its place, so that
-// a crashed worker does not put its jobs behind a backlog. Later ones go to the end of the queue.
+// attemptEnded is called after an attempt that did not finish its job. The first retry keeps the job's place in
+// the queue, so that a crashed worker does not put its jobs behind a backlog. Later retries go to the end of
+// the queue.
 func (a *applier) attemptEnded(j job, expired bool) {
 	if expired {
 		_ = a.recordError(j, []byte(timedOut))

@@ -22,10 +22,10 @@ const (
 type jobWaiters struct {
 	// mu is locked before the store's lock.
 	mu sync.Mutex
-	// lines has the queues with waiters or claims, and settling those with claims that wait for a
-	// revision.
+	// lines holds a waitLine for each queue with waiters or claims. settling is the subset with released claims
+	// that end once the store reaches a revision.
 	lines, settling map[string]*waitLine
-	// waiting counts the waiters, and active the lines.
+	// waiting is the number of waiters, and active the number of entries in lines.
 	waiting, active atomic.Int32
 }
 
@@ -113,7 +113,8 @@ func (s *Store) AwaitReceive(ctx context.Context, op *trivetpb.ReceiveOp) (relea
 	return nil, ctx.Err()
 }
 
-// wakeWorkers follows an entry that changed the given queues, or replaced the whole state.
+// wakeWorkers is called after an entry that changed the given queues or replaced the whole state, and wakes the
+// workers that can now receive a job.
 func (s *Store) wakeWorkers(changed []string, replaced bool) {
 	w := s.jobWaiters
 	if w.active.Load() == 0 {

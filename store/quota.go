@@ -6,9 +6,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// TTLOverheadBytes is what the quota charges for each key with a TTL beyond the first MaxLeases.
-// Those are free because they were below LevelData, so an upgrade cannot fill a store. With an
-// automatic quota, fewer are free on small machines.
+// TTLOverheadBytes is what the quota charges for each key with a TTL beyond the first MaxLeases. That many were
+// free below LevelData, and stay free so that an upgrade cannot fill a store. With an automatic quota, fewer
+// are free on small machines.
 const TTLOverheadBytes = 256
 
 // usage returns the size of the live data.
@@ -24,7 +24,8 @@ type retryTotals struct {
 	// timed counts the keys that may have a job's TTL. groups and uniques count the jobs with a group and with
 	// a unique key.
 	timed, groups, uniques int
-	// maxBytes is what the jobs' keys would grow by if all were retried, triedBytes what they grew by.
+	// maxBytes is how much the jobs' keys would grow if every job were retried. triedBytes is how much they
+	// have grown through attempts so far.
 	maxBytes, triedBytes int64
 }
 
@@ -52,11 +53,13 @@ func (r *retryTotals) count(j job, part jobPart, change int) {
 	}
 }
 
-// retryAllowance returns the part of the usage that failed attempts have added. They are never
-// refused, so it is allowed beyond the quota, or an outage of the workers would stop all other writes.
-// Clients can write these keys too, so it is limited to one key and one TTL per job.
+// retryAllowance returns the part of the usage that failed attempts of jobs have added. Attempts are never
+// rejected, so this part does not count toward the quota; otherwise an outage of the workers would block all
+// other writes. Clients can write the same keys directly, so the allowance is limited to one key and one TTL
+// per job.
 //
-// Charging for it at the enqueue would refuse backlogs that fit at lower levels, so only the reserve does.
+// Charging for it at the enqueue would reject backlogs that fit at lower levels, so only the reserve
+// (reserve.go) accounts for it in advance.
 func (st *state) retryAllowance(t totals) uint64 {
 	r, undelayed := t.retries, t
 	if r.tried == 0 || st.settings.Level < levelRetryAllowance {
@@ -69,9 +72,9 @@ func (st *state) retryAllowance(t totals) uint64 {
 // charged returns the bytes that count toward the quota.
 func (st *state) charged(t totals) uint64 { return st.usage(t) - st.retryAllowance(t) }
 
-// overQuotas checks the quotas of the prefixes and of the store. A transaction may need the room of the
-// entries that it deletes. Only about as many as it needs are removed, so that takes time in proportion to
-// what it adds.
+// overQuotas checks the quotas of the prefixes and of the store. A transaction may fit only once the index
+// entries of the keys that it deleted are removed. They are removed in doubling steps until it fits, so the
+// time is proportional to what the transaction adds.
 func (a *applier) overQuotas(op *trivetpb.Op) *trivetpb.Problem {
 	for work := uint64(defaultEagerWork); ; work *= 2 {
 		if q := a.exceededPrefixQuota(op); q != nil {

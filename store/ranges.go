@@ -173,5 +173,5 @@ func compareBy(op *trivetpb.RangeOp, a, b *keyindex.Version) int {
 	case trivetpb.RangeOp_VALUE:
 		return bytes.Compare(a.Bytes(), b.Bytes())
 	}
-	return 0 // not reached: a range by key is not sorted
+	return 0 // not reached: byKey handles the sort by key
 }

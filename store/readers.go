@@ -32,7 +32,7 @@ func (s *Store) Evictable(v *View, r Reader) {
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if v.state.pins.dropped.Load() { // since v was opened
+	if v.state.pins.dropped.Load() { // the state was dropped after v was opened
 		r.Evict()
 		return
 	}

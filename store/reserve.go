@@ -15,8 +15,8 @@ import (
 // The reserve is derived from the keys and leases. TestHeapStaysWithinTheCharge compares it with the
 // heap. It is part of the state machine, and may change only with a feature level.
 
-// allocationSizes are the size classes of Go 1.26 that are too large for a record. Above the last, it
-// allocates whole pages.
+// allocationSizes are the size classes of Go 1.26 from 480 bytes up, which is about where values stop fitting
+// into a keyindex record. Above the last class, the allocator uses whole pages.
 var allocationSizes = [...]int{
 	480, 512, 576, 640, 704, 768, 896, 1024, 1152, 1280, 1408, 1536, 1792, 2048, 2304, 2688, 3072, 3200, 3456, 4096, 4864, 5376, 6144, 6528,
 	6784, 6912, 8192, 9472, 9728, 10240, 10880, 12288, 13568, 14336, 16384, 18432, 19072, 20480, 21760, 24576, 27264, 28672, 32768,
@@ -24,7 +24,8 @@ var allocationSizes = [...]int{
 
 const pageBytes = 8192
 
-// paddingOf returns what the allocator adds to an item. ItemOverheadBytes covers that of small ones.
+// paddingOf returns what the allocator adds to an item. ItemOverheadBytes already covers the padding of small
+// keys and values.
 func paddingOf(key string, v *keyindex.Version) uint64 {
 	return padding(len(key)) + padding(v.ValueLen())
 }

@@ -31,7 +31,7 @@ type SnapshotInfo struct {
 	// HeapBytes estimates the memory that a restore of the file builds; see Store.HeapBytes.
 	HeapBytes uint64
 
-	// These are nil if there are none. Pointers keep the type comparable.
+	// dates and tokens are nil if the snapshot has none. They are pointers to keep the type comparable.
 	dates  *snapshotDates
 	tokens *[]*trivetpb.APIToken
 }
@@ -91,7 +91,7 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 		Header:    in.header,
 		Format:    in.format,
 		Keys:      in.totals.keys,
-		Bytes:     in.totals.bytes + in.rest.usage(in.rest.totals), // the latter has no keys
+		Bytes:     in.totals.bytes + in.rest.usage(in.rest.totals), // in.rest has no keys, so it adds only index entries and TTLs
 		Versions:  in.versions,
 		Leases:    uint64(in.leaseCount()),
 		Answers:   in.rest.resultCount,
@@ -179,18 +179,18 @@ type snapshotReader struct {
 	zstd *zstd.Decoder
 	in   *bufio.Reader
 	buf  []byte
-	// pieces is nil unless known frames are skipped.
+	// pieces skips the frames that were verified in the last snapshot. It is nil unless skipPieces was called.
 	pieces *pieceVerifier
 
 	header    *trivetpb.SnapshotHeader
 	settings  Settings
 	runs      []clockRun
-	positions positions   // of the versions after the compact revision
+	positions positions   // the history positions of the versions after the compact revision
 	order     changeOrder // computed from positions at the end of the file
 	totals    totals
 	records   uint64
 	versions  uint64
-	// queues counts those that have live keys.
+	// queues counts the queues that have live keys.
 	queues        int
 	lastQueueName string
 

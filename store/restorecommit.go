@@ -25,8 +25,8 @@ type prepared struct {
 	err          error
 }
 
-// prepare decodes the upload if the entry has a RestoreCommit for it. It has no side effects, in case that
-// command is rejected or is a duplicate.
+// prepare decodes the upload if the entry has a RestoreCommit for it. It does not change the state, in case
+// that command is rejected or is a duplicate.
 func (s *Store) prepare(entry *trivetpb.Entry) *prepared {
 	st, u := s.state, s.state.upload
 	if u == nil {
@@ -145,8 +145,8 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 	return nil
 }
 
-// hasPast reports whether this cluster knows every number issued since a file was written: it wrote
-// the file itself, and has not been rolled back.
+// hasPast reports whether a snapshot with these values is an earlier state of this cluster, and the cluster was
+// not rolled back since. The cluster then knows every revision and token issued after the snapshot.
 func (st *state) hasPast(seed uint64, cluster string, revision, nextToken uint64) bool {
 	return seed == st.seed && cluster == st.lineage.Cluster && revision <= st.revision && nextToken <= st.nextToken
 }

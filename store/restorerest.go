@@ -37,8 +37,8 @@ type restReader struct {
 	rest    *state
 	keep    keeping
 	section section
-	// asState applies all checks of keepAll, even if the reader keeps less. A backup is not checked for what a
-	// restore leaves out.
+	// asState applies all checks of keepAll, even if the reader keeps less. Without it, the parts of a backup
+	// that a restore drops get fewer checks.
 	asState bool
 	load    LoadOptions
 	// commitLevel is the level of the RestoreCommit that reads the file; nil for other readers.
@@ -47,12 +47,12 @@ type restReader struct {
 	leftoversLevel uint64
 	// attached counts the keys of each lease when the keys are not kept.
 	attached sortedMap[uint64, int]
-	ttls     ttlSummaries // only with keepLeases
-	leases   [2]int       // that count toward MaxLeases: without a lock, and with one
+	ttls     ttlSummaries // the per-key leases; used only with keepLeases
+	leases   [2]int       // the numbers of leases that count toward MaxLeases: those without a lock, and those with one
 	// indexLoads is parallel to rest.indexes.
 	indexLoads []indexLoad
 	backlog    indexBacklog
-	values     []byte // of one index entry, if the entries are not kept
+	values     []byte // scratch space for an index entry's values, if the entries are not kept
 	locks      int
 	waiters    int
 
@@ -87,8 +87,8 @@ const (
 	keepAll
 )
 
-// attach counts a key of a lease, and returns how many it has so far, or 0 if there is no such lease. Of a
-// summarized lease, it returns only that it is a key's own.
+// attach counts a key of a lease, and returns how many it has so far, or 0 if there is no such lease. For a
+// lease in in.ttls, the returned lease has only own set.
 func (in *restReader) attach(id uint64, key string) (_ lease, keys int) {
 	if ttl := in.ttls.find(id); ttl != nil {
 		ttl.keys++

@@ -10,16 +10,17 @@ type ttlSummary struct {
 	delay  bool
 }
 
-// ttlSummaries holds them by ascending lease ID, in blocks, because a growing slice would allocate five times its size.
+// ttlSummaries holds a ttlSummary for each per-key lease, by ascending ID. It uses blocks, because a growing
+// slice would allocate five times its size.
 type ttlSummaries struct {
 	blocks   []*ttlBlock
-	firstIDs []uint64 // of each block
+	firstIDs []uint64 // the first lease ID of each block
 	n        int
 }
 
 const ttlBlockLen = 256
 
-// ttlBlock keeps the IDs apart, so that a search touches few cache lines.
+// ttlBlock stores the IDs separately from the summaries, so that a search touches few cache lines.
 type ttlBlock struct {
 	ids [ttlBlockLen]uint64
 	of  [ttlBlockLen]ttlSummary

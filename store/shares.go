@@ -34,12 +34,12 @@ var resourceNames = [resourceCount]string{
 	sharedInstances:   "pool_instances",
 }
 
-// limit returns the most that one name can hold.
+// limit returns the limit of a resource, which is also the most that one token name can hold.
 func (st *state) limit(r resource) int64 {
 	full := st.fullLimit(r)
 	switch r {
 	case sharedResultBytes:
-		return int64(max(st.scaled(uint64(full)), MaxSessionAnswerBytes*3/2)) // one full session must not block its name
+		return int64(max(st.scaled(uint64(full)), MaxSessionAnswerBytes*3/2)) // one full session must not block the other sessions of its token name
 	case sharedKeyedBytes, sharedLeases:
 		return int64(st.scaled(uint64(full)))
 	}
@@ -92,7 +92,7 @@ func (st *state) fits(r resource, name string, n uint64) bool {
 	return st.shares[r].Allows(name, int64(n), limit)
 }
 
-// blame rewords the rejection of a name to state how much it holds.
+// blame rewrites the text of a rejection to state how much of the resource the token name holds.
 func (st *state) blame(r resource, name string, p *trivetpb.Problem) *trivetpb.Problem {
 	if st.settings.Level >= levelFair && name != "" {
 		p.Detail = fmt.Sprintf("the cluster's limit of %d %s is reached, and token name %q holds %d: release some, or retry later",

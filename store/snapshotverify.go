@@ -30,7 +30,8 @@ func (s *Store) WriteVerified(w io.Writer, write func(io.Writer) error) error {
 	return err
 }
 
-// verifyOwn survives a panic of the reader, which would happen on every member.
+// verifyOwn verifies a snapshot that this member is writing. It turns a panic of the reader into an error,
+// because the same panic would otherwise crash every member.
 func (s *Store) verifyOwn(r io.Reader) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {

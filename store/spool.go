@@ -16,7 +16,7 @@ type SpoolFile interface {
 	io.Closer
 }
 
-// errSpool is a failure of this member, and says nothing about the staged file.
+// errSpool means that this member cannot read its spool. It does not imply that the staged file is corrupt.
 var errSpool = errors.New("cannot read the temporary copy of the staged file")
 
 // spool is a SpoolFile that the state and its Views share. The last of them closes it.
@@ -63,8 +63,8 @@ func (u *upload) spill(o *LoadOptions, level uint64) {
 	u.chunks = nil
 }
 
-// tendSpool follows an entry or a new state. It releases the spool of an upload that has ended, and spills
-// the current one. The caller must not hold s.mu.
+// tendSpool is called after each entry and after the state is replaced. It releases the spool of an upload that
+// has ended, and spills the current upload. The caller must not hold s.mu.
 func (s *Store) tendSpool() {
 	u := s.state.upload
 	if s.staged != u {
@@ -110,7 +110,7 @@ func (u *upload) chunkAt(i int) (chunk, error) {
 // uploadReader reads a staged file.
 type uploadReader struct {
 	of   *upload
-	next int // chunk
+	next int // the index of the next chunk
 	rest bytes.Reader
 }
 

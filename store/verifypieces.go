@@ -34,9 +34,9 @@ type pieceID struct {
 
 // verifiedPiece is the effect of a frame on the reader. It is immutable once it is complete.
 type verifiedPiece struct {
-	first, last string // keys
+	first, last string // the frame's first and last keys
 	newestMod   uint64
-	added       []uint64 // in the order of eachTotal
+	added       []uint64 // what the frame adds to each total, in the order of eachTotal
 }
 
 type verifiedPieces map[pieceID]*verifiedPiece
@@ -47,13 +47,14 @@ type pieceVerifier struct {
 	known, found verifiedPieces
 	frames       frameReader
 	buffer       bytes.Buffer
-	// decoding is true until the decoder has reached the end of its frame. With stop, Read does not go on to the next.
+	// decoding is true until the decoder has reached the end of its frame. While stop is set, Read returns
+	// errFrameEnd there instead of starting the next frame.
 	decoding, stop bool
 
 	// piece is the frame being decoded, with the totals at its start; nil if it cannot be remembered.
 	piece *verifiedPiece
 	id    pieceID
-	// others counts the records before it that are not versions.
+	// others is the number of records before piece that are not versions.
 	others uint64
 }
 
@@ -98,7 +99,7 @@ func (p *pieceVerifier) bufferFrame() error {
 	p.buffer.Reset()
 	n, err := p.buffer.ReadFrom(io.LimitReader(&p.frames, flushBytes))
 	if n == flushBytes && err == nil {
-		p.buffer.Grow(maxPieceFrameBytes) // at once, because doubling would allocate four times as much
+		p.buffer.Grow(maxPieceFrameBytes) // grow once, because doubling would allocate four times as much
 		_, err = p.buffer.ReadFrom(io.LimitReader(&p.frames, maxPieceFrameBytes-flushBytes))
 	}
 	return err
@@ -181,7 +182,8 @@ func (p *pieceVerifier) visit(c *keyindex.Chain, v *keyindex.Version) {
 	}
 }
 
-// eachTotal replaces each sum over versions that the reader checks at the end.
+// eachTotal replaces each running total over versions with the result of change. These are the totals that the
+// reader checks at the end of the file.
 func (in *snapshotReader) eachTotal(change func(uint64) uint64) {
 	update := func(totals ...*uint64) {
 		for _, total := range totals {
@@ -207,7 +209,7 @@ func (in *snapshotReader) eachTotal(change func(uint64) uint64) {
 func (in *snapshotReader) pieceContext() uint64 {
 	context := mix(0, in.settings.Level, uint64(len(in.rest.indexes)))
 	for _, x := range in.rest.indexes {
-		spec, _ := x.spec.MarshalVT() // it was decoded
+		spec, _ := x.spec.MarshalVT() // cannot fail, because the spec was decoded from the file
 		context = mix(0, context, xxhash.Sum64(spec), uint64(x.state), textHash(x.cursor))
 	}
 	for _, q := range in.foundQuotas {

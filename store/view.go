@@ -25,10 +25,11 @@ type View struct {
 	runs    []clockRun
 	rest    frozenRest
 	closed  atomic.Bool
-	retired *retired // only keeps memory alive
+	retired *retired // keeps versions that Defragment replaced alive while the View is open
 	// compacted is pins.compacted when the View was opened.
 	compacted uint64
-	// readers and its element are set if the View is evictable.
+	// readers is the list of evictable Views, and reader this View's element in it. Both are nil unless
+	// Evictable has added the View.
 	readers *readers
 	reader  *list.Element
 }

@@ -173,7 +173,7 @@ func (w *Watcher) Ready() <-chan struct{} {
 func (w *Watcher) Notify(wake func()) {
 	if g := w.group; w.at != nil {
 		g.mu.Lock()
-		asleep := w.at.frame.Load() == nil // as in Ready
+		asleep := w.at.frame.Load() == nil // checked under g.mu, for the same reason as in Ready
 		if asleep {
 			w.place, g.sleepers = len(g.sleepers), append(g.sleepers, sleeper{w, wake})
 		}

@@ -78,7 +78,7 @@ type Frame struct {
 	one   [1]Event    // backs Events in the common case of one event
 	late  *lateEvents // nil except in frames of large revisions: watchlarge.go
 	after *link
-	bytes int64 // size of the events
+	bytes int64 // the total size of the events
 
 	// encoded caches the results of Encoded. kept is their total size, or negative once the frame has left the
 	// ring and must cache no more.
@@ -126,8 +126,8 @@ func (f *Frame) Shared() bool { return f.ring != nil && f.kept.Load() >= 0 }
 // maxSmallFrameBytes is the size of the events of the largest frame that is Small.
 const maxSmallFrameBytes = 64 << 10
 
-// Small reports whether the frame is shared, and small enough to be encoded without reserving memory. No
-// frame is while the encodings of all frames take too much.
+// Small reports whether the frame is shared, and small enough to be encoded without reserving memory. It is
+// false for every frame while the frames and their encodings exceed twice the ring's limit.
 func (f *Frame) Small() bool {
 	return f.Shared() && f.late == nil && f.bytes <= maxSmallFrameBytes && f.ring.bytes.Load()/2 <= f.ring.maxBytes
 }

@@ -58,7 +58,7 @@ type revisionEvents struct {
 	bytes  int64
 	sorted bool // whether events is in key order
 
-	// picked has the events of each range that was asked for, unless the list is sorted.
+	// picked caches the events in each group's range. It is used only if the list is not sorted.
 	mu     sync.Mutex
 	picked map[*watchGroup][]Event
 }
@@ -84,7 +84,7 @@ func (h *watches) eventsOf(changes *changeList, first int) *revisionEvents {
 	return all
 }
 
-// frameFor returns a group's frame, which has no events until whole is called.
+// frameFor returns a group's frame, which has no events until withEvents is called.
 func (all *revisionEvents) frameFor(g *watchGroup) *Frame {
 	return &Frame{Revision: all.events[0].Revision(), late: &lateEvents{of: all, group: g}}
 }
@@ -128,8 +128,8 @@ func (g *watchGroup) partOf(byKey []Event) []Event {
 	return byKey[from:to:to]
 }
 
-// lateEvents is for the frames of a large revision. The first watcher that gets the frame picks its
-// events, so that the writer need not.
+// lateEvents selects the events of a large revision's frame lazily. The first watcher that gets the frame does
+// that work, so that the writer need not.
 type lateEvents struct {
 	once  sync.Once
 	of    *revisionEvents

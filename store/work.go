@@ -4,12 +4,12 @@ import "trivet/trivetpb"
 
 // Work is the one measure of the time that an entry takes to apply. A unit is one visited key, about 50 ns,
 // which is also about as long as replaying one byte of small puts. It is charged where keys are written,
-// erased, scanned, parsed and indexed, so a new command is bounded without doing anything.
+// erased, scanned, parsed and indexed, so a new kind of command is bounded without any code of its own.
 //
-// From levelWork, commands run until their entry has done EntryWork. A later command that needs more
-// than lightWork is undone and deferred, and the member that proposed it puts it in another entry. From
-// LevelMeter, once the light commands have done another EntryWork, all but renewals are deferred. So an
-// entry takes little longer than its largest command, and work alone never fails a request.
+// From levelWork, commands run until their entry has done EntryWork. A later command that needs more than
+// lightWork is undone and deferred, and the member that proposed it puts it in another entry. From LevelMeter,
+// once the light commands have done another EntryWork, all but renewals are deferred. So an entry takes little
+// longer than its largest command, and work alone never fails a request.
 //
 // The constants are part of the state machine and must never change.
 const (
@@ -38,7 +38,7 @@ func (b *budget) charge(work uint64) {
 	}
 }
 
-// meter is charge for work that was free below LevelMeter.
+// meter is like charge, for work that counts only from LevelMeter on.
 func (a *applier) meter(work uint64) {
 	if a.settings.Level >= LevelMeter {
 		a.budget.work += work
@@ -82,7 +82,7 @@ func (a *applier) hasRoomFor(c *trivetpb.Command) bool {
 // neverDeferred reports whether a command is a cheap renewal, or one that a member proposes for itself.
 func (a *applier) neverDeferred(c *trivetpb.Command) bool {
 	switch c.Command.(type) {
-	case *trivetpb.Command_LeaseKeepAlive: // that of a TTL checks the permission for each key
+	case *trivetpb.Command_LeaseKeepAlive: // renewing the lease of a TTL checks the permission for each of its keys
 		l, _ := a.leases.get(c.GetLeaseKeepAlive().GetLease())
 		return !l.own || l.run.keys.Len() <= lightWork
 	case *trivetpb.Command_LockKeepAlive, *trivetpb.Command_SessionKeepAlive,

@@ -10,7 +10,8 @@ import (
 // frameReader reads one zstd frame at a time without decompressing it (RFC 8878, section 3.1).
 type frameReader struct {
 	in *bufio.Reader
-	// left is the rest of the frame's header, or of the current block. last says that no block follows.
+	// left is the number of unread bytes in the frame's header or the current block. last is set if no block
+	// follows.
 	left           int
 	last, checksum bool
 }

@@ -8,7 +8,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Batch writes the results of a batch in JSON. It asks for each only when the one before is encoded.
+// Batch writes the results of a batch in JSON. It calls result for an operation only after the previous result
+// is encoded.
 func (w *Writer) Batch(revision uint64, ops []*trivetpb.BatchOp, result func(i int) *trivetpb.Result) {
 	w.Buf.B = AppendNumber(w.Buf.B, `{"revision":`, revision)
 	w.Buf.B = append(w.Buf.B, `,"results":[`...)
@@ -38,7 +39,8 @@ func (w *Writer) ProtoResult(r *trivetpb.Result) {
 	}
 }
 
-// ProtoGet appends the result of a get to a BatchResponse, and returns its size. A nil item does not exist.
+// ProtoGet appends the result of a get to a BatchResponse, and returns its size. it is nil if the key does not
+// exist.
 func (w *Writer) ProtoGet(revision uint64, it *store.Item) int {
 	get := 0
 	if it != nil {

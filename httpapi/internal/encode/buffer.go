@@ -3,7 +3,8 @@ package encode
 import "sync"
 
 const (
-	// PieceBytes is how much is collected before it is sent, if there is no spare memory.
+	// PieceBytes is how much of a response is buffered before it is sent, if no spare memory is available for
+	// more.
 	PieceBytes = 16 << 10
 	// SpillBytes is how much of a response is collected before it is sent. A shorter response has a
 	// Content-Length, a longer one is sent in chunks.
@@ -14,7 +15,7 @@ const (
 	RangesBytes = 512 << 10
 )
 
-// itemFramingBytes is more than an encoded item takes beside its key and value.
+// itemFramingBytes is an upper bound on the encoded size of an item apart from its key and value.
 const itemFramingBytes = 256
 
 // Buffer is a byte slice that is reused. long is set if it belongs to longBuffers.
@@ -42,7 +43,7 @@ func TakeBuffer() *Buffer { return buffers.Get().(*Buffer) }
 // TakeLongBuffer returns an empty buffer for up to RangesBytes.
 func TakeLongBuffer() *Buffer { return longBuffers.Get().(*Buffer) }
 
-// Release ends the use of the buffer.
+// Release returns the buffer to its pool. It must not be used afterwards.
 func (b *Buffer) Release() {
 	pool, most := &buffers, maxKeptBytes
 	if b.long {

@@ -69,7 +69,7 @@ func (w *Writer) appendIndexPage(revision uint64, page store.IndexPage, count bo
 	w.Buf.B = append(AppendNumber(w.Buf.B, `{"revision":`, revision), `,"items":`...)
 	form := w.Values
 	if form == JSONValues {
-		form = validDocuments // only those have index entries
+		form = validDocuments // only valid documents have index entries, so they need no check
 	}
 	w.appendEach(len(page.Items), func(i int) { w.AppendItem(page.Items[i], form) })
 	if count {

@@ -22,7 +22,8 @@ func AppendDuration(b []byte, before string, ms uint64) []byte {
 	return strconv.AppendQuote(b, (time.Duration(ms) * time.Millisecond).String())
 }
 
-// appendLabel appends a comma and a field, unless text is empty. Only an edit of a job's keys makes it invalid UTF-8.
+// appendLabel appends a comma and a text field, unless text is empty. It drops invalid UTF-8, which occurs only
+// if a client has written a job's keys directly.
 func appendLabel(b []byte, name string, text []byte) []byte {
 	if len(text) == 0 {
 		return b

@@ -10,8 +10,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// appendLeaseFields appends the number of keys as key_count, because keys is the list of their
-// names.
+// appendLeaseFields appends the fields of a lease. The number of its keys is named key_count, because the field
+// keys lists their names.
 func appendLeaseFields(b []byte, l *store.LeaseInfo) []byte {
 	b = AppendNumber(b, `"lease":`, l.ID)
 	ttl, remaining := gate.LeaseTimes(l)

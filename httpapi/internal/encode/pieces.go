@@ -23,7 +23,8 @@ type neverSpill struct{}
 
 func (neverSpill) Spill(b []byte) []byte { return b }
 
-// ValuePieceBytes fits into PieceBytes in any encoding. It is a multiple of three, as base64 needs.
+// ValuePieceBytes is the size of the pieces in which a value is encoded. A piece fits into PieceBytes in any
+// encoding, and its size is a multiple of three, so that base64 needs no padding between pieces.
 const ValuePieceBytes = 2400
 
 // appendPieces appends data with encode, one piece at a time.

@@ -123,10 +123,11 @@ type Follower struct {
 	request.FollowerReport
 }
 
-// Latest returns the latest revision that the follower routes by.
+// Latest returns the latest revision that the follower has applied to its routing.
 func (f *Follower) Latest() uint64 { return max(f.Revision, f.Applied) }
 
-// Finished reports whether the follower is done with an instance that was drained at the revision.
+// Finished reports whether the follower has no more requests in flight to an instance that was drained at the
+// revision.
 func (f *Follower) Finished(instance string, revision uint64) bool {
 	return f.Revision >= revision || f.Applied >= revision && !slices.Contains(f.Busy, instance)
 }

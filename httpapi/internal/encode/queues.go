@@ -52,7 +52,7 @@ func (w *Writer) Queues(revision uint64, page []store.QueueInfo, more bool) {
 	w.Buf.B = append(w.Buf.B, '}', '\n')
 }
 
-// appendJobInfo appends the start of an object, the fields of a job, and the closing brace.
+// appendJobInfo appends a job as an object. start is the opening brace and any fields that precede the job's.
 func (w *Writer) appendJobInfo(start string, job store.JobInfo) {
 	if !roomFor(w, slices.Concat([]byte(job.ID), job.Group, job.Unique, job.Error), job.Value, w.Values) {
 		return
@@ -77,7 +77,7 @@ func (w *Writer) Job(revision uint64, job store.JobInfo) {
 	w.Buf.B = append(w.Buf.B, '\n')
 }
 
-// Jobs writes a page of jobs. The next one begins after the ID last, which is nil at the end.
+// Jobs writes a page of jobs. last is the ID after which the next page begins, or nil if this is the last page.
 func (w *Writer) Jobs(revision uint64, page []store.JobInfo, last []byte) {
 	w.Buf.B = append(AppendNumber(w.Buf.B, `{"revision":`, revision), `,"jobs":`...)
 	w.appendEach(len(page), func(i int) { w.appendJobInfo("{", page[i]) })

@@ -23,7 +23,7 @@ const (
 	watchForms = formProto + formPrev + 1
 )
 
-// Compiles only if a store.Frame has room for every form.
+// This asserts at compile time that a store.Frame can cache every form.
 var _ [store.FrameEncodings - watchForms]struct{}
 
 // WatchFormOf returns the form for a negotiated media type and the parameters prev and values.

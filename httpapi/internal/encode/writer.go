@@ -92,7 +92,7 @@ func roomFor[K ~string | ~[]byte](w *Writer, key K, value []byte, form ValueForm
 	if w.MediaType == media.Protobuf {
 		return w.Out.Room(size + itemFramingBytes)
 	}
-	// Measuring takes almost as long as encoding.
+	// Try the worst-case size first, because computing the exact one takes almost as long as encoding.
 	if most := strictjson.MaxExpansion*size + itemFramingBytes; size <= SpillBytes && w.Out.Spare(len(w.Buf.B)+most) {
 		return true
 	}

@@ -7,17 +7,19 @@ import "time"
 // load has dropped, so they are closed without a handshake or a response.
 
 const (
-	// StaleAfter is how long a connection must have waited in the queue.
+	// StaleAfter is how long a connection must have waited in the accept queue to count as stale.
 	StaleAfter = 250 * time.Millisecond
-	// staleRun is how many in a row are served regardless. A client that has closed only its sending half
-	// looks the same as one that has left, and must survive a pause of the member.
+	// staleRun is the number of consecutive stale connections that are served even if they look closed. A
+	// client that has closed only its sending half looks the same as one that has left, and must still be
+	// served after the member pauses.
 	staleRun = 32
 )
 
 // backlog recognizes abandoned connections as they are accepted.
 type backlog struct{ stale int }
 
-// abandoned takes the results of queuedState.
+// abandoned reports whether a new connection should be closed without being served. Its arguments come from
+// queuedState.
 func (b *backlog) abandoned(waited time.Duration, closed bool) bool {
 	if b.stale++; waited < StaleAfter {
 		b.stale = 0

@@ -17,8 +17,8 @@ type Conn struct {
 	net.Conn
 	srv      *Server
 	accepted time.Time
-	// unread is the earliest time, relative to accepted, since which a request can have waited unread;
-	// 0 if it is unknown. It spares a busy connection the system call of WaitedUnread.
+	// unread is the earliest time, relative to accepted, at which the next request can have arrived; 0 if
+	// unknown. It lets WaitedUnread skip its system call on a busy connection.
 	unread atomic.Int64
 	// overLimit is set if the connection was accepted beyond Config.MaxConns.
 	overLimit bool
@@ -167,8 +167,8 @@ func BeginResponse(r *http.Request) *Conn {
 
 // EndRequest records that a request has ended. For short, see Config.IsShort.
 func (c *Conn) EndRequest(r *http.Request, start time.Time, took time.Duration, short bool) {
-	// A pipelined request has waited for its predecessor by the client's choice, which WaitedUnread does
-	// not count. HTTP/2 requests do not take turns.
+	// The next request's wait counts only from now, because a client that pipelines it has chosen to let it
+	// wait for this one. HTTP/2 requests do not wait for each other.
 	if r.ProtoMajor == 1 {
 		c.unread.Store(int64(start.Sub(c.accepted) + took))
 	}

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// MinAnonymousConns is the least number of connections without a token that a secured server keeps.
+// MinAnonymousConns is the lower bound of a secured server's limit on connections that have not presented a
+// token.
 const MinAnonymousConns = 256
 
 // anonymousConns lists a secured server's connections that have not shown a valid token, oldest
@@ -56,7 +57,7 @@ func (a *anonymousConns) add(share *connShare, nc net.Conn, limit int, grace tim
 			return false
 		}
 		a.conns.Remove(a.conns.Front())
-		_ = oldest.Close() // its goroutine cleans up
+		_ = oldest.Close() // the connection's goroutine cleans up
 	}
 	share.place = a.conns.PushBack(anonymousConn{nc, time.Now()})
 	return true
@@ -81,7 +82,7 @@ func (c *Conn) Admit(name string, authenticated bool) bool {
 	}
 	units := int64(1)
 	if c.overLimit {
-		units = 2 // the listener's reserve is half of the budget's
+		units = 2 // the listener's reserve is an eighth and the budget's a quarter, so these connections count twice
 	}
 	share := &c.share
 	c.srv.anonymous.mu.Lock()

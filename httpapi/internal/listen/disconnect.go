@@ -64,8 +64,8 @@ func (w *disconnectWatch) check() {
 	w.mu.Lock()
 	w.reading = !w.done
 	if w.reading {
-		// The read may last until end, however long the response takes. The deadline that is set is
-		// the one for the next request.
+		// Clear the deadline, which was set for the arrival of the next request. This read must last until end
+		// interrupts it, however long the response takes.
 		_ = w.s.nc.SetReadDeadline(time.Time{})
 	}
 	w.mu.Unlock()

@@ -12,18 +12,17 @@ import (
 	"trivet/internal/tlsconn"
 )
 
-// A fast path for common requests over TCP: reads and writes of keys, batches and txns, whose heads
-// look as most clients write them (fasthead.go). With the first request that is not eligible, the
-// connection moves to net/http permanently, together with the bytes that were read and not used. So
+// A fast path for common requests over TCP: those for keys, batches, txns, queues and indexes, whose heads
+// (request line and headers) have the usual form (fasthead.go). With the first request that is not eligible,
+// the connection moves to net/http permanently, together with the bytes that were read and not used. So
 // net/http handles everything that needs interpretation, and watches, snapshots and HTTP/2.
 //
-// The reason is speed. A small read takes a few microseconds, and net/http adds several times that:
-// a goroutine that checks whether the client disconnects, a deadline for each phase, a sorted map
-// of header fields, a new Request. Here a connection reuses what it can, and checks for a
-// disconnect only if a response takes long.
+// The reason is speed. A small read takes a few microseconds, and net/http adds several times that: a goroutine
+// that checks whether the client disconnects, a deadline for each phase, a sorted map of header fields, a new
+// Request. Here a connection reuses what it can, and checks for a disconnect only if a response takes long.
 //
-// Clients see no difference. httpapi's TestFastPathMatchesNetHTTP compares the responses, and
-// FuzzFastPathHead how heads are parsed.
+// Clients see no difference. httpapi's TestFastPathMatchesNetHTTP compares the responses, and FuzzFastPathHead
+// how heads are parsed.
 
 // FastHandler serves the requests of one FastConn, one at a time.
 type FastHandler interface {
@@ -37,7 +36,7 @@ type FastHandler interface {
 	Serve(r *http.Request, newHeaders bool) (ended time.Time, complete bool)
 }
 
-// fastBufferBytes is how much is read at a time. A whole head fits.
+// fastBufferBytes is the size of one read. It holds the largest head that the fast path accepts.
 const fastBufferBytes = maxFastHead
 
 // FastConn is a connection on the fast path. It is also the ResponseWriter of the current
@@ -154,7 +153,7 @@ func (s *FastConn) await() bool {
 	n, err := s.nc.Read(s.in[:fastBufferBytes])
 	if s.state.Swap(fastBusy) == fastClosed || err != nil {
 		if first && time.Since(s.conn.accepted) >= StaleAfter && !os.IsTimeout(err) {
-			s.srv.overload.abandoned.Add(1) // most likely during the handshake
+			s.srv.overload.abandoned.Add(1) // the client has left, most likely during the TLS handshake
 		}
 		s.refusePlain(err)
 		s.refuseCertificate(err)
@@ -187,7 +186,7 @@ func (s *FastConn) handOver() {
 	}
 	s.srv.fast.end(s)
 	if s.conn.missingTLS {
-		s.conn.Conn = s.nc // only now: until end, closeAll may use it
+		s.conn.Conn = s.nc // not before fast.end, because closeAll may use the field until then
 	}
 	s.l.pass(accepted{conn: s.conn})
 }

@@ -69,7 +69,7 @@ func (a *fastConns) shutdown() <-chan struct{} {
 		switch {
 		case s.state.CompareAndSwap(fastIdle, fastClosed):
 			s.conn.Close()
-			a.remove(s) // it has no request to wait for
+			a.remove(s) // an idle connection has no request that the shutdown must wait for
 		case s.state.Load() == fastNew:
 			// If the request arrives at this moment, this deadline does no harm: disconnectWatch sets
 			// another one before it reads, and the connection is closed after the response.

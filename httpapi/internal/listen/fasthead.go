@@ -54,7 +54,7 @@ type fastHead struct {
 	// parsed is set if the current request missed that cache.
 	parsed bool
 	host   string
-	length int // of the body
+	length int // the Content-Length of the body
 	// authorization caches soleAuthorization(header).
 	authorization string
 }

@@ -15,8 +15,8 @@ import (
 // All fields except the atomic ones belong to the goroutine that reads.
 type framing struct {
 	state framingState
-	// line is the beginning of the current line; of a request line it is the end. truncated is set
-	// if the line was longer.
+	// line holds the first framingLineBytes of the current line or, for a request line, the last. truncated is
+	// set if a header or chunk line was longer.
 	line      []byte
 	truncated bool
 	// remaining is the number of bytes that are left of the current body or chunk.
@@ -80,7 +80,7 @@ func (f *framing) follow(p []byte) []byte {
 		default:
 			part, rest, ended := bytes.Cut(p, []byte("\n"))
 			p = rest
-			if f.state == framingLine { // the HTTP version is at the end
+			if f.state == framingLine { // keep the end of the line, which has the HTTP version
 				part = part[max(0, len(part)-framingLineBytes):]
 				f.line = f.line[max(0, len(f.line)+len(part)-framingLineBytes):]
 			}

@@ -16,8 +16,8 @@ const (
 	lingerPause = 500 * time.Millisecond
 	// lingerTime limits the total time spent lingering.
 	lingerTime = 10 * time.Second
-	// LingerBodyBytes is how much of a refused body is discarded, and lingerBytes how much of anything else: a request with the
-	// longest value.
+	// LingerBodyBytes is the most that is discarded of a rejected request body. lingerBytes is the limit in
+	// other cases, and allows for one request with the largest value.
 	LingerBodyBytes, lingerBytes = 64 << 20, store.HardMaxValueBytes + 64<<10
 )
 

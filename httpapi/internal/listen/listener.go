@@ -9,14 +9,13 @@ import (
 	"trivet/internal/tlsconn"
 )
 
-// listener limits the number of connections. Up to Config.MaxConns, connections are served. An
-// eighth more serve names with few connections (connshare.go), and reject any other request
-// with "overloaded": the request must be read
-// first, because closing a connection with unread bytes resets it, and the client would lose the
-// response. Further connections wait in the kernel's queue.
+// listener limits the number of connections. Up to Config.MaxConns, connections are served. A reserve of
+// another eighth serves only token names with few connections (connshare.go), and rejects any other request
+// with "overloaded": the request must be read first, because closing a connection with unread bytes resets it,
+// and the client would lose the response. Further connections wait in the kernel's queue.
 //
-// net/http uses it as its listener for the connections that net/http serves. Those over TCP are
-// served by fastconn.go first.
+// net/http uses it as its listener for the connections that net/http serves. Those over TCP are served by
+// fastconn.go first.
 type listener struct {
 	net.Listener
 	srv       *Server

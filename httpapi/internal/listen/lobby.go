@@ -16,7 +16,7 @@ const (
 	healthCheckProtocol = "trivet-health"
 	// lobbyPatience is how long a connection may wait in a full lobby before it is closed.
 	lobbyPatience = 2 * time.Second
-	// peekBytes has room for a ClientHello.
+	// peekBytes is how much of a new connection's data is examined. It is enough for a TLS ClientHello.
 	peekBytes = 2048
 )
 
@@ -29,7 +29,7 @@ type sockets interface {
 	peek(fd int, buf []byte) []byte
 	// closed reports for each connection whether its client has closed it.
 	closed(fds []int) []bool
-	// open converts fd to a connection, or closes it.
+	// open converts fd to a connection. It takes ownership of fd, even if it fails.
 	open(fd int) (net.Conn, error)
 	drop(fd int)
 }
@@ -63,11 +63,11 @@ func (b *lobby) run() {
 	signs.lobbies.Add(1)
 	defer signs.lobbies.Add(-1)
 	var (
-		rate, credit      = unpaced, pace(0) // nobody enters before the CPU was measured
+		rate, credit      = unpaced, pace(0) // no credit until the first interval has measured the CPU
 		began, slept      = time.Now(), time.Duration(0)
 		before            = signs.outcomes()
 		abandoned, review = signs.abandoned.Load(), began.Add(overloadWindow)
-		wasShort          = false // since abandoned was read
+		wasShort          = false // whether the CPU was short since abandoned was read
 		loneSourceIsNext  = true
 	)
 	for {
@@ -97,7 +97,8 @@ func (b *lobby) run() {
 			began, slept, before, loneSourceIsNext = now, 0, after, true
 		}
 		b.remove(b.exempt(now), b.admit)
-		// An address with one connection is not the cause: it may be a probe, or an operator.
+		// Admit one connection per interval from an address that has no other waiting. Such a client is not the
+		// cause of the overload, and may be a probe or an operator.
 		if loneSourceIsNext && b.admitNewest(1, func(a arrival) bool { return b.bySource[a.from] == 1 }) > 0 {
 			loneSourceIsNext = false
 		}

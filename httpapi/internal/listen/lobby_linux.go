@@ -62,7 +62,7 @@ func (linuxSockets) open(fd int) (net.Conn, error) {
 	f := os.NewFile(uintptr(fd), "connection")
 	defer f.Close()
 	nc, err := net.FileConn(f)
-	if err == nil && nc.RemoteAddr() == nil { // unlike Accept, it asks the kernel, which forgets the address at a reset
+	if err == nil && nc.RemoteAddr() == nil { // unlike Accept, FileConn asks the kernel for the address, which is gone after a reset
 		nc.Close()
 		return nil, syscall.ECONNRESET
 	}

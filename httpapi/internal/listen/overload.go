@@ -8,17 +8,18 @@ import (
 )
 
 // An HTTP/1.1 client that times out closes its connection, and opens another for its next request. Once a
-// member responds later than the clients' deadline, every request therefore costs a new connection and
-// a handshake, which leaves no CPU for responses. Rejecting the excess with 429 does not help enough: it
-// costs a third as much as serving it.
+// member responds later than the clients' deadline, every request therefore costs a new connection and a
+// handshake, which leaves no CPU for responses. Rejecting the excess with 429 does not help enough: it costs a
+// third as much as serving it.
 //
-// So while clients give up and the member is short of CPU, new connections wait in a lobby (lobby.go),
-// where they cost three system calls. They are admitted as fast as the open ones still get prompt
-// responses. That lets the member recover; keeping its peak takes callers or a balancer that bound their requests.
+// So while clients give up and the member is short of CPU, new connections wait in a lobby (lobby.go), where
+// they cost three system calls. They are admitted as fast as the open ones still get prompt responses. That
+// lets the member recover. To sustain its peak throughput, callers or a load balancer must limit their
+// concurrent requests.
 
 const (
-	// Connections pass through the lobby while overloadAbandoned are abandoned per overloadWindow, and the
-	// CPU is short.
+	// The lobby is used while the CPU is short and clients abandon at least overloadAbandoned requests or
+	// connections per overloadWindow.
 	overloadAbandoned = 16
 	overloadWindow    = time.Second
 	// paceInterval is how often the pace is adjusted, and lobbyTick how often connections are accepted.
@@ -34,7 +35,8 @@ const (
 type overload struct {
 	// abandoned counts the requests and new connections whose client has left without a response.
 	abandoned atomic.Int64
-	// lobbies counts the listeners that use their lobby. The other counters only run meanwhile.
+	// lobbies counts the listeners that are using their lobby. finished, slow and wasted are updated only while
+	// there is one.
 	lobbies                atomic.Int32
 	finished, slow, wasted atomic.Int64
 }
@@ -78,7 +80,8 @@ type abandonments struct {
 	count int64
 }
 
-// burst takes the present value of overload.abandoned.
+// burst reports whether requests are being abandoned at the rate that indicates an overload. count is the
+// current value of overload.abandoned.
 func (a *abandonments) burst(now time.Time, count int64) bool {
 	age, n := now.Sub(a.since), count-a.count
 	if age >= overloadWindow {
@@ -90,10 +93,11 @@ func (a *abandonments) burst(now time.Time, count int64) bool {
 // tick sleeps for lobbyTick. Any time beyond that is spent waiting for a CPU.
 func tick() {
 	time.Sleep(lobbyTick)
-	runtime.Gosched() // a goroutine that a timer wakes goes ahead of the others
+	runtime.Gosched() // a goroutine that a timer wakes runs ahead of the others, so yield to measure the run queue
 }
 
-// shortOfCPU compares the time that ticks should take with the time that they took.
+// shortOfCPU reports whether ticks that should have taken slept took so much longer that the CPU must be
+// saturated.
 func shortOfCPU(slept, took time.Duration) bool { return slept < took*3/4 }
 
 // cpuProbe measures the CPU in the background, so that no connection waits for the result. It belongs to
@@ -150,7 +154,7 @@ func (p pace) next(short bool, o outcomes) pace {
 		return min(2*p+1, unpaced)
 	case 2*o.slow > o.finished || 10*o.wasted > o.finished:
 		return max(min(p, finished)/2, minPace)
-	case p/2 <= finished && finished <= 2*p: // one request per connection: only new ones carry the load
+	case p/2 <= finished && finished <= 2*p: // about one request per admitted connection, so the pace is what limits the load
 		return min(1.25*p+0.5, unpaced)
 	case p < max(2, finished/8):
 		return p + 0.5

@@ -8,16 +8,17 @@ import (
 	"trivet/internal/tlsconn"
 )
 
-// refuseTLS responds to a client that has begun TLS at a port without. Most clients cannot show that response, so it is in the log too.
+// refuseTLS responds to a client that began a TLS handshake on a cleartext port. Most clients cannot show that
+// response, so it is also logged.
 func (s *FastConn) refuseTLS() {
 	const text = "this port speaks plain HTTP, and the request began with TLS: use http:// instead of https://"
 	s.srv.refusedTLS.Do(func() { s.srv.cfg.Logger.Warn(text, "caller", s.nc.RemoteAddr().String()) })
 	_, _ = s.nc.Write(s.srv.unparsedResponse(http.StatusBadRequest, text))
 }
 
-// refuseCertificate ends a connection whose client has shown no certificate that is accepted; err is that of
-// the first read. With TLS 1.3 such a client is sending its request already. If that were met with a reset,
-// it would lose the alert, and could not know that the request was not carried out.
+// refuseCertificate lingers on a connection whose client presented no acceptable certificate; err is the error
+// of the first read. With TLS 1.3, such a client is already sending its request. A reset would make it lose the
+// TLS alert, so it could not know that the request was not executed.
 func (s *FastConn) refuseCertificate(err error) {
 	if !tlsconn.RefusedCertificate(err) {
 		return
@@ -31,7 +32,7 @@ func (s *FastConn) refuseCertificate(err error) {
 	}
 }
 
-// refusalTime is how long a client without TLS has to send its request and to take the refusal.
+// refusalTime is how long a cleartext client on a TLS port has to send its request and read the error response.
 const refusalTime = 2 * time.Second
 
 // UseHTTPS is the error text for a cleartext request to a TLS port.

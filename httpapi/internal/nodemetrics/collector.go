@@ -115,7 +115,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 		uptime:   node.Status().Uptime.Seconds(),
 		api:      c.sources.API(),
 	}
-	if data := node.Store(); !data.Loading() { // or the scrape would wait
+	if data := node.Store(); !data.Loading() { // these reads would block until the snapshot is loaded
 		s.pools, s.queues, s.indexes, s.quotas = c.readPools(data), readQueues(c.sources.Queues), readIndexes(data), readQuotas(data)
 	}
 	for i := range c.metrics {

@@ -54,7 +54,7 @@ func Free(body Body) (name string, leases bool, p *trivetpb.Problem) {
 
 var quotaFields = []string{"limit_bytes", "indexes"}
 
-// Quota decodes a quota without its prefix.
+// Quota decodes the body of a request that sets a quota. The caller sets the prefix.
 func Quota(body Body) (*trivetpb.QuotaSet, *trivetpb.Problem) {
 	set := &trivetpb.QuotaSet{}
 	_, p := body.decode(SmallDocumentBytes, form{quotaFields, strictjson.Fields(0), func(d *decoder, place int) (err *strictjson.Error) {

@@ -126,10 +126,10 @@ func checkSeqs(req *trivetpb.BatchRequest) *trivetpb.Problem {
 // PartHeader limits each range of a batch to the given number of bytes of keys and values. A result that ends
 // there has More set, and the caller asks for the rest. It is a header so that an older server ignores it, and
 // returns the whole range. It only applies to responses in protobuf, and to ranges in the order of their keys
-// at the present revision: a caller could not ask for the rest of others.
+// at the present revision: a caller could not continue any other range.
 const PartHeader = "Trivet-Part-Bytes"
 
-// PartBytes returns the value of that header, at most PageBytes; 0 if it is not given.
+// PartBytes returns the value of PartHeader, capped at PageBytes, or 0 if it is missing or invalid.
 func PartBytes(h http.Header) int {
 	n, ok := ParseDigits(h.Get(PartHeader))
 	if !ok {

@@ -65,7 +65,7 @@ func (f form) only(known, needed strictjson.FieldSet) form {
 // writes of every type.
 func BodyType(h http.Header, known ...string) (string, *trivetpb.Problem) {
 	given := h.Get("Content-Type")
-	if given == "" || given == media.JSON { // JSON is always known
+	if given == "" || given == media.JSON { // every call with a typed body accepts JSON
 		return media.JSON, nil
 	}
 	name, parameters, err := mime.ParseMediaType(given)

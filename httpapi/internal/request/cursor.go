@@ -8,19 +8,18 @@ import (
 	"trivet/trivetpb"
 )
 
-// cursor says where a page of a range ended, so that the next page can continue there. Callers get
-// it as opaque text:
+// cursor says where a page of a range ended, so that the next page can continue there. Callers get it as opaque
+// text:
 //
 //	byte 0      the format, 1
 //	uvarint     revision: that of the first page, and so of all pages
 //	uvarint     count: the number of keys in the whole range
-//	4 bytes     the CRC-32C of the range that was requested (rangeQuery.identity)
+//	4 bytes     the CRC-32C of the range that was requested (Range.identity)
 //	…           position
 //	4 bytes     CRC-32C of everything before
 //
-// in base64 for URLs, without padding. The checksum finds cursors that were cut off or mistyped. It
-// does not prevent forgery, and need not: a forged cursor reads nothing that a range could not
-// read.
+// in base64 for URLs, without padding. The checksum finds cursors that were cut off or mistyped. It does not
+// prevent forgery, and need not: a forged cursor reads nothing that a range could not read.
 type cursor struct {
 	revision uint64
 	count    uint64

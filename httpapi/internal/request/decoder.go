@@ -58,15 +58,16 @@ func named[T any](d *decoder, names map[string]T, list string) (T, *strictjson.E
 	return v, err
 }
 
-// IsDocument reports whether text is a valid JSON document. Large ones take turns.
+// IsDocument reports whether text is a valid JSON document. It may wait, because only a limited number of large
+// documents are parsed at a time.
 func IsDocument(text []byte) bool {
 	jsondoc.AwaitTurn(len(text))
 	defer jsondoc.EndTurn(len(text))
 	return jsondoc.Valid(text)
 }
 
-// isNull reports whether the field json is null. That is the document null if the operation needs a
-// document and has no other. Otherwise the field is absent, like any other that is null.
+// isNull reports whether the field json is null. If the operation needs a document and has no other value, null
+// is that document. Otherwise the field counts as absent, like any other null field.
 func isNull(document []byte) bool { return string(document) == "null" }
 
 // document decodes a valid JSON document of any type. The result is its exact text, and aliases the

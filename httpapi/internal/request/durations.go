@@ -96,7 +96,7 @@ func (d *decoder) duration(least, most time.Duration) (uint64, *strictjson.Error
 	return ms, nil
 }
 
-// delay decodes the delay of a job, in milliseconds. A negative one is over, and counts as 0.
+// delay decodes the delay of a job, in milliseconds. A negative delay counts as 0.
 func (d *decoder) delay() (uint64, *strictjson.Error) {
 	text, err := d.Text()
 	if err != nil {

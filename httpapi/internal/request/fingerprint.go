@@ -22,7 +22,7 @@ const fingerprintBytes = store.FingerprintBytes
 // Fingerprint returns the fingerprint of a request with a single command. The command must have
 // its guards, and no identity yet unless it is an operation.
 func Fingerprint(command *trivetpb.Command) []byte {
-	if command.GetAdvance() != nil { // it contains the time, which differs in a retry
+	if command.GetAdvance() != nil { // the command contains the current time, which differs in a retry
 		return fingerprint("advance", 0, nil)
 	}
 	if op := command.GetOp(); op != nil {
@@ -31,8 +31,8 @@ func Fingerprint(command *trivetpb.Command) []byte {
 	return fingerprint("call", 1, func(int) marshaler { return command })
 }
 
-// BatchFingerprint returns the fingerprint of a batch. With an idempotency key, its operations have
-// no seq.
+// BatchFingerprint returns the fingerprint of a batch. It omits the seqs, which a batch with an idempotency key
+// cannot have.
 func BatchFingerprint(ops []*trivetpb.BatchOp) []byte {
 	return fingerprint("batch", len(ops), func(i int) marshaler {
 		return &trivetpb.BatchOp{Op: canonical(ops[i].Op), Guards: ops[i].Guards}
@@ -58,11 +58,12 @@ func fingerprint(form string, n int, part func(i int) marshaler) []byte {
 	return h.Sum(nil)[:fingerprintBytes]
 }
 
-// canonical returns an operation as a fingerprint covers it, which is a copy if that differs:
+// canonical returns the form of an operation that is fingerprinted, or op itself if that is the same. There are
+// two differences:
 //
-//   - A comparison of times counts as one of fields. The Go client sends either, depending on its release
-//     and on the cluster's.
-//   - A patch has no value limit. The member adds that, and a retry may reach another member.
+//   - A TIME comparison becomes a FIELD comparison. The Go client sends either, depending on its own release
+//     and the cluster's.
+//   - A patch has no value limit. Each member adds its own, and a retry may reach another member.
 func canonical(op *trivetpb.Op) *trivetpb.Op {
 	if notCanonical(op) {
 		op = proto.CloneOf(op)

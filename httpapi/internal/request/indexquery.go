@@ -75,7 +75,7 @@ func ParseIndexQuery(body Body) (q IndexQuery, p *trivetpb.Problem) {
 		return err
 	}})
 	if q.NoCount = !q.Count; q.Count && seen.Has(queryLimit) && q.Limit == 0 {
-		q.CountOnly, q.Limit = true, 1 // to the store, 0 means the default
+		q.CountOnly, q.Limit = true, 1 // a limit of 0 would select the store's default
 	}
 	return q, p
 }

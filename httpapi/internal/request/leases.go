@@ -15,8 +15,8 @@ import (
 // The documents of leases, locks and sessions have few fields, so they share one decoder. Each call
 // passes the set of fields that it takes.
 
-// SmallDocumentBytes limits the request body of a lease, lock or session call. An owner of maximal length fits,
-// however its characters are escaped.
+// SmallDocumentBytes limits request bodies with only a few short fields, such as those for leases, locks and
+// sessions. A lock owner of maximum length fits, however its characters are escaped.
 const SmallDocumentBytes = 16 << 10
 
 // maxOwnerBytes is the longest owner of a lock.

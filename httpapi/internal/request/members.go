@@ -23,7 +23,7 @@ type memberDocument struct {
 	to string
 }
 
-// NewMember decodes a member to add. The node checks its ID and address.
+// NewMember decodes a member to add. Package raftnode validates its ID and address.
 func NewMember(body Body) (raftnode.NewMember, *trivetpb.Problem) {
 	var v memberDocument
 	_, p := body.decode(SmallDocumentBytes, v.form().only(strictjson.Fields(memberID, memberPeer, memberRole, memberIncarnation), strictjson.Fields(memberID, memberPeer)))
@@ -79,7 +79,7 @@ const (
 
 var joinFields = []string{joinID: "id", joinRole: "role", joinMember: "member", joinAPI: "api"}
 
-// Joiner holds what a new member wants signed.
+// Joiner holds a new member's ID and role, and its certificate requests for the peer and API ports.
 type Joiner struct {
 	ID          string
 	Voter       bool

@@ -225,7 +225,7 @@ func (d *decoder) decodeOpField(place int, v *opValues) (err *strictjson.Error) 
 	return err
 }
 
-// kind decodes the kind of the operation. It does not allocate if the kind is known.
+// kind decodes the kind of the operation. It avoids an allocation for put, the most common kind.
 func (d *decoder) kind() (string, *strictjson.Error) {
 	raw, err := d.Raw()
 	if string(raw) == "put" {
@@ -337,7 +337,7 @@ func (v *opValues) buildPut(seen strictjson.FieldSet, key []byte) (*trivetpb.Op,
 		return nil, "fields lease and ttl are mutually exclusive"
 	}
 	pre, wrong := v.precondition(seen)
-	m := &struct { // one allocation
+	m := &struct { // allocates the three messages together
 		op    trivetpb.Op
 		opPut trivetpb.Op_Put
 		put   trivetpb.PutOp

@@ -73,7 +73,7 @@ var instanceFields = []string{
 	instanceDrained: "drained",
 }
 
-// InstanceGiven says which fields a request has, of those that a renewal may omit.
+// InstanceGiven records which of the fields that a renewal may omit were present in the request.
 type InstanceGiven struct{ Address, Weight, Zone bool }
 
 // Instance decodes the registration or renewal of an instance.
@@ -257,10 +257,11 @@ const followerBytes = 512 << 10
 
 // FollowerReport is the value of a follower's key.
 type FollowerReport struct {
-	// Revision is complete: no instance that was drained by then has requests in flight. Released
-	// versions read only this field.
+	// Revision is the latest revision that the follower has fully applied: it has no requests in flight to any
+	// instance that was drained by then. Released versions read only this field.
 	Revision uint64 `json:"revision"`
-	// Applied is a later revision that is complete except for the instances in Busy.
+	// Applied is a later revision that is fully applied, except that the instances in Busy still have requests
+	// in flight.
 	Applied uint64   `json:"applied,omitzero"`
 	Busy    []string `json:"busy,omitzero"`
 	// Moving lists the releasing partitions that have requests in flight at Applied. It is nil unless

@@ -112,7 +112,8 @@ func (rq *Range) parseAfter(q *Query) *trivetpb.Problem {
 	}
 	start := append(after, 0)
 	if bytes.HasPrefix(after, rq.prefix) {
-		// A common prefix sorts before its keys, so it belongs to an earlier page.
+		// after is in a group of keys with a common prefix, which an earlier page has already listed, so skip
+		// the whole group.
 		if group := rq.commonPrefix(string(after)); group != nil {
 			if start = store.PrefixRange(group).End; len(start) == 0 { // no key follows the group
 				rq.from = &trivetpb.KeyRange{Start: group, End: group}
@@ -150,8 +151,8 @@ func (rq *Range) parseCursor(q *Query) *trivetpb.Problem {
 	} else {
 		rq.from = &trivetpb.KeyRange{Start: cur.position, End: rq.Keys.End}
 	}
-	// An old revision never changes. So any node that has reached the cursor's revision returns the
-	// same page, and the read does not need the leader, unless the caller explicitly asks for
+	// An old revision never changes. So any member that has reached the cursor's revision returns the same
+	// page, and the read does not need the leader, unless the caller explicitly asks for
 	// consistency=linearizable.
 	if c := rq.Freshness.Consistency; c == raftnode.Stale || (c == raftnode.Linearizable && !q.Has("consistency")) {
 		rq.Freshness.Consistency = raftnode.Session
@@ -263,7 +264,7 @@ func (rq *Range) walkTo(v *store.View, from *trivetpb.KeyRange, visit func(it st
 // position returns the cursor position of a page that begins with the key.
 func (rq *Range) position(key string) []byte {
 	if rq.reverse {
-		return append([]byte(key), 0) // the end is exclusive, and this is the next key
+		return append([]byte(key), 0) // the end is exclusive, so use the key's successor
 	}
 	return []byte(key)
 }

@@ -4,12 +4,12 @@ import "net/http"
 
 // Trace is a parsed traceparent header.
 type Trace struct {
-	Trace, Parent string // in hex
+	Trace, Parent string // the trace ID and the parent span's ID, in hex
 	Sampled       bool   // the caller records the trace
 }
 
-// ParseTrace returns the trace that the request belongs to. Its ID is empty if there is none, or if the header is malformed, which
-// the standard wants ignored.
+// ParseTrace returns the trace that the request belongs to. It returns the zero Trace if the header is missing
+// or malformed, since W3C Trace Context requires ignoring a malformed one.
 func ParseTrace(h http.Header) Trace {
 	values := h["Traceparent"]
 	if len(values) != 1 {

@@ -12,11 +12,11 @@ import (
 	"trivet/trivetpb"
 )
 
-// Decoder reads one JSON document of a known shape. Unlike encoding/json, it rejects unknown and
-// duplicate fields, non-integer numbers, invalid UTF-8, unpaired surrogates and trailing
-// data. Nothing is skipped, so the shape bounds the nesting depth.
+// Decoder reads one JSON document of a known shape. Unlike encoding/json, it rejects unknown and duplicate
+// fields, non-integer numbers, invalid UTF-8, unpaired surrogates and trailing data. Nothing is skipped, so the
+// shape bounds the nesting depth.
 //
-// Decoded strings are copies, and the input may be reused.
+// Text returns a copy. The results of Raw and Value may alias the input.
 type Decoder struct {
 	Data []byte
 	Pos  int
@@ -176,7 +176,8 @@ func (d *Decoder) Object(form []string, read func(place int) *Error) (FieldSet, 
 	}
 }
 
-// DocumentField is the name of the fields that hold any JSON document, of which null is one.
+// DocumentField is the name of fields that hold an arbitrary JSON document. For them, null is a value rather
+// than an absent field.
 const DocumentField = "json"
 
 // null reads null, if that comes next.

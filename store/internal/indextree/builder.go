@@ -46,7 +46,7 @@ func (b *Builder) Tree() *Tree {
 	var last Entry
 	for part := range evenParts(items) {
 		var entries [maxWidth]Entry
-		for i, it := range part { // a loop of its own overlaps the cache misses
+		for i, it := range part { // a separate loop lets the cache misses overlap
 			entries[i] = b.at(it)
 		}
 		p = page{p.refs[:0], p.text[:0]}

@@ -60,8 +60,9 @@ func (p *page) rank(e Entry) int {
 	return sort.Search(len(p.refs), func(i int) bool { return Compare(p.at(i), e) >= 0 })
 }
 
-// place is rank for a new entry. Comparing keys misses the cache, so it first tries the end of the entries
-// with equal values, where builds and ascending keys insert. tied reports whether there are any.
+// place returns the position at which to insert e, and whether entries with equal values exist. Comparing keys
+// misses the cache, so it first tries the position after those entries, which is correct for builds and for
+// ascending keys.
 func (p *page) place(e Entry) (i int, tied bool) {
 	i = sort.Search(len(p.refs), func(i int) bool { return p.values(i) > e.Values })
 	if tied = i > 0 && p.values(i-1) == e.Values; tied && p.refs[i-1].Chain().Key() >= e.Chain.Key() {
@@ -85,7 +86,7 @@ func (p *page) warm() (sum int) {
 	return sum
 }
 
-// shift moves the ends of the entries from i on.
+// shift adds by to the end offsets of the entries from i on.
 func (p *page) shift(i, by int) {
 	for refs := p.refs; i < len(refs) && by != 0; i++ {
 		refs[i] = refs[i].Add(by)
@@ -99,8 +100,8 @@ func (p *page) slice(i, j int) page {
 	return q
 }
 
-// copyOf copies s, with room for more elements and an eighth. Doubling, as append does, would exceed
-// what the quota charges.
+// copyOf copies s, with spare capacity for more elements plus an eighth of its length. Doubling, as append
+// does, would exceed what the quota charges.
 func copyOf[T any](s []T, more int) []T {
 	return append(slices.Grow([]T(nil), len(s)+len(s)/8+more), s...)
 }
@@ -132,7 +133,7 @@ func (p *page) delete(e Entry) {
 	p.warm()
 	i := p.rank(e)
 	if i == len(p.refs) || p.at(i) != e {
-		panic("indextree: deletion of a missing entry") // the key's real entry would outlive its chain
+		panic("indextree: deletion of a missing entry") // otherwise the key's actual entry would stay, with a dangling pointer to its chain
 	}
 	p.text = fitted(slices.Delete(p.text, p.start(i), p.start(i+1)), 0)
 	p.refs = fitted(slices.Delete(p.refs, i, i+1), 0)

@@ -27,16 +27,16 @@ type node struct {
 
 type child struct {
 	bound
-	count int // of entries below
+	count int // the number of entries in the subtree
 	*node
 }
 
-// bound is above all entries to the left of a child, and not above its own. A first child has the
-// bound of its parent, which is zero for the root.
+// bound separates a child from its left sibling. It is greater than all entries to the left of the child, and
+// at most the child's first entry. A first child has the bound of its parent, which is zero for the root.
 type bound struct {
 	head uint64 // the first bytes of the values, which decide most comparisons
-	// low has the length of the values in two bytes, the values, and the key if the values are not enough.
-	// In one allocation, they cost one cache miss.
+	// low holds the length of the values in two bytes, the values, and also the key if the values alone do not
+	// separate the children. They share one allocation, and so cost one cache miss.
 	low string
 }
 

@@ -5,8 +5,9 @@ import (
 	"unsafe"
 )
 
-// The allocator keeps objects of up to largestShared bytes in spans of whole pages, each with one size of
-// object. Up to largestInPage, a span is about one page; beyond, it has up to about spanPages.
+// The allocator keeps objects of up to largestShared bytes in spans of whole pages, each of which holds one
+// size class. For objects up to largestInPage, a span is about one page. For larger ones, it has up to about
+// spanPages pages.
 const (
 	pageBytes     = 8 << 10
 	largestInPage = 1 << 10

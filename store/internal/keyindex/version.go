@@ -25,7 +25,7 @@ type Version struct {
 	Flags uint32
 }
 
-// withPrev is a version with a link to its predecessor. A tombstone is just this.
+// withPrev is a version with a link to its predecessor. A tombstone has no further fields.
 type withPrev struct {
 	Version
 	// prev is the key's previous version, or nil if none is retained. The pointer is hidden from the garbage

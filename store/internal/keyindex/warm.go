@@ -45,7 +45,7 @@ func WarmValues(chains []*Chain) (sum uint64) {
 		sum += uint64(c.size)
 	}
 	for _, c := range chains {
-		if v := c.Newest(); v != nil { // a stale document from a snapshot has none
+		if v := c.Newest(); v != nil { // the chain of a stale document that was loaded from a snapshot has no version
 			sum += v.Mod
 		}
 	}
