@@ -58,7 +58,7 @@ func TestTheActivityOfAllNodesIsSummedUp(t *testing.T) {
 }
 
 func TestActivityReportsADeadLeader(t *testing.T) {
-	members := map[string][]*trivetpb.ActivitySample{ // n1 led in term 2, and took its samples with it
+	members := map[string][]*trivetpb.ActivitySample{ // n1 led in term 2 and is down, so its samples are unavailable
 		"n2": {{Time: 2000, Term: 2}, {Time: 4000, Term: 3, Leads: true}, {Time: 6000, Term: 3, Leads: true, Silent: []string{"n1"}}},
 		"n3": {{Time: 2000, Term: 2}, {Time: 4000, Term: 3}, {Time: 6000, Term: 3}},
 	}
@@ -67,7 +67,8 @@ func TestActivityReportsADeadLeader(t *testing.T) {
 	require.Empty(t, sumUp(members, 0, 7000).Events, "nobody is known to lead")
 }
 
-// The first leader may have handed over between two samples, so it cannot be said that the leader stayed.
+// The first leader may have transferred leadership between two samples, so the first one seen counts as an
+// event.
 func TestActivityReportsTheFirstLeader(t *testing.T) {
 	members := map[string][]*trivetpb.ActivitySample{
 		"n1": {{Time: 2000}, {Time: 4000, Term: 3}},

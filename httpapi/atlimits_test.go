@@ -85,7 +85,7 @@ type generator struct {
 type measurement struct {
 	m      *limitsMember
 	name   string
-	taken  int64 // of each budget, by the test
+	taken  int64 // the bytes of each budget that the test holds
 	header http.Header
 	// exempt is set if the response needs no reservation.
 	exempt bool
@@ -103,7 +103,7 @@ func allocatedBytes() uint64 {
 	return stats.TotalAlloc
 }
 
-// measure sends a request while so much of each budget is taken.
+// measure sends a request while the test holds taken bytes of each budget.
 func (m *limitsMember) measure(g generator, taken int64) *measurement {
 	method, path, _ := strings.Cut(g.route, " ")
 	parts := g.request()
@@ -176,7 +176,7 @@ func (got *measurement) Write(p []byte) (int, error) {
 	reserved := got.m.srv.responses.Used() - got.taken
 	if !got.exempt && got.header.Get("Content-Type") != media.OctetStream && int64(len(p)) > max(reserved, freeResponseBytes) { // raw values are not copied
 		got.m.t.Errorf("%s: a slow client would hold %d bytes, with %d reserved", got.name, len(p), reserved)
-		got.exempt = true // once is enough
+		got.exempt = true // report only the first violation
 	}
 	return len(p), nil
 }

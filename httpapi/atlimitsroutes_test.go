@@ -56,7 +56,7 @@ func (m *limitsMember) do(method string, parts ...string) (fields map[string]jso
 	return fields
 }
 
-// commit applies n commands, and repeats those that are deferred.
+// commit applies n commands, and retries those that are deferred.
 func (m *limitsMember) commit(n int, command func(i int) *trivetpb.Command) {
 	var pending []*trivetpb.Command
 	for i := 0; i < n || len(pending) > 0; {
@@ -119,7 +119,7 @@ func (m *limitsMember) generators() (all []generator) {
 		forms     = []string{"Accept: " + media.NDJSON, "Accept: " + media.EventStream, proto}
 		page      = fmt.Sprint("limit=", manyEntries)
 		ranges    = `{"op":"range","prefix":"k/","all":true}`
-		oneParsed = uint64(32 << 20) // documents are parsed in turns
+		oneParsed = uint64(32 << 20) // only a limited number of documents are parsed at a time
 	)
 	// add adds a generator, and returns it to be adjusted before the next.
 	add := func(route string, request func() []string) *generator {

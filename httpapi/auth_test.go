@@ -223,7 +223,7 @@ func TestPermissionsOfCallsByID(t *testing.T) {
 	}
 }
 
-// Each operation of a batch succeeds or fails for itself.
+// Each operation of a batch succeeds or fails independently.
 func TestBatchAuthorizesEachOperation(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	node.put(t, "a", "1", "b", "2")
@@ -301,7 +301,7 @@ func TestAMemberWithoutTokensCatchesUpBeforeAuthorizing(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	var good string
 	node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {
-		if good == "" { // what it has missed
+		if good == "" { // the member catches up with the token that it has missed
 			good = node.withToken(t, 1, &trivetpb.APIToken{Name: "svc", Rules: []*trivetpb.AccessRule{rule(access.Keys, "a", access.Write)}})
 		}
 		return raftnode.Proof{}, nil
@@ -431,7 +431,7 @@ func TestWatchEndsWhenItsPermissionIsRevoked(t *testing.T) {
 	}
 }
 
-// loosely decodes the fields that v has.
+// loosely decodes the body into v, and ignores unknown fields.
 func (r response) loosely(t testing.TB, v any) {
 	t.Helper()
 	require.NoError(t, json.Unmarshal([]byte(r.body), v), r.body)

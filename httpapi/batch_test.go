@@ -94,7 +94,7 @@ func TestBatchesAskTheNodeOnce(t *testing.T) {
 			node := newSoloNode()
 			node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 				proposed <- len(commands)
-				<-read // both sides are under way at once
+				<-read // the write and the read are in flight concurrently
 				if row.proposeErr != nil {
 					return nil, row.proposeErr
 				}
@@ -118,7 +118,7 @@ func TestBatchesAskTheNodeOnce(t *testing.T) {
 			require.Empty(t, proposed)
 			require.Empty(t, read)
 			for i, res := range got.Results {
-				if row.want[i] != 0 { // a get beside a put may or may not see it
+				if row.want[i] != 0 { // a get may or may not see a put of the same batch
 					require.Equal(t, row.want[i], res.Status, "op %d", i)
 				}
 				if res.Status == 504 || res.Status == 500 {

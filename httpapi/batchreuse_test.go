@@ -36,7 +36,7 @@ func TestBatchesReuseMemory(t *testing.T) {
 				for k, v := range values {
 					before[k] = v
 				}
-				writes := round%3 != 0 // else reads alone
+				writes := round%3 != 0 // otherwise the batch has only reads
 				for i := range 1 + random.IntN(40) {
 					key := fmt.Sprintf("%d/%d", caller, random.IntN(50))
 					switch kind := random.IntN(8); {
@@ -78,7 +78,7 @@ func TestBatchesReuseMemory(t *testing.T) {
 				for _, op := range ops {
 					req.Ops = append(req.Ops, &trivetpb.BatchOp{Op: op})
 				}
-				if random.IntN(2) == 0 { // else nothing may be taken for a repeat
+				if random.IntN(2) == 0 { // otherwise no write may be treated as a duplicate
 					req.Session = session
 					for _, op := range req.Ops {
 						if op.Op.GetPut() != nil {

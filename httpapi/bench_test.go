@@ -40,9 +40,9 @@ func benchmarkWith(b *testing.B, fixed []*trivetpb.Result, method, target, body 
 	node := newSoloNode()
 	node.put(b, "some/key", strings.Repeat("v", 256))
 	value := make([]byte, 256)
-	for i := range 300 { // of which lists take a part
+	for i := range 300 { // each list reads a part of these keys
 		for j := range value {
-			value[j] = byte(i*7 + j*13) // no text, as most values are none
+			value[j] = byte(i*7 + j*13) // binary, like most values
 		}
 		node.put(b, fmt.Sprintf("list/%027d", i), string(value))
 		node.put(b, fmt.Sprintf("text/%027d", i), strings.Repeat("some text, ", 24)[:256])
@@ -150,8 +150,8 @@ func BenchmarkDecodeTxn(b *testing.B) {
 	}
 }
 
-// BenchmarkListOverTCP is BenchmarkListJSON with net/http and connections, whose other
-// ends do next to nothing.
+// BenchmarkListOverTCP is BenchmarkListJSON through net/http and real connections, with clients that use almost
+// no CPU.
 func BenchmarkListOverTCP(b *testing.B) {
 	node := newSoloNode()
 	for i := range 300 {

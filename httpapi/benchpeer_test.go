@@ -27,17 +27,17 @@ import (
 
 // benchPeer is a part of a benchmark in a process of its own, so that its CPU time is measured separately:
 // servers, or their callers. It is this test binary, told by its environment to be that (TestBenchPeer); it
-// takes a command a line and answers each with a line.
+// takes a command a line and replies to each with a line.
 //
 //	cluster N        start N members: their addresses
 //	fill N           put N keys with values of 256 bytes
-//	cpu              the processor time that the process has used, in µs
+//	cpu              the CPU time that the process has used, in µs
 //	memory           the memory in use, after a collection
 //	collections      how many collections there have been
 //	conns            the connections that the members have
 //	watch ADDRS N    open N watches, of a key each, and keep them: N in all
 //	unwatch          close them
-//	put ADDRS N D    N callers put for D, each after the answer to its last:
+//	put ADDRS N D    N callers put for D, each after its last response:
 //	                 the number of puts
 type benchPeer struct {
 	in  io.WriteCloser
@@ -177,7 +177,7 @@ func holdWatches(fds []int, addrs []string, n int) ([]int, error) {
 		if _, err := syscall.Write(fd, fmt.Appendf(nil, "GET /v1/watch?key=idle/%d HTTP/1.1\r\nHost: x\r\n\r\n", i)); err != nil {
 			return fds, err
 		}
-		// A few at a time: they share a confirmation, and none waits for long.
+		// Open a few at a time, so that they share a read barrier and none waits for long.
 		if opened = append(opened, fd); len(opened) < 64 && i < n-1 {
 			continue
 		}

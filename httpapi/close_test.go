@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Otherwise some streams would get a final frame and others not.
+// Close must disconnect first, or some streams would get a final frame and others not.
 func TestCloseDisconnectsStreamsBeforeItEndsThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSharedDoor(t, Config{})

@@ -122,7 +122,7 @@ func TestEveryMemberServesEveryOperation(t *testing.T) {
 // Without a quorum, an unapplied write is reported as such, and reads that need no leader succeed.
 func TestClusterWithoutAQuorum(t *testing.T) {
 	doors := startCluster(t, 3)
-	resp, err := http.Get("http://" + doors[2].addr + "/v1/kv/k") // it has a state then
+	resp, err := http.Get("http://" + doors[2].addr + "/v1/kv/k") // waits until the member has applied the log
 	require.NoError(t, err)
 	resp.Body.Close()
 	require.Equal(t, http.StatusNotFound, resp.StatusCode)

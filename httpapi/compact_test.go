@@ -25,7 +25,7 @@ func TestCompactionOnDemand(t *testing.T) {
 	p := d.do("GET", "/v1/kv/a?revision=2", "").requireProblem(t, trivetpb.Code_COMPACTED)
 	require.EqualValues(t, 3, *p.CompactRevision)
 
-	for _, again := range []string{"3", "2", "1"} { // there is nothing to forget
+	for _, again := range []string{"3", "2", "1"} { // these revisions are already compacted
 		p := compact(again).requireProblem(t, trivetpb.Code_COMPACTED)
 		require.Equal(t, []uint64{3, 4}, []uint64{*p.CompactRevision, *p.Revision})
 		require.Equal(t, "not_applied", p.Outcome)

@@ -82,7 +82,7 @@ func TestResponsesAreSentInOneWrite(t *testing.T) {
 		{"/v1/kv?prefix=k/&limit=4", 4_000, 1},
 		{"/v1/kv?prefix=k/&limit=10", 10_000, 1},
 		{"/v1/kv?prefix=k/", 40_000, 2},
-		{"/v1/kv?prefix=long", 1 << 20, 4}, // one piece, and the last chunk behind it
+		{"/v1/kv?prefix=long", 1 << 20, 4}, // one chunk, followed by the final chunk
 	} {
 		before := counted.writes.Load()
 		resp, err := d.client.Get("http://" + l.Addr().String() + c.target)
@@ -92,7 +92,7 @@ func TestResponsesAreSentInOneWrite(t *testing.T) {
 		require.NoError(t, resp.Body.Close())
 		require.Equal(t, http.StatusOK, resp.StatusCode)
 		require.GreaterOrEqual(t, len(body), c.bytes)
-		// The end of the body, read, was written.
+		// The client has read the whole body, so all writes have happened.
 		require.EqualValues(t, c.calls, counted.writes.Load()-before, c.target)
 	}
 }

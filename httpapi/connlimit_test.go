@@ -91,7 +91,7 @@ func (m *limitedMember) hold(n int) {
 	synctest.Wait()
 }
 
-// fill reaches the limit, and has one more connection come and go.
+// fill reaches the connection limit, and then opens and closes one more connection.
 func (m *limitedMember) fill() {
 	m.hold(testConnLimit + 1)
 	m.hold(testConnLimit)

@@ -4,5 +4,5 @@ package httpapi
 
 import "time"
 
-// processTime is not known here.
+// processTime returns 0, because it is implemented only on Linux.
 func processTime() time.Duration { return 0 }

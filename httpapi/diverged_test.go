@@ -57,7 +57,7 @@ func TestDivergedMemberReportsIt(t *testing.T) {
 			bad = d
 		}
 	}
-	status, _ = do(bad, "GET", "/v1/kv/a", "") // it has all that there is
+	status, _ = do(bad, "GET", "/v1/kv/a", "") // a linearizable read makes the member catch up
 	require.Equal(t, 200, status)
 
 	// Simulate memory corruption, so that its state diverges.

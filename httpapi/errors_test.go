@@ -67,7 +67,7 @@ func TestProblemsOfTheNode(t *testing.T) {
 	}
 }
 
-// The same if one operation fails and not the proposal.
+// A problem in an operation's result is reported like one of the whole proposal.
 func TestProblemsOfTheStore(t *testing.T) {
 	node := newSoloNode()
 	node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
@@ -196,7 +196,7 @@ func TestRequestsThatCannotBeParsed(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxHeaderBytes: 32 << 10})
 	for name, row := range map[string]struct {
 		request, says string
-		status        int // 400 unless said
+		status        int // 0 means 400
 	}{
 		"no HTTP at all":                    {"hello, who is there?\r\n\r\n", "malformed HTTP", 0},
 		"no Host":                           {"GET /livez HTTP/1.1\r\n\r\n", "Host", 0},

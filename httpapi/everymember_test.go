@@ -191,7 +191,7 @@ var (
 	randomID = regexp.MustCompile(`\b[\da-f]{10,}\b`)
 )
 
-// withoutChance rounds times to minutes, and removes random IDs and the order that follows from them.
+// withoutChance rounds times to minutes, and removes random IDs and the order that depends on them.
 func withoutChance(response string) string {
 	response = timeLeft.ReplaceAllStringFunc(response, func(field string) string {
 		m := timeLeft.FindStringSubmatch(field)

@@ -15,9 +15,9 @@ import (
 	"trivet/raftnode"
 )
 
-// A read replica inside an instance of a service: it has the whole state in the
-// memory of the process, counts for no majority, and comes and goes as instances
-// do. Writes go through it to the leader.
+// This example embeds a read replica in an instance of a service. The replica has the whole state in the memory
+// of the process, does not count toward the quorum, and joins and leaves with the instance. It forwards writes
+// to the leader.
 func Example_replica() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -35,7 +35,7 @@ func Example_replica() {
 		return l
 	}
 
-	// The cluster. It would be three processes elsewhere; one member will do here.
+	// Start the cluster. In production it would be three separate processes; one member suffices here.
 	port := listen()
 	member, err := raftnode.Open(raftnode.Config{
 		ID:             "n1",
@@ -48,8 +48,9 @@ func Example_replica() {
 		log.Fatal(err)
 	}
 
-	// The instance. Join tells a member of it: elsewhere with POST /v1/cluster/members to any member's API. It
-	// is called at the first start only; after that the data directory knows the cluster.
+	// Start the instance's replica. Join adds it to the cluster, which in production is a POST
+	// /v1/cluster/members to any member. It is called only at the first start; after that, the data directory
+	// records the cluster.
 	replica, err := raftnode.Open(raftnode.Config{
 		ID:           "service-7",
 		DataDir:      filepath.Join(dir, "service-7"),
@@ -85,15 +86,15 @@ func Example_replica() {
 		log.Fatal(err)
 	}
 
-	// Reads are of the process's own memory. This one sees the write above, for it
-	// names its revision, and needs nobody else for that.
+	// Reads are served from the process's own memory. This one sees the write above because it names that
+	// revision, and needs no other member.
 	if _, err := replica.AwaitRead(ctx, raftnode.ReadOptions{Consistency: raftnode.Session, MinRevision: put.Revision}); err != nil {
 		log.Fatal(err)
 	}
 	item, _, _ := replica.Store().Get([]byte("price/apple"))
 	fmt.Printf("%s has %s\n", replica.ID(), item.Value)
 
-	// And it needs nobody for what may be a minute old.
+	// A read that may be a minute old needs no other member either.
 	if _, err := replica.AwaitRead(ctx, raftnode.ReadOptions{}); err != nil { // proves how fresh it is
 		log.Fatal(err)
 	}
@@ -103,7 +104,7 @@ func Example_replica() {
 	}
 	fmt.Println("served", proof.Consistency, "by a", replica.Status().Role)
 
-	// An instance that goes for good takes its replica out of the cluster.
+	// An instance that stops permanently removes its replica from the cluster.
 	if err := c.Close(); err != nil {
 		log.Fatal(err)
 	}

@@ -15,8 +15,8 @@ import (
 	"trivet/raftnode"
 )
 
-// A cluster inside the processes of a service: here three members in one, as a
-// test would have them. Each has the whole API; this example needs no port for it.
+// This example embeds a cluster of three members in one process, as a test would. Each member serves the whole
+// API, here without a port.
 func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -26,7 +26,7 @@ func Example() {
 	}
 	defer os.RemoveAll(dir)
 
-	// The first members of a cluster are all told the same list.
+	// All initial members get the same list of peers.
 	var peers []raftnode.Peer
 	var listeners []net.Listener
 	for _, id := range []string{"n1", "n2", "n3"} {
@@ -58,7 +58,7 @@ func Example() {
 		nodes, servers = append(nodes, node), append(servers, server)
 	}
 
-	// The Go client over a member in the same process: no connection between them.
+	// The Go client talks to a member in the same process, without a connection.
 	c, err := client.Open(ctx, client.Config{
 		Endpoints:        []string{"http://n1"},
 		DisableDiscovery: true,
@@ -73,18 +73,16 @@ func Example() {
 	}
 	fmt.Println("written at revision", put.Revision)
 
-	// Another member's own copy of the state, read without any encoding between. A
-	// linearizable read asks the leader whether it is fresh; see ReadOptions for
-	// those that need not.
+	// Read another member's copy of the state directly, without any encoding. A linearizable read first
+	// confirms with the leader that the copy is current; see ReadOptions for reads that need not.
 	if _, err := nodes[2].AwaitRead(ctx, raftnode.ReadOptions{Consistency: raftnode.Linearizable}); err != nil {
 		log.Fatal(err)
 	}
 	item, found, _ := nodes[2].Store().Get([]byte("greeting"))
 	fmt.Printf("n3 has %q: %t\n", item.Value, found)
 
-	// To stop: the client, then the API, whose requests the member still serves,
-	// then the member, which hands leadership over. Close waits for every goroutine
-	// and file.
+	// Stop the client first, then the API, whose requests the member still serves, and then the member, which
+	// transfers leadership. Close waits for every goroutine and file.
 	if err := c.Close(); err != nil {
 		log.Fatal(err)
 	}
@@ -92,8 +90,8 @@ func Example() {
 		if err := servers[i].Shutdown(ctx); err != nil {
 			log.Fatal(err)
 		}
-		// The error says what was not graceful: here, that the last ones find nobody
-		// to take over. They are closed all the same.
+		// The error reports what was not graceful: here, the last members find no voter to transfer leadership
+		// to. They are closed regardless.
 		if err := nodes[i].Close(ctx); err != nil {
 			quiet.Warn("not stopped gracefully", "error", err)
 		}

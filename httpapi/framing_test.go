@@ -34,7 +34,7 @@ func TestAmbiguousFramingClosesTheConnection(t *testing.T) {
 					doubtful = before + doubtful
 				}
 				c.send(doubtful)
-				for !c.receiveFinal() { // where all came at once the end may come before its time
+				for !c.receiveFinal() { // if everything arrived in one read, an earlier response may already close the connection
 				}
 				c.requireClosed()
 				require.Equal(t, 404, d.do("GET", "/v1/kv/smuggled", "").status)

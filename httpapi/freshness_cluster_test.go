@@ -37,7 +37,7 @@ func TestEveryReadOnEveryMember(t *testing.T) {
 		}{
 			{"", "linearizable", "0"},
 			{"consistency=bounded&max_staleness=1h", "bounded", "number"},
-			{"consistency=bounded&max_staleness=1ns", "linearizable", "0"}, // too little to prove
+			{"consistency=bounded&max_staleness=1ns", "linearizable", "0"}, // no proof is this recent, so the read is linearizable
 			{"consistency=bounded&max_staleness=1h&min_revision=2", "bounded", "number"},
 			{"consistency=session&min_revision=2", "session", "number"},
 			{"consistency=session&min_revision=2&max_staleness=1h", "bounded", "number"},

@@ -186,8 +186,8 @@ func TestValuesThatLookLikeResponsesOverHTTP2(t *testing.T) {
 
 // A connection whose client stops reading is closed with all its watches.
 func TestStalledConnectionIsCutOverHTTP2(t *testing.T) {
-	// If the streams' own deadlines come first, and what ends them still fits into
-	// the kernel, the connection is idle from then on.
+	// If the streams' own deadlines expire first, and their resets still fit into the kernel's buffer, the
+	// connection becomes idle. IdleTimeout then closes it.
 	d := openDoor(t, newSoloNode(), Config{WriteTimeout: time.Second, IdleTimeout: time.Second})
 	stall := &stallingConn{stalled: make(chan struct{}), closed: make(chan struct{})}
 	transport := &http.Transport{
@@ -214,7 +214,7 @@ func TestStalledConnectionIsCutOverHTTP2(t *testing.T) {
 	}
 	require.Eventually(t, func() bool { return d.srv.watching.Used() == 0 }, 20*time.Second, 10*time.Millisecond)
 	require.Eventually(t, func() bool {
-		d.client.CloseIdleConnections() // one becomes idle some time after its answer
+		d.client.CloseIdleConnections() // a connection becomes idle some time after its response
 		return d.srv.conns.Open() == 0
 	}, 20*time.Second, 10*time.Millisecond)
 }
@@ -324,7 +324,7 @@ func TestBadRequestsOverHTTP2(t *testing.T) {
 	}
 }
 
-// A node that leaves moves its callers away between two requests.
+// A leaving member makes its clients reconnect between two requests.
 func TestLeaveOverHTTP2(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.client = http2Client(t, 0)

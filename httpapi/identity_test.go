@@ -55,7 +55,7 @@ func TestIdentityHeaders(t *testing.T) {
 	d := openDoor(t, node.soloNode, Config{})
 	for _, row := range []struct {
 		headers []string
-		says    string // what the refusal says; empty: it is taken
+		says    string // the expected error text; empty if the header is accepted
 	}{
 		{[]string{"Trivet-Session: 5;seq=1"}, ""},
 		{[]string{"Trivet-Session: 5;seq=1;ack=0"}, ""},
@@ -198,7 +198,7 @@ func TestFingerprints(t *testing.T) {
 	}
 }
 
-// A request has the same fingerprint in both forms, and whatever it asks for makes another one.
+// A request has the same fingerprint in JSON and protobuf, and different requests have different fingerprints.
 func TestFingerprintsOfBothForms(t *testing.T) {
 	node := newRecordingNode(nil)
 	node.withPools(t)

@@ -63,7 +63,7 @@ func TestJoiningWithAToken(t *testing.T) {
 
 	r := d.do("POST", "/v1/join", joinDocument(t, "n2"), as)
 	require.Equal(t, 409, r.status, "n2 is a member: %s", r.body)
-	for range 2 { // the first answer may have been lost
+	for range 2 { // the first response may have been lost
 		r = d.do("POST", "/v1/join", joinDocument(t, "n4"), as)
 		require.Equal(t, 200, r.status, r.body)
 	}

@@ -9,7 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// later sends a GET that waits, and returns once it does.
+// later sends a long poll, and returns once it is waiting.
 func (d *door) later(target string) <-chan response {
 	d.t.Helper()
 	done := make(chan response, 1)
@@ -77,7 +77,7 @@ func TestWaitersForKeysHaveTheirOwnQuota(t *testing.T) {
 	require.Equal(t, "1", (<-two).body)
 }
 
-// A node that stops does not wait for them.
+// A member that stops does not wait for long polls.
 func TestShutdownEndsTheWaitForAKey(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	waits := d.later("/v1/kv/k?timeout=60s&wait_revision=1")

@@ -14,13 +14,12 @@ import (
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// step is one request of a scenario and what it must give.
+// step is one request of a scenario and its expected response.
 type step struct {
 	method, path, body string
 	headers            []string // "Name: value"
 	status             int
-	// want is the whole body, or the code of the problem if status is an
-	// error; empty: not looked at.
+	// want is the whole body or, if status is an error, the problem's code. It is not checked if empty.
 	want string
 	// wantHeaders are headers that must be there: "Name: value".
 	wantHeaders []string
@@ -319,7 +318,7 @@ func TestOptions(t *testing.T) {
 		require.Equal(t, 204, r.status, target)
 		require.Equal(t, allow, r.header.Get("Allow"), target)
 	}
-	// As HAProxy asks.
+	// HAProxy's default health check.
 	c := d.dial()
 	c.send("OPTIONS / HTTP/1.0\r\n\r\n")
 	require.Equal(t, 204, c.receive("OPTIONS").status)

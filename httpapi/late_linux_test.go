@@ -84,7 +84,7 @@ func TestWriteThatWaitedInItsSocketIsNotApplied(t *testing.T) {
 				applied := func(what string, ready time.Time) {
 					if status, body := receive(); status != http.StatusCreated {
 						require.Greater(t, time.Since(ready), timeout-10*time.Millisecond, "%s: %s", what, body)
-						connect() // this machine has really kept it waiting
+						connect() // a busy machine has really delayed the request
 					}
 				}
 

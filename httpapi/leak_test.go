@@ -103,7 +103,7 @@ func TestAnEmbeddedMemberLeavesNothingBehind(t *testing.T) {
 		require.Eventually(t, func() bool { return server.lockWaits.Used() > 0 || round > 0 }, waitAtMost, waitStep)
 		require.NoError(t, server.Shutdown(ctx))
 		require.NoError(t, <-served)
-		_ = node.Close(ctx) // there is nobody to hand over to
+		_ = node.Close(ctx) // there is no other voter to transfer leadership to
 		wg.Wait()
 		overTCP.CloseIdleConnections()
 		require.NoError(t, goleak.Find(goroutines))

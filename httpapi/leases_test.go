@@ -212,7 +212,7 @@ type leaseJSON struct {
 	More                         bool
 }
 
-// grant makes a lease.
+// grant grants a lease and returns its ID.
 func (d *door) grant(ttl string) uint64 {
 	d.t.Helper()
 	r := d.do("POST", "/v1/leases", `{"ttl":"`+ttl+`"}`)

@@ -74,13 +74,13 @@ func TestALeavingMemberServesAndClosesConnectionsAfterResponses(t *testing.T) {
 	slow.Close()
 	quiet.Close()
 	another.Close()
-	<-left // nobody is left: no need to wait out the hour
+	<-left // no connection is left, so Leave returns before the hour is over
 	d.srv.Drain()
 	r = d.do("PUT", "/v1/kv/a", "2")
 	require.Equal(t, "not_applied", r.requireProblem(t, trivetpb.Code_DRAINING).Outcome)
 }
 
-// Callers who do not leave are not waited for.
+// Leave does not wait beyond its grace period for clients that keep their connections.
 func TestLeaveDoesNotWaitForCallersThatStay(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	quiet, err := net.Dial("tcp", d.addr)

@@ -68,7 +68,7 @@ func TestBodiesThatAreTooLarge(t *testing.T) {
 	require.EqualValues(t, 10, *p.Limit)
 	require.Equal(t, "0123456789", d.do("GET", "/v1/kv/c", "").body)
 
-	// A body that is refused by its length is not even asked for.
+	// A body whose declared length is too large is rejected without being read.
 	c := d.dial()
 	c.send("PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000000\r\nExpect: 100-continue\r\n\r\n")
 	c.receive("PUT").requireProblem(t, trivetpb.Code_TOO_LARGE)
@@ -119,7 +119,7 @@ func TestIncompleteBodiesTimeOut(t *testing.T) {
 		require.Equal(t, "not_applied", p.Outcome)
 		c.requireClosed()
 	}
-	// Nor if nobody reads the body.
+	// The timeout also applies if the handler does not read the body.
 	for _, line := range []string{"GET /v1/kv/a", "POST /none", "PATCH /v1/kv", "POST /v1/kv/a?add=1"} {
 		c := d.dial()
 		c.send(line + " HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n\r\nabc")
@@ -228,7 +228,7 @@ func TestTooManyConnections(t *testing.T) {
 	surplus.receive("PUT").requireProblem(t, trivetpb.Code_OVERLOADED)
 	surplus.requireClosed()
 	require.Eventually(t, func() bool { return d.srv.conns.Open() == 2 }, waitAtMost, waitStep)
-	// One whose first request takes the fast path, too.
+	// A surplus connection whose first request takes the fast path is rejected too.
 	surplus = d.dial()
 	surplus.send("PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n1")
 	surplus.receive("PUT").requireProblem(t, trivetpb.Code_OVERLOADED)
@@ -255,7 +255,7 @@ func TestServeEnds(t *testing.T) {
 		c.send("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")
 		require.Equal(t, 200, c.receive("GET").status)
 	}
-	d.dial() // for this one Accept has no room: the end of the test closes it
+	d.dial() // Accept has no slot for this connection; the end of the test closes it
 
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -85,7 +85,8 @@ func TestAMemberWithoutAStateRespondsAtOnce(t *testing.T) {
 	})
 }
 
-// A drop ends the responses that hold memory, so the lists that wait for it continue while there is no state.
+// Dropping a state aborts the responses that hold memory, so lists that wait for memory resume while there is
+// no state.
 func TestAListThatWaitedForMemoryDoesNotWaitForALoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newSoloNode()

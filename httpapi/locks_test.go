@@ -75,7 +75,7 @@ func TestLocks(t *testing.T) {
 			d.do("DELETE", "/v1/locks/a/b?token="+itoa(int(token)), "").requireProblem(t, trivetpb.Code_GUARD_FAILED)
 		}
 	}
-	// A write is done while the lock is held, and not after.
+	// A guarded write succeeds only while the lock is held.
 	guard := "Trivet-Guard: a%2Fb=" + itoa(int(a.Token))
 	require.Equal(t, 201, d.do("PUT", "/v1/kv/k", "1", guard).status)
 	require.Equal(t, `{"released":true,"revision":2}`+"\n", d.do("DELETE", "/v1/locks/a/b?token="+itoa(int(a.Token)), "").body)

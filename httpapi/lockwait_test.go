@@ -15,14 +15,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// waiting is a request for a lock that waits.
+// waiting is a lock request that is waiting in the queue.
 type waiting struct {
 	cancel context.CancelFunc
-	done   chan response // closed without an answer if the caller went away
+	done   chan response // closed without a response if the caller has disconnected
 }
 
-// wait sends a request for a lock and returns once it stands in the queue, as
-// the n-th.
+// wait sends a lock request, and returns once it is the n-th in the queue.
 func (d *door) wait(n int, name, document string, headers ...string) *waiting {
 	d.t.Helper()
 	ctx, cancel := context.WithCancel(d.t.Context())
@@ -107,7 +106,7 @@ func TestLocksHaveAQueue(t *testing.T) {
 	require.Equal(t, tokens[0], b.Token)
 	require.Equal(t, "20s", b.TTL)
 	require.Equal(t, "B", b.Owner)
-	d.node.advance(t, 20*time.Second) // B is not heard of again
+	d.node.advance(t, 20*time.Second) // B never renews its lock
 	c := queue[1].held(t)
 	require.Equal(t, tokens[1], c.Token)
 	d.do("DELETE", "/v1/leases/"+itoa(int(c.Lease)), "")
@@ -217,7 +216,7 @@ func TestADisconnectedWaiterLeavesTheQueueUnlessItCanRetry(t *testing.T) {
 		var l lockJSON
 		r.decode(t, &l)
 		require.Equal(t, token, l.Token)
-		// Once more, while it is held; and when it no longer is.
+		// Retry again while the lock is held, and after it was released.
 		r = d.do("POST", "/v1/locks/l", `{"wait":"30s"}`, header)
 		require.Equal(t, 200, r.status, r.body)
 		require.Contains(t, r.body, `"token":`+itoa(int(token)))
@@ -253,7 +252,7 @@ func TestALockGrantedToADisconnectedCallerIsReleased(t *testing.T) {
 						close(proposed)
 						<-goOn
 						results, err := node.apply(commands, nil)
-						if ctx.Err() != nil { // it is done, and nobody is told
+						if ctx.Err() != nil { // the command is applied, but the caller gets no result
 							return nil, ctx.Err()
 						}
 						return results, err
@@ -365,7 +364,7 @@ func TestTooManyWaits(t *testing.T) {
 	require.EqualValues(t, 0, d.srv.inFlight.Used())
 }
 
-// shutDown stops the server, which must not wait for those that wait.
+// shutDown stops the server, which must not wait for lock waiters.
 func (d *door) shutDown() {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), waitAtMost)

@@ -25,7 +25,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// figure is one metric family of the node's own: name, type and help.
+// figure is one of Trivet's own metric families: name, type and help.
 type figure struct{ name, kind, help string }
 
 // described returns every family that a server may export, whether or not it has
@@ -60,8 +60,8 @@ func described(t testing.TB, s *Server) []figure {
 	return all
 }
 
-// docs/metrics.md has a row for each figure, with its type and its help, and none
-// for anything else. With TRIVET_WRITE_DOCS=1 the rows are written anew.
+// docs/metrics.md has a row for each metric, with its type and help, and no others. TRIVET_WRITE_DOCS=1
+// regenerates the rows.
 func TestEveryMetricIsDocumented(t *testing.T) {
 	const path = "../docs/metrics.md"
 	s, err := New(newSoloNode(), Config{})
@@ -256,7 +256,7 @@ func metricsCount(t *testing.T) bool {
 	require.Equal(t, 201, send("POST", baseF+"/v1/sessions", `{"ttl":"1h"}`).StatusCode)
 	watch, err := http.Get(baseF + "/v1/watch?key=some/key&from_revision=2")
 	require.NoError(t, err)
-	require.Equal(t, 200, send("GET", baseF+"/v1/locks/l", "").StatusCode) // it has applied all that
+	require.Equal(t, 200, send("GET", baseF+"/v1/locks/l", "").StatusCode) // a linearizable read makes the follower apply all of the above
 	first := make([]byte, 1)
 	_, err = watch.Body.Read(first)
 	require.NoError(t, err)

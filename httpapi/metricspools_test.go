@@ -46,7 +46,7 @@ func TestPoolMetrics(t *testing.T) {
 	want["trivet_pool_late_releases{pool=b}"] = 0
 	want["trivet_pool_partitions{pool=b,state=owned}"], want["trivet_pool_partitions{pool=b,state=releasing}"] = 4, 0
 	want["trivet_pool_ownerships_total{pool=b}"] = 6
-	want["trivet_pool_followers{pool=b}"], want["trivet_pool_followers_behind{pool=b}"] = 0, 0 // their ttl is over
+	want["trivet_pool_followers{pool=b}"], want["trivet_pool_followers_behind{pool=b}"] = 0, 0 // the followers' TTL has expired
 	want["trivet_pool_instances_down{pool=b}"] = 0
 	require.Equal(t, want, figures())
 }

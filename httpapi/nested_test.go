@@ -39,7 +39,7 @@ func TestTxnDepthIsLimited(t *testing.T) {
 	}
 	_, _, p = request.Txn([]byte(`{"then":[` + nested(store.MaxTxnDepth-1, "") + `]}`))
 	require.Contains(t, p.GetDetail(), "then[0].then: transactions may be nested at most 16 deep")
-	// One that holds nothing is a txn too.
+	// An empty txn counts toward the depth too.
 	txn, _, p := request.Txn([]byte(`{"then":[` + nested(store.MaxTxnDepth-2, `{"op":"txn"}`) + `]}`))
 	require.Nil(t, p)
 	require.NotNil(t, store.Check(&trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: txn}}, store.Limits{}))
@@ -61,13 +61,13 @@ func TestTxnsInATxn(t *testing.T) {
 	r := d.do("POST", "/v1/batch", `{"ops":[{"op":"txn",`+txn+`}]}`)
 	require.Contains(t, r.body, `{"status":200,"succeeded":false,"results":[{"status":200,"key":"a"`)
 
-	// What fails inside fails the whole.
+	// A failure in a nested txn fails the outer one.
 	p := d.do("POST", "/v1/txn", `{"then":[`+put("e")+`,{"op":"txn","then":[{"op":"put","key":"f","value":"","lease":7}]}]}`).requireProblem(t, trivetpb.Code_LEASE_NOT_FOUND)
 	require.Contains(t, p.Detail, "then[1]: then[0]: ")
 	require.Equal(t, 404, d.do("GET", "/v1/kv/e", "").status)
 	d.do("POST", "/v1/txn", `{"then":[`+put("e")+`,{"op":"txn","else":[`+put("e")+`]}]}`).requireProblem(t, trivetpb.Code_DUPLICATE_KEY)
 
-	// One that only reads, however deep, is not proposed.
+	// A read-only txn is not proposed, however deeply it is nested.
 	before := node.data.Stats().Index
 	r = d.do("POST", "/v1/txn?consistency=stale", `{"then":[{"op":"txn",`+absent("a")+`,"else":[{"op":"get","key":"a"}]}]}`)
 	require.Contains(t, r.body, `"results":[{"status":200,"succeeded":false,"results":[{"status":200,"key":"a","value":"1"`)

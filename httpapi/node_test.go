@@ -26,7 +26,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	bufpool.Overwrite = true // every test sees whether somebody reads a buffer too late
+	bufpool.Overwrite = true // makes every test detect reads of a buffer after its release
 	// net/http waits half a second before it closes a connection whose body it
 	// did not read to the end.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
@@ -35,14 +35,14 @@ func TestMain(m *testing.M) {
 // soloNode is a Node without a cluster. It encodes each proposal as a log entry, and applies it to a real store
 // immediately.
 type soloNode struct {
-	unixMS uint64 // of its entries
+	unixMS uint64 // the Unix time of its entries
 	data   *store.Store
 
 	mu    sync.Mutex
-	gone  *trivetpb.Problem // why nothing is proposed any more
+	gone  *trivetpb.Problem // if set, the problem with which proposals fail
 	index uint64
 	clock uint64 // the replicated clock; advance moves it
-	// paused is what WatchPauses was last told.
+	// paused is the argument of the last call to WatchPauses.
 	paused time.Duration
 
 	// Hooks that override its behavior. Set them before the server starts.
@@ -56,7 +56,7 @@ type soloNode struct {
 	failed     string
 	leaderless atomic.Bool // it knows no leader
 	lagging    atomic.Bool
-	done       chan struct{} // closed where the node is gone
+	done       chan struct{} // closed when the node has stopped
 	counted    raftnode.Stats
 
 	// log has the entries from logFirst on, if keepsLog is set. appended is closed at the next one.
@@ -65,8 +65,8 @@ type soloNode struct {
 	logFirst uint64
 	appended chan struct{}
 
-	asked  []raftnode.ReadOptions // by AwaitRead
-	lagged []uint64               // by Ready
+	asked  []raftnode.ReadOptions // the arguments of the calls to AwaitRead
+	lagged []uint64               // the arguments of the calls to Ready
 }
 
 func newSoloNode() *soloNode { return &soloNode{data: store.New(), done: make(chan struct{})} }
@@ -90,7 +90,7 @@ func (n *soloNode) Propose(ctx context.Context, commands []*trivetpb.Command) ([
 	return n.apply(commands, nil)
 }
 
-// apply applies an entry; settings make it a marker of a term's start.
+// apply applies an entry. With settings, it is a term-start entry.
 func (n *soloNode) apply(commands []*trivetpb.Command, settings *trivetpb.Settings) ([]*trivetpb.Result, error) {
 	if settings != nil {
 		commands = []*trivetpb.Command{{Command: &trivetpb.Command_Marker{Marker: &trivetpb.Marker{Term: 1, Settings: settings}}}}
@@ -236,7 +236,6 @@ func (n *soloNode) Ready(maxLag uint64) []string {
 
 func (n *soloNode) Stats() raftnode.Stats { return n.counted }
 
-// lastRead is what the last read asked of the node.
 func (n *soloNode) change(what string, m raftnode.NewMember) (raftnode.MemberChange, error) {
 	if n.onChange != nil {
 		return n.onChange(what, m)
@@ -311,7 +310,7 @@ func serveDoor(t testing.TB, l net.Listener, connect dialFunc, node *soloNode, c
 	t.Helper()
 	log := &lockedBuffer{}
 	if cfg.ProgressInterval == 0 {
-		cfg.ProgressInterval = time.Hour // it would come between frames by chance
+		cfg.ProgressInterval = time.Hour // otherwise progress frames would appear between other frames at random
 	}
 	cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
 	srv, err := New(node, cfg)
@@ -390,7 +389,7 @@ func (d *door) check(method string, r response) response {
 	require.Regexp(d.t, `^[1-9][0-9]*$`, r.header.Get("Trivet-Revision"))
 	caching := "no-store"
 	if r.header.Get("Etag") != "" {
-		caching = "no-cache" // a cache can ask whether the answer still holds
+		caching = "no-cache" // a cache may store the response, but must revalidate it
 	}
 	require.Equal(d.t, []string{caching}, r.header["Cache-Control"])
 	mediaType := r.header.Get("Content-Type")
@@ -462,7 +461,7 @@ func (r response) problem(t testing.TB) problemJSON {
 	return p
 }
 
-// requireProblem checks the response to be the problem of the code.
+// requireProblem requires the response to be a problem with the code.
 func (r response) requireProblem(t testing.TB, code trivetpb.Code) problemJSON {
 	t.Helper()
 	require.Equal(t, code.Info().Status, r.status, "body: %s", r.body)
@@ -522,7 +521,7 @@ func (d *door) raw(method, target, body string) response {
 	return c.receive(method)
 }
 
-// quickNode takes the node itself out of a measurement.
+// quickNode is a node that does no work, so that a benchmark measures only the server.
 type quickNode struct {
 	*soloNode
 	results []*trivetpb.Result

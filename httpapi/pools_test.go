@@ -249,7 +249,7 @@ func keysOf(commands []*trivetpb.Command) (keys []string) {
 	return keys
 }
 
-// A guard by partition, in each form that there is for it.
+// A partition guard is accepted as a header, in JSON and in protobuf.
 func TestGuardsByPartition(t *testing.T) {
 	node := newRecordingNode(nil)
 	node.withPools(t)

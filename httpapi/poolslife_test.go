@@ -64,7 +64,7 @@ func (d *door) drain(id, query string) (got drainJSON) {
 	return got
 }
 
-// releaseAll gives back what the instance has.
+// releaseAll releases all partitions of the instance.
 func (d *door) releaseAll(id string) {
 	d.t.Helper()
 	var in instanceJSON
@@ -101,7 +101,7 @@ func TestAPoolsSettings(t *testing.T) {
 	require.Equal(t, "true", r.header.Get("Trivet-Replayed"))
 	d.do("PUT", "/v1/pools/b", `{"moves":16}`, "Idempotency-Key: k").requireProblem(t, trivetpb.Code_IDEMPOTENCY_KEY_REUSED)
 
-	// Who asks for what is there changes nothing: others may be about to.
+	// A PUT with the current settings writes nothing.
 	revision := d.node.data.Revision()
 	for _, body := range []string{"", `{"partitions":256,"moves":4}`} {
 		require.Contains(t, d.do("PUT", "/v1/pools/b", body).body, `"ttl":"5s","moves":4,"settle":"0s"`)
@@ -172,7 +172,7 @@ func TestInstanceLifecycle(t *testing.T) {
 	}
 	moved := d.join("10.0.0.1:80", `{"address":"10.0.0.2:80","replace":true}`, 201)
 
-	// A write is done while the partition is owned with that token.
+	// A guarded write succeeds only while the partition is owned with that token.
 	guard := func(o ownedJSON) string { return fmt.Sprintf("Trivet-Owner: b/%d=%d", o.Partition, o.Token) }
 	require.Equal(t, 201, d.do("PUT", "/v1/kv/k", "1", guard(moved.Partitions[1])).status)
 	d.do("PUT", "/v1/kv/k", "1", guard(again.Partitions[1])).requireProblem(t, trivetpb.Code_GUARD_FAILED)
@@ -263,7 +263,7 @@ func TestDrains(t *testing.T) {
 	d.do("POST", "/v1/pools/b/instances/a/drain?token=1", "").requireProblem(t, trivetpb.Code_POOL_NOT_FOUND)
 	d.do("POST", "/v1/pools/b/instances/x/drain?wait=1h", "").requireProblem(t, trivetpb.Code_POOL_NOT_FOUND)
 
-	// Two wait at a time, and neither takes the place of a request.
+	// Two drain requests wait concurrently, and neither holds a request slot.
 	var wg sync.WaitGroup
 	ends := make([]drainJSON, 2)
 	for i := range ends {

@@ -85,7 +85,7 @@ func TestWatchInProtobuf(t *testing.T) {
 			frames++
 			return want.Type
 		}
-		// Frames of items are cut by their bytes, and JSON has more of them.
+		// Frames of items end at a size limit, so JSON needs more frames than protobuf.
 		if query == "prefix=k/&initial=true&prev=true" {
 			var a, b []string
 			for f := lines.next(); f.Type != "synced"; f = lines.next() {

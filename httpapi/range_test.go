@@ -107,7 +107,7 @@ func TestRanges(t *testing.T) {
 	}
 }
 
-// As everywhere in HTTP, and as docs/http-api.md says beside prefix=.
+// A plus sign in a query means a space, as docs/http-api.md notes for prefix=.
 func TestAPlusInAQueryIsASpace(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a b", "1", "a+b", "2")
@@ -288,7 +288,7 @@ func TestStreams(t *testing.T) {
 `, d.do("GET", "/v1/kv?reverse=true&limit=2&delimiter=/&keys_only=true", "", ndjson).body)
 	require.Equal(t, 200, d.do("HEAD", "/v1/kv", "", ndjson).status)
 
-	// More than any page: all of it, at one revision, while writes go on.
+	// A stream longer than any page returns the whole range at one revision, despite concurrent writes.
 	want := []string{"a", "b/1", "c"}
 	for i := range 12_000 {
 		want = append(want, fmt.Sprintf("k%05d", i))

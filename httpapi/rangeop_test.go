@@ -57,7 +57,7 @@ func TestRangesThatAreSortedFilteredOrOld(t *testing.T) {
 			require.Equal(t, want.count, got.Results[0].Count, "%s %s", path, fields)
 			require.Equal(t, want.more, got.Results[0].More, "%s %s", path, fields)
 		}
-		// The Go client asks for ranges in parts. These have none.
+		// The Go client asks for ranges in parts, but these ranges cannot be split.
 		req, p := request.Batch([]byte(`{"ops":[` + op + `]}`))
 		require.Nil(t, p)
 		body, err := req.MarshalVT()

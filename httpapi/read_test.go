@@ -90,7 +90,7 @@ func TestFreshnessIsShown(t *testing.T) {
 		proof       raftnode.Proof
 		age         time.Duration // of AsOf
 		consistency string
-		staleness   string // at least, if it is a number that is not 0
+		staleness   string // a nonzero number is a lower bound
 	}{
 		"linearizable":                   {raftnode.Proof{Consistency: raftnode.Linearizable, Proven: true}, time.Minute, "linearizable", "0"},
 		"bounded":                        {raftnode.Proof{Consistency: raftnode.Bounded, Proven: true}, 1500 * time.Millisecond, "bounded", "1500"},

@@ -36,7 +36,7 @@ func newRecordingNode(answer func(command *trivetpb.Command) *trivetpb.Result) *
 	return n
 }
 
-// taken returns what was proposed since it was last asked.
+// taken returns the commands proposed since its last call.
 func (n *recordingNode) taken() []*trivetpb.Command {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -45,7 +45,7 @@ func (n *recordingNode) taken() []*trivetpb.Command {
 	return commands
 }
 
-// done is a result that the command might have.
+// done returns a plausible successful result for the command.
 func done(c *trivetpb.Command) *trivetpb.Result {
 	r := &trivetpb.Result{Revision: 2}
 	switch c := c.Command.(type) {

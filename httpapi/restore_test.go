@@ -22,7 +22,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// uploads is a node that takes uploads apart again.
+// uploads is a node that reassembles the chunks of uploads.
 type uploads struct {
 	*recordingNode
 	files             map[uint64][]byte

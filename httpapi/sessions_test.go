@@ -38,7 +38,7 @@ func TestSessions(t *testing.T) {
 	require.Equal(t, "unknown", p.Outcome)
 	require.Equal(t, "7", d.do("GET", "/v1/kv/n", "").body)
 
-	// In a batch, and against the single call.
+	// A write in a batch is also recognized as a retry of a single request.
 	r := d.do("POST", "/v1/batch", `{"session":`+id+`,"ack":4,"ops":[{"op":"add","key":"n","delta":1,"seq":5},{"op":"add","key":"n","delta":1,"seq":6}]}`)
 	require.Contains(t, r.body, `"replayed":true,"value":7}`)
 	require.Contains(t, r.body, `"value":8}`)
@@ -97,7 +97,7 @@ func TestIdempotencyKeys(t *testing.T) {
 		require.Equal(t, "true", again.header.Get("Trivet-Replayed"))
 	}
 
-	// A batch: every write of it once.
+	// Each write of a batch is applied once.
 	batch := `{"ops":[{"op":"add","key":"n","delta":1},{"op":"get","key":"a"},{"op":"add","key":"n","delta":1}]}`
 	require.NotContains(t, d.do("POST", "/v1/batch", batch, "Idempotency-Key: b").body, "replayed")
 	require.Equal(t, 2, strings.Count(d.do("POST", "/v1/batch", batch, "Idempotency-Key: b").body, `"replayed":true`))

@@ -67,7 +67,7 @@ func TestTLSMismatchIsExplained(t *testing.T) {
 	h2c.SetUnencryptedHTTP2(true)
 	for proto, protocols := range map[string]*http.Protocols{"HTTP/1.1": nil, "HTTP/2.0": &h2c} {
 		c := &http.Client{Transport: &http.Transport{Protocols: protocols, DisableKeepAlives: true}}
-		for _, size := range []int{0, 30_000} { // more than TLS has read when it gives up
+		for _, size := range []int{0, 30_000} { // more than TLS has read when its handshake fails
 			resp, err := c.Post("http://"+closed.addr+"/v1/txn?"+strings.Repeat("x", size/10), "text/plain", strings.NewReader(strings.Repeat("v", size)))
 			require.NoError(t, err)
 			body, err := io.ReadAll(resp.Body)
@@ -92,8 +92,8 @@ func TestTLSMismatchIsExplained(t *testing.T) {
 	require.Contains(t, string(answer), "use http:// instead of https://")
 }
 
-// With TLS 1.3 a caller sends its request before it learns that it lacks a certificate. It still gets the alert, by
-// which it knows that nothing was done.
+// With TLS 1.3, a client sends its request before it learns that it needs a certificate. It must still get the
+// alert, which tells it that nothing was executed.
 func TestACallerWithoutACertificateGetsTheAlert(t *testing.T) {
 	server, caller := withTLS(t)
 	server.ClientAuth, server.ClientCAs = tls.RequireAndVerifyClientCert, caller.RootCAs

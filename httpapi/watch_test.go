@@ -114,13 +114,13 @@ func (w *watchReader) next() (f watchFrame) {
 		}
 		require.Equal(w.t, want, f.id)
 	}
-	if len(f.line) < encode.SpillBytes { // it takes long
+	if len(f.line) < encode.SpillBytes { // the check is slow for large frames
 		requireFrameSchema(w.t, f.line)
 	}
 	return f
 }
 
-// nextChange reads the next frame that is no progress.
+// nextChange reads the next frame that is not a progress frame.
 func (w *watchReader) nextChange() watchFrame {
 	w.t.Helper()
 	for {
@@ -400,7 +400,7 @@ func TestWatchIsFresh(t *testing.T) {
 	}
 	node = newSoloNode()
 	node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {
-		node.put(t, "k", "2", "k", "3", "k", "4") // what the others had already
+		node.put(t, "k", "2", "k", "3", "k", "4") // writes that the other members already had
 		return raftnode.Proof{Proven: true}, nil
 	}
 	d = openDoor(t, node, Config{})
@@ -431,7 +431,7 @@ func TestWatchIsSyncedWithTheCluster(t *testing.T) {
 	require.EqualValues(t, 3, w.next().Revision)
 	asked <- func() error { return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER} }
 	asked <- func() error {
-		node.put(t, "k", "3") // what the others had already
+		node.put(t, "k", "3") // writes that the other members already had
 		return nil
 	}
 	f := w.next()

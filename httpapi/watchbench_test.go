@@ -156,18 +156,16 @@ func BenchmarkWatchFanOut(b *testing.B) {
 	}
 }
 
-// BenchmarkPutBesideWatches has 16 writers beside 10,000 watches of other keys, a
-// connection each, spread over three members, and beside none. There are two
-// clusters of 100,000 keys, each a process, of which one has the watches, and short
-// turns of writing at the one and at the other; in the middle the watches move. All callers
-// are processes of their own, and those of the watches are sockets that nobody
-// reads, so what is counted is the servers'.
+// BenchmarkPutBesideWatches has 16 writers beside 10,000 watches of other keys, a connection each, spread over
+// three members, and beside none. There are two clusters of 100,000 keys, each a process, of which one has the
+// watches, and short turns of writing at the one and at the other; in the middle the watches move. All callers
+// are processes of their own, and those of the watches are sockets that nobody reads, so what is counted is the
+// servers'.
 //
-// An op is a pair of turns next to each other. The figures are medians over the
-// pairs of the ratio with watches to without, of the processor time that a put
-// takes and of puts/s, with their quartiles. What the watches take while nobody
-// writes, which is progress frames, is a figure of its own, in ms a second, and
-// left out of cpu-net-ratio: to a put it adds the more the fewer there are.
+// An op is a pair of turns next to each other. The figures are medians over the pairs of the ratio with watches
+// to without, of the CPU time that a put takes and of puts/s, with their quartiles. What the watches take while
+// nobody writes, which is progress frames, is a figure of its own, in ms a second, and left out of
+// cpu-net-ratio: its share of each put grows as puts get rarer.
 //
 //	go test -run '^$' -bench PutBesideWatches -benchtime 100x ./httpapi
 func BenchmarkPutBesideWatches(b *testing.B) {
@@ -194,7 +192,7 @@ func BenchmarkPutBesideWatches(b *testing.B) {
 		}
 		c := &clusters[to]
 		before := c.servers.do(b, "memory")
-		c.watches.do(b, "watch %s 100", c.addrs) // what a first one makes stays
+		c.watches.do(b, "watch %s 100", c.addrs) // the first watches allocate memory that is never freed
 		require.Equal(b, watchers, c.watches.do(b, "watch %s %d", c.addrs, watchers))
 		held := c.servers.do(b, "memory") - before
 		clusters[1-to].servers.do(b, "memory") // collects there too
@@ -250,9 +248,8 @@ func BenchmarkPutBesideWatches(b *testing.B) {
 	b.ReportMetric(held, "B/watch")
 }
 
-// BenchmarkWatchProgress has 1,000 watches of which nothing but progress is heard,
-// a thousand frames a second, of a node that does nothing else. The figure is
-// what one frame costs, the kernel's part in sending and receiving it included.
+// BenchmarkWatchProgress has 1,000 watches of an idle node, which get only progress frames, a thousand a
+// second. It reports the cost of one frame, including the kernel's work to send and receive it.
 func BenchmarkWatchProgress(b *testing.B) {
 	const watchers, interval = 1000, time.Second
 	d := openDoor(b, newSoloNode(), Config{ProgressInterval: interval})
@@ -282,11 +279,10 @@ func memoryInUse() uint64 {
 	return m.HeapInuse + m.StackInuse
 }
 
-// BenchmarkWatchPaced has watches of one prefix, a connection each, of a node whose
-// entries come at a given pace, so that what an event takes does not depend on what
-// a put does. A node of three that 16 callers write to, with 100 watches, is the
-// third of these. The figures are processor time, that of the reading ends
-// included, events/read, and the delay of all events of one watch.
+// BenchmarkWatchPaced has watches of one prefix, a connection each, of a node whose entries come at a given
+// pace, so that what an event takes does not depend on what a put does. A node of three that 16 callers write
+// to, with 100 watches, is the third of these. The figures are CPU time, that of the reading ends included,
+// events/read, and the delay of all events of one watch.
 //
 //	go test -run '^$' -bench WatchPaced -benchtime 2000x ./httpapi
 func BenchmarkWatchPaced(b *testing.B) {

@@ -130,7 +130,7 @@ func TestWatchFromNowIsFreshEverywhere(t *testing.T) {
 	revision := put(doors[0].addr, "last")
 	w := openWatch(t, client, doors[1].addr, fmt.Sprint("key=k&from_revision=", revision))
 	f := w.next()
-	if f.Type == "synced" { // up to right before it: that member had no more
+	if f.Type == "synced" { // that member had no later change, so it sends synced first
 		require.Equal(t, revision-1, f.Revision)
 		f = w.next()
 	}

@@ -22,7 +22,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// How watches end, by the server, by their node and by callers that do not read.
+// These tests cover how watches end: when the server or the member stops, and when a client does not read.
 
 func TestWatchEndsWithTheServer(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
@@ -164,7 +164,7 @@ func TestWatchInitialItemsHaveALimit(t *testing.T) {
 	w.end("timeout")
 }
 
-// A caller in the same process gets the same.
+// An in-process caller gets the same frames.
 func TestWatchInProcess(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "k", "1", "k", "2")

@@ -15,7 +15,7 @@ import (
 func TestWatchesThatNobodyReadTakeBoundedMemory(t *testing.T) {
 	longtest.Skip(t)
 	const watches, events, valueBytes = 20, 3000, 64 << 10
-	const most = 128 << 20 // of 192 MB that each has not been told
+	const most = 128 << 20 // each watch is 192 MB behind
 	node := newSoloNode()
 	// Little history, so that what the state itself holds is little too.
 	_, err := node.apply(nil, &trivetpb.Settings{HistoryMs: 1 << 40, HistoryRevisions: 100})

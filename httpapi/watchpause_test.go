@@ -134,7 +134,7 @@ func TestWatchesOfOneRangeCoalesceEvents(t *testing.T) {
 			}
 		}
 		require.Equal(t, puts, i)
-		// And so it is quiet again, with nothing held back.
+		// The watches are idle again, with no delayed events.
 		time.Sleep(pause)
 		at := time.Now()
 		node.put(t, "k", "alone")
@@ -206,7 +206,7 @@ func TestWatchFlushesDelayedEventsBeforeItEnds(t *testing.T) {
 				for _, w := range watches {
 					require.Contains(t, w.take()[1].text, "at once")
 				}
-				// More than goes out in one piece.
+				// Write more than fits into one chunk.
 				for range 5 {
 					node.put(t, "k", strings.Repeat("v", encode.SpillBytes/2))
 				}

@@ -62,14 +62,14 @@ func TestProgressIsSpreadOverTheInterval(t *testing.T) {
 			join(100)
 		}
 		leaveAll(0)
-		join(1) // the goroutine comes again
+		join(1) // the goroutine starts again
 		for ws := range leaves {
 			time.Sleep(interval)
 			synctest.Wait()
 			require.True(t, ws.takeDue())
 		}
 		leaveAll(0)
-	}) // and ends with the last: synctest waits for it
+	}) // the goroutine ends with the last watch, which synctest checks
 }
 
 // A member without a leader tells all current and new watches, but not during a brief election.
@@ -137,7 +137,7 @@ func progressNamesTheProblem(t *testing.T) {
 		}
 	}
 	synctest.Wait()
-	// All that there is from now on until a leader is known.
+	// No other frames follow until a leader is known.
 	node.put(t, "other", "")
 	for range 100 {
 		require.NotNil(t, protoFrame(t, frames.in).Problem)
@@ -168,7 +168,7 @@ func TestWatchProgressWithoutChunks(t *testing.T) {
 	require.Equal(t, "v", w.nextChange().Events[0].Value)
 }
 
-// A caller in the same process is told as well.
+// An in-process caller gets progress frames too.
 func TestWatchProgressInProcess(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{ProgressInterval: 5 * time.Millisecond})
 	ctx, cancel := context.WithCancel(context.Background())
@@ -250,8 +250,7 @@ func TestUnreadWatchProgressStaysInOrderAndTimesOut(t *testing.T) {
 	}
 }
 
-// stuck says whether there is a watch that is not asleep each time it is looked at,
-// with progress due.
+// stuck reports whether some watch is awake with progress due at every check.
 func (d *door) stuck() bool {
 	for range 3 {
 		if !d.awake() {

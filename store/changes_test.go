@@ -36,8 +36,8 @@ func firstOther(want []change, got *changeList) int {
 	return -1
 }
 
-// TestChangeListMatchesSlice compares the list with a slice, over many blocks, while changes are
-// pushed, popped and truncated, and parts of the list are kept. Keys are written again never, seldom and often.
+// TestChangeListMatchesSlice compares the list with a slice, over many blocks, while changes are pushed, popped
+// and truncated, and parts of the list are kept. Keys are overwritten never, rarely or often.
 func TestChangeListMatchesSlice(t *testing.T) {
 	type taken struct {
 		list changeList

@@ -34,7 +34,7 @@ func FuzzRestore(f *testing.F) {
 			}
 			require.NoError(t, verified)
 			requireSound(t, s, false)
-			// The restored state can be used.
+			// The restored state must be usable.
 			again := New()
 			require.NoError(t, again.Restore(snapshotOf(t, s)))
 			for _, s := range []*Store{s, again} {

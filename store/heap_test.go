@@ -33,7 +33,7 @@ func TestVerificationEstimatesTheHeapOfARestore(t *testing.T) {
 			require.NoError(t, err)
 			ratio := (liveHeapBytes() - before) / float64(info.HeapBytes)
 			assert.Less(t, ratio, 1.125, "%s of %d bytes", k.name, valueBytes)
-			if k.indexes == nil { // whose sorting has ended
+			if k.indexes == nil { // the estimate for indexes includes memory for sorting, which is already freed
 				assert.Greater(t, ratio, 0.725, "%s of %d bytes", k.name, valueBytes)
 			}
 			runtime.KeepAlive([]any{st, file, s, info})

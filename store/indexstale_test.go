@@ -138,7 +138,8 @@ func requireSameQueries(t *testing.T, r *rand.Rand, eager, lazy *Store, step int
 	}
 }
 
-// The room of deleted documents and their entries could always be used at once.
+// Earlier releases freed the quota of deleted documents and their entries at once, so stale entries must not
+// fail a write.
 func TestStaleEntriesFailNoWrite(t *testing.T) {
 	for name, limit := range map[string]func(s *Store){
 		"store":  func(s *Store) { setQuota(t, s, s.Stats().Bytes) },

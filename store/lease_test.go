@@ -257,7 +257,7 @@ func TestLeaseCountLimit(t *testing.T) {
 func TestSnapshotLeaseCountLimit(t *testing.T) {
 	for _, row := range []struct {
 		level uint64
-		there [2]int // without a lock, and with one
+		there [2]int // the numbers of leases without a lock, and with one
 		lock  string
 		fine  bool
 	}{

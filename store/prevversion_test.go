@@ -108,8 +108,8 @@ func TestRestoreKeepsPreviousVersionsAlive(t *testing.T) {
 // collectAtEnd is a file whose last bytes come one by one after a garbage collection.
 type collectAtEnd struct {
 	rest  []byte
-	size  int              // of what may be freed
-	taken []unsafe.Pointer // in place of what was freed
+	size  int              // the size of the objects that may be freed
+	taken []unsafe.Pointer // allocations that overwrite the freed memory
 }
 
 func (r *collectAtEnd) Read(b []byte) (int, error) {

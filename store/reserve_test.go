@@ -169,7 +169,7 @@ func TestTheReserveFollowsFromTheState(t *testing.T) {
 		require.Equal(t, want, restored(t, s).Stats().ReservedBytes, "%s, after an undo and in a snapshot", k.name)
 
 		sources := []*Store{s}
-		if k.name != "unique jobs" { // which level 8 lacks
+		if k.name != "unique jobs" { // level 8 has no unique jobs
 			sources = append(sources, fill(LevelReserve-1))
 		}
 		for _, source := range sources {
@@ -198,7 +198,7 @@ func setAutomaticQuota(t *testing.T, s *Store, level uint64) {
 func TestTheReserveRefusesNothingThatFitBefore(t *testing.T) {
 	longtest.Skip(t)
 	for _, k := range itemKinds() {
-		if k.name == "unique jobs" || k.name == "long keys" { // the one needs the level, and the other has no large values
+		if k.name == "unique jobs" || k.name == "long keys" { // unique jobs need the newer level, and long keys have no large values
 			continue
 		}
 		accepted := func(level uint64, automatic bool) (int, *Store) {
@@ -224,7 +224,7 @@ func TestTheReserveRefusesNothingThatFitBefore(t *testing.T) {
 	}
 }
 
-// These reserve more than they count as live data.
+// Tiny queues reserve more memory than they count as live data.
 func TestTinyQueuesKeepTheirQuotaAndDrain(t *testing.T) {
 	kinds := itemKinds()
 	k := kinds[len(kinds)-1]

@@ -14,7 +14,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// series takes snapshots of a store, each after the last, in pieces of some twenty keys.
+// series takes successive snapshots of a store, in pieces of about twenty keys.
 type series struct {
 	t      *testing.T
 	s      *Store

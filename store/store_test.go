@@ -162,7 +162,7 @@ func TestResultsOfTrivialCommands(t *testing.T) {
 func TestAQuotaLetsDeletesAndShrinkingThrough(t *testing.T) {
 	s := New()
 	do(t, s, putOp("a", strings.Repeat("x", 100)), putOp("b", strings.Repeat("x", 100)))
-	apply(t, s, settingsEntry(&trivetpb.Settings{QuotaBytes: 300})) // there is more already
+	apply(t, s, settingsEntry(&trivetpb.Settings{QuotaBytes: 300})) // the store already exceeds this quota
 	require.EqualValues(t, DefaultHistoryMS, s.Stats().Settings.HistoryMS, "0 is the default")
 	before := s.Stats()
 	require.Equal(t, trivetpb.Code_QUOTA_EXCEEDED, do(t, s, putOp("c", "")).Problem.GetCode())
@@ -348,7 +348,7 @@ func TestPackageHasNoNondeterminism(t *testing.T) {
 		require.NoError(t, err)
 		for _, i := range f.Imports {
 			path := strings.Trim(i.Path.Value, `"`)
-			if path == "maps" && name == "watchlarge.go" { // is not replicated
+			if path == "maps" && name == "watchlarge.go" { // this file's state is not replicated
 				continue
 			}
 			for _, bad := range []string{"net", "os", "time", "math/rand", "crypto/rand", "maps", "github.com/hashicorp", "trivet/raftnode", "trivet/httpapi"} {
@@ -358,7 +358,7 @@ func TestPackageHasNoNondeterminism(t *testing.T) {
 		source, err := os.ReadFile(name)
 		require.NoError(t, err)
 		switch name {
-		case "queuewait.go", "watchhub.go", "watchlarge.go": // are not replicated
+		case "queuewait.go", "watchhub.go", "watchlarge.go": // these files' state is not replicated
 			continue
 		case "index.go", "indexsnapshot.go", "verifypieces.go": // may look up in a map
 			require.NotRegexp(t, `range (x\.cached|indexFailures|x\.quotaBytes|load\.\w+Bytes|(p\.)?(known|found)\b)`, string(source))

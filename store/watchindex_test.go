@@ -122,7 +122,7 @@ func requireIndexSound(t require.TestingT, x *watchIndex, groups int) {
 	require.Equal(t, groups, count)
 }
 
-// A lookup costs nothing for keys that are watched elsewhere, and a logarithm for ranges.
+// Watches of other keys add no cost to a lookup, and watches of ranges a logarithmic one.
 func BenchmarkWatchIndexFind(b *testing.B) {
 	for name, keys := range map[string]func(i int) *trivetpb.KeyRange{
 		"keys":   func(i int) *trivetpb.KeyRange { return keyAlone(string(benchKey(i))) },

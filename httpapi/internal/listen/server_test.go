@@ -43,7 +43,7 @@ func respondWith(body func(*http.Request) string) Config {
 	return Config{NewFastHandler: func(w *FastConn) FastHandler { return testHandler{w, body} }}
 }
 
-// newServer completes cfg. By default, a response says what has served it.
+// newServer fills in cfg. By default, a response names the path that served it: the fast path or net/http.
 func newServer(cfg Config) *Server {
 	if cfg.NewFastHandler == nil {
 		cfg.NewFastHandler = respondWith(func(*http.Request) string { return "fast path" }).NewFastHandler
@@ -158,7 +158,8 @@ func TestShutdownServesAFirstRequest(t *testing.T) {
 	require.Zero(t, s.srv.Open())
 }
 
-// Otherwise the handler's error for its canceled context would reach some clients and not others.
+// Close must disconnect first, or the handler's error for its canceled context would reach some clients and not
+// others.
 func TestCloseDisconnectsBeforeItCancels(t *testing.T) {
 	server, client := net.Pipe()
 	defer client.Close()

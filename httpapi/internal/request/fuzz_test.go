@@ -255,7 +255,7 @@ func FuzzGuards(f *testing.F) {
 	})
 }
 
-// The same of guards by partition.
+// Accepted partition guards survive a round trip.
 func FuzzOwnerships(f *testing.F) {
 	for _, seed := range []string{"b/17=4711", "b/17=4711, c/0=1", "b/1=1,b/1=2", "/1=1", "b/01=1", "b/4096=1", "b/1=0", ".b/1=1", "b/1/2=1", ",", "\xff/1=1"} {
 		f.Add(seed)
