@@ -31,7 +31,7 @@ func adminNode(t *testing.T) (*soloNode, string) {
 }
 
 // A new route that writes fails this test until it is listed as data, or shown to leave a record.
-func TestEveryAdministrativeWriteIsRecorded(t *testing.T) {
+func TestEveryAdministrativeWriteIsAudited(t *testing.T) {
 	node, admin := adminNode(t)
 	node.put(t, "a", "1", "b", "2")
 	log := &lockedBuffer{}
@@ -97,7 +97,7 @@ func TestEveryAdministrativeWriteIsRecorded(t *testing.T) {
 	}
 }
 
-func TestRecordsHaveNoSecretsAndNoForgedLines(t *testing.T) {
+func TestAuditRecordsHaveNoSecretsAndNoForgedLines(t *testing.T) {
 	node, admin := adminNode(t)
 	d := openDoor(t, node, Config{RequireToken: true})
 	require.Equal(t, 200, d.do("GET", "/v1/tokens", "", admin).status) // reads belong only in an audit log
@@ -122,7 +122,7 @@ func TestRecordsHaveNoSecretsAndNoForgedLines(t *testing.T) {
 }
 
 // A service cannot fill the main log with requests that change nothing, and they do not crowd out changes.
-func TestOnlyHarmlessRecordsAreLimited(t *testing.T) {
+func TestAuditLogRateLimitsOnlyRequestsThatChangeNothing(t *testing.T) {
 	node, admin := adminNode(t)
 	reader := node.withToken(t, 2, &trivetpb.APIToken{Name: "reader", Rules: []*trivetpb.AccessRule{rule(access.Keys, "", access.Read)}})
 	d := openDoor(t, node, Config{RequireToken: true})
@@ -138,7 +138,7 @@ func TestOnlyHarmlessRecordsAreLimited(t *testing.T) {
 	require.Equal(t, n, strings.Count(d.log.String(), "object.prefix=a/"))
 }
 
-func TestARestoreWithAnUnknownOutcomeIsRecorded(t *testing.T) {
+func TestARestoreWithAnUnknownOutcomeIsAudited(t *testing.T) {
 	node := newUploads()
 	node.onCommit = func(int) *trivetpb.Problem { return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true} }
 	node.advance(t, time.Hour) // or the restore waits for a higher level

@@ -194,7 +194,7 @@ func TestEveryRouteRequiresItsPermission(t *testing.T) {
 	}
 }
 
-func TestPermissionsOfCallsByID(t *testing.T) {
+func TestAnotherTokenCannotUseAnObjectByItsID(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	d := openDoor(t, node, Config{RequireToken: true})
 	all := []*trivetpb.AccessRule{rule(access.Keys, "", access.Write), rule(access.Locks, "a", access.Write)}
@@ -236,10 +236,10 @@ func TestBatchAuthorizesEachOperation(t *testing.T) {
 		`{"op":"range","prefix":"a"},{"op":"txn","then":[{"op":"put","key":"a","value":"1"},{"op":"get","key":"b"}]}`,
 	} {
 		r := d.do("POST", "/v1/batch", `{"ops":[`+ops+`]}`, token)
-		var answer struct{ Results []map[string]any }
-		r.loosely(t, &answer)
-		require.Len(t, answer.Results, 2)
-		require.NotContains(t, answer.Results[0], "problem", r.body)
+		var decoded struct{ Results []map[string]any }
+		r.loosely(t, &decoded)
+		require.Len(t, decoded.Results, 2)
+		require.NotContains(t, decoded.Results[0], "problem", r.body)
 		require.Contains(t, r.body, `"code":"permission_denied"`)
 		require.NotContains(t, r.body, `"value":"2"`)
 	}
@@ -248,7 +248,7 @@ func TestBatchAuthorizesEachOperation(t *testing.T) {
 }
 
 // A batch's writes and reads use the caller concurrently. The race detector catches it if either modifies it.
-func TestABatchHasOneCallerForWritesAndReads(t *testing.T) {
+func TestBatchAuthorizesWritesAndReadsWithoutADataRace(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	d := openDoor(t, node, Config{RequireToken: true})
 	token := node.withToken(t, 1, &trivetpb.APIToken{Name: "a", Rules: []*trivetpb.AccessRule{rule(access.Keys, "a", access.Write)}})
@@ -518,7 +518,7 @@ func TestHealthChecksWithoutAToken(t *testing.T) {
 }
 
 // Each administrative call is logged with its caller and without secrets.
-func TestAudit(t *testing.T) {
+func TestAuditLogRecordsAdminCallsWithoutSecrets(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})
 	plain := node.withToken(t, 2, &trivetpb.APIToken{Name: "svc", Rules: []*trivetpb.AccessRule{rule(access.Keys, "", access.Write)}})

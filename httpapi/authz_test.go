@@ -170,7 +170,7 @@ func (n *soloNode) reads() int {
 	return len(n.asked)
 }
 
-func TestTokenRevokedInFlightGetsNoStoredResponse(t *testing.T) {
+func TestTokenRevokedInFlightGetsNoCachedResult(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	node.put(t, "secret", "hidden value")
 	admin := node.withToken(t, 0, &trivetpb.APIToken{Name: "admin", Admin: true})

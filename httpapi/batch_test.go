@@ -17,7 +17,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestBatches(t *testing.T) {
+func TestBatchReturnsOneResultPerOperation(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1", "text", "x")
 	r := d.do("POST", "/v1/batch", `{"ops":[
@@ -76,7 +76,7 @@ func TestBatches(t *testing.T) {
 }
 
 // A batch makes one proposal and one freshness check, and they fail independently.
-func TestBatchesAskTheNodeOnce(t *testing.T) {
+func TestBatchMakesOneProposalAndOneReadBarrier(t *testing.T) {
 	const ops = `{"ops":[{"op":"put","key":"a","value":"1"},{"op":"get","key":"a"},{"op":"put","key":"b","value":"1"},{"op":"range","prefix":"a"},{"op":"put","key":"","value":""}]}`
 	proposed, read := make(chan int, 9), make(chan bool, 9)
 	noLeader := &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER}
@@ -146,7 +146,7 @@ func TestAPanicInABatchFailsOnlyItsRequest(t *testing.T) {
 	require.Contains(t, d.log.String(), "boom")
 }
 
-func TestBatchSizes(t *testing.T) {
+func TestBatchSizeLimitsAreEnforced(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxDocumentBytes: 1 << 20})
 	ops := func(n int) string { return strings.Repeat(`,{"op":"get","key":"a"}`, n)[1:] }
 	r := d.do("POST", "/v1/batch", `{"ops":[`+ops(request.MaxBatchOps)+`]}`)

@@ -121,12 +121,12 @@ func (d *door) batchOf(req *trivetpb.BatchRequest) ([]*trivetpb.Result, error) {
 		return nil, err
 	}
 	defer r.Body.Close()
-	answer, err := io.ReadAll(r.Body)
+	encoded, err := io.ReadAll(r.Body)
 	if err != nil || r.StatusCode != 200 {
 		return nil, fmt.Errorf("status %d, %v", r.StatusCode, err)
 	}
 	resp := &trivetpb.BatchResponse{}
-	err = proto.Unmarshal(answer, resp)
+	err = proto.Unmarshal(encoded, resp)
 	return resp.Results, err
 }
 

@@ -91,7 +91,7 @@ func TestBenchPeer(t *testing.T) {
 	var watches []int
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
-		var answer any
+		var output any
 		var err error
 		switch f := strings.Fields(lines.Text()); f[0] {
 		case "cluster":
@@ -101,42 +101,42 @@ func TestBenchPeer(t *testing.T) {
 			for _, d := range doors {
 				addrs = append(addrs, d.addr)
 			}
-			answer = strings.Join(addrs, ",")
+			output = strings.Join(addrs, ",")
 		case "fill":
 			n, _ := strconv.Atoi(f[1])
-			answer, err = n, fill(doors[0].node, n)
+			output, err = n, fill(doors[0].node, n)
 		case "cpu":
-			answer = processTime().Microseconds()
+			output = processTime().Microseconds()
 		case "memory":
-			answer = memoryInUse()
+			output = memoryInUse()
 		case "collections":
 			var m runtime.MemStats
 			runtime.ReadMemStats(&m)
-			answer = m.NumGC
+			output = m.NumGC
 		case "conns":
 			var open int64
 			for _, d := range doors {
 				open += d.server.conns.Open()
 			}
-			answer = open
+			output = open
 		case "watch":
 			n, _ := strconv.Atoi(f[2])
 			watches, err = holdWatches(watches, strings.Split(f[1], ","), n)
-			answer = len(watches)
+			output = len(watches)
 		case "unwatch":
 			for _, fd := range watches {
 				syscall.Close(fd)
 			}
-			watches, answer = nil, 0
+			watches, output = nil, 0
 		case "put":
 			callers, _ := strconv.Atoi(f[2])
 			d, _ := time.ParseDuration(f[3])
-			answer, err = putFor(strings.Split(f[1], ","), callers, d)
+			output, err = putFor(strings.Split(f[1], ","), callers, d)
 		}
 		if err != nil {
 			fmt.Println(err)
 		} else {
-			fmt.Println(answer)
+			fmt.Println(output)
 		}
 	}
 }

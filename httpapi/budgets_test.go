@@ -60,7 +60,7 @@ func (d *sharedDoor) stall(method, path, body, authorization string) {
 	synctest.Wait()
 }
 
-func TestOnlyTheNameThatExhaustsABudgetIsRejected(t *testing.T) {
+func TestOnlyTheTokenNameThatExhaustsABudgetIsRejected(t *testing.T) {
 	const size = 100_000
 	value := strings.Repeat("v", size)
 	responses := Config{MaxResponseBytes: 8 * (size + 1000)}

@@ -83,17 +83,17 @@ func TestClusterLocksAreHandedOver(t *testing.T) {
 	r := doors[0].do(t, "POST", "/v1/locks/l", `{"ttl":"1m"}`)
 	require.Equal(t, 200, r.status, r.body)
 	tokens := []string{r.number(t, "token")}
-	answers := []chan response{make(chan response, 1), make(chan response, 1)}
+	acquired := []chan response{make(chan response, 1), make(chan response, 1)}
 	for i, d := range doors[1:] {
 		go func() {
-			answers[i] <- d.do(t, "POST", "/v1/locks/l", `{"ttl":"1m","wait":"1m"}`, "Idempotency-Key: w"+itoa(i))
+			acquired[i] <- d.do(t, "POST", "/v1/locks/l", `{"ttl":"1m","wait":"1m"}`, "Idempotency-Key: w"+itoa(i))
 		}()
 		require.Eventually(t, func() bool {
 			return doors[2].do(t, "GET", "/v1/locks/l", "").number(t, "waiting") == itoa(i+1)
 		}, waitAtMost, waitStep)
 	}
 	require.Equal(t, 200, doors[2].do(t, "DELETE", "/v1/locks/l?token="+tokens[0], "").status)
-	first := <-answers[0]
+	first := <-acquired[0]
 	require.Equal(t, 200, first.status, first.body)
 
 	// The queue survives the leader.
@@ -103,7 +103,7 @@ func TestClusterLocksAreHandedOver(t *testing.T) {
 	require.NoError(t, doors[0].node.Close(ctx))
 	r = doors[1].do(t, "DELETE", "/v1/locks/l?timeout=20s&token="+first.number(t, "token"), "")
 	require.Equal(t, 200, r.status, r.body)
-	second := <-answers[1]
+	second := <-acquired[1]
 	require.Equal(t, 200, second.status, second.body)
 
 	// A retry on another member gets the same result.
@@ -132,7 +132,7 @@ func TestClusterDeduplicatesRetries(t *testing.T) {
 }
 
 // A backup from one member is restored to all through another, even if the leader stops midway.
-func TestClusterSnapshots(t *testing.T) {
+func TestBackupIsRestoredThroughAnotherMember(t *testing.T) {
 	doors := startFullCluster(t)
 	for i := range 3 {
 		require.Equal(t, 201, doors[i].do(t, "PUT", "/v1/kv/big"+itoa(i), noise(1<<20, i)).status)
@@ -157,8 +157,8 @@ func TestClusterSnapshots(t *testing.T) {
 	}
 
 	body, feed := io.Pipe()
-	answer := make(chan response, 1)
-	go func() { answer <- doors[2].send(t, "PUT", "/v1/snapshot?timeout=20s", body) }()
+	restoreDone := make(chan response, 1)
+	go func() { restoreDone <- doors[2].send(t, "PUT", "/v1/snapshot?timeout=20s", body) }()
 	_, err = io.Copy(feed, strings.NewReader(file[:3<<19]))
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -168,7 +168,7 @@ func TestClusterSnapshots(t *testing.T) {
 	_, err = io.Copy(feed, bytes.NewReader([]byte(file[3<<19:])))
 	require.NoError(t, err)
 	feed.Close()
-	r = <-answer
+	r = <-restoreDone
 	require.Equal(t, 200, r.status, r.body)
 	for _, d := range doors[1:] {
 		require.Equal(t, 404, d.do(t, "GET", "/v1/kv/after1?timeout=20s", "").status)

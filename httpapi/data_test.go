@@ -98,7 +98,7 @@ func TestTouchAndKeepLease(t *testing.T) {
 	d.expect("PUT /v1/kv/login?keep_lease=true&ttl=1m", "", 400, "keep_lease cannot")
 }
 
-func TestPatches(t *testing.T) {
+func TestMergePatchesApplyWithinTheValueLimit(t *testing.T) {
 	d := newDataServer(t, Config{MaxValueBytes: 100})
 	const merge = "Content-Type: " + media.MergePatch
 	d.node.put(t, "doc", `{"price":19.90,"stock":7,"old":1}`, "text", "x")
@@ -163,7 +163,7 @@ func TestInvalidDataOperations(t *testing.T) {
 	}
 }
 
-func TestJSONValues(t *testing.T) {
+func TestValuesCanBeWrittenAndReadAsEmbeddedJSON(t *testing.T) {
 	d := newDataServer(t, Config{})
 	d.expect("POST /v1/txn", `{"then":[{"op":"put","key":"a","json": {"n":`+"\r\n"+`1.10,"s":"}\n"} },{"op":"put","key":"b","json":null}]}`, 200, "")
 	d.node.put(t, "c", `{"a":1,"a":2}`)
@@ -187,7 +187,7 @@ func TestJSONValues(t *testing.T) {
 	d.expect("DELETE /v1/kv/a?values=json&prev=true", "", 200, `"json":1,`)
 }
 
-func TestRangeAfter(t *testing.T) {
+func TestRangeResumesAfterAGivenKey(t *testing.T) {
 	d := newDataServer(t, Config{})
 	d.node.put(t, "a", "", "p/1", "", "p/2/x", "", "p/2/y", "", "p/3", "", "z", "")
 	for query, want := range map[string]string{

@@ -18,7 +18,7 @@ import (
 )
 
 // Every problem from the node or the store keeps its documented status and its outcome, on every kind of call.
-func TestProblemsOfTheNode(t *testing.T) {
+func TestMemberErrorsKeepTheirStatusAndOutcome(t *testing.T) {
 	for code := range trivetpb.Code_name {
 		code := trivetpb.Code(code)
 		if code == trivetpb.Code_OK {
@@ -68,7 +68,7 @@ func TestProblemsOfTheNode(t *testing.T) {
 }
 
 // A problem in an operation's result is reported like one of the whole proposal.
-func TestProblemsOfTheStore(t *testing.T) {
+func TestStoreErrorKeepsItsCodeAndRevision(t *testing.T) {
 	node := newSoloNode()
 	node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 		return []*trivetpb.Result{{Revision: 42, Problem: &trivetpb.Problem{Code: trivetpb.Code_QUOTA_EXCEEDED}}}, nil
@@ -106,7 +106,7 @@ func TestPlainNodeErrorsBecomeProblems(t *testing.T) {
 }
 
 // A request that exceeds its ?timeout= gets a 504.
-func TestTimeouts(t *testing.T) {
+func TestRequestBeyondItsTimeoutGets504(t *testing.T) {
 	synctest.Test(t, proposalTimesOut)
 }
 
@@ -122,7 +122,7 @@ func proposalTimesOut(t *testing.T) {
 }
 
 // If the number of results is wrong, every command's outcome is unknown.
-func TestWrongNumberOfResults(t *testing.T) {
+func TestWrongNumberOfResultsMakesTheOutcomeUnknown(t *testing.T) {
 	node := newSoloNode()
 	node.onPropose = func(context.Context, []*trivetpb.Command) ([]*trivetpb.Result, error) { return nil, nil }
 	d := openDoor(t, node, Config{})
@@ -130,7 +130,7 @@ func TestWrongNumberOfResults(t *testing.T) {
 	require.Equal(t, "unknown", p.Outcome)
 }
 
-func TestPanics(t *testing.T) {
+func TestHandlerPanicBecomesAnInternalError(t *testing.T) {
 	node := newSoloNode()
 	node.onPropose = func(context.Context, []*trivetpb.Command) ([]*trivetpb.Result, error) { panic("boom") }
 	node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) { panic("bang") }

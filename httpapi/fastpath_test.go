@@ -153,7 +153,7 @@ func TestFastPathMatchesNetHTTP(t *testing.T) {
 }
 
 // A late body is awaited for up to BodyTimeout, even if the handler does not read it.
-func TestFastPathBodyInParts(t *testing.T) {
+func TestFastPathWaitsForALateBody(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	c := d.dial()
 	for _, target := range []string{"/v1/kv/a", "/v1/kv/a?nonsense=1", "/v1/kv/a"} {
@@ -249,7 +249,7 @@ func TestFastPathShutdownServesAFirstRequest(t *testing.T) {
 }
 
 // A panic after the headers cuts the connection, so that the response does not look complete.
-func TestFastPathPanic(t *testing.T) {
+func TestFastPathPanicNeverLooksLikeACompleteResponse(t *testing.T) {
 	node := newSoloNode()
 	for i := range 20 {
 		node.put(t, fmt.Sprintf("k%02d", i), strings.Repeat("v", encode.SpillBytes/10))
@@ -295,13 +295,13 @@ func BenchmarkFastPathGet(b *testing.B) {
 			nc, err := net.Dial("tcp", d.addr)
 			require.NoError(b, err)
 			defer nc.Close()
-			request, answer := []byte(head("GET", "/v1/kv/a")), make([]byte, 4096)
+			request, readBuffer := []byte(head("GET", "/v1/kv/a")), make([]byte, 4096)
 			b.ReportAllocs()
 			for b.Loop() {
 				if _, err := nc.Write(request); err != nil {
 					b.Fatal(err)
 				}
-				if _, err := nc.Read(answer); err != nil {
+				if _, err := nc.Read(readBuffer); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -321,7 +321,7 @@ func BenchmarkClients(b *testing.B) {
 			nc, err := net.Dial("tcp", d.addr)
 			require.NoError(b, err)
 			defer nc.Close()
-			request, answer := []byte(head("GET", "/v1/kv/a", fields...)), make([]byte, 4096)
+			request, readBuffer := []byte(head("GET", "/v1/kv/a", fields...)), make([]byte, 4096)
 			span := bytes.Index(request, []byte("-b7ad")) + 1
 			for b.Loop() {
 				if span > 0 { // each request has its own
@@ -330,7 +330,7 @@ func BenchmarkClients(b *testing.B) {
 				if _, err := nc.Write(request); err != nil {
 					b.Fatal(err)
 				}
-				if _, err := nc.Read(answer); err != nil {
+				if _, err := nc.Read(readBuffer); err != nil {
 					b.Fatal(err)
 				}
 			}

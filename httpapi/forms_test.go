@@ -19,7 +19,7 @@ import (
 )
 
 // A batch has the same results in JSON and in protobuf, whichever format the response uses.
-func TestBatchesMeanTheSameInBothForms(t *testing.T) {
+func TestJSONAndProtobufBatchesHaveTheSameResults(t *testing.T) {
 	d1, d2 := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{})
 	rapid.Check(t, func(rt *rapid.T) {
 		ops := rapid.SliceOfN(rapid.Custom(func(rt *rapid.T) jsonAndOp { return genOp(rt, 0) }), 0, 8).Draw(rt, "ops")

@@ -15,7 +15,7 @@ import (
 )
 
 // Every kind of read reports how it was served, on every member and at every consistency level.
-func TestEveryReadOnEveryMember(t *testing.T) {
+func TestEveryReadReportsItsConsistencyOnEveryMember(t *testing.T) {
 	doors := startCluster(t, 3)
 	send := func(d member, method, target, body string, headers []string) *http.Response {
 		t.Helper()

@@ -61,7 +61,7 @@ func TestDNSRebindingIsRejected(t *testing.T) {
 	}
 }
 
-func TestAllowedHostsAreNames(t *testing.T) {
+func TestAllowedHostsRejectsURLsPortsAndWildcards(t *testing.T) {
 	for _, name := range []string{"http://a", "a:80", "*.a", "a b"} {
 		_, err := New(newSoloNode(), Config{AllowedHosts: name})
 		require.ErrorContains(t, err, "AllowedHosts")

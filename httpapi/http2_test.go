@@ -32,7 +32,7 @@ func http2Client(t testing.TB, window int) *http.Client {
 }
 
 // All calls are served over HTTP/2 as they are over HTTP/1.1.
-func TestHTTP2(t *testing.T) {
+func TestKeysAreServedOverHTTP2(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.client = http2Client(t, 0)
 	r := d.do("PUT", "/v1/kv/k", "v")

@@ -123,7 +123,7 @@ func TestIdentityHeaders(t *testing.T) {
 }
 
 // A replayed success or failure is marked as replayed, and keeps its original status.
-func TestReplays(t *testing.T) {
+func TestReplayedResultsAreMarkedAndKeepTheirStatus(t *testing.T) {
 	node := newRecordingNode(func(c *trivetpb.Command) *trivetpb.Result {
 		switch {
 		case string(c.IdempotencyKey) == "reused":
@@ -153,7 +153,7 @@ func TestReplays(t *testing.T) {
 }
 
 // A fingerprint ignores the timeout, and covers everything that affects the result.
-func TestFingerprints(t *testing.T) {
+func TestFingerprintCoversEverythingThatAffectsTheResult(t *testing.T) {
 	node := newRecordingNode(nil)
 	d := openDoor(t, node.soloNode, Config{})
 	print := func(method, path, body string, headers ...string) string {
@@ -199,7 +199,7 @@ func TestFingerprints(t *testing.T) {
 }
 
 // A request has the same fingerprint in JSON and protobuf, and different requests have different fingerprints.
-func TestFingerprintsOfBothForms(t *testing.T) {
+func TestFingerprintIsTheSameInJSONAndProtobuf(t *testing.T) {
 	node := newRecordingNode(nil)
 	node.withPools(t)
 	d := openDoor(t, node.soloNode, Config{})

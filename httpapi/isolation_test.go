@@ -12,7 +12,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestWaitsLeaveAnIsolatedMember(t *testing.T) {
+func TestLongPollsEndOnAnIsolatedMember(t *testing.T) {
 	for name, c := range map[string]struct {
 		method, path, body string
 		headers            []string

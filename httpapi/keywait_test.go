@@ -25,7 +25,7 @@ func (d *door) later(target string) <-chan response {
 	return done
 }
 
-func TestWaitingForAKey(t *testing.T) {
+func TestLongPollReturnsWhenTheKeyChanges(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "k", "1", "other", "x")
 	d := openDoor(t, node, Config{})

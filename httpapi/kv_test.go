@@ -46,7 +46,7 @@ func play(t *testing.T, steps []step) {
 	}
 }
 
-func TestKeys(t *testing.T) {
+func TestKeyReadAndWriteScenarios(t *testing.T) {
 	for name, steps := range map[string][]step{
 		"a value comes back as it was put": {
 			{method: "PUT", path: "/v1/kv/a", body: "one", status: 201, want: `{"revision":2,"version":1,"created":true}`, wantHeaders: []string{"Trivet-Revision: 2", "Content-Type: application/json"}},
@@ -309,7 +309,7 @@ func TestMethodsThatAreNotAllowed(t *testing.T) {
 }
 
 // OPTIONS lists the allowed methods, and passes as a health check until the member is leaving.
-func TestOptions(t *testing.T) {
+func TestOptionsReportsAllowedMethodsUnlessLeaving(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for target, allow := range map[string]string{
 		"/": "OPTIONS", "*": "OPTIONS", "/v1/kv/a": "DELETE, GET, HEAD, OPTIONS, PATCH, POST, PUT", "/readyz": "GET, HEAD, OPTIONS", "/v1/txn?x=1": "OPTIONS, POST",
@@ -363,7 +363,7 @@ func TestQueriesThatAreRefused(t *testing.T) {
 }
 
 // A counter that JSON readers might round is also returned as text, in every kind of response.
-func TestLargeCounters(t *testing.T) {
+func TestCountersBeyond53BitsAreAlsoReturnedAsText(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for _, row := range []struct{ delta, value string }{
 		{"9007199254740991", `"value":9007199254740991`},

@@ -12,14 +12,14 @@ import (
 )
 
 // Lease, lock and session requests map to these commands and responses, including their identity and guards.
-func TestCallsBecomeCommands(t *testing.T) {
+func TestLeaseLockAndSessionRequestsMapToCommands(t *testing.T) {
 	node := newRecordingNode(nil)
 	d := openDoor(t, node.soloNode, Config{})
 	for _, row := range []struct {
 		method, path, body string
 		want               *trivetpb.Command
 		status             int
-		answer             string
+		wantBody           string
 		guarded            bool
 	}{
 		{"POST", "/v1/leases", `{"ttl":"10s"}`,
@@ -64,7 +64,7 @@ func TestCallsBecomeCommands(t *testing.T) {
 	} {
 		r := d.do(row.method, row.path, row.body)
 		require.Equal(t, row.status, r.status, r.body)
-		require.Equal(t, row.answer+"\n", r.body)
+		require.Equal(t, row.wantBody+"\n", r.body)
 		require.Equal(t, row.want.String(), node.taken()[0].String())
 
 		d.do(row.method, row.path, row.body, "Trivet-Session: 5;seq=3;ack=2")
@@ -191,7 +191,7 @@ func TestLeasesLocksAndSessionsThatAreRefused(t *testing.T) {
 }
 
 // A result of the wrong type is an internal error.
-func TestResultsOfTheWrongType(t *testing.T) {
+func TestResultOfTheWrongTypeIsAnInternalError(t *testing.T) {
 	node := newRecordingNode(func(*trivetpb.Command) *trivetpb.Result { return &trivetpb.Result{Revision: 1} })
 	d := openDoor(t, node.soloNode, Config{})
 	for _, call := range []struct{ method, path, body string }{
@@ -225,7 +225,7 @@ func (d *door) grant(ttl string) uint64 {
 }
 
 // A lease keeps its keys while it is renewed, and deletes them when it ends.
-func TestLeases(t *testing.T) {
+func TestLeaseKeepsItsKeysUntilItEnds(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	id := d.grant("10s")
 	path := "/v1/leases/" + itoa(int(id))
@@ -275,7 +275,7 @@ func TestLeases(t *testing.T) {
 
 // A key with a ttl has a lease of its own, which ends with the next write that
 // does not ask for one.
-func TestTTLs(t *testing.T) {
+func TestKeyTTLIsALeaseThatTheNextWriteReplaces(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	require.Equal(t, 201, d.do("PUT", "/v1/kv/a?ttl=2s", "1").status)
 	lease := d.do("GET", "/v1/kv/a", "").header.Get("Trivet-Lease")

@@ -22,7 +22,7 @@ func TestALeavingMemberServesAndClosesConnectionsAfterResponses(t *testing.T) {
 	d := openDoor(t, node, Config{})
 	type keeper struct {
 		net.Conn
-		answers *bufio.Reader
+		responses *bufio.Reader
 	}
 	dial := func() *keeper {
 		c, err := net.Dial("tcp", d.addr)
@@ -37,7 +37,7 @@ func TestALeavingMemberServesAndClosesConnectionsAfterResponses(t *testing.T) {
 	}
 	closes := func(c *keeper) bool {
 		t.Helper()
-		resp, err := http.ReadResponse(c.answers, nil)
+		resp, err := http.ReadResponse(c.responses, nil)
 		require.NoError(t, err)
 		_, err = io.Copy(io.Discard, resp.Body)
 		require.NoError(t, err)

@@ -28,7 +28,7 @@ func gatedNode() (node *soloNode, entered, leave chan struct{}) {
 	return node, entered, leave
 }
 
-func TestConfigs(t *testing.T) {
+func TestConfigDefaultsAndValidation(t *testing.T) {
 	cfg, err := Config{}.withDefaults()
 	require.NoError(t, err)
 	require.Equal(t, 1<<20, cfg.MaxValueBytes)
@@ -194,7 +194,7 @@ func TestTooManyRequests(t *testing.T) {
 	require.Equal(t, 201, d.do("PUT", "/v1/kv/a", "1").status)
 }
 
-func TestTooManyBytes(t *testing.T) {
+func TestRequestBodiesBeyondTheMemoryBudgetGet429(t *testing.T) {
 	node, entered, leave := gatedNode()
 	d := openDoor(t, node, Config{MaxValueBytes: 100, MaxDocumentBytes: 100, MaxHeldBytes: 150})
 	txn := `{"then":[{"op":"get","key":"a"}]}`
@@ -248,7 +248,7 @@ func TestTooManyConnections(t *testing.T) {
 }
 
 // A server that waits for a slot can be stopped, and a listener's failure is reported.
-func TestServeEnds(t *testing.T) {
+func TestServeReturnsWhenStoppedOrAcceptFails(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxConns: 1})
 	for range 2 {
 		c := d.dial()
@@ -267,7 +267,7 @@ func TestServeEnds(t *testing.T) {
 	require.NoError(t, s.Serve(l), "after Shutdown there is nothing to serve")
 }
 
-func TestDraining(t *testing.T) {
+func TestDrainRejectsNewRequestsAndFinishesOthers(t *testing.T) {
 	node, entered, leave := gatedNode()
 	d := openDoor(t, node, Config{})
 	done := make(chan response, 1)
@@ -296,7 +296,7 @@ func TestDraining(t *testing.T) {
 	require.NoError(t, <-stopped)
 }
 
-func TestShutdownCutsWhatDoesNotEnd(t *testing.T) {
+func TestShutdownAbortsRequestsAtItsDeadline(t *testing.T) {
 	node := newSoloNode()
 	entered := make(chan struct{})
 	node.onRead = func(ctx context.Context, _ raftnode.ReadOptions) (raftnode.Proof, error) {
@@ -321,7 +321,7 @@ func TestShutdownCutsWhatDoesNotEnd(t *testing.T) {
 }
 
 // A caller in the same process has no connection and no deadlines.
-func TestInProcess(t *testing.T) {
+func TestServeHTTPWorksWithoutANetwork(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	serve := func(method, path, body string) response {
 		w := httptest.NewRecorder()
@@ -337,7 +337,7 @@ func TestInProcess(t *testing.T) {
 	require.Equal(t, http.StatusNotFound, serve("HEAD", "/v1/kv/b", "").status)
 }
 
-func TestStatus(t *testing.T) {
+func TestStatusAndHealthEndpoints(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "a", "12345")
 	d := openDoor(t, node, Config{})

@@ -43,7 +43,7 @@ func loadingFollower(t *testing.T, leader *soloNode) *soloNode {
 }
 
 // The leader commits a follower's writes, so their responses must not need the follower's state.
-func TestAMemberWithoutAStateRespondsAtOnce(t *testing.T) {
+func TestMemberLoadingASnapshotRespondsWithoutBlocking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader := newSoloNode().withPools(t)
 		leader.put(t, "doc", `{"n":1}`)
@@ -87,7 +87,7 @@ func TestAMemberWithoutAStateRespondsAtOnce(t *testing.T) {
 
 // Dropping a state aborts the responses that hold memory, so lists that wait for memory resume while there is
 // no state.
-func TestAListThatWaitedForMemoryDoesNotWaitForALoad(t *testing.T) {
+func TestListWaitingForMemoryDoesNotBlockOnASnapshotLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newSoloNode()
 		n.put(t, "k", "makes the state large")

@@ -51,7 +51,7 @@ func (d *door) release(name string, token uint64) {
 	require.Equal(d.t, 200, r.status, r.body)
 }
 
-func TestLocks(t *testing.T) {
+func TestLockAcquireRenewReleaseAndExpiry(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	require.Equal(t, `{"name":"a/b","holder":null,"queue":[],"waiting":0}`+"\n", d.do("GET", "/v1/locks/a%2Fb", "").body)
 	a := d.lock("a/b", `{"ttl":"10s","owner":"A"}`)

@@ -82,7 +82,7 @@ func TestAWaiterWithARevokedTokenGetsNoLock(t *testing.T) {
 }
 
 // First come, first served, with tokens that only grow.
-func TestLocksHaveAQueue(t *testing.T) {
+func TestLockWaitersAreServedInArrivalOrder(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxRequests: 4})
 	a := d.lock("l", `{"owner":"A"}`)
 	var queue []*waiting
@@ -115,7 +115,7 @@ func TestLocksHaveAQueue(t *testing.T) {
 }
 
 // The shown part of a queue is bounded, its length is not.
-func TestLongQueuesAreShownInPart(t *testing.T) {
+func TestLongLockQueuesAreTruncatedInResponses(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.lock("l", "")
 	for range shownWaiters + 5 {
@@ -294,7 +294,7 @@ func TestALockGrantedToADisconnectedCallerIsReleased(t *testing.T) {
 }
 
 // A stopping member ends its lock waits. Those with an identity keep their place.
-func TestWaitsEndWithTheServer(t *testing.T) {
+func TestLockWaitsEndWhenTheServerStops(t *testing.T) {
 	for _, header := range []string{"", "Idempotency-Key: k"} {
 		node := newSoloNode()
 		d := openDoor(t, node, Config{})
@@ -332,7 +332,7 @@ func TestWaitsEndWithTheServer(t *testing.T) {
 }
 
 // A failed member ends them too, but cannot dequeue them.
-func TestWaitsEndWithTheNode(t *testing.T) {
+func TestLockWaitsEndWhenTheMemberFails(t *testing.T) {
 	for _, header := range []string{"", "Idempotency-Key: k"} {
 		node := newSoloNode()
 		d := openDoor(t, node, Config{})
@@ -349,7 +349,7 @@ func TestWaitsEndWithTheNode(t *testing.T) {
 }
 
 // Lock waits have their own limit, and take no slots from other requests.
-func TestTooManyWaits(t *testing.T) {
+func TestLockWaitsHaveTheirOwnLimit(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxLockWaits: 1, MaxRequests: 1})
 	a := d.lock("l", "")
 	w := d.wait(1, "l", `{"wait":"30s"}`)

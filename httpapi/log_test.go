@@ -40,7 +40,7 @@ func applyLog(t *testing.T, s *store.Store, body io.Reader) (logstream.Header, u
 	}
 }
 
-func TestLog(t *testing.T) {
+func TestLogEndpointReturnsEntriesFromAnIndex(t *testing.T) {
 	node := newSoloNode()
 	node.keepsLog = true
 	node.put(t, "a", "1", "b", "2", "a", "3")
@@ -110,7 +110,7 @@ func (d *door) follow(headers ...string) *logstream.Reader {
 	return r
 }
 
-func TestTheLogIsFollowed(t *testing.T) {
+func TestLogLongPollDeliversNewEntries(t *testing.T) {
 	node := newSoloNode()
 	node.keepsLog = true
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})

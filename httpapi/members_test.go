@@ -11,7 +11,7 @@ import (
 )
 
 // Each request reaches the node as the right change, and the response reports whether anything changed.
-func TestMembershipCalls(t *testing.T) {
+func TestMembershipRequestsReachTheMember(t *testing.T) {
 	n := newSoloNode()
 	var what string
 	var got raftnode.NewMember

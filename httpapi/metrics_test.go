@@ -131,7 +131,7 @@ func scrape(t testing.TB, base string) map[string]float64 {
 }
 
 // The output passes Prometheus' linter, has every documented metric after some activity, and has no duplicates.
-func TestMetricsAreClean(t *testing.T) {
+func TestMetricsPassThePrometheusLinter(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	node.counted = raftnode.Stats{
 		Proven: true, LeaderRoundTrip: 1, DiskSize: 1, MemoryLimit: 1, Peers: []raftnode.PeerStats{{ID: "n2"}},
@@ -217,7 +217,7 @@ func TestMetricsAreServedWhileRequestsAreRejected(t *testing.T) {
 }
 
 // Metrics change with the events that they count.
-func TestMetricsCount(t *testing.T) {
+func TestMetricsReflectClusterEvents(t *testing.T) {
 	for range 5 {
 		counted := false
 		t.Run("", func(t *testing.T) { counted = metricsCount(t) })

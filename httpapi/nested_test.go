@@ -75,7 +75,7 @@ func TestTxnsInATxn(t *testing.T) {
 }
 
 // During an upgrade, only the unsupported write is rejected. Reads are served locally.
-func TestNewOperationsWaitForTheUpgrade(t *testing.T) {
+func TestUnsupportedWritesAreRejectedDuringAnUpgrade(t *testing.T) {
 	node := newSoloNode()
 	_, err := node.apply(nil, &trivetpb.Settings{Level: store.LevelEtcd - 1})
 	require.NoError(t, err)

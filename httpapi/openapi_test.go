@@ -56,7 +56,7 @@ func TestOpenAPIDocumentDescribesEveryResource(t *testing.T) {
 }
 
 // The document's schemas must accept days for long durations, or validating clients would reject them.
-func TestTTLsInDaysAreDescribed(t *testing.T) {
+func TestOpenAPISchemasAcceptTTLsInDays(t *testing.T) {
 	var document any
 	require.NoError(t, json.Unmarshal(openAPIDocument, &document))
 	found := 0

@@ -207,7 +207,7 @@ func nothingIsProposedEarly(t *testing.T) {
 }
 
 // An upgrade may take hours, so requests do not wait for it.
-func TestAnUpgradeIsNotWaitedFor(t *testing.T) {
+func TestRequestThatNeedsAnUpgradeFailsWithoutWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		node.advance(t, gate.NewClusterWait)
@@ -250,7 +250,7 @@ func keysOf(commands []*trivetpb.Command) (keys []string) {
 }
 
 // A partition guard is accepted as a header, in JSON and in protobuf.
-func TestGuardsByPartition(t *testing.T) {
+func TestPartitionGuardsAreParsedInEveryFormat(t *testing.T) {
 	node := newRecordingNode(nil)
 	node.withPools(t)
 	d := openDoor(t, node.soloNode, Config{})

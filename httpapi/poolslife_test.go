@@ -77,7 +77,7 @@ func (d *door) releaseAll(id string) {
 	require.Contains(d.t, r.body, fmt.Sprintf(`"released":%d`, len(parts)))
 }
 
-func TestAPoolsSettings(t *testing.T) {
+func TestPoolCreateUpdateAndDelete(t *testing.T) {
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	require.Equal(t, `{"revision":1,"pools":[]}`+"\n", d.do("GET", "/v1/pools", "").body)
 	const made = `{"name":"b","partitions":256,"ttl":"10s","moves":16,"settle":"1s","handover":"10s","instance_count":0,"draining":0,"owned":0,"releasing":0}`
@@ -199,7 +199,7 @@ func TestRepeatedJoinOfAnInstanceThatLeft(t *testing.T) {
 	require.Contains(t, p.Detail, "joined, but has already left the pool")
 }
 
-func TestPoolDetails(t *testing.T) {
+func TestPoolResponseShowsInstancesOwnersAndFollowers(t *testing.T) {
 	d := openPool(t, `{"partitions":4,"settle":"1s","moves":1,"ttl":"1h"}`)
 	a := d.join("a", `{"address":"h:1","weight":2}`, 201)
 	b := d.join("b", `{"address":"h:2","zone":"z"}`, 201)
@@ -250,7 +250,7 @@ func TestPoolDetails(t *testing.T) {
 }
 
 // A drain ends once the instance has no partitions and all followers have applied that.
-func TestDrains(t *testing.T) {
+func TestDrainWaitsForPartitionsAndFollowers(t *testing.T) {
 	d := openPool(t, `{"partitions":8,"handover":"10m"}`)
 	d.join("a", `{"address":"h:1"}`, 201)
 	follow := func(revision string) {
@@ -315,7 +315,7 @@ func TestADrainEndsWhenItsInstanceLeaves(t *testing.T) {
 }
 
 // A waiting request ends with its caller or its member, but the drain continues.
-func TestWaitingForADrainEnds(t *testing.T) {
+func TestDrainWaitEndsWithItsCallerOrMember(t *testing.T) {
 	d := openPool(t, `{"partitions":8}`)
 	d.join("a", `{"address":"h:1"}`, 201)
 	waiting := func(n int64) {

@@ -171,7 +171,7 @@ func TestRangeInProtobuf(t *testing.T) {
 }
 
 // A range in a batch ends at the requested part size, and reports that there is more.
-func TestPartsOfARangeInABatch(t *testing.T) {
+func TestRangeInABatchEndsAtTheRequestedPartSize(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for i := range 50 {
 		d.do("PUT", fmt.Sprintf("/v1/kv/k/%02d", i), "ninety bytes of a value, or near to it, in this place: nobody need count them, as it happens")
@@ -187,7 +187,7 @@ func TestPartsOfARangeInABatch(t *testing.T) {
 	}}
 	body, err := req.MarshalVT()
 	require.NoError(t, err)
-	answer := func(headers ...string) *trivetpb.BatchResponse {
+	sendBatch := func(headers ...string) *trivetpb.BatchResponse {
 		r := d.do("POST", "/v1/batch", string(body), append(headers, "Content-Type: application/x-protobuf")...)
 		require.Equal(t, http.StatusOK, r.status, r.body)
 		resp := &trivetpb.BatchResponse{}
@@ -195,7 +195,7 @@ func TestPartsOfARangeInABatch(t *testing.T) {
 		require.Len(t, resp.Results, len(req.Ops))
 		return resp
 	}
-	whole, parts := answer(), answer("Trivet-Part-Bytes: 1000")
+	whole, parts := sendBatch(), sendBatch("Trivet-Part-Bytes: 1000")
 	require.Len(t, whole.Results[0].GetRange().Items, 30)
 	require.False(t, whole.Results[0].GetRange().More)
 	part := parts.Results[0].GetRange()
@@ -211,7 +211,7 @@ func TestPartsOfARangeInABatch(t *testing.T) {
 		require.True(t, proto.Equal(parts.Results[1+i], whole.Results[1+i]), "%v\n%v", parts.Results[1+i], whole.Results[1+i])
 	}
 	for _, ignored := range []string{"x", "-1", "0", "01"} {
-		require.True(t, proto.Equal(answer("Trivet-Part-Bytes: "+ignored), whole))
+		require.True(t, proto.Equal(sendBatch("Trivet-Part-Bytes: "+ignored), whole))
 	}
 }
 
@@ -240,10 +240,10 @@ func TestRangesOfABatchAreSentTogether(t *testing.T) {
 		}
 		all, err := io.ReadAll(resp.Body)
 		require.NoError(t, err)
-		answer := &trivetpb.BatchResponse{}
-		require.NoError(t, answer.UnmarshalVT(all))
-		require.Len(t, answer.Results, lists)
-		for _, r := range answer.Results {
+		decoded := &trivetpb.BatchResponse{}
+		require.NoError(t, decoded.UnmarshalVT(all))
+		require.Len(t, decoded.Results, lists)
+		for _, r := range decoded.Results {
 			require.Len(t, r.GetRange().Items, 60)
 		}
 	}

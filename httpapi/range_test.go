@@ -69,7 +69,7 @@ func (p page) names() []string {
 	return names
 }
 
-func TestRanges(t *testing.T) {
+func TestRangeParametersSelectTheRightKeys(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1", "b", "2", "b/1", "3", "b/2", "4", "b/2/x", "5", "c", "6", "c/", "7", "\xff", "8", "\xff/1", "9")
 	for _, row := range []struct {
@@ -115,7 +115,7 @@ func TestAPlusInAQueryIsASpace(t *testing.T) {
 	require.Equal(t, []string{"a+b"}, d.list("prefix=a%2Bb").names())
 }
 
-func TestRangeBodies(t *testing.T) {
+func TestRangeResponseJSONFormat(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	require.Equal(t, `{"revision":1,"items":[],"count":0}`+"\n", d.do("GET", "/v1/kv", "").body)
 	d.node.put(t, "a", "1", "b/c", "2")
@@ -271,7 +271,7 @@ func TestDeleteRanges(t *testing.T) {
 	require.Equal(t, `{"deleted":2,"revision":9}`+"\n", d.do("DELETE", "/v1/kv?all=true", "").body)
 }
 
-func TestStreams(t *testing.T) {
+func TestRangeStreamReturnsAllKeysAtOneRevision(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	ndjson := "Accept: application/x-ndjson"
 	require.Equal(t, "", d.do("GET", "/v1/kv", "", ndjson).body)

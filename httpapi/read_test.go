@@ -20,7 +20,7 @@ const (
 	waitStep   = time.Millisecond
 )
 
-func TestFreshnessIsPassedOn(t *testing.T) {
+func TestConsistencyParametersReachTheMember(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1")
 	for query, want := range map[string]raftnode.ReadOptions{
@@ -48,7 +48,7 @@ func TestFreshnessIsPassedOn(t *testing.T) {
 	}
 }
 
-func TestFreshnessThatIsRefused(t *testing.T) {
+func TestInvalidConsistencyParametersAreRejected(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for _, query := range []string{
 		"consistency=", "consistency=strong", "consistency=Stale",
@@ -74,7 +74,7 @@ func TestFreshnessThatIsRefused(t *testing.T) {
 }
 
 // A bounded read never reports a staleness above its bound, however slow the response.
-func TestFreshnessIsWithinTheBound(t *testing.T) {
+func TestReportedStalenessNeverExceedsMaxStaleness(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "a", "1")
 	node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {
@@ -85,7 +85,7 @@ func TestFreshnessIsWithinTheBound(t *testing.T) {
 }
 
 // Staleness is measured when the response is sent, not when the proof was obtained.
-func TestFreshnessIsShown(t *testing.T) {
+func TestResponsesReportConsistencyAndStaleness(t *testing.T) {
 	for name, row := range map[string]struct {
 		proof       raftnode.Proof
 		age         time.Duration // of AsOf

@@ -14,19 +14,19 @@ type recordingNode struct {
 	*soloNode
 	mu       sync.Mutex
 	commands []*trivetpb.Command
-	answer   func(command *trivetpb.Command) *trivetpb.Result
+	resultOf func(command *trivetpb.Command) *trivetpb.Result
 }
 
-func newRecordingNode(answer func(command *trivetpb.Command) *trivetpb.Result) *recordingNode {
-	n := &recordingNode{soloNode: newSoloNode(), answer: answer}
+func newRecordingNode(resultOf func(command *trivetpb.Command) *trivetpb.Result) *recordingNode {
+	n := &recordingNode{soloNode: newSoloNode(), resultOf: resultOf}
 	n.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		var results []*trivetpb.Result
 		for _, c := range commands {
 			n.commands = append(n.commands, proto.Clone(c).(*trivetpb.Command))
-			if n.answer != nil {
-				results = append(results, n.answer(c))
+			if n.resultOf != nil {
+				results = append(results, n.resultOf(c))
 			} else {
 				results = append(results, done(c))
 			}

@@ -68,7 +68,7 @@ func newUploads() *uploads {
 }
 
 // A snapshot's chunks and then its commit are proposed in order, even if results are lost.
-func TestRestores(t *testing.T) {
+func TestRestoreProposesChunksAndCommitDespiteFailures(t *testing.T) {
 	longtest.Skip(t)
 	file := backup(t)
 	require.Greater(t, len(file), 3<<20)
@@ -121,7 +121,7 @@ func TestRestores(t *testing.T) {
 
 // A corrupt file is rejected before it is fully staged. Nothing is proposed if its header is invalid or it fits
 // in one chunk.
-func TestFilesThatAreNotRestored(t *testing.T) {
+func TestCorruptBackupsAreRejectedBeforeTheCommit(t *testing.T) {
 	file := backup(t)
 	altered := bytes.Clone(file)
 	altered[2<<20] ^= 1
@@ -259,7 +259,7 @@ func TestRestoresThatAreRefused(t *testing.T) {
 }
 
 // A slow body is accepted while it makes progress, and partial chunks are proposed in time.
-func TestRestoresOfSlowBodies(t *testing.T) {
+func TestRestoreAcceptsASlowUpload(t *testing.T) {
 	file := backup(t)
 	synctest.Test(t, func(t *testing.T) {
 		size := len(file)
@@ -279,8 +279,8 @@ func TestRestoresOfSlowBodies(t *testing.T) {
 		require.NoError(t, err)
 		resp, err := d.client.Do(req)
 		require.NoError(t, err)
-		answer := d.read("PUT", resp)
-		require.Equal(t, 200, answer.status, answer.body)
+		uploaded := d.read("PUT", resp)
+		require.Equal(t, 200, uploaded.status, uploaded.body)
 		require.Less(t, node.sizes[1], restoreChunk)
 		require.Len(t, node.files[node.commits[0]], size)
 	})
@@ -384,7 +384,7 @@ func (d *door) stageSome(part string, upload uint64) error {
 }
 
 // A restore ends lock waits with an error.
-func TestRestoresEndWaits(t *testing.T) {
+func TestRestoreEndsLockWaits(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	file := d.do("GET", "/v1/snapshot", "").body
 	d.lock("l", `{"ttl":"1h"}`)
@@ -431,7 +431,7 @@ func restoresWaitForTheLevel(t *testing.T) {
 	require.Zero(t, old.node.index, "nothing is proposed")
 }
 
-func TestARestoreThatCannotJumpWarnsItsCaller(t *testing.T) {
+func TestRestoreWithoutARevisionJumpReturnsAWarning(t *testing.T) {
 	from, to := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{})
 	from.node.put(t, "a", "1")
 	file := from.do("GET", "/v1/snapshot", "").body

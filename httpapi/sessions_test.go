@@ -13,7 +13,7 @@ import (
 )
 
 // A write of a session is applied once however often it is sent.
-func TestSessions(t *testing.T) {
+func TestSessionAppliesEachWriteOnce(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	session := d.session()
 	id := strings.TrimPrefix(session, "Trivet-Session: ")
@@ -67,7 +67,7 @@ func TestSessions(t *testing.T) {
 }
 
 // An idempotency key applies its request once, and cannot be used for another.
-func TestIdempotencyKeys(t *testing.T) {
+func TestIdempotencyKeyAppliesItsRequestOnce(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	const key = "Idempotency-Key: 8e03978e-40d5-43dd-bc93-6894a57f9324"
 	for i := range 3 {

@@ -37,7 +37,7 @@ func backup(t *testing.T) []byte {
 	return []byte(r.body)
 }
 
-func TestSnapshots(t *testing.T) {
+func TestSnapshotDownloadAndItsConcurrencyLimit(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "a", "1", "b", noise(1<<20, 0), "a", "2")
 	d := openDoor(t, node, Config{})
@@ -87,7 +87,7 @@ func TestInterruptedSnapshots(t *testing.T) {
 }
 
 // The headers are sent before the snapshot, which a busy member may be slow to start.
-func TestSnapshotBeginsAtOnce(t *testing.T) {
+func TestSnapshotHeadersAreSentBeforeTheBodyIsReady(t *testing.T) {
 	node := newSoloNode()
 	begun := make(chan struct{})
 	node.onPace = func(w io.Writer) io.Writer {

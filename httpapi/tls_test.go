@@ -21,16 +21,16 @@ func withTLS(t testing.TB) (server, caller *tls.Config) {
 	t.Helper()
 	dir := t.TempDir() + "/certs"
 	require.NoError(t, certs.Init(dir, []certs.Host{{ID: "n1", Names: []string{"127.0.0.1"}}}, time.Now()))
-	folder, err := certs.Open(dir+"/n1", "n1")
+	memberDir, err := certs.Open(dir+"/n1", "n1")
 	require.NoError(t, err)
-	api, err := folder.API(nil)
+	api, err := memberDir.API(nil)
 	require.NoError(t, err)
-	return &tls.Config{GetCertificate: api.GetCertificate}, &tls.Config{RootCAs: folder.CA.Pool()}
+	return &tls.Config{GetCertificate: api.GetCertificate}, &tls.Config{RootCAs: memberDir.CA.Pool()}
 }
 
 // Everything that is served in plain HTTP is served over TLS too: requests on the fast path, those of net/http,
 // and HTTP/2.
-func TestOverTLS(t *testing.T) {
+func TestAPIIsServedOverTLS(t *testing.T) {
 	server, caller := withTLS(t)
 	node := newSoloNode()
 	d := openDoor(t, node, Config{TLS: server})
@@ -87,9 +87,9 @@ func TestTLSMismatchIsExplained(t *testing.T) {
 	defer nc.Close()
 	_, err = nc.Write([]byte{0x16, 3, 1, 0, 5, 1, 2, 3, 4, 5})
 	require.NoError(t, err)
-	answer, err := io.ReadAll(nc)
+	received, err := io.ReadAll(nc)
 	require.NoError(t, err)
-	require.Contains(t, string(answer), "use http:// instead of https://")
+	require.Contains(t, string(received), "use http:// instead of https://")
 }
 
 // With TLS 1.3, a client sends its request before it learns that it needs a certificate. It must still get the

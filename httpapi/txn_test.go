@@ -13,7 +13,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestTxns(t *testing.T) {
+func TestTxnRequestScenarios(t *testing.T) {
 	post := func(body string, status int, want string) step {
 		return step{method: "POST", path: "/v1/txn", body: body, status: status, want: want}
 	}
@@ -83,7 +83,7 @@ func TestTxnsThatOnlyReadAreNotProposed(t *testing.T) {
 	require.Equal(t, "2", r.header.Get("Trivet-Revision"))
 }
 
-func TestDocumentsThatAreRefused(t *testing.T) {
+func TestMalformedJSONDocumentsAreRejected(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	get := `{"op":"get","key":"a"}`
 	for _, row := range []struct{ path, body, says string }{
@@ -217,7 +217,7 @@ func TestDocumentsThatAreRefused(t *testing.T) {
 	require.EqualValues(t, 1, d.node.data.Revision(), "nothing of a malformed document was done")
 }
 
-func TestNegotiation(t *testing.T) {
+func TestAcceptHeaderSelectsTheMediaType(t *testing.T) {
 	for accept, want := range map[string]string{
 		"":                            media.OctetStream,
 		"*/*":                         media.OctetStream,

@@ -386,7 +386,7 @@ func TestWatchesThatAreRefused(t *testing.T) {
 }
 
 // A watch from now or from a future revision needs a read barrier. One from a local revision does not.
-func TestWatchIsFresh(t *testing.T) {
+func TestWatchNeedsAReadBarrierUnlessFromALocalRevision(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "k", "1")
 	refused := &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER}
@@ -418,8 +418,8 @@ func TestWatchIsSyncedWithTheCluster(t *testing.T) {
 	asked := make(chan func() error)
 	node.onRead = func(ctx context.Context, _ raftnode.ReadOptions) (raftnode.Proof, error) {
 		select {
-		case answer := <-asked:
-			return raftnode.Proof{}, answer()
+		case readResult := <-asked:
+			return raftnode.Proof{}, readResult()
 		case <-ctx.Done():
 			return raftnode.Proof{}, ctx.Err()
 		}
@@ -448,7 +448,7 @@ func TestWatchIsSyncedWithTheCluster(t *testing.T) {
 }
 
 // timeout limits only the time to the first byte.
-func TestWatchTimeout(t *testing.T) {
+func TestWatchTimeoutLimitsOnlyTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		wait := make(chan struct{})
@@ -499,7 +499,7 @@ func TestWatchProgress(t *testing.T) {
 }
 
 // The history of a key begins with the oldest revision that is retained, whichever that is.
-func TestTheHistoryOfAKey(t *testing.T) {
+func TestKeyHistoryStartsAtTheOldestRetainedRevision(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	d := openDoor(t, node, Config{})
 	node.put(t, "k", "1", "other", "x", "k", "2")

@@ -153,7 +153,7 @@ func TestWatchersThatDoNotReadAreCut(t *testing.T) {
 }
 
 // The initial items hold on to an old state, so they have a time limit.
-func TestWatchInitialItemsHaveALimit(t *testing.T) {
+func TestWatchInitialItemsHaveATimeLimit(t *testing.T) {
 	node := newSoloNode()
 	for i := range 50 {
 		node.put(t, fmt.Sprint("k", i), strings.Repeat("v", 4000))

@@ -42,7 +42,7 @@ func TestWatchWithoutFollowEndsOnceSynced(t *testing.T) {
 	require.Equal(t, "change", w.next().Type)
 }
 
-func TestFollowIsTrueOrFalse(t *testing.T) {
+func TestFollowParameterMustBeABoolean(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	resp := d.do("GET", "/v1/watch?follow=maybe", "")
 	require.Equal(t, 400, resp.status)

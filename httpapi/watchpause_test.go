@@ -157,7 +157,7 @@ func TestWatchDelaysAreReportedToTheNode(t *testing.T) {
 }
 
 // A sole watch gets each change immediately.
-func TestWatchAloneNeverWaits(t *testing.T) {
+func TestSoleWatchOfARangeGetsEventsWithoutDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		_, watches := openRecorded(t, node, 1, "key=k")

@@ -118,7 +118,7 @@ func TestProgressWithoutALeader(t *testing.T) {
 
 // In protobuf this is a progress frame with a problem. JSON watches get none, because their clients take
 // progress as a sign of health.
-func TestProgressNamesTheProblem(t *testing.T) { synctest.Test(t, progressNamesTheProblem) }
+func TestProtobufProgressFramesReportAMissingLeader(t *testing.T) { synctest.Test(t, progressNamesTheProblem) }
 
 func progressNamesTheProblem(t *testing.T) {
 	node := newSoloNode()
@@ -278,7 +278,7 @@ func (d *door) awake() bool {
 }
 
 // Progress that becomes due while a handler is on its way to sleep keeps it awake.
-func TestDueProgressKeepsAHandlerFromSleeping(t *testing.T) {
+func TestPendingProgressFrameKeepsTheHandlerAwake(t *testing.T) {
 	ws := &watchStream{c: &call{r: &http.Request{ProtoMajor: 1}}, wakeup: make(chan struct{}, 1)}
 	require.False(t, ws.takeDue())
 	ws.progressDue(new(directWriter))

@@ -20,7 +20,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestTextWatchesLeaveAnIsolatedMember(t *testing.T) {
+func TestTextWatchesEndOnAnIsolatedMember(t *testing.T) {
 	config, err := os.ReadFile("../deploy/haproxy/trivet.cfg")
 	require.NoError(t, err)
 	proxyTimeout, err := time.ParseDuration(string(regexp.MustCompile(`set-timeout server (\S+)`).FindSubmatch(config)[1]))
@@ -57,7 +57,7 @@ func TestTextWatchesLeaveAnIsolatedMember(t *testing.T) {
 	}
 }
 
-func TestWaitsLeaveALaggingMemberThoughChangesArrive(t *testing.T) {
+func TestWaitsEndOnALaggingMemberThoughChangesArrive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSharedDoor(t, Config{})
 		d.client.Timeout = 0

@@ -191,7 +191,7 @@ func TestRevokingUnownedLeaseNeedsPermissionForItsKeys(t *testing.T) {
 
 // All callers' writes go through the members' sessions. A caller that names one gets none of its cached
 // results, and cannot close it.
-func TestNoCallerUsesAMembersSession(t *testing.T) {
+func TestClientsCannotReadOrCloseAMembersSession(t *testing.T) {
 	const afterCallers = 1<<53 - 1 // as in raftnode/internal/groupcommit/identity.go
 	s := withTokens(t)
 	fine(t, s, 0, createToken("svc", 1, mayWrite("secret/")), createToken("other", 2), opCommand(putOp("secret/a", "old")))
@@ -207,7 +207,7 @@ func TestNoCallerUsesAMembersSession(t *testing.T) {
 	require.True(t, fine(t, s, 0, by(1, in(read(), session, afterCallers+1, afterCallers))).Replayed)
 }
 
-func TestCreatingTokens(t *testing.T) {
+func TestTokenCreateIsIdempotentAndValidated(t *testing.T) {
 	s := withTokens(t)
 	first := func(n int) *trivetpb.Command {
 		c := createAdmin(n)
@@ -411,7 +411,7 @@ func withBinding(t testing.TB) *Store {
 	return s
 }
 
-func TestCertificateBindings(t *testing.T) {
+func TestCertificateBindingsNeedTheirLevelAndAValidIdentity(t *testing.T) {
 	s := withTokens(t)
 	refused(t, s, 0, trivetpb.Code_BAD_REQUEST, bindToken("web", "CN=web"))
 	level, _ := LevelOf(bindToken("web", "CN=web"))

@@ -53,7 +53,7 @@ func taggedStore(t testing.TB, n, tags int) (s *Store, lease uint64) {
 }
 
 // Each kind of background work gets a backlog of many steps, and one small item of every other kind is due after it.
-func TestNoBackgroundWorkWaitsForAnother(t *testing.T) {
+func TestBackgroundBacklogDoesNotStarveOtherKindsOfWork(t *testing.T) {
 	const backlog, work, clockMS = 3000, 1 << 14, IdempotencyMS + 5000
 	hasKey := func(s *Store, key string) bool { _, ok, _ := s.Get([]byte(key)); return ok }
 	indexIsReady := func(s *Store, name string) bool {

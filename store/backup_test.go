@@ -158,7 +158,7 @@ func TestVerificationRetainsNoResultsOrLocks(t *testing.T) {
 
 // A backup may claim to have the greatest possible revision. From levelBounded on it is refused.
 // Below that level it is restored, and the snapshots of that state can be read.
-func TestBackupWithHugeRevision(t *testing.T) {
+func TestBackupWithHugeRevisionIsRejected(t *testing.T) {
 	fileAt := func(revision, token uint64) []byte {
 		src := New()
 		src.state.revision, src.state.compactRevision, src.state.nextToken = revision, revision, token

@@ -149,7 +149,7 @@ func TestEntryScanLimit(t *testing.T) {
 
 // A command's budget depends only on the log. Members with an open View and members restored from a snapshot
 // return the same results and charge the same.
-func TestABudgetIsTheSameOnAllMembers(t *testing.T) {
+func TestScanLimitIsTheSameOnAllMembers(t *testing.T) {
 	members := map[string]*Store{"live": NewOfLevel(Level), "pinned": NewOfLevel(Level)}
 	// onAll returns the result of the entry's last command, on which all members must agree.
 	onAll := func(entry func() *trivetpb.Entry) *trivetpb.Result {

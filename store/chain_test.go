@@ -16,9 +16,9 @@ import (
 // is not a number.
 func failing(ops ...*trivetpb.Op) *trivetpb.Op { return txnOp(append(ops, addOp("text", 1))...) }
 
-// TestViewsSeeNothingNewer is also for the race detector. Every revision sets all keys to its own
+// TestViewsSeeNoLaterOrUndoneWrites is also for the race detector. Every revision sets all keys to its own
 // number, in txns of which some are undone, while Views read the chains.
-func TestViewsSeeNothingNewer(t *testing.T) {
+func TestViewsSeeNoLaterOrUndoneWrites(t *testing.T) {
 	s := New()
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryRevisions: 3}))
 	do(t, s, putOp("text", "none"))
@@ -200,8 +200,8 @@ func TestRecreatedKeyWithOpenViews(t *testing.T) {
 	requireSound(t, s, true)
 }
 
-// TestLargeDeletes: a command deletes at most MaxDeleteKeys keys by ranges, or nothing.
-func TestLargeDeletes(t *testing.T) {
+// TestRangeDeleteIsLimitedToMaxDeleteKeys: a command deletes at most MaxDeleteKeys keys by ranges, or nothing.
+func TestRangeDeleteIsLimitedToMaxDeleteKeys(t *testing.T) {
 	s := New()
 	e := &trivetpb.Entry{}
 	for i := range MaxDeleteKeys + 1 {

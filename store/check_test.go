@@ -9,7 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestCheck(t *testing.T) {
+func TestCheckValidatesOperations(t *testing.T) {
 	key := strings.Repeat("k", MaxKeyBytes)
 	limited := rangeOp("", "")
 	limited.GetRange().Limit = MaxRangeItems + 1
@@ -91,7 +91,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-func TestReadOnly(t *testing.T) {
+func TestReadOnlyClassifiesOperations(t *testing.T) {
 	elses := txnOp(getOp("a"))
 	elses.GetTxn().Else = []*trivetpb.Op{deleteOp("a")}
 	for _, op := range []*trivetpb.Op{getOp("a"), rangeOp("", ""), txnOp(), txnOp(getOp("a"), rangeOp("", "")), txnOp(txnOp(getOp("a")))} {

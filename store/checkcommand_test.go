@@ -48,9 +48,9 @@ func everyCommand() map[string]*trivetpb.Command {
 	}
 }
 
-// TestEveryCommand fails for a new command in the schema until it is in this list, and so is
+// TestEveryCommandKindIsValidated fails for a new command in the schema until it is in this list, and so is
 // checked, searched for unknown fields, and tried with guards.
-func TestEveryCommand(t *testing.T) {
+func TestEveryCommandKindIsValidated(t *testing.T) {
 	all := everyCommand()
 	fields := (&trivetpb.Command{}).ProtoReflect().Descriptor().Oneofs().ByName("command").Fields()
 	require.Equal(t, fields.Len(), len(all))

@@ -172,7 +172,7 @@ func TestTouchReplacesATTL(t *testing.T) {
 	require.EqualValues(t, 9000, do(t, restored(t, s), touchOp("longer")).GetTouch().TtlMs)
 }
 
-func TestDatesNeedTheirLevelAndCannotBeRenewed(t *testing.T) {
+func TestExpiresAtNeedsItsLevelAndCannotBeRenewed(t *testing.T) {
 	for _, op := range []*trivetpb.Op{datedPut("k", "", 5), txnOp(touchFor("k", 1000))} {
 		level, what := LevelOf(opCommand(op))
 		require.EqualValues(t, LevelDated, level)

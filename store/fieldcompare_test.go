@@ -86,7 +86,7 @@ func TestTimesCompareAsInstants(t *testing.T) {
 	require.Contains(t, Check(timeCompare(trivetpb.Compare_LESS, `"today"`), Limits{}).GetDetail(), "RFC 3339")
 }
 
-func TestDocumentsBehaveAsReleasedAtLevel7(t *testing.T) {
+func TestPatchesAndComparisonsKeepTheirOldRulesAtLevel7(t *testing.T) {
 	s := dataStore(t)
 	p := do(t, s, putOp("d", `{"n":null}`), txnOp(patchOp("d", "", &trivetpb.Increment{Field: "/n", Delta: 1}))).Problem
 	require.Equal(t, trivetpb.Code_NOT_A_NUMBER, p.GetCode())
@@ -109,7 +109,7 @@ func TestPatchMustBeAnObject(t *testing.T) {
 	require.Nil(t, do(t, s, patchOp("d", "\r\n {}")).Problem)
 }
 
-func TestLocatedProblemIsReplayedFromASnapshot(t *testing.T) {
+func TestCachedErrorKeepsItsTxnLocationAcrossSnapshot(t *testing.T) {
 	s, restored := documentStore(t), New()
 	c := under(opCommand(txnOp(touchOp("k"))), "key", "request")
 	refused(t, s, 0, trivetpb.Code_KEY_NOT_FOUND, c)

@@ -9,7 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestHistoryByAge(t *testing.T) {
+func TestHistoryIsCompactedByAge(t *testing.T) {
 	s := New()
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryMs: 100}))
 	apply(t, s, entryOf(1000, putOp("a", "1"), putOp("a", "2"))) // revisions 2 and 3
@@ -28,9 +28,9 @@ func TestHistoryByAge(t *testing.T) {
 	require.Zero(t, s.Stats().HistoryBytes)
 }
 
-// TestHistoryByBytes: a few large values limit the history long before their number does. The
+// TestHistoryIsCompactedBySize: a few large values limit the history long before their number does. The
 // values share their memory.
-func TestHistoryByBytes(t *testing.T) {
+func TestHistoryIsCompactedBySize(t *testing.T) {
 	s := New()
 	value := make([]byte, HardMaxValueBytes)
 	const fit = MaxHistoryBytes / (HardMaxValueBytes + ItemOverheadBytes + 1)

@@ -151,7 +151,7 @@ func TestAUniqueIndexAllowsSwaps(t *testing.T) {
 	fine(t, s, 0, opCommand(txnOp(patchOp("u/2", `{"e":"a"}`), patchOp("u/secret", `{"e":"b"}`))))
 }
 
-func TestIndexBuilds(t *testing.T) {
+func TestIndexIsBuiltInStepsAndFailsOverQuota(t *testing.T) {
 	s := dataStore(t)
 	const keys = 2*buildStepKeys + 500
 	for i := range keys {

@@ -364,7 +364,7 @@ func TestIndexOptionsHaveLimits(t *testing.T) {
 	}
 }
 
-func TestIndexedArraysCountByEntry(t *testing.T) {
+func TestEachIndexedArrayElementCountsTowardWorkLimits(t *testing.T) {
 	s, keys := storeAt(t, levelIndexOptions), MaxDeletedArrayEntries/MaxIndexedElements+1
 	puts := make([]*trivetpb.Op, keys)
 	for i := range puts {
@@ -434,7 +434,7 @@ func TestIndexReportExplainsAFailedBuild(t *testing.T) {
 	require.Equal(t, IndexReport{Total: 4, Incomplete: incomplete, IncompleteCount: 3}, r)
 }
 
-func TestIndexReportFindsRepeatsInLittleMemory(t *testing.T) {
+func TestIndexReportFindsDuplicatesInBoundedMemory(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	for range 200 {
 		var numbers, want []uint64

@@ -14,7 +14,7 @@ import (
 
 // The digests come from release 0.5, which parses both versions of every patched document and looks up every
 // unique value. They cover each entry's results, work and state hash, and must never change.
-func TestIndexShortcutsChangeNoResultOrWork(t *testing.T) {
+func TestIndexedWritesMatchTheResultsOfEarlierReleases(t *testing.T) {
 	for level, want := range map[uint64]string{7: "9c4ba5650b6a8690", 8: "c8aa89bd81b4ece4", 9: "ecd37b0bbf700834"} {
 		s, g, digest := storeAt(t, level), indexedWrites{rand.New(rand.NewPCG(level, 1))}, sha256.New()
 		for _, spec := range g.specs() {

@@ -50,7 +50,7 @@ func TestLargeDeletesDeferIndexUpkeep(t *testing.T) {
 }
 
 // A store that leaves every deleted document stale must be indistinguishable from one that leaves none.
-func TestStaleEntriesAreInvisible(t *testing.T) {
+func TestIndexEntriesOfDeletedKeysAreInvisible(t *testing.T) {
 	longtest.Skip(t)
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { compareWithEager(t, rand.New(rand.NewPCG(seed, 95))) })
@@ -140,7 +140,7 @@ func requireSameQueries(t *testing.T, r *rand.Rand, eager, lazy *Store, step int
 
 // Earlier releases freed the quota of deleted documents and their entries at once, so stale entries must not
 // fail a write.
-func TestStaleEntriesFailNoWrite(t *testing.T) {
+func TestIndexEntriesOfDeletedKeysCauseNoQuotaError(t *testing.T) {
 	for name, limit := range map[string]func(s *Store){
 		"store":  func(s *Store) { setQuota(t, s, s.Stats().Bytes) },
 		"prefix": func(s *Store) { fine(t, s, 0, quotaWithIndexes("d/", s.Stats().Bytes, true)) },

@@ -58,7 +58,7 @@ func TestChargeOfIdempotencyKeysCoversTheHeap(t *testing.T) {
 }
 
 // Keys from before the upgrade keep their charge, also in a snapshot, and every result is replayed intact.
-func TestIdempotencyKeysAcrossTheCompactLevel(t *testing.T) {
+func TestIdempotencyKeysKeepChargeAndResultAcrossUpgrade(t *testing.T) {
 	s := storeAt(t, levelCompactKeyed-1)
 	fine(t, s, 1, opCommand(putOp("large", strings.Repeat("x", 2*maxEncodedBytes))), opCommand(putOp("text", "x")), opCommand(putOp("k", "")))
 	ops := []*trivetpb.Op{addOp("n", 1), getOp("large"), addOp("text", 1)}

@@ -54,7 +54,7 @@ func TestLeaseExpiresOnlyByCommand(t *testing.T) {
 	require.True(t, lastChange(again).Expired(), "a snapshot says so too")
 }
 
-func TestRevokingALease(t *testing.T) {
+func TestRevokingALeaseDeletesItsKeysInOneRevision(t *testing.T) {
 	s := New()
 	lease := fine(t, s, 0, grant(5000)).GetLease().Lease
 	fine(t, s, 0, opCommand(leasePut("b", "1", lease)), opCommand(leasePut("a", "1", lease)))

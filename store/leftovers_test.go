@@ -39,7 +39,7 @@ var leftoversOfLevel8 = map[string]func(*testing.T, uint64) *Store{
 	"snapshot7sharedid.golden":   withSharedID,
 }
 
-func TestSnapshotsWithLeftoversLoadAsTheLogReplays(t *testing.T) {
+func TestOldSnapshotsWithIrregularLeasesMatchLogReplay(t *testing.T) {
 	for name, build := range leftoversOfLevel8 {
 		t.Run(name, func(t *testing.T) {
 			replayed, loaded := build(t, 8), New()
@@ -58,7 +58,7 @@ func TestSnapshotsWithLeftoversLoadAsTheLogReplays(t *testing.T) {
 	}
 }
 
-func TestBackupsWithLeftoversAreRestoredOnceAllMembersCan(t *testing.T) {
+func TestOldBackupsWithIrregularLeasesNeedLevel9(t *testing.T) {
 	for name := range leftoversOfLevel8 {
 		t.Run(name, func(t *testing.T) {
 			s, file := storeAt(t, 8), stored(t, name)

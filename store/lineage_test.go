@@ -106,7 +106,7 @@ func TestNoSequenceOfRestoresAndRecoveriesReissuesANumber(t *testing.T) {
 	}
 }
 
-func TestRestoreJumps(t *testing.T) {
+func TestRestoringAnotherClustersBackupJumpsTheRevision(t *testing.T) {
 	source := recoveredStore(t)
 	file := snapshotOf(t, source).Bytes()
 	for clock, want := range map[uint64]uint64{
@@ -122,7 +122,7 @@ func TestRestoreJumps(t *testing.T) {
 	require.EqualValues(t, someUnixMicros+2, fine(t, source, 0, restoreAt(file, someUnixMicros+99)...).Revision, "a cluster's own past needs no jump")
 }
 
-func TestAdvanceInTheMiddleOfAnEntry(t *testing.T) {
+func TestRevisionJumpInTheMiddleOfAnEntry(t *testing.T) {
 	s := New()
 	require.NotNil(t, at(t, s, 0, advanceTo(1000)).Problem, "before its level")
 	fine(t, s, 0, clusterMarker("c", 0), opCommand(putOp("gone", "")))

@@ -122,7 +122,7 @@ type slowReader struct {
 
 func (r *slowReader) Evict() { r.evicted = true }
 
-func TestReplacingALargeStateHoldsOneState(t *testing.T) {
+func TestReplacingALargeStateKeepsOnlyOneInMemory(t *testing.T) {
 	longtest.Skip(t)
 	noise := rand.NewChaCha8([32]byte{})
 	for kind, fill := range map[string]func(*Store){
@@ -189,7 +189,7 @@ func TestReplacingALargeStateHoldsOneState(t *testing.T) {
 	}
 }
 
-func TestNobodySeesTheStoreBetweenTwoStates(t *testing.T) {
+func TestReadersSeeNoEmptyStoreWhileASnapshotLoads(t *testing.T) {
 	for name, replace := range replacements {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -232,7 +232,7 @@ func TestNobodySeesTheStoreBetweenTwoStates(t *testing.T) {
 	}
 }
 
-func TestASmallStateIsNotDropped(t *testing.T) {
+func TestSmallStateIsNotDroppedBeforeTheNextLoads(t *testing.T) {
 	for _, replace := range replacements {
 		s := storeAt(t, Level)
 		s.SetLoadOptions(LoadOptions{LargeBytes: 1 << 20, Dropped: func(func() int) { t.Error("dropped") }})
@@ -349,7 +349,7 @@ func fieldValues(m protoreflect.Message, visit func(protoreflect.Message, protor
 }
 
 // The files have the checksum, record count and state hash of their altered content, so that the deeper checks decide.
-func TestVerifyAndLoadAgree(t *testing.T) {
+func TestSnapshotVerificationAndLoadingAgree(t *testing.T) {
 	longtest.Skip(t)
 	stale, _ := taggedStore(t, 6, 2)
 	stale.eagerWork = 0

@@ -150,9 +150,9 @@ func TestLockWaiterLimit(t *testing.T) {
 	require.Nil(t, one(acquire("other", "", 5000, 1)))
 }
 
-// TestGuards: the rows are the guards of a put. "lock" is held with token 1, and token 2 waits for
+// TestGuardedCommandsRequireTheLockHoldersToken: the rows are the guards of a put. "lock" is held with token 1, and token 2 waits for
 // it; token 3 holds "other".
-func TestGuards(t *testing.T) {
+func TestGuardedCommandsRequireTheLockHoldersToken(t *testing.T) {
 	type guard struct {
 		lock  string
 		token uint64

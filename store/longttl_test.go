@@ -40,7 +40,7 @@ func TestTTLsBeyondADayNeedTheirLevel(t *testing.T) {
 }
 
 // A TTL of ten years expires exactly on time, also across a snapshot restore.
-func TestATTLOfTenYears(t *testing.T) {
+func TestTenYearTTLExpiresExactlyOnTime(t *testing.T) {
 	s := New()
 	apply(t, s, levelEntry(levelYears))
 	fine(t, s, 5, opCommand(ttlPut("k", "v", MaxTTLMS)))

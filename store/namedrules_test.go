@@ -35,7 +35,7 @@ func TestTokenCannotTakeAllIndexSlots(t *testing.T) {
 	refused(t, restored, 0, trivetpb.Code_INDEX_CONFLICT, create(2, 0))
 }
 
-func TestOlderTokensGainNothingAtLevel8(t *testing.T) {
+func TestExistingTokensGainNoPermissionsAtLevel8(t *testing.T) {
 	s := dataStore(t)
 	fine(t, s, 0, createToken("old", 1, mayWrite("d/"), namedRule(access.Pools, "carts/", false)))
 	for _, rule := range []*trivetpb.AccessRule{namedRule(access.Pools, "a", true), namedRule(access.Indexes, "", false), namedRule(access.Enqueue, "", false)} {

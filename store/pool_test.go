@@ -311,8 +311,8 @@ func TestPoolsWorkInFullStore(t *testing.T) {
 	require.Equal(t, "longer=2 one=2", shares(s, "b"))
 }
 
-// TestPoolsAfterARestore: the instances in a backup belong to the old state and are gone.
-func TestPoolsAfterARestore(t *testing.T) {
+// TestRestoreKeepsPoolsButDropsTheirInstances: the instances in a backup belong to the old state and are gone.
+func TestRestoreKeepsPoolsButDropsTheirInstances(t *testing.T) {
 	s := pooled(t, 4)
 	one := fine(t, s, 0, join("b", "one", "h:1"), opCommand(putOp("k", "1"))).Revision
 	require.NotZero(t, one)

@@ -49,7 +49,7 @@ func TestUndrainReturnsAnInstanceToService(t *testing.T) {
 	refused(t, s, 3000, trivetpb.Code_POOL_NOT_FOUND, undrainInstance("b", "three"))
 }
 
-func TestAHoldOutlivesItsInstance(t *testing.T) {
+func TestHeldPoolInstanceRejoinsDrained(t *testing.T) {
 	s := pooled(t, 4)
 	apply(t, s, levelEntry(levelUndrain))
 	refused(t, s, 0, trivetpb.Code_POOL_NOT_FOUND, holdInstance("b", "one"))
@@ -69,7 +69,7 @@ func TestAHoldOutlivesItsInstance(t *testing.T) {
 	require.Empty(t, contents(view(t, s, 0)))
 }
 
-func TestAPoolCommandIsCompleteAfterAnExpensiveOne(t *testing.T) {
+func TestPoolDeleteCompletesAfterTheEntrysWorkIsSpent(t *testing.T) {
 	s := storeAt(t, Level)
 	fillStore(t, s, EntryWork/keyWork, func(i int) *trivetpb.Op { return putOp(fmt.Sprint("old/", i), "") })
 	for _, c := range []*trivetpb.Command{putPool("b", 256), join("b", "one", "h:1"), join("b", "two", "h:2"), holdInstance("b", "two")} {

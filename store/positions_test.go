@@ -21,7 +21,7 @@ func placesOf(at ...position) *positions {
 
 // Changes are complete if each revision has them, numbered from 0. Anything else in a file is
 // refused, and no memory is allocated for what a file only claims.
-func TestChangesWithoutPositionsAreRefused(t *testing.T) {
+func TestSnapshotHistoryWithGapsIsRejected(t *testing.T) {
 	const compact = 10
 	for name, c := range map[string]struct {
 		places   *positions
@@ -52,7 +52,7 @@ func TestChangesWithoutPositionsAreRefused(t *testing.T) {
 
 // A restored history has the changes of all keys by revision, then sub, each with its chain and
 // size, whatever the order of the keys is.
-func TestHistoryIsFilledInOrder(t *testing.T) {
+func TestHistoryLoadedFromSnapshotIsInRevisionOrder(t *testing.T) {
 	const compact, revisions = 5, 700
 	chains, p := keyindex.NewTree(), &positions{}
 	var keys []string
@@ -94,7 +94,7 @@ func TestHistoryIsFilledInOrder(t *testing.T) {
 }
 
 // If a revision is too far from the compact one for 32 bits, it is refused, not truncated.
-func TestARevisionTooFarAheadIsRefused(t *testing.T) {
+func TestHistoryPositionBeyond32BitsIsRejected(t *testing.T) {
 	p := &positions{}
 	require.True(t, p.add(math.MaxUint32, 0))
 	require.False(t, p.add(math.MaxUint32+1, 0))

@@ -20,7 +20,7 @@ func applyQuota(t *testing.T, s *Store, prefix string, limit uint64) *trivetpb.P
 	return apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{quotaCommand(prefix, limit)}})[0].Problem
 }
 
-func TestAFullPrefixRefusesOnlyGrowth(t *testing.T) {
+func TestFullPrefixQuotaRejectsOnlyGrowth(t *testing.T) {
 	s := New()
 	apply(t, s, quotaEntry(Level, 0))
 	try := func(op *trivetpb.Op) *trivetpb.Problem { return apply(t, s, entryOf(0, op))[0].Problem }

@@ -135,7 +135,7 @@ func TestRestoreRecountsResultsAtCurrentLevel(t *testing.T) {
 // hashOfRefusals1 and 2 are the state hashes of refuser at these levels.
 const hashOfRefusals1, hashOfRefusals2 uint64 = 0x44174702ec697f8e, 0xecb1fa3eb9fdec64
 
-func TestGoldenRefusals(t *testing.T) {
+func TestGoldenStateHashWithCachedErrors(t *testing.T) {
 	for level, want := range map[uint64]uint64{1: hashOfRefusals1, 2: hashOfRefusals2} {
 		got := refuser(t, level).Stats().Hash
 		require.Equal(t, want, got, "level %d: %#x", level, got)

@@ -144,7 +144,7 @@ func fillWith(t *testing.T, s *Store, op func(i int) *trivetpb.Op) int {
 	return 0
 }
 
-func TestAnUpgradeKeepsTheRoomForJobs(t *testing.T) {
+func TestQuotaFitsTheSameNumberOfJobsAfterAnUpgrade(t *testing.T) {
 	backlog := func(level uint64) (jobs int, bytes uint64) {
 		s := storeAt(t, level)
 		setQuota(t, s, 20_000)

@@ -90,7 +90,7 @@ func TestAJobAgesFromWhenItBecameReady(t *testing.T) {
 	require.Zero(t, queueAfter(t, restored(t, s), 40_000, take).ReadySinceMS)
 }
 
-func TestReadyTimesStaySmallAndPrecise(t *testing.T) {
+func TestJobAgeTableStaysSmallAndPrecise(t *testing.T) {
 	const seconds = 5000
 	var times readyTimes
 	for i := range uint64(seconds) {
@@ -142,7 +142,7 @@ func TestJobsThatAreDueTogetherKeepTheirOrder(t *testing.T) {
 	}
 }
 
-func TestADelayDoesNotScanChosenLeaseIDs(t *testing.T) {
+func TestDelayedJobDoesNotProbeAllClientChosenLeaseIDs(t *testing.T) {
 	s := storeAt(t, LevelGroups)
 	for i := range uint64(50) {
 		c := grant(60_000)
@@ -153,7 +153,7 @@ func TestADelayDoesNotScanChosenLeaseIDs(t *testing.T) {
 	require.Less(t, s.state.nextID, uint64(10))
 }
 
-func TestAWorkersOwnReceiptIsNotALastAttempt(t *testing.T) {
+func TestClientWrittenReceiptDoesNotMarkALastAttempt(t *testing.T) {
 	s := storeAt(t, LevelGroups)
 	j := &trivetpb.Job{Id: do(t, s, enqueueOp("q", "", 0)).GetJob().Id, Receipt: []byte("worker-" + lastAttempt)}
 	nack := nackOf(j, "")

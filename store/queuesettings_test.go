@@ -33,7 +33,7 @@ func TestQueueControlBeginsAtItsLevel(t *testing.T) {
 	require.True(t, s.HasJob("q", false))
 }
 
-func TestABacklogBehindAGroupHasAnAge(t *testing.T) {
+func TestQueueReportsTheAgeOfItsOldestBlockedJob(t *testing.T) {
 	s, later := storeAt(t, Level), groupOp("b", "", 0)
 	later.GetEnqueue().RunAtMs = 20_000
 	queueAfter(t, s, 1000, later, groupOp("b", "", 0))

@@ -12,8 +12,8 @@ import (
 // reserve, but never less than before (sizing.Capacity). Fixed, prefix and disk limits ignore the reserve.
 // So raising the level cannot fill a store.
 //
-// The reserve is derived from the keys and leases. TestHeapStaysWithinTheCharge compares it with the
-// heap. It is part of the state machine, and may change only with a feature level.
+// The reserve is derived from the keys and leases. TestHeapUsageStaysWithinTheQuotaAccounting compares it with
+// the heap. It is part of the state machine, and may change only with a feature level.
 
 // allocationSizes are the size classes of Go 1.26 from 480 bytes up, which is about where values stop fitting
 // into a keyindex record. Above the last class, the allocator uses whole pages.

@@ -120,7 +120,7 @@ func liveHeapBytes() float64 {
 }
 
 // The heap of jobs is compared with their charge at the enqueue, because attempts are never refused.
-func TestHeapStaysWithinTheCharge(t *testing.T) {
+func TestHeapUsageStaysWithinTheQuotaAccounting(t *testing.T) {
 	longtest.Skip(t)
 	const bound = 1.15
 	for _, k := range itemKinds() {
@@ -152,7 +152,7 @@ func TestHeapStaysWithinTheCharge(t *testing.T) {
 	}
 }
 
-func TestTheReserveFollowsFromTheState(t *testing.T) {
+func TestReservedBytesDependOnlyOnTheState(t *testing.T) {
 	for _, k := range itemKinds() {
 		fill := func(level uint64) *Store {
 			s := k.newStore(t, level)
@@ -195,7 +195,7 @@ func setAutomaticQuota(t *testing.T, s *Store, level uint64) {
 	s.state.totals.bytes += ballastBytes
 }
 
-func TestTheReserveRefusesNothingThatFitBefore(t *testing.T) {
+func TestMemoryReserveRejectsNothingThatFitBeforeUpgrade(t *testing.T) {
 	longtest.Skip(t)
 	for _, k := range itemKinds() {
 		if k.name == "unique jobs" || k.name == "long keys" { // unique jobs need the newer level, and long keys have no large values

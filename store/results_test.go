@@ -11,7 +11,7 @@ import (
 
 // Reuse recycles results for later entries, so those cached for a session or an idempotency key must not share
 // their memory.
-func TestReuseLeavesCachedResultsIntact(t *testing.T) {
+func TestRecyclingResultMemoryLeavesCachedResultsIntact(t *testing.T) {
 	put := func(key, value string) *trivetpb.Op {
 		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte(key), Value: []byte(value), Prev: true}}}
 	}

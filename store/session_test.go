@@ -222,7 +222,7 @@ func TestAnyCommandRenewsItsSession(t *testing.T) {
 	}
 }
 
-func TestClosingASession(t *testing.T) {
+func TestClosingASessionDropsItsCachedResults(t *testing.T) {
 	s := New()
 	session, node := opened(t, s, 5000, false), opened(t, s, 5000, true)
 	fine(t, s, 0, in(opCommand(putOp("a", "1")), session, 1, 0))

@@ -52,7 +52,7 @@ func fullShares(t testing.TB) *Store {
 	return s
 }
 
-func TestOnlyTheNameThatExhaustsAResourceIsRejected(t *testing.T) {
+func TestOnlyTheTokenNameThatExhaustsAResourceIsRejected(t *testing.T) {
 	for r := range resourceCount {
 		t.Run(resourceNames[r], func(t *testing.T) {
 			s := fullShares(t)
@@ -78,7 +78,7 @@ func TestOnlyTheNameThatExhaustsAResourceIsRejected(t *testing.T) {
 	}
 }
 
-func TestTheReserveOpensWithItsLevelAndSurvivesASnapshot(t *testing.T) {
+func TestAnotherTokenNameCanOpenSessionsInAFullTable(t *testing.T) {
 	s := teams(t, levelFair-1)
 	open := func(team, n int) *trivetpb.Problem {
 		return apply(t, s, &trivetpb.Entry{Commands: slices.Repeat([]*trivetpb.Command{by(team, openSession(9000, false))}, n)})[n-1].Problem
@@ -92,7 +92,7 @@ func TestTheReserveOpensWithItsLevelAndSurvivesASnapshot(t *testing.T) {
 	require.Nil(t, open(bank, 1))
 }
 
-func TestReleasesFreeOnlyOneTokenName(t *testing.T) {
+func TestFreeingATokenNameLeavesOtherNamesResources(t *testing.T) {
 	full := fullShares(t)
 	s := restored(t, full)
 	require.Equal(t, full.state.shares, s.state.shares)
@@ -130,7 +130,7 @@ func TestIdempotencyKeysAreScopedByName(t *testing.T) {
 	}
 }
 
-func TestScopedKeysSortLikeTheirKeys(t *testing.T) {
+func TestScopedIdempotencyKeysKeepTheirSortOrder(t *testing.T) {
 	keys := []string{"\x00", "a", "a\x00", "a\x00\x00", "a\x00\x01", "a\x00b", "a\x01", "ab"}
 	for i, key := range keys[1:] {
 		require.Less(t, scopedKey(keys[i], "zzz"), scopedKey(key, ""))

@@ -139,7 +139,7 @@ func TestFailedOpsChangeNothing(t *testing.T) {
 	}
 }
 
-func TestResultsOfTrivialCommands(t *testing.T) {
+func TestNoOpCommandsCreateNoRevision(t *testing.T) {
 	s := New()
 	require.EqualValues(t, 1, s.Revision())
 	// Deleting nothing makes no revision, nor do reads and markers.
@@ -266,7 +266,7 @@ func TestLogIndexMustIncrease(t *testing.T) {
 	require.EqualValues(t, 1, s.Revision())
 }
 
-func TestACallersAppendDoesNotReachTheStore(t *testing.T) {
+func TestAppendingToAReturnedValueDoesNotModifyTheStore(t *testing.T) {
 	s := New()
 	do(t, s, putOp("a", "1"))
 	item, _, _ := s.Get([]byte("a"))

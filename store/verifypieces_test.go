@@ -82,7 +82,7 @@ func framedFile(t *testing.T, enc *zstd.Encoder, frames [][]*trivetpb.SnapshotRe
 }
 
 // The known frames are intact, and what surrounds them is wrong.
-func TestSkippingPiecesHidesNoError(t *testing.T) {
+func TestIncrementalSnapshotVerificationHidesNoError(t *testing.T) {
 	s := piecedStore(t)
 	do(t, s, ttlPut(pieceKey(150), "{}", 1000))
 	for range 8 {

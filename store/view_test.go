@@ -115,8 +115,8 @@ func TestViewExecutesOnlyReads(t *testing.T) {
 	require.EqualValues(t, 2, r.GetTxn().Results[0].Revision)
 }
 
-// TestLargeCounts counts more than countWalk keys, where ranks are used.
-func TestLargeCounts(t *testing.T) {
+// TestCountsOfLargeRangesAreExact counts more than countWalk keys, where ranks are used.
+func TestCountsOfLargeRangesAreExact(t *testing.T) {
 	s := New()
 	var ops []*trivetpb.Op
 	for i := range 3 * countWalk {

@@ -340,7 +340,7 @@ func TestWatchReturnsLargeRevisionAsOneFrame(t *testing.T) {
 	require.EqualValues(t, 53, w.Through())
 }
 
-func TestEventsOfExpiredKeys(t *testing.T) {
+func TestWatchEventDistinguishesExpiryFromDeletion(t *testing.T) {
 	e := Event{Key: "k", v: keyindex.NewTombstone(nil, 5, 0, true), prev: keyindex.NewVersion(nil, 2, 0, keyindex.Numbers{Create: 2, Number: 1, Lease: 0}, nil)}
 	require.True(t, e.Deleted())
 	require.True(t, e.Expired())
@@ -351,7 +351,7 @@ func TestEventsOfExpiredKeys(t *testing.T) {
 }
 
 // After a snapshot was installed, watchers continue if its history reaches back to their position.
-func TestWatchAcrossRestore(t *testing.T) {
+func TestWatchContinuesAfterSnapshotInstallUnlessCompacted(t *testing.T) {
 	leader, s := New(), New()
 	entries := func(n int, to ...*Store) {
 		for range n {
@@ -393,7 +393,7 @@ func TestWatchAcrossRestore(t *testing.T) {
 
 // When a backup is restored through the log, all watchers end with COMPACTED, also for changes
 // before and after it in the same entry.
-func TestWatchAcrossARestoredBackup(t *testing.T) {
+func TestRestoringABackupEndsWatchesWithCompacted(t *testing.T) {
 	old := New()
 	mustApply(t, old, putText("k", "backed up"))
 	file := snapshotOf(t, old).Bytes()

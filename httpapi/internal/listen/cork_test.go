@@ -20,7 +20,7 @@ func (c *recordedConn) Write(p []byte) (int, error) {
 }
 
 // On any connection, long writes are sent in order and without a copy.
-func TestCorkHoldsNothingLong(t *testing.T) {
+func TestCorkDoesNotCopyLongWrites(t *testing.T) {
 	nc := &recordedConn{}
 	c := &Conn{Conn: nc, responding: true, corked: &buffer{}}
 	long := bytes.Repeat([]byte("v"), 4<<20)

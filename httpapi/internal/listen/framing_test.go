@@ -13,7 +13,7 @@ import (
 
 // net/http receives the input unchanged, except for blank lines before a request. Parsing does not depend on
 // how the input is split.
-func TestFramingInPieces(t *testing.T) {
+func TestFramingDoesNotDependOnReadBoundaries(t *testing.T) {
 	chunks := "PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
 	long := "GET /" + strings.Repeat("x", 100) + " HTTP/1.1\nA: " + strings.Repeat("Content-Length: 5", 10) + "\n\n"
 	for _, row := range []struct {

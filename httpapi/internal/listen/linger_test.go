@@ -25,7 +25,7 @@ func (c *endlessClient) Read([]byte) (int, error) {
 	return 1000, nil
 }
 
-func TestLingeringEnds(t *testing.T) {
+func TestLingeringCloseIsBoundedInBytesAndTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Server{}
 		lingers := func(c *endlessClient) time.Duration {

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestAConnectionThatIsResetInTheLobbyIsDropped(t *testing.T) {
+func TestConnectionResetWhileAwaitingAdmissionIsDropped(t *testing.T) {
 	s := newServer(Config{})
 	defer s.Close()
 	port, err := net.Listen("tcp", "127.0.0.1:0")
@@ -29,7 +29,7 @@ func TestAConnectionThatIsResetInTheLobbyIsDropped(t *testing.T) {
 	require.Zero(t, s.conns.Load())
 }
 
-func TestConnectionsAreServedThroughTheLobby(t *testing.T) {
+func TestConnectionsAreServedDuringAdmissionControl(t *testing.T) {
 	s := newServer(Config{})
 	defer s.Close()
 	port, err := net.Listen("tcp", "127.0.0.1:0")

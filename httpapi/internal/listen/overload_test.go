@@ -57,7 +57,7 @@ func TestAHealthCheckIsRecognizedBeforeItsHandshake(t *testing.T) {
 	}
 }
 
-func TestOccasionalTimeoutsAreNoBurst(t *testing.T) {
+func TestOccasionalTimeoutsAreNotAnOverload(t *testing.T) {
 	now := time.Now()
 	a := abandonments{since: now}
 	for i := range int64(1000) {
@@ -149,7 +149,7 @@ func (s *arrivingSockets) accept() (int, netip.Addr, bool) {
 	return fd, from, ok
 }
 
-func TestTheLobbyDelaysNewConnectionsOnlyIfTheyAreTheLoad(t *testing.T) {
+func TestNewConnectionsAreDelayedOnlyIfTheyCauseTheLoad(t *testing.T) {
 	for perRound, delayed := range map[int]bool{10: false, 100: true} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newServer(Config{})

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestCursorText(t *testing.T) {
+func TestCursorEncodingIsStableAndDetectsCorruption(t *testing.T) {
 	cur := cursor{revision: 7, count: 300, identity: 0xdeadbeef, position: []byte("k\x00")}
 	text := cur.String()
 	require.Equal(t, "AQesAt6tvu9rAECkhTg", text, "the format is fixed: cursors live across an upgrade")

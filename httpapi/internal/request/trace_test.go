@@ -9,7 +9,7 @@ import (
 
 const traceID = "0af7651916cd43dd8448eb211c80319c"
 
-func TestTraceParents(t *testing.T) {
+func TestTraceparentHeaderParsing(t *testing.T) {
 	for value, want := range map[string]Trace{
 		"00-" + traceID + "-b7ad6b7169203331-01":                  {traceID, "b7ad6b7169203331", true},
 		"00-" + traceID + "-b7ad6b7169203331-02":                  {traceID, "b7ad6b7169203331", false},

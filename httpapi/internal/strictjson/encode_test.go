@@ -8,7 +8,7 @@ import (
 )
 
 // Every byte at every offset survives a round trip, in both the eight-byte path and the tail.
-func TestTextOfEveryByteAndLength(t *testing.T) {
+func TestStringEncodingRoundTripsEveryByteAtEveryOffset(t *testing.T) {
 	for length := range 20 {
 		for at := range length {
 			for ch := range 256 {

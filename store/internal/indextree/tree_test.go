@@ -85,7 +85,7 @@ func TestTreeMatchesASortedSlice(t *testing.T) {
 	}
 }
 
-func TestInsertFindsATieInAnotherPage(t *testing.T) {
+func TestInsertReportsEqualValuesInAnotherPage(t *testing.T) {
 	entries := make([]Entry, 3*maxWidth*maxWidth/2)
 	defer runtime.KeepAlive(entries)
 	for offset := range 2 { // with one of these, pages end within pairs
