@@ -14,9 +14,10 @@ import (
 	"trivet/trivetpb"
 )
 
-// Evidence of a rollback (rollback.go) or a fork (fork.go) may come from a clone of a peer. So it
-// only pauses this member, until the peer at the configured address confirms or refutes it.
-// docs/design/recovery.md has the rules and the safety argument.
+// An accusation is a peer's evidence that this member's data directory was rolled back (rollback.go), or that
+// their histories have forked (fork.go). The accuser may itself be a clone, so an accusation only pauses this
+// member, until the peer at the configured address confirms or refutes it. docs/design/recovery.md has the
+// rules and the safety argument.
 
 const (
 	// probePause is the time between two rounds of probes about one accusation.
@@ -27,18 +28,19 @@ const (
 	maxAccusations = maxMembers
 )
 
-// accusations is safe for concurrent use, and its zero value is empty. Its elements are never modified.
+// accusations holds the pending and the recently refuted accusations against this member. It is safe for
+// concurrent use, and its zero value is empty. An Accusation is never modified once it is added.
 type accusations struct {
-	paused   atomic.Bool // pending is not empty; written under mu
-	disputed atomic.Bool // settleDispute is running
+	paused   atomic.Bool // set while pending is not empty; written under mu
+	disputed atomic.Bool // set while settleDispute is running
 
 	mu               sync.Mutex
 	pending, refuted []*trivetpb.Accusation
-	heard            map[*trivetpb.Accusation]time.Time // when each pending one was last made
+	heard            map[*trivetpb.Accusation]time.Time // when each pending accusation was last received
 }
 
-// add reports whether an accusation is new. One of each kind per accuser is enough, because a probe
-// fetches the accuser's current evidence.
+// add records an accusation, and reports whether it is new. It keeps one accusation of each kind (rollback or
+// fork) per accuser, because a probe fetches the accuser's current evidence anyway.
 func (as *accusations) add(a *trivetpb.Accusation) bool {
 	as.mu.Lock()
 	defer as.mu.Unlock()
@@ -63,12 +65,12 @@ func (as *accusations) add(a *trivetpb.Accusation) bool {
 	return true
 }
 
-// wasRefuted requires mu.
+// wasRefuted reports whether an equal accusation was refuted recently. The caller must hold mu.
 func (as *accusations) wasRefuted(a *trivetpb.Accusation) bool {
 	return slices.ContainsFunc(as.refuted, func(b *trivetpb.Accusation) bool { return proto.Equal(a, b) })
 }
 
-// drop requires mu.
+// drop removes a pending accusation, and ends the pause if it was the last. The caller must hold mu.
 func (as *accusations) drop(a *trivetpb.Accusation) {
 	as.pending = slices.DeleteFunc(as.pending, func(b *trivetpb.Accusation) bool { return a == b })
 	delete(as.heard, a)
@@ -117,7 +119,8 @@ func (n *Node) pauseReason() string {
 	return fmt.Sprintf("a peer that identifies as %s reports that %s; waiting for that member to confirm or refute this at its configured address", pending[0].Member, claim)
 }
 
-// accuse pauses the member, unless the accusation is known. When it returns, no peer connection is left.
+// accuse records an accusation. If it is new, accuse pauses the member, closes all peer connections before it
+// returns, and starts to investigate.
 func (n *Node) accuse(a *trivetpb.Accusation, evidence error) {
 	if !n.accusations.add(a) {
 		return
@@ -133,7 +136,7 @@ type finding int
 
 const (
 	findingOpen      finding = iota
-	findingConfirmed         // the member is about to stop
+	findingConfirmed         // the evidence is valid, and the member is about to stop
 	findingRefuted
 	// findingDoubtful means that no voter knows the accuser. Either it joined a cluster of clones, or a whole quorum was rolled back.
 	findingDoubtful
@@ -161,7 +164,7 @@ func (n *Node) settle(a *trivetpb.Accusation) {
 	}
 }
 
-// investigate makes one round of probes.
+// investigate probes all peers once, and reports whether their responses confirm or refute the accusation.
 func (n *Node) investigate(a *trivetpb.Accusation) finding {
 	k := n.confs.Known()
 	voters, agreeing := raftconf.OtherVoters(k.Newest, n.cfg.ID), 0
@@ -177,16 +180,16 @@ func (n *Node) investigate(a *trivetpb.Accusation) finding {
 		if a.Fork != nil && (accuser || k.Votes(id, r.Incarnation)) {
 			terms := r.Terms
 			if accuser && len(r.Starts) == 0 && r.Progress.GetTerm() >= a.Fork.Term && r.Progress.GetIndex() >= a.Fork.Index {
-				terms = []*trivetpb.Progress{a.Fork} // release 0.6 sends none
+				terms = []*trivetpb.Progress{a.Fork} // release 0.6 sends no terms in its response
 			}
 			if _, err := n.checkFork(id, terms); err != nil {
-				n.sleep(memberTimeout) // a peer that this member's probes have accused needs its confirmation
+				n.sleep(memberTimeout) // stay up briefly: a peer that our probes have paused needs our confirmation
 				n.fail(err)
 				return findingConfirmed
 			}
 		}
 		switch {
-		case r.Code != trivetpb.HelloReply_NONE || r.Progress == nil: // it may have dropped its evidence
+		case r.Code != trivetpb.HelloReply_NONE || r.Progress == nil: // inconclusive: the peer may have dropped its evidence
 		case accuser:
 			return findingRefuted
 		case k.Votes(id, r.Incarnation) && r.ConfigIndex <= k.NewestIndex:
@@ -196,20 +199,21 @@ func (n *Node) investigate(a *trivetpb.Accusation) finding {
 	switch {
 	case k.Has(a.Member, a.Incarnation) || agreeing == 0 || agreeing < len(voters):
 		return findingOpen
-	case a.Fork != nil || a.Seen.GetStart() > n.progress().GetStart(): // what it saw started while this process was running
+	case a.Fork != nil || a.Seen.GetStart() > n.progress().GetStart(): // the accuser saw a start later than this process's, so it saw a clone
 		return findingRefuted
 	}
 	return findingDoubtful
 }
 
-// dispute handles evidence of a rollback, or the report of a removal, from a peer that is itself an older copy. One of the two is a clone.
+// dispute starts settleDispute, unless it is running. It is called when a peer that is itself an older copy
+// reports that this member was rolled back or removed. Either that peer or this member is then a clone.
 func (n *Node) dispute() {
 	if !n.accusations.disputed.Swap(true) {
 		n.spawn(n.settleDispute)
 	}
 }
 
-// settleDispute stops the member if most voters have evidence against it, or have removed it.
+// settleDispute stops the member if a quorum of voters has evidence of its rollback, or reports its removal.
 func (n *Node) settleDispute() {
 	defer n.accusations.disputed.Store(false)
 	k, against := n.confs.Known(), 0

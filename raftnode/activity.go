@@ -7,8 +7,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// The API layer (httpapi) records a member's activity. The Node only relays it, so that any member can show the
-// whole cluster's.
+// The API layer (httpapi) records samples of a member's activity. The Node only relays them between members, so
+// that any member can show the activity of the whole cluster.
 
 // ActivitySource returns the samples taken after the given time, oldest first. It must not block.
 type ActivitySource func(after uint64) []*trivetpb.ActivitySample

@@ -106,9 +106,11 @@ func (n peerAdmission) Introduce(id string, h *trivetpb.Hello) (handleHelloReply
 	return func(r *trivetpb.HelloReply) error { return n.handleHelloReply(id, round, r) }
 }
 
-// refuseOtherCluster implements peer.Port.OtherCluster.
+// refuseOtherCluster reports whether a caller belongs to another cluster, and if so records the refusal in r.
+// It implements peer.Port.OtherCluster.
 func (n *Node) refuseOtherCluster(h *trivetpb.Hello, r *trivetpb.HelloReply) bool {
-	// The bootstrapper deals with initial members. Any other caller proves that a cluster runs.
+	// Contacts between bootstrapping initial members are left to the bootstrapper. Any other caller proves that
+	// a cluster is already running, possibly a duplicate (splitbrain.go).
 	if !h.Forming && (!n.forming() || n.storage.peers[h.From] == "") {
 		n.observeCluster(h.ClusterId, h.From, h.Address)
 	}
@@ -168,7 +170,8 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	}
 }
 
-// evidence returns what a peer has seen of this member, or nil if the peer is no witness.
+// evidence returns the progress that a peer has seen of this member, or nil if the peer does not count as a
+// witness (raftconf.Known.Witnesses).
 func evidence(witness bool, seen *trivetpb.Progress) *trivetpb.Progress {
 	if !witness {
 		return nil
@@ -196,7 +199,8 @@ func (n *Node) handleHelloReply(id string, round uint64, r *trivetpb.HelloReply)
 	if n.forming() {
 		fail = func(err error) { n.fail(foundCluster{err}) }
 	}
-	// A replica of release 0.5 may have elected itself, and changed a configuration of its own.
+	// Not every report of a removal is believed: a replica of release 0.5 may have elected itself, and then
+	// changed its own copy of the configuration.
 	credible := r.Admitted || k.NewestIndex == 0 || k.Votes(id, r.Incarnation)
 	switch removal := n.reportedRemoval(r); {
 	case removal != nil && n.isCopy(id, r.Incarnation, r.Starts):
@@ -204,11 +208,12 @@ func (n *Node) handleHelloReply(id string, round uint64, r *trivetpb.HelloReply)
 	case removal != nil && credible:
 		fail(removal)
 	case r.Code == trivetpb.HelloReply_NOT_A_MEMBER && n.forming() && !r.Forming:
-		// A recovered cluster's configuration has index 1, like the initial one.
+		// This is not reported as a removal, because a recovered cluster's configuration has index 1, like the
+		// initial one.
 		fail(fmt.Errorf("%w: member %s belongs to cluster %s, which does not include %s; start with --join", errOtherCluster, id, r.ClusterId, n.cfg.ID))
 	case r.Code == trivetpb.HelloReply_OTHER_CLUSTER && n.forming():
-		// Only a member that has not bootstrapped stops. For any other, the address may just have been reused:
-		// its peers may have moved, and can still call it.
+		// A peer in another cluster stops only a member that has not bootstrapped. For a bootstrapped member,
+		// the address may merely have been reused: its real peers may have moved, and can still call it.
 		fail(fmt.Errorf("%w: %s", errOtherCluster, r.Refused))
 	case r.Code == trivetpb.HelloReply_OTHER_CLUSTER:
 		address, _ := n.peerAddress(id) // empty if the member has just been removed

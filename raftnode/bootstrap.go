@@ -24,7 +24,7 @@ import (
 // different configurations.
 type bootstrapper struct {
 	self, incarnation string   // this member's ID and incarnation
-	ids               []string // of all initial members, sorted
+	ids               []string // the IDs of all initial members, sorted
 	origin            string
 
 	mu sync.Mutex
@@ -40,9 +40,10 @@ type bootstrapper struct {
 	adopted bool
 	// final is set once this member has decided to bootstrap: the proposal never changes again.
 	final bool
-	// inCluster is set if a committed configuration has this member's directory.
+	// inCluster is set once a peer reports that a committed configuration already lists this member's
+	// incarnation.
 	inCluster bool
-	// cluster is the ID of that cluster.
+	// cluster is the ID of the running cluster, if inCluster is set.
 	cluster string
 }
 
@@ -63,7 +64,8 @@ func newBootstrapper(self string, s *storage) *bootstrapper {
 	return b
 }
 
-// currentRound is to be read before a member is called, and passed to addResponse with its response.
+// currentRound returns the number of the current proposal. Read it before calling a member, and pass it to
+// addResponse with that member's response.
 func (b *bootstrapper) currentRound() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -76,8 +78,8 @@ func (b *bootstrapper) currentProposal() map[string]string {
 	return b.proposal
 }
 
-// finalProposal returns the proposal with which this member has bootstrapped, nil if it has bootstrapped
-// with none: it may have found itself in a committed configuration instead.
+// finalProposal returns the proposal with which this member has bootstrapped. It returns nil if the member has
+// not bootstrapped, or has instead found itself in a committed configuration.
 func (b *bootstrapper) finalProposal() map[string]string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -98,7 +100,7 @@ func (b *bootstrapper) addResponse(id string, round uint64, r *trivetpb.HelloRep
 		b.inCluster, b.cluster = true, cmp.Or(r.ClusterId, b.origin)
 		return
 	case len(r.Folders) == 0 || !raftconf.ValidIncarnation(r.Incarnation):
-		return // from a version or a cluster whose configurations have no directories
+		return // the peer's version or cluster does not record incarnations
 	}
 	b.responses[id] = bootstrapResponse{round, r.Incarnation, r.Forming, r.Folders}
 	b.updateProposal()
@@ -142,8 +144,8 @@ func (b *bootstrapper) pendingLocked() (absent, disagreeing []string) {
 			absent = append(absent, id)
 		case a.round == b.round && a.incarnation == b.proposal[id] && maps.Equal(a.proposal, b.proposal):
 		case a.round == b.round && a.forming && a.incarnation != b.proposal[id] && b.adopted:
-			// It lost the directory that the proposal has, and cannot bootstrap with it: waiting
-			// for it would never end.
+			// The peer has lost the data directory that the adopted proposal lists, so it can never agree. Do
+			// not wait for it.
 		default:
 			disagreeing = append(disagreeing, id)
 		}
@@ -178,7 +180,8 @@ func (b *bootstrapper) clusterID() string {
 	return bootstrapID(b.origin, b.proposal)
 }
 
-// expects reports whether a running cluster results from the bootstrap that is in progress.
+// expects reports whether the running cluster with the given ID is the result of the bootstrap in which this
+// member is taking part.
 func (b *bootstrapper) expects(cluster string) bool {
 	if cluster == b.clusterID() {
 		return true
@@ -199,7 +202,7 @@ func (n *Node) forming() bool { return !n.formed.Load() }
 // respondToForming responds to an initial member that has not bootstrapped yet.
 func (n *Node) respondToForming(k raftconf.Known, h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	s, listed := raftconf.ServerOf(k.Certain, h.From)
-	established := !r.Forming && !n.storage.awaitsConfiguration.Load() // if not, a majority may not have bootstrapped yet
+	established := !r.Forming && !n.storage.awaitsConfiguration.Load() // until then, a quorum may not have bootstrapped
 	switch {
 	case established && listed && raftconf.IncarnationOf(s) != "" && raftconf.MatchesIncarnation(s, h.Incarnation):
 		r.Named = true
@@ -210,7 +213,7 @@ func (n *Node) respondToForming(k raftconf.Known, h *trivetpb.Hello, r *trivetpb
 		r.Code = trivetpb.HelloReply_NOT_A_MEMBER
 		r.Refused = fmt.Sprintf("%s is not a member of the cluster as of log entry %d", h.From, k.Index)
 	case h.Level < raftconf.LevelIncarnations:
-		// It would bootstrap without the others, with a configuration that has no directories.
+		// The caller's version would bootstrap without waiting for agreement, and record no incarnations.
 		r.Refused = fmt.Sprintf("member %s is too old to bootstrap with this version: run the same version on all initial members", h.From)
 	case r.Forming:
 		r.Folders = n.bootstrapper.currentProposal()
@@ -219,7 +222,8 @@ func (n *Node) respondToForming(k raftconf.Known, h *trivetpb.Hello, r *trivetpb
 	}
 }
 
-// absent lists, for users, the initial members for which this one waits; none once it has bootstrapped.
+// absent lists the initial members for which this member is waiting, for status messages. It returns nil after
+// the bootstrap.
 func (n *Node) absent() []string {
 	if !n.forming() {
 		return nil
@@ -243,9 +247,9 @@ func (n *Node) initialConfiguration(incarnations map[string]string) raft.Configu
 	return conf
 }
 
-// bootstrap writes the initial configuration before raft starts, for an initial member that is
-// alone, and for one that stopped after it had agreed with the others and before it wrote the
-// configuration.
+// bootstrap writes the initial configuration before raft starts, in two cases: this is the only initial member,
+// or it crashed after agreeing with the other initial members but before writing the configuration. Otherwise
+// form bootstraps later.
 func (n *Node) bootstrap(rc *raft.Config) error {
 	s := n.storage
 	if s.joins || !s.awaitsConfiguration.Load() {
@@ -253,7 +257,7 @@ func (n *Node) bootstrap(rc *raft.Config) error {
 		return nil
 	}
 	if !s.formed && (len(s.peers) > 1 || n.cfg.FindClusters != nil) {
-		return nil // form bootstraps once the others agree
+		return nil // Node.form bootstraps once the initial members agree
 	}
 	if !s.formed {
 		s.incarnations = n.bootstrapper.currentProposal()
@@ -294,7 +298,8 @@ func (n *Node) setFormed(incarnations map[string]string) error {
 	return err
 }
 
-// findInterval is how often a member looks for a running cluster while it waits for the others.
+// findInterval is how often a member searches for a running cluster while it waits for the other initial
+// members.
 const findInterval = 2 * time.Second
 
 // formPause is the time between calls to the other initial members. It grows to maxFormPause while
@@ -307,8 +312,9 @@ const (
 // form calls the other initial members until all agree, and then bootstraps.
 func (n *Node) form() {
 	if n.forming() && len(n.storage.peers) == 1 {
-		// No other initial member can object. But if this ID belongs to a running cluster, its
-		// members call this address at least once per heartbeat timeout.
+		// A sole initial member has no peer that could object to a second bootstrap. But if its ID belongs to a
+		// running cluster, that cluster's members call this address at least once per heartbeat timeout, so
+		// wait for such a call.
 		select {
 		case <-time.After(2 * n.cfg.Timing.Heartbeat):
 		case <-n.ctx.Done():
@@ -326,7 +332,7 @@ func (n *Node) form() {
 			}
 			searched = time.Now()
 		}
-		if n.ctx.Err() != nil { // the search was cut short
+		if n.ctx.Err() != nil { // an interrupted search for clusters proves nothing
 			return
 		}
 		if agreed && n.bootstrapper.decide() {
@@ -401,7 +407,8 @@ func (n *Node) writeInitialConfiguration() {
 	n.changed()
 }
 
-// follow makes this member wait for the leader, because a majority has bootstrapped without it.
+// follow ends the bootstrap without writing a configuration, because a quorum has already committed one that
+// includes this member. The member then gets its log from the leader.
 func (n *Node) follow() {
 	cluster := n.bootstrapper.clusterID()
 	if err := n.storage.setJoinedCluster(cluster); err != nil {

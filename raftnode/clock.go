@@ -45,7 +45,7 @@ func nextTick(clock, deadline uint64) uint64 {
 // has a deadline.
 func (n *Node) tickDue() (clockMS uint64, ok bool) {
 	deadline, ok := n.store.NextDeadline()
-	return nextTick(n.store.ClockMS(), deadline) + 1, ok // once that millisecond has elapsed
+	return nextTick(n.store.ClockMS(), deadline) + 1, ok // +1, so that the deadline's millisecond has fully elapsed
 }
 
 // runClock proposes ticks and background work while this member leads. It runs until the member stops.
@@ -57,7 +57,7 @@ func (n *Node) runClock() {
 			ms := n.untilTick(lead)
 			if ms == 0 {
 				if n.tick(lead, &pace) {
-					continue // more may be due
+					continue // more background work may be due
 				}
 				ms = minTickMS
 			}
@@ -74,21 +74,21 @@ func (n *Node) runClock() {
 	}
 }
 
-// untilTick returns the milliseconds until runClock has to look again: 0 if an entry is due, and the
-// maximum if nothing has a deadline.
+// untilTick returns how many milliseconds runClock may sleep: 0 if an entry is due, and math.MaxUint64 if
+// nothing has a deadline.
 func (n *Node) untilTick(lead *groupcommit.Leadership) uint64 {
 	ms := uint64(math.MaxUint64)
 	if due, ok := n.tickDue(); ok {
 		ms = due - min(due, lead.Now())
 	}
 	if date, ok := n.store.NextDate(); ok {
-		ms = min(ms, date-min(date, n.unixMS()), minTickMS) // wall clocks can jump
+		ms = min(ms, date-min(date, n.unixMS()), minTickMS) // recheck often, because wall clocks can jump
 	}
 	return ms
 }
 
-// unixMS returns the time that a majority of voters has reached, for expires_at and run_at. It is 0 if
-// that is unknown, or if some member may not support it.
+// unixMS returns the wall-clock time that a majority of voters has reached, which decides expires_at and
+// run_at. It returns 0 if that time is unknown, or if the feature level is below store.LevelDated.
 func (n *Node) unixMS() uint64 {
 	if n.level.Load() < store.LevelDated {
 		return 0

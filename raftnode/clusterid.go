@@ -21,7 +21,8 @@ func SameOrigin(a, b string) bool {
 	return a == b || len(a) == clusterIDLen && len(b) == clusterIDLen && a[:originLen] == b[:originLen]
 }
 
-// originOf returns the ID under which initial members find each other.
+// originOf returns the origin: the provisional cluster ID that initial members present to each other until they
+// bootstrap.
 func originOf(peers []Peer, token string) string {
 	return hashMembers(fmt.Sprintf("trivet cluster 1\n%q\n", token), addresses(peers))
 }
@@ -30,7 +31,7 @@ func originOf(peers []Peer, token string) string {
 func bootstrapID(origin string, incarnations map[string]string) string {
 	for _, incarnation := range incarnations {
 		if len(incarnation) != 2*incarnationBytes {
-			return origin // a member of an earlier release accepts no other ID
+			return origin // a member of an earlier release accepts only the origin as the cluster ID
 		}
 	}
 	return deriveID(origin, "trivet bootstrap 1\n", incarnations)

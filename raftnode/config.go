@@ -119,9 +119,9 @@ type Config struct {
 	onLeading func(term uint64)
 	clockSkew func() time.Duration
 	onEntry   func(index uint64, entry *trivetpb.Entry)
-	// changeLoad adjusts how large states are replaced.
+	// changeLoad lets tests adjust the options with which the store loads a large state.
 	changeLoad func(*Node, *store.LoadOptions)
-	// inFlight limits the entries, and the forwards, in flight; see groupcommit.MaxInFlight.
+	// inFlight limits the log entries or forwarded batches in flight; see groupcommit.MaxInFlight.
 	inFlight int
 	// space, if it is set, replaces the free space and size of the data directory's file system.
 	space func() (free, size uint64)
@@ -148,7 +148,8 @@ type Joined struct {
 	Index uint64
 	// Members lists all members and their addresses.
 	Members []Peer
-	// Keys is MemberChange.Keys. Without it, the member accepts any certificate of the CA until it has caught up.
+	// Keys maps member IDs to pinned public keys (MemberChange.Keys). Without it, the new member accepts any
+	// certificate signed by the CA until it has caught up.
 	Keys map[string]string
 	// RecoveredFrom is Node.RecoveredFrom of the responding member.
 	RecoveredFrom []string

@@ -45,7 +45,8 @@ func (c *contacts) last(id string) (contact, bool) {
 	return last, ok
 }
 
-// lastHeard returns the time since a member responded, negative if it never has, and what it said then.
+// lastHeard returns the time since a member last responded, or a negative duration if it never has, and the
+// URLs and version that it reported then.
 func (n *Node) lastHeard(id string) (ago time.Duration, told contact) {
 	if id == n.cfg.ID {
 		return 0, contact{api: n.cfg.AdvertiseAPI, etcd: n.cfg.AdvertiseEtcd, version: n.cfg.Version}

@@ -57,9 +57,10 @@ type identity struct {
 	Format  int    `json:"format"`
 	Cluster string `json:"cluster"`
 	ID      string `json:"id"`
-	// Origin is what Cluster was in the state "new" (clusterid.go).
+	// Origin is the provisional cluster ID that the member used before the bootstrap (clusterid.go).
 	Origin string `json:"origin,omitempty"`
-	// Sized is set in directories created by a release whose limits follow the machine (Node.Upgraded).
+	// Sized is set if the directory was created by a release that derives its limits from memory and disk size
+	// (see Node.Upgraded).
 	Sized bool `json:"sized,omitempty"`
 	// FirstLevel is the feature level of the release that created the directory; 0 before level 8.
 	FirstLevel uint64 `json:"first_level,omitempty"`
@@ -199,8 +200,9 @@ func (d *dataDir) others() ([]string, error) {
 	return names, nil
 }
 
-// foreign returns the relative path of something that an unfinished start cannot have left, or "". Such a start takes no
-// snapshot and sees no election, so traces of either were copied here from a real data directory.
+// foreign returns the relative path of a file that an unfinished initialization cannot have created, or "" if
+// there is none. An uninitialized member takes no snapshot and sees no election, so a snapshot or a term above
+// 1 was copied here from a real data directory.
 func (d *dataDir) foreign() (string, error) {
 	if name, err := memberfiles.Foreign(d.path); name != "" || err != nil {
 		return name, err
@@ -213,7 +215,7 @@ func (d *dataDir) foreign() (string, error) {
 	if errors.Is(err, fs.ErrPermission) {
 		return "", err
 	} else if err != nil {
-		return "", nil // a crash may have left it missing or incomplete
+		return "", nil // a crash may have left the file missing or incomplete
 	}
 	defer db.Close()
 	if stable, err := raftstore.NewStable(db, name, func(error) {}); err != nil || stable.Term > 1 {
@@ -289,7 +291,7 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 		made.Cluster = made.Origin
 		made.Peers = addresses(c.InitialCluster)
 	}
-	for _, name := range others { // left by a start that never completed
+	for _, name := range others { // files left by an initialization that never completed
 		if err := os.RemoveAll(d.file(name)); err != nil {
 			return nil, false, err
 		}
@@ -297,7 +299,8 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 	return &made, true, d.setIdentity(&made)
 }
 
-// incarnationBytes was 8 in releases that do not derive cluster IDs from incarnations.
+// incarnationBytes is the number of random bytes in an incarnation. Releases that do not derive cluster IDs
+// from incarnations used 8, which is how bootstrapID recognizes them.
 const incarnationBytes = 10
 
 // newIncarnation returns a random ID for a data directory.

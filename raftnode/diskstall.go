@@ -9,12 +9,14 @@ import (
 	"trivet/trivetpb"
 )
 
-// A member whose log write hangs stops, so that the others go on without it. But storage that all members share stalls for
-// all at once, and stopping would add their restarts to the outage. So a member stops only while a quorum of other voters
-// proves that it can write. Otherwise it waits for as long as it takes: a late sync is not a failed one.
+// A member whose log write hangs stops, so that the cluster continues without it. But storage that all members
+// share stalls for all of them at once, and stopping would add their restarts to the outage. So a member stops
+// only if a quorum of other voters proves that it can write. Otherwise it waits indefinitely, which is safe
+// because a late sync has not failed.
 
-// othersCanWrite reports whether a quorum of other voters completes a synced write now. A leader whose write has exceeded the
-// timeout steps down if those that do may be a quorum with those that it cannot reach.
+// othersCanWrite reports whether a quorum of other voters can complete a synced write now. If not, but the
+// voters that can write and the unreachable ones together may form a quorum, a leader whose own write has
+// exceeded DiskTimeout steps down.
 func (n *Node) othersCanWrite() bool {
 	if !n.running() {
 		return false
@@ -29,8 +31,9 @@ func (n *Node) othersCanWrite() bool {
 	return false
 }
 
-// testOthers counts the other voters that complete a synced write and whose applied index is accepted, and those that do not
-// respond. It returns as soon as the former are a quorum.
+// testOthers asks the other voters for a synced test write. able counts those that complete it and whose
+// applied index passes accept, and unknown those that do not respond. It returns as soon as able reaches the
+// quorum.
 func (n *Node) testOthers(accept func(applied uint64) bool) (able, unknown, quorum int) {
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
 	others := n.otherVoters()
@@ -58,7 +61,8 @@ func (n *Node) testOthers(accept func(applied uint64) bool) (able, unknown, quor
 	return able, unknown, quorum
 }
 
-// cannotWrite tests this member's disk and raft's main goroutine for another member.
+// cannotWrite serves a peer's testOthers. It reports whether this member is stuck, raft's main goroutine does
+// not respond, or a synced write does not complete in time.
 func (n *Node) cannotWrite() bool {
 	patience := n.cfg.Timing.RPC / 2
 	if took, _, writing := n.logs.WriteInFlight(); writing && took > patience {

@@ -43,6 +43,8 @@
 //	logentry         the checksum of each log entry
 //	disk             bolt files, locks and directories
 //	raftconf         members and their data directories in Raft configurations
+//	health           whether a member is much slower than a quorum
+//	wallclock        the time that a majority of voters has reached
 //	cpu              yielding before a batch is closed
 //	memdisk, memnet  a disk and a network in virtual time, for tests
 //

@@ -6,26 +6,28 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A voter syncs the term and its vote before it responds. If a quorum needs a voter whose disk takes longer
-// for that than the election timeout, or that is short of CPU, every round would end before its votes arrive.
-// So the timeout follows the slowest vote or pre-vote until there is a leader.
+// A voter syncs the term and its vote before it responds. If a quorum needs a voter whose disk takes longer for
+// that than the election timeout, or that is short of CPU, every round would end before its votes arrive. So
+// until there is a leader, the election timeout grows to exceed the slowest vote or pre-vote.
 
-// voteTook is called with the duration of a vote that this member cast or received.
+// voteTook raises the election timeout, if necessary, given the duration of a vote that this member cast or
+// received.
 func (n *Node) voteTook(d time.Duration) {
 	if n.running() {
 		_ = n.reloadRaft(func(rc *raft.ReloadableConfig) { // a longer timeout is always valid
-			if n.leaderID() == "" { // checked under the lock, so that the reset comes last
+			if n.leaderID() == "" { // checked under reloadMu, so that this cannot undo ResetElectionTimeout
 				rc.ElectionTimeout = max(rc.ElectionTimeout, min(d+d/2, 2*n.cfg.Timing.RPC))
 			}
 		})
 	}
 }
 
-// never is a timeout that does not expire, and that raft can still double.
+// never is a timeout that does not expire in practice, but is small enough for raft to double without overflow.
 const never = 50 * 365 * 24 * time.Hour
 
-// gateCampaigns keeps raft from campaigning while it takes this member for a predecessor with the same ID. A sole voter
-// sends no message to win, so the transport cannot prevent that. It must be called before raft uses a new configuration.
+// gateCampaigns disables raft's election timers while the configuration lists an earlier incarnation of this
+// member's ID as a voter, and restores them afterwards. The transport cannot prevent such a campaign, because a
+// sole voter wins without sending a message. It must be called before raft uses a new configuration.
 func (n *Node) gateCampaigns() {
 	_ = n.reloadRaft(func(rc *raft.ReloadableConfig) { // Open has validated the timing
 		if n.confs.PredecessorVotes() {

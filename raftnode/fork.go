@@ -30,7 +30,7 @@ func (w *witness) applying(l *raft.Log) {
 	}
 }
 
-// terms returns a list that is never modified.
+// terms returns the first index of each recently applied term. The slice is never modified.
 func (w *witness) terms() []*trivetpb.Progress {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -44,8 +44,9 @@ func lastTerm(terms []*trivetpb.Progress) uint64 {
 	return terms[len(terms)-1].Term
 }
 
-// checkSelfElection returns an error if this directory elected itself under release 0.5 or earlier: its log passes the entry that
-// admitted it, but still has its predecessor as the only voter. Its terms may equal the cluster's, so Raft would not notice.
+// checkSelfElection returns an error if this member wrongly elected itself under release 0.5 or earlier. The
+// sign is a log that has reached the index of the member's admission, but whose only voter is still an earlier
+// incarnation of its ID. Raft would not notice the divergence, because the terms may equal the cluster's.
 func (n *Node) checkSelfElection() error {
 	if at := n.storage.joinedAt; at <= 1 || n.raft.LastIndex() < at || !n.confs.PredecessorVotes() || len(raftconf.Voters(n.raftConfiguration())) > 1 {
 		return nil
@@ -54,8 +55,8 @@ func (n *Node) checkSelfElection() error {
 		errDataDirRejected, n.cfg.ID, replaceAdvice)
 }
 
-// mayLead reports whether a caller could overwrite this member's history. Only then is a fork a reason to pause; any other
-// caller is merely refused.
+// mayLead reports whether a caller could become leader and overwrite this member's history. Only then is a fork
+// a reason to pause; any other caller is merely refused.
 func mayLead(k raftconf.Known, h *trivetpb.Hello) bool {
 	return !raftconf.NeverVoted(h.JoinedAt, h.ConfigIndex) && (k.Votes(h.From, h.Incarnation) || h.ConfigIndex > k.NewestIndex)
 }
@@ -71,14 +72,14 @@ func (n *Node) checkHistory(k raftconf.Known, h *trivetpb.Hello) error {
 	case !n.isCopy(h.From, h.Incarnation, h.Starts):
 		n.accuse(a, err)
 	case n.accusations.refute(a):
-		n.port.Disconnect() // an intact member may share the copy's history, and only a handshake reveals that
+		n.port.Disconnect() // force new handshakes: an intact member may share the copy's history
 	}
 	return fmt.Errorf("the histories of members %s and %s differ at entry %d", h.From, n.cfg.ID, at.Index)
 }
 
 // checkFork returns an error, and the first conflicting entry, if a peer's history lacks entries that were committed here.
 func (n *Node) checkFork(id string, terms []*trivetpb.Progress) (*trivetpb.Progress, error) {
-	committed := n.logs.DurablyCommitted() // first, so that term covers it
+	committed := n.logs.DurablyCommitted() // read before the terms, so that term is at least that of this entry
 	_, term := n.logs.SnapshotEnd()
 	term = max(term, lastTerm(n.witness.terms()))
 	for _, theirs := range terms {

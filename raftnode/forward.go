@@ -13,7 +13,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// maxForwardWait bounds a forward to a leader that neither responds nor is replaced.
+// maxForwardWait is the timeout of a forwarded batch, in case the leader neither responds nor is replaced.
 const maxForwardWait = 60 * time.Second
 
 // forward sends a batch to the leader in a new goroutine.
@@ -54,8 +54,8 @@ func (n *Node) AwaitForwarded(ctx context.Context) bool {
 	return n.reads.AwaitOverheard(ctx, 150*time.Millisecond) // clients may retry after 200 ms
 }
 
-// maxForwardResponseBytes keeps the results of one forward well within a frame. The follower is told to send
-// the remaining commands again, and then gets their cached results.
+// maxForwardResponseBytes keeps the response to a forwarded batch well within a frame. For the results that do
+// not fit, the follower is told to retry, and then gets the cached results.
 const maxForwardResponseBytes = peer.MaxFrame * 3 / 4
 
 // serveForward proposes another member's commands. It validates them first, because a command that this version
@@ -105,7 +105,8 @@ func (n *Node) serveForward(ctx context.Context, from string, r *trivetpb.Forwar
 	return reply
 }
 
-// forwardDecoders are only used for validation, so nothing retains what they decode.
+// forwardDecoders pools the decoders of serveForward. Reusing them is safe, because the decoded commands are
+// only validated and never retained.
 var forwardDecoders = sync.Pool{New: func() any { return new(trivetpb.Decoder) }}
 
 // checkCommand decodes and validates a command. It returns nil if the command is valid.

@@ -89,7 +89,7 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	}
 	if err := n.transfer(ctx, term, voters); err != nil {
 		if errors.Is(err, ErrNotCaughtUp) && n.leads() == 0 {
-			err = ErrNotLeader // an election came first, so the caller can turn to its winner
+			err = ErrNotLeader // leadership was lost meanwhile, so the caller can retry at the new leader
 		}
 		return fmt.Errorf("transferring leadership of term %d: %w", term, err)
 	}
@@ -128,7 +128,8 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 	// Let a lagging target catch up before writes are paused.
 	var ranked []string
 	for {
-		// A slow voter becomes eligible again when the quorum needs it.
+		// Prefer voters that do not decline leadership for being slow. Recompute this in each round, because a
+		// slow voter becomes eligible again when the quorum needs it.
 		eligible := slices.DeleteFunc(slices.Clone(voters), n.health.PeerDeclines)
 		if len(eligible) == 0 {
 			eligible = voters
@@ -307,7 +308,7 @@ func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.Promot
 		case expired:
 			return refuse("its log ends at %d, not %d", last, r.LastIndex)
 		}
-		time.Sleep(time.Millisecond) // about the time to replicate an entry
+		time.Sleep(time.Millisecond) // poll at about the time that it takes to replicate an entry
 	}
 }
 

@@ -26,7 +26,7 @@ type raftLog struct {
 	// connection.
 	quiet *atomic.Bool
 	// lastLogged rate-limits warnings. One unreachable member would otherwise cause ten lines a second.
-	lastLogged *sync.Map // message and subject to time.Time
+	lastLogged *sync.Map // maps a message and its subject to the time.Time of its last warning
 	name       string
 	args       []any
 }

@@ -6,8 +6,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// Clients wait while the member does not know whether it may serve: while it is paused (accusations.go), and
-// for a moment after its start (successor.go).
+// Client requests are held while the member does not know whether it may serve them: while it is paused
+// (accusations.go), and just after its start, while it checks that its cluster has not been replaced
+// (successor.go).
 
 // holds reports whether a request must wait. A write counts as Linearizable.
 func (n *Node) holds(c Consistency) bool {

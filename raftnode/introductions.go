@@ -27,7 +27,8 @@ type introductions struct {
 // introductionPause is the minimum time between two rounds of queries, however many unknown peers call.
 const introductionPause = 50 * time.Millisecond
 
-// pinnedKeys returns MemberChange.Keys. While a voter is not pinned, it may be the only one that can introduce a caller.
+// pinnedKeys returns the members' pinned keys by ID, for MemberChange.Keys. It returns nil if any voter is not
+// pinned, because that voter may be the only member that can introduce a caller.
 func pinnedKeys(members []*trivetpb.ConfiguredMember) (keys map[string]string) {
 	for _, m := range members {
 		if m.Key == "" && m.Voter {
@@ -42,8 +43,8 @@ func pinnedKeys(members []*trivetpb.ConfiguredMember) (keys map[string]string) {
 	return keys
 }
 
-// trusted returns the configurations by which keys are judged. Until a new member's log has reached its
-// admission, those are made from its join response, and have neither incarnations nor roles.
+// trusted returns the configurations against which peers' keys are checked. Until a new member's log has
+// reached its admission, they are built from its join response, and have neither incarnations nor roles.
 func (n *Node) trusted() raftconf.Known {
 	k, s := n.confs.Known(), n.storage
 	if k.NewestIndex > 0 || len(s.keys) == 0 {
@@ -53,7 +54,8 @@ func (n *Node) trusted() raftconf.Known {
 	for id, address := range s.peers {
 		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(id), Suffrage: raft.Nonvoter, Address: raftconf.ServerAddress(address, "unknown", s.keys[id])})
 	}
-	// One less, so that an unlisted caller needs an introduction even if it claims the entry of the admission.
+	// The index is one below the admission's, so that an unlisted caller needs an introduction even if it
+	// claims the admission's entry.
 	return raftconf.Known{Newest: conf, NewestIndex: s.joinedAt - 1, Certain: conf, Index: s.joinedAt - 1}
 }
 

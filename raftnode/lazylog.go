@@ -22,7 +22,7 @@ func (n *Node) loadEntry(l *raft.Log) *raft.Log {
 	whole, err := n.logs.Load(l)
 	if err != nil {
 		n.fail(fmt.Errorf("reading committed log entry %d: %w", l.Index, err))
-		runtime.Goexit() // see raftstore.Log.abandon
+		runtime.Goexit() // raft must not continue; see raftstore.Log.abandon
 	}
 	return whole
 }

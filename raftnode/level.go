@@ -33,8 +33,8 @@ const levelRemovals = 4
 
 const (
 	levelEvery = time.Second
-	// finalizeTimeout is how long FinalizeUpgrade waits for a member. It asks only once, so a busy
-	// member must not pass for a dead one.
+	// finalizeTimeout is how long FinalizeUpgrade waits for a member's response. It is generous because each
+	// member is asked only once, and a busy member must not be mistaken for a dead one.
 	finalizeTimeout = 3 * time.Second
 )
 

@@ -7,16 +7,16 @@ import (
 
 // ending holds a member's failure and shutdown state.
 type ending struct {
-	failure            atomic.Pointer[error] // why it took itself out of service; set once
+	failure            atomic.Pointer[error] // why the member took itself out of service; set once
 	failed             chan struct{}         // closed once the failure has taken effect
-	resigned, stopping atomic.Bool           // Resign or Close was called
+	resigned, stopping atomic.Bool           // set once Resign or Close, respectively, was called
 	closed             chan struct{}         // closed when Close is done
-	closeErr           error                 // owned by the first Close until then
+	closeErr           error                 // the result of Close; only the first Close may access it until closed is closed
 }
 
 // tasks is a set of goroutines that accepts no new ones after join. It is safe for concurrent use.
 type tasks struct {
-	mu     sync.Mutex // orders Go before Wait
+	mu     sync.Mutex // ensures that wg.Go is never called after wg.Wait
 	joined bool
 	wg     sync.WaitGroup
 }

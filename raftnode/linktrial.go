@@ -11,8 +11,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// runTrials makes the measurements with which a leader compares its links with the other voters'
-// (health/trial.go), at most one per tick. It runs until the member stops.
+// runTrials runs the link trials that package health requests, at most one per tick, until the member stops. A
+// trial times a padded request to the other voters, so that a leader can compare its network links with theirs
+// (health/trial.go).
 func (n *Node) runTrials(ticked <-chan struct{}) {
 	// Trials have their own connections, so that no probe or request waits behind their padding.
 	clients := peer.NewClients(n.port)
@@ -28,10 +29,11 @@ func (n *Node) runTrials(ticked <-chan struct{}) {
 	}
 }
 
-// runTrial returns the time until enough voters had responded, or the trial's timeout.
+// runTrial sends a trial's padded request to the voters. It returns the time until trial.Responses of them had
+// responded, or trial.Timeout if too few did.
 func (n *Node) runTrial(clients *peer.Clients, trial health.Trial) time.Duration {
 	padding := make([]byte, trial.Bytes)
-	rand.Read(padding) // a tunnel may compress
+	rand.Read(padding) // random, because a tunnel may compress the traffic
 	voters := slices.DeleteFunc(n.otherVoters(), func(id string) bool { return id == trial.Except })
 	results := make(chan time.Duration, len(voters))
 	for _, id := range voters {
@@ -43,7 +45,7 @@ func (n *Node) runTrial(clients *peer.Clients, trial health.Trial) time.Duration
 		}
 		if !n.spawn(func() {
 			took := trial.Timeout
-			if send(nil, 2*trial.Timeout) { // the handshakes are not measured
+			if send(nil, 2*trial.Timeout) { // connect first, so that the handshake is not measured
 				if began := time.Now(); send(padding, trial.Timeout) {
 					took = time.Since(began)
 				}

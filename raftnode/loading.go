@@ -15,14 +15,15 @@ import (
 	"trivet/store"
 )
 
-// This file is the member's part in replacing a large state (store/loading.go).
+// To save memory, the store drops a large state before it loads a snapshot or a backup (store/loading.go). This
+// file provides the store's hooks for that, and handles the reads that arrive meanwhile.
 
 const (
-	// viewGrace is how long a load waits for the Views of the dropped state. Responses and snapshots are
-	// aborted at once, so only an embedding program can exceed it.
+	// viewGrace is how long a load waits for open Views of the dropped state to be closed. API responses and
+	// snapshots are aborted at once, so only an embedding program can hold a View that long.
 	viewGrace = 5 * time.Second
-	// loadGrace is how long a read waits for the end of a load. After a restore, members finish at about
-	// the same time, and a client that has heard from one expects the others to serve.
+	// loadGrace is how long a read waits for a load to finish. After a restore, members finish loading at about
+	// the same time, and a client that got a response from one member expects the rest to serve too.
 	loadGrace = time.Second
 )
 
@@ -37,8 +38,8 @@ func (n *Node) loadOptions() store.LoadOptions {
 	return o
 }
 
-// stateDropped frees the old state before the next one grows. The collector would otherwise let the heap
-// reach its goal, which is still based on the old one.
+// stateDropped waits for the old state's views to close, and collects it before the new state is loaded. The
+// garbage collector would otherwise let the heap grow to a goal that is still based on the old state.
 func (n *Node) stateDropped(openViews func() int) {
 	n.log.Info("dropped the state to load a verified snapshot; reads fail until it is loaded")
 	for end := time.Now().Add(viewGrace); openViews() > 0 && time.Now().Before(end) && n.ctx.Err() == nil; {
@@ -62,7 +63,8 @@ func (n *Node) openSpool() (store.SpoolFile, error) {
 	return n.disk.Spool(f), nil
 }
 
-// awaitLoaded refuses a read while the member has no state. A stale read waits for nothing.
+// awaitLoaded waits up to loadGrace while the store is loading a state, and returns an error if it still is. A
+// stale read fails without waiting.
 func (n *Node) awaitLoaded(ctx context.Context, c Consistency) error {
 	if !n.store.Loading() {
 		return nil
@@ -70,7 +72,7 @@ func (n *Node) awaitLoaded(ctx context.Context, c Consistency) error {
 	if index := n.store.Index(); c != Stale && n.store.Loading() {
 		ctx, cancel := context.WithTimeout(ctx, loadGrace)
 		defer cancel()
-		_ = n.reads.AwaitIndex(ctx, index+1) // Loading decides
+		_ = n.reads.AwaitIndex(ctx, index+1) // the check of Loading below decides the result
 	}
 	if !n.store.Loading() {
 		return nil
@@ -84,7 +86,8 @@ type openedSnapshot struct {
 	id string
 }
 
-// reopen opens the snapshot that raft has passed to fsm.Restore again. Reading it ends when the member stops.
+// reopen returns a second reader of the snapshot that raft has passed to fsm.Restore. Its reads fail once the
+// member stops.
 func (s *snapshotStore) reopen(r io.ReadCloser) (io.ReadCloser, error) {
 	if w, ok := r.(raft.ReadCloserWrapper); ok {
 		r = w.WrappedReadCloser()

@@ -77,7 +77,7 @@ func (n *Node) changeAsLeader(ctx context.Context, req *trivetpb.MembershipReque
 			return refuse(conflict("member %s has not caught up in time; it remains a replica", req.Id))
 		}
 		if step.do == nil {
-			continue // plan again, now that its incarnation is known
+			continue // plan again, now that the member's incarnation is recorded
 		}
 		if step.catchUp {
 			if err := n.capacity.CheckPromotion(ctx, req.Id); err != nil {
@@ -345,7 +345,7 @@ func removalKey(id string) string { return "\x00removed " + id + " " }
 // is being transferred, or ctx is done.
 func (n *Node) noteRemoval(ctx context.Context, lead *groupcommit.Leadership, id string) error {
 	command, err := (&trivetpb.Command{
-		Command: &trivetpb.Command_RestoreAbort{RestoreAbort: &trivetpb.RestoreAbort{}}, // a no-op: it names no upload
+		Command: &trivetpb.Command_RestoreAbort{RestoreAbort: &trivetpb.RestoreAbort{}}, // a no-op, because it names no upload
 		// Each record has a unique key, because a replay would not extend the first one's lifetime.
 		IdempotencyKey: strconv.AppendUint([]byte(removalKey(id)), lead.Now(), 10),
 		Fingerprint:    make([]byte, store.FingerprintBytes),
@@ -421,7 +421,7 @@ func (n *Node) askMember(ctx context.Context, id string) *trivetpb.MemberReply {
 	if err != nil {
 		return nil
 	}
-	n.contacts.heard(id, reply.GetMember()) // so that this member can name the others to its clients once it is isolated
+	n.contacts.heard(id, reply.GetMember()) // cached, so that an isolated member can still list its peers' URLs
 	return reply.GetMember()
 }
 

@@ -174,7 +174,7 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 	for {
 		if err := n.stopped(); err != nil {
 			if req.Change == trivetpb.MembershipRequest_REMOVE && req.Id == n.cfg.ID && errors.Is(n.Err(), ErrRemoved) {
-				return MemberChange{Changed: true}, nil // the removal closed the connection before the response
+				return MemberChange{Changed: true}, nil // the removal succeeded, and closed the connection before the response
 			}
 			return MemberChange{}, withOutcome(err.(*trivetpb.Problem), maybeApplied)
 		}
@@ -187,7 +187,7 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 			if maybeApplied && !r.Changed && !r.UnknownMember {
 				// An earlier attempt, whose response was lost, may have made the change.
 				step, _ := n.decide(req, before)
-				r.Changed = step != nil && !(step.catchUp && r.CatchingUp) // unless that step is still pending
+				r.Changed = step != nil && !(step.catchUp && r.CatchingUp) // a promotion that still awaits the catch-up has not happened
 			}
 			n.awaitConfiguration(ctx, r.Index)
 			return memberChange(r), nil
@@ -269,20 +269,22 @@ func (n *Node) askForChange(ctx context.Context, req *trivetpb.MembershipRequest
 	return &trivetpb.MembershipReply{Problem: problem}, lost
 }
 
-// openTransfer is a transfer without a target. It is the one change that cannot be repeated: the new leader would hand back.
+// openTransfer is the state of a leadership transfer without a target. Unlike the other changes, it is not
+// idempotent: a retry at the new leader would transfer leadership again.
 type openTransfer struct {
 	n    *Node
 	from string // the first leader that was asked
-	lost bool   // an attempt may have been applied
+	lost bool   // set if an attempt may have been applied
 }
 
-// ask is askForChange, but asks no other leader than the first.
+// ask is like askForChange, but sends the request only to the first leader that it has seen. Once another
+// member leads, it reports success.
 func (t *openTransfer) ask(ctx context.Context, req *trivetpb.MembershipRequest, leader string) (_ *trivetpb.MembershipReply, lost bool) {
 	refuse := func(code trivetpb.Code, detail string) *trivetpb.MembershipReply {
 		return &trivetpb.MembershipReply{Problem: &trivetpb.Problem{Code: code, Detail: detail}}
 	}
 	switch {
-	case t.from == "" && t.lost: // it was passed on to an unknown leader
+	case t.from == "" && t.lost: // the request was relayed to an unknown leader, so a retry is unsafe
 		return refuse(trivetpb.Code_TIMEOUT, "the response to the transfer was lost; check which member leads"), false
 	case t.from == "":
 		t.from = leader

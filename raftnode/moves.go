@@ -8,8 +8,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// A caller that announces another address than its configured one has either moved, or is a clone.
-// If a clone were admitted, it would receive its original's traffic, and could change the configuration.
+// A caller that announces an address other than its configured one has either moved, or is a clone of a running
+// member. A clone must be refused: it would receive the original's traffic, and could change the configuration.
 
 // moveProbes holds the probes of old addresses that are in flight, by member ID. The zero value is empty.
 type moveProbes struct {
@@ -19,11 +19,12 @@ type moveProbes struct {
 
 type moveProbe struct {
 	done  chan struct{}
-	reply *trivetpb.HelloReply // set before done is closed; nil if nobody responded
+	reply *trivetpb.HelloReply // set before done is closed; nil if there was no response
 }
 
-// checkMove returns an error if another process runs as the caller at its configured address. It may
-// block for memberTimeout. Release 0.6 and earlier do not identify their process, and always pass.
+// checkMove returns an error if the caller is a clone, that is, if another process with its incarnation
+// responds at its configured address. It may block for memberTimeout. Callers of release 0.6 and earlier do not
+// identify their process, and always pass.
 func (n *Node) checkMove(h *trivetpb.Hello) error {
 	if len(h.Starts) == 0 || n.port.Announced(h.From) == h.Address {
 		return nil
@@ -35,8 +36,8 @@ func (n *Node) checkMove(h *trivetpb.Hello) error {
 	return nil
 }
 
-// probeOldAddress shares one probe among concurrent callers. Otherwise two members that both respond at an old
-// and a new address would keep probing each other.
+// probeOldAddress probes a member at its configured address. Concurrent calls share one probe; otherwise two
+// members that each respond at both an old and a new address would probe each other endlessly.
 func (n *Node) probeOldAddress(id string) *trivetpb.HelloReply {
 	m := &n.moves
 	m.mu.Lock()

@@ -31,7 +31,7 @@ import (
 // goroutines, and Close stops all of them.
 type Node struct {
 	cfg     Config
-	cluster atomic.Pointer[string] // nil before the bootstrap
+	cluster atomic.Pointer[string] // the cluster ID; nil before the bootstrap
 	log     *slog.Logger
 	started time.Time
 	// advertise is the peer address at which other members should reach this one.
@@ -63,7 +63,7 @@ type Node struct {
 	disksFull    atomic.Bool // a copy of store.Capacity.DiskFull
 	health       *health.Judge
 	clocks       wallclock.Clocks
-	startCommit  atomic.Uint64 // see firstCommit
+	startCommit  atomic.Uint64 // the first commit index learned since the start; see firstCommit
 	level        atomic.Uint64 // a copy of store.Level, read without the store's lock
 	impaired     atomic.Bool
 	contacts     contacts
@@ -83,14 +83,14 @@ type Node struct {
 	raftQuiet   atomic.Bool
 
 	transferring chan struct{} // held during a leadership transfer
-	snapshotting chan struct{} // taken by a scheduled snapshot or a repair
+	snapshotting chan struct{} // held during a scheduled snapshot or a snapshot repair
 
-	reloadMu sync.Mutex // for reloadRaft
+	reloadMu sync.Mutex // serializes reloadRaft
 
 	clockWake chan struct{} // wakes runClock; capacity 1
 	// lastStep is the cost of the last step of background work that was applied.
 	lastStep atomic.Pointer[stepCost]
-	// lastRestore is the last restore that was applied since the start; nil for none.
+	// lastRestore is the last restore applied since the member started, or nil.
 	lastRestore atomic.Pointer[appliedRestore]
 
 	leaderChange broadcast
@@ -202,7 +202,7 @@ func (n *Node) fail(err error) {
 			n.proposer.Abandon(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has failed: " + err.Error()})
 		}
 		n.cancel() // wakes all waiters
-		select {   // the process may exit next
+		select {   // let the error be logged first, because the process may exit next
 		case <-logged:
 		case <-time.After(time.Second):
 		}
@@ -254,7 +254,7 @@ func (n *Node) Close(ctx context.Context) error {
 		n.transport.Close()
 		n.port.Close()
 		n.tasks.join()
-		n.logs.Close(errStopped) // fails later calls of ReadLog
+		n.logs.Close(errStopped) // makes later calls of ReadLog fail
 		n.storage.close()
 		close(stopped)
 	}()

@@ -29,8 +29,8 @@ type pacer struct {
 
 	seen   uint64        // last value of served
 	moved  time.Time     // when served last advanced; zero if it has not
-	since  time.Time     // start of the current piece of work
-	rested time.Duration // total sleep
+	since  time.Time     // start of the work done since the last check
+	rested time.Duration // total time slept
 }
 
 func newPacer(w io.Writer, served func() uint64, done <-chan struct{}) *pacer {
@@ -73,17 +73,19 @@ func (p *pacer) throttle() {
 // requests. It is meant for writing snapshots.
 func (n *Node) Pace(w io.Writer) io.Writer { return newPacer(w, n.served, n.ctx.Done()) }
 
-// PaceLog is Pace for a copy of the log.
+// PaceLog is like Pace, for a writer that receives a copy of the log.
 func (n *Node) PaceLog(w io.Writer) io.Writer { return n.Pace(w) }
 
-// paceOwn is Pace for the member's own snapshot, which is not throttled once it is late.
+// paceOwn is like Pace, for the member's own snapshot. Throttling stops once that snapshot is urgent
+// (diskguard.Guard.Urgent).
 func (n *Node) paceOwn(w io.Writer) io.Writer {
 	p := newPacer(w, n.served, n.ctx.Done())
 	p.hurry = n.disk.Urgent
 	return p
 }
 
-// served counts the entries applied, and the reads that were served or confirmed here.
+// served returns a counter that advances while the member is busy: the sum of applied entries, local reads, and
+// requests served for other members' reads.
 func (n *Node) served() uint64 {
 	count := n.store.Index() + n.counters.peerReads.Load()
 	for i := range n.counters.reads {

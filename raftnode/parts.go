@@ -34,7 +34,8 @@ func (n *Node) openParts() {
 
 	var policy *capacity.Policy
 	if s := cfg.Sizing; s != nil {
-		// Only the initial members of a cluster that was bootstrapped with automatic quotas have an origin.
+		// A member has an origin only if it bootstrapped the cluster under a release with automatic quotas, so
+		// this excludes upgraded clusters.
 		automatic := s.Quota == QuotaAutomatic || s.Quota == QuotaDefault && n.storage.origin != ""
 		policy = &capacity.Policy{Automatic: automatic, Inherit: s.Quota == QuotaDefault, HistoryBytes: s.HistoryBytes}
 	}
@@ -43,8 +44,8 @@ func (n *Node) openParts() {
 	}, self)
 }
 
-// member implements the Member interface of each part, which documents the methods. They are not Node's, because
-// they would become part of its API.
+// member adapts a Node to the parts' Member interfaces, which document the methods. It is a separate type so
+// that these methods do not become part of Node's API.
 type member struct{ n *Node }
 
 func (m member) CurrentTerm() uint64               { return m.n.raft.CurrentTerm() }
@@ -95,16 +96,16 @@ func (m member) Snapshots() diskguard.Snapshots {
 func (m member) ResetElectionTimeout() {
 	_ = m.n.reloadRaft(func(rc *raft.ReloadableConfig) {
 		rc.ElectionTimeout = max(m.n.cfg.Timing.Election, rc.HeartbeatTimeout)
-	}) // Open has validated it
+	}) // cannot fail: Open has validated the timing
 }
 
 func (m member) ProposeCapacity(lead *groupcommit.Leadership, c store.Capacity) error {
 	settings := m.n.cfg.settings()
-	settings.Capacity = cmp.Or(c.Proto(), &trivetpb.Capacity{}) // nil would change nothing
+	settings.Capacity = cmp.Or(c.Proto(), &trivetpb.Capacity{}) // an empty Capacity lifts the limits; nil would keep them
 	return m.n.proposeSettings(lead, settings)
 }
 
 func (m member) Diverge(err error) {
-	m.n.counters.diverged.Store(true) // first, so that no read is served in between
+	m.n.counters.diverged.Store(true) // set before failing, so that no read is served in between
 	m.n.fail(err)
 }

@@ -66,10 +66,10 @@ func (h peerHandler) Certify(from peer.Caller, r *trivetpb.CertifyRequest) *triv
 	return h.serveCertify(from, r)
 }
 
-// Hash compares the members' states.
+// Hash serves a peer's request to compare state hashes (package statecheck).
 func (h peerHandler) Hash(ctx context.Context, from string, r *trivetpb.HashRequest) *trivetpb.HashReply {
 	return h.states.Hash(ctx, from, r)
 }
 
-// Health reports this member's delays: slow.go.
+// Health reports this member's measured delays and health to a peer (slow.go).
 func (h peerHandler) Health() *trivetpb.HealthReply { return h.serveHealth() }

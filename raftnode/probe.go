@@ -32,7 +32,7 @@ func (n *Node) probePeers(ids []string, timeout time.Duration) iter.Seq2[string,
 	}
 }
 
-// sleep reports whether the member still runs after d.
+// sleep waits for d. It returns false if the member stops first.
 func (n *Node) sleep(d time.Duration) bool {
 	select {
 	case <-time.After(d):

@@ -6,6 +6,7 @@ func (n *Node) ReachesLeader() bool {
 	return leader != "" && !n.accusations.paused.Load() && n.failover.LeaderUnreachable(leader) == nil
 }
 
-// Lagging reports whether the member is applying entries much later than a healthy quorum, so that waiting for
-// changes is better done elsewhere. It is false if the quorum is as slow, or needs this member. It does not block.
+// Lagging reports whether the member applies entries much later than a healthy quorum does, so that watches and
+// other waits would be served sooner by another member. It is false if the quorum is equally slow, or needs
+// this member. It does not block.
 func (n *Node) Lagging() bool { return n.health.Lagging() }

@@ -149,9 +149,9 @@ func (n *Node) confirmRead(ctx context.Context) (Proof, error) {
 	return Proof{Consistency: Linearizable, AsOf: ri.Asked, Proven: true, UnixMS: ri.UnixMS}, nil
 }
 
-// FollowClosely reduces the lag of Stale reads until the member stops. By default, a follower
-// without waiters or watches may apply the last write of a burst up to 100 ms late. After this
-// call, it polls the leader every 5 ms until that write is committed.
+// FollowClosely permanently reduces the lag of Stale reads on a follower. By default, a follower without
+// waiters or watches may apply the last write of a burst up to 100 ms late. After this call, it polls the
+// leader every 5 ms until that write is committed.
 func (n *Node) FollowClosely() { n.reads.FollowClosely() }
 
 // WatchPauses notifies the member that a busy watch will buffer its events for the given duration.

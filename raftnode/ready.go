@@ -76,7 +76,7 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 		add("the commit index is not known yet", "")
 	case lag > maxLag:
 		add(fmt.Sprintf("%d committed entries are not applied yet; the limit is %d", lag, maxLag), "")
-	case applied < n.firstCommit() && maxLag <= defaultMaxLag: // a few large entries can take many seconds
+	case applied < n.firstCommit() && maxLag <= defaultMaxLag: // the limit on entries is not enough: a few large ones can take many seconds
 		add(fmt.Sprintf("catching up after a start: %d committed entries are not applied yet", lag), "")
 	case !n.confs.Admitted():
 		add("catching up after joining", "")
@@ -86,8 +86,8 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 	return reasons, public
 }
 
-// firstCommit returns the first commit index that the member learned after its start, or 0. It does not
-// grow, so the member reaches it under any load.
+// firstCommit returns the first commit index that the member learned after its start, or 0 if it has learned
+// none. Ready uses it as a fixed catch-up target, which the member reaches under any load.
 func (n *Node) firstCommit() uint64 {
 	if n.startCommit.Load() == 0 && n.running() {
 		n.startCommit.CompareAndSwap(0, max(n.raft.CommitIndex(), n.transport.HeardCommit()))

@@ -15,7 +15,7 @@ import (
 // reconcilePause is how often a member checks its own entry in the configuration.
 const reconcilePause = 250 * time.Millisecond
 
-// reconcileWait limits one attempt to correct that entry.
+// reconcileWait is the timeout of one attempt to correct the member's entry in the configuration.
 const reconcileWait = 10 * time.Second
 
 // reconcile keeps this member's entry in the configuration correct: its address, incarnation and public key,
@@ -37,8 +37,8 @@ func (n *Node) reconcile() {
 			n.fail(fmt.Errorf("member %s %w: %s", n.cfg.ID, errOtherKey, otherKeyHint(n.cfg.ID)))
 			return
 		case n.configuredAddress() != n.advertise,
-			// The entry predates incarnations. Only a directory that has applied its own admission may claim
-			// it.
+			// The member's configuration entry has no incarnation yet. Only a data directory that has applied
+			// its own admission may record its incarnation there.
 			listed && raftconf.IncarnationOf(s) == "" && n.store.Level() >= raftconf.LevelIncarnations && !n.storage.awaitsConfiguration.Load(),
 			// The member has just got a certificate, or the cluster has just reached the level that pins keys.
 			listed && raftconf.PinOf(s) == "" && key != "" && n.store.Level() >= raftconf.LevelKeys && !n.storage.awaitsConfiguration.Load():
@@ -98,9 +98,8 @@ func (n *Node) recordPromotion() {
 	n.storage.becomesVoter.Store(false)
 }
 
-// configuredAddress returns the address at which the others look for this member. It uses the latest
-// configuration, even if uncommitted, because a member that has moved may learn of no commit until the others
-// know its new address.
+// configuredAddress returns the address at which peers call this member. It uses the latest configuration, even
+// if uncommitted, because a member that has moved may learn of no commit until its peers know its new address.
 func (n *Node) configuredAddress() string {
 	conf := n.configuration()
 	if s, listed := raftconf.ServerOf(conf, n.cfg.ID); listed {

@@ -45,7 +45,8 @@ func (n *Node) reconfigured() {
 	n.port.CloseUnauthorized()
 }
 
-// mayTakeVote implements transport.Transport.MayTakeVote. Only the latest configuration can be uncommitted.
+// mayTakeVote reports whether a configuration entry may be uncommitted and would remove or demote the voter id.
+// Only the latest configuration can be uncommitted. It implements transport.Transport.MayTakeVote.
 func (n *Node) mayTakeVote(l *raft.Log, id string) bool {
 	k := n.confs.Known()
 	return l.Index > max(k.Index, n.raft.CommitIndex()) && raftconf.IsVoter(k.Certain, id) && !raftconf.IsVoter(raft.DecodeConfiguration(l.Data), id)

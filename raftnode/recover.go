@@ -104,7 +104,7 @@ func ReadState(dir string, o RecoverOptions) (*store.Store, Recovery, error) {
 		return nil, Recovery{}, err
 	}
 	defer d.close()
-	id, err := survivorIdentity(d, stateReady, stateRecovering, stateJoined) // the last may have elected itself (fork.go)
+	id, err := survivorIdentity(d, stateReady, stateRecovering, stateJoined) // a member in stateJoined has data if it elected itself (fork.go)
 	if err != nil {
 		return nil, Recovery{}, err
 	}
@@ -166,7 +166,8 @@ func recoverStores(d *dataDir, o RecoverOptions, id *identity, peers []Peer, con
 	r.store.Detach(store.Lineage{Cluster: id.Cluster, Ancestors: id.RecoveredFrom})
 	salt := fmt.Sprintf("trivet recovered cluster 2\n%d %d %x %s\n", r.term, r.last, r.store.Stats().Hash, id.RecoverySalt)
 	plan.NewCluster, plan.After = deriveID(id.Cluster, salt, addresses(peers)), peers
-	// A trial run, because a member whose recovery has begun cannot start until it succeeds.
+	// Write the state once as a dry run, because a member whose recovery has begun cannot start until the
+	// recovery succeeds.
 	if err := r.writeState(io.Discard); err != nil {
 		return plan, fmt.Errorf("%w; nothing was changed: stop before an earlier entry, or use trivet recover export", err)
 	}
@@ -184,7 +185,7 @@ func recoverStores(d *dataDir, o RecoverOptions, id *identity, peers []Peer, con
 	if err := r.recover(id, peers); err != nil {
 		return plan, err
 	}
-	// This tells clients of the old cluster to continue with the new one.
+	// RecoveredFrom tells clients of the old cluster to continue with the new one.
 	id.RecoveredFrom = append(id.RecoveredFrom, id.Cluster)
 	id.State, id.Cluster, id.JoinedAt = stateReady, plan.NewCluster, 1
 	id.Peers, id.BecomesVoter, id.RecoverySalt = addresses(peers), false, ""
@@ -204,7 +205,7 @@ type recovery struct {
 	before  raft.Configuration
 	// stale is set if the entries after the snapshot are from a deposed leader (detectStaleLog).
 	stale  bool
-	failed error // the first failure of a store
+	failed error // the first failure of the log or the stable store
 }
 
 // open wraps the stores, and verifies them as a normal start would.
@@ -213,7 +214,8 @@ func (r *recovery) open(c *Config) error {
 	fail := func(err error) { r.failed = cmp.Or(r.failed, err) }
 	r.logs = raftstore.NewLog(s.log, s.logWhere, c.DiskTimeout, fail, nil)
 	r.logs.Configured = func(l *raft.Log) {
-		// A crash may have left the snapshot beside the entries that it replaces.
+		// Skip configurations that the snapshot covers: a crash may have left the entries that it replaces in
+		// the log.
 		if stop := r.options.StopBefore; l.Index > r.last && (stop == 0 || l.Index < stop) {
 			r.before = raft.DecodeConfiguration(l.Data)
 		}
@@ -298,7 +300,7 @@ func (r *recovery) recover(id *identity, peers []Peer) error {
 		return err
 	}
 	if err := r.writeState(sink); err != nil {
-		_ = sink.Cancel() // what it leaves behind is removed at the next start
+		_ = sink.Cancel() // leftover files are removed at the next start
 		return err
 	}
 	if err := cmp.Or(sink.Close(), r.failed); err != nil {

@@ -61,7 +61,8 @@ func (d *Discarded) add(l *raft.Log) {
 	}
 }
 
-// kindAndSubject returns a command's name in the schema, and what it acts on. It never returns a value.
+// kindAndSubject returns a command's field name in the protobuf schema, and the key, queue, pool or name that
+// it acts on. It never exposes a stored value.
 func kindAndSubject(c *trivetpb.Command) (kind string, subject []byte) {
 	m, oneof := c.ProtoReflect(), protoreflect.Name("command")
 	if op := c.GetOp(); op != nil {

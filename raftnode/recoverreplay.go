@@ -13,7 +13,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// newOfflineStore returns a store that, like a member's, holds one large state at a time while it replays a restore.
+// newOfflineStore returns a store for replaying a log. Like a running member's store, it drops a large state
+// before it loads a restored one.
 func newOfflineStore(dir string, memoryBytes uint64) *store.Store {
 	s := store.New()
 	s.SetLoadOptions(store.LoadOptions{

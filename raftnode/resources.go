@@ -17,13 +17,15 @@ type Sizing struct {
 	// Quota selects whether Config.Quota is lowered to what a quorum can hold. It is
 	// always lowered when disk space runs out.
 	Quota QuotaMode
-	// HistoryBytes limits the history, up to store.MaxHistoryBytes. 0 follows the capacity.
+	// HistoryBytes limits the history, up to store.MaxHistoryBytes. If it is 0, the limit is derived from the
+	// voters' memory and disk space.
 	HistoryBytes uint64
 	// MaxMemoryBytes is the memory that the member cannot exceed, whereas MemoryBytes may be a soft
 	// limit; 0 if unknown. It limits restores.
 	MaxMemoryBytes uint64
-	// UpgradeMemoryBytes, if not 0, is reported instead of MemoryBytes below feature level 8. It should ignore the
-	// limits that releases of those levels did not read, so that an upgrade lowers no quota before it is final.
+	// UpgradeMemoryBytes, if not 0, is reported instead of MemoryBytes while the feature level is below 8. The
+	// caller should compute it as the releases of those levels did, ignoring the memory limits that they did
+	// not read, so that an upgrade lowers no quota before it is finalized.
 	UpgradeMemoryBytes uint64
 }
 
@@ -59,7 +61,8 @@ func resourcesOf(r *trivetpb.Resources) Resources {
 	return Resources{r.GetMemoryBytes(), r.GetMemoryLimitBytes(), r.GetDiskFreeBytes(), r.GetDiskSizeBytes(), r.GetDiskFull(), r.GetDiskStalled()}
 }
 
-// resources returns this member's report, without waiting for the disk.
+// resources returns this member's memory and disk usage and limits, as reported to peers. It does not wait for
+// the disk.
 func (n *Node) resources() *trivetpb.Resources {
 	took, _, _ := n.logs.WriteInFlight()
 	stalled := took > n.cfg.DiskTimeout
@@ -69,7 +72,7 @@ func (n *Node) resources() *trivetpb.Resources {
 	memory := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(memory)
 	d, limit := n.disk.Budget(), n.memoryLimit()
-	if n.level.Load() < store.LevelDated { // the leader may follow the smallest voter
+	if n.level.Load() < store.LevelDated { // an older leader may derive the quota from the smallest voter
 		limit = cmp.Or(n.cfg.Sizing.UpgradeMemoryBytes, limit)
 	}
 	return &trivetpb.Resources{

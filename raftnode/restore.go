@@ -9,8 +9,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// RestoreRoom is the memory and disk space that the members had before a restore. The zero value
-// limits nothing.
+// RestoreRoom is the memory and disk space that the members had before a restore. The zero value allows any
+// restore.
 type RestoreRoom struct{ room capacity.RestoreRoom }
 
 // Check returns a QUOTA_EXCEEDED problem unless this member and a quorum can restore a file with the
@@ -19,14 +19,16 @@ func (r RestoreRoom) Check(fileBytes, dataBytes uint64) *trivetpb.Problem {
 	return r.room.Check(fileBytes, dataBytes)
 }
 
-// PrepareRestore returns the room for restoring the snapshot with the given header.
+// PrepareRestore returns the memory and disk space that are available for restoring the snapshot with the given
+// header.
 //
-// If the snapshot is from another cluster, and this one is held below the level of the release that
-// bootstrapped it, the hold is left over from the lost cluster and protects no upgrade. PrepareRestore
-// then calls FinalizeUpgrade, and returns its errors.
+// It first calls FinalizeUpgrade, and returns its errors, if the snapshot is from another cluster and
+// Config.HoldLevel keeps this cluster below the level of the release that bootstrapped it. Such a hold is left
+// over from the lost cluster's configuration, and protects no upgrade.
 func (n *Node) PrepareRestore(ctx context.Context, file *trivetpb.SnapshotHeader) (RestoreRoom, error) {
 	known := n.store.KnownLevel()
-	// A member that joined does not know which release bootstrapped the cluster, but an empty one has nothing to roll back.
+	// A member that joined does not know which release bootstrapped the cluster. It treats the cluster as new
+	// only if the store is empty, because then there is nothing to roll back.
 	isNew := n.storage.firstLevel == known && (n.storage.joinedAt == 1 || n.store.Revision() == 1)
 	if n.store.Level() < known && isNew && !n.store.IsOwnPast(file) && n.checkUpgraded(ctx) == nil {
 		if err := n.FinalizeUpgrade(ctx); err != nil {
@@ -42,7 +44,7 @@ func (n *Node) PrepareRestore(ctx context.Context, file *trivetpb.SnapshotHeader
 // appliedRestore is a RestoreCommit that has replaced the state.
 type appliedRestore struct{ upload, revision uint64 }
 
-// noteRestore records the end of a restore, if an entry that was applied has one.
+// noteRestore records and logs a successful RestoreCommit in an applied entry, if there is one.
 func (n *Node) noteRestore(entry *trivetpb.Entry, results []*trivetpb.Result, start time.Time) {
 	for i, result := range results {
 		if commit := entry.Commands[i].GetRestoreCommit(); commit != nil && result.GetProblem() == nil {
@@ -52,8 +54,9 @@ func (n *Node) noteRestore(entry *trivetpb.Entry, results []*trivetpb.Result, st
 	}
 }
 
-// proposeRestore proposes one RestoreCommit. A restore ends all sessions, including the one that would tell a retry of
-// its success. So after an unknown outcome, the member catches up and looks at what it has applied.
+// proposeRestore proposes one RestoreCommit. A restore discards all sessions, including the one whose cached
+// result would tell a retry that it succeeded. So after an unknown outcome, the member catches up and checks
+// whether it has applied this restore.
 func (n *Node) proposeRestore(ctx context.Context, commit []*trivetpb.Command) ([]*trivetpb.Result, error) {
 	earlier := n.lastRestore.Load()
 	results, err := n.proposer.Propose(ctx, commit)

@@ -32,24 +32,28 @@ import (
 var ErrRolledBack = errors.New("the data directory is an older copy, or has lost synced writes")
 
 const (
-	// witnessInterval is how often a voter asks for the progress of peers, while there are writes.
+	// witnessInterval is how often a voter polls its peers' progress while entries are being committed.
 	witnessInterval = 250 * time.Millisecond
-	// saveInterval limits how often progress in the log is written to the stable store.
+	// saveInterval is how often a changed ProgressRecord is written to the stable store, unless a save is
+	// requested sooner.
 	saveInterval = time.Second
 	// maxStarts is how many of its own starts a member remembers.
 	maxStarts = 256
-	// maxSentStarts is how many of them it lists in a handshake.
+	// maxSentStarts is how many of its own starts a member lists in a handshake.
 	maxSentStarts = 32
 )
 
 var keyProgress = []byte("TrivetProgress")
 
-// witness holds the member's ProgressRecord. Only keepProgress writes it to disk after Open.
+// witness holds the member's ProgressRecord: its own starts and committed index, and the progress that it has
+// seen of its peers. After Open, only keepProgress writes the record to disk.
 type witness struct {
 	urgent chan struct{} // requests a save; capacity 1
-	// forced requests a save even if nothing has changed. The channel that is sent is closed after a successful one.
+	// forced requests a save even if nothing has changed. keepProgress closes the received channel once the
+	// save has succeeded.
 	forced chan chan struct{}
-	// starts is Hello.Starts, and constant.
+	// starts lists this member's recent process starts for handshakes (Hello.Starts). It is constant after
+	// Open.
 	starts []*trivetpb.Progress
 
 	mu     sync.Mutex
@@ -105,7 +109,7 @@ func (w *witness) observe(id string, p *trivetpb.Progress) {
 	}
 }
 
-// replaceAdvice ends the errors of a member that cannot use its data directory.
+// replaceAdvice is appended to the errors of a member that cannot use its data directory.
 const replaceAdvice = "if trivet status shows a healthy quorum of other members, replace this member; " +
 	"otherwise keep its data directory, which trivet recover may need"
 
@@ -123,7 +127,7 @@ func (n *Node) openProgress(logEnd uint64) error {
 	if err := r.UnmarshalVT(b); err != nil {
 		return fmt.Errorf("%s: decoding %s: %w", n.storage.where, keyProgress, err)
 	}
-	if r.Cluster != "" && r.Cluster != n.ClusterID() { // recovered since
+	if r.Cluster != "" && r.Cluster != n.ClusterID() { // the record predates a recovery, which changed the cluster ID
 		r.Reset()
 	}
 	if r.RolledBack != "" {
@@ -136,7 +140,8 @@ func (n *Node) openProgress(logEnd uint64) error {
 	}
 	n.logs.Committed = r.Committed
 
-	// The clock only serves to tell two starts of the same copy apart, and may be wrong.
+	// A start is identified by the wall clock only so that two copies of a directory get different IDs. The
+	// clock need not be correct.
 	start := uint64(time.Now().UnixNano())
 	if len(r.Starts) > 0 {
 		end := &trivetpb.Progress{Start: slices.Max(r.Starts), Term: n.stable.CurrentTerm(), Index: last}
@@ -163,13 +168,13 @@ func (n *Node) saveProgress(r *trivetpb.ProgressRecord) error {
 	return n.stable.Set(keyProgress, b)
 }
 
-// progress returns this member's own. It is nil before the bootstrap, when a restart still empties
-// the directory.
+// progress returns this member's own progress, for its peers to record. It returns nil before the bootstrap,
+// because until then a restart recreates the stores.
 func (n *Node) progress() *trivetpb.Progress {
 	if n.forming() {
 		return nil
 	}
-	starts := n.witness.record.Starts // constant after Open
+	starts := n.witness.record.Starts // needs no lock: constant after Open
 	return &trivetpb.Progress{
 		Incarnation: n.storage.incarnation, Start: starts[len(starts)-1], Term: n.raft.CurrentTerm(), Index: n.logs.DurablyCommitted(),
 	}
@@ -191,7 +196,8 @@ func (n *Node) checkProgress(id, incarnation string, starts []*trivetpb.Progress
 	return err
 }
 
-// condemn makes the member stop, and marks its data directory so that it never starts again.
+// condemn records a confirmed rollback. keepProgress then persists it and stops the member, and the data
+// directory can never be started again.
 func (n *Node) condemn(id, missing string) {
 	w := n.witness
 	w.mu.Lock()
@@ -213,7 +219,8 @@ func (n *Node) isCopy(id, incarnation string, starts []*trivetpb.Progress) bool 
 	return i < len(starts)-1 && (seen.Index > starts[i].Index || seen.Term > starts[i].Term)
 }
 
-// missing describes the part of seen that this directory lacks; "" if there is none.
+// missing describes the progress that a peer has seen of this member, but that this data directory lacks. It
+// returns "" if nothing is missing.
 func (n *Node) missing(seen *trivetpb.Progress) string {
 	if seen.GetIncarnation() != n.storage.incarnation {
 		return ""
@@ -221,7 +228,7 @@ func (n *Node) missing(seen *trivetpb.Progress) string {
 	starts := n.witness.record.Starts
 	snapshot, _ := n.logs.SnapshotEnd() // raft counts a received snapshot only after applying it
 	last, term := max(n.raft.LastIndex(), snapshot), n.raft.CurrentTerm()
-	for _, end := range n.witness.record.Ends { // constant after Open
+	for _, end := range n.witness.record.Ends { // needs no lock: constant after Open
 		if end.Start == seen.Start { // progress after a restart must not hide what was lost before it
 			last, term = end.Index, end.Term
 		}
@@ -237,7 +244,8 @@ func (n *Node) missing(seen *trivetpb.Progress) string {
 	return ""
 }
 
-// keepProgress writes the record whenever it has changed, and a last time when the member stops.
+// keepProgress writes the ProgressRecord to the stable store whenever it has changed, and a last time when the
+// member stops.
 func (n *Node) keepProgress() {
 	tick := time.NewTicker(saveInterval)
 	defer tick.Stop()
@@ -271,7 +279,8 @@ func (n *Node) keepProgress() {
 // progressRecord brings the record up to date and returns a copy.
 func (n *Node) progressRecord() *trivetpb.ProgressRecord {
 	k, committed := n.confs.Known(), n.logs.DurablyCommitted()
-	// A fork is not stored: the directory is intact, and each handshake checks for it again.
+	// Accusations of a fork are not persisted: the directory is intact, and each handshake checks for a fork
+	// again.
 	accusations := slices.DeleteFunc(n.accusations.list(), func(a *trivetpb.Accusation) bool { return a.Fork != nil })
 	w := n.witness
 	w.mu.Lock()
@@ -284,8 +293,9 @@ func (n *Node) progressRecord() *trivetpb.ProgressRecord {
 	return proto.CloneOf(w.record)
 }
 
-// witnessPeers makes a voter ask the peers whose recorded progress is behind its own. That catches
-// copies taken while a member was running, which a count of starts alone would miss.
+// witnessPeers makes a voter poll the peers whose recorded progress is behind its own applied index. That
+// detects a rollback to a copy taken while the peer was running, which its list of starts alone would not
+// reveal.
 func (n *Node) witnessPeers() {
 	tick := time.NewTicker(witnessInterval)
 	defer tick.Stop()

@@ -103,7 +103,7 @@ func (n peerAdmission) Distrusts(c peer.Conn) string {
 		}
 	}
 	if !c.Incoming || c.Claim <= k.Index || c.Key == "" {
-		if why == "" { // not a member, which Admit will tell it
+		if why == "" { // the caller is not a member, which Admit will tell it
 			why = n.distrusts(c, "")
 		}
 		return why
@@ -146,12 +146,13 @@ func caRejection(id string, p peer.Proof) string {
 	return ""
 }
 
-// pinWait bounds awaitPins, since a member that is down or has no certificate is not going to be pinned.
+// pinWait is the timeout of awaitPins, because a member that is down or has no certificate will not be pinned.
 const pinWait = 4 * reconcilePause
 
-// awaitPins delays a stop until this member has the pins of all members, which follow a bootstrap, a recovery or the
-// first start with a certificate by a moment. It may restart with another CA, and then only pins make it and its peers
-// trust each other. Half of ctx's time is left for the handover.
+// awaitPins delays a shutdown until this member's configuration pins the keys of all members. Pinning takes a
+// moment after a bootstrap, a recovery or the first start with a certificate. If the member restarts with
+// another CA, only the pins let it and its peers trust each other. At least half of ctx's remaining time is
+// left for the leadership transfer.
 func (n *Node) awaitPins(ctx context.Context) {
 	if n.cfg.PeerTLS == nil || n.forming() || ctx.Err() != nil {
 		return

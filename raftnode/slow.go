@@ -15,24 +15,27 @@ import (
 	"trivet/trivetpb"
 )
 
-// This file feeds package health, and has a slow leader hand over. The verdict also affects readiness
-// (ready.go) and who campaigns (handover.go and package failover), but never a vote, a
-// commit or a read. Nothing here may wait for the disk.
+// This file feeds measurements to package health, and makes a slow leader transfer leadership. The health
+// verdict also affects readiness (ready.go) and which member campaigns (handover.go and package failover), but
+// never a vote, a commit or a read. Nothing here may wait for the disk.
 
-// Rates per heartbeat timeout. Without a recent stall, there is one probe.
+// cpuSamples is the number of CPU delay samples per heartbeat timeout. frequentProbes is the number of probes
+// of each voter in that time after a recent stall; otherwise there is one.
 const (
-	cpuSamples     = 8 // several within the 100 ms period of a container's CPU limit
+	cpuSamples     = 8 // several samples fall within the 100 ms period of a container's CPU limit
 	frequentProbes = 40
 )
 
-// cpuLimitTicks is how often the CPU limit is read. It can change at run time, and a verdict takes longer.
+// cpuLimitTicks is the number of ticks between two readings of the CPU limit, which can change at run time. A
+// verdict takes more ticks than that, so it uses a current limit.
 const cpuLimitTicks = 4
 
 // Impaired reports whether clients would do better at another member, because this one is slow, is behind or has
 // been unready for longer than an election takes. It is cheap enough to call for every request.
 func (n *Node) Impaired() bool { return n.impaired.Load() }
 
-// judgeHealth runs until the member stops.
+// judgeHealth passes this member's measurements to the health.Judge once per heartbeat timeout, and publishes
+// the verdict. It runs until the member stops.
 func (n *Node) judgeHealth() {
 	// Probes have their own connections, so that they do not wait behind large forwarded writes.
 	clients, probers := peer.NewClients(n.port), map[string]context.CancelFunc{}
@@ -79,12 +82,12 @@ func (n *Node) judgeHealth() {
 	}
 }
 
-// announce logs a change of the verdict, and has a slow leader hand over.
+// announce logs a change of the health verdict, and wakes handOverWhenSlow.
 func (n *Node) announce(was, now *health.Verdict) {
 	if now.CauseName() == was.CauseName() {
 		return
 	}
-	n.changed() // first, because the logger may write to the slow disk
+	n.changed() // before logging, because the logger may write to the slow disk
 	switch {
 	case now == nil:
 		n.log.Info("this member no longer stands aside: it has recovered, or the quorum needs it")
@@ -106,7 +109,7 @@ func (n *Node) sampleCPU() bool {
 		case <-n.ctx.Done():
 			return false
 		}
-		runtime.Gosched() // a timer's goroutine jumps the queue in which requests wait
+		runtime.Gosched() // a goroutine woken by a timer runs first, so queue up as a request would
 		n.health.Woke(time.Since(due), usage.lap())
 	}
 	return true
@@ -129,7 +132,7 @@ func (m *cpuMeter) lap() float64 {
 	return float64(m.used-before.used) / float64(max(m.at.Sub(before.at), 1))
 }
 
-// keepProbers starts and stops goroutines so that one probes each other voter.
+// keepProbers starts and stops goroutines so that each other voter has exactly one prober.
 func (n *Node) keepProbers(clients *peer.Clients, running map[string]context.CancelFunc) {
 	voters := n.otherVoters()
 	for id, stop := range running {
@@ -174,15 +177,16 @@ func (n *Node) probe(ctx context.Context, clients *peer.Clients, id string) {
 
 func (n *Node) serveHealth() *trivetpb.HealthReply {
 	r := n.health.Report()
-	r.Serving = r.Serving && !n.leaving() && n.capacity.DroppedOut() == "" // without the grace period for elections
+	r.Serving = r.Serving && !n.leaving() && n.capacity.DroppedOut() == "" // these conditions apply at once, without the grace period for elections
 	r.AppliedIndex = n.store.Index()
 	r.UnixMicros = n.wallClock().UnixMicro()
 	return r
 }
 
-// handOverWhenSlow runs until the member stops.
+// handOverWhenSlow transfers leadership whenever this member leads and is judged slow. It runs until the member
+// stops.
 func (n *Node) handOverWhenSlow() {
-	var attempted uint64 // the term of an attempt, which may succeed after it has timed out
+	var attempted uint64 // the term of the last transfer attempt, which may succeed after its timeout
 	for n.ctx.Err() == nil {
 		changed, term := n.changes(), n.leads()
 		if attempted != 0 && attempted != term {
@@ -197,13 +201,13 @@ func (n *Node) handOverWhenSlow() {
 				ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
 				if err := n.TransferLeadership(ctx, ""); err != nil {
 					n.log.Warn("this slow member cannot give up leadership yet", "error", err)
-					if again && n.health.StandsAside("") { // its own links may be what defeats the handover
+					if again && n.health.StandsAside("") { // slow links may be defeating the transfer, so step down instead
 						n.transport.Abdicate(term)
 					}
 				}
 				cancel()
 			}
-			retry = time.After(2 * n.cfg.Timing.Election) // each attempt pauses writes
+			retry = time.After(2 * n.cfg.Timing.Election) // retry slowly, because each attempt pauses writes
 		}
 		select {
 		case <-changed:

@@ -11,7 +11,8 @@ import (
 // has the state in memory, so it writes a new snapshot. That needs neither a quorum nor a new entry.
 
 const (
-	// snapshotListInterval is how often a member looks for missing or truncated files. It finds corrupt contents only when it sends them.
+	// snapshotListInterval is how often a member checks for missing or truncated snapshot files. It finds
+	// corrupt contents only when it sends a snapshot.
 	snapshotListInterval = time.Minute
 	// The pause after a repair doubles from repairPause to maxRepairPause while the disk keeps failing. It is at
 	// least repairRest times as long as the attempt.
@@ -32,7 +33,8 @@ func (n *Node) repairSnapshots() {
 		case <-n.ctx.Done():
 			return
 		}
-		// Each round also reads back what the previous one wrote.
+		// Repeat until the snapshot is intact, so that each round verifies the snapshot that the previous round
+		// wrote.
 		for pause, intact := repairPause, false; !intact; pause = min(2*pause, maxRepairPause) {
 			start := time.Now()
 			intact = n.repairSnapshot()
@@ -45,8 +47,9 @@ func (n *Node) repairSnapshots() {
 	}
 }
 
-// repairSnapshot reports whether the newest snapshot is intact, and otherwise tries to write another. raft's failure
-// alone proves nothing: it may have opened one that was just being superseded.
+// repairSnapshot reports whether the newest snapshot is intact, and otherwise tries to write a new one. It
+// verifies the snapshot itself, because raft may merely have failed to open a snapshot that was being
+// superseded.
 func (n *Node) repairSnapshot() (intact bool) {
 	n.snapshotting <- struct{}{}
 	defer func() { <-n.snapshotting }()
@@ -62,7 +65,8 @@ func (n *Node) repairSnapshot() (intact bool) {
 	return false
 }
 
-// replaceSnapshot writes a snapshot even if nothing was applied since the newest, which raft refuses after a restart.
+// replaceSnapshot writes a new snapshot. If nothing was applied since the newest snapshot, it bypasses raft,
+// which refuses to take one in that case after a restart.
 func (n *Node) replaceSnapshot() error {
 	m, before := n.snaps.newestMeta(), n.store.Stats().Index
 	view, err := n.store.View(0)

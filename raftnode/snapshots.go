@@ -22,12 +22,13 @@ type snapshotStore struct {
 	where string
 	// taken is called with the last index and term of each durable snapshot.
 	taken func(index, term uint64)
-	// unopened is called if the newest cannot be opened; nil if there is no node.
+	// unopened is called if the newest snapshot cannot be opened. It is nil during an offline recovery.
 	unopened func(error)
-	// suspect is signaled if one cannot be listed or opened while running is true (snapshotrepair.go). Both are nil if there is no node.
+	// suspect wakes repairSnapshots if a snapshot cannot be listed or opened while running returns true. Both
+	// fields are nil during an offline recovery.
 	suspect chan struct{}
 	running func() bool
-	// disk frees space for what is written; nil if there is no node.
+	// disk frees space for the snapshots being written. It is nil during an offline recovery.
 	disk *diskguard.Guard
 	// stopped is closed when the member stops. Writes then fail, so that they cannot delay the shutdown.
 	stopped <-chan struct{}
@@ -38,22 +39,26 @@ type snapshotStore struct {
 	begun atomic.Uint64
 	// writing counts the snapshots that are being written.
 	writing atomic.Int32
-	// partial is how many bytes of those are written.
+	// partial is the number of bytes written so far to unfinished snapshots.
 	partial atomic.Int64
 
-	// received is the leader's snapshot from the end of its transfer until raft has dealt with it.
+	// received holds a snapshot from the leader, from the end of its transfer until raft has installed or
+	// rejected it.
 	received atomic.Pointer[receivedSink]
 
 	mu     sync.Mutex
-	err    error                // the last failure to open one, which raft only logs
-	opened []*raft.SnapshotMeta // the most recently opened ones
-	// newest describes the one with the greatest index, whatever has become of its files. It is zero if there is none.
+	err    error                // the last failure to open a snapshot, which raft only logs
+	opened []*raft.SnapshotMeta // the most recently opened snapshots
+	// newest describes the snapshot with the greatest index, even if its files have since been lost. It is zero
+	// if there is none.
 	newest raft.SnapshotMeta
-	// reopenAt is when the newest is read again after a failure. raft retries many times a second.
+	// reopenAt is the earliest time to read the newest snapshot again after it failed to open. Without it, raft
+	// would reread the file many times a second.
 	reopenAt time.Time
 }
 
-// List returns the newest snapshot. It fails if that is gone, because the log no longer continues an older one.
+// List returns the newest snapshot. It fails if that snapshot is missing, because the log has been compacted
+// past any older one.
 func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	metas, err := s.list()
 	if err != nil {
@@ -170,7 +175,8 @@ func (s *snapshotStore) openedAt(index uint64) *raft.SnapshotMeta {
 	return nil
 }
 
-// receive is Transport.Receive. Calls do not overlap.
+// receive writes a snapshot from the leader to disk before raft sees the request. It implements
+// transport.Transport.Receive. Calls do not overlap.
 func (s *snapshotStore) receive(req *raft.InstallSnapshotRequest, data io.Reader) (release func(), err error) {
 	if err := s.disk.PrepareTransfer(uint64(req.Size)); err != nil {
 		return nil, err
@@ -181,7 +187,7 @@ func (s *snapshotStore) receive(req *raft.InstallSnapshotRequest, data io.Reader
 	}
 	release = func() {
 		s.received.Store(nil)
-		_ = sink.Cancel() // what it leaves behind is removed at the next start
+		_ = sink.Cancel() // leftover files are removed at the next start
 	}
 	if n, err := io.CopyN(sink, data, req.Size); err != nil {
 		release()
@@ -191,8 +197,9 @@ func (s *snapshotStore) receive(req *raft.InstallSnapshotRequest, data io.Reader
 	return release, nil
 }
 
-// receivedSink is a complete snapshot that raft only has to close. If the member has meanwhile reached the same entry and
-// takes its own snapshot, that one fails, and leaves this one alone.
+// receivedSink is a fully received snapshot, which Create returns so that raft only has to close it. If the
+// member meanwhile takes its own snapshot at the same index, it gets this sink too. Write then fails and Cancel
+// does nothing, so the received snapshot survives.
 type receivedSink struct {
 	raft.SnapshotSink
 	index, term uint64
@@ -232,7 +239,7 @@ type snapshotSink struct {
 	raft.SnapshotSink
 	store    *snapshotStore
 	size     int64
-	prepared int64            // the size up to which space was freed
+	prepared int64            // the snapshot size for which disk space has been freed
 	ended    func()           // called after Close or Cancel, even if it fails
 	closed   func(size int64) // called after a successful Close
 }
@@ -263,7 +270,7 @@ func (s *snapshotSink) Cancel() error {
 
 func (s *snapshotSink) Close() error {
 	err := s.SnapshotSink.Close()
-	s.ended() // first, because closed waits for the log, which may be waiting for this snapshot
+	s.ended() // before s.closed, which waits for the log, which may be waiting for this snapshot to end
 	if err == nil {
 		s.closed(s.size)
 	}

@@ -88,8 +88,8 @@ func (n *Node) observeCluster(cluster, member, address string) {
 	}
 }
 
-// isDuplicate excludes the clusters that this one has replaced on purpose. Their members report this one as a
-// duplicate instead.
+// isDuplicate reports whether a cluster of the same origin counts as a duplicate. The clusters from which this
+// cluster was recovered do not; their members report this cluster as a duplicate instead.
 func (n *Node) isDuplicate(cluster string) bool {
 	return cluster != n.ClusterID() && !slices.Contains(n.RecoveredFrom(), cluster)
 }
@@ -116,7 +116,7 @@ func (n *Node) findRunningCluster() error {
 	}
 	maps.Copy(found, n.duplicates.recent())
 	if len(found) > 0 {
-		n.callInitialMembers() // one of them may have bootstrapped since it last responded
+		n.callInitialMembers() // an initial member may have bootstrapped since it last responded
 	}
 	for cluster, where := range found {
 		if !n.bootstrapper.expects(cluster) {

@@ -77,7 +77,7 @@ type Stats struct {
 	// size of the latest snapshot, or 0.
 	SnapshotSeconds                     Histogram
 	SnapshotFailures, SnapshotsRestored uint64
-	// SnapshotUnloadable is set from a snapshot that fails verification until one is kept.
+	// SnapshotUnloadable is set when a new snapshot fails verification, and cleared when a later one succeeds.
 	SnapshotUnloadable bool
 	SnapshotBytes      int64
 	// SnapshotCopiedBytes counts unchanged bytes that snapshots copied from their predecessors.
@@ -139,8 +139,8 @@ type counters struct {
 	snapshotFailures, snapshotsRestored  atomic.Uint64
 	snapshotCopied                       atomic.Uint64
 	reads                                [Stale + 1]atomic.Uint64
-	peerReads                            atomic.Uint64 // requests that other members' reads waited for
-	refused                              atomic.Uint64 // commands, because the disks were full
+	peerReads                            atomic.Uint64 // read-index and confirmation requests served for other members
+	refused                              atomic.Uint64 // commands refused because the disks were full
 	diverged                             atomic.Bool
 
 	mu          sync.Mutex
@@ -272,7 +272,7 @@ func (n *Node) Stats() Stats {
 	return s
 }
 
-// peerStats returns what the others have reported since this member began to lead.
+// peerStats returns what the other members have reported since this member became leader.
 func (n *Node) peerStats(lead *groupcommit.Leadership) []PeerStats {
 	commit := n.raft.CommitIndex()
 	var all []PeerStats

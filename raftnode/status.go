@@ -22,7 +22,7 @@ type Status struct {
 	Term          uint64
 	CommitIndex   uint64
 	AppliedIndex  uint64
-	StateHash     uint64 // of the state at AppliedIndex
+	StateHash     uint64 // hash of the state at AppliedIndex
 	Version       string
 	Uptime        time.Duration
 	Failed        string // why the member took itself out of service, if it did
@@ -76,7 +76,7 @@ type Member struct {
 	ID, API, Peer string
 	Role          string // voter or replica
 	Leader        bool
-	Healthy       bool // it responded and has not failed
+	Healthy       bool // the member responded and has not failed
 	AppliedIndex  uint64
 	Lag           uint64 // entries committed at the queried member but not yet applied by this one
 	// LastContact is the time since the member last responded, or negative if it never has. API and
@@ -104,7 +104,7 @@ const memberTimeout = 500 * time.Millisecond
 // Cluster queries all members concurrently. Those that time out are listed as unhealthy. The error
 // is a *trivetpb.Problem.
 func (n *Node) Cluster(ctx context.Context) (ClusterStatus, error) {
-	// A removed member still names the others, because its clients may know none of them.
+	// A removed member still lists the cluster's members, because its clients may know no other member.
 	removed := errors.Is(n.Err(), ErrRemoved)
 	if err := n.stopped(); err != nil && !removed {
 		return ClusterStatus{}, err

@@ -9,18 +9,20 @@ import (
 	"trivet/trivetpb"
 )
 
-// Background work (store/background.go) runs at full speed on an idle cluster. Beside other writes, a step
-// takes about as long to apply as to commit. Writes are thus delayed in proportion to their latency, a
-// follower of half the leader's speed keeps up, and a saturated cluster still makes progress.
+// Background work (store/background.go) is proposed in steps, one log entry each. On an idle cluster it runs at
+// full speed. While there are other writes, a step is sized to take about as long to apply as to commit. Writes
+// are thus delayed in proportion to their latency, a follower of half the leader's speed keeps up, and a
+// saturated cluster still makes progress.
 const (
 	// stepQuiet is how long after the last other write the cluster counts as idle.
 	stepQuiet = 250 * time.Millisecond
-	// assumedWorkNS is the time of a unit of work until it has been measured: twice what the meter
-	// intends. Ordinary documents take about 20.
+	// assumedWorkNS is the time to apply one unit of work, in nanoseconds, until it has been measured. It is
+	// twice the time for which the store's work meter is calibrated. Ordinary documents take about 20.
 	assumedWorkNS = 100
-	// minStepWork expires about 200 keys.
+	// minStepWork is the size of the smallest step, in units of work: enough to expire about 200 keys.
 	minStepWork = 3 << 13
-	// maxLargeSteps is the number of steps between two of minStepWork, which reveal the commit latency.
+	// maxLargeSteps is the number of steps after which a step of minStepWork is forced, because only a small
+	// step reveals the commit latency.
 	maxLargeSteps = 7
 
 	// Below store.LevelMeter, only index builds are paced, by keys and with pauses.
@@ -37,18 +39,19 @@ type stepCost struct {
 
 // stepPace sizes the steps of background work. It belongs to runClock.
 type stepPace struct {
-	index   uint64 // of the last step, unless other entries came first
+	index   uint64 // the log index of the last step, assuming that no other entry preceded it
 	latency time.Duration
-	// commit is the latency of a step without the time to apply it, or to wait for the one before.
+	// commit estimates a step's commit latency: its total latency, without the time to apply it or to wait for
+	// the previous step.
 	commit time.Duration
-	workNS float64 // the recent time of a unit of work; 0 if unknown
+	workNS float64 // moving average of the nanoseconds per unit of work; 0 if unknown
 	// largeSteps counts the steps since the last one of minStepWork.
 	largeSteps int
-	ended      time.Time // the last step
+	ended      time.Time // when the last step ended
 	busyUntil  time.Time
 }
 
-// work returns the size of a step beside other writes.
+// work returns the size of the next step, in units of work, while there are other writes.
 func (p *stepPace) work() uint32 {
 	if p.largeSteps >= maxLargeSteps {
 		return minStepWork
@@ -56,9 +59,10 @@ func (p *stepPace) work() uint32 {
 	return uint32(min(max(float64(p.commit)/cmp.Or(p.workNS, assumedWorkNS), minStepWork), store.MaxBackgroundWork))
 }
 
-// measure records a step that asked for so much work. Its cost is nil if it was not applied.
+// measure updates the estimates after a step that requested the given units of work. cost is nil if the step
+// was not applied.
 func (p *stepPace) measure(work uint32, latency time.Duration, cost *stepCost) {
-	// One slow commit must not cause a large step.
+	// The estimate rises slowly, so that one slow commit does not cause a large step.
 	if p.latency = min(latency, p.latency+p.latency/8+time.Millisecond/2); cost == nil {
 		return
 	}
@@ -72,17 +76,18 @@ func (p *stepPace) measure(work uint32, latency time.Duration, cost *stepCost) {
 		p.largeSteps = 0
 	}
 	if cost.took == 0 || cost.work < minStepWork/2 {
-		p.workNS = 0 // the backlog has ended, and the next may be of another kind
+		p.workNS = 0 // the backlog is done, and the next one may cost differently
 		return
 	}
 	old := cmp.Or(p.workNS, assumedWorkNS)
 	p.workNS = old + (float64(cost.took)/float64(cost.work)-old)/8
 }
 
-// tick proposes a step of background work, and waits until it is applied or given up. It returns false
-// if the member no longer leads that term.
+// tick proposes a step of background work, and waits until it is applied or abandoned. It returns false if the
+// member no longer leads that term.
 func (n *Node) tick(lead *groupcommit.Leadership, pace *stepPace) bool {
-	// The entry that caused the work does not compete with it, so the first step only finds out.
+	// The entry that caused the background work is not a competing write. So the first step after a pause is
+	// paced, but does not mark the cluster as busy; the next step sees whether other writes have arrived.
 	first := time.Since(pace.ended) > stepQuiet
 	if n.store.Index() > pace.index && !first {
 		pace.busyUntil = time.Now().Add(stepQuiet)

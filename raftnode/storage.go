@@ -18,7 +18,7 @@ import (
 
 // storage holds raft's stores, before package raftstore wraps them, and the member's persistent identity.
 type storage struct {
-	// cluster is the ID in member.json at the start: the origin, if the member had not bootstrapped.
+	// cluster and origin are read from member.json at the start. Before the bootstrap, cluster equals origin.
 	cluster, origin string
 	recoveredFrom   []string
 	log             raft.LogStore
@@ -38,7 +38,7 @@ type storage struct {
 	incarnation string
 	joinedAt    uint64
 	peers       map[string]string
-	keys        map[string]string // Joined.Keys
+	keys        map[string]string // pinned keys from the join response (Joined.Keys)
 	// joins is set for a member that joins instead of bootstrapping. joined records that its stores exist.
 	joins  bool
 	joined func() error
@@ -62,7 +62,8 @@ type storage struct {
 	// reuseLogFiles raises the directory's format, and makes the log recycle its segment files. It is nil once
 	// that is done, or if the log has no segments.
 	reuseLogFiles func() error
-	// wal and snapshotDir are log and snapshots if those are of these types, and otherwise nil.
+	// wal and snapshotDir are the log and snapshots fields with their concrete types, or nil if those have
+	// other types.
 	wal         *wal.Log
 	snapshotDir *snapshotdir.Dir
 }
@@ -160,7 +161,8 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 	s.becomesVoter.Store(id.BecomesVoter)
 	s.tlsOnly.Store(id.TLSOnly)
 
-	// This removes an unfinished snapshot, whose space the other stores may need.
+	// snapshotdir.Open comes first, because it removes unfinished snapshots, whose space the other stores may
+	// need.
 	s.snapWhere = dir.file("snapshots")
 	if s.snapshotDir, err = snapshotdir.Open(s.snapWhere, c.Logger.With("node", c.ID)); err != nil {
 		return nil, err

@@ -8,27 +8,34 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Heartbeats have their own goroutines, so a leader whose Raft loop or apply loop is blocked would stay in office. It gives
-// way instead, but only while a quorum of other voters proves that it is not blocked too: an election cannot shorten a long
-// restore or a stall of shared storage. Nothing here may wait for the store's lock, the disk or the logger.
+// Heartbeats have their own goroutines, so a leader whose Raft loop or apply loop is blocked would remain
+// leader. This file makes it step down, but only if a quorum of other voters proves that it is not blocked too:
+// an election cannot shorten a long restore or a stall of shared storage. Nothing here may wait for the store's
+// lock, the disk or the logger.
 
-// These count heartbeat timeouts. They are counted rather than timed, so that a pause of the process is one tick.
+// A tick is one heartbeat timeout. Ticks are counted rather than timed, so that a pause of the whole process
+// counts as only one.
 const (
-	// suspectTicks without progress pass before the other voters are tested.
+	// suspectTicks is the number of ticks without progress before the other voters are tested.
 	suspectTicks = 3
-	// provenTicks consecutive tests must succeed.
+	// provenTicks is the number of consecutive tests that a quorum of other voters must pass before the leader
+	// steps down.
 	provenTicks = 4
-	// maxExcusedTicks limits how much longer a leader may take for an entry on which the others were slow too.
+	// maxExcusedTicks caps the longer wait that a leader is granted for an entry that was slow on the other
+	// voters too.
 	maxExcusedTicks = 120
 )
 
-// loopWatch is what other goroutines know about the loops.
+// loopWatch publishes the state of the Raft loop and the apply loop to other goroutines.
 type loopWatch struct {
-	// applying is the last entry of the state machine's current call, or 0 if it is idle.
+	// applying is the index of the last entry in the batch that is being applied, or 0 if the state machine is
+	// idle.
 	applying atomic.Uint64
-	// stuck is set once the member has given way, for as long as the reasons hold. It then does not campaign.
+	// stuck is set while the member is blocked and a quorum of other voters is not. The member then steps down,
+	// and does not campaign.
 	stuck atomic.Bool
-	// unready is set then too, and if only unreachable voters keep it from giving way.
+	// unready makes Ready fail. It is set with stuck, and also if stuck would be set had the unreachable voters
+	// passed the tests.
 	unready atomic.Bool
 }
 
@@ -41,7 +48,8 @@ func (w watchedFSM) ApplyBatch(logs []*raft.Log) []any {
 	return w.fsm.ApplyBatch(logs)
 }
 
-// blocked reports whether this member has work that it is not doing.
+// blocked reports whether an entry is being applied or is waiting to be, or raft's main goroutine does not
+// respond. The caller has seen no progress beyond applied.
 func (n *Node) blocked(applied uint64) bool {
 	if commit := n.raft.CommitIndex(); n.loops.applying.Load() != 0 || commit > applied && commit == n.raft.LastIndex() {
 		return true
@@ -56,13 +64,16 @@ type stall struct {
 	applied uint64
 	began   time.Time
 	ticks   int
-	// tested is the time from began to the last test, and excused the part of it in which the other voters were held up too.
+	// tested is the time from began to the last test of the other voters. excused is the part of that time in
+	// which they were blocked too.
 	tested, excused time.Duration
-	// proven counts the consecutive tests that a quorum passed, and likely those that it would have passed with the unreachable voters.
+	// proven counts the consecutive tests that a quorum of other voters passed. likely also counts the tests
+	// that a quorum would have passed if the unreachable voters had.
 	proven, likely int
 }
 
-// giveWayWhenStuck runs until the member stops.
+// giveWayWhenStuck makes a blocked leader step down, as described at the top of this file. It runs until the
+// member stops.
 func (n *Node) giveWayWhenStuck() {
 	tick := time.NewTicker(n.cfg.Timing.Heartbeat)
 	defer tick.Stop()
@@ -100,12 +111,14 @@ func (n *Node) giveWayWhenStuck() {
 	}
 }
 
-// extend adds a tick to a stall.
+// extend adds a tick to a stall and, from suspectTicks on, tests the other voters and updates the stall's
+// counts.
 func (n *Node) extend(s *stall) {
 	if s.ticks++; s.ticks < suspectTicks {
 		return
 	}
-	// An entry may be slow for all. A voter that has yet to reach it still counts, because it may need a leader to catch up.
+	// The entry being applied may be slow on every member, so a voter at the same applied index does not count
+	// as able. A voter that is further behind does count, because it may need a working leader to catch up.
 	inEntry, overtaken := n.loops.applying.Load() > s.applied, false
 	able, unknown, quorum := n.testOthers(func(applied uint64) bool {
 		overtaken = overtaken || applied > s.applied

@@ -45,7 +45,7 @@ func (n *Node) snapshot() error {
 	default:
 		trailing = 0
 	}
-	trailing = max(1, trailing) // a backup compares the last entry with its archive
+	trailing = max(1, trailing) // keep the last entry, which a continuous backup compares with its archive
 	if err := n.reloadRaft(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = trailing }); err != nil {
 		return err
 	}
@@ -62,9 +62,10 @@ func (n *Node) snapshot() error {
 	}
 }
 
-// neededByFollowers returns the oldest entry that a leader keeps for followers that are catching up; 0 for none. Without
-// it, each snapshot taken during a transfer would force another transfer. A link that carries the writes receives a
-// snapshot before as many bytes are written, so a follower that is much further behind would never catch up.
+// neededByFollowers returns the index of the oldest entry that a leader keeps for followers that are catching
+// up, or 0. Without those entries, each snapshot taken during a snapshot transfer would force another transfer.
+// A follower is ignored once its backlog exceeds about twice the snapshot size plus SnapshotBytes: its link is
+// slower than the write rate, so it would never catch up.
 func (n *Node) neededByFollowers() (oldest uint64) {
 	most := 2*(n.snaps.bytes.Load()+n.cfg.SnapshotBytes) + 1<<20
 	if b := n.disk.Budget(); b.SizeBytes > 0 {

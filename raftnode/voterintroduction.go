@@ -12,8 +12,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// introduceVoter has a replica of the committed configuration at index store its signed introduction (raftconf/introduction.go).
-// That precedes the promotion, so every voter has one before a quorum can need it. Release 0.5 and earlier ignore it.
+// introduceVoter signs an introduction (raftconf/introduction.go) for a replica in the committed configuration
+// at index, and makes the replica store it. This precedes the promotion, so every voter has its introduction
+// before a quorum can depend on it. Release 0.5 and earlier ignore the request.
 func (n *Node) introduceVoter(ctx context.Context, conf raft.Configuration, index uint64, id string) error {
 	if n.cfg.PeerTLS == nil {
 		return nil
@@ -28,7 +29,7 @@ func (n *Node) introduceVoter(ctx context.Context, conf raft.Configuration, inde
 		return fmt.Errorf("member %s is not connected", id)
 	}
 	if conns[at].Key == "" {
-		return nil // the cluster is being secured
+		return nil // the replica does not use TLS yet, so there is no key to vouch for
 	}
 	next := &trivetpb.Introduction{Id: id, Incarnation: conns[at].Incarnation, Key: conns[at].Key, ConfigIndex: index}
 	chain, err := raftconf.Introduce(n.ClusterID(), n.witness.introductions(), next, n.cfg.PeerTLS.Certificate)
@@ -44,7 +45,8 @@ func (n *Node) introduceVoter(ctx context.Context, conf raft.Configuration, inde
 	return err
 }
 
-// storeIntroductions makes a chain this member's own, unless it has a later one. It reports whether that is durable.
+// storeIntroductions stores a chain of introductions that ends with this member's, unless it already has a
+// later chain. It reports whether the result is durable.
 func (n *Node) storeIntroductions(chain []*trivetpb.Introduction) bool {
 	w, own := n.witness, chain[len(chain)-1]
 	if own.Incarnation != n.storage.incarnation {
@@ -60,7 +62,7 @@ func (n *Node) storeIntroductions(chain []*trivetpb.Introduction) bool {
 	return w.saveNow(ctx)
 }
 
-// introductions returns this member's chain, which is never modified.
+// introductions returns the chain of introductions that vouches for this member. The slice is never modified.
 func (w *witness) introductions() []*trivetpb.Introduction {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -36,7 +36,7 @@ func Identities(state tls.ConnectionState) (identities []string) {
 		identities = append(identities, "DNS="+name)
 	}
 	for _, u := range leaf.URIs {
-		if u.Scheme == "trivet" { // see certs.MemberName
+		if u.Scheme == "trivet" { // a member's certificate; see certs.MemberName
 			return nil
 		}
 		identities = append(identities, "URI="+u.String())

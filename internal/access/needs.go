@@ -57,7 +57,7 @@ func (t *Token) Command(c *trivetpb.Command) *trivetpb.Problem {
 	case *trivetpb.Command_IndexCreate:
 		return t.Index(c.IndexCreate)
 	case *trivetpb.Command_IndexDrop:
-		return t.One(Indexes, []byte(c.IndexDrop.GetName()), Write) // the state machine checks its keys
+		return t.One(Indexes, []byte(c.IndexDrop.GetName()), Write) // the state machine checks the permission for the index's keys
 	case *trivetpb.Command_LeaseGrant:
 		return t.writesAny(Keys, Locks, Pools)
 	case *trivetpb.Command_LeaseKeepAlive, *trivetpb.Command_LeaseRevoke,
@@ -72,7 +72,7 @@ func (t *Token) Command(c *trivetpb.Command) *trivetpb.Problem {
 	return t.ForAdmin()
 }
 
-// Op is Command for an operation on keys.
+// Op is like Command, for an operation on keys.
 func (t *Token) Op(op *trivetpb.Op) *trivetpb.Problem {
 	if t.Admin {
 		return nil
@@ -166,19 +166,21 @@ func (t *Token) allowsPoolKey(key []byte, needed Right) bool {
 		return false
 	}
 	if FollowedPool(key) != nil {
-		needed = Read // see OnlyFollows
+		needed = Read // read permission on the pool suffices here; see OnlyFollows
 	}
 	return t.of[Pools].of(pool) >= needed
 }
 
-// OnlyFollows reports whether the key is a follower entry for which the token has no write permission.
-// With read permission on the pool, the state machine still accepts the token's own reports there.
+// OnlyFollows reports whether the key is a pool's follower entry (see FollowedPool) for which the token has no
+// write permission. With read permission on the pool, the state machine still accepts the token's own reports
+// there.
 func (t *Token) OnlyFollows(key []byte) bool {
 	pool := FollowedPool(key)
 	return pool != nil && !t.Admin && t.of[Keys].of(key) < Write && t.of[Pools].of(pool) < Write
 }
 
-// FollowedPool returns the pool's name if the key is a follower entry, and otherwise nil.
+// FollowedPool returns the pool's name if the key is a follower entry, under pools/NAME/followers/, and
+// otherwise nil.
 func FollowedPool(key []byte) []byte {
 	pool := poolOf(key)
 	if pool == nil || !bytes.HasPrefix(key[len(poolKeys)+len(pool):], []byte("/followers/")) {
@@ -233,9 +235,9 @@ func (t *Token) Queue(name []byte, needed Right) *trivetpb.Problem {
 	return t.Prefix(Keys, []byte("queues/"+string(name)+"/"), needed)
 }
 
-// Index checks the permission to create or drop an index. It takes write permission for the name, so that
-// a token cannot occupy another team's, and for all indexed keys, because an index can reject writes to
-// them. The error does not reveal the prefix.
+// Index checks the permission to create or drop an index. That requires write permission for the index's name,
+// so that a token cannot occupy another team's name, and for all indexed keys, because an index can reject
+// writes to them. The error does not reveal the prefix.
 func (t *Token) Index(spec *trivetpb.IndexSpec) *trivetpb.Problem {
 	name := []byte(spec.GetName())
 	if p := t.One(Indexes, name, Write); p != nil {
@@ -247,7 +249,8 @@ func (t *Token) Index(spec *trivetpb.IndexSpec) *trivetpb.Problem {
 	return nil
 }
 
-// writesAny refuses a token that may write nothing of these kinds.
+// writesAny returns a problem unless the token has write permission for at least one name of one of these
+// kinds.
 func (t *Token) writesAny(kinds ...Kind) *trivetpb.Problem {
 	for _, kind := range kinds {
 		for _, r := range t.of[kind] {

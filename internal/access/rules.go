@@ -9,7 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// These are aliases for names in the schema.
+// Shorter names for the schema's rule kinds and rights.
 const (
 	Keys    = trivetpb.AccessRule_KEYS
 	Locks   = trivetpb.AccessRule_LOCKS

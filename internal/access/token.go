@@ -15,7 +15,7 @@ import (
 // Token is an immutable API token, prepared for permission checks.
 type Token struct {
 	*trivetpb.APIToken
-	of [Enqueue + 1]rules // by Kind
+	of [Enqueue + 1]rules // the token's rules, indexed by Kind
 }
 
 // New returns the Token for a stored record. m must not be modified afterwards.
@@ -73,7 +73,7 @@ func ParseSecret(text string) (id uint64, hash [sha256.Size]byte, err error) {
 	return id, hash, nil
 }
 
-// IDOf returns the id of the token with this hash, which must have 32 bytes.
+// IDOf returns the ID of the token with this hash, which must have 32 bytes.
 func IDOf(hash []byte) uint64 { return binary.BigEndian.Uint64(hash) }
 
 // FormatID formats a token ID for display.

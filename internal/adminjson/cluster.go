@@ -17,11 +17,11 @@ type Member struct {
 	Leader        bool      `json:"leader"`
 	Healthy       bool      `json:"healthy"`
 	AppliedIndex  uint64    `json:"applied_index"`
-	Lag           *uint64   `json:"lag"`             // null unless it is healthy
-	LastContactMS *int64    `json:"last_contact_ms"` // null if it was never seen
+	Lag           *uint64   `json:"lag"`             // null unless the member is healthy
+	LastContactMS *int64    `json:"last_contact_ms"` // null if the member has never responded
 	Version       string    `json:"version"`
 	Resources     Resources `json:"resources,omitzero"`
-	Reason        string    `json:"reason,omitempty"` // why it is not ready
+	Reason        string    `json:"reason,omitempty"` // why the member is not ready
 	Etcd          string    `json:"etcd,omitempty"`
 }
 

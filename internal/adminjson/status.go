@@ -26,7 +26,7 @@ type Status struct {
 	HeavyUsers      []HeavyUser `json:"heavy_users,omitempty"`
 }
 
-// HeavyUser is a token name that holds much of a nearly exhausted resource.
+// HeavyUser is a token name that holds a large share of a nearly exhausted resource.
 type HeavyUser struct {
 	Resource string `json:"resource"`
 	Name     string `json:"name"` // empty for callers without a token

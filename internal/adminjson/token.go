@@ -1,6 +1,7 @@
 package adminjson
 
-// Rule is a rule of an API token. One prefix is set: as text, or as base64 if it is not UTF-8.
+// Rule is an access rule of an API token. Exactly one of the fields before Right is set. Keys64 and Locks64
+// carry, in base64, a prefix that is not UTF-8.
 type Rule struct {
 	Keys    *string `json:"keys,omitempty"`
 	Keys64  []byte  `json:"keys64,omitempty"`

@@ -14,7 +14,7 @@ const tempPrefix, tempSuffix = ".", ".part"
 // staleAfter is how long a temporary file must be unmodified before its writer is assumed to have crashed.
 const staleAfter = 24 * time.Hour
 
-// tempName also matches .RANDOM.part, which earlier releases created.
+// tempName matches the names of temporary files, including the form .RANDOM.part of earlier releases.
 var tempName = regexp.MustCompile(`^\.(.+\.)?\d{1,10}\.part$`)
 
 // CreateUnlinked is like [os.CreateTemp], but removes the file's name, so that a crash leaves nothing behind.
@@ -33,10 +33,11 @@ func CreateUnlinked(dir, pattern string) (*os.File, error) {
 // IsTemp reports whether name, a file name without a directory, is that of a temporary file.
 func IsTemp(name string) bool { return tempName.MatchString(name) }
 
-// RemoveStaleTemps removes the temporary files in dir that have not been modified for a day. Another process may
-// still be writing newer ones. It ignores errors, because a leftover only wastes space.
+// RemoveStaleTemps removes the temporary files in dir that have not been modified for a day. Another process
+// may still be writing newer ones. It ignores errors, because a leftover only wastes space.
 //
-// The directory's own modification time must confirm the age, because a file server has another clock.
+// A file must also be a day older than the directory's own modification time, because a file server's clock may
+// differ from the local one.
 func RemoveStaleTemps(dir string) {
 	parent, err := os.Stat(dir)
 	if err != nil {

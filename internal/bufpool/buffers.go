@@ -11,8 +11,8 @@ import (
 	"sync"
 )
 
-// Buffers has a sync.Pool per size class. A buffer's capacity is at most twice the requested size,
-// or 64 bytes. The zero value is ready and safe for concurrent use.
+// Buffers has a sync.Pool for each size class, the powers of two from 64 bytes to Max. The zero value is ready
+// and safe for concurrent use.
 type Buffers struct {
 	sizes [maxBits - minBits + 1]sync.Pool
 }
@@ -23,7 +23,8 @@ type Buffer struct{ B []byte }
 // Sizes up to 256 KiB are pooled. Larger buffers are rare and would pin memory.
 const (
 	minBits, maxBits = 6, 18
-	// Max is the largest pooled request in bytes. Its buffer may be up to twice as large.
+	// Max is the largest size, in bytes, that Get serves from a pool. A buffer that its user has grown is
+	// pooled up to twice that capacity.
 	Max = 1 << maxBits
 )
 

@@ -41,9 +41,9 @@ type unsavedError struct {
 func (e *unsavedError) Error() string { return e.cause.Error() }
 func (e *unsavedError) Unwrap() error { return e.cause }
 
-// writeAPI saves the certificate under another name before it replaces the key, so that a crash or a full disk
-// never leaves a key without its certificate. A running member that finds a mismatch tries again.
-// The error is an *unsavedError.
+// writeAPI saves the API certificate and its key. It writes the certificate under a temporary name before it
+// replaces the key, so that a crash or a full disk never leaves a key without its certificate. A running member
+// that reads a mismatched pair retries. The error is an *unsavedError.
 func (f *MemberDir) writeAPI(cert *x509.Certificate, key crypto.Signer) (err error) {
 	defer func() {
 		if err != nil {
@@ -163,11 +163,11 @@ func (f *MemberDir) SignRequest(id string, request []byte, now time.Time) ([]byt
 	return cert.Raw, nil
 }
 
-// Keep renews the API certificate after 60 days or when it lacks a name, until ctx is done.
-// elsewhere, if not nil, signs when the directory has no CA key.
+// Keep renews the API certificate after 60 days or when it lacks a name, until ctx is done. elsewhere, if not
+// nil, signs when the directory has no CA key.
 //
-// A certificate that cannot be saved goes straight to server. The files then remain due, so the renewal is repeated
-// every hour until they can be written.
+// A certificate that cannot be saved is passed directly to server. The one on disk then remains due for
+// renewal, so the renewal is repeated every hour until they can be written.
 func (f *MemberDir) Keep(ctx context.Context, server *Server, names []string, elsewhere Sign, log *slog.Logger) {
 	const soon, again = time.Second, time.Minute
 	for retry := soon; ; {
@@ -272,14 +272,14 @@ func (f *MemberDir) makeAPI(ctx context.Context, names []string, elsewhere Sign)
 	if err != nil {
 		return err
 	}
-	if err := cert.CheckSignatureFrom(f.current().CA.Cert); err != nil { // signing can outlast a rotation's wait for the lock
+	if err := cert.CheckSignatureFrom(f.current().CA.Cert); err != nil { // reread the CA: it may have been rotated during the signing, despite the lock
 		return fmt.Errorf("the member that signed has another CA: %w", err)
 	}
 	return f.writeAPI(cert, key)
 }
 
-// API returns an API certificate for these names, issuing one if necessary and possible. The directory need not be
-// writable: Keep reports that.
+// API returns a Server with an API certificate for these names, and issues one if that is necessary and
+// possible. It succeeds even if the directory is not writable, which Keep reports later.
 func (f *MemberDir) API(names []string) (*Server, error) {
 	defer f.lock(context.Background())()
 	certPath, keyPath := f.path(apiCertFile), f.path(apiKeyFile)

@@ -149,8 +149,8 @@ func newKey() (*ecdsa.PrivateKey, error) { return ecdsa.GenerateKey(elliptic.P25
 func newSerial() *big.Int {
 	b := make([]byte, 16)
 	_, _ = rand.Read(b) // never fails
-	b[0] &= 0x7f        // positive
-	b[15] |= 1          // not zero
+	b[0] &= 0x7f        // make it positive
+	b[15] |= 1          // make it nonzero
 	return new(big.Int).SetBytes(b)
 }
 

@@ -21,7 +21,7 @@ import (
 // These are the files in a client's directory. A member's directory also has CAFile.
 const (
 	CAFile = "ca.crt"
-	// TokenFile has the caller's API token.
+	// TokenFile holds the client's API token.
 	TokenFile = "token"
 	// EndpointsFile lists member URLs, one per line.
 	EndpointsFile = "endpoints"
@@ -108,7 +108,7 @@ func ReadCert(path string) (*x509.Certificate, error) {
 	return list[0], nil
 }
 
-// ReadPool returns the certificates of a file as roots.
+// ReadPool returns the certificates in a file as a pool of trusted roots.
 func ReadPool(path string) (*x509.CertPool, error) {
 	list, err := ReadCerts(path)
 	if err != nil {
@@ -144,7 +144,7 @@ func ReadPair(certPath, keyPath string) (tls.Certificate, error) {
 	if err != nil {
 		return pair, fmt.Errorf("%s and %s do not match (%w): copy both again from their source", certPath, keyPath, err)
 	}
-	if pair.Leaf == nil { // with GODEBUG=x509keypairleaf=0
+	if pair.Leaf == nil { // Leaf is unset with GODEBUG=x509keypairleaf=0
 		if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
 			return pair, fmt.Errorf("%s is corrupt: %w", certPath, err)
 		}
@@ -152,7 +152,7 @@ func ReadPair(certPath, keyPath string) (tls.Certificate, error) {
 	return pair, nil
 }
 
-// keyPEM is asPEM for a private key.
+// keyPEM is like asPEM for a private key, and also rejects a key that is protected by a passphrase.
 func keyPEM(path string, data []byte) ([]byte, error) {
 	key, err := asPEM(path, data)
 	if bytes.Contains(key, []byte("BEGIN ENCRYPTED PRIVATE KEY")) || bytes.Contains(key, []byte("Proc-Type: 4,ENCRYPTED")) {
@@ -161,7 +161,7 @@ func keyPEM(path string, data []byte) ([]byte, error) {
 	return key, err
 }
 
-// asPEM returns the content of a file as pem.Decode takes it: in UTF-8, without a byte order mark.
+// asPEM converts a file's content to what pem.Decode expects: UTF-8 without a byte order mark. It rejects DER.
 func asPEM(path string, data []byte) ([]byte, error) {
 	var der asn1.RawValue
 	if rest, err := asn1.Unmarshal(data, &der); err == nil && len(rest) == 0 && der.Tag == asn1.TagSequence {
@@ -191,7 +191,7 @@ func readSecret(path string) ([]byte, error) {
 	}
 	if mode := info.Mode().Perm(); !isPrivate(mode, ownedByRoot(info)) {
 		mend := "chmod 600 " + path
-		if dir := filepath.Dir(path); KindOf(dir) == OfMember { // it holds other secrets too
+		if dir := filepath.Dir(path); KindOf(dir) == OfMember { // a member's directory holds other secrets too
 			mend = "chmod -R go= " + dir
 		}
 		return nil, fmt.Errorf("%s is readable by other users (%v): run %s%s", path, mode, mend, afterLeak(path))

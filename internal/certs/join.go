@@ -29,9 +29,9 @@ const joinPrefix = "tvj1."
 // IsJoinToken reports whether text has the prefix of a join token.
 func IsJoinToken(text string) bool { return strings.HasPrefix(text, joinPrefix) }
 
-// Anchor returns the certificate that a join token should pin, given a verified connection. It is the highest
-// one in the chain that the host sent, because a new member sees no others. That is the cluster's CA, unless
-// the host uses an external certificate.
+// Anchor returns the certificate that a join token should pin, given a verified connection. It is the
+// certificate closest to the root among those that the host sent, because a new member sees no others. That is
+// the cluster's CA, unless the host uses an external certificate.
 func Anchor(state tls.ConnectionState) *x509.Certificate {
 	for _, cert := range slices.Backward(state.VerifiedChains[0]) {
 		if slices.ContainsFunc(state.PeerCertificates, cert.Equal) {
@@ -100,7 +100,7 @@ type Admission struct {
 	CAKey crypto.Signer
 }
 
-// Admit signs the requests of a new member.
+// Admit signs a new member's two certificate requests, for its peer port and for its API.
 func (f *MemberDir) Admit(id string, member, api []byte, now time.Time) (memberCert, apiCert []byte, err error) {
 	r, err := x509.ParseCertificateRequest(member)
 	if err == nil {
@@ -156,8 +156,8 @@ func (f *MemberDir) setAside() error {
 	return nil
 }
 
-// Exists reports whether the directory is complete or unreadable. Open reports the latter as an
-// error.
+// Exists reports whether the directory has a CA certificate, which marks it as complete. It also returns true
+// if the directory is unreadable, which Open then reports as an error.
 func Exists(dir string) bool {
 	_, err := os.Stat((&MemberDir{Dir: dir}).path(CAFile))
 	return !errors.Is(err, fs.ErrNotExist)

@@ -7,11 +7,12 @@ import (
 	"trivet/internal/dirlock"
 )
 
-// lockWait is far longer than a renewal takes.
+// lockWait is how long lock waits for the directory. It is far longer than a renewal takes.
 const lockWait = 5 * time.Second
 
-// lock makes commands and the member take turns at the directory's files. If it cannot get the lock, the caller
-// continues without it: a stuck process must not keep a member from starting, or let its certificate expire.
+// lock serializes access to the directory's files between CLI commands and the running member. If it cannot get
+// the lock, the caller continues without it: a stuck process must not keep a member from starting, or let its
+// certificate expire.
 func (f *MemberDir) lock(ctx context.Context) (unlock func()) {
 	ctx, cancel := context.WithTimeout(ctx, lockWait)
 	defer cancel()

@@ -38,7 +38,7 @@ func Init(dir string, hosts []Host, now time.Time) error {
 
 // Init is like the function Init for an existing CA, whose clients then trust the new cluster.
 func (a *Authority) Init(dir string, hosts []Host, now time.Time) error {
-	if a.Cert.NotAfter.Before(forever) { // all peer connections would fail on that day
+	if a.Cert.NotAfter.Before(forever) { // all peer connections would fail once the CA expired
 		return fmt.Errorf("the CA %q expires, so trivet cert init did not create it: to use certificates of your own CA, see trivet serve --tls-cert", a.Cert.Subject.CommonName)
 	}
 	if found, err := os.ReadDir(dir); err == nil && len(found) > 0 {
@@ -171,7 +171,7 @@ func (f *MemberDir) read(id string) error {
 	}
 	pair, err := ReadPair(f.path(CAFile), f.path(caKeyFile))
 	switch {
-	case errors.Is(err, fs.ErrNotExist): // a replica has none
+	case errors.Is(err, fs.ErrNotExist): // a replica has no CA key
 	case err != nil:
 		return err
 	default:

@@ -36,12 +36,14 @@ func ReadAuthority(dir string) (*Authority, error) {
 	return matchAuthority(certPath, bundle, keyPath, key)
 }
 
-// ParseAuthority is like ReadAuthority for the concatenation of both files. Errors refer to it by name.
+// ParseAuthority is like ReadAuthority for the concatenated contents of ca.crt and ca.key. name identifies them
+// in errors.
 func ParseAuthority(name string, both []byte) (*Authority, error) {
 	return matchAuthority(name, both, name, both)
 }
 
-// matchAuthority finds the key's certificate. A client's ca.crt may have several.
+// matchAuthority returns the CA whose certificate in bundle matches the key. A client's ca.crt may hold several
+// certificates.
 func matchAuthority(bundleName string, bundle []byte, keyName string, key []byte) (*Authority, error) {
 	list, err := parseCerts(bundleName, bundle)
 	if err != nil {

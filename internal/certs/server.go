@@ -40,9 +40,9 @@ func (s *Server) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) 
 	return s.current.Load(), nil
 }
 
-// reload reads the files.
+// reload reads the certificate and its key from their files, and serves them.
 func (s *Server) reload(now time.Time) error {
-	changed := s.changed() // before the files are read, so that no change goes unnoticed
+	changed := s.changed() // taken before the files are read, so that no change goes unnoticed
 	pair, err := ReadPair(s.certPath, s.keyPath)
 	if err != nil {
 		return err
@@ -54,7 +54,8 @@ func (s *Server) reload(now time.Time) error {
 	return nil
 }
 
-// use serves a certificate until the files change. One that is valid now is not replaced by one that is not.
+// use serves a certificate until the files change. It refuses to replace a currently valid certificate by one
+// that is expired or not yet valid.
 func (s *Server) use(pair tls.Certificate, now time.Time) error {
 	if old := s.current.Load(); old != nil && CheckDates(old.Leaf, now) == nil {
 		if err := CheckDates(pair.Leaf, now); err != nil {

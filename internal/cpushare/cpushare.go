@@ -1,9 +1,10 @@
 // Package cpushare keeps large requests from taking all of a member's CPU.
 //
-// Go's scheduler gives every runnable goroutine the same time. Beside twenty that encode large responses,
+// Go's scheduler gives every runnable goroutine the same time. With twenty goroutines encoding large responses,
 // the one that applies the log gets a twentieth of a CPU, and heartbeats and renewals wait for seconds. So a
-// large request pays for its CPU time in slices, by sleeping until the earlier slices of others would have
-// fit into the share. Nothing is held in between, so a request that blocks delays no other.
+// large request accounts for its CPU time in slices. After each slice, it sleeps until all slices used so far
+// would have fit into a fixed share of the CPUs. No lock or slot is held between slices, so a request that
+// blocks delays no other.
 package cpushare
 
 import (
@@ -13,27 +14,29 @@ import (
 )
 
 const (
-	// slice is the CPU time that is paid for at once. Requests that need less never wait.
+	// slice is the CPU time that a request uses before it is charged. Requests that need less never wait.
 	slice = time.Millisecond
-	// longest limits what counts of one interval, which may include an unexpected wait.
+	// longest caps the time that one measured interval counts for, because the interval may include an
+	// unexpected wait.
 	longest = 50 * time.Millisecond
 )
 
-// cpus is read at the start, because the member lowers GOMAXPROCS while it is idle.
+// cpus is GOMAXPROCS at the start of the process. It is not read later, because the member lowers GOMAXPROCS
+// while it is idle.
 var cpus = runtime.GOMAXPROCS(0)
 
-// Share is the CPU time of a member's large requests. It is safe for concurrent use.
+// Share is the CPU budget of a member's large requests. It is safe for concurrent use.
 type Share struct {
 	cpus int
 	mu   sync.Mutex
-	// paidUntil is when the slices so far would have ended.
+	// paidUntil is when all slices charged so far would have ended, had they run within the share.
 	paidUntil time.Time
 }
 
 // New returns a Share of half the CPUs, and at least one.
 func New() *Share { return &Share{cpus: max(1, cpus/2)} }
 
-// pay returns how long a request must sleep that has just used so much time.
+// pay charges CPU time that a request has just used, and returns how long the request must sleep.
 func (s *Share) pay(now time.Time, used time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,7 +56,8 @@ type Meter struct {
 // Start starts measuring.
 func (m *Meter) Start() { m.since = time.Now() }
 
-// Stop ends measuring, before a wait or at the end of the work. It sleeps if the request owes time.
+// Stop ends measuring, before a wait or at the end of the work. If the request has used a slice or more, Stop
+// charges it to s and sleeps as required.
 func (m *Meter) Stop(s *Share) {
 	if m.since.IsZero() {
 		return
@@ -66,7 +70,7 @@ func (m *Meter) Stop(s *Share) {
 	}
 }
 
-// Step is called regularly during long work. The first call starts the meter.
+// Step is Stop followed by Start. Call it regularly during long work; the first call starts the meter.
 func (m *Meter) Step(s *Share) {
 	m.Stop(s)
 	m.Start()

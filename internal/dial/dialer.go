@@ -27,8 +27,8 @@ type Dialer struct {
 	connect func(ctx context.Context, network, address string) (net.Conn, error)
 
 	mu      sync.Mutex
-	lookups map[string]*lookup // the latest for each host
-	turns   map[string]int     // counts the dials of each HOST:PORT
+	lookups map[string]*lookup // the latest lookup of each host
+	turns   map[string]int     // for each HOST:PORT, selects the address at which the next dial starts
 }
 
 // lookup is one resolution of a name. addrs and err are set before done is closed.
@@ -66,8 +66,9 @@ func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.
 	return d.connectAny(ctx, network, d.rotate(address, addrs), port)
 }
 
-// rotate starts each dial at another address, because a hung process still accepts connections. It
-// keeps the resolver's choice between IPv4 and IPv6, since the other family may not be routable.
+// rotate reorders addrs so that successive dials start at different addresses, because a hung process still
+// accepts connections. It keeps the resolver's choice between IPv4 and IPv6, since the other family may not be
+// routable.
 func (d *Dialer) rotate(address string, addrs []string) []string {
 	var starts []int
 	for i, addr := range addrs {
@@ -132,7 +133,7 @@ func (d *Dialer) startLookup(host string) *lookup {
 		defer cancel()
 		l.addrs, l.err = d.resolve(ctx, host)
 		if failure, ok := errors.AsType[*net.DNSError](l.err); ok && !failure.IsNotFound && l.previous != nil {
-			l.addrs, l.err = l.previous, nil // an outage says nothing about the name
+			l.addrs, l.err = l.previous, nil // the name server failed, so keep the previous addresses
 		}
 	}()
 	return l

@@ -46,8 +46,8 @@ func hedge(ctx context.Context, host string, primary, backup lookupFunc) ([]stri
 	return r.addrs, r.err
 }
 
-// withoutFirstServer returns a resolver that skips the first name server it would ask. By default,
-// a resolver waits five seconds for that one before it asks the next.
+// withoutFirstServer returns a resolver that skips the first name server it would ask. By default, a resolver
+// waits five seconds for the first server before it asks the next.
 func withoutFirstServer() *net.Resolver {
 	var once sync.Once
 	var first string

@@ -1,4 +1,4 @@
-// Package dirlock makes processes take turns at changing the files of a directory.
+// Package dirlock serializes changes to a directory's files between processes.
 package dirlock
 
 import (

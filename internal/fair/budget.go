@@ -13,7 +13,7 @@ type Budget struct {
 
 	mu     sync.Mutex
 	ledger Ledger
-	// waiters are in order of arrival. None of them fits.
+	// waiters holds the blocked calls of Wait, in order of arrival. None of them can be granted now.
 	waiters []*waiter
 }
 
@@ -46,7 +46,8 @@ func (b *Budget) take(name string, n int64) bool {
 	return ok
 }
 
-// TakeSpare is Take for units that the caller can do without. It leaves half of the limit to the others.
+// TakeSpare is like Take, for units that the caller can do without. It fails if more than half of the limit
+// would then be in use.
 func (b *Budget) TakeSpare(name string, n int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -76,7 +77,7 @@ func (b *Budget) Wait(ctx context.Context, name string, n int64) bool {
 	if i >= 0 {
 		b.waiters = slices.Delete(b.waiters, i, i+1)
 	}
-	return i < 0 // it was granted in the meantime
+	return i < 0 // if it is no longer listed, it was granted in the meantime
 }
 
 // Release returns n units that the name took.

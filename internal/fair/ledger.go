@@ -12,9 +12,9 @@ func Ceiling(limit int64) int64 { return limit + limit/4 }
 // for concurrent use.
 type Ledger struct {
 	total int64
-	// unnamed is held by the empty name, which spares an unsecured cluster the map.
+	// unnamed is what the empty name holds. It is a separate field so that an unsecured cluster needs no map.
 	unnamed int64
-	// named has no zero values.
+	// named is what each other name holds. It has no zero values.
 	named map[string]int64
 }
 

@@ -9,7 +9,7 @@ import (
 // Space is the capacity of a file system. The free amounts are those available without privileges.
 type Space struct {
 	FreeBytes, SizeBytes uint64
-	// Inodes is 0 if the file system has no fixed number.
+	// Inodes is 0 if the file system has no fixed number of inodes.
 	FreeInodes, Inodes uint64
 }
 

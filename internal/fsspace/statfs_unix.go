@@ -4,7 +4,7 @@ package fsspace
 
 import "syscall"
 
-// Of measures the file system that contains path. It blocks while that hangs.
+// Of measures the file system that contains path. It blocks if that file system hangs.
 func Of(path string) (Space, error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(path, &s); err != nil {

@@ -22,7 +22,7 @@ type Audit struct {
 // These limit the rate of records about requests that changed nothing.
 const (
 	auditRecordsPerSecond = 10
-	// AuditBurst is the burst.
+	// AuditBurst is how many such records may be written in a burst.
 	AuditBurst = 100
 )
 
@@ -41,11 +41,11 @@ type Effect int
 const (
 	// Changed is the effect of a write that was applied, or may have been.
 	Changed Effect = iota
-	// Unchanged is that of a write that found nothing to do.
+	// Unchanged is the effect of a write that found nothing to do.
 	Unchanged
-	// Refused is that of a write that was certainly not applied.
+	// Refused is the effect of a write that was certainly not applied.
 	Refused
-	// Read and RefusedRead are those of a request that cannot change anything.
+	// Read and RefusedRead are the effects of a read-only request that was served or refused.
 	Read
 	RefusedRead
 )
@@ -109,7 +109,8 @@ const (
 	maxTextBytes = 256
 	// maxListed is enough for the permissions of any valid token: 64 rules, admin, metrics and join.
 	maxListed = 64 + 3
-	// maxListedUnchanged keeps the records short that a caller without any permission can cause.
+	// maxListedUnchanged limits lists in the records of requests that changed nothing, which a caller without
+	// any permission can cause.
 	maxListedUnchanged = 2
 )
 

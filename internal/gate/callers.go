@@ -12,8 +12,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// An unknown token costs a read barrier. Beyond this rate, lookups wait for the next multiple of
-// unknownTokenInterval and share one. They are never rejected: a client needs its 401 to switch to a new token.
+// Looking up an unknown token costs a linearizable read. Beyond this rate, lookups wait for the next multiple
+// of unknownTokenInterval, so that they share one. They are never rejected: a client needs its 401 to switch to
+// a new token.
 const (
 	UnknownTokensPerSecond = 50
 	UnknownTokensAtOnce    = 200
@@ -68,7 +69,8 @@ func (g *Gate) IdentifyCertificate(identities []string, ask func() context.Conte
 	case 1:
 		return bound[0], nil
 	}
-	// With an order of precedence, revoking one binding would silently grant the permissions of the next.
+	// Reject an ambiguous certificate. With an order of precedence, revoking one binding would silently grant
+	// the permissions of the next.
 	return nil, Unauthenticated("the client certificate is ambiguous: both %q and %q are bound to tokens; have an admin revoke one", bound[0].Certificate, bound[1].Certificate)
 }
 
@@ -142,7 +144,7 @@ func Sign(caller *access.Token, commands []*trivetpb.Command) {
 	}
 }
 
-// MayReadLease checks that the caller may see the lease and the given keys of it.
+// MayReadLease checks that the caller may see the lease, and the given keys that are attached to it.
 func (g *Gate) MayReadLease(caller *access.Token, l *store.LeaseInfo, keys []string) *trivetpb.Problem {
 	return g.May(caller, func(t *access.Token) *trivetpb.Problem {
 		allowed := t.Owns(l.Owner)
@@ -151,7 +153,7 @@ func (g *Gate) MayReadLease(caller *access.Token, l *store.LeaseInfo, keys []str
 			allowed = t.One(access.Locks, []byte(l.Lock), access.Read) == nil
 		case l.Pool != "":
 			allowed = t.One(access.Pools, []byte(l.Pool), access.Read) == nil
-		case l.Owner == "" && l.Keys == 1 && len(keys) == 0: // the TTL of a single key
+		case l.Owner == "" && l.Keys == 1 && len(keys) == 0: // the lease is the TTL of a single key, so check that key
 			keys, _, _ = g.node.Store().LeaseKeys(l.ID, 1)
 		}
 		hidden := func(key string) bool { return t.One(access.Keys, []byte(key), access.Read) != nil }

@@ -19,19 +19,21 @@ import (
 // number of keys has its own allowance, of which one top-level prefix can use only a part.
 const (
 	deletionWindow = time.Minute
-	// deletionsPerSize and deletionsPerPrefix are the lines in a window, for one order of magnitude.
+	// deletionsPerSize limits the log lines per window for each order of magnitude, and deletionsPerPrefix
+	// those of one top-level prefix among them.
 	deletionsPerSize   = 12
 	deletionsPerPrefix = 3
 )
 
-// deletionLog limits those lines. Its zero value is ready, and it is safe for concurrent use.
+// deletionLog rate-limits the log lines about deleted ranges. Its zero value is ready, and it is safe for
+// concurrent use.
 type deletionLog struct {
 	mu sync.Mutex
 	// bySize is indexed by the number of digits in the count of keys. Unknown outcomes have the index 0.
 	bySize [7]struct {
 		began   time.Time
 		logged  []string // the top-level prefix of each line since began
-		omitted uint64   // since the last line
+		omitted uint64   // deletions that were not logged since the last line
 	}
 }
 

@@ -68,7 +68,7 @@ func (g *Gate) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*tr
 	return g.proposeAll(ctx, commands)
 }
 
-// proposeAll is Propose for commands that all members know.
+// proposeAll is like Propose, for commands that all members are known to support.
 func (g *Gate) proposeAll(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
 	var before uint64
 	ranged := slices.ContainsFunc(commands, func(c *trivetpb.Command) bool { return deletesRange(c.GetOp()) })
@@ -129,7 +129,7 @@ func (g *Gate) AwaitLevel(ctx context.Context, level uint64, what string) *trive
 	if data.Level() >= level {
 		return nil
 	}
-	// This member may only be behind, for example because it has just started.
+	// This member may merely be behind, for example because it has just started, so catch up first.
 	if _, err := g.node.AwaitRead(ctx, raftnode.ReadOptions{}); err != nil {
 		return g.Problem(err, false)
 	}

@@ -17,7 +17,7 @@ var ErrIsolated = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "this
 
 // ReachesLeader reports whether the member can send requests to a leader.
 func (g *Gate) ReachesLeader() bool {
-	switch node := g.node.(type) { // the released Node interfaces cannot grow
+	switch node := g.node.(type) { // optional methods, because the released Node interfaces cannot be extended
 	case interface{ ReachesLeader() bool }:
 		return node.ReachesLeader()
 	case interface{ Status() raftnode.Status }:
@@ -46,9 +46,10 @@ type leaderWait struct {
 	cancel  context.CancelCauseFunc
 }
 
-// UntilIsolated returns a context for a request that waits for the local state to change. It is canceled with
-// ErrIsolated once the request has spent timeout without a leader or Lagging, because the rest of the
-// cluster may have moved on. The caller must call the returned function.
+// UntilIsolated returns a context for a request that waits for the local state to change. The context is
+// canceled with ErrIsolated once the member has, for timeout during the request, been unable to reach a leader
+// or been Lagging, because the rest of the cluster may have moved on. The caller must call the returned
+// function.
 func (g *Gate) UntilIsolated(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	waits, w := &g.waits, &leaderWait{time.Now(), timeout, cancel}

@@ -12,8 +12,8 @@ import (
 const (
 	// maxOverduePause limits the pause after an attempt that could not delete a read's overdue keys.
 	maxOverduePause = 100 * time.Millisecond
-	// After freeExpiries commits a read takes turns with others like it, so that many readers of one large
-	// backlog do not fill the log with the same keys. One with at most fewOverdue keys left needs no turn.
+	// After freeExpiries proposals, a read that still has more than fewOverdue keys to delete must wait for
+	// Gate.expiryTurn. Otherwise many readers of one large backlog would fill the log with the same keys.
 	freeExpiries = 4
 	fewOverdue   = 32
 )
@@ -23,8 +23,9 @@ func (g *Gate) MayBeOverdue(proof raftnode.Proof) bool {
 	return proof.Consistency == raftnode.Linearizable && g.node.Store().MayBeOverdue(proof.UnixMS)
 }
 
-// AwaitExpiry returns once the local store has no key that op names and that was overdue when a
-// linearizable read began. It has those keys deleted, so it does not wait for others that are overdue.
+// AwaitExpiry returns once the local store has no key that op names and that was overdue (past its expires_at)
+// when a linearizable read began. It proposes the deletion of those keys, so it does not wait for unrelated
+// overdue keys.
 func (g *Gate) AwaitExpiry(ctx context.Context, proof raftnode.Proof, op *trivetpb.Op) *trivetpb.Problem {
 	if !g.MayBeOverdue(proof) {
 		return nil
@@ -32,7 +33,7 @@ func (g *Gate) AwaitExpiry(ctx context.Context, proof raftnode.Proof, op *trivet
 	return g.ExpireAll(ctx, proof, func(unixMS uint64) []string { return g.node.Store().Overdue(unixMS, op) })
 }
 
-// ExpireAll deletes the keys that find reports as overdue at a time, until it reports none.
+// ExpireAll deletes the keys that find reports as overdue at the proof's time, until it reports none.
 func (g *Gate) ExpireAll(ctx context.Context, proof raftnode.Proof, find func(unixMS uint64) []string) *trivetpb.Problem {
 	e := expiry{Gate: g, find: find, now: proof.UnixMS}
 	for {
@@ -52,13 +53,13 @@ func (g *Gate) ExpireAll(ctx context.Context, proof raftnode.Proof, find func(un
 	}
 }
 
-// expiry is one call of ExpireAll.
+// expiry is the state of one call of ExpireAll.
 type expiry struct {
 	*Gate
 	find    func(unixMS uint64) []string
-	now     uint64 // 0 while the time is unknown
+	now     uint64 // the cluster's Unix time in milliseconds; 0 while it is unknown
 	commits int
-	// pause grows while attempts find the same first key.
+	// first is the first key that the last attempt found. pause grows while it stays the same.
 	first string
 	pause time.Duration
 }
@@ -72,7 +73,7 @@ func (e *expiry) attempt(ctx context.Context) (done bool, _ error) {
 		case <-ctx.Done():
 			return false, ctx.Err()
 		}
-		keys = e.find(e.now) // earlier turns may have deleted them
+		keys = e.find(e.now) // other reads may have deleted the keys meanwhile
 	}
 	if len(keys) == 0 {
 		return true, nil
@@ -81,18 +82,20 @@ func (e *expiry) attempt(ctx context.Context) (done bool, _ error) {
 		e.first, e.pause = keys[0], 0
 	}
 	if e.now != 0 {
-		// The next attempt shows whether this worked. If not, the leader gets to the keys by itself.
+		// Ignore the result: the next attempt shows whether the keys are gone, and the leader's background
+		// expiry deletes them eventually.
 		_, _ = e.node.Propose(ctx, []*trivetpb.Command{naming(keys)})
 		e.commits++
 	}
 	again, err := e.node.AwaitRead(ctx, raftnode.ReadOptions{})
-	if e.now == 0 || again.UnixMS != 0 && again.UnixMS < e.now { // a corrected clock must not block the read
+	if e.now == 0 || again.UnixMS != 0 && again.UnixMS < e.now { // follow a clock that was set back, or the read would block
 		e.now = again.UnixMS
 	}
 	return false, err
 }
 
-// naming returns a command that does nothing but name keys, which makes the state machine expire them.
+// naming returns a command that only refers to the given keys, which makes the state machine expire those that
+// are overdue.
 func naming(keys []string) *trivetpb.Command {
 	txn := &trivetpb.TxnOp{}
 	for _, key := range keys[:min(len(keys), store.DefaultMaxTxnOps)] {
@@ -106,8 +109,8 @@ func Reading(keys *trivetpb.KeyRange) *trivetpb.Op {
 	return &trivetpb.Op{Op: &trivetpb.Op_Range{Range: &trivetpb.RangeOp{Range: keys}}}
 }
 
-// LeaseTimes returns a lease's TTL and remaining time. For one that ends at a fixed time, both are what
-// remains by this member's clock, because released clients reject a lease without a TTL.
+// LeaseTimes returns a lease's TTL and remaining time. For a lease that ends at a fixed time, both are the time
+// that remains by this member's clock, because released clients reject a lease without a TTL.
 func LeaseTimes(l *store.LeaseInfo) (ttlMS, remainingMS uint64) {
 	if l.ExpiresAtMS == 0 {
 		return l.TTLMS, l.RemainingMS

@@ -34,7 +34,7 @@ func (g *Gate) Receive(ctx, waiting context.Context, caller *access.Token, recei
 			return nil, g.Problem(err, false)
 		}
 	}
-	// A caller that does not wait is not queued behind others: it has to see every ready job.
+	// A caller that does not wait skips the queue of waiting workers, because it must see every ready job.
 	for waits := waiting.Err() == nil; ; {
 		release := func(uint64) {}
 		if waits {

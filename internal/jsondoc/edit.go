@@ -13,7 +13,8 @@ func (d *Document) Merge(patch *Document) []byte {
 	return append(out, d.text[d.nodes[0].end:]...)
 }
 
-// merge appends node n, which may be invalid for none, patched by node p.
+// merge appends to out the result of patching node n with node p of patch. n is invalid if there is no old
+// value.
 func (d *Document) merge(out []byte, n int, patch *Document, p int) []byte {
 	if !patch.isObject(p) {
 		return append(out, patch.raw(p)...)
@@ -34,7 +35,7 @@ func (d *Document) merge(out []byte, n int, patch *Document, p int) []byte {
 	if n != invalid && d.isObject(n) {
 		for m := n + 1; m < int(d.nodes[n].next); m = int(d.nodes[m].next) {
 			old, name := d.nodes[m], d.name(m)
-			closing = d.text[old.end:d.nodes[n].end] // the last one counts
+			closing = d.text[old.end:d.nodes[n].end] // ends up as the text after the last member
 			change, patched := pending[string(name)]
 			if !patched {
 				member(d.text[old.lead:old.end])
@@ -59,7 +60,7 @@ func (d *Document) merge(out []byte, n int, patch *Document, p int) []byte {
 // IsNull reports whether a value is null.
 func IsNull(value []byte) bool { return string(value) == "null" }
 
-// Assignment gives a member a new value.
+// Assignment gives an object's member a new value.
 type Assignment struct {
 	Field Pointer
 	Value []byte

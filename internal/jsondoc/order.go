@@ -9,16 +9,18 @@ import (
 // one type, encodings sort bytewise as the values do, equal values have equal encodings, and no
 // encoding is a prefix of another. Concatenated encodings therefore sort as tuples.
 
-// Limits of decimals.
+// The limits of the numbers that AppendDecimal accepts.
 const (
 	MaxDigits   = 38
 	MaxExponent = 308
 )
 
-// TextEnd terminates the encoding of a text. The bytes before it begin the encoding of every text with that prefix.
+// TextEnd terminates the encoding of a text. Without it, the encoding of a text is a prefix of the encodings of
+// all texts that start with that text.
 const TextEnd = "\x00\x01"
 
-// AppendText encodes a string, in the order of its bytes. With fold, A to Z equal a to z.
+// AppendText encodes a string so that encodings sort in the order of its bytes. With fold, ASCII letters
+// compare without regard to case.
 func AppendText(out, value []byte, fold bool) ([]byte, bool) {
 	if value[0] != '"' {
 		return out, false
@@ -92,7 +94,8 @@ func AppendDecimal(out, value []byte) ([]byte, bool) {
 	return out, true
 }
 
-// parseExponent saturates at a value that no mantissa's length can compensate.
+// parseExponent parses a signed exponent. It saturates at a value too large for any mantissa's digits to bring
+// back into range.
 func parseExponent(b []byte) (n int64) {
 	for _, c := range bytes.TrimLeft(b, "+-") {
 		n = min(n*10+int64(c-'0'), 1<<40)

@@ -63,10 +63,11 @@ func (d *Document) Parse(text []byte) bool {
 // IsCompact reports whether the document has no whitespace outside strings.
 func (d *Document) IsCompact() bool { return !d.spaced }
 
-// invalid is returned instead of the offset after a token.
+// invalid is returned instead of an offset after a syntax error, and instead of a node's index if there is no
+// such node.
 const invalid = -1
 
-// at returns the byte at i, or 0 at the end, which no token starts with.
+// at returns the byte at i or, beyond the end of the text, 0, with which no token starts.
 func at(text []byte, i int) byte {
 	if i < len(text) {
 		return text[i]
@@ -141,7 +142,7 @@ func (d *Document) object(i, depth int) int {
 		n, start := len(d.nodes), d.skipSpace(colon+1)
 		d.nodes = append(d.nodes, node{})
 		var end int
-		if at(text, start) == '"' { // the usual case saves a call
+		if at(text, start) == '"' { // fast path for strings, the usual case
 			end, _ = scanString(text, start)
 		} else {
 			end = d.value(start, depth)
@@ -167,7 +168,8 @@ func (d *Document) object(i, depth int) int {
 	}
 }
 
-// nameFilter shows that the names of most small objects are distinct, without comparing them.
+// nameFilter is a small Bloom filter. It proves that the member names of most small objects are distinct,
+// without comparing them.
 type nameFilter struct {
 	seen     [16]uint64
 	collided bool

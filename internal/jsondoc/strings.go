@@ -10,8 +10,9 @@ import (
 	"unicode/utf8"
 )
 
-// special sets the high bit of the first byte of a little-endian word that needs attention in a string: a
-// quote, a backslash, a control character or one outside ASCII. The bits of later bytes mean nothing.
+// special finds the first byte of a little-endian word that needs attention in a string: a quote, a backslash,
+// a control character or a non-ASCII byte. It sets that byte's high bit in the result; the bits of later bytes
+// are meaningless.
 func special(word uint64) uint64 {
 	const each = 0x0101010101010101
 	return (word | (word - ' '*each) | ((word ^ '"'*each) - each) | ((word ^ '\\'*each) - each)) & (0x80 * each)

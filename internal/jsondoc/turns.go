@@ -2,8 +2,9 @@ package jsondoc
 
 import "runtime"
 
-// Parsing takes up to ten times a document's size in memory. It needs nothing but the CPU, so large
-// documents can take turns: hundreds of interleaved parses would finish no sooner.
+// Parsing takes up to ten times a document's size in memory, so the number of large documents that are parsed
+// concurrently is limited. That costs no throughput: parsing needs only the CPU, and hundreds of interleaved
+// parses would finish no sooner.
 
 // largeBytes is the size above which a document waits for a turn.
 const largeBytes = 16 << 10

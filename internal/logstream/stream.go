@@ -43,7 +43,7 @@ const (
 
 	// MaxDataBytes is the maximum size of an entry's data. Members write much smaller entries.
 	MaxDataBytes = 256 << 20
-	// maxClusterBytes is the longest cluster id.
+	// maxClusterBytes is the maximum length of a cluster ID.
 	maxClusterBytes = 255
 )
 

@@ -1,5 +1,5 @@
-// Package memberfiles tells the files that a member creates in its data directory from all others, which must never be
-// deleted. Operators leave backups and copies of other data directories there.
+// Package memberfiles distinguishes the files that a member creates in its data directory from all other files,
+// which must never be deleted. Operators leave backups and copies of other data directories there.
 package memberfiles
 
 import (

@@ -41,7 +41,7 @@ func Of(root fs.FS, pid string) (limit uint64) {
 	return of(root, pid, "memory.max", "memory.high")
 }
 
-// of is Of with the given limits of cgroup v2.
+// of is like Of, but reads only the given limit files of cgroup v2.
 func of(root fs.FS, pid string, v2 ...string) (limit uint64) {
 	read := func(name ...string) string {
 		b, _ := fs.ReadFile(root, path.Join(name...)) // a missing file sets no limit

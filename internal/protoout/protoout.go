@@ -1,7 +1,8 @@
-// Package protoout appends the fields of protobuf messages to a buffer. It is for what is encoded so often that making messages
-// for the generated code would be most of the cost.
+// Package protoout appends the fields of protobuf messages to a buffer. It is for hot paths, where building
+// message structs for the generated code would be most of the cost.
 //
-// All field numbers must be below 16, so that a tag has one byte. Like append, each function returns the extended buffer.
+// All field numbers must be below 16, so that a tag has one byte. Like append, each function returns the
+// extended buffer.
 package protoout
 
 import (
@@ -62,7 +63,7 @@ type Generated interface {
 	MarshalToSizedBufferVT([]byte) (int, error)
 }
 
-// Message appends a message that its generated code encodes.
+// Message appends a nested message, encoded by its generated code.
 func Message(b []byte, field protowire.Number, m Generated) []byte {
 	size := m.SizeVT()
 	b = Len(slices.Grow(b, SizeLen(size)), field, size)
@@ -83,8 +84,8 @@ func Open(b []byte, field protowire.Number, guess int) ([]byte, Opened) {
 	return b, Opened{length, len(b)}
 }
 
-// Close ends a message and writes its length, in as few bytes as the generated code does. That may move the message, so those in it
-// must be closed first.
+// Close ends a message and writes its length, in as few bytes as the generated code does. That may move the
+// message, so nested messages must be closed first.
 func Close(b []byte, m Opened) []byte {
 	size := len(b) - m.content
 	if content := m.length + protowire.SizeVarint(uint64(size)); content != m.content {

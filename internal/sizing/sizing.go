@@ -6,35 +6,38 @@ const (
 	// MaxQuota is the largest automatic quota, and the fixed default of earlier releases.
 	MaxQuota = 8 << 30
 
-	// UnknownReserve stands for the reserve of a state below feature level 9.
+	// UnknownReserve is passed as the memory reserve (store.Stats.ReservedBytes) of a state below feature level
+	// 9, which does not track it.
 	UnknownReserve = math.MaxUint64
 
-	// SegmentBytes is the size of a log file.
+	// SegmentBytes is the size of a log segment file.
 	SegmentBytes = 64 << 20
 	// LogReserve is the disk space that a log needs between snapshots, however small the state is.
 	LogReserve = 3 * SegmentBytes
-	// MinDisk is the smallest disk that can be kept from filling up. Smaller ones limit nothing.
+	// MinDisk is the smallest disk that can be kept from filling up. No limits are derived from a smaller one.
 	MinDisk = 4 * SegmentBytes
 
-	// StagedBytes is the most memory that the file of a restore takes. A larger one is kept on disk.
+	// StagedBytes is the maximum memory for a backup that is being uploaded for a restore. A larger backup is
+	// kept on disk.
 	StagedBytes = 32 << 20
 
-	// baseMemory is for the program, its caches and its connections.
+	// baseMemory is the memory for the program, its caches and its connections.
 	baseMemory = 128 << 20
-	// requestMemory is for the copies of the largest requests on their way through the log, which take as much
-	// on a small member as on a large one. Only memoryFactor is too tight to cover them.
+	// requestMemory is the memory for copies of the largest requests on their way through the log, which is the
+	// same on small and large members. It is added only to the memoryFactor formula; baseFactor leaves enough
+	// slack.
 	requestMemory = 128 << 20
 	// idleMemory is the part of baseMemory that a member needs without clients.
 	idleMemory = 32 << 20
 	// memoryFactor is the memory per byte of live data and of its reserve. It covers one state with its
 	// history, buffers and garbage.
 	memoryFactor = 2
-	// baseFactor is the most memory that is planned per byte of live data, however large the reserve. Below
-	// feature level 9 it is the only factor, because an install holds two states.
+	// baseFactor is the maximum memory that is planned per byte of live data, however large the reserve. Below
+	// feature level 9 it is the only factor, because installing a snapshot then holds two states in memory.
 	baseFactor = 4
-	// diskFactor covers three snapshots with their history.
+	// diskFactor is the disk space per byte of live data. It covers three snapshots with their history.
 	diskFactor = 4
-	// minQuota applies to machines that are too small for the formulas.
+	// minQuota is the minimum capacity, for machines that are too small for the formulas.
 	minQuota = 8 << 20
 
 	// fullMemory is the memory from which buffers and tables have their full size.
@@ -49,8 +52,9 @@ func MemoryFor(data, reserved uint64) uint64 {
 // DiskFor returns the disk space needed for an amount of live data.
 func DiskFor(data uint64) uint64 { return max(MinDisk, LogReserve+diskFactor*data) }
 
-// RestoreMemory returns the memory of a member that holds so much of a staged file, and states with the given
-// estimate (store.Store.HeapBytes). The eighth is for the runtime's metadata and garbage.
+// RestoreMemory returns the memory that a member needs to hold stagedBytes of an uploaded backup, and states
+// whose estimated size is heapBytes (store.Store.HeapBytes). It adds an eighth for the runtime's metadata and
+// garbage.
 func RestoreMemory(stagedBytes, heapBytes uint64) uint64 {
 	return idleMemory + stagedBytes + heapBytes + heapBytes/8
 }
@@ -81,12 +85,13 @@ func Capacity(memory, disk, reserved uint64) uint64 {
 	return max(data, minQuota)
 }
 
-// BaseCapacity returns the least Capacity of a member, which is its only one below feature level 9. What
-// a member holds beside the live data, such as the history and locks, follows it at every level.
+// BaseCapacity returns a member's Capacity under the largest possible reserve, which is its Capacity below
+// feature level 9. At every level, the limits on what a member holds besides the live data, such as the history
+// and locks, are derived from it.
 func BaseCapacity(memory, disk uint64) uint64 { return Capacity(memory, disk, UnknownReserve) }
 
-// History returns the history to retain beside the live data, for a BaseCapacity and a Capacity. It
-// shrinks before writes are refused.
+// History returns how many bytes of history to retain, given a member's BaseCapacity, its Capacity and the live
+// data. The history shrinks as the data nears the capacity, before writes are refused.
 func History(base, capacity, data uint64) uint64 {
 	if data > capacity/4*3 {
 		return base / 16
@@ -94,7 +99,7 @@ func History(base, capacity, data uint64) uint64 {
 	return base / 4
 }
 
-// SnapshotBytes returns the log to allow between snapshots, at most full.
+// SnapshotBytes returns the size of the log between two snapshots: full, or less on a small machine.
 func SnapshotBytes(full, memory, disk uint64) uint64 {
 	if memory > 0 {
 		full = min(full, memory/8)
@@ -105,8 +110,8 @@ func SnapshotBytes(full, memory, disk uint64) uint64 {
 	return full
 }
 
-// Scale reduces the limit of a buffer or table in proportion to the memory, to a sixteenth at 512 MiB
-// and below. The state machine uses it, so its results may change only with a feature level.
+// Scale returns the limit full of a buffer or table, reduced in proportion to the memory below 8 GiB, down to a
+// sixteenth at 512 MiB. The state machine uses it, so its results may change only with a feature level.
 func Scale(full, memory uint64) uint64 {
 	if memory == 0 || memory >= fullMemory {
 		return full

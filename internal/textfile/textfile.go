@@ -41,7 +41,7 @@ func NewReader(r io.Reader) io.Reader {
 	skip := func(mark string) bool {
 		found := bytes.HasPrefix(head, []byte(mark))
 		if found {
-			_, _ = in.Discard(len(mark)) // already read
+			_, _ = in.Discard(len(mark)) // cannot fail: Peek has buffered the mark
 		}
 		return found
 	}

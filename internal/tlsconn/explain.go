@@ -32,7 +32,7 @@ func AsksForCertificate(err error) bool {
 	if !errors.As(err, &op) || op.Op != "remote error" || op.Err == nil {
 		return false
 	}
-	switch op.Err.Error() { // crypto/tls does not export the type
+	switch op.Err.Error() { // compare the text, because crypto/tls does not export the alert type
 	case "tls: certificate required", "tls: expired certificate", "tls: bad certificate", "tls: unknown certificate authority":
 		return true
 	}

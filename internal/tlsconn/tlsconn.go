@@ -15,7 +15,7 @@ import (
 const (
 	// maxRecord is the maximum payload of a TLS record.
 	maxRecord = 16 << 10
-	// minRead and maxRead are the read-ahead sizes after one full read and after several.
+	// minRead is the read-ahead size after one read that filled its buffer, and maxRead after several in a row.
 	minRead, maxRead = 4 << 10, 64 << 10
 	// maxHeld limits the buffer in which the records of a message are collected.
 	maxHeld = 128 << 10
@@ -53,9 +53,9 @@ func (c *Conn) Write(message []byte) (int, error) {
 	return c.WriteParts(message)
 }
 
-// WriteParts writes a message that is in several parts.
+// WriteParts writes the concatenation of parts, and coalesces its TLS records into few writes.
 func (c *Conn) WriteParts(parts ...[]byte) (written int, err error) {
-	if err := c.Handshake(); err != nil { // its records must not be held
+	if err := c.Handshake(); err != nil { // first, because the handshake's records must not be buffered
 		return 0, err
 	}
 	size := 0
@@ -92,9 +92,9 @@ type below struct {
 
 	// mu orders writes, because crypto/tls may write alerts concurrently with messages.
 	mu      sync.Mutex
-	holders int // messages that are being written; while there are any, records go to held
+	holders int // number of messages being written; while it is not 0, records are buffered in held
 	held    *bufpool.Buffer
-	used    int // bytes of held
+	used    int // bytes of held in use
 }
 
 // NetConn returns the underlying connection, like tls.Conn.NetConn.

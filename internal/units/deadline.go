@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// ParseDeadline parses a time with a zone as ParseTime does, and returns DeadlineMS of it. The error completes a
-// sentence about the value.
+// ParseDeadline parses a time with a zone as ParseTime does, and converts it with DeadlineMS. The error's text
+// is meant to follow the value's name, as in "expires_at must be ...".
 func ParseDeadline(text string) (unixMS uint64, err error) {
 	text = strings.TrimSpace(text)
 	t, _, err := ParseTime(text, TimeOptions{})

@@ -30,7 +30,7 @@ var (
 
 var errNoSuchTime = errors.New("no such date or time")
 
-// TimeOptions supply what the text of a time may leave open.
+// TimeOptions resolve what the text of a time may leave ambiguous.
 type TimeOptions struct {
 	Order DateOrder
 	// Zone is the zone of times without an offset. If it is nil, they are errors.
@@ -160,7 +160,7 @@ func monthOf(text string) int {
 // atoi returns 0 for text that is not a number.
 func atoi(text string) int {
 	if text == "" {
-		return 0 // without allocating an error
+		return 0 // avoids the allocation of Atoi's error
 	}
 	n, _ := strconv.Atoi(text)
 	return n

@@ -12,22 +12,24 @@ import (
 )
 
 const (
-	// Interval is the time between two checks.
+	// Interval is the time between two checks of the limits, and of this member's shortage.
 	Interval = time.Second
-	// minLimitBytes is the least quota and history, so that a cluster can still coordinate.
+	// minLimitBytes is the minimum for the quota and the history limit that free disk space imposes, so that
+	// small writes such as locks still succeed.
 	minLimitBytes = 1 << 20
-	// smallHistoryBytes is the history of a member with 512 MiB of memory.
+	// smallHistoryBytes is the history limit for a member with 512 MiB of memory.
 	smallHistoryBytes = 24 << 20
 )
 
-// voterResources is a voter's report. Resources is nil if it did not respond.
+// voterResources is a voter's report of its memory, disk space and readiness. Resources is nil if it did not
+// respond.
 type voterResources struct {
 	id string
 	*trivetpb.Resources
 	ready bool
 }
 
-// machine is a member's memory limit and disk size in bytes. 0 limits nothing.
+// machine is a member's memory limit and disk size in bytes. 0 means no limit.
 type machine struct{ memory, disk uint64 }
 
 func machineOf(r *trivetpb.Resources) machine {
@@ -37,8 +39,8 @@ func machineOf(r *trivetpb.Resources) machine {
 	return machine{r.MemoryLimitBytes, r.DiskSizeBytes}
 }
 
-// baseCapacity ranks machines. It does not depend on the level or the data, so neither can select a quorum
-// with a lower quota.
+// baseCapacity is the measure by which machines are ranked. It depends on neither the feature level nor the
+// data, so a change of either cannot select a quorum with a lower quota.
 func (m machine) baseCapacity() uint64 { return sizing.BaseCapacity(m.memory, m.disk) }
 
 // largest sorts s by descending size, and returns at most its first n elements.
@@ -47,20 +49,21 @@ func largest[T any](s []T, n int, size func(T) uint64) []T {
 	return s[:min(n, len(s))]
 }
 
-// planCapacity returns the limits for a state on the largest quorum of the given voters. The others
+// planCapacity returns the limits that fit the quorum of voters with the most resources. The remaining voters
 // drop out if the state outgrows them (shortage.go).
 func planCapacity(cfg Policy, now store.Stats, voters []voterResources) store.Capacity {
 	return planAssuming(cfg, now, voters, false)
 }
 
-// plannedQuota returns the limit of the live data that the voters' resources set; 0 for none.
+// plannedQuota returns the quota that the voters' resources would impose on the live data; 0 for none.
 func plannedQuota(cfg Policy, now store.Stats, voters []voterResources) uint64 {
 	now.Settings.Capacity, now.Settings.QuotaBytes = planCapacity(cfg, now, voters), 0
 	return now.Quota()
 }
 
-// planDuringRestart is planCapacity while a silent voter is expected back. Writes must fit the voters that respond,
-// but the history does not shrink for a minority's disks, because it could not be brought back.
+// planDuringRestart is like planCapacity while an unresponsive voter is expected to return. Writes must fit the
+// voters that respond, but the history does not shrink to fit a minority's disks, because discarded history
+// cannot be recovered.
 func planDuringRestart(cfg Policy, now store.Stats, voters []voterResources) store.Capacity {
 	c := planCapacity(cfg, now, voters)
 	kept := sizing.Least(now.Settings.Capacity.HistoryBytes, planAssuming(cfg, now, voters, true).HistoryBytes)
@@ -76,7 +79,7 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 	var usable []voterResources
 	full := false
 	for _, v := range voters {
-		if v.Resources == nil { // a restart must not change the limits
+		if v.Resources == nil { // assume the previous size: a restart must not change the limits
 			machines = append(machines, machine{was.MemoryBytes, was.DiskBytes})
 			if silentHaveRoom {
 				usable = append(usable, v)
@@ -106,15 +109,16 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 		}
 	}
 	if c.Automatic && c.MemoryBytes > 0 {
-		empty := store.Stats{Settings: now.Settings} // the state machine subtracts the reserve
+		empty := store.Stats{Settings: now.Settings} // without ReservedBytes, which the state machine subtracts itself
 		lower(empty.CapacityOf(c.MemoryBytes, 0), "the memory of the voters")
 	}
 	if c.Automatic && c.DiskBytes > 0 {
 		lower(now.CapacityOf(0, c.DiskBytes), "the disk size of the voters")
 	}
 	if room > 0 {
-		// A fifth of a snapshot's space is for the history. With compressible data, room can exceed the disk.
-		// Retries are outside the quota, but need space too.
+		// Reserve a fifth of the room for the history, counting at most half the disk, because with
+		// compressible data the room can exceed the disk size. Also reserve what job attempts have added
+		// (RetryBytes), which is outside the quota but needs disk space.
 		reserve := min(room, sizing.Least(room, c.DiskBytes/2)/5+now.RetryBytes)
 		fits := steady(was.QuotaBytes, max(room-reserve, minLimitBytes))
 		cause := "the free disk space of member " + tightest
@@ -127,12 +131,12 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 	history := steady(was.HistoryBytes, planHistory(base, capacity, &now, voters))
 	c.HistoryBytes = min(cmp.Or(cfg.HistoryBytes, history), store.MaxHistoryBytes)
 	if room > 0 && c.HistoryBytes > room-min(room, now.Bytes) {
-		c.HistoryBytes = min(c.HistoryBytes, history) // an explicit limit does not fit on the disk
+		c.HistoryBytes = min(c.HistoryBytes, history) // the configured limit does not fit on the disk
 	}
 	if c.DiskFull {
 		c.HistoryBytes = min(c.HistoryBytes, minLimitBytes)
 		if now.HistoryBytes <= minLimitBytes && now.ObsoleteBytes > 2*minLimitBytes {
-			c.HistoryBytes = 1 // a few deletes can retain many large values
+			c.HistoryBytes = 1 // drop all history: even a few deletes can retain many large values
 		}
 	}
 	return c
@@ -144,7 +148,7 @@ func planHistory(base, capacity uint64, now *store.Stats, voters []voterResource
 	history := sizing.History(base, capacity, now.Bytes)
 	for _, v := range voters {
 		if was := now.Settings.Capacity.HistoryBytes; v.Resources == nil && was != 0 {
-			history = min(history, max(was, smallHistoryBytes)) // it must be able to catch up
+			history = min(history, max(was, smallHistoryBytes)) // the unresponsive voter must still fit the history when it returns
 		} else if m := machineOf(v.Resources); now.CapacityOf(m.memory, m.disk) >= now.Bytes/2 {
 			history = min(history, sizing.History(m.baseCapacity(), now.CapacityOf(m.memory, m.disk), now.Bytes))
 		}

@@ -21,10 +21,12 @@ import (
 // Member is what a Planner needs of its member.
 type Member interface {
 	Configuration() raft.Configuration
-	// Resources returns this member's report, and AskMember any member's, or nil if it does not respond.
+	// Resources returns this member's memory and disk report. AskMember returns any member's status, or nil if
+	// it does not respond.
 	Resources() *trivetpb.Resources
 	AskMember(ctx context.Context, id string) *trivetpb.MemberReply
-	// State is Raft's. Leading returns nil until the leader has also applied its term-start entry.
+	// State returns the member's Raft state. Leading returns nil unless the member leads and has applied its
+	// term-start entry.
 	State() raft.RaftState
 	Leading() *groupcommit.Leadership
 	// ProposeCapacity replicates limits, and waits until they are applied or abandoned.
@@ -39,7 +41,7 @@ type Member interface {
 type Policy struct {
 	// Automatic makes the quota follow memory and disk sizes. Inherit does so if the cluster's quota already does.
 	Automatic, Inherit bool
-	// HistoryBytes limits the history. 0 follows the capacity.
+	// HistoryBytes limits the history. If it is 0, the limit is derived from the voters' resources.
 	HistoryBytes uint64
 }
 
@@ -61,10 +63,10 @@ type Planner struct {
 	ctx      context.Context
 	cfg      Config
 	member   Member
-	shortage atomic.Pointer[string] // see DroppedOut
+	shortage atomic.Pointer[string] // why this member has dropped out; see DroppedOut
 
 	mu          sync.Mutex
-	silentSince map[string]time.Time // by voter, while this member leads
+	silentSince map[string]time.Time // when each voter stopped responding; kept only while this member leads
 }
 
 // New returns a Planner that works until ctx is done.
@@ -78,7 +80,7 @@ func (p *Planner) Start() {
 	p.member.Spawn(p.watchShortage)
 }
 
-// RestoreRoom asks the voters what they have for a restore.
+// RestoreRoom asks the voters how much memory and disk space they have for a restore.
 func (p *Planner) RestoreRoom(ctx context.Context) RestoreRoom {
 	self := voterResources{id: p.cfg.ID, Resources: p.member.Resources()}
 	return RestoreRoom{self, p.askVoters(ctx), p.cfg.Store.Stats(), p.cfg.Store.HeapBytes()}
@@ -112,7 +114,7 @@ func (p *Planner) keepCapacity() {
 		}
 		lead := p.member.Leading()
 		if lead == nil || p.cfg.Store.Level() < store.LevelCapacity {
-			p.restarting(nil) // forgets them
+			p.restarting(nil) // clears silentSince
 			continue
 		}
 		if c := p.Measure(); c != p.cfg.Store.Stats().Settings.Capacity {
@@ -137,10 +139,12 @@ func (p *Planner) Measure() store.Capacity {
 	return plan(*p.cfg.Policy, p.cfg.Store.Stats(), voters)
 }
 
-// RestartGrace is how long a silent voter is expected back. After that, the history shrinks to fit the others.
+// RestartGrace is how long an unresponsive voter is expected to return. After that, the history shrinks to fit
+// the remaining voters.
 const RestartGrace = time.Minute
 
-// restarting records which voters are silent, and reports whether one has been for less than RestartGrace.
+// restarting records which voters did not respond, and reports whether any of them stopped responding less than
+// RestartGrace ago.
 func (p *Planner) restarting(voters []voterResources) (found bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -163,7 +167,8 @@ func (p *Planner) DroppedOut() string {
 	return ""
 }
 
-// watchShortage runs until the member stops.
+// watchShortage periodically decides whether this member must drop out (shortage.go), and if so transfers
+// leadership. It runs until the member stops.
 func (p *Planner) watchShortage() {
 	if p.cfg.Policy == nil {
 		return

@@ -8,8 +8,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// RestoreRoom is the memory and disk space that the members had before a restore. The zero value
-// limits nothing.
+// RestoreRoom is the memory and disk space that the members had before a restore. The zero value allows any
+// restore.
 type RestoreRoom struct {
 	self   voterResources
 	voters []voterResources
@@ -18,7 +18,8 @@ type RestoreRoom struct {
 	heapBytes uint64
 }
 
-// memory returns what a member needs, and the part of it that is for the current state.
+// memory returns the memory that a member needs for the restore, and the part of it that the current state
+// occupies.
 func (r RestoreRoom) memory(v voterResources, fileBytes, heapBytes uint64) (memory, current uint64) {
 	current = r.heapBytes + r.now.ObsoleteBytes
 	large := r.largeBytes(v)
@@ -26,11 +27,11 @@ func (r RestoreRoom) memory(v voterResources, fileBytes, heapBytes uint64) (memo
 		return sizing.RestoreMemory(fileBytes, current+heapBytes), current
 	}
 	staged := min(fileBytes, large)
-	if r.now.Settings.Level > store.LevelOneState { // no member is of release 0.5, which spools later
+	if r.now.Settings.Level > store.LevelOneState { // excludes release 0.5, which stages more in memory before it spools
 		staged = min(staged, sizing.StagedBytes)
 	}
 	kept := min(current, large)
-	if r.now.Bytes > 2*large { // it is dropped, even if the history and half the data expire during the upload
+	if r.now.Bytes > 2*large { // the old state is dropped, even if the history and half the data expire during the upload
 		kept = 0
 	}
 	if heapBytes+kept > current {
@@ -39,7 +40,8 @@ func (r RestoreRoom) memory(v voterResources, fileBytes, heapBytes uint64) (memo
 	return sizing.RestoreMemory(staged, current), current
 }
 
-// largeBytes returns the size above which a member drops its state before it loads the file; 0 if it may not.
+// largeBytes returns the state size above which a member drops its state before it loads the backup. It returns
+// 0 if the member is not known to do so.
 func (r RestoreRoom) largeBytes(v voterResources) uint64 {
 	if r.now.Settings.Level < store.LevelOneState {
 		return 0
@@ -47,8 +49,9 @@ func (r RestoreRoom) largeBytes(v voterResources) uint64 {
 	return sizing.LargeState(v.GetMemoryLimitBytes())
 }
 
-// holdsAsMuch reports whether a member would replace a state within its capacity by one that is no larger. The
-// least quota ignores the reserve, so the estimate of a full store can exceed the memory in which it runs.
+// holdsAsMuch reports whether the restore would replace a large state that is within a member's capacity by a
+// state that is no larger. Such a restore is allowed even if its estimate exceeds the member's memory. That can
+// happen to a full store, because the minimum quota ignores the memory reserve.
 func (r RestoreRoom) holdsAsMuch(v voterResources, heapBytes uint64) bool {
 	large := r.largeBytes(v)
 	return large != 0 && r.heapBytes > large && heapBytes <= r.heapBytes && r.now.Bytes-r.now.RetryBytes <= r.now.CapacityOf(v.GetMemoryLimitBytes(), 0)
@@ -56,7 +59,7 @@ func (r RestoreRoom) holdsAsMuch(v voterResources, heapBytes uint64) bool {
 
 func (r RestoreRoom) disk(v voterResources, fileBytes, heapBytes uint64) uint64 {
 	if large := r.largeBytes(v); large != 0 && fileBytes > large {
-		heapBytes = fileBytes // for the spool, which is deleted before the new state's snapshot is written
+		heapBytes = fileBytes // room for the spool file, which is deleted before the new snapshot is written
 	}
 	_, disk := sizing.RestoreNeeds(fileBytes, heapBytes)
 	return disk

@@ -10,9 +10,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// The limits follow a quorum, so the state can outgrow another member. That member drops out before it
-// fails: it is not ready, and transfers and declines leadership, but still replicates and votes. It does
-// so only while a quorum of other voters is ready and does not share its shortage.
+// The limits fit only a quorum, so the state can outgrow a smaller member. That member drops out before it
+// fails: it is not ready, and transfers and declines leadership, but still replicates and votes. It does so
+// only while a quorum of other voters is ready and does not share its shortage.
 
 // demand compares what a state needs of one resource with what a member has, in bytes.
 type demand struct {
@@ -25,17 +25,19 @@ func (d demand) exceeds(margin float64) bool {
 	return d.has != 0 && float64(d.needs) > float64(d.has)*(1+margin)
 }
 
-// dropOutMargin keeps the smallest of similar members from dropping out when the quota is reached, and
-// a member at its limit from dropping out repeatedly.
+// dropOutMargin is the fraction by which the state must exceed a member's resources before it drops out. It
+// keeps the smallest of several similar members from dropping out when the quota is reached, and a member at
+// its limit from flapping.
 const dropOutMargin = 1.0 / 8
 
 // demands returns what a state needs of a member, the most urgent first.
 func demands(now *store.Stats, r *trivetpb.Resources) [3]demand {
 	memory := demand{now.Bytes, now.CapacityOf(r.GetMemoryLimitBytes(), 0), "memory"}
-	if !now.Settings.Capacity.Automatic { // the operator has waived the formula's reserves
+	if !now.Settings.Capacity.Automatic { // with a fixed quota, the operator has waived the safety margins
 		memory.has = 2 * min(sizing.BaseCapacity(r.GetMemoryLimitBytes(), 0), math.MaxInt64)
 	}
-	// Deleted values leave the history as other writes arrive, and need not keep a member out until then.
+	// Count the deleted values in the history only up to the history's size: they leave it as other writes
+	// arrive, and need not keep a member out until then.
 	room := demand{now.Bytes + min(now.HistoryBytes, now.ObsoleteBytes), r.GetDiskRoomBytes(), "free disk space"}
 	full := demand{resource: room.resource}
 	if r.GetDiskFull() {
@@ -44,8 +46,8 @@ func demands(now *store.Stats, r *trivetpb.Resources) [3]demand {
 	return [...]demand{full, room, memory}
 }
 
-// shortage describes a resource that a member lacks and a quorum of ready voters has; "" if there is
-// none. It calls voters only if the member lacks one.
+// shortage describes a resource that a member lacks although a quorum of ready voters has enough of it, or
+// returns "". It calls the voters function only if the member lacks a resource.
 func shortage(now *store.Stats, member *trivetpb.Resources, margin float64, voters func() []voterResources) string {
 	for kind, d := range demands(now, member) {
 		if !d.exceeds(margin) {

@@ -33,7 +33,7 @@ func OpenBolt(path string, fresh bool) (b *boltstore.BoltStore, err error) {
 		// Keep the free list on disk. Otherwise bolt rebuilds it at every start in its own goroutine, where a
 		// corrupt page causes a panic that cannot be recovered.
 		BoltOptions: &bbolt.Options{Timeout: lockTimeout, FreelistType: bbolt.FreelistMapType},
-		// Every Trivet version can read this format.
+		// Every Trivet version can read msgpack's new time format.
 		MsgpackUseNewTimeFormat: true,
 	})
 	if err != nil {

@@ -53,13 +53,14 @@ func RemoveNow(path string) error {
 
 // Shrinker gradually frees the space of unlinked files. It is safe for concurrent use.
 type Shrinker struct {
-	mu      sync.Mutex // orders Shrink and Close
+	mu      sync.Mutex // serializes Shrink and Close
 	closed  atomic.Bool
 	files   atomic.Int32
 	running sync.WaitGroup
 }
 
-// Shrink takes a file over and frees its space in the background. A file that still has a link is only closed.
+// Shrink takes ownership of an open, unlinked file, and frees its space in the background. A file that still
+// has a link is only closed.
 func (s *Shrinker) Shrink(f *os.File) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

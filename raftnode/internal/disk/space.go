@@ -19,10 +19,10 @@ type Space struct {
 
 	mu         sync.Mutex
 	free, size uint64
-	reading    chan struct{} // closed when the read in flight ends; nil if there is none
+	reading    chan struct{} // closed when the statfs call in flight ends; nil if there is none
 }
 
-// SpaceOf returns the Space of an existing directory.
+// SpaceOf returns a Space for the file system of an existing directory.
 func SpaceOf(dir string) *Space { return &Space{dir: dir, read: statfs} }
 
 // Bytes returns the space available to unprivileged processes and the file system's size, or zeros
@@ -53,8 +53,8 @@ func (s *Space) Bytes() (free, size uint64) {
 	return s.free, s.size
 }
 
-// Usage returns the total size of the readable files in and below dir. If dir is a symbolic link,
-// which may lead to another file system, that is 0.
+// Usage returns the total size of the readable files in and below dir. It returns 0 if dir is a symbolic link,
+// which may lead to another file system.
 func Usage(dir string) (bytes uint64) {
 	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 		if err == nil && e.Type().IsRegular() {
@@ -67,7 +67,7 @@ func Usage(dir string) (bytes uint64) {
 	return bytes
 }
 
-// statfs returns zeros if the space is unknown.
+// statfs returns the free bytes and the size of dir's file system, or zeros if they are unknown.
 func statfs(dir string) (free, size uint64) {
 	s, _ := fsspace.Of(dir)
 	return s.FreeBytes, s.SizeBytes

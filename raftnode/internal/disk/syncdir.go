@@ -7,7 +7,7 @@ import (
 
 // SyncDir makes renames and new files in a directory durable.
 func SyncDir(dir string) error {
-	if runtime.GOOS == "windows" { // cannot sync a directory
+	if runtime.GOOS == "windows" { // Windows cannot sync a directory
 		return nil
 	}
 	f, err := os.Open(dir)

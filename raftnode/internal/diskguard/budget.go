@@ -3,20 +3,21 @@ package diskguard
 import "trivet/internal/sizing"
 
 const (
-	// CheckBytes is how much may be written between two measurements.
+	// CheckBytes is how much may be written between two measurements of the free disk space.
 	CheckBytes = 4 << 20
-	// slackBytes is for what is written until a measurement takes effect.
+	// slackBytes is a margin for the data that is written before a measurement takes effect.
 	slackBytes = 16 << 20
 )
 
-// measurement is all that a budget depends on, in bytes.
+// measurement holds the inputs from which plan computes a Budget. Sizes are in bytes.
 type measurement struct {
 	free, size uint64
-	// available is the free space plus the member's log and snapshots.
+	// available is the space that the member could use: the free space plus its own log, snapshots and spool.
 	available uint64
 	// log is the size of the log, without its spare files.
 	log uint64
-	// state is what a snapshot would contain. latest is the size of the latest one, and partial of those being written.
+	// state is the uncompressed size of what a snapshot would contain. latest is the file size of the latest
+	// snapshot, and partial the bytes written so far to unfinished ones.
 	state, latest, partial uint64
 	sample                 sample
 	// freeing is set while removed files are still returning their space.
@@ -26,13 +27,15 @@ type measurement struct {
 	unloadable bool
 }
 
-// sample describes the latest snapshot, or a later attempt that ran out of space.
+// sample records how well the state compressed in the latest snapshot, or in a later attempt that ran out of
+// space (overflowed).
 type sample struct {
 	state, file uint64 // sizes before and after compression
 	overflowed  bool
 }
 
-// estimate returns the size of a state's snapshot. It assumes that growth is incompressible.
+// estimate returns the expected file size of a snapshot of a state of the given size. It assumes that data
+// added since the sample is incompressible.
 func (s sample) estimate(state uint64) uint64 {
 	if state >= s.state {
 		return s.file + state - s.state
@@ -40,39 +43,46 @@ func (s sample) estimate(state uint64) uint64 {
 	return uint64(float64(s.file) * float64(state) / float64(s.state))
 }
 
-// State is how much space a disk has left. Later states include the reactions of earlier ones.
+// State classifies how much space a disk has left. The measures taken in one state also apply in all higher
+// states.
 type State int
 
 const (
-	// Unmanaged is a disk that is unknown, below sizing.MinDisk, or of a member without Config.Managed.
+	// Unmanaged means that no budget applies: the disk's size is unknown or below sizing.MinDisk, or
+	// Config.Managed is not set.
 	Unmanaged State = iota
-	// Ample has space for the next snapshot and log segment.
+	// Ample means that there is space for the next snapshot and log segment.
 	Ample
-	// Low barely has. Optional files are removed, the log is as short as possible, and writes wait for snapshots.
+	// Low means that the next snapshot and log segment may fit only after a compaction. Optional files are
+	// removed, the log is kept as short as possible, and writes are throttled during snapshots.
 	Low
-	// Full would not have that space even after a compaction.
+	// Full means that the next snapshot and log segment would not fit even after a compaction.
 	Full
 )
 
-// Budget is a disk's state and the sizes that follow from it. If it is Unmanaged, the sizes from LogBytes on are 0.
+// Budget is a disk's State and the size limits that follow from it. If the State is Unmanaged, LogBytes and the
+// fields after it are zero.
 type Budget struct {
 	State                State
 	FreeBytes, SizeBytes uint64
-	// BacklogBytes is how long the log may grow for a follower, or while a snapshot is deferred or late.
+	// BacklogBytes is how large the log may grow for a lagging follower, or while a snapshot is deferred or
+	// late.
 	BacklogBytes uint64
-	// LogBytes is the most log between two snapshots.
+	// LogBytes is the maximum size of the log between two snapshots.
 	LogBytes uint64
 	// SnapshotBytes is the estimated size of the next snapshot.
 	SnapshotBytes uint64
-	// RoomBytes is the largest state, with its history, that can be snapshotted. The quota follows from it.
+	// RoomBytes is the size of the largest state, with its history, whose snapshots fit on the disk. The quota
+	// is derived from it.
 	RoomBytes uint64
 	// RestoreBytes is the space for a restore, to be compared with sizing.RestoreNeeds.
 	RestoreBytes uint64
-	// retry is set if a snapshot may end the shortage. Refused writes would never trigger one.
+	// retry is set if taking a snapshot now may end the shortage. The log would not trigger that snapshot,
+	// because writes are being refused.
 	retry bool
 }
 
-// plan returns the budget for a measurement. was is the previous result.
+// plan returns the budget for a measurement. was is the previous budget.
 func plan(m measurement, was Budget) Budget {
 	b := Budget{FreeBytes: m.free, SizeBytes: m.size, BacklogBytes: m.free / 4}
 	if m.unmanaged || m.size < sizing.MinDisk {
@@ -81,13 +91,15 @@ func plan(m measurement, was Budget) Budget {
 	next, usable := m.sample.estimate(m.state), m.free+m.partial
 	b.SnapshotBytes = next
 	b.RoomBytes = max(1, minus(m.available, sizing.LogReserve)/2+minus(m.state, next))
-	// The log is not compacted during an upload. RestoreNeeds covers one of its segments.
+	// The log is not compacted while a backup is uploaded, so its space is unavailable, except for the one
+	// segment that sizing.RestoreNeeds already counts.
 	b.RestoreBytes = max(1, minus(m.available, m.latest+minus(m.log, sizing.SegmentBytes)))
 
-	// A snapshot that replaces a smaller one leaves less space for its successor.
+	// If the next snapshot is larger than the latest, the difference is needed again, so that the snapshot
+	// after it still fits.
 	needs := next + next/8 + minus(next, m.latest) + sizing.SegmentBytes + slackBytes
 	exhausted := was.State >= Low && was.FreeBytes < slackBytes && usable < slackBytes && !m.freeing
-	stuck := m.sample.overflowed && usable < next || m.unloadable && usable < needs // the log, however long, cannot be compacted
+	stuck := m.sample.overflowed && usable < next || m.unloadable && usable < needs // no snapshot can succeed, so the log cannot be compacted
 	switch {
 	case m.available < m.latest+next+2*sizing.SegmentBytes || exhausted || stuck:
 		b.State = Full
@@ -97,14 +109,16 @@ func plan(m measurement, was Budget) Budget {
 		b.State = Ample
 	}
 
-	// The rest is for trailing entries, writes during the snapshot, and a larger snapshot from the leader.
+	// The log gets a quarter of the spare space. The rest is for trailing entries, writes during the snapshot,
+	// and a larger snapshot from the leader.
 	share := minus(m.available, m.latest+needs+sizing.SegmentBytes) / 4
 	if b.State >= Low {
 		share = 0
 	}
 	b.LogBytes, b.BacklogBytes = max(share, slackBytes), min(share, b.BacklogBytes)
 
-	// What was deleted may have been the incompressible part, which only another attempt can show.
+	// The data deleted since an attempt ran out of space may have been the incompressible part, which only
+	// another attempt can show.
 	full, deleted := b.State == Full, minus(m.sample.state, m.state)
 	mayFit := deleted >= CheckBytes && usable+deleted >= m.sample.file
 	b.retry = m.sample.overflowed && (was.State == Full && !full || full && mayFit) ||

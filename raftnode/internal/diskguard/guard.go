@@ -38,7 +38,7 @@ type Config struct {
 	Managed bool
 	// MemoryBytes is the member's memory limit; 0 if unknown.
 	MemoryBytes uint64
-	// LogBytes is the log between snapshots if there is enough space.
+	// LogBytes is the size of the log between two snapshots if there is enough disk space.
 	LogBytes int64
 	// Timeout is the longest that a log write may take.
 	Timeout time.Duration
@@ -58,14 +58,14 @@ type Guard struct {
 	cfg      Config
 	member   Member
 	schedule *schedule
-	staged   uint64 // the state's UploadBytes after the last entry; owned by the state machine
+	staged   uint64 // Store.UploadBytes after the last entry; owned by the state machine
 
 	check    chan struct{} // requests a measurement; capacity 1
 	appended atomic.Uint64
-	view     atomic.Pointer[store.View] // of the snapshot being written
-	spool    atomic.Pointer[spool]      // the latest one
+	view     atomic.Pointer[store.View] // the view of the snapshot being written, or nil
+	spool    atomic.Pointer[spool]      // the spool of the latest restore, or nil
 	quota    atomic.Pointer[userQuota]
-	rescuing atomic.Bool // the log needs the space of snapshots
+	rescuing atomic.Bool // set while the log needs the space of snapshots; see Rescuing
 
 	unloadable atomic.Bool // see Unloadable
 
@@ -108,7 +108,8 @@ func (g *Guard) RetainedBytes() uint64 {
 	return s.Bytes + s.ObsoleteBytes + s.AnswerBytes
 }
 
-// Wrote records the outcome of a snapshot of the given RetainedBytes.
+// Wrote records the outcome of a snapshot attempt: state is RetainedBytes when it began, and written the bytes
+// that it wrote.
 func (g *Guard) Wrote(state, written uint64, err error) {
 	g.noteQuota(err, written)
 	g.mu.Lock()
@@ -130,12 +131,13 @@ func (g *Guard) usage() (log, snapshots uint64) {
 	return disk.Usage(filepath.Join(g.cfg.Dir, "raft")), disk.Usage(filepath.Join(g.cfg.Dir, "snapshots"))
 }
 
-// keepBudget measures every second and after every CheckBytes of log, until the member stops.
+// keepBudget updates the budget every second, and after every CheckBytes appended to the log. It runs until the
+// member stops.
 func (g *Guard) keepBudget() {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	var m measurement
-	// Deleted files return their space gradually, so the best of the recent samples counts.
+	// Deleted files return their space gradually, so use the largest of the recent samples.
 	var available [3]uint64
 	for samples, walk := 0, true; ; {
 		m.free, m.size = g.space()
@@ -179,7 +181,7 @@ func (g *Guard) update(m measurement) {
 	if b.State >= Low {
 		g.removeOptionalFiles()
 	}
-	if g.cfg.Store.UploadBytes() == 0 { // or the snapshot would contain the upload
+	if g.cfg.Store.UploadBytes() == 0 { // an upload must not trigger a snapshot, which would contain it
 		g.schedule.setBound(b.LogBytes)
 	}
 }

@@ -2,9 +2,9 @@ package diskguard
 
 import "time"
 
-// A lull is lullWindow without a second in which heavyBytesPerSecond of log were applied (about
-// 8,000 small puts). The window outlasts an election or a long garbage collection on the leader,
-// which would otherwise start the snapshots of all members at once.
+// A lull is a period of lullWindow in which no second saw heavyBytesPerSecond of log applied (about 8,000 small
+// puts). The window outlasts an election or a long garbage collection on the leader, which would otherwise
+// start the snapshots of all members at once.
 const (
 	lullWindow          = 12 * time.Second
 	heavyBytesPerSecond = 1 << 20
@@ -17,7 +17,7 @@ const (
 // space was the reason. state returns the store's Stats.Bytes and backlog the budget's BacklogBytes.
 func (s *schedule) waitForLull(done <-chan struct{}, state, backlog func() uint64) (lowOnSpace bool) {
 	before, _ := s.due()
-	initial := state() // new keys grow the state faster than the log, which would never catch up
+	initial := state() // caps the size below: new keys grow the state faster than the log, which would never reach it
 	// Count iterations instead of reading the clock, so that a paused process sees no lull.
 	for quiet := time.Duration(0); quiet < lullWindow; {
 		size := min(initial, state())
@@ -47,8 +47,8 @@ func (s *schedule) waitForLull(done <-chan struct{}, state, backlog func() uint6
 	return false
 }
 
-// mayWait reports whether the log may keep growing. The limit is the size of the state, reduced by
-// this member's jitter.
+// mayWait reports whether a due snapshot may be deferred further. The log may grow to the size of the state,
+// reduced by this member's jitter.
 func (s *schedule) mayWait(state uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -20,7 +20,7 @@ import (
 
 const reclaimPoll = 10 * time.Millisecond
 
-// ErrLogNeedsSpace ends a snapshot while Rescuing is true.
+// ErrLogNeedsSpace aborts a snapshot whose disk space the log needs (see Guard.Rescuing).
 var ErrLogNeedsSpace = fmt.Errorf("the log needs the space: %w", syscall.ENOSPC)
 
 // removeOptionalFiles starts to free the space of the files that the member can do without.
@@ -43,9 +43,9 @@ func (g *Guard) freeingSpace() bool {
 	return w != nil && w.Freeing() || d != nil && d.Freeing()
 }
 
-// reclaim removes optional files unless need bytes are free, and waits for their space. If
-// afterSnapshot is set, it also waits for a snapshot in progress, which frees either its predecessor or
-// its own space. It reports whether the bytes are free.
+// reclaim tries to make need() bytes free, and reports whether they are. It removes optional files, and waits
+// up to patience for their space. If afterSnapshot is set, it also waits for a snapshot in progress, which
+// frees either its predecessor or its own space.
 func (g *Guard) reclaim(need func() uint64, afterSnapshot bool, patience time.Duration) bool {
 	enough := func() bool {
 		free, size := g.space()
@@ -61,11 +61,12 @@ func (g *Guard) reclaim(need func() uint64, afterSnapshot bool, patience time.Du
 	return true
 }
 
-// segmentPatience is how long a new segment, and so every write, waits for space that may never come.
+// segmentPatience returns how long the creation of a log segment waits for space. It is short because every
+// write waits meanwhile, and the space may never come.
 func (g *Guard) segmentPatience() time.Duration { return min(time.Second, g.cfg.Timeout/4) }
 
-// prepareSegment tries to fit a new log segment beside the rest of a snapshot in progress. If the
-// segment took that snapshot's space, no later one would fit either.
+// prepareSegment tries to free space for a new log segment, in addition to what a snapshot in progress still
+// needs. If the segment took that snapshot's space, no later snapshot would fit either.
 func (g *Guard) prepareSegment() {
 	g.reclaim(func() uint64 {
 		if !g.member.Snapshots().Writing {
@@ -75,7 +76,8 @@ func (g *Guard) prepareSegment() {
 	}, true, g.segmentPatience())
 }
 
-// rescueSegment gives up everything else for a log segment that did not fit.
+// rescueSegment frees space after the creation of a log segment has failed. It sacrifices optional files,
+// snapshots in progress or in transfer, and finally the spool.
 func (g *Guard) rescueSegment(cause error) {
 	g.noteQuota(cause, 0)
 	g.rescuing.Store(true)
@@ -83,7 +85,7 @@ func (g *Guard) rescueSegment(cause error) {
 	// One round is not enough: a snapshot that completes meanwhile supersedes another, and an evicted
 	// file keeps its space until a read in flight returns.
 	deadline := time.Now().Add(g.cfg.Timeout)
-	var retrying time.Time // since the first round, which may wait long for a snapshot
+	var retrying time.Time // when the first round ended; that round may wait long for a snapshot
 	for round := range g.segmentPatience()/reclaimPoll + 1 {
 		g.removeOptionalFiles()
 		g.cfg.SnapshotDir.EvictReaders()
@@ -116,16 +118,16 @@ func (g *Guard) PrepareTransfer(bytes uint64) error {
 	if g.PrepareSnapshot(need()); g.reclaim(need, true, g.cfg.Timeout) {
 		return nil
 	}
-	least := bytes + snapshotOverheadBytes // without the margin, which a member that is behind may never get
+	least := bytes + snapshotOverheadBytes // the minimum, without the margin, which a lagging member may never be able to free
 	free, _ := g.space()
-	if free < least && free+g.spooledBytes() >= least { // only this snapshot can end the upload here
+	if free < least && free+g.spooledBytes() >= least { // the spool is obsolete: this member can now get past the upload only through the snapshot
 		g.evictSpool()
 		free, _ = g.space()
 	}
 	if free >= least {
 		return nil
 	}
-	g.schedule.dueAfter(slackBytes) // a snapshot of its own may free enough of the log
+	g.schedule.dueAfter(slackBytes) // a local snapshot may free enough of the log
 	return fmt.Errorf("it needs %d MiB of disk space, and %d MiB are free: %w", need()>>20+1, free>>20, syscall.ENOSPC)
 }
 

@@ -16,18 +16,18 @@ import (
 // Members apply the same entries, and would all take their snapshots at once. So each lowers its threshold by up to a
 // quarter at random.
 type schedule struct {
-	wake  chan struct{} // capacity 1
+	wake  chan struct{} // signaled when a snapshot is due; capacity 1
 	limit int64
 
 	mu       sync.Mutex
-	patient  bool  // a large state may defer its snapshot beyond limit
+	patient  bool  // set if a large state may defer its snapshot beyond limit
 	bound    int64 // Budget.LogBytes; 0 for none
-	size     int64 // of the latest snapshot
-	next     int64 // span minus this member's jitter
-	bytes    int64 // applied since the last attempt
-	unsaved  int64 // applied between the last success and the last attempt
+	size     int64 // file size of the latest snapshot
+	next     int64 // the threshold for the next snapshot: span minus this member's jitter
+	bytes    int64 // log bytes applied since the last snapshot attempt
+	unsaved  int64 // log bytes applied between the last successful snapshot and the last attempt
 	putOff   int64 // the part of bytes applied while waiting for a lull
-	stopping bool  // the snapshot that is taken is the member's last
+	stopping bool  // set once the member's final snapshot, before it stops, is being taken
 }
 
 func newSchedule(limit int64) *schedule {
@@ -36,11 +36,13 @@ func newSchedule(limit int64) *schedule {
 	return s
 }
 
-// DefaultLogBytes is the default log between snapshots. With less, snapshots are never deferred.
+// DefaultLogBytes is the default size of the log between two snapshots. With a smaller limit, snapshots are
+// never deferred.
 const DefaultLogBytes = 256 << 20
 
-// largeSnapshot is the size above which a snapshot delays the next one. Up to this size, about two million keys
-// or more, a snapshot is quick enough to follow the configured limit.
+// largeSnapshot is the file size above which the log between snapshots grows with the snapshot (see span). Up
+// to this size, which holds at least about two million keys, a snapshot is quick enough to follow the
+// configured limit.
 const largeSnapshot = 256 << 20
 
 // span returns the bytes of log between two snapshots, before jitter.
@@ -57,7 +59,7 @@ func (s *schedule) draw(size int64) {
 	s.next = s.span() - rand.N(s.span()/4+1)
 }
 
-// staggered lowers a number of bytes by this member's random share.
+// staggered reduces a number of bytes by the same fraction as this member's jitter reduces span.
 func (s *schedule) staggered(bytes int64) int64 {
 	return int64(float64(bytes) * float64(s.next) / float64(s.span()))
 }
@@ -134,7 +136,7 @@ func (s *schedule) late() bool {
 	return s.stopping || s.bytes-s.putOff >= s.span()+s.limit
 }
 
-// last reports whether a stopping member should take a snapshot first.
+// last reports whether a stopping member should take a final snapshot. If so, no other snapshot becomes due.
 func (s *schedule) last(stateBytes uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -157,15 +159,15 @@ func (s *schedule) isDue() bool {
 // A stopping member takes a snapshot if that is quick and shortens the next start. Replaying a log takes about
 // three times as long as loading the resulting snapshot, and a stop is usually followed by a restart.
 const (
-	// At least 1/StopShare of SnapshotBytes must have been applied since the last snapshot. Less is replayed
-	// quickly.
+	// A stopping member takes a snapshot only if at least 1/StopShare of Config.LogBytes was applied since the
+	// last one. A shorter log is replayed quickly.
 	StopShare = 16
 	// maxStopBytes is the largest state, by Stats.Bytes, that is written at a stop, in a second or two. A
 	// larger one would exceed the shutdown timeout.
 	maxStopBytes = 512 << 20
 )
 
-// takeSnapshots runs until the member stops.
+// takeSnapshots takes each snapshot that becomes due, after waiting for a lull. It runs until the member stops.
 func (g *Guard) takeSnapshots() {
 	backlog := func() uint64 { return g.Budget().BacklogBytes }
 	for {
@@ -199,10 +201,11 @@ func (g *Guard) stateBytes() uint64 { return g.cfg.Store.Stats().Bytes }
 // Applied counts an entry's replay cost toward the next snapshot. Only the state machine may call it.
 func (g *Guard) Applied(cost uint64) {
 	staged := g.cfg.Store.UploadBytes()
-	// A file that is being restored counts when its upload ends. Until then, every snapshot would contain it.
+	// The chunks of an uploaded backup count only when the upload ends. Until then, every snapshot would have
+	// to contain them.
 	g.schedule.applied(int(cost + g.staged - staged))
 	if staged < g.staged && g.stateBytes() >= slackBytes {
-		g.schedule.dueAfter(1) // the quota depends on how well a restored state compresses
+		g.schedule.dueAfter(1) // snapshot now: the quota depends on how well the restored state compresses
 	}
 	g.staged = staged
 }
@@ -214,13 +217,14 @@ func (g *Guard) Restored(fileBytes int64) {
 	g.schedule.restored(int64(g.member.Snapshots().LatestBytes))
 }
 
-// Behind returns what was applied since the latest snapshot.
+// Behind returns the bytes of log applied since the latest successful snapshot.
 func (g *Guard) Behind() int64 { return g.schedule.behind() }
 
-// SnapshotBeforeStop reports whether a stopping member should take a last snapshot. If so, no other becomes due.
+// SnapshotBeforeStop reports whether a stopping member should take a final snapshot. If so, no other snapshot
+// becomes due.
 func (g *Guard) SnapshotBeforeStop() bool { return g.schedule.last(g.stateBytes()) }
 
-// Postpone makes no further snapshot due. It is for tests.
+// Postpone raises the threshold so far that the log triggers no further snapshot. It is for tests.
 func (g *Guard) Postpone() {
 	g.schedule.mu.Lock()
 	defer g.schedule.mu.Unlock()

@@ -14,11 +14,12 @@ import (
 
 var errSpoolEvicted = errors.New("the staged file has moved to memory")
 
-// spool is the temporary copy of a staged backup. The log holds the same bytes and keeps growing, so a spool
-// on a full disk would stop the member, again at every start. It moves to memory instead.
+// spool is the temporary file that holds a backup while it is uploaded for a restore. The log holds the same
+// bytes and keeps growing, so a spool that filled the disk would stop the member, and again at every start. The
+// spool therefore moves to memory when the disk is full.
 type spool struct {
 	guard   *Guard
-	evicted atomic.Bool // changes under mu
+	evicted atomic.Bool // set once the content has moved to memory; written under mu
 
 	mu     sync.RWMutex
 	file   *os.File // nil once it is evicted or closed
@@ -26,7 +27,8 @@ type spool struct {
 	memory []byte
 }
 
-// Spool takes over an empty file without a name, and gives up its space if the disk fills.
+// Spool takes ownership of an empty, unlinked file, and returns it as a spool that moves to memory if the disk
+// fills.
 func (g *Guard) Spool(file *os.File) store.SpoolFile {
 	s := &spool{guard: g, file: file}
 	g.spool.Store(s)
@@ -60,7 +62,7 @@ func (s *spool) evict() {
 		s.guard.cfg.Log.Warn("cannot free disk space", "error", err)
 		return
 	}
-	_ = s.file.Close() // its content is no longer needed
+	_ = s.file.Close() // the content is now in memory
 	s.file, s.memory = nil, memory
 	s.evicted.Store(true)
 }
@@ -74,7 +76,7 @@ func (s *spool) WriteAt(b []byte, at int64) (int, error) {
 	n, err := s.file.WriteAt(b, at)
 	if err == nil {
 		s.size = max(s.size, at+int64(n))
-	} else if fsspace.Exhausted(err) { // votes and the log's metadata need space too
+	} else if fsspace.Exhausted(err) { // free the space, which votes and the log's metadata need too
 		s.evict()
 	}
 	return n, err

@@ -6,17 +6,19 @@ import (
 	"trivet/store"
 )
 
-// throttledBytesPerSecond is the rate at which the log grows while the member is under pressure. Small
-// entries, such as lease renewals, wait for the large ones before them.
+// throttledBytesPerSecond is the rate at which the log may grow while writes are outrunning a snapshot
+// (underPressure). Small entries, such as lease renewals, wait for the large ones before them.
 const throttledBytesPerSecond = 4 << 20
 
-// Writing records the view of the snapshot being written; nil when it has ended.
+// Writing records the view from which a snapshot is being written. Call it with nil when the snapshot has
+// ended.
 func (g *Guard) Writing(v *store.View) { g.view.Store(v) }
 
 // Snapshotting reports whether the member is writing a snapshot of its own.
 func (g *Guard) Snapshotting() bool { return g.view.Load() != nil }
 
-// Urgent reports whether the snapshot being written must not give way to requests.
+// Urgent reports whether the snapshot being written must run at full speed, instead of being paced in favor of
+// requests.
 func (g *Guard) Urgent() bool { return g.schedule.late() || g.underPressure() }
 
 // underPressure reports whether writes are outrunning a snapshot. Until it completes, the log cannot be
@@ -27,14 +29,16 @@ func (g *Guard) underPressure() bool {
 	}
 	v, memory, b := g.view.Load(), g.cfg.MemoryBytes, g.Budget()
 	if v == nil {
-		return b.State >= Low && g.schedule.isDue() // a busy member can append a segment before it starts
+		return b.State >= Low && g.schedule.isDue() // throttle already: a busy member can fill a segment before the snapshot starts
 	}
-	// A deferred snapshot is late from its start, which is harmless within the backlog.
+	// A deferred snapshot is late from its start. That is harmless as long as the log stays within
+	// BacklogBytes.
 	outrun := g.schedule.late() && (!g.schedule.patient || uint64(g.Behind()) > b.BacklogBytes)
 	return b.State >= Low || outrun || memory > 0 && v.PinnedBytes() > memory/16
 }
 
-// Throttle must be called before entries are appended, on the leader and on followers.
+// Throttle delays an append of the given size while writes are outrunning a snapshot, and triggers the
+// measurements of disk space. It must be called before entries are appended, on the leader and on followers.
 func (g *Guard) Throttle(bytes int) {
 	if g.appended.Add(uint64(bytes))%CheckBytes < uint64(bytes) {
 		select {

@@ -2,13 +2,13 @@ package diskguard
 
 import "time"
 
-// A snapshot that fails verification is discarded, so the log cannot be compacted. A bug has that effect on all
-// members at once, until the faulty key or revision leaves the state. Meanwhile:
+// A snapshot that fails verification is discarded, so the log cannot be compacted. A bug would have that effect
+// on all members at once, until the faulty key or revision leaves the state. Meanwhile:
 //
-//   - The disk is Full as soon as it would be Low (budget.go). The cluster then refuses new data, while there is
-//     still space for the snapshot that ends this.
-//   - Attempts take at most a fifth of the time.
-//   - A state that has changed is tried again even if the log hardly grows.
+//   - The disk counts as Full as soon as it would be Low (budget.go). The cluster then refuses new data while
+//     there is still space for the first snapshot that succeeds.
+//   - Snapshot attempts take at most a fifth of the time (unloadableRest).
+//   - If the state has changed, a snapshot is attempted every unloadableRetry, even if the log hardly grows.
 const (
 	unloadableRest  = 4
 	unloadableRetry = time.Minute
@@ -17,7 +17,7 @@ const (
 // Unloadable reports whether a snapshot has failed verification since the last one that was kept.
 func (g *Guard) Unloadable() bool { return g.unloadable.Load() }
 
-// restAfter pauses after an attempt that took so long, while snapshots fail verification.
+// restAfter pauses in proportion to the duration of a snapshot attempt, if snapshots are failing verification.
 func (g *Guard) restAfter(took time.Duration) {
 	if g.Unloadable() {
 		select {
@@ -27,7 +27,8 @@ func (g *Guard) restAfter(took time.Duration) {
 	}
 }
 
-// nextRetry returns a timer for the next attempt, or nil unless snapshots fail verification.
+// nextRetry returns a timer for the next snapshot attempt while snapshots are failing verification, and
+// otherwise nil.
 func (g *Guard) nextRetry() <-chan time.Time {
 	if !g.Unloadable() {
 		return nil

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// userQuota is a limit on the member's log and snapshots that was inferred from EDQUOT. statfs shows neither user and
-// group quotas nor their increase, so the limit expires.
+// userQuota is a file system quota on the member's log and snapshots, inferred from their size when a write
+// failed with EDQUOT. statfs shows neither user and group quotas nor their increase, so the inferred limit
+// expires.
 type userQuota struct {
 	bytes uint64
 	until time.Time
@@ -15,7 +16,8 @@ type userQuota struct {
 
 const userQuotaLifetime = time.Minute
 
-// noteQuota records a quota if a write failed for one. removed is what it had written, and has removed since.
+// noteQuota records a userQuota if err is EDQUOT. removed is the number of bytes that the failed operation had
+// written and has since deleted.
 func (g *Guard) noteQuota(err error, removed uint64) {
 	if errors.Is(err, syscall.EDQUOT) {
 		log, snapshots := g.usage()
@@ -23,7 +25,7 @@ func (g *Guard) noteQuota(err error, removed uint64) {
 	}
 }
 
-// space is Config.Space within the user's quota.
+// space returns Config.Space, with the free space capped by the inferred userQuota, if there is one.
 func (g *Guard) space() (free, size uint64) {
 	free, size = g.cfg.Space()
 	if q := g.quota.Load(); q != nil && time.Now().Before(q.until) {

@@ -51,20 +51,21 @@ import (
 // fails. Replicas are not asked, do not count and never campaign, although raft would let one campaign after a
 // TimeoutNow.
 
-// Divisors of the heartbeat timeout.
+// The heartbeat timeout is divided by these to get the protocol's timeouts.
 const (
-	// deadWaitDivisor gives how long a voter waits to see the leader dead before it disagrees. The asker waits
-	// twice as long for responses.
+	// deadWaitDivisor determines how long a polled voter waits to see the leader dead before it disagrees. The
+	// polling voter waits twice as long for responses.
 	deadWaitDivisor = 5
-	// deadPauseDivisor gives the pause between rounds.
+	// deadPauseDivisor determines the pause between two rounds of polling.
 	deadPauseDivisor = 10
 )
 
-// deadRounds is how many rounds each rank gets before the next one campaigns: enough for an election on a slow
-// disk.
+// deadRounds is how many rounds of polling each candidate gets before the next in rank campaigns: enough for an
+// election on a slow disk.
 const deadRounds = 4
 
-// replaceDeadLeader runs until the member stops.
+// replaceDeadLeader polls the other voters in rounds for as long as this voter considers the leader dead. It
+// runs until the member stops.
 func (f *Monitor) replaceDeadLeader() {
 	pause := f.cfg.Heartbeat / deadPauseDivisor
 	var leader string
@@ -114,7 +115,7 @@ type silence struct {
 func (f *Monitor) noteTimeout() {
 	term, leader := f.member.CurrentTerm(), f.member.LeaderID()
 	if f.member.CurrentTerm() != term {
-		return // another notification follows the change
+		return // the term has just changed, so this will be called again
 	}
 	s := &f.silence
 	s.mu.Lock()
@@ -140,7 +141,7 @@ func (f *Monitor) DeadLeader() (leader string, term uint64) {
 	s := &f.silence
 	s.mu.Lock()
 	if quiet, _ := f.silent(s.leader); !quiet {
-		s.passed = 0 // later contact overrides any voter's timeout
+		s.passed = 0 // contact with the leader since then overrides any voter's timeout
 	}
 	leader, term = s.leader, s.term
 	passed := s.passed == term
@@ -161,8 +162,8 @@ type logEnd struct {
 	id          string
 }
 
-// before reports whether a ranks before b as a candidate. Equal logs go in the order of their IDs, starting
-// after the given one and wrapping around.
+// before reports whether a is a better candidate than b. The more up-to-date log wins. Ties go by ID, starting
+// after the ID after and wrapping around.
 func (a logEnd) before(b logEnd, after string) bool {
 	switch {
 	case a.term != b.term:
@@ -175,12 +176,14 @@ func (a logEnd) before(b logEnd, after string) bool {
 	return a.id < b.id
 }
 
-// levelRotation is the first feature level at which ties rotate. Voters that disagree on the order split the vote.
+// levelRotation is the first feature level at which the tie-break rotates (tiesAfter). It needs a level because
+// voters that disagree on the order would split the vote.
 const levelRotation = 10
 
-// tiesAfter returns the ID after which the order of equal logs starts. If the lowest ID always went first, two voters
-// that can win an election but not replicate would succeed each other forever. Only five or more voters have a quorum
-// without two of them.
+// tiesAfter returns the ID after which the tie-break between equal logs starts: the dead leader's, or "" for
+// plain ID order. If the lowest ID always won, two voters that can win an election but cannot replicate would
+// succeed each other forever. That matters only with five or more voters, because fewer have no quorum without
+// those two.
 func (f *Monitor) tiesAfter(leader string) string {
 	if f.member.Level() < levelRotation || len(f.otherVoters()) < 4 {
 		return ""
@@ -200,7 +203,7 @@ func (f *Monitor) campaignIfLeaderDead(leader string, term uint64, round int) {
 	f.silence.mu.Lock()
 	silent := f.silence.passed == term
 	f.silence.mu.Unlock()
-	silent = silent || f.leaderLink.brokenIn.Load() == term // a voter that hears nothing of it cannot test its link
+	silent = silent || f.leaderLink.brokenIn.Load() == term // so that a voter that hears nothing from the leader, and cannot test its link, can agree
 	others := f.otherVoters()
 	responses := make(chan *logEnd, len(others)) // nil if the voter disagrees or fails
 	for _, id := range others {
@@ -259,7 +262,7 @@ func (f *Monitor) LeaderDead(ctx context.Context, from string, r *trivetpb.Leade
 	ctx, cancel := context.WithTimeout(ctx, f.cfg.Heartbeat/deadWaitDivisor)
 	defer cancel()
 	no := &trivetpb.LeaderDeadReply{}
-	f.leaderLink.suspect() // this member may have sent nothing large lately
+	f.leaderLink.suspect() // test the link now: this member may have sent nothing large recently
 	for {
 		verdicts := f.liveness.changes()
 		// A voter in an earlier term can still agree, since it knows no later leader either.
@@ -275,7 +278,7 @@ func (f *Monitor) LeaderDead(ctx context.Context, from string, r *trivetpb.Leade
 			}
 		}
 		if dead && f.cfg.Health.StandsAside(r.Leader) {
-			return &trivetpb.LeaderDeadReply{Dead: true} // an empty log ranks last
+			return &trivetpb.LeaderDeadReply{Dead: true} // report an empty log, so that this slow voter ranks last
 		}
 		if dead {
 			end, ok := f.logEnd(ctx)
@@ -316,7 +319,7 @@ func (f *Monitor) heardOfTimeout(r *trivetpb.LeaderDeadRequest) {
 // has no effect.
 func (f *Monitor) RaftResponds(ctx context.Context) bool {
 	if f.member.CurrentTerm() == 0 {
-		return true // raft would take the sender for its leader
+		return true // in term 0, raft would accept the message and take the sender for its leader
 	}
 	reply := make(chan raft.RPCResponse, 1)
 	rpc := raft.RPC{RespChan: reply, Command: &raft.AppendEntriesRequest{

@@ -18,18 +18,19 @@ import (
 const (
 	// linkProbeBytes exceeds any usual MTU, including that of jumbo frames.
 	linkProbeBytes = 10 << 10
-	// linkProbesToFail consecutive probes must fail, which packet loss alone hardly causes.
+	// linkProbesToFail is the number of consecutive probes that must fail, which random packet loss rarely
+	// causes.
 	linkProbesToFail = 2
 )
 
-// leaderLink is what a voter knows about the way to its leader.
+// leaderLink holds the state of this voter's tests of its network link to the leader.
 type leaderLink struct {
-	suspected chan struct{} // capacity 1
+	suspected chan struct{} // wakes testLeaderLink; capacity 1
 	// brokenIn is the term whose leader cannot be reached, or 0.
 	brokenIn atomic.Uint64
 }
 
-// suspect has the link tested.
+// suspect requests a test of the link.
 func (l *leaderLink) suspect() {
 	select {
 	case l.suspected <- struct{}{}:
@@ -43,7 +44,8 @@ func (f *Monitor) leaderGone(leader string) bool {
 	return f.liveness.dead(leader) || broken != 0 && broken == f.member.CurrentTerm() && f.cfg.Health.Patience(leader) == 0
 }
 
-// testLeaderLink runs until the member stops.
+// testLeaderLink probes the leader whenever the link is suspected, and sets brokenIn while probes reach another
+// voter but not the leader. It runs until the member stops.
 func (f *Monitor) testLeaderLink() {
 	clients := peer.NewClients(f.cfg.Port)
 	for {
@@ -62,7 +64,7 @@ func (f *Monitor) testLeaderLink() {
 				continue
 			}
 			if !slices.ContainsFunc(f.otherVoters(), reaches) {
-				break // the fault is here, or everywhere
+				break // no voter is reachable, so the leader is not to blame
 			}
 			if follows() && f.leaderLink.brokenIn.Swap(term) == 0 {
 				f.cfg.Log.Warn("a probe of 10 KiB reaches another voter but not the leader, whose heartbeats arrive; check its network's MTU", "leader", leader)

@@ -50,7 +50,8 @@ func newLiveness(port *peer.Port, refusalTTL time.Duration) *liveness {
 	return &liveness{port: port, refusalTTL: refusalTTL, peers: map[string]*livePeer{}, changed: make(chan struct{})}
 }
 
-// keep watches exactly the given members, each in a goroutine that spawn starts and ctx ends.
+// keep makes the given members the set that is watched. Each has a goroutine, started with spawn, that ends
+// when ctx is done or the member leaves the set.
 func (l *liveness) keep(ctx context.Context, ids []string, spawn func(func()) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -128,7 +129,7 @@ func (l *liveness) recordDial(p *livePeer, err error) {
 	defer l.mu.Unlock()
 	p.connected = err == nil
 	if !refused && p.refused.IsZero() {
-		return // not refused, before or now
+		return // neither this dial nor the previous one was refused
 	}
 	p.refused = time.Time{}
 	if refused {
@@ -180,7 +181,8 @@ func (l *liveness) changes() <-chan struct{} {
 // membersInterval is how often the set of watched members is refreshed. A leader change also refreshes it.
 const membersInterval = time.Second
 
-// keepLiveness keeps the streams until the member stops.
+// keepLiveness keeps the set of watched members equal to the other members of the configuration. It runs until
+// the member stops.
 func (f *Monitor) keepLiveness() {
 	for {
 		signal := f.member.Changes()

@@ -25,7 +25,7 @@ type Member interface {
 	Configuration() raft.Configuration
 	// Level returns the cluster's feature level, without waiting for the store.
 	Level() uint64
-	// ResetElectionTimeout undoes the extensions made for slow votes.
+	// ResetElectionTimeout restores the configured election timeout, which slow votes may have raised.
 	ResetElectionTimeout()
 	// Forming reports whether the member has yet to bootstrap, and Leaving whether it is about to stop or is stuck.
 	Forming() bool
@@ -61,7 +61,8 @@ type Monitor struct {
 	silence    silence
 	leaderLink leaderLink
 	probes     leaderProbes
-	// concededUntil is the time since started until which this voter leaves an election to one with a longer log.
+	// concededUntil is the time, as a duration since started, until which this voter leaves the campaign to a
+	// better-ranked voter.
 	concededUntil atomic.Int64
 	replacements  atomic.Uint64
 }
@@ -88,10 +89,10 @@ func (f *Monitor) Seen(id string) { f.liveness.seen(id) }
 // Connected reports whether the idle connection to a member is open.
 func (f *Monitor) Connected(id string) bool { return f.liveness.isConnected(id) }
 
-// Dead reports whether a member has just refused a connection.
+// Dead reports whether a member has refused a connection within the last heartbeat timeout.
 func (f *Monitor) Dead(id string) bool { return f.liveness.dead(id) }
 
-// SuspectLink has the link to the leader tested, as after a lost request.
+// SuspectLink requests a test of the link to the leader, for example after a request was lost.
 func (f *Monitor) SuspectLink() { f.leaderLink.suspect() }
 
 // Replacements returns the number of elections that the Monitor has started.

@@ -10,13 +10,14 @@ import (
 // periodic state comparisons.
 type leaderProbes struct {
 	mu        sync.Mutex
-	succeeded bool   // at least once since the member started
-	term      uint64 // of the latest probe
-	failures  int    // consecutive, within that term
+	succeeded bool   // set once a probe has succeeded since the member started
+	term      uint64 // the term of the latest probe
+	failures  int    // consecutive failures within that term
 	err       error
 }
 
-// maxProbeFailures keeps a single lost request from taking a member out of a load balancer.
+// maxProbeFailures is the number of consecutive failures after which the leader counts as unreachable. One lost
+// request must not take a member out of a load balancer.
 const maxProbeFailures = 2
 
 // ProbedLeader records the outcome of a request to the leader of a term.
@@ -53,7 +54,7 @@ func (f *Monitor) LeaderUnreachable(leader string) error {
 	switch {
 	case p.failures >= maxProbeFailures && p.term == f.member.CurrentTerm():
 		return p.err
-	case !p.succeeded && !connected: // or a rolling restart would move on before the first probe
+	case !p.succeeded && !connected: // otherwise a rolling restart could proceed before the first probe
 		return fmt.Errorf("not connected to member %s yet", leader)
 	}
 	return nil

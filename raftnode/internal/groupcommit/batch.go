@@ -10,10 +10,10 @@ const (
 	maxBatchBytes    = 256 << 10
 )
 
-// MaxInFlight is the maximum number of unapplied entries, and of unanswered forwards, for small and
-// for large proposals each. With two, the
-// leader writes one entry while the followers write the previous one. More would make batches
-// smaller, and each batch costs a sync on every member and a request to every follower.
+// MaxInFlight is the maximum number of unapplied entries, or of forwarded batches without a response. It
+// applies to small and to bulk proposals separately. With two, the leader writes one entry while the followers
+// write the previous one. More would make batches smaller, and each batch costs a sync on every member and a
+// request to every follower.
 //
 // MaxInFlightFar applies between data centers, where a round trip takes much longer than a sync.
 const (
@@ -30,18 +30,18 @@ type segment struct {
 // Batch is a group of commands that forms one log entry or one request to the leader.
 type Batch struct {
 	segments []segment
-	count    int // commands
+	count    int // number of commands
 	bytes    int
-	bulk     bool // it is from the bulkQueue
-	// Set if the batch is a log entry:
-	seq    uint64 // identifies it in logentry.Meta
+	bulk     bool // set if the batch was taken from the bulkQueue
+	// The following fields are set if the batch is a log entry.
+	seq    uint64 // identifies the batch in logentry.Meta
 	term   uint64
-	index  uint64 // where it may have been stored; 0 before Storing
-	marker bool   // it is the term-start entry, which has no segments
+	index  uint64 // the log index at which it may have been stored; 0 before Storing
+	marker bool   // set for the term-start entry, which has no segments
 	// tick is closed when the entry of a leader command is applied or abandoned. It is nil for other batches.
 	tick chan struct{}
-	// Set if the batch is forwarded. epoch is the Queue.epoch whose slot it occupies, Ctx is canceled when that
-	// epoch ends, and Commands include their stamps.
+	// The following fields are set if the batch is forwarded. epoch is the Queue.epoch in which it was sent,
+	// and Ctx is canceled when that epoch ends. Commands holds the encoded commands, with their stamps.
 	epoch    uint64
 	Ctx      context.Context
 	Commands [][]byte

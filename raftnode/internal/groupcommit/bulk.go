@@ -8,9 +8,10 @@ import "slices"
 const (
 	bulkCommands = maxBatchCommands / 2
 	bulkBytes    = maxBatchBytes / 2
-	// maxBulkBytesInFlight is exceeded by at most one batch.
+	// maxBulkBytesInFlight limits the total size of the bulk batches in flight. One batch may exceed it.
 	maxBulkBytesInFlight = 4 << 20
-	// maxPassing is half of store.MaxOpenSeqs, beyond which the state machine refuses a session's commands.
+	// maxPassing limits how many of this member's commands may overtake one that is unfinished (passedTooMany).
+	// It is half of store.MaxOpenSeqs, beyond which the state machine refuses a session's commands.
 	maxPassing = 1 << 15
 )
 
@@ -28,14 +29,15 @@ func (b *bulkQueue) ready(maxInFlight int) bool {
 	return len(b.queue) > 0 && len(b.inFlight) < maxInFlight && bytes < maxBulkBytesInFlight
 }
 
-// ended is called when a batch is no longer in flight.
+// ended removes a batch from those in flight, if it is a bulk batch.
 func (b *bulkQueue) ended(g *Batch) {
 	if i := slices.Index(b.inFlight, g); i >= 0 {
 		b.inFlight = slices.Delete(b.inFlight, i, i+1)
 	}
 }
 
-// queueOf returns where a proposal waits, unless it was deferred.
+// queueOf returns the queue in which a proposal waits, unless it was deferred: the bulk queue or the ordinary
+// one.
 func (q *Queue) queueOf(p *Proposal) *[]segment {
 	if p.bulk {
 		return &q.bulk.queue
@@ -43,13 +45,15 @@ func (q *Queue) queueOf(p *Proposal) *[]segment {
 	return &q.queue
 }
 
-// passedTooMany reports whether small proposals must wait for an earlier forward. One that waits in the
-// leader's bulkQueue holds back the ack of this member's session.
+// passedTooMany reports whether small proposals must wait for an earlier forwarded batch. A batch that waits in
+// the leader's bulkQueue holds back the ack of this member's session, so the commands that overtake it
+// accumulate as open seqs.
 func (q *Queue) passedTooMany() bool {
 	return q.forwards > 0 && q.session != nil && q.session.last-q.session.acked >= maxPassing
 }
 
-// next is takeFrom for any queue that may send a batch. smallWait says that small proposals may not.
+// next takes the next batch from the queues of small proposals, unless smallWait is set, or else from the bulk
+// queue. Its results are those of takeFrom.
 func (q *Queue) next(smallWait, forward bool) (g *Batch, more bool) {
 	if !smallWait && q.hasSmall() {
 		if g, more = q.take(forward); g != nil || more {

@@ -5,13 +5,14 @@ import (
 	"time"
 )
 
-// Nobody can renew a lease while no entry is applied, so the replicated clock stops when one is overdue.
-// The point at which it stops is set in advance. A timer would not do: in a process that resumes from a
-// pause, an Expire could read the clock before the timer fires.
+// No client can renew a lease while no entry is applied, so the replicated clock stops when an expected entry
+// is overdue. The time at which it stops is set in advance. A timer would not do: in a process that resumes
+// from a pause, an Expire could read the clock before the timer fires.
 const (
 	// stallGrace is how much longer than usual an entry may take before the clock stops.
 	stallGrace = time.Second
-	// maxEntryWait stops the clock whatever is usual. It is the default timeout of a request.
+	// maxEntryWait is the longest that the clock runs while an entry is expected, however slow recent entries
+	// were. It equals the default timeout of a request.
 	maxEntryWait = 5 * time.Second
 )
 
@@ -19,17 +20,18 @@ const (
 type Leadership struct {
 	Term  uint64
 	Start uint64 // index of the term-start entry; all earlier ones are applied
-	// The replicated clock advances from the state's value at start, using only the monotonic clock.
+	// ClockMS is the state's clock at the local time Since, when the term-start entry was applied. The
+	// replicated clock advances from there, using only the monotonic clock.
 	ClockMS uint64
 	Since   time.Time
 
-	mu      sync.Mutex    // taken after Queue.mu
+	mu      sync.Mutex    // lock order: Queue.mu, then mu
 	stopAt  time.Time     // when the clock stops or has stopped; zero if no entry is expected
-	stopped time.Duration // the total of the stops that have ended
+	stopped time.Duration // total duration of the stops that have ended
 	// One entry at a time is timed, so a stall affects one sample however many entries it delays.
-	timedSeq  uint64 // 0 for none
+	timedSeq  uint64 // Batch.seq of the entry being timed; 0 for none
 	timedFrom time.Time
-	latencies [2]time.Duration // the latest samples
+	latencies [2]time.Duration // time from proposal to application of the last two timed entries
 }
 
 // Now returns the replicated clock, in milliseconds, for a new entry. It never decreases, and never
@@ -70,7 +72,8 @@ func (l *Leadership) proposed(seq uint64) {
 	}
 }
 
-// applied ends any stop. If another entry is expected, dueMS is the clock at which it is proposed.
+// applied records that the entry seq was applied, which restarts a stopped clock. If expected is set, another
+// entry is in flight, or will be proposed when the clock reaches dueMS.
 func (l *Leadership) applied(seq, dueMS uint64, expected bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -86,8 +89,8 @@ func (l *Leadership) applied(seq, dueMS uint64, expected bool) {
 	}
 }
 
-// runClock lets the clock run until the next entry is overdue. seq is that of the entry that was just
-// applied, or 0 at the start of a term. It needs mu.
+// runClock lets the replicated clock run until the next entry is overdue. seq identifies the entry that was
+// just applied, or is 0 at the start of a term. The caller must hold mu.
 func (q *Queue) runClock(seq uint64) {
 	if q.lead == nil {
 		return
@@ -97,7 +100,7 @@ func (q *Queue) runClock(seq uint64) {
 		dueMS, expected = q.NextTick()
 	}
 	q.lead.applied(seq, dueMS, expected)
-	if q.expire != nil { // its own timer may have fired while the clock was stopped
+	if q.expire != nil { // the waiting Expire's timer may have fired while the clock was stopped
 		time.AfterFunc(time.Millisecond, q.Kick)
 	}
 }

@@ -7,25 +7,26 @@ import (
 	"trivet/trivetpb"
 )
 
-// The state machine defers the expensive commands of an entry that has done enough work
-// (store/work.go). They wait on the member that their caller uses, so that they occupy no forward.
-// Their batches take turns with ordinary ones, and their proposals with each other, so any other write
-// waits for about one such entry, however many commands are deferred.
+// The state machine defers the expensive commands of an entry that has used up its work limit (store/work.go).
+// They wait on the member that their caller is connected to, so that they occupy no forwarded batch. Batches of
+// deferred commands alternate with ordinary batches, and the deferred proposals take turns among themselves. So
+// any other write waits for about one expensive entry, however many commands are deferred.
 //
-// Only the first command of an entry is sure to fit. So the proposal that has waited longest for its turn
-// goes first, and a batch that made no progress is followed by a single command. If even that is deferred,
-// it waits for overdue keys (store/dated.go), which can take many entries, and has had its turn.
+// Only the first command of an entry is sure to fit within the limit. So the proposal that has waited longest
+// for its turn goes first, and a batch that made no progress is followed by a batch of one command. If even
+// that command is deferred, it is waiting for the deletion of overdue keys (store/dated.go), which can take
+// many entries, so its turn ends anyway.
 
 // deferredQueue holds deferred commands. It is used under Queue.mu.
 type deferredQueue struct {
 	queue []segment
-	// limit is the number of commands in the next batch. It follows what the last entry applied, because
-	// a command that is deferred again is also logged again.
+	// limit is the maximum number of commands in the next batch. It is twice the number that the last batch got
+	// applied, because a command that is deferred again is also written to the log again.
 	limit int
 	// inFlight is the one batch of deferred commands that has no outcome yet, or nil.
 	inFlight *Batch
-	hadTurn  bool   // the last batch was from this queue
-	turns    uint64 // the last Proposal.turn
+	hadTurn  bool   // set if the last small batch was taken from this queue
+	turns    uint64 // the last value assigned to a Proposal.turn
 }
 
 // hasSmall reports whether any commands outside the bulkQueue may be sent.
@@ -33,7 +34,8 @@ func (q *Queue) hasSmall() bool { return len(q.queue) > 0 || q.deferred.ready() 
 
 func (d *deferredQueue) ready() bool { return len(d.queue) > 0 && d.inFlight == nil }
 
-// take is takeFrom for the queue whose turn it is.
+// take takes the next batch of small proposals, alternating between the ordinary and the deferred queue. Its
+// results are those of takeFrom.
 func (q *Queue) take(forward bool) (g *Batch, more bool) {
 	d := &q.deferred
 	if d.hadTurn = d.ready() && (!d.hadTurn || len(q.queue) == 0); !d.hadTurn {
@@ -60,9 +62,9 @@ func (d *deferredQueue) endTurn(p *Proposal) {
 	p.turn = d.turns
 }
 
-// goesFirst reports whether the leader puts a deferred command at the front of its own queue. It does so
-// for one that was forwarded alone, which might otherwise arrive second every time. One that was first in its
-// entry returns to its origin, whose other writes need the forward.
+// goesFirst reports whether the leader retries a deferred command itself, at the front of its queue. It does so
+// for a command that was forwarded alone, which might otherwise never be first in an entry. A command that was
+// deferred although it was first goes back to the member that forwarded it, whose other writes need the slot.
 func goesFirst(p *Proposal, position int, r *trivetpb.Result) bool {
 	return position > 0 && p.forwarded && len(p.commands) == 1 && r.Problem.IsDeferral()
 }
@@ -78,12 +80,13 @@ func (q *Queue) settle(p *Proposal, i int, r *trivetpb.Result) {
 		return
 	}
 	if c.session != nil && !c.maybeApplied {
-		// An open seq would keep the state from forgetting the results of all later commands.
+		// Give up the stamp: an unfinished seq would keep the state machine from discarding the cached results
+		// of all later commands.
 		c.session.finish(c.seq)
 		c.stamp = stamp{}
 	}
 	c.state = queued
-	d.limit = max(d.limit-2, 0) // leaves twice as many as were applied
+	d.limit = max(d.limit-2, 0) // ended set the limit to twice the batch, so this leaves twice the number applied
 	if last := len(d.queue) - 1; last >= 0 && d.queue[last].p == p && d.queue[last].to == i {
 		d.queue[last].to++
 	} else {

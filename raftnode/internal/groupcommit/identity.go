@@ -131,7 +131,7 @@ func (q *Queue) openSession() *Batch {
 	q.opening = true
 	q.bytes.Add("", chargedBytes(data))
 	p := &Proposal{
-		// This needs no identity: a duplicate only opens an unused session, which expires.
+		// Opening a session needs no identity: a duplicate only opens an unused session, which expires.
 		commands: []Command{{Data: data, Kind: anonymous, state: inBatch}},
 		done:     make(chan struct{}),
 		results:  make([]*trivetpb.Result, 1),
@@ -193,7 +193,8 @@ func (q *Queue) retryAfterExpiry(c *Command, r *trivetpb.Result) (again bool) {
 func (c *Command) callerResult(r *trivetpb.Result) *trivetpb.Result {
 	switch p := r.Problem; {
 	case c.sessionEnded(r):
-		// The caller knows nothing of this session.
+		// The caller does not know the member's session, so report an unknown outcome instead of
+		// SESSION_EXPIRED.
 		return UnknownResult("the member's session expired while the write was in flight")
 	case c.Kind == own && r.Replayed:
 		// The member retried, not the caller, so clear Replayed.

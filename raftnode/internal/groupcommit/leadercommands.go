@@ -6,8 +6,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Each leader command gets its own entry, and waits for no batch. The dispatcher submits these too, so entries
-// reach the log in clock order. Only the term-start entry, which has no clock, bypasses it (Mark).
+// A leader command is one that the leader issues itself, such as Expire. Each gets its own entry, and waits for
+// no batch. The dispatcher submits these too, so entries reach the log in clock order. Only the term-start
+// entry, which has no clock, bypasses it (Mark).
 //
 // Expire depends on that order. The clock counts whole milliseconds: a 1000 ms lease granted at 7.9 has the
 // deadline 1007, but must last until 1007.9. An Expire removes what is due by the highest clock in the log so
@@ -62,8 +63,8 @@ func (q *Queue) proposes(lead *Leadership) bool {
 	return q.lead == lead && !q.ended && q.paused != lead.Term
 }
 
-// releaseExpire creates the waiting Expire's entry, unless an entry with the clock now already exists. It must
-// be called before creating any entry with that clock.
+// releaseExpire creates the entry of the waiting Expire, unless an entry with the clock value now already
+// exists. It must be called before any other entry with that clock value is created.
 func (q *Queue) releaseExpire(now uint64) {
 	switch e := q.expire; {
 	case e == nil:
@@ -86,7 +87,8 @@ func (q *Queue) makeReady(command []byte, clockMS uint64, done chan struct{}) {
 	g.segments = nil // no caller waits for a result
 }
 
-// takeReady returns the leader commands that must be submitted before any batch with the clock now.
+// takeReady returns the entries of leader commands that must be submitted before any batch with the clock value
+// now.
 func (q *Queue) takeReady(now uint64) (ready []raft.Log) {
 	q.releaseExpire(now)
 	ready, q.ready = q.ready, nil

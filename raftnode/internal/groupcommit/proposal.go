@@ -25,15 +25,15 @@ type Proposal struct {
 	// Guarded by Queue.mu.
 	commands []Command
 	results  []*trivetpb.Result // one per command; nil while pending
-	open     int                // commands without a result
+	open     int                // number of commands without a result
 	gaveUp   bool               // the caller has stopped waiting
-	turn     uint64             // its position in the deferredQueue
+	turn     uint64             // orders proposals in the deferredQueue, lowest first
 }
 
 // Command is one command of a proposal.
 type Command struct {
-	// Data is the encoded command without its stamp. Its memory is reused once the command completes
-	// (Node.Propose).
+	// Data is the encoded command without its stamp. Queue.Propose reuses its memory once the proposal
+	// completes.
 	Data  []byte
 	Kind  commandKind
 	state commandState
@@ -47,9 +47,9 @@ type Command struct {
 type commandKind uint8
 
 const (
-	own        commandKind = iota // this member, from its session
-	Identified                    // the caller, or the member that forwarded it
-	anonymous                     // nobody, so it is not retried once it may have been applied
+	own        commandKind = iota // this member stamps the command from its own session
+	Identified                    // the caller, or the member that forwarded the command, has supplied an identity
+	anonymous                     // no identity, so the command is not retried once it may have been applied
 )
 
 type commandState uint8
@@ -60,7 +60,7 @@ const (
 	concluded              // has its result, or was withdrawn from the queue
 )
 
-// Submit queues commands or rejects them immediately. hop is true if another member forwarded them.
+// Submit queues commands, or rejects them immediately. forwarded is true if another member forwarded them.
 func (q *Queue) Submit(commands []Command, forwarded bool) (*Proposal, *trivetpb.Problem) {
 	return q.submitAs("", commands, forwarded)
 }

@@ -7,7 +7,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Cause is what delays a member. The values below causes index HealthReply.OccasionalMicros.
+// Cause is the reason why a member is slow. CPU, Disk and Network also serve as indexes into
+// HealthReply.OccasionalMicros.
 type Cause int
 
 const (
@@ -15,24 +16,27 @@ const (
 	Disk
 	Network
 	causes
-	// Lag and Link are outcomes, whatever caused them: see lag.go and trial.go.
+	// Lag and Link are judged by their effect instead of a measured delay; see lag.go and trial.go.
 	Lag
 	Link
 )
 
-// rareDisk is the index of the disk's rare delay in HealthReply.OccasionalMicros. Earlier releases omit it.
+// rareDisk is the index in HealthReply.OccasionalMicros of the disk's rare delay (series.rare). Earlier
+// releases omit it.
 const rareDisk = int(causes)
 
-// slowestDiskBytesPerSecond discounts large writes, which a member that is catching up makes alone.
+// slowestDiskBytesPerSecond is the throughput that any healthy disk is assumed to have. Wrote subtracts the
+// transfer time at this rate, so that the large writes of a member that is catching up do not count as delays.
 const slowestDiskBytesPerSecond = 20 << 20
 
-// maxMissedTicks is how many ticks a starved member makes up for. One pause must not be persistent.
+// maxMissedTicks limits how many missed ticks are added to the CPU series after a long wait for a CPU. A single
+// pause of the process must not look like a persistent delay.
 const maxMissedTicks = 2
 
-// link is what a member knows about another voter.
+// link holds another voter's latest health report, and the delays of the probes sent to it.
 type link struct {
 	report     *trivetpb.HealthReply
-	age        int // of the report, in ticks
+	age        int // ticks since the report arrived
 	roundTrips [5]time.Duration
 	stalls     series
 }
@@ -45,7 +49,8 @@ func (j *Judge) Wrote(took time.Duration, bytes int) {
 	j.diskIdleTicks = 0
 }
 
-// Probed records a voter's response. A nil report means that it is down, or of a release without probes.
+// Probed records a voter's response to a probe. A nil report means that the voter is down, or runs a release
+// without probes.
 func (j *Judge) Probed(id string, roundTrip time.Duration, report *trivetpb.HealthReply) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -59,7 +64,8 @@ func (j *Judge) Probed(id string, roundTrip time.Duration, report *trivetpb.Heal
 		j.links[id] = l
 	}
 	l.report, l.age = report, 0
-	// Distance and a saturated link delay every probe. Packet loss delays only some, by much more.
+	// Distance and a saturated link delay every probe, whereas packet loss delays only some, but by much more.
+	// So only the excess over three times the median round trip counts as a stall.
 	copy(l.roundTrips[1:], l.roundTrips[:])
 	l.roundTrips[0] = roundTrip
 	l.stalls.observe(roundTrip - 3*l.roundTrip())
@@ -97,7 +103,7 @@ func (j *Judge) closeTick() {
 	}
 }
 
-// delays applies a statistic to each cause.
+// delays returns a statistic, such as series.persistent, of this member's CPU, disk and network delays.
 func (j *Judge) delays(statistic func(*series) time.Duration) [causes]time.Duration {
 	return [causes]time.Duration{
 		CPU:     statistic(&j.cpu),
@@ -108,8 +114,8 @@ func (j *Judge) delays(statistic func(*series) time.Duration) [causes]time.Durat
 
 func (j *Judge) quorumRoundTrip() time.Duration { return j.overQuorum((*link).roundTrip) }
 
-// overQuorum returns the worst delay of the best links that form a quorum with this member, so that a sick peer does
-// not count against it.
+// overQuorum returns the worst delay among the best links that form a quorum with this member, so that one
+// unhealthy peer does not make this member look slow.
 func (j *Judge) overQuorum(delay func(*link) time.Duration) time.Duration {
 	var delays []time.Duration
 	for _, l := range j.links {

@@ -12,17 +12,18 @@ import (
 )
 
 const (
-	// ratio is how many times slower than its peers a member must be.
+	// ratio is how many times longer than its peers' delay a member's delay must be to count as slow.
 	ratio = 4
-	// confirmTicks gives the peers' reports time to show a slowdown that affects them too.
+	// confirmTicks is how long a delay must persist before a verdict. That gives the peers' reports time to
+	// show a slowdown that affects them too.
 	confirmTicks = 3
-	// snapshotTicks replaces confirmTicks during a snapshot, and severeSnapshotTicks for a delay of severeTicks,
-	// at which requests begin to time out.
+	// During a snapshot, a verdict takes snapshotTicks instead of confirmTicks, or severeSnapshotTicks if the
+	// delay reaches severeTicks, at which requests begin to time out.
 	snapshotTicks, severeSnapshotTicks, severeTicks = 60, 20, 2
-	// A verdict outlasts its evidence by minHoldTicks, doubled at each relapse, because a member may look
-	// healthy only while it has no clients.
+	// A verdict remains for minHoldTicks after the delay has ended, because a member may look healthy only
+	// while it has no clients. That time doubles at each relapse, up to maxHoldTicks.
 	minHoldTicks, maxHoldTicks = 40, 640
-	// electionTicks is how long a member may be unready and still count as serving.
+	// electionTicks is how long a member may be unready, as during an election, and still count as serving.
 	electionTicks = 4
 	// peakTicks is how long the highest CPU usage is remembered.
 	peakTicks = 2400
@@ -36,7 +37,8 @@ const (
 // Verdict says why a member is slow.
 type Verdict struct {
 	Cause Cause
-	// Delay is the member's persistent delay, and Peers the occasional one of a quorum.
+	// Delay is the member's persistent delay. Peers is the delay that a quorum of other voters sees only
+	// occasionally (see series).
 	Delay, Peers time.Duration
 }
 
@@ -66,7 +68,7 @@ type State struct {
 	// Leader is the leader's ID, if one is known. LeadsTerm is the term that this member leads, or 0.
 	Leader    string
 	LeadsTerm uint64
-	// Ready disregards Verdict and Behind.
+	// Ready is the member's readiness, without regard to Judge.Verdict and Judge.Behind.
 	Ready        bool
 	Snapshotting bool
 	// CPUs is the process's CPU time divided by the elapsed time; 0 if unknown.
@@ -75,35 +77,39 @@ type State struct {
 	CPULimit float64
 	// Applied is the index of the last applied entry, and Stored that of the last one in the log.
 	Applied, Stored uint64
-	// AppendedBytes counts all that was written to the log. PendingBytes is the size of the writes that wait for a result.
+	// AppendedBytes is the total ever appended to the log. PendingBytes is the size of the writes that await a
+	// result.
 	AppendedBytes, PendingBytes uint64
 }
 
 // Judge holds one member's measurements and verdict. It is safe for concurrent use.
 type Judge struct {
-	// floor is the shortest stall of a link or a heartbeat that matters.
+	// tick is the length of a tick. floor is the shortest stall of a link or a heartbeat that counts as a
+	// delay.
 	tick, floor     time.Duration
-	verdict, behind atomic.Pointer[Verdict] // written under mu
-	lagging         atomic.Bool             // at the last tick, whatever the verdicts
+	verdict, behind atomic.Pointer[Verdict] // the results of Verdict and Behind; written under mu
+	lagging         atomic.Bool             // set if the member trailed the quorum at the last tick, with or without a verdict
 
 	mu            sync.Mutex
 	cpu, disk     series
-	diskUnexcused series // without the ticks around snapshots
-	// localFloor is the shortest delay of the CPU or disk that matters beside the round trip of a commit.
+	diskUnexcused series // disk delays, excluding the ticks during and just after snapshots
+	// localFloor is the shortest CPU or disk delay that counts. It rises with the round trip to a quorum, which
+	// every commit takes anyway.
 	localFloor               time.Duration
 	lag                      lag
 	trials                   trials
-	links                    map[string]*link // those with a recent report
-	cpus, peakCPUs, idleCPUs float64          // used now, used at most, and assumed to be available
+	links                    map[string]*link // the other voters that have reported recently, by ID
+	cpus, peakCPUs, idleCPUs float64          // CPUs in use now, at the recent peak, and assumed to be available
 	quorum                   int
 	replica                  bool
 	// persistent and occasional are this member's delays at the last tick.
 	persistent, occasional [causes]time.Duration
-	rare                   time.Duration // of the disk
-	// These count consecutive ticks.
+	rare                   time.Duration // this member's rare disk delay at the last tick
+	// The numbers of consecutive ticks without a log write, without readiness, and with a delay that compare
+	// found.
 	diskIdleTicks, unreadyTicks, slowTicks int
 
-	now                                                       int // in ticks, like the following
+	now                                                       int // the current tick; the following fields are in ticks too
 	hold                                                      int
 	heldUntil, excusedUntil, noHandoverUntil, overloadedUntil int
 }
@@ -113,10 +119,10 @@ func New(tick time.Duration) *Judge {
 	return &Judge{tick: tick, floor: tick / 5, localFloor: tick / 5, links: map[string]*link{}, unreadyTicks: electionTicks}
 }
 
-// Verdict returns nil unless the member is slow. It does not block.
+// Verdict returns why the member's CPU, disk or network is slow, or nil if none is. It does not block.
 func (j *Judge) Verdict() *Verdict { return j.verdict.Load() }
 
-// Tick updates the verdicts.
+// Tick ends the current tick, and updates the verdicts from its measurements.
 func (j *Judge) Tick(s State) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -141,13 +147,13 @@ func (j *Judge) Tick(s State) {
 	j.judgeLag(s)
 }
 
-// judgeDelays updates Verdict.
+// judgeDelays sets, extends or lifts the verdict that Verdict returns.
 func (j *Judge) judgeDelays(diskRecovered bool) {
 	held, found := j.Verdict(), j.compare()
 	if j.slowTicks++; found == nil {
 		j.slowTicks = 0
 	} else if found.Cause == Disk && diskRecovered {
-		found = nil // one long stall can fill the window, and recurring ones stay in theirs for long
+		found = nil // the disk is fast again, although past stalls still dominate the series
 	}
 	switch {
 	case held != nil && found != nil:
@@ -156,7 +162,7 @@ func (j *Judge) judgeDelays(diskRecovered bool) {
 		j.stillSlow()
 	case held != nil:
 		if len(j.healthyPeers(held.Delay, "")) < j.quorum {
-			j.hold /= 2 // the next verdict is no relapse
+			j.hold /= 2 // lifted because the quorum needs this member, so the next verdict is not a relapse
 			j.verdict.Store(nil)
 		} else if j.now >= j.heldUntil {
 			j.verdict.Store(nil)
@@ -173,7 +179,8 @@ func (j *Judge) judgeDelays(diskRecovered bool) {
 	}
 }
 
-// compare looks for a delay that is usual here, and far beyond what a quorum sees even occasionally.
+// compare returns a verdict if a delay that is usual on this member far exceeds what a quorum sees even
+// occasionally, and otherwise nil.
 func (j *Judge) compare() *Verdict {
 	for cause := range causes {
 		if v := j.contrast(cause, j.persistent[cause], int(cause)); v != nil {
@@ -183,7 +190,8 @@ func (j *Judge) compare() *Verdict {
 	return j.contrast(Disk, j.diskUnexcused.recurring(), rareDisk)
 }
 
-// contrast compares a delay with the peers' at an index of HealthReply.OccasionalMicros.
+// contrast returns a verdict if a delay far exceeds the same delay on a quorum of healthy peers, and otherwise
+// nil. index selects that delay in HealthReply.OccasionalMicros.
 func (j *Judge) contrast(cause Cause, delay time.Duration, index int) *Verdict {
 	if delay < j.localFloor || cause == Network && delay < j.floor {
 		return nil
@@ -198,17 +206,19 @@ func (j *Judge) contrast(cause Cause, delay time.Duration, index int) *Verdict {
 	slices.Sort(theirs)
 	switch {
 	case len(theirs) < j.quorum || delay < ratio*theirs[j.quorum-1]:
-	case cause == CPU && 3*j.cpus >= peakCPUs: // overloaded, not starved: its successor would be too
-	case cause != CPU && delay < ratio*j.occasional[CPU]: // the measurement includes waits for a CPU
+	case cause == CPU && 3*j.cpus >= peakCPUs: // the member is overloaded rather than starved, and its successor would be too
+	case cause != CPU && delay < ratio*j.occasional[CPU]: // the delay may be explained by waits for a CPU, which the measurement includes
 	case j.replica && (cause == Network || cause == CPU && j.cpus >= minWorkingCPUs):
-		// All replicas may share a link or be smaller than the voters. What matters is whether they keep up.
+		// Replicas may all share a link, or have smaller machines than the voters. They are judged by whether
+		// they keep up with the log instead (lag.go).
 	default:
 		return &Verdict{cause, delay, theirs[j.quorum-1]}
 	}
 	return nil
 }
 
-// healthyPeers returns the reports of the voters that serve much better than a member with this delay.
+// healthyPeers returns the reports of the other voters, excluding except, that are serving and whose persistent
+// delay is negligible or far below the given one.
 func (j *Judge) healthyPeers(delay time.Duration, except string) (reports []*trivetpb.HealthReply) {
 	for id, l := range j.links {
 		if r := l.report; id != except && r.Serving && !r.Slow && micros(r.PersistentMicros) < max(j.localFloor, delay/ratio) {
@@ -226,7 +236,8 @@ func (j *Judge) ProbeOften() bool {
 	return !j.replica && (j.stalled() || j.anyPeer((*trivetpb.HealthReply).GetStalled))
 }
 
-// stalled reports a recent stall that has no known explanation.
+// stalled reports whether a link has recently stalled, without a slow or busy member at either end to explain
+// it.
 func (j *Judge) stalled() bool {
 	for _, l := range j.links {
 		if l.stalls.latest() >= j.floor && !l.report.Slow && !l.report.Busy {

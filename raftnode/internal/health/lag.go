@@ -6,44 +6,51 @@ import (
 )
 
 const (
-	// A member falls behind at a lag of behindTicks, and has caught up at caughtUpTicks. With the error of the
-	// measurement, behindTicks is still less than the timeout of a read.
+	// A member counts as behind at a lag of behindTicks, and as caught up again at caughtUpTicks. Even with the
+	// measurement's error, behindTicks is less than the timeout of a read.
 	behindTicks, caughtUpTicks = 4, 2
-	// minLagHoldTicks is how long a member that fell behind while it served must keep up. It doubles at each relapse.
+	// minLagHoldTicks is how long a member that fell behind while it was serving must keep up before its
+	// verdict is lifted. It doubles at each relapse.
 	minLagHoldTicks = 16
-	// lostTicks is how long a member's log may lack an entry that the leader has applied.
+	// lostTicks is how long a member's log may lack an entry that the leader has applied, before the member
+	// counts as behind even if the quorum seems to need it.
 	lostTicks = 32
-	// maxAwaited bounds the memory of a member that applies nothing.
+	// maxAwaited limits the length of a trail, which would grow forever on a member that applies nothing.
 	maxAwaited = 1024
 )
 
-// lag tracks how long entries that a quorum of other voters has applied take to be applied here. It uses their
-// reports, because the leader's commit index arrives behind the very entries that are late.
+// lag tracks how much later than a quorum of other voters this member applies entries. It uses their reports,
+// because the leader's commit index arrives after the very entries that are late.
 type lag struct {
-	// applied trails the quorum. stored is this member's log, and quorum what the quorum has applied; both trail the leader.
+	// applied tracks how far this member's applied index trails the quorum's. stored tracks how far its log
+	// trails the leader's applied index, and quorum how far the quorum's applied index does.
 	applied, stored, quorum trail
-	// recent need not be long in consecutive ticks: a member on a slow link advances by large batches or snapshots.
+	// recent and recentQuorum hold the lag of this member and of the quorum at each tick. The lag need not be
+	// high in consecutive ticks, because a member on a slow link advances by large batches or snapshots.
 	recent, recentQuorum series
 	hold, heldUntil      int
-	// catchingUp is true if the member is behind because of a start, a snapshot or a partition, which is no fault.
+	// catchingUp is set if the member is behind because of a start, a snapshot or a partition, and so is not at
+	// fault.
 	catchingUp bool
 }
 
-// trail holds the indexes that one position in the log has yet to reach, oldest first.
+// trail measures how long one log position, such as this member's applied index, trails another. It holds the
+// indexes that the first position has yet to reach, oldest first.
 type trail []awaited
 
-// awaited is an index that another position was first known to have reached at a tick.
+// awaited is an index that the leading position has reached, with the tick at which that became known.
 type awaited struct {
 	index   uint64
 	tick    int
-	serving bool // this member, at that tick
+	serving bool // whether this member was ready at that tick
 }
 
-// Behind returns nil unless the member applies entries much later than a healthy quorum. It does not block.
+// Behind returns a verdict if the member applies entries much later than a healthy quorum, and otherwise nil.
+// It does not block.
 func (j *Judge) Behind() *Verdict { return j.behind.Load() }
 
-// Lagging reports whether the member is behind or slow, and has not caught up at present. A verdict alone
-// outlasts its evidence. It does not block.
+// Lagging reports whether the member has a verdict of Behind or Verdict, and also trails the quorum right now.
+// A verdict alone may remain after the member has caught up. It does not block.
 func (j *Judge) Lagging() bool {
 	return j.lagging.Load() && (j.Behind() != nil || j.Verdict() != nil)
 }
@@ -61,7 +68,8 @@ func (j *Judge) quorumApplied() uint64 {
 	return indexes[len(indexes)-j.quorum]
 }
 
-// age returns for how many ticks a position has lacked the oldest index that it awaits.
+// age updates the trail with the trailing position and the leading position's latest index. It returns the age
+// in ticks of the oldest index that has not been reached, or 0.
 func (t *trail) age(position uint64, next awaited) int {
 	*t = slices.DeleteFunc(*t, func(a awaited) bool { return a.index <= position })
 	switch last := len(*t) - 1; {
@@ -92,7 +100,7 @@ func (j *Judge) measureLag(s State) (applied, stored int) {
 	return l.applied.age(s.Applied, awaited{quorum, j.now, s.Ready}), l.stored.age(max(s.Stored, s.Applied), leader)
 }
 
-// judgeLag updates Behind.
+// judgeLag sets, extends or lifts the verdict that Behind returns.
 func (j *Judge) judgeLag(s State) {
 	l, held := &j.lag, j.Behind()
 	ticks, missing := j.measureLag(s)
@@ -100,14 +108,16 @@ func (j *Judge) judgeLag(s State) {
 	found := &Verdict{Cause: Lag, Delay: time.Duration(ticks) * j.tick}
 	l.recent.observe(found.Delay)
 	l.recent.tick()
-	// Waits for a CPU are judged as such, because they may be overload. If the quorum trails the leader too, all
-	// followers advance by large batches, and which of them is last is chance.
+	// Lag that waits for a CPU can explain is left to judgeDelays, because the cause may be overload. Nor does
+	// lag count if the quorum trails the leader too: all followers then advance by large batches, and which one
+	// is last is chance.
 	late := min(found.Delay, l.recent.occasional()) >= max(behindTicks*j.tick, ratio*j.occasional[CPU], ratio*l.recentQuorum.latest())
 	needed := len(j.healthyPeers(max(found.Delay, behindTicks*j.tick), "")) < j.quorum
 	switch {
 	case needed && missing >= lostTicks && j.links[s.Leader] != nil:
-		// The commit proves that there is a quorum without this member, even if it is among voters that the member has
-		// not learned of. That quorum has every such entry, so this cannot apply to it.
+		// The quorum seems to need this member, but an entry that its log lacks was committed. That proves that
+		// there is a quorum without it, perhaps among voters that it has not learned of. The members of that
+		// quorum have the entry, so this case cannot apply to them.
 		if held == nil {
 			l.catchingUp = !l.stored[0].serving
 		}
@@ -115,9 +125,9 @@ func (j *Judge) judgeLag(s State) {
 		return
 	case needed:
 		if held != nil && !l.catchingUp {
-			l.hold /= 2 // the next verdict is no relapse
+			l.hold /= 2 // lifted because the quorum needs this member, so the next verdict is not a relapse
 		}
-		l.recent = series{} // gives the peers' reports time to show who else stands aside
+		l.recent = series{} // start over, so that the peers' reports can show which of them are slow too
 		j.behind.Store(nil)
 		return
 	case held == nil && !late:

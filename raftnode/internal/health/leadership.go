@@ -2,8 +2,8 @@ package health
 
 import "cmp"
 
-// Within handoverTicks, at most maxHandovers members hand over, and each only once. Two slow leaders in a row can be
-// chance; a third suggests that the slowness follows leadership.
+// Within handoverTicks, at most maxHandovers members transfer leadership for being slow, and each only once.
+// Two slow leaders in a row can be chance; a third suggests that leading itself makes a member slow.
 const handoverTicks, maxHandovers = 120, 2
 
 // Declines returns why the member should not lead, or nil: it is slow, it is behind, or its links are too slow for
@@ -39,7 +39,8 @@ func (j *Judge) PeerDeclines(id string) bool {
 	return j.links[id] != nil && !mayLead(j.links[id].report)
 }
 
-// MayHandOver reports that the limit on handovers allows another. That of a member which stayed slow as a follower does not count.
+// MayHandOver reports whether the limit on leadership transfers (maxHandovers) allows this member to make one.
+// A transfer by a member that stayed slow as a follower does not count toward the limit.
 func (j *Judge) MayHandOver() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -59,8 +60,8 @@ func (j *Judge) HandedOver() {
 	j.noHandoverUntil = j.now + handoverTicks
 }
 
-// stillSlow records new evidence against the member. Once none of it can stem from its time as the leader, the
-// slowness did not follow leadership, and the next slow leader need not wait.
+// stillSlow is called for each new sign that the member is slow. If the measurements no longer include its time
+// as leader, leading did not cause the slowness, so its transfer stops counting toward maxHandovers.
 func (j *Judge) stillSlow() {
 	if j.trials.term == 0 && j.now > j.noHandoverUntil-handoverTicks+windowTicks {
 		j.noHandoverUntil = 0

@@ -3,7 +3,8 @@ package health
 import "time"
 
 const (
-	// minWorkingCPUs separates a member that works off a backlog from one that hardly runs.
+	// minWorkingCPUs is the CPU usage that separates an overloaded member, which is working off a backlog, from
+	// a starved one, which hardly runs.
 	minWorkingCPUs = 0.05
 	// patienceTicks is how long a leader and a follower may be silent while either is overloaded.
 	patienceTicks = 8

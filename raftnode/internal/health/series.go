@@ -8,10 +8,11 @@ import (
 const (
 	// A delay is persistent if it was reached in persistentTicks of the last windowTicks.
 	windowTicks, persistentTicks = 8, 5
-	// It is occasional if it was reached in occasionalTicks of the last memoryTicks.
+	// A delay is occasional if it was reached in occasionalTicks of the last memoryTicks.
 	memoryTicks, occasionalTicks = 32, 3
-	// It is recurring if it was reached in recurringTicks of the last longMemoryTicks, in as many separate
-	// episodes as make it occasional. It is rare if it was reached in occasionalTicks of those.
+	// A delay is recurring if it was reached in recurringTicks of the last longMemoryTicks, in at least
+	// occasionalTicks separate episodes. It is rare if it was reached in occasionalTicks of the last
+	// longMemoryTicks.
 	longMemoryTicks, recurringTicks = 64, 16
 )
 

@@ -7,22 +7,26 @@ import (
 	"trivet/trivetpb"
 )
 
-// A leader's late commits do not show whose fault they are: all disks may be slow, or all links. So the leader
-// times how long it takes to send one tick's worth of its log to a quorum. If that is late too, the other voters
-// send as much to each other. A leader that loses this trial twice in a row declines leadership.
+// Slow commits do not show whether the leader's network is at fault: all disks may be slow, or all links. So
+// the leader runs a trial: it times how long it takes to send one tick's worth of its log to a quorum. If that
+// is slow too, the other voters send the same amount to each other. A leader that is much slower than they are
+// in two consecutive trials declines leadership.
 
 const (
-	// A trial exceeds any usual MTU, and is small enough to hold in memory.
+	// A trial's padding exceeds the usual MTU of 1,500 bytes, and is small enough to hold in memory.
 	minTrialBytes, maxTrialBytes = 2 << 10, 4 << 20
-	// trialTimeoutTicks ends a measurement. What takes that long is late.
+	// trialTimeoutTicks is the timeout of a trial. A trial that reaches it counts as late.
 	trialTimeoutTicks = 2
-	// trialPauseTicks follows a trial that changed nothing, and so limits their traffic to a sixteenth of the log's.
+	// trialPauseTicks is the pause after a trial that changed nothing. It limits the trials' traffic to a
+	// sixteenth of the log's.
 	trialPauseTicks = 16
-	// trialsToLose keeps chance from deciding.
+	// trialsToLose is the number of consecutive trials that a leader must lose, so that one unlucky trial does
+	// not decide.
 	trialsToLose = 2
-	// trialsToPass consecutive trials that are not late end a verdict, as does one that is quick.
+	// trialsToPass is the number of consecutive timely trials that lift a Link verdict. A single trial in less
+	// than half the allowed time lifts it too.
 	trialsToPass = 4
-	// backlogTicks is how many ticks' worth of writes must wait for the leader to suspect its links.
+	// backlogTicks is how many ticks' worth of writes must be pending before the leader suspects its links.
 	backlogTicks = 2
 )
 
@@ -34,37 +38,41 @@ type Trial struct {
 	Timeout          time.Duration
 
 	id uint64
-	// rateLimit is how long the leader takes to commit that many bytes.
+	// rateLimit is how long the leader takes to append Bytes to its log, at its recent write rate.
 	rateLimit time.Duration
 }
 
-// trials is a member's part in trials.
+// trials holds a member's state in link trials, as the leader that requests them and as a voter that repeats
+// them.
 type trials struct {
-	term   uint64 // that this member leads, or 0
+	term   uint64 // the term that this member leads, or 0
 	leader string
-	// appended is State.AppendedBytes, newest first.
+	// appended holds State.AppendedBytes of the recent ticks, newest first.
 	appended [memoryTicks]uint64
-	// backlog is a tick long in each tick with a backlog, and backlogged counts those that are consecutive.
+	// backlog records a delay of one tick for each tick in which the leader had a backlog of writes. backlogged
+	// counts the consecutive ticks with a backlog.
 	backlog    series
 	backlogged int
 	// bytesPerTick is the leader's recent write rate.
 	bytesPerTick uint64
 
 	next int // the tick from which this member may begin another trial
-	// request is the trial that the leader has found late, and waits for until next.
+	// request asks the other voters to repeat a trial that was late on the leader. It expires at the tick next.
 	request *trivetpb.LinkTrial
-	took    time.Duration // for request
+	took    time.Duration // the leader's own time in the trial of request
 	lost    int
-	// result is the latest trial that this member has repeated.
+	// result is this member's time in the latest trial that it repeated for the leader.
 	result *trivetpb.LinkTrial
 
-	// unfit is set from the last lost trial until one of the same size is quick.
+	// unfit is the Link verdict. It is set once trialsToLose trials are lost, until trials of the same size
+	// (unfitBytes) pass.
 	unfit      *Verdict
 	unfitBytes int
 	passed     int
 }
 
-// late is how long a trial or a round trip may take. Beyond it, a leader can hardly renew its lease.
+// late returns the longest acceptable duration of a trial or a round trip. Beyond it, a leader can hardly renew
+// its lease.
 func (j *Judge) late() time.Duration { return j.tick * 3 / 5 }
 
 // NextTrial returns a measurement to make, if one is due. The caller passes its result to Tried before it
@@ -118,16 +126,17 @@ func (j *Judge) Tried(trial Trial, took time.Duration) {
 		} else {
 			j.stillSlow()
 		}
-	case took < max(j.late(), ratio*j.occasional[CPU]): // the measurement includes waits for a CPU
+	case took < max(j.late(), ratio*j.occasional[CPU]): // timely, or explained by waits for a CPU, which the measurement includes
 		t.lost, t.next = 0, j.now+trialPauseTicks
 	default:
-		// On a saturated link, the trial also waits behind entries, and the followers' trials do not.
+		// Cap the leader's time at rateLimit: on a saturated link, its trial also waits behind entries, whereas
+		// the followers' trials do not.
 		t.took, t.next = min(took, trial.rateLimit), j.now+windowTicks
 		t.request = &trivetpb.LinkTrial{Id: trial.id, Bytes: uint64(trial.Bytes)}
 	}
 }
 
-// measureBacklog records whether the leader's writes wait, and the rate at which it takes them.
+// measureBacklog records whether the leader has a backlog of writes, and its recent write rate.
 func (j *Judge) measureBacklog(s State) {
 	t := &j.trials
 	copy(t.appended[1:], t.appended[:])
@@ -138,10 +147,10 @@ func (j *Judge) measureBacklog(s State) {
 		t.backlogged = 0
 	}
 	t.backlog.tick()
-	// The window includes a large entry for as long as it is in flight.
+	// Extend the window during a backlog, so that it includes a large entry for as long as that is in flight.
 	window := min(max(t.backlogged+backlogTicks+1, windowTicks), memoryTicks-1)
 	t.bytesPerTick = (s.AppendedBytes - t.appended[window]) / uint64(window)
-	// The leader also sends to replicas, and the followers' trials do not.
+	// Add the leader's traffic to replicas, which a trial among the voters would otherwise leave out.
 	t.bytesPerTick += t.bytesPerTick * uint64(s.Replicas) / uint64(max(s.Voters-1, 1))
 }
 
@@ -155,7 +164,7 @@ func (j *Judge) judgeTrial(s State) {
 	if t.term == 0 {
 		t.request = nil
 	}
-	if t.term == 0 && t.leader != "" { // a leader on a slow link may lose its lease and be elected again
+	if t.term == 0 && t.leader != "" { // reset only under another leader: one on a slow link may lose its lease and be reelected
 		t.lost = 0
 	}
 	if t.request == nil {
@@ -163,7 +172,7 @@ func (j *Judge) judgeTrial(s State) {
 	}
 	var theirs []time.Duration
 	for _, l := range j.links {
-		// A follower may be unready or behind: the leader's links may be why.
+		// Count followers that are unready or behind too, because the leader's links may be the cause.
 		if r := l.report; r.TrialResult.GetId() == t.request.Id && !r.DeclinesLeadership {
 			theirs = append(theirs, micros(r.TrialResult.Micros))
 		}
@@ -184,7 +193,8 @@ func (j *Judge) judgeTrial(s State) {
 // mayLead reports whether a voter would accept leadership.
 func mayLead(r *trivetpb.HealthReply) bool { return !r.Slow && !r.DeclinesLeadership }
 
-// unfit returns nil unless the member's links were too slow for a leader, and a quorum can do without it.
+// unfit returns the member's Link verdict, if it has one and the other voters except lostLeader can form a
+// quorum and provide a leader. Otherwise it returns nil.
 func (j *Judge) unfit(lostLeader string) *Verdict {
 	able, successor := 0, false
 	for id, l := range j.links {

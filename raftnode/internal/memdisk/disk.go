@@ -80,7 +80,7 @@ func (d *Disk) StoreLogs(logs []*raft.Log) error {
 	}
 	d.Mu.Lock()
 	defer d.Mu.Unlock()
-	for _, l := range logs { // no gaps, like raft-wal
+	for _, l := range logs { // like raft-wal, reject gaps
 		if d.Last != 0 && l.Index != d.Last+1 {
 			return fmt.Errorf("entry %d after %d", l.Index, d.Last)
 		}

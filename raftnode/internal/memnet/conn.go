@@ -24,11 +24,11 @@ type pipe struct {
 	wake   chan struct{} // closed and replaced at each change
 }
 
-// chunk is what is left of one write.
+// chunk is the unread part of one write.
 type chunk struct {
 	due  time.Time
 	data []byte
-	// carried is how many bytes of data have had their turn on the link. They arrive at due.
+	// carried is how many bytes of data have been scheduled on the link (Net.carry). They arrive at due.
 	carried int
 }
 

@@ -28,7 +28,7 @@ type Net struct {
 	Refuse func(from, to string) bool
 	// Window, if not 0, is how many unread bytes a stream holds before writes block.
 	Window int
-	hosts  map[string]*host // those with a shape or a fault
+	hosts  map[string]*host // only the hosts that were shaped or frozen
 }
 
 type WriteFate int
@@ -134,7 +134,7 @@ func (n *Net) Dial(ctx context.Context, from, address string) (net.Conn, error) 
 		}
 		n.Mu.Unlock()
 		if blocked {
-			select { // like a retransmitted SYN
+			select { // wait for the link to heal, as TCP retransmits a SYN
 			case <-changed:
 				continue
 			case <-ctx.Done():
@@ -170,7 +170,8 @@ func (n *Net) Dial(ctx context.Context, from, address string) (net.Conn, error) 
 	}
 }
 
-// Set partitions or heals the links between members. f reports whether a direction is cut.
+// Set partitions or heals the links between members. f reports whether the link from one member to another is
+// cut.
 func (n *Net) Set(members []string, f func(from, to string) bool) {
 	n.Mu.Lock()
 	defer n.Mu.Unlock()
@@ -227,8 +228,8 @@ func (n *Net) Reset(from, to string) {
 	}
 }
 
-// Flood holds idle connections to an address, reopening closed ones. It blocks until the context is
-// done.
+// Flood holds idle connections to an address in the background, reopening closed ones, until ctx is done. The
+// returned function waits for its goroutines to end.
 func (n *Net) Flood(ctx context.Context, from, address string, connections int) (wait func()) {
 	var wg sync.WaitGroup
 	for i := range connections {
@@ -237,7 +238,7 @@ func (n *Net) Flood(ctx context.Context, from, address string, connections int) 
 			for ctx.Err() == nil {
 				if c, err := n.Dial(ctx, from, address); err == nil {
 					stop := context.AfterFunc(ctx, func() { c.Close() })
-					io.Copy(io.Discard, c) // until the other side closes it
+					io.Copy(io.Discard, c) // blocks until the other side closes the connection
 					stop()
 					c.Close()
 				}

@@ -2,9 +2,10 @@ package memnet
 
 import "time"
 
-// Shape limits both directions of a host's links. Zero values limit nothing.
+// Shape limits both directions of a host's links. Zero values mean no limit.
 type Shape struct {
-	// MTU makes a stream stall at its first longer write, as TCP does when large packets are dropped.
+	// MTU, if set, makes a stream stall at its first write of more bytes, as TCP does when large packets are
+	// dropped.
 	MTU int
 	// Rate is in bytes per second and direction. The host's streams take turns.
 	Rate int
@@ -36,14 +37,15 @@ func (n *Net) Shape(id string, s Shape) { n.change(id, func(h *host) { h.Shape =
 // Freeze makes a host look like a stopped process: connections to it are established, but it neither reads nor writes.
 func (n *Net) Freeze(id string, frozen bool) { n.change(id, func(h *host) { h.frozen = frozen }) }
 
-// Silence makes a stream deliver nothing more in either direction, not even its end.
+// Silence makes a stream deliver nothing more in either direction, not even EOF.
 func (c *Conn) Silence() {
 	c.net.Mu.Lock()
 	defer c.net.Mu.Unlock()
 	c.r.silent, c.w.silent = true, true
 }
 
-// mute reports whether neither end of a pipe notices anything of the other. Mu must be held.
+// mute reports whether a pipe delivers nothing, because it is silenced or one of its hosts is frozen. Mu must
+// be held.
 func (n *Net) mute(p *pipe) bool {
 	return p.silent || n.hosts[p.from].isFrozen() || n.hosts[p.to].isFrozen()
 }
@@ -51,8 +53,8 @@ func (n *Net) mute(p *pipe) bool {
 // turnsPerSecond is how often a busy link moves on to another stream.
 const turnsPerSecond = 200
 
-// carry gives a write its turn on the links of both hosts. It returns how many of its bytes arrive and when, or 0 if they
-// are dropped. Mu must be held.
+// carry schedules the next part of a write on the links of both hosts. It returns how many bytes arrive and
+// when, or 0 bytes if the write exceeds an MTU. Mu must be held.
 func (n *Net) carry(p *pipe, bytes int) (int, time.Time) {
 	now, ends := time.Now(), [2]*host{n.hosts[p.from], n.hosts[p.to]}
 	for _, h := range ends {

@@ -70,7 +70,8 @@ func (p *Port) Probe(ctx context.Context, id string) *trivetpb.HelloReply {
 	return reply
 }
 
-// connect uses TLS if this member has a certificate, unless the peer does not use it and need not yet.
+// connect opens a connection to a member, with TLS if this member has a certificate. It falls back to plaintext
+// if the peer does not use TLS and Members still allows that.
 func (p *Port) connect(ctx context.Context, id, address string) (net.Conn, error) {
 	if p.TLS == nil {
 		return p.open(ctx, id, address, false)
@@ -91,7 +92,8 @@ func (p *Port) connect(ctx context.Context, id, address string) (net.Conn, error
 	return nil, err
 }
 
-// open returns a tracked connection that has the deadline of the handshake.
+// open dials an address and tracks the connection, with a TLS handshake if secure is set. The connection's
+// deadline is left set for the member handshake.
 func (p *Port) open(ctx context.Context, id, address string, secure bool) (net.Conn, error) {
 	c, err := p.DialTo(ctx, address)
 	if err != nil {

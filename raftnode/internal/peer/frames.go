@@ -18,13 +18,13 @@ type Frames struct {
 	conn     net.Conn
 	r        *bufio.Reader
 	buf      []byte
-	arriving func() // may be nil
+	arriving func() // see onArriving; may be nil
 }
 
 // NewFrames wraps a connection, which must have no other reader.
 func NewFrames(c net.Conn) *Frames { return &Frames{conn: c, r: bufio.NewReaderSize(c, 64<<10)} }
 
-// onArriving has a function called, within Read, when part of a frame has arrived and more is to come.
+// onArriving sets a function that Read calls whenever part of a frame has arrived and more is to come.
 func (f *Frames) onArriving(arriving func()) {
 	f.arriving = arriving
 	whileArriving(f.conn, arriving)

@@ -20,7 +20,7 @@ import (
 type handshakes struct {
 	mu sync.Mutex
 	// waiting lists the connections, oldest first, and from counts them by source.
-	waiting list.List // of *handshake
+	waiting list.List // elements are *handshake
 	from    map[string]int
 	// slots holds one token for each goroutine that is serving a handshake.
 	slots chan struct{}

@@ -49,7 +49,8 @@ type Port struct {
 	// Silence is how long a peer may send nothing with a request in flight before an abandoned request
 	// also closes the connection. TCP's own timeout would far outlast a partition.
 	Silence time.Duration
-	// Stall is how long a request that has begun to arrive on a Raft stream may pause.
+	// Stall is how long a partly received request on a Raft stream may make no progress before the stream is
+	// closed.
 	Stall time.Duration
 	log   *slog.Logger
 
@@ -72,12 +73,12 @@ type Caller struct{ ID, Incarnation, Key string }
 
 // Conn describes the remote end of a connection.
 type Conn struct {
-	ID          string // empty until it is known
+	ID          string // the peer's member ID; empty until it is known
 	Incarnation string
 	Incoming    bool
-	// Claim identifies the configuration by which an incoming peer claims membership.
+	// Claim is the log index of the configuration by which an incoming peer claims membership.
 	Claim uint64
-	// Introductions is its evidence for that, not verified yet.
+	// Introductions is the peer's signed evidence for its Claim, not verified yet.
 	Introductions []*trivetpb.Introduction
 	// unlisted is set if the peer was accepted on its claim alone, and is not in this member's configuration.
 	unlisted bool
@@ -87,7 +88,7 @@ type Conn struct {
 	appendFrames bool
 	// notices is set if the called peer can report its progress (progress.go).
 	notices bool
-	// address is the one that was dialed, or that an incoming peer announced.
+	// address is the address that was dialed, or that an incoming peer announced.
 	address string
 	// requestsSince is when an incoming stream of peer requests began; zero for any other connection.
 	requestsSince time.Time
@@ -122,8 +123,8 @@ const (
 	// maxConnsPerPeer limits the connections with one member. It leaves ample room for raft's pool, entries,
 	// snapshots, spares and peer requests.
 	maxConnsPerPeer = 32
-	// maxUnlistedConns limits the connections of all unlisted peers together. There are few of those, because
-	// members are added one at a time.
+	// maxUnlistedConns limits the connections of all peers together that are not in this member's
+	// configuration. There are few such peers, because members are added one at a time.
 	maxUnlistedConns = 2 * maxConnsPerPeer
 )
 
@@ -244,11 +245,11 @@ func (p *Port) acceptHandshake(socket net.Conn) (c net.Conn, kind byte, from Cal
 	if head[0] == StreamRequests {
 		with.requestsSince = time.Now()
 	}
-	refused := p.distrusts(with) // first, so that an unauthenticated peer learns nothing else
+	refused := p.distrusts(with) // checked first, so that an unauthenticated peer learns nothing else
 	var reply trivetpb.HelloReply
 	switch {
 	case (refused == "" || with.Signed && with.CertID == hello.From) && hello.Protocol == peerProtocol && p.OtherCluster(&hello, &reply):
-		refused = reply.Refused // this cluster's configuration cannot vouch for a member of another one
+		refused = reply.Refused // takes precedence: this cluster's configuration cannot authenticate another cluster's member
 	case refused != "":
 	case hello.Protocol != peerProtocol:
 		refused = fmt.Sprintf("member %s speaks peer protocol %d, not %d", p.ID, peerProtocol, hello.Protocol)
@@ -307,8 +308,9 @@ func (p *Port) member(id string) bool {
 	return err == nil
 }
 
-// leaveOldAddresses closes the connections, in the direction of a new one, with the member's earlier addresses. Its old host
-// may have vanished without closing them, and they would time out one by one, and count toward maxConnsPerPeer.
+// leaveOldAddresses closes a member's connections that have the same direction as the new connection now, but
+// another address. The member's old host may have vanished without closing them. They would otherwise time out
+// one by one, and count toward maxConnsPerPeer meanwhile.
 func (p *Port) leaveOldAddresses(now Conn) {
 	p.Mu.Lock()
 	conns := maps.Clone(p.Conns)
@@ -320,9 +322,10 @@ func (p *Port) leaveOldAddresses(now Conn) {
 	}
 }
 
-// evictAbandoned closes one of a member's streams of requests if it has far more than it uses. If a request is lost from its first
-// packet, the sender's close waits behind it, and the stream looks idle. Such streams would otherwise lock the member out. Those
-// that work are the oldest or the very newest, so it takes the newest that is older than Stall.
+// evictAbandoned closes one of a member's incoming request streams, if it has at least half of maxConnsPerPeer.
+// When the first packet of a request is lost, the sender's close waits behind it, so the stream looks idle
+// here; such streams would eventually lock the member out. The streams in use are the oldest or the very
+// newest, so the victim is the newest stream that is older than Stall.
 func (p *Port) evictAbandoned(id string) {
 	var abandoned net.Conn
 	var since time.Time

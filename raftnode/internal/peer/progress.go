@@ -21,12 +21,15 @@ import (
 // Raft streams alternate strictly between request and response, so notices only ever precede a response.
 const (
 	beginNotices = 'N'
-	// notice begins no response: MessagePack never uses this byte, and a frame begins with its length.
+	// notice is the byte that reports progress. No response can begin with it: MessagePack never uses this
+	// byte, and a frame begins with its length.
 	notice = 0xc1
 
-	// unblockedBytes always fit into an empty socket buffer.
+	// unblockedBytes is the largest request that always fits into an empty socket buffer, so that writing it
+	// cannot block.
 	unblockedBytes = 8 << 10
-	// A peer that sends no notices is given the time limit again for each bytesPerLimit of a request.
+	// For a peer that sends no notices, the timeout is extended by its own length for each bytesPerLimit of a
+	// request.
 	bytesPerLimit = 1 << 20
 )
 
@@ -34,7 +37,7 @@ const (
 // its response. After an error, it must close the Exchange.
 type Exchange struct {
 	net.Conn
-	// Notices is false if the peer's release sends none.
+	// Notices reports whether the peer sends progress notices. Earlier releases do not.
 	Notices bool
 	// Frames is true if the peer's Port.ServeAppends serves the stream, and false if raft's transport does.
 	Frames bool
@@ -43,8 +46,8 @@ type Exchange struct {
 
 	r         *bufio.Reader
 	limit     time.Duration
-	sent      int        // bytes of the request in flight
-	listening chan error // the result of awaitResponse, if that runs beside Write
+	sent      int        // bytes written of the current request
+	listening chan error // receives the result of awaitResponse, if that runs concurrently with Write
 }
 
 // Write sends part of a request.
@@ -58,7 +61,7 @@ func (e *Exchange) Write(b []byte) (int, error) {
 		e.listening = listening
 		go func() {
 			err := e.awaitResponse(0)
-			e.SetWriteDeadline(time.Now()) // nothing more of the request is of any use
+			e.SetWriteDeadline(time.Now()) // unblock Write: the rest of the request is no longer needed
 			listening <- err
 		}()
 	}
@@ -91,7 +94,7 @@ func (e *Exchange) Read(b []byte) (n int, err error) {
 func (e *Exchange) Close() error {
 	err := e.Conn.Close()
 	if e.listening != nil {
-		_ = e.joinListener() // it only reports the close
+		_ = e.joinListener() // its error only reports the close
 	}
 	return err
 }
@@ -136,13 +139,13 @@ type servedStream struct {
 	limit time.Duration
 	// turn is held while writing, which keeps notices out of a response.
 	turn chan struct{}
-	// timed records that a read deadline is set. It belongs to Read.
+	// timed is set while a read deadline is set. Only the reading goroutine uses it.
 	timed bool
 
 	mu       sync.Mutex
-	open     bool // a request has begun, and its response has not
-	handling bool // no Read is waiting
-	arrived  bool // since the last interval
+	open     bool // set once a request has begun to arrive, until its response begins
+	handling bool // set while the receiver is processing data instead of waiting in Read
+	arrived  bool // set if bytes have arrived since the last notice interval
 }
 
 func newServedStream(c net.Conn, limit time.Duration) *servedStream {
@@ -162,7 +165,7 @@ func (s *servedStream) Read(b []byte) (int, error) {
 	s.timed = open
 	n, err := s.Conn.Read(b)
 	if err != nil {
-		s.Close() // or the rest of this request could be taken for the next
+		s.Close() // otherwise the rest of this request could be mistaken for the next
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,7 +175,8 @@ func (s *servedStream) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// arriving is called within Read for progress that Read does not return yet.
+// arriving records progress that Read cannot return yet, such as part of a TLS record. It is called from within
+// Read.
 func (s *servedStream) arriving() {
 	s.timed = true
 	s.SetReadDeadline(time.Now().Add(s.limit))
@@ -195,7 +199,8 @@ func (s *servedStream) write(b []byte) (int, error) {
 	return s.Conn.Write(b)
 }
 
-// sendNotices runs until the stream is no longer in use.
+// sendNotices sends a notice after each interval in which a request made progress. It returns once inUse is
+// false, stop is closed or a write fails.
 func (s *servedStream) sendNotices(interval time.Duration, inUse func() bool, stop <-chan struct{}) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()

@@ -92,7 +92,7 @@ func (s RaftStreams) dialExchange(id string, timeout, stall time.Duration, appen
 // serveRaft reads the first bytes of a Raft stream, and passes it to ServeAppends or to raft's transport.
 func (p *Port) serveRaft(from Caller, c net.Conn) {
 	first := make([]byte, 1)
-	_, err := io.ReadFull(c, first) // a spare stream is idle for any time
+	_, err := io.ReadFull(c, first) // no deadline: a spare stream may be idle indefinitely
 	var interval uint16
 	if err == nil && first[0] == beginNotices {
 		c.SetReadDeadline(time.Now().Add(p.Stall))
@@ -139,10 +139,11 @@ func (p *Port) isOpen(c net.Conn) bool {
 type trackedConn struct {
 	net.Conn
 	port *Port
-	id   string // of the other end
+	id   string // the peer's member ID
 }
 
-// Read drops the spare streams after a timeout. If the peer's host is gone, each would cost another.
+// Read reads from the connection, and drops the spare streams to the peer after a timeout. If the peer's host
+// is gone, each of them would cost another timeout.
 func (c trackedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if errors.Is(err, os.ErrDeadlineExceeded) {

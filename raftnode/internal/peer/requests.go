@@ -21,10 +21,12 @@ const (
 	// sendQueue limits the frames queued for one connection. Senders block when it is full, and are responsible
 	// for limiting the bytes.
 	sendQueue = 256
-	// A connection is closed if the peer takes no writePiece, or sends no more of a request, for frameStall. That is generous,
-	// because Linux wakes a writer only when a third of the socket's buffer is free. A caller that waits for a response gives up sooner.
+	// A connection is closed if, for frameStall, the peer accepts no further writePiece bytes, or sends no more
+	// of a partial request. The timeout is generous because Linux wakes a writer only when a third of the
+	// socket's buffer is free. A caller that waits for a response times out sooner.
 	writePiece, frameStall = 256 << 10, time.Minute
-	// noticeEvery limits the empty replies by which a member shows that a long request is arriving.
+	// noticeEvery is the minimum interval between the empty replies by which a member shows that a long request
+	// is still arriving.
 	noticeEvery = 50 * time.Millisecond
 )
 
@@ -175,7 +177,7 @@ func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 		c.SetReadDeadline(time.Now().Add(frameStall))
 		if time.Since(noticed) >= noticeEvery {
 			noticed = time.Now()
-			w.send(atOnce, &trivetpb.PeerReply{}) // no request has the ID 0
+			w.send(atOnce, &trivetpb.PeerReply{}) // the caller takes this only as a sign of life, because no request has ID 0
 		}
 	})
 	for {
@@ -286,7 +288,7 @@ type client struct {
 
 	mu     sync.Mutex
 	stream *stream
-	dial   *dialing // the current attempt, or the last one if it failed
+	dial   *dialing // the dial in progress, or the last one if it failed
 }
 
 // dialing is an attempt to connect. It continues even if its callers give up. Otherwise distant members would
@@ -372,7 +374,7 @@ func (c Call) Drop() {
 	s.drop(c.id)
 }
 
-// drop needs mu.
+// drop implements Call.Drop. The caller must hold mu.
 func (s *stream) drop(id uint64) {
 	delete(s.pending, id)
 	if !s.ended && !s.silentSince.IsZero() && time.Since(s.silentSince) >= s.silence {

@@ -72,7 +72,7 @@ func (t *TLS) config() *tls.Config {
 		MinVersion:   tls.VersionTLS13,
 		// A resumed session would not prove possession of the current key.
 		SessionTicketsDisabled: true,
-		// Otherwise a connection starts with small records, each of which costs a write.
+		// With dynamic sizing, a connection starts with small records, each of which costs a write.
 		DynamicRecordSizingDisabled: true,
 		ClientAuth:                  tls.RequireAnyClientCert,
 		InsecureSkipVerify:          true, // Members.Distrusts verifies the peer instead
@@ -159,12 +159,13 @@ type tlsConn struct {
 	below  sensedConn
 }
 
-// sensedConn lies below TLS, which returns nothing until a record of up to 16 KiB is complete. Its fields belong to the reader.
+// sensedConn wraps the socket below TLS to observe progress, because TLS returns nothing until a record of up
+// to 16 KiB is complete. Only the reading goroutine uses its fields.
 type sensedConn struct {
 	net.Conn
 	// arriving, if set, is called when part of a record has arrived and more is to come.
 	arriving func()
-	partial  bool // the current Read of the TLS connection has received something
+	partial  bool // set once the TLS connection's current Read has received some bytes
 }
 
 func (c *tlsConn) sense(socket net.Conn) net.Conn {
@@ -186,7 +187,8 @@ func (c *sensedConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// whileArriving has f called, within Read, for the progress that TLS would hide.
+// whileArriving makes Read on a TLS connection call f whenever part of a record has arrived. It does nothing
+// for other connections.
 func whileArriving(c net.Conn, f func()) {
 	if c, ok := c.(*tlsConn); ok {
 		c.below.arriving = f

@@ -18,18 +18,19 @@ import (
 // A member that joins replays configurations from before its admission. Their members may be long gone, and its own ID in
 // them is a predecessor's. So they are tracked, but never returned.
 type Configurations struct {
-	id, incarnation string // of this member
+	id, incarnation string // this member's ID and incarnation
 	joinedAt        uint64
-	admitted        atomic.Bool // written under mu
+	admitted        atomic.Bool // see Admitted; written under mu
 
 	mu sync.Mutex
-	// first is the index from which configurations count, or the maximum until one has included this member.
+	// first is the index of the earliest configuration that is visible to callers, or math.MaxUint64 until a
+	// configuration has included this member.
 	first     uint64
-	committed raft.Configuration // the latest applied one
-	index     uint64             // its log index; 0 if there is none
+	committed raft.Configuration // the latest applied configuration
+	index     uint64             // log index of committed; 0 if there is none
 	// stored has the configurations in the log after committed, oldest first.
 	stored []storedConfiguration
-	// recorded is an entry that was committed before this start.
+	// recorded is an index that was known to be committed before this start (CommittedThrough).
 	recorded uint64
 	// has is the index of the latest committed configuration that includes this member, or of its admission.
 	has     uint64
@@ -41,8 +42,8 @@ type storedConfiguration struct {
 	conf  raft.Configuration
 }
 
-// NewConfigurations returns the tracker of a member that was admitted no earlier than entry joinedAt. arrived says that
-// it has applied a configuration that includes it.
+// NewConfigurations returns the tracker for a member that was admitted no earlier than entry joinedAt. arrived
+// is true if the member has already applied a configuration that includes it.
 func NewConfigurations(id, incarnation string, joinedAt uint64, arrived bool) *Configurations {
 	c := &Configurations{id: id, incarnation: incarnation, joinedAt: joinedAt, first: math.MaxUint64, has: joinedAt, changed: make(chan struct{})}
 	if arrived {
@@ -59,7 +60,8 @@ func (c *Configurations) newest() storedConfiguration {
 	return storedConfiguration{c.index, c.committed}
 }
 
-// noteAdmission follows every change, with the configuration that it added, if any. The caller holds mu.
+// noteAdmission updates first and admitted. It must be called after every change, with the configuration that
+// was added, if any. The caller must hold mu.
 func (c *Configurations) noteAdmission(added storedConfiguration) {
 	if added.index >= c.joinedAt && hasIncarnation(added.conf, c.id, c.incarnation) {
 		c.first = min(c.first, added.index)
@@ -70,7 +72,8 @@ func (c *Configurations) noteAdmission(added storedConfiguration) {
 // Admitted reports whether the log has reached this member's admission. It does not block.
 func (c *Configurations) Admitted() bool { return c.admitted.Load() }
 
-// PredecessorVotes reports whether raft's configuration has an earlier voter with this member's ID.
+// PredecessorVotes reports whether the configuration that raft uses predates this member's admission, and lists
+// an earlier incarnation of its ID as a voter.
 func (c *Configurations) PredecessorVotes() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,8 +107,9 @@ func (c *Configurations) Cut(from uint64) {
 	c.noteAdmission(storedConfiguration{})
 }
 
-// Commit records the latest configuration up to through, an applied or snapshot index. Any other
-// stored up to there came from a deposed leader. It returns false if nothing changed.
+// Commit records conf, at log index index, as the latest committed configuration up to through, an applied or
+// snapshot index. Any later configuration that was stored up to through came from a deposed leader, and is
+// dropped. It returns false if nothing changed.
 func (c *Configurations) Commit(index uint64, conf raft.Configuration, through uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -135,8 +139,8 @@ func (c *Configurations) Now() (raft.Configuration, uint64, <-chan struct{}) {
 	return c.committed, c.index, c.changed
 }
 
-// Claim identifies the latest configuration, committed or not, that includes this member. Peers use
-// it for admission.
+// Claim returns the index of the latest configuration, committed or not, that includes this member. Peers use
+// it to decide whether to accept this member's connections.
 func (c *Configurations) Claim() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -187,26 +191,29 @@ func (k Known) Admits(id, incarnation string, claim uint64) bool {
 	return hasIncarnation(k.Newest, id, incarnation) || hasIncarnation(k.Certain, id, incarnation) || claim > k.Index
 }
 
-// Witnesses reports whether a peer's evidence of a rollback counts. It must be in the latest
-// configuration, or know of a later one. Removing a member gives up whatever only it holds.
+// Witnesses reports whether a peer's evidence of a rollback counts. The peer must be in the latest
+// configuration, or claim a later one. A removed member's evidence does not count, because removing a member
+// gives up any data that only it holds.
 func (k Known) Witnesses(id, incarnation string, claim uint64) bool {
 	return k.NewestIndex == 0 || hasIncarnation(k.Newest, id, incarnation) || claim > k.NewestIndex
 }
 
-// Has reports whether a data directory is a member in the latest configuration.
+// Has reports whether the latest configuration includes the member with this ID and incarnation.
 func (k Known) Has(id, incarnation string) bool { return hasIncarnation(k.Newest, id, incarnation) }
 
-// Votes reports whether a data directory is a voter in the latest configuration.
+// Votes reports whether the member with this ID and incarnation is a voter in the latest configuration.
 func (k Known) Votes(id, incarnation string) bool {
 	return IsVoter(k.Newest, id) && hasIncarnation(k.Newest, id, incarnation)
 }
 
-// NeverVoted reports whether a peer knows of no configuration that includes it since the one that admitted it as a replica. If it
-// leads, it has elected itself by its predecessor's configuration, as release 0.5 and earlier can.
+// NeverVoted reports whether a peer joined as a replica, and claims no configuration later than the one that
+// admitted it, so that it cannot have been promoted. If such a peer leads, it has elected itself under the
+// configuration of an earlier incarnation, as release 0.5 and earlier can.
 func NeverVoted(joinedAt, claim uint64) bool { return joinedAt > 1 && claim <= joinedAt }
 
-// Counts reports whether responses from a data directory count for a member in the latest
-// configuration. A member outside it only receives final messages.
+// Counts reports whether responses from the given incarnation count as those of member id: it must match the
+// configured incarnation. Counts is true for an ID in neither configuration, because such a member is only sent
+// its final messages.
 func (k Known) Counts(id, incarnation string) bool {
 	s, ok := ServerOf(k.Newest, id)
 	if !ok {

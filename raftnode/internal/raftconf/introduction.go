@@ -14,18 +14,20 @@ import (
 	"trivet/trivetpb"
 )
 
-// A member that was down may need a voter that joined since, and have nobody left to ask about it. So a leader that promotes
-// a member signs an introduction, and gives it to the member after those that it holds itself.
+// A member that was down may need a voter that joined meanwhile, and have no known peer left to ask about that
+// voter. So a leader that promotes a member signs an introduction of it. The member keeps the leader's own
+// chain of introductions, extended by this one, and presents it in its handshakes.
 //
-// A verifier ignores the introductions that are older than its committed configuration. The signer of the first remaining one
-// was a member both before and after that configuration, so its key is pinned there, and the chain leads from it to the
-// caller. A member whose removal the verifier knows has only older introductions, and is not pinned, so it can introduce neither
-// itself nor others.
+// A verifier ignores the introductions that are older than its committed configuration. The signer of the first
+// remaining one was a member both before and after that configuration, so its key is pinned there, and the
+// chain leads from it to the caller. A member whose removal the verifier knows has only older introductions,
+// and is not pinned, so it can introduce neither itself nor others.
 
-// maxChainBytes leaves room for a chain in a handshake. It holds about 30 introductions, and the oldest are dropped.
+// maxChainBytes limits a chain of introductions so that it fits in a handshake. That is about 30 introductions;
+// the oldest are dropped.
 const maxChainBytes = 8 << 10
 
-// Introduce signs next, and returns a new chain that ends with it. chain is the signer's own.
+// Introduce signs the introduction next, and returns a new chain: the signer's own chain followed by next.
 func Introduce(cluster string, chain []*trivetpb.Introduction, next *trivetpb.Introduction, signer tls.Certificate) ([]*trivetpb.Introduction, error) {
 	key, ok := signer.PrivateKey.(crypto.Signer)
 	if !ok {
@@ -64,7 +66,8 @@ func (k Known) Introduced(cluster string, chain []*trivetpb.Introduction, id, in
 	return false
 }
 
-// statement returns the bytes that are signed. TLS signs with the same key, but nothing that begins like this.
+// statement returns the bytes that an introduction signs. TLS signs with the same key, but never a message with
+// this prefix.
 func statement(cluster string, i *trivetpb.Introduction) []byte {
 	return fmt.Appendf(nil, "trivet introduction 1\n%x %x %x %x %d", cluster, i.Id, i.Incarnation, i.Key, i.ConfigIndex)
 }
@@ -78,7 +81,8 @@ func verifies(cluster string, i *trivetpb.Introduction) bool {
 	return (&x509.Certificate{PublicKey: key}).CheckSignature(algorithm, statement(cluster, i), i.Signature) == nil
 }
 
-// algorithmOf covers the keys of TLS 1.3, any of which an embedding program may use.
+// algorithmOf returns the signature algorithm for a public key. It supports all key types of TLS 1.3, because
+// an embedding program may use any of them.
 func algorithmOf(key crypto.PublicKey) (x509.SignatureAlgorithm, crypto.SignerOpts) {
 	switch key.(type) {
 	case ed25519.PublicKey:

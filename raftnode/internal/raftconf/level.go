@@ -1,6 +1,6 @@
 package raftconf
 
-// The first feature level (store/level.go) with each part of a configuration.
+// The feature levels (store/level.go) from which configurations may contain incarnations and keys.
 const (
 	// LevelIncarnations is the first level at which configurations record data directory incarnations.
 	LevelIncarnations = 1

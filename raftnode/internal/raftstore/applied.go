@@ -2,11 +2,12 @@ package raftstore
 
 import "fmt"
 
-// committed returns the last entry that was applied here, since this start or before it.
+// committed returns the highest index known to be committed: the last one applied since this start, or
+// Committed.
 func (g *Log) committed() uint64 { return max(g.Applied(), g.Committed) }
 
-// DurablyCommitted returns a committed entry that this member will still have after a crash. A
-// follower may apply entries before it has synced them.
+// DurablyCommitted returns the index of a committed entry that this member will still have after a crash. That
+// may be below the applied index, because a follower may apply entries before it has synced them.
 func (g *Log) DurablyCommitted() uint64 {
 	index := g.committed()
 	g.mu.Lock()

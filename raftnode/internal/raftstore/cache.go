@@ -22,7 +22,8 @@ type entryCache struct {
 const (
 	cacheEntries = 1024
 	cacheBytes   = 16 << 20
-	// cacheAge is the interval of age. If there is room, an entry stays for one to two intervals.
+	// cacheAge is the interval between two calls of age. If there is room, an entry stays cached for one to two
+	// intervals.
 	cacheAge = time.Second
 )
 
@@ -84,7 +85,7 @@ func (c *entryCache) remove(from, to uint64) {
 // sizeIndex samples the log's cumulative size, with one mark per markBytes. It converts bytes to entries,
 // because raft retains a number of entries after a snapshot, and their sizes vary from bytes to megabytes.
 type sizeIndex struct {
-	marks []sizeMark // ascending
+	marks []sizeMark // in ascending order of index
 	last  uint64
 	total int64 // bytes of all entries ever added
 }

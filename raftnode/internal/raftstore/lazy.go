@@ -18,7 +18,8 @@ import (
 // transport and the state machine load the data when they need it. An index and a term identify an entry
 // (Log Matching), so they get the one that raft meant, or an error.
 
-// eagerBytes is the most data that raft gets with a command. It limits the state machine's queue to 32 MiB.
+// eagerBytes is the size of the largest command whose data is passed to raft; of a larger one, raft gets only
+// the header. It limits the state machine's queue to 32 MiB.
 const eagerBytes = 4 << 10
 
 // drainPoll is how often a deletion checks whether the state machine has caught up.
@@ -46,7 +47,8 @@ func (g lazyLog) GetLog(index uint64, l *raft.Log) error {
 	return nil
 }
 
-// isHeader relies on every stored entry having Extensions.
+// isHeader reports whether l is a command whose data lazyLog.GetLog left out. It relies on every stored entry
+// having Extensions.
 func isHeader(l *raft.Log) bool {
 	return l.Type == raft.LogCommand && l.Extensions == nil && l.Data == nil
 }
@@ -66,7 +68,8 @@ func (g *Log) Load(l *raft.Log) (*raft.Log, error) {
 	return whole, nil
 }
 
-// LoadFirst loads in place, and returns, the first entries that have at most maxBytes of data, but at least one.
+// LoadFirst returns the longest prefix of entries that has at most maxBytes of data, but at least one entry. It
+// loads their data in place.
 func (g *Log) LoadFirst(entries []*raft.Log, maxBytes int) ([]*raft.Log, error) {
 	for i, l := range entries {
 		if maxBytes -= g.dataBytes(l); i > 0 && maxBytes < 0 {
@@ -91,8 +94,9 @@ func (g *Log) dataBytes(l *raft.Log) int {
 	return e.bytes
 }
 
-// awaitLoaded waits until the state machine has applied the large entries of a range that are in its queue. Only
-// installing the leader's snapshot deletes those, on raft's main goroutine, which next waits for that queue anyway.
+// awaitLoaded waits until the state machine has applied the large entries in [from, to] that are in its queue,
+// because it could not load them after their deletion. Only installing the leader's snapshot deletes such
+// entries. That happens on raft's main goroutine, which next waits for the queue anyway.
 func (g *Log) awaitLoaded(from, to uint64) error {
 	if g.lastQueued == nil {
 		return nil

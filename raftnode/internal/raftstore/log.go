@@ -41,8 +41,8 @@ type Log struct {
 	// Storing is called on raft's main goroutine before entries are written. From then on they may be on disk,
 	// even if the write fails. stored is called once raft can read them.
 	Storing, stored func([]*raft.Log)
-	// MayQueue reports that this member alone is not a quorum, so StoreLogs need not wait for the disk
-	// (writebehind.go). If it is nil, StoreLogs always waits.
+	// MayQueue reports whether this member alone is less than a quorum, so that StoreLogs need not wait for the
+	// disk (writebehind.go). If it is nil, StoreLogs always waits.
 	MayQueue func() bool
 	// Applied returns the index of the last applied entry.
 	Applied func() uint64
@@ -55,8 +55,9 @@ type Log struct {
 	Configured func(l *raft.Log)
 	Truncated  func(from uint64)
 
-	// Dispensable reports whether the cluster can write without this member, and may block. While it cannot, a slow write
-	// does not poison the store; Stalled is called when that write exceeds the limit, and when it ends. Set both or neither.
+	// Dispensable reports whether the cluster can write without this member, and may block. While it returns
+	// false, a slow write does not poison the store. Stalled is called when such a write exceeds the limit, and
+	// again when it ends. Set both or neither.
 	Dispensable func() bool
 	Stalled     func(took time.Duration, ended bool)
 
@@ -164,8 +165,8 @@ func (g *Log) StoreLogs(logs []*raft.Log) error {
 	}
 	for _, l := range logs {
 		if len(l.Extensions) == 0 {
-			// A no-op or configuration that raft has just created on the leader. Followers receive it with its
-			// metadata.
+			// An entry without metadata is a no-op or configuration that raft has just created on the leader.
+			// Followers receive it with the metadata added here.
 			l.Extensions = logentry.Meta{Term: l.Term}.Encode(l.Data)
 			continue
 		}
@@ -232,7 +233,7 @@ func (g *Log) write(logs []*raft.Log) error {
 		return err
 	}
 	if err := g.err(); err != nil {
-		return err // poisoned during the write, as by the watchdog
+		return err // the store was poisoned during the write, for example by the watchdog
 	}
 	if g.Counted != nil {
 		g.Counted(start, logs)
@@ -291,8 +292,9 @@ func (g *Log) noteConfiguration(l *raft.Log) {
 	}
 }
 
-// Retain makes compaction keep the entries from the index that first returns, unless that is 0, until release is called. It
-// also keeps the snapshot's last entry, whose term the leader needs to continue after sending it, even if it has a newer one by then.
+// Retain limits compaction until release is called. Compaction then keeps the entries from the index that first
+// returns, unless that is 0. It also keeps the snapshot's last entry, whose term the leader needs in order to
+// continue replicating after it has sent that snapshot, even if it has a newer snapshot by then.
 func (g *Log) Retain(first func() uint64) (release func()) {
 	g.retained.Store(&first)
 	return func() { g.retained.CompareAndSwap(&first, nil) }

@@ -83,7 +83,7 @@ func (g *Log) check(index uint64, l *raft.Log, err error) error {
 	if err != nil {
 		err = fmt.Errorf("log entry %d in %s: %w", index, g.Where, err)
 		g.poison(err)
-		return g.err() // the first failure, which may be a concurrent Close
+		return g.err() // return the first failure, which may be a concurrent Close
 	}
 	return nil
 }

@@ -123,5 +123,5 @@ func (g *Log) closeGap(next uint64) error {
 	return nil
 }
 
-// IsMonotonic returns false, although raft-wal itself allows no gaps; see above.
+// IsMonotonic returns false, although raft-wal itself allows no gaps. The top of this file explains why.
 func (g *Log) IsMonotonic() bool { return false }

@@ -6,12 +6,13 @@ import (
 	"time"
 )
 
-// watchTicks divides the time limit of a write. The watchdog counts ticks instead of reading the clock, because a process
-// that was stopped, or a machine that was frozen, has not had a slow disk.
+// watchTicks is the number of ticks into which a write's time limit is divided. The watchdog counts ticks
+// instead of reading the clock, so that a stopped process or a frozen machine is not mistaken for a slow disk.
 const watchTicks = 10
 
-// watch poisons the store if the returned function is not called within the limit. The second half of the limit starts
-// again whenever Dispensable reports false, so that disks which return one after the other do not stop the last member.
+// watch poisons the store if the returned function is not called within the limit. The second half of the limit
+// starts again whenever Dispensable reports false. Otherwise, when stalled disks recover one after another, the
+// member with the last disk would stop at once.
 func (g *Log) watch(entries int) (stop func()) {
 	var mu sync.Mutex
 	var timer *time.Timer

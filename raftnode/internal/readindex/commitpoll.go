@@ -31,11 +31,12 @@ type commitPoller struct {
 	wanted chan struct{} // requests a poll; capacity 1
 	// waiting counts the callers that wait for a revision or a forwarded write.
 	waiting atomic.Int64
-	// paused is when the watches' pause ends, as a time.Duration since Reader.started.
+	// paused is the time until which busy watches buffer their events (WatchPauses), as a time.Duration since
+	// Reader.started.
 	paused atomic.Int64
 
-	// If closely is set or there are watches, quiet fires QuietPause after the entry at index synced was
-	// synced.
+	// closely is set by FollowClosely. If it is set or there are watches, the timer quiet fires QuietPause
+	// after the last log sync, whose last index is in synced.
 	closely atomic.Bool
 	synced  atomic.Uint64
 	quiet   *time.Timer
@@ -76,7 +77,8 @@ func (rd *Reader) Synced(last uint64) {
 	}
 }
 
-// pollCommits runs until the member stops.
+// pollCommits polls the leader's commit index when a waiter asks for it, or when entries stop arriving. It runs
+// until the member stops.
 func (rd *Reader) pollCommits() {
 	defer rd.commitPoll.quiet.Stop()
 	for {
@@ -84,8 +86,8 @@ func (rd *Reader) pollCommits() {
 		case <-rd.commitPoll.wanted:
 			rd.askWhileWanted()
 		case <-rd.commitPoll.quiet.C:
-			// If a later entry has arrived, its sync resets the timer. raft's last index may still be below the
-			// synced one.
+			// Skip the poll if a later entry has arrived, because its sync will reset the timer. raft's last
+			// index may still be below the synced index.
 			if last := rd.commitPoll.synced.Load(); last >= rd.member.LastIndex() && !rd.askOnce(min(last, rd.lastStored())) {
 				rd.commitPoll.quiet.Reset(QuietPause)
 			}

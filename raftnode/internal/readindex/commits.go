@@ -21,8 +21,8 @@ import (
 //
 // Raft checks the request like any other, and rejects it if this log does not have entry (C, T).
 type commits struct {
-	wake chan struct{} // buffered, with capacity 1
-	// overdue is the last index that AwaitOverheard waited for in vain.
+	wake chan struct{} // wakes tellCommits; capacity 1
+	// overdue is the last index for which AwaitOverheard timed out.
 	overdue atomic.Uint64
 
 	mu      sync.Mutex

@@ -18,7 +18,7 @@ import (
 // Each lane has its own poll, which only that lane's goroutine uses.
 type poll struct {
 	order     []*voter // the other voters, in the order they are asked
-	responses int      // acks in this round
+	responses int      // number of acks in this round
 	askedAll  time.Time
 	// average is a moving average of the rounds' duration.
 	average time.Duration
@@ -29,7 +29,7 @@ type poll struct {
 type voter struct {
 	id    string
 	state voterState
-	place int // its rank among those that acked
+	place int // sort key for the next round: the order of its ack, or last if it gave none
 	call  peer.Call
 }
 
@@ -85,7 +85,7 @@ func (p *poll) find(id string) *voter {
 	return nil
 }
 
-// first returns how many voters to ask initially in a round that lacks need acks.
+// first returns how many voters to ask initially, given that the round needs need more acks.
 func (p *poll) first(need int, now time.Time) int {
 	if now.Sub(p.askedAll) < AskAllEvery {
 		return min(need, len(p.order))

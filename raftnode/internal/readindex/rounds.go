@@ -10,14 +10,15 @@ import (
 )
 
 const (
-	// With one round at a time, a read on a busy member waits for the rest of that round and then for
-	// its own: one and a half round trips. So one more may be in flight for each lanePer of the round
-	// trip, up to maxRounds. On a faster network, sharing a round saves more than the wait costs.
+	// With one round at a time, a read on a busy member waits for the rest of the current round and then for
+	// its own: one and a half round trips. So one more concurrent round (lane) is allowed for each lanePer of
+	// round-trip time, up to maxRounds in total. On a faster network, sharing a round saves more than the wait
+	// costs.
 	lanePer   = 500 * time.Microsecond
 	maxRounds = 8
 
-	// lateAfter is how long a reader ignores the cancellation of its context. Most rounds finish much
-	// sooner, and a request's context starts its timer only when asked for Done.
+	// lateAfter is how long a reader waits for its round before it also watches its context. Most rounds finish
+	// much sooner, and a request's context starts its timer only when Done is called.
 	lateAfter = 20 * time.Millisecond
 )
 
@@ -26,13 +27,13 @@ const (
 type rounds struct {
 	// f runs one round. Concurrent calls have different lanes, below maxRounds.
 	f     func(ctx context.Context, lane int) (Index, error)
-	ctx   context.Context // the member's: a round outlives its readers
+	ctx   context.Context // the member's context, because a round outlives its readers
 	spawn func(func()) bool
 	// done and failed count rounds.
 	done, failed atomic.Uint64
 
 	mu    sync.Mutex
-	next  *round // has not begun; nil if no reader is waiting for one
+	next  *round // the round that has not begun yet; nil if no reader is waiting for one
 	lanes [maxRounds]lane
 	// fastest estimates the round trip. It rises slowly, because a slow round is usually just queueing.
 	fastest time.Duration
@@ -42,14 +43,15 @@ type rounds struct {
 // one would have to grow its stack again.
 type lane struct {
 	wake  chan struct{} // nil until the goroutine is started; guarded by rounds.mu
-	busy  bool          // it will check rounds.next before it sleeps; guarded by rounds.mu
+	busy  bool          // set while the lane will check rounds.next before it sleeps; guarded by rounds.mu
 	yield cpu.Yielder
 }
 
 // A round is one run of f.
 type round struct {
-	joined int // guarded by rounds.mu until the round begins
-	// done is closed once ri and err are set. soon is closed then too, or earlier by late.
+	joined int // number of readers; guarded by rounds.mu until the round begins
+	// done is closed once ri and err are set. soon is closed at the same time, or earlier if the timer late
+	// fires after lateAfter.
 	done, soon chan struct{}
 	late       *time.Timer
 	ri         Index
@@ -126,7 +128,7 @@ func (r *rounds) run(lane int, wake <-chan struct{}) {
 		select {
 		case <-wake:
 		case <-r.ctx.Done():
-			stopped = true // a round may still be waiting, but no new one is created
+			stopped = true // finish a round that is still waiting; join creates no new one
 		}
 		for o := r.take(lane); o != nil; o = r.take(lane) {
 			began := time.Now()
@@ -149,7 +151,8 @@ func (r *rounds) take(lane int) *round {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	o := r.next
-	// The first lane is busy whenever a round is waiting, so the others may leave it.
+	// A lane beyond the current width may go idle although a round is waiting, because the first lane is then
+	// always busy and will take it.
 	if l.busy = o != nil && lane < r.width(); !l.busy {
 		return nil
 	}

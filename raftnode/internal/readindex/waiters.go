@@ -16,7 +16,7 @@ type waiters struct {
 type waiter struct {
 	target uint64
 	done   chan struct{}
-	place  int // in the heap; -1 once out of it
+	place  int // index in the heap; -1 once removed
 }
 
 // advance raises the counter to the given value, and wakes the waiters whose target it has reached.

@@ -26,7 +26,7 @@ type Dir struct {
 	mu sync.Mutex
 	// millis is the timestamp in the last name that was assigned, or in the newest name found by Open.
 	millis uint64
-	// readers has the open states.
+	// readers holds the state files that are open for reading.
 	readers map[*State]struct{}
 
 	// removing serializes removals, because a file must be shrunk only once.
@@ -53,8 +53,8 @@ func Open(path string, log *slog.Logger) (*Dir, error) {
 	if err := d.tidy(newest); err != nil {
 		return nil, err
 	}
-	// Check that the directory is writable, or that would show only once the log had filled the disk. An empty
-	// file can be created even on a full disk.
+	// Check now that the directory is writable. Otherwise the problem would show only once the log had filled
+	// the disk. An empty file can be created even on a full disk.
 	probe, err := os.CreateTemp(path, "*"+unfinished)
 	if err == nil {
 		err = errors.Join(probe.Close(), os.Remove(probe.Name()))
@@ -77,7 +77,7 @@ func (d *Dir) tidy(newest name) error {
 		dirPath := d.pathOf(e.Name())
 		if unfinishedName.MatchString(e.Name()) {
 			d.log.Info("removing an unfinished snapshot", "path", dirPath)
-			remove := os.Remove // the probe of Open
+			remove := os.Remove // a plain file is left over from Open's write test
 			if e.IsDir() {
 				remove = removeFiles
 			}
@@ -91,7 +91,8 @@ func (d *Dir) tidy(newest name) error {
 			continue // not a snapshot, or an older one that nothing depends on
 		}
 		// Require the ID, term and index to agree, so that one corrupt field cannot make a snapshot look newer.
-		// One that ends at the same entry as the newest may still have another configuration.
+		// Compare the timestamps too, because a snapshot that ends at the same entry as the newest may have
+		// another configuration.
 		n, ok := parseName(m.ID)
 		if ok && n.term == m.Term && n.index == m.Index && n.compare(newest) > 0 {
 			return fmt.Errorf("snapshot %s is the newest, but its directory has another name: rename it to %s, or move it elsewhere if it is another member's",
@@ -117,8 +118,8 @@ func (d *Dir) List() ([]*raft.SnapshotMeta, error) {
 	return []*raft.SnapshotMeta{&m.SnapshotMeta}, nil
 }
 
-// Open verifies a snapshot's checksum and opens its state, which stays readable until closed, even if the snapshot is
-// removed, except for EvictReaders.
+// Open verifies a snapshot's checksum and opens its state. The state stays readable until it is closed, even if
+// the snapshot is removed, unless EvictReaders is called.
 func (d *Dir) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m, state, err := d.open(id)
 	if err != nil {
@@ -149,7 +150,7 @@ func (d *Dir) open(id string) (*meta, *State, error) {
 
 // OpenUnchecked opens a snapshot's state without verifying it, for a caller that has its own checksums.
 func (d *Dir) OpenUnchecked(id string) (*State, error) {
-	d.mu.Lock() // so that remove sees everybody who has the file
+	d.mu.Lock() // held while opening, so that remove sees every reader of the file
 	defer d.mu.Unlock()
 	file, err := os.Open(filepath.Join(d.pathOf(id), stateName))
 	if err != nil {
@@ -167,7 +168,7 @@ type State struct {
 	file    *os.File
 	dir     *Dir
 	id      string
-	removed bool // guarded by dir.mu
+	removed bool // set once the snapshot is removed; guarded by dir.mu
 }
 
 // Close closes the file. It may be called more than once.

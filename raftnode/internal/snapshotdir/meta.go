@@ -28,8 +28,8 @@ type meta struct {
 
 func newChecksum() hash.Hash64 { return crc64.New(crc64.MakeTable(crc64.ECMA)) }
 
-// checksum is part of the on-disk format. It covers the values rather than their JSON, which would change if
-// raft's types gained a field.
+// checksum returns the value of Checksum, and is part of the on-disk format. It covers the values rather than
+// their JSON, which would change if raft's types gained a field.
 func (m *meta) checksum() string {
 	sum := newChecksum()
 	fmt.Fprintf(sum, "%d %x %d %d %d %d %x\n", m.Version, m.ID, m.Term, m.Index, m.ConfigurationIndex, m.Size, m.CRC)
@@ -106,7 +106,8 @@ func corruptionError(format string, args ...any) error {
 
 const advice = "; if trivet status shows a healthy quorum of other members, replace this member (trivet cluster remove, then trivet serve --join with an empty directory); otherwise keep its directory, and recover another member or restore a backup"
 
-// WithoutAdvice removes from an error of a Dir the advice for a member that cannot start. A running one can write a new snapshot.
+// WithoutAdvice strips from a Dir's error the advice for a member that cannot start. It does not apply to a
+// running member, which can write a new snapshot.
 func WithoutAdvice(err error) error {
 	if text, ok := strings.CutSuffix(err.Error(), advice); ok {
 		return errors.New(text)

@@ -14,12 +14,13 @@ const (
 	unfinished = ".tmp"
 )
 
-// unfinishedName matches an unfinished snapshot or the probe of Open, but not an operator's file with that suffix.
+// unfinishedName matches an unfinished snapshot or the file of Open's write test, but not an operator's file
+// with the same suffix.
 var unfinishedName = regexp.MustCompile(`^\d+(-\d+-\d+)?\.tmp$`)
 
 // name is a snapshot's parsed directory name, which is also its ID in raft.
 type name struct {
-	term, index uint64 // of its last entry
+	term, index uint64 // term and index of the snapshot's last entry
 	millis      uint64 // approximate creation time, in Unix milliseconds
 }
 

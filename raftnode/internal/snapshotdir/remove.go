@@ -54,7 +54,8 @@ func removeFiles(dir string) error {
 	return nil
 }
 
-// markReaders marks the readers of a removed snapshot, and reports whether it has any. It gets no new ones.
+// markReaders marks the readers of a removed snapshot for EvictReaders, and reports whether there are any. The
+// files are already unlinked, so no new reader can appear.
 func (d *Dir) markReaders(id string) (found bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -9,7 +9,7 @@ const stepBytes = 1 << 20
 // stateFile writes a state.bin, syncing it after every stepBytes.
 type stateFile struct {
 	file *os.File
-	step []byte // not yet written
+	step []byte // buffered bytes, not yet written
 }
 
 func newStateFile(file *os.File) *stateFile {

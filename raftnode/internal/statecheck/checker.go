@@ -43,8 +43,8 @@ type Checker struct {
 	member Member
 
 	ring                    hashRing
-	judging                 atomic.Bool  // a mismatch is being resolved
-	roundTrip               atomic.Int64 // of the latest request to the leader, in nanoseconds
+	judging                 atomic.Bool  // set while judge is resolving a mismatch
+	roundTrip               atomic.Int64 // duration of the latest successful request to the leader, in nanoseconds
 	comparisons, mismatches atomic.Uint64
 
 	mu      sync.Mutex
@@ -55,7 +55,7 @@ type Checker struct {
 type Report struct {
 	At      time.Time
 	Applied uint64
-	Lag     uint64 // behind this member's commit index at that time
+	Lag     uint64 // entries by which Applied trailed this member's commit index at that time
 }
 
 // New returns a Checker that works until ctx is done.

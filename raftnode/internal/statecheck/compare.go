@@ -21,7 +21,8 @@ const (
 	judgeAttempts = 5
 )
 
-// compareStates runs until the member stops.
+// compareStates compares this member's state hash with the leader's every Interval. It runs until the member
+// stops.
 func (ck *Checker) compareStates() {
 	tick := time.NewTicker(Interval)
 	defer tick.Stop()
@@ -41,7 +42,7 @@ func (ck *Checker) compareWithLeader() {
 	if leader == ck.cfg.ID || mine.index == 0 {
 		return
 	}
-	if leader == "" { // or a stray heartbeat would make a partitioned member ready
+	if leader == "" { // record a failed probe, or a stray heartbeat would make a partitioned member ready
 		ck.member.ProbedLeader(ck.member.CurrentTerm(), errors.New("contact with it was lost"))
 		return
 	}
@@ -84,7 +85,8 @@ func (ck *Checker) compared(with string, mine hashAt, theirs uint64) {
 
 // judge determines whether this member's state is the wrong one, and stops the member if so.
 func (ck *Checker) judge(mine hashAt) {
-	// Keep responses across attempts, by member ID: under load, a member forgets the index within seconds.
+	// Keep the responses across attempts, by member ID, because under load a member forgets its hash at the
+	// index within seconds.
 	hashes := map[string]uint64{}
 	for attempt := 1; ck.ctx.Err() == nil; attempt++ {
 		ck.askForHashes(mine, hashes)

@@ -9,7 +9,8 @@ type hashRing struct {
 	last  hashAt
 }
 
-// RingSlots is some seconds' worth of entries under full load.
+// RingSlots is the number of recent hashes that a member keeps: a few seconds' worth of entries under full
+// load.
 const RingSlots = 1 << 14
 
 type hashAt struct{ index, hash uint64 }

@@ -7,9 +7,9 @@ type hashCount struct {
 	voters    int
 	members   map[uint64]int // number of voters, by hash
 	responses int
-	leads     bool   // this member leads
+	leads     bool   // set if this member is the leader
 	leader    uint64 // the leader's hash, if known
-	known     bool   // the leader has responded
+	known     bool   // set if the leader has responded
 }
 
 type verdict int
@@ -44,5 +44,5 @@ func (c *hashCount) verdict(mine uint64, late bool) (verdict, string) {
 	case c.known:
 		return isWrong, fmt.Sprintf("no quorum agrees on a hash, and the leader has %s", hexHash(c.leader))
 	}
-	return isRight, "no voter responded; will retry" // at the next comparison
+	return isRight, "no voter responded; will retry" // the next periodic comparison retries
 }

@@ -12,8 +12,9 @@ import (
 	"trivet/raftnode/internal/raftstore"
 )
 
-// appendStreams are the connections over which this node's raft sends entries, one for each follower. Unlike those of raft's
-// own transport, they let a request take as long as it advances, and have a cheaper encoding (codec.go).
+// appendStreams holds the connections over which this member's raft sends entries, one for each follower.
+// Unlike those of raft's own transport, they let a request take as long as it makes progress, and have a
+// cheaper encoding (codec.go).
 type appendStreams struct {
 	port *peer.Port
 	// timeout is how long a dial may take, and a request may go without progress.
@@ -92,13 +93,14 @@ func (a *appendStreams) forgetFormerMembers() {
 	maps.DeleteFunc(a.idle, func(id raft.ServerID, _ *appendStream) bool { return !connected[id] })
 }
 
-// appendBytes is how much data a request carries, unless one entry alone has more. raft counts
-// entries, 64 of them, which may be megabytes each, and none commits until all have arrived.
+// appendBytes limits the data in one request, unless a single entry is larger. raft limits only the number of
+// entries, to 64, but each may be megabytes, and none commits until all have arrived.
 const appendBytes = 1 << 20
 
-// fillRequest gives a request up to appendBytes of entries with their data. raft looks at the entries of its
-// request to see what the follower has (updateLastAppended), and sends the rest next. If an entry has been
-// deleted since raft chose it, this fails, and raft builds another request.
+// fillRequest loads the data of a request's entries, and cuts or extends the request to at most appendBytes.
+// raft reads the modified request to see what the follower has received (updateLastAppended), and sends the
+// rest next. If an entry has been deleted since raft chose it, fillRequest fails, and raft builds another
+// request.
 func (t *Transport) fillRequest(r call, req *raft.AppendEntriesRequest) (err error) {
 	if req.Entries, err = t.log.LoadFirst(req.Entries, appendBytes); err == nil {
 		t.extendRequest(r, req)
@@ -109,13 +111,13 @@ func (t *Transport) fillRequest(r call, req *raft.AppendEntriesRequest) (err err
 const (
 	// raftEntries is raft's limit on the entries of a request.
 	raftEntries = 64
-	// appendEntries is the limit of extendRequest.
+	// appendEntries is the maximum number of entries in a request after extendRequest.
 	appendEntries = 4096
 )
 
-// extendRequest adds committed entries to a request that raft has cut short. With one request in flight, a distant follower would
-// otherwise take fewer small entries per second than a nearby quorum commits. Raising raft's own limit would also lengthen
-// the state machine's queue.
+// extendRequest adds committed entries to a request that raft has cut off at raftEntries. With one request in
+// flight, a distant follower would otherwise receive fewer small entries per second than a nearby quorum
+// commits. Raising raft's own limit would also lengthen the state machine's queue.
 func (t *Transport) extendRequest(r call, req *raft.AppendEntriesRequest) {
 	if len(req.Entries) != raftEntries || !t.followers.get(r.id, r.term).matched {
 		return
@@ -128,7 +130,7 @@ func (t *Transport) extendRequest(r call, req *raft.AppendEntriesRequest) {
 		}
 		entries, bytes = append(entries, l), bytes+len(l.Data)+len(l.Extensions)
 	}
-	if r.wanted() { // a leader's log only grows, so all entries are of one history
+	if r.wanted() { // still the leader, whose log only grows, so all entries are from the same history
 		req.Entries = entries
 	}
 }

@@ -24,7 +24,7 @@ func (t *Transport) skipCompacted(req *raft.AppendEntriesRequest) error {
 		return nil
 	}
 	if first, err := t.log.FirstIndex(); err != nil || first != 0 && first <= max(req.PrevLogEntry, 1) {
-		return nil // raft will hit any error too
+		return nil // pass the request on unchanged; raft will hit any error too
 	}
 	covered := min(index-req.PrevLogEntry, uint64(len(req.Entries)))
 	switch last := req.Entries[covered-1]; {

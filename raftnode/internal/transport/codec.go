@@ -21,8 +21,8 @@ type appendCodec interface {
 	receive(*raft.AppendEntriesResponse) error
 }
 
-// frameCodec uses generated protobuf code. raft's encoding uses reflection and field names, which accounts for
-// a tenth of a small entry's cost.
+// frameCodec encodes requests as protobuf frames, with generated code. raft's own encoding uses reflection and
+// field names, which accounts for a tenth of a small entry's cost.
 type frameCodec struct{ frames *peer.Frames }
 
 func (c frameCodec) send(req *raft.AppendEntriesRequest) error {
@@ -86,7 +86,7 @@ type msgpackCodec struct {
 	dec *codec.Decoder
 }
 
-// The bytes that raft's transport puts before a message.
+// The type bytes that raft's transport sends before each message.
 const rpcAppendEntries, rpcInstallSnapshot = 0, 2
 
 func newMsgpackCodec(conn net.Conn) msgpackCodec {
@@ -95,7 +95,7 @@ func newMsgpackCodec(conn net.Conn) msgpackCodec {
 }
 
 func (c msgpackCodec) send(req *raft.AppendEntriesRequest) error {
-	boundCommit(req)                // the first release leaves this to the sender
+	boundCommit(req)                // followers of the first release rely on the sender for this
 	c.w.WriteByte(rpcAppendEntries) // Flush reports any error
 	if err := c.enc.Encode(req); err != nil {
 		return err

@@ -13,12 +13,12 @@ import (
 	"trivet/raftnode/internal/raftconf"
 )
 
-// followers records how replication to each follower is going. It is advice for heartbeats and compaction: no commit
-// depends on it.
+// followers records the progress of replication to each follower. It only guides heartbeats, compaction and the
+// size of requests: no commit depends on it.
 type followers struct {
 	mu   sync.Mutex
 	term uint64
-	by   map[raft.ServerID]*follower // in term
+	by   map[raft.ServerID]*follower // the followers' records in term
 }
 
 type follower struct {
@@ -26,11 +26,11 @@ type follower struct {
 	heard time.Time
 	// err is why the last attempt failed; nil after any response.
 	err error
-	// base is the last entry that it has, or is receiving in a snapshot; 0 if unknown.
+	// base is the index of the last entry that the follower has, or is receiving in a snapshot; 0 if unknown.
 	base uint64
-	// withheld is when it was last denied a heartbeat.
+	// withheld is when a heartbeat was last withheld from the follower (see unreachable).
 	withheld time.Time
-	// matched is true if it accepted the last request.
+	// matched is set if the follower accepted the last request.
 	matched bool
 }
 
@@ -57,20 +57,21 @@ func (fs *followers) get(id raft.ServerID, term uint64) (copied follower) {
 
 var errNoProgress = errors.New("the request makes no progress; the network may be dropping large packets")
 
-// unreachable returns an error if entries have not reached a follower for longer than the timeout. Heartbeats are small and
-// have their own connection, so they may still arrive. They would keep a leader in office that can commit nothing, and a
-// follower ready that receives nothing.
+// unreachable returns an error if entries have not reached a follower for longer than the timeout. Heartbeats
+// are small and have their own connection, so they may still arrive. They must then be withheld, or a leader
+// that can commit nothing would remain leader, and a follower that receives nothing would remain ready.
 func (t *Transport) unreachable(id raft.ServerID, term uint64) error {
 	f := t.followers.get(id, term)
-	if f.heard.IsZero() || time.Since(f.heard) <= t.appends.timeout+t.appends.timeout/4 { // enough to replace one bad connection
+	if f.heard.IsZero() || time.Since(f.heard) <= t.appends.timeout+t.appends.timeout/4 { // the extra quarter leaves time to replace one bad connection
 		return nil
 	}
 	t.followers.update(id, term, func(f *follower) { f.withheld = time.Now() })
 	return fmt.Errorf("no entry has reached it for %v: %w", time.Since(f.heard).Round(time.Second), cmp.Or(f.err, errNoProgress))
 }
 
-// failedAsLeader reports whether this member's entries have just failed to reach a quorum of the other voters. Its log is the
-// longest, so it would be likely to win the election that this causes.
+// failedAsLeader reports whether this member, as leader, has just failed to get entries to a majority of the
+// voters. It must not campaign then: its log is the longest, so it would probably win the election that its own
+// failure has caused.
 func (t *Transport) failedAsLeader() bool {
 	configuration := t.Configuration.Load()
 	if configuration == nil {
@@ -87,8 +88,9 @@ func (t *Transport) failedAsLeader() bool {
 	return unreached > len(voters)/2
 }
 
-// Abdicate ends a term of this member's without a successor: it sends nothing more in it, so it loses its lease, and the
-// followers elect another leader. It needs neither the disk, nor raft's main goroutine, nor a message.
+// Abdicate gives up leadership of a term without choosing a successor. The member sends no more heartbeats or
+// entries in that term, so it loses its lease, and the followers elect another leader. This works even if the
+// disk, raft's main goroutine or the network is stuck.
 func (t *Transport) Abdicate(term uint64) {
 	if term != 0 {
 		t.abdicated.Store(term)
@@ -97,7 +99,8 @@ func (t *Transport) Abdicate(term uint64) {
 
 var errAbdicated = errors.New("this member is giving up leadership")
 
-// Needed returns, for each responsive follower of a term, the entry from which it continues.
+// Needed returns, for each responsive follower in a term, the index of the last entry that it has or is
+// receiving, from which replication continues.
 func (t *Transport) Needed(term uint64) (indexes []uint64) {
 	t.followers.mu.Lock()
 	defer t.followers.mu.Unlock()
@@ -148,7 +151,8 @@ func (t *Transport) isMember(id raft.ServerID) bool {
 
 var errNotWanted = errors.New("the term has ended, or the member was removed")
 
-// advanced is called when the follower reports progress.
+// advanced records that the follower has reported progress. It returns an error to end a long request that is
+// no longer wanted.
 func (r call) advanced() error {
 	if time.Since(r.began) >= r.t.appends.timeout && !r.wanted() {
 		return errNotWanted
@@ -157,7 +161,8 @@ func (r call) advanced() error {
 	return nil
 }
 
-// follow takes the progress of an attempt from its stream. The silence of a release that sends no notices may be a slow disk.
+// follow makes the stream's progress notices update the follower's record. If the follower's release sends no
+// notices, its progress becomes unknown, because its silence may only be a slow disk.
 func (r call) follow(e *peer.Exchange) {
 	if e.OnNotice = r.advanced; !e.Notices {
 		r.end()

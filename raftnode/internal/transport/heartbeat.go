@@ -21,9 +21,10 @@ type heartbeats struct {
 
 type heartbeat struct {
 	req raft.AppendEntriesRequest
-	// heard is when the follower last responded before this heartbeat, or when the term's first was sent.
+	// heard is when the follower last responded before this heartbeat, or else when the term's first heartbeat
+	// was sent.
 	heard time.Time
-	done  chan struct{} // closed once the following are set
+	done  chan struct{} // closed once the following fields are set
 	ended time.Time
 	resp  raft.AppendEntriesResponse
 	err   error

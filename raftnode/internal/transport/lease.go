@@ -8,17 +8,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// On an overloaded leader, the goroutines that send heartbeats may wait for a CPU for longer than the lease, while
-// raft's check of the lease gets one. No follower was silent then: none was asked. raft logs each late follower
-// before it looks at the next, so its logger can let those goroutines run first.
+// On an overloaded leader, the goroutines that send heartbeats may wait for a CPU for longer than the lease,
+// while raft's lease check still runs. The leader would then step down although it had asked no follower. raft
+// logs each late follower before it checks the next, so a wrapper around its logger pauses the check to let
+// those goroutines run first.
 
-// lateFollower is raft's message in that check.
+// lateFollower is the message that raft's lease check logs for a late follower.
 const lateFollower = "failed to contact"
 
-// leaseGuard knows when raft's heartbeat goroutines ran.
+// leaseGuard records when raft's heartbeat goroutines last ran.
 type leaseGuard struct {
 	mu sync.Mutex
-	// turns has the followers whose last heartbeat has not failed.
+	// turns has an entry for each follower whose last heartbeat succeeded.
 	turns map[raft.ServerID]turn
 }
 
@@ -46,7 +47,8 @@ func (g *leaseGuard) ended(id raft.ServerID, err error) {
 	}
 }
 
-// starved returns the followers whose goroutine is overdue, and forgets those that raft no longer sends to.
+// starved returns the followers whose heartbeat goroutine has not run for half a lease. It forgets the
+// followers to which raft no longer sends.
 func (g *leaseGuard) starved(lease time.Duration) (ids []raft.ServerID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -60,11 +62,12 @@ func (g *leaseGuard) starved(lease time.Duration) (ids []raft.ServerID) {
 	return ids
 }
 
-// maxStarvedLeases is how long a goroutine may not run before it is taken to have ended.
+// maxStarvedLeases is the number of leases after which a heartbeat goroutine that has not run is assumed to
+// have exited.
 const maxStarvedLeases = 8
 
-// pending reports whether a follower's heartbeat has not ended since a time. With giveUp, the follower is
-// forgotten, so that it causes no second wait.
+// pending reports whether a follower has completed no heartbeat since the given time. With giveUp, it instead
+// forgets such a follower and returns false, so that the follower causes no second wait.
 func (g *leaseGuard) pending(id raft.ServerID, since time.Time, giveUp bool) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -78,17 +81,17 @@ func (g *leaseGuard) pending(id raft.ServerID, since time.Time, giveUp bool) boo
 	return !giveUp
 }
 
-// await returns once each starved goroutine has ended a heartbeat, or after two leases.
+// await waits until each starved goroutine has completed a heartbeat, but at most for two leases.
 func (g *leaseGuard) await(lease time.Duration) {
 	began := time.Now()
 	for _, id := range g.starved(lease) {
-		for waits := true; waits; time.Sleep(time.Millisecond) { // raft records the contact after the heartbeat has ended
+		for waits := true; waits; time.Sleep(time.Millisecond) { // also sleep after the last check: raft records the contact only after the heartbeat returns
 			waits = g.pending(id, began, time.Since(began) > 2*lease)
 		}
 	}
 }
 
-// GuardLease returns the logger for a raft that uses this transport.
+// GuardLease wraps raft's logger so that raft's lease check waits for starved heartbeat goroutines.
 func (t *Transport) GuardLease(log hclog.Logger, lease time.Duration) hclog.Logger {
 	return leaseLogger{log, &t.lease, lease}
 }

@@ -13,10 +13,12 @@ import (
 // raft reads a snapshot from the network in its main goroutine, where it can neither vote nor follow a new leader until the
 // transfer ends. So the snapshot is stored first (Transport.Receive), and raft gets the request without its data.
 
-// StallFactor multiplies the timeout for transfers that are expensive to repeat. TCP can pause for seconds on a lossy link.
+// StallFactor multiplies the RPC timeout for transfers that are expensive to repeat, such as snapshots. TCP can
+// pause for seconds on a lossy link.
 const StallFactor = 4
 
-// InstallSnapshot logs only successes, because raft retries and logs failures itself.
+// InstallSnapshot sends a snapshot to a follower. It logs only successes, because raft retries and logs
+// failures itself.
 func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if err := t.awaitStart(); err != nil {
 		return err
@@ -44,7 +46,8 @@ func (t *Transport) sendSnapshot(r call, req *raft.InstallSnapshotRequest, resp 
 	return newMsgpackCodec(conn).installSnapshot(req, resp, data)
 }
 
-// dialForSnapshot retries, for the same reason as AppendEntries, for as long as the snapshot is the latest.
+// dialForSnapshot opens a stream for a snapshot. Like AppendEntries, it retries to avoid raft's long backoff,
+// but only while the snapshot is still the latest.
 func (t *Transport) dialForSnapshot(r call, index uint64) (*peer.Exchange, error) {
 	for {
 		conn, err := peer.RaftStreams{Port: t.appends.port}.DialSnapshot(string(r.id), t.appends.timeout, StallFactor*t.appends.timeout)
@@ -63,22 +66,23 @@ var ErrSnapshotNotNeeded = errors.New("it is not needed: this member already has
 
 var errSuperseded = errors.New("a later transfer has replaced this one")
 
-// reception is a snapshot that is being stored or installed. There is one at a time, and a later one aborts it.
+// reception is a snapshot that is being received or installed. There is one at a time: a later snapshot aborts
+// the earlier.
 type reception struct {
 	data *io.PipeReader
 	done chan struct{}
 }
 
-// receiveSnapshot has raft install a leader's snapshot, unless this member already has its entries. It returns
-// once it has responded.
+// receiveSnapshot makes raft install a leader's snapshot, unless this member already has its entries. It
+// returns once it has responded.
 func (t *Transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
-	data, arriving := io.Pipe() // unlike the connection, it can be closed from here
+	data, arriving := io.Pipe() // unlike the connection, a pipe can be closed to abort the transfer
 	consumed := make(chan struct{})
 	go func() {
 		defer close(consumed)
 		_, err := io.Copy(arriving, rpc.Reader)
 		arriving.CloseWithError(err)
-		_, _ = io.Copy(io.Discard, rpc.Reader) // raft's transport would decode the rest as a request; an error closes the connection
+		_, _ = io.Copy(io.Discard, rpc.Reader) // drain the rest, which raft's transport would decode as a request; an error closes the connection
 	}()
 	resp, err := t.install(req, data)
 	data.Close()
@@ -100,7 +104,7 @@ func (t *Transport) install(req *raft.InstallSnapshotRequest, data *io.PipeReade
 			<-earlier.done
 		}
 	}
-	if lacks && t.lacks(req) { // the earlier one may have been installed
+	if lacks && t.lacks(req) { // check again, because the earlier snapshot may have been installed
 		t.logger.Info("receiving a snapshot: the leader's log does not go back far enough", "from", string(req.ID), "index", req.LastLogIndex, "bytes", req.Size)
 		release, err := t.Receive(req, data)
 		if errors.Is(err, io.ErrClosedPipe) {
@@ -134,7 +138,8 @@ func (t *Transport) install(req *raft.InstallSnapshotRequest, data *io.PipeReade
 	}
 }
 
-// lacks reports whether a snapshot is worth storing. Only snapshotDecision is final.
+// lacks reports whether a snapshot is from the current or a later term and has entries that this member lacks,
+// so that it is worth storing. snapshotDecision makes the final decision.
 func (t *Transport) lacks(req *raft.InstallSnapshotRequest) bool {
 	if req.Term < t.stable.CurrentTerm() {
 		return false
@@ -143,8 +148,9 @@ func (t *Transport) lacks(req *raft.InstallSnapshotRequest) bool {
 	return !has && err == nil
 }
 
-// snapshotDecision is what raft reads in place of a snapshot's data. It fails unless the snapshot is to be installed. Read runs
-// in raft's main goroutine, so no other message can take the member further between the decision and the installation.
+// snapshotDecision is the reader that raft gets in place of a snapshot's data. Read returns io.EOF if the
+// snapshot is to be installed, and otherwise an error. It runs on raft's main goroutine, so no other message
+// can advance the member between the decision and the installation.
 type snapshotDecision struct {
 	t      *Transport
 	req    *raft.InstallSnapshotRequest
@@ -161,7 +167,7 @@ func (d *snapshotDecision) Read([]byte) (int, error) {
 
 func (d *snapshotDecision) decide() error {
 	if d.req.Term < d.t.stable.CurrentTerm() {
-		return errSuperseded // raft has refused it already
+		return errSuperseded // raft has already refused the request for its old term
 	}
 	switch has, err := d.t.has(d.req.LastLogIndex, d.req.LastLogTerm); {
 	case err != nil:

@@ -7,12 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raft lets only a voter of its latest configuration campaign, even if that is uncommitted. A voter that alone received
-// its removal or demotion would neither campaign nor, with the longest log, vote, and the others may need it for a quorum.
-// So it gets that entry only once it is committed. Its acknowledgment no longer counts, so this cannot delay a commit.
+// raft lets a member campaign only if it is a voter in its latest configuration, even an uncommitted one. If a
+// voter alone received its own removal or demotion, it would neither campaign nor, having the longest log,
+// grant its vote, yet the other voters may need it for a quorum. So it is sent that entry only once the entry
+// is committed. Its acknowledgment no longer counts, so this cannot delay a commit.
 
-// withhold ends a request before such an entry. If nothing would be left, it first waits briefly for the commit,
-// because raft repeats the request at once.
+// withhold truncates a request before an uncommitted entry that removes or demotes the recipient. If no entry
+// would be left, it first waits briefly for the commit, because raft repeats the request at once.
 func (t *Transport) withhold(id raft.ServerID, req *raft.AppendEntriesRequest) {
 	if t.MayTakeVote == nil {
 		return

@@ -25,11 +25,11 @@ import (
 // It is used only while the log is opened and by appends, which raft-wal serializes.
 type begunSegment struct {
 	meta  types.MetaStore
-	path  string // of wal-meta.db, for errors
+	path  string // path of wal-meta.db, for errors
 	known bool
 	id    uint64
-	// tolerant lets the log open even if that segment's entries are gone. lost is then the reason, and lostPath
-	// the segment's file.
+	// tolerant lets the log open even if the recorded segment's entries are gone. lost is then the reason, and
+	// lostPath the segment's file.
 	tolerant bool
 	lost     error
 	lostPath string
@@ -108,7 +108,7 @@ type recordedSegment struct {
 	begun *begunSegment
 }
 
-// Append returns once the batch is synced.
+// Append writes and syncs a batch, and then records the segment if this was its first.
 func (s recordedSegment) Append(entries []types.LogEntry) error {
 	if err := s.SegmentWriter.Append(entries); err != nil || len(entries) == 0 {
 		return err

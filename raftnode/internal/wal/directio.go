@@ -43,7 +43,7 @@ var errNoDirectIO = errors.New("durable direct I/O is not available")
 // blocks adapts unaligned batches to the whole-block writes of a directFile.
 type blocks struct {
 	directFile
-	was io.ReaderAt // the same file, to read the partial block at its end
+	was io.ReaderAt // the same file, for reading the partial block in which a batch begins
 
 	// last holds the partial block that ends at offset end, where the previous batch ended. end is 0 before the
 	// first batch.
@@ -55,7 +55,7 @@ type blocks struct {
 // that is further. Errors are those of directFile.write.
 func (f *blocks) writeAt(b []byte, at, zeros int64) error {
 	start := at - at%blockBytes
-	if at != f.end { // as for the first batch after a start
+	if at != f.end { // the partial block is not cached, as for the first batch after a start
 		last := make([]byte, at-start, blockBytes)
 		if _, err := io.ReadFull(io.NewSectionReader(f.was, start, at-start), last); err != nil {
 			return err
@@ -65,7 +65,7 @@ func (f *blocks) writeAt(b []byte, at, zeros int64) error {
 	end := at + int64(len(b))
 	stop := (end + blockBytes - 1) / blockBytes * blockBytes
 	if err := f.write(start, max(stop, zeros), f.last, b); err != nil {
-		return err // a retry starts at the same offset
+		return err // last and end are unchanged, because a retry starts at the same offset
 	}
 	if in := int(end % blockBytes); in <= len(b) {
 		f.last = append(f.last[:0], b[len(b)-in:]...)

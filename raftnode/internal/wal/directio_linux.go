@@ -29,7 +29,7 @@ type asyncIO struct {
 	mu     sync.Mutex
 	ring   int // the io_uring file descriptor
 	done   *os.File
-	wait   syscall.RawConn // of done
+	wait   syscall.RawConn // raw access to done, the eventfd, for waiting on Go's poller
 	closed bool
 
 	memory []byte // staging buffer for a batch, in whole blocks
@@ -45,7 +45,7 @@ type asyncIO struct {
 
 // uringParams is struct io_uring_params.
 type uringParams struct {
-	requests, results uint32 // number of entries
+	requests, results uint32 // sizes of the submission and completion queues, in entries
 	_                 [3]uint32
 	features          uint32
 	_                 [4]uint32
@@ -250,7 +250,7 @@ func (d *asyncIO) writeBlocks(f *os.File, at int64, blocks, zeros []byte) error 
 		return err
 	}
 	var res int32
-	cerr := conn.Control(func(fd uintptr) { // keeps the descriptor open
+	cerr := conn.Control(func(fd uintptr) { // Control keeps the descriptor open during the write
 		request := uringRequest{
 			opcode: opWritev, rwFlags: unix.RWF_DSYNC, fd: int32(fd), offset: uint64(at),
 			parts: uint64(uintptr(unsafe.Pointer(&d.parts[0]))), count: uint32(n),
@@ -316,13 +316,13 @@ func (d *asyncIO) enter(request uringRequest) syscall.Errno {
 		_, _, errno := unix.Syscall6(unix.SYS_IO_URING_ENTER, uintptr(d.ring), 1, 0, 0, 0, 0)
 		switch {
 		case d.word(at.head).Load() != tail:
-			return 0 // the kernel consumed it, whatever errno says
+			return 0 // the kernel consumed the request, whatever errno says
 		case errno == unix.EINTR:
 			continue
 		case errno == 0:
 			errno = unix.EAGAIN
 		}
-		d.word(at.tail).Store(tail) // withdraw it, so that a later call does not submit it
+		d.word(at.tail).Store(tail) // withdraw the request, so that a later call does not submit it
 		return errno
 	}
 }

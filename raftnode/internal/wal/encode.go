@@ -30,12 +30,12 @@ type batchEncoder struct {
 	// storing is set while raft-wal stores a batch, so any Append in that time belongs to it. raft stores from
 	// one goroutine, so a concurrent batch is a bug.
 	storing atomic.Bool
-	// The batch being stored:
-	batch  []*raft.Log // nil if there is none, or once it is appended
-	bare   []raft.Log  // its stubs, without data
+	// The following fields describe the batch being stored.
+	batch  []*raft.Log // the full entries; nil if there is no batch, or once it is appended
+	bare   []raft.Log  // stubs of the entries, without data
 	bares  []*raft.Log
 	buf    bytes.Buffer
-	record []types.LogEntry // its encoded entries, which alias buf
+	record []types.LogEntry // the encoded entries, which alias buf
 }
 
 // keptBatchBytes is the largest buffer kept between batches. Group commit fills an entry up to 256 KiB, so

@@ -39,7 +39,7 @@ type segmentFiles struct {
 	// opened for direct I/O. Either may be nil.
 	onFallback func(error)
 	onDirect   func()
-	// spares are recycled before a new file is created. It may be nil.
+	// spares holds the files that are recycled before a new file is created. It may be nil.
 	spares *spareFiles
 }
 
@@ -53,8 +53,9 @@ type segmentFile interface {
 }
 
 const (
-	// zeroStep is how far ahead zeros are written: enough that few batches pay for it, and only about a
-	// millisecond each. Members have the same log, so those that share a disk pay at the same time.
+	// zeroStep is how far ahead zeros are written. It is large enough that few batches write zeros, and small
+	// enough that doing so takes only about a millisecond. Members have the same log, so those that share a
+	// disk write their zeros at the same time.
 	zeroStep = 256 << 10
 	// zeroBatch is the largest batch that writes zeros ahead.
 	zeroBatch = 32 << 10
@@ -77,7 +78,7 @@ func (v segmentFiles) Create(dir, name string, size uint64) (types.WritableFile,
 	if err != nil {
 		return nil, err // avoid a typed nil in the interface
 	}
-	if p.size > int64(size) { // only a full segment exceeds its nominal size, so the whole file has been written
+	if p.size > int64(size) { // only a recycled, full segment exceeds its nominal size, so every block has been written
 		p.written = p.size
 	}
 	return p, nil
@@ -134,7 +135,7 @@ func (v segmentFiles) open(dir, name string, f types.WritableFile, err error) (*
 type preparedFile struct {
 	segmentFile
 	dir        string
-	size       int64 // at open; a segment's last batch may exceed it
+	size       int64 // file size when it was opened; a segment's last batch may exceed it
 	syncData   func(segmentFile) error
 	blocks     *blocks // nil with buffered I/O
 	onFallback func(error)

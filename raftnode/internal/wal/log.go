@@ -164,7 +164,7 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	return nil
 }
 
-// Open opens the log in dir, whose bolt file may be corrupt.
+// Open opens the log in dir. A corrupt wal-meta.db causes an error rather than a panic.
 func Open(dir string, log hclog.Logger) (*Log, error) { return open(dir, log, &begunSegment{}) }
 
 // OpenBuffered is Open without direct I/O: it writes through the page cache and calls fdatasync.
@@ -254,7 +254,7 @@ func (f filer) Delete(baseIndex, id uint64) error {
 	file, openErr := disk.OpenToRemove(filepath.Join(f.dir, name))
 	err := f.SegmentFiler.Delete(baseIndex, id)
 	switch {
-	case os.IsNotExist(openErr) && os.IsNotExist(err): // by releaseUnlisted
+	case os.IsNotExist(openErr) && os.IsNotExist(err): // releaseUnlisted has already removed the file
 		return nil
 	case openErr != nil:
 	case err != nil:

@@ -30,7 +30,7 @@ type batchMarks struct {
 	meta     types.MetaStore
 }
 
-// Keys in wal-meta.db. The first holds secret and from, and the second required.
+// Keys in wal-meta.db. keyBatchSecret holds batchMarks.secret and from, and keyMarksRequired holds required.
 var (
 	keyBatchSecret   = []byte("TrivetBatchSecret")
 	keyMarksRequired = []byte("TrivetMarksRequired")

@@ -30,8 +30,8 @@ type spareFiles struct {
 	names   []string
 }
 
-// maxSpares is the number of segments written between two snapshots by default, so spares do not raise the
-// log's peak size.
+// maxSpares is the maximum number of spare files. It equals the default number of segments between two
+// snapshots, so spares do not raise the log's peak size.
 const maxSpares = 4
 
 func newSpareFiles(dir string, marks *batchMarks, segmentBytes int64) *spareFiles {
@@ -46,12 +46,13 @@ func (l *Log) ReuseFiles() {
 	l.spares.allowed = true
 }
 
-// RemoveSpares frees the space of spare files. A log of one segment keeps one, because it needs two
-// files anyway. A longer log gets one back with the next snapshot, which may need the space first.
+// RemoveSpares deletes spare files to free their space. A log of one segment keeps one spare, because it needs
+// two files anyway. A longer log keeps none: it gets a file back after the next snapshot, which may need the
+// space first.
 func (l *Log) RemoveSpares() (err error) {
 	s := l.spares
 	s.mu.Lock()
-	defer s.mu.Unlock() // a new segment finds either a spare file or its space
+	defer s.mu.Unlock() // held throughout, so that a new segment finds either a spare file or the freed space
 	kept := min(len(s.names), max(0, 2-len(l.segments.now())))
 	for _, name := range s.names[kept:] {
 		err = errors.Join(err, os.Remove(filepath.Join(s.dir, name)))

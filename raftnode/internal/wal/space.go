@@ -21,8 +21,8 @@ type allocator struct {
 	rescue  func(cause error)
 }
 
-// OnAllocation makes the log call prepare before it allocates a segment. If the disk is full, it calls
-// rescue and tries once more. Writes wait for both, so they must not use the log's entries.
+// OnAllocation makes the log call prepare before it allocates a segment. If the disk is full, it calls rescue
+// and tries once more. Writes wait for both callbacks, which therefore must not access the log's entries.
 // OnAllocation must be called before the first write.
 func (l *Log) OnAllocation(prepare func(), rescue func(cause error)) {
 	l.allocator.prepare, l.allocator.rescue = prepare, rescue
@@ -47,7 +47,7 @@ func (a *allocator) Create(dir, name string, size uint64) (types.WritableFile, e
 		f, err = a.create(dir, name, size)
 	}
 	if fsspace.Exhausted(err) {
-		_ = os.Truncate(path, 0) // it stays, so that the log opens without space for a whole segment (reserveTail)
+		_ = os.Truncate(path, 0) // keep the empty file, so that the log can open without space for a whole segment (reserveTail)
 	}
 	return f, err
 }
@@ -69,7 +69,7 @@ func (a *allocator) create(dir, name string, size uint64) (types.WritableFile, e
 // To delete a whole log, raft-wal commits the new list, creates a segment, and only then deletes the old ones. Nothing
 // reads them meanwhile (Log.closing), and a start would delete them too. A segment is only created if no spare file is left.
 func (f filer) releaseUnlisted(listed []types.SegmentInfo) (released bool) {
-	files, _ := f.List() // without a list, nothing is released
+	files, _ := f.List() // if listing fails, nothing is released
 	for _, s := range listed {
 		delete(files, s.ID)
 	}
@@ -90,7 +90,7 @@ func (l *Log) reserveTail(reserve func(segmentFile, int64) error) {
 		return
 	}
 	tail := segments[len(segments)-1]
-	// A failed attempt would keep all remaining space.
+	// Check the free space first, because a failed allocation would keep all remaining space.
 	if space, err := fsspace.Of(l.dir); err != nil || space.FreeBytes < uint64(tail.SizeLimit)+reserveMargin {
 		return
 	}
@@ -111,8 +111,9 @@ func (l *Log) reserveTail(reserve func(segmentFile, int64) error) {
 	}
 }
 
-// probeSpace allocates and frees a temporary file, because statfs does not show a user's quota. The active segment
-// could not return a partial allocation, since it may be written meanwhile.
+// probeSpace tests whether size bytes can be allocated, with a temporary file, because statfs does not show a
+// user's quota. Testing with the active segment would not do: it may be written meanwhile, so a partial
+// allocation could not be undone.
 func (l *Log) probeSpace(reserve func(segmentFile, int64) error, size int64) error {
 	f, err := os.Create(filepath.Join(l.dir, "probe.tmp"))
 	if err != nil {
@@ -125,7 +126,7 @@ func (l *Log) probeSpace(reserve func(segmentFile, int64) error, size int64) err
 	return errors.Join(reserve(f, size), f.Truncate(0))
 }
 
-// reserveMargin is left for wal-meta.db and the stable store.
+// reserveMargin is the disk space that reserveTail leaves for wal-meta.db and the stable store.
 const reserveMargin = 1 << 20
 
 // SpareBytes returns the nominal size of the spare files.

@@ -16,7 +16,7 @@ func reserve(f segmentFile, size int64) error {
 		return err
 	}
 	controlErr := conn.Control(func(fd uintptr) {
-		for range 10 { // each attempt may start over, and a profiler's signals never stop
+		for range 10 { // limit the retries: each may start over, and a profiler's signals never stop
 			if err = syscall.Fallocate(int(fd), 0, 0, size); err != syscall.EINTR {
 				return
 			}

@@ -44,7 +44,7 @@ func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batc
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && begun.is(info.ID):
 		return begun.missing(path, fmt.Errorf("log segment %s is missing", path))
-	case errors.Is(err, fs.ErrNotExist): // raft-wal creates it
+	case errors.Is(err, fs.ErrNotExist): // raft-wal will create the file
 		return nil
 	case err != nil:
 		return err
@@ -91,13 +91,14 @@ func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, beg
 		return errEmptied
 	}
 	if required != nil {
-		// The rest may be a whole former segment, which is ignored because it has other marks. raft-wal stops at the first zeros.
+		// In a recycled file, the rest may be a whole former segment. It need not be zeroed: its batches have
+		// other marks, and raft-wal stops at the first zeros.
 		rest.end = min(rest.end, max(whole.end+blockBytes, marked.end))
 	}
 	if err := rewrite(f, whole, rest.end); err != nil {
 		return fmt.Errorf("cannot be written: %w", err)
 	}
-	if whole.entries > 0 { // raft may acknowledge them without another append
+	if whole.entries > 0 { // record the segment now: raft may acknowledge its entries without another append
 		if err := begun.note(info.ID); err != nil {
 			return fmt.Errorf("cannot be recorded in %w", err)
 		}
@@ -196,7 +197,7 @@ func readBatches(f io.ReaderAt, entries uint64, required *segmentMarks) (b batch
 // remains describes the bytes after a segment's last valid batch.
 type remains struct {
 	end   int64 // only zeros follow this offset
-	whole bool  // they include a complete batch
+	whole bool  // set if the bytes include a complete batch
 }
 
 // readRemains reads a segment file from an offset on, a multiple of 8. It calls proof at each possible

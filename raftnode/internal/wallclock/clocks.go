@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// maxAge limits how long a reading is advanced, and so the effect of drift.
+	// maxAge is how long a reading of a peer's clock stays valid. It limits the error from clock drift.
 	maxAge = 30 * time.Second
 	// maxStep is how far the local wall clock may jump before the readings are discarded. It jumps when a
 	// suspended host resumes, whose monotonic clock has missed that time.
@@ -33,7 +33,7 @@ func (c *Clocks) Observe(id string, wall time.Time, roundTrip time.Duration) {
 	defer c.mu.Unlock()
 	now, old := time.Now(), c.readings[id]
 	if estimate, valid := old.at(now); valid && now.Sub(old.arrived) < maxAge/2 && estimate.After(wall) && estimate.Sub(wall) <= roundTrip {
-		return // the response was only delayed
+		return // keep the old reading: the new one is earlier only because its response was delayed
 	}
 	if c.readings == nil {
 		c.readings = map[string]reading{}
