@@ -31,7 +31,7 @@ func TestSimBootstrapWaitsForAllInitialMembers(t *testing.T) {
 		s.leader()
 		require.Less(t, time.Since(start), 2*time.Second) // virtual
 		s.converge()
-		// Later, any minority may be away.
+		// After the bootstrap, any minority may be down.
 		s.crash("n3")
 		require.Nil(t, simPut(s.leader(), "k", "v", 5*time.Second))
 		s.start("n3")

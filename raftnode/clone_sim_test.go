@@ -81,7 +81,8 @@ func TestSimACloneStopsOnlyItself(t *testing.T) {
 		"while its original is down": {other, other, true},
 		"in its original's place":    {own, own, true},
 	} {
-		// A clone of n1 that has run is evidence of a rollback against n1. One that has not leaves that of a fork.
+		// A clone of n1 that has run leaves evidence of a rollback against n1. A clone that has not run leaves
+		// evidence of a fork.
 		for _, ran := range [][]string{{"n1", "n2", "n3"}, {"n2", "n3"}, {}} {
 			t.Run(fmt.Sprint(name, ran), func(t *testing.T) {
 				if len(ran) < 3 {
@@ -243,7 +244,8 @@ func TestSimACloneCannotReportARemoval(t *testing.T) {
 	})
 }
 
-// Nothing tells this from a rollback of n1 and n2 whose only witness fails, so only an operator may end the pause.
+// This is indistinguishable from a rollback of n1 and n2 whose only witness fails, so only an operator may end
+// the pause.
 func TestSimARecoveryEndsAPauseByACloneOfALostMember(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {

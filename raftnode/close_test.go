@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Whoever ignores ErrNoSuccessor from Close must not miss a failure with it.
+// A caller that ignores ErrNoSuccessor from Close must not miss another failure.
 func TestErrNoSuccessorHidesNoOtherCloseError(t *testing.T) {
 	require.NoError(t, joinCloseErrors(nil, nil))
 	require.Equal(t, ErrNoSuccessor, joinCloseErrors(ErrNoSuccessor, nil))

@@ -78,7 +78,7 @@ func (s *sim) out(n *Node) {
 	}
 }
 
-// goOn checks that members write and read, and that none of them fails.
+// goOn checks that the members still serve writes and reads, and that none of them fails.
 func (s *sim) goOn(nodes ...*Node) {
 	s.t.Helper()
 	for range 20 {

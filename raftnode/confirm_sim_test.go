@@ -94,7 +94,7 @@ func TestSimAckOfANonvoterConfirmsNoRead(t *testing.T) {
 	})
 }
 
-// The same, and the two are two of five.
+// As in the previous test, but the old leader and its follower are two of five voters.
 func TestSimAckOfOneOfFiveVotersConfirmsNoRead(t *testing.T) {
 	runSim(t, 5, farTiming, func(s *sim) { s.electBehind(s.leader(), s.followers()[0]) })
 }
@@ -184,7 +184,7 @@ func TestSimReadJoinsNoRoundInFlight(t *testing.T) {
 		require.True(t, next.failover.CampaignNow(old.ID()))
 		time.Sleep(50 * time.Millisecond) // virtual
 		require.Nil(t, simPut(next, "k", "new", time.Second))
-		// It has the entry, and does not hear that it is committed.
+		// The follower has the entry, but does not learn that it is committed.
 		s.net.Set(s.ids, func(from, to string) bool { return from == next.ID() && to == f.ID() })
 		v, err := simGet(f, "k", 4*time.Second)
 		if err == nil && v != "new" {

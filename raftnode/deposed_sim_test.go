@@ -27,7 +27,7 @@ func TestSimDelayedAcksConfirmNoRead(t *testing.T) {
 			}
 			s.net.Mu.Unlock()
 			time.Sleep(5 * time.Second) // virtual
-			// Heartbeats go out, and arrive.
+			// Heartbeats are sent, and reach the followers.
 			verified := old.raft.VerifyLeader()
 			if round {
 				go simGet(old, "k", 10*time.Second)

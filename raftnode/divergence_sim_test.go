@@ -109,14 +109,14 @@ func testNoStaleEntries(t *testing.T, more int) {
 		require.Nil(t, simPut(old, "k", "v", time.Second))
 		s.converge()
 		away := s.followers()[0]
-		s.crash(away.ID()) // for a while: it will need what lies below the snapshot
+		s.crash(away.ID()) // down for now: it will later need the entries below the snapshot
 		s.lose(old)
 		next := s.another(old)
 		require.Nil(t, simPut(next, "acked", "yes", time.Second))
 		for range more {
 			require.Nil(t, simPut(next, "acked", "yes", time.Second))
 		}
-		next.cfg.SnapshotBytes = 4 // keeps no log behind it
+		next.cfg.SnapshotBytes = 4 // keeps no trailing log
 		require.NoError(t, next.snapshot())
 		s.heal()
 		time.Sleep(2 * time.Second) // virtual
@@ -212,12 +212,12 @@ func TestSimLateStepDownNoticeAppliesNothingTwice(t *testing.T) {
 			time.Sleep(20 * time.Millisecond) // virtual
 		}
 		s.add(a)
-		stall.Store(int64(time.Second)) // a leader that is stuck for longer gives way
+		stall.Store(int64(time.Second)) // a leader that is stuck for longer steps down
 		take(b, a)
 		take(a, b)
 		take(b, a)
 		take(a, b)
-		time.Sleep(time.Second) // virtual: it works through its notices
+		time.Sleep(time.Second) // virtual: it processes its leadership notices
 		for a.proposer.Leading() == nil {
 			time.Sleep(5 * time.Millisecond) // virtual
 		}

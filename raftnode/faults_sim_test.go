@@ -241,7 +241,7 @@ func TestSimFollowerLearnsOfACommitByAsking(t *testing.T) {
 			v, err := simGet(f, "k", time.Second)
 			require.NoError(t, err)
 			require.Equal(t, strconv.Itoa(i), v)
-			// Virtual time: two round trips of 0.2 ms, and nothing that waits.
+			// In virtual time: two round trips of 0.2 ms, and no other wait.
 			require.Less(t, time.Since(start), 2*time.Millisecond)
 			time.Sleep(200 * time.Millisecond) // virtual
 		}

@@ -18,7 +18,7 @@ import (
 type acks struct {
 	mu       sync.Mutex
 	at       []time.Time // ascending
-	revision []uint64    // the newest by then
+	revision []uint64    // the highest revision acknowledged by then
 }
 
 func (a *acks) add(revision uint64) {
@@ -77,7 +77,7 @@ func TestSimReadsAreAsFreshAsReported(t *testing.T) {
 					for ctx.Err() == nil {
 						time.Sleep(time.Duration(1+rnd.Intn(20)) * time.Millisecond) // virtual
 						if c == Linearizable {
-							time.Sleep(200 * time.Millisecond) // virtual: proofs shall grow old
+							time.Sleep(200 * time.Millisecond) // virtual: lets the proofs age
 						}
 						began := time.Now()
 						rctx, cancel := within(400 * time.Millisecond)
@@ -214,8 +214,8 @@ func TestSimFailedReadsReportTheUnmetRequirement(t *testing.T) {
 		future := s.leader().store.Revision() + 100
 		rows := []struct {
 			o    ReadOptions
-			want trivetpb.Code // with the leader
-			cut  trivetpb.Code // cut off, for a while
+			want trivetpb.Code // while connected to the leader
+			cut  trivetpb.Code // after being isolated for a while
 		}{
 			{ReadOptions{}, 0, trivetpb.Code_NO_LEADER},
 			{ReadOptions{MinRevision: future}, trivetpb.Code_NOT_FRESH, trivetpb.Code_NO_LEADER},

@@ -14,7 +14,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// The limit on entries in flight follows the timing, and is enforced.
+// The limit on entries in flight follows the timing preset.
 func TestEntriesInFlight(t *testing.T) {
 	for timing, most := range map[Timing]int{{}: 2, TimingLAN: 2, TimingWAN: 4} {
 		cfg, err := Config{ID: "n1", DataDir: "d", Timing: timing, InitialCluster: []Peer{{"n1", "x:1"}}}.withDefaults()
@@ -49,7 +49,7 @@ func BenchmarkInFlight(b *testing.B) {
 					}
 					wg.Wait()
 				}
-				run(int64(callers)) // there is a leader, and every node knows it
+				run(int64(callers)) // warm up until every member knows the leader
 				b.ResetTimer()
 				start, cpu := time.Now(), processTime()
 				run(int64(b.N))
@@ -60,7 +60,7 @@ func BenchmarkInFlight(b *testing.B) {
 	}
 }
 
-// processTime is the processor time that this process has used.
+// processTime returns the CPU time that this process has used.
 func processTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)

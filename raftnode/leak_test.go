@@ -19,7 +19,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// openFiles returns what the process has open.
+// openFiles returns the files that the process has open.
 func openFiles(t *testing.T) []string {
 	t.Helper()
 	entries, err := os.ReadDir("/proc/self/fd")
@@ -58,7 +58,7 @@ func TestCloseLeavesNothingBehind(t *testing.T) {
 							for ctx.Err() == nil {
 								rs, err := n.Propose(ctx, []*trivetpb.Command{put(fmt.Sprint("k", i), string(make([]byte, 512)))})
 								if err != nil || rs[0].Problem.GetCode() == trivetpb.Code_DRAINING {
-									return // the node has stopped
+									return // the member has stopped
 								}
 								if _, err := n.AwaitRead(ctx, ReadOptions{}); err != nil {
 									return
@@ -86,7 +86,7 @@ func TestCloseLeavesNothingBehind(t *testing.T) {
 				}
 				for i, n := range nodes {
 					if i > 0 {
-						stop() // the rest has no majority to finish anything with
+						stop() // the remaining members have no quorum to complete writes with
 					}
 					n.Close(timeout)
 				}

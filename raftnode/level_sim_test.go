@@ -81,7 +81,7 @@ func TestSimLevelWaitsForAllMembers(t *testing.T) {
 		s.requireLevel(store.Level)
 		for i, id := range []string{"n1", "n2", "n3"} {
 			if i == 2 {
-				s.requireLevel(store.Level) // one of the older version left
+				s.requireLevel(store.Level) // one member of the older version is left
 				s.crash(id)
 				time.Sleep(10 * time.Second) // virtual
 				for _, n := range s.up() {
@@ -95,7 +95,7 @@ func TestSimLevelWaitsForAllMembers(t *testing.T) {
 		s.awaitLevel(s.leader(), next)
 		s.requireLevel(next)
 
-		// Back to the older one: it stops, and names the entry and both levels.
+		// After a downgrade, the member stops, and its error names the entry and both levels.
 		s.crash("n2")
 		c := s.config("n2")
 		level := uint64(store.Level)
@@ -112,7 +112,7 @@ func TestSimLevelWaitsForAllMembers(t *testing.T) {
 		// It returns with a version that supports the level.
 		s.start("n2")
 		s.requireLevel(next)
-		// All at once, from their disks.
+		// All members restart at once, from their disks.
 		for _, id := range s.first {
 			s.crash(id)
 		}
@@ -152,7 +152,7 @@ func TestSimLevelIsTheLowestOfAllMembers(t *testing.T) {
 	})
 }
 
-// A version that predates levels reports none, and its state hash is unchanged.
+// The status of a version that predates feature levels decodes as level 0.
 func TestSimLevelOfAVersionWithoutLevels(t *testing.T) {
 	var r trivetpb.MemberReply
 	require.NoError(t, r.UnmarshalVT([]byte{0x12, 3, 'd', 'e', 'v'}))

@@ -9,6 +9,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	bufpool.Overwrite = true // every test sees whether somebody reads a buffer too late
+	bufpool.Overwrite = true // lets every test detect a buffer that is read after Put
 	goleak.VerifyTestMain(m)
 }

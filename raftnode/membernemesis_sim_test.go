@@ -43,7 +43,7 @@ func (s *sim) removeForGood(id string) {
 			refusals[other] = err
 			if p, ok := errors.AsType[*trivetpb.Problem](err); ok && p.Code == trivetpb.Code_MEMBER_CONFLICT { // it may be the only voter
 				ctx, cancel := within(5 * time.Second)
-				_, _ = n.PromoteMember(ctx, other) // or the next time
+				_, _ = n.PromoteMember(ctx, other) // on failure, the next iteration retries
 				cancel()
 			}
 		}
@@ -160,7 +160,7 @@ func roleIn(conf raft.Configuration, id string) string {
 	return "replica"
 }
 
-// awaitFailure waits until a node has taken itself out of service.
+// awaitFailure waits until a member has taken itself out of service.
 func (s *sim) awaitFailure(n *Node) error {
 	s.t.Helper()
 	select {

@@ -31,7 +31,7 @@ func alone(t *testing.T, dir string) Config {
 	return Config{
 		ID: "n1", DataDir: dir, PeerListener: ln, AdvertisePeer: "127.0.0.1:7171",
 		InitialCluster: []Peer{{"n1", "127.0.0.1:7171"}}, Logger: testLog(t),
-		// Alone, it waits for nobody but its own election timeout.
+		// A sole member waits only for its own election timeout.
 		Timing: Timing{Heartbeat: 20 * time.Millisecond, Election: 20 * time.Millisecond, Lease: 10 * time.Millisecond, RPC: time.Second},
 	}
 }
@@ -67,7 +67,7 @@ func snapshotted(t *testing.T) string {
 		require.NoError(t, n.snapshot())
 	}
 	write(t, n, 20)
-	n.disk.Postpone() // its stop takes none
+	n.disk.Postpone() // so that its stop takes no snapshot
 	closeNode(t, n)
 	return dir
 }
@@ -124,7 +124,7 @@ func flipFree(t *testing.T, path string) {
 		return nil
 	}))
 	require.NoError(t, db.Close())
-	flip(t, path, at+16, 1) // behind the page's header
+	flip(t, path, at+16, 1) // after the page's header
 }
 
 func tailSegment(t *testing.T, dir string) string {
@@ -172,7 +172,7 @@ func TestOpenRestoresEarlierWrites(t *testing.T) {
 			require.EqualValues(t, 0o700, info.Mode().Perm())
 			n, err := openAlone(t, dir, func(c *Config) {
 				use(c)
-				c.InitialCluster = nil // known from here on
+				c.InitialCluster = nil // the data directory has it from here on
 			})
 			require.NoError(t, err)
 			defer closeNode(t, n)

@@ -181,7 +181,7 @@ func TestSimLeaderWhoseLinkCannotCarryTheLoadHandsOver(t *testing.T) {
 	}
 }
 
-// The leader's link keeps that follower behind, so it must not be a reason to stay.
+// The leader's own link keeps that follower behind, so the follower's lag must not prevent the transfer.
 func TestSimLeaderWithASlowLinkHandsOverThoughAFollowerIsBehind(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
@@ -225,7 +225,7 @@ func TestSimLeaderWithAddedLatencyHandsOver(t *testing.T) {
 		require.Equal(s.t, "link", sick.Stats().Slow)
 		s.requireServes(s.up()...)
 
-		// It leads if nobody else can.
+		// It still leads if no other member can.
 		require.Nil(s.t, simPut(sick, "k", "v", 2*time.Second))
 		leader := s.leader()
 		for _, n := range s.followers() {

@@ -96,7 +96,7 @@ func TestSimASilentVoterHoldsUpOneRound(t *testing.T) {
 				time.Sleep(readindex.AskAllEvery) // virtual
 				require.Less(t, s.read(leader), time.Millisecond)
 			}
-			// The next one too, if a majority is left.
+			// The same holds for the next voter, if a quorum is left.
 			if members == 5 {
 				s.isolate(front, leader.reads.PollOrder()[0])
 				require.Less(t, s.read(leader), readindex.MinPollWait+time.Millisecond)

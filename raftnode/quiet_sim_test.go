@@ -221,7 +221,7 @@ func (q *quiet) audit() {
 		for index := n.store.Index(); index > 0; index-- {
 			_, err := n.ReadLog(index, func(e LogEntry) bool {
 				got := loggedEntry{e.At.UnixNano(), e.Command, crc32.ChecksumIEEE(e.Data)}
-				if before, ok := q.logged[index]; ok && index > 1 { // each member makes its own first entry
+				if before, ok := q.logged[index]; ok && index > 1 { // each member writes its own first entry
 					require.Equal(q.t, before, got, "entry %d at %s", index, n.ID())
 				}
 				q.logged[index] = got

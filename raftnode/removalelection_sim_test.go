@@ -13,12 +13,12 @@ import (
 	"trivet/raftnode/internal/raftconf"
 )
 
-// voteRemovals are the changes that take a member's vote.
+// voteRemovals are the changes that remove or demote a voter.
 var voteRemovals = map[string]func(*Node, context.Context, string) (MemberChange, error){
 	"removal": (*Node).RemoveMember, "demotion": (*Node).DemoteMember,
 }
 
-// loseWrites drops what is sent while lost says so. nil ends that.
+// loseWrites drops the network writes for which lost returns true. Passing nil ends that.
 func (s *sim) loseWrites(lost func(from, to string) bool) {
 	s.net.Mu.Lock()
 	defer s.net.Mu.Unlock()
@@ -59,7 +59,8 @@ func (s *sim) interruptChange(change, id string, reached []string, after time.Du
 // Four voters become three, and the leader is lost. The others are a quorum of both configurations.
 func TestSimAQuorumElectsALeaderWhoeverHasReceivedARemoval(t *testing.T) {
 	for change := range voteRemovals {
-		// A leader that is to leave hands over first, so any of the other three may then be the one that is lost.
+		// A leader that is to be removed first transfers leadership, so any of the other three may then be the
+		// leader that is lost.
 		for _, leaves := range []string{"n1", "n4"} {
 			for _, reached := range [][]string{nil, {leaves}, {"n3"}, {leaves, "n3"}, {leaves, "n2", "n3"}} {
 				t.Run(fmt.Sprint(change, " of ", leaves, " reaches ", reached), func(t *testing.T) {

@@ -99,7 +99,7 @@ func TestSimRemovedMemberStopsAndDisturbsNobody(t *testing.T) {
 				time.Sleep(5 * time.Second) // virtual
 				require.Equal(t, term, leader.raft.CurrentTerm())
 				require.Equal(t, leader, s.leader())
-				// It ends in the same way when it is started again over the same disk.
+				// It stops in the same way when it is restarted on the same disk.
 				s.crash(id)
 				require.ErrorIs(t, s.awaitFailure(s.start(id)), ErrRemoved)
 				require.Equal(t, term, leader.raft.CurrentTerm())

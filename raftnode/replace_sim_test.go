@@ -10,7 +10,7 @@ import (
 	"trivet/internal/longtest"
 )
 
-// Replacements in clusters with a past.
+// Replacements of members in clusters whose logs hold earlier configurations.
 
 func (s *securedSim) addVoter(id string) {
 	s.t.Helper()
@@ -109,7 +109,7 @@ func TestSimAReplacementRefusesEarlierMembers(t *testing.T) {
 	})
 }
 
-// A replacement of release 0.5 elects itself. Here it is told to.
+// A replacement of release 0.5 elects itself. The test forces that.
 func TestSimASelfElectedReplicaStopsNoOtherMember(t *testing.T) {
 	unchecked := func(c *Config) { c.onApplied, c.onLeading = nil, nil }
 	runSecuredSim(t, 1, 2, false, unchecked, func(s *securedSim) {

@@ -136,7 +136,7 @@ func (s *securedSim) use(id string, t *PeerTLS) {
 	s.with[id] = t
 }
 
-// runSecuredSim runs f with a cluster that was made with certificates, or without.
+// runSecuredSim runs f with a cluster that was bootstrapped with or without certificates.
 func runSecuredSim(t *testing.T, members, more int, secured bool, change func(*Config), f func(s *securedSim)) {
 	t.Helper()
 	skipUnderTLS(t)
@@ -179,7 +179,7 @@ func (s *sim) awaitKeys() {
 	s.t.Fatal("the configuration lacks the keys of members in 50 seconds")
 }
 
-// awaitPins waits until the configuration has the keys of so many members.
+// awaitPins waits until the configuration has the keys of the given number of members.
 func (s *sim) awaitPins(members int) {
 	s.t.Helper()
 	pins := 0
@@ -288,7 +288,7 @@ func TestSimNonMembersAreRefusedDespiteACertificate(t *testing.T) {
 			{"no member", "n4", s.certs.of("n4"), liar{"f", 0}, "n4 is not a member of the cluster as of log entry"},
 			{"no member, and a lie", "n4", s.certs.of("n4"), liar{"f", late}, "member n1 does not know member n4 yet and is checking with its peers; will retry"},
 		} {
-			for range 3 { // also when the others were asked
+			for range 3 { // even after the member has asked its peers
 				require.ErrorContains(t, s.call("n1", row.as, row.with, row.says), row.want, row.name)
 				time.Sleep(200 * time.Millisecond) // virtual
 			}

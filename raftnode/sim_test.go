@@ -215,7 +215,7 @@ func (s *sim) up() []*Node {
 	return nodes
 }
 
-// node returns a member's node, nil while it is down.
+// node returns a member's Node, or nil while it is down.
 func (s *sim) node(id string) *Node {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -296,7 +296,7 @@ func (r *random) Intn(n int) int {
 	return r.r.Intn(n)
 }
 
-// simPut writes through a node and returns the problem, nil for none.
+// simPut writes through a member and returns the problem, or nil.
 func simPut(n *Node, key, value string, d time.Duration) *trivetpb.Problem {
 	ctx, cancel := within(d)
 	defer cancel()
@@ -309,14 +309,14 @@ func simPut(n *Node, key, value string, d time.Duration) *trivetpb.Problem {
 	return rs[0].Problem
 }
 
-// simGet reads through a node, linearizably.
+// simGet makes a linearizable read through a member.
 func simGet(n *Node, key string, d time.Duration) (string, error) {
 	ctx, cancel := within(d)
 	defer cancel()
 	if _, err := n.AwaitRead(ctx, ReadOptions{}); err != nil {
 		return "", err
 	}
-	view, err := n.Store().View(0) // Get would wait for ever if the member has just failed to load a snapshot
+	view, err := n.Store().View(0) // Get would block forever if the member has just failed to load a snapshot
 	if err != nil {
 		return "", err
 	}
@@ -325,7 +325,7 @@ func simGet(n *Node, key string, d time.Duration) (string, error) {
 	return string(item.Value), nil
 }
 
-// register is porcupine's model of one key.
+// registerInput is an operation in porcupine's model of one key.
 type registerInput struct {
 	write bool
 	key   string
@@ -404,7 +404,7 @@ func (s *sim) load(ctx context.Context, seed int64, clients, keys int) *sync.Wai
 	return &wg
 }
 
-// add adds one to the counter, through a node. It returns nil unless that was acknowledged.
+// add increments the counter through a member. It returns nil unless that was acknowledged.
 func (s *sim) add(n *Node) *trivetpb.Result {
 	ctx, cancel := within(3 * time.Second)
 	defer cancel()
@@ -458,7 +458,7 @@ func (s *sim) checkHistory(least int) {
 	}
 }
 
-// converge waits until all members have applied the same.
+// converge waits until all members have applied the same entries.
 func (s *sim) converge() {
 	s.t.Helper()
 	s.awaitKeys()

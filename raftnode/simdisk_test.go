@@ -5,7 +5,7 @@ import "trivet/raftnode/internal/memdisk"
 // simDisk is a member's in-memory data directory, which survives its crashes.
 type simDisk struct {
 	*memdisk.Disk
-	boot bool // has been used
+	boot bool // set once a member has started on it
 	// What member.json holds.
 	cluster      string // once bootstrapped
 	incarnation  string
@@ -28,7 +28,7 @@ func (d *simDisk) clone() *simDisk {
 	return &c
 }
 
-// storage hands the disk to a node.
+// storage returns the disk as a member's storage.
 func (d *simDisk) storage(cluster string, peers []Peer) *storage {
 	d.Mu.Lock()
 	defer d.Mu.Unlock()

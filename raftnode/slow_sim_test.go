@@ -24,7 +24,7 @@ func (s *sim) delayLinks(delay func(from, to string) time.Duration) {
 	s.net.Delay = delay
 }
 
-// retransmission is the delay that TCP makes of packet loss.
+// retransmission returns the random delay that packet loss causes on a TCP connection.
 func retransmission(rnd *random, lossPercent int) time.Duration {
 	if rnd.Intn(100) < lossPercent {
 		return 200 * time.Millisecond

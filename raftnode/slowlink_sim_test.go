@@ -11,7 +11,7 @@ import (
 	"trivet/raftnode/internal/memnet"
 )
 
-// limitLinks gives every member a link of so many bytes a second.
+// limitLinks limits every member's link to rate bytes per second.
 func (s *sim) limitLinks(rate int) {
 	s.net.Mu.Lock()
 	s.net.Window = 4 << 20

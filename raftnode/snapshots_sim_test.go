@@ -44,7 +44,7 @@ func TestSimSnapshotsAreTriggeredByLogSize(t *testing.T) {
 		s.start(away.ID())
 		s.converge()
 		require.NotEmpty(t, s.members[away.ID()].disk.Snaps)
-		for _, id := range s.ids { // and everything comes back from the disks
+		for _, id := range s.ids { // all members restart from their disks
 			s.crash(id)
 		}
 		for _, id := range s.ids {
@@ -101,7 +101,7 @@ func TestSimSentSnapshotIsLogged(t *testing.T) {
 // A member whose log ends with a deposed leader's entries installs a snapshot that ends before they do, and
 // continues from it.
 func TestSimSnapshotInTheMiddleOfALog(t *testing.T) {
-	// Snapshots after every entry, and no log kept behind them.
+	// Take a snapshot after every entry, and keep no trailing log.
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 4 }, func(s *sim) {
 		old := s.leader()
 		require.Nil(t, simPut(old, "k", "v", time.Second))
@@ -115,8 +115,8 @@ func TestSimSnapshotInTheMiddleOfALog(t *testing.T) {
 			time.Sleep(20 * time.Millisecond) // virtual
 		}
 		next := s.leader()
-		time.Sleep(time.Second)    // virtual: for a snapshot of its no-op and marker
-		for _, n := range s.up() { // from here on, entries must do
+		time.Sleep(time.Second)    // virtual: for a snapshot of its no-op and term-start entry
+		for _, n := range s.up() { // from here on, the member must catch up from entries alone
 			n.disk.Postpone()
 		}
 		d := s.members[next.ID()].disk
@@ -147,7 +147,7 @@ func TestSimSnapshotInTheMiddleOfALog(t *testing.T) {
 
 // A snapshot also supersedes a deposed leader's unreplicated configuration.
 func TestSimSnapshotSupersedesAnUncommittedConfiguration(t *testing.T) {
-	// Snapshots after every entry, and no log kept behind them.
+	// Take a snapshot after every entry, and keep no trailing log.
 	runSimWith(t, 3, 1, func(c *Config) { c.SnapshotBytes = 4 }, func(s *sim) {
 		old := s.leader()
 		require.Nil(t, simPut(old, "k", "v", time.Second))
@@ -164,7 +164,7 @@ func TestSimSnapshotSupersedesAnUncommittedConfiguration(t *testing.T) {
 		for s.leader() == old {
 			time.Sleep(20 * time.Millisecond) // virtual
 		}
-		time.Sleep(time.Second) // virtual: for a snapshot of its no-op and marker
+		time.Sleep(time.Second) // virtual: for a snapshot of its no-op and term-start entry
 		s.heal()
 		time.Sleep(2 * time.Second) // virtual
 		require.Positive(t, old.Stats().SnapshotsRestored, "the scenario: it came by a snapshot")
@@ -359,7 +359,7 @@ func (s slowSink) Close() error {
 	return s.SnapshotSink.Close()
 }
 
-// slowNextSnapshot has the next snapshot that any member begins take the time that is stored in next.
+// slowNextSnapshot makes the next snapshot that any member begins take the time that is stored in next.
 func slowNextSnapshot(next *atomic.Int64) func(*Config) {
 	return func(c *Config) {
 		c.storage.snapshots = slowSnapshots{c.storage.snapshots, func() time.Duration { return time.Duration(next.Swap(0)) }}

@@ -52,7 +52,7 @@ func TestSimStats(t *testing.T) {
 		require.EqualValues(t, 1, failed[FailedOverloaded])
 		require.EqualValues(t, 1, failed[FailedUnknown], "it was under way")
 
-		// Another leader, and the old one cut off.
+		// Isolate the leader, so that another is elected.
 		s.isolate(old.ID())
 		next := s.another(old)
 		time.Sleep(time.Second) // virtual
@@ -73,7 +73,7 @@ func TestSimStats(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, 1, old.Stats().LeaderChanges)
 
-		// Started again, it has the state from its snapshot.
+		// After a restart, it has the state from its snapshot.
 		s.crash(old.ID())
 		old = s.start(old.ID())
 		require.EqualValues(t, 1, old.Stats().SnapshotsRestored)

@@ -30,7 +30,7 @@ func TestSimIndexBuildYieldsOnlyToOtherWrites(t *testing.T) {
 		s.net.Mu.Lock()
 		s.net.Latency = func() time.Duration { return time.Millisecond } // so that a paced build outlasts stepQuiet
 		s.net.Mu.Unlock()
-		// steps counts the entries of a build that competes with up to so many writes.
+		// steps counts the entries of an index build that competes with up to the given number of writes.
 		steps := func(writes int) int {
 			spec := &trivetpb.IndexSpec{Name: fmt.Sprint(writes), Prefix: []byte("d/"), Fields: []*trivetpb.IndexField{{Field: "/a"}}}
 			first, written := n.store.Index(), 0
@@ -55,7 +55,8 @@ func TestAStepTakesAsLongToApplyAsToCommit(t *testing.T) {
 	const commit = 3 * time.Millisecond
 	var pace stepPace
 	var last time.Duration
-	// longest returns the longest of so many steps. Each commit also waits for backlog times the previous step.
+	// longest returns the duration of the longest of the given number of steps. Each commit also waits for
+	// backlog times the previous step.
 	longest := func(steps int, commit, unit, backlog time.Duration) (longest time.Duration) {
 		for range steps {
 			work := pace.work()

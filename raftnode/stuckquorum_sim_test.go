@@ -12,7 +12,7 @@ import (
 
 // Stuck leaders whose peers are not all available.
 
-// It cannot give way, but must not look healthy while it completes no write.
+// The leader cannot step down, but must not look healthy while it completes no write.
 func TestSimAStuckLeaderIsUnreadyWhileAVoterIsDown(t *testing.T) {
 	longtest.Skip(t)
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {

@@ -134,7 +134,7 @@ func TestSimTransferToAVoterThatJustLostAnElection(t *testing.T) {
 		leader, target := followers[0], followers[1]
 		ctx, cancel := within(5 * time.Second)
 		defer cancel()
-		// Both stand in the same term, but the old leader does not hear the target.
+		// Both campaign in the same term, but the old leader does not hear the target.
 		s.net.Mu.Lock()
 		s.net.OnWrite = func(c *memnet.Conn) memnet.WriteFate {
 			if c.Local == target.ID() && c.Dialled && leader.leads() == 0 {
@@ -294,7 +294,7 @@ func TestSimTransferEndsWhenItsMemberStops(t *testing.T) {
 	})
 }
 
-// A retry at the new leader would hand leadership back.
+// A retry at the new leader would transfer leadership back.
 func TestSimATransferWithoutATargetRunsOnceIfItsResponseIsLost(t *testing.T) {
 	for _, via := range []string{"n2", "n3"} { // one of them is the successor
 		t.Run(via, func(t *testing.T) {

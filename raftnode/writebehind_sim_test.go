@@ -148,7 +148,7 @@ func TestSimEntryLostByTheLeadersDiskIsAppliedOnce(t *testing.T) {
 					}
 					s.onDisk(id, func(d *simDisk) { require.Equal(t, last, d.Last) })
 					if fault == "dies" {
-						s.onDisk(id, func(d *simDisk) { d.Failing = syscall.EIO }) // nothing of it is there
+						s.onDisk(id, func(d *simDisk) { d.Failing = syscall.EIO }) // the entry never reaches the disk
 						close(hang)
 					} else if fault == "hangs" {
 						<-leader.Failed()

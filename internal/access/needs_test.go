@@ -9,13 +9,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// row is an operation with what it needs.
+// row is a command with the permissions that it requires.
 type row struct {
-	name  string // the field in the schema, and what is special about it
+	name  string // the field in the schema, and the variant being tested
 	c     *trivetpb.Command
-	needs []*trivetpb.AccessRule // nothing less will do
+	needs []*trivetpb.AccessRule // the minimal rules that allow it
 	admin bool
-	free  bool // any token will do: what else must hold is in the state
+	free  bool // any token is allowed: the state machine does the remaining checks
 }
 
 func needs(kind Kind, prefix string, right Right) []*trivetpb.AccessRule {
@@ -100,7 +100,7 @@ func rows() []row {
 	}
 }
 
-// all is every right for everything, except for admins.
+// all returns rules that grant every right for every name, without admin permission.
 func all() []*trivetpb.AccessRule {
 	return slices.Concat(needs(Keys, "", Write), needs(Locks, "", Write), needs(Pools, "", Write), needs(Indexes, "", Write), needs(Enqueue, "", Write))
 }
@@ -133,7 +133,7 @@ func TestEachCommandRequiresExactlyItsPermissions(t *testing.T) {
 					return rules
 				}
 				require.NotNil(t, with(false, less(func(l *trivetpb.AccessRule) { l.Right-- })...))
-				if r.name == "lease_grant" || r.name == "session_open" { // any will do
+				if r.name == "lease_grant" || r.name == "session_open" { // any one of the rules suffices
 					continue
 				}
 				require.NotNil(t, with(false, less(func(l *trivetpb.AccessRule) { l.Kind = (l.Kind + 1) % 3 })...))
@@ -143,7 +143,7 @@ func TestEachCommandRequiresExactlyItsPermissions(t *testing.T) {
 	}
 }
 
-// A command that is new in the schema is refused to everybody but admins until it has a row here.
+// A new command in the schema needs a row here. Until it has a rule in Token.Command, only admins may use it.
 func TestEveryCommandHasARow(t *testing.T) {
 	have := map[string]bool{}
 	ops := map[string]bool{}
@@ -171,7 +171,7 @@ func TestEveryCommandHasARow(t *testing.T) {
 	}
 }
 
-// Who may read a pool may follow it by its keys.
+// Read permission on a pool covers the keys under which its state is published.
 func TestPoolReadPermissionCoversOnlyThatPoolsKeys(t *testing.T) {
 	token := New(&trivetpb.APIToken{Id: 1, Name: "lb", Rules: needs(Pools, "b", Read)})
 	for _, c := range []struct {

@@ -41,7 +41,7 @@ func genRules(t *rapid.T) []*trivetpb.AccessRule {
 	return list
 }
 
-// rightOf is the rule itself: the longest prefix decides.
+// rightOf is the reference implementation: the longest matching prefix decides.
 func rightOf(list []*trivetpb.AccessRule, name string) (right Right) {
 	longest := -1
 	for _, r := range list {
@@ -63,7 +63,7 @@ func TestRangePermissionIsTheMinimumOverItsKeys(t *testing.T) {
 		}
 		start, end := rapid.SampledFrom(short).Draw(t, "start"), rapid.SampledFrom(short).Draw(t, "end")
 		if end != "" && end <= start {
-			return // nothing is in it
+			return // the range is empty
 		}
 		least := Write
 		for _, name := range names {
@@ -75,7 +75,7 @@ func TestRangePermissionIsTheMinimumOverItsKeys(t *testing.T) {
 	})
 }
 
-// The name after a prefix is found by its bytes, which need not be text.
+// The end of a prefix is computed from its bytes, which need not be UTF-8.
 func TestRangeAfterABinaryPrefix(t *testing.T) {
 	rs := rulesOf([]*trivetpb.AccessRule{
 		{Kind: Keys, Prefix: []byte("a"), Right: Read},

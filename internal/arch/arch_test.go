@@ -21,10 +21,10 @@ type layer struct {
 	never []string
 }
 
-// impure is what would make a state depend on more than the log.
+// impure lists the packages that would make the state depend on more than the log.
 var impure = []string{"net", "net/http", "os", "time", "math/rand", "math/rand/v2", "crypto/rand", "github.com/hashicorp/raft"}
 
-// server is what a service must not get by importing the client.
+// server lists the packages that an application must not depend on by importing the client.
 var server = []string{"github.com/hashicorp/raft", "github.com/gorilla/mux", "go.etcd.io/bbolt"}
 
 var layers = map[string]layer{

@@ -12,13 +12,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// elsewhere are files of other projects, and doc.go, which each package has.
+// elsewhere lists the names that are exempt: files of other projects, and doc.go, which each package has.
 var elsewhere = []string{"doc.go", "internal/common/meta.go", "segment/format.go", "time.go"}
 
 var fileName = regexp.MustCompile(`[A-Za-z0-9_./-]*[a-z0-9_]\.go\b`)
 
-// A file that a comment or a page names is there: beside it, or wherever one file alone has that name,
-// or the end of a path, such as wal/tail.go.
+// A file that a comment or a page names must exist: in the same directory, or as the only file with that name
+// or path suffix, such as wal/tail.go.
 func TestNamedFilesExist(t *testing.T) {
 	root := filepath.Join("..", "..")
 	files := sourceFiles(t, ".go", ".md")

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What runs in a server says what it has to say in its log (log/slog): a service
-// may have it inside, and its standard streams are the service's.
+// Server code must use log/slog instead of printing, because an application may embed a member, and owns the
+// standard streams.
 func TestServersDoNotPrint(t *testing.T) {
 	banned := map[string]func(name string) bool{
 		"fmt": func(name string) bool { return strings.HasPrefix(name, "Print") },

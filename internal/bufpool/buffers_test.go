@@ -18,7 +18,7 @@ func TestBuffers(t *testing.T) {
 	}
 }
 
-// A buffer is never handed out for more than it holds, whatever its user made of it.
+// Get never returns a buffer that is too small, even if a user resized it before Put.
 func TestBuffersOfAnySize(t *testing.T) {
 	var p Buffers
 	for _, size := range []int{0, 63, 100, 1023, 1024, 1500, 2047, 100_000, 3 * Max} {
@@ -47,7 +47,7 @@ func TestGetAllocatesNothing(t *testing.T) {
 	var p Buffers
 	for _, size := range []int{1, 300, 20_000} {
 		p.Put(p.Get(size))
-		// The race detector has sync.Pool drop some.
+		// Under the race detector, sync.Pool drops some buffers.
 		require.Less(t, testing.AllocsPerRun(100, func() { p.Put(p.Get(size)) }), 1.5)
 	}
 }

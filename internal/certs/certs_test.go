@@ -50,7 +50,7 @@ func TestDirectoriesOfANewCluster(t *testing.T) {
 	require.Empty(t, MemberID(api))
 	require.True(t, now.Add(APILifetime).Equal(api.NotAfter))
 
-	// Everybody has the first token's hash, the admin alone its secret.
+	// Every member has the first token's hash, and only the admin has its secret.
 	text, err := os.ReadFile(filepath.Join(dir, "admin", TokenFile))
 	require.NoError(t, err)
 	_, hash, err := access.ParseSecret(string(text[:len(text)-1]))
@@ -62,7 +62,7 @@ func TestDirectoriesOfANewCluster(t *testing.T) {
 	require.ErrorContains(t, Init(dir, []Host{{ID: "n1"}}, now), "is not empty")
 }
 
-// Each message names the file, and what to do.
+// Each error names the file and a remedy.
 func TestInvalidDirectories(t *testing.T) {
 	for says, harm := range map[string]func(t *testing.T, dir string){
 		"is incomplete, it has no ca.crt: copy it again": func(t *testing.T, dir string) {
@@ -114,8 +114,7 @@ func TestInvalidDirectories(t *testing.T) {
 	}
 }
 
-// The certificate for callers is made anew in time, and with every name that is wanted. A replica asks a
-// voter.
+// The API certificate is renewed in time, and with every required name. A replica asks a voter to sign it.
 func TestAPICertificatesAreRenewed(t *testing.T) {
 	dir := newCluster(t)
 	f := open(t, dir, "n1")
@@ -140,7 +139,7 @@ func TestAPICertificatesAreRenewed(t *testing.T) {
 	require.Equal(t, []string{"10.0.0.9", "fd00::2"}, Names(cert))
 }
 
-// A file that was replaced is used for the next connections, as soon as it can be.
+// A replaced certificate is used for new connections as soon as it is valid.
 func TestChangedFilesAreReloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(now))
@@ -215,8 +214,8 @@ func TestEditedKeyPairFilesLoadOrNameTheError(t *testing.T) {
 	}
 }
 
-// A member changes to another CA and keeps its key, by which the others know it. A replica does not get the
-// CA's key.
+// A member switches to another CA and keeps its own key, which its peers have pinned. A replica does not get
+// the CA's key.
 func TestChangeAuthority(t *testing.T) {
 	dir, other := newCluster(t), newCluster(t)
 	for id, voter := range map[string]bool{"n1": true, "n2": false} {
@@ -235,14 +234,14 @@ func TestChangeAuthority(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, server.Certificate().Leaf.CheckSignatureFrom(from.CA.Cert))
 	}
-	// If it was interrupted, it is run again.
+	// An interrupted switch can be run again.
 	require.NoError(t, os.Rename(newCluster(t)+"/n1/ca.crt", dir+"/n1/ca.crt"))
 	_, err := ChangeAuthority(dir+"/n1", open(t, other, "n2").CA, nil, now)
 	require.NoError(t, err)
 	require.NotNil(t, open(t, dir, "n1").CA.Key)
 }
 
-// Who has a join token finds out whom it talks to before it tells the secret.
+// A joining member authenticates the cluster before it sends the token's secret.
 func TestJoinTokensPinTheirCA(t *testing.T) {
 	dir, other := newCluster(t), newCluster(t)
 	secret, _ := access.Secret([32]byte{1})
@@ -282,7 +281,7 @@ func trimmed(host string) string {
 	return host
 }
 
-// Whoever joins chooses an id. None gets a certificate that other members read as that of another member.
+// A joining member chooses its ID. No ID yields a certificate that peers would read as another member's.
 func TestNoCertificateIsForAnotherID(t *testing.T) {
 	n1 := open(t, newCluster(t), "n1")
 	for _, id := range []string{"n2#x", "n2?x", "n2?", "n2#"} {
@@ -293,8 +292,8 @@ func TestNoCertificateIsForAnotherID(t *testing.T) {
 	}
 }
 
-// The clocks of a replica and of the voter that signs may be days apart. Then the new certificate is due at once, and
-// must not be made anew without a pause.
+// The clocks of a replica and of the signing voter may be days apart. The new certificate is then due at once,
+// and must not be renewed in a tight loop.
 func TestRenewalPausesWhenClocksDiffer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(now))

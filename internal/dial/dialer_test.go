@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// answer returns a lookup that responds after a delay.
+// answer returns a lookup that yields the given result after a delay.
 func answer(delay time.Duration, err error, addrs ...string) lookupFunc {
 	return func(ctx context.Context, _ string) ([]string, error) {
 		select {

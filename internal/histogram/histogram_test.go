@@ -10,8 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestHistogramBuckets: the buckets follow each other without gap or overlap, up
-// to the longest duration there is.
+// The buckets cover all durations, without gaps or overlap.
 func TestHistogramBuckets(t *testing.T) {
 	last := bucketOf(math.MaxInt64)
 	require.Less(t, last, len(Histogram{}.buckets))
@@ -24,8 +23,7 @@ func TestHistogramBuckets(t *testing.T) {
 	require.Equal(t, 0, bucketOf(-1))
 }
 
-// TestHistogramQuantiles holds the quantiles against those of the sorted values:
-// never less, and no more than one part in subBuckets too much.
+// A quantile is never below the exact one, and exceeds it by at most one part in subBuckets.
 func TestHistogramQuantiles(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var a, b Histogram

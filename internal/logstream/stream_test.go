@@ -20,7 +20,7 @@ func example() []byte {
 	return AppendEntry(b, Entry{Index: 10, Kind: Other})
 }
 
-// The bytes of the format never change: backups have them.
+// The format must never change, because backups store it.
 func TestTheFormatIsGolden(t *testing.T) {
 	b := example()
 	require.Equal(t, golden, hex.EncodeToString(b)[:len(golden)])
@@ -70,7 +70,7 @@ func TestStreamsAreReadAsTheyWereWritten(t *testing.T) {
 	require.Equal(t, h, got)
 	require.Equal(t, written, entries)
 
-	// A stream that is cut within an entry says so, and one that is cut between two is whole.
+	// A stream that is truncated within an entry is an error, and one that ends between two entries is valid.
 	for range 200 {
 		n := random.IntN(len(b))
 		if n > 8<<10 && random.IntN(4) > 0 {
@@ -88,7 +88,7 @@ func TestStreamsAreReadAsTheyWereWritten(t *testing.T) {
 	}
 }
 
-// No changed byte goes unnoticed, except in the header's numbers, which whoever reads compares.
+// Every changed byte is detected, except in the header's numbers, which the caller checks.
 func TestCorruptStreamsAreDetected(t *testing.T) {
 	good := example()
 	for i := range good {

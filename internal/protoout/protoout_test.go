@@ -37,7 +37,7 @@ func (e encoded) MarshalToSizedBufferVT(b []byte) (int, error) {
 	return copy(b[len(b)-len(e):], e), nil
 }
 
-// The buffer has room for nothing, for the tag and the length, and for more than all.
+// The buffer's spare capacity is zero, enough for the tag and the length, or more than needed.
 func TestAGeneratedMessageFollowsItsLength(t *testing.T) {
 	for _, size := range []int{0, 1, 200} {
 		content := bytes.Repeat([]byte("v"), size)

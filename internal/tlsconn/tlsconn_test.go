@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// counted counts the calls of a connection.
+// counted counts the Read and Write calls on a connection.
 type counted struct {
 	net.Conn
 	writes, reads atomic.Int64
@@ -94,7 +94,7 @@ func TestOneWriteForAMessage(t *testing.T) {
 	}
 }
 
-// Writes of several goroutines arrive whole.
+// Concurrent writes are not interleaved.
 func TestConcurrentWrites(t *testing.T) {
 	from, _, to := pair(t)
 	const writers, each, size = 4, 50, 40_000
@@ -116,8 +116,8 @@ func TestConcurrentWrites(t *testing.T) {
 	require.Nil(t, from.below.held)
 }
 
-// A message of one record is read at once if it is no longer than those before, and others in few parts. A connection that waits holds
-// no buffer.
+// A message of one record takes one read if it is no longer than the previous ones, and other messages take
+// few. An idle connection holds no buffer.
 func TestFewReadsForAMessage(t *testing.T) {
 	from, calls, to := pair(t)
 	for i, c := range []struct {

@@ -64,7 +64,7 @@ func TestARestoreMustFitThisMemberAndAQuorum(t *testing.T) {
 	require.Empty(t, check(soft, soft, soft), "a soft limit refuses nothing")
 }
 
-// This ran a real member out of memory, whose 4,100-byte values took 4,864 bytes each.
+// This case ran a real member out of memory: its 4,100-byte values took 4,864 bytes each.
 func TestARestoreAllowsForRoundingInBothStates(t *testing.T) {
 	self := voterResources{"n1", &trivetpb.Resources{MemoryMaxBytes: 2 << 30}, true}
 	require.NotNil(t, newRestoreRoom(store.Stats{Bytes: 639 << 20}, self, []voterResources{self}).Check(624<<20, 639<<20))

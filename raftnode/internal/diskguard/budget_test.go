@@ -47,7 +47,7 @@ func TestBudget(t *testing.T) {
 	}
 }
 
-// The budget stays quiet on a disk of the documented size, even with a full store that does not compress.
+// The budget imposes no limit on a disk of the documented size, even with a full store that does not compress.
 func TestARecommendedDiskLimitsNothing(t *testing.T) {
 	for quota := uint64(64 * MiB); quota <= sizing.MaxQuota; quota += 16 * MiB {
 		size, state := sizing.DiskFor(quota), quota+sizing.History(quota, quota, quota)

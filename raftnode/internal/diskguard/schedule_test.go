@@ -50,7 +50,7 @@ func TestALargeSnapshotDelaysTheNext(t *testing.T) {
 func TestHeavyWritesDeferALargeSnapshot(t *testing.T) {
 	const (
 		limit = DefaultLogBytes
-		heavy = 8 << 20 // a second
+		heavy = 8 << 20 // bytes per second
 		state = 4 * limit
 		full  = 3 * limit / heavy * time.Second // from the limit until the log is as large as the state
 	)
@@ -67,7 +67,7 @@ func TestHeavyWritesDeferALargeSnapshot(t *testing.T) {
 		name               string
 		limit, state, free int64
 		rate               func(at time.Duration) int
-		grows              bool // the state, faster than the log
+		grows              bool // whether the state grows faster than the log
 		stops, restored    time.Duration
 		least, most        time.Duration
 		late, shortOfRoom  bool
@@ -101,7 +101,7 @@ func TestHeavyWritesDeferALargeSnapshot(t *testing.T) {
 					time.AfterFunc(c.restored, func() { s.restored(0) })
 				}
 				go func() {
-					for next := time.Second / 2; ; next = time.Second { // between two looks
+					for next := time.Second / 2; ; next = time.Second { // between two checks of waitForLull
 						select {
 						case <-time.After(next):
 							s.applied(c.rate(time.Since(began)))
@@ -123,7 +123,7 @@ func TestHeavyWritesDeferALargeSnapshot(t *testing.T) {
 				s.applied(int(c.limit))
 				require.Equal(t, c.restored == 0, s.late(), "enough for another has come while it was written")
 
-				// The next one has no excuse left.
+				// The time spent waiting is not credited to the next snapshot.
 				bytes, _ := s.due()
 				s.ended(bytes, 0, nil)
 				s.applied(int(2 * c.limit))

@@ -63,8 +63,8 @@ func TestEntriesInFlightAreLimited(t *testing.T) {
 	require.Len(t, d.entries, MaxInFlightFar+1)
 }
 
-// A few proposals do not take the slot beside a large batch. They wait until they are as many, or that batch
-// completes. This applies to entries and to forwards.
+// A few proposals do not take the free slot while a large batch is in flight. They wait until they are as many,
+// or that batch completes. This applies to entries and to forwarded batches.
 func TestSmallBatchWaitsBehindALargerOne(t *testing.T) {
 	for _, leads := range []bool{true, false} {
 		d := newFakeQueue()

@@ -80,7 +80,7 @@ func TestAWaitingExpireIsAbandonedWithItsLeadership(t *testing.T) {
 				end(d)
 				time.Sleep(time.Millisecond) // virtual
 				d.dispatchAll()
-				<-done // synctest reports it if this waits for ever
+				<-done // synctest fails the test if this blocks forever
 				require.Empty(t, d.entries)
 			})
 		})

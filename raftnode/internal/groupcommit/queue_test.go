@@ -225,7 +225,7 @@ func TestLateStepDownNoticesSpareTheCurrentTerm(t *testing.T) {
 		d.lead(4)
 		p, _ := d.submit(commandsOf(1, 10), false)
 		d.dispatchAll()
-		d.StepDown(4) // of an earlier one
+		d.StepDown(4) // the notice of an earlier term
 		require.NotNil(t, d.Leading())
 		d.dispatchAll()
 		require.Len(t, d.entries, 1, "or the write would be applied twice")
@@ -429,7 +429,7 @@ func sessionOf(t *testing.T, command []byte) uint64 {
 	return c.Session
 }
 
-// withoutAck is encoded commands without their acks.
+// withoutAck returns encoded commands without their acks.
 func withoutAck(t *testing.T, commands [][]byte) [][]byte {
 	t.Helper()
 	var out [][]byte
@@ -472,7 +472,7 @@ func TestAHangingLeaderDoesNotHoldUpTheNext(t *testing.T) {
 // Commands forwarded to a member that was about to lead are not forwarded again.
 func TestDeposedNewLeaderDoesNotForwardReceivedCommands(t *testing.T) {
 	d := newFakeQueue()
-	d.leaderIs = "n1" // the marker is not applied yet
+	d.leaderIs = "n1" // the term-start entry is not applied yet
 	p, problem := d.submit(commandsOf(2, 10), true)
 	require.Nil(t, problem)
 	d.leaderIs = "n2" // deposed; the notice has not been read yet

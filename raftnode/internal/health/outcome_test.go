@@ -84,7 +84,8 @@ func TestLagIsNoFaultWhileTheQuorumTrailsTheLeaderToo(t *testing.T) {
 		s := newSubject()
 		s.state.Leader = "0"
 		leader := &s.peers[0].AppliedIndex
-		// Each follower learns of a commit with its next batch. The other one is luckier.
+		// Each follower learns of a commit with its next batch. The other follower happens to get its batches
+		// first.
 		*leader = 2 * batchTicks
 		s.run(200, func() {
 			switch *leader++; *leader % batchTicks {
@@ -101,7 +102,7 @@ func TestLagIsNoFaultWhileTheQuorumTrailsTheLeaderToo(t *testing.T) {
 	}
 }
 
-// It has missed the removal of a fourth voter.
+// The member has missed the removal of a fourth voter.
 func TestMemberWithAnOutdatedConfigurationIsBehindOnceOthersCommitWithoutIt(t *testing.T) {
 	s := newSubject()
 	s.state.Voters, s.state.Leader = 4, "0"

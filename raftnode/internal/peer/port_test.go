@@ -266,7 +266,7 @@ func TestShortRequestsTogetherCloseASilentConnection(t *testing.T) {
 			return err
 		}
 		require.NoError(t, confirm())
-		time.Sleep(time.Hour) // virtual: nothing is asked, so nothing has to be heard
+		time.Sleep(time.Hour) // virtual: with no request in flight, silence is normal
 		sn.Set([]string{"n1", "n2"}, func(string, string) bool { return true })
 		c := ps.clients["n1"]
 		for range 9 {

@@ -54,7 +54,7 @@ func TestRaftTakesSpareStreams(t *testing.T) {
 		require.Empty(t, n2.Connections())
 		dial().Close()
 
-		// Those that the port has closed are not handed out.
+		// Spares that the port has closed are not handed out.
 		fill()
 		for c := range n2.Conns {
 			n2.Release(c)

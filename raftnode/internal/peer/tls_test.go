@@ -67,7 +67,7 @@ func TestTLSHandshakeLimitsUnidentifiedConnections(t *testing.T) {
 				c.Write(hello[:len(hello)/2])
 			case 2:
 				c.Write(hello)
-			case 3: // through it, and silent after it
+			case 3: // completes the TLS handshake, and then stays silent
 				go tls.Client(c, unlisted.config()).Handshake()
 			}
 			require.LessOrEqual(t, len(n1.Connections()), maxHandshakes+1)

@@ -41,7 +41,7 @@ func lastOn(d *memdisk.Disk) int {
 
 func TestQueuedEntriesAreReadAtOnceAndSyncedTogether(t *testing.T) {
 	runQueued(t, func(t *testing.T, g *Log, d *memdisk.Disk, _ func()) {
-		g.Forget() // the cache has its own bounds
+		g.Forget() // the entries must be readable without the cache
 		var l raft.Log
 		require.NoError(t, g.GetLog(1, &l))
 		require.NoError(t, g.Read(3, &l))

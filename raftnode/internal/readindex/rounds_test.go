@@ -37,8 +37,8 @@ func heldRounds(ctx context.Context) (*rounds, chan time.Duration, *atomic.Uint6
 func TestSlowRoundsHonorDeadlinesAndCancellation(t *testing.T) {
 	const never = time.Hour
 	for name, row := range map[string]struct {
-		rounds       []time.Duration // what each takes
-		comes        time.Duration   // after the first round begins
+		rounds       []time.Duration // the duration of each round
+		comes        time.Duration   // when the reader arrives, after the first round begins
 		timeout      time.Duration   // 0: cancelled
 		cancelled    time.Duration   // after it arrives
 		atMost       time.Duration
@@ -208,7 +208,7 @@ func BenchmarkRoundsJoin(b *testing.B) {
 	r := &rounds{ctx: ctx}
 	r.spawn = func(f func()) bool { go f(); return true }
 	r.f = func(context.Context, int) (Index, error) {
-		runtime.Gosched() // all others come meanwhile
+		runtime.Gosched() // lets all other readers arrive meanwhile
 		return Index{}, nil
 	}
 	b.ReportAllocs()

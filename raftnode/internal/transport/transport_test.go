@@ -58,7 +58,7 @@ func transportsOver(t *testing.T, p1, p2 *peer.Port) (n1 *Transport, n2 *Transpo
 	return n1, n2
 }
 
-// As when the voter was restarted since the last election.
+// Pooled connections are dead if the voter was restarted since the last election.
 func TestVoteRequestIsRetriedOnDeadConnections(t *testing.T) {
 	for name, ask := range map[string]func(*Transport) error{
 		"pre-vote": func(tr *Transport) error {

@@ -82,7 +82,7 @@ func TestWALDirectIOWritesIdenticalFiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			files := segmentFiles{VFS: fs.New(), syncData: fdatasync}
 			dirs := []string{t.TempDir(), t.TempDir()}
-			for _, dir := range dirs { // else their marks differ
+			for _, dir := range dirs { // otherwise their marks would differ
 				drawnSecret(t, dir)
 			}
 			for way, files := range []segmentFiles{files, {VFS: files.VFS, syncData: files.syncData, direct: direct}} {
@@ -136,7 +136,7 @@ func TestWALDirectIOWritesZerosAhead(t *testing.T) {
 		require.NoError(t, err)
 		defer f.Close()
 		batch := bytes.Repeat([]byte{1}, length)
-		batches, ahead := 0, 0 // all, and those that are written over zeros
+		batches, ahead := 0, 0 // all batches, and those that overwrite zeros
 		at := int64(5000)
 		for at+int64(len(batch)) < size-2*blockBytes {
 			got, err := os.ReadFile(path)

@@ -122,7 +122,7 @@ func TestWALFilesMatchRaftWALsFormat(t *testing.T) {
 	drop(1, 30)
 	same()
 	drop(1, next-1)
-	next += 100 // the empty segment is made anew for this one
+	next += 100 // the empty segment is recreated for this index
 	store(3, 4)
 	same()
 	shut()

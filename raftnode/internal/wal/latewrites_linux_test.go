@@ -112,7 +112,7 @@ func lateWrite(t *testing.T) {
 	}
 	require.NoError(t, l.Close())
 	require.NoError(t, v.Finish())
-	// If it was not waited for, it lands now.
+	// If Open did not wait for the write, it lands now.
 	require.NoError(t, os.Truncate(path, before.Size()+blockBytes))
 	require.NoError(t, os.Truncate(path, before.Size()))
 
@@ -145,7 +145,7 @@ func lateWriter(t *testing.T) {
 	l.StoreLog(lateEntry(3, 'o')) // does not return
 }
 
-// waitsForWrites says whether a thread of this process waits for direct writes to a file.
+// waitsForWrites reports whether a thread of this process is waiting for direct writes to a file.
 func waitsForWrites(t *testing.T) bool {
 	places, err := filepath.Glob("/proc/self/task/*/wchan")
 	require.NoError(t, err)

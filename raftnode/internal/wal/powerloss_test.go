@@ -187,7 +187,7 @@ func TestWALPowerLoss(t *testing.T) {
 				for range 20 { // more than the syncs that are left
 					under = nil
 					for range 1 + rng.IntN(3) {
-						// Few sizes: frames of one batch begin where those of another did.
+						// Use few sizes, so that the frames of one batch begin where those of another did.
 						data := make([]byte, []int{100, 1000, 6000}[rng.IntN(3)])
 						for i := range data {
 							data[i] = byte(rng.Uint32())

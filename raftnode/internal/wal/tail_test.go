@@ -30,7 +30,7 @@ func numbers(n uint64) []byte {
 // without a trace.
 func TestWALDropsATornBatchOfFrameLikeValues(t *testing.T) {
 	var values []uint64
-	for shift := range 8 { // in one of these a frame begins where frames do
+	for shift := range 8 { // one of these shifts aligns the values with real frames
 		for _, n := range []uint64{frameEntry | 64<<32, frameIndex, frameCommit} {
 			values = append(values, bits.RotateLeft64(n, 8*shift))
 		}
@@ -81,7 +81,7 @@ func TestWALCorruptionIsNamed(t *testing.T) {
 	begin, end := segmentEnd(t, path, 1, 2), segmentEnd(t, path, 1, 3)
 	for at := begin; at < end; at++ {
 		if mark := at - (end - frameHeader); mark > 0 && mark < 4 {
-			continue // without its mark the batch is whole
+			continue // a batch with only a corrupt mark is still valid
 		}
 		damaged := bytes.Clone(whole)
 		damaged[at] ^= 0x20
@@ -115,7 +115,7 @@ func earlierVersion(t *testing.T, dir string) {
 	path := tailSegmentIn(t, dir)
 	b, err := os.ReadFile(path)
 	require.NoError(t, err)
-	for i := uint64(1); i <= 6; i++ { // an entry a batch
+	for i := uint64(1); i <= 6; i++ { // one entry per batch
 		clear(b[segmentEnd(t, path, 1, i)-frameHeader:][1:4])
 	}
 	require.NoError(t, os.WriteFile(path, b, 0o600))
