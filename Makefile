@@ -111,7 +111,7 @@ sim: ## search for faults in virtual time, with fresh seeds for DURATION=30m or 
 
 .PHONY: sim-quiet
 sim-quiet: ## simulate step-by-step faults on clusters with few writes, and overlapping read rounds (SEEDS=FIRST+COUNT)
-	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run 'TestSimQuietNemesis|TestSimOverlappingRounds' ./raftnode
+	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run 'TestSimQuietNemesisInjectsFaultsIntoAnIdleCluster|TestSimOverlappingRounds' ./raftnode
 
 .PHONY: calm
 calm: ## check that a simulated hour of load on a slow network causes no election
@@ -120,7 +120,7 @@ calm: ## check that a simulated hour of load on a slow network causes no electio
 .PHONY: availability-sim
 availability-sim: SEEDS = 0+24
 availability-sim: ## measure availability under lasting faults in virtual time, over many seeds (SEEDS=FIRST+COUNT)
-	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run TestAvailability ./raftnode
+	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run TestAvailabilityUnderSingleMemberFaults ./raftnode
 
 ##@ Inject faults and bugs (Linux)
 

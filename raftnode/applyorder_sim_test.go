@@ -45,7 +45,7 @@ func TestSimWriteDuringAReplayGetsItsOwnResult(t *testing.T) {
 	})
 }
 
-func TestSimReportedCommitSkipsAnotherTermsEntry(t *testing.T) {
+func TestSimReportedCommitIndexNeverCommitsAStaleEntry(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		old := s.leader()

@@ -20,9 +20,9 @@ import (
 	"trivet/raftnode"
 )
 
-// TestAvailability is `make availability` in virtual time, which has no CPU limits or disk space. Seeds
+// TestAvailabilityUnderSingleMemberFaults is `make availability` in virtual time, which has no CPU limits or disk space. Seeds
 // alternate between a fault on the leader and on a follower.
-func TestAvailability(t *testing.T) {
+func TestAvailabilityUnderSingleMemberFaults(t *testing.T) {
 	first, seeds := raftnode.SimSeeds(t, longtest.Size(1, 2))
 	for name, fault := range map[string]func(raftnode.Sim, string){
 		"kill":      raftnode.Sim.Kill,

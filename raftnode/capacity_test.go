@@ -35,7 +35,7 @@ func TestSimQuotaFollowsAQuorum(t *testing.T) {
 	})
 }
 
-func TestSimFullDisksRefuseValuesBeforeTheLog(t *testing.T) {
+func TestSimFullDisksRefusePutsBeforeTheyReachTheLog(t *testing.T) {
 	runSim(t, 1, nil, func(s *sim) {
 		n := s.leader()
 		require.Nil(s.t, simPut(n, "k", "v", time.Second))
@@ -58,7 +58,7 @@ func TestSimFullDisksRefuseValuesBeforeTheLog(t *testing.T) {
 	})
 }
 
-func TestSimANewlyReadMemoryLimitWaitsForTheUpgrade(t *testing.T) {
+func TestSimLowerMemoryLimitAppliesOnlyOnceTheUpgradeIsFinal(t *testing.T) {
 	runSim(t, 1, func(c *Config) {
 		c.HoldLevel, c.firstLevel = store.LevelCapacity, 0
 		c.Sizing = &Sizing{MemoryBytes: 256 << 20, UpgradeMemoryBytes: 1 << 30, Quota: QuotaAutomatic}

@@ -75,7 +75,7 @@ func (s *sim) untilGone(key string, meanwhile func(at time.Duration)) led {
 }
 
 // The clock's timer is set for the long lease when the short one is granted.
-func TestSimShortLeaseEndsBesideALongOne(t *testing.T) {
+func TestSimShortLeaseExpiresOnTimeDespiteALongOne(t *testing.T) {
 	runSim(t, 3, func(*Config) {}, func(s *sim) {
 		leaseWithKey(t, s.leader(), 24*time.Hour, "long")
 		time.Sleep(100 * time.Millisecond) // virtual
@@ -95,7 +95,7 @@ func TestSimNewLeaderExpiresALeaseWithoutAWrite(t *testing.T) {
 
 // A ten-second lease expires ten to twelve seconds after its last keepalive, plus any time without a leader.
 // Leader changes neither shorten nor restart it.
-func TestSimLeaseEndsOnTime(t *testing.T) {
+func TestSimLeaseExpiresOnTimeAcrossLeaderChanges(t *testing.T) {
 	longtest.Skip(t)
 	const ttl = 10 * time.Second
 	for _, c := range []struct {
@@ -167,7 +167,7 @@ func TestSimLeaseEndsOnTime(t *testing.T) {
 
 // Ten thousand simultaneous expiries are spread over several entries, at the same revisions on all members, and
 // other writes commit in between.
-func TestSimManyLeasesEndAtOnce(t *testing.T) {
+func TestSimMassLeaseExpiryIsSpreadOverEntries(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		const leases = 10_000
 		n := s.leader()
@@ -236,7 +236,7 @@ func TestSimHistoryIsCompactedByAge(t *testing.T) {
 
 // The clock counts whole milliseconds, but a lease granted within one still lasts its full TTL. That holds even
 // if writes advance the clock, and other leases expire a millisecond earlier.
-func TestSimLeaseLastsToTheMicrosecond(t *testing.T) {
+func TestSimLeaseNeverExpiresEarlyByRounding(t *testing.T) {
 	const ttl, step = time.Second, 110 * time.Microsecond
 	for _, writes := range []bool{false, true} {
 		t.Run(fmt.Sprint("writes=", writes), func(t *testing.T) {

@@ -22,7 +22,7 @@ func TestSimLeaseDoesNotAgeWhileAllDisksStall(t *testing.T) {
 	}
 }
 
-func TestSimLeaseEndsOnTimeWhileAllDisksAreSlow(t *testing.T) {
+func TestSimLeaseExpiresOnTimeWhileAllDisksAreSlow(t *testing.T) {
 	const ttl, sync = 30 * time.Second, 2 * time.Second
 	runSim(t, 3, func(*Config) {}, func(s *sim) {
 		s.converge()

@@ -70,7 +70,7 @@ func (s *sim) requireKeepsServing() {
 	}
 }
 
-func TestSimACloneStopsOnlyItself(t *testing.T) {
+func TestSimClonedMemberStopsWithoutStoppingTheOriginals(t *testing.T) {
 	own, other := memnet.Addr("n3"), memnet.Addr("clone")
 	for name, c := range map[string]struct {
 		listensAt, announces string
@@ -137,7 +137,7 @@ func falseEvidence(n *Node) map[string]func(*trivetpb.Hello) {
 	}
 }
 
-func TestSimARefutedAccusationPausesOnce(t *testing.T) {
+func TestSimRefutedRollbackEvidencePausesAMemberOnlyOnce(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		s.converge()
 		for _, from := range []string{"n3", "n4"} { // n4 joined only the clones
@@ -155,7 +155,7 @@ func TestSimARefutedAccusationPausesOnce(t *testing.T) {
 	})
 }
 
-func TestSimAPauseLastsUntilTheAccuserResponds(t *testing.T) {
+func TestSimMemberAccusedOfARollbackPausesUntilThePeerResponds(t *testing.T) {
 	for _, kind := range []string{"rollback", "fork"} {
 		t.Run(kind, func(t *testing.T) {
 			runSimWith(t, 1, 1, nil, func(s *sim) { // a sole voter could serve without any connection
@@ -208,7 +208,7 @@ func TestSimACloneCannotTakeOverAnAddress(t *testing.T) {
 	}
 }
 
-func TestSimMembersMoveWhileTheirOldAddressesStillLeadToThem(t *testing.T) {
+func TestSimMembersCanMoveWhileTheirOldAddressesStillWork(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		s.crashAll()
@@ -246,7 +246,7 @@ func TestSimACloneCannotReportARemoval(t *testing.T) {
 
 // This is indistinguishable from a rollback of n1 and n2 whose only witness fails, so only an operator may end
 // the pause.
-func TestSimARecoveryEndsAPauseByACloneOfALostMember(t *testing.T) {
+func TestSimRecoveryResumesAMemberPausedByALostPeersClone(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {
 		s.makeLead(s.node("n1"))

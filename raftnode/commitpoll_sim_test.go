@@ -58,7 +58,7 @@ func TestSimBusyFollowersDoNotPollForCommits(t *testing.T) {
 
 // While its watches pause, a follower polls only after the last of many writes. Waiting for a revision is
 // unaffected.
-func TestSimPausingWatchesPollOnlyAfterTheLastWrite(t *testing.T) {
+func TestSimBufferingWatchesPollForCommitsOnlyAfterTheLastWrite(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[:1]
 		w, err := f[0].store.Watch(nil, 0)
@@ -85,7 +85,7 @@ func TestSimPausingWatchesPollOnlyAfterTheLastWrite(t *testing.T) {
 }
 
 // If the leader's disk is slow, the first polls precede the commit.
-func TestSimFollowersPollUntilTheCommit(t *testing.T) {
+func TestSimFollowersRepeatTheCommitPollUntilTheEntryCommits(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, closely, watched := s.leader(), s.followers()[0], s.followers()[1]
 		closely.FollowClosely()
@@ -106,7 +106,7 @@ func TestSimFollowersPollUntilTheCommit(t *testing.T) {
 }
 
 // The log store reports an entry before raft's last index includes it, and a new leader may truncate it again.
-func TestSimCommitPollFollowsTheLogStore(t *testing.T) {
+func TestSimCommitPollUsesTheLogStoresLastIndex(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[:1]
 		go f[0].reads.AwaitRevision(s.t.Context(), math.MaxUint64)
@@ -122,7 +122,7 @@ func TestSimCommitPollFollowsTheLogStore(t *testing.T) {
 }
 
 // The same holds for a synced entry that no other follows.
-func TestSimIdleCommitPollFollowsTheLogStore(t *testing.T) {
+func TestSimIdleCommitPollUsesTheLogStoresLastIndex(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := followClosely(s.followers()[:1])
 		time.Sleep(time.Second) // virtual: idle

@@ -193,7 +193,7 @@ func TestSimLeadersHashWinsWithoutAQuorum(t *testing.T) {
 }
 
 // A voter's hash still counts after the voter has forgotten that index, which happens quickly under load.
-func TestSimReportedHashCountsAfterItsIndexIsForgotten(t *testing.T) {
+func TestSimVotersStateHashCountsAfterItForgetsTheIndex(t *testing.T) {
 	corrupting(t, 3, func(s *sim, corrupt func(...string)) {
 		leader := s.leader()
 		bad := s.followers()[0]
@@ -235,7 +235,7 @@ func TestSimAReplicaWhoseStateDiffersStops(t *testing.T) {
 }
 
 // Restarts, snapshots and leader changes cause no false alarm, and the leader knows each follower's progress.
-func TestSimEqualStatesRaiseNoAlarm(t *testing.T) {
+func TestSimStateHashCheckHasNoFalsePositives(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 4 << 10 }, func(s *sim) {
 		s.leader()

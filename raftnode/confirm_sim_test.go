@@ -130,7 +130,7 @@ func (s *sim) electBehind(old, f *Node) {
 
 // A follower votes for another leader while its read request is delayed. Its ack is valid for that request, but
 // not for a read of the deposed leader's that began after the vote.
-func TestSimAckConfirmsOnlyItsOwnReads(t *testing.T) {
+func TestSimFollowersAckConfirmsOnlyReadsThatPrecedeIt(t *testing.T) {
 	runSim(t, 3, farTiming, func(s *sim) {
 		old, next, f := s.leader(), s.followers()[0], s.followers()[1]
 		require.Nil(t, simPut(old, "k", "old", time.Second))
@@ -168,7 +168,7 @@ func TestSimAckConfirmsOnlyItsOwnReads(t *testing.T) {
 
 // The same, but the later read is the follower's. It must wait for a new round, and not share the one in
 // flight.
-func TestSimReadJoinsNoRoundInFlight(t *testing.T) {
+func TestSimReadNeverJoinsAConfirmationRoundInFlight(t *testing.T) {
 	runSim(t, 3, farTiming, func(s *sim) {
 		old, next, f := s.leader(), s.followers()[0], s.followers()[1]
 		require.Nil(t, simPut(old, "k", "old", time.Second))

@@ -95,7 +95,7 @@ func (d smallDisk) fillSegment() {
 	}
 }
 
-func TestOptionalFilesGiveWayToTheLogAndToSnapshots(t *testing.T) {
+func TestOptionalFilesAreDeletedToFitTheLogAndSnapshots(t *testing.T) {
 	longtest.Skip(t)
 	for consumer, take64MiB := range map[string]func(smallDisk){
 		"log":      smallDisk.fillSegment,
@@ -128,7 +128,7 @@ func TestOptionalFilesStayWhileThereIsSpace(t *testing.T) {
 	require.NoError(t, unfinished.Close())
 }
 
-func TestASlowSnapshotGivesWayToTheLog(t *testing.T) {
+func TestASlowSnapshotIsAbortedIfTheLogNeedsItsSpace(t *testing.T) {
 	longtest.Skip(t)
 	d := onSmallDisk(t)
 	sink := d.begin(40)
@@ -194,7 +194,7 @@ func TestTheLogWaitsForAnEvictedReaderToReleaseItsFile(t *testing.T) {
 	d.fillSegment()
 }
 
-func TestAMemberIsFullUntilItsFailedSnapshotFits(t *testing.T) {
+func TestDiskCountsAsFullUntilAFailedSnapshotWouldFit(t *testing.T) {
 	longtest.Skip(t)
 	d := onSmallDiskWith(t, &Sizing{Quota: QuotaFixed})
 	longLog := filepath.Join(d.cfg.DataDir, "raft", "sparse")
@@ -228,7 +228,7 @@ func (d smallDisk) receive(mib int) (unread int, err error) {
 	return data.Len() >> 20, err
 }
 
-func TestATransferThatCannotFitIsRefusedUnread(t *testing.T) {
+func TestSnapshotTransferThatCannotFitIsRefusedUnread(t *testing.T) {
 	d := onSmallDisk(t)
 	require.NoError(t, d.begin(20).Close())
 	require.NoError(t, d.begin(0).Close())
@@ -260,7 +260,7 @@ func (d smallDisk) freeMiB() uint64 {
 }
 
 // A member that falls behind during an upload never applies its end.
-func TestASpoolGivesWayToTheLeadersSnapshot(t *testing.T) {
+func TestRestoreSpoolFileIsEvictedToFitTheLeadersSnapshot(t *testing.T) {
 	d := onSpoolingDisk(t)
 	d.stage(8)
 	d.leave(8)
@@ -274,7 +274,7 @@ func TestASpoolGivesWayToTheLeadersSnapshot(t *testing.T) {
 }
 
 // A view may still read the spool, so Close leaves it to the garbage collector.
-func TestAViewOfAStagedFileOutlivesClose(t *testing.T) {
+func TestViewOfAnUploadedBackupStaysReadableAfterClose(t *testing.T) {
 	d := onSpoolingDisk(t)
 	d.stage(2)
 	view, err := d.store.View(0)
@@ -284,7 +284,7 @@ func TestAViewOfAStagedFileOutlivesClose(t *testing.T) {
 	require.NoError(t, view.WriteSnapshot(io.Discard))
 }
 
-func TestASpoolGivesWayOnAFullDisk(t *testing.T) {
+func TestRestoreSpoolFileMovesToMemoryOnAFullDisk(t *testing.T) {
 	longtest.Skip(t)
 	for name, c := range map[string]struct {
 		freeMiB, fileMiB, leftMiB int64

@@ -11,7 +11,7 @@ import (
 	"trivet/internal/sizing"
 )
 
-func TestSimHistoryIsNotMistakenForCompression(t *testing.T) {
+func TestSimSnapshotSizeEstimateIncludesTheHistory(t *testing.T) {
 	const keys, valueBytes, room = 10, 100 << 10, 10 << 20
 	space := func() (free, size uint64) { return sizing.LogReserve + 2*room, 1 << 30 }
 	runSim(t, 1, func(c *Config) { c.Sizing, c.space = &Sizing{}, space }, func(s *sim) {

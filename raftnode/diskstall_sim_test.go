@@ -68,7 +68,7 @@ func TestSimDiskThatStaysHungAloneStopsItsMember(t *testing.T) {
 }
 
 // The leader cannot tell that the others are a healthy quorum, and its heartbeats would keep them from electing another.
-func TestSimHungLeaderThatMissesAVoterStepsDown(t *testing.T) {
+func TestSimLeaderWithAHungDiskAndAnUnreachableVoterStepsDown(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		leader, near, far := s.leader().ID(), s.followers()[0], s.followers()[1].ID()

@@ -236,7 +236,7 @@ func TestSimLateStepDownNoticeAppliesNothingTwice(t *testing.T) {
 }
 
 // A leadership does not start if its term ended before the term-start entry was handled.
-func TestSimEndedTermIsNeverServed(t *testing.T) {
+func TestSimLeadershipNeverStartsInAnEndedTerm(t *testing.T) {
 	var once atomic.Bool
 	var cluster atomic.Pointer[sim]
 	runSim(t, 3, func(c *Config) {

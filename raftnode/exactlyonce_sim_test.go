@@ -187,7 +187,7 @@ func TestSimCallersRetriesGetTheCachedResult(t *testing.T) {
 }
 
 // If a member's session expired while it was idle, the next write opens another, and still succeeds.
-func TestSimIdleNodeOpensAnotherSession(t *testing.T) {
+func TestSimIdleMemberReplacesItsExpiredSession(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[0]

@@ -44,7 +44,7 @@ func TestSimKilledLeaderIsReplacedAtOnce(t *testing.T) {
 }
 
 // Three of five are still a quorum after another member has died.
-func TestSimKilledLeaderWithAnotherMemberDead(t *testing.T) {
+func TestSimKilledLeaderIsReplacedWhileAnotherMemberIsDown(t *testing.T) {
 	runSim(t, 5, nil, func(s *sim) {
 		s.crash(s.followers()[0].ID())
 		time.Sleep(time.Second) // virtual

@@ -107,7 +107,7 @@ func TestSimFirstReadOfANewLeaderSeesEarlierWrites(t *testing.T) {
 }
 
 // Non-voters' acks do not count.
-func TestSimNonvotersConfirmNothing(t *testing.T) {
+func TestSimNonvotersCannotConfirmARead(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		n := s.leader()
 		for _, f := range s.followers() {
@@ -128,7 +128,7 @@ func TestSimNonvotersConfirmNothing(t *testing.T) {
 }
 
 // A leader whose disk hangs is replaced, although its heartbeats go on.
-func TestSimDiskThatHangsLosesTheLeadership(t *testing.T) {
+func TestSimLeaderWithAHungDiskIsReplaced(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := s.leader()
 		d := s.members[old.ID()].disk
@@ -231,7 +231,7 @@ func TestSimCorruptEntryStopsARunningMember(t *testing.T) {
 
 // A read on a follower of an idle cluster does not wait for the next
 // AppendEntries to learn of the commit that the follower already holds.
-func TestSimFollowerLearnsOfACommitByAsking(t *testing.T) {
+func TestSimFollowerLearnsTheCommitIndexFromAReadRequest(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0]
 		time.Sleep(time.Second) // virtual: idle
@@ -299,7 +299,7 @@ func TestSimForwardResponseCarriesTheCommitIndex(t *testing.T) {
 
 // A burst's last entries are replicated at once: with a pipeline they would
 // wait for CommitTimeout.
-func TestSimBurstsLastEntriesReplicateAtOnce(t *testing.T) {
+func TestSimLastEntriesOfABurstReplicateWithoutDelay(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		_, err := leader.transport.AppendEntriesPipeline("n2", "n2")
@@ -489,7 +489,7 @@ func TestSimWeakerReadsMeetTheirConsistency(t *testing.T) {
 }
 
 // A member that starts alone does not know its commit index. Reads must fail rather than report missing keys.
-func TestSimNoReadsBeforeThereIsAState(t *testing.T) {
+func TestSimReadsFailUntilAnEntryIsApplied(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		require.Nil(t, simPut(s.leader(), "k", "v", time.Second))
 		for _, id := range s.ids {

@@ -127,7 +127,7 @@ func (s *sim) restartRecovered(id string) *Node {
 	return s.start(id)
 }
 
-func TestSimReadLogOfAStoppedMember(t *testing.T) {
+func TestSimReadLogFailsCleanlyOnAStoppedMember(t *testing.T) {
 	runSim(t, 1, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {
 		s.converge()
 		n := s.leader()

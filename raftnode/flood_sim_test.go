@@ -14,7 +14,7 @@ import (
 
 // A restarted voter rejoins at once although all peer ports are flooded. So the next one can be killed, and no
 // other member campaigns.
-func TestSimVotersComeBackDuringAFlood(t *testing.T) {
+func TestSimRestartedVotersRejoinDuringAConnectionFlood(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, nil, func(s *sim) {
 		l := s.leader()

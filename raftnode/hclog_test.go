@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestRaftLog(t *testing.T) {
+func TestRaftLoggerDemotesAndRateLimitsMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		var quiet atomic.Bool

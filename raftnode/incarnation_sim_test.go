@@ -332,7 +332,7 @@ func TestSimNewConfigurationDisconnectsOtherIncarnations(t *testing.T) {
 }
 
 // A delayed removal does not remove the member's replacement.
-func TestSimALateRemovalSparesTheReplacement(t *testing.T) {
+func TestSimDelayedRemovalDoesNotRemoveTheReplacement(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		s.awaitIncarnations(3)

@@ -110,7 +110,7 @@ func TestSimLeaderStaysWhileNobodyCanDial(t *testing.T) {
 }
 
 // The oldest streams of a member are those that work.
-func TestSimEvictionSparesStreamsInUse(t *testing.T) {
+func TestSimEvictingAbandonedStreamsKeepsThoseInUse(t *testing.T) {
 	skipUnderTLS(t)
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()

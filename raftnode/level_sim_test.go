@@ -74,7 +74,7 @@ func (s *sim) awaitLevel(n *Node, level uint64) {
 
 // In a rolling upgrade, the level rises only once all members support it, whoever leads. It never falls, and a
 // member that is downgraded stops instead of skipping what it does not know.
-func TestSimLevelWaitsForAllMembers(t *testing.T) {
+func TestSimFeatureLevelRisesOnlyOnceAllMembersSupportIt(t *testing.T) {
 	longtest.Skip(t)
 	simVersions(t, 3, 3, func(s *sim, knows func(string, uint64)) {
 		s.awaitLevel(s.leader(), store.Level)
@@ -153,7 +153,7 @@ func TestSimLevelIsTheLowestOfAllMembers(t *testing.T) {
 }
 
 // The status of a version that predates feature levels decodes as level 0.
-func TestSimLevelOfAVersionWithoutLevels(t *testing.T) {
+func TestSimVersionWithoutFeatureLevelsReportsLevelZero(t *testing.T) {
 	var r trivetpb.MemberReply
 	require.NoError(t, r.UnmarshalVT([]byte{0x12, 3, 'd', 'e', 'v'}))
 	require.Zero(t, r.Level)

@@ -21,7 +21,7 @@ import (
 
 // A new voter catches up and then counts for majorities. A replica serves requests but never
 // counts. All members have the same data.
-func TestSimMembersJoin(t *testing.T) {
+func TestSimJoinedVotersCountTowardTheQuorumAndReplicasDoNot(t *testing.T) {
 	runSimWith(t, 3, 2, nil, func(s *sim) {
 		leader := s.leader()
 		for i := range 100 {
@@ -127,7 +127,7 @@ func TestSimMembershipChangesCanBeRepeated(t *testing.T) {
 }
 
 // A change that is not allowed is refused, and changes nothing.
-func TestSimMembershipRefusals(t *testing.T) {
+func TestSimInvalidMembershipChangesAreRefused(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		s.leader()
 		s.converge()
@@ -184,7 +184,7 @@ func TestSimMembershipRefusals(t *testing.T) {
 
 // A change is refused if fewer than a majority of the remaining voters would be healthy. Removing
 // the unhealthy voter is allowed, because that repairs the cluster.
-func TestSimNoChangeLosesTheQuorum(t *testing.T) {
+func TestSimMembershipChangeThatWouldLoseTheQuorumIsRefused(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		dead := s.followers()[0].ID()
@@ -242,7 +242,7 @@ func TestSimNoPromotionBeforeCatchingUp(t *testing.T) {
 // A member votes for a candidate that was added while the member was away. Otherwise no leader
 // could be elected here: not the new member, which it does not know, and not the other one, whose
 // log is shorter.
-func TestSimVoteForAMemberThatIsNotKnownYet(t *testing.T) {
+func TestSimMemberVotesForACandidateAddedWhileItWasDown(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) { voteForAnUnknownMember(t, s) })
 }
 
@@ -272,7 +272,7 @@ func voteForAnUnknownMember(t *testing.T, s *sim) {
 }
 
 // A joining member gets a snapshot if the log is compacted, and may crash at any time meanwhile.
-func TestSimJoinBySnapshot(t *testing.T) {
+func TestSimJoiningMemberCatchesUpFromASnapshotDespiteCrashes(t *testing.T) {
 	runSimWith(t, 3, 1, func(c *Config) { c.SnapshotBytes = 4 << 10 }, func(s *sim) {
 		leader := s.leader()
 		for i := range 100 {
@@ -325,7 +325,7 @@ func TestSimJoinResumesAfterACrash(t *testing.T) {
 
 // A member that has a new address is found at once, because it reports the address itself. The
 // configuration is updated. This also works for two members at the same time.
-func TestSimMembersMove(t *testing.T) {
+func TestSimMembersCanChangeTheirAddresses(t *testing.T) {
 	for _, n := range []int{1, 2} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			runSim(t, 3, nil, func(s *sim) {
@@ -372,7 +372,7 @@ func TestSimMembersMove(t *testing.T) {
 
 // The number of waiting changes is limited, so that writes and reads can still use the connection
 // to the leader.
-func TestSimWaitingChangesAreBounded(t *testing.T) {
+func TestSimPendingMembershipChangesAreBounded(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		n := s.followers()[0]
 		ctx, cancel := within(3 * time.Second)

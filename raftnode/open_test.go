@@ -187,7 +187,7 @@ func TestOpenRestoresEarlierWrites(t *testing.T) {
 	}
 }
 
-func TestOpenNamesWhatIsWrong(t *testing.T) {
+func TestOpenExplainsAnInvalidConfigOrDirectory(t *testing.T) {
 	ready := func(t *testing.T) string { return written(t, 1, nil) }
 	empty := func(t *testing.T) string { return filepath.Join(t.TempDir(), "data") }
 	for _, c := range []struct {

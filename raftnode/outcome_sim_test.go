@@ -139,7 +139,7 @@ func TestSimMemberThatIsBehindIsReadyWhenAQuorumNeedsIt(t *testing.T) {
 	})
 }
 
-func TestSimLeaderWhoseLinkCannotCarryTheLoadHandsOver(t *testing.T) {
+func TestSimLeaderWithASaturatedLinkTransfersLeadership(t *testing.T) {
 	longtest.Skip(t)
 	for _, c := range []struct {
 		voters int
@@ -182,7 +182,7 @@ func TestSimLeaderWhoseLinkCannotCarryTheLoadHandsOver(t *testing.T) {
 }
 
 // The leader's own link keeps that follower behind, so the follower's lag must not prevent the transfer.
-func TestSimLeaderWithASlowLinkHandsOverThoughAFollowerIsBehind(t *testing.T) {
+func TestSimSlowLinkLeaderStepsDownThoughAFollowerIsBehind(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		sick, healthy, behind := s.leader(), s.followers()[0], s.followers()[1]
@@ -214,7 +214,7 @@ func (s *sim) addLatency(d time.Duration, ids ...string) {
 	})
 }
 
-func TestSimLeaderWithAddedLatencyHandsOver(t *testing.T) {
+func TestSimLeaderWithHighLatencyTransfersLeadership(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.writeFor(2 * time.Second)
 		sick := s.leader()
@@ -238,7 +238,7 @@ func TestSimLeaderWithAddedLatencyHandsOver(t *testing.T) {
 	})
 }
 
-func TestSimLateCommitsAloneDoNotDeposeTheLeader(t *testing.T) {
+func TestSimSlowCommitsAloneDoNotDeposeTheLeader(t *testing.T) {
 	longtest.Skip(t)
 	everyMember := func(f func(s *sim, id string)) func(*sim) {
 		return func(s *sim) {
@@ -296,7 +296,7 @@ func TestSimSlowDiskIsFoundWithWANTiming(t *testing.T) {
 	}
 }
 
-func TestSimLeaderWithRecurringDiskStallsHandsOver(t *testing.T) {
+func TestSimLeaderWithRecurringDiskStallsTransfersLeadership(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.writeFor(2 * time.Second)
 		sick := s.leader()
@@ -325,7 +325,7 @@ func TestSimSecondSlowLeaderDoesNotWaitIfTheFirstStaysSlow(t *testing.T) {
 	})
 }
 
-func TestSimLinkVerdictEndsWithTheFault(t *testing.T) {
+func TestSimSlowLinkVerdictClearsOnceTheLinkRecovers(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.writeFor(2 * time.Second)
 		n := s.leader()

@@ -116,7 +116,7 @@ type writerFunc func([]byte) (int, error)
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 // A read waits for every member that confirms it, so their snapshots must be paced too.
-func TestSimConfirmingAReadCountsAsServing(t *testing.T) {
+func TestSimConfirmingAReadCountsAsBusyForSnapshotPacing(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, followers := s.leader(), s.followers()
 		s.awaitLevel(leader, store.Level)

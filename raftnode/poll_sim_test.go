@@ -77,7 +77,7 @@ func TestSimAReadRoundAsksOnlyAQuorum(t *testing.T) {
 
 // If the first voter in the order falls silent, it delays one round until the others are asked, and no later
 // round.
-func TestSimASilentVoterHoldsUpOneRound(t *testing.T) {
+func TestSimASilentVoterDelaysOnlyOneReadRound(t *testing.T) {
 	for _, members := range []int{3, 5} {
 		runSim(t, members, farTiming, func(s *sim) {
 			leader := s.leader()
@@ -108,7 +108,7 @@ func TestSimASilentVoterHoldsUpOneRound(t *testing.T) {
 }
 
 // A dead voter causes no delay, because the others are asked at once.
-func TestSimADeadVoterHoldsUpNoRound(t *testing.T) {
+func TestSimADeadVoterDelaysNoReadRound(t *testing.T) {
 	runSim(t, 3, farTiming, func(s *sim) {
 		leader := s.leader()
 		s.converge()

@@ -78,7 +78,7 @@ func TestSimSnapshotFollowsAMemberToANewHost(t *testing.T) {
 }
 
 // Each lost host leaves connections that the others believe to be open.
-func TestSimMemberThatKeepsMovingIsNotLockedOut(t *testing.T) {
+func TestSimMemberThatKeepsChangingHostsIsNotLockedOut(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		id := s.followers()[0].ID()
@@ -105,7 +105,7 @@ func TestSimMemberThatKeepsMovingIsNotLockedOut(t *testing.T) {
 	})
 }
 
-func TestSimSlowSnapshotIsNeverCut(t *testing.T) {
+func TestSimSlowSnapshotTransferDoesNotTimeOut(t *testing.T) {
 	longtest.Skip(t)
 	runWithSnapshotNeeded(t, func(s *sim, behind string, _ func()) {
 		s.net.Mu.Lock()
@@ -127,7 +127,7 @@ func withAndWithoutTLS(t *testing.T, f func(s *sim)) {
 }
 
 // Reads time out behind the write, on the same connection.
-func TestSimSlowForwardIsNeverCut(t *testing.T) {
+func TestSimSlowForwardedRequestDoesNotTimeOut(t *testing.T) {
 	withAndWithoutTLS(t, func(s *sim) {
 		s.converge()
 		time.Sleep(3 * time.Second) // virtual
@@ -150,7 +150,7 @@ func TestSimSlowForwardIsNeverCut(t *testing.T) {
 	})
 }
 
-func TestSimSlowEntryIsNeverCut(t *testing.T) {
+func TestSimSlowEntryTransferDoesNotTimeOut(t *testing.T) {
 	longtest.Skip(t)
 	withAndWithoutTLS(t, func(s *sim) {
 		s.converge()
@@ -177,7 +177,7 @@ func TestSimSnapshotResumesWhenTheFollowerReturns(t *testing.T) {
 	})
 }
 
-func TestSimHeartbeatsDoNotOutliveEntries(t *testing.T) {
+func TestSimHeartbeatsStopIfEntriesCannotBeDelivered(t *testing.T) {
 	for _, role := range []string{"leader", "follower"} {
 		t.Run(role, func(t *testing.T) {
 			runSim(t, 3, nil, func(s *sim) {

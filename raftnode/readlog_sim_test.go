@@ -35,7 +35,7 @@ func replay(t *testing.T, n *Node) *store.Store {
 }
 
 // Every member's log reproduces its state and has the leader's timestamps, until it is compacted.
-func TestSimReadLog(t *testing.T) {
+func TestSimReadLogReproducesTheStateUntilCompaction(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 64 << 10 }, func(s *sim) {
 		for i := range 20 {
 			require.Nil(t, simPut(s.leader(), strconv.Itoa(i%5), "v", time.Second))

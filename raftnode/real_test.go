@@ -75,7 +75,7 @@ func realClusterAt(t testing.TB, firstPort, n int, change func(*Config)) []*Node
 	return nodes
 }
 
-func TestRealCluster(t *testing.T) {
+func TestClusterOnRealDisksAndSocketsServesWritesAndReads(t *testing.T) {
 	nodes := realCluster(t, 3, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()

@@ -170,7 +170,7 @@ func TestRecoverCanBeDeclinedOrResumed(t *testing.T) {
 }
 
 // A member does not start without its newest log file. A recovery reports the loss, and continues.
-func TestRecoverWithoutTheNewestLogFile(t *testing.T) {
+func TestRecoverReportsAndAcceptsALostNewestLogFile(t *testing.T) {
 	for says, remains := range map[string][]byte{"is missing": nil, "is empty or corrupt": []byte("not a segment")} {
 		t.Run(says, func(t *testing.T) {
 			dir := snapshotted(t)
@@ -290,7 +290,7 @@ func TestRecoverIgnoresCopiedAndCorruptOlderSnapshots(t *testing.T) {
 
 // The machine's clock is behind, and the directory has no log after its snapshot. Each earlier recovery has
 // left a snapshot that ends at the same entry.
-func TestRecoverWithAClockThatIsBehind(t *testing.T) {
+func TestRecoverSucceedsAlthoughTheClockIsBehind(t *testing.T) {
 	for rivals := 1; rivals <= snapshotdir.Retained; rivals++ {
 		dir := written(t, 5, nil)
 		for range rivals {

@@ -18,7 +18,7 @@ import (
 // Removed members, and members that must be removed because they lost their data directory, in virtual time.
 
 // Any leader can tell a removed member from an ID that never existed, for as long as results are cached.
-func TestSimRemovalTellsUnknownFromRemovedIDs(t *testing.T) {
+func TestSimRemovalDistinguishesUnknownFromRemovedIDs(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 4, nil, func(s *sim) {
 		for s.leader().store.Level() < levelRemovals {

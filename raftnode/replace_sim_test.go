@@ -143,7 +143,7 @@ func TestSimAllMembersAreReplacedInTurn(t *testing.T) {
 }
 
 // While n3 is down, its peers are replaced any number of times. It then forms a quorum with the newest.
-func TestSimAnyQuorumElectsALeader(t *testing.T) {
+func TestSimReturningMemberFormsAQuorumWithReplacementPeers(t *testing.T) {
 	longtest.Skip(t)
 	for replacements := 1; replacements <= 5; replacements++ {
 		t.Run(fmt.Sprint(replacements), func(t *testing.T) {

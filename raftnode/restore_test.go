@@ -12,7 +12,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestSimAForeignBackupEndsALevelHoldExceptDuringAnUpgrade(t *testing.T) {
+func TestSimRestoringAForeignBackupLiftsHoldLevelUnlessUpgrading(t *testing.T) {
 	const held = store.LevelLineage - 1
 	runSim(t, 1, onFiles(t.TempDir(), LogStoreWAL, func(c *Config) { c.HoldLevel, c.firstLevel = held, 0 }), func(s *sim) {
 		n := s.leader()
@@ -64,7 +64,7 @@ func TestSimARestoreAtAJoinedMemberEndsALevelHoldOnlyIfTheClusterIsEmpty(t *test
 	}
 }
 
-func TestSimAnUploadCausesNoSnapshotUntilItEnds(t *testing.T) {
+func TestSimBackupUploadCausesNoSnapshotUntilItEnds(t *testing.T) {
 	runSim(t, 1, func(c *Config) { c.SnapshotBytes = 64 << 10 }, func(s *sim) {
 		n := s.leader()
 		snapshotAfter := func(c *trivetpb.Command) bool {

@@ -22,7 +22,7 @@ func (s *sim) copyDisk(id string) (rollBack func()) {
 	}
 }
 
-func TestSimAnOlderCopyIsRefused(t *testing.T) {
+func TestSimAnOlderCopyOfADataDirectoryIsRefused(t *testing.T) {
 	for evidence, later := range map[string]func(s *sim){
 		"with committed entry": func(s *sim) { s.converge() },
 		"of which it has no record": func(s *sim) {
@@ -88,7 +88,7 @@ func TestSimCommittedEntriesAreNotTruncatedAfterARestart(t *testing.T) {
 }
 
 // While its only witness is down, the copy can pass the index and the term that the witness saw.
-func TestSimAnOlderCopyIsRefusedAfterItHasOvertakenItsWitness(t *testing.T) {
+func TestSimAnOlderCopyIsRefusedEvenAfterItsLogHasGrown(t *testing.T) {
 	for _, caller := range []string{"n1", "n2"} {
 		t.Run(caller+" calls", func(t *testing.T) { overtakeWitness(t, caller) })
 	}
@@ -141,7 +141,7 @@ func overtakeWitness(t *testing.T, caller string) {
 }
 
 // The witness reaches the older copy once, and then fails before it can confirm.
-func TestSimAnAccusedCopyNeitherVotesNorServes(t *testing.T) {
+func TestSimMemberAccusedOfARollbackNeitherVotesNorServes(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := forkBehindWitness(s)
 		s.makeLead(old)
@@ -170,7 +170,7 @@ func TestSimAnAccusedCopyNeitherVotesNorServes(t *testing.T) {
 }
 
 // The witness meets the intact leader of the other history first.
-func TestSimAWitnessOfAForkServesNothingAndStopsTheOlderCopy(t *testing.T) {
+func TestSimMemberThatDetectsAForkStopsItselfAndTheOlderCopy(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := forkBehindWitness(s)
 		s.makeLead(s.node("n3"))
@@ -219,7 +219,7 @@ func TestSimASnapshotOfAnotherHistoryDoesNotOverwriteCommittedEntries(t *testing
 	})
 }
 
-func TestSimARemovedMemberIsNoWitness(t *testing.T) {
+func TestSimRemovedMembersRollbackEvidenceIsIgnored(t *testing.T) {
 	runSimWith(t, 1, 1, func(c *Config) { c.onApplied = nil }, func(s *sim) {
 		s.join("n2", s.leader(), true)
 		s.converge()

@@ -36,7 +36,7 @@ func (s *securedSim) restartWith(ca *certs.Authority, id string) {
 	s.start(id)
 }
 
-func TestSimRotationRightAfterBootstrap(t *testing.T) {
+func TestSimCARotationWorksRightAfterBootstrap(t *testing.T) {
 	for _, id := range []string{"n1", "n2", "n3"} {
 		for delay := time.Duration(0); delay < reconcilePause; delay += reconcilePause / 2 {
 			t.Run(fmt.Sprint(id, "/", delay), func(t *testing.T) {
@@ -53,7 +53,7 @@ func TestSimRotationRightAfterBootstrap(t *testing.T) {
 }
 
 // The last member to be secured is stopped again before it has heard from the leader.
-func TestSimRotationRightAfterSecuring(t *testing.T) {
+func TestSimCARotationWorksRightAfterEnablingTLS(t *testing.T) {
 	runSecuredSim(t, 3, 0, false, nil, func(s *securedSim) {
 		s.converge()
 		s.secure("n2")
@@ -68,7 +68,7 @@ func TestSimRotationRightAfterSecuring(t *testing.T) {
 }
 
 // A member that crashed before its key was pinned is rejected only until the others have the new CA.
-func TestSimRotationWithoutPinsRecovers(t *testing.T) {
+func TestSimUnpinnedMemberRejoinsOnceAllHaveTheNewCA(t *testing.T) {
 	runSecuredSim(t, 3, 0, false, nil, func(s *securedSim) {
 		s.converge()
 		s.crash("n1")
@@ -86,7 +86,7 @@ func TestSimRotationWithoutPinsRecovers(t *testing.T) {
 	})
 }
 
-func TestSimStopWaitsOnlyForMissingPins(t *testing.T) {
+func TestSimShutdownWaitsOnlyForKeysThatAreNotPinnedYet(t *testing.T) {
 	const handover = 100 * time.Millisecond
 	for name, c := range map[string]struct {
 		secured     []string

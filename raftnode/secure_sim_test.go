@@ -340,7 +340,7 @@ func TestSimPinsFollowTheConfiguration(t *testing.T) {
 }
 
 // A member that was down votes for one that it does not know, once another member has vouched for it.
-func TestSimVoteForAnIntroducedMember(t *testing.T) {
+func TestSimMemberVotesForAnUnknownPeerThatAnotherVouchesFor(t *testing.T) {
 	runSecuredSim(t, 3, 1, true, nil, func(s *securedSim) { voteForAnUnknownMember(t, s.sim) })
 }
 
@@ -371,7 +371,7 @@ func TestSimMembersReturnWithExpiredCertificates(t *testing.T) {
 }
 
 // A member that was away gets a snapshot under TLS.
-func TestSimSnapshotUnderTLS(t *testing.T) {
+func TestSimFollowerCatchesUpFromASnapshotOverTLS(t *testing.T) {
 	longtest.Skip(t)
 	runSecuredSim(t, 3, 0, true, func(c *Config) { c.SnapshotBytes = 4 << 10 }, func(s *securedSim) {
 		s.converge()
@@ -389,7 +389,7 @@ func TestSimSnapshotUnderTLS(t *testing.T) {
 }
 
 // Members with and without TLS cannot connect, and both name a remedy.
-func TestSimMembersWithAndWithoutCertificates(t *testing.T) {
+func TestSimTLSMismatchBetweenMembersIsReportedWithARemedy(t *testing.T) {
 	runSecuredSim(t, 3, 0, false, nil, func(s *securedSim) {
 		for _, id := range s.first {
 			s.wipe(id)
@@ -411,7 +411,7 @@ func TestSimMembersWithAndWithoutCertificates(t *testing.T) {
 }
 
 // A replica gets its API certificate from a member with the CA's key, and only over TLS.
-func TestSimCertify(t *testing.T) {
+func TestSimPeerWithTheCAKeySignsCertificatesOnlyOverTLS(t *testing.T) {
 	var refuse atomic.Bool
 	sign := func(c *Config) {
 		if c.ID != "n1" {

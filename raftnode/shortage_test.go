@@ -22,7 +22,7 @@ func (d *simDisks) configure(c *Config) {
 	c.Sizing, c.space = &Sizing{}, func() (free, size uint64) { return 1<<30 - used.Load()<<20, 1 << 30 }
 }
 
-func TestSimALeaderWithANearlyFullDiskDropsOutAndReturns(t *testing.T) {
+func TestSimLeaderWithANearlyFullDiskTurnsUnreadyAndRecovers(t *testing.T) {
 	var used simDisks
 	runSim(t, 3, used.configure, func(s *sim) {
 		sick := s.node("n1")
@@ -71,7 +71,7 @@ func TestSimAMemberThatCannotHoldTheDataIsNotPromoted(t *testing.T) {
 	})
 }
 
-func TestSimARestartBesideAFullDiskKeepsTheHistory(t *testing.T) {
+func TestSimRestartWhileAPeersDiskIsFullKeepsTheHistory(t *testing.T) {
 	var used simDisks
 	runSim(t, 3, used.configure, func(s *sim) {
 		leader := s.node("n1")

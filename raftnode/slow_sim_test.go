@@ -119,7 +119,7 @@ func TestSimSlowMemberServesWhenAQuorumNeedsIt(t *testing.T) {
 	}
 }
 
-func TestSimSlownessThatFollowsTheLeaderMovesItRarely(t *testing.T) {
+func TestSimLeadershipRarelyMovesIfEveryLeaderBecomesSlow(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.writeFor(2 * time.Second)
 		first := s.leader().Term()
@@ -219,7 +219,7 @@ func TestSimOverloadedVotersElectALeader(t *testing.T) {
 	})
 }
 
-func TestSimSlowMemberAndFullMemberDoNotBothDropOut(t *testing.T) {
+func TestSimSlowMemberAndFullDiskMemberAreNotBothUnready(t *testing.T) {
 	longtest.Skip(t)
 	// With these delays, both members reach their verdicts at about the same time.
 	for phase := 4 * time.Second; phase <= 5*time.Second; phase += capacity.Interval / 2 {

@@ -100,7 +100,7 @@ func TestSimSentSnapshotIsLogged(t *testing.T) {
 
 // A member whose log ends with a deposed leader's entries installs a snapshot that ends before they do, and
 // continues from it.
-func TestSimSnapshotInTheMiddleOfALog(t *testing.T) {
+func TestSimFollowerInstallsASnapshotThatEndsInsideItsStaleLog(t *testing.T) {
 	// Take a snapshot after every entry, and keep no trailing log.
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 4 }, func(s *sim) {
 		old := s.leader()
@@ -252,7 +252,7 @@ func TestSimNotReadyWhileReplayingTheLog(t *testing.T) {
 	}
 }
 
-func TestSimReadyOnceAfterAllMembersRestart(t *testing.T) {
+func TestSimReadinessDoesNotFlapAfterAllMembersRestart(t *testing.T) {
 	var slow atomic.Bool
 	runSimWith(t, 3, 1, func(c *Config) {
 		c.onEntry = func(uint64, *trivetpb.Entry) {
@@ -307,7 +307,7 @@ func (a afterRead) GetLog(index uint64, l *raft.Log) error {
 }
 
 // The leader's log is compacted up to its snapshot's end while it reads the entries for a follower. That follower catches up all the same.
-func TestSimCompactionWhileEntriesAreRead(t *testing.T) {
+func TestSimFollowerCatchesUpDespiteAConcurrentCompaction(t *testing.T) {
 	var hook atomic.Pointer[func(id string, index uint64)]
 	hook.Store(new(func(string, uint64) {}))
 	configure := func(c *Config) {

@@ -11,7 +11,7 @@ import (
 )
 
 // raft may end a sink twice, and may receive the leader's snapshot while it writes its own.
-func TestASnapshotIsBeingWrittenUntilItsSinkEnds(t *testing.T) {
+func TestSnapshotCountsAsInProgressUntilItsSinkEnds(t *testing.T) {
 	inner, err := snapshotdir.Open(t.TempDir(), testLog(t))
 	require.NoError(t, err)
 	defer inner.Close()
@@ -32,7 +32,7 @@ func TestASnapshotIsBeingWrittenUntilItsSinkEnds(t *testing.T) {
 }
 
 // A deposed leader may still try to send its own snapshot while it restores a newer one.
-func TestOnlyTheNewestSnapshotIsReportedAsUnopened(t *testing.T) {
+func TestOpenFailureIsReportedOnlyForTheNewestSnapshot(t *testing.T) {
 	var reported []error
 	s := &snapshotStore{
 		SnapshotStore: unopenable{memdisk.Snapshots{Disk: memdisk.New()}, func() bool { return true }},
@@ -59,7 +59,7 @@ func TestOnlyTheNewestSnapshotIsReportedAsUnopened(t *testing.T) {
 
 // openState finds the directory by a type assertion. Behind a wrapper, it would silently find none, and every
 // snapshot would be written in full.
-func TestTheLastSnapshotCanBeOpenedToCopyFrom(t *testing.T) {
+func TestPreviousSnapshotCanBeOpenedToCopyUnchangedParts(t *testing.T) {
 	n, err := openAlone(t, snapshotted(t), nil)
 	require.NoError(t, err)
 	defer closeNode(t, n)

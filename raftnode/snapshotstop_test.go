@@ -95,7 +95,7 @@ type discardSink struct{ raft.SnapshotSink }
 
 func (discardSink) Write(p []byte) (int, error) { return len(p), nil }
 
-func TestOnlyTheirOwnerReadsSnapshots(t *testing.T) {
+func TestSnapshotDirectoryIsReadableOnlyByItsOwner(t *testing.T) {
 	dir, err := os.Stat(filepath.Join(snapshotted(t), "snapshots"))
 	require.NoError(t, err)
 	require.EqualValues(t, 0o700, dir.Mode().Perm())

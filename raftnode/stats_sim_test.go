@@ -10,7 +10,7 @@ import (
 )
 
 // This covers the counters that httpapi's tests do not exercise.
-func TestSimStats(t *testing.T) {
+func TestSimStatsCountProposalsSnapshotsAndElections(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes, c.QueueBytes = 4<<10, 64<<10 }, func(s *sim) {
 		old := s.leader()
 		before := old.Stats()
@@ -82,7 +82,7 @@ func TestSimStats(t *testing.T) {
 	})
 }
 
-func TestHistogram(t *testing.T) {
+func TestHistogramCountsAreCumulative(t *testing.T) {
 	h := newHistogram(1, 2, 4)
 	for _, v := range []uint64{0, 1, 2, 3, 4, 5, 100} {
 		h.observe(v)

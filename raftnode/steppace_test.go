@@ -51,7 +51,7 @@ func TestSimIndexBuildYieldsOnlyToOtherWrites(t *testing.T) {
 	})
 }
 
-func TestAStepTakesAsLongToApplyAsToCommit(t *testing.T) {
+func TestBackgroundStepIsSizedToTheCommitLatency(t *testing.T) {
 	const commit = 3 * time.Millisecond
 	var pace stepPace
 	var last time.Duration

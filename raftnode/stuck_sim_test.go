@@ -140,7 +140,7 @@ func TestSimALeaderThatLosesJumboFramesIsReplaced(t *testing.T) {
 	})
 }
 
-func TestSimTwoFaultyVotersDoNotTakeTurnsLeading(t *testing.T) {
+func TestSimTwoFaultyVotersDoNotAlternateAsLeader(t *testing.T) {
 	runSim(t, 5, nearPeers, func(s *sim) {
 		s.converge()
 		_, err := s.leader().Transfer(s.t.Context(), "n1")
@@ -163,7 +163,7 @@ func TestSimTwoFaultyVotersDoNotTakeTurnsLeading(t *testing.T) {
 	})
 }
 
-func TestSimASlowSuccessorHandsOverToo(t *testing.T) {
+func TestSimSecondSlowLeaderTransfersLeadershipToo(t *testing.T) {
 	runSim(t, 3, nearPeers, func(s *sim) {
 		s.converge()
 		lastFailedWrite(s.up(), 3*time.Second, smallWrites)

@@ -60,7 +60,7 @@ func TestSimAStuckMemberDeclinesLeadershipAfterAVoterRestarts(t *testing.T) {
 }
 
 // A voter's brief stall excuses only its own length, and not all the time before it.
-func TestSimABriefStallOfAVoterDoesNotExcuseAStuckMember(t *testing.T) {
+func TestSimStuckMemberIsDetectedDespiteAVotersBriefStall(t *testing.T) {
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
 		stuck, voter, other := s.leader(), s.followers()[0], s.followers()[1]
 		stuck.health.HandedOver()

@@ -20,7 +20,7 @@ func requireSuccessor(s *sim, leader, want string) {
 	require.Less(s.t, time.Since(began), atOnce) // virtual
 }
 
-func TestSimSuccessionAmongEqualLogs(t *testing.T) {
+func TestSimFailoverTieBreakRotatesAmongEqualLogs(t *testing.T) {
 	for _, c := range []struct {
 		level             uint64
 		leader, successor string
@@ -43,7 +43,7 @@ func TestSimSuccessionAmongEqualLogs(t *testing.T) {
 }
 
 // With a bare quorum, nobody else can win.
-func TestSimSuccessionByAFormerLeaderWithTheLongestLog(t *testing.T) {
+func TestSimFormerLeaderWithTheLongestLogWinsTheFailover(t *testing.T) {
 	runSim(t, 5, nil, func(s *sim) {
 		s.converge()
 		for _, id := range []string{"n3", "n5"} {

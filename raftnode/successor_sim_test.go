@@ -21,7 +21,7 @@ func (s *sim) recoverAlone(id string) {
 	s.start(id)
 }
 
-func TestSimStartingMembersDoNotServeBesideTheirSuccessor(t *testing.T) {
+func TestSimStartingMembersStopIfTheirClusterWasRecovered(t *testing.T) {
 	for name, arrange := range map[string]func(s *sim){
 		"at once": func(*sim) {},
 		"the network comes up later": func(s *sim) {

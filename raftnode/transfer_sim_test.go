@@ -58,7 +58,7 @@ func TestSimTransferLeadership(t *testing.T) {
 }
 
 // An impossible transfer fails with a specific error, and changes nothing.
-func TestSimTransferIsRefused(t *testing.T) {
+func TestSimImpossibleLeadershipTransferIsRefused(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f, g := s.leader(), s.followers()[0], s.followers()[1]
 		term := leader.leads()
@@ -127,7 +127,7 @@ func TestSimTransferWaitsUntilTheTargetFollows(t *testing.T) {
 }
 
 // A voter that lost a requested election remains a candidate until that times out.
-func TestSimTransferToAVoterThatJustLostAnElection(t *testing.T) {
+func TestSimTransferSucceedsToAVoterThatJustLostAnElection(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		old, followers := s.leader(), s.followers()
@@ -163,7 +163,7 @@ func TestSimTransferToAVoterThatJustLostAnElection(t *testing.T) {
 }
 
 // A request that needs a transfer moves on to the next leader if the term ends first.
-func TestSimTransferOvertakenByAnElection(t *testing.T) {
+func TestSimTransferIsRetriedAtTheWinnerOfAnElection(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		old, followers := s.leader(), s.followers()
@@ -239,7 +239,7 @@ func TestSimTransferAwaitsATargetWhoseResponseIsLost(t *testing.T) {
 }
 
 // A member that has resigned is not elected again, and keeps serving.
-func TestSimResignedMemberServes(t *testing.T) {
+func TestSimResignedMemberServesButIsNotReelected(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := s.leader()
 		ctx, cancel := within(5 * time.Second)
@@ -262,7 +262,7 @@ func TestSimResignedMemberServes(t *testing.T) {
 }
 
 // If all members are stopped at once, none waits for another to take over.
-func TestSimAllResignAtOnce(t *testing.T) {
+func TestSimStoppingAllMembersAtOnceWaitsForNoSuccessor(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.leader()
 		s.converge()

@@ -53,7 +53,7 @@ func TestSimPutWaitsForOneSync(t *testing.T) {
 
 // An entry that all members have in memory, but only a minority has synced, is neither acknowledged nor
 // applied.
-func TestSimNoCommitByUnsyncedCopies(t *testing.T) {
+func TestSimEntryIsNotCommittedUntilAQuorumHasSyncedIt(t *testing.T) {
 	for name, c := range map[string]struct {
 		members int
 		hanging func(s *sim) []*Node

@@ -2,6 +2,6 @@
 // every decision.
 //
 // rules.go matches prefixes, needs.go lists the permissions that each operation requires, and
-// token.go defines the token format. TestEveryCommandHasARow fails if a command is missing from the
+// token.go defines the token format. TestEveryCommandHasAPermissionTestCase fails if a command is missing from the
 // list.
 package access

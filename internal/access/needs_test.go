@@ -144,7 +144,7 @@ func TestEachCommandRequiresExactlyItsPermissions(t *testing.T) {
 }
 
 // A new command in the schema needs a row here. Until it has a rule in Token.Command, only admins may use it.
-func TestEveryCommandHasARow(t *testing.T) {
+func TestEveryCommandHasAPermissionTestCase(t *testing.T) {
 	have := map[string]bool{}
 	ops := map[string]bool{}
 	for _, r := range rows() {
@@ -194,7 +194,7 @@ func TestPoolReadPermissionCoversOnlyThatPoolsKeys(t *testing.T) {
 	require.NotNil(t, token.One(Locks, []byte("pools/b/settings"), Read))
 }
 
-func TestPermissionsOutsideCommands(t *testing.T) {
+func TestAdminMetricsAndOwnershipChecks(t *testing.T) {
 	plain := New(&trivetpb.APIToken{Id: 1, Name: "plain", Rules: all()})
 	metrics := New(&trivetpb.APIToken{Id: 1, Name: "monitor", Metrics: true})
 	admin := New(&trivetpb.APIToken{Id: 1, Name: "admin", Admin: true})

@@ -76,7 +76,7 @@ func TestRangePermissionIsTheMinimumOverItsKeys(t *testing.T) {
 }
 
 // The end of a prefix is computed from its bytes, which need not be UTF-8.
-func TestRangeAfterABinaryPrefix(t *testing.T) {
+func TestRangePermissionHandlesNonUTF8Prefixes(t *testing.T) {
 	rs := rulesOf([]*trivetpb.AccessRule{
 		{Kind: Keys, Prefix: []byte("a"), Right: Read},
 		{Kind: Keys, Prefix: []byte("a\xfe"), Right: Write},
@@ -85,7 +85,7 @@ func TestRangeAfterABinaryPrefix(t *testing.T) {
 	require.Equal(t, Write, rs.over([]byte("a\xfe"), []byte("a\xff")))
 }
 
-func TestSecrets(t *testing.T) {
+func TestTokenSecretsRoundTripAndMalformedOnesAreRejected(t *testing.T) {
 	text, hash := Secret([32]byte{1, 2, 3})
 	require.True(t, IsSecret(text))
 	require.Len(t, text, len("tv1.")+16+1+43)

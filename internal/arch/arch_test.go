@@ -88,7 +88,7 @@ func checkImport(pkg, imported string) error {
 	return nil
 }
 
-func TestImportsRunOneWay(t *testing.T) {
+func TestImportsFollowTheLayerRules(t *testing.T) {
 	out, err := exec.Command("go", "list", "-pgo=off", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "trivet/...").Output()
 	require.NoError(t, err)
 	seen := map[string]bool{}
@@ -120,7 +120,7 @@ func TestLayersHaveNoCycle(t *testing.T) {
 	}
 }
 
-func TestLayersRefuseTheWrongDirection(t *testing.T) {
+func TestLayerRulesRejectForbiddenImports(t *testing.T) {
 	for pkg, imported := range map[string]string{
 		"trivet/client":                      "trivet/store",
 		"trivet/internal/access":             "trivet/internal/gate",

@@ -19,7 +19,7 @@ var fileName = regexp.MustCompile(`[A-Za-z0-9_./-]*[a-z0-9_]\.go\b`)
 
 // A file that a comment or a page names must exist: in the same directory, or as the only file with that name
 // or path suffix, such as wal/tail.go.
-func TestNamedFilesExist(t *testing.T) {
+func TestFilesNamedInCommentsAndDocsExist(t *testing.T) {
 	root := filepath.Join("..", "..")
 	files := sourceFiles(t, ".go", ".md")
 	there, ends := map[string]bool{}, map[string]int{}

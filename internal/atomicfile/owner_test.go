@@ -12,7 +12,7 @@ import (
 )
 
 // A service can read what root writes into its directory, but gains no access through a symbolic link.
-func TestRootLeavesFilesToTheService(t *testing.T) {
+func TestFilesWrittenByRootInheritTheDirectorysOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root can give files away")
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestBuffers(t *testing.T) {
+func TestGetReturnsTheRequestedSizeWithBoundedCapacity(t *testing.T) {
 	var p Buffers
 	for _, size := range []int{0, 1, 64, 65, 512, 513, 1024, 1025, 3000, 4096, 65536, 65537, Max - 1, Max, Max + 1, 8 * Max} {
 		for range 3 {
@@ -19,7 +19,7 @@ func TestBuffers(t *testing.T) {
 }
 
 // Get never returns a buffer that is too small, even if a user resized it before Put.
-func TestBuffersOfAnySize(t *testing.T) {
+func TestPutAcceptsBuffersOfAnyCapacity(t *testing.T) {
 	var p Buffers
 	for _, size := range []int{0, 63, 100, 1023, 1024, 1500, 2047, 100_000, 3 * Max} {
 		p.Put(&Buffer{make([]byte, size)})
@@ -31,7 +31,7 @@ func TestBuffersOfAnySize(t *testing.T) {
 	}
 }
 
-func TestOverwrite(t *testing.T) {
+func TestPutOverwritesTheBufferIfEnabled(t *testing.T) {
 	Overwrite = true
 	defer func() { Overwrite = false }()
 	var p Buffers

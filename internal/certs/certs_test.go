@@ -38,7 +38,7 @@ func open(t testing.TB, dir, id string) *MemberDir {
 	return f
 }
 
-func TestDirectoriesOfANewCluster(t *testing.T) {
+func TestInitCreatesMemberAndAdminDirectories(t *testing.T) {
 	dir := newCluster(t)
 	n1, n2 := open(t, dir, "n1"), open(t, dir, "n2")
 	require.Equal(t, n1.CA.Cert, n2.CA.Cert)
@@ -63,7 +63,7 @@ func TestDirectoriesOfANewCluster(t *testing.T) {
 }
 
 // Each error names the file and a remedy.
-func TestInvalidDirectories(t *testing.T) {
+func TestInvalidDirectoryErrorsNameTheFileAndARemedy(t *testing.T) {
 	for says, harm := range map[string]func(t *testing.T, dir string){
 		"is incomplete, it has no ca.crt: copy it again": func(t *testing.T, dir string) {
 			require.NoError(t, os.Remove(dir+"/n1/ca.crt"))
@@ -216,7 +216,7 @@ func TestEditedKeyPairFilesLoadOrNameTheError(t *testing.T) {
 
 // A member switches to another CA and keeps its own key, which its peers have pinned. A replica does not get
 // the CA's key.
-func TestChangeAuthority(t *testing.T) {
+func TestChangingTheCAKeepsTheMembersKey(t *testing.T) {
 	dir, other := newCluster(t), newCluster(t)
 	for id, voter := range map[string]bool{"n1": true, "n2": false} {
 		f, from := open(t, dir, id), open(t, other, "n1")
@@ -282,7 +282,7 @@ func trimmed(host string) string {
 }
 
 // A joining member chooses its ID. No ID yields a certificate that peers would read as another member's.
-func TestNoCertificateIsForAnotherID(t *testing.T) {
+func TestCraftedMemberIDCannotImpersonateAnotherMember(t *testing.T) {
 	n1 := open(t, newCluster(t), "n1")
 	for _, id := range []string{"n2#x", "n2?x", "n2?", "n2#"} {
 		member, _, err := Request(id, nil)

@@ -14,7 +14,7 @@ import (
 )
 
 // Renewals and a start at the same time all succeed, keep each other's names, and leave a matching pair.
-func TestOverlappingRenewals(t *testing.T) {
+func TestConcurrentRenewalsLeaveAMatchingKeyPair(t *testing.T) {
 	f := open(t, newCluster(t), "n1")
 	for round := range 10 {
 		names := []string{fmt.Sprintf("a%d.example", round), fmt.Sprintf("b%d.example", round), fmt.Sprintf("c%d.example", round)}
@@ -34,7 +34,7 @@ func TestOverlappingRenewals(t *testing.T) {
 }
 
 // A command or a member that opened the directory before a rotation must not bring back the old CA.
-func TestRenewalAfterTheCAChanged(t *testing.T) {
+func TestRenewalAfterACARotationUsesTheNewCA(t *testing.T) {
 	f, from := open(t, newCluster(t), "n1"), open(t, newCluster(t), "n1")
 	_, err := ChangeAuthority(f.Dir, from.CA, nil, time.Now())
 	require.NoError(t, err)

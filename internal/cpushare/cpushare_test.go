@@ -33,7 +33,7 @@ func TestConcurrentLargeRequestsShareOneCPUBudget(t *testing.T) {
 	}
 }
 
-func TestSmallAndBlockedRequestsAreFree(t *testing.T) {
+func TestSmallRequestsAndBlockedTimeAreNotCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Share{cpus: 1}
 		var blocked Meter

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestLimitIsTheLeastQuota(t *testing.T) {
+func TestCPULimitIsTheSmallestCgroupQuota(t *testing.T) {
 	const cgroup, v2, v1 = "proc/self/cgroup", "sys/fs/cgroup/", "sys/fs/cgroup/cpu/"
 	for name, c := range map[string]struct {
 		files map[string]string

@@ -55,7 +55,7 @@ func attempt(d *Dialer) string {
 	return conn.(fakeConn).address
 }
 
-func TestALookupOutlivesItsAttempt(t *testing.T) {
+func TestDNSLookupContinuesAfterItsDialTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := fakeDialer(t, answer(3*time.Second, nil, "a"))
 		require.Contains(t, attempt(d), "lookup member.test: no response from the name server")
@@ -65,7 +65,7 @@ func TestALookupOutlivesItsAttempt(t *testing.T) {
 	})
 }
 
-func TestCachedAddressesSurviveOnlyAFailedLookup(t *testing.T) {
+func TestCachedAddressesAreUsedOnlyIfTheNameServerFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := fakeDialer(t, answer(0, nil, "a"))
 		require.Equal(t, "a:1", attempt(d))
@@ -85,7 +85,7 @@ func TestEveryAddressIsTried(t *testing.T) {
 	})
 }
 
-func TestTheBackupNameServerOnlyReplacesASlowOne(t *testing.T) {
+func TestBackupNameServerIsUsedOnlyIfTheFirstIsSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for want, servers := range map[string][2]lookupFunc{
 			"quick":  {answer(time.Millisecond, nil, "quick"), answer(0, nil, "backup")},

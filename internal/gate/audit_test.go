@@ -20,7 +20,7 @@ func logged(t *testing.T, effect Effect, list []string) string {
 	return log.String()
 }
 
-func TestARecordHasEveryPermissionOfAToken(t *testing.T) {
+func TestAuditRecordListsEveryPermissionOfAToken(t *testing.T) {
 	token := &trivetpb.APIToken{Metrics: true}
 	for range store.MaxAPITokenRules {
 		token.Rules = append(token.Rules, &trivetpb.AccessRule{Kind: access.Keys, Right: access.Write})
@@ -29,7 +29,7 @@ func TestARecordHasEveryPermissionOfAToken(t *testing.T) {
 }
 
 // Any token can declare an index with many long fields, so limiting the number of records is not enough.
-func TestARequestThatChangedNothingHasAShortRecord(t *testing.T) {
+func TestAuditRecordIsShortIfTheRequestChangedNothing(t *testing.T) {
 	fields := slices.Repeat([]string{strings.Repeat("x", 1000)}, 1000)
 	for _, effect := range []Effect{Refused, Unchanged} {
 		require.Less(t, len(logged(t, effect, fields)), 1024)

@@ -99,7 +99,7 @@ func withBacklogNode(t *testing.T, test func(*testing.T, *backlogNode)) {
 	})
 }
 
-func TestAnUncontendedReadWaitsOnlyForItsOwnExpiries(t *testing.T) {
+func TestAnUncontendedReadWaitsOnlyForItsOwnOverdueKeys(t *testing.T) {
 	withBacklogNode(t, func(t *testing.T, n *backlogNode) {
 		require.Zero(t, n.latency(t, "none/", 0))
 		require.Zero(t, n.proposals.Load())
@@ -107,7 +107,7 @@ func TestAnUncontendedReadWaitsOnlyForItsOwnExpiries(t *testing.T) {
 	})
 }
 
-func TestReadersOfOneBacklogShareProposals(t *testing.T) {
+func TestReadersOfTheSameOverdueKeysShareProposals(t *testing.T) {
 	withBacklogNode(t, func(t *testing.T, n *backlogNode) {
 		const readers, commits = 20, 30
 		var all sync.WaitGroup
@@ -134,7 +134,7 @@ func TestSmallReadsDoNotWaitBehindLargeOnes(t *testing.T) {
 	})
 }
 
-func TestRefusedExpiriesBackOff(t *testing.T) {
+func TestRefusedDeletionsOfOverdueKeysBackOff(t *testing.T) {
 	withBacklogNode(t, func(t *testing.T, n *backlogNode) {
 		n.overloaded.Store(true)
 		time.AfterFunc(10*maxOverduePause, func() { n.overloaded.Store(false) })

@@ -11,7 +11,7 @@ import (
 )
 
 // The buckets cover all durations, without gaps or overlap.
-func TestHistogramBuckets(t *testing.T) {
+func TestHistogramBucketsHaveNoGapsOrOverlap(t *testing.T) {
 	last := bucketOf(math.MaxInt64)
 	require.Less(t, last, len(Histogram{}.buckets))
 	for b := 0; b < last; b++ {
@@ -24,7 +24,7 @@ func TestHistogramBuckets(t *testing.T) {
 }
 
 // A quantile is never below the exact one, and exceeds it by at most one part in subBuckets.
-func TestHistogramQuantiles(t *testing.T) {
+func TestHistogramQuantilesAreWithinTheErrorBound(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var a, b Histogram
 	var all []time.Duration

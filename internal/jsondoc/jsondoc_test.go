@@ -33,7 +33,7 @@ func parsed(t testing.TB, text string) *Document {
 }
 
 // The results are part of the state machine, so the golden file must never change.
-func TestBehaviorIsFrozen(t *testing.T) {
+func TestBehaviorMatchesTheGoldenFile(t *testing.T) {
 	var out bytes.Buffer
 	patch := parsed(t, `{"gone":null,"new":{"x":null,"y":1},"a":{"n":2}}`)
 	for _, s := range samples {
@@ -178,7 +178,7 @@ func requireOrder(t *testing.T, encode func(out, value []byte) ([]byte, bool), a
 	require.NotEqual(t, byte(0xff), x[0], "queries use it as an upper bound")
 }
 
-func TestEncodingsKeepTheOrder(t *testing.T) {
+func TestEncodingsSortLikeTheirValues(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	pick := func(of ...string) string { return of[r.IntN(len(of))] }
 	decimal := func() (string, *big.Rat) {
@@ -211,7 +211,7 @@ func TestEncodingsKeepTheOrder(t *testing.T) {
 	}
 }
 
-func TestPointers(t *testing.T) {
+func TestJSONPointersParseAndNeverIndexArrays(t *testing.T) {
 	for text, want := range map[string]Pointer{"": nil, "/": {""}, "/a/b": {"a", "b"}, "/a~1b/~01": {"a/b", "~1"}} {
 		p, ok := ParsePointer(text)
 		require.True(t, ok, text)
@@ -226,7 +226,7 @@ func TestPointers(t *testing.T) {
 }
 
 // Strings are scanned a word at a time, and the rest byte by byte.
-func TestEveryByteAtEveryOffsetOfAString(t *testing.T) {
+func TestStringScannerHandlesEveryByteAtEveryOffset(t *testing.T) {
 	const size = 19
 	for c := range 256 {
 		for offset := range size {

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestTheLeastLimitApplies(t *testing.T) {
+func TestTheSmallestMemoryLimitApplies(t *testing.T) {
 	const limit, none = "268435456\n", "9223372036854771712\n"
 	for name, files := range map[string]map[string]string{
 		"RAM":           {"proc/meminfo": "MemFree: 1 kB\nMemTotal:  262144 kB\n", "proc/7/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "max\n"},

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestTheDocumentedTableFollowsTheFormulas(t *testing.T) {
+func TestSizingTableInTheDocsMatchesTheFormulas(t *testing.T) {
 	page, err := os.ReadFile("../../docs/sizing.md")
 	require.NoError(t, err)
 	for _, memory := range []uint64{512 << 20, 1 << 30, 2 << 30, 8 << 30, 16 << 30} {

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestDecode(t *testing.T) {
+func TestDecodeAcceptsUTF8AndUTF16(t *testing.T) {
 	const text = "n1=h:1 € 𝄞\r\n"
 	utf16le := []byte{0xFF, 0xFE, 'n', 0, '1', 0, '=', 0, 'h', 0, ':', 0, '1', 0, ' ', 0, 0xAC, 0x20, ' ', 0, 0x34, 0xD8, 0x1E, 0xDD, '\r', 0, '\n', 0}
 	utf16be := make([]byte, len(utf16le))

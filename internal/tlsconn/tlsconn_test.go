@@ -63,7 +63,7 @@ func pair(t testing.TB) (from *Conn, writes *counted, to net.Conn) {
 	return from, writes, to
 }
 
-func TestOneWriteForAMessage(t *testing.T) {
+func TestRecordsOfAMessageAreCoalescedIntoOneWrite(t *testing.T) {
 	from, writes, to := pair(t)
 	for _, c := range []struct {
 		parts  []int
@@ -95,7 +95,7 @@ func TestOneWriteForAMessage(t *testing.T) {
 }
 
 // Concurrent writes are not interleaved.
-func TestConcurrentWrites(t *testing.T) {
+func TestConcurrentWritesAreNotInterleaved(t *testing.T) {
 	from, _, to := pair(t)
 	const writers, each, size = 4, 50, 40_000
 	var all sync.WaitGroup
@@ -118,7 +118,7 @@ func TestConcurrentWrites(t *testing.T) {
 
 // A message of one record takes one read if it is no longer than the previous ones, and other messages take
 // few. An idle connection holds no buffer.
-func TestFewReadsForAMessage(t *testing.T) {
+func TestReadAheadNeedsFewReadsPerMessage(t *testing.T) {
 	from, calls, to := pair(t)
 	for i, c := range []struct {
 		size  int

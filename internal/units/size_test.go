@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSize(t *testing.T) {
+func TestSizesAreParsedAndFormatted(t *testing.T) {
 	for _, tc := range []struct {
 		text  string
 		bytes Size

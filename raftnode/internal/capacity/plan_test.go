@@ -13,7 +13,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestPlanCapacity(t *testing.T) {
+func TestPlannedQuotaAndHistoryFollowTheVotersResources(t *testing.T) {
 	const MiB = 1 << 20
 	type report = trivetpb.Resources
 	large := &report{MemoryLimitBytes: 64 << 30, DiskSizeBytes: 1 << 40, DiskRoomBytes: 1 << 38}
@@ -50,7 +50,7 @@ func TestPlanCapacity(t *testing.T) {
 	}
 }
 
-func TestRetriesCountTowardTheDiskSpace(t *testing.T) {
+func TestJobRetryBytesReduceTheDiskQuota(t *testing.T) {
 	voters := []voterResources{{"n1", &trivetpb.Resources{DiskRoomBytes: 50 << 20}, true}}
 	for retries, quota := range map[uint64]uint64{0: 40 << 20, 10 << 20: 30 << 20, 60 << 20: minLimitBytes} {
 		require.Equal(t, quota, planCapacity(Policy{}, store.Stats{Bytes: 2 * retries, RetryBytes: retries}, voters).QuotaBytes)
@@ -76,7 +76,7 @@ func TestFullDisksKeepAShortHistoryOfOverwrites(t *testing.T) {
 	require.EqualValues(t, minLimitBytes, c.HistoryBytes, "watches cannot resume without a history")
 }
 
-func TestARestartShortensTheHistoryOnlyForAQuorumsDisks(t *testing.T) {
+func TestHistoryShrinksDuringARestartOnlyIfAQuorumLacksSpace(t *testing.T) {
 	const was = 100 << 20
 	type report = trivetpb.Resources
 	large, crowded, full := &report{DiskRoomBytes: 1 << 38}, &report{DiskRoomBytes: 50 << 20}, &report{DiskRoomBytes: 1, DiskFull: true}
@@ -103,7 +103,7 @@ func TestAMillionOrdersFitInOneAndAHalfGiB(t *testing.T) {
 	require.EqualValues(t, 640<<20, plannedQuota(Policy{Automatic: true}, now, voters))
 }
 
-func TestTheReserveTakesNothingFromAnUpgradedCluster(t *testing.T) {
+func TestUpgradeToTheMemoryReserveNeverLowersTheQuota(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	size := func() uint64 { return r.Uint64N(4) * r.Uint64N(64<<20<<r.IntN(10)) }
 	raised := 0

@@ -21,7 +21,7 @@ func alone(memory uint64, now store.Stats) RestoreRoom {
 	return newRestoreRoom(now, self, []voterResources{self})
 }
 
-func TestAnEmptyMemberNeedsWhatVerificationPrints(t *testing.T) {
+func TestRestoreOnAnEmptyMemberNeedsThePredictedMemory(t *testing.T) {
 	for heap := uint64(256 << 20); heap <= sizing.MaxQuota; heap *= 2 {
 		for file := 2 * heap; file > 1<<20; file /= 3 {
 			printed, _ := sizing.RestoreNeeds(file, heap)
@@ -34,7 +34,7 @@ func TestAnEmptyMemberNeedsWhatVerificationPrints(t *testing.T) {
 }
 
 // A queue per job reserves three times its live data.
-func TestAFullStoreRestoresOverItselfWhateverItsReserve(t *testing.T) {
+func TestAFullStoreCanRestoreItsOwnBackupWithAnyReserve(t *testing.T) {
 	for memory := uint64(256 << 20); memory <= 16<<30; memory *= 2 {
 		base := sizing.BaseCapacity(memory, 0)
 		for reserved := uint64(0); reserved <= 3*base; reserved += base / 4 {
@@ -65,12 +65,12 @@ func TestARestoreMustFitThisMemberAndAQuorum(t *testing.T) {
 }
 
 // This case ran a real member out of memory: its 4,100-byte values took 4,864 bytes each.
-func TestARestoreAllowsForRoundingInBothStates(t *testing.T) {
+func TestRestoreMemoryCheckAllowsForAllocatorRounding(t *testing.T) {
 	self := voterResources{"n1", &trivetpb.Resources{MemoryMaxBytes: 2 << 30}, true}
 	require.NotNil(t, newRestoreRoom(store.Stats{Bytes: 639 << 20}, self, []voterResources{self}).Check(624<<20, 639<<20))
 }
 
-func TestAFullIncompressibleStoreRestoresOverItself(t *testing.T) {
+func TestAFullIncompressibleStoreCanRestoreItsOwnBackup(t *testing.T) {
 	for quota := uint64(16 << 20); quota <= sizing.MaxQuota; quota *= 2 {
 		history := sizing.History(quota, quota, 0)
 		file := quota + history

@@ -9,7 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestAMemberDropsOutOnlyIfAQuorumCanSpareIt(t *testing.T) {
+func TestUndersizedMemberTurnsUnreadyOnlyIfAQuorumCanSpareIt(t *testing.T) {
 	type report = trivetpb.Resources
 	large, small, full := &report{MemoryLimitBytes: 1 << 30}, &report{MemoryLimitBytes: 512 << 20}, &report{DiskFull: true, DiskRoomBytes: 1}
 	for name, c := range map[string]struct {
@@ -32,7 +32,7 @@ func TestAMemberDropsOutOnlyIfAQuorumCanSpareIt(t *testing.T) {
 	}
 }
 
-func TestDifferentShortagesLeaveAQuorumReady(t *testing.T) {
+func TestMemoryAndDiskShortagesTogetherLeaveAQuorumReady(t *testing.T) {
 	now := store.Stats{Bytes: 500 << 20}
 	voters := []voterResources{
 		{"large", &trivetpb.Resources{}, true},

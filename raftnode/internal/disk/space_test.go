@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSpaceOfADirectory(t *testing.T) {
+func TestSpaceReportsFreeAndTotalBytes(t *testing.T) {
 	free, size := SpaceOf(t.TempDir()).Bytes()
 	require.Positive(t, free)
 	require.Greater(t, size, free)

@@ -10,7 +10,7 @@ import (
 	"trivet/internal/sizing"
 )
 
-func TestBudget(t *testing.T) {
+func TestDiskBudgetFollowsFromTheMeasurement(t *testing.T) {
 	// Sizes are in MiB. The member's files are its log, its latest snapshot and optional ones.
 	type disk struct{ size, free, log, latest, optional, partial, state, sampled uint64 }
 	type sizes struct{ log, backlog, snapshot, room, restore uint64 }
@@ -48,7 +48,7 @@ func TestBudget(t *testing.T) {
 }
 
 // The budget imposes no limit on a disk of the documented size, even with a full store that does not compress.
-func TestARecommendedDiskLimitsNothing(t *testing.T) {
+func TestDiskOfTheRecommendedSizeImposesNoLimit(t *testing.T) {
 	for quota := uint64(64 * MiB); quota <= sizing.MaxQuota; quota += 16 * MiB {
 		size, state := sizing.DiskFor(quota), quota+sizing.History(quota, quota, quota)
 		threshold := sizing.SnapshotBytes(DefaultLogBytes, 0, size)
@@ -65,7 +65,7 @@ func TestARecommendedDiskLimitsNothing(t *testing.T) {
 }
 
 // A restore that passes its check has space for the old log and snapshot, the upload, and its own snapshot.
-func TestAnAdmittedRestoreFits(t *testing.T) {
+func TestRestoreThatPassesItsCheckFitsOnTheDisk(t *testing.T) {
 	random, admitted := rand.New(rand.NewPCG(1, 2)), 0
 	for range 10_000 {
 		free, latest, file := random.Uint64N(1000*MiB), random.Uint64N(300*MiB), 1+random.Uint64N(300*MiB)

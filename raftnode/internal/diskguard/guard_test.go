@@ -132,7 +132,7 @@ func TestWaitingForFreeSpaceEndsBeforeTheDiskTimeout(t *testing.T) {
 }
 
 // A member takes no snapshot during heavy writes, unless its disk requires one.
-func TestASnapshotWaitsForALull(t *testing.T) {
+func TestSnapshotIsDeferredUntilHeavyWritesEnd(t *testing.T) {
 	const keys, writes, diskSize = 16, 10, 1 << 40
 	for name, c := range map[string]struct {
 		free     uint64
@@ -164,7 +164,7 @@ func TestASnapshotWaitsForALull(t *testing.T) {
 	}
 }
 
-func TestTheLogFollowsTheAvailableSpace(t *testing.T) {
+func TestSnapshotIsDueSoonerWhenDiskSpaceShrinks(t *testing.T) {
 	g, _ := newGuard(t, DefaultLogBytes)
 	g.Applied(40 * MiB)
 	g.update(measurement{free: 4 << 30, size: 5 << 30, available: 4 << 30})
@@ -176,7 +176,7 @@ func TestTheLogFollowsTheAvailableSpace(t *testing.T) {
 	require.False(t, g.schedule.isDue(), "they are gone")
 }
 
-func TestAnExceededUserQuotaIsAFullDiskForAWhile(t *testing.T) {
+func TestExceededFileSystemQuotaCountsAsAFullDiskForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, m := newGuard(t, DefaultLogBytes)
 		g.cfg.Space = func() (free, size uint64) { return 1 << 39, 1 << 40 }

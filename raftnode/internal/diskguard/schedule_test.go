@@ -134,7 +134,7 @@ func TestHeavyWritesDeferALargeSnapshot(t *testing.T) {
 }
 
 // A paused process applies nothing, however many callers wait.
-func TestAPausedProcessSeesNoLull(t *testing.T) {
+func TestProcessPauseDoesNotCountAsALullInWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const state = 2 * DefaultLogBytes
 		s := newSchedule(DefaultLogBytes)

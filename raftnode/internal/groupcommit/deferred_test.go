@@ -18,7 +18,7 @@ func deferring(n, applied int) []*trivetpb.Result {
 	return results
 }
 
-func TestDeferredCommandsAreLoggedAFewTimesAndBlockNoOthers(t *testing.T) {
+func TestDeferredCommandsHaveBoundedRetriesAndBlockNoOthers(t *testing.T) {
 	const commands, perEntry = 1000, 10
 	d := newFakeQueue()
 	d.leaderIs = "n2"
@@ -49,7 +49,7 @@ func TestDeferredCommandsAreLoggedAFewTimesAndBlockNoOthers(t *testing.T) {
 	require.True(t, d.Idle())
 }
 
-func TestDeferredCommandsEndUnapplied(t *testing.T) {
+func TestAbandonedDeferredCommandsAreReportedAsNotApplied(t *testing.T) {
 	d := newFakeQueue()
 	d.lead(3)
 	timedOut, _ := d.submit(commandsOf(1, 30), false)
@@ -104,7 +104,7 @@ func TestEveryDeferredProposalGetsItsTurn(t *testing.T) {
 	}
 }
 
-func TestAFollowerThatAlwaysArrivesSecondMakesProgress(t *testing.T) {
+func TestDeferredForwardedCommandGoesFirstInTheNextEntry(t *testing.T) {
 	d := newFakeQueue()
 	d.lead(3)
 	d.submit(commandsOf(1, 30), false)
@@ -119,7 +119,7 @@ func TestAFollowerThatAlwaysArrivesSecondMakesProgress(t *testing.T) {
 }
 
 // During a backlog of overdue keys, even the first command of an entry can be deferred many times.
-func TestACommandThatStaysDeferredFreesItsForward(t *testing.T) {
+func TestRepeatedlyDeferredCommandReturnsToItsFollower(t *testing.T) {
 	d := newFakeQueue()
 	d.lead(3)
 	forwarded, _ := d.submit(commandsOf(1, 30), true)

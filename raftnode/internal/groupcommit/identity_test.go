@@ -11,7 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestTheOpeningOfASessionNeverWaitsBehindItsCommands(t *testing.T) {
+func TestSessionOpenNeverQueuesBehindCommandsThatNeedIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newFakeQueue()
 		d.leaderIs = "n2"

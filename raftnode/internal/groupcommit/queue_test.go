@@ -148,7 +148,7 @@ func TestTimedOutCallerGetsTheKnownOutcome(t *testing.T) {
 	require.Zero(t, d.bytes.Total())
 }
 
-func TestOutcomesOfADeposedLeadersEntry(t *testing.T) {
+func TestDeposedLeadersEntryIsAppliedOrRequeued(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		happens func(d *fakeQueue, l raft.Log)
@@ -219,7 +219,7 @@ func TestOutcomesOfADeposedLeadersEntry(t *testing.T) {
 
 // The notice of a term's end may arrive late, during this member's next term, or early, before the term-start
 // entry is applied.
-func TestLateStepDownNoticesSpareTheCurrentTerm(t *testing.T) {
+func TestLateStepDownNoticeDoesNotAffectTheCurrentTerm(t *testing.T) {
 	t.Run("entries of the term that is led now are not put back", func(t *testing.T) {
 		d := newFakeQueue()
 		d.lead(4)
@@ -264,7 +264,7 @@ func TestCommandsAreForwardedOnlyOnce(t *testing.T) {
 }
 
 // A forwarded command that may have been stored before a step-down is never reported as not applied.
-func TestAForwardThatMayBeStoredIsOfUnknownOutcome(t *testing.T) {
+func TestForwardedCommandThatMayBeStoredHasAnUnknownOutcome(t *testing.T) {
 	for name, happens := range map[string]func(d *fakeQueue){
 		"deposed":    func(d *fakeQueue) { d.leaderIs = ""; d.StepDown(0) },
 		"restored":   func(d *fakeQueue) { d.Skipped(10) },
@@ -355,7 +355,7 @@ func TestTimeoutAfterARetryReflectsEarlierAttempts(t *testing.T) {
 
 // After the member's session expires, a command on its first attempt is retried in the next session. One with
 // an earlier attempt may have been applied under the old stamp, so a new stamp could apply it twice.
-func TestACommandThatMayHaveBeenAppliedGetsNoSecondStamp(t *testing.T) {
+func TestPossiblyAppliedCommandIsNotRetriedInANewSession(t *testing.T) {
 	ended := &trivetpb.Result{Problem: &trivetpb.Problem{Code: trivetpb.Code_SESSION_EXPIRED, Unknown: true}}
 	t.Run("forwarded", func(t *testing.T) {
 		d := newFakeQueue()
@@ -447,7 +447,7 @@ func withoutAck(t *testing.T, commands [][]byte) [][]byte {
 }
 
 // A hung leader blocks only the forwards that it has received.
-func TestAHangingLeaderDoesNotHoldUpTheNext(t *testing.T) {
+func TestHungLeaderDoesNotDelayForwardsToItsSuccessor(t *testing.T) {
 	d := newFakeQueue()
 	d.leaderIs = "n2"
 	d.MaxBytes = 1 << 30

@@ -69,7 +69,7 @@ func TestStarvedMemberIsSlowButAnOverloadedOneIsNot(t *testing.T) {
 	require.Empty(t, newCluster(3).run(1000, machine{cpuWait: 200 * ms, write: 400 * ms, cpus: 2}))
 }
 
-func TestSmallReplicaIsSlowOnlyIfItHardlyRuns(t *testing.T) {
+func TestSmallReplicaIsSlowOnlyIfItGetsAlmostNoCPU(t *testing.T) {
 	large := machine{cpuWait: ms, write: ms, cpus: 4}
 	require.Empty(t, newCluster(3).run(100, machine{replica: true, cpuWait: 90 * ms, cpus: 0.5}, large, large))
 	require.Equal(t, map[int]string{0: "cpu"}, newCluster(3).run(100, machine{replica: true, cpuWait: 90 * ms, cpus: 0.01}, large, large))
@@ -101,14 +101,14 @@ func TestLargeWritesAreNotSlowness(t *testing.T) {
 	require.Empty(t, newCluster(3).run(100, machine{write: 200 * ms, writeBytes: 8 << 20}))
 }
 
-func TestSnapshotExcusesSlownessForALimitedTime(t *testing.T) {
+func TestSlownessDuringASnapshotIsToleratedForALimitedTime(t *testing.T) {
 	c, snapshot := newCluster(3), machine{write: 300 * ms, snapshotting: true}
 	require.Empty(t, c.run(50, snapshot))
 	require.Empty(t, c.run(50))
 	require.Equal(t, map[int]string{0: "disk"}, c.run(70, snapshot))
 }
 
-func TestRareWritesRevealASlowDiskAndIdlenessForgetsIt(t *testing.T) {
+func TestSlowDiskIsDetectedByRareWritesAndClearedWhenIdle(t *testing.T) {
 	c, idle := newCluster(3), machine{}
 	for range 6 {
 		c.run(1, machine{write: 200 * ms})
@@ -119,7 +119,7 @@ func TestRareWritesRevealASlowDiskAndIdlenessForgetsIt(t *testing.T) {
 	require.Nil(t, c[0].Verdict())
 }
 
-func TestRelapsesLengthenTheVerdictUpToALimit(t *testing.T) {
+func TestSlowVerdictLastsLongerAfterEachRelapseUpToALimit(t *testing.T) {
 	c := newCluster(3)
 	ticksToRecover := func() (ticks int) {
 		for c.run(10, starved); c[0].Verdict() != nil; ticks++ {
@@ -150,7 +150,7 @@ func TestEquallyErraticDisksAreNotSlow(t *testing.T) {
 	}
 }
 
-func TestPatienceCoversOnlyTheLinksOfAnOverloadedMember(t *testing.T) {
+func TestTimeoutsAreExtendedOnlyToAndFromAnOverloadedMember(t *testing.T) {
 	c := newCluster(3)
 	c.run(2, starved)
 	require.Zero(t, c[1].Patience("0"))

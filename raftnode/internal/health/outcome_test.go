@@ -38,7 +38,7 @@ func TestRecurringDiskStallsAreSlownessUnlessSharedOrDueToSnapshots(t *testing.T
 	require.Empty(t, run(machine{write: 200 * ms, snapshotting: true}))
 }
 
-func TestSnapshotExcusesASevereDelayOnlyBriefly(t *testing.T) {
+func TestSevereDelayDuringASnapshotIsToleratedOnlyBriefly(t *testing.T) {
 	require.Equal(t, map[int]string{0: "disk"}, newCluster(3).run(30, machine{write: time.Second, snapshotting: true}))
 }
 
@@ -117,7 +117,7 @@ func TestMemberWithAnOutdatedConfigurationIsBehindOnceOthersCommitWithoutIt(t *t
 	require.Nil(t, s.Behind())
 }
 
-func TestRelapsesLengthenTheTimeThatAMemberMustKeepUp(t *testing.T) {
+func TestLagVerdictLastsLongerAfterEachRelapse(t *testing.T) {
 	s := newSubject()
 	for _, hold := range []int{16, 32, 64} {
 		s.run(10, s.peersAdvance)
@@ -138,7 +138,7 @@ func TestRecurringLagMarksAMemberAsBehind(t *testing.T) {
 	require.NotNil(t, s.Behind())
 }
 
-func TestCatchingUpIsNoFaultAndEndsAtOnce(t *testing.T) {
+func TestCatchUpLagIsNoFaultAndClearsOnceCaughtUp(t *testing.T) {
 	s := newSubject()
 	s.state.Ready = false
 	s.run(2*maxAwaited, s.peersAdvance)
@@ -151,13 +151,13 @@ func TestCatchingUpIsNoFaultAndEndsAtOnce(t *testing.T) {
 	require.Nil(t, s.Behind())
 }
 
-func TestReportsOfEarlierReleasesServeAsABaseline(t *testing.T) {
+func TestSlowDiskIsDetectedAgainstPeersOfEarlierReleases(t *testing.T) {
 	s := newSubject()
 	s.run(10, func() { s.Wrote(200*ms, 0) })
 	require.Equal(t, "disk", s.Verdict().CauseName())
 }
 
-func TestLeadersLinksAreSlowOnlyIfAQuorumsAreMuchFaster(t *testing.T) {
+func TestLeadersNetworkIsSlowOnlyIfAQuorumIsMuchFaster(t *testing.T) {
 	const timeout = 500 * ms
 	for name, c := range map[string]struct {
 		own   time.Duration
@@ -190,7 +190,7 @@ func TestLeadersLinksAreSlowOnlyIfAQuorumsAreMuchFaster(t *testing.T) {
 	}
 }
 
-func TestOnlyTheLeaderStartsTrialsAndTheirSizeIsBounded(t *testing.T) {
+func TestOnlyTheLeaderStartsLinkTrialsAndTheirSizeIsBounded(t *testing.T) {
 	s := newSubject()
 	s.state.Leader = "0"
 	request := &trivetpb.LinkTrial{Id: 1, Bytes: 1 << 63}
@@ -206,7 +206,7 @@ func TestOnlyTheLeaderStartsTrialsAndTheirSizeIsBounded(t *testing.T) {
 	require.False(t, due, "once")
 }
 
-func TestLaggingEndsBeforeTheVerdict(t *testing.T) {
+func TestLaggingClearsOnCatchUpWhileTheVerdictRemains(t *testing.T) {
 	s := newSubject()
 	s.run(100, s.keepUp)
 	require.False(t, s.Lagging())
@@ -217,7 +217,7 @@ func TestLaggingEndsBeforeTheVerdict(t *testing.T) {
 	require.False(t, s.Lagging())
 }
 
-func TestStarvedMemberIsLaggingThoughItsWaitsExplainTheLag(t *testing.T) {
+func TestCPUStarvedMemberIsLaggingWithoutALagVerdict(t *testing.T) {
 	s := newSubject()
 	s.peers[0].PeakCpus, s.peers[1].PeakCpus = 1, 1
 	s.run(20, func() { s.peersAdvance(); s.Woke(3*time.Second, 0.01) })

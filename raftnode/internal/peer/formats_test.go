@@ -94,7 +94,7 @@ func TestHandshakeIsGolden(t *testing.T) {
 }
 
 // An earlier version's handshake still decodes, and has no incarnations of other members.
-func TestHandshakeWithAnEarlierVersion(t *testing.T) {
+func TestHandshakeOfAnEarlierVersionStillDecodes(t *testing.T) {
 	var h trivetpb.Hello
 	require.NoError(t, h.UnmarshalVT(fromHex(t, earlierHello)))
 	require.Equal(t, "0a1b", h.Incarnation)
@@ -129,7 +129,7 @@ func greet(t *testing.T, hello []byte) (*trivetpb.HelloReply, error) {
 }
 
 // A later version's unknown fields are accepted. Another protocol is refused, with both protocol numbers.
-func TestHandshakeWithALaterVersion(t *testing.T) {
+func TestHandshakeAcceptsUnknownFieldsButNoOtherProtocol(t *testing.T) {
 	reply, err := greet(t, fromHex(t, goldenHello))
 	require.NoError(t, err)
 	require.Empty(t, reply.Refused)
@@ -150,7 +150,7 @@ func TestHandshakeWithALaterVersion(t *testing.T) {
 
 // An unknown request gets an empty response, which tells the caller that it is unsupported. The connection
 // stays open.
-func TestPeerRequestOfALaterVersion(t *testing.T) {
+func TestUnknownPeerRequestGetsAnEmptyResponse(t *testing.T) {
 	a, c := net.Pipe()
 	done := make(chan struct{})
 	go func() {

@@ -14,7 +14,7 @@ import (
 )
 
 // A continuous flood locks no member out, even if it comes from that member's own address.
-func TestAFloodKeepsNoMemberOut(t *testing.T) {
+func TestConnectionFloodLocksNoMemberOut(t *testing.T) {
 	for _, from := range []string{"stranger", "n2"} {
 		t.Run("from "+from, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -40,7 +40,7 @@ func TestAFloodKeepsNoMemberOut(t *testing.T) {
 }
 
 // Eviction takes a slot from the source with the most, so a slow member keeps its own.
-func TestAFloodEvictsItsOwnConnections(t *testing.T) {
+func TestConnectionFloodEvictsOnlyItsOwnConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()
 		portPair(t, sn)

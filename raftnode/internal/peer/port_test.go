@@ -248,7 +248,7 @@ func (s echoServer) Confirm(r *trivetpb.ConfirmRequest) *trivetpb.ConfirmReply {
 }
 
 // Each request's timeout is shorter than Port.Silence, but together they exceed it.
-func TestShortRequestsTogetherCloseASilentConnection(t *testing.T) {
+func TestSilenceAcrossShortRequestsClosesTheConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()
 		n1, other := portPair(t, sn)
@@ -281,7 +281,7 @@ func TestShortRequestsTogetherCloseASilentConnection(t *testing.T) {
 
 // Concurrent requests each get their own response. When the connection closes, those in flight are lost, and
 // those never sent are reported as not sent.
-func TestPeerRequests(t *testing.T) {
+func TestConcurrentPeerRequestsGetTheirOwnResponsesOrErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, other := portPair(t, memnet.New())
 		release := make(chan struct{})

@@ -11,7 +11,7 @@ import (
 	"trivet/raftnode/internal/memnet"
 )
 
-func TestRaftTakesSpareStreams(t *testing.T) {
+func TestRaftDialUsesPreopenedSpareStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, other := portPair(t, memnet.New())
 		n2 := other("c1", "n2")

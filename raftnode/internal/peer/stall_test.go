@@ -36,7 +36,7 @@ func TestCallOnAFullQueueEndsWithItsContext(t *testing.T) {
 	})
 }
 
-func TestAServedStreamEndsOnlyARequestThatStalls(t *testing.T) {
+func TestIncomingStreamTimesOutOnlyIfARequestStalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()

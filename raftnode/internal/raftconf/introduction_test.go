@@ -56,7 +56,7 @@ func knowing(index uint64, voters ...*voter) Known {
 	return k
 }
 
-func TestEveryPastConfigurationAcceptsNewVotersAndNoMemberThatItRemoved(t *testing.T) {
+func TestIntroductionChainsAdmitNewVotersButNoRemovedMember(t *testing.T) {
 	rnd := mathrand.New(mathrand.NewSource(1))
 	voters := []*voter{newVoter(t, "a"), newVoter(t, "b"), newVoter(t, "c")}
 	past, removed := []Known{knowing(1, voters...)}, []*voter(nil)
@@ -76,7 +76,7 @@ func TestEveryPastConfigurationAcceptsNewVotersAndNoMemberThatItRemoved(t *testi
 	}
 }
 
-func TestAnIntroductionBindsEveryField(t *testing.T) {
+func TestIntroductionSignatureCoversEveryField(t *testing.T) {
 	_, edwards, err := ed25519.GenerateKey(rand.Reader)
 	require.NoError(t, err)
 	large, err := rsa.GenerateKey(rand.Reader, 2048)

@@ -62,7 +62,7 @@ func TestEntryCacheEvictsOldEntries(t *testing.T) {
 	require.NotNil(t, c.get(9))
 }
 
-func TestSizeIndexKeepsEntriesByBytes(t *testing.T) {
+func TestSizeIndexConvertsBytesToEntryCounts(t *testing.T) {
 	var s sizeIndex
 	for i := uint64(1); i <= 1000; i++ {
 		s.add(i, 10<<10)

@@ -16,7 +16,7 @@ func largeCommand(index, term uint64) *raft.Log {
 	return memdisk.Entry(index, term, term, strings.Repeat("v", 2*eagerBytes))
 }
 
-func TestAHeaderLoadsOnlyItsOwnEntry(t *testing.T) {
+func TestLazyEntryLoadsOnlyDataOfTheSameIndexAndTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, failed := guarded(memdisk.New())
 		g.Applied = func() uint64 { return 0 }
@@ -42,7 +42,7 @@ func TestAHeaderLoadsOnlyItsOwnEntry(t *testing.T) {
 	})
 }
 
-func TestAStopEndsTheWaitForQueuedEntries(t *testing.T) {
+func TestShutdownAbortsADeletionThatAwaitsUnappliedEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, _ := guarded(memdisk.New())
 		g.Applied = func() uint64 { return 0 }

@@ -32,7 +32,7 @@ func TestLogRefusesAnEntryOfATermItsProposerDidNotLead(t *testing.T) {
 	})
 }
 
-func TestLogStampsRaftsOwnEntries(t *testing.T) {
+func TestLogAddsMetadataToEntriesThatRaftCreates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := memdisk.New()
 		g, _ := guarded(d)
@@ -99,7 +99,7 @@ func TestLogNeverRetriesAFailedSync(t *testing.T) {
 	})
 }
 
-func TestLogGivesUpOnADiskThatHangs(t *testing.T) {
+func TestLogFailsIfTheDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := memdisk.New()
 		g, failed := guarded(d)
@@ -116,7 +116,7 @@ func TestLogGivesUpOnADiskThatHangs(t *testing.T) {
 }
 
 // The watchdog counts ticks, so a paused process or frozen machine is not mistaken for a slow disk.
-func TestLogWatchdogCountsTicks(t *testing.T) {
+func TestLogWatchdogCountsTicksNotElapsedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, failed := guarded(memdisk.New())
 		stop := g.watch(1)
@@ -220,7 +220,7 @@ func (d beforeDelete) DeleteRange(from, to uint64) error {
 }
 
 // Entries that the leader's snapshot is about to replace are no evidence against the leader.
-func TestLogComparesOnlyAppliedEntries(t *testing.T) {
+func TestLogChecksOnlyAppliedEntriesForConflicts(t *testing.T) {
 	d := memdisk.New()
 	g, failed := guarded(d)
 	g.Applied = func() uint64 { return 2 }

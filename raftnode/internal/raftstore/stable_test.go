@@ -121,7 +121,7 @@ func TestStableWriteFailureStopsTheMember(t *testing.T) {
 }
 
 // The gate excludes fast-path heartbeats while raft's main goroutine changes the term.
-func TestFastPathAndTermExcludeEachOther(t *testing.T) {
+func TestHeartbeatFastPathAndTermChangesExcludeEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := NewStable(memdisk.New(), "stable", func(error) {})
 		require.NoError(t, err)

@@ -78,7 +78,7 @@ func TestOtherLogChangesDrainTheWriteQueueFirst(t *testing.T) {
 	}
 }
 
-func TestQueuedEntriesThatAreNotWrittenAreNeverSynced(t *testing.T) {
+func TestAwaitSyncedFailsAfterAFailedOrHungWrite(t *testing.T) {
 	for _, hangs := range []bool{false, true} {
 		runQueued(t, func(t *testing.T, g *Log, d *memdisk.Disk, _ func()) {
 			hang := make(chan struct{})
@@ -97,7 +97,7 @@ func TestQueuedEntriesThatAreNotWrittenAreNeverSynced(t *testing.T) {
 	}
 }
 
-func TestTheWriterEndsWithAnEmptyQueue(t *testing.T) {
+func TestStoppedLogWriterDrainsItsQueueFirst(t *testing.T) {
 	runQueued(t, func(t *testing.T, g *Log, d *memdisk.Disk, stop func()) {
 		stop()
 		require.NoError(t, g.AwaitSynced(3))

@@ -104,7 +104,7 @@ func (c unasked) Done() <-chan struct{} {
 
 // Readers that arrive during a round share the next one. Unless a round is late, none calls Done on its
 // context.
-func TestRoundsAreShared(t *testing.T) {
+func TestConcurrentReadersShareARound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		life, end := context.WithCancel(t.Context())
 		r, takes, began := heldRounds(life)

@@ -102,7 +102,7 @@ func noise(n int) []byte {
 	return b
 }
 
-func TestBothStoresReadWhatEitherWrote(t *testing.T) {
+func TestSnapshotsAreCompatibleWithRaftsFileStore(t *testing.T) {
 	d, rafts := openBoth(t)
 	index := uint64(0)
 	for _, size := range []int{0, 1, stepBytes - 1, stepBytes, 2*stepBytes + 1} {
@@ -122,7 +122,7 @@ func TestBothStoresReadWhatEitherWrote(t *testing.T) {
 }
 
 // The file is from the first build that wrote a checksum, plus a field that a later one might add.
-func TestTheChecksumNeverChanges(t *testing.T) {
+func TestMetaChecksumIsGolden(t *testing.T) {
 	d := open(t, t.TempDir())
 	require.NoError(t, os.CopyFS(d.path, os.DirFS("testdata")))
 	requireNewest(t, d, "3-7-946684800000", []byte("state\n"))
@@ -173,7 +173,7 @@ func TestMetaSavedByAnEditorIsAccepted(t *testing.T) {
 	requireNewest(t, d, id, nil)
 }
 
-func TestACorruptStateIsNamed(t *testing.T) {
+func TestCorruptStateFileErrorNamesTheSnapshot(t *testing.T) {
 	d := open(t, t.TempDir())
 	path := filepath.Join(d.pathOf(take(t, d, 1, []byte("state"))), stateName)
 	for content, want := range map[string]string{"stale": "does not match its checksum", "stat": "has 4 bytes", "states": "has 6 bytes"} {
@@ -188,7 +188,7 @@ func TestACorruptStateIsNamed(t *testing.T) {
 	require.Empty(t, d.readers)
 }
 
-func TestNothingDependsOnAnOlderSnapshot(t *testing.T) {
+func TestCorruptMetaOfAnOlderSnapshotIsHarmless(t *testing.T) {
 	for old, damage := range map[string]string{`"ID"`: `"IE"`, `"ID":"3`: `"ID":"7`, `"Term":3`: `"Term":7`, `{`: `[`} {
 		d, rafts := openBoth(t)
 		path := filepath.Join(d.pathOf(take(t, rafts, 1, nil)), metaName)
@@ -255,7 +255,7 @@ func TestASnapshotThatFailsLeavesNothing(t *testing.T) {
 	require.Equal(t, []string{kept.ID()}, dirNames(t, d))
 }
 
-func TestAFailedSnapshotIsNotKeptOpenToShrink(t *testing.T) {
+func TestFailedSnapshotFreesItsSpaceAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := open(t, t.TempDir())
 		for _, failure := range []error{nil, io.ErrShortWrite} {
@@ -270,7 +270,7 @@ func TestAFailedSnapshotIsNotKeptOpenToShrink(t *testing.T) {
 	})
 }
 
-func TestOnlyRemovedSnapshotsThatNobodyReadsLoseTheirSpace(t *testing.T) {
+func TestRemovedSnapshotIsTruncatedOnlyIfItHasNoReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := open(t, t.TempDir())
 		state := make([]byte, 9<<20)

@@ -65,7 +65,7 @@ func TestRequestsAndResponsesRoundTrip(t *testing.T) {
 	})
 }
 
-func TestNoRequestGetsAnothersResponse(t *testing.T) {
+func TestLateResponseIsNeverMatchedToAnotherRequest(t *testing.T) {
 	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
 		outcome := sending(leader, 5)
 		rpc := <-follower.Consumer()
@@ -89,7 +89,7 @@ func TestNoRequestGetsAnothersResponse(t *testing.T) {
 }
 
 // The entry was queued before the request came, as by a request that was lost, or when the follower led.
-func TestAnAcknowledgementWaitsForBothDisks(t *testing.T) {
+func TestAppendAckWaitsForTheLeadersAndFollowersSyncs(t *testing.T) {
 	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
 		for _, slow := range []*Transport{leader, follower} {
 			hang := make(chan struct{})

@@ -151,7 +151,7 @@ func TestNothingIsSentBeforeSetState(t *testing.T) {
 }
 
 // Only a current-term heartbeat to a follower may bypass raft's main goroutine.
-func TestHeartbeatsThatMayBypassRaftsMainGoroutine(t *testing.T) {
+func TestOnlyCurrentTermHeartbeatsBypassRaftsMainGoroutine(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		state  raft.RaftState

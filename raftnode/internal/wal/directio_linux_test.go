@@ -40,7 +40,7 @@ func directFor(t *testing.T) (*asyncIO, directFile, string) {
 }
 
 // A batch larger than the staging buffer is written in parts, followed by its zeros.
-func TestDirectWriteInParts(t *testing.T) {
+func TestLargeDirectWriteIsSplitIntoParts(t *testing.T) {
 	_, f, path := directFor(t)
 	for _, bytes := range []int{0, 1, blockBytes, directMemory - 1, directMemory, directMemory + 1, 3*directMemory + 5000} {
 		for _, further := range []int{0, 1, zeroStep / blockBytes, 2*zeroStep/blockBytes + 1} {
@@ -57,7 +57,7 @@ func TestDirectWriteInParts(t *testing.T) {
 }
 
 // A failed write returns the system's error, and names the file.
-func TestDirectWriteErrors(t *testing.T) {
+func TestDirectWriteErrorsNameTheFile(t *testing.T) {
 	d, f, path := directFor(t)
 	err := f.write(1, blockBytes+1, []byte("not at a block"))
 	require.ErrorIs(t, err, errNoDirectIO)

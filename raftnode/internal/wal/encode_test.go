@@ -160,7 +160,7 @@ func requireSameSegments(t *testing.T, ours, theirs string) {
 }
 
 // A segment rejects entries that are not the current batch.
-func TestWALAppendsOnlyWhatItWasGiven(t *testing.T) {
+func TestWALSegmentRejectsEntriesOutsideTheCurrentBatch(t *testing.T) {
 	given := batchOf(1, 3)
 	encoded := func(l raft.Log) types.LogEntry {
 		var b bytes.Buffer

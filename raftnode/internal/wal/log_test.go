@@ -79,7 +79,7 @@ func requireGoesOn(t *testing.T, dir string, last uint64) {
 
 // If the disk is full at a rotation, the error says so and names the file. With space again, the log continues,
 // although raft-wal considers the sealed segment active.
-func TestWALSegmentFullAndNoSpace(t *testing.T) {
+func TestWALReportsAFullDiskAtSegmentRotationAndRecovers(t *testing.T) {
 	dir := t.TempDir()
 	meta := &fullMeta{}
 	l := openSmallWAL(t, dir, meta)

@@ -154,7 +154,7 @@ func (d *powerFiles) lose(t *testing.T, rng *rand.Rand) {
 
 // Power is repeatedly lost during a batch. Every acknowledged batch survives, the last one is atomic, and
 // nothing looks like corruption.
-func TestWALPowerLoss(t *testing.T) {
+func TestWALKeepsAcknowledgedBatchesAcrossPowerLoss(t *testing.T) {
 	for seed := range longtest.Size[uint64](2, 12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))

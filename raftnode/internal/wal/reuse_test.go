@@ -76,8 +76,8 @@ func TestFilesAreRecycledOnlyOnceEnabled(t *testing.T) {
 	}
 }
 
-// As TestWALPowerLoss, in files that are full of old batches.
-func TestPowerLossInRecycledFiles(t *testing.T) {
+// As TestWALKeepsAcknowledgedBatchesAcrossPowerLoss, in files that are full of old batches.
+func TestRecycledFilesKeepAcknowledgedBatchesAcrossPowerLoss(t *testing.T) {
 	for seed := range uint64(6) {
 		rng, dir := rand.New(rand.NewPCG(seed, 2)), t.TempDir()
 		disk := &powerFiles{VFS: fs.New(), files: map[string]*powerFile{}}
@@ -119,7 +119,7 @@ func TestPowerLossInRecycledFiles(t *testing.T) {
 }
 
 // Power is lost after a recycled file's first batch is durable, but before its rename is.
-func TestPowerLossUndoesARecycledFilesRename(t *testing.T) {
+func TestWALRecoversIfPowerLossUndoesARecycledFilesRename(t *testing.T) {
 	dir, files := t.TempDir(), segmentFiles{VFS: fs.New(), syncData: fdatasync}
 	l := openWALFiles(t, dir, files, reusedSegment)
 	storeEven(t, l, firstEven, firstEven+10)
@@ -176,7 +176,7 @@ func TestCorruptionInARecycledFileIsDetected(t *testing.T) {
 	}
 }
 
-func TestRemoveSparesLeavesTwoFiles(t *testing.T) {
+func TestRemovingSpareSegmentsLeavesTwoFiles(t *testing.T) {
 	for _, compacted := range []uint64{44, 49} { // leaves two segments, or one
 		dir := t.TempDir()
 		l := openWALFiles(t, dir, segmentFiles{VFS: fs.New(), syncData: fdatasync}, reusedSegment)

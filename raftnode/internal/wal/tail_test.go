@@ -67,7 +67,7 @@ func TestWALDropsATornBatchOfFrameLikeValues(t *testing.T) {
 
 // Corruption of any byte before the last batch is reported, except that a batch with only a corrupt mark still
 // counts.
-func TestWALCorruptionIsNamed(t *testing.T) {
+func TestWALCorruptionErrorNamesTheFileAndOffset(t *testing.T) {
 	dir := t.TempDir()
 	files := segmentFiles{VFS: fs.New(), syncData: fdatasync}
 	l := openWALFiles(t, dir, files, 1<<20)

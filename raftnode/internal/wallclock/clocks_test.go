@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestMajority(t *testing.T) {
+func TestMajorityIsTheTimeThatMostVotersHaveReached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c Clocks
 		majority := func() uint64 { return c.Majority([]string{"a", "b", "c"}, "a", time.Now().Add(time.Hour)) }
