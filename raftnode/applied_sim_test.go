@@ -203,9 +203,9 @@ func TestSimSnapshotEndingAtACorruptEntryStopsTheMember(t *testing.T) {
 		s.converge()
 		time.Sleep(time.Second) // virtual
 		s.onDisk(follower.ID(), func(d *simDisk) {
-			damaged := *d.Entries[late.request.LastLogIndex]
-			damaged.Data = []byte("damaged")
-			d.Entries[damaged.Index] = &damaged
+			corrupted := *d.Entries[late.request.LastLogIndex]
+			corrupted.Data = []byte("damaged")
+			d.Entries[corrupted.Index] = &corrupted
 		})
 		follower.logs.Forget()
 		_, err := late.deliver(follower)

@@ -113,8 +113,8 @@ func TestAnOpenThatFailsLeavesNothingBehind(t *testing.T) {
 	require.NoError(t, n.Close(t.Context()))
 	before, goroutines := openFiles(t), goleak.IgnoreCurrent()
 	for _, row := range []struct {
-		name   string
-		damage func()
+		name     string
+		sabotage func()
 	}{
 		{"not a valid member ID", func() { cfg.ID = "" }},
 		{"no such address", func() { cfg.PeerAddr = "256.0.0.1:0" }},
@@ -131,7 +131,7 @@ func TestAnOpenThatFailsLeavesNothingBehind(t *testing.T) {
 		{"a file of bolt's that was cut", func() { require.NoError(t, os.Truncate(filepath.Join(dir, "raft", "stable.db"), 4096)) }},
 	} {
 		was := cfg
-		row.damage()
+		row.sabotage()
 		_, err := Open(cfg)
 		require.Error(t, err, row.name)
 		cfg = was

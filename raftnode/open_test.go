@@ -340,11 +340,11 @@ func TestOpenReusesADirectoryThatNeverJoined(t *testing.T) {
 func TestOpenNamesACorruptFile(t *testing.T) {
 	wal, bolt := func(*Config) {}, func(c *Config) { c.LogStore = LogStoreBoltDB }
 	for _, c := range []struct {
-		name   string
-		use    func(*Config)
-		writes int
-		damage func(t *testing.T, dir string)
-		err    string
+		name    string
+		use     func(*Config)
+		writes  int
+		corrupt func(t *testing.T, dir string)
+		err     string
 	}{
 		{"a bit of an entry in the wal", wal, 50, func(t *testing.T, dir string) {
 			flip(t, tailSegment(t, dir), valueIn(t, tailSegment(t, dir)), 1)
@@ -420,7 +420,7 @@ func TestOpenNamesACorruptFile(t *testing.T) {
 			} else {
 				dir = snapshotted(t)
 			}
-			c.damage(t, dir)
+			c.corrupt(t, dir)
 			_, err := openAlone(t, dir, c.use)
 			require.ErrorContains(t, err, c.err)
 			require.Contains(t, err.Error(), dir)

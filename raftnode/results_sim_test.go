@@ -15,16 +15,16 @@ func TestSimLaterEntriesDoNotOverwriteResults(t *testing.T) {
 		leader := s.leader()
 		ctx, cancel := within(time.Second)
 		defer cancel()
-		answered := func() (*trivetpb.Result, uint64) {
+		putOnce := func() (*trivetpb.Result, uint64) {
 			results, err := leader.Propose(ctx, []*trivetpb.Command{put("k", "v")})
 			require.NoError(t, err)
 			require.NotZero(t, results[0].Revision)
 			return results[0], results[0].Revision
 		}
-		one, was := answered()
+		one, was := putOnce()
 		s.join("n4", leader, true)
 		s.awaitRole("n4", "replica")
-		other, otherWas := answered()
+		other, otherWas := putOnce()
 		if one.Revision != was || other.Revision != otherWas || was == otherWas {
 			t.Errorf("%d and %d are %v and %v", was, otherWas, one, other)
 		}

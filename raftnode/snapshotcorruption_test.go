@@ -33,12 +33,12 @@ func TestACorruptSnapshotIndexOrTermLosesNothing(t *testing.T) {
 				`"Index":`: {1, end.Index - 1, end.Index + 1, 999},
 			} {
 				for _, value := range wrong {
-					damage := fmt.Sprint(field, value)
-					replaceInMeta(t, newest, field+`\d+`, damage)
+					corruption := fmt.Sprint(field, value)
+					replaceInMeta(t, newest, field+`\d+`, corruption)
 					_, err := recoverAlone(t, dir)
-					require.ErrorContains(t, err, newest, damage)
+					require.ErrorContains(t, err, newest, corruption)
 					_, err = openAlone(t, dir, nil)
-					require.ErrorContains(t, err, newest, damage)
+					require.ErrorContains(t, err, newest, corruption)
 					require.NoError(t, os.WriteFile(filepath.Join(newest, "meta.json"), sound, 0o600))
 				}
 			}

@@ -29,8 +29,8 @@ var snapshotCorruptions = map[string]func(dir string) error{
 	"all deleted":      func(dir string) error { return os.RemoveAll(filepath.Dir(dir)) },
 }
 
-func (s *sim) corruptSnapshot(n *Node, damage string) {
-	require.NoError(s.t, snapshotCorruptions[damage](filepath.Join(n.snaps.where, n.snaps.newestMeta().ID)))
+func (s *sim) corruptSnapshot(n *Node, corruption string) {
+	require.NoError(s.t, snapshotCorruptions[corruption](filepath.Join(n.snaps.where, n.snaps.newestMeta().ID)))
 }
 
 // leaveBehind stops a follower, and compacts the entries that it needs.
@@ -47,10 +47,10 @@ func (s *sim) leaveBehind() (leader *Node, behind, third string) {
 
 // The only quorum needs a follower that needs the unreadable snapshot, so nothing commits before the repair.
 func TestSimAnUnreadableSnapshotIsReplacedWithoutAQuorum(t *testing.T) {
-	for damage := range snapshotCorruptions {
+	for corruption := range snapshotCorruptions {
 		for _, since := range []string{"nothing", "a write", "a restart"} {
-			t.Run(damage+" after "+since, func(t *testing.T) {
-				if damage != "corrupt" {
+			t.Run(corruption+" after "+since, func(t *testing.T) {
+				if corruption != "corrupt" {
 					longtest.Skip(t)
 				}
 				runSim(t, 3, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {
@@ -63,7 +63,7 @@ func TestSimAnUnreadableSnapshotIsReplacedWithoutAQuorum(t *testing.T) {
 						s.crash(leader.ID())
 						leader = s.start(leader.ID())
 					}
-					s.corruptSnapshot(leader, damage)
+					s.corruptSnapshot(leader, corruption)
 					value, err := simGet(s.start(behind), "k", 10*time.Second)
 					require.NoError(s.t, err)
 					require.Equal(s.t, "1", value)

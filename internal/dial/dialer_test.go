@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// answer returns a lookup that yields the given result after a delay.
-func answer(delay time.Duration, err error, addrs ...string) lookupFunc {
+// fakeLookup returns a lookup that yields the given result after a delay.
+func fakeLookup(delay time.Duration, err error, addrs ...string) lookupFunc {
 	return func(ctx context.Context, _ string) ([]string, error) {
 		select {
 		case <-time.After(delay):
@@ -57,7 +57,7 @@ func attempt(d *Dialer) string {
 
 func TestDNSLookupContinuesAfterItsDialTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := fakeDialer(t, answer(3*time.Second, nil, "a"))
+		d := fakeDialer(t, fakeLookup(3*time.Second, nil, "a"))
 		require.Contains(t, attempt(d), "lookup member.test: no response from the name server")
 		require.True(t, d.Resolving("member.test"))
 		require.Equal(t, "a:1", attempt(d))
@@ -67,30 +67,30 @@ func TestDNSLookupContinuesAfterItsDialTimesOut(t *testing.T) {
 
 func TestCachedAddressesAreUsedOnlyIfTheNameServerFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := fakeDialer(t, answer(0, nil, "a"))
+		d := fakeDialer(t, fakeLookup(0, nil, "a"))
 		require.Equal(t, "a:1", attempt(d))
-		d.resolve = answer(0, nil, "b")
+		d.resolve = fakeLookup(0, nil, "b")
 		require.Equal(t, "b:1", attempt(d))
-		d.resolve = answer(0, &net.DNSError{Err: "server failure"})
+		d.resolve = fakeLookup(0, &net.DNSError{Err: "server failure"})
 		require.Equal(t, "b:1", attempt(d))
-		d.resolve = answer(0, &net.DNSError{Err: "no such host", IsNotFound: true})
+		d.resolve = fakeLookup(0, &net.DNSError{Err: "no such host", IsNotFound: true})
 		require.Contains(t, attempt(d), "no such host")
 	})
 }
 
 func TestEveryAddressIsTried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		require.Equal(t, "a:1", attempt(fakeDialer(t, answer(0, nil, "silent", "closed", "a"))))
-		require.Contains(t, attempt(fakeDialer(t, answer(0, nil, "closed", "silent"))), "refused")
+		require.Equal(t, "a:1", attempt(fakeDialer(t, fakeLookup(0, nil, "silent", "closed", "a"))))
+		require.Contains(t, attempt(fakeDialer(t, fakeLookup(0, nil, "closed", "silent"))), "refused")
 	})
 }
 
 func TestBackupNameServerIsUsedOnlyIfTheFirstIsSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for want, servers := range map[string][2]lookupFunc{
-			"quick":  {answer(time.Millisecond, nil, "quick"), answer(0, nil, "backup")},
-			"backup": {answer(5*time.Second, nil, "slow"), answer(0, nil, "backup")},
-			"slow":   {answer(5*time.Second, nil, "slow"), answer(0, &net.DNSError{IsNotFound: true})},
+			"quick":  {fakeLookup(time.Millisecond, nil, "quick"), fakeLookup(0, nil, "backup")},
+			"backup": {fakeLookup(5*time.Second, nil, "slow"), fakeLookup(0, nil, "backup")},
+			"slow":   {fakeLookup(5*time.Second, nil, "slow"), fakeLookup(0, &net.DNSError{IsNotFound: true})},
 		} {
 			addrs, err := hedge(t.Context(), "member.test", servers[0], servers[1])
 			require.NoError(t, err)
@@ -101,7 +101,7 @@ func TestBackupNameServerIsUsedOnlyIfTheFirstIsSlow(t *testing.T) {
 
 func TestDialsRotateWithinThePreferredFamily(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := fakeDialer(t, answer(0, nil, "a", "::1", "b"))
+		d := fakeDialer(t, fakeLookup(0, nil, "a", "::1", "b"))
 		require.Equal(t, []string{"a:1", "b:1", "a:1"}, []string{attempt(d), attempt(d), attempt(d)})
 	})
 }

@@ -45,7 +45,7 @@ func TestLogAddsMetadataToEntriesThatRaftCreates(t *testing.T) {
 
 func TestLogNamesACorruptEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, damage := range []func(*raft.Log){
+		for _, corrupt := range []func(*raft.Log){
 			func(l *raft.Log) { l.Data[0] ^= 1 },
 			func(l *raft.Log) { l.Data = l.Data[:1] },
 			func(l *raft.Log) { l.Extensions = nil },
@@ -57,7 +57,7 @@ func TestLogNamesACorruptEntry(t *testing.T) {
 			require.NoError(t, g.StoreLogs([]*raft.Log{memdisk.Entry(1, 1, 1, "first"), memdisk.Entry(2, 1, 1, "second")}))
 			l := *d.Entries[2]
 			l.Extensions = append([]byte(nil), l.Extensions...)
-			damage(&l)
+			corrupt(&l)
 			d.Entries[2] = &l
 
 			fresh, freshFailed := guarded(d)
@@ -200,9 +200,9 @@ func TestLogReadServesCallersOtherThanRaft(t *testing.T) {
 
 		require.NoError(t, g.StoreLog(memdisk.Entry(6, 1, 1, "d")))
 		g.Forget()
-		damaged := *d.Entries[6]
-		damaged.Data = []byte("x")
-		d.Entries[6] = &damaged
+		corrupted := *d.Entries[6]
+		corrupted.Data = []byte("x")
+		d.Entries[6] = &corrupted
 		require.ErrorContains(t, g.Read(6, &l), "log entry 6 in the log")
 		require.Error(t, *failed, "the disk returns other data than was written")
 	})

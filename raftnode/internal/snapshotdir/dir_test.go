@@ -189,17 +189,17 @@ func TestCorruptStateFileErrorNamesTheSnapshot(t *testing.T) {
 }
 
 func TestCorruptMetaOfAnOlderSnapshotIsHarmless(t *testing.T) {
-	for old, damage := range map[string]string{`"ID"`: `"IE"`, `"ID":"3`: `"ID":"7`, `"Term":3`: `"Term":7`, `{`: `[`} {
+	for old, corruption := range map[string]string{`"ID"`: `"IE"`, `"ID":"3`: `"ID":"7`, `"Term":3`: `"Term":7`, `{`: `[`} {
 		d, rafts := openBoth(t)
 		path := filepath.Join(d.pathOf(take(t, rafts, 1, nil)), metaName)
 		second := take(t, rafts, 2, nil)
 		b, err := os.ReadFile(path)
 		require.NoError(t, err)
 		require.Contains(t, string(b), old)
-		require.NoError(t, os.WriteFile(path, bytes.Replace(b, []byte(old), []byte(damage), 1), 0o600))
+		require.NoError(t, os.WriteFile(path, bytes.Replace(b, []byte(old), []byte(corruption), 1), 0o600))
 		d = open(t, d.path)
 		requireNewest(t, d, second, nil)
-		require.Equal(t, []string{second, take(t, d, 3, nil)}, dirNames(t, d), damage)
+		require.Equal(t, []string{second, take(t, d, 3, nil)}, dirNames(t, d), corruption)
 	}
 }
 

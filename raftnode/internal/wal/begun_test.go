@@ -40,7 +40,7 @@ func TestWALDetectsALostNewestSegment(t *testing.T) {
 			with(t, dir, func(*Log) {})
 		},
 	} {
-		for says, damage := range map[string]func(path string) error{
+		for says, corrupt := range map[string]func(path string) error{
 			"is missing": os.Remove,
 			"is empty":   func(path string) error { return os.Truncate(path, 0) },
 		} {
@@ -53,7 +53,7 @@ func TestWALDetectsALostNewestSegment(t *testing.T) {
 				})
 				begin(t, dir)
 				path := tailSegmentIn(t, dir)
-				require.NoError(t, damage(path))
+				require.NoError(t, corrupt(path))
 				_, err := Open(dir, hclog.NewNullLogger())
 				require.ErrorContains(t, err, path+" "+says)
 

@@ -131,7 +131,7 @@ func TestWALRecoversIfPowerLossUndoesARecycledFilesRename(t *testing.T) {
 	}
 	require.NoError(t, l.DeleteRange(firstEven, firstEven+9))
 	storeEven(t, l, firstEven+11, firstEven+16)
-	require.NoError(t, l.Set(keyBegunSegment, nil)) // which is written only after the name is on the disk
+	require.NoError(t, l.Set(keyBegunSegment, nil)) // written only after the rename is durable
 	require.NoError(t, l.Close())
 	require.NoError(t, os.Rename(newName, oldName))
 

@@ -82,7 +82,7 @@ func TestWALScanMatchesRaftWAL(t *testing.T) {
 
 // Scan detects corruption of the data that raft-wal's later reads rely on.
 func TestWALScanDetectsCorruption(t *testing.T) {
-	for name, damage := range map[string]func(b []byte, index int){
+	for name, corrupt := range map[string]func(b []byte, index int){
 		"the index":          func(b []byte, index int) { b[index+4] ^= 8 },
 		"a frame's type":     func(b []byte, _ int) { b[frameOf(b, 2)] = frameCommit },
 		"a frame's length":   func(b []byte, _ int) { b[frameOf(b, 2)+4] ^= 16 },
@@ -99,7 +99,7 @@ func TestWALScanDetectsCorruption(t *testing.T) {
 			path := filepath.Join(dir, walsegment.FileName(sealed))
 			b, err := os.ReadFile(path)
 			require.NoError(t, err)
-			damage(b, int(sealed.IndexStart))
+			corrupt(b, int(sealed.IndexStart))
 			require.NoError(t, os.WriteFile(path, b, 0o600))
 			require.ErrorContains(t, l.Scan(1, 20, func(*raft.Log) error { return nil }), "log entry 2 in "+dir)
 			require.NoError(t, l.Close())

@@ -83,14 +83,14 @@ func TestWALCorruptionErrorNamesTheFileAndOffset(t *testing.T) {
 		if mark := at - (end - frameHeader); mark > 0 && mark < 4 {
 			continue // a batch with only a corrupt mark is still valid
 		}
-		damaged := bytes.Clone(whole)
-		damaged[at] ^= 0x20
-		require.NoError(t, os.WriteFile(path, damaged, 0o600))
+		corrupted := bytes.Clone(whole)
+		corrupted[at] ^= 0x20
+		require.NoError(t, os.WriteFile(path, corrupted, 0o600))
 		_, err := openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, 1<<20, &begunSegment{})
 		require.ErrorContains(t, err, fmt.Sprintf("%s is corrupt at offset %d, after entry 2", path, begin), "the byte at %d", at)
 		after, err := os.ReadFile(path)
 		require.NoError(t, err)
-		require.True(t, bytes.Equal(damaged, after), "it is left as it is")
+		require.True(t, bytes.Equal(corrupted, after), "it is left as it is")
 	}
 	unmarked := bytes.Clone(whole)
 	for i := range uint64(5) {
