@@ -20,8 +20,8 @@ import (
 	"trivet/raftnode"
 )
 
-// TestAvailabilityUnderSingleMemberFaults is `make availability` in virtual time, which has no CPU limits or disk space. Seeds
-// alternate between a fault on the leader and on a follower.
+// This is `make availability` in virtual time, which has no CPU limits or disk space. Seeds alternate between a
+// fault on the leader and on a follower.
 func TestAvailabilityUnderSingleMemberFaults(t *testing.T) {
 	first, seeds := raftnode.SimSeeds(t, longtest.Size(1, 2))
 	for name, fault := range map[string]func(raftnode.Sim, string){

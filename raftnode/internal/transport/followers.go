@@ -13,8 +13,8 @@ import (
 	"trivet/raftnode/internal/raftconf"
 )
 
-// followers records the progress of replication to each follower. It only guides heartbeats, compaction and the
-// size of requests: no commit depends on it.
+// followers records the progress of replication to each follower. It guides heartbeats, campaigns, compaction
+// and the size of requests, but no commit depends on it.
 type followers struct {
 	mu   sync.Mutex
 	term uint64
