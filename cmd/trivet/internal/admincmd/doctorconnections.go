@@ -38,7 +38,7 @@ func explainConnection(n nodeRow) (f doctor.Finding, responded bool) {
 		f.Remedy = "pass a valid token with --certs or --token-file; if no admin token is left, run trivet token reset on a member's machine"
 	case n.Health == healthNotReady:
 		f.Remedy = "start a quorum of voters, and check the member's log"
-	case !unusable && !refused: // no response; the error in Found already includes the remedy
+	case !unusable && !refused: // nothing responded; the other errors (unusable, refused) already state their remedy
 		f.Level = doctor.Warning
 		return f, false
 	}

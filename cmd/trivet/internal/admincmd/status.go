@@ -222,8 +222,8 @@ type member struct {
 	cluster string
 }
 
-// fetchMembers fetches the member list from one node after another, until the API addresses of all members are
-// known. Lists are merged per cluster, because the endpoints may belong to several.
+// fetchMembers fetches the member list from one member after another, until the API addresses of all members
+// are known. Lists are merged per cluster, because the endpoints may belong to several.
 func fetchMembers(ctx context.Context, c *connect.RawClient, nodes []nodeRow) []member {
 	var all []member
 	complete := map[string]bool{} // by cluster ID: whether all API addresses are known

@@ -24,8 +24,9 @@ type cutter struct {
 	stats     store.Stats
 	heapBytes uint64
 	ancestor  string
-	// passed is set if an entry went past the restore point and memory does not allow a second copy of the
-	// state. rewind then rebuilds the state by replaying the log again.
+	// passed is set if an entry went past the restore point, and either memory does not allow a second copy of
+	// the state or the entry committed a restore, before which no view is saved. rewind then rebuilds the state
+	// by replaying the log again.
 	passed *cutPoint
 }
 

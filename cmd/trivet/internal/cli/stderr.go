@@ -32,8 +32,8 @@ func QueueStderr(cmd *cobra.Command) *logqueue.Queue {
 }
 
 // FinishStderr writes the command's last output, which may be empty, and flushes any queue. It returns the exit
-// status. That is a failure if audit records were dropped unreported, because no other way to report the loss
-// is left.
+// status. That is a failure if audit records are still queued or were dropped unreported, because no other way
+// to report the loss is left.
 func FinishStderr(cmd *cobra.Command, last string, status int) int {
 	if q, ok := cmd.ErrOrStderr().(*logqueue.Queue); ok {
 		if q.Flush(last); status == ExitDone && q.AuditUnreported() {

@@ -170,8 +170,8 @@ func (p *followed) abortHung(to plan) (commands []string) {
 }
 
 // isLost reports whether the instance of a now unassigned slot vanished recently and without a drain. Recently
-// means within two TTLs, because leases that expire for a common cause, such as a partition, do so within one
-// TTL of each other.
+// means within two TTLs, because leases that expire for a common cause, such as a network partition, do so
+// within one TTL of each other.
 func (p *followed) isLost(s server) bool {
 	return !p.deleted && (s.mode == ready || time.Since(p.lost[s.address]) < 2*p.pool.ttl)
 }

@@ -50,7 +50,8 @@ type Follower struct {
 	followed  []*followed
 	processes processes
 	checked   time.Time // when all pools were last verified
-	// states is the latest "show servers state" response, and saved the content last written to the state file.
+	// states is the latest "show servers state" response. saved is the content last written to the state file,
+	// without its volatile columns.
 	states  states
 	saved   string
 	failure string // the last logged error that affected all pools

@@ -62,8 +62,9 @@ func numericEscape(rest []byte) (c byte, more int) {
 	return rest[0], 0
 }
 
-// looksLikeCopy reports whether the start of a file has tabs and \N, and parses at least as well as COPY text
-// as it does as CSV. orCSV reports whether it parses equally well as CSV.
+// looksLikeCopy reports whether the start of a file has tabs and uses \N for null, and has no more invalid
+// records as COPY text than as CSV. If the counts are equal, orCSV is set, and a file with CSV-style quoting is
+// not COPY text.
 func looksLikeCopy(head []byte, o *Options) (isCopy, orCSV bool) {
 	if o.Separator != 0 && o.Separator != '\t' || bytes.IndexByte(head, '\t') < 0 {
 		return false, false

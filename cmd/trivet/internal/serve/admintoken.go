@@ -92,8 +92,9 @@ const (
 	resetPoll   = 50 * time.Millisecond
 )
 
-// adoptTokens proposes admin tokens until ctx is done: the initial token, whose hash is first (if not nil), and
-// any that a reset leaves in the data directory. It records them in audit, which may be nil.
+// adoptTokens proposes admin tokens until ctx is done: the initial token, and any that a reset leaves in the
+// data directory. first is the initial token's hash, or nil if there is none. It records the tokens in audit,
+// which may be nil.
 func adoptTokens(ctx context.Context, node *raftnode.Node, first []byte, data string, log, audit *slog.Logger) {
 	added := func(id, from string) {
 		if audit != nil {
