@@ -12,7 +12,7 @@ import (
 )
 
 // Every command has a valid, reproducible man page.
-func TestEveryCommandHasAValidReproducibleManPage(t *testing.T) {
+func TestManPagesAreValidAndReproducible(t *testing.T) {
 	dirs := [2]string{t.TempDir(), t.TempDir()}
 	for _, dir := range dirs {
 		require.NoError(t, writeManPages(dir, newRoot()))

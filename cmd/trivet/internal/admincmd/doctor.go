@@ -147,7 +147,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	if split := s.splitBrain(); split != "" && s.leftBehind() == "" {
 		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: split, Remedy: "save a snapshot of each, and check that the one to keep has a healthy quorum; then empty the data directories of the other and join its members to it"}}, held
 	}
-	if several := s.several(); several != "" { // the remaining checks assume a single cluster
+	if several := s.describeMultipleClusters(); several != "" { // the remaining checks assume a single cluster
 		remedy := cmp.Or(s.leftBehind(), "list the members of only one cluster in --endpoints")
 		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: several, Remedy: remedy}}, held
 	}
@@ -168,7 +168,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 			voters++
 		}
 	}
-	gone := s.gone()
+	gone := s.describeDownVoters()
 	add("voters", fmt.Sprintf("%d (should be an odd number, and all of them running)", voters), gone != "" || voters%2 == 0, strings.TrimPrefix(gone+"; ", "; ")+oddVoters(voters))
 	for _, n := range s.Nodes {
 		if n.Health == healthNotReady {
@@ -228,10 +228,10 @@ func examineAddresses(ctx context.Context, c *connect.RawClient, members []*memb
 		all.Go(func() {
 			f := &found[i]
 			f.What, f.Level = "member "+m.ID, doctor.OK
-			trip, err := reach(ctx, m.Peer)
+			trip, err := minConnectTime(ctx, m.Peer)
 			api, _ := url.Parse(m.API)
 			if err == nil && api != nil && api.Host != "" {
-				_, err = reach(ctx, api.Host)
+				_, err = minConnectTime(ctx, api.Host)
 			}
 			f.Found = fmt.Sprintf("%s and %s, round trip %v (at most %v)", m.Peer, m.API, trip.Round(time.Microsecond), maxLANRoundTrip)
 			switch {
@@ -262,8 +262,8 @@ func isLoopbackAddress(address string) bool {
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// reach opens three TCP connections to an address, and returns the shortest connect time.
-func reach(ctx context.Context, address string) (shortest time.Duration, err error) {
+// minConnectTime opens three TCP connections to an address, and returns the shortest connect time.
+func minConnectTime(ctx context.Context, address string) (shortest time.Duration, err error) {
 	var d net.Dialer
 	for range 3 {
 		ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout)

@@ -23,5 +23,5 @@ func TestStatusReportsLowDiskSpaceAndANearlyFullQuota(t *testing.T) {
 
 func TestStatusDoesNotCallAMemberDownIfItsPeersReachIt(t *testing.T) {
 	s := clusterStatus{Nodes: []nodeRow{{Node: "n2", Health: healthUnreachable, member: &member{Member: adminjson.Member{Role: "voter", Healthy: true}}}}}
-	require.Equal(t, "n2 is running, but its API is unreachable from here", s.gone())
+	require.Equal(t, "n2 is running, but its API is unreachable from here", s.describeDownVoters())
 }

@@ -69,7 +69,7 @@ elsewhere is still running. It is 3 if no member responds.`,
 			}
 			return cli.Failf(cli.ExitUnserved, "unavailable: no member responded")
 		}
-		if wrong := strings.Trim(cmp.Or(s.leftBehind(), s.splitBrain())+"; "+s.gone(), "; "); err == nil && wrong != "" {
+		if wrong := strings.Trim(cmp.Or(s.leftBehind(), s.splitBrain())+"; "+s.describeDownVoters(), "; "); err == nil && wrong != "" {
 			return cli.Failf(cli.ExitNo, "%s", wrong)
 		}
 		return err
@@ -297,8 +297,8 @@ func (s clusterStatus) splitBrain() string {
 	return ""
 }
 
-// gone describes the voters that are down and the effect on quorum, or returns "".
-func (s clusterStatus) gone() string {
+// describeDownVoters describes the voters that are down and the effect on quorum, or returns "".
+func (s clusterStatus) describeDownVoters() string {
 	var notes []string
 	for _, n := range s.Nodes {
 		if n.Status != nil && n.cluster() == "" {
@@ -383,16 +383,16 @@ func (s clusterStatus) print(out io.Writer) error {
 			}
 		}
 	}
-	if several := s.several(); several != "" {
+	if several := s.describeMultipleClusters(); several != "" {
 		_, err := fmt.Fprintln(out, several)
 		return err
 	}
 	return nil
 }
 
-// several lists the members by cluster, or returns "" unless there is more than one cluster. That happens if an
+// describeMultipleClusters lists the members by cluster, or returns "" unless there is more than one cluster. That happens if an
 // endpoint belongs to another cluster, or if a member was left out of a recovery.
-func (s clusterStatus) several() string {
+func (s clusterStatus) describeMultipleClusters() string {
 	var clusters []string
 	nodes := map[string][]string{}
 	for _, n := range s.Nodes {

@@ -85,12 +85,12 @@ func (a *Archive) empty(ctx context.Context) (bool, error) {
 	if fulls, err := a.Fulls(ctx); err != nil || len(fulls) > 0 {
 		return false, err
 	}
-	reach, err := a.reach(ctx)
-	return reach == 0, err
+	index, err := a.lastIndex(ctx)
+	return index == 0, err
 }
 
-// reach returns the index of the last entry whose data the archive holds or is known to have held.
-func (a *Archive) reach(ctx context.Context) (uint64, error) {
+// lastIndex returns the index of the last entry whose data the archive holds or is known to have held.
+func (a *Archive) lastIndex(ctx context.Context) (uint64, error) {
 	c, err := a.listSnapshots(ctx)
 	if err != nil {
 		return 0, err

@@ -75,7 +75,7 @@ func (a *Archiver) Run(ctx context.Context) error {
 		}
 		switch {
 		case ctx.Err() != nil:
-		case replaced(err):
+		case isWrongCluster(err):
 			return fmt.Errorf("the endpoints now serve a different cluster; restart the backup to start an archive for it: %w", err)
 		case historyChanged(err):
 			a.cfg.Logger.Warn("the cluster no longer matches the archive; checking where to continue")

@@ -135,7 +135,7 @@ func (a *Archiver) download(ctx context.Context, w io.Writer, progress func(int6
 		})
 		_, err = store.VerifySnapshot(bufio.NewReaderSize(io.MultiReader(&start, in), 1<<20))
 	}
-	if newer(err) {
+	if isNewerFormat(err) {
 		fail(fmt.Errorf("%w: use the same version of trivet as the cluster", err))
 	} else if err != nil {
 		fail(fmt.Errorf("received an invalid snapshot: %w", err))

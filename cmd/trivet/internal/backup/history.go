@@ -131,7 +131,7 @@ func (c clusterLog) entry(ctx context.Context, index uint64) (logstream.Entry, e
 	switch {
 	case err != nil:
 		return e, historyError(err)
-	case !c.sent(header):
+	case !c.isSourceOf(header):
 		return e, errOtherCluster
 	case e.Index != index:
 		return e, errDiverged
@@ -139,8 +139,8 @@ func (c clusterLog) entry(ctx context.Context, index uint64) (logstream.Entry, e
 	return e, nil
 }
 
-// sent reports whether a stream comes from this cluster.
-func (c clusterLog) sent(h logstream.Header) bool { return h.Cluster == c.id && h.Seed == c.seed }
+// isSourceOf reports whether a stream comes from this cluster.
+func (c clusterLog) isSourceOf(h logstream.Header) bool { return h.Cluster == c.id && h.Seed == c.seed }
 
 // historyError interprets the failure of a request for an entry that once existed.
 func historyError(err error) error {

@@ -34,7 +34,7 @@ func (s *session) copyLog(ctx context.Context) error {
 		switch err := c.copySegment(ctx, flush, s.cfg.Every); {
 		case err == nil || ctx.Err() != nil:
 			backoff = minBackoff
-		case historyChanged(err), replaced(err):
+		case historyChanged(err), isWrongCluster(err):
 			return err
 		default:
 			c.interrupted = true
@@ -112,7 +112,7 @@ func (c *copier) request(ctx context.Context, from uint64, wait time.Duration) (
 		return nil, historyError(err)
 	}
 	header, entries, invalid := parseStream(bytes.NewReader(c.response.Bytes()))
-	if header.First != 0 && !c.cluster.sent(header) {
+	if header.First != 0 && !c.cluster.isSourceOf(header) {
 		return nil, errOtherCluster
 	}
 	return entries, errors.Join(err, invalid)

@@ -38,7 +38,7 @@ var errChecksum = errors.New("checksum mismatch")
 // format is corruption, whichever layer noticed it.
 func (a *Archive) decodeError(name string, err error) error {
 	switch {
-	case newer(err):
+	case isNewerFormat(err):
 		return fmt.Errorf("%s: %w: use the same version of trivet as the cluster", a.where(name), err)
 	case lacksKey(err):
 		return fmt.Errorf("%s: %w", a.where(name), err)
@@ -46,8 +46,8 @@ func (a *Archive) decodeError(name string, err error) error {
 	return a.corrupt(name, err)
 }
 
-// newer reports whether err means that a newer version wrote the data.
-func newer(err error) bool {
+// isNewerFormat reports whether err means that a newer version wrote the data.
+func isNewerFormat(err error) bool {
 	return errors.Is(err, store.ErrSnapshotVersion) || errors.Is(err, logstream.ErrVersion) || errors.Is(err, store.ErrUnknownCommand)
 }
 
@@ -85,7 +85,7 @@ func (a *Archive) readSnapshot(ctx context.Context, f Full, decode func(io.Reade
 		return nil
 	case raw.err != nil:
 		return raw.err
-	case newer(err), errors.Is(err, errWrongIdentity):
+	case isNewerFormat(err), errors.Is(err, errWrongIdentity):
 		// A corrupt header looks like another key or format. Only the checksum can tell them apart.
 		if err := a.compareRecordedSum(ctx, f); errors.Is(err, ErrCorrupt) {
 			return err

@@ -52,7 +52,7 @@ func (p *replayer) apply(e logstream.Entry) error {
 }
 
 func applyError(e logstream.Entry, err error) error {
-	if newer(err) {
+	if isNewerFormat(err) {
 		return fmt.Errorf("log entry %d: %w: use the same version of trivet as the cluster", e.Index, err)
 	}
 	return fmt.Errorf("log entry %d: %w", e.Index, err)

@@ -57,7 +57,7 @@ func (a *Archive) follows(ctx context.Context, previous *Archive) (bool, error) 
 	}
 	first := after[0]
 	if g.number > p.number+1 { // the archives in between were pruned, and one may have recorded a rollback
-		if reach, err := previous.reach(ctx); err != nil || reach > first.Index {
+		if end, err := previous.lastIndex(ctx); err != nil || end > first.Index {
 			return false, err
 		}
 	}
@@ -80,7 +80,7 @@ func (s Series) For(ctx context.Context, m Moment) (*Archive, error) {
 		if err != nil {
 			return nil, err
 		}
-		end, err := a.reach(ctx)
+		end, err := a.lastIndex(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -47,9 +47,9 @@ func retryable(err error) bool {
 	return errors.As(err, &e) && e.Retryable
 }
 
-// replaced reports whether the client has rejected a response from an unrelated cluster, which it will never follow.
+// isWrongCluster reports whether the client has rejected a response from an unrelated cluster, which it will never follow.
 // If other endpoints are down, the call times out instead, and has the code only in its detail.
-func replaced(err error) bool {
+func isWrongCluster(err error) bool {
 	const code = "wrong_cluster"
 	var e *client.Error
 	return errors.As(err, &e) && (e.Code == code || strings.Contains(e.Detail, code))

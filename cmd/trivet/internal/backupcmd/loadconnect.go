@@ -101,8 +101,8 @@ func (f *loadFlags) toEtcd() route {
 }
 func (f *loadFlags) toTrivet() route { return route{f.TLS, "--ca", "--client-cert and --client-key"} }
 
-// reach returns a cluster's ID, or an error with advice.
-func (f *loadFlags) reach(ctx context.Context, c *clientv3.Client, by route) (uint64, error) {
+// fetchClusterID returns a cluster's ID, or an error with advice.
+func (f *loadFlags) fetchClusterID(ctx context.Context, c *clientv3.Client, by route) (uint64, error) {
 	one, cancel := context.WithTimeout(ctx, f.Timeout)
 	defer cancel()
 	r, err := c.Get(one, cmp.Or(f.prefix, "\x00"), clientv3.WithCountOnly()) // the user's permissions may be limited to the prefix

@@ -55,11 +55,11 @@ func (f *loadFlags) migrate(cmd *cobra.Command) error {
 		return err
 	}
 	defer trivet.Close()
-	etcdID, err := f.reach(ctx, etcd, f.toEtcd())
+	etcdID, err := f.fetchClusterID(ctx, etcd, f.toEtcd())
 	if err != nil {
 		return err
 	}
-	if trivetID, err := f.reach(ctx, trivet, f.toTrivet()); err != nil {
+	if trivetID, err := f.fetchClusterID(ctx, trivet, f.toTrivet()); err != nil {
 		return err
 	} else if trivetID == etcdID {
 		return cli.Failf(cli.ExitUsage, "source and destination are the same cluster: --endpoints selects Trivet, and --from-etcd or --to-etcd selects etcd")

@@ -22,7 +22,7 @@ func Explain(cmd *cobra.Command, err error) (status int, line string) {
 		return e.Status, ""
 	}
 	line = cli.OneLine(e.Err)
-	if why := memberPort(err); why != "" {
+	if why := peerPortAdvice(err); why != "" {
 		line = "unavailable: " + why
 	}
 	var call *client.Error

@@ -98,7 +98,7 @@ func (c *RawClient) open(ctx context.Context, method, target string, body []byte
 			}
 			return nil, ErrNoResponse
 		}
-		return nil, explained(req.URL, err)
+		return nil, wrapIfUnusable(req.URL, err)
 	}
 	if resp.StatusCode == http.StatusUpgradeRequired && req.URL.Scheme == "http" {
 		// The member rejected plain HTTP without acting on it, and serves HTTPS on the same port.

@@ -23,9 +23,9 @@ type Unusable struct {
 func (e *Unusable) Error() string { return e.why }
 func (e *Unusable) Unwrap() error { return e.cause }
 
-// explained wraps err in an *Unusable if it is permanent.
-func explained(asked *url.URL, err error) error {
-	why := memberPort(err)
+// wrapIfUnusable wraps err in an *Unusable if it is permanent.
+func wrapIfUnusable(asked *url.URL, err error) error {
+	why := peerPortAdvice(err)
 	switch {
 	case why != "":
 	case errors.Is(err, certs.ErrOtherCluster):
@@ -39,8 +39,8 @@ func explained(asked *url.URL, err error) error {
 	return &Unusable{why, err}
 }
 
-// memberPort returns advice if err came from connecting to a peer port, and "" otherwise.
-func memberPort(err error) string {
+// peerPortAdvice returns advice if err came from connecting to a peer port, and "" otherwise.
+func peerPortAdvice(err error) string {
 	var otherName x509.HostnameError
 	if !errors.As(err, &otherName) || otherName.Certificate == nil {
 		return ""

@@ -27,7 +27,7 @@ const (
 // Syncs measures the latency of a 4 KiB write and fsync in dir.
 func Syncs(dir string) Finding {
 	const what = "disk sync"
-	measured := existing(dir)
+	measured := dirOrParent(dir)
 	file, err := os.CreateTemp(measured, ".doctor-*")
 	if err != nil {
 		remedy := "pass the member's --data directory; its parent must exist"
@@ -60,8 +60,8 @@ func Syncs(dir string) Finding {
 	return finding
 }
 
-// existing returns dir, or its parent if dir does not exist.
-func existing(dir string) string {
+// dirOrParent returns dir, or its parent if dir does not exist.
+func dirOrParent(dir string) string {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return filepath.Dir(filepath.Clean(dir))
 	}
@@ -69,15 +69,15 @@ func existing(dir string) string {
 }
 
 func judgeSyncs(what string, half, most time.Duration, n int) Finding {
-	found := fmt.Sprintf("p50 %v, p99 %v of %d writes of 4 KiB", short(half), short(most), n)
+	found := fmt.Sprintf("p50 %v, p99 %v of %d writes of 4 KiB", roundLatency(half), roundLatency(most), n)
 	if half < fastSync {
 		return judged(what, found+", faster than any disk", true, "use storage that honors fsync: acknowledged writes could be lost in a power failure")
 	}
 	return judged(what, found+fmt.Sprintf(" (at most %v)", slowSync), most > slowSync, "use a faster disk or a dedicated one: every write waits for fsync")
 }
 
-// short rounds a latency for display.
-func short(d time.Duration) time.Duration {
+// roundLatency rounds a latency for display.
+func roundLatency(d time.Duration) time.Duration {
 	if d < time.Millisecond {
 		return d.Round(time.Microsecond)
 	}
@@ -87,7 +87,7 @@ func short(d time.Duration) time.Duration {
 // Space compares free disk space with what the live data needs. snapshotBytes is the member's
 // explicit setting, or 0.
 func Space(dir string, live uint64, snapshotBytes int64) []Finding {
-	s, err := fsspace.Of(existing(dir))
+	s, err := fsspace.Of(dirOrParent(dir))
 	if err != nil {
 		return nil // Syncs reports an inaccessible directory
 	}

@@ -141,12 +141,12 @@ func (m machine) hugePages() []Finding {
 		return nil
 	}
 	bad := strings.Contains(enabled, "[always]") && strings.Contains(defrag, "[always]")
-	return []Finding{judged("huge pages", fmt.Sprintf("enabled: %s, defrag: %s", chosen(enabled), chosen(defrag)), bad,
+	return []Finding{judged("huge pages", fmt.Sprintf("enabled: %s, defrag: %s", activeOption(enabled), activeOption(defrag)), bad,
 		"echo madvise > /sys/kernel/mm/transparent_hugepage/defrag: memory compaction stalls processes")}
 }
 
-// chosen returns the active option of a sysfs setting, which is shown in brackets.
-func chosen(text string) string {
+// activeOption returns the active option of a sysfs setting, which is shown in brackets.
+func activeOption(text string) string {
 	_, text, _ = strings.Cut(text, "[")
 	text, _, _ = strings.Cut(text, "]")
 	return text

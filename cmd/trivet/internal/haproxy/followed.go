@@ -44,9 +44,9 @@ type followed struct {
 	// examined lists the addresses of removed instances whose requests in flight were counted. lingering has
 	// those with a nonzero count.
 	examined  []string
-	lingering since
+	lingering addedTimes
 	// finishing has the drained instances with requests in flight, by ID.
-	finishing since
+	finishing addedTimes
 
 	logged logged
 }

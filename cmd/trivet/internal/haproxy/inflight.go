@@ -58,8 +58,8 @@ func (f *Follower) query(ctx context.Context, t *tracked, command string) (strin
 	return replies[0].text, replies[0].err()
 }
 
-// in returns the pool's slots in an HAProxy process, and whether that process makes requests wait for an owner.
-func (p *followed) in(t *tracked) ([]server, bool) {
+// slotsIn returns the pool's slots in an HAProxy process, and whether that process makes requests wait for an owner.
+func (p *followed) slotsIn(t *tracked) ([]server, bool) {
 	if old := t.pools[p]; old != nil {
 		return old.slots, old.holds
 	}
@@ -76,7 +76,7 @@ func (u *usage) busyAddresses(ctx context.Context, p *followed) (busy map[string
 			return nil, false, err
 		}
 		unknown = unknown || t != u.f.processes.current && t.session == nil
-		slots, _ := p.in(t)
+		slots, _ := p.slotsIn(t)
 		for _, s := range slots {
 			if stats[p.Name+"/"+s.name].requests > 0 {
 				busy[s.address] = true
@@ -93,7 +93,7 @@ func (u *usage) moving(ctx context.Context, p *followed) ([]int, error) {
 		return moving, nil
 	}
 	for _, t := range u.f.processes.all() {
-		if _, holds := p.in(t); !holds {
+		if _, holds := p.slotsIn(t); !holds {
 			continue
 		}
 		table, err := u.f.query(ctx, t, p.showTable())
@@ -180,11 +180,11 @@ func (p *followed) idle(s server) bool {
 	return slices.Contains(p.examined, s.address) && (!busy || time.Since(since) >= drainTimeout)
 }
 
-// since maps each element of a set to the time when it was added.
-type since map[string]time.Time
+// addedTimes maps each element of a set to the time when it was added.
+type addedTimes map[string]time.Time
 
-func (s *since) update(members []string) {
-	next := make(since, len(members))
+func (s *addedTimes) update(members []string) {
+	next := make(addedTimes, len(members))
 	for _, m := range members {
 		if next[m] = (*s)[m]; next[m].IsZero() {
 			next[m] = time.Now()

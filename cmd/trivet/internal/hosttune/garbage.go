@@ -23,9 +23,9 @@ const (
 	busyGarbage = 128 << 20
 	// maxSmallHeapGCPercent caps the GC percentage that results from freeGarbage.
 	maxSmallHeapGCPercent = 400
-	// The GC's CPU budget, as a fraction of all CPUs: frugalCollecting while the heap growth is below
-	// busyGarbage, and busyCollecting above that.
-	busyCollecting, frugalCollecting = 0.01, 0.005
+	// The GC's CPU budget, as a fraction of all CPUs: frugalGCBudget while the heap growth is below
+	// busyGarbage, and busyGCBudget above that.
+	busyGCBudget, frugalGCBudget = 0.01, 0.005
 	// rateDecay is the decay factor per sample of the allocation rate. It smooths over short idle periods.
 	rateDecay = 0.9
 	// A member is idle after idleSamples consecutive samples below idleAllocation bytes per second.
@@ -195,7 +195,7 @@ func (g *gcTuner) sample(heap heapState, seconds float64, processors int) (perce
 	garbageFor := func(part float64) float64 { return g.cost * g.rate / (part * float64(processors)) }
 	live := float64(max(heap.live, minHeap))
 	garbage := max(live*minGCPercent/100, min(freeGarbage, live*maxSmallHeapGCPercent/100),
-		min(garbageFor(frugalCollecting), busyGarbage), min(garbageFor(busyCollecting), live*maxGCPercent/100))
+		min(garbageFor(frugalGCBudget), busyGarbage), min(garbageFor(busyGCBudget), live*maxGCPercent/100))
 	percent = int(math.Round(100 * garbage / live))
 	// Round down to a multiple of 5, so that small fluctuations do not change the setting.
 	return percent - percent%5, idle && heap.held > heap.live+max(heap.live*minGCPercent/100, freeGarbage)

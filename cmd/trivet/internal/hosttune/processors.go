@@ -89,21 +89,21 @@ func readUsage() usage {
 // processors computes GOMAXPROCS.
 type processors struct {
 	n, least, most int
-	barely         int // consecutive samples in which one processor fewer would have sufficed
+	underused      int // consecutive samples in which one processor fewer would have sufficed
 }
 
 // sample returns the new GOMAXPROCS, given the CPUs used and the fraction of long scheduling delays.
 func (p *processors) sample(busy, waited float64) int {
-	if p.barely++; busy > barelyBusy*float64(p.n-1) || waited > longWaits {
-		p.barely = 0
+	if p.underused++; busy > barelyBusy*float64(p.n-1) || waited > longWaits {
+		p.underused = 0
 	}
 	switch {
 	case busy > fullyBusy*float64(p.n), waited > longWaits:
 		p.n = min(2*p.n, p.most)
-		p.barely = 0
-	case p.barely >= underusedSamples && p.n > p.least:
+		p.underused = 0
+	case p.underused >= underusedSamples && p.n > p.least:
 		p.n--
-		p.barely = 0
+		p.underused = 0
 	}
 	p.n = max(p.n, p.least)
 	return p.n

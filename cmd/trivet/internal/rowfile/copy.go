@@ -75,13 +75,13 @@ func looksLikeCopy(head []byte, o *Options) (isCopy, orCSV bool) {
 	if o.Null != copyNull && (o.Null != "" || !bytes.Contains(head, []byte(copyNull))) {
 		return false, false
 	}
-	asCopy, asCSV := try(head, Copy), try(head, CSV)
+	asCopy, asCSV := tryDialect(head, Copy), tryDialect(head, CSV)
 	return (asCopy.hasNull || o.Null == copyNull) && asCopy.faults <= asCSV.faults && (asCopy.faults < asCSV.faults || !asCSV.quotesMatter), asCopy.faults == asCSV.faults
 }
 
-// checkTie applies to a file that parses equally well as COPY text and as CSV. It fails if a record has
+// checkCopyOrCSV applies to a file that parses equally well as COPY text and as CSV. It fails if a record has
 // different values in the two formats.
-func (t *table) checkTie(rec record, escaped []int) error {
+func (t *table) checkCopyOrCSV(rec record, escaped []int) error {
 	if !t.orCSV || len(rec.fields) != len(t.names) {
 		return nil
 	}
@@ -116,7 +116,7 @@ type trial struct {
 	quotesMatter bool
 }
 
-func try(head []byte, format Dialect) (t trial) {
+func tryDialect(head []byte, format Dialect) (t trial) {
 	r := recordReader{in: bufio.NewReader(bytes.NewReader(head)), dialect: format, separator: '\t', null: copyNull, detected: true}
 	for width, allQuoted := 0, false; ; {
 		rec, err := r.next()

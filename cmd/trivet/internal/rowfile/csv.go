@@ -51,12 +51,12 @@ func readCSV(in *bufio.Reader, head []byte, hasBOM bool, o *Options, visit func(
 		case rec.line <= t.line:
 			warn(rec.line, fmt.Sprintf("ignored %.60q above the header", rec.fields[0].text))
 		default:
-			if err := cmp.Or(t.checkGuess(rec, r.lines), t.checkTie(rec, r.escaped)); err != nil {
+			if err := cmp.Or(t.checkGuess(rec, r.lines), t.checkCopyOrCSV(rec, r.escaped)); err != nil {
 				return fmt.Errorf("line %d: %w", rec.line, err)
 			}
 			t.warnOfEscapes(rec)
 			row, err := t.row(rec)
-			row.Line, row.Err = rec.line, spanning(err, rec.line, r.lines)
+			row.Line, row.Err = rec.line, withLastLine(err, rec.line, r.lines)
 			if err := visit(row); err != nil {
 				return err
 			}

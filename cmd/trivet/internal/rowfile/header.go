@@ -65,7 +65,7 @@ func findLayout(head []byte, hasBOM bool, dialect Dialect, o *Options) (layout, 
 			found.headerLine == best.headerLine && len(found.names) > len(best.names)) {
 			best = found
 		}
-		if separator == '\t' && found.names != nil && best.headerLine == 0 && best.looseTab && try(head[:bytes.LastIndexByte(head, '\n')+1], Copy).faults == 0 {
+		if separator == '\t' && found.names != nil && best.headerLine == 0 && best.looseTab && tryDialect(head[:bytes.LastIndexByte(head, '\n')+1], Copy).faults == 0 {
 			best = found
 		}
 		if len(seen.names) > len(widest.names) {

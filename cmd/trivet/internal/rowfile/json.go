@@ -61,7 +61,7 @@ func readJSON(in *bufio.Reader, o *Options, visit func(Row) error, warn kvfile.W
 			row, err = c.convert(members, document, line)
 		}
 		if row.Line = line; err != nil {
-			row.Err = spanning(err, line, line+bytes.Count(bytes.TrimSpace(text), []byte("\n")))
+			row.Err = withLastLine(err, line, line+bytes.Count(bytes.TrimSpace(text), []byte("\n")))
 		}
 		if err := visit(row); err != nil {
 			return err

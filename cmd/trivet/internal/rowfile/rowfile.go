@@ -142,9 +142,9 @@ func (o *Options) recognize(description string) {
 	}
 }
 
-// spanning adds the number of a row's last line to its error, if the row spans several lines. It returns nil if
+// withLastLine adds the number of a row's last line to its error, if the row spans several lines. It returns nil if
 // err is nil.
-func spanning(err error, first, last int) error {
+func withLastLine(err error, first, last int) error {
 	if err == nil || last <= first {
 		return err
 	}

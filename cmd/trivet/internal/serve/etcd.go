@@ -18,8 +18,8 @@ import (
 // etcdFlags holds the serve command's flags and state for the etcd API.
 type etcdFlags struct {
 	etcd, advertiseEtcd string
-	// longest is --max-value, or 0 if the flag was not set.
-	longest units.Size
+	// explicitMaxValue is --max-value, or 0 if the flag was not set.
+	explicitMaxValue units.Size
 
 	listener net.Listener // nil if the API is disabled
 	server   *etcdapi.Server

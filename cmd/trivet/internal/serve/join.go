@@ -75,7 +75,7 @@ func sendToAny(ctx context.Context, endpoints []string, access joinAccess, r cli
 		for i, endpoint := range endpoints {
 			silent := time.AfterFunc(joinSilence, func() {
 				waits.set(i, endpoint+": unavailable: "+connect.ErrNoResponse.Error())
-				waits.tell()
+				waits.reportIfChanged()
 			})
 			response, err := access.ask(ctx, endpoint, r, joinTimeout/time.Duration(len(endpoints)))
 			silent.Stop()
@@ -94,7 +94,7 @@ func sendToAny(ctx context.Context, endpoints []string, access joinAccess, r cli
 		if final != nil {
 			return nil, access.refusal(final)
 		}
-		waits.tell()
+		waits.reportIfChanged()
 		select {
 		case <-time.After(pause/2 + rand.N(pause)):
 		case <-ctx.Done():
@@ -181,7 +181,7 @@ func (j *joinReasons) set(endpoint int, why string) {
 	j.of[endpoint] = why
 }
 
-func (j *joinReasons) tell() {
+func (j *joinReasons) reportIfChanged() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	known := slices.DeleteFunc(slices.Clone(j.of), func(why string) bool { return why == "" })

@@ -14,11 +14,11 @@ import (
 	"trivet/raftnode"
 )
 
-// ended adds advice and an exit status to a member's final error.
+// explainExit adds advice and an exit status to a member's final error.
 //
 // Permanent failures use --no-restart-status, which defaults to 1 for compatibility. The systemd unit
 // sets it to 78 (EX_CONFIG), which neither another command nor the Go runtime uses.
-func (f *serveFlags) ended(err error) error {
+func (f *serveFlags) explainExit(err error) error {
 	if errors.Is(err, raftnode.ErrRemoved) && errors.Is(err, raftnode.ErrFoundCluster) {
 		advice := "its data directory is new, so add --join to enter the running cluster"
 		if f.certs != "" {
@@ -39,9 +39,9 @@ func (f *serveFlags) ended(err error) error {
 }
 
 // dataDirAdvice returns a remedy if the OS denies this process the use of its data directory, and otherwise "".
-func dataDirAdvice(certDir string, err error) string {
+func dataDirAdvice(dataDir string, err error) string {
 	failed := (*fs.PathError)(nil)
-	if !errors.As(err, &failed) || !within(failed.Path, certDir) && !within(certDir, failed.Path) {
+	if !errors.As(err, &failed) || !within(failed.Path, dataDir) && !within(dataDir, failed.Path) {
 		return ""
 	}
 	switch {
@@ -50,15 +50,15 @@ func dataDirAdvice(certDir string, err error) string {
 		if u, err := user.Current(); err == nil && u.Username != "" {
 			name = u.Username
 		}
-		return fmt.Sprintf("the data directory and its contents must be owned by the member's user, %s: chown -R %s %s", name, name, certDir)
+		return fmt.Sprintf("the data directory and its contents must be owned by the member's user, %s: chown -R %s %s", name, name, dataDir)
 	case errors.Is(err, syscall.EROFS):
-		return fmt.Sprintf("the file system is read-only; under systemd, add this to the unit: ReadWritePaths=%s", certDir)
+		return fmt.Sprintf("the file system is read-only; under systemd, add this to the unit: ReadWritePaths=%s", dataDir)
 	}
 	return ""
 }
 
 // within reports whether a path is the directory or below it.
-func within(path, certDir string) bool {
-	rest, err := filepath.Rel(certDir, path)
+func within(path, dir string) bool {
+	rest, err := filepath.Rel(dir, path)
 	return err == nil && rest != ".." && !strings.HasPrefix(rest, "../")
 }

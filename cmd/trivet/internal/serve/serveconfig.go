@@ -76,7 +76,7 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 	if listed {
 		f.listedAt = cfg.InitialCluster[at].Addr
 	}
-	if len(f.join) > 0 && (!listed || cfg.Replica || f.late) {
+	if len(f.join) > 0 && (!listed || cfg.Replica || f.forceJoin) {
 		cfg.InitialCluster = nil // join instead of bootstrapping
 	}
 	// If the data directory is not initialized, check the bootstrap flags here, so that errors can name them

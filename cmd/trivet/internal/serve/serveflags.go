@@ -46,9 +46,9 @@ type serveFlags struct {
 	signals <-chan os.Signal
 	// hangups receives SIGHUP.
 	hangups <-chan os.Signal
-	// late is set when serve runs a second time to join the cluster, for example because an initial member
+	// forceJoin is set when serve runs a second time to join the cluster, for example because an initial member
 	// found it already running.
-	late bool
+	forceJoin bool
 	// version is the version of this binary.
 	version string
 }
@@ -154,7 +154,7 @@ and notifies systemd (Type=notify).`,
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return checkSettings(cmd, serviceSettings) }
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
 		if cmd.Flags().Changed("max-value") {
-			f.longest = f.maxValue
+			f.explicitMaxValue = f.maxValue
 		}
 		// Buffer two signals: the first starts a graceful shutdown, and the second aborts it.
 		signals := make(chan os.Signal, 2)
@@ -167,11 +167,11 @@ and notifies systemd (Type=notify).`,
 		stderr := cli.QueueStderr(cmd)
 		queueGRPCLog(stderr)
 		err := f.serve(cmd.Context(), stderr)
-		for errors.Is(err, errJoinsInstead) && !f.late || errors.Is(err, errNewCertificates) {
-			f.late = true
+		for errors.Is(err, errJoinsInstead) && !f.forceJoin || errors.Is(err, errNewCertificates) {
+			f.forceJoin = true
 			err = f.serve(cmd.Context(), stderr)
 		}
-		return f.ended(err)
+		return f.explainExit(err)
 	})
 	return cmd
 }

@@ -107,11 +107,11 @@ func (f *sizingFlags) clientMemory() uint64 {
 	return memlimit.Own()
 }
 
-// buffers returns the limit in bytes of each budget for requests or responses in flight.
-func (f *sizingFlags) buffers() int64 { return int64(sizing.Scale(256<<20, f.clientMemory())) }
+// bufferBytes returns the limit in bytes of each budget for requests or responses in flight.
+func (f *sizingFlags) bufferBytes() int64 { return int64(sizing.Scale(256<<20, f.clientMemory())) }
 
-// concurrent returns a limit on connections, requests or streams: full, or less on a machine with little
+// concurrencyLimit returns a limit on connections, requests or streams: full, or less on a machine with little
 // memory.
-func (f *sizingFlags) concurrent(full int) int {
+func (f *sizingFlags) concurrencyLimit(full int) int {
 	return int(sizing.Least(uint64(full), sizing.Connections(f.clientMemory())))
 }
