@@ -390,8 +390,9 @@ func (s clusterStatus) print(out io.Writer) error {
 	return nil
 }
 
-// describeMultipleClusters lists the members by cluster, or returns "" unless there is more than one cluster. That happens if an
-// endpoint belongs to another cluster, or if a member was left out of a recovery.
+// describeMultipleClusters lists the members by cluster if there is more than one cluster, and otherwise
+// returns "". That happens if an endpoint belongs to another cluster, or if a member was left out of a
+// recovery.
 func (s clusterStatus) describeMultipleClusters() string {
 	var clusters []string
 	nodes := map[string][]string{}

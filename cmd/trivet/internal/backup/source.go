@@ -47,8 +47,8 @@ func retryable(err error) bool {
 	return errors.As(err, &e) && e.Retryable
 }
 
-// isWrongCluster reports whether the client has rejected a response from an unrelated cluster, which it will never follow.
-// If other endpoints are down, the call times out instead, and has the code only in its detail.
+// isWrongCluster reports whether the client has rejected a response from an unrelated cluster, which it will
+// never follow. If other endpoints are down, the call times out instead, and has the code only in its detail.
 func isWrongCluster(err error) bool {
 	const code = "wrong_cluster"
 	var e *client.Error

@@ -58,7 +58,8 @@ func (f *Follower) query(ctx context.Context, t *tracked, command string) (strin
 	return replies[0].text, replies[0].err()
 }
 
-// slotsIn returns the pool's slots in an HAProxy process, and whether that process makes requests wait for an owner.
+// slotsIn returns the pool's slots in an HAProxy process, and whether that process makes requests wait for an
+// owner.
 func (p *followed) slotsIn(t *tracked) ([]server, bool) {
 	if old := t.pools[p]; old != nil {
 		return old.slots, old.holds

@@ -142,8 +142,8 @@ func (o *Options) recognize(description string) {
 	}
 }
 
-// withLastLine adds the number of a row's last line to its error, if the row spans several lines. It returns nil if
-// err is nil.
+// withLastLine adds the number of a row's last line to its error, if the row spans several lines. It returns
+// nil if err is nil.
 func withLastLine(err error, first, last int) error {
 	if err == nil || last <= first {
 		return err
