@@ -69,7 +69,7 @@ func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lo
 	for _, o := range opts {
 		o.toLock(&p)
 	}
-	a := &acquisition{c: c, op: "lock " + shown(name), name: name, ttl: p.ttl, owner: p.owner, leaves: p.leaves}
+	a := &acquisition{c: c, op: "lock " + quoteShort(name), name: name, ttl: p.ttl, owner: p.owner, leaves: p.leaves}
 	if e := firstOf(checkLockName(a.op, name), checkTTL(a.op, p.ttl), p.checkLock(a.op)); e != nil {
 		return nil, e
 	}
@@ -115,9 +115,9 @@ type acquisition struct {
 	leaves bool
 	// until is when the wait ends, unless the context ends first.
 	until time.Time
-	// plain is set if the cluster is too old to support the continues field. Each request then starts at the
+	// noContinues is set if the cluster is too old to support the continues field. Each request then starts at the
 	// back of the queue.
-	plain bool
+	noContinues bool
 	// served is when a member last served any request of the call; see request.served.
 	served time.Time
 }
@@ -135,7 +135,7 @@ func (a *acquisition) nextWait() time.Duration {
 	most := min(max(a.ttl, minLockRequestWait), maxLockRequestWait)
 	if a.leaves {
 		most = leavingWait
-	} else if a.plain {
+	} else if a.noContinues {
 		most = maxLockRequestWait
 	}
 	return max(min(most, time.Until(a.until)), 0).Truncate(time.Millisecond)
@@ -151,7 +151,7 @@ func (a *acquisition) run(ctx context.Context) (*Lock, error) {
 		req := a.newRequest(a.nextWait(), deadline, before)
 		lock, err := req.run(ctx)
 		if before != nil && errors.Is(err, ErrBadRequest) {
-			a.plain = true
+			a.noContinues = true
 			req = before // the earlier request is still queued, so resume it
 			lock, err = req.run(ctx)
 		} else if before != nil && req.failedEarly(err) {
@@ -169,7 +169,7 @@ func (a *acquisition) run(ctx context.Context) (*Lock, error) {
 			// does not wait: no member has reported that the lock is held.
 		case !a.waits(ctx):
 			return nil, err
-		case errors.Is(err, ErrLocked), errors.Is(err, ErrGuardFailed), req.over():
+		case errors.Is(err, ErrLocked), errors.Is(err, ErrGuardFailed), req.retryWindowExpired():
 			// Either this request timed out before the call did, or the lock was granted and lost again before
 			// the client learned of it.
 		case a.leaves && errors.Is(err, ErrUnknown) && errors.Is(err, ErrUnavailable):
@@ -255,8 +255,8 @@ func (a *acquisition) newRequest(wait time.Duration, deadline bool, before *lock
 // randomKey returns a unique idempotency key.
 func randomKey() string { return rand.Text() }
 
-// over reports whether it is too late to retry the request.
-func (k *lockRequest) over() bool { return time.Since(k.began) >= lockRetryWindow }
+// retryWindowExpired reports whether it is too late to retry the request.
+func (k *lockRequest) retryWindowExpired() bool { return time.Since(k.began) >= lockRetryWindow }
 
 // failedEarly reports whether the request failed with err before it got the lock or completed its wait.
 func (k *lockRequest) failedEarly(err error) bool {
@@ -276,7 +276,7 @@ func (k *lockRequest) run(ctx context.Context) (*Lock, error) {
 		}
 		requestCtx, cancel = context.WithTimeout(ctx, least)
 		defer cancel()
-		if !k.leaves && !k.plain && time.Until(k.until).Truncate(time.Millisecond) > k.wait {
+		if !k.leaves && !k.noContinues && time.Until(k.until).Truncate(time.Millisecond) > k.wait {
 			requestCtx, cancel = k.untilContinued(requestCtx)
 			defer cancel()
 		}
@@ -349,7 +349,7 @@ func (k *lockRequest) untilContinued(ctx context.Context) (context.Context, cont
 // its position is gone or waits for its turn.
 func (k *lockRequest) undo() {
 	requests := []*lockRequest{k}
-	if k.wait > 0 && !k.plain {
+	if k.wait > 0 && !k.noContinues {
 		requests = []*lockRequest{k.newRequest(time.Millisecond, false, k), k}
 	}
 	k.c.undos.start(max(lockRetryWindow-time.Since(k.began), k.c.cfg.Timeout), func(ctx context.Context) {

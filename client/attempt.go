@@ -42,9 +42,9 @@ type request struct {
 	// local marks a read that needs no confirmation from the leader. probe sends the request over the
 	// connection that is reserved for health checks.
 	local, probe bool
-	// patient gives the request the full timeout instead of one derived from recent latencies. A patient stream
+	// fullTimeout gives the request the full timeout instead of one derived from recent latencies. A patient stream
 	// also gets a connection of its own.
-	patient bool
+	fullTimeout bool
 	exchangeState
 	failedAttempts int // reported as CallInfo.FailedAttempts
 	// identified is set if the request has an idempotency key or session seqs: it is applied at most once, and
@@ -60,15 +60,15 @@ type request struct {
 	bestEffort bool
 	// hasSession is set if the request is identified by a session, so that any other cluster would reject it.
 	// wantsSession requests a session for an unbatched write. In that case, kind and key describe the write for
-	// Resolve, and numbered holds its session and seq.
+	// Resolve, and sessionCall holds its session and seq.
 	hasSession, wantsSession bool
 	kind                     callKind
 	key                      string
-	numbered                 *call
-	// shown is the API token sent with the last attempt. kept is set if all attempts must use the same token
+	sessionCall              *call
+	// sentToken is the API token sent with the last attempt. kept is set if all attempts must use the same token
 	// (see keptCredential).
-	shown *credential
-	kept  *keptCredential
+	sentToken *credential
+	kept      *keptCredential
 	// timeline and revision are set from the successful response.
 	timeline *timeline
 	revision uint64
@@ -132,11 +132,11 @@ func (r *request) latencyKind() failover.Kind {
 	return failover.ConfirmedRead
 }
 
-// brief reports whether the request is a small, repeatable write or batch, to which a healthy member responds
+// usesAdaptiveTimeout reports whether the request is a small, repeatable write or batch, to which a healthy member responds
 // at once. Such a request gets a timeout derived from recent latencies.
-func (r *request) brief() bool {
+func (r *request) usesAdaptiveTimeout() bool {
 	return (r.write || r.batchSize > 0) && r.repeatable() && r.checkInterval == 0 && r.nodeTimeout <= readTimeout &&
-		max(r.batchSize, len(r.body)) <= h1.Chunk && !r.patient
+		max(r.batchSize, len(r.body)) <= h1.Chunk && !r.fullTimeout
 }
 
 // repeatable reports whether the request may be sent again, whether or not it was applied.
@@ -184,10 +184,10 @@ func (c *Client) attempt(ctx context.Context, n *node, r *request, timeout time.
 		left = timeout
 	}
 	e := c.exchange(ctx, n, r, left)
-	if a := r.numbered; a != nil {
+	if a := r.sessionCall; a != nil {
 		a.maybeSent = a.maybeSent || e == nil || !e.unsent()
 		a.unknown = a.unknown || (e != nil && e.Outcome == Unknown)
-		a.noteRefused(e)
+		a.unbindSeqIfRejected(e)
 	}
 	return e
 }
@@ -322,7 +322,7 @@ func (c *Client) httpRequest(ctx context.Context, n *node, r *request, body *h1.
 	return req.WithContext(ctx)
 }
 
-// headerFor appends the request's header fields for member n to h, and records the token used in r.shown.
+// headerFor appends the request's header fields for member n to h, and records the token used in r.sentToken.
 func (c *Client) headerFor(n *node, r *request, h []h1.Field) []h1.Field {
 	add := func(name, value string) { h = append(h, h1.Field{Name: name, Value: value}) }
 	add("User-Agent", "trivet-client-go")
@@ -331,11 +331,11 @@ func (c *Client) headerFor(n *node, r *request, h []h1.Field) []h1.Field {
 			add(name, value)
 		}
 	}
-	if r.numbered != nil && r.numbered.session != nil {
-		add("Trivet-Session", r.numbered.session.header(r.numbered.seq))
+	if r.sessionCall != nil && r.sessionCall.session != nil {
+		add("Trivet-Session", r.sessionCall.session.header(r.sessionCall.seq))
 	}
-	if r.shown = c.credentialFor(r); c.sendsToken(r.shown, n) {
-		add("Authorization", r.shown.header)
+	if r.sentToken = c.credentialFor(r); c.sendsToken(r.sentToken, n) {
+		add("Authorization", r.sentToken.header)
 	}
 	if r.contentType != "" {
 		add("Content-Type", r.contentType)
@@ -392,7 +392,7 @@ func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 		return e
 	}
 	if enc := resp.Header.Get("Content-Encoding"); enc != "" && enc != "identity" {
-		return r.badResponse(n, a, fmt.Errorf("response has unexpected Content-Encoding %s", shown(enc)))
+		return r.badResponse(n, a, fmt.Errorf("response has unexpected Content-Encoding %s", quoteShort(enc)))
 	}
 	if resp.ContentLength < 0 && len(resp.TransferEncoding) == 0 && a.mediaType == octetStream {
 		// Such a body is delimited by the end of the connection, so a truncated value would look complete.
@@ -401,10 +401,10 @@ func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 	switch {
 	case a.status >= 400:
 		if e := r.problem(n, a); e != nil {
-			c.noteRefusal(r, e)
+			c.allowRetryWithNewToken(r, e)
 			if e.Code == codeHTTPSRequired {
 				c.members.UseHTTPS(n)
-				c.relearn() // other members may have switched to TLS too
+				c.requestDiscovery() // other members may have switched to TLS too
 			}
 			a.noteRevision()
 			return e

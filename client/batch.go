@@ -73,7 +73,7 @@ func (b *batch) send() {
 		r.query = b.batcher.fresh.query(c.Revision())
 		// A scan takes time in proportion to its range, and each retry restarts it. So do not shorten the
 		// timeout if there is no other member to read from.
-		r.patient = c.members.Readers() == 1 && slices.ContainsFunc(b.calls, func(a *call) bool { return a.kind == countCall || a.kind == listCall })
+		r.fullTimeout = c.members.Readers() == 1 && slices.ContainsFunc(b.calls, func(a *call) bool { return a.kind == countCall || a.kind == listCall })
 	}
 	if b.batcher.fresh.lists {
 		r.header = http.Header{"Trivet-Part-Bytes": {partBytes}}
@@ -85,7 +85,7 @@ func (b *batch) send() {
 			b.fail(e)
 			return
 		}
-		r.in(b.session)
+		r.bindSession(b.session)
 	}
 	r.attemptFunc = func(_ context.Context, n *node, timeout time.Duration) *Error {
 		return b.attempt(n, r, timeout)
@@ -105,12 +105,12 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 		if len(part) == 0 {
 			return nil
 		}
-		if b.session != nil && (b.tried && b.session.spent() || b.session.timeline != c.timeline()) {
+		if b.session != nil && (b.tried && b.session.needsReplacing() || b.session.timeline != c.timeline()) {
 			if part = b.maybeSent(); len(part) == 0 {
 				if e := b.moveToNewSession(ctx); e != nil || len(b.calls) == 0 {
 					return e
 				}
-				r.in(b.session)
+				r.bindSession(b.session)
 				part = b.calls
 			}
 		}
@@ -155,7 +155,7 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 		if counted {
 			n.InFlight.Add(-1)
 		}
-		if e == nil && worst == nil && r.brief() && c.members.Observe(n, r.latencyKind(), r.responded-b.connected) {
+		if e == nil && worst == nil && r.usesAdaptiveTimeout() && c.members.Observe(n, r.latencyKind(), r.responded-b.connected) {
 			r.link.Retire()
 		}
 		if e == nil || e.timedOut() || ctx.Err() != nil {
@@ -366,7 +366,7 @@ func (b *batch) decode(r *request, n *node, a *response, asked int) (*Error, err
 			return false
 		}
 		e := r.errorOfProblem(res.Problem, name)
-		b.batcher.c.noteRefusal(r, e)
+		b.batcher.c.allowRetryWithNewToken(r, e)
 		if e.Code == "too_large" && !a.write && asked > 1 {
 			// The results in one response share a size limit, so retry with fewer calls per request.
 			b.maxPart = asked / 2
@@ -426,7 +426,7 @@ func (b *batch) finish(list []*call) {
 	for _, a := range list {
 		if a.err != nil {
 			a.err.op = a.name()
-			if a.unknown && !finalProblems[a.err.Code] {
+			if a.unknown && !cachedErrorCodes[a.err.Code] {
 				a.err.Outcome = Unknown
 			}
 		}

@@ -79,7 +79,7 @@ func (k *Cache) follow(synced chan<- error) {
 				k.failed(e)
 			}
 		}
-		shown := k.c.credentials.present.Load()
+		sentToken := k.c.credentials.present.Load()
 		err := w.run(k.ctx, visit)
 		if k.ctx.Err() != nil {
 			return
@@ -92,7 +92,7 @@ func (k *Cache) follow(synced chan<- error) {
 		// and reads fail if that fails too.
 		k.c.cfg.Logger.Debug("trivet: cache watch failed", "keys", k.keys.String(), "error", err)
 		if errors.Is(err, ErrDenied) {
-			if !k.awaitToken(shown, err) {
+			if !k.awaitToken(sentToken, err) {
 				return
 			}
 			continue
@@ -126,7 +126,7 @@ func (k *Cache) keepFresh() {
 			continue // the range is being reloaded, or the cache is closing
 		}
 		k.used.Store(false)
-		shown := k.c.credentials.present.Load()
+		sentToken := k.c.credentials.present.Load()
 		tl, frames, revision, sent, err := k.c.changesSince(k.ctx, k.keys, s.revision, k.maxAge)
 		switch {
 		case errors.Is(err, ErrCompacted):
@@ -142,7 +142,7 @@ func (k *Cache) keepFresh() {
 			return
 		}
 		if errors.Is(err, ErrDenied) {
-			if !k.awaitToken(shown, err) {
+			if !k.awaitToken(sentToken, err) {
 				return
 			}
 			continue
@@ -183,12 +183,12 @@ func (k *Cache) reload(tl *timeline) error {
 
 // awaitToken waits for the rejected token to be replaced. Meanwhile, reads that need a refresh fail with the
 // rejection. It returns false if the token cannot change or the cache is closed.
-func (k *Cache) awaitToken(shown *credential, refusal error) bool {
+func (k *Cache) awaitToken(sentToken *credential, refusal error) bool {
 	k.mu.Lock()
 	k.denied = refusal
 	k.notify(refusal)
 	k.mu.Unlock()
-	if !k.c.credentials.awaitOther(k.ctx, shown) {
+	if !k.c.credentials.awaitOther(k.ctx, sentToken) {
 		return false
 	}
 	k.mu.Lock()

@@ -45,11 +45,11 @@ type call struct {
 	seq     uint64
 	// unknown and maybeSent are owned by the sender. unknown is set if an attempt may have been applied or may
 	// still be. maybeSent is set if any byte may have been sent, which binds the call to its seq until
-	// noteRefused releases it.
+	// unbindSeqIfRejected releases it.
 	unknown, maybeSent bool
-	// noRoomAt is the session's ack plus one at the time the call was last rejected because the session's
+	// cacheFullAt is the session's ack plus one at the time the call was last rejected because the session's
 	// result cache was full, or 0. The sender owns it.
-	noRoomAt uint64
+	cacheFullAt uint64
 	// past summarizes the attempts so far, for the error of a canceled call.
 	past atomic.Pointer[attemptLog]
 	// ticket lets Resolve determine the outcome of a canceled write.
@@ -139,7 +139,7 @@ func (a *call) free() {
 	}
 	a.key, a.keys, a.wire = "", KeyRange{}, wire
 	a.deadline, a.noDeadline, a.values, a.traceparent = time.Time{}, false, nil, ""
-	a.session, a.seq, a.unknown, a.maybeSent, a.noRoomAt = nil, 0, false, false, 0
+	a.session, a.seq, a.unknown, a.maybeSent, a.cacheFullAt = nil, 0, false, false, 0
 	if a.past.Load() != nil {
 		a.past.Store(nil)
 	}
@@ -160,21 +160,21 @@ func (a *call) free() {
 func (a *call) name() string {
 	switch a.kind {
 	case getCall:
-		return "get " + shown(a.key)
+		return "get " + quoteShort(a.key)
 	case putCall:
-		return "put " + shown(a.key)
+		return "put " + quoteShort(a.key)
 	case deleteCall:
-		return "delete " + shown(a.key)
+		return "delete " + quoteShort(a.key)
 	case deleteRangeCall:
 		return "delete " + a.keys.String()
 	case addCall:
-		return "add to " + shown(a.key)
+		return "add to " + quoteShort(a.key)
 	case touchCall:
-		return "touch " + shown(a.key)
+		return "touch " + quoteShort(a.key)
 	case patchCall:
-		return "patch " + shown(a.key)
+		return "patch " + quoteShort(a.key)
 	case enqueueCall, jobCall, receiveCall:
-		return "write to " + shown(a.key)
+		return "write to " + quoteShort(a.key)
 	case countCall:
 		return "count " + a.keys.String()
 	case listCall:
@@ -281,7 +281,7 @@ func (a *call) failed(e *Error) {
 	if a.write && e.Outcome == Unknown {
 		a.unknown = true
 	}
-	a.noteRefused(e)
+	a.unbindSeqIfRejected(e)
 	if !a.unknown {
 		a.unsend()
 	}
@@ -295,15 +295,15 @@ func (a *call) unsend() {
 	a.state.CompareAndSwap(sent, notSent)
 }
 
-// noteRefused allows a write to take a new seq after a rejection that may be tied to its session, unless an
+// unbindSeqIfRejected allows a write to take a new seq after a rejection that may be tied to its session, unless an
 // earlier attempt may have been applied. One case is a full session. The other is a rejected token: the cluster
 // may have cached the rejection under this seq, and the next token may have a name that does not own the
 // session.
-func (a *call) noteRefused(e *Error) {
+func (a *call) unbindSeqIfRejected(e *Error) {
 	if e == nil {
 		return
 	}
-	full := a.session != nil && e.resultCacheFull() && a.session.noteNoRoom(a)
+	full := a.session != nil && e.resultCacheFull() && a.session.noteCacheFull(a)
 	if (full || e.Code == codeUnauthenticated) && !a.unknown {
 		a.maybeSent = false
 	}

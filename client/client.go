@@ -37,7 +37,7 @@ type Client struct {
 	// of the same keys share a stream.
 	streams     *streams
 	watchGroups watchGroups
-	watchRivals atomic.Int32 // background attempts to open a watch (watchopen.go); at most maxWatchRivals
+	watchHedges atomic.Int32 // background attempts to open a watch (watchopen.go); at most maxWatchHedges
 
 	// batchers queue the batched calls, and sessions deduplicate writes. idleSenders passes a batcher to an
 	// idle sender goroutine; idleSenderCount counts those goroutines.

@@ -135,7 +135,7 @@ func (t FieldTarget) compare(op string, v any) Compare {
 	cmp := t.test(op)
 	var err error
 	if cmp.value, err = json.Marshal(v); err != nil {
-		cmp.invalid = refusal("txn", trivetpb.Code_BAD_REQUEST, "cannot compare field %s: %v", shown(t.field), err)
+		cmp.invalid = refusal("txn", trivetpb.Code_BAD_REQUEST, "cannot compare field %s: %v", quoteShort(t.field), err)
 	}
 	// Detect a time by its UTC method, so that pointers and types that embed a time match too, provided that
 	// they encode as one.

@@ -36,7 +36,7 @@ func Max(n int64) BoundOption { return BoundOption{func(p *params) { p.max = &n 
 // if the call creates the key; an existing key keeps its lease.
 func (c *Client) Increment(ctx context.Context, key string, delta int64, opts ...IncrementOption) (int64, error) {
 	p := paramsOf(opts, IncrementOption.toIncrement)
-	res, err := c.write(ctx, addCall, "add to "+shown(key), Op{kind: opAdd, key: key, delta: delta, params: p}, p)
+	res, err := c.write(ctx, addCall, "add to "+quoteShort(key), Op{kind: opAdd, key: key, delta: delta, params: p}, p)
 	return res.GetAdd().GetValue(), err
 }
 

@@ -113,8 +113,8 @@ func (cs *credentials) reload() {
 
 // after returns the token to use after a member has rejected the token shown. It rereads the file unless the
 // token has already changed.
-func (cs *credentials) after(shown *credential) *credential {
-	if cs.present.Load() == shown {
+func (cs *credentials) after(sentToken *credential) *credential {
+	if cs.present.Load() == sentToken {
 		cs.reload()
 	}
 	return cs.present.Load()
@@ -161,16 +161,16 @@ func (c *Client) credentialFor(r *request) *credential {
 	return c.credentials.present.Load()
 }
 
-// noteRefusal makes an authentication error retryable if a different token is now available.
-func (c *Client) noteRefusal(r *request, e *Error) {
+// allowRetryWithNewToken makes an authentication error retryable if a different token is now available.
+func (c *Client) allowRetryWithNewToken(r *request, e *Error) {
 	if e.Code != codeUnauthenticated {
 		return
 	}
-	next := c.credentials.after(r.shown)
-	if next == r.shown {
+	next := c.credentials.after(r.sentToken)
+	if next == r.sentToken {
 		return
 	}
-	if r.kept != nil && r.kept.CompareAndSwap(r.shown, next) {
+	if r.kept != nil && r.kept.CompareAndSwap(r.sentToken, next) {
 		r.kept.replaced.Store(true)
 	}
 	e.Retryable = true

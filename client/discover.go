@@ -25,7 +25,7 @@ const (
 // file and recycling connections.
 func (c *Client) refresh() {
 	if c.members.Outdated() {
-		c.relearn()
+		c.requestDiscovery()
 	}
 	if c.credentials.due() {
 		_ = c.background(c.credentials.reload) // a slow disk must not delay the call
@@ -49,7 +49,7 @@ func (c *Client) recycle() {
 	}
 }
 
-func (c *Client) relearn() {
+func (c *Client) requestDiscovery() {
 	select {
 	case c.learn <- struct{}{}:
 	default: // already requested

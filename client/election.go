@@ -33,7 +33,7 @@ type Leadership struct {
 //
 // If the value cannot be written, Campaign resigns and returns the error from Put.
 func (e *Election) Campaign(ctx context.Context, value []byte, opts ...LockOption) (*Leadership, error) {
-	if err := checkKey("campaign for "+shown(e.name), e.name); err != nil {
+	if err := checkKey("campaign for "+quoteShort(e.name), e.name); err != nil {
 		return nil, err
 	}
 	if e.c.track() == nil { // makes Close wait, so that releaseInBackground below is guaranteed to run
@@ -71,7 +71,7 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	_, err := l.lock.c.Put(ctx, l.lock.name, value, WithLease(l.lock.Lease()), l.Guard())
 	if errors.Is(err, ErrLeaseNotFound) {
 		// The lease belongs to the lock, so the lock is lost too.
-		e := &Error{op: "proclaim " + shown(l.lock.name), Code: codeLockLost, Detail: "it has expired or was revoked", Outcome: NotApplied, causes: []error{err, ErrGuardFailed}}
+		e := &Error{op: "proclaim " + quoteShort(l.lock.name), Code: codeLockLost, Detail: "it has expired or was revoked", Outcome: NotApplied, causes: []error{err, ErrGuardFailed}}
 		return e
 	}
 	return err
@@ -93,7 +93,7 @@ func (e *Election) Leader(ctx context.Context, opts ...GetOption) (Item, error) 
 // the iteration, as with Watch.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[*Item, error] {
 	return func(yield func(*Item, error) bool) {
-		if err := checkKey("observe "+shown(e.name), e.name); err != nil {
+		if err := checkKey("observe "+quoteShort(e.name), e.name); err != nil {
 			yield(nil, err)
 			return
 		}

@@ -28,7 +28,7 @@ type FreeRequest struct {
 // called again.
 func (c *Client) Free(ctx context.Context, req FreeRequest) (total Freed, _ error) {
 	for more := true; more; {
-		r := &request{op: "free " + shown(req.Name), method: http.MethodPost, path: "/v1/free", write: true, idempotent: true}
+		r := &request{op: "free " + quoteShort(req.Name), method: http.MethodPost, path: "/v1/free", write: true, idempotent: true}
 		r.setJSON(req)
 		var batch struct {
 			Freed

@@ -17,9 +17,9 @@ import (
 type freshness struct {
 	class     freshnessClass
 	staleness time.Duration
-	// beyond is a minimum revision that is higher than any the client has seen, or 0. The cluster may never
+	// unseenRevision is a minimum revision that is higher than any the client has seen, or 0. The cluster may never
 	// reach it, so other reads must not share the batch.
-	beyond uint64
+	unseenRevision uint64
 	// lists selects a separate batcher for lists, so that gets do not wait for these slower reads.
 	lists bool
 }
@@ -29,21 +29,21 @@ type freshnessClass uint8
 const (
 	linearizable freshnessClass = iota
 	boundedBy
-	upTo
+	atLeastRevision
 	anyState
 )
 
 // query returns the query parameters for this consistency level. seen is the highest revision that the client
 // has seen.
 func (f freshness) query(seen uint64) (q queryOf) {
-	min := max(f.beyond, seen)
+	min := max(f.unseenRevision, seen)
 	switch f.class {
 	case linearizable:
-		min = f.beyond
+		min = f.unseenRevision
 	case boundedBy:
 		q.add("consistency", "bounded")
 		q.add("max_staleness", f.staleness.String())
-	case upTo:
+	case atLeastRevision:
 		if min == 0 {
 			min = 1 // the revision of the empty store
 		}
@@ -77,10 +77,10 @@ func (p *params) freshness(op func() string, seen uint64) (f freshness, e *Error
 	case p.bounded:
 		f.class, f.staleness = boundedBy, p.maxStaleness
 	case (p.session && !p.linearizable) || p.stale:
-		f.class = upTo
+		f.class = atLeastRevision
 	}
 	if p.session && p.minRevision > seen {
-		f.beyond = min(p.minRevision, math.MaxInt64)
+		f.unseenRevision = min(p.minRevision, math.MaxInt64)
 	}
 	return f, nil
 }

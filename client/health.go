@@ -50,7 +50,7 @@ func (c *Client) noteFailure(ctx context.Context, n *node, r *request, e *Error,
 			}
 		}
 		c.members.Failed(n, state)
-		c.relearn()
+		c.requestDiscovery()
 	}
 }
 

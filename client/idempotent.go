@@ -19,7 +19,7 @@ import (
 // putUnbatched is Put with an idempotency key, or with a large value.
 func (c *Client) putUnbatched(ctx context.Context, key string, value []byte, p *params) (PutResult, error) {
 	r := &request{
-		op: "put " + shown(key), method: http.MethodPut, path: keyPath(key), contentType: octetStream, body: value,
+		op: "put " + quoteShort(key), method: http.MethodPut, path: keyPath(key), contentType: octetStream, body: value,
 		wantsSession: true, kind: putCall, key: key,
 	}
 	if e := firstOf(checkKey(r.op, key), p.addLease(r.op, &r.query)); e != nil {
@@ -45,7 +45,7 @@ func (c *Client) putUnbatched(ctx context.Context, key string, value []byte, p *
 
 // deleteUnbatched is Delete with an idempotency key.
 func (c *Client) deleteUnbatched(ctx context.Context, key string, p *params) (DeleteResult, error) {
-	r := &request{op: "delete " + shown(key), method: http.MethodDelete, path: keyPath(key)}
+	r := &request{op: "delete " + quoteShort(key), method: http.MethodDelete, path: keyPath(key)}
 	if e := checkKey(r.op, key); e != nil {
 		return DeleteResult{}, e
 	}
@@ -87,7 +87,7 @@ func (c *Client) sendDeletion(ctx context.Context, r *request, keys KeyRange, p 
 
 // addUnbatched is Add with an idempotency key.
 func (c *Client) addUnbatched(ctx context.Context, key string, delta int64, p *params) (int64, error) {
-	r := &request{op: "add to " + shown(key), method: http.MethodPost, path: keyPath(key)}
+	r := &request{op: "add to " + quoteShort(key), method: http.MethodPost, path: keyPath(key)}
 	if e := checkKey(r.op, key); e != nil {
 		return 0, e
 	}

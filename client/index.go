@@ -115,7 +115,7 @@ func (c *Client) DeclareIndex(ctx context.Context, name string, spec IndexSpec) 
 		if f.Default != nil {
 			var err error
 			if field.Default, err = json.Marshal(f.Default); err != nil {
-				return refusal(r.op, trivetpb.Code_BAD_REQUEST, "cannot encode the default of field %s: %v", shown(f.Field), err)
+				return refusal(r.op, trivetpb.Code_BAD_REQUEST, "cannot encode the default of field %s: %v", quoteShort(f.Field), err)
 			}
 		}
 		if f.Type == "" {
@@ -139,7 +139,7 @@ const maxIndexPause = 250 * time.Millisecond
 // reason if the build fails. If progress is not nil, it is called several times per second while the
 // index is building.
 func (c *Client) AwaitIndex(ctx context.Context, name string, progress func(IndexInfo)) (IndexInfo, error) {
-	op := "build index " + shown(name)
+	op := "build index " + quoteShort(name)
 	ctx, detach, err := c.attach(ctx)
 	if err != nil {
 		return IndexInfo{}, (&request{op: op}).contextError(err, &attemptLog{})
@@ -229,7 +229,7 @@ func (c *Client) DropIndex(ctx context.Context, name string) (dropped bool, err 
 // indexRequest returns a request for the named index. The request is non-nil even if there is an error because
 // the name is empty.
 func indexRequest(verb, method, name string) (*request, *Error) {
-	r := &request{op: verb + " index " + shown(name), method: method, path: indexesPath + "/" + escaped(name)}
+	r := &request{op: verb + " index " + quoteShort(name), method: method, path: indexesPath + "/" + escaped(name)}
 	if name == "" {
 		return r, refusal(r.op, trivetpb.Code_BAD_REQUEST, "the index name is empty")
 	}

@@ -25,7 +25,7 @@ func (c *Client) KeepAlive(ctx context.Context, id uint64) (*KeptLease, error) {
 		return nil, err
 	}
 	k := &keeper{
-		op: "keep alive " + shownLease(id), lost: codeLeaseLost, ttl: lease.TTL,
+		op: "keep alive " + describeLease(id), lost: codeLeaseLost, ttl: lease.TTL,
 		renew: func(ctx context.Context, nodeTimeout time.Duration) error {
 			_, err := c.leaseKeepAlive(ctx, id, nodeTimeout, credential)
 			return err
@@ -61,9 +61,9 @@ type keeper struct {
 	ttl      time.Duration
 	// renew renews the resource once. It may take until its context ends, and may be called concurrently.
 	renew func(ctx context.Context, nodeTimeout time.Duration) error
-	// patient may be nil. While it returns true, the resource does not count as lost at the local deadline:
+	// outlastsDeadline may be nil. While it returns true, the resource does not count as lost at the local deadline:
 	// renewal continues until the cluster rejects it.
-	patient func() bool
+	outlastsDeadline func() bool
 	// overdue is called whenever the local deadline is found to have passed while the keeper is patient.
 	// It must be set if patient is.
 	overdue func()
@@ -118,7 +118,7 @@ func (k *keeper) stop() {
 // renewOnce makes one renewal, and ends life if the resource is lost.
 func (k *keeper) renewOnce() {
 	deadline := k.expiry()
-	if k.isPatient() {
+	if k.mayOutlastDeadline() {
 		deadline = time.Now().Add(k.ttl / 2)
 	}
 	ctx, cancel := context.WithDeadline(k.life, deadline)
@@ -144,12 +144,12 @@ func (k *keeper) renewOnce() {
 	_ = k.err() // recheck the deadline, since the keeper may no longer be patient
 }
 
-// isPatient reports whether renewal continues past the local deadline. It is false while the token is denied,
+// mayOutlastDeadline reports whether renewal continues past the local deadline. It is false while the token is denied,
 // because that shows that the cluster is up, so the TTL is running.
-func (k *keeper) isPatient() bool {
+func (k *keeper) mayOutlastDeadline() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.patient != nil && k.refused == nil && k.patient()
+	return k.outlastsDeadline != nil && k.refused == nil && k.outlastsDeadline()
 }
 
 func (k *keeper) expiry() time.Time {
@@ -162,7 +162,7 @@ func (k *keeper) expiry() time.Time {
 func (k *keeper) err() error {
 	switch {
 	case k.life.Err() != nil, time.Now().Before(k.expiry()):
-	case k.isPatient():
+	case k.mayOutlastDeadline():
 		k.overdue()
 	default:
 		k.mu.Lock()

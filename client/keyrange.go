@@ -77,21 +77,21 @@ func (r KeyRange) addTo(q *queryOf) {
 func (r KeyRange) String() string {
 	switch r.kind {
 	case rangeKey:
-		return shown(r.start)
+		return quoteShort(r.start)
 	case rangePrefix:
-		return "prefix " + shown(r.start)
+		return "prefix " + quoteShort(r.start)
 	case rangeBetween:
-		return shown(r.start) + " to " + shown(r.end)
+		return quoteShort(r.start) + " to " + quoteShort(r.end)
 	case rangeFrom:
-		return "from " + shown(r.start)
+		return "from " + quoteShort(r.start)
 	case rangeAll:
 		return "all keys"
 	}
 	return "no range"
 }
 
-// shown quotes a key for an error message, truncating a long one.
-func shown(key string) string {
+// quoteShort quotes a key for an error message, truncating a long one.
+func quoteShort(key string) string {
 	const most = 64
 	if len(key) > most {
 		return strconv.Quote(key[:most]) + "…"

@@ -104,7 +104,7 @@ func (a *call) checkKey() *Error {
 
 // getAt is Get at a past revision. It is not batched.
 func (c *Client) getAt(ctx context.Context, key string, p *params) (Item, error) {
-	op := "get " + shown(key)
+	op := "get " + quoteShort(key)
 	r := &request{op: op, method: http.MethodGet, path: keyPath(key), header: http.Header{"Accept": {octetStream}}}
 	if e := firstOf(checkKey(op, key), p.addRead(op, c.Revision(), &r.query)); e != nil {
 		return Item{}, e
@@ -181,7 +181,7 @@ func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...PutO
 // unless a precondition fails with [ErrConflict].
 func (c *Client) Delete(ctx context.Context, key string, opts ...DeleteOption) (DeleteResult, error) {
 	p := paramsOf(opts, DeleteOption.toDelete)
-	op := "delete " + shown(key)
+	op := "delete " + quoteShort(key)
 	if p.condition == (condition{kind: ifRevision}) {
 		return DeleteResult{}, refusal(op, trivetpb.Code_BAD_REQUEST, "IfRevision(0) is invalid for a delete")
 	}

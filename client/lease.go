@@ -67,7 +67,7 @@ func (c *Client) LeaseKeepAlive(ctx context.Context, id uint64) (Lease, error) {
 // leaseKeepAlive is LeaseKeepAlive with a per-member timeout and a pinned token. Zero values select the
 // defaults.
 func (c *Client) leaseKeepAlive(ctx context.Context, id uint64, timeout time.Duration, with *keptCredential) (Lease, error) {
-	op := "keep alive " + shownLease(id)
+	op := "keep alive " + describeLease(id)
 	var lease Lease
 	r := &request{
 		op: op, method: http.MethodPut, path: leasePath(id), write: true, idempotent: true, nodeTimeout: timeout, kept: with,
@@ -88,7 +88,7 @@ func (c *Client) leaseKeepAlive(ctx context.Context, id uint64, timeout time.Dur
 // LeaseRevoke revokes a lease and atomically deletes its keys. It returns [ErrLeaseNotFound] if the
 // lease no longer exists.
 func (c *Client) LeaseRevoke(ctx context.Context, id uint64, opts ...IdempotencyOption) (DeleteResult, error) {
-	op := "revoke " + shownLease(id)
+	op := "revoke " + describeLease(id)
 	if e := checkLeaseID(op, id); e != nil {
 		return DeleteResult{}, e
 	}
@@ -98,7 +98,7 @@ func (c *Client) LeaseRevoke(ctx context.Context, id uint64, opts ...Idempotency
 
 // LeaseInfo returns a lease and its keys, or [ErrLeaseNotFound] if the lease does not exist.
 func (c *Client) LeaseInfo(ctx context.Context, id uint64, opts ...Freshness) (LeaseInfo, error) {
-	op := shownLease(id)
+	op := describeLease(id)
 	p := freshnessParams(opts)
 	r := &request{op: op, method: http.MethodGet, path: leasePath(id)}
 	r.query.add("limit", strconv.Itoa(pageItems))
@@ -219,7 +219,7 @@ func leaseInJSON(id uint64) any {
 	return id
 }
 
-func shownLease(id uint64) string { return "lease " + strconv.FormatUint(id, 10) }
+func describeLease(id uint64) string { return "lease " + strconv.FormatUint(id, 10) }
 
 func checkLeaseID(op string, id uint64) *Error {
 	if id == 0 {

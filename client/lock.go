@@ -78,7 +78,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 // retry.
 func releaseRequest(name string, token uint64) *request {
 	r := &request{
-		op: "unlock " + shown(name), method: http.MethodDelete, path: lockPath(name), write: true,
+		op: "unlock " + quoteShort(name), method: http.MethodDelete, path: lockPath(name), write: true,
 		decode: func(a *response) error {
 			var doc struct {
 				Released bool `json:"released"`
@@ -106,7 +106,7 @@ func (c *Client) releaseInBackground(name string, token uint64) {
 // keepLock renews the lock's TTL.
 func (c *Client) keepLock(ctx context.Context, name string, token uint64, nodeTimeout time.Duration) error {
 	return c.do(ctx, &request{
-		op: "keep alive " + shownLock(name), method: http.MethodPut, path: lockPath(name),
+		op: "keep alive " + describeLock(name), method: http.MethodPut, path: lockPath(name),
 		contentType: jsonType, body: fmt.Appendf(nil, "{\"token\":%d}\n", token),
 		write: true, idempotent: true, nodeTimeout: nodeTimeout,
 		decode: func(a *response) error {
@@ -127,7 +127,7 @@ func (c *Client) keepLock(ctx context.Context, name string, token uint64, nodeTi
 func (c *Client) locked(values context.Context, name string, held LockHolder, sent time.Time) (*Lock, error) {
 	l := &Lock{c: c, name: name, held: held}
 	l.k = &keeper{
-		op: "hold " + shownLock(name), lost: codeLockLost, ttl: held.TTL,
+		op: "hold " + describeLock(name), lost: codeLockLost, ttl: held.TTL,
 		renew: func(ctx context.Context, nodeTimeout time.Duration) error {
 			return c.keepLock(ctx, name, held.Token, nodeTimeout)
 		},

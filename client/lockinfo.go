@@ -36,7 +36,7 @@ type LockInfo struct {
 
 // GetLock returns the holder and the waiters of a lock. A free lock is not an error.
 func (c *Client) GetLock(ctx context.Context, name string, opts ...Freshness) (LockInfo, error) {
-	op := shownLock(name)
+	op := describeLock(name)
 	p := freshnessParams(opts)
 	r := &request{op: op, method: http.MethodGet, path: lockPath(name)}
 	if e := firstOf(checkLockName(op, name), p.addFreshness(op, c.Revision(), &r.query)); e != nil {
@@ -138,7 +138,7 @@ func (c *Client) locks(ctx context.Context, prefix string, opts []Freshness, vis
 
 func lockPath(name string) string { return locksPrefix + escaped(name) }
 
-func shownLock(name string) string { return "lock " + shown(name) }
+func describeLock(name string) string { return "lock " + quoteShort(name) }
 
 // holderJSON is the JSON form of a LockHolder.
 type holderJSON struct {

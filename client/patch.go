@@ -52,7 +52,7 @@ type PatchResult struct {
 // JSON. Otherwise it fails like [Client.Put].
 func (c *Client) Patch(ctx context.Context, key string, patch []byte, opts ...PatchOption) (PatchResult, error) {
 	p := paramsOf(opts, PatchOption.toPatch)
-	res, err := c.write(ctx, patchCall, "patch "+shown(key), patchOp(key, patch, p), p)
+	res, err := c.write(ctx, patchCall, "patch "+quoteShort(key), patchOp(key, patch, p), p)
 	if err != nil {
 		return PatchResult{}, err
 	}
@@ -67,13 +67,13 @@ func OpPatch(key string, patch []byte, fields ...FieldOption) Op {
 
 func patchOp(key string, patch []byte, p *params) Op {
 	if len(patch) > 0 && !json.Valid(patch) {
-		return Op{invalid: refusal("patch "+shown(key), trivetpb.Code_BAD_REQUEST, "the patch is not valid JSON: %v", json.Unmarshal(patch, new(json.RawMessage)))}
+		return Op{invalid: refusal("patch "+quoteShort(key), trivetpb.Code_BAD_REQUEST, "the patch is not valid JSON: %v", json.Unmarshal(patch, new(json.RawMessage)))}
 	}
 	if fault := jsondoc.PatchFault(patch); len(patch) > 0 && fault != "" { // checked here, because older members would apply such a patch
-		return Op{invalid: refusal("patch "+shown(key), trivetpb.Code_BAD_REQUEST, "%s", fault)}
+		return Op{invalid: refusal("patch "+quoteShort(key), trivetpb.Code_BAD_REQUEST, "%s", fault)}
 	}
 	for _, add := range p.increments {
-		if e := checkField("patch "+shown(key), add.Field); e != nil {
+		if e := checkField("patch "+quoteShort(key), add.Field); e != nil {
 			return Op{invalid: e}
 		}
 	}
@@ -83,7 +83,7 @@ func patchOp(key string, patch []byte, p *params) Op {
 
 func checkField(op, field string) *Error {
 	if field != "" && field[0] != '/' || !utf8.ValidString(field) {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, `field %s is not a JSON Pointer such as "/price"`, shown(field))
+		return refusal(op, trivetpb.Code_BAD_REQUEST, `field %s is not a JSON Pointer such as "/price"`, quoteShort(field))
 	}
 	return nil
 }
@@ -118,7 +118,7 @@ func (v View[T]) encodePatch(key string, patch map[string]any) ([]byte, *Error) 
 	}
 	text, err := marshalDocument(&patch)
 	if err != nil {
-		return nil, refusal("patch "+shown(v.prefix+key), trivetpb.Code_BAD_REQUEST, "cannot encode the patch: %v", err)
+		return nil, refusal("patch "+quoteShort(v.prefix+key), trivetpb.Code_BAD_REQUEST, "cannot encode the patch: %v", err)
 	}
 	return text, nil
 }

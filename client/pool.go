@@ -284,7 +284,7 @@ func (p *Pool) Drain(ctx context.Context, id string, wait time.Duration) (DrainS
 // Hold drains an instance without waiting, and keeps its ID drained across restarts until Undrain. A
 // pool can have 1,000 holds.
 func (p *Pool) Hold(ctx context.Context, id string) error {
-	r := p.write("hold "+shown(id)+" of", http.MethodPost, "/instances/"+escaped(id)+"/drain")
+	r := p.write("hold "+quoteShort(id)+" of", http.MethodPost, "/instances/"+escaped(id)+"/drain")
 	r.query.add("hold", "true")
 	var doc struct {
 		State InstanceState `json:"state"`
@@ -300,7 +300,7 @@ func (p *Pool) Hold(ctx context.Context, id string) error {
 // Undrain makes a drained instance ready again, and removes the hold on its ID. An instance that is
 // shutting down drains itself again.
 func (p *Pool) Undrain(ctx context.Context, id string) error {
-	r := p.write("undrain "+shown(id)+" of", http.MethodDelete, "/instances/"+escaped(id)+"/drain")
+	r := p.write("undrain "+quoteShort(id)+" of", http.MethodDelete, "/instances/"+escaped(id)+"/drain")
 	var doc struct {
 		Undrained bool `json:"undrained"`
 	}
@@ -328,7 +328,7 @@ func (p *Pool) drain(ctx context.Context, id string, token uint64, wait time.Dur
 }
 
 func (p *Pool) drainPart(ctx context.Context, id string, token uint64, wait time.Duration) (DrainStatus, error) {
-	r := p.write("drain "+shown(id)+" of", http.MethodPost, "/instances/"+escaped(id)+"/drain")
+	r := p.write("drain "+quoteShort(id)+" of", http.MethodPost, "/instances/"+escaped(id)+"/drain")
 	if token != 0 {
 		r.query.add("token", strconv.FormatUint(token, 10))
 	}
@@ -361,7 +361,7 @@ func (p *Pool) Remove(ctx context.Context, id string) error {
 	var doc struct {
 		Left bool `json:"left"`
 	}
-	r := p.write("remove "+shown(id)+" from", http.MethodDelete, "/instances/"+escaped(id))
+	r := p.write("remove "+quoteShort(id)+" from", http.MethodDelete, "/instances/"+escaped(id))
 	return p.do(ctx, r, &doc, func() error {
 		if !doc.Left {
 			return missing("left")
@@ -373,7 +373,7 @@ func (p *Pool) Remove(ctx context.Context, id string) error {
 // Owner returns the owner of the key's partition, or [ErrPoolNotFound] if the partition is
 // currently unowned.
 func (p *Pool) Owner(ctx context.Context, key string) (PartitionOwner, error) {
-	r := p.request("owner of "+shown(key)+" in", http.MethodGet, "/owner")
+	r := p.request("owner of "+quoteShort(key)+" in", http.MethodGet, "/owner")
 	r.query.addBytes("key", key)
 	return p.owner(ctx, r)
 }

@@ -48,7 +48,7 @@ func (p *Pool) Report(ctx context.Context, id string, report FollowerReport, ttl
 }
 
 func (p *Pool) putFollower(ctx context.Context, id string, report FollowerReport, ttl time.Duration) error {
-	r := p.request("follow "+shown(id)+" of", http.MethodPut, "/followers/"+escaped(id))
+	r := p.request("follow "+quoteShort(id)+" of", http.MethodPut, "/followers/"+escaped(id))
 	// A retry that arrives after a later call is harmless, because it claims an older revision.
 	r.write, r.idempotent = true, true
 	if e := checkTTL(r.op, ttl); e != nil {
@@ -71,7 +71,7 @@ func (p *Pool) putFollower(ctx context.Context, id string, report FollowerReport
 
 // Unfollow removes a follower, so that drains no longer wait for it.
 func (p *Pool) Unfollow(ctx context.Context, id string) error {
-	r := p.request("unfollow "+shown(id)+" of", http.MethodDelete, "/followers/"+escaped(id))
+	r := p.request("unfollow "+quoteShort(id)+" of", http.MethodDelete, "/followers/"+escaped(id))
 	r.write, r.idempotent = true, true
 	var doc struct {
 		Deleted *uint64 `json:"deleted"`

@@ -96,7 +96,7 @@ func (m *PoolMember) Drain(ctx context.Context) error {
 		defer cancel()
 	}
 	ended := func() error {
-		return m.p.request("drain "+shown(m.in.ID)+" of", "", "").contextError(context.Cause(ctx), &attemptLog{})
+		return m.p.request("drain "+quoteShort(m.in.ID)+" of", "", "").contextError(context.Cause(ctx), &attemptLog{})
 	}
 	select {
 	case m.draining <- struct{}{}:

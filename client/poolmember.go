@@ -106,7 +106,7 @@ type PoolMember struct {
 // Join returns [ErrPoolNotFound] if the pool does not exist, and [ErrPoolConflict] if a live
 // instance at another address has the same ID.
 func (p *Pool) Join(ctx context.Context, in Instance) (*PoolMember, error) {
-	if e := in.fill("join pool " + shown(p.name)); e != nil {
+	if e := in.fill("join pool " + quoteShort(p.name)); e != nil {
 		return nil, e
 	}
 	m := &PoolMember{p: p, in: in, drained: in.Drained, leaving: make(chan struct{}), releaseReady: make(chan struct{}, 1), instanceChanged: make(chan struct{}, 1), draining: make(chan struct{}, 1), changed: make(chan struct{})}
@@ -135,10 +135,10 @@ func (in *Instance) fill(op string) *Error {
 	host, port, err := net.SplitHostPort(in.Address)
 	n, bad := strconv.ParseUint(port, 10, 16)
 	if err != nil || bad != nil || n == 0 {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "address %s is not HOST:PORT, such as 10.0.0.1:8080", shown(in.Address))
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "address %s is not HOST:PORT, such as 10.0.0.1:8080", quoteShort(in.Address))
 	}
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "address %s is a wildcard; use an address at which other hosts can reach this process", shown(in.Address))
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "address %s is a wildcard; use an address at which other hosts can reach this process", quoteShort(in.Address))
 	}
 	if in.ID == "" {
 		in.ID = in.Address
@@ -298,7 +298,7 @@ func (m *PoolMember) watchInstance() {
 func (m *PoolMember) refresh(ctx context.Context) (renew bool) {
 	var doc joinedJSON
 	asked := time.Now()
-	r := m.p.request("look at "+shown(m.in.ID)+" in", http.MethodGet, "/instances/"+escaped(m.in.ID))
+	r := m.p.request("look at "+quoteShort(m.in.ID)+" in", http.MethodGet, "/instances/"+escaped(m.in.ID))
 	if err := m.p.do(ctx, r, &doc, func() error { return doc.check() }); err != nil {
 		return errors.Is(err, ErrPoolNotFound)
 	}
@@ -379,7 +379,7 @@ func (m *PoolMember) rejoin(ctx context.Context) {
 	}
 	for _, other := range status.Instances {
 		if other.ID == m.in.ID || other.Address == m.in.Address {
-			e := refusal("stay in pool "+shown(m.p.name), trivetpb.Code_POOL_CONFLICT, "replaced by instance %s at %s; each process needs a unique address and ID", shown(other.ID), other.Address)
+			e := refusal("stay in pool "+quoteShort(m.p.name), trivetpb.Code_POOL_CONFLICT, "replaced by instance %s at %s; each process needs a unique address and ID", quoteShort(other.ID), other.Address)
 			m.end(e)
 			return
 		}

@@ -13,7 +13,7 @@ import (
 // request returns a request for the pool's path followed by suffix. Errors describe it as what, followed by
 // "pool NAME".
 func (p *Pool) request(what, method, suffix string) *request {
-	return &request{op: what + " pool " + shown(p.name), method: method, path: poolsPath + "/" + escaped(p.name) + suffix}
+	return &request{op: what + " pool " + quoteShort(p.name), method: method, path: poolsPath + "/" + escaped(p.name) + suffix}
 }
 
 // write is like request, but adds an idempotency key so that the write is applied at most once.

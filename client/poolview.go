@@ -69,7 +69,7 @@ func (m *PoolMember) notifyChanged() {
 func (c *Client) followKeys(ctx context.Context, keys KeyRange) iter.Seq[WatchFrame] {
 	return func(yield func(WatchFrame) bool) {
 		for {
-			shown := c.credentials.present.Load()
+			sentToken := c.credentials.present.Load()
 			var failed error
 			for f, err := range c.Watch(ctx, keys, Initial(), WithResync()) {
 				if failed = err; err == nil && !yield(f) {
@@ -81,7 +81,7 @@ func (c *Client) followKeys(ctx context.Context, keys KeyRange) iter.Seq[WatchFr
 			}
 			c.cfg.Logger.Warn("trivet: a pool's watch failed; keeping the last view and retrying", "error", failed)
 			if errors.Is(failed, ErrDenied) {
-				if !c.credentials.awaitOther(ctx, shown) {
+				if !c.credentials.awaitOther(ctx, sentToken) {
 					return
 				}
 			} else if !sleep(ctx, time.Second) {

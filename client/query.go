@@ -219,5 +219,5 @@ func (v View[T]) checkWithin(index, key string) error {
 	if strings.HasPrefix(key, v.prefix) {
 		return nil
 	}
-	return refusal("query index "+shown(index), trivetpb.Code_BAD_REQUEST, "the index returned %s, which is outside the view's prefix %s", shown(key), shown(v.prefix))
+	return refusal("query index "+quoteShort(index), trivetpb.Code_BAD_REQUEST, "the index returned %s, which is outside the view's prefix %s", quoteShort(key), quoteShort(v.prefix))
 }

@@ -63,7 +63,7 @@ func (q *Queue) path() string   { return queuesPath + "/" + escaped(q.name) }
 
 // op returns the Op for a message that may change any key of the queue.
 func (q *Queue) op(kind opKind, message *trivetpb.Op) Op {
-	if e := q.check("queue " + shown(q.name)); e != nil {
+	if e := q.check("queue " + quoteShort(q.name)); e != nil {
 		return Op{invalid: e}
 	}
 	return Op{kind: kind, keys: Prefix(q.prefix()), params: &noParams, message: message}
@@ -121,7 +121,7 @@ type EnqueueResult struct {
 // that of a value. After [ErrUnknown], [Client.Resolve] returns the outcome and the ID.
 func (q *Queue) Enqueue(ctx context.Context, job []byte, opts ...EnqueueOption) (id string, err error) {
 	p := paramsOf(opts, EnqueueOption.toEnqueue)
-	res, err := q.c.write(ctx, enqueueCall, "enqueue to "+shown(q.name), q.enqueueOp(job, p), p)
+	res, err := q.c.write(ctx, enqueueCall, "enqueue to "+quoteShort(q.name), q.enqueueOp(job, p), p)
 	return string(res.GetJob().GetId()), err
 }
 
@@ -135,7 +135,7 @@ func (q *Queue) OpEnqueue(job []byte, opts ...DelayOption) Op {
 func (q *Queue) enqueueOp(job []byte, p *params) Op {
 	m := &trivetpb.EnqueueOp{Queue: []byte(q.name), Value: job, DelayMs: delayMS(p.delay), Group: []byte(p.group), Unique: []byte(p.unique)}
 	if !utf8.ValidString(p.group) || !utf8.ValidString(p.unique) { // JSON encoding would alter invalid UTF-8
-		return Op{invalid: refusal("enqueue to "+shown(q.name), trivetpb.Code_BAD_REQUEST, "a group or unique key must be UTF-8 text")}
+		return Op{invalid: refusal("enqueue to "+quoteShort(q.name), trivetpb.Code_BAD_REQUEST, "a group or unique key must be UTF-8 text")}
 	}
 	if p.runAt.After(time.UnixMilli(0)) {
 		m.RunAtMs = uint64(p.runAt.Add(time.Millisecond - 1).UnixMilli())
@@ -149,7 +149,7 @@ func (q *Queue) enqueueOp(job []byte, p *params) Op {
 // Deprecated: Use [Queue.Enqueue], which needs one round trip and delivers in commit order. Push
 // remains for clusters that do not support Enqueue yet.
 func (q *Queue) Push(ctx context.Context, job []byte) (id string, err error) {
-	if e := q.check("push to queue " + shown(q.name)); e != nil {
+	if e := q.check("push to queue " + quoteShort(q.name)); e != nil {
 		return "", e
 	}
 	// The read updates the client's revision, on which the ID is based.
@@ -167,7 +167,7 @@ func (q *Queue) Push(ctx context.Context, job []byte) (id string, err error) {
 // Deprecated: Use [Queue.OpEnqueue]. OpPush generates a random ID, so its jobs are not delivered in
 // commit order, and its transaction cannot be rebuilt and retried with the same idempotency key.
 func (q *Queue) OpPush(job []byte) Op {
-	if e := q.check("push to queue " + shown(q.name)); e != nil {
+	if e := q.check("push to queue " + quoteShort(q.name)); e != nil {
 		return Op{invalid: e}
 	}
 	return OpTxn(q.push(q.newID(), job))

@@ -25,7 +25,7 @@ func (q *Queue) Stats(ctx context.Context, opts ...Freshness) (QueueStats, error
 
 // Info is like Stats, but also reports blocked jobs, the age of the backlog and the settings.
 func (q *Queue) Info(ctx context.Context, opts ...Freshness) (QueueInfo, error) {
-	r := &request{op: "status of queue " + shown(q.name), method: http.MethodGet, path: q.path()}
+	r := &request{op: "status of queue " + quoteShort(q.name), method: http.MethodGet, path: q.path()}
 	var info QueueInfo
 	r.decode = func(a *response) error {
 		var doc queueJSON
@@ -145,21 +145,21 @@ func (q *Queue) Resume(ctx context.Context) error {
 // feature level 9.
 func (q *Queue) SetDeadRetention(ctx context.Context, d time.Duration) error {
 	if d < 0 {
-		return refusal("set the retention of queue "+shown(q.name), trivetpb.Code_BAD_REQUEST, "the retention must not be negative")
+		return refusal("set the retention of queue "+quoteShort(q.name), trivetpb.Code_BAD_REQUEST, "the retention must not be negative")
 	}
 	return q.set(ctx, "set the retention of", &trivetpb.JobOp{Action: trivetpb.JobOp_RETAIN, RetentionMs: delayMS(d)})
 }
 
 func (q *Queue) set(ctx context.Context, verb string, m *trivetpb.JobOp) error {
 	m.Queue = []byte(q.name)
-	_, err := q.c.write(ctx, jobCall, verb+" queue "+shown(q.name), q.op(opJob, &trivetpb.Op{Op: &trivetpb.Op_Job{Job: m}}), &noParams)
+	_, err := q.c.write(ctx, jobCall, verb+" queue "+quoteShort(q.name), q.op(opJob, &trivetpb.Op{Op: &trivetpb.Op_Job{Job: m}}), &noParams)
 	return err
 }
 
 // Len returns the number of jobs that are ready or in flight, and how many of them are in flight. It
 // excludes delayed, blocked and dead jobs; see [Queue.Info].
 func (q *Queue) Len(ctx context.Context) (jobs, taken uint64, err error) {
-	if e := q.check("length of queue " + shown(q.name)); e != nil {
+	if e := q.check("length of queue " + quoteShort(q.name)); e != nil {
 		return 0, 0, e
 	}
 	r, err := q.c.Txn().Then(OpCount(Prefix(q.jobs())), OpCount(Prefix(q.taken()))).Commit(ctx)
@@ -182,7 +182,7 @@ type DeadLetter struct {
 // them during the iteration. An error ends it, as with [Client.List].
 func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 	return func(yield func(DeadLetter, error) bool) {
-		if e := q.check("dead letters of queue " + shown(q.name)); e != nil {
+		if e := q.check("dead letters of queue " + quoteShort(q.name)); e != nil {
 			yield(DeadLetter{}, e)
 			return
 		}
@@ -271,4 +271,6 @@ func (q *Queue) jobOp(action trivetpb.JobOp_Action, id, receipt string, delay ti
 	return q.op(opJob, &trivetpb.Op{Op: &trivetpb.Op_Job{Job: m}})
 }
 
-func (q *Queue) jobName(id string) string { return "job " + shown(id) + " of queue " + shown(q.name) }
+func (q *Queue) jobName(id string) string {
+	return "job " + quoteShort(id) + " of queue " + quoteShort(q.name)
+}

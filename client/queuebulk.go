@@ -33,7 +33,7 @@ func (q *Queue) RetryDead(ctx context.Context, progress func(ids []string)) (int
 
 // changeAll applies an action to the jobs that have a key under prefix when it begins.
 func (q *Queue) changeAll(ctx context.Context, action trivetpb.JobOp_Action, prefix string, progress func([]string), order ...ListOption) (total int, _ error) {
-	if e := q.check("queue " + shown(q.name)); e != nil {
+	if e := q.check("queue " + quoteShort(q.name)); e != nil {
 		return 0, e
 	}
 	var began uint64

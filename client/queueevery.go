@@ -37,7 +37,7 @@ var scheduleEnd = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 // retried. Every returns nil when ctx is done. It returns an error if the client is closed, or if the
 // cluster refuses the schedule at the start.
 func (q *Queue) Every(ctx context.Context, period time.Duration) error {
-	op := "schedule on queue " + shown(q.name)
+	op := "schedule on queue " + quoteShort(q.name)
 	if e := q.check(op); e != nil {
 		return e
 	}
@@ -82,7 +82,7 @@ func (q *Queue) enqueuePeriod(ctx context.Context, op string, period time.Durati
 			item, now, err = q.readSchedule(ctx, op)
 		}
 		if err == nil && now == 0 {
-			err = errors.New("trivet: " + op + ": another program writes " + shown(item.Key) + " without its expiry")
+			err = errors.New("trivet: " + op + ": another program writes " + quoteShort(item.Key) + " without its expiry")
 		}
 	}
 	if err != nil {

@@ -60,7 +60,7 @@ func (r *receiver) newJob(p *trivetpb.Job, sent time.Time) (*Job, error) {
 		j.value = []byte{}
 	}
 	lease, credential := p.Lease, c.credentials.keep()
-	j.keeper = &keeper{op: "keep alive " + shownLease(lease), lost: codeLeaseLost, ttl: r.visibility, renew: func(ctx context.Context, timeout time.Duration) error {
+	j.keeper = &keeper{op: "keep alive " + describeLease(lease), lost: codeLeaseLost, ttl: r.visibility, renew: func(ctx context.Context, timeout time.Duration) error {
 		if j.abandoned.Load() && !j.held.Load() {
 			return errAbandoned
 		}
@@ -68,7 +68,7 @@ func (r *receiver) newJob(p *trivetpb.Job, sent time.Time) (*Job, error) {
 		return err
 	}}
 	lost, lose := context.WithCancel(context.Background())
-	j.keeper.patient = func() bool { return j.held.Load() || !j.watched.Load() && !j.abandoned.Load() }
+	j.keeper.outlastsDeadline = func() bool { return j.held.Load() || !j.watched.Load() && !j.abandoned.Load() }
 	j.keeper.overdue = func() {
 		if j.watched.Load() {
 			lose()

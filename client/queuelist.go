@@ -85,7 +85,7 @@ func (q *Queue) Jobs(ctx context.Context, state JobState, opts ...Freshness) ite
 	return func(yield func(JobInfo, error) bool) {
 		var page jobsJSON
 		for more := true; more; more = page.Next != "" {
-			r := &request{op: "list jobs of queue " + shown(q.name), method: http.MethodGet, path: q.path() + "/jobs"}
+			r := &request{op: "list jobs of queue " + quoteShort(q.name), method: http.MethodGet, path: q.path() + "/jobs"}
 			if r.query.add("state", string(state)); page.Next != "" {
 				r.query.add("cursor", page.Next)
 			}

@@ -76,7 +76,7 @@ func (q *Queue) Receive(ctx context.Context, opts ...ReceiveOption) (*Job, error
 // ReceiveBatch is like Receive, but claims up to limit jobs that are ready, at most 100 and 4 MiB.
 // Each must be done or released separately.
 func (q *Queue) ReceiveBatch(ctx context.Context, limit int, opts ...ReceiveOption) ([]*Job, error) {
-	r := &receiver{q: q, op: "receive from queue " + shown(q.name), limit: limit, visibility: defaultVisibility, wait: forever}
+	r := &receiver{q: q, op: "receive from queue " + quoteShort(q.name), limit: limit, visibility: defaultVisibility, wait: forever}
 	for _, o := range opts {
 		o.set(r)
 	}
@@ -91,7 +91,7 @@ func (q *Queue) Take(ctx context.Context) (*Job, error) { return q.take(ctx, for
 func (q *Queue) TryTake(ctx context.Context) (*Job, error) { return q.take(ctx, 0) }
 
 func (q *Queue) take(ctx context.Context, wait time.Duration) (*Job, error) {
-	r := &receiver{q: q, op: "take from queue " + shown(q.name), limit: 1, visibility: takeVisibility, wait: wait, fallback: true}
+	r := &receiver{q: q, op: "take from queue " + quoteShort(q.name), limit: 1, visibility: takeVisibility, wait: wait, fallback: true}
 	return onlyJob(r.run(ctx))
 }
 
@@ -255,7 +255,7 @@ func (r *receiver) claim(ctx context.Context) ([]*Job, error) {
 	if ctx.Err() != nil {
 		return nil, (&request{op: r.op}).contextError(context.Cause(ctx), &attemptLog{})
 	}
-	finishing, cancel := outliving(ctx, claimGrace)
+	finishing, cancel := withGracePeriod(ctx, claimGrace)
 	defer cancel()
 	if deadline, ok := ctx.Deadline(); ok {
 		finishing, cancel = context.WithDeadline(finishing, deadline)
@@ -276,9 +276,9 @@ func (r *receiver) claim(ctx context.Context) ([]*Job, error) {
 	return nil, (&request{op: r.op}).contextError(context.Cause(ctx), &attemptLog{})
 }
 
-// outliving returns a context that has the values of parent, and ends d after parent does, or at once if the
+// withGracePeriod returns a context that has the values of parent, and ends d after parent does, or at once if the
 // client is closed.
-func outliving(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+func withGracePeriod(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(parent, func() {
 		if cause := context.Cause(parent); cause == ErrClosed || sleep(ctx, d) {

@@ -98,7 +98,7 @@ func (e permanentError) Unwrap() error { return e.error }
 // refuses its first receive, or if its token is denied for a minute.
 func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) error, opts ...WorkOption) error {
 	w := &worker{
-		receiver: receiver{q: q, op: "work on queue " + shown(q.name), limit: 1, visibility: defaultVisibility, maxAttempts: 25},
+		receiver: receiver{q: q, op: "work on queue " + quoteShort(q.name), limit: 1, visibility: defaultVisibility, maxAttempts: 25},
 		handle:   handle, concurrency: 1, timeout: 30 * time.Minute, grace: 20 * time.Second, firstBackoff: time.Second, maxBackoff: time.Hour,
 	}
 	w.log = q.log()
@@ -120,9 +120,9 @@ func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) err
 	defer detach()
 	ctx, shutdown := context.WithCancel(ctx)
 	var cancel context.CancelFunc
-	w.handling, cancel = outliving(ctx, w.grace)
+	w.handling, cancel = withGracePeriod(ctx, w.grace)
 	defer cancel()
-	w.ending, cancel = outliving(w.handling, handlerExit+jobEnd)
+	w.ending, cancel = withGracePeriod(w.handling, handlerExit+jobEnd)
 	defer cancel()
 	defer w.jobs.Wait()
 	defer shutdown()
@@ -179,7 +179,7 @@ func (w *worker) check() *Error {
 
 // receiveAll claims jobs for all free slots, and starts them, until ctx is done.
 func (w *worker) receiveAll(ctx context.Context) error {
-	receiving, cancel := outliving(ctx, workPoll+claimGrace)
+	receiving, cancel := withGracePeriod(ctx, workPoll+claimGrace)
 	defer cancel()
 	idle, accepted, failures := false, false, 0
 	var deniedSince time.Time

@@ -46,22 +46,22 @@ func renewTimeout(ttl time.Duration) time.Duration { return min(readTimeout, ttl
 func raceRenewal[T any](ctx context.Context, ttl time.Duration, send func(ctx context.Context, nodeTimeout time.Duration) (T, error)) (response T, sent time.Time, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var rivalResponse T
-	var rivalSent time.Time
-	short, rival := renewTimeout(ttl), make(chan error, 1)
+	var hedgeResponse T
+	var hedgeSent time.Time
+	short, hedge := renewTimeout(ttl), make(chan error, 1)
 	timer := time.AfterFunc(short, func() {
 		var err error
-		rivalSent = time.Now()
-		rivalResponse, err = send(ctx, 3*short)
-		if rival <- err; err == nil {
+		hedgeSent = time.Now()
+		hedgeResponse, err = send(ctx, 3*short)
+		if hedge <- err; err == nil {
 			cancel()
 		}
 	})
 	sent = time.Now()
 	response, err = send(ctx, short)
 	cancel()
-	if !timer.Stop() && <-rival == nil {
-		return rivalResponse, rivalSent, nil
+	if !timer.Stop() && <-hedge == nil {
+		return hedgeResponse, hedgeSent, nil
 	}
 	return response, sent, err
 }

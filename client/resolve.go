@@ -139,7 +139,7 @@ func (c *Client) Resolve(ctx context.Context, err error) (Resolution, error) {
 	defer t.recordIn(&c.caches)
 	op := "resolve " + (&call{kind: t.kind, key: t.key, keys: t.keys}).name()
 	if res, e := t.resolution(op, failed.Node); e != nil || res != nil {
-		return res.or(), e.orNil()
+		return res.orZero(), e.orNil()
 	}
 	result, tl, node, e := c.probe(ctx, op, t)
 	if e != nil {
@@ -151,10 +151,10 @@ func (c *Client) Resolve(ctx context.Context, err error) (Resolution, error) {
 	t.setOutcome(op, node, tl, result)
 	t.session.release(t)
 	res, e := t.resolution(op, node)
-	return res.or(), e.orNil()
+	return res.orZero(), e.orNil()
 }
 
-func (r *Resolution) or() Resolution {
+func (r *Resolution) orZero() Resolution {
 	if r == nil {
 		return Resolution{}
 	}
@@ -289,7 +289,7 @@ func (c *Client) probe(ctx context.Context, op string, t *ticket) (result *trive
 		a.timeline.noteRevision(max(resp.Revision, result.Revision))
 		if p := result.Problem; p != nil && !result.Replayed && !t.isProbeResult(result) {
 			refused = r.errorOfProblem(p, from) // the probe itself was rejected
-			c.noteRefusal(r, refused)
+			c.allowRetryWithNewToken(r, refused)
 			// The write's outcome is still unknown.
 			refused.Outcome = Unknown
 		}

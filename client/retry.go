@@ -61,8 +61,8 @@ func (c *Client) runInSession(ctx context.Context, r *request) error {
 	if s == nil {
 		return c.run(ctx, r)
 	}
-	r.numbered = a
-	r.in(s)
+	r.sessionCall = a
+	r.bindSession(s)
 	err := c.run(ctx, r)
 	if a.err, _ = err.(*Error); err == nil {
 		a.result = &trivetpb.Result{}
@@ -75,19 +75,19 @@ func (c *Client) runInSession(ctx context.Context, r *request) error {
 }
 
 // reassignSeq moves an unbatched write to a new session if its current one is full or may have expired,
-// provided that the write was never sent or was rejected because of that session (noteRefused).
+// provided that the write was never sent or was rejected because of that session (unbindSeqIfRejected).
 func (c *Client) reassignSeq(ctx context.Context, r *request) *Error {
-	a := r.numbered
-	if a == nil || a.session == nil || a.maybeSent || !a.session.spent() {
+	a := r.sessionCall
+	if a == nil || a.session == nil || a.maybeSent || !a.session.needsReplacing() {
 		return nil
 	}
 	fresh, e := c.sessions.reassignSeqs(ctx, &batch{calls: []*call{a}}, a.session)
-	r.in(fresh)
+	r.bindSession(fresh)
 	return e
 }
 
-// in binds the request to session s, or to none if s is nil.
-func (r *request) in(s *session) {
+// bindSession binds the request to session s, or to none if s is nil.
+func (r *request) bindSession(s *session) {
 	r.identified, r.hasSession, r.kept = s != nil, s != nil, nil
 	if s != nil {
 		r.kept = &s.credential
@@ -122,7 +122,7 @@ func (c *Client) run(ctx context.Context, r *request) error {
 			}
 			timeout := r.timeoutIn(round) // computed for each attempt, because onFailure may change nodeTimeout
 			limit := timeout
-			if r.brief() {
+			if r.usesAdaptiveTimeout() {
 				limit = c.members.Timeout(n, r.latencyKind(), past.attempts, timeout)
 			}
 			r.exchangeState = exchangeState{responded: -1}
@@ -215,7 +215,7 @@ type attemptLog struct {
 // add records a failed attempt.
 func (c *attemptLog) add(r *request, e *Error) {
 	c.attempts++
-	if r.identified && finalProblems[e.Code] && e.Outcome == NotApplied && !r.keyOwnedByOldToken(e) {
+	if r.identified && cachedErrorCodes[e.Code] && e.Outcome == NotApplied && !r.keyOwnedByOldToken(e) {
 		c.unknown = false
 	} else if e.Outcome == Unknown {
 		c.unknown = true
@@ -256,11 +256,11 @@ func (c *attemptLog) error(e *Error) *Error {
 	return e
 }
 
-// finalProblems are the error codes that the cluster caches as a write's result, under its idempotency key or
+// cachedErrorCodes are the error codes that the cluster caches as a write's result, under its idempotency key or
 // seq. Such an error proves that earlier attempts of unknown outcome were not applied either, since they got or
 // will get the same result. Any other error, such as a member's failure to accept the write, says nothing about
 // earlier attempts.
-var finalProblems = map[string]bool{
+var cachedErrorCodes = map[string]bool{
 	"precondition_failed":    true,
 	"not_a_number":           true,
 	"overflow":               true,

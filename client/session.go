@@ -201,8 +201,8 @@ func (s *session) expire() {
 	s.held = nil
 }
 
-// retire marks the session as over if nothing is outstanding, and reports whether it is over.
-func (s *session) retire() bool {
+// endIfIdle marks the session as over if nothing is outstanding, and reports whether it is over.
+func (s *session) endIfIdle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.over = s.over || s.acked+1 == s.next
@@ -236,14 +236,14 @@ func (e *Error) resultCacheFull() bool {
 	return e.Code == "overloaded" && strings.HasPrefix(e.Detail, "the answers of session ")
 }
 
-// noteNoRoom records that a call was rejected because the session's result cache is full. It reports whether
+// noteCacheFull records that a call was rejected because the session's result cache is full. It reports whether
 // the session is full for good, meaning that acks cannot free space: a seq is held, or the call was already
 // rejected at the same ack.
-func (s *session) noteNoRoom(a *call) bool {
+func (s *session) noteCacheFull(a *call) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.full = s.full || len(s.held) > 0 || a.noRoomAt == s.acked+1
-	a.noRoomAt = s.acked + 1
+	s.full = s.full || len(s.held) > 0 || a.cacheFullAt == s.acked+1
+	a.cacheFullAt = s.acked + 1
 	return s.full
 }
 
@@ -257,8 +257,8 @@ func (s *session) isFull() bool {
 	return s.full
 }
 
-// spent reports whether writes should move to a new session if they safely can.
-func (s *session) spent() bool { return s.isFull() || s.mayBeExpired() }
+// needsReplacing reports whether writes should move to a new session if they safely can.
+func (s *session) needsReplacing() bool { return s.isFull() || s.mayBeExpired() }
 
 // mayBeExpired reports whether the session may be unusable by the time a request arrives: it is over, has been
 // out of contact for most of its TTL, belongs to an earlier timeline, or was opened with a token that has since
@@ -319,7 +319,7 @@ func (s *sessions) reassignSeqs(ctx context.Context, b *batch, old *session) (*s
 	old.conclude(b.calls) // the calls were not applied, and under these seqs never will be
 	for _, a := range b.calls {
 		a.unsend() // markSent may have marked it for a request that was never sent
-		a.session, a.seq, a.noRoomAt = nil, 0, 0
+		a.session, a.seq, a.cacheFullAt = nil, 0, 0
 	}
 	fresh, e := s.assignSeqs(ctx, b)
 	if e != nil {
@@ -429,7 +429,7 @@ func (c *Client) openSession(ctx context.Context, failed func(*Error)) (*session
 		return nil, err.(*Error)
 	}
 	s.contact = began
-	s.credential.Store(r.shown)
+	s.credential.Store(r.sentToken)
 	return s, nil
 }
 
@@ -494,7 +494,7 @@ func (s *sessions) maintain() {
 		s.mu.Lock()
 		if cur := s.current; cur != nil && cur.outstanding(now) {
 			keep = append(keep, cur)
-		} else if cur != nil && cur.sinceContact() > cur.ttl/2 && cur.retire() {
+		} else if cur != nil && cur.sinceContact() > cur.ttl/2 && cur.endIfIdle() {
 			s.current = nil
 			idle = append(idle, cur)
 		}

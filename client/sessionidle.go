@@ -19,7 +19,7 @@ func (s *session) noteResponse(bytes int) {
 
 func (s *session) closeWhenIdle() {
 	for sleep(s.client.ctx, largeSessionIdle) {
-		if s.sinceContact() >= largeSessionIdle && s.retire() {
+		if s.sinceContact() >= largeSessionIdle && s.endIfIdle() {
 			s.client.closeSession(s.client.ctx, s)
 			return
 		}

@@ -77,7 +77,7 @@ func (c *Client) timelineOf(r *request, n *node, resp *http.Response) (*timeline
 	e.Code, e.Status, e.Retryable = codeWrongCluster, resp.StatusCode, true
 	e.Node = nodeName(n, resp.Header)
 	e.Detail = fmt.Sprintf("the member at %s belongs to cluster %s, which was not recovered or restored from this client's cluster %s: "+
-		"check the endpoints, or open a new client to use that cluster", n.URL, shown(told), shown(c.timeline().id()))
+		"check the endpoints, or open a new client to use that cluster", n.URL, quoteShort(told), quoteShort(c.timeline().id()))
 	return nil, e
 }
 

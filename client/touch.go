@@ -28,7 +28,7 @@ func (c *Client) TouchFor(ctx context.Context, key string, ttl time.Duration, op
 }
 
 func (c *Client) touch(ctx context.Context, op Op, opts []WriteOption) (TouchResult, error) {
-	res, err := c.write(ctx, touchCall, "touch "+shown(op.key), op, paramsOf(opts, WriteOption.toWrite))
+	res, err := c.write(ctx, touchCall, "touch "+quoteShort(op.key), op, paramsOf(opts, WriteOption.toWrite))
 	if err != nil {
 		return TouchResult{}, err
 	}

@@ -39,7 +39,7 @@ const maxUpdateKeys = 512
 func (tx *Tx) Get(key string) (Item, error) {
 	at, written := tx.written[key]
 	it, read := tx.read[key]
-	if e := firstOf(tx.check(len(tx.read) >= maxUpdateKeys && !read && !written), checkKey("update of "+shown(key), key)); e != nil {
+	if e := firstOf(tx.check(len(tx.read) >= maxUpdateKeys && !read && !written), checkKey("update of "+quoteShort(key), key)); e != nil {
 		return Item{}, e
 	}
 	if written {
@@ -49,7 +49,7 @@ func (tx *Tx) Get(key string) (Item, error) {
 		case opPut:
 			return Item{Key: key, Value: slices.Clone(op.value)}, nil
 		default:
-			return Item{}, refusal("update", trivetpb.Code_BAD_REQUEST, "cannot read %s: the result of its %s is not known until the commit", shown(key), op.kind)
+			return Item{}, refusal("update", trivetpb.Code_BAD_REQUEST, "cannot read %s: the result of its %s is not known until the commit", quoteShort(key), op.kind)
 		}
 	}
 	if !read {
@@ -73,7 +73,7 @@ func (tx *Tx) Get(key string) (Item, error) {
 }
 
 func (tx *Tx) notFound(key string) error {
-	return (&request{op: "get " + shown(key)}).errorOfProblem(&trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND}, "")
+	return (&request{op: "get " + quoteShort(key)}).errorOfProblem(&trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND}, "")
 }
 
 // Put buffers a copy of value to be written at commit. The write conflicts with concurrent changes
@@ -108,7 +108,7 @@ func (tx *Tx) Do(ops ...Op) error {
 			tx.ops[at] = op
 			continue
 		case again:
-			return refusal("update", trivetpb.Code_DUPLICATE_KEY, "cannot combine %s and %s of %s in one transaction", tx.ops[at].kind, op.kind, shown(op.key))
+			return refusal("update", trivetpb.Code_DUPLICATE_KEY, "cannot combine %s and %s of %s in one transaction", tx.ops[at].kind, op.kind, quoteShort(op.key))
 		case writesKey:
 			tx.written[op.key] = len(tx.ops)
 		}

@@ -98,7 +98,7 @@ func (v View[T]) Decode(item Item) (Document[T], error) {
 	case item.ModRevision == 0 && item.Value == nil:
 		return Document[T]{}, refusal("decode", trivetpb.Code_KEY_NOT_FOUND, "the key does not exist")
 	case !strings.HasPrefix(item.Key, v.prefix):
-		return Document[T]{}, v.fails("decode", item.Key, fmt.Errorf("the key does not have the view's prefix %s", shown(v.prefix)))
+		return Document[T]{}, v.fails("decode", item.Key, fmt.Errorf("the key does not have the view's prefix %s", quoteShort(v.prefix)))
 	}
 	return v.document(item)
 }
@@ -270,7 +270,7 @@ func (v View[T]) encode(key string, value T) ([]byte, *Error) {
 // fails returns an ErrDocument error for the key.
 func (v View[T]) fails(what, key string, err error) *Error {
 	return &Error{
-		op: what + " " + shown(key), Code: codeDocument, Outcome: NotApplied, causes: []error{err},
+		op: what + " " + quoteShort(key), Code: codeDocument, Outcome: NotApplied, causes: []error{err},
 		Detail: fmt.Sprintf("cannot %s JSON as %T: %v", what, *new(T), err),
 	}
 }

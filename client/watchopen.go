@@ -6,14 +6,14 @@ import (
 )
 
 // A resuming watch uses a short timeout for each member, to notice the end of an outage quickly. In case all
-// members are merely slow, a background attempt with a long timeout, the rival, races those attempts. Renewals
+// members are merely slow, a background attempt with a long timeout, the hedge, races those attempts. Renewals
 // do the same (raceRenewal).
 const (
-	// rivalAfter is the number of timed-out attempts after which a rival is started. A single hung member
+	// hedgeAfter is the number of timed-out attempts after which a hedge is started. A single hung member
 	// causes fewer.
-	rivalAfter = 2
-	// maxWatchRivals limits the rivals of a client, because each needs a connection.
-	maxWatchRivals = 64
+	hedgeAfter = 2
+	// maxWatchHedges limits the hedges of a client, because each needs a connection.
+	maxWatchHedges = 64
 )
 
 // opening is an attempt to open a watch's stream. It ends with either s or e set.
@@ -23,7 +23,7 @@ type opening struct {
 	s *stream
 	e *Error
 
-	// These fields are set for an attempt that runs in the background. from is the revision at which a rival
+	// These fields are set for an attempt that runs in the background. from is the revision at which a hedge
 	// starts.
 	from   uint64
 	done   chan struct{}
@@ -56,55 +56,55 @@ func (o *opening) close() {
 	}
 }
 
-// open makes an attempt at n. It returns that attempt, or the rival if that succeeds first. The caller
+// open makes an attempt at n. It returns that attempt, or the hedge if that succeeds first. The caller
 // must close the result.
 func (w *watch) open(ctx context.Context, n *node, timeout time.Duration) (o *opening) {
 	defer func() {
 		if o.e == nil {
 			w.timeouts = 0
-			w.dropRival()
+			w.dropHedge()
 		} else if o.e.timedOut() {
 			w.timeouts++
 		}
 	}()
-	if w.rival != nil && w.rival.from != w.next {
-		w.dropRival()
+	if w.hedge != nil && w.hedge.from != w.next {
+		w.dropHedge()
 	}
-	if w.rival == nil && w.synced && w.timeouts >= rivalAfter {
-		w.startRival(ctx, n)
+	if w.hedge == nil && w.synced && w.timeouts >= hedgeAfter {
+		w.startHedge(ctx, n)
 	}
 	o = &opening{n: n, r: w.request()}
-	if w.rival == nil {
+	if w.hedge == nil {
 		o.run(ctx, w.c, timeout)
 		return o
 	}
 	o.start(ctx, w.c, timeout)
 	select {
 	case <-o.done:
-	case <-w.rival.done:
-		if w.rival.e == nil {
-			o, w.rival = w.rival, o
+	case <-w.hedge.done:
+		if w.hedge.e == nil {
+			o, w.hedge = w.hedge, o
 		}
-		w.dropRival()
+		w.dropHedge()
 		<-o.done
 	}
 	return o
 }
 
-func (w *watch) startRival(ctx context.Context, n *node) {
-	if w.c.watchRivals.Add(1) > maxWatchRivals {
-		w.c.watchRivals.Add(-1)
+func (w *watch) startHedge(ctx context.Context, n *node) {
+	if w.c.watchHedges.Add(1) > maxWatchHedges {
+		w.c.watchHedges.Add(-1)
 		return
 	}
-	w.rival = &opening{n: n, r: w.request(), from: w.next}
-	w.rival.r.patient = true
-	w.rival.start(ctx, w.c, watchIdle)
+	w.hedge = &opening{n: n, r: w.request(), from: w.next}
+	w.hedge.r.fullTimeout = true
+	w.hedge.start(ctx, w.c, watchIdle)
 }
 
-func (w *watch) dropRival() {
-	if w.rival != nil {
-		w.rival.close()
-		w.rival = nil
-		w.c.watchRivals.Add(-1)
+func (w *watch) dropHedge() {
+	if w.hedge != nil {
+		w.hedge.close()
+		w.hedge = nil
+		w.c.watchHedges.Add(-1)
 	}
 }

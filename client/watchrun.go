@@ -45,10 +45,10 @@ type watch struct {
 	begun bool
 	// malformed counts the streams that have ended in a malformed frame since the watch last made progress.
 	malformed int
-	// timeouts counts the attempts that have timed out since a stream was last open. rival is the background
+	// timeouts counts the attempts that have timed out since a stream was last open. hedge is the background
 	// attempt with a long timeout (watchopen.go), or nil.
 	timeouts int
-	rival    *opening
+	hedge    *opening
 
 	// group holds the client's watches of the same range. It is nil for a feed's own watch. fellBehind is set
 	// if the watch was too slow for the group's feed.
@@ -85,7 +85,7 @@ func (w *watch) run(ctx context.Context, visit func(WatchFrame) bool) error {
 		w.group = w.c.watchGroups.enter(w)
 		defer w.c.watchGroups.leave(w.group)
 	}
-	defer w.dropRival()
+	defer w.dropHedge()
 	var past attemptLog
 rounds:
 	for round := 0; ; round++ {
@@ -156,7 +156,7 @@ rounds:
 			}
 			// Reset the backoff after a stream that lasted, or a slow attempt to resume. A watch that is still
 			// starting keeps its round, so that its timeout grows like a read's, in case all members are slow.
-			// A resuming watch keeps short timeouts, and has a rival (watchopen.go) for that case.
+			// A resuming watch keeps short timeouts, and has a hedge (watchopen.go) for that case.
 			if time.Since(began) > stableAfter && (how != notOpened || w.synced) {
 				past, round, otherNodes, asked = attemptLog{}, -1, true, 0
 				break nodes
@@ -248,7 +248,7 @@ func (w *watch) follow(ctx context.Context, o *opening, visit func(WatchFrame) b
 			return r.interrupted(n, err), streamFailed
 		case f.kind == wireError:
 			e := r.errorOfProblem(f.problem, nodeName(n, s.header))
-			w.c.noteRefusal(r, e)
+			w.c.allowRetryWithNewToken(r, e)
 			return e, streamFailed
 		}
 		if f.leaderless() {

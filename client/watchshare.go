@@ -351,7 +351,7 @@ func (w *watch) followFeed(ctx context.Context, past *attemptLog, visit func(Wat
 	if at == nil {
 		return false, nil
 	}
-	w.dropRival()
+	w.dropHedge()
 	w.fellBehind = false
 	for {
 		if ended, err := w.ended(ctx, f, past); ended {

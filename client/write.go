@@ -57,7 +57,7 @@ func (c *Client) writeKeyed(ctx context.Context, kind callKind, name string, op 
 			return e
 		}
 		e := r.errorOfProblem(result.Problem, from)
-		c.noteRefusal(r, e)
+		c.allowRetryWithNewToken(r, e)
 		return e
 	}
 	if err := c.do(ctx, r); err != nil {

@@ -79,7 +79,7 @@ func (g guard) check(op string) *Error {
 	case g.pool == "":
 		return checkLockName(op, g.lock)
 	case g.partition < 0 || g.partition >= maxPartitions:
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "pool %s has no partition %d", shown(g.pool), g.partition)
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "pool %s has no partition %d", quoteShort(g.pool), g.partition)
 	}
 	return checkPoolName(op, g.pool)
 }
@@ -87,9 +87,9 @@ func (g guard) check(op string) *Error {
 // guarding names the guarded lock or partition, for errors.
 func (g guard) guarding() string {
 	if g.pool != "" {
-		return "partition " + strconv.Itoa(g.partition) + " of the pool " + shown(g.pool)
+		return "partition " + strconv.Itoa(g.partition) + " of the pool " + quoteShort(g.pool)
 	}
-	return "lock " + shown(g.lock)
+	return "lock " + quoteShort(g.lock)
 }
 
 func (r *request) addHeader(name, value string) {

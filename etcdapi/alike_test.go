@@ -94,7 +94,7 @@ func TestRevocationCancelsGroupedWatches(t *testing.T) {
 	ws := stepped(t, s, slices.Repeat([]*pb.WatchCreateRequest{{Key: []byte("k")}}, 3)...)
 	_, err := s.client(nil).Put(soon(t), "k", "v")
 	require.NoError(t, err)
-	require.True(t, ws.watches[0].isLike(ws.watches[2]))
+	require.True(t, ws.watches[0].hasSameEvents(ws.watches[2]))
 	ws.caller = access.New(&trivetpb.APIToken{Id: 1}) // unknown to the store, as if revoked
 	require.Empty(t, ws.step(t, ws.serveReady))
 	for _, w := range ws.watches {

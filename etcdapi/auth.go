@@ -45,8 +45,10 @@ func (a auth) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatus
 	return &pb.AuthStatusResponse{Header: a.srv.headerNow(), Enabled: a.srv.cfg.RequireToken, AuthRevision: 1}, nil
 }
 
-// tokens returns the error for user and role management, which is not supported.
-func tokens(what string) error { return unsupported(what, "trivet token create, list and revoke") }
+// unsupportedUserManagement returns the error for user and role management, which is not supported.
+func unsupportedUserManagement(what string) error {
+	return unsupported(what, "trivet token create, list and revoke")
+}
 
 func (auth) AuthEnable(context.Context, *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error) {
 	return nil, unsupported("enabling authentication", "trivet cert init and trivet serve --certs")
@@ -57,29 +59,29 @@ func (auth) AuthDisable(context.Context, *pb.AuthDisableRequest) (*pb.AuthDisabl
 }
 
 func (auth) UserAdd(context.Context, *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error) {
-	return nil, tokens("adding a user")
+	return nil, unsupportedUserManagement("adding a user")
 }
 
 func (auth) UserGet(context.Context, *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error) {
-	return nil, tokens("getting a user")
+	return nil, unsupportedUserManagement("getting a user")
 }
 
 func (auth) UserList(context.Context, *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error) {
-	return nil, tokens("listing users")
+	return nil, unsupportedUserManagement("listing users")
 }
 
 func (auth) UserDelete(context.Context, *pb.AuthUserDeleteRequest) (*pb.AuthUserDeleteResponse, error) {
-	return nil, tokens("deleting a user")
+	return nil, unsupportedUserManagement("deleting a user")
 }
 
 func (auth) RoleAdd(context.Context, *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error) {
-	return nil, tokens("adding a role")
+	return nil, unsupportedUserManagement("adding a role")
 }
 
 func (auth) RoleList(context.Context, *pb.AuthRoleListRequest) (*pb.AuthRoleListResponse, error) {
-	return nil, tokens("listing roles")
+	return nil, unsupportedUserManagement("listing roles")
 }
 
 func (auth) RoleGrantPermission(context.Context, *pb.AuthRoleGrantPermissionRequest) (*pb.AuthRoleGrantPermissionResponse, error) {
-	return nil, tokens("granting a permission")
+	return nil, unsupportedUserManagement("granting a permission")
 }

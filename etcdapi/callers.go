@@ -66,8 +66,8 @@ func (s *Server) identify(ctx context.Context) (*access.Token, error) {
 	return token, nil
 }
 
-// may returns an error unless the caller's token currently passes the check.
-func (s *Server) may(ctx context.Context, caller *access.Token, check func(*access.Token) *trivetpb.Problem) error {
+// authorize returns an error unless the caller's token currently passes the check.
+func (s *Server) authorize(ctx context.Context, caller *access.Token, check func(*access.Token) *trivetpb.Problem) error {
 	if p := s.gate.May(caller, check); p != nil {
 		return errorOf(ctx, p)
 	}
@@ -78,7 +78,7 @@ func (s *Server) may(ctx context.Context, caller *access.Token, check func(*acce
 // authorizes the caller again, and a failure takes precedence over do's error; see gate.May. If do returns
 // needMemory, read waits for that memory and calls it again.
 func (s *Server) read(ctx context.Context, caller *access.Token, check func(*access.Token) *trivetpb.Problem, op *trivetpb.Op, serializable bool, do func() error) error {
-	if err := s.may(ctx, caller, check); err != nil {
+	if err := s.authorize(ctx, caller, check); err != nil {
 		return err
 	}
 	if err := s.awaitRead(ctx, op, serializable); err != nil {
@@ -90,7 +90,7 @@ func (s *Server) read(ctx context.Context, caller *access.Token, check func(*acc
 			err = do()
 		}
 	}
-	return cmp.Or(s.may(ctx, caller, check), err)
+	return cmp.Or(s.authorize(ctx, caller, check), err)
 }
 
 // awaitRead waits until the local store can serve a linearizable read of op, which may be nil.

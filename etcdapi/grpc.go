@@ -94,7 +94,7 @@ func (s *Server) interceptUnary(ctx context.Context, request any, info *grpc.Una
 	if _, ok := ctx.Deadline(); !ok {
 		ctx = limited
 	}
-	response, err = c.pay(ctx, response)
+	response, err = c.reserveResponse(ctx, response)
 	if _, large := response.(charged); large {
 		sendUncompressed(ctx)
 	}
@@ -142,7 +142,7 @@ type serverStream struct {
 func (s serverStream) Context() context.Context { return s.ctx }
 
 func (s serverStream) SendMsg(m any) error {
-	m, err := s.call.pay(s.ctx, m)
+	m, err := s.call.reserveResponse(s.ctx, m)
 	if err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func (s *Server) serveMetrics() http.Handler {
 		ctx := metadata.NewIncomingContext(r.Context(), metadata.Pairs("authorization", r.Header.Get("Authorization")))
 		caller, err := s.caller(ctx)
 		if err == nil {
-			err = s.may(ctx, caller, (*access.Token).ForMetrics)
+			err = s.authorize(ctx, caller, (*access.Token).ForMetrics)
 		}
 		if err != nil {
 			writeJSON(w, http.StatusUnauthorized, map[string]string{"error": status.Convert(err).Message()})

@@ -29,8 +29,8 @@ func split(ctx context.Context, l net.Listener, cfg Config, conns *fair.Budget) 
 	if config != nil {
 		config.NextProtos = []string{"h2", "http/1.1"}
 	}
-	p := &port{Listener: l, budget: conns, mismatches: newRefusals(cfg.Logger), closed: make(chan struct{})}
-	g, h := &half{port: p, conns: make(chan net.Conn)}, &half{port: p, conns: make(chan net.Conn)}
+	p := &port{Listener: l, budget: conns, mismatches: newTLSMismatchReporter(cfg.Logger), closed: make(chan struct{})}
+	g, h := &protocolListener{port: p, conns: make(chan net.Conn)}, &protocolListener{port: p, conns: make(chan net.Conn)}
 	forHTTP2 := g
 	if cfg.TLS != nil || cfg.RequireToken {
 		forHTTP2 = h
@@ -42,14 +42,14 @@ func split(ctx context.Context, l net.Listener, cfg Config, conns *fair.Budget) 
 // port is the listener that gRPC and HTTP share.
 type port struct {
 	net.Listener
-	mismatches *refusals
+	mismatches *tlsMismatchReporter
 	budget     *fair.Budget
 	closed     chan struct{}
 	once       sync.Once
 	err        error // the error for Accept to return; set before closed is closed
 }
 
-func (p *port) run(ctx context.Context, config *tls.Config, forHTTP1, forHTTP2 *half) {
+func (p *port) run(ctx context.Context, config *tls.Config, forHTTP1, forHTTP2 *protocolListener) {
 	var pause time.Duration
 	for {
 		c, err := p.Accept()
@@ -114,13 +114,13 @@ func (p *port) close(err error) {
 	})
 }
 
-// half is the listener for one of the two servers, gRPC or HTTP. Closing it closes the port.
-type half struct {
+// protocolListener is the listener for one of the two servers, gRPC or HTTP. Closing it closes the port.
+type protocolListener struct {
 	*port
 	conns chan net.Conn
 }
 
-func (h *half) Accept() (net.Conn, error) {
+func (h *protocolListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-h.conns:
 		return c, nil
@@ -129,7 +129,7 @@ func (h *half) Accept() (net.Conn, error) {
 	}
 }
 
-func (h *half) Close() error {
+func (h *protocolListener) Close() error {
 	h.close(net.ErrClosed)
 	return nil
 }

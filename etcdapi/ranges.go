@@ -31,7 +31,7 @@ func (s *Server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRespon
 	}
 	var resp *pb.RangeResponse
 	check := func(t *access.Token) *trivetpb.Problem { return mayRange(t, r.Key, r.RangeEnd) }
-	err = s.read(ctx, caller, check, presentKeys(r), r.Serializable, func() (err error) {
+	err = s.read(ctx, caller, check, keysToExpireFirst(r), r.Serializable, func() (err error) {
 		if len(r.RangeEnd) == 0 && r.Revision <= 0 && !filtered(r) {
 			resp = s.getOne(r)
 			return nil
@@ -84,13 +84,13 @@ func (s *Server) getOne(r *pb.RangeRequest) *pb.RangeResponse {
 	resp.Count = 1
 	if !r.CountOnly {
 		resp.Kvs = []*mvccpb.KeyValue{kvOf(item)}
-		strip(r, resp.Kvs)
+		applyKeysOnly(r, resp.Kvs)
 	}
 	return resp
 }
 
-// strip clears the fields that a keys-only response omits.
-func strip(r *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
+// applyKeysOnly clears the fields that a keys-only response omits.
+func applyKeysOnly(r *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
 	if !r.KeysOnly {
 		return
 	}
@@ -134,7 +134,7 @@ func (s *Server) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		if cut && int64(len(resp.Kvs)) > limit {
 			break
 		}
-		if !within(r, int64(item.ModRevision), int64(item.CreateRevision)) {
+		if !passesRevisionFilters(r, int64(item.ModRevision), int64(item.CreateRevision)) {
 			resp.Count++
 			continue
 		}
@@ -161,8 +161,8 @@ func (s *Server) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	return resp, nil
 }
 
-// within reports whether an item passes the request's revision filters.
-func within(r *pb.RangeRequest, mod, create int64) bool {
+// passesRevisionFilters reports whether an item passes the request's revision filters.
+func passesRevisionFilters(r *pb.RangeRequest, mod, create int64) bool {
 	return (r.MaxModRevision == 0 || mod <= r.MaxModRevision) && mod >= r.MinModRevision &&
 		(r.MaxCreateRevision == 0 || create <= r.MaxCreateRevision) && create >= r.MinCreateRevision
 }
@@ -173,7 +173,7 @@ func finish(r *pb.RangeRequest, resp *pb.RangeResponse) {
 	if r.Limit > 0 && int64(len(resp.Kvs)) > r.Limit {
 		resp.Kvs, resp.More = resp.Kvs[:r.Limit], true
 	}
-	strip(r, resp.Kvs)
+	applyKeysOnly(r, resp.Kvs)
 }
 
 // order sorts items as requested. They must be in key order.
@@ -216,10 +216,10 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServ
 	check := func(t *access.Token) *trivetpb.Problem { return mayRange(t, r.Key, r.RangeEnd) }
 	caller, err := s.caller(ctx)
 	if err == nil {
-		err = s.may(ctx, caller, check)
+		err = s.authorize(ctx, caller, check)
 	}
 	if err == nil {
-		err = s.awaitRead(ctx, presentKeys(r), r.Serializable)
+		err = s.awaitRead(ctx, keysToExpireFirst(r), r.Serializable)
 	}
 	if err != nil {
 		return err
@@ -246,7 +246,7 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServ
 			part.Header, part.Count = s.header(now), int64(v.Count(keyRange(r.Key, r.RangeEnd)))
 		}
 		v.Close()
-		if err := s.may(ctx, caller, check); err != nil {
+		if err := s.authorize(ctx, caller, check); err != nil {
 			return err
 		}
 		if err := stream.Send(&pb.RangeStreamResponse{RangeResponse: part}); err != nil || done {
@@ -261,7 +261,7 @@ func readPart(v *store.View, r *pb.RangeRequest, keys *trivetpb.KeyRange, sent *
 	size := 0
 	defer func() {
 		order(r, part.Kvs) // etcd also sorts each part separately
-		strip(r, part.Kvs)
+		applyKeysOnly(r, part.Kvs)
 	}()
 	for item := range v.Range(keys, store.RangeOptions{}) {
 		switch {
@@ -279,9 +279,9 @@ func readPart(v *store.View, r *pb.RangeRequest, keys *trivetpb.KeyRange, sent *
 	return true
 }
 
-// presentKeys returns the keys whose pending expiry must be applied before r is read. It returns nil for a read
+// keysToExpireFirst returns the keys whose pending expiry must be applied before r is read. It returns nil for a read
 // at a given revision, whose result expiry cannot change.
-func presentKeys(r *pb.RangeRequest) *trivetpb.Op {
+func keysToExpireFirst(r *pb.RangeRequest) *trivetpb.Op {
 	if r.Revision > 0 {
 		return nil
 	}

@@ -162,10 +162,10 @@ type charged struct {
 	charge  *charge
 }
 
-// pay reserves memory for a response, and returns the value to hand to the transport: the response, wrapped in
+// reserveResponse reserves memory for a response, and returns the value to hand to the transport: the response, wrapped in
 // charged if it holds a reservation. Watches reserve and release the memory of pre-encoded responses
 // themselves, because several responses share the same events.
-func (c *call) pay(ctx context.Context, response any) (any, error) {
+func (c *call) reserveResponse(ctx context.Context, response any) (any, error) {
 	if m, ok := response.(proto.Message); ok {
 		defer c.dropResponse()
 		if err := c.reserve(ctx, proto.Size(m)); err != nil {

@@ -75,7 +75,7 @@ func TestUnreadWatchesDoNotHoldMemoryForever(t *testing.T) {
 
 func TestResponseMemoryIsReleasedIfTheTransportNeverFreesIt(t *testing.T) {
 	c := &call{srv: &Server{responses: fair.NewBudget("", 1<<20)}, transport: t.Context()}
-	response, err := c.pay(t.Context(), &pb.StatusResponse{Version: strings.Repeat("v", 2*freeResponseBytes)})
+	response, err := c.reserveResponse(t.Context(), &pb.StatusResponse{Version: strings.Repeat("v", 2*freeResponseBytes)})
 	require.NoError(t, err)
 	require.NotZero(t, c.srv.responses.Used())
 	_, err = newCodec().Marshal(response)

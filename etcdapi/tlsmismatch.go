@@ -21,18 +21,18 @@ const (
 	refusalTime, refusedBytes = 500 * time.Millisecond, 256 << 10
 )
 
-// refusals reports clients that use TLS on a cleartext port, or cleartext on a TLS port.
-type refusals struct {
+// tlsMismatchReporter reports clients that use TLS on a cleartext port, or cleartext on a TLS port.
+type tlsMismatchReporter struct {
 	log      *slog.Logger
 	throttle rate.Sometimes
 }
 
-func newRefusals(log *slog.Logger) *refusals {
-	return &refusals{log: log, throttle: rate.Sometimes{Interval: 10 * time.Second}}
+func newTLSMismatchReporter(log *slog.Logger) *tlsMismatchReporter {
+	return &tlsMismatchReporter{log: log, throttle: rate.Sometimes{Interval: 10 * time.Second}}
 }
 
 // checkPlain logs a warning if the first bytes of a cleartext connection are a TLS handshake.
-func (r *refusals) checkPlain(c net.Conn, first []byte) {
+func (r *tlsMismatchReporter) checkPlain(c net.Conn, first []byte) {
 	if tlsconn.Begins(first) {
 		r.throttle.Do(func() { r.log.Warn(usePlain, "caller", c.RemoteAddr().String()) })
 	}
@@ -40,7 +40,7 @@ func (r *refusals) checkPlain(c net.Conn, first []byte) {
 
 // explain responds with an error if err, from the first read, shows that the client does not use TLS. For gRPC
 // it only logs: a client that received a response would consider the connection healthy and not fail over.
-func (r *refusals) explain(err error) {
+func (r *tlsMismatchReporter) explain(err error) {
 	plain, read := tlsconn.PlainHTTP(err)
 	if plain == nil {
 		return

@@ -122,8 +122,8 @@ func (w *watcher) sendThrough(revision uint64) (all bool, err error) {
 	return w.ended || w.store.Through() >= revision && !w.beginsAfter(revision), err
 }
 
-// isLike reports whether the next responses of two open watches contain the same events.
-func (w *watcher) isLike(other *watcher) bool {
+// hasSameEvents reports whether the next responses of two open watches contain the same events.
+func (w *watcher) hasSameEvents(other *watcher) bool {
 	return w.follows() && other.follows() && w.store.Abreast(other.store) && w.held == other.held &&
 		w.request.PrevKv == other.request.PrevKv && w.noPut == other.noPut && w.noDel == other.noDel
 }
@@ -192,7 +192,7 @@ func (w *watcher) deliver(events parts, t taken) (err error) {
 func (w *watcher) fail(p *trivetpb.Problem) error {
 	w.close()
 	if p.Code == trivetpb.Code_NOT_FRESH {
-		return w.stream.endForLoad(errorOf(w.stream.ctx, p))
+		return w.stream.endForSnapshotLoad(errorOf(w.stream.ctx, p))
 	}
 	end := &pb.WatchResponse{Header: w.stream.srv.headerNow(), WatchId: w.id, Canceled: true}
 	if p.Code == trivetpb.Code_COMPACTED {

@@ -142,12 +142,12 @@ func Open(opts ...Option) (_ *Cluster, err error) {
 			return nil, err
 		}
 	}
-	return c, c.begun()
+	return c, c.awaitReady()
 }
 
-// begun waits until every member is ready. Bootstrapping needs all initial members, so killing one earlier
+// awaitReady waits until every member is ready. Bootstrapping needs all initial members, so killing one earlier
 // would block the others.
-func (c *Cluster) begun() error {
+func (c *Cluster) awaitReady() error {
 	deadline := time.Now().Add(timeout)
 	for _, m := range c.members {
 		for reasons := m.node.Ready(0); len(reasons) > 0; reasons = m.node.Ready(0) {

@@ -30,8 +30,8 @@ func newConn(nc net.Conn, stalled func() <-chan struct{}) *conn {
 	return c
 }
 
-// flows waits until the connection is not stalled. It fails if the deadline passes or the connection is closed.
-func (c *conn) flows(d *deadline) error {
+// awaitUnstalled waits until the connection is not stalled. It fails if the deadline passes or the connection is closed.
+func (c *conn) awaitUnstalled(d *deadline) error {
 	for {
 		over := c.stalled()
 		if over == nil {
@@ -58,7 +58,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		}
 		c.held, c.heldErr = append(c.held[:0], p[:n]...), err
 	}
-	if err := c.flows(&c.reading); err != nil {
+	if err := c.awaitUnstalled(&c.reading); err != nil {
 		return 0, err
 	}
 	if len(c.held) > 0 {
@@ -71,7 +71,7 @@ func (c *conn) Read(p []byte) (int, error) {
 }
 
 func (c *conn) Write(p []byte) (int, error) {
-	if err := c.flows(&c.writing); err != nil {
+	if err := c.awaitUnstalled(&c.writing); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(p)

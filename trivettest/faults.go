@@ -119,7 +119,7 @@ func (f *faults) add(r *rule) {
 	}
 	f.mu.Unlock()
 	for _, nc := range cut {
-		nc.breaks()
+		nc.forceReset()
 	}
 }
 
@@ -135,7 +135,7 @@ func (f *faults) take(member int, method, path string) Fault {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i, r := range f.rules {
-		if !r.is(member, method, path) {
+		if !r.matches(member, method, path) {
 			continue
 		}
 		if r.left--; r.left == 0 {
@@ -147,8 +147,8 @@ func (f *faults) take(member int, method, path string) Fault {
 	return Fault{}
 }
 
-// is reports whether the rule matches a request.
-func (r *rule) is(member int, method, path string) bool {
+// matches reports whether the rule matches a request.
+func (r *rule) matches(member int, method, path string) bool {
 	if r.member != AnyMember && r.member != member || (r.how.kind == refuse) != (method == "") {
 		return false
 	}

@@ -145,8 +145,8 @@ func (c *faultyConn) reset() error {
 	return &net.OpError{Op: "read", Net: "tcp", Err: syscall.ECONNRESET}
 }
 
-// breaks resets the connection, failing any request in flight.
-func (c *faultyConn) breaks() {
+// forceReset resets the connection, failing any request in flight.
+func (c *faultyConn) forceReset() {
 	c.mu.Lock()
 	c.broken = true
 	c.mu.Unlock()

@@ -26,7 +26,7 @@ func (m *memory) listen(address string) (net.Listener, error) {
 	if m.listeners[address] != nil {
 		return nil, &net.OpError{Op: "listen", Net: "memory", Addr: memoryAddr(address), Err: syscall.EADDRINUSE}
 	}
-	l := &memoryListener{of: m, address: memoryAddr(address), come: make(chan net.Conn, backlog), closed: make(chan struct{})}
+	l := &memoryListener{of: m, address: memoryAddr(address), unaccepted: make(chan net.Conn, backlog), closed: make(chan struct{})}
 	m.listeners[address] = l
 	return l, nil
 }
@@ -41,7 +41,7 @@ func (m *memory) dial(ctx context.Context, address string) (net.Conn, error) {
 	}
 	here, there := newPipe(memoryAddr("client"), l.address)
 	select {
-	case l.come <- there:
+	case l.unaccepted <- there:
 	case <-l.closed:
 		return nil, refused
 	case <-ctx.Done():
@@ -62,11 +62,11 @@ func (memoryAddr) Network() string  { return "memory" }
 func (a memoryAddr) String() string { return string(a) }
 
 type memoryListener struct {
-	of      *memory
-	address memoryAddr
-	come    chan net.Conn
-	closed  chan struct{}
-	closing sync.Once
+	of         *memory
+	address    memoryAddr
+	unaccepted chan net.Conn
+	closed     chan struct{}
+	closing    sync.Once
 }
 
 func (l *memoryListener) Addr() net.Addr { return l.address }
@@ -78,7 +78,7 @@ func (l *memoryListener) Accept() (net.Conn, error) {
 	default:
 	}
 	select {
-	case nc := <-l.come:
+	case nc := <-l.unaccepted:
 		return nc, nil
 	case <-l.closed:
 		return nil, net.ErrClosed
@@ -100,7 +100,7 @@ func (l *memoryListener) Close() error {
 func (l *memoryListener) drop() {
 	for {
 		select {
-		case nc := <-l.come:
+		case nc := <-l.unaccepted:
 			_ = nc.Close()
 		default:
 			return

@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// stay is how long consecutive batches keep going to the same node among equally near ones. A member that
+	// stickyPeriod is how long consecutive batches keep going to the same node among equally near ones. A member that
 	// has just served a batch needs less CPU for the next than one that has been idle.
-	stay = 250 * time.Millisecond
+	stickyPeriod = 250 * time.Millisecond
 	// distanceSlack is the latency difference up to which a node counts as equally near as the fastest.
 	distanceSlack = 250 * time.Microsecond
 	// sharedTries is the number of attempts per round at a shared node, which leads to several members. Each
@@ -32,8 +32,8 @@ func (s *Set) Order(kind Kind, batch bool) []*Node {
 	if equal > 1 {
 		s.turn = (s.turn + 1) % (1 << 30)
 	}
-	if age := now.Sub(s.start); batch && age > stay {
-		turn = s.offset + int(age/stay%(1<<30))
+	if age := now.Sub(s.start); batch && age > stickyPeriod {
+		turn = s.offset + int(age/stickyPeriod%(1<<30))
 	}
 	first := turn % equal
 	if kind != Write {
