@@ -26,8 +26,8 @@ const (
 	// enqueueTimeout is the initial time limit for a member to commit a lock request whose queue position a
 	// later request will take over (untilContinued).
 	enqueueTimeout = 1500 * time.Millisecond
-	// minOverlap is how long before a lock request's wait ends its successor is sent at the latest, if only one
-	// attempt has failed. The successor needs that time to take over the queue position.
+	// minOverlap is the time that a lock request's successor needs to take over its queue position. If only one
+	// attempt has failed, the successor is sent at least this long before the wait ends.
 	minOverlap = 400 * time.Millisecond
 	// leavingWait is the longest wait of a request with LeaveWithConnection. Such a request has no idempotency
 	// key, and leaves the queue when its connection closes.
@@ -47,23 +47,22 @@ const (
 	maxOwnerBytes  = 1024
 )
 
-// Lock acquires the named lock, waiting in FIFO order until ctx is done or the limit set by
-// [WithWait] is reached. The lock is then renewed in the background, independently of ctx, until
-// Unlock is called or the client is closed.
+// Lock acquires the named lock, waiting in FIFO order until ctx is done or the limit set by [WithWait] is
+// reached. The lock is then renewed in the background, independently of ctx, until Unlock is called or the
+// client is closed.
 //
-// If the lock does not become free in time, Lock returns [ErrLocked] and sets Error.Holder. The
-// last tenth of the context's time, up to 100 ms, is reserved for that response. If it arrives
-// later, as is common with deadlines of a few milliseconds, the error matches [ErrUnknown] and the
-// context's error. The caller does not hold the lock in that case and need not call Resolve. If ctx
-// has no deadline, and for Config.Timeout every member is unreachable or refuses the request, Lock
-// returns [ErrUnavailable].
+// If the lock does not become free in time, Lock returns [ErrLocked] and sets Error.Holder. The last tenth of
+// the context's time, up to 100 ms, is reserved for that response. If it arrives later, as is common with
+// deadlines of a few milliseconds, the error matches [ErrUnknown] and the context's error. The caller does not
+// hold the lock in that case and need not call Resolve. If ctx has no deadline, and for Config.Timeout every
+// member is unreachable or refuses the request, Lock returns [ErrUnavailable].
 //
-// If ctx is done or the client is closed during the wait, the request is removed from the queue in
-// the background, and Close waits for the removal. While any member runs the first release, removal
-// happens only when the request reaches the head of the queue. If the process or client stops
-// before the removal, the request may still be granted and then holds the lock until its TTL
-// expires. Such requests expire after one TTL, or 4 seconds if that is longer, so together they delay the
-// lock by about that long; see also [LeaveWithConnection].
+// If ctx is done or the client is closed during the wait, the request is removed from the queue in the
+// background, and Close waits for the removal. While any member runs Trivet's first version, removal happens
+// only when the request reaches the head of the queue. If the process or client stops before the removal, the
+// request may still be granted and then holds the lock until its TTL expires. Such requests expire after one
+// TTL, or 4 seconds if that is longer, so together they delay the lock by about that long; see also
+// [LeaveWithConnection].
 func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
 	p := params{ttl: defaultLockTTL}
 	for _, o := range opts {

@@ -42,8 +42,8 @@ type request struct {
 	// local marks a read that needs no confirmation from the leader. probe sends the request over the
 	// connection that is reserved for health checks.
 	local, probe bool
-	// fullTimeout gives the request the full timeout instead of one derived from recent latencies. A patient stream
-	// also gets a connection of its own.
+	// fullTimeout gives the request the full timeout instead of one derived from recent latencies. A stream
+	// with fullTimeout also gets a connection of its own.
 	fullTimeout bool
 	exchangeState
 	failedAttempts int // reported as CallInfo.FailedAttempts
@@ -132,8 +132,8 @@ func (r *request) latencyKind() failover.Kind {
 	return failover.ConfirmedRead
 }
 
-// usesAdaptiveTimeout reports whether the request is a small, repeatable write or batch, to which a healthy member responds
-// at once. Such a request gets a timeout derived from recent latencies.
+// usesAdaptiveTimeout reports whether the request is a small, repeatable write or batch, to which a healthy
+// member responds at once. Such a request gets a timeout derived from recent latencies.
 func (r *request) usesAdaptiveTimeout() bool {
 	return (r.write || r.batchSize > 0) && r.repeatable() && r.checkInterval == 0 && r.nodeTimeout <= readTimeout &&
 		max(r.batchSize, len(r.body)) <= h1.Chunk && !r.fullTimeout

@@ -23,8 +23,8 @@ func (b *batch) exchange(n *node, r *request, limit time.Duration) *Error {
 	return c.exchange(&b.ctx, n, r, limit)
 }
 
-// directQueryDivisor limits index queries on the fast path to MaxConnsPerNode/8, a quarter of its connections.
-// Slow queries thus cannot take the connections that batches need.
+// directQueryDivisor limits index queries to MaxConnsPerNode/8, a quarter of the fast path's connections. Slow
+// queries thus cannot take the connections that batches need.
 const directQueryDivisor = 8
 
 // exchangeQuery is exchangeDirectly for an index query. It declines a context with a ClientTrace, which only

@@ -295,10 +295,10 @@ func (a *call) unsend() {
 	a.state.CompareAndSwap(sent, notSent)
 }
 
-// unbindSeqIfRejected allows a write to take a new seq after a rejection that may be tied to its session, unless an
-// earlier attempt may have been applied. One case is a full session. The other is a rejected token: the cluster
-// may have cached the rejection under this seq, and the next token may have a name that does not own the
-// session.
+// unbindSeqIfRejected allows a write to take a new seq after a rejection that may be tied to its session,
+// unless an earlier attempt may have been applied. One case is a full session. The other is a rejected token:
+// the cluster may have cached the rejection under this seq, and the next token may have a name that does not
+// own the session.
 func (a *call) unbindSeqIfRejected(e *Error) {
 	if e == nil {
 		return

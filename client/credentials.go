@@ -111,8 +111,8 @@ func (cs *credentials) reload() {
 	}
 }
 
-// after returns the token to use after a member has rejected the token shown. It rereads the file unless the
-// token has already changed.
+// after returns the token to use after a member has rejected sentToken. It rereads the file unless the token
+// has already changed.
 func (cs *credentials) after(sentToken *credential) *credential {
 	if cs.present.Load() == sentToken {
 		cs.reload()

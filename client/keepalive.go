@@ -64,8 +64,8 @@ type keeper struct {
 	// outlastsDeadline may be nil. While it returns true, the resource does not count as lost at the local deadline:
 	// renewal continues until the cluster rejects it.
 	outlastsDeadline func() bool
-	// overdue is called whenever the local deadline is found to have passed while the keeper is patient.
-	// It must be set if patient is.
+	// overdue is called whenever the local deadline is found to have passed while mayOutlastDeadline is true.
+	// It must be set if outlastsDeadline is.
 	overdue func()
 
 	// life is canceled when renewal stops, with the reason as its cause.
@@ -141,11 +141,11 @@ func (k *keeper) renewOnce() {
 	case errors.Is(err, ErrLeaseNotFound), errors.Is(err, ErrGuardFailed):
 		k.lose("it has expired or was revoked", err)
 	}
-	_ = k.err() // recheck the deadline, since the keeper may no longer be patient
+	_ = k.err() // recheck the deadline, since mayOutlastDeadline may now be false
 }
 
-// mayOutlastDeadline reports whether renewal continues past the local deadline. It is false while the token is denied,
-// because that shows that the cluster is up, so the TTL is running.
+// mayOutlastDeadline reports whether renewal continues past the local deadline. It is false while the token is
+// denied, because that shows that the cluster is up, so the TTL is running.
 func (k *keeper) mayOutlastDeadline() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

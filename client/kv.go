@@ -17,7 +17,7 @@ type Item struct {
 	// Key may contain arbitrary bytes.
 	Key string
 	// Value is owned by the caller, except in a watch. It is nil only if values were omitted with KeysOnly, or
-	// in the event of a deletion.
+	// in a watch's EventDelete.
 	Value []byte
 	// CreateRevision is the revision at which the key was most recently created.
 	CreateRevision uint64

@@ -27,15 +27,15 @@ type Job struct {
 	byTxn bool
 
 	// keeper extends the job's visibility timeout. lost is canceled when the keeper stops, unless unhook was
-	// called first.
+	// called first, and when a watched job passes its local deadline.
 	keeper *keeper
 	lost   context.Context
 	unhook func() bool
 	// abandoned stops the extensions, so that the job expires. ended is set once the job is acknowledged or
 	// released, and done only if it is acknowledged.
 	abandoned, ended, done atomic.Bool
-	// watched is set once the worker checks for a loss. The job then counts as lost once its local deadline
-	// passes, since the worker may drop it without ending it.
+	// watched is set once the worker calls Lost or Err, and by Work for a grouped or ordered job. The job then
+	// counts as lost once its local deadline passes, since the worker may drop it without ending it.
 	watched atomic.Bool
 	// held continues the extensions even if the job is abandoned or counts as lost, so that its group stays
 	// blocked. Work sets it while a handler runs.

@@ -200,7 +200,7 @@ func (r *receiver) run(ctx context.Context) (jobs []*Job, err error) {
 	return nil, (&request{op: r.op}).errorOfProblem(&trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND, Detail: "no job is available"}, "")
 }
 
-// await waits for jobs. It returns none if the time until is reached first.
+// await waits for jobs. It returns none if the deadline, until, passes first.
 func (r *receiver) await(ctx context.Context, until time.Time) (jobs []*Job, err error) {
 	c := r.q.c
 	over := time.NewTimer(time.Until(until))

@@ -259,7 +259,8 @@ func (w *worker) start(ctx context.Context, job *Job) {
 }
 
 // isolation returns how long a running suspect job keeps other suspects from starting. It doubles with each
-// attempt, so that a job that crashes the process late in its run costs other jobs only a few attempts.
+// attempt after the third, and is unlimited for the last, so that a job that crashes the process late in its
+// run costs other jobs only a few attempts.
 func (w *worker) isolation(job *Job) time.Duration {
 	if w.maxAttempts > 0 && job.attempt >= w.maxAttempts {
 		return forever

@@ -257,7 +257,7 @@ func (c *Client) sendStream(ctx context.Context, n *node, r *request, left time.
 	over := sync.OnceFunc(func() { c.streams.active.Add(-1) })
 	var resp *http.Response
 	var e *Error
-	if alone || r.fullTimeout || !c.triesHTTP2(n) { // a patient stream does not share: another stream's timeout may close the connection
+	if alone || r.fullTimeout || !c.triesHTTP2(n) { // fullTimeout must not share: another stream's timeout may close the connection
 		resp, e = c.send(ctx, n, r, left)
 	} else {
 		resp, e = c.sendOverHTTP2(ctx, n, r, left)

@@ -6,8 +6,8 @@ import (
 )
 
 // A resuming watch uses a short timeout for each member, to notice the end of an outage quickly. In case all
-// members are merely slow, a background attempt with a long timeout, the hedge, races those attempts. Renewals
-// do the same (raceRenewal).
+// members are merely slow, a hedged request (the hedge) with a long timeout runs in the background and races
+// those attempts. Renewals do the same (raceRenewal).
 const (
 	// hedgeAfter is the number of timed-out attempts after which a hedge is started. A single hung member
 	// causes fewer.

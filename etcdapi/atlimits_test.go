@@ -39,11 +39,11 @@ type generator struct {
 	entries uint64
 }
 
-// TestLargestRequestsStayWithinMemoryAndWorkLimits sends the largest requests of every method. Package httpapi has the same test for
-// its routes.
+// TestLargestRequestsStayWithinMemoryAndWorkLimits sends the largest requests of every method. Package httpapi
+// has TestRequestsAtTheLimits for its routes.
 //
-// Each is first sent while no memory is available, and must not allocate much. If it waited, it is sent
-// again and must succeed.
+// Each is first sent while no memory is available, and must not allocate much. If it waited, it is sent again
+// and must succeed.
 func TestLargestRequestsStayWithinMemoryAndWorkLimits(t *testing.T) {
 	longtest.Skip(t)
 	withVirtualServer(t, []bool{false}, func(t *testing.T, v *virtualServer) {

@@ -78,7 +78,7 @@ func (s *Server) acquire(ctx context.Context, name []byte, lease int64, value []
 	switch first := queued.Responses[2].GetResponseRange().Kvs[0]; {
 	case first.CreateRevision != own.CreateRevision:
 		header, err = s.awaitTurn(ctx, name, own)
-	case own.Version == 1: // a rewritten key must stay, because an earlier call may have acquired the lock with it
+	case own.Version == 1: // if canceled, remove the key only if this call created it: an earlier call may hold the lock
 		err = contextError(ctx)
 	}
 	if err != nil {

@@ -279,8 +279,8 @@ func readPart(v *store.View, r *pb.RangeRequest, keys *trivetpb.KeyRange, sent *
 	return true
 }
 
-// keysToExpireFirst returns the keys whose pending expiry must be applied before r is read. It returns nil for a read
-// at a given revision, whose result expiry cannot change.
+// keysToExpireFirst returns the keys whose pending expiry must be applied before r is read. It returns nil for
+// a read at a given revision, whose result expiry cannot change.
 func keysToExpireFirst(r *pb.RangeRequest) *trivetpb.Op {
 	if r.Revision > 0 {
 		return nil

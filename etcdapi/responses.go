@@ -162,8 +162,8 @@ type charged struct {
 	charge  *charge
 }
 
-// reserveResponse reserves memory for a response, and returns the value to hand to the transport: the response, wrapped in
-// charged if it holds a reservation. Watches reserve and release the memory of pre-encoded responses
+// reserveResponse reserves memory for a response, and returns the value to hand to the transport: the response,
+// wrapped in charged if it holds a reservation. Watches reserve and release the memory of pre-encoded responses
 // themselves, because several responses share the same events.
 func (c *call) reserveResponse(ctx context.Context, response any) (any, error) {
 	if m, ok := response.(proto.Message); ok {

@@ -30,7 +30,8 @@ func newConn(nc net.Conn, stalled func() <-chan struct{}) *conn {
 	return c
 }
 
-// awaitUnstalled waits until the connection is not stalled. It fails if the deadline passes or the connection is closed.
+// awaitUnstalled waits until the connection is not stalled. It fails if the deadline passes or the connection
+// is closed.
 func (c *conn) awaitUnstalled(d *deadline) error {
 	for {
 		over := c.stalled()

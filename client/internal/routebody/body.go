@@ -78,7 +78,7 @@ func Reject(w http.ResponseWriter, err error) {
 // that starts its response before reading.
 type Stream struct {
 	body io.Reader
-	// Read blocks until wanted is closed, which want does. over is canceled when forwarding ends.
+	// want closes wanted, which unblocks Read. over is canceled when forwarding ends.
 	wanted chan struct{}
 	want   func()
 	over   context.Context
