@@ -61,8 +61,9 @@ func (n *Node) ClusterID() string {
 	return ""
 }
 
-// Origin returns the ID that releases before level 7 gave to a cluster with the same initial
-// members and cluster token. It is empty if this member was not one of them.
+// Origin returns the ID that releases before level 7 gave to a cluster with the same initial members and
+// cluster token. It is empty if this member joined later, or if the release that created its data directory
+// recorded no origin.
 func (n *Node) Origin() string { return n.storage.origin }
 
 // RecoveredFrom returns the IDs of the clusters that this one was recovered or restored from,

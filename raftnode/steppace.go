@@ -84,7 +84,7 @@ func (p *stepPace) measure(work uint32, latency time.Duration, cost *stepCost) {
 }
 
 // tick proposes a step of background work, and waits until it is applied or abandoned. It returns false if the
-// member no longer leads that term.
+// step was not proposed, because the term has ended or leadership is being transferred.
 func (n *Node) tick(lead *groupcommit.Leadership, pace *stepPace) bool {
 	// The entry that caused the background work is not a competing write. So the first step after a pause is
 	// paced, but does not mark the cluster as busy; the next step sees whether other writes have arrived.

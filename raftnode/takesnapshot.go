@@ -64,8 +64,9 @@ func (n *Node) snapshot() error {
 
 // neededByFollowers returns the index of the oldest entry that a leader keeps for followers that are catching
 // up, or 0. Without those entries, each snapshot taken during a snapshot transfer would force another transfer.
-// A follower is ignored once its backlog exceeds about twice the snapshot size plus SnapshotBytes: its link is
-// slower than the write rate, so it would never catch up.
+// A follower is ignored once its backlog exceeds about twice the sum of the snapshot size and SnapshotBytes:
+// its link is slower than the write rate, so it would never catch up. The disk budget (BacklogBytes) may lower
+// that limit.
 func (n *Node) neededByFollowers() (oldest uint64) {
 	most := 2*(n.snaps.bytes.Load()+n.cfg.SnapshotBytes) + 1<<20
 	if b := n.disk.Budget(); b.SizeBytes > 0 {

@@ -167,7 +167,7 @@ func (f *MemberDir) SignRequest(id string, request []byte, now time.Time) ([]byt
 // nil, signs when the directory has no CA key.
 //
 // A certificate that cannot be saved is passed directly to server. The one on disk then remains due for
-// renewal, so the renewal is repeated every hour until they can be written.
+// renewal, so the renewal is repeated every hour until the files can be written.
 func (f *MemberDir) Keep(ctx context.Context, server *Server, names []string, elsewhere Sign, log *slog.Logger) {
 	const soon, again = time.Second, time.Minute
 	for retry := soon; ; {

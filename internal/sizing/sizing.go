@@ -110,8 +110,9 @@ func SnapshotBytes(full, memory, disk uint64) uint64 {
 	return full
 }
 
-// Scale returns the limit full of a buffer or table, reduced in proportion to the memory below 8 GiB, down to a
-// sixteenth at 512 MiB. The state machine uses it, so its results may change only with a feature level.
+// Scale returns the size limit of a buffer or table: full with at least 8 GiB of memory, and proportionally
+// less below that, but at least a sixteenth (at 512 MiB). The state machine uses it, so its results may change
+// only with a feature level.
 func Scale(full, memory uint64) uint64 {
 	if memory == 0 || memory >= fullMemory {
 		return full

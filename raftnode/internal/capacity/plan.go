@@ -14,8 +14,8 @@ import (
 const (
 	// Interval is the time between two checks of the limits, and of this member's shortage.
 	Interval = time.Second
-	// minLimitBytes is the minimum for the quota and the history limit that free disk space imposes, so that
-	// small writes such as locks still succeed.
+	// minLimitBytes is the floor of the automatic history limit, and of a quota that free disk space imposes,
+	// so that small writes such as locks still succeed.
 	minLimitBytes = 1 << 20
 	// smallHistoryBytes is the history limit for a member with 512 MiB of memory.
 	smallHistoryBytes = 24 << 20
@@ -142,8 +142,8 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 	return c
 }
 
-// planHistory returns the automatic history limit. Unlike the quota, it also fits a smaller machine that
-// can hold the live data, because a shorter history stops no writes.
+// planHistory returns the automatic history limit. Unlike the quota, it also fits a smaller machine that can
+// hold at least half of the live data, because a shorter history stops no writes.
 func planHistory(base, capacity uint64, now *store.Stats, voters []voterResources) uint64 {
 	history := sizing.History(base, capacity, now.Bytes)
 	for _, v := range voters {

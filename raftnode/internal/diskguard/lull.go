@@ -17,7 +17,7 @@ const (
 // space was the reason. state returns the store's Stats.Bytes and backlog the budget's BacklogBytes.
 func (s *schedule) waitForLull(done <-chan struct{}, state, backlog func() uint64) (lowOnSpace bool) {
 	before, _ := s.due()
-	initial := state() // caps the size below: new keys grow the state faster than the log, which would never reach it
+	initial := state() // an upper bound for size: new keys grow the state faster than the log, which would never reach it
 	// Count iterations instead of reading the clock, so that a paused process sees no lull.
 	for quiet := time.Duration(0); quiet < lullWindow; {
 		size := min(initial, state())

@@ -206,9 +206,10 @@ func (k Known) Votes(id, incarnation string) bool {
 	return IsVoter(k.Newest, id) && hasIncarnation(k.Newest, id, incarnation)
 }
 
-// NeverVoted reports whether a peer joined as a replica, and claims no configuration later than the one that
-// admitted it, so that it cannot have been promoted. If such a peer leads, it has elected itself under the
-// configuration of an earlier incarnation, as release 0.5 and earlier can.
+// NeverVoted reports whether a peer was admitted after the bootstrap, and therefore as a replica, and claims no
+// configuration later than the one that admitted it, so that it cannot have been promoted. If such a peer
+// leads, it has elected itself under the configuration of an earlier incarnation, as release 0.5 and earlier
+// can.
 func NeverVoted(joinedAt, claim uint64) bool { return joinedAt > 1 && claim <= joinedAt }
 
 // Counts reports whether responses from the given incarnation count as those of member id: it must match the
