@@ -127,7 +127,7 @@ func (n *Node) accuse(a *trivetpb.Accusation, evidence error) {
 	}
 	n.port.Disconnect()
 	n.witness.saveSoon()
-	n.spawn(func() { n.settle(a) })
+	n.spawn(func() { n.settleAccusation(a) })
 	n.log.Warn("pausing until a peer's evidence is confirmed or refuted", "peer", a.Member, "evidence", evidence)
 }
 
@@ -142,8 +142,8 @@ const (
 	findingDoubtful
 )
 
-// settle probes the peers until an accusation is confirmed, refuted or expired.
-func (n *Node) settle(a *trivetpb.Accusation) {
+// settleAccusation probes the peers until an accusation is confirmed, refuted or expired.
+func (n *Node) settleAccusation(a *trivetpb.Accusation) {
 	for {
 		switch found := n.investigate(a); {
 		case found == findingConfirmed:
@@ -172,8 +172,8 @@ func (n *Node) investigate(a *trivetpb.Accusation) finding {
 		if r.Code == trivetpb.HelloReply_OTHER_CLUSTER || !k.Witnesses(id, r.Incarnation, r.ConfigIndex) || n.isCopy(id, r.Incarnation, r.Starts) {
 			continue
 		}
-		if missing := n.missing(r.Seen); missing != "" {
-			n.condemn(id, missing)
+		if missing := n.missingProgress(r.Seen); missing != "" {
+			n.recordRollback(id, missing)
 			return findingConfirmed
 		}
 		accuser := id == a.Member && r.Incarnation == a.Incarnation
@@ -218,7 +218,7 @@ func (n *Node) settleDispute() {
 	defer n.accusations.disputed.Store(false)
 	k, against := n.confs.Known(), 0
 	for id, r := range n.probePeers(raftconf.OtherVoters(k.Newest, n.cfg.ID), peer.DialTimeout) {
-		missing, removal := n.missing(r.Seen), n.reportedRemoval(r)
+		missing, removal := n.missingProgress(r.Seen), n.reportedRemoval(r)
 		if missing == "" && removal == nil || !k.Votes(id, r.Incarnation) {
 			continue
 		}
@@ -228,7 +228,7 @@ func (n *Node) settleDispute() {
 		if removal != nil {
 			n.fail(removal)
 		} else {
-			n.condemn(id, missing)
+			n.recordRollback(id, missing)
 		}
 		return
 	}

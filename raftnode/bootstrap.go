@@ -340,7 +340,7 @@ func (n *Node) form() {
 			return
 		}
 		if n.bootstrapper.foundInCluster() {
-			n.follow()
+			n.joinBootstrapped()
 			return
 		}
 		if waited > 2*time.Second && !warned {
@@ -407,9 +407,9 @@ func (n *Node) writeInitialConfiguration() {
 	n.changed()
 }
 
-// follow ends the bootstrap without writing a configuration, because a quorum has already committed one that
-// includes this member. The member then gets its log from the leader.
-func (n *Node) follow() {
+// joinBootstrapped ends the bootstrap without writing a configuration, because a quorum has already committed
+// one that includes this member. The member then gets its log from the leader.
+func (n *Node) joinBootstrapped() {
 	cluster := n.bootstrapper.clusterID()
 	if err := n.storage.setJoinedCluster(cluster); err != nil {
 		n.fail(fmt.Errorf("recording the bootstrap by the other members: %w", err))

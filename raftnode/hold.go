@@ -10,14 +10,14 @@ import (
 // (accusations.go), and just after its start, while it checks that its cluster has not been replaced
 // (successor.go).
 
-// holds reports whether a request must wait. A write counts as Linearizable.
-func (n *Node) holds(c Consistency) bool {
+// holdsRequest reports whether a request must wait. A write counts as Linearizable.
+func (n *Node) holdsRequest(c Consistency) bool {
 	return n.accusations.paused.Load() || c != Stale && n.successor.holding.Load()
 }
 
 // awaitRelease waits until a request may proceed. The error is a *trivetpb.Problem.
 func (n *Node) awaitRelease(ctx context.Context, c Consistency) error {
-	for n.holds(c) {
+	for n.holdsRequest(c) {
 		if err := n.stopped(); err != nil {
 			return err
 		}
@@ -28,7 +28,7 @@ func (n *Node) awaitRelease(ctx context.Context, c Consistency) error {
 			}
 			return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: detail}
 		}
-		if signal := n.changes(); n.holds(c) {
+		if signal := n.changes(); n.holdsRequest(c) {
 			n.awaitChange(ctx, signal)
 		}
 	}

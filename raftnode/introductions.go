@@ -43,9 +43,10 @@ func pinnedKeys(members []*trivetpb.ConfiguredMember) (keys map[string]string) {
 	return keys
 }
 
-// trusted returns the configurations against which peers' keys are checked. Until a new member's log has
-// reached its admission, they are built from its join response, and have neither incarnations nor roles.
-func (n *Node) trusted() raftconf.Known {
+// trustedConfigurations returns the configurations against which peers' keys are checked. Until a new member's
+// log has reached its admission, they are built from its join response, and have neither incarnations nor
+// roles.
+func (n *Node) trustedConfigurations() raftconf.Known {
 	k, s := n.confs.Known(), n.storage
 	if k.NewestIndex > 0 || len(s.keys) == 0 {
 		return k
@@ -59,10 +60,10 @@ func (n *Node) trusted() raftconf.Known {
 	return raftconf.Known{Newest: conf, NewestIndex: s.joinedAt - 1, Certain: conf, Index: s.joinedAt - 1}
 }
 
-// introduced checks a caller that claims membership by a configuration unknown to this member. It returns "" to
-// accept the caller. Otherwise it starts a query of the peers, and returns a refusal that the caller will
-// retry.
-func (n *Node) introduced(k raftconf.Known, c peer.Conn) string {
+// checkIntroduction checks a caller that claims membership by a configuration unknown to this member. It
+// returns "" to accept the caller. Otherwise it starts a query of the peers, and returns a refusal that the
+// caller will retry.
+func (n *Node) checkIntroduction(k raftconf.Known, c peer.Conn) string {
 	if !n.pinnedVoters(k) {
 		return "" // a new cluster or member can rely only on the CA
 	}
@@ -112,7 +113,7 @@ func (n *Node) askForIntroductions() {
 		}
 		ctx, cancel := context.WithTimeout(n.ctx, memberTimeout)
 		var wg sync.WaitGroup
-		for _, id := range n.introducers(n.trusted()) {
+		for _, id := range n.introducers(n.trustedConfigurations()) {
 			wg.Go(func() { n.askForIntroduction(ctx, id) })
 		}
 		wg.Wait()

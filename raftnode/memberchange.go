@@ -57,7 +57,7 @@ func (n *Node) changeAsLeader(ctx context.Context, req *trivetpb.MembershipReque
 			return refuse(&trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: readindex.ErrNotLeading.Error()})
 		}
 		conf, index, _ := n.confs.Now()
-		step, p := n.decide(req, conf)
+		step, p := n.planChange(req, conf)
 		switch {
 		case p != nil:
 			return refuse(p)
@@ -151,8 +151,9 @@ type changeStep struct {
 	do func(r *raft.Raft, prev uint64, timeout time.Duration) raft.IndexFuture
 }
 
-// decide returns the next step toward the requested membership, or nil if conf already satisfies the request.
-func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) (*changeStep, *trivetpb.Problem) {
+// planChange returns the next step toward the requested membership, or nil if conf already satisfies the
+// request.
+func (n *Node) planChange(req *trivetpb.MembershipRequest, conf raft.Configuration) (*changeStep, *trivetpb.Problem) {
 	id := raft.ServerID(req.Id)
 	s, listed := raftconf.ServerOf(conf, req.Id)
 	votes := listed && s.Suffrage == raft.Voter

@@ -90,7 +90,7 @@ func (n *Node) CheckNewMember(ctx context.Context, m NewMember) error {
 		return err
 	}
 	conf, _, _ := n.confs.Now()
-	if _, p := n.decide(req, conf); p != nil {
+	if _, p := n.planChange(req, conf); p != nil {
 		return p
 	}
 	return nil
@@ -186,7 +186,7 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 		case p == nil:
 			if maybeApplied && !r.Changed && !r.UnknownMember {
 				// An earlier attempt, whose response was lost, may have made the change.
-				step, _ := n.decide(req, before)
+				step, _ := n.planChange(req, before)
 				r.Changed = step != nil && !(step.catchUp && r.CatchingUp) // a promotion that still awaits the catch-up has not happened
 			}
 			n.awaitConfiguration(ctx, r.Index)

@@ -183,7 +183,7 @@ func (n *Node) progress() *trivetpb.Progress {
 // checkProgress compares what a peer has seen of this member with what it has. If it returns an
 // error, the connection must be closed. The member is then paused, unless the peer is known to be a copy.
 func (n *Node) checkProgress(id, incarnation string, starts []*trivetpb.Progress, seen *trivetpb.Progress) error {
-	missing := n.missing(seen)
+	missing := n.missingProgress(seen)
 	if missing == "" {
 		return nil
 	}
@@ -196,9 +196,9 @@ func (n *Node) checkProgress(id, incarnation string, starts []*trivetpb.Progress
 	return err
 }
 
-// condemn records a confirmed rollback. keepProgress then persists it and stops the member, and the data
+// recordRollback records a confirmed rollback. keepProgress then persists it and stops the member, and the data
 // directory can never be started again.
-func (n *Node) condemn(id, missing string) {
+func (n *Node) recordRollback(id, missing string) {
 	w := n.witness
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -219,9 +219,9 @@ func (n *Node) isCopy(id, incarnation string, starts []*trivetpb.Progress) bool 
 	return i < len(starts)-1 && (seen.Index > starts[i].Index || seen.Term > starts[i].Term)
 }
 
-// missing describes the progress that a peer has seen of this member, but that this data directory lacks. It
-// returns "" if nothing is missing.
-func (n *Node) missing(seen *trivetpb.Progress) string {
+// missingProgress describes the progress that a peer has seen of this member, but that this data directory
+// lacks. It returns "" if nothing is missing.
+func (n *Node) missingProgress(seen *trivetpb.Progress) string {
 	if seen.GetIncarnation() != n.storage.incarnation {
 		return ""
 	}

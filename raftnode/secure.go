@@ -91,20 +91,20 @@ func (n peerAdmission) Distrusts(c peer.Conn) string {
 	if n.cfg.PeerTLS == nil {
 		return ""
 	}
-	k := n.trusted()
+	k := n.trustedConfigurations()
 	why := ""
 	for _, conf := range [...]raft.Configuration{k.Newest, k.Certain} {
 		s, listed := raftconf.ServerOf(conf, c.ID)
 		if !listed {
 			continue
 		}
-		if why = n.distrusts(c, raftconf.PinOf(s)); why == "" || !c.Incoming {
+		if why = n.credentialRejection(c, raftconf.PinOf(s)); why == "" || !c.Incoming {
 			return why
 		}
 	}
 	if !c.Incoming || c.Claim <= k.Index || c.Key == "" {
 		if why == "" { // the caller is not a member, which Admit will tell it
-			why = n.distrusts(c, "")
+			why = n.credentialRejection(c, "")
 		}
 		return why
 	}
@@ -112,14 +112,14 @@ func (n peerAdmission) Distrusts(c peer.Conn) string {
 	if k.Introduced(n.ClusterID(), c.Introductions, c.ID, c.Incarnation, c.Key) {
 		return ""
 	}
-	if why := n.distrusts(c, ""); why != "" {
+	if why := n.credentialRejection(c, ""); why != "" {
 		return why
 	}
-	return n.introduced(k, c)
+	return n.checkIntroduction(k, c)
 }
 
-// distrusts checks a connection against a pin, or against the CA if pin is empty.
-func (n peerAdmission) distrusts(c peer.Conn, pin string) string {
+// credentialRejection checks a connection against a pin, or against the CA if pin is empty.
+func (n peerAdmission) credentialRejection(c peer.Conn, pin string) string {
 	switch {
 	case c.Key == "" && n.storage.tlsOnly.Load():
 		return fmt.Sprintf("member %s requires TLS, and member %s does not use it: start %s with --certs", n.cfg.ID, c.ID, c.ID)

@@ -77,13 +77,13 @@ func (n *Node) judgeHealth() {
 
 		report, fault := n.health.Report(), n.health.Fault()
 		n.impaired.Store(report.Slow || !report.Serving)
-		n.announce(was, fault)
+		n.announceVerdict(was, fault)
 		was = fault
 	}
 }
 
-// announce logs a change of the health verdict, and wakes handOverWhenSlow.
-func (n *Node) announce(was, now *health.Verdict) {
+// announceVerdict logs a change of the health verdict, and wakes handOverWhenSlow.
+func (n *Node) announceVerdict(was, now *health.Verdict) {
 	if now.CauseName() == was.CauseName() {
 		return
 	}

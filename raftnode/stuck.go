@@ -91,7 +91,7 @@ func (n *Node) giveWayWhenStuck() {
 			n.loops.unready.Store(false)
 			continue
 		}
-		n.extend(&s)
+		n.extendStall(&s)
 		if n.store.Index() != applied {
 			continue
 		}
@@ -111,9 +111,9 @@ func (n *Node) giveWayWhenStuck() {
 	}
 }
 
-// extend adds a tick to a stall and, from suspectTicks on, tests the other voters and updates the stall's
+// extendStall adds a tick to a stall and, from suspectTicks on, tests the other voters and updates the stall's
 // counts.
-func (n *Node) extend(s *stall) {
+func (n *Node) extendStall(s *stall) {
 	if s.ticks++; s.ticks < suspectTicks {
 		return
 	}

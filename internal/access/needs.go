@@ -96,7 +96,7 @@ func (t *Token) Op(op *trivetpb.Op) *trivetpb.Problem {
 		}
 		p := t.Queue(op.Enqueue.GetQueue(), Write)
 		if p != nil {
-			p.Detail += ", or the enqueue permission for queue " + shown(op.Enqueue.GetQueue())
+			p.Detail += ", or the enqueue permission for queue " + quoteName(op.Enqueue.GetQueue())
 		}
 		return p
 	case *trivetpb.Op_Job:
@@ -140,7 +140,7 @@ func (t *Token) One(kind Kind, name []byte, needed Right) *trivetpb.Problem {
 	if kind == Keys && t.allowsPoolKey(name, needed) {
 		return nil
 	}
-	return t.lacks(words[needed] + " for the " + nouns[kind] + " " + shown(name))
+	return t.lacks(words[needed] + " for the " + nouns[kind] + " " + quoteName(name))
 }
 
 // Range checks the permission for a key range. A partly permitted range is denied, because a
@@ -154,9 +154,9 @@ func (t *Token) Range(r *trivetpb.KeyRange, needed Right) *trivetpb.Problem {
 	}
 	end := "the end"
 	if len(r.GetEnd()) > 0 {
-		end = shown(r.End)
+		end = quoteName(r.End)
 	}
-	return t.lacks(words[needed] + " for all keys from " + shown(r.GetStart()) + " to " + end)
+	return t.lacks(words[needed] + " for all keys from " + quoteName(r.GetStart()) + " to " + end)
 }
 
 // allowsPoolKey reports whether the token allows the key because of the pool to which it belongs.
@@ -227,7 +227,7 @@ func (t *Token) Prefix(kind Kind, start []byte, needed Right) *trivetpb.Problem 
 	if len(start) == 0 {
 		return t.All(kind, needed)
 	}
-	return t.lacks(words[needed] + " for all " + nouns[kind] + "s that begin with " + shown(start))
+	return t.lacks(words[needed] + " for all " + nouns[kind] + "s that begin with " + quoteName(start))
 }
 
 // Queue checks the permission for all keys of a queue.
@@ -244,7 +244,7 @@ func (t *Token) Index(spec *trivetpb.IndexSpec) *trivetpb.Problem {
 		return p
 	}
 	if t.Prefix(Keys, spec.GetPrefix(), Write) != nil {
-		return t.lacks("write for the whole prefix of index " + shown(name))
+		return t.lacks("write for the whole prefix of index " + quoteName(name))
 	}
 	return nil
 }
@@ -302,8 +302,8 @@ func (t *Token) lacks(what string) *trivetpb.Problem {
 	return &trivetpb.Problem{Code: trivetpb.Code_PERMISSION_DENIED, Detail: fmt.Sprintf("token %s (%s) lacks: %s", FormatID(t.Id), strconv.Quote(t.Name), what)}
 }
 
-// shown quotes and truncates a name for an error message.
-func shown(name []byte) string {
+// quoteName quotes and truncates a name for an error message.
+func quoteName(name []byte) string {
 	const most = 100
 	if len(name) > most {
 		return strconv.Quote(string(name[:most])) + "…"

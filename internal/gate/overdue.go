@@ -84,7 +84,7 @@ func (e *expiry) attempt(ctx context.Context) (done bool, _ error) {
 	if e.now != 0 {
 		// Ignore the result: the next attempt shows whether the keys are gone, and the leader's background
 		// expiry deletes them eventually.
-		_, _ = e.node.Propose(ctx, []*trivetpb.Command{naming(keys)})
+		_, _ = e.node.Propose(ctx, []*trivetpb.Command{expiryCommand(keys)})
 		e.commits++
 	}
 	again, err := e.node.AwaitRead(ctx, raftnode.ReadOptions{})
@@ -94,9 +94,9 @@ func (e *expiry) attempt(ctx context.Context) (done bool, _ error) {
 	return false, err
 }
 
-// naming returns a command that only refers to the given keys, which makes the state machine expire those that
-// are overdue.
-func naming(keys []string) *trivetpb.Command {
+// expiryCommand returns a command that only refers to the given keys, which makes the state machine expire
+// those that are overdue.
+func expiryCommand(keys []string) *trivetpb.Command {
 	txn := &trivetpb.TxnOp{}
 	for _, key := range keys[:min(len(keys), store.DefaultMaxTxnOps)] {
 		txn.If = append(txn.If, &trivetpb.Compare{Key: []byte(key), Target: trivetpb.Compare_VERSION})

@@ -99,7 +99,7 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 	for _, v := range largest(usable, quorum, func(v voterResources) uint64 { return cmp.Or(v.GetDiskRoomBytes(), math.MaxUint64) }) {
 		room, tightest = v.GetDiskRoomBytes(), v.id
 	}
-	c.DiskBytes = steady(was.DiskBytes, c.DiskBytes) // on ZFS, the size varies with other datasets
+	c.DiskBytes = withHysteresis(was.DiskBytes, c.DiskBytes) // on ZFS, the size varies with other datasets
 	c.DiskFull = full && len(usable) < quorum
 
 	base, capacity := sizing.BaseCapacity(c.MemoryBytes, c.DiskBytes), now.CapacityOf(c.MemoryBytes, c.DiskBytes)
@@ -120,7 +120,7 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 		// compressible data the room can exceed the disk size. Also reserve what job attempts have added
 		// (RetryBytes), which is outside the quota but needs disk space.
 		reserve := min(room, sizing.Least(room, c.DiskBytes/2)/5+now.RetryBytes)
-		fits := steady(was.QuotaBytes, max(room-reserve, minLimitBytes))
+		fits := withHysteresis(was.QuotaBytes, max(room-reserve, minLimitBytes))
 		cause := "the free disk space of member " + tightest
 		if fits == was.QuotaBytes {
 			cause = was.LimitedBy
@@ -128,7 +128,7 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 		lower(fits, cause)
 		base, capacity = min(base, fits), min(capacity, fits)
 	}
-	history := steady(was.HistoryBytes, planHistory(base, capacity, &now, voters))
+	history := withHysteresis(was.HistoryBytes, planHistory(base, capacity, &now, voters))
 	c.HistoryBytes = min(cmp.Or(cfg.HistoryBytes, history), store.MaxHistoryBytes)
 	if room > 0 && c.HistoryBytes > room-min(room, now.Bytes) {
 		c.HistoryBytes = min(c.HistoryBytes, history) // the configured limit does not fit on the disk
@@ -156,9 +156,9 @@ func planHistory(base, capacity uint64, now *store.Stats, voters []voterResource
 	return max(history, minLimitBytes)
 }
 
-// steady returns the previous value if the next is within 1/32 of it, so that noise in a
+// withHysteresis returns the previous value if the next is within 1/32 of it, so that noise in a
 // measurement causes no log entries.
-func steady(previous, next uint64) uint64 {
+func withHysteresis(previous, next uint64) uint64 {
 	if max(previous, next)-min(previous, next) <= previous/32 {
 		return previous
 	}

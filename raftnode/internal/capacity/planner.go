@@ -214,7 +214,7 @@ func (p *Planner) CheckPromotion(ctx context.Context, id string) error {
 		return fmt.Errorf("member %s remains a replica: %s", id, why)
 	}
 	before, after := plannedQuota(*p.cfg.Policy, now, voters), plannedQuota(*p.cfg.Policy, now, append(voters, member))
-	if after != 0 && steady(before, after) < sizing.Least(before, max(now.Bytes, 1)) {
+	if after != 0 && withHysteresis(before, after) < sizing.Least(before, max(now.Bytes, 1)) {
 		return fmt.Errorf("member %s remains a replica: its memory or disk would lower the quota to %d MiB, and the cluster holds %d MiB", id, after>>20, ceilMiB(now.Bytes))
 	}
 	return nil

@@ -49,10 +49,10 @@ func (r RestoreRoom) largeBytes(v voterResources) uint64 {
 	return sizing.LargeState(v.GetMemoryLimitBytes())
 }
 
-// holdsAsMuch reports whether the restore would replace a large state that is within a member's capacity by a
-// state that is no larger. Such a restore is allowed even if its estimate exceeds the member's memory. That can
-// happen to a full store, because the minimum quota ignores the memory reserve.
-func (r RestoreRoom) holdsAsMuch(v voterResources, heapBytes uint64) bool {
+// replacesWithNoLarger reports whether the restore would replace a large state that is within a member's
+// capacity by a state that is no larger. Such a restore is allowed even if its estimate exceeds the member's
+// memory. That can happen to a full store, because the minimum quota ignores the memory reserve.
+func (r RestoreRoom) replacesWithNoLarger(v voterResources, heapBytes uint64) bool {
 	large := r.largeBytes(v)
 	return large != 0 && r.heapBytes > large && heapBytes <= r.heapBytes && r.now.Bytes-r.now.RetryBytes <= r.now.CapacityOf(v.GetMemoryLimitBytes(), 0)
 }
@@ -70,7 +70,7 @@ func (r RestoreRoom) disk(v voterResources, fileBytes, heapBytes uint64) uint64 
 func (r RestoreRoom) Check(fileBytes, heapBytes uint64) *trivetpb.Problem {
 	lacks := func(v voterResources) string {
 		memory, current := r.memory(v, fileBytes, heapBytes)
-		if r.holdsAsMuch(v, heapBytes) {
+		if r.replacesWithNoLarger(v, heapBytes) {
 			memory = sizing.Least(memory, v.GetMemoryMaxBytes())
 		}
 		disk := r.disk(v, fileBytes, heapBytes)

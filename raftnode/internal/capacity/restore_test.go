@@ -65,7 +65,7 @@ func TestARestoreMustFitThisMemberAndAQuorum(t *testing.T) {
 }
 
 // This case ran a real member out of memory: its 4,100-byte values took 4,864 bytes each.
-func TestRestoreMemoryCheckAllowsForAllocatorRounding(t *testing.T) {
+func TestRestoreIsRefusedIfItFitsOnlyWithoutRuntimeOverhead(t *testing.T) {
 	self := voterResources{"n1", &trivetpb.Resources{MemoryMaxBytes: 2 << 30}, true}
 	require.NotNil(t, newRestoreRoom(store.Stats{Bytes: 639 << 20}, self, []voterResources{self}).Check(624<<20, 639<<20))
 }

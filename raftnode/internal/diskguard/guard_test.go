@@ -141,7 +141,7 @@ func TestSnapshotIsDeferredUntilHeavyWritesEnd(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g, m := newGuard(t, MiB)
-				g.schedule.patient, g.cfg.Space = true, func() (free, size uint64) { return c.free, diskSize }
+				g.schedule.mayDefer, g.cfg.Space = true, func() (free, size uint64) { return c.free, diskSize }
 				for i := range keys {
 					put := &trivetpb.PutOp{Key: []byte{'a' + byte(i)}, Value: make([]byte, 4*MiB)}
 					_, err := g.cfg.Store.Apply(uint64(i+1), &trivetpb.Entry{Commands: []*trivetpb.Command{

@@ -43,7 +43,7 @@ func (s *schedule) waitForLull(done <-chan struct{}, state, backlog func() uint6
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.putOff = max(0, s.bytes-s.threshold())
+	s.deferredBytes = max(0, s.bytes-s.threshold())
 	return false
 }
 
@@ -52,5 +52,5 @@ func (s *schedule) waitForLull(done <-chan struct{}, state, backlog func() uint6
 func (s *schedule) mayWait(state uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.patient && s.unsaved+s.bytes < s.staggered(int64(state))
+	return s.mayDefer && s.unsaved+s.bytes < s.staggered(int64(state))
 }

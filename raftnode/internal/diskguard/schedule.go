@@ -19,20 +19,20 @@ type schedule struct {
 	wake  chan struct{} // signaled when a snapshot is due; capacity 1
 	limit int64
 
-	mu       sync.Mutex
-	patient  bool  // set if a large state may defer its snapshot beyond limit
-	bound    int64 // Budget.LogBytes; 0 for none
-	size     int64 // file size of the latest snapshot
-	next     int64 // the threshold for the next snapshot: span minus this member's jitter
-	bytes    int64 // log bytes applied since the last snapshot attempt
-	unsaved  int64 // log bytes applied between the last successful snapshot and the last attempt
-	putOff   int64 // the part of bytes applied while waiting for a lull
-	stopping bool  // set once the member's final snapshot, before it stops, is being taken
+	mu            sync.Mutex
+	mayDefer      bool  // set if a large state may defer its snapshot beyond limit
+	bound         int64 // Budget.LogBytes; 0 for none
+	size          int64 // file size of the latest snapshot
+	next          int64 // the threshold for the next snapshot: span minus this member's jitter
+	bytes         int64 // log bytes applied since the last snapshot attempt
+	unsaved       int64 // log bytes applied between the last successful snapshot and the last attempt
+	deferredBytes int64 // the part of bytes applied while waiting for a lull
+	stopping      bool  // set once the member's final snapshot, before it stops, is being taken
 }
 
 func newSchedule(limit int64) *schedule {
-	s := &schedule{limit: limit, patient: limit >= DefaultLogBytes, wake: make(chan struct{}, 1)}
-	s.draw(0)
+	s := &schedule{limit: limit, mayDefer: limit >= DefaultLogBytes, wake: make(chan struct{}, 1)}
+	s.pickThreshold(0)
 	return s
 }
 
@@ -47,15 +47,15 @@ const largeSnapshot = 256 << 20
 
 // span returns the bytes of log between two snapshots, before jitter.
 func (s *schedule) span() int64 {
-	if s.patient && s.size > largeSnapshot {
+	if s.mayDefer && s.size > largeSnapshot {
 		return max(s.limit, s.size)
 	}
 	return s.limit
 }
 
-// draw picks a random threshold for the next snapshot, given the size of the latest.
-func (s *schedule) draw(size int64) {
-	s.size, s.putOff = size, 0
+// pickThreshold picks a random threshold for the next snapshot, given the size of the latest.
+func (s *schedule) pickThreshold(size int64) {
+	s.size, s.deferredBytes = size, 0
 	s.next = s.span() - rand.N(s.span()/4+1)
 }
 
@@ -104,7 +104,7 @@ func (s *schedule) dueAfter(bytes int64) {
 func (s *schedule) restored(size int64) {
 	s.mu.Lock()
 	s.bytes, s.unsaved = 0, 0
-	s.draw(size)
+	s.pickThreshold(size)
 	s.mu.Unlock()
 }
 
@@ -118,7 +118,7 @@ func (s *schedule) ended(before, size int64, err error) {
 	if s.unsaved += before; err == nil {
 		s.unsaved = 0
 	}
-	s.draw(size)
+	s.pickThreshold(size)
 }
 
 // behind returns the bytes applied since the latest successful snapshot.
@@ -133,11 +133,12 @@ func (s *schedule) behind() int64 {
 func (s *schedule) late() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.stopping || s.bytes-s.putOff >= s.span()+s.limit
+	return s.stopping || s.bytes-s.deferredBytes >= s.span()+s.limit
 }
 
-// last reports whether a stopping member should take a final snapshot. If so, no other snapshot becomes due.
-func (s *schedule) last(stateBytes uint64) bool {
+// beginFinalSnapshot reports whether a stopping member should take a final snapshot. If so, no other snapshot
+// becomes due.
+func (s *schedule) beginFinalSnapshot(stateBytes uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stopping = s.unsaved+s.bytes >= s.limit/StopShare && stateBytes <= maxStopBytes
@@ -222,7 +223,7 @@ func (g *Guard) Behind() int64 { return g.schedule.behind() }
 
 // SnapshotBeforeStop reports whether a stopping member should take a final snapshot. If so, no other snapshot
 // becomes due.
-func (g *Guard) SnapshotBeforeStop() bool { return g.schedule.last(g.stateBytes()) }
+func (g *Guard) SnapshotBeforeStop() bool { return g.schedule.beginFinalSnapshot(g.stateBytes()) }
 
 // Postpone raises the threshold so far that the log triggers no further snapshot. It is for tests.
 func (g *Guard) Postpone() {

@@ -170,7 +170,7 @@ func TestUnsavedLogCountsAfterAFailedSnapshot(t *testing.T) {
 	require.False(t, due, "it is not tried again at once")
 	require.EqualValues(t, state+1, s.behind())
 	require.False(t, s.mayWait(state))
-	require.True(t, s.last(1), "a stop saves it")
+	require.True(t, s.beginFinalSnapshot(1), "a stop saves it")
 	s.ended(1, 0, nil)
 	require.Zero(t, s.behind())
 
@@ -183,7 +183,7 @@ func TestUnsavedLogCountsAfterAFailedSnapshot(t *testing.T) {
 func TestNoSnapshotIsDueWhileStopping(t *testing.T) {
 	s := newSchedule(1 << 20)
 	s.applied(1 << 20)
-	require.True(t, s.last(0))
+	require.True(t, s.beginFinalSnapshot(0))
 	_, due := s.due()
 	require.False(t, due)
 }
@@ -192,12 +192,12 @@ func TestNoSnapshotIsDueWhileStopping(t *testing.T) {
 func TestALargeStateGetsNoSnapshotAtShutdown(t *testing.T) {
 	s := newSchedule(1 << 20)
 	s.applied(1 << 20)
-	require.False(t, s.last(maxStopBytes+1))
+	require.False(t, s.beginFinalSnapshot(maxStopBytes+1))
 	require.False(t, s.late())
-	require.True(t, s.last(maxStopBytes))
+	require.True(t, s.beginFinalSnapshot(maxStopBytes))
 	require.True(t, s.late(), "it does not give way")
 	s.restored(0)
-	require.False(t, s.last(0), "nothing was applied since")
+	require.False(t, s.beginFinalSnapshot(0), "nothing was applied since")
 }
 
 // Members with the same log take their snapshots at different entries, and none later than configured.

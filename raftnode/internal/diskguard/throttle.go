@@ -33,7 +33,7 @@ func (g *Guard) underPressure() bool {
 	}
 	// A deferred snapshot is late from its start. That is harmless as long as the log stays within
 	// BacklogBytes.
-	outrun := g.schedule.late() && (!g.schedule.patient || uint64(g.Behind()) > b.BacklogBytes)
+	outrun := g.schedule.late() && (!g.schedule.mayDefer || uint64(g.Behind()) > b.BacklogBytes)
 	return b.State >= Low || outrun || memory > 0 && v.PinnedBytes() > memory/16
 }
 

@@ -106,8 +106,8 @@ type silence struct {
 	// leader is the last known leader, and term its term.
 	leader string
 	term   uint64
-	// passed is the last term in which some voter's election timeout expired, or 0.
-	passed uint64
+	// timedOutIn is the last term in which some voter's election timeout expired, or 0.
+	timedOutIn uint64
 }
 
 // noteTimeout records the current leader, or that this voter's timeout has expired. In that case raft has
@@ -124,7 +124,7 @@ func (f *Monitor) noteTimeout() {
 		s.leader, s.term = leader, term
 		f.member.ResetElectionTimeout()
 	} else if s.term == term && f.member.State() == raft.Candidate {
-		s.passed = term
+		s.timedOutIn = term
 	}
 }
 
@@ -141,10 +141,10 @@ func (f *Monitor) DeadLeader() (leader string, term uint64) {
 	s := &f.silence
 	s.mu.Lock()
 	if quiet, _ := f.silent(s.leader); !quiet {
-		s.passed = 0 // contact with the leader since then overrides any voter's timeout
+		s.timedOutIn = 0 // contact with the leader since then overrides any voter's timeout
 	}
 	leader, term = s.leader, s.term
-	passed := s.passed == term
+	passed := s.timedOutIn == term
 	s.mu.Unlock()
 	if leader == "" || leader == f.cfg.ID || f.member.Leaving() || !f.votes() || f.cfg.Health.StandsAside(leader) {
 		return "", 0
@@ -201,7 +201,7 @@ func (f *Monitor) campaignIfLeaderDead(leader string, term uint64, round int) {
 		return // raft is stuck, so it could not campaign either
 	}
 	f.silence.mu.Lock()
-	silent := f.silence.passed == term
+	silent := f.silence.timedOutIn == term
 	f.silence.mu.Unlock()
 	silent = silent || f.leaderLink.brokenIn.Load() == term // so that a voter that hears nothing from the leader, and cannot test its link, can agree
 	others := f.otherVoters()
@@ -305,9 +305,9 @@ func (f *Monitor) LeaderDead(ctx context.Context, from string, r *trivetpb.Leade
 func (f *Monitor) heardOfTimeout(r *trivetpb.LeaderDeadRequest) {
 	s := &f.silence
 	s.mu.Lock()
-	changed := r.Silent && s.term == r.Term && s.leader == r.Leader && s.passed < r.Term
+	changed := r.Silent && s.term == r.Term && s.leader == r.Leader && s.timedOutIn < r.Term
 	if changed {
-		s.passed = r.Term
+		s.timedOutIn = r.Term
 	}
 	s.mu.Unlock()
 	if changed {

@@ -82,7 +82,7 @@ func (l *liveness) watch(ctx context.Context, id string, p *livePeer) {
 	pause := minRedialPause
 	for ctx.Err() == nil {
 		began := time.Now()
-		err := l.follow(ctx, id, p)
+		err := l.holdConnection(ctx, id, p)
 		if err == nil && time.Since(began) >= minRedialPause {
 			// The member may just have died, so redial at once. Back off only if it closes connections
 			// immediately.
@@ -101,8 +101,9 @@ func (l *liveness) watch(ctx context.Context, id string, p *livePeer) {
 	}
 }
 
-// follow dials a member and blocks until the connection closes. It returns an error only if the dial fails.
-func (l *liveness) follow(ctx context.Context, id string, p *livePeer) error {
+// holdConnection dials a member and blocks until the connection closes. It returns an error only if the dial
+// fails.
+func (l *liveness) holdConnection(ctx context.Context, id string, p *livePeer) error {
 	dial, cancel := context.WithTimeout(ctx, peer.DialTimeout)
 	conn, err := l.port.Dial(dial, peer.StreamRequests, id)
 	cancel()

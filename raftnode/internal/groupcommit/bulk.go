@@ -10,9 +10,10 @@ const (
 	bulkBytes    = maxBatchBytes / 2
 	// maxBulkBytesInFlight limits the total size of the bulk batches in flight. One batch may exceed it.
 	maxBulkBytesInFlight = 4 << 20
-	// maxPassing limits how many of this member's commands may overtake one that is unfinished (passedTooMany).
-	// It is half of store.MaxOpenSeqs, beyond which the state machine refuses a session's commands.
-	maxPassing = 1 << 15
+	// maxUnackedSeqs limits how many of this member's commands may overtake one that is unfinished
+	// (tooManyUnacked). It is half of store.MaxOpenSeqs, beyond which the state machine refuses a session's
+	// commands.
+	maxUnackedSeqs = 1 << 15
 )
 
 // bulkQueue holds large proposals. It is used under Queue.mu.
@@ -45,11 +46,11 @@ func (q *Queue) queueOf(p *Proposal) *[]segment {
 	return &q.queue
 }
 
-// passedTooMany reports whether small proposals must wait for an earlier forwarded batch. A batch that waits in
-// the leader's bulkQueue holds back the ack of this member's session, so the commands that overtake it
+// tooManyUnacked reports whether small proposals must wait for an earlier forwarded batch. A batch that waits
+// in the leader's bulkQueue holds back the ack of this member's session, so the commands that overtake it
 // accumulate as open seqs.
-func (q *Queue) passedTooMany() bool {
-	return q.forwards > 0 && q.session != nil && q.session.last-q.session.acked >= maxPassing
+func (q *Queue) tooManyUnacked() bool {
+	return q.forwards > 0 && q.session != nil && q.session.last-q.session.acked >= maxUnackedSeqs
 }
 
 // next takes the next batch from the queues of small proposals, unless smallWait is set, or else from the bulk

@@ -49,7 +49,7 @@ func TestTheClockCountsSlowCommitsButNotStalls(t *testing.T) {
 func TestTheClockStopsInAPausedProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newFakeQueue()
-		d.NextTick = func() (uint64, bool) { return d.stamped + 500, true }
+		d.NextTick = func() (uint64, bool) { return d.highestClockMS + 500, true }
 		d.lead(3)
 		for i := range 3 {
 			require.InDelta(t, 1500*time.Millisecond, d.counted(time.Minute), float64(time.Millisecond))

@@ -62,10 +62,11 @@ func (d *deferredQueue) endTurn(p *Proposal) {
 	p.turn = d.turns
 }
 
-// goesFirst reports whether the leader retries a deferred command itself, at the front of its queue. It does so
-// for a command that was forwarded alone, which might otherwise never be first in an entry. A command that was
-// deferred although it was first goes back to the member that forwarded it, whose other writes need the slot.
-func goesFirst(p *Proposal, position int, r *trivetpb.Result) bool {
+// retriesAtFront reports whether the leader retries a deferred command itself, at the front of its queue. It
+// does so for a command that was forwarded alone, which might otherwise never be first in an entry. A command
+// that was deferred although it was first goes back to the member that forwarded it, whose other writes need
+// the slot.
+func retriesAtFront(p *Proposal, position int, r *trivetpb.Result) bool {
 	return position > 0 && p.forwarded && len(p.commands) == 1 && r.Problem.IsDeferral()
 }
 

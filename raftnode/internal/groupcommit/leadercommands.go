@@ -71,7 +71,7 @@ func (q *Queue) releaseExpire(now uint64) {
 	case !q.proposes(e.lead):
 		q.expire = nil
 		close(e.done)
-	case now > q.stamped:
+	case now > q.highestClockMS:
 		q.expire = nil
 		q.makeReady(e.command, now-1, e.done)
 	}
@@ -82,7 +82,7 @@ func (q *Queue) makeReady(command []byte, clockMS uint64, done chan struct{}) {
 	p := &Proposal{commands: []Command{{Data: command}}}
 	g := &Batch{tick: done, segments: []segment{{p, 0, 1}}, count: 1, bytes: len(command)}
 	q.track(g, q.lead.Term)
-	q.stamped = clockMS
+	q.highestClockMS = clockMS
 	q.ready = append(q.ready, q.entry(g, clockMS))
 	g.segments = nil // no caller waits for a result
 }

@@ -183,16 +183,16 @@ func (j *Judge) judgeDelays(diskRecovered bool) {
 // occasionally, and otherwise nil.
 func (j *Judge) compare() *Verdict {
 	for cause := range causes {
-		if v := j.contrast(cause, j.persistent[cause], int(cause)); v != nil {
+		if v := j.compareWithPeers(cause, j.persistent[cause], int(cause)); v != nil {
 			return v
 		}
 	}
-	return j.contrast(Disk, j.diskUnexcused.recurring(), rareDisk)
+	return j.compareWithPeers(Disk, j.diskUnexcused.recurring(), rareDisk)
 }
 
-// contrast returns a verdict if a delay far exceeds the same delay on a quorum of healthy peers, and otherwise
-// nil. index selects that delay in HealthReply.OccasionalMicros.
-func (j *Judge) contrast(cause Cause, delay time.Duration, index int) *Verdict {
+// compareWithPeers returns a verdict if a delay far exceeds the same delay on a quorum of healthy peers, and
+// otherwise nil. index selects that delay in HealthReply.OccasionalMicros.
+func (j *Judge) compareWithPeers(cause Cause, delay time.Duration, index int) *Verdict {
 	if delay < j.localFloor || cause == Network && delay < j.floor {
 		return nil
 	}

@@ -158,7 +158,7 @@ func (p *Port) dialAt(ctx context.Context, kind byte, id, address string) (net.C
 		p.Release(c)
 		return nil, fmt.Errorf("member %s at %s: %w", id, address, err)
 	}
-	p.leaveOldAddresses(Conn{ID: id, Incarnation: reply.Incarnation, address: address})
+	p.closeOldAddressConns(Conn{ID: id, Incarnation: reply.Incarnation, address: address})
 	return c, nil
 }
 

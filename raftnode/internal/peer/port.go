@@ -269,7 +269,7 @@ func (p *Port) acceptHandshake(socket net.Conn) (c net.Conn, kind byte, from Cal
 			}
 		}
 		if refused == "" {
-			p.leaveOldAddresses(with)
+			p.closeOldAddressConns(with)
 			p.evictAbandoned(with.ID)
 		}
 		switch {
@@ -308,10 +308,10 @@ func (p *Port) member(id string) bool {
 	return err == nil
 }
 
-// leaveOldAddresses closes a member's connections that have the same direction as the new connection now, but
-// another address. The member's old host may have vanished without closing them. They would otherwise time out
-// one by one, and count toward maxConnsPerPeer meanwhile.
-func (p *Port) leaveOldAddresses(now Conn) {
+// closeOldAddressConns closes a member's connections that have the same direction as the new connection now,
+// but another address. The member's old host may have vanished without closing them. They would otherwise time
+// out one by one, and count toward maxConnsPerPeer meanwhile.
+func (p *Port) closeOldAddressConns(now Conn) {
 	p.Mu.Lock()
 	conns := maps.Clone(p.Conns)
 	p.Mu.Unlock()

@@ -123,8 +123,8 @@ func (w *frameWriter) send(ctx context.Context, m frameMessage) bool {
 	}
 }
 
-// atOnce is an already canceled context, for sends that must not block.
-var atOnce = func() context.Context {
+// canceledCtx is an already canceled context, for sends that must not block.
+var canceledCtx = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
@@ -177,7 +177,7 @@ func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 		c.SetReadDeadline(time.Now().Add(frameStall))
 		if time.Since(noticed) >= noticeEvery {
 			noticed = time.Now()
-			w.send(atOnce, &trivetpb.PeerReply{}) // the caller takes this only as a sign of life, because no request has ID 0
+			w.send(canceledCtx, &trivetpb.PeerReply{}) // the caller takes this only as a sign of life, because no request has ID 0
 		}
 	})
 	for {
@@ -266,7 +266,7 @@ func (p *Clients) Begin(id string, req *trivetpb.PeerRequest, to chan<- Response
 	if s == nil {
 		return Call{}, false
 	}
-	call, err := s.begin(atOnce, req, to)
+	call, err := s.begin(canceledCtx, req, to)
 	return call, err == nil || errors.Is(err, ErrPeerLost)
 }
 

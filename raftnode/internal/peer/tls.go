@@ -105,7 +105,7 @@ func (p *Port) dialTLS(socket net.Conn, id string) (net.Conn, error) {
 		}
 		return nil
 	}
-	c.Conn = tlsconn.Client(c.sense(socket), config)
+	c.Conn = tlsconn.Client(c.wrapSocket(socket), config)
 	err := c.Handshake()
 	header := tls.RecordHeaderError{}
 	switch {
@@ -125,7 +125,7 @@ func (p *Port) acceptTLS(socket net.Conn) (net.Conn, error) {
 		return nil, refuseTLS(socket, p.ID)
 	}
 	c := &tlsConn{socket: socket}
-	c.Conn = tlsconn.Server(c.sense(&unread{socket, []byte{recordHandshake}}), p.TLS.config())
+	c.Conn = tlsconn.Server(c.wrapSocket(&unread{socket, []byte{recordHandshake}}), p.TLS.config())
 	if err := c.Handshake(); err != nil {
 		return nil, err
 	}
@@ -156,19 +156,19 @@ type tlsConn struct {
 	*tlsconn.Conn
 	socket net.Conn
 	proof  Proof
-	below  sensedConn
+	below  progressConn
 }
 
-// sensedConn wraps the socket below TLS to observe progress, because TLS returns nothing until a record of up
+// progressConn wraps the socket below TLS to observe progress, because TLS returns nothing until a record of up
 // to 16 KiB is complete. Only the reading goroutine uses its fields.
-type sensedConn struct {
+type progressConn struct {
 	net.Conn
 	// arriving, if set, is called when part of a record has arrived and more is to come.
 	arriving func()
 	partial  bool // set once the TLS connection's current Read has received some bytes
 }
 
-func (c *tlsConn) sense(socket net.Conn) net.Conn {
+func (c *tlsConn) wrapSocket(socket net.Conn) net.Conn {
 	c.below.Conn = socket
 	return &c.below
 }
@@ -178,7 +178,7 @@ func (c *tlsConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-func (c *sensedConn) Read(b []byte) (int, error) {
+func (c *progressConn) Read(b []byte) (int, error) {
 	if c.partial && c.arriving != nil {
 		c.arriving()
 	}

@@ -18,10 +18,10 @@ func (g *Log) DurablyCommitted() uint64 {
 	return index
 }
 
-// keepsApplied refuses to truncate applied entries. raft truncates a log where it conflicts with the
+// checkTruncation refuses to truncate applied entries. raft truncates a log where it conflicts with the
 // leader's, which must be after the commit index. An earlier conflict means that the cluster has lost
 // acknowledged writes, because members restarted with less than they had synced. Continuing would hide that.
-func (g *Log) keepsApplied(from, to uint64) error {
+func (g *Log) checkTruncation(from, to uint64) error {
 	if g.Applied == nil {
 		return nil
 	}

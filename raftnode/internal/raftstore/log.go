@@ -333,7 +333,7 @@ func (g *Log) deleteRange(from, to uint64) error {
 	g.sizes.remove(from, to)
 	g.large.remove(from, to)
 	g.mu.Unlock()
-	if err := g.keepsApplied(from, to); err != nil {
+	if err := g.checkTruncation(from, to); err != nil {
 		g.poison(err)
 		g.abandon()
 		return err

@@ -21,16 +21,16 @@ import (
 //
 // Raft checks the request like any other, and rejects it if this log does not have entry (C, T).
 type commits struct {
-	wake chan struct{} // wakes tellCommits; capacity 1
+	wake chan struct{} // wakes injectCommits; capacity 1
 	// overdue is the last index for which AwaitOverheard timed out.
 	overdue atomic.Uint64
 
-	mu      sync.Mutex
-	heard   commitAt // the latest report passed to overhear
-	heardAt time.Time
-	asked   commitAt // the report to inject next
-	done    uint64   // the highest commit index injected so far
-	held    uint64   // the last index that the log store has accepted
+	mu        sync.Mutex
+	heard     commitAt // the latest report passed to overhear
+	heardAt   time.Time
+	scheduled commitAt // the report to inject next
+	done      uint64   // the highest commit index injected so far
+	held      uint64   // the last index that the log store has accepted
 }
 
 // commitAt is a leader's report that it had committed the log up to index in term.
@@ -47,11 +47,11 @@ func (c commitAt) after(o commitAt) bool {
 func (c *commits) learn(leader string, term, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ask(commitAt{leader, term, index})
+	c.scheduleLocked(commitAt{leader, term, index})
 }
 
 // overhear records a leader's report without injecting it, because the leader's next AppendEntries
-// usually arrives before anyone needs it. A caller that does need it calls tell.
+// usually arrives before anyone needs it. A caller that does need it calls scheduleOverheard.
 func (c *commits) overhear(leader string, term, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -64,19 +64,19 @@ func (c *commits) overhear(leader string, term, index uint64) {
 // as contact with the leader, so an old report from a dead leader would delay the next election.
 const overheardFor = 10 * time.Millisecond
 
-// tell schedules the recorded report for injection, if it is recent and its index exceeds known.
-func (c *commits) tell(known uint64) {
+// scheduleOverheard schedules the recorded report for injection, if it is recent and its index exceeds known.
+func (c *commits) scheduleOverheard(known uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if known < c.heard.index && time.Since(c.heardAt) < overheardFor {
-		c.ask(c.heard)
+		c.scheduleLocked(c.heard)
 	}
 }
 
-// ask schedules at for injection, unless a later report is scheduled. The caller must hold mu.
-func (c *commits) ask(at commitAt) {
-	if at.after(c.asked) {
-		c.asked = at
+// scheduleLocked schedules at for injection, unless a later report is scheduled. The caller must hold mu.
+func (c *commits) scheduleLocked(at commitAt) {
+	if at.after(c.scheduled) {
+		c.scheduled = at
 		c.kick()
 	}
 }
@@ -87,7 +87,7 @@ func (c *commits) stored(last uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.held = last
-	if c.done < c.asked.index && c.asked.index <= last {
+	if c.done < c.scheduled.index && c.scheduled.index <= last {
 		c.kick()
 	}
 }
@@ -106,8 +106,8 @@ func (c *commits) kick() {
 	}
 }
 
-// tellCommits injects the scheduled reports until the member stops.
-func (rd *Reader) tellCommits() {
+// injectCommits injects the scheduled reports until the member stops.
+func (rd *Reader) injectCommits() {
 	c := rd.commits
 	for {
 		select {
@@ -116,7 +116,7 @@ func (rd *Reader) tellCommits() {
 			return
 		}
 		c.mu.Lock()
-		at, done, held := c.asked, c.done, c.held
+		at, done, held := c.scheduled, c.done, c.held
 		c.mu.Unlock()
 		if at.index <= done || rd.member.CommitIndex() >= at.index || held < at.index {
 			continue // Raft knows it already, or the entry has not arrived and stored will wake this loop

@@ -11,11 +11,11 @@ import (
 
 const (
 	// With one round at a time, a read on a busy member waits for the rest of the current round and then for
-	// its own: one and a half round trips. So one more concurrent round (lane) is allowed for each lanePer of
-	// round-trip time, up to maxRounds in total. On a faster network, sharing a round saves more than the wait
-	// costs.
-	lanePer   = 500 * time.Microsecond
-	maxRounds = 8
+	// its own: one and a half round trips. So one more concurrent round (lane) is allowed for each
+	// roundTripPerLane of round-trip time, up to maxRounds in total. On a faster network, sharing a round saves
+	// more than the wait costs.
+	roundTripPerLane = 500 * time.Microsecond
+	maxRounds        = 8
 
 	// lateAfter is how long a reader waits for its round before it also watches its context. Most rounds finish
 	// much sooner, and a request's context starts its timer only when Done is called.
@@ -161,12 +161,12 @@ func (r *rounds) take(lane int) *round {
 }
 
 // width returns the number of lanes in use. The caller must hold mu.
-func (r *rounds) width() int { return int(min(1+r.fastest/lanePer, maxRounds)) }
+func (r *rounds) width() int { return int(min(1+r.fastest/roundTripPerLane, maxRounds)) }
 
 func (r *rounds) took(d time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.fastest = min(d, r.fastest+lanePer/50)
+	r.fastest = min(d, r.fastest+roundTripPerLane/50)
 }
 
 // waiting returns the number of readers that are waiting for a round to begin.

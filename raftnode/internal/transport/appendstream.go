@@ -40,7 +40,7 @@ func (a *appendStreams) append(r call, req *raft.AppendEntriesRequest, resp *raf
 	if err != nil {
 		return err
 	}
-	r.follow(s.Exchange)
+	r.trackProgress(s.Exchange)
 	if err = s.send(req); err == nil {
 		err = s.receive(resp)
 	}

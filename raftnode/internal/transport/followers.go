@@ -161,9 +161,9 @@ func (r call) advanced() error {
 	return nil
 }
 
-// follow makes the stream's progress notices update the follower's record. If the follower's release sends no
-// notices, its progress becomes unknown, because its silence may only be a slow disk.
-func (r call) follow(e *peer.Exchange) {
+// trackProgress makes the stream's progress notices update the follower's record. If the follower's release
+// sends no notices, its progress becomes unknown, because its silence may only be a slow disk.
+func (r call) trackProgress(e *peer.Exchange) {
 	if e.OnNotice = r.advanced; !e.Notices {
 		r.end()
 	}

@@ -42,7 +42,7 @@ func (t *Transport) sendSnapshot(r call, req *raft.InstallSnapshotRequest, resp 
 	}
 	defer conn.Close()
 	r.update(func(f *follower) { *f = follower{heard: time.Now(), base: req.LastLogIndex} })
-	r.follow(conn)
+	r.trackProgress(conn)
 	return newMsgpackCodec(conn).installSnapshot(req, resp, data)
 }
 
