@@ -111,7 +111,7 @@ func (m *limitsMember) measure(g generator, taken int64) *measurement {
 	rs, p := m.srv.router.find(r)
 	require.Nil(m.t, p, g.route)
 	require.Equal(m.t, path, rs.path, "the generator's request has another route")
-	got := &measurement{m: m, name: method + " " + parts[0][:min(len(parts[0]), 70)], taken: taken, exempt: rs.always, header: http.Header{}, bodyBytes: uint64(r.ContentLength)}
+	got := &measurement{m: m, name: method + " " + parts[0][:min(len(parts[0]), 70)], taken: taken, exempt: rs.alwaysServed, header: http.Header{}, bodyBytes: uint64(r.ContentLength)}
 	for _, budget := range []*fair.Budget{m.srv.results, m.srv.responses} {
 		require.True(m.t, budget.Take("", taken))
 		defer budget.Release("", taken)

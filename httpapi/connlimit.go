@@ -17,9 +17,9 @@ import (
 
 const (
 	atConnLimit = "the member is at its connection limit"
-	// roomySamples is the number of recent samples in which a peer must have accepted connections to count as
+	// minAcceptingSamples is the number of recent samples in which a peer must have accepted connections to count as
 	// available.
-	roomySamples = 3
+	minAcceptingSamples = 3
 )
 
 // connLimit is a server's state with respect to Config.MaxConns.
@@ -56,7 +56,7 @@ func (s *Server) quorumAcceptsConns() bool {
 	if !ok {
 		return false
 	}
-	recent := node.Activity(s.life, uint64(time.Now().Add(-(roomySamples+1)*activityStep).UnixMilli()))
+	recent := node.Activity(s.life, uint64(time.Now().Add(-(minAcceptingSamples+1)*activityStep).UnixMilli()))
 	cluster, err := s.node.Cluster(s.life)
 	if err != nil {
 		return false
@@ -77,6 +77,6 @@ func (s *Server) quorumAcceptsConns() bool {
 }
 
 func keptAccepting(samples []*trivetpb.ActivitySample) bool {
-	samples = samples[max(len(samples)-roomySamples, 0):] // there are more if the peer's clock is ahead
+	samples = samples[max(len(samples)-minAcceptingSamples, 0):] // there are more if the peer's clock is ahead
 	return len(samples) > 0 && !slices.ContainsFunc(samples, func(s *trivetpb.ActivitySample) bool { return !s.AcceptsConnections })
 }

@@ -50,7 +50,7 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 		return p
 	}
 	if len(command.Continues) > 0 {
-		if p := knowsContinues(c); p != nil {
+		if p := checkContinuesSupported(c); p != nil {
 			return p
 		}
 	}
@@ -82,9 +82,9 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// knowsContinues rejects the field continues until every member supports it, because an older member
+// checkContinuesSupported rejects the field continues until every member supports it, because an older member
 // would stop at such a log entry.
-func knowsContinues(c *call) *trivetpb.Problem {
+func checkContinuesSupported(c *call) *trivetpb.Problem {
 	data := c.srv.node.Store()
 	if data.Continues() {
 		return nil
@@ -129,13 +129,13 @@ func (a *acquisition) propose(command *trivetpb.LockAcquire) (*trivetpb.LockResu
 	if c.deadline != nil {
 		c.cancel()
 	}
-	c.deadline, c.cancel = context.WithTimeout(a.unlessAbandoned(), c.query.Timeout)
+	c.deadline, c.cancel = context.WithTimeout(a.commandContext(), c.query.Timeout)
 	return proposeFor(c, (*trivetpb.Result).GetLock, &trivetpb.Command{Command: &trivetpb.Command_LockAcquire{LockAcquire: command}})
 }
 
-// unlessAbandoned returns the context for the request's commands. A disconnect cancels it only if the request
+// commandContext returns the context for the request's commands. A disconnect cancels it only if the request
 // has an identity.
-func (a *acquisition) unlessAbandoned() context.Context {
+func (a *acquisition) commandContext() context.Context {
 	if a.c.id.Given() {
 		return a.c.r.Context()
 	}

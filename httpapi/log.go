@@ -20,9 +20,9 @@ const (
 	maxLogs = 4
 	// maxLogBytes is the size at which a response ends.
 	maxLogBytes = 16 << 20
-	// logRest is how long entries accumulate between reads. Each read costs about as much as a put, and entries this
+	// logBatchDelay is how long entries accumulate between reads. Each read costs about as much as a put, and entries this
 	// recent are still in memory.
-	logRest = 100 * time.Millisecond
+	logBatchDelay = 100 * time.Millisecond
 )
 
 // getLog serves GET /v1/log: the applied log entries from an index on, in the logstream format. Together with an earlier
@@ -134,7 +134,7 @@ func (w *logWriter) follow(node logNode, next uint64, wait time.Duration) error 
 	ctx, stop := w.c.untilIsolated(ctx)
 	defer stop()
 	for !w.full() && node.AwaitApplied(ctx, next) == nil {
-		rest := time.NewTimer(logRest)
+		rest := time.NewTimer(logBatchDelay)
 		select {
 		case <-rest.C:
 		case <-ctx.Done():

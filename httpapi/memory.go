@@ -72,7 +72,7 @@ func (c *call) reserveResults(bytes int64) *trivetpb.Problem {
 
 // reserveList reserves memory for one page of the list that the request reads, unless the resource is sized.
 func (c *call) reserveList() *trivetpb.Problem {
-	if c.resource.sized {
+	if c.resource.noListReservation {
 		return nil
 	}
 	entries := uint64(request.MaxLimit)
@@ -170,7 +170,7 @@ func (m *responseMemory) full(c *call, buffer []byte, most int) bool {
 // before a write, which a slow client can block.
 func (m *responseMemory) cover(c *call, buffer []byte) *trivetpb.Problem {
 	// Health checks, status and metrics are exempt, because an overloaded member must still report on itself.
-	if m.holds(len(buffer)) || c.resource.always || m.grow(c, len(buffer)) {
+	if m.holds(len(buffer)) || c.resource.alwaysServed || m.grow(c, len(buffer)) {
 		return nil
 	}
 	return c.noResponseMemory()

@@ -168,7 +168,7 @@ func (m *httpMetrics) route(rs *resource) *routeMetrics {
 		mm := &methodMetrics{counter: func(status int) prometheus.Counter {
 			return m.requests.WithLabelValues(rs.path, name, strconv.Itoa(status))
 		}}
-		if !rs.watch && !rs.lasting {
+		if !rs.watch && !rs.clientSetsDuration {
 			mm.seconds = sync.OnceValue(func() prometheus.Observer { return m.seconds.WithLabelValues(rs.path, name) })
 		}
 		r.methods[name] = mm

@@ -30,9 +30,9 @@ type resource struct {
 	// bounded is set if requests finish within the server's write timeout, so that over HTTP/2 they need no
 	// streamWriter.
 	bounded bool
-	// always is set if the resource is served even during a drain or overload, so that such a member does not
+	// alwaysServed is set if the resource is served even during a drain or overload, so that such a member does not
 	// look dead.
-	always bool
+	alwaysServed bool
 	// anyHost is set if browsers may use any Host here: health checks often look like browsers, and a foreign
 	// web site learns nothing from these responses.
 	anyHost bool
@@ -40,12 +40,12 @@ type resource struct {
 	anyQuery bool
 	// watch is set if requests stay open for as long as the caller likes. They have their own budget.
 	watch bool
-	// lasting is set if the client chooses the response's duration, which is then excluded from latency
+	// clientSetsDuration is set if the client chooses the response's duration, which is then excluded from latency
 	// metrics.
-	lasting bool
-	// sized is set if the resource's reads need little memory, or reserve it themselves. Otherwise each read
+	clientSetsDuration bool
+	// noListReservation is set if the resource's reads need little memory, or reserve it themselves. Otherwise each read
 	// reserves memory for one page of a list: see memory.go.
-	sized bool
+	noListReservation bool
 	// auditWrites is set if writes are administrative, although they need no admin token.
 	auditWrites bool
 }
@@ -62,7 +62,7 @@ type method struct {
 // document.
 func (s *Server) resources() []*resource {
 	return []*resource{
-		{path: "/v1/kv/{key}", fast: true, short: true, bounded: true, sized: true, methods: map[string]method{
+		{path: "/v1/kv/{key}", fast: true, short: true, bounded: true, noListReservation: true, methods: map[string]method{
 			http.MethodGet:    {s.getKey, with(request.ReadParams, "revision", "wait_revision", "values", "raw"), needsRule},
 			http.MethodPut:    {s.putKey, []string{"lease", "ttl", "expires_at", "keep_lease", "prev", "values"}, needsRule},
 			http.MethodPatch:  {s.patchKey, nil, needsRule},
@@ -72,10 +72,10 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/batch", fast: true, short: true, bounded: true, methods: map[string]method{
 			http.MethodPost: {s.batch, with(request.ReadParams, "values"), needsRule},
 		}},
-		{path: "/v1/txn", fast: true, short: true, bounded: true, sized: true, methods: map[string]method{
+		{path: "/v1/txn", fast: true, short: true, bounded: true, noListReservation: true, methods: map[string]method{
 			http.MethodPost: {s.txn, with(request.ReadParams, "values"), needsRule},
 		}},
-		{path: "/v1/kv", fast: true, short: true, bounded: true, sized: true, methods: map[string]method{
+		{path: "/v1/kv", fast: true, short: true, bounded: true, noListReservation: true, methods: map[string]method{
 			http.MethodGet: {s.getRange, with(request.ReadParams, "revision", "prefix", "prefix64", "start", "start64", "end", "end64",
 				"limit", "cursor", "after", "after64", "keys_only", "count_only", "reverse", "expiry", "delimiter", "values"), needsRule},
 			http.MethodDelete: {s.deleteRange, []string{"prefix", "prefix64", "start", "start64", "end", "end64", "all"}, needsRule},
@@ -83,10 +83,10 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/queues", methods: map[string]method{
 			http.MethodGet: {s.listQueues, with(request.ReadParams, "limit", "cursor"), needsRule},
 		}},
-		{path: "/v1/queues/{queue}", fast: true, sized: true, methods: map[string]method{
+		{path: "/v1/queues/{queue}", fast: true, noListReservation: true, methods: map[string]method{
 			http.MethodGet: {s.getQueue, request.ReadParams, needsRule},
 		}},
-		{path: "/v1/queues/{queue}/receive", fast: true, lasting: true, methods: map[string]method{
+		{path: "/v1/queues/{queue}/receive", fast: true, clientSetsDuration: true, methods: map[string]method{
 			http.MethodPost: {s.receive, []string{"values"}, needsRule},
 		}},
 		{path: "/v1/queues/{queue}/pause", fast: true, methods: map[string]method{
@@ -121,7 +121,7 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/indexes", methods: map[string]method{
 			http.MethodGet: {s.listIndexes, request.ReadParams, needsRule},
 		}},
-		{path: "/v1/indexes/{index}", fast: true, sized: true, auditWrites: true, methods: map[string]method{
+		{path: "/v1/indexes/{index}", fast: true, noListReservation: true, auditWrites: true, methods: map[string]method{
 			http.MethodGet:    {s.getIndex, request.ReadParams, needsRule},
 			http.MethodPut:    {s.createIndex, nil, needsRule},
 			http.MethodDelete: {s.dropIndex, nil, needsRule},
@@ -129,7 +129,7 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/indexes/{index}/report", fast: true, methods: map[string]method{
 			http.MethodGet: {s.reportIndex, with(request.ReadParams, "limit"), needsRule},
 		}},
-		{path: "/v1/indexes/{index}/query", fast: true, short: true, sized: true, methods: map[string]method{
+		{path: "/v1/indexes/{index}/query", fast: true, short: true, noListReservation: true, methods: map[string]method{
 			http.MethodPost: {s.queryIndex, with(request.ReadParams, "values"), needsRule},
 		}},
 		{path: "/v1/leases", methods: map[string]method{
@@ -144,7 +144,7 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/locks", methods: map[string]method{
 			http.MethodGet: {s.listLocks, with(request.ReadParams, "prefix", "prefix64", "limit", "cursor"), needsRule},
 		}},
-		{path: "/v1/locks/{name}", sized: true, methods: map[string]method{
+		{path: "/v1/locks/{name}", noListReservation: true, methods: map[string]method{
 			http.MethodPost:   {s.acquireLock, nil, needsRule},
 			http.MethodGet:    {s.getLock, request.ReadParams, needsRule},
 			http.MethodPut:    {s.keepLock, nil, needsRule},
@@ -158,7 +158,7 @@ func (s *Server) resources() []*resource {
 			http.MethodPut:    {s.putPool, nil, needsRule},
 			http.MethodDelete: {s.deletePool, []string{"force"}, needsRule},
 		}},
-		{path: "/v1/pools/{pool}/instances/{id}", sized: true, methods: map[string]method{
+		{path: "/v1/pools/{pool}/instances/{id}", noListReservation: true, methods: map[string]method{
 			http.MethodGet:    {s.getInstance, request.ReadParams, needsRule},
 			http.MethodPut:    {s.putInstance, nil, needsRule},
 			http.MethodDelete: {s.removeInstance, []string{"token"}, needsRule},
@@ -174,7 +174,7 @@ func (s *Server) resources() []*resource {
 			http.MethodPut:    {s.putFollower, nil, needsRule},
 			http.MethodDelete: {s.deleteFollower, nil, needsRule},
 		}},
-		{path: "/v1/pools/{pool}/owner", sized: true, methods: map[string]method{
+		{path: "/v1/pools/{pool}/owner", noListReservation: true, methods: map[string]method{
 			http.MethodGet: {s.getOwner, with(request.ReadParams, "key", "key64", "partition"), needsRule},
 		}},
 		{path: "/v1/pools/{pool}/targets", methods: map[string]method{
@@ -204,14 +204,14 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/tokens/{id}", methods: map[string]method{
 			http.MethodDelete: {s.revokeToken, nil, needsAdmin},
 		}},
-		{path: "/v1/free", sized: true, methods: map[string]method{
+		{path: "/v1/free", noListReservation: true, methods: map[string]method{
 			http.MethodPost: {s.free, nil, needsAdmin},
 		}},
-		{path: "/v1/snapshot", sized: true, methods: map[string]method{
+		{path: "/v1/snapshot", noListReservation: true, methods: map[string]method{
 			http.MethodGet: {s.getSnapshot, nil, needsAdmin},
 			http.MethodPut: {s.putSnapshot, nil, needsAdmin},
 		}},
-		{path: "/v1/log", lasting: true, methods: map[string]method{
+		{path: "/v1/log", clientSetsDuration: true, methods: map[string]method{
 			http.MethodGet: {s.getLog, []string{"from_index", "wait"}, needsAdmin},
 		}},
 		{path: "/v1/quotas", methods: map[string]method{
@@ -250,31 +250,31 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/cluster/transfer", methods: map[string]method{
 			http.MethodPost: {s.transfer, nil, needsAdmin},
 		}},
-		{path: "/v1/status", always: true, methods: map[string]method{
+		{path: "/v1/status", alwaysServed: true, methods: map[string]method{
 			http.MethodGet: {s.status, nil, needsToken},
 		}},
-		{path: "/v1/activity", always: true, methods: map[string]method{
+		{path: "/v1/activity", alwaysServed: true, methods: map[string]method{
 			http.MethodGet: {s.getActivity, []string{"since"}, needsToken},
 		}},
-		{path: "/", always: true, methods: map[string]method{
+		{path: "/", alwaysServed: true, methods: map[string]method{
 			http.MethodGet: {s.page, nil, needsNothing},
 		}},
-		{path: "/ui", always: true, methods: map[string]method{
+		{path: "/ui", alwaysServed: true, methods: map[string]method{
 			http.MethodGet: {s.page, nil, needsNothing},
 		}},
-		{path: "/ui/{file}", always: true, anyQuery: true, methods: map[string]method{
+		{path: "/ui/{file}", alwaysServed: true, anyQuery: true, methods: map[string]method{
 			http.MethodGet: {s.page, nil, needsNothing},
 		}},
-		{path: "/livez", always: true, anyHost: true, methods: map[string]method{
+		{path: "/livez", alwaysServed: true, anyHost: true, methods: map[string]method{
 			http.MethodGet: {s.livez, nil, needsNothing},
 		}},
-		{path: "/readyz", always: true, anyHost: true, methods: map[string]method{
+		{path: "/readyz", alwaysServed: true, anyHost: true, methods: map[string]method{
 			http.MethodGet: {s.readyz, []string{"max_lag"}, needsNothing},
 		}},
-		{path: "/metrics", always: true, methods: map[string]method{
+		{path: "/metrics", alwaysServed: true, methods: map[string]method{
 			http.MethodGet: {s.metricsPage, []string{"exemplars"}, needsMetrics},
 		}},
-		{path: "/v1/openapi.json", always: true, methods: map[string]method{
+		{path: "/v1/openapi.json", alwaysServed: true, methods: map[string]method{
 			http.MethodGet: {s.openAPI, nil, needsNothing},
 		}},
 	}

@@ -254,7 +254,7 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 	if c.valueForm, p = encode.ParseValueForm(&c.query); p != nil {
 		return p
 	}
-	if !rs.always && s.draining.Load() {
+	if !rs.alwaysServed && s.draining.Load() {
 		return &trivetpb.Problem{Code: trivetpb.Code_DRAINING}
 	}
 	if c.hostProblem != nil && !rs.anyHost {
@@ -272,11 +272,11 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 	if p := c.authenticate(m.needs); p != nil {
 		return p
 	}
-	if c.conn != nil && !c.conn.Admit(c.name(), c.caller != nil) && !rs.always {
+	if c.conn != nil && !c.conn.Admit(c.name(), c.caller != nil) && !rs.alwaysServed {
 		c.set("Connection", "close")
 		return c.overloaded(refusedConnections, "too many connections to this member")
 	}
-	if !rs.always {
+	if !rs.alwaysServed {
 		if p := c.admit(); p != nil {
 			return p
 		}

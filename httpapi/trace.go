@@ -82,7 +82,7 @@ func isLongRunning(rs *resource, method string, q *request.Query) bool {
 	case "/v1/snapshot":
 		return true
 	}
-	return rs.watch || rs.lasting || q.Has("wait_revision")
+	return rs.watch || rs.clientSetsDuration || q.Has("wait_revision")
 }
 
 // slowLogPause is the minimum interval between slow request log lines, so that an overload does not flood the

@@ -255,7 +255,7 @@ func (a *applier) ownerName() string {
 
 func (a *applier) tokenCommand(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.Problem {
 	if a.settings.Level < LevelTokens {
-		return unknownBefore("API tokens")
+		return unsupportedAtLevel("API tokens")
 	}
 	switch c := c.Command.(type) {
 	case *trivetpb.Command_TokenCreate:
@@ -271,13 +271,13 @@ func (a *applier) tokenCommand(c *trivetpb.Command, result *trivetpb.Result) *tr
 // tokenCreate adds a token. It is safe to retry, because the ID is derived from the token's hash.
 func (a *applier) tokenCreate(c *trivetpb.TokenCreate, result *trivetpb.Result) *trivetpb.Problem {
 	if c.Token.Certificate != "" && a.settings.Level < levelCertificates {
-		return unknownBefore(certificatesFeature)
+		return unsupportedAtLevel(certificatesFeature)
 	}
 	if c.Replace && a.settings.Level < LevelRebind {
-		return unknownBefore(rebindFeature)
+		return unsupportedAtLevel(rebindFeature)
 	}
 	if hasNamedRules(c.Token) && a.settings.Level < levelNamedRules {
-		return unknownBefore(namedRulesFeature)
+		return unsupportedAtLevel(namedRulesFeature)
 	}
 	id := access.IDOf(c.Token.Hash)
 	if found, ok := a.apiTokens.get(id); ok {
@@ -499,7 +499,7 @@ func (v *View) writeAPITokens(out *recordWriter) {
 }
 
 // addAPIToken loads a token record. It returns what is wrong with the record, or "".
-func (in *restReader) addAPIToken(m *trivetpb.APIToken) string {
+func (in *nonKeyReader) addAPIToken(m *trivetpb.APIToken) string {
 	switch {
 	case m == nil || validate.AnyUnknown(m.ProtoReflect()):
 		return "a token has a field that is not known"

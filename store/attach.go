@@ -23,7 +23,7 @@ func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Pr
 				return 0, p
 			}
 		}
-		return a.grantOwn(lease{ttlMS: op.TtlMs, owner: a.followerOwner(op.Key), urgent: access.FollowedPool(op.Key) != nil}), nil
+		return a.grantPerKeyLease(lease{ttlMS: op.TtlMs, owner: a.followerOwner(op.Key), urgent: access.FollowedPool(op.Key) != nil}), nil
 	case op.Lease != 0:
 		l, p := a.findLease(op.Lease)
 		if p != nil {
@@ -45,10 +45,10 @@ func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Pr
 // grantTTL creates the lease that implements a key's TTL. The lease also ends when its last key is detached, or
 // when the command is undone.
 func (a *applier) grantTTL(ttlMS uint64, delay bool) uint64 {
-	return a.grantOwn(lease{ttlMS: ttlMS, delay: delay})
+	return a.grantPerKeyLease(lease{ttlMS: ttlMS, delay: delay})
 }
 
-func (a *applier) grantOwn(l lease) uint64 {
+func (a *applier) grantPerKeyLease(l lease) uint64 {
 	a.meter(deadlineWork)
 	l.own, l.urgent = true, l.urgent && a.settings.Level >= LevelMeter
 	id := a.grant(l)

@@ -42,7 +42,7 @@ func (a *applier) steps() (steps []step) {
 		steps = append(steps, a.sweepStale)
 	}
 	if a.retaining.Len() > 0 {
-		steps = append(steps, a.retainUntil)
+		steps = append(steps, a.applyRetentionsUntil)
 	}
 	for i := range a.quotas {
 		if q := &a.quotas[i]; q.Counting() {
@@ -63,8 +63,8 @@ func (st *state) hasSteps() bool {
 }
 
 func (a *applier) classesDue() (n int) {
-	for class := range dueClasses {
-		if next := a.earliestAmong(func(c dueClass) bool { return c == class }); next.isDue(a.clockMS) {
+	for class := range numDeadlineClasses {
+		if next := a.earliestAmong(func(c deadlineClass) bool { return c == class }); next.isDue(a.clockMS) {
 			n++
 		}
 	}
@@ -73,10 +73,10 @@ func (a *applier) classesDue() (n int) {
 
 // endDue processes the deadlines that have passed, earliest first, until each class has used its share.
 func (a *applier) endDue(share uint64) {
-	var used [dueClasses]uint64
+	var used [numDeadlineClasses]uint64
 	for {
 		// Expiring a single lease can use up the entry's work.
-		next := a.earliestAmong(func(class dueClass) bool {
+		next := a.earliestAmong(func(class deadlineClass) bool {
 			return used[class] < share && (class.urgent() || a.budget.work < EntryWork)
 		})
 		if !next.isDue(a.clockMS) {
@@ -121,7 +121,7 @@ func (a *applier) end(d due) (keys int) {
 func (a *applier) expireLease(id uint64) int {
 	a.meter(deadlineWork)
 	l, _ := a.leases.get(id)
-	if a.retainInstead(l) {
+	if a.replaceOutdatedRetention(l) {
 		return 1
 	}
 	a.expiring = true

@@ -135,7 +135,7 @@ func TestVerificationRetainsNoResultsOrLocks(t *testing.T) {
 	for i := range 50 {
 		fine(t, s, 6000, acquire(strings.Repeat("n", i+1), "owner", 60_000, 0))
 	}
-	for _, keep := range []keeping{keepLeases, keepBackup} {
+	for _, keep := range []keepMode{keepLeases, keepBackup} {
 		in, err := openSnapshot(snapshotOf(t, s), Level)
 		require.NoError(t, err)
 		in.keep = keep

@@ -77,8 +77,8 @@ func (b *budget) walk(keys uint64) bool {
 	return !b.deferred && (b.maxWalked == 0 || b.walked <= b.maxWalked)
 }
 
-// walkedTooFar returns a problem if the budget is exhausted.
-func (b *budget) walkedTooFar() *trivetpb.Problem {
+// checkExhausted returns a problem if the budget is exhausted.
+func (b *budget) checkExhausted() *trivetpb.Problem {
 	if b.walk(0) {
 		return nil
 	}

@@ -93,12 +93,12 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 			return problemf(trivetpb.Code_BAD_REQUEST, "a txn cannot hold a txn")
 		}
 		if what := etcdFeatureInOne(op); what != "" {
-			return unknownBefore(what)
+			return unsupportedAtLevel(what)
 		}
 	}
 	if !l.data && txns == 0 {
 		if what := dataIn(op); what != "" {
-			return unknownBefore(what)
+			return unsupportedAtLevel(what)
 		}
 	}
 	switch op := op.Op.(type) {

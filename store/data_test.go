@@ -182,7 +182,7 @@ func TestOnlyTheQuotaLimitsTTLs(t *testing.T) {
 	require.Zero(t, one(opCommand(ttlPut("k0", "", 2000))), "replacing a TTL needs no room")
 	require.EqualValues(t, 2*each, s.Stats().Bytes)
 
-	in := restReader{rest: newState(), leases: [2]int{MaxLeases * 5 / 4, 0}}
+	in := nonKeyReader{rest: newState(), leases: [2]int{MaxLeases * 5 / 4, 0}}
 	in.rest.settings.Level = LevelData
 	require.Empty(t, in.addLease(&trivetpb.SnapshotLease{Id: 1, TtlMs: 1000, Own: true}))
 	require.NotEmpty(t, in.addLease(&trivetpb.SnapshotLease{Id: 2, TtlMs: 1000}))

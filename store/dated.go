@@ -34,14 +34,14 @@ const (
 
 // grantUntil is like grantTTL, but the lease ends at a Unix time.
 func (a *applier) grantUntil(unixMS uint64, delay bool) uint64 {
-	return a.grantOwn(lease{deadlineMS: unixMS, dated: true, delay: delay})
+	return a.grantPerKeyLease(lease{deadlineMS: unixMS, dated: true, delay: delay})
 }
 
 // expires reports whether the lease implements an expires_at, so that its keys are in state.datedKeys. The keys
 // of a run_at are not, because no command has to wait for an overdue delay to end.
 func (l *lease) expires() bool { return l.dated && !l.delay }
 
-func (st *state) heapOf(l *lease) *dueHeap {
+func (st *state) heapOf(l *lease) *deadlineHeap {
 	if l.dated {
 		return &st.dates
 	}
@@ -94,8 +94,8 @@ func (a *applier) expireDatedUntil(work uint64) {
 	}
 }
 
-// expireNamed expires the overdue keys that op could see, and reports whether none is left.
-func (a *applier) expireNamed(op *trivetpb.Op) bool {
+// expireOverdueKeysOf expires the overdue keys that op could see, and reports whether none is left.
+func (a *applier) expireOverdueKeysOf(op *trivetpb.Op) bool {
 	if op == nil || !mayBeDue(a.nextDate(), a.unixMS) {
 		return true
 	}
@@ -129,7 +129,7 @@ func (a *applier) conflictsWithOverdue() *trivetpb.Problem {
 	}
 	for _, change := range a.indexChanges {
 		x := change.index
-		if x.violation(change.new, a.tied) != trivetpb.Code_NOT_UNIQUE {
+		if x.violation(change.new, a.maybeDuplicate) != trivetpb.Code_NOT_UNIQUE {
 			continue
 		}
 		for values := range x.entriesIn(change.new.values) {

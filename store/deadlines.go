@@ -20,13 +20,13 @@ func (s *Store) ClockMS() uint64 { return s.clock.Load() }
 // never stands for no deadline.
 const never = math.MaxUint64
 
-// dueKind is the kind of object that a deadline belongs to. In the heaps, ties go to the lowest kind. That
+// deadlineKind is the kind of object that a deadline belongs to. In the heaps, ties go to the lowest kind. That
 // order is part of the state machine, because one command processes only a limited number of deadlines.
-type dueKind uint8
+type deadlineKind uint8
 
 const (
 	// Leases expire before waits, so a waiter whose wait ends together with the holder's lease gets the lock.
-	dueLease dueKind = iota + 1
+	dueLease deadlineKind = iota + 1
 	dueWaiter
 	dueSession
 	dueKeyed
@@ -43,55 +43,55 @@ type due struct {
 	deadlineMS uint64
 	id         uint64
 	index      int32 // the position in the heap
-	kind       dueKind
-	class      dueClass
+	kind       deadlineKind
+	class      deadlineClass
 }
 
 func (d *due) isDue(clockMS uint64) bool { return d.deadlineMS <= clockMS && d.deadlineMS != never }
 
-// dueClass groups deadlines that may wait behind each other. From LevelMeter, each class has its own share
+// deadlineClass groups deadlines that may wait behind each other. From LevelMeter, each class has its own share
 // of background work.
-type dueClass uint8
+type deadlineClass uint8
 
 const (
-	classHolders  dueClass = iota // locks and their waiters, pools and their instances, tokens, uploads
-	classTimeouts                 // jobs in flight and follower entries
-	classLeases                   // granted by clients
+	classHolders  deadlineClass = iota // locks and their waiters, pools and their instances, tokens, uploads
+	classTimeouts                      // jobs in flight and follower entries
+	classLeases                        // granted by clients
 	classTTLs
 	classDelays
 	classRetries // sessions and idempotency keys
-	dueClasses
+	numDeadlineClasses
 )
 
 // urgent reports whether the class has deadlines that delay an application's failover, such as the expiry of a
 // crashed lock holder's lease.
-func (c dueClass) urgent() bool { return c <= classTimeouts }
+func (c deadlineClass) urgent() bool { return c <= classTimeouts }
 
-// dueQueue has the deadlines on the replicated clock, by class.
-type dueQueue [dueClasses]dueHeap
+// deadlineQueue has the deadlines on the replicated clock, by class.
+type deadlineQueue [numDeadlineClasses]deadlineHeap
 
-func (q *dueQueue) push(d *due)   { q[d.class].push(d) }
-func (q *dueQueue) remove(d *due) { q[d.class].remove(d) }
+func (q *deadlineQueue) push(d *due)   { q[d.class].push(d) }
+func (q *deadlineQueue) remove(d *due) { q[d.class].remove(d) }
 
 func (d *due) before(e *due) bool {
 	return cmp.Or(cmp.Compare(d.at, e.at), cmp.Compare(d.kind, e.kind), cmp.Compare(d.id, e.id)) < 0
 }
 
-// dueHeap is a min-heap of deadlines with lazy updates.
+// deadlineHeap is a min-heap of deadlines with lazy updates.
 //
 // A busy session or lease extends its deadline in every entry. That changes only deadlineMS, and the method
 // first corrects the heap position once the deadline reaches the top. A deadline that moves earlier must be
 // removed and pushed again.
-type dueHeap struct{ of []*due }
+type deadlineHeap struct{ of []*due }
 
-func (h *dueHeap) push(d *due) {
+func (h *deadlineHeap) push(d *due) {
 	d.at = d.deadlineMS
 	d.index = int32(len(h.of))
 	h.of = append(h.of, d)
 	h.up(len(h.of) - 1)
 }
 
-func (h *dueHeap) remove(d *due) {
+func (h *deadlineHeap) remove(d *due) {
 	last := len(h.of) - 1
 	at := int(d.index)
 	h.swap(at, last)
@@ -104,7 +104,7 @@ func (h *dueHeap) remove(d *due) {
 }
 
 // first returns the earliest deadline, or nil.
-func (h *dueHeap) first() *due {
+func (h *deadlineHeap) first() *due {
 	for len(h.of) > 0 {
 		top := h.of[0]
 		if top.at == top.deadlineMS {
@@ -116,12 +116,12 @@ func (h *dueHeap) first() *due {
 	return nil
 }
 
-func (h *dueHeap) swap(i, j int) {
+func (h *deadlineHeap) swap(i, j int) {
 	h.of[i], h.of[j] = h.of[j], h.of[i]
 	h.of[i].index, h.of[j].index = int32(i), int32(j)
 }
 
-func (h *dueHeap) up(i int) {
+func (h *deadlineHeap) up(i int) {
 	for i > 0 {
 		parent := (i - 1) / 2
 		if !h.of[i].before(h.of[parent]) {
@@ -132,7 +132,7 @@ func (h *dueHeap) up(i int) {
 	}
 }
 
-func (h *dueHeap) down(i int) {
+func (h *deadlineHeap) down(i int) {
 	for {
 		smallest := i
 		for child := 2*i + 1; child <= 2*i+2 && child < len(h.of); child++ {
@@ -149,13 +149,13 @@ func (h *dueHeap) down(i int) {
 }
 
 // earliest returns the next deadline, whether or not it has passed. Its deadlineMS is never if there is none.
-func (st *state) earliest() due { return st.earliestAmong(func(dueClass) bool { return true }) }
+func (st *state) earliest() due { return st.earliestAmong(func(deadlineClass) bool { return true }) }
 
 // earliestAmong is like earliest, but considers only the classes that include accepts. For idempotency keys and
 // uploads, the result's id is 0.
-func (st *state) earliestAmong(include func(dueClass) bool) due {
+func (st *state) earliestAmong(include func(deadlineClass) bool) due {
 	next := due{at: never, deadlineMS: never}
-	for class := range dueClasses {
+	for class := range numDeadlineClasses {
 		if d := st.dues[class].first(); d != nil && d.before(&next) && include(class) {
 			next = *d
 		}

@@ -74,7 +74,7 @@ func (a *applier) deleteRange(op *trivetpb.DeleteOp, out *trivetpb.DeleteResult)
 				return p
 			}
 		}
-		if p := a.budget.walkedTooFar(); p != nil {
+		if p := a.budget.checkExhausted(); p != nil {
 			return p
 		}
 		left -= uint64(len(found))

@@ -15,7 +15,7 @@ func escapeNUL(key string) string { return strings.ReplaceAll(key, "\x00", "\x00
 
 // keyedOf returns the entry for the key in the owner's scope, or nil. Below levelFair, all owners
 // share one scope.
-func (st *state) keyedOf(key, owner string) *keyed {
+func (st *state) keyedOf(key, owner string) *idempotencyEntry {
 	if st.settings.Level < levelFair {
 		return st.anyKeyed(key, everyKeyed)
 	}
@@ -24,8 +24,8 @@ func (st *state) keyedOf(key, owner string) *keyed {
 }
 
 // anyKeyed returns the first matching entry for the key, whoever owns it, or nil.
-func (st *state) anyKeyed(key string, matches func(*keyed) bool) (found *keyed) {
-	btreeOf(&st.keys).Ascend(scopedKey(key, ""), func(_ string, k *keyed) bool {
+func (st *state) anyKeyed(key string, matches func(*idempotencyEntry) bool) (found *idempotencyEntry) {
+	btreeOf(&st.keys).Ascend(scopedKey(key, ""), func(_ string, k *idempotencyEntry) bool {
 		same := k.key() == key
 		if same && matches(k) {
 			found = k
@@ -41,7 +41,7 @@ func (st *state) anyKeyed(key string, matches func(*keyed) bool) (found *keyed) 
 // retry must be recognized in both directions. So every caller may use an entry without an owner, and a
 // command without a token may use any entry. That reveals nothing: such a command has all permissions.
 // A revoked token has no caller either; its command is refused, or the gate withholds the replay.
-func (a *applier) callersKeyed(key string, matches func(*keyed) bool) *keyed {
+func (a *applier) callersKeyed(key string, matches func(*idempotencyEntry) bool) *idempotencyEntry {
 	if a.caller == nil && a.settings.Level >= levelSecuring {
 		return cmp.Or(a.anyKeyed(key, matches), a.anyKeyed(key, everyKeyed))
 	}
@@ -52,4 +52,4 @@ func (a *applier) callersKeyed(key string, matches func(*keyed) bool) *keyed {
 	return k
 }
 
-func everyKeyed(*keyed) bool { return true }
+func everyKeyed(*idempotencyEntry) bool { return true }

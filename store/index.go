@@ -193,7 +193,7 @@ func (st *state) uncharge(x *index) {
 
 // setEntries replaces what an index holds for a key. If it returns false, no other key has any of the new
 // values.
-func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) (tied bool) {
+func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) (maybeDuplicate bool) {
 	before := x.charge(st.settings.Level)
 	x.add(x.indexDefinition, c.Key(), old, -1)
 	x.add(x.indexDefinition, c.Key(), new, +1)
@@ -204,7 +204,7 @@ func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) (tied
 		x.entries.Delete(indextree.Entry{Values: values, Chain: c})
 	}
 	for values := range x.entriesIn(new.values) {
-		tied = x.entries.Insert(indextree.Entry{Values: values, Chain: c}) || tied
+		maybeDuplicate = x.entries.Insert(indextree.Entry{Values: values, Chain: c}) || maybeDuplicate
 	}
 	if new.cached {
 		x.cached[c] = new.values
@@ -212,7 +212,7 @@ func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) (tied
 		delete(x.cached, c)
 	}
 	x.frozen, st.frozenIndexes = nil, nil
-	return tied
+	return maybeDuplicate
 }
 
 // indexChange records a change of the current command, to check and undo it.
@@ -268,7 +268,7 @@ func (a *applier) changeEntries(change indexChange) {
 	if x := change.index; change.old != change.new || change.encodedTwice {
 		a.budget.charge(indexWork * max(1, x.countEntries(change.old.values), x.countEntries(change.new.values)))
 		if a.setEntries(x, change.chain, change.old, change.new) && x.spec.Unique {
-			a.tied = true
+			a.maybeDuplicate = true
 		}
 		a.indexChanges = append(a.indexChanges, change)
 	}
@@ -299,11 +299,11 @@ func (x *index) holders(values string) (holders [2]*keyindex.Chain, n int) {
 // violation returns the reason why the index rejects a document whose entries were already inserted, or OK. It
 // looks for duplicates only if tied is set, which means that this insertion or a later one may have met equal
 // values.
-func (x *index) violation(held indexed, tied bool) trivetpb.Code {
+func (x *index) violation(held indexed, maybeDuplicate bool) trivetpb.Code {
 	switch {
 	case held.values == unindexable && (x.spec.Unique || x.spec.Strict):
 		return trivetpb.Code_NOT_INDEXABLE
-	case !x.spec.Unique || !tied:
+	case !x.spec.Unique || !maybeDuplicate:
 		return trivetpb.Code_OK
 	}
 	for values := range x.entriesIn(held.values) {
@@ -318,7 +318,7 @@ func (x *index) violation(held indexed, tied bool) trivetpb.Code {
 // two values. The problem does not name the other key, which the caller may not be allowed to read.
 func (a *applier) violatesIndex() *trivetpb.Problem {
 	for _, change := range a.indexChanges {
-		if reason := change.index.violation(change.new, a.tied); reason != trivetpb.Code_OK || change.encodedTwice {
+		if reason := change.index.violation(change.new, a.maybeDuplicate); reason != trivetpb.Code_OK || change.encodedTwice {
 			kind, name, why := "strict", change.index.spec.Name, indexFailures[reason]
 			if change.index.spec.Unique {
 				kind = "unique"

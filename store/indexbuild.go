@@ -126,7 +126,7 @@ func (a *applier) buildStep(x *index, ends stepEnd) {
 		entries := max(1, x.countEntries(held.values))
 		keys += int(entries)
 		a.budget.charge(indexWork * entries)
-		tied := a.setEntries(x, c, indexed{}, held)
+		maybeDuplicate := a.setEntries(x, c, indexed{}, held)
 		quota := a.quota(a.totals)
 		full := quota != 0 && a.charged(a.totals) > max(quota, before) || a.quotas.entriesExceed(c.Key()) && x.countEntries(held.values) > 0
 		if full && a.stale.len() > 0 { // removing the stale documents may free enough space, so retry this key later
@@ -134,7 +134,7 @@ func (a *applier) buildStep(x *index, ends stepEnd) {
 			done = false
 			return false
 		}
-		if x.cursor, x.failure = c.Key(), x.violation(held, tied); full {
+		if x.cursor, x.failure = c.Key(), x.violation(held, maybeDuplicate); full {
 			x.failure = trivetpb.Code_QUOTA_EXCEEDED
 		}
 		return x.failure == trivetpb.Code_OK

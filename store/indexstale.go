@@ -164,8 +164,8 @@ func (v *View) hasStale(x *index) bool {
 	return ok
 }
 
-// unlessStale turns an exceeded quota into a deferral while stale entries with its prefix count toward it.
-func (a *applier) unlessStale(prefix string, exceeded *trivetpb.Problem) *trivetpb.Problem {
+// deferIfStale turns an exceeded quota into a deferral while stale entries with its prefix count toward it.
+func (a *applier) deferIfStale(prefix string, exceeded *trivetpb.Problem) *trivetpb.Problem {
 	if _, ok := firstStale(a.stale.m, prefix); ok {
 		return trivetpb.NewDeferral()
 	}
@@ -183,7 +183,7 @@ func (v *View) writeStale(out *recordWriter) {
 	})
 }
 
-func (in *restReader) addStale(m *trivetpb.SnapshotStale) string {
+func (in *nonKeyReader) addStale(m *trivetpb.SnapshotStale) string {
 	in.backlog.worker.Wait() // a corrupt file may have a stale document among the keys
 	switch {
 	case m == nil || validate.HasUnknown(m) || in.rest.settings.Level < LevelMeter:

@@ -138,7 +138,7 @@ func requireRestSound(t require.TestingT, st *state) {
 		return true
 	})
 	require.Equal(t, st.nodeSessions, nodes)
-	btreeOf(st.keyed.m).Scan(func(order string, k *keyed) bool {
+	btreeOf(st.keyed.m).Scan(func(order string, k *idempotencyEntry) bool {
 		require.Equal(t, keyedOrder(k.deadlineMS(), scopedKey(k.key(), k.owner())), order)
 		same := st.keyedOf(k.key(), k.owner())
 		require.Same(t, k, same)
@@ -240,7 +240,7 @@ func recomputedRest(v *View) uint64 {
 		return true
 	})
 	btreeOf(v.rest.pools).Scan(func(_ string, p *pool) bool { sum += p.hashNow(); return true })
-	btreeOf(v.rest.keyed).Scan(func(_ string, k *keyed) bool { sum += k.hash(); return true })
+	btreeOf(v.rest.keyed).Scan(func(_ string, k *idempotencyEntry) bool { sum += k.hash(); return true })
 	btreeOf(v.rest.apiTokens).Scan(func(_ uint64, token apiToken) bool { sum += token.hash(); return true })
 	if v.rest.hadAPITokens {
 		sum += mix(hashHadTokens)

@@ -15,8 +15,8 @@ const (
 	compactOverheadBytes = 192
 )
 
-// keyed is the cached result of an idempotency key. It is immutable, and has exactly 64 bytes, a size class.
-type keyed struct {
+// idempotencyEntry is the cached result of an idempotency key. It is immutable, and has exactly 64 bytes, a size class.
+type idempotencyEntry struct {
 	// record is the entry's key in state.keyed, followed by the encoded result if that is small:
 	//
 	//	deadline (8) | escaped key | 0 0 | owner | result
@@ -40,8 +40,8 @@ const deadlineBytes = 8
 // newKeyed returns an entry without a fingerprint and a token. It retains none of its arguments, except for a
 // result that is too large or too deeply nested to be stored encoded. compact requests the lower charge of
 // levelCompactKeyed, which applies only to successful, encoded results.
-func (st *state) newKeyed(key, owner string, deadlineMS uint64, r *trivetpb.Result, compact bool) *keyed {
-	k := &keyed{bytes: keyedBytes(key, st.chargeOf(r))}
+func (st *state) newKeyed(key, owner string, deadlineMS uint64, r *trivetpb.Result, compact bool) *idempotencyEntry {
+	k := &idempotencyEntry{bytes: keyedBytes(key, st.chargeOf(r))}
 	size := r.SizeVT()
 	if size > maxEncodedBytes || nestsTxns(r) {
 		k.large, size = r, 0
@@ -74,27 +74,27 @@ func keyedBytes(key string, bytes uint64) uint64 {
 }
 
 // renewedKeyed returns a copy of k with another deadline, charged by the state's level.
-func (st *state) renewedKeyed(k *keyed, deadlineMS uint64) *keyed {
+func (st *state) renewedKeyed(k *idempotencyEntry, deadlineMS uint64) *idempotencyEntry {
 	again := st.newKeyed(k.key(), k.owner(), deadlineMS, k.result(), st.settings.Level >= levelCompactKeyed)
 	again.fingerprint, again.token = k.fingerprint, k.token
 	return again
 }
 
-func (k *keyed) deadlineMS() uint64 { return binary.BigEndian.Uint64(keyBytes(k.record)) }
+func (k *idempotencyEntry) deadlineMS() uint64 { return binary.BigEndian.Uint64(keyBytes(k.record)) }
 
-func (k *keyed) key() string {
+func (k *idempotencyEntry) key() string {
 	return strings.ReplaceAll(k.record[deadlineBytes:int(k.ownerAt)-len(scopeSeparator)], "\x00\x01", "\x00")
 }
 
-func (k *keyed) owner() string { return k.record[k.ownerAt:k.resultAt] }
+func (k *idempotencyEntry) owner() string { return k.record[k.ownerAt:k.resultAt] }
 
 // order returns k's keys in state.keyed and state.keys.
-func (k *keyed) order() (byDeadline, byKey string) {
+func (k *idempotencyEntry) order() (byDeadline, byKey string) {
 	return k.record[:k.resultAt], k.record[deadlineBytes:k.resultAt]
 }
 
 // result returns the result, which must not be modified.
-func (k *keyed) result() *trivetpb.Result {
+func (k *idempotencyEntry) result() *trivetpb.Result {
 	if k.large != nil {
 		return k.large
 	}
@@ -105,12 +105,12 @@ func (k *keyed) result() *trivetpb.Result {
 	return r
 }
 
-func (k *keyed) hash() uint64 {
+func (k *idempotencyEntry) hash() uint64 {
 	key := textHash(k.key())
 	return mix(hashKeyed, key, textHash(string(k.fingerprint[:])), k.deadlineMS(), k.bytes) + ownerHash(key+k.token, k.owner())
 }
 
-func (st *state) addKeyed(k *keyed) {
+func (st *state) addKeyed(k *idempotencyEntry) {
 	if old := st.keyedOf(k.key(), k.owner()); old != nil {
 		st.removeKeyed(old) // the same command has restored a backup that contains this key
 	}
@@ -123,7 +123,7 @@ func (st *state) addKeyed(k *keyed) {
 	st.totals.rest += k.hash()
 }
 
-func (st *state) removeKeyed(k *keyed) {
+func (st *state) removeKeyed(k *idempotencyEntry) {
 	byDeadline, byKey := k.order()
 	btreeOf(&st.keys).Delete(byKey)
 	st.keyed.remove(byDeadline)

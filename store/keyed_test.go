@@ -15,7 +15,7 @@ import (
 )
 
 func TestChargeOfIdempotencyKeysCoversTheHeap(t *testing.T) {
-	require.LessOrEqual(t, unsafe.Sizeof(keyed{}), uintptr(64))
+	require.LessOrEqual(t, unsafe.Sizeof(idempotencyEntry{}), uintptr(64))
 	liveHeap := func() int64 {
 		runtime.GC()
 		runtime.GC() // empties the pools

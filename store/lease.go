@@ -52,7 +52,7 @@ func (l *lease) hash(id uint64) uint64 {
 	return mix(hashLease, id, bit(l.delay)<<63|bit(l.dated)<<62|bit(l.urgent)<<61|l.ttlMS<<1|bit(l.own), l.deadlineMS, textHash(l.lock)) + ownerHash(id, l.owner)
 }
 
-func (l *lease) class() dueClass {
+func (l *lease) class() deadlineClass {
 	switch {
 	case l.holds():
 		return classHolders
@@ -134,7 +134,7 @@ func (a *applier) roomForLease(ofLock bool) *trivetpb.Problem {
 	if a.fits(r, a.account, 1) && (n < MaxLeases || a.settings.Level >= levelFair) {
 		return nil
 	}
-	return a.blame(r, a.account, tooManyLeases(n))
+	return a.withTokenUsage(r, a.account, tooManyLeases(n))
 }
 
 // leasesSharingLimit counts the leases under the limit that ofLock selects.

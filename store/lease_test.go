@@ -267,7 +267,7 @@ func TestSnapshotLeaseCountLimit(t *testing.T) {
 		{levelShares, [2]int{MaxLeases, MaxLeases - 1}, "lock", true},
 		{levelShares, [2]int{MaxLeases - 1, MaxLeases}, "lock", false},
 	} {
-		in := restReader{rest: newState(), leases: row.there}
+		in := nonKeyReader{rest: newState(), leases: row.there}
 		in.rest.settings.Level = row.level
 		bad := in.addLease(&trivetpb.SnapshotLease{Id: 1, TtlMs: 1000, DeadlineMs: 5, Lock: []byte(row.lock)})
 		require.Equal(t, row.fine, bad == "", "%v", row)

@@ -13,7 +13,7 @@ package store
 
 // refusesLeftover records that the file has a leftover that a RestoreCommit accepts only from the given level
 // on. It reports whether this reader must reject the file.
-func (in *restReader) refusesLeftover(level uint64) bool {
+func (in *nonKeyReader) refusesLeftover(level uint64) bool {
 	in.leftoversLevel = max(in.leftoversLevel, level)
 	return in.commitLevel != nil && *in.commitLevel < level
 }

@@ -276,9 +276,9 @@ func inBranches(op *trivetpb.Op, find func(*trivetpb.Op) string) string {
 	return ""
 }
 
-// unknownBefore rejects a feature of a higher level than the state's. The gate keeps such commands out
+// unsupportedAtLevel rejects a feature of a higher level than the state's. The gate keeps such commands out
 // of the log, so this text is never part of a state below levelDetailUncounted.
-func unknownBefore(what string) *trivetpb.Problem {
+func unsupportedAtLevel(what string) *trivetpb.Problem {
 	return problemf(trivetpb.Code_BAD_REQUEST, "the cluster supports %s only after all members are upgraded: complete the upgrade, run trivet cluster finalize if it is held, and retry", what)
 }
 

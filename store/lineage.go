@@ -13,8 +13,8 @@ import (
 // docs/design/recovery.md has the assumptions.
 
 const (
-	// blindJump is the size of a jump when the wall clock is evidently wrong.
-	blindJump = 1 << 32
+	// fallbackJump is the size of a jump when the wall clock is evidently wrong.
+	fallbackJump = 1 << 32
 	// maxAncestors bounds the lineage, which every HTTP response carries.
 	maxAncestors = 16
 	// maxClusterIDBytes bounds a cluster ID in a lineage.
@@ -73,8 +73,8 @@ func (st *state) jumpTo(n uint64) {
 // issued after starting from this state.
 func (st *state) jumpTarget(unixMicros uint64) uint64 {
 	highest := max(st.revision, st.nextToken)
-	if unixMicros <= max(highest, blindJump) || unixMicros > MaxBackupRevision {
-		return highest + blindJump
+	if unixMicros <= max(highest, fallbackJump) || unixMicros > MaxBackupRevision {
+		return highest + fallbackJump
 	}
 	return unixMicros
 }
@@ -134,7 +134,7 @@ func (s *Store) Detach(from Lineage) {
 func (s *Store) SkipDraws(recoveries int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	first := uint64(recoveries) * blindJump
+	first := uint64(recoveries) * fallbackJump
 	s.state.nextID = max(s.state.nextID, first)
 	s.state.nextToken = max(s.state.nextToken, first)
 }

@@ -111,8 +111,8 @@ func TestRestoringAnotherClustersBackupJumpsTheRevision(t *testing.T) {
 	file := snapshotOf(t, source).Bytes()
 	for clock, want := range map[uint64]uint64{
 		someUnixMicros + 5: someUnixMicros + 5,
-		1000:               someUnixMicros + blindJump,
-		1 << 60:            someUnixMicros + blindJump,
+		1000:               someUnixMicros + fallbackJump,
+		1 << 60:            someUnixMicros + fallbackJump,
 	} {
 		s := New()
 		fine(t, s, 0, clusterMarker("target", clock))

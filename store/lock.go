@@ -72,7 +72,7 @@ func (a *applier) lockAcquire(c *trivetpb.LockAcquire, result *trivetpb.Result) 
 		p.Holder = a.holder(l)
 		return p
 	case !a.fits(sharedWaiters, a.account, 1):
-		return a.blame(sharedWaiters, a.account, problemf(trivetpb.Code_OVERLOADED, "too many requests are waiting for locks (%d)", a.waiters.len()))
+		return a.withTokenUsage(sharedWaiters, a.account, problemf(trivetpb.Code_OVERLOADED, "too many requests are waiting for locks (%d)", a.waiters.len()))
 	}
 	if p := a.roomForLock(c); p != nil {
 		return p
@@ -92,7 +92,7 @@ func (a *applier) continueWait(c *trivetpb.LockAcquire, name string, l lock, res
 	if len(c.Continues) == 0 || a.settings.Level < levelContinues {
 		return false
 	}
-	earlier := a.callersKeyed(keyString(c.Continues), func(k *keyed) bool {
+	earlier := a.callersKeyed(keyString(c.Continues), func(k *idempotencyEntry) bool {
 		token := k.result().GetLock().GetHolder().GetToken()
 		w, _ := a.waiters.get(token)
 		return token == l.token || w.lock == name

@@ -27,7 +27,7 @@ func (a *applier) roomForLock(c *trivetpb.LockAcquire) *trivetpb.Problem {
 	if a.fits(sharedLockBytes, a.account, lockBytes(keyString(c.Name), c.Owner)) {
 		return nil
 	}
-	return a.blame(sharedLockBytes, a.account, problemf(trivetpb.Code_QUOTA_EXCEEDED,
+	return a.withTokenUsage(sharedLockBytes, a.account, problemf(trivetpb.Code_QUOTA_EXCEEDED,
 		"locks and those who wait for them take %d bytes, and may take %d, their share of the quota: release some, or raise the quota on all nodes",
 		a.shares[sharedLockBytes].Total(), a.lockQuota()))
 }

@@ -97,7 +97,7 @@ func topMember(field string) string {
 func (a *applier) parse(d *jsondoc.Document, text []byte) *trivetpb.Problem {
 	a.budget.charge(documentWork(len(text), 1, 0))
 	if !a.budget.walk(uint64(len(text)) / parsedAsKey) {
-		return a.budget.walkedTooFar()
+		return a.budget.checkExhausted()
 	}
 	if !d.Parse(text) {
 		return problemf(trivetpb.Code_NOT_A_DOCUMENT, "the key's value is not %s", validDocument)

@@ -130,7 +130,7 @@ func (a *applier) roomForFollower(put *trivetpb.PutOp) *trivetpb.Problem {
 	if size > limit {
 		return tooLarge(int(limit), "this token name's follower entries in the pool would take %d bytes; the maximum is %d", int(size))
 	}
-	return a.budget.walkedTooFar()
+	return a.budget.checkExhausted()
 }
 
 // followerOwner returns the owner to record for a key's TTL: empty unless it is a follower entry.

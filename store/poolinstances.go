@@ -19,7 +19,7 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 		if poolFull {
 			return problem
 		}
-		return a.blame(sharedInstances, a.account, problem)
+		return a.withTokenUsage(sharedInstances, a.account, problem)
 	}
 	if problem := a.roomForLease(false); problem != nil {
 		return problem

@@ -34,7 +34,7 @@ func (v *View) writePools(out *recordWriter) {
 }
 
 // addPool adds a pool. Its instances follow in the next records.
-func (in *restReader) addPool(m *trivetpb.SnapshotPool) string {
+func (in *nonKeyReader) addPool(m *trivetpb.SnapshotPool) string {
 	s := m.GetSettings()
 	switch {
 	case m == nil || s == nil || validate.HasUnknown(m) || validate.HasUnknown(s):
@@ -72,7 +72,7 @@ func (in *restReader) addPool(m *trivetpb.SnapshotPool) string {
 }
 
 // token reports whether a token has been issued and is not a duplicate, and records it.
-func (in *restReader) token(token uint64) bool {
+func (in *nonKeyReader) token(token uint64) bool {
 	if token == 0 || token > in.rest.nextToken {
 		return false
 	}
@@ -80,7 +80,7 @@ func (in *restReader) token(token uint64) bool {
 	return !taken
 }
 
-func (in *restReader) addInstance(m *trivetpb.SnapshotInstance) string {
+func (in *nonKeyReader) addInstance(m *trivetpb.SnapshotInstance) string {
 	p := in.pool
 	if p == nil || m == nil || validate.HasUnknown(m) {
 		return "an instance is of no pool, or has a field that is not known"
@@ -114,7 +114,7 @@ func (in *restReader) addInstance(m *trivetpb.SnapshotInstance) string {
 }
 
 // finishPool checks the current pool's owners, once all its instances have been read.
-func (in *restReader) finishPool() {
+func (in *nonKeyReader) finishPool() {
 	p := in.pool
 	if p == nil {
 		return

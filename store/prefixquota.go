@@ -106,7 +106,7 @@ func (a *applier) setQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 	i, exists := slices.BinarySearchFunc(a.quotas, prefix, func(q PrefixQuota, prefix string) int { return strings.Compare(q.Prefix, prefix) })
 	switch {
 	case a.settings.Level < levelPrefixQuotas:
-		return unknownBefore(prefixQuotasFeature)
+		return unsupportedAtLevel(prefixQuotasFeature)
 	case exists && c.LimitBytes == 0:
 		a.forgetEntries(prefix)
 		a.quotas = slices.Delete(a.quotas, i, i+1)
@@ -201,7 +201,7 @@ func (a *applier) overPrefixQuota(q *PrefixQuota) *trivetpb.Problem {
 		q.Prefix, q.UsedBytes, q.LimitBytes)
 	if p.Limit = q.LimitBytes; q.Indexes {
 		p.Detail += "; index entries count toward it"
-		return a.unlessStale(q.Prefix, p)
+		return a.deferIfStale(q.Prefix, p)
 	}
 	return p
 }
@@ -262,7 +262,7 @@ func (v *View) writeQuotas(out *recordWriter) {
 	}
 }
 
-func (in *restReader) addQuota(m *trivetpb.SnapshotQuota) string {
+func (in *nonKeyReader) addQuota(m *trivetpb.SnapshotQuota) string {
 	in.backlog.worker.Wait() // a corrupt file may have a quota among the keys
 	st := in.rest
 	if m == nil || validate.AnyUnknown(m.ProtoReflect()) || st.settings.Level < levelPrefixQuotas || m.Indexes && st.settings.Level < LevelMeter {

@@ -43,9 +43,9 @@ func (t readyTimes) with(revision, nowMS uint64) (next readyTimes) {
 	return readyTimes{append(next.revisions, revision), append(next.unixMS, nowMS)}
 }
 
-// dateJobs records the entry's Unix time in readyTimes if needed. revision is the first revision that the entry
+// recordReadyTime records the entry's Unix time in readyTimes if needed. revision is the first revision that the entry
 // created, if it created any.
-func (a *applier) dateJobs(revision uint64) {
+func (a *applier) recordReadyTime(revision uint64) {
 	if a.unixMS == 0 || a.replaced || btreeOf(&a.queues).Len() == 0 {
 		return
 	}

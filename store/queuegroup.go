@@ -155,8 +155,8 @@ func (a *applier) makeReady(j job) *trivetpb.Problem {
 	return a.setPart(j, partJob, nil, 0)
 }
 
-// takeTurn puts a scheduled job that has become due behind the present members of its group.
-func (a *applier) takeTurn(j job) {
+// requeueInGroup puts a scheduled job that has become due behind the present members of its group.
+func (a *applier) requeueInGroup(j job) {
 	if v := a.jobChain(j, partGroup).Newest(); v.Live() && a.settings.Level >= LevelQueueControl {
 		_ = a.setPart(j, partGroup, v.Bytes(), v.Lease()) // fails only if the command has already written the key, which has the same effect
 	}
@@ -200,7 +200,7 @@ func (a *applier) holdGroup(j job) bool {
 		return false
 	}
 	l, _ := a.leases.get(taken.Lease())
-	hold := a.grantOwn(lease{ttlMS: cmp.Or(l.ttlMS, DefaultVisibilityMS), urgent: true})
+	hold := a.grantPerKeyLease(lease{ttlMS: cmp.Or(l.ttlMS, DefaultVisibilityMS), urgent: true})
 	return a.setPart(j, partTaken, append([]byte(deletedReceipt), taken.Bytes()...), hold) == nil
 }
 

@@ -50,7 +50,7 @@ func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *triv
 	}
 	for j.id == "" || a.inUse(j) {
 		if !a.budget.walk(1) {
-			return a.budget.walkedTooFar()
+			return a.budget.checkExhausted()
 		}
 		j.id = fmt.Sprintf("%016x-%016x", a.revision+1, a.enqueued)
 		a.enqueued++
@@ -126,7 +126,7 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 		if size += len(payload); (alone || size > MaxReceiveBytes) && len(received.Jobs) > 0 {
 			break
 		}
-		lease := a.grantOwn(lease{ttlMS: cmp.Or(op.VisibilityMs, DefaultVisibilityMS), urgent: true})
+		lease := a.grantPerKeyLease(lease{ttlMS: cmp.Or(op.VisibilityMs, DefaultVisibilityMS), urgent: true})
 		receipt := fmt.Appendf(nil, receiptFormat, lease) // lease IDs are not reissued, so the receipt is unique
 		if last && (op.Ordered || len(a.groupOf(j)) > 0) {
 			receipt = append(receipt, lastAttempt...)
@@ -281,7 +281,7 @@ func (a *applier) retry(j job) *trivetpb.Problem {
 	}
 	defer a.forgetDeletions(len(a.unsettled.deletions))
 	if !member.holds() && a.hasPart(j, partDelayed) {
-		a.takeTurn(j)
+		a.requeueInGroup(j)
 	}
 	return cmp.Or(a.deleteParts(j, partTaken, partTries, partDelayed, partDead), a.recordError(j, nil), a.resume(j, member.holds()))
 }
@@ -318,7 +318,7 @@ func (a *applier) endDelay(j job) {
 	if a.hasPart(j, partData) && !a.hasPart(j, partJob) {
 		held := a.hasPart(j, partTries)
 		if !held {
-			a.takeTurn(j)
+			a.requeueInGroup(j)
 		}
 		// This fails only if a client attached jobs/ID to a lease that has ended too.
 		_ = a.resume(j, held)

@@ -121,8 +121,8 @@ func (a *applier) markDead(j job) *trivetpb.Problem {
 	return a.setPart(j, partDead, nil, 0)
 }
 
-// retainUntil is the background step that applies changed retentions.
-func (a *applier) retainUntil(work uint64) {
+// applyRetentionsUntil is the background step that applies changed retentions.
+func (a *applier) applyRetentionsUntil(work uint64) {
 	for a.budget.work < work && a.retaining.Len() > 0 {
 		name := a.retaining.KeyAt(0)
 		q, _ := btreeOf(&a.queues).Get(name)
@@ -131,10 +131,10 @@ func (a *applier) retainUntil(work uint64) {
 	a.commitChanges()
 }
 
-// retainInstead is called for a lease that is due. If the lease implements an outdated retention of a dead
-// letter that retainUntil has not reached yet, it rewrites the dead letter with the current retention instead
+// replaceOutdatedRetention is called for a lease that is due. If the lease implements an outdated retention of a dead
+// letter that applyRetentionsUntil has not reached yet, it rewrites the dead letter with the current retention instead
 // of letting it expire. It reports whether it did.
-func (a *applier) retainInstead(l lease) bool {
+func (a *applier) replaceOutdatedRetention(l lease) bool {
 	if a.retaining.Len() == 0 || a.settings.Level < levelJobEnds || !l.own || l.run.keys.Len() != 1 {
 		return false
 	}

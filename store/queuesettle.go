@@ -65,15 +65,15 @@ func (a *applier) settleDeletion(d jobDeletion) {
 		if d.part == partTaken {
 			a.attemptEnded(d.job, d.expired)
 		}
-	case d.part == partGroup, d.part != partJob && a.tookTurn(d.job):
+	case d.part == partGroup, d.part != partJob && a.wasRequeuedInGroup(d.job):
 		_ = a.makeReady(d.job)
 	case a.deleteParts(d.job, partData) == nil:
 		a.discard(d.job)
 	}
 }
 
-// tookTurn reports whether the current revision has written a job's group/ID.
-func (a *applier) tookTurn(j job) bool {
+// wasRequeuedInGroup reports whether the current revision has written a job's group/ID.
+func (a *applier) wasRequeuedInGroup(j job) bool {
 	v := a.jobChain(j, partGroup).Newest()
 	return v.Live() && v.Mod > a.revision
 }

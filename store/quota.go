@@ -98,7 +98,7 @@ func (a *applier) overQuota(op *trivetpb.Op) *trivetpb.Problem {
 	if quota = a.quota(now); a.charged(now) <= quota || a.usage(now) <= a.usage(a.before) {
 		return nil
 	}
-	return a.unlessStale("", problemf(trivetpb.Code_QUOTA_EXCEEDED, "the store would hold %d bytes, and its quota is %d%s", a.charged(now), quota, a.quotaCause(now)))
+	return a.deferIfStale("", problemf(trivetpb.Code_QUOTA_EXCEEDED, "the store would hold %d bytes, and its quota is %d%s", a.charged(now), quota, a.quotaCause(now)))
 }
 
 // drainsQueue reports whether workers need the operation to empty a queue in a full store. It can

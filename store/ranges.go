@@ -39,7 +39,7 @@ func (r *reading) rangeOp(result *trivetpb.Result, op *trivetpb.RangeOp) *trivet
 	result.Result = &trivetpb.Result_Range{Range: out}
 	if op.CountOnly {
 		out.Count = r.count(op.Range)
-		return r.budget.walkedTooFar()
+		return r.budget.checkExhausted()
 	}
 	var found []hit
 	var problem *trivetpb.Problem
@@ -63,7 +63,7 @@ func (r *reading) rangeOp(result *trivetpb.Result, op *trivetpb.RangeOp) *trivet
 	if out.More {
 		out.Count = r.count(op.Range)
 	}
-	return r.budget.walkedTooFar()
+	return r.budget.checkExhausted()
 }
 
 // limitOf returns the maximum number of items in the range's result.
@@ -96,7 +96,7 @@ func (r *reading) byKey(op *trivetpb.RangeOp, out *trivetpb.RangeResult) ([]hit,
 		return problem == nil
 	})
 	if problem == nil {
-		problem = r.budget.walkedTooFar()
+		problem = r.budget.checkExhausted()
 	}
 	return found, problem
 }
@@ -126,7 +126,7 @@ func (r *reading) sorted(op *trivetpb.RangeOp, out *trivetpb.RangeResult) ([]hit
 		}
 		return r.budget.walk(1) // the charge for sorting the item
 	})
-	if p := r.budget.walkedTooFar(); p != nil {
+	if p := r.budget.checkExhausted(); p != nil {
 		return nil, p
 	}
 	cut()

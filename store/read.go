@@ -72,14 +72,14 @@ func (r *reading) charge(c *keyindex.Chain) bool {
 	return r.budget.walk(1)
 }
 
-// staleWalk is the number of chains that can be skipped in the time it takes to drop one.
-const staleWalk = 8
+// skipsPerDrop is the number of chains that can be skipped in the time it takes to drop one.
+const skipsPerDrop = 8
 
 // sweepPassed drops compacted tombstones, for about as long as the command has spent skipping them for free.
 // That keeps later ranges of the same command from skipping them over and over.
 func (r *reading) sweepPassed() {
-	if r.writer != nil && r.budget.stale >= staleWalk {
-		r.writer.sweep(r.budget.stale / staleWalk)
+	if r.writer != nil && r.budget.stale >= skipsPerDrop {
+		r.writer.sweep(r.budget.stale / skipsPerDrop)
 		r.budget.stale = 0
 	}
 }

@@ -14,10 +14,10 @@ func (st *state) recount() {
 		return true
 	})
 	for _, s := range sessions {
-		st.recountSession(st.own(s))
+		st.recountSession(st.ownSession(s))
 	}
-	var keys []*keyed
-	btreeOf(st.keyed.m).Scan(func(_ string, k *keyed) bool {
+	var keys []*idempotencyEntry
+	btreeOf(st.keyed.m).Scan(func(_ string, k *idempotencyEntry) bool {
 		if k.result().Problem != nil {
 			keys = append(keys, k)
 		}

@@ -200,7 +200,7 @@ type snapshotReader struct {
 	// backup is the size of the keys that a RestoreCommit keeps, with their index entries: all but those
 	// attached to the lease of a lock or instance.
 	backup uint64
-	restReader
+	nonKeyReader
 }
 
 // maxWindowBytes limits the zstd window, with a wide margin over what the writer uses.
@@ -208,7 +208,7 @@ const maxWindowBytes = 32 << 20
 
 // openSnapshot reads the magic number and format. It accepts the formats of feature levels up to level.
 func openSnapshot(r io.Reader, level uint64) (*snapshotReader, error) {
-	in := &snapshotReader{file: newTailReader(r), level: level, restReader: restReader{rest: newState()}}
+	in := &snapshotReader{file: newTailReader(r), level: level, nonKeyReader: nonKeyReader{rest: newState()}}
 	var prelude [snapshotPreludeBytes]byte
 	if _, err := io.ReadFull(in.file, prelude[:]); err != nil {
 		return nil, in.explain(err)
@@ -416,7 +416,7 @@ func (in *snapshotReader) readAll(visit func(c *keyindex.Chain, v *keyindex.Vers
 			}
 			return in.finish(r.Footer)
 		default:
-			if err := in.addRest(m); err != nil {
+			if err := in.addNonKeyRecord(m); err != nil {
 				return err
 			}
 		}
@@ -461,7 +461,7 @@ func (in *snapshotReader) finish(footer *trivetpb.SnapshotFooter) error {
 	if (len(in.runs) == 0) != (h.Revision == h.CompactRevision) {
 		return corruptf("the clocks of the retained revisions are missing")
 	}
-	if err := in.finishRest(); err != nil {
+	if err := in.finishNonKeyRecords(); err != nil {
 		return err
 	}
 	hash := stateHash(in.totals.sum, in.rest.restHash(), Stats{

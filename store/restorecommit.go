@@ -172,6 +172,6 @@ func (s Settings) restoreQuota() uint64 {
 func (a *applier) replace(st *state) {
 	a.state = st
 	a.replaced = true
-	a.session, a.named, a.changedPools, a.indexChanges, a.removedStale = nil, nil, nil, nil, nil
+	a.session, a.usedSessions, a.changedPools, a.indexChanges, a.removedStale = nil, nil, nil, nil, nil
 	a.first, a.mark, a.before = 0, 0, st.totals
 }

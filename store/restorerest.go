@@ -28,14 +28,14 @@ const (
 	sectionAPITokens
 )
 
-// restReader reads and validates all records other than key versions and clocks, and builds a state without
+// nonKeyReader reads and validates all records other than key versions and clocks, and builds a state without
 // keys from them. What keep excludes is only counted, because a small file can hold a huge number of these
 // records.
 //
 // Its add methods return what is wrong with a record, or "".
-type restReader struct {
+type nonKeyReader struct {
 	rest    *state
-	keep    keeping
+	keep    keepMode
 	section section
 	// asState applies all checks of keepAll, even if the reader keeps less. Without it, the parts of a backup
 	// that a restore drops get fewer checks.
@@ -74,13 +74,13 @@ type restReader struct {
 	lastAPIToken           uint64
 }
 
-// keeping selects how much a reader retains.
-type keeping int
+// keepMode selects how much a reader retains.
+type keepMode int
 
 const (
 	// keepLeases keeps leases without their keys, including those of locks, summaries of TTLs, and idempotency
 	// keys without their results.
-	keepLeases keeping = iota
+	keepLeases keepMode = iota
 	// keepBackup keeps what a RestoreCommit needs: leases with their keys, and idempotency keys with their
 	// results.
 	keepBackup
@@ -89,7 +89,7 @@ const (
 
 // attach counts a key of a lease, and returns how many it has so far, or 0 if there is no such lease. For a
 // lease in in.ttls, the returned lease has only own set.
-func (in *restReader) attach(id uint64, key string) (_ lease, keys int) {
+func (in *nonKeyReader) attach(id uint64, key string) (_ lease, keys int) {
 	if ttl := in.ttls.find(id); ttl != nil {
 		ttl.keys++
 		return lease{own: true}, int(ttl.keys)
@@ -109,15 +109,15 @@ func (in *restReader) attach(id uint64, key string) (_ lease, keys int) {
 
 // lockName returns the name under which the reader tracks a lock. To save memory, that is only a hash unless
 // locks are kept.
-func (in *restReader) lockName(name []byte) string {
+func (in *nonKeyReader) lockName(name []byte) string {
 	if in.keep == keepAll || len(name) == 0 {
 		return keyString(name)
 	}
 	return string(binary.LittleEndian.AppendUint64(nil, textHash(keyString(name))))
 }
 
-// addRest adds a record of any section except versions and clocks.
-func (in *snapshotReader) addRest(m *trivetpb.SnapshotRecord) error {
+// addNonKeyRecord adds a record of any section except versions and clocks.
+func (in *snapshotReader) addNonKeyRecord(m *trivetpb.SnapshotRecord) error {
 	if in.format < 2 {
 		return corruptf("record %d is of no kind that format %d has", in.records-1, in.format)
 	}
@@ -175,26 +175,26 @@ func (in *snapshotReader) enter(at section) error {
 }
 
 // validTTL reports whether a TTL is allowed at the file's level.
-func (in *restReader) validTTL(ttlMS uint64) bool {
+func (in *nonKeyReader) validTTL(ttlMS uint64) bool {
 	return checkTTL(ttlMS, longestTTL(in.rest.settings.Level)) == nil
 }
 
 // validDeadline reports whether a deadline is at most maxMS after the file's clock.
-func (in *restReader) validDeadline(deadlineMS, maxMS uint64) bool {
+func (in *nonKeyReader) validDeadline(deadlineMS, maxMS uint64) bool {
 	return deadlineMS <= after(in.rest.clockMS, maxMS)
 }
 
 // validOwner reports whether a lease or session may have this owner at the file's level.
-func (in *restReader) validOwner(owner string) bool {
+func (in *nonKeyReader) validOwner(owner string) bool {
 	return owner == "" || in.rest.settings.Level >= LevelTokens && len(owner) <= MaxAPITokenNameBytes && isPlainText(owner)
 }
 
 // validAccount is validOwner for objects that have an owner only from levelFair on.
-func (in *restReader) validAccount(name string) bool {
+func (in *nonKeyReader) validAccount(name string) bool {
 	return name == "" || in.rest.settings.Level >= levelFair && in.validOwner(name)
 }
 
-func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
+func (in *nonKeyReader) addLease(m *trivetpb.SnapshotLease) string {
 	limited := !m.GetOwn() || in.rest.settings.Level < LevelData
 	switch {
 	case m == nil || validate.HasUnknown(m), m.Delay && limited, m.Dated && (!m.Own || in.rest.settings.Level < LevelDated),
@@ -230,7 +230,7 @@ func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 	return ""
 }
 
-func (in *restReader) addLock(m *trivetpb.SnapshotLock) string {
+func (in *nonKeyReader) addLock(m *trivetpb.SnapshotLock) string {
 	if m == nil || validate.HasUnknown(m) || (m.Holder != nil && validate.HasUnknown(m.Holder)) {
 		return "a lock has a field that is not known"
 	}
@@ -285,7 +285,7 @@ func (in *restReader) addLock(m *trivetpb.SnapshotLock) string {
 }
 
 // validHolder checks a holder's or waiter's owner, and that its token has been issued and is not a duplicate.
-func (in *restReader) validHolder(h *trivetpb.LockHolder) bool {
+func (in *nonKeyReader) validHolder(h *trivetpb.LockHolder) bool {
 	if h.Token == 0 || h.Token > in.rest.nextToken || len(h.Owner) > MaxOwnerBytes || !utf8.ValidString(h.Owner) {
 		return false
 	}
@@ -293,7 +293,7 @@ func (in *restReader) validHolder(h *trivetpb.LockHolder) bool {
 	return !taken
 }
 
-func (in *restReader) addSession(m *trivetpb.SnapshotSession) string {
+func (in *nonKeyReader) addSession(m *trivetpb.SnapshotSession) string {
 	switch {
 	case m == nil || validate.HasUnknown(m):
 		return "a session has a field that is not known"
@@ -316,7 +316,7 @@ func (in *restReader) addSession(m *trivetpb.SnapshotSession) string {
 	return ""
 }
 
-func (in *restReader) addResult(m *trivetpb.SnapshotAnswer) string {
+func (in *nonKeyReader) addResult(m *trivetpb.SnapshotAnswer) string {
 	switch {
 	case m == nil || m.Result == nil || validate.AnyUnknown(m.ProtoReflect()):
 		return "an answer has a field that is not known"
@@ -346,7 +346,7 @@ func (in *restReader) addResult(m *trivetpb.SnapshotAnswer) string {
 	return ""
 }
 
-func (in *restReader) addKeyed(m *trivetpb.SnapshotAnswer) string {
+func (in *nonKeyReader) addKeyed(m *trivetpb.SnapshotAnswer) string {
 	key := keyString(m.IdempotencyKey)
 	order := keyedOrder(m.DeadlineMs, scopedKey(key, m.Owner))
 	taken := in.rest.keyedOf(key, m.Owner) != nil
@@ -380,7 +380,7 @@ func (in *restReader) addKeyed(m *trivetpb.SnapshotAnswer) string {
 // resultPlaceholder replaces a cached result of which only the charge is needed.
 var resultPlaceholder = &trivetpb.Result{}
 
-func (in *restReader) addUpload(m *trivetpb.SnapshotUpload) string {
+func (in *nonKeyReader) addUpload(m *trivetpb.SnapshotUpload) string {
 	u := in.rest.upload
 	if u == nil {
 		u = &upload{id: m.GetUpload(), deadlineMS: m.GetDeadlineMs()}
@@ -405,8 +405,8 @@ func (in *restReader) addUpload(m *trivetpb.SnapshotUpload) string {
 	return ""
 }
 
-// finishRest checks the invariants that need the whole file.
-func (in *restReader) finishRest() error {
+// finishNonKeyRecords checks the invariants that need the whole file.
+func (in *nonKeyReader) finishNonKeyRecords() error {
 	in.finishPool()
 	var locks, instances int
 	var empty uint64

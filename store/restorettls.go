@@ -61,15 +61,15 @@ func (t *ttlSummaries) all(yield func(uint64, ttlSummary) bool) {
 }
 
 // addTTL counts a per-key lease as addLease does, but keeps only its summary.
-func (in *restReader) addTTL(id uint64, l lease) {
+func (in *nonKeyReader) addTTL(id uint64, l lease) {
 	in.rest.countLease(&l, 1)
 	in.rest.totals.rest += l.hash(id)
 	in.ttls.add(id, ttlSummary{unixMS: l.deadlineMS * bit(l.dated), delay: l.delay})
 }
 
-func (in *restReader) hasLease(id uint64) bool {
+func (in *nonKeyReader) hasLease(id uint64) bool {
 	_, ok := in.rest.leases.get(id)
 	return ok || in.ttls.find(id) != nil
 }
 
-func (in *restReader) leaseCount() int { return in.rest.leases.len() + in.ttls.n }
+func (in *nonKeyReader) leaseCount() int { return in.rest.leases.len() + in.ttls.n }

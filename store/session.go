@@ -54,7 +54,7 @@ func (a *applier) sessionOpen(c *trivetpb.SessionOpen, result *trivetpb.Result) 
 			return problemf(trivetpb.Code_OVERLOADED, "too many member sessions are open (%d)", a.nodeSessions)
 		}
 	} else if !a.fits(sharedSessions, a.account, 1) {
-		return a.blame(sharedSessions, a.account, problemf(trivetpb.Code_OVERLOADED, "too many sessions are open (%d)", a.shares[sharedSessions].Total()))
+		return a.withTokenUsage(sharedSessions, a.account, problemf(trivetpb.Code_OVERLOADED, "too many sessions are open (%d)", a.shares[sharedSessions].Total()))
 	}
 	id := a.generateID()
 	a.addSession(&session{id: id, ttlMS: c.TtlMs, deadlineMS: after(a.clockMS, c.TtlMs), node: c.Node, owner: a.ownerName()})
@@ -106,7 +106,7 @@ func (st *state) addSession(s *session) {
 
 // closeSession removes a session, also for later commands of the same entry.
 func (a *applier) closeSession(s *session) {
-	s = a.own(s)
+	s = a.ownSession(s)
 	s.closed = true
 	if a.session == s {
 		a.session = nil
@@ -138,17 +138,17 @@ func (a *applier) useSession(id uint64) (*session, *trivetpb.Problem) {
 	if same {
 		return s, nil
 	}
-	s = a.own(s)
+	s = a.ownSession(s)
 	if deadlineMS := after(a.clockMS, s.ttlMS); deadlineMS != s.deadlineMS {
 		s.deadlineMS, s.due.deadlineMS = deadlineMS, deadlineMS
 	}
 	a.session = s
-	a.named = append(a.named, s)
+	a.usedSessions = append(a.usedSessions, s)
 	return s, nil
 }
 
-// own returns the session for modification, copying it first if a View may share it.
-func (st *state) own(s *session) *session {
+// ownSession returns the session for modification, copying it first if a View may share it.
+func (st *state) ownSession(s *session) *session {
 	if s.generation == st.generation {
 		return s
 	}
@@ -162,7 +162,7 @@ func (st *state) own(s *session) *session {
 // rehash updates the hashes of the sessions that the entry used. It runs once per entry rather than for every
 // command.
 func (a *applier) rehash() {
-	for _, s := range a.named {
+	for _, s := range a.usedSessions {
 		if s.closed {
 			continue
 		}
@@ -170,8 +170,8 @@ func (a *applier) rehash() {
 		s.hash = s.hashNow()
 		a.totals.rest += s.hash
 	}
-	clear(a.named)
-	a.namedBefore = a.named[:0]
+	clear(a.usedSessions)
+	a.namedBefore = a.usedSessions[:0]
 }
 
 // countResults adds to the totals of cached results. To subtract, pass a negative count, and bytes and sum

@@ -92,8 +92,8 @@ func (st *state) fits(r resource, name string, n uint64) bool {
 	return st.shares[r].Allows(name, int64(n), limit)
 }
 
-// blame rewrites the text of a rejection to state how much of the resource the token name holds.
-func (st *state) blame(r resource, name string, p *trivetpb.Problem) *trivetpb.Problem {
+// withTokenUsage rewrites the text of a rejection to state how much of the resource the token name holds.
+func (st *state) withTokenUsage(r resource, name string, p *trivetpb.Problem) *trivetpb.Problem {
 	if st.settings.Level >= levelFair && name != "" {
 		p.Detail = fmt.Sprintf("the cluster's limit of %d %s is reached, and token name %q holds %d: release some, or retry later",
 			st.limit(r), resourceNames[r], name, st.shares[r].Held(name))

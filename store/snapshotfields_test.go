@@ -115,7 +115,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"generation": "of Views, no state", "used": "counts the cached results", "next": "nil in a session",
 		}},
 		{reflect.TypeFor[cachedResult](), "result at size", map[string]string{"bytes": "a function of the result"}},
-		{reflect.TypeFor[keyed](), "record fingerprint large token compact", map[string]string{
+		{reflect.TypeFor[idempotencyEntry](), "record fingerprint large token compact", map[string]string{
 			"bytes": "a function of the others", "ownerAt": "a position in record", "resultAt": "a position in record",
 		}},
 		{reflect.TypeFor[upload](), "id deadlineMS spooled chunks", map[string]string{"spool": "holds the data of spooled", "spoolFailed": "local to a member", "size": "a sum over chunks", "sum": "a sum over chunks"}},

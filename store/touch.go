@@ -44,7 +44,7 @@ type leaseRenewal struct{ lease, ttlMS uint64 }
 func (a *applier) renewAtCommit(id uint64, l lease) *trivetpb.Problem {
 	if a.caller != nil && !a.caller.Admin {
 		if !a.budget.walk(uint64(l.run.keys.Len())) {
-			return a.budget.walkedTooFar()
+			return a.budget.checkExhausted()
 		}
 		if p := a.mayUseLease(id); p != nil {
 			return p

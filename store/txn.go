@@ -15,7 +15,7 @@ func (a *applier) txn(op *trivetpb.TxnOp, result *trivetpb.Result) *trivetpb.Pro
 	r := a.reading()
 	var few [4]bool
 	path := r.decide(op, few[:0])
-	if p := a.budget.walkedTooFar(); p != nil {
+	if p := a.budget.checkExhausted(); p != nil {
 		return p
 	}
 	return a.branch(op, &path, result)
@@ -45,7 +45,7 @@ func (a *applier) branch(op *trivetpb.TxnOp, path *[]bool, result *trivetpb.Resu
 func (r *reading) txn(result *trivetpb.Result, op *trivetpb.TxnOp) *trivetpb.Problem {
 	var few [4]bool
 	path := r.decide(op, few[:0])
-	if p := r.budget.walkedTooFar(); p != nil {
+	if p := r.budget.checkExhausted(); p != nil {
 		return p
 	}
 	return r.branch(op, &path, result)

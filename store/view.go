@@ -48,7 +48,7 @@ type frozenRest struct {
 	pools                   *sortedMap[string, *pool]
 	apiTokens               *sortedMap[uint64, apiToken]
 	hadAPITokens            bool
-	keyed                   *sortedMap[string, *keyed]
+	keyed                   *sortedMap[string, *idempotencyEntry]
 	indexes                 []*index
 	stale                   *sortedMap[string, staleDocument]
 	quotas                  prefixQuotas

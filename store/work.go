@@ -53,7 +53,7 @@ func (b *budget) afford(work uint64) *trivetpb.Problem {
 	case b.light && b.work+work > lightWork:
 		return trivetpb.NewDeferral()
 	}
-	return b.walkedTooFar()
+	return b.checkExhausted()
 }
 
 // done returns the command's work, without what a deferred command was about to do.

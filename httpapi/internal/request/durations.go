@@ -33,7 +33,7 @@ func parseDuration(text string, least, most time.Duration) (ms uint64, wrong str
 	case err != nil:
 		return 0, `is not a duration such as "10s", "1.5h" or "30d"`
 	case d <= 0 && d < least, d > most:
-		return 0, "must be from " + inWords(least) + " to " + inWords(most)
+		return 0, "must be from " + formatBound(least) + " to " + formatBound(most)
 	}
 	return uint64((max(d, least) + time.Millisecond - 1) / time.Millisecond), ""
 }
@@ -42,9 +42,9 @@ func parseDuration(text string, least, most time.Duration) (ms uint64, wrong str
 // longer or shorter.
 const day = 24 * time.Hour
 
-// inWords formats a bound for error messages: without zero units at the end, and with whole days as
+// formatBound formats a bound for error messages: without zero units at the end, and with whole days as
 // days.
-func inWords(d time.Duration) string {
+func formatBound(d time.Duration) string {
 	if d > day && d%day == 0 {
 		return strconv.Itoa(int(d/day)) + "d"
 	}

@@ -83,7 +83,7 @@ func LeaseGrant(body Body) (*trivetpb.LeaseGrant, *trivetpb.Problem) {
 func SessionOpen(body Body) (*trivetpb.SessionOpen, *trivetpb.Problem) {
 	v, p := decodeSmall(body, strictjson.Fields(smallTTL), 0)
 	if p == nil && v.ttlMS > store.MaxSessionTTLMS {
-		p = Invalid("ttl: must be from %s to %s", inWords(minTTL), inWords(store.MaxSessionTTLMS*time.Millisecond))
+		p = Invalid("ttl: must be from %s to %s", formatBound(minTTL), formatBound(store.MaxSessionTTLMS*time.Millisecond))
 	}
 	return &trivetpb.SessionOpen{TtlMs: cmp.Or(v.ttlMS, uint64(defaultSessionTTL/time.Millisecond))}, p
 }

@@ -86,8 +86,8 @@ var (
 	// batchOnly are the fields that an operation in a batch may have and one in a txn may not: the
 	// txn itself has conditions, guards and an identity.
 	batchOnly = strictjson.Fields(fieldIfMatch, fieldIfNoneMatch, fieldGuard, fieldSeq)
-	// ofWrites are the fields that every write in a batch may have.
-	ofWrites = strictjson.Fields(fieldGuard, fieldSeq)
+	// batchWriteFields are the fields that every write in a batch may have.
+	batchWriteFields = strictjson.Fields(fieldGuard, fieldSeq)
 )
 
 // opForms has the fields of each kind of operation.
@@ -95,18 +95,18 @@ var opForms = map[string]strictjson.FieldSet{
 	"put":    strictjson.Fields(fieldOp, fieldLease, fieldTTL, fieldExpiresAt, fieldKeepLease, fieldPrev) | keyFields | valueFields | batchOnly,
 	"delete": strictjson.Fields(fieldOp, fieldPrev) | keyFields | rangeFields | batchOnly,
 	"get":    strictjson.Fields(fieldOp) | keyFields,
-	"range":  strictjson.Fields(fieldOp, fieldLimit, fieldKeysOnly, fieldCountOnly, fieldRevision) | rangeFields | ofItems,
-	"add":    strictjson.Fields(fieldOp, fieldDelta, fieldMin, fieldMax, fieldTTL) | keyFields | ofWrites,
-	"txn":    strictjson.Fields(fieldOp, fieldIf, fieldThen, fieldElse) | ofWrites,
-	"touch":  strictjson.Fields(fieldOp, fieldTTL) | keyFields | ofWrites,
-	"patch":  strictjson.Fields(fieldOp, fieldJSON, fieldAdd, fieldIfMatch) | keyFields | ofWrites,
+	"range":  strictjson.Fields(fieldOp, fieldLimit, fieldKeysOnly, fieldCountOnly, fieldRevision) | rangeFields | itemOptionFields,
+	"add":    strictjson.Fields(fieldOp, fieldDelta, fieldMin, fieldMax, fieldTTL) | keyFields | batchWriteFields,
+	"txn":    strictjson.Fields(fieldOp, fieldIf, fieldThen, fieldElse) | batchWriteFields,
+	"touch":  strictjson.Fields(fieldOp, fieldTTL) | keyFields | batchWriteFields,
+	"patch":  strictjson.Fields(fieldOp, fieldJSON, fieldAdd, fieldIfMatch) | keyFields | batchWriteFields,
 
-	"enqueue":    strictjson.Fields(fieldOp, fieldQueue, fieldDelay, fieldRunAt, fieldGroup, fieldUnique) | valueFields | ofWrites,
-	"ack":        jobFields | strictjson.Fields(fieldReceipt) | ofWrites,
-	"nack":       jobFields | strictjson.Fields(fieldReceipt, fieldDelay, fieldError, fieldDead, fieldRefund) | ofWrites,
-	"extend":     jobFields | strictjson.Fields(fieldReceipt) | ofWrites,
-	"retry":      jobFields | ofWrites,
-	"delete_job": jobFields | ofWrites,
+	"enqueue":    strictjson.Fields(fieldOp, fieldQueue, fieldDelay, fieldRunAt, fieldGroup, fieldUnique) | valueFields | batchWriteFields,
+	"ack":        jobFields | strictjson.Fields(fieldReceipt) | batchWriteFields,
+	"nack":       jobFields | strictjson.Fields(fieldReceipt, fieldDelay, fieldError, fieldDead, fieldRefund) | batchWriteFields,
+	"extend":     jobFields | strictjson.Fields(fieldReceipt) | batchWriteFields,
+	"retry":      jobFields | batchWriteFields,
+	"delete_job": jobFields | batchWriteFields,
 }
 
 // opValues holds the decoded fields of an operation, which may come in any order.

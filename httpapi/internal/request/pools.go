@@ -41,11 +41,11 @@ func Pool(name string, body Body) (*trivetpb.PoolPut, *trivetpb.Problem) {
 	_, p := body.decode(SmallDocumentBytes, form{poolFields, 0, func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case poolPartitions:
-			put.Partitions, err = d.fromOne()
+			put.Partitions, err = d.positiveUint32()
 		case poolTTL:
 			put.TtlMs, err = d.duration(minTTL, maxTTL)
 		case poolMoves:
-			put.Moves, err = d.fromOne()
+			put.Moves, err = d.positiveUint32()
 		case poolSettle:
 			var ms uint64
 			ms, err = d.duration(0, maxSettle)
@@ -210,8 +210,8 @@ func (d *decoder) uint32() (uint32, *strictjson.Error) {
 	return uint32(n), err
 }
 
-// fromOne decodes a positive integer. 0 would mean that the field is not given.
-func (d *decoder) fromOne() (uint32, *strictjson.Error) {
+// positiveUint32 decodes a positive integer. 0 would mean that the field is not given.
+func (d *decoder) positiveUint32() (uint32, *strictjson.Error) {
 	n, err := d.uint32()
 	if err == nil && n == 0 {
 		err = d.Fail("must be 1 or more")

@@ -51,9 +51,9 @@ func (d *decoder) decodeRangeField(place int, op *trivetpb.RangeOp) (err *strict
 	return err
 }
 
-// ofItems are the fields that filter or sort a range's items. They are rejected with count_only, which would
+// itemOptionFields are the fields that filter or sort a range's items. They are rejected with count_only, which would
 // ignore them.
-var ofItems = strictjson.Fields(fieldAll, fieldSort, fieldOrder,
+var itemOptionFields = strictjson.Fields(fieldAll, fieldSort, fieldOrder,
 	fieldMinModRevision, fieldMaxModRevision, fieldMinCreateRevision, fieldMaxCreateRevision)
 
 // buildRange returns the operation, or says which of its fields contradict each other.
@@ -63,7 +63,7 @@ func (v *opValues) buildRange(seen strictjson.FieldSet) (*trivetpb.Op, string) {
 	if op.Range, wrong = v.keyRange(seen); wrong != "" {
 		return nil, wrong
 	}
-	switch stray := seen & ofItems; {
+	switch stray := seen & itemOptionFields; {
 	case op.CountOnly && stray != 0:
 		return nil, "field " + stray.First(opFields) + " cannot be used with count_only, which counts all keys of the range"
 	case op.All && op.Limit != 0:
