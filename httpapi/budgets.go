@@ -16,8 +16,8 @@ type budgets struct {
 	// held, results and responses count the bytes of request bodies, of what was read from the store for
 	// responses, and of response buffers: see memory.go.
 	held, results, responses *fair.Budget
-	// inFlight counts requests. Watches, and requests that may wait for a lock or a job, count in the other
-	// three budgets instead.
+	// inFlight counts requests. Long-running ones count elsewhere instead: watches and long polls of a key in
+	// watching, waits for a lock or a drain in lockWaits, and waits for a job in receiving.
 	inFlight, watching, lockWaits, receiving *fair.Budget
 	// connections counts the connections that have presented a token. streams and anonymousStreams limit HTTP/2
 	// streams; see serveStream.

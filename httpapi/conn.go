@@ -83,8 +83,8 @@ func (h *fastHandler) Serve(r *http.Request, newHeaders bool) (ended time.Time, 
 		if complete {
 			return
 		}
-		// call.serve has already recovered and logged the panics of handlers, and re-panics with
-		// ErrAbortHandler.
+		// call.serve has already logged any panic of a handler. If the response had begun, it has replaced that
+		// panic with ErrAbortHandler.
 		if cause := recover(); cause != nil && cause != http.ErrAbortHandler {
 			h.srv.cfg.Logger.Error("httpapi: a handler panicked", "panic", cause)
 		}

@@ -52,15 +52,15 @@ type Config struct {
 	// MaxRequests limits the requests in flight, excluding health checks. Further requests are rejected
 	// as overloaded. Default 8,192.
 	MaxRequests int
-	// MaxWatchers limits open watches, which do not count toward MaxRequests. Further watches are
-	// rejected as overloaded. Default 16,384.
+	// MaxWatchers limits open watches and long polls of a key, which do not count toward MaxRequests. Further
+	// ones are rejected as overloaded. Default 16,384.
 	MaxWatchers int
 	// MaxConns limits the connections served; over HTTP/1.1, each watch needs its own. Another eighth
 	// serve only token names with few connections, and the rest wait in the kernel's backlog.
 	// Default 32,768.
 	MaxConns int
-	// MaxLockWaits limits the requests waiting for a lock or a drain, which do not count toward
-	// MaxRequests. Further ones are rejected as overloaded if they would have to wait. Default 4,096.
+	// MaxLockWaits limits the requests waiting for a lock or a drain, which do not count toward MaxRequests.
+	// Further requests that ask to wait are rejected as overloaded, even if the lock is free. Default 4,096.
 	MaxLockWaits int
 	// AllowedHosts is a comma-separated list of host names, without ports, that browsers may use in
 	// addition to IP addresses and localhost. Other names are rejected to prevent DNS rebinding.
@@ -72,9 +72,9 @@ type Config struct {
 	Certificate CertificateSource
 	// Authority, if set, signs the certificates of joining members.
 	Authority Authority
-	// RequireToken rejects requests without a valid API token, except those for health checks, the web UI's
-	// files, the CA certificate and the OpenAPI document. If it is false, requests without a token are
-	// unrestricted. A request with a token is always limited to that token's permissions.
+	// RequireToken rejects requests without a valid API token, except OPTIONS requests and those for health
+	// checks, the web UI's files, the CA certificate and the OpenAPI document. If it is false, requests without
+	// a token are unrestricted. A request with a token is always limited to that token's permissions.
 	RequireToken bool
 	// TokenCache, if set, authenticates requests for status and metrics until the member has caught up.
 	TokenCache TokenCache
@@ -99,8 +99,9 @@ type Config struct {
 	// DisableFastPath makes net/http parse and serve every request. By default, common HTTP/1.1 requests, such
 	// as those for keys, bypass net/http, which saves CPU time. The responses are the same.
 	DisableFastPath bool
-	// SlowRequest, if not 0, logs requests that take at least this long, without their keys. Watches,
-	// lock waits and drains are excluded.
+	// SlowRequest, if not 0, logs requests that take at least this long, without their keys. Requests whose
+	// duration the client chooses are excluded: watches, long polls, lock acquisitions, drains, receives, and
+	// transfers of snapshots or the log.
 	SlowRequest time.Duration
 	// Spans, if set, receives a span for each completed request with a sampled traceparent header.
 	Spans SpanSink

@@ -20,8 +20,8 @@ const (
 	maxLogs = 4
 	// maxLogBytes is the size at which a response ends.
 	maxLogBytes = 16 << 20
-	// logBatchDelay is how long entries accumulate between reads. Each read costs about as much as a put, and entries this
-	// recent are still in memory.
+	// logBatchDelay is how long entries accumulate between two reads. Each read costs about as much as a put,
+	// and entries this recent are still in memory.
 	logBatchDelay = 100 * time.Millisecond
 )
 

@@ -14,7 +14,7 @@ import (
 // A response takes memory twice, and both are reserved before they are allocated:
 //
 //  1. Results are what a handler gets from the store. Every write reserves them in propose, and every read in
-//     awaitFreshness or view, unless its resource is marked as sized.
+//     awaitFreshness or view, unless its resource has noListReservation.
 //  2. Buffers hold the encoded bytes. A document is sent in pieces, which need no reservation. It takes spare
 //     memory to send larger chunks, and waits only for an item that is larger than a piece. A watch splits even
 //     its values, so it never waits.
@@ -70,7 +70,8 @@ func (c *call) reserveResults(bytes int64) *trivetpb.Problem {
 	return nil
 }
 
-// reserveList reserves memory for one page of the list that the request reads, unless the resource is sized.
+// reserveList reserves memory for one page of the list that the request reads, unless the resource has
+// noListReservation.
 func (c *call) reserveList() *trivetpb.Problem {
 	if c.resource.noListReservation {
 		return nil

@@ -56,8 +56,8 @@ type progressSlot []*watchStream
 // request.DefaultTimeout, which is how long a text watch survives without a leader.
 const textProgressInterval = 3 * time.Second
 
-// progressTick is the approximate length of a slot. With ten thousand watches, that is a few dozen
-// frames at a time, so that they do not delay other work.
+// progressTick is the approximate length of a slot. With ten thousand watches, the default intervals give fewer
+// than two hundred frames at a time, so that they do not delay other work.
 const progressTick = 50 * time.Millisecond
 
 // leaderlessFor is how long a member must know no leader before it tells its watches: twice as long

@@ -25,7 +25,8 @@ type budget struct {
 	spent uint64
 	// walked counts the visited keys, and maxWalked limits them; 0 means no limit.
 	walked, maxWalked uint64
-	// stale counts the compacted tombstones that were passed without charge; see reading.charge.
+	// stale counts the compacted tombstones that were passed without charge; see reading.charge. It is
+	// unrelated to stale documents.
 	stale uint64
 	// work is the total work so far, including walked. light is set if the command must be deferred once work
 	// exceeds lightWork, and deferred is set when it does.

@@ -25,8 +25,8 @@ const (
 
 	// datedShare is the work that an entry spends on overdue leases before its commands.
 	datedShare = EntryWork / 8
-	// namedChanges limits the expiry that is done on behalf of deferred commands. Once an entry has made this
-	// many changes, a command that names too many overdue keys is deferred without expiring any.
+	// namedChanges limits the expiry that is done on behalf of deferred commands. Once an entry has made more
+	// than this many changes, a command that names too many overdue keys is deferred without expiring any.
 	namedChanges = 1024
 	// datedPerRange limits the overdue keys that are collected from all ranges of a command or read.
 	datedPerRange = 256

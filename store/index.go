@@ -297,8 +297,8 @@ func (x *index) holders(values string) (holders [2]*keyindex.Chain, n int) {
 }
 
 // violation returns the reason why the index rejects a document whose entries were already inserted, or OK. It
-// looks for duplicates only if tied is set, which means that this insertion or a later one may have met equal
-// values.
+// looks for duplicates only if maybeDuplicate is set, which means that this insertion or a later one may have
+// met equal values.
 func (x *index) violation(held indexed, maybeDuplicate bool) trivetpb.Code {
 	switch {
 	case held.values == unindexable && (x.spec.Unique || x.spec.Strict):

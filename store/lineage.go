@@ -69,8 +69,8 @@ func (st *state) jumpTo(n uint64) {
 	st.nextToken = max(st.nextToken, n)
 }
 
-// jumpTarget returns the number to jump to: one above all revisions and tokens that another cluster may have
-// issued after starting from this state.
+// jumpTarget returns the number to jump to, which exceeds all revisions and tokens that another cluster may
+// have issued after starting from this state.
 func (st *state) jumpTarget(unixMicros uint64) uint64 {
 	highest := max(st.revision, st.nextToken)
 	if unixMicros <= max(highest, fallbackJump) || unixMicros > MaxBackupRevision {

@@ -44,7 +44,7 @@ func (p *pins) views() (n int) {
 	return n
 }
 
-// oldest returns the oldest pinned revision, or its argument if that is lower or nothing is pinned.
+// oldest returns the lower of its argument and the oldest pinned revision, if there is one.
 func (p *pins) oldest(none uint64) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

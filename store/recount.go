@@ -6,7 +6,7 @@ package store
 //
 // Only the charges of cached problems change. They shrink, so no limit is exceeded.
 func (st *state) recount() {
-	var sessions []*session // collected first, because own modifies the map
+	var sessions []*session // collected first, because ownSession modifies the map
 	btreeOf(st.sessions.m).Scan(func(_ uint64, s *session) bool {
 		if s.hasProblems() {
 			sessions = append(sessions, s)

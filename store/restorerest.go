@@ -29,8 +29,8 @@ const (
 )
 
 // nonKeyReader reads and validates all records other than key versions and clocks, and builds a state without
-// keys from them. What keep excludes is only counted, because a small file can hold a huge number of these
-// records.
+// keys from them. Records that the keep mode excludes are only counted, because a small file can hold a huge
+// number of these records.
 //
 // Its add methods return what is wrong with a record, or "".
 type nonKeyReader struct {

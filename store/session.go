@@ -25,8 +25,8 @@ const (
 //
 // Almost every write uses a session, if only its member's, so sessions are modified in place: replacing one in
 // the tree would dominate the cost of a command. To keep Views immutable, each session and result page records
-// the generation in which it was created. One from an earlier generation may be shared with a View, so own
-// copies it first. The writer owns the copy until the next View is opened.
+// the generation in which it was created. One from an earlier generation may be shared with a View, so
+// ownSession copies it first. The writer owns the copy until the next View is opened.
 type session struct {
 	id, ttlMS, deadlineMS uint64
 	// ack is the highest ack received. The client has all results up to it, so they are no longer cached.

@@ -8,8 +8,9 @@ import "trivet/trivetpb"
 //
 // From levelWork, commands run until their entry has done EntryWork. A later command that needs more than
 // lightWork is undone and deferred, and the member that proposed it puts it in another entry. From LevelMeter,
-// once the light commands have done another EntryWork, all but renewals are deferred. So an entry takes little
-// longer than its largest command, and work alone never fails a request.
+// once the light commands have done another EntryWork, all others are deferred too, except those that
+// neverDeferred lists. So an entry takes little longer than its largest command, and work alone never fails a
+// request.
 //
 // The constants are part of the state machine and must never change.
 const (

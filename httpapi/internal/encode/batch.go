@@ -39,8 +39,8 @@ func (w *Writer) ProtoResult(r *trivetpb.Result) {
 	}
 }
 
-// ProtoGet appends the result of a get to a BatchResponse, and returns its size. it is nil if the key does not
-// exist.
+// ProtoGet appends the result of a get to a BatchResponse, and returns its size. A nil item means that the key
+// does not exist.
 func (w *Writer) ProtoGet(revision uint64, it *store.Item) int {
 	get := 0
 	if it != nil {

@@ -17,8 +17,8 @@ type Conn struct {
 	net.Conn
 	srv      *Server
 	accepted time.Time
-	// unread is the earliest time, relative to accepted, at which the next request can have arrived; 0 if
-	// unknown. It lets WaitedUnread skip its system call on a busy connection.
+	// unread is the earliest time, relative to accepted, from which the next request counts as waiting unread;
+	// 0 if unknown. It lets WaitedUnread skip its system call on a busy connection.
 	unread atomic.Int64
 	// overLimit is set if the connection was accepted beyond Config.MaxConns.
 	overLimit bool
