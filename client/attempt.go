@@ -53,8 +53,8 @@ type request struct {
 	identified, idempotent, noOverloadWait bool
 	// noUpgradeWait disables retries after an "upgrading" error, for a caller that has a fallback.
 	noUpgradeWait bool
-	// ownLog is set if the request reads a member's Raft log. Members compact their logs independently, so
-	// another member may still have the entries.
+	// ownLog is set if the request reads a member's Raft log. If one member has compacted the entries, or is too
+	// old to serve its log, another may still serve them.
 	ownLog bool
 	// bestEffort makes the request fail after one round if no member responds.
 	bestEffort bool

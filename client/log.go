@@ -43,7 +43,11 @@ func (c *Client) LogSave(ctx context.Context, fromIndex uint64, wait time.Durati
 		defer s.close()
 		return c.copyStream(r, n, s, w, nil)
 	}
-	return c.do(ctx, r)
+	err := c.do(ctx, r)
+	if e, ok := err.(*Error); ok && e.Code == "not_found" {
+		e.causes = append(e.causes, ErrNotFound)
+	}
+	return err
 }
 
 // copyStream copies the stream to the caller's writer.

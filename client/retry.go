@@ -314,7 +314,7 @@ func (r *request) verdict(e *Error) verdict {
 		return final
 	case e.Code == "overloaded" && r.noOverloadWait, e.Code == "upgrading" && r.noUpgradeWait:
 		return final
-	case e.Code == "compacted" && r.ownLog:
+	case r.ownLog && (e.Code == "compacted" || e.Code == "not_found"):
 		return otherNode
 	case e.Code == "overloaded" && r.write:
 		// Any other member would forward the write to the same full queue.
