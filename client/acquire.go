@@ -26,8 +26,9 @@ const (
 	// enqueueTimeout is the initial time limit for a member to commit a lock request whose queue position a
 	// later request will take over (untilContinued).
 	enqueueTimeout = 1500 * time.Millisecond
-	// minOverlap is the time that a lock request's successor needs to take over its queue position. If only one
-	// attempt has failed, the successor is sent at least this long before the wait ends.
+	// minOverlap is the time that a lock request's successor needs to take over its queue position. The first
+	// failed attempt of a request never postpones the successor to later than minOverlap before the request's
+	// wait ends.
 	minOverlap = 400 * time.Millisecond
 	// leavingWait is the longest wait of a request with LeaveWithConnection. Such a request has no idempotency
 	// key, and leaves the queue when its connection closes.
@@ -201,8 +202,8 @@ type lockRequest struct {
 	wait  time.Duration
 	began time.Time
 	held  LockHolder // the grant; set once the lock is held
-	// continues is set if the request takes over an earlier one's position. The lock may then have been granted
-	// before this request was sent.
+	// continues is set if the request takes over an earlier request's queue position. The lock may then have
+	// been granted before this request was sent.
 	continues bool
 }
 
@@ -262,8 +263,9 @@ func (k *lockRequest) failedEarly(err error) bool {
 	return k.held.Token == 0 && !errors.Is(err, ErrLocked) && !errors.Is(err, errContinued)
 }
 
-// run sends the request. If it fails but may have acquired the lock, or may still do so, the request is undone
-// in the background.
+// run sends the request. If it fails but may have acquired the lock, or may still do so, it is undone in the
+// background. That is unnecessary if a successor takes over its queue position or it leaves the queue with its
+// connection.
 func (k *lockRequest) run(ctx context.Context) (*Lock, error) {
 	requestCtx := ctx
 	if k.r.noTimeout {
@@ -329,7 +331,7 @@ func (k *lockRequest) untilContinued(ctx context.Context) (context.Context, cont
 		}
 		allow(timeout)
 		delay := maxRetryPause + timeout
-		if r.failedAttempts == 0 { // one failure is probably no outage, so the position still expires on time
+		if r.failedAttempts == 0 { // a single failure is probably not an outage, during which positions would not expire
 			delay = min(delay, k.wait-minOverlap-time.Since(k.began))
 		}
 		timer.Reset(max(time.Until(due), delay))
@@ -343,9 +345,9 @@ func (k *lockRequest) untilContinued(ctx context.Context) (context.Context, cont
 // undo dequeues a request whose outcome is unknown, or releases the lock if it was granted. It runs in the
 // background.
 //
-// A new request with the minimum wait takes over the position and times out. That misses the original request
-// if it is still in flight, so the original is then retried. Being applied at most once, it either learns that
-// its position is gone or waits for its turn.
+// A new request with the minimum wait takes over the position and times out. The takeover has no effect if the
+// original request is still in flight, so undo then retries the original. Because it is applied at most once,
+// the retry either reports that the position is gone or waits for the lock, which undo then releases.
 func (k *lockRequest) undo() {
 	requests := []*lockRequest{k}
 	if k.wait > 0 && !k.noContinues {

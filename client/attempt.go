@@ -42,8 +42,8 @@ type request struct {
 	// local marks a read that needs no confirmation from the leader. probe sends the request over the
 	// connection that is reserved for health checks.
 	local, probe bool
-	// fullTimeout gives the request the full timeout instead of one derived from recent latencies. A stream
-	// with fullTimeout also gets a connection of its own.
+	// fullTimeout disables the adaptive timeout, which is derived from recent latencies. A stream with
+	// fullTimeout also gets a connection of its own.
 	fullTimeout bool
 	exchangeState
 	failedAttempts int // reported as CallInfo.FailedAttempts
@@ -59,8 +59,8 @@ type request struct {
 	// bestEffort makes the request fail after one round if no member responds.
 	bestEffort bool
 	// hasSession is set if the request is identified by a session, so that any other cluster would reject it.
-	// wantsSession requests a session for an unbatched write. In that case, kind and key describe the write for
-	// Resolve, and sessionCall holds its session and seq.
+	// wantsSession marks an unbatched write that should use a session. For such a write, kind and key describe
+	// it for Resolve, and sessionCall holds its session and seq.
 	hasSession, wantsSession bool
 	kind                     callKind
 	key                      string
@@ -98,7 +98,7 @@ type request struct {
 	// served, if set, points to the time when a member last served the call. Config.Timeout counts from that
 	// time. The consecutive requests of one call share it.
 	served *time.Time
-	// attemptFunc, if set, replaces the default attempt, and decode is unused. Streams and batches set it.
+	// attemptFunc, if set, replaces the default attempt, for example for a batch or a snapshot transfer.
 	attemptFunc func(ctx context.Context, n *node, timeout time.Duration) *Error
 	// direct marks a read-only POST (an index query), which may use the fast path's connections
 	// (Client.batchConns).
@@ -166,8 +166,9 @@ const (
 	maxServerTimeout = 60 * time.Second
 )
 
-// attempt sends the request to one member, and reads and decodes the response. A repeatable request is limited
-// by timeout. Any other write is limited only by ctx, which has a deadline.
+// attempt sends the request to one member, and reads and decodes the response, or calls r.attemptFunc if it is
+// set. timeout applies only to a repeatable request without an upload. Other writes may take as long as ctx
+// allows, although an upload fails if it stalls.
 func (c *Client) attempt(ctx context.Context, n *node, r *request, timeout time.Duration) *Error {
 	left := timeLeft(ctx)
 	if ctx.Err() != nil || left <= 0 {
@@ -192,8 +193,8 @@ func (c *Client) attempt(ctx context.Context, n *node, r *request, timeout time.
 	return e
 }
 
-// exchange sends the request to one member and decodes the response. It fails if no bytes move for the duration
-// limit.
+// exchange sends the request to one member and decodes the response. It fails if no bytes move for limit plus
+// r.grace. An upload has its own stall detection instead.
 func (c *Client) exchange(ctx context.Context, n *node, r *request, limit time.Duration) *Error {
 	if r.direct {
 		if e, done := c.exchangeQuery(ctx, n, r, limit); done {
@@ -451,8 +452,9 @@ func (r *request) noResponse(n *node, certain bool, err error) *Error {
 	return e
 }
 
-// badResponse returns the error for an incomplete response or one that is not from Trivet. It may come from a
-// proxy whose member did apply the write, so the outcome is unknown. err may be nil.
+// badResponse returns the error for a response that is incomplete, invalid or not from Trivet. A member may
+// still have applied the write, for example behind a proxy, so the outcome of a write is unknown. err may be
+// nil.
 func (r *request) badResponse(n *node, a *response, err error) *Error {
 	e := r.newError(false)
 	e.Code, e.Status = codeBadResponse, a.status

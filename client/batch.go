@@ -18,9 +18,9 @@ const (
 	batchPath    = "/v1/batch"
 	protobufType = "application/x-protobuf"
 
-	// batchTimeout is how long a member may take for a batch before the client tries another. It doubles with
-	// each round. Batches in a session are safe to retry, so there is no reason to wait longer than an election
-	// takes.
+	// batchTimeout is the base timeout of a repeatable batch at one member, after which the client tries
+	// another. The timeout doubles with each round. Such a batch is safe to retry, so there is no reason to
+	// wait longer than an election takes.
 	batchTimeout = time.Second
 
 	// responseGrace is how long the client keeps waiting after the last caller's deadline. The response is
@@ -54,8 +54,8 @@ type batch struct {
 	final   []*call
 }
 
-// errWithdrawn ends an attempt because one of its calls was withdrawn while it waited for a
-// connection.
+// errWithdrawn ends an attempt that was aborted before any byte was sent, because one of its calls was
+// withdrawn.
 var errWithdrawn = errors.New("a call was canceled before it was sent")
 
 // send sends the batch, with retries, until all its calls have ended. It gives up when the client is closed, or
@@ -170,7 +170,7 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 				b.session.noteResponse(r.received)
 			}
 			if worst != nil {
-				b.batcher.dispatch() // only the calls to retry remain, so the batch may no longer block waiting calls
+				b.batcher.dispatch() // only the calls to retry remain, so another batch may now be allowed
 				return worst
 			}
 			if b.maxPart == most {
@@ -230,8 +230,8 @@ func (b *batch) maybeSent() []*call {
 func (e *Error) unsent() bool { return e.Status == 0 && e.Outcome == NotApplied }
 
 // splittable reports whether the failed batch may succeed in smaller parts: the request or response was too
-// large, or one call is invalid. Splitting confines the error to that call. A request that was too large also
-// lowers the batcher's limits.
+// large, or the member rejected the request as invalid. Splitting confines the error to the call that caused
+// it. A request that was too large also lowers the batcher's limits.
 func (b *batch) splittable(r *request, e *Error, calls, bytes int) bool {
 	if e.Outcome == NotApplied && e.Status == http.StatusRequestEntityTooLarge {
 		b.batcher.mu.Lock()
@@ -323,9 +323,9 @@ func markSent(part []*call) bool {
 	return true
 }
 
-// decode decodes the response to a request that carried the first asked calls of the batch. It ends the calls
-// whose result is final. The remaining calls stay in the batch for a retry, and decode returns the most
-// informative of their errors.
+// decode decodes the response to a request that carried b.calls[:asked]. It ends the calls whose result is
+// final. The remaining calls stay in the batch for a retry, and decode returns the most informative of their
+// errors.
 func (b *batch) decode(r *request, n *node, a *response, asked int) (*Error, error) {
 	if a.mediaType != protobufType {
 		return nil, errors.New("expected a batch response")

@@ -10,12 +10,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// Concurrent calls share requests, like group commit on the server. There is one batcher for writes
-// and one for each read freshness, and each keeps only a few batches in flight. A call is sent
-// immediately if another batch is allowed, and otherwise joins the next batch.
+// Concurrent calls share requests, like group commit on the server. There is one batcher for writes, and for
+// each read freshness one for lists and one for other reads. Each keeps only a few batches in flight. A call is
+// sent immediately if another batch is allowed, and otherwise joins the next batch.
 //
-// The member is chosen when a batch is sent (members.Order), so an unresponsive member delays only
-// the batches already sent to it.
+// The member is chosen when a batch is sent (members.Order), so an unresponsive member delays only the batches
+// already sent to it.
 
 const (
 	// batchCalls and batchBytes limit one batch. Servers accept 4,096 operations and 16 MiB by default, but a
@@ -35,17 +35,17 @@ const (
 
 	// A batcher normally has one batch in flight. It sends a second if the first has a single call. It also
 	// sends another whenever spreadCalls calls (or spreadLists lists) are waiting, up to one per eligible
-	// member. A member's cost is mostly per batch, so one large batch serves many callers sooner than several
-	// small ones.
+	// member. For writes, see also halfCalls. A member's cost is mostly per batch, so one large batch serves
+	// many callers sooner than several small ones.
 	spreadCalls = 64
 	spreadLists = 8
 
-	// Many concurrent writers are split into two batches of at least halfCalls. At that size the per-call cost
-	// dominates, and the client can process one half while the cluster processes the other.
+	// Writes are split into two concurrent batches once each can have about halfCalls calls. At that size the
+	// per-call cost dominates, and the client can process one half while the cluster processes the other.
 	halfCalls = 96
 
-	// batchesPerNode limits the batches in flight for each eligible member. The limit includes overdue batches
-	// of reads, which otherwise no longer count as in flight, so that they delay no other call.
+	// batchesPerNode limits the batches in flight for each eligible member. Overdue read batches count toward
+	// this limit, although the other rules in maySend ignore them so that they do not delay waiting calls.
 	batchesPerNode = 2
 )
 
@@ -71,8 +71,8 @@ type batcher struct {
 	// senders is the number of goroutines that send batches; inFlight holds their batches.
 	senders  int
 	inFlight []*batch
-	// expected is the number of further calls that the next batch waits for, until expectTimer fires. See
-	// expect.
+	// expected is the number of calls that must still be submitted before the next batch is sent. expectTimer
+	// ends that wait. See expect.
 	expected    int
 	expectTimer *time.Timer
 }
@@ -85,8 +85,8 @@ func newBatcher(c *Client, write bool, fresh freshness) *batcher {
 	return br
 }
 
-// do queues the call and waits for it. If it returns nil, the call has a result, and must be freed
-// after that is used.
+// do queues the call and waits for it to end. If do returns nil, the call has a result, and the caller must
+// free the call after using the result.
 func (br *batcher) do(ctx context.Context, a *call) *Error {
 	if br.c.cfg.OnCall != nil {
 		return br.doObserved(ctx, a)
@@ -125,7 +125,7 @@ func (a *call) overloaded(detail string) *Error {
 	return &Error{op: a.name(), Code: trivetpb.Code_OVERLOADED.Info().Name, Outcome: NotApplied, Retryable: true, Detail: detail}
 }
 
-// submit queues the call and makes sure that a sender takes it. It fails if the queue is full.
+// submit queues the call, and starts a sender if another batch is allowed. It fails if the queue is full.
 func (br *batcher) submit(a *call) *Error {
 	br.mu.Lock()
 	if br.waiting >= queueCalls || (br.waiting > 0 && br.bytes+len(a.wire) > queueBytes) {
@@ -158,7 +158,8 @@ func (br *batcher) submit(a *call) *Error {
 }
 
 // expect holds back the next batch, for a millisecond at most, until the given number of calls have been
-// submitted. They then share one request and one commit.
+// submitted. They can then share one request and one commit. It does nothing if calls are already waiting or
+// expected.
 func (br *batcher) expect(calls int) {
 	br.mu.Lock()
 	defer br.mu.Unlock()

@@ -27,8 +27,9 @@ func (b *batch) exchange(n *node, r *request, limit time.Duration) *Error {
 // queries thus cannot take the connections that batches need.
 const directQueryDivisor = 8
 
-// exchangeQuery is exchangeDirectly for an index query. It declines a context with a ClientTrace, which only
-// net/http reports to.
+// exchangeQuery is exchangeDirectly for an index query. It also declines the request, returning done as false,
+// if there is no fast path, too many queries are using it, or ctx has a ClientTrace, which only net/http
+// supports.
 func (c *Client) exchangeQuery(ctx context.Context, n *node, r *request, limit time.Duration) (_ *Error, done bool) {
 	if c.batchConns == nil || httptrace.ContextClientTrace(ctx) != nil {
 		return nil, false
@@ -60,8 +61,9 @@ func (c *Client) reconnect(n *node) {
 	}
 }
 
-// exchangeDirectly is exchange over the fast path, Client.batchConns. If that cannot take the request, nothing
-// is sent and done is false. The caller must interrupt x when its context ends, and after left at the latest.
+// exchangeDirectly is like Client.exchange, but uses the fast path (Client.batchConns). If the fast path cannot
+// take the request, nothing is sent and done is false. The caller must interrupt x when its context ends, at
+// the latest after the duration left.
 func (c *Client) exchangeDirectly(x *h1.Exchange, n *node, r *request, limit, left time.Duration) (_ *Error, done bool) {
 	if wait := limit + r.grace; wait < left {
 		x.Watchdog = h1.NewWatchdog(wait, func() { x.Interrupt(errSlow) })

@@ -43,8 +43,9 @@ func (br *batcher) resize(calls, bytes int, took, left time.Duration) {
 	}
 }
 
-// backlogged reports whether the oldest waiting call has used half of its time. The newest calls
-// then go first, because they can still succeed. The caller must hold mu.
+// backlogged reports whether the waiting calls exceed one batch and the oldest of them has used half of the
+// time until its deadline. The newest calls then go first, because they can still succeed. The caller must hold
+// mu.
 func (br *batcher) backlogged() bool {
 	if br.waiting <= br.nextBatchLimit() && br.bytes <= br.maxBytes {
 		return false // all waiting calls fit into one batch

@@ -33,8 +33,9 @@ import (
 // The initial load comes from the watch (Initial), which is also linearizable. It is confirmed as of the start
 // of the watch.
 
-// follow updates the state from a watch until the cache is closed. It sends the result of the initial load to
-// synced.
+// follow updates the state from a watch, which it restarts after a failure. It sends the result of the initial
+// load to synced. It returns when the cache is closed, the initial load fails, or the cluster rejects a token
+// that cannot change.
 func (k *Cache) follow(synced chan<- error) {
 	var items []*Item
 	collecting := true

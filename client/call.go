@@ -296,9 +296,9 @@ func (a *call) unsend() {
 }
 
 // unbindSeqIfRejected allows a write to take a new seq after a rejection that may be tied to its session,
-// unless an earlier attempt may have been applied. One case is a full session. The other is a rejected token:
-// the cluster may have cached the rejection under this seq, and the next token may have a name that does not
-// own the session.
+// unless an earlier attempt may have been applied. There are two such rejections: the session's result cache is
+// full, or the token is invalid. In the second case, the cluster may have cached the rejection under this seq,
+// and the next token may have a name that does not own the session.
 func (a *call) unbindSeqIfRejected(e *Error) {
 	if e == nil {
 		return

@@ -17,8 +17,8 @@ type CallInfo struct {
 	Description string
 	Start       time.Time
 	Duration    time.Duration
-	// FailedAttempts is the number of attempts that failed and were retried. For a batched call, it includes a
-	// final failed attempt.
+	// FailedAttempts is the number of attempts that failed. For an unbatched call, it excludes a last attempt
+	// whose error cannot be retried.
 	FailedAttempts int
 	// Queued is the number of calls that were waiting for a batch when this one arrived.
 	Queued int

@@ -30,10 +30,11 @@ type Member struct {
 	// Role is "voter" or "replica".
 	Role   string
 	Leader bool
-	// Healthy reports whether the member responded and is serving requests.
+	// Healthy reports whether the member responded and has not failed. It may still be unready, for example
+	// while it catches up.
 	Healthy bool
-	// AppliedIndex is the index of the last applied log entry. Lag is the number of entries by
-	// which the member trails the responding member.
+	// AppliedIndex is the index of the member's last applied log entry. Lag is the number of entries by which
+	// AppliedIndex trails the responding member's commit index. Lag is 0 unless the member is Healthy.
 	AppliedIndex, Lag uint64
 	// LastContact is the time since the member was last seen, or negative if it never was.
 	LastContact time.Duration
@@ -112,8 +113,9 @@ func (c *Client) Cluster(ctx context.Context) (Cluster, error) {
 	return cl, nil
 }
 
-// Status returns the status of the member at the given URL or HOST:PORT, such as a Member.API. It
-// neither retries nor fails over, and returns [ErrUnavailable] if the member does not respond.
+// Status returns the status of the member at the given URL or HOST:PORT, such as a Member.API. It does not fail
+// over, and retries only once, after a switch to HTTPS or to a new token. It returns [ErrUnavailable] if the
+// member does not respond.
 func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 	op := "status of " + nodeURL
 	u, err := parseEndpoint(nodeURL)

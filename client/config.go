@@ -27,7 +27,7 @@ type Config struct {
 	// All endpoints must belong to one cluster. The client binds to the first cluster that responds
 	// and rejects responses from any other with the code wrong_cluster.
 	Endpoints []string
-	// Token is an optional API token that is sent with every request.
+	// Token is an optional API token that is sent with every request, except as described for TLS.
 	Token string
 	// TokenFile is the path of a file that contains the API token, as an alternative to Token. The
 	// file is read by Open, every few seconds while the client is in use, and whenever a member
@@ -37,8 +37,8 @@ type Config struct {
 	// To rotate a token, write the new one to the file, wait a few seconds, and revoke the old one.
 	// If both tokens have the same name, no write fails or is applied twice.
 	TokenFile string
-	// Timeout limits each call whose context has no deadline, and each page of a list. The default
-	// is 10 seconds.
+	// Timeout limits a call whose context has no deadline, and each page of a list. It does not limit the total
+	// duration of long-running calls such as Watch and Lock. The default is 10 seconds.
 	Timeout time.Duration
 	// TLS configures connections to https endpoints. Open clones it. If it is nil, the system's
 	// root certificates are used. If it is set, API tokens are not sent to http endpoints.
@@ -50,9 +50,9 @@ type Config struct {
 	// Host names are resolved for each new connection and idle connections are closed every minute,
 	// so the client follows DNS changes.
 	DisableDiscovery bool
-	// DisableSessions sends writes without a session, which saves a short-lived program the cost of
-	// opening and closing one. Such a write is retried only if it is known not to have been
-	// applied.
+	// DisableSessions sends writes without a session, which saves a short-lived program the cost of opening and
+	// closing one. A write that would have used the session is then retried only if it is known not to have
+	// been applied.
 	DisableSessions bool
 	// DisableFastPath sends all requests through net/http. By default, batches and queries use the client's own
 	// HTTP/1.1 implementation, which takes less CPU time. Transport and DialContext imply it.

@@ -131,8 +131,9 @@ func (cs *credentials) awaitOther(ctx context.Context, than *credential) bool {
 	return ctx.Err() == nil
 }
 
-// keptCredential pins the token that created a session, lease or idempotency key, which is owned by that
-// token's name. All requests for the resource use it.
+// keptCredential pins the token with which a session, idempotency key or kept-alive lease is used, because the
+// resource is owned by that token's name. Requests that carry it use the pinned token until the cluster rejects
+// it.
 type keptCredential struct {
 	atomic.Pointer[credential]
 	// replaced is set once the cluster has rejected the original token. Its replacement may have another name.
@@ -145,7 +146,7 @@ func (cs *credentials) keep() *keptCredential {
 	return k
 }
 
-// isOf reports whether the resource was created with the current token.
+// isOf reports whether the pinned token is the client's current token and has never been replaced.
 func (k *keptCredential) isOf(cs *credentials) bool {
 	return !k.replaced.Load() && k.Load() == cs.present.Load()
 }

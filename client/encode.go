@@ -37,8 +37,8 @@ func (a *call) encodeOp(op *trivetpb.Op, guards []guard) {
 	a.wire = appendGuards(protoout.Message(a.wire[:0], batchOpOp, op), guards)
 }
 
-// appendOpHead appends the tags and lengths of an Op whose field kind holds a PutOp or GetOp of size bytes, and
-// reserves room for that message.
+// appendOpHead appends the tags and lengths that precede a PutOp or GetOp message of size bytes in a BatchOp,
+// and reserves room for the message. kind is the message's field number in Op.
 func appendOpHead(b []byte, kind protowire.Number, size int) []byte {
 	op := protoout.SizeLen(size)
 	return protoout.Len(protoout.Len(slices.Grow(b, protoout.SizeLen(op)), batchOpOp, op), kind, size)

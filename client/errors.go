@@ -34,7 +34,8 @@ var (
 	// guarantees that the write was not applied. Reads never return ErrUnknown.
 	ErrUnknown = errors.New("trivet: outcome unknown")
 
-	// ErrNotFound means that the key does not exist at the revision that was read.
+	// ErrNotFound means that the key does not exist at the revision that was read. Client.LogSave also returns
+	// it if the members do not support that call.
 	ErrNotFound = errors.New("trivet: not found")
 	// ErrConflict means that a precondition (IfRevision, IfAbsent or IfExists) failed.
 	// Error.ModRevision is the key's current revision, or 0 if the key does not exist.
@@ -72,7 +73,7 @@ var (
 	ErrNotANumber = errors.New("trivet: not a number")
 	// ErrOverflow means that a sum does not fit in an int64.
 	ErrOverflow = errors.New("trivet: overflow")
-	// ErrOutOfBounds means that a sum would pass its Min or Max. Error.Value is the unchanged value.
+	// ErrOutOfBounds means that a sum would violate its Min or Max. Error.Value is the unchanged value.
 	ErrOutOfBounds = errors.New("trivet: out of bounds")
 	// ErrNoTTL means that Touch found a key without a TTL of its own.
 	ErrNoTTL = errors.New("trivet: the key has no TTL")
@@ -131,7 +132,7 @@ var (
 	// found a value that is not valid JSON.
 	ErrDocument = errors.New("trivet: invalid document")
 
-	// ErrClosed means that the client was closed before or during the call.
+	// ErrClosed means that the client, or the Cache being read, was closed before or during the call.
 	ErrClosed = errors.New("trivet: the client is closed")
 )
 
@@ -139,7 +140,7 @@ var (
 const (
 	// codeUnavailable means that a member did not respond.
 	codeUnavailable = "unavailable"
-	// codeBadResponse means that a response is incomplete or not from Trivet.
+	// codeBadResponse means that a response is incomplete, invalid, too large or not from Trivet.
 	codeBadResponse = "bad_response"
 	// codeWrongCluster means that the responding member belongs to another cluster.
 	codeWrongCluster = "wrong_cluster"
@@ -151,7 +152,8 @@ const (
 	codeJobLost = "job_lost"
 	// codeDocument means that a value cannot be converted to or from its Go type.
 	codeDocument = "not_a_document"
-	// codeLocal means that the caller's reader or writer failed.
+	// codeLocal means a failure on the caller's side: its reader or writer failed, or it used a Tx that had
+	// ended.
 	codeLocal  = "local_failure"
 	codeClosed = "closed"
 	// The API reports these three as not_found, like an unknown path. The client assigns the specific code.
@@ -201,7 +203,8 @@ var sentinels = map[string][]error{
 	"bad_request":   {ErrBadRequest},
 	"bad_key":       {ErrBadRequest},
 	"duplicate_key": {ErrBadRequest},
-	// This code means an unknown API path. ErrNotFound is reserved for keys.
+	// This code usually means an unknown API path, so it does not match ErrNotFound, which reports a missing
+	// key.
 	"not_found":              {ErrBadRequest},
 	"method_not_allowed":     {ErrBadRequest},
 	"unsupported_media_type": {ErrBadRequest},
@@ -235,11 +238,10 @@ var sentinels = map[string][]error{
 // on the error of its function. With [errors.Is], it matches this package's sentinel errors as well as
 // underlying causes such as context.DeadlineExceeded.
 type Error struct {
-	// Code is an error code of the HTTP API or one of these client codes: unavailable (no
-	// response), bad_response (invalid response), wrong_cluster (response from another cluster),
-	// lease_lost, lock_lost, not_a_document (from a View), local_failure (the caller's reader or
-	// writer failed), token_not_found, job_not_found, index_not_found, index_failed, canceled, closed
-	// or timeout.
+	// Code is an error code of the HTTP API or one of these client codes: unavailable (no response),
+	// bad_response (invalid response), wrong_cluster (response from another cluster), lease_lost, lock_lost,
+	// job_lost, not_a_document (from a View), local_failure (for example, the caller's reader or writer
+	// failed), token_not_found, job_not_found, index_not_found, index_failed, canceled, closed or timeout.
 	Code string
 	// Status is the HTTP status code, or 0 if there was no response.
 	Status int
@@ -322,9 +324,9 @@ func (e *Error) Is(target error) bool {
 // Unwrap returns the underlying errors.
 func (e *Error) Unwrap() []error { return e.causes }
 
-// attemptError wraps a failed attempt as a cause of the call's error. It never matches ErrUnknown, which only
-// the call's own Outcome decides: a later attempt may have settled the outcome, or this one may only have been
-// opening a session.
+// attemptError wraps a failed attempt as a cause of the call's error. It never matches ErrUnknown, because only
+// the call's own Outcome decides that: a later attempt may have determined the outcome, or the failed attempt
+// may only have been opening a session.
 type attemptError struct{ e *Error }
 
 func (a attemptError) Error() string        { return a.e.Error() }

@@ -18,8 +18,8 @@ type node = failover.Node
 
 const (
 	probeTimeout = time.Second
-	// firstCheck is how long a long poll waits before its member's health is first checked. maxCheckPause is
-	// the longest interval between checks.
+	// firstCheck is how long a request with a checkInterval waits before its member's health is first checked.
+	// maxCheckPause is the longest interval between checks.
 	firstCheck    = failover.MinProbePause
 	maxCheckPause = failover.MaxProbePause
 )
@@ -33,7 +33,7 @@ func (c *Client) noteFailure(ctx context.Context, n *node, r *request, e *Error,
 	switch {
 	case errors.Is(e, h1.ErrTooLarge), ended && timeLeft(ctx) > 0, r.checkInterval > 0 && (ended || e.timedOut()):
 		// These do not indicate a faulty member: a response over the caller's size limit, cancellation by the
-		// caller, or an idle long poll.
+		// caller, or the timeout of a request that is expected to be slow, such as a long poll.
 	case ended && took < failover.MinStall, e.timedOut() && took < failover.MinSlow:
 		c.members.Doubt(n) // the deadline may have been too short for any member
 	case e.timedOut(), e.Code == codeUnavailable, e.Code == codeBadResponse, e.Code == codeWrongCluster, e.Code == "draining", e.Code == "no_leader":
@@ -76,8 +76,9 @@ func (c *Client) checkHealth(n *node) (failover.State, string) {
 	return c.ready(c.ctx, n, &request{probe: true}, probeTimeout)
 }
 
-// ready sends r as GET /readyz, and returns the member's state and ID. Among the statuses, only 503 means "not
-// ready", because a proxy may not know the path.
+// ready sends r as GET /readyz, and returns the member's state and, if it is ready, its ID. 503 is the only
+// HTTP status that counts as "not ready", because a proxy that does not know the path may return another error
+// status.
 func (c *Client) ready(ctx context.Context, n *node, r *request, timeout time.Duration) (_ failover.State, member string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -126,8 +127,9 @@ func (c *Client) unhealthy(n *node) (ids []string) {
 	return ids
 }
 
-// monitor checks the member's health during a long poll, and cancels the poll if it should fail over.
-// Monitoring ends with ctx. stop prevents it from starting.
+// monitor checks the member's health while a slow request, such as a long poll, is pending, and cancels the
+// request if it should fail over. Monitoring begins after firstCheck and ends with ctx. Calling stop before it
+// begins prevents it.
 func (c *Client) monitor(ctx context.Context, n *node, r *request, cancel context.CancelCauseFunc) (stop func() bool) {
 	every, tracker := r.checkInterval, r.tracker
 	// Start after a delay, because most responses arrive before a check is needed.

@@ -35,9 +35,10 @@ type IndexField struct {
 	Type IndexType
 	// FoldASCII makes a text field ignore the case of A to Z.
 	FoldASCII bool
-	// Default, unless nil, is indexed for a missing or null field, also for uniqueness. It is a value as
-	// in a [Query], and is returned as a string, json.Number or bool. Documents are not changed. If it is
-	// not Go's zero value, use a pointer field in a [View]'s type, or Update cannot store the zero value.
+	// Default, unless nil, is indexed for a missing or null field, also for uniqueness. It is a value as in a
+	// [Query], and is returned as a string, json.Number or bool. Documents are not changed. If the default is
+	// not the zero value of the field's Go type, declare the field as a pointer in a [View]'s type; otherwise
+	// Update cannot store the zero value.
 	Default any
 	// Each makes an entry for every distinct element of an array of up to 64 values. One field of an
 	// index can have it, and queries must fix that field with Equal.
@@ -95,11 +96,11 @@ func (c *Client) CreateIndex(ctx context.Context, name string, spec IndexSpec) (
 	return c.AwaitIndex(ctx, name, nil)
 }
 
-// DeclareIndex creates an index, which the cluster builds in the background. It succeeds if an
-// identical index exists, and rebuilds that if it has failed.
+// DeclareIndex creates an index, which the cluster builds in the background. It succeeds if an identical index
+// exists, and rebuilds that index if its build has failed.
 //
-// It returns [ErrIndexConflict] if the name has another definition or there
-// are too many indexes. On a secured cluster, a new index requires a [RuleOfIndexes].
+// It returns [ErrIndexConflict] if the name has another definition or there are too many indexes. On a secured
+// cluster, a new index requires a [RuleOfIndexes].
 func (c *Client) DeclareIndex(ctx context.Context, name string, spec IndexSpec) error {
 	r, e := indexRequest("create", http.MethodPut, name)
 	if e != nil {

@@ -145,7 +145,7 @@ func (k *keeper) renewOnce() {
 }
 
 // mayOutlastDeadline reports whether renewal continues past the local deadline. It is false while the token is
-// denied, because that shows that the cluster is up, so the TTL is running.
+// denied, because a denial proves that the cluster is available and the TTL is therefore running.
 func (k *keeper) mayOutlastDeadline() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -39,8 +39,8 @@ type PutResult struct {
 	Created bool
 	// Prev is the previous item if WithPrev was given and the key existed, and nil otherwise.
 	Prev *Item
-	// Replayed reports whether this is the stored result of an earlier write with the same
-	// idempotency key.
+	// Replayed reports whether the cluster returned the cached result of a write that it had already applied:
+	// an earlier write with the same idempotency key, or an earlier attempt of this call.
 	Replayed bool
 }
 

@@ -58,8 +58,9 @@ func (c *Client) LeaseGrant(ctx context.Context, ttl time.Duration, opts ...Idem
 	return lease, nil
 }
 
-// LeaseKeepAlive renews a lease once, retrying after any failure. It returns [ErrLeaseNotFound] if
-// the lease no longer exists. To renew a lease continuously, use [Client.KeepAlive].
+// LeaseKeepAlive renews a lease once. A renewal is idempotent, so it is retried even if its outcome is unknown.
+// It returns [ErrLeaseNotFound] if the lease no longer exists. To renew a lease continuously, use
+// [Client.KeepAlive].
 func (c *Client) LeaseKeepAlive(ctx context.Context, id uint64) (Lease, error) {
 	return c.leaseKeepAlive(ctx, id, 0, nil)
 }

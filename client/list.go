@@ -12,9 +12,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// A list is fetched in parts. The first is small and is batched with other callers' lists (batcher.go), because
-// most lists are short or abandoned early. The rest is read in maximum-size pages, by default at the first
-// part's revision. The server ends a page after 4 MiB.
+// A list is fetched in parts. The first is small, because most lists are short or abandoned early. Unless the
+// list is reversed or uses AtRevision, that part is batched with other callers' lists (batcher.go). The rest is
+// read in maximum-size pages, by default at the first part's revision. The server ends a page after 4 MiB.
 const (
 	firstPartItems = 1_000
 	// partBytes is the size in bytes at which a member truncates the first part, as a header value.
@@ -22,15 +22,15 @@ const (
 	pageItems = 10_000
 )
 
-// List returns an iterator over the items of a range in key order. Pages are fetched on demand, all
-// at the revision of the first, so concurrent writes are not visible. Iterating again starts a new
-// list.
+// List returns an iterator over the items of a range in key order. Pages are fetched on demand. Unless [After]
+// is used, all are read at the revision of the first, so concurrent writes are not visible. Iterating again
+// starts a new list.
 //
 // The caller owns the items. Items may share memory, so retaining one can keep up to 32 KiB alive.
 //
-// On failure, the iterator yields a zero Item with the error and stops. This can happen after some
-// items, for example with [ErrCompacted] if the revision is compacted during the iteration. Use
-// [After] for a list that may outlast the history, or to resume one.
+// On failure, the iterator yields a zero Item with the error and stops. This can happen after some items, for
+// example with [ErrCompacted] if the revision is compacted during the iteration. Use [After] for a list that
+// may outlast the history, or to resume one.
 //
 //	for item, err := range c.List(ctx, client.Prefix("carts/")) {
 //		if err != nil {
@@ -97,7 +97,8 @@ type listing struct {
 	// continued is set after the first page.
 	continued bool
 	// cursor continues the list if the previous page had one. The first part has none, so after and revision
-	// hold its last key and its revision instead.
+	// hold its last key and its revision instead. With After, none of the three is used; skip narrows keys
+	// instead.
 	cursor   string
 	after    string
 	revision uint64

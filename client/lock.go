@@ -55,9 +55,10 @@ func (l *Lock) Lost() <-chan struct{} { return l.k.life.Done() }
 // does.
 func (l *Lock) Err() error { return l.k.err() }
 
-// Unlock releases the lock to the next waiter and deletes the keys attached to its lease. It
-// retries until ctx is done, so do not pass a canceled context. It returns [ErrGuardFailed] if the
-// lock was already lost. Even if Unlock fails, renewal stops and the lock expires after its TTL.
+// Unlock releases the lock to the next waiter and deletes the keys attached to its lease. It retries until ctx
+// is done, or for Config.Timeout if ctx has no deadline. With a canceled context, it does not release the lock.
+// It returns [ErrGuardFailed] if the lock was already lost. Even if Unlock fails, renewal stops and the lock
+// expires after its TTL.
 //
 // Later calls return the result of the first.
 func (l *Lock) Unlock(ctx context.Context) error {
@@ -122,8 +123,8 @@ func (c *Client) keepLock(ctx context.Context, name string, token uint64, nodeTi
 	})
 }
 
-// locked returns a Lock for an acquired lock and starts renewing it. Its last renewal was sent at sent. The
-// lock's context inherits from values, without cancellation.
+// locked returns a Lock for an acquired lock and starts renewing it. sent is when the request that last started
+// the lock's TTL was sent. values is the parent of the lock's context, but does not cancel it.
 func (c *Client) locked(values context.Context, name string, held LockHolder, sent time.Time) (*Lock, error) {
 	l := &Lock{c: c, name: name, held: held}
 	l.k = &keeper{

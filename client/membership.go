@@ -11,8 +11,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// Membership calls are declarative: they succeed if the membership is already as requested, so they are always
-// safe to retry. They return ErrMemberConflict if the current membership does not allow the change.
+// The calls that add, remove, promote and demote members are declarative: they succeed if the membership is
+// already as requested, so they are safe to retry. They return ErrMemberConflict if the current membership does
+// not allow the change.
 
 // AddedMember is the result of AddMember.
 type AddedMember struct {

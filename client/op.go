@@ -4,9 +4,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Op is an operation in a transaction. See OpPut, OpDelete, OpDeleteRange, OpAdd, OpIncrement,
-// OpTouch, OpPatch, OpGet, OpRange, OpCount, OpTxn, Queue.OpEnqueue and Job.OpDone. The zero value is
-// invalid.
+// Op is an operation in a transaction. Create one with a function or method whose name starts with Op, such as
+// [OpPut], [OpGet], [OpTxn], [Queue.OpEnqueue] or [Job.OpDone]. The zero value is invalid.
 type Op struct {
 	kind  opKind
 	key   string
@@ -14,11 +13,11 @@ type Op struct {
 	delta int64
 	keys  KeyRange
 	txn   *Txn
-	// message is the complete operation, for touches, patches and queue operations. It is never
-	// modified. job is the job that it acknowledges, if any.
+	// message is the protobuf form of a touch, patch or queue operation, and is not modified once the operation
+	// is submitted. job is the job that the operation acknowledges, if any.
 	message *trivetpb.Op
 	job     *Job
-	// invalid is the error of an operation that could not be built. Its other fields are zero.
+	// invalid is the error of an operation that could not be built.
 	invalid *Error
 	// params is immutable, and nil only in an invalid Op. It is a pointer because it is large and usually
 	// noParams.
@@ -89,9 +88,9 @@ func OpCount(keys KeyRange) Op { return Op{kind: opCount, keys: keys, params: &n
 //			Then(client.OpPut("seats/2", name)))).
 //		Commit(ctx)
 //
-// All comparisons are evaluated against the state before the outermost transaction. Then and Else may
-// write the same key, but no operation beside this one may write a key of either.
-// The maximum depth is 16. Later changes to t do not affect the operation.
+// All comparisons are evaluated against the state before the outermost transaction. The Then and Else branches
+// of t may write the same key, but no sibling of this operation may write a key that either branch writes. The
+// maximum depth is 16. Later changes to t do not affect the operation.
 func OpTxn(t *Txn) Op {
 	if t == nil {
 		return Op{}
@@ -156,7 +155,7 @@ type OpResult struct {
 	Get     *GetResult     // OpGet
 	Range   *RangeResult   // OpRange, OpCount
 	Txn     *TxnResult     // OpTxn
-	Touch   *TouchResult   // OpTouch
+	Touch   *TouchResult   // OpTouch, OpTouchFor
 	Patch   *PatchResult   // OpPatch
 	Enqueue *EnqueueResult // Queue.OpEnqueue
 }

@@ -34,7 +34,8 @@ type (
 	// WatchOption is an option for Watch: FromRevision, Initial, WithProgress, WithResync or
 	// WithPrev.
 	WatchOption interface{ toWatch(*params) }
-	// LockOption is an option for Lock: WithTTL, WithWait, WithOwner or LeaveWithConnection.
+	// LockOption is an option for Lock, TryLock and Election.Campaign: WithTTL, WithWait, WithOwner or
+	// LeaveWithConnection.
 	LockOption interface{ toLock(*params) }
 	// OpPutOption is an option for OpPut: WithLease, WithTTL, WithExpiresAt, KeepLease or WithPrev.
 	OpPutOption interface{ toOpPut(*params) }
@@ -73,9 +74,11 @@ type (
 	FollowOption struct{ set func(*params) }
 	// QueueOption is accepted by Lock.
 	QueueOption struct{ set func(*params) }
-	// GuardOption is accepted by every write to keys or queues. The zero value is invalid.
+	// GuardOption is accepted by writes to keys and jobs, such as Put, Txn.Commit and Queue.Enqueue. The zero
+	// value is invalid.
 	GuardOption struct{ guard guard }
-	// IdempotencyOption is accepted by writes to keys, queues and leases, and by Compact.
+	// IdempotencyOption is accepted by most writes to keys and jobs, and by LeaseGrant, LeaseRevoke and
+	// Compact.
 	IdempotencyOption struct{ set func(*params) }
 )
 
@@ -200,8 +203,8 @@ func IfRevision(modRevision uint64) ConditionOption {
 	}}
 }
 
-// IfExists applies a write only if the key exists. It does not override IfRevision with a nonzero
-// revision, which implies it. If conditions contradict each other, the last one wins.
+// IfExists applies a write only if the key exists. It does not override IfRevision with a nonzero revision,
+// which already requires the key to exist. If conditions contradict each other, the last one wins.
 func IfExists() ConditionOption {
 	return ConditionOption{func(p *params) {
 		if p.condition.revision == 0 {
@@ -252,8 +255,8 @@ func WithLease(id uint64) LeaseOption {
 	return LeaseOption{func(p *params) { p.forgetExpiry(); p.lease, p.hasLease = id, true }}
 }
 
-// WithExpiresAt deletes the key at t unless it is overwritten. Unlike a TTL, the time holds across outages
-// and restores: no linearizable read or condition sees the key once the clocks of a majority of voters
+// WithExpiresAt deletes the key at t unless it is overwritten. Unlike a TTL, this deadline is not postponed by
+// outages or restores: no linearizable read or condition sees the key once the clocks of a majority of voters
 // have reached it. A time in the past expires the key at once; the zero time is an error. It replaces an
 // earlier WithLease, WithTTL or KeepLease, and needs feature level 8.
 func WithExpiresAt(t time.Time) LeaseOption {
@@ -266,19 +269,18 @@ func (p *params) forgetExpiry() {
 	p.hasLease, p.hasTTL, p.hasExpiresAt, p.keepLease = false, false, false, false
 }
 
-// KeepLease makes a put preserve the key's lease and remaining TTL. The write fails with
-// [ErrNotFound] if the key does not exist, so it cannot revive an expired key. Of KeepLease,
-// WithLease and WithTTL, the last one wins.
+// KeepLease makes a put preserve the key's lease and remaining TTL. The write fails with [ErrNotFound] if the
+// key does not exist, so it cannot revive an expired key. Of KeepLease, WithLease, WithTTL and WithExpiresAt,
+// the last one wins.
 func KeepLease() LeaseOption {
 	return LeaseOption{func(p *params) { p.forgetExpiry(); p.keepLease = true }}
 }
 
-// WithTTL attaches the key to a new lease that is not renewed, so the cluster deletes the key after
-// ttl unless it is overwritten. The TTL must be positive and at most ten years. It is rounded up to
-// whole milliseconds, and to at least one second.
+// WithTTL attaches the key to a new lease that is not renewed, so the cluster deletes the key after ttl unless
+// it is overwritten. The TTL must be positive and at most ten years. It is rounded up to whole milliseconds,
+// and to at least one second.
 //
-// For Lock, it sets how long the lock remains held after its last renewal. The default is 10
-// seconds.
+// For Lock, it sets how long the lock remains held after its last renewal, 10 seconds by default.
 func WithTTL(ttl time.Duration) TTLOption {
 	return TTLOption{func(p *params) { p.forgetExpiry(); p.ttl, p.hasTTL = roundTTL(ttl), true }}
 }
@@ -384,7 +386,7 @@ type params struct {
 	idempotencyKey    string
 }
 
-// noParams is shared by all calls without options. It must not be modified.
+// noParams is the zero params, shared by calls without options. It must not be modified.
 var noParams params
 
 // paramsOf combines a call's options by applying set to each. The result must not be modified. Without options

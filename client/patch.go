@@ -22,9 +22,9 @@ func (o ConditionOption) toPatch(p *params)   { o.set(p) }
 func (o GuardOption) toPatch(p *params)       { o.toWrite(p) }
 func (o IdempotencyOption) toPatch(p *params) { o.set(p) }
 
-// AddField adds delta to an integer field after the merge patch is applied. The field is a JSON
-// Pointer through objects, such as "/stock". A missing or null field counts as 0. A patch may add to
-// 16 different fields.
+// AddField adds delta to an integer field after the merge patch is applied. The field is a JSON Pointer through
+// objects, such as "/stock". A missing or null field counts as 0. A patch may add to at most 16 different
+// fields.
 //
 // The patch fails with [ErrNotANumber] if the field is not an integer or its parent is missing, with
 // [ErrOverflow] if the sum does not fit in an int64, and with [ErrOutOfBounds] if it passes a bound.

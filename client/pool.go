@@ -17,10 +17,10 @@ const (
 	drainPart = 20 * time.Second
 )
 
-// Pool is a handle for a pool, which tracks the instances of a service and assigns partitions to
-// them. It need not be closed and is safe for concurrent use.
+// Pool is a handle for a pool, which tracks the instances of a service and assigns partitions to them. It need
+// not be closed and is safe for concurrent use.
 //
-// Its methods return [ErrPoolNotFound] if the pool or instance does not exist.
+// Methods that require an existing pool or instance return [ErrPoolNotFound] if it does not exist.
 type Pool struct {
 	c    *Client
 	name string
@@ -205,7 +205,7 @@ func (p *Pool) Describe(ctx context.Context) (PoolStatus, error) {
 	return p.describe(ctx, p.request("describe", http.MethodGet, ""))
 }
 
-// describeAt is like Describe, but may omit everything except the instances with the ID or address.
+// describeAt is like Describe, but the result may contain only the instances that have the given ID or address.
 func (p *Pool) describeAt(ctx context.Context, id, address string) (PoolStatus, error) {
 	r := p.request("describe", http.MethodGet, "")
 	r.query.add("instance", id)
@@ -273,16 +273,16 @@ func (p *Pool) Delete(ctx context.Context, force bool) error {
 	})
 }
 
-// Drain asks an instance to release its partitions and stops assigning it partitions and requests.
-// It waits up to wait for completion and returns the progress; see [DrainStatus.Done]. An
-// unfinished drain continues after the call returns. It lasts until Undrain, or until the instance's
-// process is restarted.
+// Drain asks an instance to release its partitions and stops assigning it partitions and requests. It waits up
+// to wait for completion and returns the progress; see [DrainStatus.Done]. An unfinished drain continues after
+// the call returns. The instance stays drained until Undrain is called or its process is restarted; see also
+// [Pool.Hold].
 func (p *Pool) Drain(ctx context.Context, id string, wait time.Duration) (DrainStatus, error) {
 	return p.drain(ctx, id, 0, wait)
 }
 
-// Hold drains an instance without waiting, and keeps its ID drained across restarts until Undrain. A
-// pool can have 1,000 holds.
+// Hold drains an instance without waiting, and keeps its ID drained across restarts until Undrain. A pool can
+// have at most 1,000 holds.
 func (p *Pool) Hold(ctx context.Context, id string) error {
 	r := p.write("hold "+quoteShort(id)+" of", http.MethodPost, "/instances/"+escaped(id)+"/drain")
 	r.query.add("hold", "true")

@@ -12,9 +12,9 @@ type FollowerReport struct {
 	// Revision is the latest revision that the follower has applied with no requests in flight at any
 	// drained instance.
 	Revision uint64 `json:"revision"`
-	// Applied is the latest revision that the follower has applied. A drain that began at or before it waits
-	// for this follower only if its instance ID is in Busy, which lists the draining instances with requests in
-	// flight.
+	// Applied is the latest revision that the follower has applied. Busy lists the IDs of the draining
+	// instances at which the follower has requests in flight. A drain that began at or before Applied waits for
+	// this follower only if the instance is in Busy.
 	Applied uint64   `json:"applied,omitzero"`
 	Busy    []string `json:"busy,omitzero"`
 	// Moving lists the releasing partitions that have requests in flight. It must be nil unless the
@@ -30,15 +30,15 @@ type DownInstance struct {
 	Reason   string `json:"reason"`
 }
 
-// Follow records that a follower has applied all changes up to a revision. A drain completes only
-// when all followers have applied it. The follower expires unless Follow is called again within
-// ttl, which ranges from one second to ten years.
+// Follow records that a follower has applied all changes up to a revision. A drain completes only when all
+// followers have applied the revision at which it began. The follower expires unless Follow is called again
+// within ttl, which ranges from one second to ten years.
 func (p *Pool) Follow(ctx context.Context, id string, revision uint64, ttl time.Duration) error {
 	return p.putFollower(ctx, id, FollowerReport{Revision: revision}, ttl)
 }
 
-// Report is like Follow, but with details that keep one drain from delaying another. If the member
-// rejects them, as older versions do, only the revision is recorded.
+// Report is like Follow, but sends a full [FollowerReport], which keeps one drain from delaying another. If the
+// member rejects the report, as older versions do, only report.Revision is recorded.
 func (p *Pool) Report(ctx context.Context, id string, report FollowerReport, ttl time.Duration) error {
 	err := p.putFollower(ctx, id, report, ttl)
 	if errors.Is(err, ErrBadRequest) || errors.Is(err, ErrTooLarge) {

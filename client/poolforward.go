@@ -16,8 +16,8 @@ import (
 
 var errNotOwner = errors.New("the instance does not own the partition")
 
-// forwarding is one attempt to proxy a request to the partition's owner. It aims to be transparent in both
-// directions.
+// forwarding is one attempt to proxy a request to the partition's owner. It changes the request and the
+// response as little as possible.
 type forwarding struct {
 	*routing
 	owner poolOwner
@@ -63,7 +63,8 @@ func (t *routing) forward(owner poolOwner) bool {
 	return true
 }
 
-// exchange sends the request and relays the response. If it returns an error, no response has been written.
+// exchange sends the request and relays the response. It writes no error response: if it returns an error,
+// responding is left to the caller.
 func (f *forwarding) exchange() (failed error) {
 	ctx, cancel := context.WithCancelCause(f.r.Context())
 	defer cancel(nil)

@@ -9,17 +9,17 @@ import (
 	"time"
 )
 
-// Leaving returns a channel that is closed when the instance starts to drain, whether through
-// Drain, Leave, [Pool.Drain] or trivet pool drain. The instance must keep serving until Drain
-// returns. After [Pool.Undrain], Leaving returns a new channel.
+// Leaving returns a channel that is closed when the instance starts to drain, whether through Drain, Leave,
+// [Pool.Drain] or trivet pool drain. The instance must keep serving until Drain returns. After [Pool.Undrain],
+// Leaving returns a new channel, unless Drain or Leave has been called.
 func (m *PoolMember) Leaving() <-chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.leaving
 }
 
-// Drained reports whether the instance is draining or drained. It stays so even if it expires and
-// rejoins, until [Pool.Undrain].
+// Drained reports whether the instance is draining or drained. That state survives expiry and rejoining.
+// [Pool.Undrain] clears it, unless Drain or Leave has been called.
 func (m *PoolMember) Drained() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -33,7 +33,8 @@ func (m *PoolMember) Handover() time.Duration {
 	return m.handover
 }
 
-// recordDrained records the instance's state in the pool. The caller must hold mu.
+// recordDrained records whether the pool reports this instance as draining or drained, and updates the leaving
+// channel. The caller must hold mu.
 func (m *PoolMember) recordDrained(drained bool) {
 	switch {
 	case drained == m.drained:
@@ -51,7 +52,7 @@ func (m *PoolMember) recordDrained(drained bool) {
 	m.drained = drained
 }
 
-// closeLeaving closes the leaving channel unless it is closed. The caller must hold mu.
+// closeLeaving closes the leaving channel unless it is already closed. The caller must hold mu.
 func (m *PoolMember) closeLeaving() {
 	select {
 	case <-m.leaving:
@@ -72,19 +73,19 @@ func (m *PoolMember) resumeDrain() {
 	}
 }
 
-// Drain starts a graceful shutdown. The instance receives no new partitions and releases each one
-// as soon as it is unused, and load balancers stop sending it requests. It must keep serving,
-// including on new connections, until Drain returns. Then finish the requests in flight, close the
-// listener and call Leave:
+// Drain starts a graceful shutdown. The instance receives no new partitions and releases each one as soon as it
+// is unused, and load balancers stop sending it requests. It must keep serving, including on new connections,
+// until Drain returns. Then finish the requests in flight, close the listener and call Leave:
 //
 //	<-sigterm
 //	err := m.Drain(ctx)
 //	server.Shutdown(ctx)
 //	m.Leave(ctx)
 //
-// Drain waits until all of the pool's followers, such as trivet pool haproxy, have acknowledged it,
-// or for Instance.Linger if there are none. It returns a context error if ctx is done first. If ctx
-// has no deadline, the limit is the pool's handover time plus 20 seconds, and at least 30 seconds.
+// Drain waits until all of the pool's followers, such as trivet pool haproxy, have acknowledged the drain. If
+// the pool has no followers other than PoolTransports, Drain also waits for Instance.Linger. It returns a
+// context error if ctx is done first. If ctx has no deadline, the limit is the pool's handover time plus 20
+// seconds, and at least 30 seconds.
 func (m *PoolMember) Drain(ctx context.Context) error {
 	m.mu.Lock()
 	m.stopping = true
@@ -202,9 +203,8 @@ func (m *PoolMember) Leave(ctx context.Context) error {
 	return err
 }
 
-// Healthz serves load balancer health checks. It responds with 200 while the instance should
-// receive requests and with 404 while it is drained, which signals a drain to balancers that do not
-// follow the pool.
+// Healthz serves load balancer health checks. It responds with 200 while the instance should receive requests
+// and with 404 while it is draining or drained, which signals a drain to balancers that do not follow the pool.
 func (m *PoolMember) Healthz() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")

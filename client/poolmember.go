@@ -29,10 +29,11 @@ type Instance struct {
 	// Replace allows replacing an instance with the same ID at a different address. That instance
 	// must be known to be dead.
 	Replace bool
-	// Linger is how long Drain waits if the pool has no followers, which gives load balancers time
-	// to poll Healthz. The default is 5 seconds. A negative value disables the wait.
+	// Linger is how long Drain waits if the pool has no followers other than PoolTransports. The wait gives
+	// load balancers time to poll Healthz. The default is 5 seconds. A negative value disables the wait.
 	Linger time.Duration
-	// Drained joins without receiving requests or partitions until Pool.Undrain.
+	// Drained makes the instance join in the drained state, so that it receives no requests or partitions until
+	// Pool.Undrain.
 	Drained bool
 	// AwaitFollowers delays the release of a partition until followers have no requests in flight for
 	// it. Set it if the service passes on Trivet-Owner headers instead of calling Owner or Route.
@@ -84,12 +85,13 @@ type PoolMember struct {
 	renewNow, drainAgain bool
 	ttl                  time.Duration
 	handover             time.Duration
-	// confirmed is the send time of the last successful renewal. lastAsked is the send time of the last
+	// confirmed is the send time of the last successful join or renewal. lastAsked is the send time of the last
 	// successful request that returned this instance's partitions. expiryTimer ends ownerships that may have
 	// expired in the cluster.
 	confirmed, lastAsked time.Time
 	expiryTimer          *time.Timer
-	// revision is the revision of the last response.
+	// revision is the revision of the last response that returned this instance's partitions. It is reset to 0
+	// when the watch resynchronizes.
 	revision uint64
 	parts    []partition
 	routes   poolRoutes
@@ -262,14 +264,14 @@ func (m *PoolMember) interval() time.Duration {
 	return min(m.ttl, m.handover) / 3
 }
 
-// renewed records a successful renewal and its response. The caller must hold mu.
+// renewed records a successful join or renewal and its response. The caller must hold mu.
 func (m *PoolMember) renewed(sent time.Time, doc *joinedJSON) {
 	m.confirmed, m.ttl = sent, time.Duration(doc.TTL)
 	m.recordResponse(sent, doc)
 }
 
-// watchInstance signals changes to this instance's partitions. It watches the instance's key, whose value
-// includes their number and highest token.
+// watchInstance signals instanceChanged when the pool changes this instance's state or partitions. It watches
+// the instance's key, whose value includes the number of owned partitions and their highest token.
 func (m *PoolMember) watchInstance() {
 	missing := true
 	for f := range m.p.c.followKeys(m.life, Key(m.p.key("instances/"+m.in.ID))) {
@@ -360,8 +362,9 @@ func (m *PoolMember) renew() {
 	}
 }
 
-// rejoin joins again, unless another process has taken the instance's ID or address, since the two would
-// replace each other forever. If the pool does not exist, a later call retries.
+// rejoin joins the pool again, unless the instance is shutting down. If another process has taken the
+// instance's ID or address, rejoin ends the membership instead, since the two would replace each other forever.
+// After a failure, such as a missing pool, a later call retries.
 func (m *PoolMember) rejoin(ctx context.Context) {
 	m.mu.Lock()
 	stopping := m.stopping

@@ -58,11 +58,11 @@ func (o *Ownership) Done() {
 	})
 }
 
-// Owner returns the ownership of the key's partition if this instance owns it. The caller must call
-// Done or cancel ctx, as net/http does when a handler returns.
+// Owner returns the ownership of the key's partition if this instance owns it. The caller must call Done or
+// cancel ctx, as net/http does when a handler returns.
 //
-// Owner returns false if another instance owns the partition or is about to. Use Route to forward
-// the request, or PartitionOwner to find the owner.
+// Owner returns false if this instance does not own the partition, is releasing it, or may have lost it. Use
+// Route to forward the request, or PartitionOwner to find the owner.
 func (m *PoolMember) Owner(ctx context.Context, key string) (*Ownership, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -90,9 +90,9 @@ func (m *PoolMember) use(ctx context.Context, t *tenure, until context.Context) 
 	return o
 }
 
-// Assigned yields each partition that this instance owns now or acquires later, for background
-// work. An ownership's Context is canceled as soon as the partition must move. The handover waits
-// for Done, which the caller must call:
+// Assigned yields each partition that this instance owns now or acquires later, for background work. An
+// ownership's Context is canceled as soon as the partition must move. The handover waits for Done, which the
+// caller must call:
 //
 //	for own := range m.Assigned(ctx) {
 //		go func() {
@@ -101,7 +101,7 @@ func (m *PoolMember) use(ctx context.Context, t *tenure, until context.Context) 
 //		}()
 //	}
 //
-// The iteration ends when ctx is done or the instance leaves the pool.
+// The iteration ends when ctx is done or the membership ends permanently (see [PoolMember.Context]).
 func (m *PoolMember) Assigned(ctx context.Context) iter.Seq[*Ownership] {
 	return func(yield func(*Ownership) bool) {
 		given := map[int]*tenure{}
@@ -157,8 +157,8 @@ type tenure struct {
 	requestedBy uint64
 	unusedAt    time.Time
 	users       int // number of Ownerships whose Done has not been called
-	// assigned is canceled when the pool requests a release, and owned when another instance may own the
-	// partition.
+	// owned is canceled when the tenure ends, because the partition is released or may have been lost. assigned
+	// derives from owned, and is also canceled when the pool requests a release.
 	assigned, owned       context.Context
 	endAssigned, endOwned context.CancelCauseFunc
 }

@@ -32,8 +32,8 @@ func (m *PoolMember) releasePartitions() {
 		if pending = nil; m.in.AwaitFollowers && len(batch) > 0 {
 			batch, pending = m.splitUnused(batch)
 		}
-		// Retry only if the cluster was unavailable. Any other error means that there is nothing left to
-		// release.
+		// Retry only if the cluster was unavailable. A partition that is not released is reassigned anyway when
+		// its handover time ends.
 		if len(batch) > 0 && errors.Is(m.release(batch), ErrUnavailable) {
 			pending = append(pending, batch...)
 		}

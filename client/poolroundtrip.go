@@ -33,8 +33,9 @@ type destination struct {
 	// replaced is closed when another instance should serve the request.
 	replaced <-chan struct{}
 	done     func()
-	// sent is set once an idempotent request has been written. If a reused connection then breaks,
-	// http.Transport tries a new one, so even a dial error does not prove that nothing was received.
+	// sent is set once the headers of an idempotent, replayable request have been written. If a reused
+	// connection then breaks, http.Transport tries a new one, so even a dial error does not prove that nothing
+	// was received.
 	sent atomic.Bool
 }
 

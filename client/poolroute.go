@@ -35,27 +35,26 @@ func OwnershipOf(ctx context.Context) *Ownership {
 	return o
 }
 
-// Route returns a handler that routes each request to the instance that owns its key, for load
-// balancers that cannot do so themselves. The key function returns a request's key, or "" if any
-// instance may serve it. It must not consume the body, as Request.FormValue does.
+// Route returns a handler that routes each request to the instance that owns its key, for load balancers that
+// cannot do so themselves. The key function returns a request's key, or "" if any instance may serve it. It
+// must not consume the body, as Request.FormValue does.
 //
-// If this instance owns the partition, next serves the request and can call [OwnershipOf].
-// Otherwise the request is forwarded to the owner. During a handover, requests wait, typically for
-// a few milliseconds.
+// If this instance owns the partition, next serves the request and can call [OwnershipOf]. Otherwise the
+// request is forwarded to the owner. During a handover, requests wait, typically for a few milliseconds.
 //
-// Forwarding preserves Request.RequestURI, so Instance.Address must serve the same handler chain,
-// and the chain runs on both instances. Forwarded requests carry the Trivet-Routed header, which
-// the load balancer must strip from external requests. Forwarding uses plain HTTP/1.1, removes
-// hop-by-hop headers, and adds X-Forwarded-For, X-Forwarded-Host and X-Forwarded-Proto.
+// Forwarding preserves Request.RequestURI, so Instance.Address must serve the same handler chain, and the chain
+// runs on both instances. Forwarded requests carry the Trivet-Routed header, which the load balancer must strip
+// from external requests. Forwarding uses plain HTTP/1.1, removes hop-by-hop headers, and adds X-Forwarded-For,
+// X-Forwarded-Host and X-Forwarded-Proto.
 //
-// Bodies of up to 256 KiB are buffered for retries. Larger bodies are streamed, as are HTTP/1
-// bodies of unknown length with "Expect: 100-continue".
+// Bodies of up to 256 KiB are buffered for retries. Larger bodies are streamed, as are HTTP/1 bodies of unknown
+// length with "Expect: 100-continue".
 //
-// If the owner fails, a request is retried if none of it was sent, or if it is idempotent and its
-// body is buffered. Idempotent requests are GET, HEAD, OPTIONS and those with an Idempotency-Key
-// header, which the service must pass on to its writes. They are also retried if an unresponsive
-// owner loses the partition. Other failures result in status 502. A request waits for an owner
-// five seconds longer than the pool's TTL or handover time, and at least 15 seconds. It then gets 503.
+// If the owner fails, a request is retried if none of it was sent, or if it is idempotent and its body is
+// buffered. Idempotent requests are GET, HEAD, OPTIONS and those with an Idempotency-Key header, which the
+// service must pass on to its writes. They are also retried if an unresponsive owner loses the partition. Other
+// failures result in status 502. A request that waits for an owner gets status 503 after the longer of the
+// pool's TTL and handover time, plus five seconds, but no sooner than 15 seconds.
 func (m *PoolMember) Route(next http.Handler, key func(*http.Request) string) http.Handler {
 	transport := newInstanceTransport()
 	transport.DisableCompression = true // only the caller may request an encoding

@@ -83,8 +83,8 @@ func (ts *targets) update(id string, in instanceView) {
 	ts.byID[id] = t
 }
 
-// rebuild recomputes local and all. Leases that expire for a common reason do so within one ttl, so a lost
-// instance that is still unused after twice that time is forgotten.
+// rebuild recomputes local and all. It forgets lost instances that receive no requests and vanished more than
+// 2*ttl ago: instances that expire for a common reason all do so within one ttl.
 func (ts *targets) rebuild(ttl time.Duration) {
 	ts.stale, ts.local, ts.all = false, ts.local[:0], ts.all[:0]
 	for _, t := range ts.byID {
@@ -157,8 +157,9 @@ func (ts *targets) pick() *target {
 	return leastLoaded(ts.all, func(t *target) bool { return time.Since(t.failedAt) >= routeRetry })
 }
 
-// leastLoaded returns the usable instance with the fewest requests in flight for its weight. Ties
-// are broken at random, in proportion to weight.
+// leastLoaded compares up to maxCompared usable instances, starting at a random one, and returns the one with
+// the fewest requests in flight for its weight, or nil if none is usable. Ties are broken at random, in
+// proportion to weight.
 func leastLoaded(all []*target, usable func(*target) bool) (best *target) {
 	start, compared, tied := rand.IntN(max(len(all), 1)), 0, 0
 	for i := 0; i < len(all) && compared < maxCompared; i++ {

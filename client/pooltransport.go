@@ -26,7 +26,8 @@ type TransportOptions struct {
 	// Key returns a request's routing key, or "" if any instance may serve it. It must not read the
 	// body. If Key is nil, no request has a key.
 	Key func(*http.Request) string
-	// Zone is the caller's zone. Requests without a key stay in it while it has a reachable instance.
+	// Zone is the caller's zone. Requests without a key go to instances in this zone as long as one of them is
+	// healthy.
 	Zone string
 	// Base sends the requests, with the instance's address as the URL's host. The default is an
 	// http.Transport without a proxy. For HTTPS, set one with the service's TLS ServerName.
@@ -36,10 +37,11 @@ type TransportOptions struct {
 // PoolTransport is an http.RoundTripper that sends requests directly to a pool's instances. The URL's host is
 // used only as the Host header. It is safe for concurrent use.
 //
-// A request without a key goes to the ready instance with the fewest requests in flight for its weight. A
-// request with a key goes only to the key's owner, with a Trivet-Owner header, and waits while the partition
-// moves. After the longer of the pool's TTL and handover time, plus five seconds, but no sooner than 15
-// seconds, a waiting request fails with [ErrNoInstance].
+// A request without a key goes to the ready instance with the fewest requests in flight for its weight, out of
+// at most 16 candidates and preferably in the caller's zone. A request with a key goes only to the key's owner,
+// with a Trivet-Owner header, and waits while the partition moves. After the longer of the pool's TTL and
+// handover time, plus five seconds, but no sooner than 15 seconds, a waiting request fails with
+// [ErrNoInstance].
 //
 // A request is retried if no connection could be made. An idempotent request (GET, HEAD, OPTIONS, or one with
 // an Idempotency-Key header) is also retried, twice at most, if its connection breaks or its instance is

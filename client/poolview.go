@@ -18,7 +18,7 @@ const releasing = "releasing"
 // date, but it may lag, so only the receiving instance and Trivet can confirm an ownership. It is
 // guarded by its user's mutex.
 type poolRoutes struct {
-	// partitions is 0 if the pool does not exist.
+	// partitions is 0 if the pool does not exist or its settings have not been received yet.
 	partitions    int
 	ttl, handover time.Duration
 	parts         []routeView

@@ -214,7 +214,7 @@ const (
 	minEventSize = 2 + 2 + 3 + 2
 )
 
-// protoItems decodes the n items of b that have the field number in. b must be well-formed.
+// protoItems decodes the n items in the well-formed message b. The parameter in is the items' field number.
 func protoItems(b []byte, in, n int) ([]Item, error) {
 	items := make([]Item, 0, min(n, len(b)/minItemSize))
 	var mem arena

@@ -18,13 +18,14 @@ import (
 // Values are encoded by encoding/json and must suit their field's type: a string, a number or
 // json.Number, a bool, or a time.Time.
 type Query struct {
-	// Equal fixes the leading fields of the index. It must include a field with Each.
+	// Equal holds the required values of the index's leading fields. If a field of the index has Each set,
+	// Equal must include a value for that field.
 	Equal []any
-	// In lists up to 1,000 accepted values of the next field, which then does not affect the order.
-	// Nil is no restriction, and an empty slice matches nothing: see [AnyOf].
+	// In lists up to 1,000 accepted values for the first field after those in Equal. That field then does not
+	// affect the order. A nil slice means no restriction, and an empty slice matches nothing: see [AnyOf].
 	In []any
-	// Start (inclusive) and End (exclusive) bound the next field. Nil is no bound, nor is a nil pointer.
-	// For a time, a date such as "2030-01-31" means midnight in UTC.
+	// Start (inclusive) and End (exclusive) bound the first field after those in Equal and In. Nil or a nil
+	// pointer means no bound. For a time, a date such as "2030-01-31" means midnight in UTC.
 	Start, End any
 	// Reverse returns the results in descending order.
 	Reverse bool
@@ -40,8 +41,8 @@ type Query struct {
 	Count bool
 	// StartAfter (exclusive) can replace Start, and EndAt (inclusive) can replace End.
 	StartAfter, EndAt any
-	// Prefix, unless empty, selects the values of the next field that begin with it. That field must be a text
-	// field.
+	// Prefix, unless empty, selects the documents whose first field after those in Equal and In begins with it.
+	// That field must be a text field.
 	Prefix string
 }
 
@@ -156,9 +157,9 @@ func queryPageOf(a *response) (Page[Item], error) {
 	return Page[Item]{items, doc.Next, doc.Revision, doc.Count}, err
 }
 
-// Query returns an iterator over the results of a query. Pages are fetched on demand, and each reads
-// the current state, so a document that is modified meanwhile may be repeated or missed. On failure,
-// the iterator yields an error of [Client.QueryPage] and stops.
+// Query returns an iterator over the results of a query. Pages are fetched on demand, and each reads the
+// current state, so a document that is modified meanwhile may be repeated or missed. On failure, the iterator
+// yields the error from [Client.QueryPage] and stops.
 func (c *Client) Query(ctx context.Context, index string, q Query, opts ...Freshness) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		for q := q; ; {

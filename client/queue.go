@@ -82,13 +82,13 @@ func (o DelayOption) toEnqueue(p *params)       { o.set(p) }
 func (o GuardOption) toEnqueue(p *params)       { o.toWrite(p) }
 func (o IdempotencyOption) toEnqueue(p *params) { o.set(p) }
 
-// Delay makes a job ready no earlier than d after it is enqueued. A positive delay is rounded up to
-// one second and may be up to ten years. Any other delay has no effect, so Delay(time.Until(t)) works
+// Delay makes a job ready no earlier than d after it is enqueued. A positive delay is rounded up to at least
+// one second and may be up to ten years. A zero or negative delay has no effect, so Delay(time.Until(t)) works
 // for a time in the past.
 func Delay(d time.Duration) DelayOption { return DelayOption{func(p *params) { p.delay = d }} }
 
-// RunAt makes a job ready at t, or at once if t has passed. Unlike a [Delay], with which it cannot be
-// combined, the time holds across outages and restores. It requires feature level 8.
+// RunAt makes a job ready at t, or at once if t has passed. Unlike a [Delay], the time is not postponed by
+// outages or restores. RunAt cannot be combined with Delay, and requires feature level 8.
 func RunAt(t time.Time) DelayOption { return DelayOption{func(p *params) { p.runAt = t }} }
 
 // Group makes a job wait for the earlier jobs of the same group, including their retries, while other
@@ -96,10 +96,11 @@ func RunAt(t time.Time) DelayOption { return DelayOption{func(p *params) { p.run
 // text of up to 256 bytes; "" is no group. Groups require feature level 8.
 func Group(name string) DelayOption { return DelayOption{func(p *params) { p.group = name }} }
 
-// Unique merges the request with a job of the same key that has not started: nothing is enqueued, and the ID is
-// that of the existing job, which keeps its payload, group and schedule. So a job always starts after the
-// request, even if one is running. To keep the two from overlapping, also use the key as the [Group]. The key is
-// UTF-8 text of up to 256 bytes; "" is none. It requires feature level 9.
+// Unique deduplicates jobs by key. If a job with the same key has not been delivered yet, nothing is enqueued
+// and that job's ID is returned; the job keeps its payload, group and schedule. A running job does not count as
+// a duplicate, because it started before this enqueue. To keep the new job from overlapping with the running
+// one, also use the key as the [Group]. The key is UTF-8 text of up to 256 bytes; "" means no key. Unique
+// requires feature level 9.
 func Unique(key string) DelayOption { return DelayOption{func(p *params) { p.unique = key }} }
 
 func delayMS(d time.Duration) uint64 {
@@ -117,8 +118,9 @@ type EnqueueResult struct {
 	Merged bool
 }
 
-// Enqueue appends a job and returns its ID. Jobs are delivered in commit order. The size limit is
-// that of a value. After [ErrUnknown], [Client.Resolve] returns the outcome and the ID.
+// Enqueue appends a job and returns its ID. Jobs are first delivered in commit order, unless a Delay, RunAt or
+// Group holds them back. A job has the same size limit as a value. After [ErrUnknown], [Client.Resolve] returns
+// the outcome and the ID.
 func (q *Queue) Enqueue(ctx context.Context, job []byte, opts ...EnqueueOption) (id string, err error) {
 	p := paramsOf(opts, EnqueueOption.toEnqueue)
 	res, err := q.c.write(ctx, enqueueCall, "enqueue to "+quoteShort(q.name), q.enqueueOp(job, p), p)

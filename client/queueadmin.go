@@ -140,9 +140,9 @@ func (q *Queue) Resume(ctx context.Context) error {
 	return q.set(ctx, "resume", &trivetpb.JobOp{Action: trivetpb.JobOp_RESUME})
 }
 
-// SetDeadRetention makes the cluster delete each dead letter d after it died. A change restarts the time of
-// existing ones. d is rounded like a [Delay], and 0 keeps dead letters, which is the default. It requires
-// feature level 9.
+// SetDeadRetention makes the cluster delete each dead letter d after it died. Changing the retention restarts
+// it for existing dead letters. d is rounded like a [Delay], and 0 keeps dead letters, which is the default. It
+// requires feature level 9.
 func (q *Queue) SetDeadRetention(ctx context.Context, d time.Duration) error {
 	if d < 0 {
 		return refusal("set the retention of queue "+quoteShort(q.name), trivetpb.Code_BAD_REQUEST, "the retention must not be negative")
@@ -169,7 +169,8 @@ func (q *Queue) Len(ctx context.Context) (jobs, taken uint64, err error) {
 	return r.Results[0].Range.Count, r.Results[1].Range.Count, nil
 }
 
-// DeadLetter is a job that has used up its attempts. See [MaxAttempts].
+// DeadLetter is a job that is no longer delivered, because it has used up its [MaxAttempts] or a worker marked
+// it dead with Nack.Dead or a [Permanent] error.
 type DeadLetter struct {
 	ID       string
 	Value    []byte
@@ -238,7 +239,7 @@ type Nack struct {
 	Error string
 	// Dead makes the job a dead letter. It cannot be combined with Delay or Refund.
 	Dead bool
-	// Refund does not count the attempt.
+	// Refund excludes this attempt from the job's attempt count.
 	Refund bool
 }
 

@@ -13,9 +13,9 @@ import (
 // writes wait only briefly.
 const bulkJobs = 128
 
-// Purge deletes the queue's jobs in all states, and returns their number. Jobs that are enqueued
-// meanwhile remain. It commits small batches, and calls progress, unless that is nil, with the IDs of
-// each. After an error, calling it again continues the work.
+// Purge deletes the queue's jobs in all states, and returns their number. Jobs that are enqueued meanwhile
+// remain. It commits small batches, and calls progress, unless that is nil, with the job IDs of each batch.
+// After an error, call Purge again to delete the remaining jobs.
 func (q *Queue) Purge(ctx context.Context, progress func(ids []string)) (int, error) {
 	// Delete newest first, so that deleting a job does not unblock the next job of its group.
 	return q.changeAll(ctx, trivetpb.JobOp_DELETE, q.data(), progress, Reverse())

@@ -25,17 +25,17 @@ const (
 
 var scheduleEnd = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// Every enqueues one job per period until ctx is done, however many processes call it for the queue. The
-// job's value is the start of its period in Unix milliseconds. Run [Queue.Work] to process the jobs.
+// Every enqueues one job per period until ctx is done, however many processes call it for the queue. The job's
+// value is the start of its period in Unix milliseconds. Run [Queue.Work] to process the jobs.
 //
-// The period is a whole number of milliseconds, and at least a second. Periods are counted from the Unix
-// epoch by the members' clocks, so the caller's clock has no effect. The current period is enqueued at once
-// unless it has its job. Periods in which no process reaches the cluster are skipped. A queue has one
-// schedule: while processes use different periods, each start of any of them gets a job.
+// The period is a whole number of milliseconds, and at least a second. Periods are counted from the Unix epoch
+// by the members' clocks, so the caller's clock has no effect. The current period is enqueued at once unless
+// its job was already enqueued. Periods in which no process reaches the cluster are skipped. A queue has one
+// schedule: if processes use different periods, a job is enqueued whenever any of those periods starts.
 //
-// The token needs to write the queue and the key schedules/NAME. Failures are logged as in Work, and
-// retried. Every returns nil when ctx is done. It returns an error if the client is closed, or if the
-// cluster refuses the schedule at the start.
+// The token needs to write the queue and the key schedules/NAME. Failures are logged as in Work, and retried.
+// Every returns nil when ctx is done. It returns an error if the client is closed, or if the cluster refuses
+// the schedule at the start.
 func (q *Queue) Every(ctx context.Context, period time.Duration) error {
 	op := "schedule on queue " + quoteShort(q.name)
 	if e := q.check(op); e != nil {

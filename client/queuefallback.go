@@ -84,7 +84,7 @@ func (r *receiver) watch(ctx context.Context, wait time.Duration) error {
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	q := r.q
-	// The range covers delayed/, jobs/ and taken/.
+	// The range includes delayed/, jobs/ and taken/.
 	for frame, err := range q.c.Watch(waiting, Between(q.prefix()+"delayed/", q.tries()), FromRevision(r.revision+1), WithResync()) {
 		if waiting.Err() != nil || frame.Kind == FrameReset {
 			return nil

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// groupHolders keeps a worker from running two handlers of one group at once. The cluster does that too,
+// groupHolders keeps a worker from running two handlers of one group at once. The cluster also enforces this,
 // except after the running job was deleted or has expired. The zero value is ready to use.
 type groupHolders struct {
 	mu   sync.Mutex

@@ -32,7 +32,7 @@ type Job struct {
 	lost   context.Context
 	unhook func() bool
 	// abandoned stops the extensions, so that the job expires. ended is set once the job is acknowledged or
-	// released, and done only if it is acknowledged.
+	// released, or Work has finished with it. done is set only if the job is acknowledged.
 	abandoned, ended, done atomic.Bool
 	// watched is set once the worker calls Lost or Err, and by Work for a grouped or ordered job. The job then
 	// counts as lost once its local deadline passes, since the worker may drop it without ending it.
@@ -114,8 +114,8 @@ func (j *Job) Lost() <-chan struct{} {
 	return j.lost.Done()
 }
 
-// Err returns nil unless the job is lost, and then [ErrJobLost] or [ErrClosed]. It does not contact
-// the cluster; only Done verifies ownership.
+// Err returns [ErrJobLost] or [ErrClosed] if the job is lost, and nil otherwise. It does not contact the
+// cluster; only Done verifies ownership.
 func (j *Job) Err() error {
 	if j.ended.Load() && j.lost.Err() == nil {
 		return nil
@@ -133,14 +133,14 @@ func (j *Job) Err() error {
 	return e
 }
 
-// Done removes the job from the queue and atomically applies the given operations, such as storing
-// a result, so that they take effect exactly once.
+// Done removes the job from the queue and atomically applies the given operations, such as storing a result, so
+// that they take effect exactly once.
 //
-// If this worker no longer owns the job, Done writes nothing and returns [ErrJobLost]. If the cluster
-// rejects an operation, the worker still owns the job and must end it in another way. If the cluster
-// is unavailable or ctx is done, the client stops extending the job. Done may then be called again
-// with the same operations, and first resolves an attempt that failed with [ErrUnknown]. Within
-// [Queue.Work], it does so itself.
+// If this worker no longer owns the job, Done writes nothing and returns [ErrJobLost]. If the cluster rejects
+// an operation, the worker still owns the job and must end it in another way. If the cluster is unavailable or
+// ctx is done, the client stops extending the job. Done may then be called again with the same operations, and
+// first resolves an attempt that failed with [ErrUnknown]. Within [Queue.Work], Done performs these retries
+// itself.
 func (j *Job) Done(ctx context.Context, ops ...Op) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -35,8 +35,8 @@ const (
 	pollConnShare = 4
 )
 
-// ReceiveOption is an option for Receive, ReceiveBatch and Work: Visibility, MaxAttempts, Ordered, or
-// MaxWait and SkipSuspects, which Work ignores.
+// ReceiveOption is an option for Receive, ReceiveBatch and Work: Visibility, MaxAttempts, Ordered, MaxWait or
+// SkipSuspects. Work ignores the last two.
 type ReceiveOption struct{ set func(*receiver) }
 
 // Visibility sets how long a job stays in flight after its worker was last heard from. It is limited
@@ -45,30 +45,29 @@ func Visibility(d time.Duration) ReceiveOption {
 	return ReceiveOption{func(r *receiver) { r.visibility = roundTTL(d) }}
 }
 
-// MaxAttempts marks jobs dead instead of delivering them more than n times. 0 is unlimited, and the
-// default except in Work. See [Queue.DeadLetters].
+// MaxAttempts marks jobs dead instead of delivering them more than n times. If n is 0, attempts are unlimited.
+// The default is 25 in Work, and 0 elsewhere. See [Queue.DeadLetters].
 func MaxAttempts(n int) ReceiveOption { return ReceiveOption{func(r *receiver) { r.maxAttempts = n }} }
 
 // Ordered receives nothing while any job of the queue is in flight or delayed. If all workers use
 // it, jobs are processed in commit order, even across crashes and retries.
 func Ordered() ReceiveOption { return ReceiveOption{func(r *receiver) { r.ordered = true }} }
 
-// SkipSuspects leaves the jobs in the queue for which [Job.Suspect] would be true. It has no effect with
+// SkipSuspects makes a receive skip the jobs for which [Job.Suspect] would be true. It has no effect with
 // Ordered, and requires feature level 9.
 func SkipSuspects() ReceiveOption { return ReceiveOption{func(r *receiver) { r.skipSuspects = true }} }
 
 // MaxWait makes a receive return [ErrNotFound] if no job becomes ready within d, which may be 0.
 func MaxWait(d time.Duration) ReceiveOption { return ReceiveOption{func(r *receiver) { r.wait = d }} }
 
-// Receive claims the oldest ready job, blocking until there is one or ctx is done. It
-// outlasts outages of the cluster. The client extends the job in the background until it
-// is done or released. If the client is closed or its process exits first, the job is redelivered
-// after the [Visibility] timeout.
+// Receive claims the next ready job, blocking until there is one or ctx is done. It keeps waiting through
+// outages of the cluster. The client extends the job in the background until it is done or released. If the
+// client is closed or its process exits first, the job is redelivered after the [Visibility] timeout.
 //
-// If the outcome of a claim is unknown, Receive returns [ErrUnknown] and releases the job in the
-// background. A canceled Receive may take a second to release what it has claimed. Neither counts as an
-// attempt. A job that arrives just as a wait is canceled or disconnected loses an attempt, and is
-// redelivered after the timeout. Most workers should use [Queue.Work], which avoids that at shutdown.
+// If the outcome of a claim is unknown, Receive returns [ErrUnknown] and releases the job in the background. A
+// canceled Receive may take a second to release what it has claimed. Neither counts as an attempt. A job that
+// arrives just as a wait is canceled or disconnected loses an attempt, and is redelivered after the timeout.
+// Most workers should use [Queue.Work], which avoids that at shutdown.
 func (q *Queue) Receive(ctx context.Context, opts ...ReceiveOption) (*Job, error) {
 	return onlyJob(q.ReceiveBatch(ctx, 1, opts...))
 }
@@ -106,7 +105,7 @@ func onlyJob(jobs []*Job, err error) (*Job, error) {
 type queues struct {
 	// polls counts the long polls in flight.
 	polls atomic.Int64
-	// fallbackUntil is when to check again for server-side queues, by Client.now.
+	// fallbackUntil is the time, on the clock of Client.now, at which to check again for server-side queues.
 	fallbackUntil atomic.Int64
 
 	mu     sync.Mutex
@@ -134,7 +133,7 @@ func (qs *queues) of(name string) *queueState {
 	return s
 }
 
-// receiver is one call of Receive or Take.
+// receiver holds the options and state of one call that receives jobs, such as Receive, Take or Work.
 type receiver struct {
 	q                     *Queue
 	op                    string
@@ -144,7 +143,7 @@ type receiver struct {
 	// fallback permits claiming by transaction if the cluster has no server-side queues. fellBack is set if the
 	// last claim did so.
 	fallback, fellBack bool
-	// revision is the store's revision at the last claim that found no job.
+	// revision is the store's revision at the last claim or search. watch reports the changes after it.
 	revision uint64
 }
 
@@ -200,7 +199,7 @@ func (r *receiver) run(ctx context.Context) (jobs []*Job, err error) {
 	return nil, (&request{op: r.op}).errorOfProblem(&trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND, Detail: "no job is available"}, "")
 }
 
-// await waits for jobs. It returns none if the deadline, until, passes first.
+// await waits for jobs. It returns none if until passes or ctx is done first.
 func (r *receiver) await(ctx context.Context, until time.Time) (jobs []*Job, err error) {
 	c := r.q.c
 	over := time.NewTimer(time.Until(until))

@@ -75,27 +75,26 @@ func (e permanentError) Unwrap() error { return e.error }
 
 // Work calls handle for each job until ctx is done. It outlasts outages and restores of the cluster.
 //
-// If handle returns nil, the job is acknowledged. If it returns an error, panics or exceeds the
-// [JobTimeout], the error is recorded and the job is retried after a [Backoff]. After [MaxAttempts],
-// 25 by default, or a [Permanent] error, it becomes a dead letter. A handler may also end the job
-// itself, for example with [Job.Done] to commit writes exactly once. Failures and outages are logged
-// to Config.Logger, or to [slog.Default] if that is nil.
+// If handle returns nil, the job is acknowledged. If it returns an error, panics or exceeds the [JobTimeout],
+// the error is recorded and the job is retried after a [Backoff]. After [MaxAttempts], 25 by default, or a
+// [Permanent] error, it becomes a dead letter. A handler may also end the job itself, for example with
+// [Job.Done] to commit writes exactly once. Failures and outages are logged to Config.Logger, or to
+// [slog.Default] if that is nil.
 //
-// The handler's context is canceled at the timeout, at the end of the [ShutdownGrace], or when the job
-// is lost. A job with a [Group], or of an [Ordered] worker, counts as lost as soon as another worker
-// could have it. A handler that does not return within three more seconds is left running, and no longer
-// counts toward the [Concurrency]. Its job is released, except that a grouped or ordered job stays in flight
-// until the handler returns or the shutdown ends. If such a job is deleted or expires, this worker still
-// waits for the handler before it starts the next of the group. Jobs that a shutdown or an outage
-// interrupts keep their attempt.
+// The handler's context is canceled at the timeout, at the end of the [ShutdownGrace], or when the job is lost.
+// A job with a [Group], or of an [Ordered] worker, counts as lost as soon as another worker could have it. A
+// handler that does not return within three more seconds is left running, and no longer counts toward the
+// [Concurrency]. Its job is released, except that a grouped or ordered job stays in flight until the handler
+// returns or the shutdown ends. If such a job is deleted or expires, this worker still waits for the handler
+// before it starts the group's next job. An attempt that a shutdown or an outage interrupts is not counted.
 //
 // Work runs one [Job.Suspect] at a time, and keeps its other slots busy. The next suspect waits at most for the
 // visibility timeout or 15 seconds, whichever is longer. That limit doubles with each attempt of the running
-// suspect after its third, and does not apply to its last. Below feature level 9, Work instead
-// receives nothing until the suspect has finished or the visibility timeout has passed.
+// suspect after its third, and does not apply to its last. Below feature level 9, Work instead receives nothing
+// until the suspect has finished or the visibility timeout has passed.
 //
-// Work returns nil after the shutdown. It returns an error if the client is closed, if the cluster
-// refuses its first receive, or if its token is denied for a minute.
+// Work returns nil after the shutdown. It returns an error if the client is closed, if the cluster refuses its
+// first receive, or if its token is denied for a minute.
 func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) error, opts ...WorkOption) error {
 	w := &worker{
 		receiver: receiver{q: q, op: "work on queue " + quoteShort(q.name), limit: 1, visibility: defaultVisibility, maxAttempts: 25},
@@ -228,8 +227,8 @@ func (w *worker) receiveAll(ctx context.Context) error {
 	return nil
 }
 
-// awaitSlots waits for a free slot, and sets w.limit to the number of free slots. It returns false if ctx is
-// done.
+// awaitSlots waits for a free slot, and sets w.limit to the number of free slots, at most maxReceiveJobs. It
+// returns false if ctx is done.
 func (w *worker) awaitSlots(ctx context.Context) bool {
 	w.full.Store(true)
 	defer w.full.Store(false)
@@ -353,8 +352,9 @@ func (w *worker) process(ctx context.Context, job *Job) {
 	}
 }
 
-// attempt calls the handler, unless Work's context is done or the job is lost. interrupted means that an
-// error is not the job's fault. It calls freeSlots before it waits for a handler that ignores its context.
+// attempt calls the handler, unless Work's context is done or the job is lost. interrupted is set if shutdown
+// or the loss of the job cut the attempt short, so that err is not the job's fault. If the handler of a grouped
+// or ordered job ignores its context, attempt calls freeSlots and keeps waiting for it.
 func (w *worker) attempt(working context.Context, job *Job, freeSlots func()) (interrupted bool, err error) {
 	if err := errors.Join(working.Err(), job.keeper.err(), job.lost.Err()); err != nil {
 		return true, err

@@ -169,7 +169,8 @@ func (e *Error) orNil() error {
 	return e
 }
 
-// resolution returns the write's resolution, an error if it is lost, or nil, nil if a probe is needed.
+// resolution returns the write's outcome if it is known, an error if the outcome can no longer be determined,
+// or nil, nil if a probe is needed.
 func (t *ticket) resolution(op, node string) (*Resolution, *Error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

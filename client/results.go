@@ -13,8 +13,9 @@ import (
 
 var errMalformedResults = errors.New("malformed batch response")
 
-// results decodes the BatchResponse to a request that carried the first asked calls. Each result is decoded
-// into its call's storage. It also returns the highest revision in the response.
+// results decodes the BatchResponse in body. asked is the number of calls, from the start of the batch, that
+// the request carried. Each result is decoded into its call's storage. newest is the highest revision in the
+// response.
 func (b *batch) results(body []byte, asked int) (newest uint64, list []*trivetpb.Result, err error) {
 	list = slices.Grow(b.decoded[:0], asked)
 	for len(body) > 0 {
@@ -131,7 +132,8 @@ func decodePlainPut(data []byte, result *trivetpb.Result, oneof *trivetpb.Result
 	return ok
 }
 
-// plainResult parses a Result that consists of exactly a revision and a message in field number in.
+// plainResult parses a Result that consists of exactly a revision and one message. The parameter in is the
+// message's field number.
 func plainResult(data []byte, in int) (revision uint64, message []byte, ok bool) {
 	field, revision, content, data, _ := protoField(data)
 	if field != 1 || content != nil {
@@ -234,7 +236,7 @@ func rangeResultOf(p *trivetpb.RangeResult, keysOnly bool) RangeResult {
 	return RangeResult{Items: itemsOfProto(p.Items, keysOnly), Count: p.Count, More: p.More}
 }
 
-// txnResultOf converts the result of transaction t, which is nil if unknown.
+// txnResultOf converts a transaction's result. t is the transaction, or nil if it is not available.
 func txnResultOf(res *trivetpb.Result, t *Txn) TxnResult {
 	txn := txnResultAt(res.GetTxn(), res.Revision, t)
 	txn.Replayed = res.Replayed

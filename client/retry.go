@@ -25,8 +25,8 @@ const (
 	maxRetryPause = 500 * time.Millisecond
 )
 
-// do executes a call. It tries the members in rounds until one succeeds, a failure is final (verdict) or ctx
-// ends. A non-nil error is an *Error.
+// do executes a call. It tries the members in rounds until one succeeds, a failure is final (see verdict),
+// another round would not help, or the call times out or is canceled. A non-nil error is an *Error.
 func (c *Client) do(ctx context.Context, r *request) (err error) {
 	if c.cfg.OnCall != nil {
 		defer func(ctx context.Context, start time.Time) { c.observe(ctx, r, start, err) }(ctx, time.Now())
@@ -297,7 +297,7 @@ const (
 	laterOnly
 )
 
-// retries reports whether the request will be sent again after this failure.
+// retries reports whether the request may be sent again after this failure.
 func (r *request) retries(e *Error) bool { return r.verdict(e) != final }
 
 // verdict decides whether and where to retry a request after a failed attempt. A request that is not repeatable

@@ -57,7 +57,7 @@ type session struct {
 	id       uint64
 	ttl      time.Duration
 	timeline *timeline // the timeline of the cluster that holds the session
-	// credential is the token that opened the session. Its name owns the session.
+	// credential is the token that opened the session. The cluster ties the session to that token's name.
 	credential keptCredential
 	// closesWhenIdle is set once the closeWhenIdle goroutine has been started.
 	closesWhenIdle atomic.Bool
@@ -71,7 +71,7 @@ type session struct {
 	held []*ticket
 	// contact is the send time of the last request that got a response.
 	contact time.Time
-	// over is set once the session has expired or is being closed.
+	// over is set once the session has expired, is being closed, or was dropped from the retired sessions.
 	over bool
 	// full is set once the session's result cache in the cluster is full and no ack can free space.
 	full bool
@@ -209,8 +209,8 @@ func (s *session) endIfIdle() bool {
 	return s.over
 }
 
-// outstanding reports whether any seq is not done. It first drops seqs that have been held for longer than
-// heldFor.
+// outstanding reports whether the session is not over and has a seq that is not done. It first drops seqs that
+// have been held for longer than heldFor.
 func (s *session) outstanding(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -221,9 +221,9 @@ func (s *session) outstanding(now time.Time) bool {
 	return !s.over && s.acked+1 < s.next
 }
 
-// sinceContact returns the time since contact. It takes the larger of the monotonic and wall clock readings,
-// because the monotonic clock stops while the machine is suspended. It is only a heuristic; safety does not
-// depend on it.
+// sinceContact returns the time that has passed since s.contact. It takes the larger of the monotonic and wall
+// clock readings, because the monotonic clock stops while the machine is suspended. It is only a heuristic;
+// safety does not depend on it.
 func (s *session) sinceContact() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -283,7 +283,7 @@ const openSessionOp = "open a session"
 type sessions struct {
 	c  *Client
 	mu sync.Mutex
-	// current is the session for new writes; nil before the first.
+	// current is the session for new writes, or nil if the next write must open one.
 	current *session
 	// opening is non-nil while a session is being opened, and is closed when that succeeds or fails.
 	opening chan struct{}
@@ -338,9 +338,8 @@ func (s *sessions) get(ctx context.Context, failed func(*Error)) (*session, *Err
 		s.mu.Lock()
 		if cur := s.current; cur != nil {
 			// Replace a session that may expire before the write arrives, since the write would fail
-			// needlessly. That is the case after half the TTL without contact, for example because the process
-			// was suspended, or after three quarters if writes are outstanding, which maintain should have
-			// renewed.
+			// needlessly. The limit is half the TTL without contact, as after the process was suspended. If
+			// writes are outstanding, maintain renews the session, so the limit is three quarters of the TTL.
 			quiet := cur.sinceContact()
 			if cur.credential.isOf(&s.c.credentials) && cur.timeline == s.c.timeline() && (quiet < cur.ttl/2 || quiet < cur.ttl*3/4 && cur.outstanding(time.Now())) {
 				s.mu.Unlock()

@@ -47,8 +47,8 @@ type RestoreResult struct {
 	Revision uint64
 	// Keys, Bytes and Leases are the size of the snapshot.
 	Keys, Bytes, Leases uint64
-	// Warning is not empty if the cluster may issue revisions and fencing tokens again that the
-	// snapshot's cluster issued after the snapshot.
+	// Warning is not empty if the cluster may reissue revisions and fencing tokens that the snapshot's source
+	// cluster issued after the snapshot was taken.
 	Warning string
 }
 

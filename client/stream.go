@@ -229,7 +229,7 @@ func (s *streams) turn(ctx context.Context, n *node) (done func(), err error) {
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	if s.connected(n, address) { // skip the turn, or the waiting watches would open one at a time, a round trip each
+	if s.connected(n, address) { // release the semaphore now, or waiting watches would open serially, a round trip each
 		<-turn
 		return func() {}, nil
 	}
@@ -257,7 +257,7 @@ func (c *Client) sendStream(ctx context.Context, n *node, r *request, left time.
 	over := sync.OnceFunc(func() { c.streams.active.Add(-1) })
 	var resp *http.Response
 	var e *Error
-	if alone || r.fullTimeout || !c.triesHTTP2(n) { // fullTimeout must not share: another stream's timeout may close the connection
+	if alone || r.fullTimeout || !c.triesHTTP2(n) { // a hedge needs its own connection: another stream's timeout may close a shared one
 		resp, e = c.send(ctx, n, r, left)
 	} else {
 		resp, e = c.sendOverHTTP2(ctx, n, r, left)
@@ -331,8 +331,9 @@ func (b *closingBody) Close() error {
 	return err
 }
 
-// http2Proven is the value of node.HTTP2 after a response over HTTP/2. Zero means unknown. A greater value
-// disables HTTP/2 until that time, in nanoseconds since start plus http2Proven.
+// http2Proven is the value of node.HTTP2 after a response over HTTP/2. Zero means unknown. A greater value is
+// the time until which HTTP/2 is disabled, in nanoseconds since Client.start. Such a time is offset by
+// http2Proven to keep it distinct from the other values.
 const http2Proven = 1
 
 // triesHTTP2 reports whether to use HTTP/2 with the node.

@@ -59,8 +59,9 @@ func (tl *timeline) noteRevision(revision uint64) {
 
 func (c *Client) timeline() *timeline { return c.currentTimeline.Load() }
 
-// timelineOf returns the timeline of a response, or an error if it is from an unrelated cluster. A write's
-// outcome is then unknown, unless it has a session, which the other cluster would have rejected.
+// timelineOf returns the timeline of a response, or an error if the response is from neither the client's
+// cluster nor a successor. A write's outcome is then unknown, unless the write has a session, which the other
+// cluster would have rejected.
 func (c *Client) timelineOf(r *request, n *node, resp *http.Response) (*timeline, *Error) {
 	tl := c.timeline()
 	told := resp.Header.Get("Trivet-Cluster")

@@ -7,7 +7,8 @@ import (
 
 var validTraceparent = regexp.MustCompile(`^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$`)
 
-// traceparent returns the header for a call, or "". The client's own HTTP/1 code writes it unescaped.
+// traceparent returns the traceparent header for a call, or "" if there is no valid one. The value comes from
+// the application, so its format is checked before it is sent.
 func (c *Client) traceparent(ctx context.Context) string {
 	if c.cfg.Traceparent == nil {
 		return ""

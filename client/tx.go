@@ -142,8 +142,8 @@ func (tx *Tx) first() (first string) {
 	return first
 }
 
-// commit executes ops if nothing that was read has changed. Without ops it only validates the
-// reads, which a single read does not need.
+// commit executes ops if the guards hold and nothing that was read has changed. With no ops or guards it only
+// validates the reads, and sends no request if fewer than two keys were read.
 func (tx *Tx) commit(ops []Op, guards []guard) (TxnResult, error) {
 	if len(ops) == 0 && len(tx.read) < 2 && len(guards) == 0 {
 		return TxnResult{Succeeded: true, Revision: tx.c.Revision()}, nil

@@ -63,10 +63,10 @@ type TxnResult struct {
 
 // Commit executes the transaction. A false comparison is not an error; see TxnResult.Succeeded.
 //
-// A read-only transaction accepts a [Freshness] and is retried like a read. Any other transaction
-// is retried like a write and accepts guards and an idempotency key. Nothing is applied if an
-// operation fails (for example with ErrOutOfBounds, ErrNotUnique, ErrLeaseNotFound or ErrQuota) or a
-// guard fails (ErrGuardFailed). Error.Operation and Error.Key identify a failed operation.
+// A read-only transaction without guards accepts a [Freshness] and is retried like a read. Any other
+// transaction is retried like a write and accepts guards and an idempotency key. Nothing is applied if an
+// operation fails (for example with ErrOutOfBounds, ErrNotUnique, ErrLeaseNotFound or ErrQuota) or a guard
+// fails (ErrGuardFailed). Error.Operation and Error.Key identify a failed operation.
 func (t *Txn) Commit(ctx context.Context, opts ...TxnOption) (TxnResult, error) {
 	p := paramsOf(opts, TxnOption.toTxn)
 	result, err := t.commit(ctx, p)

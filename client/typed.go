@@ -63,9 +63,9 @@ func (v View[T]) Get(ctx context.Context, key string, opts ...GetOption) (Docume
 	return v.document(it)
 }
 
-// GetMany returns the documents for the keys that exist, by key. It ignores duplicates, and reads each
-// 512 keys in one request, at one revision. It returns [ErrTooLarge] if those exceed 8 MiB, and otherwise
-// fails like Get.
+// GetMany returns the documents for the keys that exist, by key. It ignores duplicates, and reads up to 512
+// keys per request, each request at one revision. It returns [ErrTooLarge] if the documents of one request
+// exceed 8 MiB, and otherwise fails like Get.
 func (v View[T]) GetMany(ctx context.Context, keys []string, opts ...Freshness) (map[string]Document[T], error) {
 	keys = slices.Compact(slices.Sorted(slices.Values(keys)))
 	docs := make(map[string]Document[T], len(keys))
@@ -183,8 +183,8 @@ type DocumentEvent[T any] struct {
 	Document[T]
 	// Deleted reports whether the document was deleted, in which case Value is the zero T.
 	Deleted bool
-	// Reset means that the watch is resynchronizing because its history was compacted. Discard all
-	// documents; the current ones follow. No other field is set.
+	// Reset means that the watch is resynchronizing because its history was compacted or its initial listing
+	// was interrupted. Discard all documents; the current ones follow. No other field is set.
 	Reset bool
 	// Synced means that all existing documents have been yielded and only changes follow. The only
 	// other field set is Revision.

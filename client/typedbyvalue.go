@@ -14,8 +14,9 @@ import (
 // value. To tell the two cases apart, the view decodes each encoding and checks whether data was lost.
 
 // losslessEncoding chooses between two JSON encodings of value. It prefers byPointer, which was made with
-// pointer marshalers. If that loses data which marshaling by value keeps, it passes the latter encoding to
-// byValue and returns the result.
+// pointer marshalers. If byPointer loses data that marshaling by value keeps, it passes the by-value encoding
+// to byValue and returns the result. It fails if a pointer marshaler omits data and marshaling by value would
+// lose other data.
 func losslessEncoding[T any](value *T, byPointer []byte, byValue func(plain []byte) []byte) ([]byte, error) {
 	marshalers := pointerMarshalersOf(reflect.TypeFor[T]())
 	if !marshalers.present {

@@ -20,7 +20,8 @@ type undos struct {
 }
 
 // start runs undo in a goroutine, for at most timeout. undo must use Client.run, because Client.do fails once
-// Close has begun. It is guaranteed to run only if Close is waiting for the caller (Client.track).
+// Close has begun. start does nothing once u is closed, so a caller that needs undo to run must make Close wait
+// for it (Client.track).
 func (u *undos) start(timeout time.Duration, undo func(context.Context)) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -49,7 +49,8 @@ type updateTurn struct {
 	taken chan struct{}
 
 	mu sync.Mutex
-	// key and revision identify the last commit, and streak counts consecutive commits to the key.
+	// key and revision identify the last commit. streak counts consecutive commits to the key since the last
+	// yield.
 	key      string
 	revision uint64
 	streak   int
@@ -110,7 +111,8 @@ func (t *updateTurn) yield(ctx context.Context, key string) time.Duration {
 	return d
 }
 
-// take waits for the turn and returns the function that ends it, or nil after a timeout.
+// take waits for the turn and returns the function that ends it. It returns nil after turnTimeout, or if ctx
+// ends first.
 func (t *updateTurn) take(ctx context.Context) (end func()) {
 	timer := time.NewTimer(turnTimeout)
 	defer timer.Stop()

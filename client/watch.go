@@ -32,9 +32,8 @@ const (
 	// FromRevision. It is sent once, even if nothing precedes it, and again after each FrameReset.
 	// No later change is missed.
 	FrameSynced
-	// FrameReset invalidates the items yielded so far, which are sent again at a later revision. It
-	// occurs if the member fails during the initial items or, with WithResync, if the history has
-	// been compacted.
+	// FrameReset invalidates the items yielded so far, which are sent again at a later revision. It occurs if
+	// the stream fails during the initial items or, with WithResync, in place of [ErrCompacted].
 	FrameReset
 	// FrameProgress confirms that there are no further changes up to its revision. With
 	// WithProgress, it is sent about every ten seconds while the member has a leader.
@@ -50,7 +49,7 @@ type Event struct {
 	Item Item
 	// Prev is the previous item if WithPrev was given and the key existed, and nil otherwise.
 	Prev *Item
-	// Expired reports whether the key was deleted along with its lease.
+	// Expired reports whether the key was deleted because its lease or TTL expired.
 	Expired bool
 }
 
@@ -73,10 +72,9 @@ func (t EventType) String() string {
 	return "no event"
 }
 
-// Watch returns an iterator over the changes to a key range. It yields each revision exactly once
-// and in order, by default starting with the next change. It runs until ctx is done, the caller
-// stops iterating or an error occurs. If its member stops, is partitioned or is silent for 25
-// seconds, the watch resumes on another member.
+// Watch returns an iterator over the changes to a key range. It yields each revision exactly once and in order,
+// by default starting with the next change. It runs until ctx is done, the caller stops iterating or an error
+// occurs. If its member stops, is partitioned or is silent for 25 seconds, the watch resumes on another member.
 //
 //	for frame, err := range c.Watch(ctx, client.Prefix("carts/")) {
 //		if err != nil {
@@ -87,20 +85,20 @@ func (t EventType) String() string {
 //		}
 //	}
 //
-// An error ends the iteration. [ErrCompacted] means that the next revision is no longer available,
-// because the watch fell too far behind or the cluster was restored from a snapshot; restart with
-// [Initial], or use [WithResync]. [ErrTooLarge] means that a frame exceeds Config.MaxResponseBytes.
-// The other errors are the context's error, ErrClosed and rejections of the request. If the cluster
-// is unreachable, the watch retries until ctx is done.
+// An error ends the iteration. [ErrCompacted] means that the next revision is no longer available, because the
+// watch fell too far behind or the cluster was recovered or restored; restart with [Initial], or use
+// [WithResync]. [ErrTooLarge] means that a frame exceeds Config.MaxResponseBytes. Other errors include the
+// context's error, ErrClosed, rejections of the request and repeated malformed frames. If the cluster is
+// unreachable, the watch retries until ctx is done.
 //
-// Iterating again starts a new watch, but the iterator is not safe for concurrent use. While the
-// caller processes a frame, later changes stay in the cluster: a watch buffers one frame and 16
-// KiB, plus 128 KiB over HTTP/2.
+// Iterating again starts a new watch, but the iterator is not safe for concurrent use. While the caller
+// processes a frame, later changes stay in the cluster: a watch buffers one frame and 16 KiB, plus 128 KiB over
+// HTTP/2.
 //
-// A client's first watch has its own connection. Further watches share HTTP/2 connections, up to
-// 4,096 on each. Watches with the same range and WithPrev setting share a stream that is decoded
-// once, so duplicates are cheap. A shared stream buffers up to a megabyte for slow watches; one
-// that falls further behind moves to its own stream.
+// A client's first watch has its own connection. Further watches share HTTP/2 connections, up to 4,096 on each.
+// Watches with the same range and WithPrev setting share a stream that is decoded once, so duplicates are
+// cheap. A shared stream buffers up to a megabyte for slow watches; one that falls further behind moves to its
+// own stream.
 func (c *Client) Watch(ctx context.Context, keys KeyRange, opts ...WatchOption) iter.Seq2[WatchFrame, error] {
 	var p params
 	for _, o := range opts {

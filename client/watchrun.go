@@ -27,7 +27,8 @@ const (
 // errOtherTimeline ends a watch because the cluster was recovered.
 var errOtherTimeline = errors.New("the cluster was recovered and its revision history has changed")
 
-// watch is a Watch in progress. Only its position carries over from one stream to the next.
+// watch is a Watch in progress. It outlives its streams, and opens each new one at the position that the
+// previous one reached.
 type watch struct {
 	c    *Client
 	op   string
@@ -38,10 +39,10 @@ type watch struct {
 	// until a member has responded.
 	next     uint64
 	timeline *timeline
-	// synced is set once FrameSynced has been yielded. If a stream ends before that, the initial items must be
-	// sent again.
+	// synced is set once FrameSynced has been yielded, and cleared by a resync. If a stream ends while it is
+	// false, the initial items must be sent again.
 	synced bool
-	// begun is set once any initial items have been yielded.
+	// begun is set if any initial items have been yielded since the start or the last FrameReset.
 	begun bool
 	// malformed counts the streams that have ended in a malformed frame since the watch last made progress.
 	malformed int
@@ -137,8 +138,8 @@ rounds:
 				if !visit(WatchFrame{Kind: FrameReset}) {
 					return nil
 				}
-				// Back off first: restores may recur, or the items may be compacted each time before they are
-				// all sent.
+				// Back off before restarting: the cluster may be restored again, or the initial items' revision
+				// may be compacted each time before they are all sent.
 				otherNodes = true
 				break nodes
 			}

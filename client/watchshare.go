@@ -51,7 +51,7 @@ type watchKey struct {
 type watchGroup struct {
 	c   *Client
 	key watchKey
-	// keys is the range as the first watch named it, for errors.
+	// keys is the range in the form that the group's first watch gave. The feed watches it.
 	keys KeyRange
 	// members is the number of watches. Like feed and feedEnded, it changes only under
 	// watchGroups.mu.

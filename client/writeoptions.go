@@ -10,7 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Server limits. Members of the first release reject a TTL above one day themselves.
+// Server limits. Members that run the first release enforce a lower maximum TTL, of one day.
 const (
 	minTTL = time.Second
 	maxTTL = 10 * 365 * 24 * time.Hour

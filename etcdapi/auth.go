@@ -18,8 +18,8 @@ type auth struct {
 	srv *Server
 }
 
-// Authenticate checks that the password is a token with the given name, and returns it as the credential for
-// later calls.
+// Authenticate checks that the password is a token with the given name or ID, and returns the password as the
+// credential for later calls.
 func (a auth) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	if !access.IsSecret(r.Password) {
 		if !a.srv.cfg.RequireToken {

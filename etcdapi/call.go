@@ -24,7 +24,8 @@ type callBudgets struct{ calls, bytes *fair.Budget }
 // call tracks the shares of the server's budgets that one unary call or stream holds.
 type call struct {
 	srv *Server
-	// caller is nil until the call is authenticated, and on an unsecured member.
+	// caller is the call's token. It is nil until a token has been verified, which an unsecured member does not
+	// require.
 	caller        atomic.Pointer[access.Token]
 	slot, request reservation
 
@@ -38,7 +39,7 @@ type call struct {
 	// cannot be redirected. The handler's goroutine owns it.
 	redirect error
 
-	// These are only set for calls that net/http serves.
+	// host, json and writer are set only for calls that net/http serves.
 	host   string // the client's address, without the port
 	json   bool
 	writer *responseWriter
@@ -46,7 +47,8 @@ type call struct {
 
 type callKey struct{}
 
-// callOf returns the call of a context, or nil if a method of Server was called directly.
+// callOf returns the call of a context, or nil if it has none, as in background work or when a method of Server
+// is called directly.
 func callOf(ctx context.Context) *call {
 	c, _ := ctx.Value(callKey{}).(*call)
 	return c
@@ -148,7 +150,8 @@ func hostOf(address string) string {
 	return host
 }
 
-// HeavyUsers returns the token names that hold much of a nearly exhausted resource.
+// HeavyUsers returns the clients that hold much of a nearly exhausted resource. They are identified by token
+// name or, for connections that have not authenticated, by address.
 func (s *Server) HeavyUsers() []fair.Usage {
 	return fair.HeavyUsers(s.named.calls, s.named.bytes, s.responses, s.watching, s.conns)
 }

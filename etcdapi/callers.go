@@ -15,7 +15,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// requestTimeout applies to unary calls, and to requests on streams without a deadline. It equals etcd's default.
+// requestTimeout limits unary calls other than Lock and Campaign. Within those two and within streams, it
+// limits each write and linearizable read if the client set no deadline. It equals etcd's default.
 const requestTimeout = 7 * time.Second
 
 // requestToken returns the API token in the request's metadata, or "" if there is none. A "Bearer" prefix is

@@ -49,7 +49,7 @@ func (e elections) Resign(ctx context.Context, r *v3electionpb.ResignRequest) (*
 	return &v3electionpb.ResignResponse{Header: resp.Header}, nil
 }
 
-// asLeader executes op if the leader's key still exists.
+// asLeader executes op if the leader's key still exists and has the same create revision.
 func (e elections) asLeader(ctx context.Context, leader *v3electionpb.LeaderKey, op *pb.RequestOp) (*pb.TxnResponse, error) {
 	if leader == nil {
 		return nil, v3election.ErrMissingLeaderKey

@@ -61,7 +61,8 @@ func errorOf(ctx context.Context, p *trivetpb.Problem) error {
 	return status.Error(code, "etcdserver: "+p.Detail)
 }
 
-// isTransient reports whether a write failed because the cluster was unavailable. p may be nil.
+// isTransient reports whether a write failed because of overload, a missing leader or a timeout, or has an
+// unknown outcome. p may be nil.
 func isTransient(p *trivetpb.Problem) bool {
 	switch p.GetCode() {
 	case trivetpb.Code_OVERLOADED, trivetpb.Code_NO_LEADER, trivetpb.Code_TIMEOUT:

@@ -91,8 +91,8 @@ func writeJSON(w http.ResponseWriter, code int, fields map[string]string) {
 	_ = json.NewEncoder(w).Encode(fields)
 }
 
-// rejectBrowsers rejects requests made by web pages. Otherwise any site could write to a member that its visitor
-// can reach.
+// rejectBrowsers rejects requests from web pages, which it recognizes by their Origin header. Otherwise any
+// site could write to a member that its visitor can reach.
 func rejectBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Origin") != "" {

@@ -11,7 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// nativeOptions returns the limits for grpc-go's own HTTP/2 transport, which serves an unsecured port.
+// nativeOptions returns the limits for grpc-go's own HTTP/2 transport, which serves a port with neither TLS nor
+// RequireToken.
 func (s *Server) nativeOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ConnectionTimeout(headerTimeout),
@@ -30,8 +31,9 @@ func (s *Server) nativeOptions() []grpc.ServerOption {
 // slowRequest is how long a request may take to arrive before it counts against MaxHeldBytes.
 const slowRequest = time.Second
 
-// limitSlowRequest cancels a call whose request does not arrive in time, or for which there is no
-// memory. grpc-go does not report partial messages, so a slow request counts with the maximum size.
+// limitSlowRequest cancels a call whose request does not arrive within receiveTimeout, or whose slow request
+// does not fit in MaxHeldBytes. grpc-go does not report partial messages, so a slow request is charged the
+// maximum message size. Client streams are exempt.
 func (s *Server) limitSlowRequest(ctx context.Context, info *tap.Info) (context.Context, error) {
 	if method, ok := s.methods[info.FullMethodName]; !ok || method.IsClientStream {
 		return ctx, nil

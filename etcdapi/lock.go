@@ -56,8 +56,9 @@ func firstInQueue(name []byte) *pb.RangeRequest {
 	}
 }
 
-// acquire adds the lease's key to a queue, or takes over its existing key, and returns it once it is first.
-// If the wait fails, the key is removed.
+// acquire adds the lease's key to a queue, or takes over the key if it exists, and returns the key once it is
+// first in the queue. If lease is 0, it grants a new lease. If the wait fails, it calls dequeue to remove the
+// key.
 func (s *Server) acquire(ctx context.Context, name []byte, lease int64, value []byte) (*mvccpb.KeyValue, *pb.ResponseHeader, error) {
 	if lease == 0 {
 		granted, err := s.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: defaultLockTTLSeconds})
@@ -172,11 +173,12 @@ func (s *Server) awaitChange(ctx context.Context, keys *trivetpb.KeyRange, after
 	}
 }
 
-// dequeue removes the key of a failed call. It acts as the member, since the caller's token may have been
-// revoked. Without a quorum it continues in the background until shutdown; no keys can be added meanwhile.
+// dequeue removes the key of a failed call. It does so without the caller's token, which may have been revoked.
+// After dequeueWait it returns, and retries in the background until it succeeds or the server shuts down.
+// Without a quorum no keys can be added, so such retries do not accumulate.
 //
-// The client may have retried on another member and acquired the lock. That call has rewritten the key, which
-// therefore stays.
+// The client may have retried on another member and acquired the lock. That call has rewritten the key, so
+// dequeue leaves the key in place.
 func (s *Server) dequeue(own *mvccpb.KeyValue) {
 	remove := &pb.TxnRequest{
 		Compare: modifiedAt(own.Key, own.ModRevision),

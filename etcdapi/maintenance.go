@@ -69,7 +69,7 @@ func (s *Server) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.D
 // MoveLeader transfers leadership to another member. It must be sent to the leader.
 func (s *Server) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (_ *pb.MoveLeaderResponse, err error) {
 	caller, err := s.caller(ctx)
-	to := strconv.FormatUint(r.TargetID, 16) // for the audit log: etcdctl's format, replaced below by the member's name
+	to := strconv.FormatUint(r.TargetID, 16) // for the audit log; the ID in etcdctl's format until the member's name is known
 	defer func() { s.audit(ctx, pb.Maintenance_MoveLeader_FullMethodName, caller, err, slog.String("to", to)) }()
 	if err == nil {
 		// A linearizable read of nothing ensures that a token revoked at another member is rejected.

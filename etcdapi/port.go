@@ -21,7 +21,7 @@ const preface = http2.ClientPreface
 // split accepts connections from l, within the budget, and divides them between two listeners. The connections
 // are closed when ctx is done.
 //
-// As in etcd, cleartext HTTP/2 goes to grpc-go's own transport. On a secured port, net/http serves every
+// As in etcd, cleartext HTTP/2 goes to grpc-go's own transport. With TLS or RequireToken, net/http serves every
 // connection and routes each request by its content type, because a proxy that negotiates HTTP/2 sends both
 // gRPC and JSON over it.
 func split(ctx context.Context, l net.Listener, cfg Config, conns *fair.Budget) (forGRPC, forHTTP net.Listener) {
@@ -57,7 +57,7 @@ func (p *port) run(ctx context.Context, config *tls.Config, forHTTP1, forHTTP2 *
 			p.close(err)
 			return
 		}
-		if err != nil { // out of file descriptors, or the client has already disconnected
+		if err != nil { // for example, the process is out of file descriptors
 			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
 			select {
 			case <-time.After(pause):
@@ -164,8 +164,8 @@ func newCountedConn(ctx context.Context, c net.Conn, conns *fair.Budget) *counte
 	return counted
 }
 
-// chargeTo charges the connection to a token name, unless it already has one. If that name has too many
-// connections, it closes the connection and returns false.
+// chargeTo charges the connection to a token name, unless it is already charged to one. If the name has too
+// many connections, chargeTo closes the connection and returns false.
 func (c *countedConn) chargeTo(name string) bool {
 	if c == nil || c.named.Swap(true) || c.slot.rename(name) {
 		return true

@@ -96,7 +96,7 @@ func applyKeysOnly(r *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
 	}
 	for _, kv := range kvs {
 		kv.Value = nil
-		if r.SortTarget != pb.RangeRequest_VALUE { // etcd serves this from its index, which does not store leases
+		if r.SortTarget != pb.RangeRequest_VALUE { // etcd serves keys-only reads from its index, which has no leases
 			kv.Lease = 0
 		}
 	}
@@ -280,7 +280,7 @@ func readPart(v *store.View, r *pb.RangeRequest, keys *trivetpb.KeyRange, sent *
 }
 
 // keysToExpireFirst returns the keys whose pending expiry must be applied before r is read. It returns nil for
-// a read at a given revision, whose result expiry cannot change.
+// a read at a given revision, because expiry cannot change the result of such a read.
 func keysToExpireFirst(r *pb.RangeRequest) *trivetpb.Op {
 	if r.Revision > 0 {
 		return nil

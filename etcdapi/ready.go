@@ -5,7 +5,7 @@ import "sync"
 // readyQueue holds the watches of a stream that may have events to send. An open watch is either in
 // the queue, being served, or registered with the store, so the queue holds each at most once.
 type readyQueue struct {
-	signal chan struct{} // buffered; receives a value after each push
+	signal chan struct{} // buffered; push sends a value unless one is pending
 
 	mu      sync.Mutex
 	watches []*watcher

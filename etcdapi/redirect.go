@@ -15,9 +15,9 @@ import (
 // calls keep waiting for a leader.
 
 var (
-	// errRedirect makes etcd's Go client retry a unary call at its next endpoint. It retries writes too, so
-	// return this only if nothing was applied. After its last attempt, the client converts it to
-	// rpctypes.ErrNoLeader.
+	// errRedirect makes etcd's Go client retry a unary call at its next endpoint. The client retries writes
+	// too, so return this error only if nothing was applied. After its last attempt, the client converts the
+	// error to rpctypes.ErrNoLeader.
 	errRedirect = status.Error(codes.DeadlineExceeded, rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader))
 	// errRedirectRenewal is errRedirect for KeepAliveOnce, which does not retry after an error text that etcd's
 	// client recognizes.

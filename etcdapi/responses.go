@@ -77,8 +77,8 @@ func (c *call) hold(name string, bytes int64) {
 }
 
 // evictIfStalled closes the connection if the response that holds h stays unread for a whole writeTimeout
-// during which another call timed out waiting for memory. A stream could otherwise hold the memory forever.
-// Clients resume their watches on a new connection.
+// during which a call gave up waiting for memory. A stream could otherwise hold the memory forever. Clients
+// resume their watches on a new connection.
 func (c *call) evictIfStalled(h *charge) *time.Timer {
 	starved := c.srv.starved.Load()
 	return time.AfterFunc(writeTimeout, func() {

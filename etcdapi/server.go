@@ -48,13 +48,14 @@ var _ Node = (*raftnode.Node)(nil)
 type Config struct {
 	// TLS enables TLS on the port. If it is nil, connections are not encrypted.
 	TLS *tls.Config
-	// RequireToken rejects clients that do not present an API token.
+	// RequireToken requires clients to present an API token, or a client certificate that is bound to one. Some
+	// calls, such as health checks and /version, need neither.
 	RequireToken bool
 	// MaxValueBytes is the maximum size of a value, capped at store.HardMaxValueBytes. By default only
 	// MaxRequestBytes applies.
 	MaxValueBytes int
-	// MaxRequestBytes is the maximum size of a write request, capped at store.HardMaxValueBytes plus 512 KiB. The
-	// default is 1.5 MiB, as in etcd, or more if MaxValueBytes requires it.
+	// MaxRequestBytes is the maximum size of a Put or Txn request, capped at store.HardMaxValueBytes plus 512
+	// KiB. The default is 1.5 MiB, as in etcd, or more if MaxValueBytes requires it.
 	MaxRequestBytes int
 	// MaxAnswerBytes is the maximum size of the items in a Range response. The default is 1 GiB.
 	MaxAnswerBytes int
@@ -62,15 +63,16 @@ type Config struct {
 	MaxWatches int
 	// MaxConns is the maximum number of connections; additional ones are closed immediately. The default is 16,384.
 	MaxConns int
-	// Audit, if not nil, logs each call that requires admin permission, in the same format as the HTTP API.
-	// Otherwise Logger does.
+	// Audit, if not nil, logs the calls that require admin permission, in the same format as the HTTP API.
+	// Otherwise Logger does. Records of refused calls may be rate-limited.
 	Audit *slog.Logger
 	// Logger receives warnings and errors. The default is slog.Default().
 	Logger *slog.Logger
 	// MaxCalls is the maximum number of concurrent calls, including streams and lock waiters. The default is 100,000.
 	MaxCalls int
 	// MaxHeldBytes limits the memory for requests. It is raised if necessary to fit the largest request. The
-	// default is 256 MiB. With RequireToken, unauthenticated requests get an additional eighth.
+	// default is 256 MiB. With RequireToken, unauthenticated requests have a separate budget of an eighth of
+	// it, which is raised in the same way.
 	MaxHeldBytes int
 	// MaxResponseBytes limits the memory for unsent responses of more than 32 KiB. Calls wait for it, and responses
 	// that exceed it are sent one at a time. The default is 128 MiB.
@@ -148,7 +150,7 @@ type Server struct {
 	member  uint64
 	metrics *metrics
 	audited *gate.Audit
-	// unboundCertificates limits the warnings about client certificates without a token.
+	// unboundCertificates rate-limits the warnings about client certificates that are not bound to a token.
 	unboundCertificates rate.Sometimes
 
 	// named is the budget of authenticated calls, and of all calls on an unsecured member. anonymous is that of

@@ -74,7 +74,7 @@ func (s *Server) readTxn(ctx context.Context, caller *access.Token, op *trivetpb
 	return result, err
 }
 
-// serializable reports whether every operation of the transaction allows a stale read.
+// serializable reports whether every operation of the transaction is a range with Serializable set.
 func serializable(r *pb.TxnRequest) bool {
 	for _, ops := range [...][]*pb.RequestOp{r.Success, r.Failure} {
 		for _, op := range ops {

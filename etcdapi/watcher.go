@@ -29,8 +29,8 @@ type watcher struct {
 	noDel   bool
 	// opened is the store's revision when the watch was created, and from is the requested start revision.
 	opened, from uint64
-	// compacted is nonzero if the watch starts exactly at the compacted revision and has yet to send its events
-	// (takeCompacted). It is that revision.
+	// compacted is the start revision if the watch starts exactly at the compacted revision and has yet to send
+	// that revision's events (see takeCompacted). Otherwise it is 0.
 	compacted uint64
 	// problem is set if the watch could not be opened.
 	problem *trivetpb.Problem
@@ -58,7 +58,7 @@ func newWatcher(ws *watchStream, id int64, r *pb.WatchCreateRequest) *watcher {
 	start := w.from
 	follow, err := data.Watch(w.keys, start)
 	if p := problemIn(err); p != nil && p.Code == trivetpb.Code_FUTURE_REVISION { // watch from the current revision; take skips the revisions before from
-		if follow, err = data.Watch(w.keys, 0); err == nil && follow.Opened() >= start { // the store reached it in the meantime
+		if follow, err = data.Watch(w.keys, 0); err == nil && follow.Opened() >= start { // the store reached start in the meantime
 			follow.Close()
 			follow, err = data.Watch(w.keys, start)
 		}
@@ -108,7 +108,8 @@ func (w *watcher) report() error {
 // not be reported as progress: the client would resume from it and receive events that it did not request.
 func (w *watcher) beginsAfter(revision uint64) bool { return w.from > revision+1 }
 
-// sendThrough sends the events up to a revision, and reports whether the watch has reached it.
+// sendThrough sends the events up to a revision, and reports whether the watch has reached that revision or has
+// ended.
 func (w *watcher) sendThrough(revision uint64) (all bool, err error) {
 	if w.ended {
 		return true, nil
@@ -247,7 +248,7 @@ func (w *watcher) take(through uint64, events *parts) (t taken, _ error) {
 }
 
 // takeCompacted replaces take for a watch that starts at the compacted revision. It appends the puts of that
-// revision and then its deletes, or cancels the watch if those are unknown.
+// revision and then its deletes, or cancels the watch if it needs the deletes and they are unknown.
 func (w *watcher) takeCompacted(events *parts) (taken, error) {
 	for {
 		t, err := w.tryTakeCompacted(events)

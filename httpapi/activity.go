@@ -16,7 +16,7 @@ import (
 )
 
 // GET /v1/activity shows recent load without a monitoring system. Each member keeps ten minutes of two-second
-// samples, aligned to the wall clock. The member that serves the request aggregates everyone's
+// samples, aligned to the wall clock. The member that serves the request aggregates the samples of all members
 // (activitysum.go).
 
 const (
@@ -26,7 +26,7 @@ const (
 	maxActivities = 16
 	// silentAfter is how long after the leader's last contact a member is reported as silent.
 	silentAfter = 4 * time.Second
-	// eventContext is how much earlier history is fetched in order to detect events.
+	// eventContext is how far before the requested interval samples are fetched, in order to detect events.
 	eventContext = 20 * time.Second
 )
 

@@ -128,7 +128,7 @@ func (a *activitySeries) add(samples map[string]*trivetpb.ActivitySample) {
 // eventsIn derives events from the leaders' samples. A dead leader's samples are unavailable, so a change of
 // leader is inferred from the terms that the other members recorded.
 func eventsIn(all []uint64, times map[uint64]map[string]*trivetpb.ActivitySample) (events []activityEvent) {
-	term, earliest := uint64(0), uint64(math.MaxUint64) // the newest leader's term, and the lowest that was seen
+	term, earliest := uint64(0), uint64(math.MaxUint64) // the newest leader's term, and the lowest nonzero term seen
 	silent := map[string]bool{}
 	// began holds the members that were seen at term 0. If one of them leads later, its election is an event.
 	// Otherwise, the leader of the earliest term may have been elected before the first sample.

@@ -18,7 +18,7 @@ func (s *Server) advance(c *call) *trivetpb.Problem {
 		return p
 	}
 	now := uint64(time.Now().UnixMicro())
-	if atLeast > now { // a later restore jumps to the clock, and would issue these revisions again
+	if atLeast > now { // a later restore advances the revision to the wall clock, and would issue these revisions again
 		return request.Invalid("at_least is %d, but revisions must not overtake the wall clock, which is %d in Unix microseconds", atLeast, now)
 	}
 	result, p := c.stampAndPropose(&trivetpb.Command{Command: &trivetpb.Command_Advance{Advance: &trivetpb.Advance{AtLeast: now}}})

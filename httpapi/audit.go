@@ -31,8 +31,8 @@ type auditRecord struct{ gate.Record }
 
 func (c *call) audit() *auditRecord { return c.r.Context().Value(recordKey{}).(*auditRecord) }
 
-// describe adds attributes of the call's object to its audit record. Handlers call it before they propose, so
-// that the object is recorded even if the outcome is unknown.
+// describe adds attributes of the call's object to its audit record. Handlers pass the attributes that they
+// already know before they propose, so that the object is recorded even if the outcome is unknown.
 func (r *auditRecord) describe(attrs ...slog.Attr) {
 	r.Object = append(r.Object, attrs...)
 }

@@ -17,8 +17,9 @@ import (
 
 // Authentication and authorization
 //
-// A caller presents an API token as `Authorization: Bearer tv1.…`. Without that header, the token bound to its
-// client certificate applies, if any. Tokens are replicated state, so each member looks them up locally.
+// A caller presents an API token as `Authorization: Bearer tv1.…`. Without that header, and if
+// Config.RequireToken is set, the token bound to its client certificate applies, if any. Tokens are replicated
+// state, so each member looks them up locally.
 //
 //   - A write is authorized when it is applied (store/apitoken.go): every command carries its caller's token ID
 //     (call.propose). It is also checked here, to keep forbidden writes out of the log.
@@ -146,7 +147,7 @@ func (c *call) certificateIdentities() []string {
 
 // identify sets c.caller to the token with this text or, if text is empty, to the token bound to the
 // certificate identities. If ask is set and this member does not know the token, it first catches up with the
-// cluster. A health check must not wait for that.
+// cluster. ask is false for routes that need no token, because a health check must not wait for the cluster.
 func (c *call) identify(text string, identities []string, ask bool) (p *trivetpb.Problem) {
 	if c.caller = cachedCaller(c.srv.cfg.TokenCache, c.resource, text, identities); c.caller != nil {
 		return nil

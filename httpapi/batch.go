@@ -137,8 +137,8 @@ type batchRun struct {
 	slab []batchCommand
 	// refused is set if the whole batch is refused after it started.
 	refused *trivetpb.Problem
-	// view serves the reads. It is nil if all are gets: those need no common revision, and an open view forces
-	// writes to copy what they change.
+	// view serves the reads. It is not opened if all are gets, because gets need no common revision, and an
+	// open view forces writes to copy what they change.
 	view  *store.View
 	store *store.Store
 	// writeBytes is the memory for the results of the writes, which are all in memory together.

@@ -17,7 +17,8 @@ type budgets struct {
 	// responses, and of response buffers: see memory.go.
 	held, results, responses *fair.Budget
 	// inFlight counts requests. Long-running ones count elsewhere instead: watches and long polls of a key in
-	// watching, waits for a lock or a drain in lockWaits, and waits for a job in receiving.
+	// watching, waits for a lock or a drain in lockWaits, waits for a job in receiving, and long polls of the
+	// log in logs.
 	inFlight, watching, lockWaits, receiving *fair.Budget
 	// connections counts the connections that have presented a token. streams and anonymousStreams limit HTTP/2
 	// streams; see serveStream.

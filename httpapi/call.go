@@ -18,9 +18,9 @@ import (
 // call is the state of one request and its response. It belongs to the goroutine that serves the request. Its
 // methods are what any handler may use; the steps of one resource are functions beside its handlers.
 //
-// With the header that Go's allocator adds, it has exactly 1 KiB, a size class: one more field would cost each
-// call an eighth more memory. A call that came through net/http is never reused, because net/http reads header
-// values that point into it after the handler has returned.
+// With the header that Go's allocator adds, a call occupies exactly 1 KiB, which is a size class: one more
+// field would cost each call an eighth more memory. A call that came through net/http is never reused, because
+// net/http reads header values that point into it after the handler has returned.
 type call struct {
 	srv   *Server
 	w     http.ResponseWriter
@@ -38,8 +38,8 @@ type call struct {
 	// proof is the freshness of a read, for the response headers. It is valid if fresh is set.
 	proof raftnode.Proof
 	fresh bool
-	// cacheable allows caches to store the response, provided that they revalidate it. All others are sent with
-	// no-store.
+	// cacheable allows caches to store the response, provided that they revalidate it. All other responses are
+	// sent with no-store.
 	cacheable bool
 	// started is set once the status line is sent.
 	started bool
@@ -92,7 +92,7 @@ func (c *call) begin() context.Context {
 }
 
 // untilIsolated returns the context for a long wait. It is canceled once the member has been isolated from the
-// cluster for the request's timeout, or for the default timeout if that is longer.
+// cluster, or has lagged behind it, for the request's timeout, or for the default timeout if that is longer.
 func (c *call) untilIsolated(ctx context.Context) (context.Context, context.CancelFunc) {
 	return c.srv.gate.UntilIsolated(ctx, max(c.query.Timeout, request.DefaultTimeout))
 }
@@ -114,7 +114,7 @@ func (c *call) end() {
 	c.releaseResults()
 }
 
-// step lets other requests go first during long work.
+// step lets other requests get their share of the CPU. A long computation calls it periodically.
 func (c *call) step() {
 	c.stopMeter()
 	c.startMeter()
@@ -152,7 +152,8 @@ func (c *call) releaseSlot() {
 	}
 }
 
-// short reports whether the request reads or writes data, and waits for nothing but the cluster.
+// short reports whether the request is for a route marked short and has no wait parameter, so that it waits for
+// nothing but the cluster.
 func (c *call) short() bool {
 	return c.resource != nil && c.resource.short && !c.query.Has(waitParam)
 }

@@ -46,8 +46,8 @@ func newListenServer(s *Server) *listen.Server {
 			// The connection's window is twice a stream's, so that one unread body cannot block the other
 			// requests.
 			MaxReceiveBufferPerStream: streamWindowBytes, MaxReceiveBufferPerConnection: 2 * streamWindowBytes,
-			// The deadline of a response ends its stream with a frame. If the connection accepts no
-			// data, that frame would wait behind all others.
+			// When a response's deadline expires, its stream is reset with a frame. If the connection accepts
+			// no data, that frame is never sent, so the connection needs its own timeout.
 			WriteByteTimeout: cfg.WriteTimeout,
 		},
 	})

@@ -17,8 +17,8 @@ import (
 
 const (
 	atConnLimit = "the member is at its connection limit"
-	// minAcceptingSamples is the number of recent samples in which a peer must have accepted connections to count as
-	// available.
+	// minAcceptingSamples is the number of a peer's latest samples that are examined. The peer counts as
+	// available only if it accepted connections in each of them; it may have fewer, but needs at least one.
 	minAcceptingSamples = 3
 )
 
@@ -30,7 +30,8 @@ type connLimit struct {
 	unready atomic.Bool
 }
 
-// sampleConnLimit reports whether the member can take over connections from others.
+// sampleConnLimit updates connLimit.full, and reports whether the member has room for connections that other
+// members turn away.
 func (s *Server) sampleConnLimit() (accepts bool) {
 	l := &s.connLimit
 	nearLimit := s.conns.Open() >= int64(s.cfg.MaxConns-s.cfg.MaxConns/16)

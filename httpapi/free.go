@@ -21,7 +21,8 @@ type freed struct {
 	More      bool   `json:"more"`
 }
 
-// free serves POST /v1/free, which releases one batch of what a token name holds.
+// free serves POST /v1/free, which releases one batch of the sessions, lock waits and, if requested, leases
+// that a token name holds.
 func (s *Server) free(c *call) *trivetpb.Problem {
 	if p := c.refuseIdentityAndGuards(); p != nil {
 		return p

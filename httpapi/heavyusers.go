@@ -14,7 +14,8 @@ type UsageSource interface {
 	HeavyUsers() []store.Usage
 }
 
-// SetUsageSource adds the heavy users of the member's other port to the status and the metrics.
+// SetUsageSource adds the heavy users that source reports, such as those of the member's etcd API, to the
+// status and the metrics.
 func (s *Server) SetUsageSource(source UsageSource) { s.otherUsage.Store(&source) }
 
 // heavyUsers returns the heavy users of the replicated state and of this member.

@@ -140,8 +140,9 @@ func indexView(c *call) (*store.View, *trivetpb.Problem) {
 	return c.view(freshness, 0)
 }
 
-// readableIndex returns the index name in the path, if the caller may read its whole prefix. The
-// prefix is part of the state, so any valid token can learn that an index exists, but nothing else.
+// readableIndex returns the index name in the path, if the index exists and the caller may read its whole
+// prefix. The index must be looked up to find its prefix, so any valid token can learn that an index exists,
+// but nothing else about it.
 func readableIndex(c *call, v *store.View) (string, *trivetpb.Problem) {
 	name := c.pathVariable("{index}")
 	spec := v.IndexSpec(name)

@@ -59,7 +59,7 @@ func withoutOverdue(c *call, v *store.View, index string, q request.IndexQuery) 
 	v.Close()
 	var err error
 	p := c.srv.gate.ExpireAll(c.begin(), c.proof, func(unixMS uint64) []string {
-		keys := c.srv.node.Store().Overdue(unixMS, prefix) // checked before the view is opened, so that the view has no overdue keys that this misses
+		keys := c.srv.node.Store().Overdue(unixMS, prefix) // list the overdue keys before opening the view, so that the list includes all of those in the view
 		if v, err = c.openView(0); err != nil || len(keys) == 0 {
 			return nil
 		}

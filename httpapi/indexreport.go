@@ -27,7 +27,8 @@ func (s *Server) reportIndex(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// scanIndex computes one report at a time, which bounds their memory and CPU.
+// scanIndex computes the report of the index in the path. A member computes one report at a time, which bounds
+// the memory and CPU that reports use.
 func scanIndex(c *call, limit int) (r store.IndexReport, _ *trivetpb.Problem) {
 	v, p := indexView(c)
 	if p != nil {

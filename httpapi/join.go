@@ -100,7 +100,7 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 }
 
 // useJoinToken binds the caller's join token to the member ID. It does nothing for other callers. The state
-// machine decides, so a token admits only one member even if it is sent to several.
+// machine decides, so a token admits only one new member even if it is presented to several members at once.
 func useJoinToken(c *call, id string) *trivetpb.Problem {
 	if c.caller == nil || !c.caller.Join {
 		return nil

@@ -34,7 +34,7 @@ func awaitKey(c *call, key string, since uint64, o raftnode.ReadOptions) (change
 	}
 	defer s.watching.Release(c.name(), 1)
 	c.releaseSlot()
-	defer func() { c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout)) }() // the original deadline excludes the wait
+	defer func() { c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout)) }() // restart the write deadline, which the wait may have used up
 
 	watched := &trivetpb.KeyRange{Start: []byte(key), End: append([]byte(key), 0)}
 	ctx := c.begin()

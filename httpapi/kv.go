@@ -81,7 +81,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	}
 	tag := request.EntityTag(it.ModRevision, mediaType)
 	if s.node.Store().Level() < store.LevelPools {
-		// Release 0.1 may still be in the cluster, and rejects the JSON form's ETag.
+		// A member of release 0.1 may still be in the cluster, and it would reject the JSON form's ETag.
 		tag = request.EntityTag(it.ModRevision, media.OctetStream)
 	}
 	c.set("Etag", tag)
@@ -188,7 +188,8 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// deleteKey serves DELETE /v1/kv/{key}. Deleting a missing key succeeds.
+// deleteKey serves DELETE /v1/kv/{key}. Deleting a missing key succeeds, unless a precondition requires the key
+// to exist.
 func (s *Server) deleteKey(c *call) *trivetpb.Problem {
 	key, p := pathKey(c)
 	if p != nil {

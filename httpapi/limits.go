@@ -16,8 +16,8 @@ const (
 	// HardMaxRestoreBytes is the default and the largest allowed value of Config.MaxRestoreBytes.
 	HardMaxRestoreBytes = 1 << 40
 
-	// maxBatchReadBytes limits what all reads of one batch return together. A read beyond it fails as
-	// too_large, and the others succeed.
+	// maxBatchReadBytes limits what all reads of one batch return together. Once it is reached, each further
+	// read fails as too_large.
 	maxBatchReadBytes = 64 << 20
 	// maxStreams is the largest number of concurrent requests on one HTTP/2 connection. It keeps
 	// one caller from occupying the connection's goroutine. A caller that needs more can open
@@ -29,7 +29,8 @@ const (
 
 // Config is the configuration of a Server. The zero value is ready to use.
 //
-// Limits on all requests together have a reserve of another quarter for token names that hold little.
+// Limits that requests share, such as MaxRequests, have a reserve of another quarter for token names that use
+// little of the resource.
 type Config struct {
 	// MaxValueBytes is the largest value. Default 1 MiB, at most store.HardMaxValueBytes.
 	MaxValueBytes int
@@ -43,21 +44,21 @@ type Config struct {
 	// results from which they are encoded, if larger than 32 KiB. A request waits for this memory until its
 	// timeout. Default MaxHeldBytes, but at least 16 MiB.
 	MaxResponseBytes int64
-	// MaxRestoreBytes is the largest snapshot that can be restored. By default, only the members'
-	// memory and disks limit it.
+	// MaxRestoreBytes is the size of the largest snapshot that can be restored. Default and maximum
+	// HardMaxRestoreBytes. The members' memory and disks also limit a restore.
 	MaxRestoreBytes int64
 	// MaxHeaderBytes is the largest size of the request line and the headers together. It must
 	// leave room for two keys of maximal length in the query. Default 64 KiB, at least 32 KiB.
 	MaxHeaderBytes int
-	// MaxRequests limits the requests in flight, excluding health checks. Further requests are rejected
-	// as overloaded. Default 8,192.
+	// MaxRequests limits the requests in flight. Further requests are rejected as overloaded. Routes that are
+	// always served, such as health checks, status and metrics, do not count. Default 8,192.
 	MaxRequests int
 	// MaxWatchers limits open watches and long polls of a key, which do not count toward MaxRequests. Further
 	// ones are rejected as overloaded. Default 16,384.
 	MaxWatchers int
-	// MaxConns limits the connections served; over HTTP/1.1, each watch needs its own. Another eighth
-	// serve only token names with few connections, and the rest wait in the kernel's backlog.
-	// Default 32,768.
+	// MaxConns limits the connections served; over HTTP/1.1, each watch needs its own. Beyond the limit, an
+	// eighth more are accepted, but serve only token names with few connections. Further connections wait in
+	// the kernel's backlog. Default 32,768.
 	MaxConns int
 	// MaxLockWaits limits the requests waiting for a lock or a drain, which do not count toward MaxRequests.
 	// Further requests that ask to wait are rejected as overloaded, even if the lock is free. Default 4,096.
@@ -76,7 +77,8 @@ type Config struct {
 	// checks, the web UI's files, the CA certificate and the OpenAPI document. If it is false, requests without
 	// a token are unrestricted. A request with a token is always limited to that token's permissions.
 	RequireToken bool
-	// TokenCache, if set, authenticates requests for status and metrics until the member has caught up.
+	// TokenCache, if set, authenticates requests for /readyz, /metrics, /v1/status, /v1/cluster and
+	// /v1/activity until the member has caught up.
 	TokenCache TokenCache
 	// Audit, if set, receives a record of each administrative request, including rejected ones, with
 	// the caller, address, operation, status and object. Otherwise Logger receives those of writes.
@@ -105,7 +107,7 @@ type Config struct {
 	SlowRequest time.Duration
 	// Spans, if set, receives a span for each completed request with a sampled traceparent header.
 	Spans SpanSink
-	// Logger receives panics and internal errors. Default slog.Default().
+	// Logger receives errors, such as panics, and warnings, such as slow requests. Default slog.Default().
 	Logger *slog.Logger
 	// LogDrops, if set, provides the metrics of dropped log output.
 	LogDrops LogDrops

@@ -64,10 +64,10 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 		c.releaseSlot()
 	}
 	holder, p := a.acquire(command)
-	// net/http's write deadline excludes the wait.
+	// Restart the write deadline, which the wait may have used up.
 	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout))
-	// The caller's token may have been revoked during the wait. A request with an identity keeps the lock, for
-	// another token of the same name.
+	// The caller's API token may have been revoked during the wait. A request with an identity keeps the lock,
+	// so that the caller can retry with another API token of the same name.
 	if refused := c.may(func(t *access.Token) *trivetpb.Problem { return t.One(access.Locks, name, access.Write) }); refused != nil {
 		if p == nil && !c.id.Given() {
 			p = a.leave()
@@ -83,7 +83,7 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 }
 
 // checkContinuesSupported rejects the field continues until every member supports it, because an older member
-// would stop at such a log entry.
+// would halt when it applied such a log entry.
 func checkContinuesSupported(c *call) *trivetpb.Problem {
 	data := c.srv.node.Store()
 	if data.Continues() {

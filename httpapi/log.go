@@ -25,12 +25,12 @@ const (
 	logBatchDelay = 100 * time.Millisecond
 )
 
-// getLog serves GET /v1/log: the applied log entries from an index on, in the logstream format. Together with an earlier
-// snapshot, they determine every state in between.
+// getLog serves GET /v1/log: the applied log entries from an index on, in the logstream format. Together with
+// an earlier snapshot, they determine every state in between.
 //
-// A response ends once it includes every write acknowledged before the request or, with ?wait=, when that time has
-// elapsed; and always after maxLogBytes. Each new request confirms that the member is up to date and that the client is
-// still authorized.
+// A response ends once it includes every write acknowledged before the request or, with ?wait=, when that time
+// has elapsed; it ends earlier if, for example, it reaches maxLogBytes or the member shuts down. Each new
+// request confirms that the member is up to date and that the client is still authorized.
 //
 // Internal Raft entries, such as configuration changes, are sent without their data.
 func (s *Server) getLog(c *call) *trivetpb.Problem {

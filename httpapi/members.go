@@ -69,8 +69,8 @@ func roleName(voter bool) string {
 	return "replica"
 }
 
-// removeMember serves DELETE /v1/cluster/members/{id}. It first revokes the member's join token, which would
-// let it rejoin.
+// removeMember serves DELETE /v1/cluster/members/{id}. It first revokes any join token that the member used, so
+// that the member cannot rejoin with it.
 func (s *Server) removeMember(c *call) *trivetpb.Problem {
 	return changeMember(c, func(ctx context.Context, id string) (raftnode.MemberChange, error) {
 		for token := range s.node.Store().APITokens().All() {
@@ -81,7 +81,7 @@ func (s *Server) removeMember(c *call) *trivetpb.Problem {
 			if p == nil {
 				p = results[0].Problem
 			}
-			if p != nil && p.Code != trivetpb.Code_NOT_FOUND { // it may have just expired
+			if p != nil && p.Code != trivetpb.Code_NOT_FOUND { // the token may have just expired
 				return raftnode.MemberChange{}, p
 			}
 		}

@@ -11,16 +11,17 @@ import (
 	"trivet/trivetpb"
 )
 
-// A response takes memory twice, and both are reserved before they are allocated:
+// A response needs two kinds of memory, and reserves them before they are allocated:
 //
-//  1. Results are what a handler gets from the store. Every write reserves them in propose, and every read in
-//     awaitFreshness or view, unless its resource has noListReservation.
+//  1. Results are what a handler gets from the store. Writes reserve them in call.propose. Reads reserve them
+//     in awaitFreshness or view, unless their resource has noListReservation. Some handlers, such as batch,
+//     make their own reservations.
 //  2. Buffers hold the encoded bytes. A document is sent in pieces, which need no reservation. It takes spare
 //     memory to send larger chunks, and waits only for an item that is larger than a piece. A watch splits even
 //     its values, so it never waits.
 //
-// Each of the two has its own budget. A request waits for results before it has a buffer, and gives up its
-// buffer before it waits for a larger one, so waiting requests do not deadlock.
+// Each kind has its own budget. A request waits for results before it has a buffer, and gives up its buffer
+// before it waits for a larger one, so waiting requests do not deadlock.
 
 const (
 	// freeResponseBytes is how much memory a request may use for results, and again for its buffer, without a
@@ -30,8 +31,9 @@ const (
 	listEntryBytes = 256
 )
 
-// awaitMemory waits for a budget until the request's deadline. Once the response has begun, which may take
-// much longer, each wait has the request's timeout.
+// awaitMemory reserves bytes of a budget, and reports whether it succeeded. It waits until the request's
+// deadline. Sending a response may outlast that deadline, so once the response has begun, each wait gets a new
+// timeout of the same length.
 func (c *call) awaitMemory(budget *fair.Budget, bytes int64) bool {
 	if budget.Take(c.name(), bytes) {
 		return true
@@ -83,8 +85,8 @@ func (c *call) reserveList() *trivetpb.Problem {
 	return c.reserveResults(int64(min(entries, c.listLength())) * listEntryBytes)
 }
 
-// listLength returns how many entries the list has now, or request.MaxLimit if that is unknown. A short list must
-// not wait behind large results.
+// listLength estimates how many entries the requested list has now, or returns request.MaxLimit if that is
+// unknown. A short list thus reserves little, and does not wait behind large results.
 func (c *call) listLength() uint64 {
 	data := c.srv.node.Store()
 	switch c.resource.path {

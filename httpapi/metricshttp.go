@@ -139,7 +139,7 @@ type routeMetrics struct {
 // methodMetrics creates its counters at the first request. Otherwise each scrape would have about a
 // hundred histograms of zeros.
 type methodMetrics struct {
-	seconds func() prometheus.Observer // nil for watches and other requests whose duration the client chooses
+	seconds func() prometheus.Observer // nil if the resource has watch or clientSetsDuration set
 	// counters has one counter for each status.
 	counters sync.Map
 	counter  func(status int) prometheus.Counter

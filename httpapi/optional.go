@@ -9,7 +9,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// The optional parts of a Node. Adding them to that interface would break other implementations.
+// These are the optional methods of a Node. Adding them to the Node interface would break other
+// implementations.
 type (
 	activityNode interface {
 		Activity(ctx context.Context, after uint64) map[string][]*trivetpb.ActivitySample

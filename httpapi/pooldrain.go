@@ -33,8 +33,8 @@ type drain struct {
 }
 
 // drainInstance serves POST /v1/pools/{pool}/instances/{id}/drain. It responds once the instance has no
-// partition left and all followers have stopped using it, or when the wait is over. The drain itself belongs to
-// the cluster, and continues whether or not a request waits for it.
+// partition left and all followers have stopped using it, when the drain is canceled, or when the wait is over.
+// The drain itself belongs to the cluster, and continues whether or not a request waits for it.
 func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 	pool, id, p := poolMember(c, "instance")
 	if p != nil {
@@ -74,7 +74,7 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 		return p
 	}
 	p = d.await(wait)
-	// net/http's write deadline excludes the wait.
+	// Restart the write deadline, which the wait may have used up.
 	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout))
 	if p != nil {
 		return p
@@ -220,7 +220,7 @@ func (d *drain) watch() (*drainChanges, *trivetpb.Problem) {
 	key := instanceKey(d.pool, d.id)
 	// The watch starts where the drain began, because the drain may have ended before now.
 	instance, err := data.Watch(&trivetpb.KeyRange{Start: []byte(key), End: []byte(key + "\x00")}, d.changedAt+1)
-	if err != nil { // that revision is compacted, because the request is a late retry
+	if err != nil { // that revision may be compacted, for example if the request is a late retry
 		instance, err = data.Watch(&trivetpb.KeyRange{Start: []byte(key), End: []byte(key + "\x00")}, 0)
 	}
 	if err != nil {

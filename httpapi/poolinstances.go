@@ -97,7 +97,8 @@ func (s *Server) getInstance(c *call) *trivetpb.Problem {
 // of them.
 const ownershipBytes = 128
 
-// respondWithInstance responds with the instance and its partitions. token is set if the instance has just joined.
+// respondWithInstance responds with the instance and its partitions. token is the instance's token from the
+// result of the call's write, or 0 if the call is a read.
 func respondWithInstance(c *call, status int, pool, id string, token uint64) *trivetpb.Problem {
 	data := c.srv.node.Store()
 	// Most instances own a small part of the pool, and their renewals must not wait for memory.

@@ -13,8 +13,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// propose commits and applies commands on the caller's behalf, and returns one result for each. Every member
-// builds the results, so the reservation here bounds their memory too.
+// propose commits and applies commands on the caller's behalf, and returns one result for each. It first
+// reserves memory for the results. Every member builds the same results, so this reservation also bounds the
+// memory that the other members use for them.
 func (c *call) propose(commands []*trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
 	var memory int64
 	for _, command := range commands {
@@ -42,8 +43,8 @@ func (s *Server) nodeStopped() *trivetpb.Problem {
 // errWrongResult means that a result's type does not match its command.
 var errWrongResult = errors.New("the member returned a result of an unexpected type")
 
-// stampAndPropose proposes a single command, with the guards and the identity of the request. It returns
-// the problem of the command as its own.
+// stampAndPropose proposes a single command, with the guards and the identity of the request. It returns a
+// problem if the proposal fails or the command's result has one.
 func (c *call) stampAndPropose(command *trivetpb.Command) (*trivetpb.Result, *trivetpb.Problem) {
 	return c.authorizeAndPropose(c.stamp(command))
 }
@@ -95,8 +96,8 @@ func (s *Server) problemOf(err error, write bool) *trivetpb.Problem {
 // proposeTryingFingerprints proposes the only command of a request.
 //
 // An operation is the same write whether it is sent alone or as a batch of one, but the two forms have
-// different fingerprints, which released members compute too. So if the idempotency key is taken, the
-// command is proposed again in its other forms. A rejected proposal changes nothing.
+// different fingerprints, which must stay compatible with earlier releases. So if the idempotency key is taken,
+// the command is proposed again in its other forms. A rejected proposal changes nothing.
 func (c *call) proposeTryingFingerprints(command *trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
 	commands := []*trivetpb.Command{command}
 	results, p := c.propose(commands)

@@ -43,7 +43,7 @@ func (s *Server) receive(c *call) *trivetpb.Problem {
 		}()
 	}
 	result, p := s.gate.Receive(ctx, waiting, c.caller, op)
-	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout)) // the original deadline excludes the wait
+	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout)) // restart the write deadline, which the wait may have used up
 	if p != nil {
 		return p
 	}

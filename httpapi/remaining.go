@@ -40,7 +40,8 @@ func (c *call) seesOwnWrites() bool {
 	return c.ownWrites == visible && !c.srv.node.Store().Loading()
 }
 
-// leaseRemainingMS returns the time until a lease ends: at least 1, or 0 if there is no such lease.
+// leaseRemainingMS returns the time until a lease expires, which is at least 1. It returns 0 if there is no
+// such lease, or if the local store is loading or lacks the call's writes.
 func (c *call) leaseRemainingMS(id uint64) uint64 {
 	if id == 0 || !c.seesOwnWrites() {
 		return 0

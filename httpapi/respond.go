@@ -15,8 +15,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// impairedConnLife is the age from which an impaired member closes a connection after its response. Keeping
-// younger ones spares it a handshake for each request of clients that reconnect to it.
+// impairedConnLife is the age from which an impaired member closes a connection after a response. Younger
+// connections stay open, so that a client that reconnects to the same member does not cause a handshake for
+// every request.
 const impairedConnLife = 500 * time.Millisecond
 
 func (c *call) writeHead(status int) {
@@ -152,8 +153,8 @@ func (d *document) RemainingMS(op *trivetpb.Op, res *trivetpb.Result) uint64 {
 	return d.c.resultRemainingMS(op, res)
 }
 
-// Spill sends what has been written if that is enough for a chunk. It must be called between
-// pieces. It returns false if the caller no longer reads.
+// Spill sends the buffered output if it is enough for a chunk. It must be called between pieces. It returns
+// false if the document has failed, because of a write error or a lack of memory.
 func (d *document) Spill() bool {
 	if len(d.Buf.B) >= encode.PieceBytes && d.full() {
 		d.flush()

@@ -68,10 +68,10 @@ type upload struct {
 	sent time.Time
 	// info describes the contents of the file.
 	info *store.SnapshotInfo
-	// room and maxBytes limit the file.
+	// room and maxBytes limit the size of the file.
 	room     raftnode.RestoreRoom
 	maxBytes int64
-	// warning is returned with a success.
+	// warning, if not empty, is included in the response to a successful restore.
 	warning string
 }
 
@@ -95,7 +95,7 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 	defer s.restores.Release(c.name(), 1)
 	u := &upload{c: c, id: randomID(), sent: time.Now(), maxBytes: s.cfg.MaxRestoreBytes}
 	result, p := u.restore()
-	// net/http's write deadline excludes the time of the upload.
+	// Restart the write deadline, which the upload may have used up.
 	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout))
 	if p != nil {
 		return p
@@ -197,10 +197,10 @@ func (u *upload) stage() *trivetpb.Problem {
 	return p
 }
 
-// stageChunks sends all chunks of the body but the last, and returns that one. It is empty if the body's length
-// was unknown and the body ended after a full chunk. Nothing is proposed if the body does not begin like a
-// snapshot. A file that is too large for the cluster is still verified, but not sent, so that the error can
-// state the resources that it needs.
+// stageChunks sends all chunks of the body but the last, which it returns. The last chunk is empty if the
+// body's length was unknown and the body ended after a full chunk. Nothing is proposed if the body does not
+// begin like a snapshot. A file that is too large for the cluster is still verified, but not sent, so that the
+// error can state the resources that it needs.
 func (u *upload) stageChunks(verify *io.PipeWriter) (last []byte, _ *trivetpb.Problem) {
 	for size := int64(0); ; {
 		chunk, whole, p := u.read()
@@ -327,7 +327,7 @@ func (u *upload) sendChunk(chunk []byte) *trivetpb.Problem {
 		case trivetpb.Code_NO_LEADER, trivetpb.Code_TIMEOUT:
 			return true
 		case trivetpb.Code_OVERLOADED:
-			// The first chunk may be refused because another upload is in progress.
+			// Do not retry the first chunk, which may have been refused because another upload is in progress.
 			return !first
 		}
 		return false
@@ -382,8 +382,8 @@ func (u *upload) newCommit(ctx context.Context) (*trivetpb.RestoreCommit, *trive
 	if commit.UnixMicros <= max(file.Revision, file.NextToken) {
 		s.cfg.Logger.Warn("the wall clock is behind the backup's revision, so revisions may be issued twice; correct the clock", "revision", file.Revision)
 	}
-	// An older file does not name its cluster. If that cluster was started with the same command line as this
-	// one, its ID equals this cluster's origin, so record that as the source.
+	// A file from an older release does not name its cluster. If that cluster was started with the same command
+	// line as this one, its ID equals this cluster's origin, so record that as the source.
 	if n, ok := s.node.(originNode); ok && file.Cluster == "" {
 		commit.Source = n.Origin()
 	}

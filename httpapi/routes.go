@@ -24,8 +24,9 @@ type resource struct {
 	methods map[string]method
 	// fast is set if the HTTP/1 fast path serves the resource.
 	fast bool
-	// short is set if requests read or write data and, unless they have waitParam, wait for nothing but
-	// the cluster. Only these count as activity and as signs of overload, and are delayed during one.
+	// short marks the main data resources, whose requests wait for nothing but the cluster unless they have
+	// waitParam. Only short requests count toward the activity latencies and as signs of overload, and only
+	// they are delayed during an overload.
 	short bool
 	// bounded is set if requests finish within the server's write timeout, so that over HTTP/2 they need no
 	// streamWriter.
@@ -36,12 +37,12 @@ type resource struct {
 	// anyHost is set if browsers may use any Host here: health checks often look like browsers, and a foreign
 	// web site learns nothing from these responses.
 	anyHost bool
-	// anyQuery is set if the server ignores the query, because it is for scripts in the browser.
+	// anyQuery is set if the server ignores the query string, which is meant for scripts in the browser.
 	anyQuery bool
 	// watch is set if requests stay open for as long as the caller likes. They have their own budget.
 	watch bool
-	// clientSetsDuration is set if the client chooses the response's duration, which is then excluded from latency
-	// metrics.
+	// clientSetsDuration excludes the resource from the latency metrics, because the client chooses how long
+	// its requests take.
 	clientSetsDuration bool
 	// noListReservation is set if the resource's reads need little memory, or reserve it themselves. Otherwise each read
 	// reserves memory for one page of a list: see memory.go.

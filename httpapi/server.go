@@ -46,8 +46,9 @@ type Node interface {
 	Membership
 }
 
-// Server serves the HTTP API of one member. It is an http.Handler for callers in the same process, and can
-// serve listeners, with all limits of its Config. All methods can be called concurrently.
+// Server serves the HTTP API of one member. In-process callers can use it as an http.Handler. Serve accepts
+// connections from a listener, and also enforces the connection limits in Config. All methods are safe for
+// concurrent use.
 type Server struct {
 	node        Node
 	gate        *gate.Gate
@@ -69,11 +70,11 @@ type Server struct {
 	// reportSlot is held while an index report is computed.
 	reportSlot chan struct{}
 	connLimit  connLimit
-	// local counts the requests in the same process.
+	// local counts the in-process requests that are in flight.
 	local localCalls
 	// leaving is set by Leave, draining by Drain. Neither is ever reset.
 	leaving, draining atomic.Bool
-	// impaired is raftnode.Node.Impaired.
+	// impaired calls the node's Impaired method. It returns false if the node has no such method.
 	impaired func() bool
 	// stopping is closed by Shutdown, which also ends life. Streams and waiting requests end then.
 	stopping chan struct{}
@@ -138,9 +139,9 @@ func (s *Server) Serve(l net.Listener) error {
 	return fmt.Errorf("httpapi: serve %v: %w", l.Addr(), err)
 }
 
-// Leave steers clients to other members while still serving all requests: /readyz reports draining,
-// and every response has `Connection: close`. It returns when grace has elapsed, no connection is
-// left, or ctx is done. Call it before Shutdown. It cannot be undone.
+// Leave steers clients to other members while the server keeps serving: /readyz and OPTIONS requests report
+// draining, and responses have `Connection: close`. It returns when grace has elapsed, no connection is left,
+// or ctx is done. Call it before Shutdown. It cannot be undone.
 func (s *Server) Leave(ctx context.Context, grace time.Duration) {
 	s.leaving.Store(true)
 	over := time.NewTimer(grace)
@@ -161,8 +162,8 @@ func (s *Server) Leave(ctx context.Context, grace time.Duration) {
 // leaveTick is how often Leave checks whether all connections are closed.
 const leaveTick = 5 * time.Millisecond
 
-// Drain rejects new requests with 503 draining, except those about the member itself, and makes
-// /readyz fail. Requests in flight continue. It cannot be undone.
+// Drain makes /readyz fail, and rejects new requests with 503 draining, except those for resources that are
+// always served, such as /livez, /metrics and /v1/status. Requests in flight continue. It cannot be undone.
 func (s *Server) Drain() { s.draining.Store(true) }
 
 // Shutdown calls Drain, terminates streams with a final error frame, and waits for requests in
@@ -296,8 +297,8 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 	return m.handle(c)
 }
 
-// options serves OPTIONS for every resource, and for / and *. Load balancers use the last two as health checks,
-// HAProxy by default. So they fail on a member that is leaving.
+// options serves OPTIONS for every resource, and for / and *. Load balancers such as HAProxy use OPTIONS as a
+// health check, so it fails while the member is leaving or draining.
 func (s *Server) options(c *call) (p *trivetpb.Problem) {
 	allow := http.MethodOptions
 	if path := c.r.URL.Path; path != "/" && path != "*" {

@@ -47,8 +47,8 @@ func (s *Server) listSessions(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// keepSession serves PUT /v1/sessions/{id}, which renews the session. Its writes renew it too, so only idle
-// clients need this.
+// keepSession serves PUT /v1/sessions/{id}, which renews the session. Writes within the session renew it too,
+// so only idle clients need this.
 func (s *Server) keepSession(c *call) *trivetpb.Problem {
 	id, p := namedSession(c)
 	if p != nil {
@@ -80,7 +80,7 @@ func (s *Server) closeSession(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// namedSession returns the id of the session that the path names, for a request without guards and body.
+// namedSession returns the session ID in the request's path. It rejects a request that has guards or a body.
 func namedSession(c *call) (uint64, *trivetpb.Problem) {
 	id, ok := request.ParseDigits(c.pathVariable("{id}"))
 	if !ok || id == 0 || id > request.MaxNumber {

@@ -107,7 +107,8 @@ func (s *Server) readyz(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// readiness is raftnode.Node.Readiness. Other implementations of Node have no public reasons.
+// readiness returns the reasons why the node is not ready. public has the same reasons without their details,
+// for unauthenticated callers; it is nil if the node has no Readiness method.
 func readiness(node Node, maxLag uint64) (reasons, public []string) {
 	reasons = node.Ready(maxLag)
 	if n, ok := node.(readinessNode); ok && len(reasons) > 0 {

@@ -43,9 +43,10 @@ func (w *streamWriter) FlushError() error {
 	return w.Flush()
 }
 
-// serveStream serves an HTTP/2 request. Even a rejected stream holds memory for as long as its client
-// sends the body or does not read the response, so streams beyond their budget are reset. On a secured
-// server, those without a valid token are charged to their address, with the bytes that they can hold.
+// serveStream serves an HTTP/2 request. Even a rejected stream holds memory for as long as its client sends the
+// body or does not read the response, so a stream that exceeds its budget is reset. On a secured server, a
+// stream without a valid token is charged to its client's address, for the number of header and body bytes that
+// it can buffer.
 func (c *call) serveStream() {
 	_ = c.authenticate(needsNothing) // with needsNothing, it neither waits nor fails
 	budget, name, units := c.srv.streams, c.name(), int64(1)

@@ -13,8 +13,8 @@ type TokenCache interface {
 	Find(id uint64) *trivetpb.APIToken
 }
 
-// cachedCaller authenticates a secret or a client certificate's identities against
-// Config.TokenCache. It returns nil unless the request only reads the health of members.
+// cachedCaller authenticates a secret or a client certificate's identities against Config.TokenCache. It
+// returns nil if no single cached token matches, or if rs is not one of the monitoring resources listed below.
 func cachedCaller(cache TokenCache, rs *resource, secret string, identities []string) *access.Token {
 	if cache == nil || rs == nil {
 		return nil

@@ -15,8 +15,8 @@ import (
 // tokensPrefix is the part of a path before a token's id.
 const tokensPrefix = "/v1/tokens/"
 
-// createToken serves POST /v1/tokens. The secret appears only in this response. There is none if the caller
-// supplies a hash or binds a certificate.
+// createToken serves POST /v1/tokens. A generated secret appears only in this response. No secret is generated
+// if the caller supplies a hash or binds a certificate.
 func (s *Server) createToken(c *call) *trivetpb.Problem {
 	create, needsSecret, p := request.Token(c.readJSON)
 	if p != nil {

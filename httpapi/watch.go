@@ -12,8 +12,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// watch serves GET /v1/watch. It ends when the caller disconnects, when the server or the member stops, or when
-// the watcher needs a revision that is no longer retained.
+// watch serves GET /v1/watch. The stream normally lasts until the caller disconnects or, with follow=false,
+// until the synced frame. It ends earlier on an error: for example, if the member stops, the caller loses
+// permission, or a revision that the watcher needs has been compacted.
 func (s *Server) watch(c *call) *trivetpb.Problem {
 	wq, p := request.ParseWatch(&c.query, c.r.Header)
 	if p != nil {
@@ -59,11 +60,12 @@ func (s *Server) watch(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// openWatcher opens the watcher and, if initial items are requested, a view of them that the watcher continues.
+// openWatcher opens the watcher. If initial items are requested, it also opens a view of them, and the watcher
+// starts at the revision after the view's.
 //
 // A watch from a revision that this member already has begins at once, even without a leader. The caller is
 // probably reconnecting, perhaps because the leader has failed, and a browser's EventSource never reconnects
-// after an error status. Only the synced frame, which makes a statement about the present, waits for the
+// after an error status. Only the synced frame, which asserts that the watch has caught up, waits for the
 // cluster (watchStream.confirm).
 func openWatcher(c *call, wq *request.Watch) (*store.Watcher, *store.View, *trivetpb.Problem) {
 	data := c.srv.node.Store()

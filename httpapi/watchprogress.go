@@ -35,8 +35,8 @@ type progress struct {
 	slots []progressSlot
 	// tick is the time between two slots.
 	tick time.Duration
-	// hasLeader reports whether the member knows a leader. leaderless is set once it has known none for
-	// leaderlessFor.
+	// hasLeader reports whether the member knows a leader and is not far behind. leaderless is set while
+	// hasLeader has been false for at least leaderlessFor.
 	hasLeader  func() bool
 	leaderless atomic.Bool
 	// catchesUp is set if all watches get a progress frame as soon as there is a leader again. Text watches
@@ -145,7 +145,7 @@ func (p *progress) run(stop, done chan struct{}) {
 	}
 }
 
-// take sends the progress of the watches in a slot. due is memory for the list of them, and is
+// take calls progressDue for each watch in a slot. due is scratch space for the list of watches, and is
 // returned for reuse.
 func (p *progress) take(slot int, due []*watchStream, out *directWriter) []*watchStream {
 	p.mu.Lock()
@@ -158,8 +158,9 @@ func (p *progress) take(slot int, due []*watchStream, out *directWriter) []*watc
 	return due
 }
 
-// progressDue sends a progress frame directly if the handler is asleep and the watch is up to date. Otherwise
-// it leaves that to the handler.
+// progressDue sends the watch a progress frame. It writes the frame itself if the handler is asleep, the watch
+// is up to date, the API tokens are unchanged and the connection allows direct writes. Otherwise it marks the
+// frame as due, for the handler to write.
 func (ws *watchStream) progressDue(out *directWriter) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -191,7 +192,7 @@ func (ws *watchStream) progressDue(out *directWriter) {
 	}
 }
 
-// wakeHandler wakes the handler if it sleeps, or keeps it from falling asleep.
+// wakeHandler wakes the handler if it is asleep. Otherwise the handler's next wait returns immediately.
 func (ws *watchStream) wakeHandler() {
 	select {
 	case ws.wakeup <- struct{}{}:
@@ -199,7 +200,7 @@ func (ws *watchStream) wakeHandler() {
 	}
 }
 
-// takeDue reports whether progress is due, and resets that.
+// takeDue reports whether the handler must write a progress frame, and clears the due flag.
 func (ws *watchStream) takeDue() bool {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -208,9 +209,9 @@ func (ws *watchStream) takeDue() bool {
 	return due
 }
 
-// sleep allows progressDue to write to the connection, until wake is called. Everything that was
-// written must have been flushed, including the headers. That is so because a watch begins with a
-// frame, or with a flush.
+// sleep allows progressDue to write to the connection until wake is called. All earlier output, including the
+// headers, must have been flushed. The headers always are, because a watch begins by sending a frame or by
+// flushing them.
 func (ws *watchStream) sleep() {
 	if ws.c.r.ProtoMajor > 1 && !ws.unbounded {
 		// Over HTTP/2, a write deadline that passes ends the stream even if nothing is being

@@ -19,12 +19,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// watchStream writes the frames of one watch. It runs in the goroutine that net/http has for the
-// request. While nothing happens it keeps only its watcher in memory: its buffer is released, and
-// progress frames are written by another goroutine (watchprogress.go).
+// watchStream writes the frames of one watch. It runs in net/http's goroutine for the request. An idle watch
+// holds no buffer and, if its connection allows direct writes, a shared goroutine writes its progress frames
+// (watchprogress.go).
 //
-// A caller that does not accept data within WriteTimeout is disconnected. A slow caller delays
-// nobody else, because its watcher only remembers a position in the history.
+// A caller that does not accept data within WriteTimeout is disconnected. A slow caller delays nobody else,
+// because its watcher only remembers a position in the history.
 type watchStream struct {
 	c    *call
 	w    *store.Watcher
@@ -44,11 +44,11 @@ type watchStream struct {
 	once      bool // the watch ends after the synced frame
 	confirmed <-chan uint64
 	flusher   interface{ FlushError() error }
-	conn      *listen.Conn       // nil if the request did not come over a connection
+	conn      *listen.Conn       // nil over HTTP/2 and for in-process requests
 	bytesOut  prometheus.Counter // counts the bytes that were written
 	// wrote is the time of the last write; deadline is the current write deadline, zero if unknown.
 	wrote, deadline time.Time
-	err             error // the first write error, or the reason given in the last frame
+	err             error // the first write error, or errNotAllowed
 	// keys is the watched range. tokens is the token set under which the watch was last authorized.
 	keys   *trivetpb.KeyRange
 	tokens *store.APITokens
@@ -116,14 +116,14 @@ func (ws *watchStream) confirm() (stop func()) {
 	}
 }
 
-// confirmAgain is the pause before confirm asks again if there is no leader.
+// confirmAgain is how long confirm waits before it retries a failed attempt.
 const confirmAgain = 100 * time.Millisecond
 
-// run writes frames until the watch ends. The last frame gives the reason, unless the caller has
-// disconnected.
+// run writes frames until the watch ends. If the watch ends with a problem, the last frame reports it.
 //
-// A text watch ends if the member is isolated, because clients such as EventSource reconnect only
-// then. In protobuf, progress frames report that, and the client decides.
+// A text watch ends if the member is isolated, because clients such as EventSource reconnect only when the
+// stream ends. A protobuf watch stays open: its progress frames report the missing leader, and the client
+// decides whether to reconnect.
 func (ws *watchStream) run(items *store.View, keys *trivetpb.KeyRange) {
 	defer ws.memory.release(ws.c) // send normally releases it; this covers a panic
 	if !ws.form.IsProto() {
@@ -227,8 +227,8 @@ func (ws *watchStream) gatherHeldBack() *trivetpb.Problem {
 	}
 }
 
-// wait waits for something to write, or for the end of the watch. It then returns the reason, nil
-// if the caller has disconnected.
+// wait blocks until there may be something to write, or the watch must end. In the second case ended is set,
+// and p is the reason, or nil if the caller has disconnected.
 func (ws *watchStream) wait(drained bool) (ended bool, p *trivetpb.Problem) {
 	ready := (<-chan struct{})(always)
 	if drained {
@@ -383,8 +383,9 @@ func (ws *watchStream) mustSend() bool {
 // errNotAllowed ends a watch whose caller has lost permission, after the error frame was sent.
 var errNotAllowed = errors.New("the caller may no longer read the keys")
 
-// checkRights ends the watch with a last frame if its caller may no longer read the keys. It is called
-// before each write, so after the events were read: see call.may. What was collected is dropped.
+// checkRights ends the watch with an error frame if its caller may no longer read the keys; the buffered frames
+// are then dropped. It runs just before a write, so that permissions are checked after the events were read
+// (see call.may). It does nothing in the middle of a split frame.
 func (ws *watchStream) checkRights() {
 	if ws.c.caller == nil || ws.err != nil || ws.split {
 		return
@@ -441,8 +442,8 @@ func (ws *watchStream) flush() error {
 	return nil
 }
 
-// extendDeadline gives the next piece WriteTimeout, or up to an eighth less: it does not set the
-// deadline each time, because that costs as much as copying some kilobytes.
+// extendDeadline ensures that the next write has at least seven eighths of WriteTimeout. It does not set the
+// deadline on every call, because that costs as much as copying a few kilobytes.
 func (ws *watchStream) extendDeadline() {
 	timeout := ws.c.srv.cfg.WriteTimeout
 	ws.wrote = time.Now()

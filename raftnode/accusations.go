@@ -24,7 +24,8 @@ const (
 	probePause = 250 * time.Millisecond
 	// accuserTimeout is how long an accuser that has no configured address must be silent to count as gone.
 	accuserTimeout = 10 * time.Second
-	// maxAccusations bounds both the pending and the refuted accusations.
+	// maxAccusations limits the number of pending accusations, and separately the number of refuted ones that
+	// are remembered.
 	maxAccusations = maxMembers
 )
 
@@ -39,8 +40,9 @@ type accusations struct {
 	heard            map[*trivetpb.Accusation]time.Time // when each pending accusation was last received
 }
 
-// add records an accusation, and reports whether it is new. It keeps one accusation of each kind (rollback or
-// fork) per accuser, because a probe fetches the accuser's current evidence anyway.
+// add records an accusation, and reports whether it did so. It ignores an accusation that was recently refuted
+// or would exceed maxAccusations. It keeps one accusation of each kind (rollback or fork) per accuser, because
+// a probe fetches the accuser's current evidence anyway.
 func (as *accusations) add(a *trivetpb.Accusation) bool {
 	as.mu.Lock()
 	defer as.mu.Unlock()
@@ -88,7 +90,7 @@ func (as *accusations) expire(a *trivetpb.Accusation) bool {
 	return silent
 }
 
-// refute drops an accusation, and reports whether it was not refuted before.
+// refute moves an accusation to the refuted list, and reports whether it was not on that list already.
 func (as *accusations) refute(a *trivetpb.Accusation) bool {
 	as.mu.Lock()
 	defer as.mu.Unlock()
@@ -119,8 +121,8 @@ func (n *Node) pauseReason() string {
 	return fmt.Sprintf("a peer that identifies as %s reports that %s; waiting for that member to confirm or refute this at its configured address", pending[0].Member, claim)
 }
 
-// accuse records an accusation. If it is new, accuse pauses the member, closes all peer connections before it
-// returns, and starts to investigate.
+// accuse records an accusation. Unless accusations.add ignores it, accuse pauses the member, closes all peer
+// connections before it returns, and starts to investigate.
 func (n *Node) accuse(a *trivetpb.Accusation, evidence error) {
 	if !n.accusations.add(a) {
 		return
@@ -138,7 +140,8 @@ const (
 	findingOpen      finding = iota
 	findingConfirmed         // the evidence is valid, and the member is about to stop
 	findingRefuted
-	// findingDoubtful means that no voter knows the accuser. Either it joined a cluster of clones, or a whole quorum was rolled back.
+	// findingDoubtful means that the accuser is not in this member's configuration, and that no other voter
+	// confirms its evidence. Either the accuser joined a cluster of clones, or a whole quorum was rolled back.
 	findingDoubtful
 )
 

@@ -16,8 +16,8 @@ type ActivitySource func(after uint64) []*trivetpb.ActivitySample
 // SetActivity sets the source of the activity that this member reports to its peers.
 func (n *Node) SetActivity(source ActivitySource) { n.activity.Store(&source) }
 
-// Activity returns the other members' activity after the given time, by member ID. Members that
-// time out or do not support the request are omitted.
+// Activity returns the other members' activity after the given time, by member ID. Members that return no
+// samples are omitted, including those that are unreachable or do not support the request.
 func (n *Node) Activity(ctx context.Context, after uint64) map[string][]*trivetpb.ActivitySample {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()

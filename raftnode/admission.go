@@ -46,7 +46,7 @@ var ErrRemoved = errors.New("was removed from the cluster")
 // Config.Join.
 var ErrFoundCluster = errors.New("found a running cluster")
 
-// foundCluster makes an error match ErrFoundCluster without changing its text.
+// foundCluster wraps an error so that it matches ErrFoundCluster, without changing its text.
 type foundCluster struct{ error }
 
 func (e foundCluster) Unwrap() []error { return []error{e.error, ErrFoundCluster} }
@@ -109,8 +109,9 @@ func (n peerAdmission) Introduce(id string, h *trivetpb.Hello) (handleHelloReply
 // refuseOtherCluster reports whether a caller belongs to another cluster, and if so records the refusal in r.
 // It implements peer.Port.OtherCluster.
 func (n *Node) refuseOtherCluster(h *trivetpb.Hello, r *trivetpb.HelloReply) bool {
-	// Contacts between bootstrapping initial members are left to the bootstrapper. Any other caller proves that
-	// a cluster is already running, possibly a duplicate (splitbrain.go).
+	// A caller that has bootstrapped proves that a cluster is already running, possibly a duplicate
+	// (splitbrain.go). But while this member is forming, calls from the other initial members are left to the
+	// bootstrapper.
 	if !h.Forming && (!n.forming() || n.storage.peers[h.From] == "") {
 		n.observeCluster(h.ClusterId, h.From, h.Address)
 	}

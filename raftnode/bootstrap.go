@@ -16,12 +16,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// bootstrapper determines a new cluster's initial configuration. The initial members must agree on it
-// without Raft. It identifies each member's data directory, so members with different configurations
+// bootstrapper determines a new cluster's initial configuration. The initial members must agree on it without
+// Raft. The configuration identifies each member's data directory, so members with different configurations
 // would count different votes, and could elect two leaders.
 //
-// docs/design/bootstrap.md has the rules and the proof that no two members bootstrap with
-// different configurations.
+// docs/design/bootstrap.md has the rules and the proof that no two members bootstrap with different
+// configurations.
 type bootstrapper struct {
 	self, incarnation string   // this member's ID and incarnation
 	ids               []string // the IDs of all initial members, sorted
@@ -100,7 +100,7 @@ func (b *bootstrapper) addResponse(id string, round uint64, r *trivetpb.HelloRep
 		b.inCluster, b.cluster = true, cmp.Or(r.ClusterId, b.origin)
 		return
 	case len(r.Folders) == 0 || !raftconf.ValidIncarnation(r.Incarnation):
-		return // the peer's version or cluster does not record incarnations
+		return // the response has no proposal, or no valid incarnation
 	}
 	b.responses[id] = bootstrapResponse{round, r.Incarnation, r.Forming, r.Folders}
 	b.updateProposal()
@@ -238,7 +238,7 @@ func (n *Node) absent() []string {
 }
 
 // initialConfiguration returns the configuration of the initial members with the incarnations on which they
-// agreed. incarnations is nil if the members agreed under an earlier version, which had none.
+// agreed. incarnations is nil if the members agreed under a version that predates incarnations.
 func (n *Node) initialConfiguration(incarnations map[string]string) raft.Configuration {
 	var conf raft.Configuration
 	for _, id := range n.bootstrapper.ids {
@@ -247,9 +247,9 @@ func (n *Node) initialConfiguration(incarnations map[string]string) raft.Configu
 	return conf
 }
 
-// bootstrap writes the initial configuration before raft starts, in two cases: this is the only initial member,
-// or it crashed after agreeing with the other initial members but before writing the configuration. Otherwise
-// form bootstraps later.
+// bootstrap writes the initial configuration before raft starts, in two cases: this is the only initial member
+// and Config.FindClusters is not set, or it crashed after agreeing with the other initial members but before
+// writing the configuration. Otherwise form bootstraps later.
 func (n *Node) bootstrap(rc *raft.Config) error {
 	s := n.storage
 	if s.joins || !s.awaitsConfiguration.Load() {
@@ -288,7 +288,7 @@ func (n *Node) bootstrap(rc *raft.Config) error {
 	return nil
 }
 
-// setFormed records the agreed data directories and the cluster ID that follows from them.
+// setFormed records the agreed incarnations, and the cluster ID that is derived from them.
 func (n *Node) setFormed(incarnations map[string]string) error {
 	cluster := n.bootstrapper.clusterID()
 	err := n.storage.setFormed(cluster, incarnations)
@@ -302,14 +302,15 @@ func (n *Node) setFormed(incarnations map[string]string) error {
 // members.
 const findInterval = 2 * time.Second
 
-// formPause is the time between calls to the other initial members. It grows to maxFormPause while
-// nothing changes.
+// formPause is the initial time between rounds of calls to the other initial members. The pause grows to
+// maxFormPause while the proposal does not change.
 const (
 	formPause    = 20 * time.Millisecond
 	maxFormPause = 500 * time.Millisecond
 )
 
-// form calls the other initial members until all agree, and then bootstraps.
+// form calls the other initial members until all agree, and then bootstraps. It ends without bootstrapping if
+// it finds a running cluster.
 func (n *Node) form() {
 	if n.forming() && len(n.storage.peers) == 1 {
 		// A sole initial member has no peer that could object to a second bootstrap. But if its ID belongs to a

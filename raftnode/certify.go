@@ -14,9 +14,9 @@ import (
 // ErrNotCertified is wrapped by the error of Certify if no member signed the request.
 var ErrNotCertified = errors.New("no member signed the certificate request")
 
-// Certify obtains a certificate for this member's API from a DER-encoded PKCS #10 request. It tries
-// each member until one signs (see Config.Sign), voters first, because replicas lack the CA key.
-// The error includes each member's response.
+// Certify obtains a certificate for this member's API from a DER-encoded PKCS #10 request. It tries each other
+// member until one signs (see Config.Sign), voters first, because replicas lack the CA key. The error includes
+// each member's response.
 func (n *Node) Certify(ctx context.Context, request []byte) ([]byte, error) {
 	reasons := []error{ErrNotCertified}
 	var voters, replicas []string

@@ -27,7 +27,7 @@ func originOf(peers []Peer, token string) string {
 	return hashMembers(fmt.Sprintf("trivet cluster 1\n%q\n", token), addresses(peers))
 }
 
-// bootstrapID returns the ID of the cluster that is bootstrapped on the given data directories.
+// bootstrapID returns the ID of the cluster that is bootstrapped with the given incarnations.
 func bootstrapID(origin string, incarnations map[string]string) string {
 	for _, incarnation := range incarnations {
 		if len(incarnation) != 2*incarnationBytes {

@@ -54,10 +54,11 @@ type Config struct {
 	InitialCluster []Peer
 	// ClusterToken distinguishes clusters with the same InitialCluster.
 	ClusterToken string
-	// FindClusters, if set, is called before an initial member bootstraps. It returns the IDs of
-	// the clusters that are running where this member would otherwise join, each with the address
-	// that responded. If it finds one, the member stops with ErrFoundCluster. A sole initial
-	// member then also waits two Timing.Heartbeat in Open for calls from such a cluster.
+	// FindClusters, if set, is called before an initial member bootstraps. It returns the IDs of the clusters
+	// that are running where this member would otherwise join, each with the address that responded. If it
+	// finds one that is not the result of this bootstrap, the member stops with ErrFoundCluster. With
+	// FindClusters set, a sole initial member also waits in Open for twice Timing.Heartbeat, in case such a
+	// cluster calls it.
 	FindClusters func(context.Context) map[string]string
 	// Join adds this member to a running cluster, as an alternative to InitialCluster. It must block
 	// until the member is added or that fails. Open calls it if DataDir is not initialized, and may
@@ -96,7 +97,7 @@ type Config struct {
 	History time.Duration
 	// HistoryRevisions is how many old revisions are kept. Default 100,000.
 	HistoryRevisions uint64
-	// Quota is the maximum size of live data in bytes; 0 means no limit.
+	// Quota is the maximum size of live data in bytes; 0 means no fixed limit. Sizing may impose a lower one.
 	Quota uint64
 	// Sizing, if set, keeps the cluster within the voters' memory and disk space.
 	Sizing *Sizing
@@ -111,9 +112,9 @@ type Config struct {
 	// Logger receives the member's and raft's log messages. Default slog.Default().
 	Logger *slog.Logger
 
-	// Hooks for tests in virtual time. storage replaces DataDir. onApplied receives each applied index and
-	// state hash, onLeading each term whose term-start entry this leader has applied, and onEntry each entry
-	// before it is applied, which it may modify.
+	// Hooks for tests in virtual time. storage replaces DataDir, and clockSkew offsets the wall clock.
+	// onApplied receives each applied index and state hash, onLeading each term whose term-start entry this
+	// leader has applied, and onEntry each entry before it is applied, which it may modify.
 	storage   *storage
 	onApplied func(index, hash uint64)
 	onLeading func(term uint64)

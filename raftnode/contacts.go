@@ -7,7 +7,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// contacts holds each member's latest response. The zero value is empty, and it is safe for concurrent use.
+// contacts holds the time of the last contact with each member, and the URLs and version that it last reported.
+// The zero value is empty, and it is safe for concurrent use.
 type contacts struct {
 	mu   sync.Mutex
 	byID map[string]contact
@@ -45,8 +46,8 @@ func (c *contacts) last(id string) (contact, bool) {
 	return last, ok
 }
 
-// lastHeard returns the time since a member last responded, or a negative duration if it never has, and the
-// URLs and version that it reported then.
+// lastHeard returns the time since the last contact with a member, or a negative duration if none is recorded,
+// and the URLs and version that it last reported.
 func (n *Node) lastHeard(id string) (ago time.Duration, told contact) {
 	if id == n.cfg.ID {
 		return 0, contact{api: n.cfg.AdvertiseAPI, etcd: n.cfg.AdvertiseEtcd, version: n.cfg.Version}

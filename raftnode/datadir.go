@@ -62,7 +62,8 @@ type identity struct {
 	// Sized is set if the directory was created by a release that derives its limits from memory and disk size
 	// (see Node.Upgraded).
 	Sized bool `json:"sized,omitempty"`
-	// FirstLevel is the feature level of the release that created the directory; 0 before level 8.
+	// FirstLevel is the feature level of the release that created the directory; 0 if that release predates
+	// level 8.
 	FirstLevel uint64 `json:"first_level,omitempty"`
 	// RecoveredFrom lists the clusters that this one was recovered from, oldest first. A joining member gets
 	// the list in the join response.
@@ -90,8 +91,8 @@ type identity struct {
 }
 
 // Data directory formats. A directory starts at identityFormat, and moves to formatReusedFiles before any log
-// file is recycled. That locks out the first release, which would mistake the stale batches in such a file for
-// new ones, and persist the mistake before it checks the feature level.
+// file is recycled. The newer format locks out the first release, which would mistake the stale batches in a
+// recycled file for new ones, and persist the mistake before it checks the feature level.
 const (
 	identityFormat    = 1
 	formatReusedFiles = 2
@@ -202,7 +203,7 @@ func (d *dataDir) others() ([]string, error) {
 
 // foreign returns the relative path of a file that an unfinished initialization cannot have created, or "" if
 // there is none. An uninitialized member takes no snapshot and sees no election, so a snapshot or a term above
-// 1 was copied here from a real data directory.
+// 1 must have been copied here from an initialized data directory.
 func (d *dataDir) foreign() (string, error) {
 	if name, err := memberfiles.Foreign(d.path); name != "" || err != nil {
 		return name, err
@@ -233,9 +234,9 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 	}
 	unclaimed := id == nil
 	if id != nil && id.ID != c.ID && id.State == stateJoining {
-		// An unfinished join under another ID, usually one that was in use. The directory holds no data, so
-		// start over. Use a new incarnation, because the old one may have been admitted without its response
-		// arriving.
+		// The directory is from an unfinished join under another ID, usually an ID that was already taken. It
+		// holds no data, so start over. Use a new incarnation, because the old one may have been admitted
+		// without the response arriving.
 		id = nil
 	}
 	if id != nil && id.ID != c.ID {

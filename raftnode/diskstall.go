@@ -14,9 +14,9 @@ import (
 // only if a quorum of other voters proves that it can write. Otherwise it waits indefinitely, which is safe
 // because a late sync has not failed.
 
-// othersCanWrite reports whether a quorum of other voters can complete a synced write now. If not, but the
-// voters that can write and the unreachable ones together may form a quorum, a leader whose own write has
-// exceeded DiskTimeout steps down.
+// othersCanWrite reports whether a quorum of other voters can complete a synced write now. If not, a leader
+// whose own write has exceeded DiskTimeout still steps down, provided that some voters can write and would form
+// a quorum together with the unreachable ones.
 func (n *Node) othersCanWrite() bool {
 	if !n.running() {
 		return false
@@ -62,7 +62,7 @@ func (n *Node) testOthers(accept func(applied uint64) bool) (able, unknown, quor
 }
 
 // cannotWrite serves a peer's testOthers. It reports whether this member is stuck, raft's main goroutine does
-// not respond, or a synced write does not complete in time.
+// not respond, or a synced write does not complete within half the RPC timeout.
 func (n *Node) cannotWrite() bool {
 	patience := n.cfg.Timing.RPC / 2
 	if took, _, writing := n.logs.WriteInFlight(); writing && took > patience {
@@ -73,7 +73,8 @@ func (n *Node) cannotWrite() bool {
 	return n.loops.stuck.Load() || !n.failover.RaftResponds(ctx) || !n.witness.saveNow(ctx)
 }
 
-// logStall reports a log write that has exceeded the disk timeout without stopping the member.
+// logStall logs a log write that has exceeded the disk timeout without stopping the member or, if ended is set,
+// the end of that stall.
 func (n *Node) logStall(took time.Duration, ended bool) {
 	if ended {
 		n.log.Warn("the disk is responding again", "stalled", took.Round(time.Millisecond))

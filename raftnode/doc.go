@@ -1,30 +1,31 @@
-// Package raftnode implements one member of a Trivet cluster: hashicorp/raft with its storage and
-// transport, group commit, linearizable reads on every member, and membership changes.
+// Package raftnode implements one member of a Trivet cluster: hashicorp/raft with its storage and transport,
+// group commit, linearizable reads on every member, and membership changes.
 //
 // # Embedding
 //
 // A program that embeds a member needs [Open], [Config], [Node.Ready] and [Node.Close]. It reads with
-// [Node.AwaitRead] followed by [Node.Store], and writes with package client or [Node.Propose]. Most other
-// names are exported for packages httpapi and etcdapi, and for the CLI.
+// [Node.AwaitRead] followed by [Node.Store], and writes with package client or [Node.Propose]. Most other names
+// are exported for packages httpapi and etcdapi, and for the CLI.
 //
 // # Guarantees
 //
 //  1. A command whose result was returned is durable on a quorum.
-//  2. A failed command reports whether it may have been applied (Problem.Unknown). It reports "not
-//     applied" only with proof: groupcommit/outcome.go.
-//  3. After a linearizable AwaitRead succeeds, the local state includes every write that was
-//     acknowledged before the call.
-//  4. A command is applied at most once, and is retried until it has a result or its context is
-//     done: groupcommit/identity.go.
+//  2. A failed command reports whether it may have been applied (Problem.Unknown). It reports "not applied"
+//     only with proof: groupcommit/outcome.go.
+//  3. After a linearizable AwaitRead succeeds, the local state includes every write that was acknowledged
+//     before the call.
+//  4. A command is applied at most once, and is retried until it has a result or its context is done:
+//     groupcommit/identity.go.
 //  5. Leases and sessions expire by the replicated clock, and never early: clock.go.
-//  6. A member whose data directory was wiped, or that a peer knows to be rolled back, neither votes
-//     nor acknowledges entries: raftconf/incarnation.go, rollback.go.
-//  7. A member stops, and names the file, if its disk fails, hangs or returns corrupt data.
+//  6. A member whose data directory was wiped, or that a peer knows to be rolled back, neither votes nor
+//     acknowledges entries: raftconf/incarnation.go, rollback.go.
+//  7. A member stops, and names the file, if its disk fails, returns corrupt data, or hangs while a quorum of
+//     other voters can write: diskstall.go.
 //
 // # Parts
 //
-// Each part owns its state and goroutines, and declares the methods that it needs in a Member interface. parts.go
-// connects them. New background work belongs in such a part, not in Node.
+// Each part owns its state and goroutines, and declares the methods that it needs in a Member interface.
+// parts.go connects them. New background work belongs in such a part, not in Node.
 //
 //	readindex        linearizable reads
 //	failover         replacing a crashed or unreachable leader
@@ -52,18 +53,18 @@
 //
 // Lifecycle: node.go, lifecycle.go, open.go, config.go, storage.go and datadir.go.
 //
-// Writes: Node.Propose queues a command. On the leader a batch becomes a log entry, which is
-// written while it is replicated (raftstore/writebehind.go). A follower sends the batch to the
-// leader (forward.go). apply.go passes committed entries to the store.
+// Writes: Node.Propose queues a command. On the leader a batch becomes a log entry, which is written while it
+// is replicated (raftstore/writebehind.go). A follower sends the batch to the leader (forward.go). apply.go
+// passes committed entries to the store.
 //
 // Reads: reads.go decides what must be proven, and package readindex proves it.
 //
-// Leadership: leader.go, clock.go and level.go run on the leader. handover.go transfers
-// leadership, and stuck.go gives it up.
+// Leadership: leader.go, clock.go and level.go run on the leader. handover.go transfers leadership, and
+// stuck.go gives it up.
 //
-// Membership: membership.go sends a change to the leader, memberchange.go makes it, and
-// reconfigure.go reacts to it. admission.go and secure.go decide which peers to accept.
-// reconcile.go keeps this member's own entry current.
+// Membership: membership.go sends a change to the leader, memberchange.go makes it, and reconfigure.go reacts
+// to it. admission.go and secure.go decide which peers to accept. reconcile.go keeps this member's own entry
+// current.
 //
 // Cluster identity: bootstrap.go, clusterid.go, splitbrain.go, successor.go and recover.go. rollback.go and
 // fork.go find evidence of a lost history, and accusations.go confirms it.
@@ -74,6 +75,6 @@
 //
 // # Tests
 //
-// Simulations run whole clusters in virtual time. Start with search_test.go, which injects
-// random faults and checks linearizability.
+// Simulations run whole clusters in virtual time. Start with search_test.go, which injects random faults and
+// checks linearizability.
 package raftnode

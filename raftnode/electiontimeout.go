@@ -6,9 +6,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A voter syncs the term and its vote before it responds. If a quorum needs a voter whose disk takes longer for
-// that than the election timeout, or that is short of CPU, every round would end before its votes arrive. So
-// until there is a leader, the election timeout grows to exceed the slowest vote or pre-vote.
+// A voter syncs the term and its vote to disk before it responds. If a quorum needs a voter that takes longer
+// than the election timeout to do so, because of a slow disk or a lack of CPU, every election would time out
+// before its votes arrive. So until there is a leader, the election timeout grows to exceed the slowest vote or
+// pre-vote, up to twice Timing.RPC.
 
 // voteTook raises the election timeout, if necessary, given the duration of a vote that this member cast or
 // received.

@@ -79,7 +79,7 @@ func (n *Node) checkHistory(k raftconf.Known, h *trivetpb.Hello) error {
 
 // checkFork returns an error, and the first conflicting entry, if a peer's history lacks entries that were committed here.
 func (n *Node) checkFork(id string, terms []*trivetpb.Progress) (*trivetpb.Progress, error) {
-	committed := n.logs.DurablyCommitted() // read before the terms, so that term is at least that of this entry
+	committed := n.logs.DurablyCommitted() // read before the terms, so that the term computed below is at least this entry's
 	_, term := n.logs.SnapshotEnd()
 	term = max(term, lastTerm(n.witness.terms()))
 	for _, theirs := range terms {

@@ -48,8 +48,8 @@ func (n *Node) callForward(ctx context.Context, leader string, commands [][]byte
 	return f.GetResults(), f.GetProblem(), nil
 }
 
-// AwaitForwarded waits briefly until Store has the writes for which Propose has returned results, and
-// reports whether it does. Only a follower has to wait.
+// AwaitForwarded waits briefly until the local Store has applied the writes for which Propose has returned
+// results, and reports whether it has. Only a follower has to wait.
 func (n *Node) AwaitForwarded(ctx context.Context) bool {
 	return n.reads.AwaitOverheard(ctx, 150*time.Millisecond) // clients may retry after 200 ms
 }

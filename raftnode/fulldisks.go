@@ -7,8 +7,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// proposeOnFullDisks proposes only the commands that store no values. The quota cannot protect a full
-// disk, because a write that it rejects is already in the log.
+// proposeOnFullDisks refuses restore chunks and commands that store values (storesValue), and proposes the
+// rest. The quota cannot protect a full disk, because a write that it rejects is already in the log.
 func (n *Node) proposeOnFullDisks(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 	refusal := &trivetpb.Problem{
 		Code:   trivetpb.Code_OVERLOADED,
@@ -35,7 +35,8 @@ func (n *Node) proposeOnFullDisks(ctx context.Context, commands []*trivetpb.Comm
 	return results, nil
 }
 
-// storesValue reports whether op stores a value, other than as part of completing a job.
+// storesValue reports whether op stores a value. A transaction that includes a job operation does not count, so
+// that jobs can still be completed.
 func storesValue(op *trivetpb.Op) bool {
 	if txn := op.GetTxn(); txn != nil {
 		ops := slices.Concat(txn.Then, txn.Else)

@@ -54,13 +54,13 @@ var (
 	ErrNoSuccessor = fmt.Errorf("%w: all other voters are down, failed or stopping", ErrNotCaughtUp)
 )
 
-// TransferLeadership transfers leadership to the given voter or, if to is empty, to the reachable
-// voter with the longest log. It returns nil once this member has stepped down and the named
-// target, if any, is the leader. A transfer to the current leader does nothing. Requests are still
-// accepted; writes wait for the election.
+// TransferLeadership transfers leadership to the given voter or, if to is empty, to the reachable voter with
+// the longest log. It returns nil once this member has stepped down and the named target, if any, is the
+// leader. A transfer to the current leader does nothing. Requests are still accepted; writes wait for the
+// election.
 //
-// The error wraps ErrNotLeader, ErrNotVoter, ErrNotCaughtUp, ErrNotElected or the context's error.
-// A failed transfer is harmless. Concurrent calls run one at a time.
+// The error wraps ErrNotLeader, ErrNotVoter, ErrNotCaughtUp, ErrNotElected or the context's error, unless the
+// member has stopped. A failed transfer is harmless. Concurrent calls run one at a time.
 func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	select {
 	case n.transferring <- struct{}{}:
@@ -308,13 +308,13 @@ func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.Promot
 		case expired:
 			return refuse("its log ends at %d, not %d", last, r.LastIndex)
 		}
-		time.Sleep(time.Millisecond) // poll at about the time that it takes to replicate an entry
+		time.Sleep(time.Millisecond) // poll at an interval of about one entry's replication time
 	}
 }
 
-// Resign prepares the member to stop: it transfers leadership, declines it from then on while
-// another voter is available, and makes Ready fail. Reads and writes are still served. It returns
-// nil once this member is not the leader. Resign cannot be undone, and Close calls it.
+// Resign prepares the member to stop: it transfers leadership, declines it from then on while another voter is
+// available, and makes Ready fail. Reads and writes are still served. It returns nil once this member is not
+// the leader, or if there is no other voter. Resign cannot be undone, and Close calls it.
 func (n *Node) Resign(ctx context.Context) error {
 	if !n.end.resigned.Swap(true) {
 		n.awaitPins(ctx)

@@ -17,9 +17,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftLog adapts a slog.Logger to raft's hclog.Logger. It lowers each message by one level, because raft's
-// information matters only for debugging, and its errors, such as an unreachable peer, are routine in a
-// cluster.
+// raftLog adapts a slog.Logger to raft's hclog.Logger. It lowers each message by one level, because raft's info
+// messages matter only for debugging, and its errors, such as an unreachable peer, are routine in a cluster.
 type raftLog struct {
 	to *slog.Logger
 	// quiet demotes all messages to debug. It is set during shutdown, when raft reports every closed

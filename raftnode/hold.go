@@ -10,7 +10,7 @@ import (
 // (accusations.go), and just after its start, while it checks that its cluster has not been replaced
 // (successor.go).
 
-// holdsRequest reports whether a request must wait. A write counts as Linearizable.
+// holdsRequest reports whether a request with the given consistency must wait. Writes pass Linearizable.
 func (n *Node) holdsRequest(c Consistency) bool {
 	return n.accusations.paused.Load() || c != Stale && n.successor.holding.Load()
 }

@@ -44,8 +44,8 @@ func pinnedKeys(members []*trivetpb.ConfiguredMember) (keys map[string]string) {
 }
 
 // trustedConfigurations returns the configurations against which peers' keys are checked. Until a new member's
-// log has reached its admission, they are built from its join response, and have neither incarnations nor
-// roles.
+// log has reached its admission, they are built from its join response if that included keys, and then have
+// neither incarnations nor roles.
 func (n *Node) trustedConfigurations() raftconf.Known {
 	k, s := n.confs.Known(), n.storage
 	if k.NewestIndex > 0 || len(s.keys) == 0 {

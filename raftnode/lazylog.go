@@ -17,7 +17,8 @@ func (n *Node) lazyLog() raft.LogStore {
 	}, n.ctx.Done())
 }
 
-// loadEntry returns a committed entry with its data. If that cannot be read, it stops the member and the calling goroutine.
+// loadEntry returns a committed entry with its data. If the data cannot be read, it stops the member and the
+// calling goroutine.
 func (n *Node) loadEntry(l *raft.Log) *raft.Log {
 	whole, err := n.logs.Load(l)
 	if err != nil {

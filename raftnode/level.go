@@ -16,8 +16,8 @@ import (
 //
 // The cluster's feature level determines what its state machine may do (store/level.go). Each member reports
 // the level that it supports (MemberReply). While the leader supports a higher level than the cluster has, it
-// polls all members, including replicas: when it takes office, and then every second. Once all report a higher
-// level, it replicates the lowest of them in a Marker's settings.
+// polls all members, including replicas: when it takes office, and then every second. Once all report a level
+// above the cluster's, it replicates the lowest reported level in a Marker's settings.
 //
 // A member that does not respond blocks the upgrade, because it may restart with any version. An older version
 // that joins later, or is rolled back to, stops when it reaches that Marker or a snapshot of that level
@@ -68,8 +68,9 @@ func (n *Node) runLevelUpgrades() {
 	}
 }
 
-// commonLevel returns the highest level that all members support, and which member limits it. The level is 0 if
-// any member does not respond. It respects holds unless ignoreHolds is set.
+// commonLevel returns the highest level that all members support and, if a member limits that level, a message
+// that names it. The level is 0 if any member does not respond. It respects each member's Config.HoldLevel
+// unless ignoreHolds is set.
 func (n *Node) commonLevel(ctx context.Context, timeout time.Duration, ignoreHolds bool) (level uint64, why string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -118,7 +119,7 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 	return err
 }
 
-// checkUpgraded refuses unless all members support this member's level.
+// checkUpgraded returns a problem unless all members respond and support this member's highest feature level.
 func (n *Node) checkUpgraded(ctx context.Context) *trivetpb.Problem {
 	if level, why := n.commonLevel(ctx, finalizeTimeout, true); level < n.store.KnownLevel() {
 		return conflict("cannot raise the feature level to %d: %s; upgrade, start or remove it", n.store.KnownLevel(), why)

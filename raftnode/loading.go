@@ -38,8 +38,9 @@ func (n *Node) loadOptions() store.LoadOptions {
 	return o
 }
 
-// stateDropped waits for the old state's views to close, and collects it before the new state is loaded. The
-// garbage collector would otherwise let the heap grow to a goal that is still based on the old state.
+// stateDropped waits up to viewGrace for the old state's views to close, and garbage-collects that state before
+// the new one is loaded. The garbage collector would otherwise let the heap grow to a goal that is still based
+// on the old state.
 func (n *Node) stateDropped(openViews func() int) {
 	n.log.Info("dropped the state to load a verified snapshot; reads fail until it is loaded")
 	for end := time.Now().Add(viewGrace); openViews() > 0 && time.Now().Before(end) && n.ctx.Err() == nil; {

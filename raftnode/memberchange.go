@@ -142,8 +142,8 @@ const maxMembers = 64
 type changeStep struct {
 	// catchUp requires the member to catch up first.
 	catchUp bool
-	// voters are the voters after the change, a quorum of which must be healthy. It is nil if they do not
-	// change.
+	// voters are the voters after the change, a quorum of which must be healthy. It is nil if the set of voters
+	// does not change.
 	voters []string
 	// self is set if the change removes or demotes the leader.
 	self bool
@@ -309,9 +309,9 @@ func without(ids []string, id string) []string {
 // errChangeUnknown means that the wait ended while the change was in flight.
 var errChangeUnknown = errors.New("raftnode: the change was in flight")
 
-// makeChange submits a change that is conditional on the configuration at index on, and returns nil once it is
-// applied locally. After errChangeUnknown, raft.ErrLeadershipLost or raft.ErrRaftShutdown, the outcome is
-// unknown. After any other error, the change was not applied.
+// makeChange submits a change that is conditional on the configuration at the log index given by on, and
+// returns nil once it is applied locally. After errChangeUnknown, raft.ErrLeadershipLost or
+// raft.ErrRaftShutdown, the outcome is unknown. After any other error, the change was not applied.
 func (n *Node) makeChange(ctx context.Context, step *changeStep, on uint64) error {
 	timeout := maxMembershipWait
 	if deadline, ok := ctx.Deadline(); ok {
@@ -342,8 +342,8 @@ func (n *Node) makeChange(ctx context.Context, step *changeStep, on uint64) erro
 // collide with it, because they contain only visible characters (docs/http-api.md).
 func removalKey(id string) string { return "\x00removed " + id + " " }
 
-// noteRemoval records that a member is about to be removed. An error means that the term has ended, leadership
-// is being transferred, or ctx is done.
+// noteRemoval records that a member is about to be removed. It fails if, for example, the term has ended,
+// leadership is being transferred, or ctx is done.
 func (n *Node) noteRemoval(ctx context.Context, lead *groupcommit.Leadership, id string) error {
 	command, err := (&trivetpb.Command{
 		Command: &trivetpb.Command_RestoreAbort{RestoreAbort: &trivetpb.RestoreAbort{}}, // a no-op, because it names no upload
@@ -385,7 +385,8 @@ func (n *Node) neverRemoved(ctx context.Context, id string) bool {
 }
 
 // checkQuorum refuses a change if fewer than a quorum of the resulting voters are healthy. A configuration
-// takes effect before it commits (Raft dissertation §4.1), so neither it nor any later entry could commit.
+// takes effect before it commits (Raft dissertation §4.1), so without that quorum neither it nor any later
+// entry could commit.
 func (n *Node) checkQuorum(ctx context.Context, voters []string) *trivetpb.Problem {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()

@@ -41,8 +41,8 @@ type MemberChange struct {
 	// Changed is false if the membership was already as requested. If a response from the leader was
 	// lost, this is judged by the configuration known at the time of the call.
 	Changed bool
-	// CatchingUp reports that a new voter is still a replica. If it was started as a voter, it requests
-	// its own promotion once it has caught up.
+	// CatchingUp reports that a member added as a voter is still a replica. If it was started as a voter, it
+	// requests its own promotion once it has caught up.
 	CatchingUp bool
 	// UnknownMember is set by RemoveMember if there is no such member and none was removed within
 	// store.IdempotencyMS. It is false if the leader cannot tell.
@@ -61,14 +61,14 @@ type ConfiguredMember struct {
 	Voter    bool
 }
 
-// AddMember adds a member. It can be called on any member. A voter is first added as a replica, and
-// promoted if it catches up before ctx is done (see MemberChange.CatchingUp). Adding an existing
-// member at the same address succeeds, in the same role or as a promotion.
+// AddMember adds a member. It can be called on any member. A voter is first added as a replica, and promoted if
+// it catches up before ctx is done (see MemberChange.CatchingUp). Adding an existing member at the same address
+// succeeds, in the same role or as a promotion.
 //
-// All membership changes return errors of type *trivetpb.Problem: BAD_REQUEST for an invalid ID or
-// address, MEMBER_CONFLICT if the change is not allowed, NOT_FOUND for an unknown member, and
-// NO_LEADER, TIMEOUT or DRAINING if it did not complete. Unknown is set if it may have been or may
-// still be applied.
+// All membership changes return errors of type *trivetpb.Problem: BAD_REQUEST for an invalid ID or address,
+// MEMBER_CONFLICT if the change is not allowed, NOT_FOUND for an unknown member, OVERLOADED if too many changes
+// are pending, and NO_LEADER, TIMEOUT or DRAINING if it did not complete. Unknown is set if it may have been or
+// may still be applied.
 func (n *Node) AddMember(ctx context.Context, m NewMember) (MemberChange, error) {
 	req, err := m.request()
 	if err != nil {
@@ -114,21 +114,20 @@ func CheckID(id string) error {
 	return nil
 }
 
-// RemoveMember removes any member, including this one; a leader first transfers leadership. The
-// removed member stops at its next contact with a peer. Removing an unknown member succeeds (see
-// MemberChange.UnknownMember). The ID can be reused with an empty data directory, and a delayed
-// request never removes such a replacement.
+// RemoveMember removes any member, including this one; a leader first transfers leadership. The removed member
+// stops at its next contact with a peer. Removing an unknown member succeeds (see MemberChange.UnknownMember).
+// The ID can be reused with an empty data directory, and a delayed request never removes such a replacement.
 //
-// The error is MEMBER_CONFLICT if the member has been replaced, or if no quorum of healthy voters
-// would remain.
+// The error is MEMBER_CONFLICT if the member has been replaced or is the only voter, or if no quorum of healthy
+// voters would remain.
 func (n *Node) RemoveMember(ctx context.Context, id string) (MemberChange, error) {
 	conf, _, _ := n.confs.Now()
 	s, _ := raftconf.ServerOf(conf, id)
 	return n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_REMOVE, Id: id, Incarnation: raftconf.IncarnationOf(s)})
 }
 
-// PromoteMember makes a replica a voter once it has caught up. It returns MEMBER_CONFLICT if ctx is
-// done first. Promoting a voter does nothing.
+// PromoteMember makes a replica a voter once it has caught up. It returns MEMBER_CONFLICT if the replica has
+// not caught up shortly before ctx's deadline. Promoting a voter does nothing.
 func (n *Node) PromoteMember(ctx context.Context, id string) (MemberChange, error) {
 	return n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_PROMOTE, Id: id})
 }
@@ -138,9 +137,9 @@ func (n *Node) DemoteMember(ctx context.Context, id string) (MemberChange, error
 	return n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_DEMOTE, Id: id})
 }
 
-// Transfer is like TransferLeadership, but can be called on any member and returns the errors of
-// AddMember. It returns the new leader, or "" if that is not known in time. Without a target, it is
-// complete once another member leads than at its start, whatever the cause.
+// Transfer is like TransferLeadership, but can be called on any member and returns the errors of AddMember. It
+// returns the new leader, or "" if that is not known in time. Without a target, it succeeds as soon as the
+// leader has changed, whatever the cause.
 func (n *Node) Transfer(ctx context.Context, to string) (leader string, err error) {
 	c, err := n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_TRANSFER, Id: to})
 	return c.leader, err
@@ -320,7 +319,7 @@ func (n *Node) callChange(ctx context.Context, id string, req *trivetpb.Membersh
 	return reply.GetMembership(), nil
 }
 
-// maxMembershipWait limits a change that another member requests.
+// maxMembershipWait is the longest that a change requested by another member may take.
 const maxMembershipWait = 60 * time.Second
 
 // serveMembership performs another member's request, or relays it to the leader.
@@ -374,8 +373,8 @@ func memberChange(r *trivetpb.MembershipReply) MemberChange {
 	return c
 }
 
-// others lists the other members of the latest configuration or, if it has none, those known at the bootstrap
-// or join.
+// others lists the IDs of the other members in the latest configuration or, if it lists no others, of those
+// known at the bootstrap or join.
 func (n *Node) others() []string {
 	var ids []string
 	for _, s := range n.configuration().Servers {

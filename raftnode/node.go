@@ -114,18 +114,18 @@ func (n *Node) peerAddress(id string) (string, error) {
 	return "", fmt.Errorf("%q is not a member of the cluster", id)
 }
 
-// spawn runs f in a goroutine that Close waits for. It returns false, without running f, if the member has stopped.
+// spawn runs f in a goroutine that Close waits for. It returns false, without running f, once Close has begun
+// to wait for those goroutines.
 func (n *Node) spawn(f func()) bool { return n.tasks.spawn(f) }
 
 // Propose replicates commands and returns their results in the same order. The commands are applied
-// independently, in any order, and at most once: those without a session or idempotency key use the
-// member's own session. A follower forwards them to the leader, and retries across leader changes
-// until ctx is done. The caller must validate them with store.CheckCommand.
+// independently, in any order, and at most once: those without a session or idempotency key use the member's
+// own session. A follower forwards them to the leader, and retries across leader changes until ctx is done. The
+// caller must validate them with store.CheckCommand.
 //
-// A command that did not complete has a Problem in its Result: NO_LEADER, DRAINING or TIMEOUT.
-// Unknown is set if the command was in flight and may have been or may still be applied. If no
-// command was accepted, the error is a *trivetpb.Problem with code OVERLOADED, DRAINING or
-// TOO_LARGE.
+// A command that did not complete has a Problem in its Result: NO_LEADER, DRAINING or TIMEOUT. Unknown is set
+// if the command was in flight and may have been or may still be applied. If no command was accepted, the error
+// is a *trivetpb.Problem with a code such as OVERLOADED, DRAINING or TOO_LARGE.
 //
 // The caller must not modify the results, and may reuse the commands after Propose returns.
 func (n *Node) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
@@ -158,8 +158,8 @@ func (n *Node) PeerAddr() string { return n.port.Ln.Addr().String() }
 // caller must still call Close.
 func (n *Node) Failed() <-chan struct{} { return n.end.failed }
 
-// Done returns a channel that is closed when the member has failed or is closed. Its Store no
-// longer changes after that.
+// Done returns a channel that is closed when the member has failed or Close stops it. Its Store receives no new
+// entries after that, but may still apply some that were already committed.
 func (n *Node) Done() <-chan struct{} { return n.ctx.Done() }
 
 // Err returns the reason why the member took itself out of service, or nil.
@@ -187,7 +187,8 @@ func (n *Node) stopped() error {
 }
 
 // fail takes the member out of service. It closes all peer connections, so that the others take over at once
-// even if raft's main goroutine hangs. Only the logger can block it, and that does not delay the disconnect.
+// even if raft's main goroutine hangs. fail blocks only while it logs the error, which does not delay closing
+// the connections.
 func (n *Node) fail(err error) {
 	if !n.end.failure.CompareAndSwap(nil, &err) {
 		return

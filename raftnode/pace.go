@@ -12,7 +12,8 @@ const (
 	paceRest = 3
 	// pacePiece is the minimum amount of work between two sleeps.
 	pacePiece = 200 * time.Microsecond
-	// maxPaceWork caps the time that counts as work, which may include waiting for I/O.
+	// maxPaceWork caps the time between two sleeps that counts as work, because that time may include waiting
+	// for I/O.
 	maxPaceWork = 4 * time.Millisecond
 	// paceBusy is how long a member counts as busy after it served a request.
 	paceBusy = 250 * time.Millisecond

@@ -17,7 +17,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// openParts creates the parts that raft and the log call back into. They use raft only once they are started.
+// openParts creates the parts that raft and the log call back into. The parts do not use raft until they are
+// started.
 func (n *Node) openParts() {
 	cfg, timing, self := n.cfg, n.cfg.Timing, member{n}
 	n.reads = readindex.New(n.ctx, readindex.Config{

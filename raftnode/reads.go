@@ -63,10 +63,11 @@ type Proof struct {
 	UnixMS uint64
 }
 
-// AwaitRead blocks until the local state is as fresh as requested. The error is a
-// *trivetpb.Problem: NO_LEADER or TIMEOUT if no leader confirmed before ctx was done; NOT_FRESH if
-// MinRevision was not reached, nothing has been applied yet, or a snapshot is being loaded in place of a
-// large state; DRAINING if the member has stopped or its state has diverged. A diverged member rejects even stale reads.
+// AwaitRead blocks until the local state is as fresh as requested. The error is a *trivetpb.Problem: NO_LEADER
+// or TIMEOUT if ctx was done before a leader confirmed the read, or while the member was holding requests
+// (hold.go); NOT_FRESH if MinRevision was not reached, nothing has been applied yet, or a snapshot is being
+// loaded in place of a large state; DRAINING if the member has stopped or its state has diverged. A diverged
+// member rejects even stale reads.
 func (n *Node) AwaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
 	proof, err := Proof{}, n.awaitRelease(ctx, o.Consistency)
 	if err == nil {
@@ -154,8 +155,8 @@ func (n *Node) confirmRead(ctx context.Context) (Proof, error) {
 // leader every 5 ms until that write is committed.
 func (n *Node) FollowClosely() { n.reads.FollowClosely() }
 
-// WatchPauses notifies the member that a busy watch will buffer its events for the given duration.
-// If that is at least 5 ms, a follower meanwhile polls the leader's commit index after 5 ms without
-// an entry, instead of 1 ms after each, and so may lag further. Callers that wait for a revision
-// are not affected.
+// WatchPauses notifies the member that a busy watch will buffer its events for the given duration. If that is
+// at least 5 ms, a follower polls less often during that time, and so may lag further: it asks for the leader's
+// commit index once no entry has arrived for 5 ms, instead of 1 ms after each entry. Callers that wait for a
+// revision are not affected.
 func (n *Node) WatchPauses(left time.Duration) { n.reads.WatchPauses(left) }

@@ -7,13 +7,14 @@ import (
 	"trivet/raftnode/internal/health"
 )
 
-// defaultMaxLag is how many committed entries a ready member may have left to apply.
+// defaultMaxLag is how many committed entries a ready member may have left to apply, if the caller of Ready
+// sets no limit.
 const defaultMaxLag = 1000
 
-// Ready returns the reasons why the member cannot serve requests, or nil if it can. A ready member
-// knows a leader and can reach it, lags by at most maxLag committed entries (1,000 if maxLag is 0),
-// is not much slower than a healthy quorum, is not receiving or loading a snapshot, and is not stopping. Unless
-// maxLag exceeds 1,000, it has also applied all that was committed at its start, and applies entries
+// Ready returns the reasons why the member cannot serve requests, or nil if it can. Among other conditions, a
+// ready member knows a leader and can reach it, lags by at most maxLag committed entries (1,000 if maxLag is
+// 0), is not much slower than a healthy quorum, is not receiving or loading a snapshot, and is not stopping.
+// Unless maxLag exceeds 1,000, it has also applied all that was committed at its start, and applies entries
 // about as soon as a quorum does. Without a leader, the reasons include rejections by peers.
 func (n *Node) Ready(maxLag uint64) []string {
 	reasons, _ := n.Readiness(maxLag)

@@ -86,8 +86,9 @@ func (n *Node) reconcile() {
 }
 
 // recordPromotion records that this member has become a voter, so that it does not undo a later demotion. It is
-// called for both the leader's response and the applied configuration. The member requests a second promotion
-// only if a crash loses the response, and a snapshot skips both the promotion and a demotion.
+// called both when the leader reports the promotion and when a configuration with it is applied. The member
+// requests a second promotion only if a crash loses the response, and a snapshot skips both the promotion and a
+// demotion.
 func (n *Node) recordPromotion() {
 	if !n.storage.becomesVoter.Load() {
 		return

@@ -9,8 +9,9 @@ import (
 	"trivet/raftnode/internal/raftconf"
 )
 
-// committedConfiguration handles a configuration that was applied, or restored from a snapshot that ends at
-// index through. The state machine calls it in log order.
+// committedConfiguration handles a configuration that was applied or restored from a snapshot. through is the
+// last index that the state covers: that of the configuration entry, or the end of the snapshot. The state
+// machine calls it in log order.
 func (n *Node) committedConfiguration(index uint64, conf raft.Configuration, through uint64) {
 	if !n.confs.Commit(index, conf, through) {
 		return

@@ -82,8 +82,8 @@ func RecoverWith(dir string, peers []Peer, o RecoverOptions, confirm func(Recove
 	if !slices.ContainsFunc(peers, func(p Peer) bool { return p.ID == id.ID }) {
 		return Recovery{}, fmt.Errorf("data directory %s belongs to member %s, which is not in the list", dir, id.ID)
 	}
-	// Two recoveries of the same copy must not yield the same cluster ID. Several survivors cannot
-	// share a random value, because each computes the ID by itself.
+	// Two recoveries of the same copy must not yield the same cluster ID, so a sole survivor adds a random
+	// salt. Several survivors use none, because each must compute the same ID independently.
 	if id.RecoverySalt = cmp.Or(id.RecoverySalt, newIncarnation()); len(peers) > 1 {
 		id.RecoverySalt = ""
 	}
@@ -330,10 +330,10 @@ func (r *recovery) deleteLogFrom(index uint64) error {
 }
 
 // recoveredConfiguration returns the new cluster's configuration. It copies the incarnations from the old one,
-// so that all survivors compute the same result. Where the old one has none, each member has its own recorded
-// later, once the feature level allows it. The recovering member's entry gets its actual incarnation, which
-// differs only if its directory was replaced. Other survivors would then compute another configuration, so such
-// a directory should be recovered alone.
+// so that all survivors compute the same result. A member without an incarnation in the old configuration has
+// it recorded later, once the feature level allows it. The recovering member's entry gets its actual
+// incarnation, which differs only if its directory was replaced. Other survivors would then compute another
+// configuration, so such a directory should be recovered alone.
 //
 // Public keys are dropped, and each member pins its own again. A cluster that has lost its certificates can
 // thus be recovered with new ones.

@@ -13,12 +13,14 @@ import (
 type Discarded struct {
 	FirstIndex, LastIndex uint64
 	// Counts has the number of commands of each kind, such as "put", or "expire" for background work.
+	// Configuration entries count as "membership_change", and entries that cannot be decoded as "unreadable".
 	Counts map[string]int
 	// FirstEntry has the kind and, if there is one, the key or name of each command in the first entry.
 	FirstEntry []string
 }
 
-// discarded describes the log after the last entry that was replayed; nil if there is none.
+// discarded describes the log after the last entry that was replayed. It returns nil if there are no such
+// entries, or if they are from a deposed leader (detectStaleLog).
 func (r *recovery) discarded() (*Discarded, error) {
 	last, err := r.logs.LastIndex()
 	if err != nil || last <= r.last || r.stale {

@@ -61,7 +61,7 @@ func (r *recovery) lastToReplay() (uint64, error) {
 		return 0, fmt.Errorf("cannot stop before entry %d, because the snapshot has all entries up to %d: use another member, or restore a backup", stop, r.last)
 	case stop == 1:
 		return 0, errors.New("cannot stop before entry 1, because nothing would remain")
-	case stop > last+1: // an interrupted recovery leaves a log that ends right before the entry
+	case stop > last+1: // an interrupted recovery leaves a log that ends at stop-1
 		return 0, fmt.Errorf("cannot stop before entry %d, because this member's log ends at %d: use a member that has reached that entry", stop, last)
 	default:
 		return stop - 1, nil

@@ -51,7 +51,7 @@ type Resources struct {
 	MemoryBytes, MemoryLimitBytes uint64
 	// DiskFreeBytes and DiskSizeBytes describe the data directory's file system.
 	DiskFreeBytes, DiskSizeBytes uint64
-	// DiskFull is set if the member has no space for its next snapshot.
+	// DiskFull is set if the member is out of disk space, as defined by diskguard.Full.
 	DiskFull bool
 	// DiskStalled is set while a write to the log has been waiting for longer than Config.DiskTimeout.
 	DiskStalled bool

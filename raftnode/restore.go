@@ -13,8 +13,9 @@ import (
 // restore.
 type RestoreRoom struct{ room capacity.RestoreRoom }
 
-// Check returns a QUOTA_EXCEEDED problem unless this member and a quorum can restore a file with the
-// given size, whose data takes dataBytes of memory (store.SnapshotInfo.HeapBytes).
+// Check returns a QUOTA_EXCEEDED problem if this member lacks the memory or disk space for a restore, or if
+// some voter lacks it and no quorum is known to have it. fileBytes is the backup's size, and dataBytes the
+// memory that its data takes (store.SnapshotInfo.HeapBytes).
 func (r RestoreRoom) Check(fileBytes, dataBytes uint64) *trivetpb.Problem {
 	return r.room.Check(fileBytes, dataBytes)
 }
@@ -22,9 +23,10 @@ func (r RestoreRoom) Check(fileBytes, dataBytes uint64) *trivetpb.Problem {
 // PrepareRestore returns the memory and disk space that are available for restoring the snapshot with the given
 // header.
 //
-// It first calls FinalizeUpgrade, and returns its errors, if the snapshot is from another cluster and
-// Config.HoldLevel keeps this cluster below the level of the release that bootstrapped it. Such a hold is left
-// over from the lost cluster's configuration, and protects no upgrade.
+// If the snapshot is from another cluster, and Config.HoldLevel keeps this cluster below the level of the
+// release that bootstrapped it, the hold is left over from the lost cluster's configuration and protects no
+// upgrade. In that case, if all members support that level, PrepareRestore first calls FinalizeUpgrade, and
+// returns its errors.
 func (n *Node) PrepareRestore(ctx context.Context, file *trivetpb.SnapshotHeader) (RestoreRoom, error) {
 	known := n.store.KnownLevel()
 	// A member that joined does not know which release bootstrapped the cluster. It treats the cluster as new

@@ -45,8 +45,9 @@ const (
 
 var keyProgress = []byte("TrivetProgress")
 
-// witness holds the member's ProgressRecord: its own starts and committed index, and the progress that it has
-// seen of its peers. After Open, only keepProgress writes the record to disk.
+// witness holds the member's ProgressRecord: its own starts and committed index, the progress that it has seen
+// of its peers, and other durable state such as accusations and introductions. After Open, only keepProgress
+// writes the record to disk.
 type witness struct {
 	urgent chan struct{} // requests a save; capacity 1
 	// forced requests a save even if nothing has changed. keepProgress closes the received channel once the
@@ -67,7 +68,7 @@ func (w *witness) saveSoon() {
 	}
 }
 
-// saveNow writes the record, and reports whether it was synced before ctx was done.
+// saveNow asks keepProgress to write the record, and reports whether it was synced before ctx was done.
 func (w *witness) saveNow(ctx context.Context) bool {
 	saved := make(chan struct{})
 	select {
@@ -140,8 +141,8 @@ func (n *Node) openProgress(logEnd uint64) error {
 	}
 	n.logs.Committed = r.Committed
 
-	// A start is identified by the wall clock only so that two copies of a directory get different IDs. The
-	// clock need not be correct.
+	// A start's ID comes from the wall clock, so that two copies of a directory get different IDs. The clock
+	// need not be correct.
 	start := uint64(time.Now().UnixNano())
 	if len(r.Starts) > 0 {
 		end := &trivetpb.Progress{Start: slices.Max(r.Starts), Term: n.stable.CurrentTerm(), Index: last}
@@ -180,8 +181,9 @@ func (n *Node) progress() *trivetpb.Progress {
 	}
 }
 
-// checkProgress compares what a peer has seen of this member with what it has. If it returns an
-// error, the connection must be closed. The member is then paused, unless the peer is known to be a copy.
+// checkProgress compares the progress that a peer has seen of this member with this member's actual progress.
+// If it returns an error, the connection must be closed. Unless the peer is known to be a copy, a mismatch is
+// passed to accuse, which pauses this member if the accusation is new.
 func (n *Node) checkProgress(id, incarnation string, starts []*trivetpb.Progress, seen *trivetpb.Progress) error {
 	missing := n.missingProgress(seen)
 	if missing == "" {
@@ -244,8 +246,8 @@ func (n *Node) missingProgress(seen *trivetpb.Progress) string {
 	return ""
 }
 
-// keepProgress writes the ProgressRecord to the stable store whenever it has changed, and a last time when the
-// member stops.
+// keepProgress writes the ProgressRecord to the stable store when it has changed or saveNow asks for it. It
+// saves the last changes when the member stops, unless the member has failed.
 func (n *Node) keepProgress() {
 	tick := time.NewTicker(saveInterval)
 	defer tick.Stop()

@@ -146,7 +146,8 @@ func caRejection(id string, p peer.Proof) string {
 	return ""
 }
 
-// pinWait is the timeout of awaitPins, because a member that is down or has no certificate will not be pinned.
+// pinWait limits the wait in awaitPins, which could otherwise last forever: a member that is down or has no
+// certificate will not be pinned.
 const pinWait = 4 * reconcilePause
 
 // awaitPins delays a shutdown until this member's configuration pins the keys of all members. Pinning takes a

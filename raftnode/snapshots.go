@@ -24,13 +24,14 @@ type snapshotStore struct {
 	taken func(index, term uint64)
 	// unopened is called if the newest snapshot cannot be opened. It is nil during an offline recovery.
 	unopened func(error)
-	// suspect wakes repairSnapshots if a snapshot cannot be listed or opened while running returns true. Both
-	// fields are nil during an offline recovery.
+	// suspect wakes repairSnapshots when a snapshot cannot be listed or opened. It is signaled only if running
+	// returns true. Both fields are nil during an offline recovery.
 	suspect chan struct{}
 	running func() bool
 	// disk frees space for the snapshots being written. It is nil during an offline recovery.
 	disk *diskguard.Guard
-	// stopped is closed when the member stops. Writes then fail, so that they cannot delay the shutdown.
+	// stopped is closed when the member stops. Snapshot writes then fail, so that they cannot delay the
+	// shutdown.
 	stopped <-chan struct{}
 	// bytes is the size of the newest snapshot, or 0.
 	bytes atomic.Int64
@@ -126,7 +127,8 @@ func (s *snapshotStore) check() error {
 	return r.Close()
 }
 
-// knownUnreadable reports whether the newest snapshot has failed to open, or cannot be listed. It does not read the state.
+// knownUnreadable reports whether the newest snapshot has failed to open, or cannot be listed. It does not read
+// the snapshot's contents.
 func (s *snapshotStore) knownUnreadable() bool {
 	_, err := s.list()
 	s.mu.Lock()

@@ -38,7 +38,8 @@ type duplicateContact struct {
 	at     time.Time
 }
 
-// add records a contact, and reports whether the cluster is new.
+// add records a contact, and reports whether the cluster was newly added. It ignores a new cluster if
+// maxDuplicates are already recorded.
 func (t *duplicateClusters) add(cluster, member string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -106,7 +107,7 @@ func (n *Node) describeDuplicates() string {
 	return strings.Join(all, ", ")
 }
 
-// findRunningCluster returns an error if a cluster runs that is not the one being bootstrapped.
+// findRunningCluster returns an error if it finds a running cluster other than the one being bootstrapped.
 func (n *Node) findRunningCluster() error {
 	found := map[string]string{}
 	if n.cfg.FindClusters != nil {

@@ -52,8 +52,9 @@ type Stats struct {
 	// Pending and PendingBytes are the number and size of queued and in-flight commands, including
 	// forwarded ones.
 	Pending, PendingBytes int64
-	// Forwards counts requests to the leader, and Forwarded the commands in them. Received counts
-	// commands forwarded by other members, and Retried those that were requeued.
+	// Forwards counts the batches forwarded to the leader, and Forwarded the commands in them. Received counts
+	// the commands that other members forwarded to this one. Retried counts the commands, local or received,
+	// that were requeued for another attempt.
 	Forwards, Forwarded, Received, Retried uint64
 	// Held is always 0. It is kept for compatibility.
 	Held uint64
@@ -82,7 +83,8 @@ type Stats struct {
 	SnapshotBytes      int64
 	// SnapshotCopiedBytes counts unchanged bytes that snapshots copied from their predecessors.
 	SnapshotCopiedBytes uint64
-	// BytesSinceSnapshot is the size of the log that a restart would replay.
+	// BytesSinceSnapshot estimates the cost of a restart's replay: the bytes of log applied since the latest
+	// snapshot, plus the work of expensive commands (store.Store.Work).
 	BytesSinceSnapshot int64
 
 	// Confirmations and ConfirmationsFailed count the leader's read-index rounds. Asks and AsksFailed
@@ -103,11 +105,12 @@ type Stats struct {
 	HashComparisons, HashMismatches uint64
 }
 
-// PeerStats is a member's latest report to the leader.
+// PeerStats is a member's latest report to the leader. A member that has not reported to this leader counts as
+// having applied nothing, with its last contact at the start of the leadership.
 type PeerStats struct {
 	ID           string
 	AppliedIndex uint64
-	// Lag is the number of committed entries that it had not applied at that time.
+	// Lag is the number of committed entries that the member had not applied at the time of the report.
 	Lag         uint64
 	LastContact time.Duration // time since the report
 }
@@ -117,7 +120,8 @@ type ProposalFailure uint8
 
 // Reasons for a failed proposal. Only with FailedUnknown may the command have been applied.
 const (
-	// A queue on this member or the leader, or a table in the state machine, was full.
+	// The command was refused as OVERLOADED, for example because a queue, a table in the state machine or the
+	// members' disks were full.
 	FailedOverloaded ProposalFailure = iota
 	FailedNoLeader
 	FailedTimeout

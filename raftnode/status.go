@@ -78,9 +78,10 @@ type Member struct {
 	Leader        bool
 	Healthy       bool // the member responded and has not failed
 	AppliedIndex  uint64
-	Lag           uint64 // entries committed at the queried member but not yet applied by this one
-	// LastContact is the time since the member last responded, or negative if it never has. API and
-	// Version come from that response.
+	Lag           uint64 // entries committed at the queried member that the described member has not applied
+	// LastContact is the time since the last contact with the member, or negative if it has not responded to a
+	// status request since the queried member started. API, Etcd and Version come from its latest status
+	// response.
 	LastContact time.Duration
 	Version     string
 	// Etcd is the URL of the member's etcd API; empty if it serves none.
@@ -98,7 +99,7 @@ type ClusterStatus struct {
 	Members         []Member // sorted by ID
 }
 
-// memberTimeout limits a status request to one member.
+// memberTimeout limits a status request or a similar short probe of another member.
 const memberTimeout = 500 * time.Millisecond
 
 // Cluster queries all members concurrently. Those that time out are listed as unhealthy. The error

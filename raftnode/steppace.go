@@ -21,8 +21,8 @@ const (
 	assumedWorkNS = 100
 	// minStepWork is the size of the smallest step, in units of work: enough to expire about 200 keys.
 	minStepWork = 3 << 13
-	// maxLargeSteps is the number of steps after which a step of minStepWork is forced, because only a small
-	// step reveals the commit latency.
+	// maxLargeSteps is the number of consecutive large steps after which a step of minStepWork is forced,
+	// because only a small step reveals the commit latency.
 	maxLargeSteps = 7
 
 	// Below store.LevelMeter, only index builds are paced, by keys and with pauses.
@@ -66,8 +66,9 @@ func (p *stepPace) measure(work uint32, latency time.Duration, cost *stepCost) {
 	if p.latency = min(latency, p.latency+p.latency/8+time.Millisecond/2); cost == nil {
 		return
 	}
-	// Followers that are short of CPU acknowledge a step only after applying the previous one. If that
-	// counted, each step would be larger than the last. So the estimate rises only after a small step.
+	// Followers that are short of CPU acknowledge a step only after applying the previous one. If that wait
+	// counted as commit latency, each step would be larger than the last. So the estimate rises only after a
+	// small step.
 	if p.largeSteps == 0 {
 		p.commit = 2*p.commit + time.Millisecond/2
 	}

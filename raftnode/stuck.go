@@ -72,8 +72,8 @@ type stall struct {
 	proven, likely int
 }
 
-// giveWayWhenStuck makes a blocked leader step down, as described at the top of this file. It runs until the
-// member stops.
+// giveWayWhenStuck makes a blocked leader step down once a quorum of other voters has proved that it is not
+// blocked too. It runs until the member stops.
 func (n *Node) giveWayWhenStuck() {
 	tick := time.NewTicker(n.cfg.Timing.Heartbeat)
 	defer tick.Stop()
@@ -118,7 +118,8 @@ func (n *Node) extendStall(s *stall) {
 		return
 	}
 	// The entry being applied may be slow on every member, so a voter at the same applied index does not count
-	// as able. A voter that is further behind does count, because it may need a working leader to catch up.
+	// as making progress. A voter that is further behind does count, because it may need a working leader to
+	// catch up.
 	inEntry, overtaken := n.loops.applying.Load() > s.applied, false
 	able, unknown, quorum := n.testOthers(func(applied uint64) bool {
 		overtaken = overtaken || applied > s.applied

@@ -45,8 +45,9 @@ func (n *Node) introduceVoter(ctx context.Context, conf raft.Configuration, inde
 	return err
 }
 
-// storeIntroductions stores a chain of introductions that ends with this member's, unless it already has a
-// later chain. It reports whether the result is durable.
+// storeIntroductions stores a chain of introductions that ends with this member's, unless the member already
+// has a later chain. It returns false if the chain is for another incarnation, or if the record was not synced
+// within Config.DiskTimeout.
 func (n *Node) storeIntroductions(chain []*trivetpb.Introduction) bool {
 	w, own := n.witness, chain[len(chain)-1]
 	if own.Incarnation != n.storage.incarnation {

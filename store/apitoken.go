@@ -55,7 +55,7 @@ func (t apiToken) hash() uint64 {
 
 // APITokens is an immutable set of API tokens.
 type APITokens struct {
-	// tokens is keyed by ID. It is nil if there are none.
+	// tokens is keyed by ID. It is nil in the zero value.
 	tokens *sortedMap[uint64, apiToken]
 	ever   bool
 }
@@ -230,9 +230,9 @@ func (l *lease) keysWritableBy(caller *access.Token) bool {
 	return writable
 }
 
-// usableBy reports whether the caller may renew or revoke the lease, or attach keys to it. The lease
-// of a lock, a pool instance or a key with a TTL requires write permission for that object. Any
-// other lease belongs to the token name that created it.
+// usableBy reports whether the caller may renew or revoke the lease, or attach keys to it. The lease of a lock,
+// a pool instance or a key with a TTL requires write permission for that object. Any other lease may be used by
+// admins and by the token name that created it, or by anyone if it was granted without a token.
 func (l *lease) usableBy(caller *access.Token) bool {
 	switch {
 	case l.lock != "":

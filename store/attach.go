@@ -7,8 +7,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// A key's newest version names its lease, and each lease has the set of its keys. Only write, erase and undo
-// update those sets, so the two always agree.
+// A key's newest version names its lease, and each lease has the set of its keys. Once a state is loaded, only
+// write, erase and undo update those sets (through moveLease), so the two always agree.
 
 // leaseFor returns the lease that a put attaches its key to: the named one, a new one for its TTL or
 // expires_at, or 0.

@@ -57,7 +57,7 @@ func (a *applier) steps() (steps []step) {
 	return steps
 }
 
-// hasSteps reports whether there is background work that can run now, without waiting for a deadline.
+// hasSteps reports whether there is background work other than processing deadlines.
 func (st *state) hasSteps() bool {
 	return st.stale.len() > 0 || st.retaining.Len() > 0 || st.building() != nil || st.quotas.counting() != nil
 }
@@ -71,7 +71,8 @@ func (a *applier) classesDue() (n int) {
 	return n
 }
 
-// endDue processes the deadlines that have passed, earliest first, until each class has used its share.
+// endDue processes the deadlines that have passed, earliest first. It stops for a class once that class has
+// used its share or, unless the class is urgent, once the command's work has reached EntryWork.
 func (a *applier) endDue(share uint64) {
 	var used [numDeadlineClasses]uint64
 	for {
@@ -88,7 +89,8 @@ func (a *applier) endDue(share uint64) {
 	}
 }
 
-// end processes one deadline, and returns the number of keys that it deleted or partitions that it freed.
+// end processes one deadline. For a lease it returns the result of expireLease, for a pool the number of
+// partitions freed, and otherwise 0.
 func (a *applier) end(d due) (keys int) {
 	if d.kind == dueLease {
 		return a.expireLease(d.id)
@@ -117,7 +119,8 @@ func (a *applier) end(d due) (keys int) {
 }
 
 // expireLease ends a lease, and returns the number of its keys. The expiry gets a revision of its own, so a
-// watcher sees the keys of one lease deleted together, whatever else was due.
+// watcher sees the keys of one lease deleted together, whatever else was due. If the lease implements an
+// outdated retention of a dead letter, expireLease rewrites that key instead (replaceOutdatedRetention).
 func (a *applier) expireLease(id uint64) int {
 	a.meter(deadlineWork)
 	l, _ := a.leases.get(id)

@@ -10,9 +10,9 @@ import (
 // the compact revision. The limit is part of the state machine and must never change.
 const MaxWalkedKeys = 1_000_000
 
-// Below levelWork, an entry is bounded as a whole too. Once its commands have visited entryWalk keys, each
-// further command may visit only minWalk. One that needs more fails with OVERLOADED, and its retry lands in
-// another entry. These constants are part of the state machine.
+// From levelBounded until levelWork, an entry is bounded as a whole too. Once its commands have visited
+// entryWalk keys, each further command may visit only minWalk. One that needs more fails with OVERLOADED, and
+// its retry lands in another entry. These constants are part of the state machine.
 const (
 	entryWalk = 2 * MaxWalkedKeys
 	minWalk   = 4096
@@ -25,8 +25,8 @@ type budget struct {
 	spent uint64
 	// walked counts the visited keys, and maxWalked limits them; 0 means no limit.
 	walked, maxWalked uint64
-	// stale counts the compacted tombstones that were passed without charge; see reading.charge. It is
-	// unrelated to stale documents.
+	// stale counts the compacted tombstones that were skipped without charge, until sweepPassed resets it; see
+	// reading.charge. It is unrelated to stale documents.
 	stale uint64
 	// work is the total work so far, including walked. light is set if the command must be deferred once work
 	// exceeds lightWork, and deferred is set when it does.

@@ -7,8 +7,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Capacity holds the limits that the leader derives from the voters' memory and disks. It outlasts
-// terms, because a new leader has not measured them yet. The zero value limits nothing.
+// Capacity holds the limits that the leader derives from the voters' memory and disks. The limits persist
+// across terms, because a new leader has not measured the voters yet. The zero value limits nothing.
 type Capacity struct {
 	// QuotaBytes lowers Settings.QuotaBytes, and HistoryBytes lowers MaxHistoryBytes.
 	QuotaBytes, HistoryBytes uint64

@@ -20,7 +20,8 @@ const rankWalk = 256
 //
 // Every page of a range reports the count of the whole range, so counting by scan would make listing n keys in
 // pages of p visit n²/2p keys. Above countWalk, the count is computed from ranks instead: the keys in the tree,
-// minus the tombstones, corrected for the changes after the revision (+1 for a deletion, -1 for a creation).
+// minus the tombstones, corrected for the changes after the revision (+1 for a deletion, -1 for a creation). An
+// operation that requests a revision (reading.past) always counts by scan.
 //
 // The choice of method depends on how many tombstones remain in the tree, which differs between members. The
 // charge therefore depends only on the result.

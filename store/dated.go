@@ -59,7 +59,8 @@ func (st *state) loadDatedKeys() {
 	}
 }
 
-// nextDate returns the earliest deadline of a dated lease. Such deadlines never move.
+// nextDate returns the earliest deadline of a dated lease, or never if there is none. Such deadlines do not
+// move, so the top of the heap needs no correction.
 func (st *state) nextDate() uint64 {
 	if len(st.dates.of) == 0 {
 		return never
@@ -185,7 +186,8 @@ func (s *Store) Overdue(unixMS uint64, op *trivetpb.Op) []string {
 	return keys
 }
 
-// namedKeys yields each key or range that op compares, reads or writes, in both branches of transactions.
+// namedKeys yields each key or range that op compares, reads or writes, in both branches of transactions. It
+// yields nothing for queue operations.
 func namedKeys(op *trivetpb.Op) iter.Seq2[[]byte, *trivetpb.KeyRange] {
 	return func(yield func([]byte, *trivetpb.KeyRange) bool) { yieldNamed(op, yield) }
 }

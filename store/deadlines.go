@@ -6,9 +6,10 @@ import (
 	"math"
 )
 
-// NextDeadline returns the replicated clock value at which the leader should propose Expire, or
-// false if nothing is scheduled. It covers leases, lock waits, sessions, idempotency keys, uploads,
-// pools, other background work and compaction. The deadline can be in the past. It does not lock.
+// NextDeadline returns the replicated clock value at which the leader should propose Expire, or false if
+// nothing is scheduled. It covers leases, lock waits, sessions, idempotency keys, API tokens, uploads, pools,
+// other background work and compaction, but not deadlines in Unix time (see NextDate). The deadline can be in
+// the past. It does not lock.
 func (s *Store) NextDeadline() (clockMS uint64, ok bool) {
 	next := s.next.Load()
 	return next, next != never
@@ -79,9 +80,9 @@ func (d *due) before(e *due) bool {
 
 // deadlineHeap is a min-heap of deadlines with lazy updates.
 //
-// A busy session or lease extends its deadline in every entry. That changes only deadlineMS, and the method
-// first corrects the heap position once the deadline reaches the top. A deadline that moves earlier must be
-// removed and pushed again.
+// A busy session or lease extends its deadline in every entry. That changes only deadlineMS, and
+// deadlineHeap.first corrects the heap position once the deadline reaches the top. A deadline that moves
+// earlier must be removed and pushed again.
 type deadlineHeap struct{ of []*due }
 
 func (h *deadlineHeap) push(d *due) {

@@ -9,16 +9,16 @@
 //
 // # Invariants
 //
-//   - The state depends only on the applied entries. The package uses no network, clock, environment,
+//   - The state depends only on the applied entries, never on the network, a local clock, the environment,
 //     randomness or map order.
-//   - Apply, Advance, Restore and Install must be called by one goroutine at a time. All other methods are safe
-//     for concurrent use.
+//   - Apply, ApplyFirst, Advance, Restore and Install must be called by one goroutine at a time. Other methods
+//     are safe for concurrent use unless documented otherwise.
 //   - Readers and watchers never block the writer for long. Point reads take a brief read lock, and everything
 //     else uses a copy-on-write View.
 //   - Stored bytes are immutable. Returned bytes share that memory and must not be modified.
 //   - Time is the replicated clock in each entry. A TTL does not expire until an Expire command is applied;
-//     NextDeadline tells the leader when to propose one. Only expires_at and run_at follow the entry's Unix
-//     time instead (dated.go).
+//     NextDeadline tells the leader when to propose one. Only expires_at and run_at follow the entry's Unix time
+//     instead (dated.go).
 //   - Commands are atomic. A failed key operation is undone, and other commands validate before they change
 //     anything.
 //   - Every table is bounded. A full table rejects new requests and never evicts.
@@ -42,9 +42,9 @@
 // # Tests
 //
 // TestStoreIsTheModel runs random entries, views, snapshots and restores against a naive model, and recomputes
-// all derived data after each step. TestDataOperationsMatchTheModel does the same for counters, documents, queues
-// and indexes. TestEveryReachableStateCanBeLoaded mixes all commands on the same keys, and reloads a snapshot
-// after each entry. TestEveryCommandKindIsValidated and TestSnapshotHoldsEveryField fail until a new command or
-// field is handled everywhere. TestWatchersMatchChangeLog compares watchers with a complete log.
+// all derived data after each step. TestDataOperationsMatchTheModel does the same for counters, documents,
+// queues and indexes. TestEveryReachableStateCanBeLoaded mixes all commands on the same keys, and reloads a
+// snapshot after each entry. TestEveryCommandKindIsValidated and TestSnapshotHoldsEveryField fail until a new
+// command or field is handled everywhere. TestWatchersMatchChangeLog compares watchers with a complete log.
 // TestReadersWhileApplying checks lock-free reads under the race detector.
 package store

@@ -9,9 +9,9 @@ import (
 // Together is the maximum number of keys in one call to Gets.
 const Together = keyindex.WarmKeys
 
-// Gets reads up to Together keys into items, all at the returned revision. A missing key has
-// Version 0, and Key is not set. Values must not be modified, and keys are not retained. It is
-// faster than separate calls to Get, because the cache misses overlap.
+// Gets reads up to Together keys into items, all at the returned revision. The item of a missing key has
+// Version 0, and no item has its Key set. Values must not be modified, and keys are not retained. It is faster
+// than separate calls to Get, because the cache misses overlap.
 func (s *Store) Gets(keys [][]byte, items []Item) (revision uint64) {
 	var hashes [Together]uint64
 	var chains [Together]*keyindex.Chain

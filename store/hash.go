@@ -87,8 +87,8 @@ func hashOf(key string, v *keyindex.Version) uint64 {
 }
 
 // stateHash returns the hash in Stats and in a snapshot's header. It combines the item sum, restHash, and the
-// fields of stats that are not derived from items. Fields that older releases lack are omitted when 0, so that
-// members of different releases agree.
+// revision, compact revision, clock and settings in stats. Fields that older releases lack are omitted when 0,
+// so that members of different releases agree.
 func stateHash(sum, rest uint64, stats Stats) uint64 {
 	b := make([]byte, 0, 80)
 	b = append(b, hashState)

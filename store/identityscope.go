@@ -37,10 +37,10 @@ func (st *state) anyKeyed(key string, matches func(*idempotencyEntry) bool) (fou
 
 // callersKeyed returns an entry for the key that the caller may use, or nil. It prefers one that matches.
 //
-// While a cluster is being secured, a client has its token at some members and none at others, and a
-// retry must be recognized in both directions. So every caller may use an entry without an owner, and a
-// command without a token may use any entry. That reveals nothing: such a command has all permissions.
-// A revoked token has no caller either; its command is refused, or the gate withholds the replay.
+// While a cluster is being secured, a client has its token at some members and none at others, and a retry must
+// be recognized in both directions. So every caller may use an entry without an owner, and from levelSecuring a
+// command without a token may use any entry. That reveals nothing: such a command has all permissions. A
+// revoked token has no caller either; its command is refused, or the gate withholds the replay.
 func (a *applier) callersKeyed(key string, matches func(*idempotencyEntry) bool) *idempotencyEntry {
 	if a.caller == nil && a.settings.Level >= levelSecuring {
 		return cmp.Or(a.anyKeyed(key, matches), a.anyKeyed(key, everyKeyed))

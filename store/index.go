@@ -54,7 +54,8 @@ type index struct {
 // indexStatus is the replicated part of an index that changes.
 type indexStatus struct {
 	state trivetpb.SnapshotIndex_State
-	// cursor is the last key that the build has indexed, or the key at which it failed.
+	// cursor is the last key that the build has indexed, or the key at which it failed. It is empty once the
+	// index is ready.
 	cursor  string
 	failure trivetpb.Code
 	indexTotals
@@ -220,9 +221,9 @@ type indexChange struct {
 	index    *index
 	chain    *keyindex.Chain
 	old, new indexed
-	// encodedTwice is set if the value is a JSON string that contains a document with the index's fields. The
-	// write is then rejected. The flag is not part of new, so documents that are already stored keep their
-	// entries.
+	// encodedTwice is set, from levelEncodedTwice, if the index is strict or unique and the value is a JSON
+	// string that contains a document with one of the index's fields. The write is then rejected. The flag is
+	// not part of new, so documents that are already stored keep their entries.
 	encodedTwice bool
 }
 

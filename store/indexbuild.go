@@ -24,8 +24,9 @@ func findIndex(indexes []*index, name string) (int, bool) {
 	return slices.BinarySearchFunc(indexes, name, func(x *index, name string) int { return strings.Compare(x.spec.Name, name) })
 }
 
-// createIndex adds an index, or replaces a failed one, and runs the first step of its build, so that
-// an index on few keys is enforced at once. Expire commands run the other steps.
+// createIndex adds an index, or replaces a failed one, and runs the first step of its build, so that an index
+// on few keys is enforced at once. Expire commands run the other steps, and also the first if stale documents
+// remain under the index's prefix.
 func (a *applier) createIndex(spec *trivetpb.IndexSpec, result *trivetpb.Result) *trivetpb.Problem {
 	i, exists := findIndex(a.indexes, spec.Name)
 	a.frozenIndexes = nil

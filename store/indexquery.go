@@ -22,7 +22,8 @@ const (
 
 // IndexQuery selects a page of an index. Values are JSON scalars.
 type IndexQuery struct {
-	// Equal fixes the leading fields. It must include a field with Each.
+	// Equal holds the required values of the leading fields. If the index has a field with Each, Equal must
+	// have a value for it.
 	Equal [][]byte
 	// In, unless nil, lists the accepted values of the next field, which then does not affect the order.
 	In [][]byte
@@ -56,8 +57,8 @@ type IndexPage struct {
 
 const maxPageBytes = 4 << 20
 
-// Query reads a page of an index. The View must be of the revision that was current when it was
-// opened. The items' bytes must not be modified.
+// Query reads a page of an index. It fails if the View was opened at a past revision. The items' bytes must not
+// be modified.
 func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Problem) {
 	defer runtime.KeepAlive(v) // its key tree keeps the entries' chains alive
 	x, m, p := v.match(name, q)
@@ -166,7 +167,8 @@ func (x *index) checkQuery(q IndexQuery) *trivetpb.Problem {
 	return nil
 }
 
-// positionTag starts each Next, so that a position in another index or order is recognized.
+// positionTag returns the prefix of a page's Next, which lets resumeAt reject a position from another index or
+// ordering.
 func (x *index) positionTag(q IndexQuery) []byte {
 	return binary.BigEndian.AppendUint32(nil, uint32(x.digest+bit(q.In != nil)*uint64(1+len(q.Equal))))
 }

@@ -84,7 +84,8 @@ func (v *View) failureText(x *index) string {
 	return fmt.Sprintf("the build failed at key %q: %s; correct that, then %s", x.cursor, why, retry)
 }
 
-// currentIndex returns an index whose entries match the View's keys.
+// currentIndex returns the named index. It fails if the View is at a past revision, because the entries match
+// only the revision that was current when the View was opened.
 func (v *View) currentIndex(name string) (*index, *trivetpb.Problem) {
 	v.mustBeOpen()
 	i, ok := findIndex(v.rest.indexes, name)

@@ -27,7 +27,8 @@ type IndexReport struct {
 	DuplicateCount uint64
 }
 
-// OmittedKey is a key without an entry.
+// OmittedKey is a key whose document has no entry or, if it was encoded as JSON twice, is indexed only under
+// the fields' defaults.
 type OmittedKey struct{ Key, Reason string }
 
 // DuplicateGroup describes Count documents with equal values. Keys has the first ten.
@@ -166,8 +167,9 @@ func (r *IndexReport) findDuplicates(x *index, documents iter.Seq2[Item, string]
 	r.Duplicates = slices.DeleteFunc(r.Duplicates, func(g DuplicateGroup) bool { return g.Count < 2 }) // hash collisions
 }
 
-// repeatedIn yields the numbers that occur more than once, in order. It holds at most room numbers (8 or
-// more), and makes a pass for each interval that fits.
+// repeatedIn yields the numbers that occur more than once, in ascending order. It holds at most room numbers in
+// memory, and room must be at least 8. If there are more, it iterates over numbers several times, once for each
+// interval of values that fits.
 func repeatedIn(numbers iter.Seq[uint64], room int) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		held := make([]uint64, 0, room)

@@ -42,8 +42,8 @@ func (a *applier) eagerWork() uint64 {
 }
 
 // unindexErased removes the index entries of the keys that the command has deleted, until it has done about the
-// given work. It runs after the last operation, so that a transaction that fails earlier pays nothing, and in
-// the order of the values, which avoids most cache misses.
+// given work. It runs after the last operation, so that a transaction that fails earlier pays nothing. It
+// removes the entries in the order of their values, which avoids most cache misses.
 func (a *applier) unindexErased(work uint64) {
 	if len(a.erased) == 0 {
 		return

@@ -19,7 +19,8 @@ type indexDefinition struct {
 	fields []jsondoc.Pointer
 	// defaults has the encoded default of each field, or "".
 	defaults []string
-	// each is the position of the field with an entry for each element, or -1.
+	// each is the position of the field that has the Each option, which gives every array element its own
+	// entry, or -1 if there is no such field.
 	each   int
 	digest uint64
 }
@@ -45,8 +46,8 @@ func newDefinition(spec *trivetpb.IndexSpec) *indexDefinition {
 
 func hasOptions(f *trivetpb.IndexField) bool { return f.GetDefault() != "" || f.GetEach() }
 
-// equal compares defaults by value, because clients spell the same number or time differently. A unique
-// index is strict whether or not it says so.
+// equal reports whether two definitions describe the same index. It compares defaults by value, because clients
+// spell the same number or time differently. A unique index counts as strict even if Strict is not set.
 func (def *indexDefinition) equal(other *indexDefinition) bool {
 	a, b := proto.CloneOf(def.spec), proto.CloneOf(other.spec)
 	for _, f := range slices.Concat(a.Fields, b.Fields) {
@@ -58,7 +59,8 @@ func (def *indexDefinition) equal(other *indexDefinition) bool {
 
 // valuesOf returns one of these sentinels for a document without an entry. No encoded value starts with 0xff.
 const (
-	// absent means that the key is missing, or that a field is missing, null or an empty array.
+	// absent means that the key is missing, that a field without a default is missing or null, or that an array
+	// indexed by element is empty.
 	absent = ""
 	// unindexable means that the document is invalid, or a value has the wrong type or size.
 	unindexable = "\xff"
@@ -118,13 +120,14 @@ func (def *indexDefinition) valuesIn(scratch *[]byte, d *jsondoc.Document, valid
 	return string(list)
 }
 
-// hasFieldIn reports whether the document has one of the index's named fields.
+// hasFieldIn reports whether the document has at least one of the index's fields. It ignores the empty pointer,
+// which matches every document.
 func (def *indexDefinition) hasFieldIn(d *jsondoc.Document) bool {
 	return slices.ContainsFunc(def.fields, func(field jsondoc.Pointer) bool { return len(field) > 0 && d.Get(field) != nil })
 }
 
-// entriesIn yields the values of each entry in a result of valuesOf. In an index on an array, each is
-// preceded by its length in two bytes.
+// entriesIn splits a result of valuesOf, and yields the encoded values of each entry. For an index on an array,
+// that result is a list of entries, each preceded by its length in two bytes.
 func (def *indexDefinition) entriesIn(values string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for rest := values; rest != absent && rest != unindexable; {
@@ -147,7 +150,8 @@ func (def *indexDefinition) countEntries(values string) (n uint64) {
 	return n
 }
 
-// encodeElements returns the distinct elements of an array in order.
+// encodeElements returns the encoded elements of an array, sorted and without duplicates. ok is false if the
+// value is not an array, has too many elements, or has one that cannot be encoded as the field's type.
 func encodeElements(f *trivetpb.IndexField, array []byte) (elements []string, ok bool) {
 	if array[0] != '[' {
 		return nil, false

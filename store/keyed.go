@@ -112,7 +112,7 @@ func (k *idempotencyEntry) hash() uint64 {
 
 func (st *state) addKeyed(k *idempotencyEntry) {
 	if old := st.keyedOf(k.key(), k.owner()); old != nil {
-		st.removeKeyed(old) // the same command has restored a backup that contains this key
+		st.removeKeyed(old) // this command has restored a backup that already contains the key
 	}
 	byDeadline, byKey := k.order()
 	btreeOf(&st.keys).Set(byKey, k)

@@ -11,7 +11,8 @@ type keyOrder struct {
 	in    *snapshotReader
 	chain *keyindex.Chain   // the current key's chain; nil before the first key
 	last  *keyindex.Version // the current key's latest version; nil between keys
-	// A reader that keeps no versions needs only the last two, and reuses their memory in turn.
+	// scratch and scratchChain serve a reader that keeps no versions. It needs only the last two versions, so
+	// it alternates between two slots.
 	scratch [2]struct {
 		version keyindex.OutOfLineVersion
 		value   []byte

@@ -4,11 +4,12 @@ import "trivet/trivetpb"
 
 // Limits of leases. Apply enforces them, so they must never change.
 const (
-	// MaxLeases is the maximum number of leases. From level 2, the leases of locks have a separate
-	// limit of the same size. From level 7, those of keys with a TTL count toward the quota instead.
+	// MaxLeases is the limit on the number of leases. From level 2, the leases of locks have a separate limit
+	// of the same size. From level 7, the leases of keys with a TTL count toward the quota instead, and the
+	// limits vary with the voters' memory and the usage of each token name (shares.go).
 	MaxLeases = 1_000_000
-	// MaxLeaseKeys is the maximum number of keys attached to a lease, all of which are deleted in one
-	// step.
+	// MaxLeaseKeys is the maximum number of keys that clients can attach to a lease. All keys of a lease are
+	// deleted in one step.
 	MaxLeaseKeys = 100_000
 )
 
@@ -163,7 +164,7 @@ func (st *state) grant(l lease) (id uint64) {
 	return id
 }
 
-// countLease adds n leases like l to the totals.
+// countLease adds n to the counters for l's kind of lease. n is negative for a removal.
 func (st *state) countLease(l *lease, n int64) {
 	switch {
 	case l.own:
@@ -224,7 +225,7 @@ func (a *applier) endLease(id uint64, l lease) uint64 {
 	}
 	a.orphans = a.orphans[:0] // erase may have listed the lease as an orphan, but it is dropped here
 	a.dropLease(id, l)
-	if l.delay || a.settings.Level >= LevelGroups { // a client may have given delayed/ID another TTL
+	if l.delay || a.settings.Level >= LevelGroups { // a client may have attached a job's delayed/ID to another kind of lease
 		for _, key := range keys {
 			a.leasedKeyDeleted(key)
 		}

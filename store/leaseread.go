@@ -15,8 +15,8 @@ type LeaseInfo struct {
 	Lock string
 	// Pool names the pool, if the lease belongs to an instance.
 	Pool string
-	// Owner is the name of the API token that granted the lease, if any. It is empty for the lease of a
-	// lock, instance or key.
+	// Owner is the name of the API token that granted the lease, if any. It is empty for the lease of a lock,
+	// of an instance or of a key's TTL.
 	Owner string
 }
 

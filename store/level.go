@@ -103,8 +103,9 @@ const (
 	// keep their charge until they expire: recounting a million of them in the entry that raises the
 	// level would stall every member.
 	levelCompactKeyed = 9
-	// levelLeftovers ends a TTL with its last key, and makes a RestoreCommit accept leftovers
-	// (leftovers.go). Members that support only lower levels reject such a file as corrupt.
+	// levelLeftovers ends the lease of a TTL whenever its last key is removed, and makes a RestoreCommit accept
+	// a file with leftovers (leftovers.go). Members that support only lower levels reject such a file as
+	// corrupt.
 	levelLeftovers = 9
 	// LevelOneState is the first level at which all members drop a large state before they load the next, and
 	// spool a large staged file (loading.go). The admission of restores depends on it, but no result of a
@@ -121,7 +122,8 @@ const (
 	// transaction both changes and deletes leaves no keys. A dead letter does not expire under a retention that
 	// was replaced.
 	levelJobEnds = 10
-	// levelEncodedTwice makes a strict index reject a string that contains a document with its fields.
+	// levelEncodedTwice makes a strict or unique index reject a document that was encoded twice: a JSON string
+	// whose content is an object with one of the index's fields.
 	levelEncodedTwice = 10
 )
 
@@ -336,7 +338,8 @@ func etcdFeatureInOne(op *trivetpb.Op) string {
 	return ""
 }
 
-// longestTTLIn returns the longest TTL in the command, in milliseconds.
+// longestTTLIn returns the longest TTL, in milliseconds, of the command's puts, lease grant, lock request or
+// pool settings. It ignores other TTLs, such as those of sessions and counters.
 func longestTTLIn(c *trivetpb.Command) uint64 {
 	switch c := c.Command.(type) {
 	case *trivetpb.Command_Op:

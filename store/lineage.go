@@ -15,7 +15,7 @@ import (
 const (
 	// fallbackJump is the size of a jump when the wall clock is evidently wrong.
 	fallbackJump = 1 << 32
-	// maxAncestors bounds the lineage, which every HTTP response carries.
+	// maxAncestors bounds the number of ancestors in a lineage, which is sent in an HTTP header.
 	maxAncestors = 16
 	// maxClusterIDBytes bounds a cluster ID in a lineage.
 	maxClusterIDBytes = 64
@@ -61,7 +61,8 @@ func invalidClusterID(id string) bool {
 	return len(id) > maxClusterIDBytes || slices.ContainsFunc([]byte(id), func(c byte) bool { return c <= ' ' || c > '~' || c == ',' })
 }
 
-// jumpTo raises all counters to at least n, starts a new revision and compacts everything before it.
+// jumpTo starts a new revision and compacts everything before it. It raises the revision and the counters of
+// IDs and fencing tokens to at least n.
 func (st *state) jumpTo(n uint64) {
 	st.revision = max(st.revision+1, n)
 	st.compactRevision = st.revision

@@ -21,8 +21,9 @@ import (
 // LoadOptions limit the memory of a snapshot install or a restore. With the zero value, both states and
 // the staged file are in memory at once.
 type LoadOptions struct {
-	// LargeBytes is the size above which a state is dropped before the next one is loaded, and a staged file
-	// is spooled; 0 for no limit. With a limit, a file above 32 MiB is always spooled.
+	// LargeBytes is the size above which a state is dropped before the next one is loaded; 0 for no limit. From
+	// LevelOneState, a nonzero value also spools a staged file that exceeds LargeBytes or 32 MiB, if OpenSpool
+	// is set.
 	LargeBytes uint64
 	// Dropped, if set, is called between the drop and the load. It should give the old state's Views some
 	// time to be closed, and then collect garbage.

@@ -13,7 +13,8 @@ const (
 	MaxOwnerBytes    = 1024
 	// MaxWaitMS is the longest wait of one request for a lock.
 	MaxWaitMS = 60 * 60 * 1000
-	// MaxWaiters is the maximum number of waiters across all locks.
+	// MaxWaiters is the limit on waiters across all locks. From level 7, token names that have few waiters may
+	// take the total up to a quarter beyond it (package fair).
 	MaxWaiters = 100_000
 )
 

@@ -2,8 +2,9 @@ package store
 
 import "trivet/trivetpb"
 
-// marker applies a leader's settings, if it has any, and records the cluster's identity. It creates a revision
-// only after a recovery (adoptCluster). The marker's term is not part of the state.
+// marker applies a leader's marker: its seed and, if it has settings, those settings and the cluster's
+// identity. It creates a revision only after a recovery (adoptCluster). The marker's term is not part of the
+// state.
 //
 // The first seed is permanent, because the ID sequences of two seeds could overlap.
 func (a *applier) marker(m *trivetpb.Marker) {

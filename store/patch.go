@@ -87,7 +87,8 @@ func (a *applier) unaffectedBy(op *trivetpb.PatchOp, merge *jsondoc.Document) (u
 	return unaffected
 }
 
-// topMember returns the first name in a pointer that checkMember accepts. A name has only one escaped form.
+// topMember returns the first name in a pointer that checkMember accepts, still escaped. A name has only one
+// escaped form, so the results can be compared directly.
 func topMember(field string) string {
 	name, _, _ := strings.Cut(field[1:], "/")
 	return name

@@ -63,8 +63,8 @@ type instance struct {
 	id, address, zone string
 	weight            uint32
 	token, lease      uint64
-	// handoverMS is the pool's handover timeout at the time of the join. The instance knows only that value,
-	// and relies on it when it is disconnected and may miss a release request.
+	// handoverMS is the pool's handover timeout at the time of the join. Later changes of the setting do not
+	// apply, because the instance relies on this value when it is disconnected and may miss a release request.
 	handoverMS uint64
 	draining   bool
 }
@@ -186,7 +186,7 @@ func (st *state) schedule(p *pool) {
 }
 
 // poolDue starts a rebalancing that is due, and frees the partitions whose handover has timed out. It returns
-// their number.
+// the number of partitions freed.
 func (a *applier) poolDue(id uint64) (freed int) {
 	name, _ := btreeOf(&a.poolByID).Get(id)
 	p, _ := a.pools.get(name)
@@ -216,7 +216,8 @@ func (p *pool) set(i int, to partitions.Ownership) {
 // free takes a partition from its owner.
 func (p *pool) free(i int) { p.set(i, partitions.Ownership{}) }
 
-// balanceLater schedules rebalancing after the pool's settle time.
+// balanceLater schedules rebalancing after the pool's settle time, unless it is already scheduled or in
+// progress.
 func (a *applier) balanceLater(p *pool) {
 	switch {
 	case p.balancing || p.balanceMS != 0:

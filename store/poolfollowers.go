@@ -59,7 +59,8 @@ func (a *applier) checkFollower(op *trivetpb.Op) *trivetpb.Problem {
 	return a.roomForFollower(put)
 }
 
-// checkFollowerLease rejects any use of the lease of another name's follower entry.
+// checkFollowerLease rejects the use of the lease of another token name's follower entry, unless the caller has
+// write permission on that entry or its pool.
 func (a *applier) checkFollowerLease(id uint64, l lease) *trivetpb.Problem {
 	if a.caller == nil || !l.own || a.caller.Owns(l.owner) {
 		return nil
@@ -74,8 +75,8 @@ func (a *applier) checkFollowerLease(id uint64, l lease) *trivetpb.Problem {
 	return denied
 }
 
-// endFollowersOf deletes the follower entries of a name whose last token has ended. They could no longer
-// report progress, so every drain would wait for their TTL.
+// endFollowersOf deletes a token name's follower entries if the name has no token left. Its followers can no
+// longer report progress, so every drain would otherwise wait for the entries to expire.
 func (a *applier) endFollowersOf(name string) {
 	if a.settings.Level < LevelMeter || name == "" {
 		return

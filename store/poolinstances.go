@@ -139,8 +139,8 @@ func (a *applier) poolLeave(c *trivetpb.PoolLeave, result *trivetpb.Result) *tri
 	return nil
 }
 
-// poolDrain requests all of an instance's partitions at once, regardless of the limit on moves, because the
-// instance is about to stop.
+// poolDrain drains an instance, or undrains it if c.Undo is set. A drain requests the release of all the
+// instance's partitions at once, regardless of the limit on moves, because the instance is about to stop.
 func (a *applier) poolDrain(c *trivetpb.PoolDrain, result *trivetpb.Result) *trivetpb.Problem {
 	p, problem := a.findPool(c.Pool)
 	if problem != nil {

@@ -86,8 +86,9 @@ func (s *PoolSettings) json() []byte {
 	return append(b, '}')
 }
 
-// holding summarizes an instance's partitions. Gaining a partition raises newest, and losing one or being asked
-// to release one changes a count. So an instance needs to watch only its own key.
+// holding summarizes an instance's partitions, and is published in the instance's key. Gaining a partition
+// raises newest, and losing one or being asked to release one changes a count. So an instance needs to watch
+// only its own key.
 type holding struct {
 	token            uint64 // of the instance
 	owned, releasing int
@@ -138,8 +139,8 @@ func (in *instance) json(h holding) []byte {
 	return append(b, '}')
 }
 
-// state returns the state of an instance that owns the given number of partitions. It is drained only once it
-// owns none, so a watcher has by then seen all of them move.
+// state returns the state of an instance that owns the given number of partitions. An instance is drained only
+// once it owns none, so a watcher that sees it drained knows that it has given up all of them.
 func (in *instance) state(owned int) InstanceState {
 	switch {
 	case !in.draining:

@@ -32,7 +32,8 @@ type PoolSettings struct {
 	TTLMS uint64
 	// Moves limits the concurrent handovers for rebalancing. Those of draining instances do not count.
 	Moves int
-	// SettleMS is the delay before rebalancing after an instance joins, leaves or changes its weight.
+	// SettleMS is the delay before rebalancing after an instance joins, leaves, is undrained, or changes its
+	// weight or zone.
 	SettleMS uint64
 	// HandoverMS is how long an owner has to release a requested partition.
 	HandoverMS uint64

@@ -71,7 +71,8 @@ func (in *nonKeyReader) addPool(m *trivetpb.SnapshotPool) string {
 	return ""
 }
 
-// token reports whether a token has been issued and is not a duplicate, and records it.
+// token records a fencing token from the file. It reports whether the token has been issued and has not
+// appeared in the file before.
 func (in *nonKeyReader) token(token uint64) bool {
 	if token == 0 || token > in.rest.nextToken {
 		return false

@@ -12,8 +12,8 @@ type positions struct {
 
 const positionBlockLen = 1024
 
-// position is a version's revision, relative to the compact revision, and its sub. Each has 32 bits, to save
-// memory during a restore.
+// position locates a version in the history: its revision, relative to the compact revision, and its sequence
+// number within that revision. Each has 32 bits, to save memory during a restore.
 type position struct{ revision, sub uint32 }
 
 // add records a position. It returns false if the relative revision exceeds 32 bits. No valid file has one,

@@ -14,7 +14,8 @@ import (
 const (
 	// MaxPrefixQuotas is the maximum number of prefixes with a quota.
 	MaxPrefixQuotas = 64
-	// firstCountWork is what the command that sets a quota spends on counting.
+	// firstCountWork is the work that the command that sets a quota may spend on counting existing keys, from
+	// LevelMeter.
 	firstCountWork = 1 << 14
 )
 
@@ -93,14 +94,14 @@ func (all prefixQuotas) hash() (sum uint64) {
 }
 
 func checkQuotaPrefix(prefix []byte) *trivetpb.Problem {
-	if len(prefix) == 0 || len(prefix) > MaxKeyBytes || !utf8.Valid(prefix) { // it is a metric label
+	if len(prefix) == 0 || len(prefix) > MaxKeyBytes || !utf8.Valid(prefix) { // the prefix becomes a metric label, which must be UTF-8
 		return problemf(trivetpb.Code_BAD_REQUEST, "a quota needs a key prefix of 1 to %d bytes of UTF-8", MaxKeyBytes)
 	}
 	return nil
 }
 
-// setQuota adds, changes or removes a quota. It counts the first existing keys, and Expire commands
-// count the rest, so that a large prefix does not delay other writes.
+// setQuota adds, changes or removes a quota. It counts only a first batch of the existing keys, and Expire
+// commands count the rest, so that a large prefix does not delay other writes.
 func (a *applier) setQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 	prefix := string(c.Prefix)
 	i, exists := slices.BinarySearchFunc(a.quotas, prefix, func(q PrefixQuota, prefix string) int { return strings.Compare(q.Prefix, prefix) })
@@ -161,7 +162,7 @@ func (a *applier) countUntil(q *PrefixQuota, work uint64) {
 			return false
 		default:
 			a.budget.charge(1)
-			a.meter(3) // reading the version misses the cache
+			a.meter(3) // reading the version misses the CPU cache
 			q.UsedBytes += itemBytes(c.Key(), v)
 			if q.Indexes {
 				a.countEntries(q, c)
@@ -185,7 +186,7 @@ func (a *applier) countEntries(q *PrefixQuota, c *keyindex.Chain) {
 }
 
 // exceededPrefixQuota returns the first quota that is exceeded and whose usage the command has increased, or
-// nil.
+// nil. It exempts the operations that workers need to empty a queue (see storesUnder and relievesQueue).
 func (a *applier) exceededPrefixQuota(op *trivetpb.Op) *PrefixQuota {
 	for i := range a.quotas {
 		if q := &a.quotas[i]; q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && !a.relievesQueue(op) && a.grew(*q) {

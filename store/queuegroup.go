@@ -98,9 +98,10 @@ func (g *jobGroups) successor(group string) (id string) {
 // placeOf returns the sort key of a grouped job among the blocked jobs of its group, and whether that key
 // differs from the job's ID. Below LevelQueueControl it never does.
 //
-// Jobs are sorted by the revision of group/ID, which is written again when a scheduled job is due. Until then
-// the ID begins with that revision. Jobs that were copied key by key have arbitrary revisions, so they come
-// first, in the order of their IDs.
+// Jobs are sorted by the revision of group/ID, which is written at the enqueue, and again when a scheduled job
+// is due. A generated ID begins with the revision of the enqueue, so it serves as the sort key until group/ID
+// is rewritten. Jobs that were copied key by key have arbitrary revisions, so they come first, in the order of
+// their IDs.
 func (st *state) placeOf(j job) (place string, moved bool) {
 	if st.settings.Level < LevelQueueControl {
 		return j.id, false
@@ -128,7 +129,8 @@ func revisionIn(id string) uint64 {
 // groupOf returns the name of a job's group, which is empty if it has none.
 func (st *state) groupOf(j job) []byte { return nameIn(st.jobChain(j, partGroup).Newest()) }
 
-// nameIn returns the value of group/ID or unique/ID, which is empty if it is too long.
+// nameIn returns the name in a version of group/ID or unique/ID, or nil if the key does not exist or the name
+// exceeds MaxGroupBytes.
 func nameIn(v *keyindex.Version) []byte {
 	if v.Live() && v.ValueLen() <= MaxGroupBytes {
 		return v.Bytes()
@@ -136,8 +138,8 @@ func nameIn(v *keyindex.Version) []byte {
 	return nil
 }
 
-// joinGroup schedules the job's group for settleJobs, which makes its next job ready. It returns false if the
-// job has no group.
+// joinGroup schedules the job's group for settleJobs, which makes the group's next job ready unless the group
+// is held. It returns false if the job has no group, and below LevelGroups.
 func (a *applier) joinGroup(j job) bool {
 	group := a.groupOf(j)
 	if len(group) == 0 || a.settings.Level < LevelGroups {

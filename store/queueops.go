@@ -37,7 +37,8 @@ const (
 	lastAttempt = "z"
 )
 
-// enqueue adds a job. Its ID is the commit revision and a sequence number, so IDs are in commit order.
+// enqueue adds a job, unless an unstarted job has the same unique key, in which case it returns that job's ID.
+// A new ID consists of the commit revision and a sequence number, so IDs are in commit order.
 func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *trivetpb.Problem {
 	j := job{queue: keyString(op.Queue)}
 	if len(op.Unique) > 0 {
@@ -120,7 +121,7 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 		}
 		payload := a.jobChain(j, partData).Newest().Bytes()
 		last := fair && tries+1 == uint64(op.MaxAttempts)
-		alone := fair && tries > 1 || last && tries > 0 // deliver it alone, so that a poison job does not make a whole batch fail
+		alone := fair && tries > 1 || last && tries > 0 // a possible poison job is delivered alone, so that it cannot make a whole batch fail
 		suspect := alone && a.timedOut(j)
 		alone = suspect || alone && a.settings.Level < LevelQueueControl
 		if size += len(payload); (alone || size > MaxReceiveBytes) && len(received.Jobs) > 0 {
@@ -146,8 +147,8 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 	return nil
 }
 
-// deliveries returns how often a job was received. It returns 0 if a client has overwritten tries/ID with an
-// invalid count.
+// deliveries returns the number of a job's attempts, as counted in tries/ID. It returns 0 if that key is
+// missing, or a client has overwritten it with an invalid count.
 func (st *state) deliveries(j job) uint64 { return countIn(st.jobChain(j, partTries).Newest()) }
 
 func countIn(v *keyindex.Version) uint64 {
@@ -159,7 +160,7 @@ func countIn(v *keyindex.Version) uint64 {
 	return 0
 }
 
-// timedOut reports whether the worker of a job's last failed attempt did not respond.
+// timedOut reports whether a job's recorded error says that the visibility timeout expired.
 func (st *state) timedOut(j job) bool { return string(st.partValue(j, partError)) == timedOut }
 
 // changeJob executes a JobOp.
@@ -261,9 +262,9 @@ func (a *applier) recordError(j job, text []byte) *trivetpb.Problem {
 	return a.setPart(j, partError, text, 0)
 }
 
-// roomForError reports whether there is space to store a job's error. A nack is never rejected, so errors could
-// otherwise fill the store and block other writes. A prefix may use up to twice its quota, because the attempt
-// counts of a full queue alone exceed the quota.
+// roomForError reports whether there is space to store a job's error. A nack is never rejected for lack of
+// space, so errors could otherwise fill the store and block other writes. A prefix may use up to twice its
+// quota, because the attempt counts of a full queue alone exceed the quota.
 func (a *applier) roomForError(j job) bool {
 	key, quota := keyString(j.appendKey(nil, partError)), a.quota(a.totals)
 	full := func(q PrefixQuota) bool { return q.UsedBytes/2 > q.LimitBytes && strings.HasPrefix(key, q.Prefix) }
@@ -313,7 +314,7 @@ func (a *applier) leasedKeyDeleted(key string) {
 	}
 }
 
-// endDelay makes a job ready whose delayed/ID was deleted with its lease.
+// endDelay makes a job ready, unless its group blocks it, after its delayed/ID was deleted with its lease.
 func (a *applier) endDelay(j job) {
 	if a.hasPart(j, partData) && !a.hasPart(j, partJob) {
 		held := a.hasPart(j, partTries)
@@ -335,7 +336,7 @@ func (a *applier) setPart(j job, part jobPart, value []byte, lease uint64) *triv
 	return nil
 }
 
-// deleteParts deletes those of the keys that exist.
+// deleteParts deletes the job's keys for the given parts, skipping those that do not exist.
 func (a *applier) deleteParts(j job, parts ...jobPart) *trivetpb.Problem {
 	for _, part := range parts {
 		if c := a.jobChain(j, part); c.Newest().Live() {

@@ -72,8 +72,9 @@ func (s *Store) Job(queue, id string) (info JobInfo, revision uint64, ok bool) {
 	return info, st.revision, info.State != "" && keys[partData].Live()
 }
 
-// JobIDs returns up to limit IDs of the jobs in a state, in byte order after the given one. Job is
-// authoritative for each one's state. It may hold the read lock, so limit should be moderate.
+// JobIDs returns up to limit IDs of the jobs in a state, in byte order after the given ID. A job that has the
+// keys of several states can be listed under more than one; Job returns its actual state. JobIDs may hold the
+// read lock, so limit should be moderate.
 func (s *Store) JobIDs(queue string, state JobState, after string, limit int) (ids []string, _ error) {
 	from := after + "\x00"
 	for _, of := range statesOfParts {
@@ -94,7 +95,7 @@ func (s *Store) JobIDs(queue string, state JobState, after string, limit int) (i
 	return ids[:min(len(ids), limit)], nil
 }
 
-// idsOfPart lists the jobs that have a key, starting at the given ID.
+// idsOfPart returns up to limit IDs of the jobs that have a key for the given part, starting at from.id.
 func (s *Store) idsOfPart(from job, part jobPart, limit int) (ids []string, _ error) {
 	v, err := s.View(0)
 	if err != nil {

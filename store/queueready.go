@@ -30,7 +30,7 @@ const (
 	retryClasses
 )
 
-// skippedBy returns the first class that a receive ignores.
+// skippedBy returns the first class that a receive ignores, or retryClasses if it ignores none.
 func skippedBy(op *trivetpb.ReceiveOp) retryClass {
 	switch {
 	case !op.SkipSuspects || op.Ordered:
@@ -72,9 +72,9 @@ func (r *readyJobs) remove(id string) {
 	}
 }
 
-// next returns the ID of the job to deliver, or "" if none is ready. Unless fair is set, that is the lowest ID.
-// If it is set, the fresh job with the lowest ID and the oldest retry go in the order in which they became
-// ready, and retries of the class skipped or a later one are ignored.
+// next returns the ID of the job to deliver, or "" if there is none. Unless fair is set, it chooses the lowest
+// ID. If fair is set, it chooses between the fresh job with the lowest ID and the oldest retry, and takes the
+// one that became ready first. It then ignores retries whose class is at or above the skipped argument.
 func (r *readyJobs) next(fair bool, skipped retryClass) string {
 	id, revision, _ := btreeOf(&r.fresh).Min()
 	if fair && btreeOf(&r.retried).Len() > 0 {

@@ -66,8 +66,8 @@ func (a *applier) changeSetting(op *trivetpb.JobOp) *trivetpb.Problem {
 	return a.setPart(setting, partSettings, []byte(value), 0)
 }
 
-// relievesQueue reports whether the operation changes a setting of a queue that has jobs. That may be how a
-// full store is emptied, so it ignores the quotas.
+// relievesQueue reports whether the operation changes a setting of a queue that has jobs. Such an operation is
+// exempt from the quotas, because it may be needed to empty a full store.
 func (st *state) relievesQueue(op *trivetpb.Op) bool {
 	if !changesSetting(op.GetJob()) {
 		return false

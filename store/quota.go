@@ -21,8 +21,8 @@ func (t totals) usage(freeTTLs int) uint64 {
 // retryTotals counts the keys of jobs for retryAllowance and reserve.
 type retryTotals struct {
 	jobs, tried, delayed int
-	// timed counts the keys that may have a job's TTL. groups and uniques count the jobs with a group and with
-	// a unique key.
+	// timed counts the keys taken/ID, delayed/ID and dead/ID, which may have a TTL. groups and uniques count
+	// the jobs with a group and with a unique key.
 	timed, groups, uniques int
 	// maxBytes is how much the jobs' keys would grow if every job were retried. triedBytes is how much they
 	// have grown through attempts so far.
@@ -54,9 +54,9 @@ func (r *retryTotals) count(j job, part jobPart, change int) {
 }
 
 // retryAllowance returns the part of the usage that failed attempts of jobs have added. Attempts are never
-// rejected, so this part does not count toward the quota; otherwise an outage of the workers would block all
-// other writes. Clients can write the same keys directly, so the allowance is limited to one key and one TTL
-// per job.
+// rejected for lack of space, so this part does not count toward the quota; otherwise an outage of the workers
+// would block all other writes. Clients can write the same keys directly, so the allowance is limited to one
+// key and one TTL per job.
 //
 // Charging for it at the enqueue would reject backlogs that fit at lower levels, so only the reserve
 // (reserve.go) accounts for it in advance.
@@ -87,8 +87,9 @@ func (a *applier) overQuotas(op *trivetpb.Op) *trivetpb.Problem {
 	}
 }
 
-// overQuota rejects a command that increases the usage beyond the quota. Deleting and shrinking are
-// therefore always possible, and a transaction is judged as a whole.
+// overQuota rejects a command that increases the usage beyond the quota, except for the operations that are
+// needed to empty a queue (drainsQueue and relievesQueue). Deleting and shrinking are always possible, and a
+// transaction is judged as a whole.
 func (a *applier) overQuota(op *trivetpb.Op) *trivetpb.Problem {
 	quota, now := a.quota(a.totals), a.totals
 	if quota == 0 || a.usage(now) <= quota || drainsQueue(op) || a.relievesQueue(op) {

@@ -9,8 +9,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// PlainRange reports whether the range uses no level 6 feature: it reads the current revision, in
-// key order, with a limit.
+// PlainRange reports whether the range uses no level 6 feature: it reads the current revision in ascending key
+// order, with a limit and without revision filters.
 func PlainRange(op *trivetpb.RangeOp) bool {
 	return op.Revision == 0 && !op.All && !filtered(op) && inOrder(op)
 }

@@ -24,7 +24,8 @@ type Reader interface {
 	Evict()
 }
 
-// Evictable makes the Store evict r if v pins more than an eighth of the memory limit, or a dropped state.
+// Evictable makes the Store evict r if v pins more than an eighth of the memory limit, or a dropped state. It
+// does nothing if the Store has no memory limit.
 func (s *Store) Evictable(v *View, r Reader) {
 	all := &s.readers
 	if all.limit == 0 {

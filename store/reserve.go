@@ -42,8 +42,9 @@ func padding(size int) uint64 {
 
 // reserve returns the memory that the state may need beyond its charge.
 //
-// Each job has a count of attempts and a TTL reserved from its enqueue on. An attempt is never refused,
-// and uses what was reserved, so failing jobs do not lower the quota. A unique key reserves as much as a group.
+// From the moment a job is enqueued, the reserve includes room for its tries/ID key and for one TTL. Attempts
+// ignore the quota and use that room, so failing jobs do not lower the quota. A unique key reserves as much as
+// a group.
 func (st *state) reserve(t totals) uint64 {
 	r := t.retries
 	laterTTLs := r.jobs - min(r.jobs, t.ttls, r.timed)

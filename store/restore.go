@@ -173,7 +173,8 @@ func (l *versionList) add(v *keyindex.Version) {
 }
 
 // snapshotReader reads and validates a snapshot's records. Its own memory is small: maxRecordBytes limits a
-// record, and maxWindowBytes the decoder's window. Only bounds limits the size of the decoded state.
+// record, and maxWindowBytes the decoder's window. The size of the decoded state is limited only by the bounds
+// field.
 type snapshotReader struct {
 	file *tailReader
 	zstd *zstd.Decoder
@@ -288,9 +289,9 @@ func (in *snapshotReader) next(m *trivetpb.SnapshotRecord) error {
 	if err != nil {
 		return err
 	}
-	// The decoder reuses an existing version or lease, and the memory of a key and value. That saves
-	// allocating these and the two messages around them for millions of records. Reset would also
-	// prepare the messages for reflection.
+	// If m already holds a version or lease, clear it in place, so that the decoder reuses the message, its
+	// oneof wrapper, and the memory of the key and value. That saves allocations for millions of records. Reset
+	// is avoided because it also prepares the messages for reflection.
 	switch last := m.Record.(type) {
 	case *trivetpb.SnapshotRecord_Version:
 		v := last.Version
@@ -374,10 +375,10 @@ func (in *snapshotReader) maxRevision() uint64 {
 	return math.MaxUint64 / 4 * 3
 }
 
-// readAll reads and checks everything. It gives each version to visit, in the order of the file,
-// with the chain of its key, which is the same for all versions of a key. It
-// does not set the chains' Head. With keepAll it sets the versions' Prev, which visit must keep alive. With keepLeases, the
-// chain and the version are valid only during the call.
+// readAll reads and checks the whole file. It calls visit for each version, in file order, with the chain of
+// its key; all versions of a key share one chain. readAll does not set a chain's Head. With keepAll, it links
+// each version to its predecessor, which visit must keep alive. With keepLeases, the chain and the version are
+// valid only during the call to visit.
 func (in *snapshotReader) readAll(visit func(c *keyindex.Chain, v *keyindex.Version)) error {
 	if err := in.readHeader(); err != nil {
 		return err

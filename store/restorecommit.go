@@ -57,7 +57,8 @@ func (a *applier) dropState() *pins {
 	return a.store.drop(a.state, a.store.statsBefore)
 }
 
-// loadVerified drops the state, and builds that of the verified file without holding the lock.
+// loadVerified drops the current state, and then builds a new one from the verified file. It releases the
+// store's lock while it reads the file.
 func (a *applier) loadVerified(u *upload) (*state, error) {
 	old := a.dropState()
 	a.store.mu.Unlock()
@@ -74,19 +75,21 @@ func (a *applier) failEntry(err error) *trivetpb.Problem {
 	return NotLoaded()
 }
 
-// restoreCommit replaces the state with the staged one, or fails and leaves it unchanged. Either way the upload
-// is discarded.
+// restoreCommit replaces the state with the staged one. If it rejects the file, the data is unchanged. Either
+// way, the upload that the command names is discarded. If this member cannot read the staged file, the whole
+// entry fails (failEntry).
 //
 // Clients see one large write, not a rollback:
 //
 //   - The new revision exceeds any in either state, and everything before it is compacted, so watchers and
 //     readers of older revisions get COMPACTED. Items keep their revisions.
 //   - Leases and idempotency keys continue as readBackup describes.
-//   - Sessions and locks end, because their holders belong to the old state. So do the locks' leases and their
-//     keys.
+//   - Sessions, locks and pool instances end, because their holders belong to the old state. So do the leases of
+//     locks and instances, and their keys.
 //   - The next fencing token exceeds all that either state has issued.
 //   - The current API tokens stay, so that an old file cannot change permissions.
-//   - A file from another history also makes the revision and the tokens jump (lineage.go).
+//   - If the command carries the Unix time, a file from another history also makes the revision and the fencing
+//     tokens jump (lineage.go).
 func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *trivetpb.Problem {
 	u := a.upload
 	if u == nil || u.id != c.Upload {
@@ -133,8 +136,8 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 	st.index, st.clockMS, st.settings, st.seed, st.lineage = a.index, a.clockMS, a.settings, a.seed, lineage
 	st.revision = max(a.revision, st.revision)
 	if c.UnixMicros != 0 {
-		// An etcd watch may start at the compact revision, so that must not be the one at which a
-		// client that was up to date resumes.
+		// Skip a revision. An up-to-date client resumes its watch at the next revision, and must get COMPACTED,
+		// but an etcd watch may start at the compact revision itself.
 		st.revision++
 	}
 	st.jumpTo(target)

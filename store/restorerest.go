@@ -45,7 +45,7 @@ type nonKeyReader struct {
 	commitLevel *uint64
 	// leftoversLevel is the first level that can restore the file's leftovers; 0 if it has none.
 	leftoversLevel uint64
-	// attached counts the keys of each lease when the keys are not kept.
+	// attached counts the keys of each lease that is not in ttls. It is used only with keepLeases.
 	attached sortedMap[uint64, int]
 	ttls     ttlSummaries // the per-key leases; used only with keepLeases
 	leases   [2]int       // the numbers of leases that count toward MaxLeases: those without a lock, and those with one
@@ -78,8 +78,8 @@ type nonKeyReader struct {
 type keepMode int
 
 const (
-	// keepLeases keeps leases without their keys, including those of locks, summaries of TTLs, and idempotency
-	// keys without their results.
+	// keepLeases keeps the minimum for verification: summaries of per-key leases, all other leases (including
+	// those of locks) without their keys, and idempotency keys without their results.
 	keepLeases keepMode = iota
 	// keepBackup keeps what a RestoreCommit needs: leases with their keys, and idempotency keys with their
 	// results.
@@ -107,8 +107,8 @@ func (in *nonKeyReader) attach(id uint64, key string) (_ lease, keys int) {
 	return l, n + 1
 }
 
-// lockName returns the name under which the reader tracks a lock. To save memory, that is only a hash unless
-// locks are kept.
+// lockName returns the name under which the reader tracks a lock. To save memory, it is a hash of the real name
+// unless the mode is keepAll.
 func (in *nonKeyReader) lockName(name []byte) string {
 	if in.keep == keepAll || len(name) == 0 {
 		return keyString(name)
@@ -184,7 +184,7 @@ func (in *nonKeyReader) validDeadline(deadlineMS, maxMS uint64) bool {
 	return deadlineMS <= after(in.rest.clockMS, maxMS)
 }
 
-// validOwner reports whether a lease or session may have this owner at the file's level.
+// validOwner reports whether a lease, session or idempotency key may have this owner at the file's level.
 func (in *nonKeyReader) validOwner(owner string) bool {
 	return owner == "" || in.rest.settings.Level >= LevelTokens && len(owner) <= MaxAPITokenNameBytes && isPlainText(owner)
 }

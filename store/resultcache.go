@@ -92,8 +92,9 @@ const (
 	smallResultBytes = 32
 )
 
-// resultBytes returns the charge of a cached result. For a problem it counts only the key or lock owner that it
-// names, because the text differs between releases and all members must charge the same.
+// resultBytes returns the charge of a cached result. A problem is charged the fixed overhead and the key or
+// lock owner that it names, but not its text, because the text differs between releases and all members must
+// charge the same.
 func resultBytes(r *trivetpb.Result) uint64 {
 	if r.Problem != nil {
 		return resultOverheadBytes + uint64(len(r.Problem.GetHolder().GetOwner())+len(r.Problem.Key))
@@ -133,8 +134,8 @@ func (st *state) chargeOfEncoded(r *trivetpb.Result, text []byte) uint64 {
 	return st.chargeOf(r)
 }
 
-// resultHash covers the identity and charge of a cached result, but not its content. Like the items, which are
-// hashed, that content is determined by the log.
+// resultHash hashes the identity and charge of a cached result, but not its content. The log determines that
+// content, as it does the items, which the state hash already covers.
 func resultHash(session, seq, bytes uint64) uint64 {
 	return scramble(scramble(session^hashResult<<idBits) + seq*goldenRatio ^ bytes)
 }

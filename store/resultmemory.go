@@ -10,7 +10,8 @@ import (
 // value are not copied.
 const resultItemMemory = 192
 
-// fewItems is the limit up to which a range is assumed to be full, because counting would cost more.
+// fewItems is the largest range limit for which resultItems assumes that the range returns that many items.
+// Counting the keys is not worth its cost for so few.
 const fewItems = 64
 
 // ResultMemory returns an upper bound on the bytes that Do allocates for the items of op's ranges. The rest
@@ -28,7 +29,8 @@ func (s *Store) ResultMemory(op *trivetpb.Op) int64 {
 	return resultItems(op, s.keysIn) * resultItemMemory
 }
 
-// resultItems returns the most items that the ranges of op can return.
+// resultItems returns an upper bound on the number of items in op's result that come from key ranges: those
+// read, and the previous items of those deleted.
 func resultItems(op *trivetpb.Op, keysIn func(keys *trivetpb.KeyRange, past bool) int64) (items int64) {
 	switch op := op.GetOp().(type) {
 	case *trivetpb.Op_Range:
@@ -57,7 +59,8 @@ func resultItems(op *trivetpb.Op, keysIn func(keys *trivetpb.KeyRange, past bool
 // maxResultItems is the number of items at which a result exceeds MaxResultBytes.
 const maxResultItems = MaxResultBytes / resultItemBytes
 
-// keysIn returns the number of keys in a range. For an earlier revision, it includes the deleted ones.
+// keysIn returns the number of keys in a range. If past is set, for a read at an earlier revision, it also
+// counts the deleted keys that are still in the tree.
 func (r *reading) keysIn(keys *trivetpb.KeyRange, past bool) int64 {
 	if past {
 		return int64(ranks(r.tree, keyString(keys.GetStart()), keyString(keys.GetEnd())))

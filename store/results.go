@@ -31,9 +31,9 @@ type txnMessages struct {
 	results [2]*trivetpb.Result
 }
 
-// Reuse releases the results of the last Apply for reuse by the next; they must no longer be
-// accessed. It is optional, must be called by the goroutine that calls Apply, and does nothing
-// unless Apply was the last call.
+// Reuse lets the next Apply recycle the results of the last one, which must no longer be accessed. It is
+// optional, and must be called by the goroutine that calls Apply. It has no effect on those results if Advance
+// has been called since.
 func (s *Store) Reuse() {
 	m := &s.memory
 	m.results.reset()

@@ -122,8 +122,8 @@ func (a *applier) closeSession(s *session) {
 	}
 }
 
-// useSession returns a session for modification, and restarts its TTL. It fails if the caller does not own the
-// session.
+// useSession returns a session for modification, and restarts its TTL. It fails if the session does not exist,
+// or if the caller does not own it.
 func (a *applier) useSession(id uint64) (*session, *trivetpb.Problem) {
 	s, same := a.session, a.session != nil && a.session.id == id // the previous command's session
 	if !same {
@@ -174,8 +174,8 @@ func (a *applier) rehash() {
 	a.namedBefore = a.usedSessions[:0]
 }
 
-// countResults adds to the totals of cached results. To subtract, pass a negative count, and bytes and sum
-// negated modulo 2^64.
+// countResults adds count, bytes and sum (a sum of hashes) to the state's totals of cached results. To
+// subtract, pass a negative count, and bytes and sum negated modulo 2^64.
 func (st *state) countResults(s *session, count int, bytes, sum uint64) {
 	st.resultCount += uint64(count)
 	st.resultBytes += bytes

@@ -46,7 +46,7 @@ func (st *state) limit(r resource) int64 {
 	return full
 }
 
-// fullLimit returns the limit on large machines.
+// fullLimit returns the limit of a resource before it is scaled down to the voters' memory.
 func (st *state) fullLimit(r resource) int64 {
 	switch r {
 	case sharedSessions:
@@ -69,8 +69,8 @@ func (st *state) fullLimit(r resource) int64 {
 	}
 }
 
-// ceiling returns the most that all names can hold together. It ignores the voters' memory, which may
-// have been larger when the resource was taken.
+// ceiling returns the most that all token names can hold together. It is not scaled to the voters' memory,
+// which may have been larger when the resource was acquired.
 func (st *state) ceiling(r resource) int64 {
 	if st.settings.Level < levelFair {
 		return st.fullLimit(r)
@@ -92,7 +92,8 @@ func (st *state) fits(r resource, name string, n uint64) bool {
 	return st.shares[r].Allows(name, int64(n), limit)
 }
 
-// withTokenUsage rewrites the text of a rejection to state how much of the resource the token name holds.
+// withTokenUsage rewrites the text of a rejection to state how much of the resource the token name holds. It
+// leaves the text unchanged below levelFair, or if the name is empty.
 func (st *state) withTokenUsage(r resource, name string, p *trivetpb.Problem) *trivetpb.Problem {
 	if st.settings.Level >= levelFair && name != "" {
 		p.Detail = fmt.Sprintf("the cluster's limit of %d %s is reached, and token name %q holds %d: release some, or retry later",
@@ -104,7 +105,8 @@ func (st *state) withTokenUsage(r resource, name string, p *trivetpb.Problem) *t
 // Usage is how much of a shared resource one token name holds.
 type Usage = fair.Usage
 
-// HeavyUsers returns the token names that hold much of a nearly exhausted resource.
+// HeavyUsers returns, for each shared resource that is at least three quarters used, the token names that hold
+// at least an eighth of its limit.
 func (s *Store) HeavyUsers() []Usage {
 	s.mu.rLockNow()
 	defer s.mu.RUnlock()

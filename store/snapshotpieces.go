@@ -30,7 +30,8 @@ type SnapshotLayout struct {
 	// CopiedBytes is the number of bytes copied from the previous file.
 	CopiedBytes int64
 
-	// state detects a restore, after which revisions are not comparable.
+	// state identifies the state that was written. A restore replaces it, after which revisions are not
+	// comparable.
 	state    weak.Pointer[state]
 	revision uint64
 	settled  []piece // sorted by key
@@ -174,7 +175,7 @@ func (p *pieceWriter) copy(old piece, frame []byte) {
 func (p *pieceWriter) endFrame(of piece, settled bool) {
 	f := &p.file
 	if settled {
-		// The keys alias the store's memory, and would keep their chains and values alive.
+		// Clone the keys, which alias the store's memory and would keep their chains and values alive.
 		of.first, of.last = strings.Clone(of.first), strings.Clone(of.last)
 		of.offset, of.size, of.sum = f.offset, f.size, f.sum.Sum64()
 		p.layout.settled = append(p.layout.settled, of)

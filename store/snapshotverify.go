@@ -11,9 +11,9 @@ import (
 // reject it. The cause is a bug or faulty memory.
 var ErrSnapshotUnloadable = errors.New("the new snapshot failed verification")
 
-// WriteVerified calls write, which must write one snapshot, and passes the bytes to w and through the checks
-// of Restore. It needs the memory of VerifySnapshot. The error is ErrSnapshotUnloadable or that of write;
-// after either, the caller must discard what w received.
+// WriteVerified calls write, which must write one snapshot, and passes the bytes both to w and through the
+// checks of Restore. It needs as much memory as VerifySnapshot. It returns ErrSnapshotUnloadable or write's
+// error; after either, the caller must discard what w received.
 func (s *Store) WriteVerified(w io.Writer, write func(io.Writer) error) error {
 	r, checked := io.Pipe()
 	verdict := make(chan error, 1)

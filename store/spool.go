@@ -63,8 +63,8 @@ func (u *upload) spill(o *LoadOptions, level uint64) {
 	u.chunks = nil
 }
 
-// tendSpool is called after each entry and after the state is replaced. It releases the spool of an upload that
-// has ended, and spills the current upload. The caller must not hold s.mu.
+// tendSpool is called after each successful Apply, and after the state is dropped or replaced. It releases the
+// spool of an upload that has ended, and spills the current upload. The caller must not hold s.mu.
 func (s *Store) tendSpool() {
 	u := s.state.upload
 	if s.staged != u {
@@ -99,7 +99,7 @@ func (u *upload) chunkAt(i int) (chunk, error) {
 	at := u.spooled[i]
 	c := chunk{at.offset, make([]byte, at.size)}
 	if n, err := u.spool.file.ReadAt(c.data, int64(at.offset)); n < len(c.data) {
-		return chunk{}, fmt.Errorf("%w: %v", errSpool, err) // not %w: io.EOF would be the end of the staged file
+		return chunk{}, fmt.Errorf("%w: %v", errSpool, err) // not %w: io.EOF would be mistaken for the end of the staged file
 	}
 	if c.hash() != at.hash {
 		return chunk{}, fmt.Errorf("%w: the chunk at offset %d does not match its checksum", errSpool, at.offset)

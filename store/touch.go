@@ -6,7 +6,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// touch restarts or replaces the TTL of a key, and returns the key's item.
+// touch restarts, replaces or adds a key's TTL, and stores the key's item in result.
 func (a *applier) touch(op *trivetpb.TouchOp, result *trivetpb.Result) *trivetpb.Problem {
 	c := a.table.Find(keyString(op.Key))
 	v := c.Newest()
@@ -56,7 +56,7 @@ func (a *applier) renewAtCommit(id uint64, l lease) *trivetpb.Problem {
 
 func (a *applier) commitRenewals() {
 	for _, r := range a.renewals {
-		if l, ok := a.leases.get(r.lease); ok && !l.dated { // the command may have deleted its key
+		if l, ok := a.leases.get(r.lease); ok && !l.dated { // the command may have deleted the lease's key
 			a.renewFor(r.lease, l, r.ttlMS)
 		}
 	}

@@ -93,7 +93,8 @@ func next(path *[]bool) bool {
 	return first
 }
 
-// of installs out as the result. It returns the operations of the chosen branch, and an empty result for each.
+// of stores out in result as the txn's result. It returns the operations of the chosen branch, and an empty
+// result for each.
 func (out *txnMessages) of(op *trivetpb.TxnOp, succeeded bool, result *trivetpb.Result) ([]*trivetpb.Op, []*trivetpb.Result) {
 	ops := op.Else
 	if succeeded {
@@ -126,8 +127,8 @@ func branchName(succeeded bool) string {
 	return "else"
 }
 
-// locateWrite finds the operation of an executed txn that wrote p.Key, for a problem that was detected
-// after the last operation.
+// locateWrite annotates p with the position of the operation that wrote p.Key in an executed txn, and reports
+// whether it found one. It is for problems that are detected after the last operation.
 func locateWrite(p *trivetpb.Problem, txn *trivetpb.TxnOp, result *trivetpb.TxnResult) bool {
 	ops := txn.GetElse()
 	if result.GetSucceeded() {
@@ -158,8 +159,8 @@ func (r *reading) compare(all []*trivetpb.Compare) bool {
 			}
 			continue
 		}
-		// It must hold for every key in the range. An empty range passes, unless OrMissing treats it as a
-		// missing key.
+		// The comparison must hold for every key in the range. An empty range passes, unless OrMissing is set,
+		// in which case it is compared as a missing key.
 		ok, some := true, false
 		r.scan(c.Range, false, func(_ *keyindex.Chain, v *keyindex.Version) bool {
 			ok, some = compareOne(c, v), true

@@ -29,7 +29,7 @@ type upload struct {
 	// overwritten, because Views may have them.
 	spooled     []spooledChunk
 	chunks      []chunk
-	spool       *spool // nil unless the upload is large
+	spool       *spool // nil until spill opens a SpoolFile
 	spoolFailed bool
 	// sum is the sum of the chunks' hashes.
 	sum uint64
@@ -115,8 +115,8 @@ func (a *applier) restoreChunk(c *trivetpb.RestoreChunk) *trivetpb.Problem {
 	return nil
 }
 
-// mayStage reports whether an upload may have this size. From LevelRestore, its proposer checks that
-// it fits in the members' memory.
+// mayStage reports whether an upload may have this size. From LevelRestore on, the state machine allows any
+// size, and the proposer checks that the file fits in the members' memory.
 func (st *state) mayStage(bytes uint64) bool {
 	return bytes <= MaxUploadBytes || st.settings.Level >= LevelRestore
 }

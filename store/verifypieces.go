@@ -12,9 +12,10 @@ import (
 	"trivet/store/internal/keyindex"
 )
 
-// A snapshot copies unchanged pieces from the previous file (snapshotpieces.go), and decoding those again would cost
-// many times as much as the copy. So verification remembers what a frame added to its totals, and adds the same when it
-// meets the same bytes in the next snapshot. It identifies frames by their content, and takes nothing from the writer.
+// A snapshot copies unchanged pieces from the previous file (snapshotpieces.go), and decoding those again would
+// cost many times as much as the copy. So the verifier records what each frame added to the reader's running
+// totals, and adds the same amounts when the frame recurs in the next snapshot. It identifies frames by their
+// content, and does not rely on the writer's layout.
 //
 // That is exact if the frame's checks depend on nothing that has changed:
 //
@@ -24,7 +25,8 @@ import (
 //
 // The order of keys between frames is checked as usual.
 
-// maxPieceFrameBytes limits the frames that are buffered to be identified.
+// maxPieceFrameBytes is the most of one frame that is buffered for hashing. A frame of this size or larger is
+// always decoded.
 const maxPieceFrameBytes = 2 * pieceBytes
 
 type pieceID struct {
@@ -47,8 +49,8 @@ type pieceVerifier struct {
 	known, found verifiedPieces
 	frames       frameReader
 	buffer       bytes.Buffer
-	// decoding is true until the decoder has reached the end of its frame. While stop is set, Read returns
-	// errFrameEnd there instead of starting the next frame.
+	// decoding is true until the decoder reaches the end of the current frame. While stop is set, Read returns
+	// errFrameEnd at the end of a frame instead of starting the next one.
 	decoding, stop bool
 
 	// piece is the frame being decoded, with the totals at its start; nil if it cannot be remembered.
@@ -110,8 +112,8 @@ func (p *pieceVerifier) decodeFrame() error {
 	return p.in.zstd.Reset(io.MultiReader(&p.buffer, &p.frames))
 }
 
-// beforeRecord must be called before each record after the header. At the end of a frame, it remembers that one and
-// skips the known ones that follow.
+// beforeRecord must be called before each record after the header. At the end of a frame, it records that
+// frame's effect if possible, and skips the known frames that follow.
 func (p *pieceVerifier) beforeRecord(keys *keyOrder) error {
 	if p.in.in.Buffered() > 0 {
 		return nil
@@ -152,8 +154,9 @@ func (p *pieceVerifier) beforeRecord(keys *keyOrder) error {
 	return p.decodeFrame()
 }
 
-// skip applies the effect of the buffered frame, if that is known and the frame may follow here. Otherwise decoding
-// it finds the error, if there is one.
+// skip applies the recorded effect of the buffered frame instead of decoding it, and reports whether it did. It
+// returns false if the frame is unknown or cannot be assumed valid at this position; the caller then decodes
+// the frame, which detects any error.
 func (p *pieceVerifier) skip(keys *keyOrder) bool {
 	in, piece := p.in, p.known[p.id]
 	if piece == nil || piece.newestMod > in.header.CompactRevision || in.rest.stale.len() > 0 ||
@@ -205,7 +208,8 @@ func (in *snapshotReader) eachTotal(change func(uint64) uint64) {
 	}
 }
 
-// pieceContext hashes what determines the totals, apart from the versions.
+// pieceContext hashes the inputs other than the versions that determine the totals: the level, the indexes and
+// the quotas.
 func (in *snapshotReader) pieceContext() uint64 {
 	context := mix(0, in.settings.Level, uint64(len(in.rest.indexes)))
 	for _, x := range in.rest.indexes {

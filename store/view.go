@@ -11,12 +11,11 @@ import (
 	"trivet/trivetpb"
 )
 
-// View is an immutable view of the store at one revision. It is created in O(1) by copy-on-write,
-// and neither blocks nor is blocked by other operations. Reading a key takes one step per newer
-// version.
+// View is an immutable view of the store at one revision. It is created in O(1) by copy-on-write, and its reads
+// neither block nor are blocked by other operations. Reading a key takes one step per newer version.
 //
-// A View is safe for concurrent use. It pins history, so it must be closed. Its methods panic after
-// Close.
+// A View is safe for concurrent use. It pins history, so it must be closed. Reading its keys after Close
+// panics.
 type View struct {
 	reading
 	state   *state // only for pins; its other fields need the store's lock
@@ -60,8 +59,8 @@ type frozenRest struct {
 func (s *Store) View(revision uint64) (*View, error) {
 	s.mu.rLockNow()
 	if !s.state.frozen() {
-		// Copying a tree modifies the original's copy-on-write epoch, so it needs the write lock. That happens
-		// at most once between two entries.
+		// Copying a tree modifies the original's copy-on-write epoch, so it needs the write lock. Each copy is
+		// made at most once between two entries.
 		s.mu.RUnlock()
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -213,8 +212,8 @@ func (v *View) Range(r *trivetpb.KeyRange, o RangeOptions) iter.Seq[Item] {
 	}
 }
 
-// Count returns the number of items in a range, or of all for nil. It costs O(log² n), plus O(1) for each
-// change between the View's revision and its opening.
+// Count returns the number of items in a range. A nil range means all keys. It costs O(log² n), plus O(1) for
+// each change after the View's revision that existed when the View was opened.
 func (v *View) Count(r *trivetpb.KeyRange) uint64 {
 	v.mustBeOpen()
 	defer runtime.KeepAlive(v)
@@ -225,8 +224,8 @@ func (v *View) Count(r *trivetpb.KeyRange) uint64 {
 // with a Problem. The operation is not retained, and the result's bytes must not be modified.
 func (v *View) Do(op *trivetpb.Op) *trivetpb.Result { return v.DoInSteps(op, nil) }
 
-// DoInSteps is Do for a server, which can let other requests go first. It calls between, unless that is nil,
-// after about every half millisecond of work.
+// DoInSteps is like Do, but calls between, if it is not nil, after about every half millisecond of work. A
+// server can use that to let other requests run first.
 func (v *View) DoInSteps(op *trivetpb.Op, between func()) *trivetpb.Result {
 	v.mustBeOpen()
 	defer runtime.KeepAlive(v)

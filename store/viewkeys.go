@@ -2,7 +2,8 @@ package store
 
 import "strings"
 
-// FixedExpiryMS returns the Unix time at which the lease of an expires_at or run_at ends, and 0 for any other lease.
+// FixedExpiryMS returns the Unix time in milliseconds at which a lease created for an expires_at or run_at
+// ends. It returns 0 for any other lease.
 func (v *View) FixedExpiryMS(lease uint64) uint64 {
 	if l, _ := btreeOf(v.rest.leases).Get(lease); l.dated {
 		return l.deadlineMS

@@ -2,11 +2,11 @@ package store
 
 import "trivet/trivetpb"
 
-// Watcher iterates over the changes to a key range. It returns each revision exactly once, in
-// order, until it fails.
+// Watcher iterates over the changes to a key range. It returns each revision that changed the range exactly
+// once, in order, until it fails.
 //
-// It buffers about readBytes, and shares larger revisions with all other watchers. It blocks neither writes nor
-// compaction, and fails with COMPACTED if it falls behind the retained history.
+// It buffers about readBytes of history, and shares the events of large revisions with other watchers. It
+// blocks neither writes nor compaction, and fails with COMPACTED if it falls behind the retained history.
 //
 // A Watcher is not safe for concurrent use, and must be closed.
 type Watcher struct {
@@ -147,7 +147,7 @@ func (w *Watcher) Idle() bool {
 	return true
 }
 
-// Ready returns a channel that is closed when Next has something to return. Call it only after Next has
+// Ready returns a channel that is closed when Next may have something to return. Call it only after Next has
 // returned nil.
 func (w *Watcher) Ready() <-chan struct{} {
 	if w.at == nil {
@@ -167,9 +167,9 @@ func (w *Watcher) Ready() <-chan struct{} {
 	return g.ready
 }
 
-// Notify is an alternative to Ready for a goroutine that serves many watchers. It calls wake once,
-// when Next has something to return. Call it only after Next has returned nil, and not again until
-// wake is called. wake must not block, and may be called during or shortly after Close.
+// Notify is an alternative to Ready for a goroutine that serves many watchers. It calls wake once, when Next
+// may have something to return. Call it only after Next has returned nil, and not again until wake is called.
+// wake must not block, and may be called during or shortly after Close.
 func (w *Watcher) Notify(wake func()) {
 	if g := w.group; w.at != nil {
 		g.mu.Lock()

@@ -123,7 +123,7 @@ func (f *Frame) Encoded(kind int, encode func(*Frame) []byte) []byte {
 // Shared reports whether the frame caches its encodings for all watchers.
 func (f *Frame) Shared() bool { return f.ring != nil && f.kept.Load() >= 0 }
 
-// maxSmallFrameBytes is the size of the events of the largest frame that is Small.
+// maxSmallFrameBytes is the largest total size of events for which a frame can be Small.
 const maxSmallFrameBytes = 64 << 10
 
 // Small reports whether the frame is shared, and small enough to be encoded without reserving memory. It is

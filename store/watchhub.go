@@ -24,8 +24,9 @@ import (
 //   - A reader that sees revision R finds all frames up to R linked. A watcher that loads the revision and then
 //     finds no next frame has returned everything up to that revision. Through relies on this.
 //
-// The writer never waits for a slow watcher. It takes mu, which others hold only to open or close a watcher or
-// under the read lock, and each group's mu, which is held for a few instructions.
+// The writer never waits for a slow watcher. It takes mu, which watchers hold only while they open or close, or
+// while they also hold the store's read lock. It also takes each group's mu, which is held for a few
+// instructions.
 //
 // # From a frame to a watcher
 //
@@ -85,8 +86,8 @@ type watchGroup struct {
 	members    atomic.Int32 // changed only under watches.mu
 
 	// The chain of frames runs from oldest to tail, where the next frame will be linked, and has all frames
-	// newer than revision gone. The writer modifies it under the store's lock and watches.mu. Reading it
-	// requires the store's read lock.
+	// newer than revision gone. The writer modifies these fields under the store's lock and watches.mu, and
+	// reading them requires the store's read lock. Watchers follow the links themselves without a lock.
 	oldest, tail *link
 	gone         uint64
 	pending      *Frame // the frame that publish is building
@@ -121,8 +122,8 @@ func (g *watchGroup) holds(key string) bool {
 	return key >= g.start && (g.end == "" || key < g.end)
 }
 
-// join adds a watcher to the range's group, creating that if needed. The caller must hold the store's lock, at
-// least for reading, and pass the current revision.
+// join adds a watcher to the range's group, and creates the group if needed. The caller must hold the store's
+// lock, at least for reading, and pass the current revision.
 func (h *watches) join(keys *trivetpb.KeyRange, revision uint64) *watchGroup {
 	id := groupID(keys)
 	h.mu.Lock()
@@ -243,9 +244,9 @@ func (h *watches) wake() {
 }
 
 // jump is called under the write lock when st replaces the state. It cuts every chain of frames, so each
-// watcher resumes from the new state's history, or fails if that does not reach back far enough. If that
-// happens in the middle of an entry, the changes of its earlier commands were never published, and watchers
-// look for them in the new history too.
+// watcher resumes from the new state's history, or fails if that does not reach back far enough. If the state
+// is replaced in the middle of an entry, the changes of the entry's earlier commands were never published, and
+// watchers look for them in the new history too.
 func (h *watches) jump(st *state) {
 	st.watches = h
 	h.mu.Lock()

@@ -14,8 +14,8 @@ import (
 // list, and each range's frame is a subset of it. Watchers that read such a revision from the history share the
 // same list.
 
-// A revision gets separate events per range up to maxSeparateEvents, plus groupEvents for each watched range.
-// Beyond that, the shared list is faster.
+// A revision is large once the number of its events, summed over all watched ranges, exceeds maxSeparateEvents
+// plus groupEvents per range. Beyond that, one shared list is faster than separate events per range.
 const (
 	maxSeparateEvents = 1024
 	groupEvents       = 8
@@ -116,7 +116,7 @@ func (all *revisionEvents) in(g *watchGroup) []Event {
 	return events
 }
 
-// partOf returns the events in the group's range, of events that are sorted by key.
+// partOf returns the events of byKey that are in the group's range. byKey must be sorted by key.
 func (g *watchGroup) partOf(byKey []Event) []Event {
 	rank := func(key string) int {
 		return sort.Search(len(byKey), func(i int) bool { return byKey[i].Key >= key })

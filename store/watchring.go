@@ -8,7 +8,8 @@ import "sync/atomic"
 // the same events from the history, at a higher cost.
 //
 // The bytes cover the events, including values that compaction would have freed, and their encodings. Frames
-// are evicted only when new ones arrive, so encodings may briefly take up to twice the limit.
+// are evicted only when new ones arrive, so encodings that are cached later can push the total above the limit.
+// Frame.Small returns false while the total exceeds twice the limit.
 const (
 	ringFrames = 16 << 10
 	ringBytes  = 64 << 20

@@ -8,9 +8,9 @@ import "trivet/trivetpb"
 //
 // From levelWork, commands run until their entry has done EntryWork. A later command that needs more than
 // lightWork is undone and deferred, and the member that proposed it puts it in another entry. From LevelMeter,
-// once the light commands have done another EntryWork, all others are deferred too, except those that
-// neverDeferred lists. So an entry takes little longer than its largest command, and work alone never fails a
-// request.
+// once the lighter commands have done another EntryWork, every further command is deferred, unless
+// neverDeferred exempts it. So an entry takes little longer than its largest command, and work alone never
+// fails a request.
 //
 // The constants are part of the state machine and must never change.
 const (
@@ -32,7 +32,8 @@ func documentWork(bytes, parses, lookups int) uint64 {
 	return uint64(bytes) * uint64(8*parses+lookups) / 16
 }
 
-// charge records work. The command is deferred, if at all, at its next operation, walk or afford.
+// charge adds to the command's work without checking the limit. A command that exceeds the limit is deferred at
+// the next check, such as in walk or afford.
 func (b *budget) charge(work uint64) {
 	if b != nil {
 		b.work += work
@@ -57,7 +58,8 @@ func (b *budget) afford(work uint64) *trivetpb.Problem {
 	return b.checkExhausted()
 }
 
-// done returns the command's work, without what a deferred command was about to do.
+// done returns the command's work. Below LevelMeter, a deferred command counts as 0, because its work may have
+// been charged in advance and not performed.
 func (b *budget) done() uint64 {
 	if b.deferred && !b.metered {
 		return 0
@@ -68,7 +70,7 @@ func (b *budget) done() uint64 {
 // workSoFar returns the work of the entry.
 func (a *applier) workSoFar() uint64 { return a.work + a.budget.done() }
 
-// hasRoomFor reports whether the entry may start another command.
+// hasRoomFor reports whether the entry's work so far allows command c to start.
 func (a *applier) hasRoomFor(c *trivetpb.Command) bool {
 	work := a.workSoFar()
 	if work < EntryWork || a.settings.Level < LevelMeter {
@@ -80,7 +82,8 @@ func (a *applier) hasRoomFor(c *trivetpb.Command) bool {
 	return work-a.spentAt < EntryWork || a.neverDeferred(c)
 }
 
-// neverDeferred reports whether a command is a cheap renewal, or one that a member proposes for itself.
+// neverDeferred reports whether a command may start however much work its entry has done: a cheap renewal, the
+// opening or closing of a session, a Marker or an Expire.
 func (a *applier) neverDeferred(c *trivetpb.Command) bool {
 	switch c.Command.(type) {
 	case *trivetpb.Command_LeaseKeepAlive: // renewing the lease of a TTL checks the permission for each of its keys
@@ -93,13 +96,13 @@ func (a *applier) neverDeferred(c *trivetpb.Command) bool {
 	return c.GetOp().GetJob().GetAction() == trivetpb.JobOp_EXTEND
 }
 
-// Work returns the work of the last entry, as the bytes of ordinary log that take about as long to
-// replay. It must not be called concurrently with Apply or Advance.
+// Work returns the work of the last entry. One unit takes about as long as replaying one byte of a log of small
+// puts. It must not be called concurrently with Apply or Advance.
 func (s *Store) Work() uint64 { return s.work }
 
 // WorkStats describes the entries that this Store has applied. It is not part of the state.
 type WorkStats struct {
-	// Work is the total, and MaxEntryWork the most of one entry.
+	// Work is the total work of all entries, and MaxEntryWork the largest work of a single entry.
 	Work, MaxEntryWork uint64
 }
 

@@ -97,7 +97,8 @@ func (p *Problem) Cause() Code {
 	return p.GetCode()
 }
 
-// Error returns the code's name and the detail, as in "precondition_failed: mod_revision is 7".
+// Error returns the name of the problem's Cause and the detail, if any, as in "precondition_failed:
+// mod_revision is 7".
 func (p *Problem) Error() string {
 	if p.Detail == "" {
 		return p.Cause().Info().Name

@@ -2,15 +2,15 @@ package trivetpb
 
 import "errors"
 
-// Decoder is a faster UnmarshalVT for short-lived messages, such as log entries and requests. It
-// differs in two ways:
+// Decoder is a faster UnmarshalVT for short-lived messages, such as log entries and requests. It differs in two
+// ways:
 //
-//   - Keys and values alias the input. Copy them to retain them without it.
-//   - Messages are allocated together and reused after Reset, because allocating them costs more
-//     than decoding them.
+//   - Keys and values may alias the input. Copy any that must outlive it.
+//   - Messages are allocated together and reused after Reset, because allocating them costs more than decoding
+//     them.
 //
-// The fast path covers puts, gets and transactions of them. Other or malformed input falls back to
-// UnmarshalVT. The zero value is ready to use. It is not safe for concurrent use.
+// The fast path covers puts, gets and transactions of them. Other or malformed input falls back to UnmarshalVT.
+// The zero value is ready to use. It is not safe for concurrent use.
 type Decoder struct {
 	puts     arena[putMessages]
 	gets     arena[getMessages]

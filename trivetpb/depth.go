@@ -17,8 +17,8 @@ const (
 	deepest = 100_000
 )
 
-// UnmarshalDeep is like UnmarshalVT for state records from early releases, which had no depth limit
-// and could restore more deeply nested results.
+// UnmarshalDeep is like UnmarshalVT, but allows much deeper nesting. Early releases had no depth limit, so they
+// may have restored a backup with deeply nested results, and their snapshots must remain readable.
 func (m *SnapshotRecord) UnmarshalDeep(data []byte) error { return m.unmarshalVT(data, deepest) }
 
 func tooDeep(depth int) error {

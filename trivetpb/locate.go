@@ -5,8 +5,9 @@ import (
 	"strconv"
 )
 
-// Locate records that the problem arose in element i of a transaction's list "if", "then" or "else",
-// and returns p. For nested transactions, call it from the innermost outward. It copies the key.
+// Locate records that the problem arose in element i of a transaction's list "if", "then" or "else", and
+// returns p. For nested transactions, call it from the innermost outward. The first call also stores a copy of
+// key in p.Key, unless the code is BAD_KEY.
 func (p *Problem) Locate(list string, i int, key []byte) *Problem {
 	element := list + "[" + strconv.Itoa(i) + "]"
 	if p.Operation != "" {

@@ -194,9 +194,9 @@ func (c *Cluster) Handler(i int) http.Handler {
 	return m.server
 }
 
-// Leader waits for a leader and returns its number. If several members claim leadership, it returns
-// the one with the highest term. After 30 seconds without a leader, it fails the test and returns
-// -1.
+// Leader waits for a leader and returns its number. If several members claim leadership, it returns the one
+// with the highest term. After 30 seconds without a leader, it fails the test (or records an error for Close)
+// and returns -1.
 func (c *Cluster) Leader() int {
 	for deadline := time.Now().Add(timeout); ; {
 		leader, term := -1, uint64(0)

@@ -27,5 +27,6 @@ func (c *Cluster) DialContext(ctx context.Context, network, address string) (net
 	return (&net.Dialer{}).DialContext(ctx, network, address)
 }
 
-// Transport returns a shared HTTP transport that uses DialContext. It is closed with the cluster.
+// Transport returns a shared HTTP transport that uses DialContext. Closing the cluster closes its idle
+// connections.
 func (c *Cluster) Transport() http.RoundTripper { return c.transport }

@@ -57,9 +57,9 @@ type FailOption func(*rule)
 // Times sets the number of requests that fail. Default 1.
 func Times(n int) FailOption { return func(r *rule) { r.left = n } }
 
-// To limits a fault to requests with a path prefix and an optional method, such as "/v1/locks/" or
-// "PUT /v1/locks/". Most client calls use "POST /v1/batch". By default, a fault matches everything
-// except the client's background requests to /v1/cluster, /readyz and /v1/sessions.
+// To limits a fault to requests with a path prefix and an optional method, such as "/v1/locks/" or "PUT
+// /v1/locks/". Most client calls use "POST /v1/batch". By default, a fault matches every path except
+// /v1/cluster, /readyz and those that start with /v1/sessions, which the client requests in the background.
 func To(requests string) FailOption {
 	return func(r *rule) {
 		r.path = requests
@@ -72,9 +72,9 @@ func To(requests string) FailOption {
 // AnyMember makes Fail apply to whichever member receives the request.
 const AnyMember = -1
 
-// Fail injects a fault into the next request to the member over a connection from DialContext. If
-// several pending faults match, the oldest applies. The returned channel is closed after the
-// fault's last occurrence. Heal cancels pending faults.
+// Fail injects a fault into the next matching request to the member over a connection from DialContext. If
+// several pending faults match, the oldest applies. The returned channel is closed when the fault is triggered
+// for the last time, which may be before it takes effect. Heal cancels pending faults.
 func (c *Cluster) Fail(member int, how Fault, opts ...FailOption) (happened <-chan struct{}) {
 	if member != AnyMember {
 		_ = c.members[member] // panics if out of range
@@ -129,8 +129,8 @@ func (f *faults) clear() {
 	f.rules = nil
 }
 
-// take consumes and returns the first fault that matches a request, or the zero Fault. An empty method denotes
-// a connection attempt.
+// take returns the oldest pending fault that matches a request, and uses up one of its occurrences. It returns
+// the zero Fault if none matches. An empty method denotes a connection attempt.
 func (f *faults) take(member int, method, path string) Fault {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -100,8 +100,8 @@ func (n *network) connect(ctx context.Context, address string) (net.Conn, error)
 	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 }
 
-// listenAPI opens a member's first API listener. Its port stays reserved until release is called, so that
-// the kernel does not assign it to another socket while the member is down.
+// listenAPI opens a member's first API listener. If possible, it reserves the TCP port until release is called,
+// so that the kernel does not assign it to another socket while the member is down.
 func (n *network) listenAPI(i int) (l net.Listener, release func(), err error) {
 	address := "127.0.0.1:0" // the fallback if no port can be reserved
 	if n.memory != nil {
@@ -132,7 +132,8 @@ func (n *network) listenPeer(i int) (net.Listener, error) {
 	return l, nil
 }
 
-// dial connects one member to another. While they are partitioned, it blocks as if packets were being dropped.
+// dial connects one member to another. While they are partitioned or either is paused, it blocks as if packets
+// were being dropped.
 func (n *network) dial(ctx context.Context, from int, name string) (net.Conn, error) {
 	to := -1
 	for i := range n.peerPorts {

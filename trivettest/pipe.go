@@ -57,7 +57,7 @@ func (m *memory) dial(ctx context.Context, address string) (net.Conn, error) {
 
 type memoryAddr string
 
-// Network returns "memory", by which a member recognizes a test network (raftnode.Config.PeerListener).
+// Network implements net.Addr.
 func (memoryAddr) Network() string  { return "memory" }
 func (a memoryAddr) String() string { return string(a) }
 

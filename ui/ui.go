@@ -63,8 +63,8 @@ var all = sync.OnceValue(func() map[string]File {
 	return found
 })
 
-// typeOf returns a file's media type. It overrides the system's table, which may be wrong, for scripts, styles
-// and images.
+// typeOf returns a file's media type. For .js, .css and .svg files, it ignores the system's table, which may be
+// wrong.
 func typeOf(name string) string {
 	switch ext := path.Ext(name); ext {
 	case ".js":

@@ -54,7 +54,8 @@ func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry
 	return err
 }
 
-// DeleteCtx ends a session. If the store has no room for the empty value, it only deletes the session.
+// DeleteCtx ends a session by replacing its data with an empty value, which blocks later commits. If a quota
+// rejects that write, it deletes the key instead.
 func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	if token == "" || len(token) > maxTokenBytes { // scs also destroys sessions that it never stored
 		return nil

@@ -6,7 +6,7 @@
 //
 // # Rules
 //
-//  1. Each command has its own file, which contains its flags and help text.
+//  1. A command's flags and help text are in the file that implements it.
 //  2. Commands handle flags, output and exit statuses. Libraries such as raftnode and client do the work.
 //  3. Standard output carries only the requested result. An error is one line on standard error, classified by
 //     the exit status (cli/exit.go).

@@ -9,7 +9,8 @@ import (
 // A certificate identity is one name in a client certificate: "CN=" and the subject's common name, or
 // "DNS=" or "URI=" and a subject alternative name. Identities are compared byte for byte.
 
-// IsIdentity reports whether text has the form of a certificate identity. The state machine depends on it.
+// IsIdentity reports whether text has the form of a certificate identity. The state machine depends on the
+// result, so all members must agree on it.
 func IsIdentity(text string) bool {
 	kind, name, _ := strings.Cut(text, "=")
 	return name != "" && (kind == "CN" || kind == "DNS" || kind == "URI")
@@ -22,8 +23,9 @@ func IdentityHash(identity string) []byte {
 	return hash[:]
 }
 
-// Identities returns the identities of a connection's client certificate. It returns none if the
-// certificate was not verified or belongs to a member, even if the cluster's CA is a client CA.
+// Identities returns the identities of a connection's client certificate. It returns none if the certificate
+// was not verified. It also returns none for a member's peer certificate, even if the cluster's CA is trusted
+// for clients.
 func Identities(state tls.ConnectionState) (identities []string) {
 	if len(state.VerifiedChains) == 0 {
 		return nil

@@ -9,8 +9,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// This file maps operations to permissions: Command for log entries, Op for operations on keys, and One, Range,
-// ForAdmin and ForMetrics for the rest. Each returns the missing permission as a problem, or nil.
+// This file maps operations to permissions: Command for log entries, Op for operations on keys, and checks such
+// as One, Range and ForAdmin for the rest. Each returns the missing permission as a problem, or nil.
 //
 // WRITE implies READ, because writes reveal data: previous values, sums, and the revision in a failed
 // precondition. A txn needs permission for both branches. Otherwise a denial would reveal which branch its
@@ -132,7 +132,7 @@ func (t *Token) Op(op *trivetpb.Op) *trivetpb.Problem {
 	return t.ForAdmin()
 }
 
-// One checks the permission for one key, lock or pool.
+// One checks the permission for one key, lock, pool or index.
 func (t *Token) One(kind Kind, name []byte, needed Right) *trivetpb.Problem {
 	if t.Admin || t.of[kind].of(name) >= needed {
 		return nil
@@ -159,7 +159,8 @@ func (t *Token) Range(r *trivetpb.KeyRange, needed Right) *trivetpb.Problem {
 	return t.lacks(words[needed] + " for all keys from " + quoteName(r.GetStart()) + " to " + end)
 }
 
-// allowsPoolKey reports whether the token allows the key because of the pool to which it belongs.
+// allowsPoolKey reports whether the key is under pools/NAME/ and the token's permission for that pool grants
+// the needed access to it.
 func (t *Token) allowsPoolKey(key []byte, needed Right) bool {
 	pool := poolOf(key)
 	if pool == nil {
@@ -211,7 +212,7 @@ func poolOfRange(r *trivetpb.KeyRange) []byte {
 	return name
 }
 
-// All checks the permission for all keys, locks or pools.
+// All checks the permission for every name of the given kind.
 func (t *Token) All(kind Kind, needed Right) *trivetpb.Problem {
 	if t.Admin || t.of[kind].over(nil, nil) >= needed {
 		return nil
@@ -219,7 +220,7 @@ func (t *Token) All(kind Kind, needed Right) *trivetpb.Problem {
 	return t.lacks(words[needed] + " for all " + nouns[kind] + "s")
 }
 
-// Prefix checks the permission for all keys, locks or pools with a prefix.
+// Prefix checks the permission for every name of the given kind that begins with start.
 func (t *Token) Prefix(kind Kind, start []byte, needed Right) *trivetpb.Problem {
 	if t.Admin || t.of[kind].over(start, prefix.End(string(start))) >= needed {
 		return nil
@@ -249,8 +250,7 @@ func (t *Token) Index(spec *trivetpb.IndexSpec) *trivetpb.Problem {
 	return nil
 }
 
-// writesAny returns a problem unless the token has write permission for at least one name of one of these
-// kinds.
+// writesAny returns a problem unless the token has at least one write rule of one of these kinds.
 func (t *Token) writesAny(kinds ...Kind) *trivetpb.Problem {
 	for _, kind := range kinds {
 		for _, r := range t.of[kind] {

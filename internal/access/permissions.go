@@ -27,7 +27,7 @@ func Permissions(t *trivetpb.APIToken) []string {
 	return list
 }
 
-// RuleField returns the field and the value with which the HTTP API states a rule's kind and prefix.
+// RuleField returns the JSON field name and value that represent a rule's kind and prefix in the HTTP API.
 func RuleField(r *trivetpb.AccessRule) (field string, prefix []byte) {
 	field = strings.ToLower(r.Kind.String())
 	switch {

@@ -42,7 +42,7 @@ const (
 	idDigits    = 16
 )
 
-// ErrMalformed is returned for a malformed token. It does not include the input.
+// ErrMalformed is returned for a malformed token. Its message does not include the input, which may be secret.
 var ErrMalformed = errors.New("the token is incomplete: expected tv1., 16 digits, a dot and 43 characters")
 
 // Secret returns the text of a token with these random bytes, and their hash.

@@ -12,7 +12,7 @@ import (
 
 // Options control how a file is written. The zero value replaces the file with one that only its owner can access.
 type Options struct {
-	// Mode is the file's permissions, regardless of the umask. Zero means 0600.
+	// Mode is the file's permissions, regardless of the umask. Zero means 0600, less the umask.
 	Mode fs.FileMode
 	// InheritOwner assigns the file to the owner of its directory if the process runs as root, so that a service
 	// that runs as that user can read it.

@@ -64,7 +64,8 @@ func (f *MemberDir) writeAPI(cert *x509.Certificate, key crypto.Signer) (err err
 	return f.finishRenewal()
 }
 
-// finishRenewal installs the saved certificate. If a crash undoes the rename, the next start repeats it.
+// finishRenewal renames the new API certificate into place. If a crash undoes the rename, the next start
+// repeats it.
 func (f *MemberDir) finishRenewal() error {
 	return os.Rename(f.path(nextAPICertFile), f.path(apiCertFile))
 }
@@ -163,8 +164,8 @@ func (f *MemberDir) SignRequest(id string, request []byte, now time.Time) ([]byt
 	return cert.Raw, nil
 }
 
-// Keep renews the API certificate after 60 days or when it lacks a name, until ctx is done. elsewhere, if not
-// nil, signs when the directory has no CA key.
+// Keep renews the API certificate after 60 days or when it lacks a name, until ctx is done. If the directory
+// has no CA key, Keep has the certificate signed by the function elsewhere, which may be nil.
 //
 // A certificate that cannot be saved is passed directly to server. The one on disk then remains due for
 // renewal, so the renewal is repeated every hour until the files can be written.

@@ -49,7 +49,8 @@ func NewAuthority(now time.Time) (*Authority, error) {
 	_, _ = rand.Read(id) // never fails
 	template := &x509.Certificate{
 		SerialNumber: newSerial(),
-		// The name differs between clusters, so that a browser or a system with several can tell them apart.
+		// The name differs between clusters, so that a browser or trust store with several cluster CAs can tell
+		// them apart.
 		Subject:               pkix.Name{CommonName: fmt.Sprintf("%s%x", caName, id)},
 		NotBefore:             now.Add(-backdated),
 		NotAfter:              forever,

@@ -12,9 +12,9 @@
 //	    token            the initial admin token, mode 0600
 //	    endpoints        the members' URLs
 //
-// Private keys never appear in logs, errors or the replicated state. Files are replaced atomically.
-// Every error names the file and a remedy.
+// Private keys never appear in logs, errors or the replicated state. Files are replaced atomically. Errors name
+// the file and, where possible, a remedy.
 //
-// Start with authority.go and memberdir.go. api.go renews certificates, server.go reloads them,
-// join.go provisions new members, and savedca.go reads a CA that is kept apart from them.
+// Start with authority.go and memberdir.go. api.go renews certificates, server.go reloads them, join.go
+// provisions new members, and savedca.go reads a CA that is kept apart from them.
 package certs

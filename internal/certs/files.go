@@ -121,7 +121,8 @@ func ReadPool(path string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// ReadPair returns a certificate with its key and its Leaf, and refuses a key that others can read.
+// ReadPair reads a certificate and its key, and sets Leaf. It rejects a key file whose permissions are too
+// open; see isPrivate.
 func ReadPair(certPath, keyPath string) (tls.Certificate, error) {
 	cert, err := os.ReadFile(certPath)
 	if err != nil {
@@ -183,7 +184,7 @@ func isPrivate(mode fs.FileMode, ownedByRoot bool) bool {
 	return mode&0o077 == 0
 }
 
-// readSecret reads a file, and fails if other users can read it.
+// readSecret reads a file. It fails if the file's permissions are too open; see isPrivate.
 func readSecret(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -216,7 +217,7 @@ func afterLeak(path string) string {
 	return ""
 }
 
-// explainRead adds the cause and a remedy to a read error.
+// explainRead rewords the error for a missing or inaccessible file. It returns other errors unchanged.
 func explainRead(path string, err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

@@ -117,8 +117,9 @@ func (f *MemberDir) Admit(id string, member, api []byte, now time.Time) (memberC
 	return cert.Raw, apiCert, err
 }
 
-// CreateAdmitted creates an admitted member's directory, with the keys of its two requests. Earlier certificates
-// and keys are moved to a subdirectory, because they may include the only copy of another CA's key.
+// CreateAdmitted creates an admitted member's directory from the issued certificates and the private keys of
+// its two certificate requests. If the directory is already complete, its certificates and keys are first moved
+// to a subdirectory, because they may include the only copy of another CA's key.
 func CreateAdmitted(dir, id string, a Admission, memberKey, apiKey crypto.Signer) error {
 	for _, cert := range []*x509.Certificate{a.Member, a.API} {
 		if err := cert.CheckSignatureFrom(a.CA); err != nil {

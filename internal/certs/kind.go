@@ -84,7 +84,7 @@ func forMember(dir, id string) error {
 	return fmt.Errorf("%s has no certificates: initial members get theirs from trivet cert init, and others with --join-token-file", dir)
 }
 
-// named returns the path if it is a directory of that kind, and otherwise a description.
+// named returns path if it is a directory of the given kind, and the fallback text otherwise.
 func named(path string, kind Kind, otherwise string) string {
 	if _, err := os.Stat(path); err == nil && KindOf(path) == kind {
 		return path

@@ -7,7 +7,7 @@ import (
 	"trivet/internal/dirlock"
 )
 
-// lockWait is how long lock waits for the directory. It is far longer than a renewal takes.
+// lockWait is the maximum time to wait for the directory lock. It is far longer than a renewal takes.
 const lockWait = 5 * time.Second
 
 // lock serializes access to the directory's files between CLI commands and the running member. If it cannot get
@@ -23,7 +23,8 @@ func (f *MemberDir) lock(ctx context.Context) (unlock func()) {
 	return unlock
 }
 
-// current returns f, or the directory as it is now if its CA was replaced after Open. The caller holds the lock.
+// current rereads the directory and returns the new contents if its CA was replaced after Open. If the CA is
+// unchanged or the read fails, it returns f. The caller holds the lock.
 func (f *MemberDir) current() *MemberDir {
 	now := &MemberDir{Dir: f.Dir}
 	if now.read(f.ID) != nil || now.CA.Cert.Equal(f.CA.Cert) {

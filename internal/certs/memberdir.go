@@ -36,7 +36,8 @@ func Init(dir string, hosts []Host, now time.Time) error {
 	return ca.Init(dir, hosts, now)
 }
 
-// Init is like the function Init for an existing CA, whose clients then trust the new cluster.
+// Init is like the package-level Init, but uses this CA, so clients that already trust it also trust the new
+// cluster.
 func (a *Authority) Init(dir string, hosts []Host, now time.Time) error {
 	if a.Cert.NotAfter.Before(forever) { // all peer connections would fail once the CA expired
 		return fmt.Errorf("the CA %q expires, so trivet cert init did not create it: to use certificates of your own CA, see trivet serve --tls-cert", a.Cert.Subject.CommonName)
@@ -130,8 +131,8 @@ func (f *MemberDir) write(cert *x509.Certificate, key crypto.Signer) error {
 	return writeFile(f.path(CAFile), pemOfCert(f.CA.Cert), publicMode)
 }
 
-// Open reads a member's directory and checks that its files match each other and the ID, unless
-// that is empty.
+// Open reads a member's directory, and checks that the CA and the peer certificate match each other and their
+// keys. If id is not empty, the peer certificate must belong to that member.
 func Open(dir, id string) (*MemberDir, error) {
 	f := &MemberDir{Dir: dir}
 	defer f.lock(context.Background())()

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// slice is the CPU time that a request uses before it is charged. Requests that need less never wait.
+	// slice is the CPU time that a request uses before it is charged. Requests that need less never sleep.
 	slice = time.Millisecond
-	// longest caps the time that one measured interval counts for, because the interval may include an
-	// unexpected wait.
+	// longest caps the CPU time charged for one measured interval. Meter measures wall time, so an interval may
+	// include an unexpected wait.
 	longest = 50 * time.Millisecond
 )
 

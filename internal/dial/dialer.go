@@ -89,7 +89,8 @@ func (d *Dialer) rotate(address string, addrs []string) []string {
 	return slices.Concat(addrs[starts[turn]:], addrs[:starts[turn]])
 }
 
-// Resolving reports whether connections to host are waiting for a name server.
+// Resolving reports whether dials to host are blocked on a name lookup, with no previous addresses to fall back
+// on.
 func (d *Dialer) Resolving(host string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -139,8 +140,8 @@ func (d *Dialer) startLookup(host string) *lookup {
 	return l
 }
 
-// connectAny returns the first connection to succeed, or else the first error. It starts with the
-// next address whenever an attempt fails or takes longer than fallbackDelay.
+// connectAny returns the first connection to succeed, or else the first error. It dials the next address
+// whenever an attempt fails or takes longer than fallbackDelay, without canceling earlier attempts.
 func (d *Dialer) connectAny(ctx context.Context, network string, addrs []string, port string) (_ net.Conn, first error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

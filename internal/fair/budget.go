@@ -13,7 +13,8 @@ type Budget struct {
 
 	mu     sync.Mutex
 	ledger Ledger
-	// waiters holds the blocked calls of Wait, in order of arrival. None of them can be granted now.
+	// waiters holds the blocked calls of Wait, in order of arrival. While mu is not held, none of them fits in
+	// the budget.
 	waiters []*waiter
 }
 
@@ -23,7 +24,7 @@ type waiter struct {
 	granted chan struct{}
 }
 
-// NewBudget returns an unused budget. The resource is its label in metrics.
+// NewBudget returns an empty budget. resource is the budget's label in metrics.
 func NewBudget(resource string, limit int64) *Budget {
 	return &Budget{resource: resource, limit: limit}
 }

@@ -15,7 +15,7 @@ type Audit struct {
 	log *slog.Logger
 	// shared is set if log is the member's main log.
 	shared bool
-	// harmless limits the records of requests that changed nothing.
+	// harmless rate-limits records of requests that changed nothing; see Write.
 	harmless *rate.Limiter
 }
 
@@ -56,13 +56,14 @@ type Record struct {
 	// Caller is nil without a valid token.
 	Caller *access.Token
 	Effect Effect
-	// Result has the status, and Object says what the request applied to. Text must be in values of type string or
-	// []string, from which Write removes tokens.
+	// Result holds the response status, and Object identifies the request's target. Text must be in values of
+	// type string or []string, because Write redacts tokens only from those.
 	Result, Object []slog.Attr
 }
 
-// Write logs a record. Changes are always logged. So that they cannot fill the disk, refusals of unauthenticated
-// callers are rate-limited, as is everything in the main log that changed nothing.
+// Write logs a record. Changes are always logged. The main log omits reads, and rate-limits writes that changed
+// nothing. A separate audit log rate-limits only refused requests without a valid token. The limits keep such
+// requests from filling the disk.
 func (a *Audit) Write(ctx context.Context, r Record) {
 	limited := r.Caller == nil && (r.Effect == Refused || r.Effect == RefusedRead) || a.shared && r.Effect != Changed
 	if a.shared && (r.Effect == Read || r.Effect == RefusedRead) || limited && !a.harmless.Allow() {

@@ -28,9 +28,9 @@ func (g *Gate) Tokens() *store.APITokens { return g.node.Store().APITokens() }
 // token.
 func (g *Gate) Open(tokens *store.APITokens) bool { return !g.requireToken && !tokens.Ever() }
 
-// Identify authenticates a secret. Both results are nil in an unsecured cluster. For an unknown
-// token it consults the cluster, using the context that ask returns; health checks pass nil to
-// avoid waiting.
+// Identify authenticates a secret. If the token is unknown locally, Identify catches up with the cluster, using
+// the context that ask returns; both results are nil if the cluster then proves to be unsecured. Health checks
+// pass a nil ask to avoid waiting.
 func (g *Gate) Identify(secret string, ask func() context.Context) (*access.Token, *trivetpb.Problem) {
 	id, hash, err := access.ParseSecret(secret)
 	if err != nil {
@@ -98,8 +98,8 @@ func (g *Gate) refreshTokens(ask func() context.Context) *trivetpb.Problem {
 }
 
 // awaitFirstToken makes a secured member wait for the cluster's first token, which is created automatically.
-// Otherwise the first requests would be rejected. While older members prevent tokens, it reports the upgrade
-// rather than an invalid token.
+// Otherwise the first requests would be rejected. If the cluster's feature level does not support tokens yet,
+// it returns UPGRADING rather than an authentication error.
 func (g *Gate) awaitFirstToken(ctx context.Context) *trivetpb.Problem {
 	if !g.requireToken {
 		return nil

@@ -29,7 +29,8 @@ const (
 // concurrent use.
 type deletionLog struct {
 	mu sync.Mutex
-	// bySize is indexed by the number of digits in the count of keys. Unknown outcomes have the index 0.
+	// bySize is indexed by the number of digits in the count of keys, capped at 6. Unknown outcomes have the
+	// index 0.
 	bySize [7]struct {
 		began   time.Time
 		logged  []string // the top-level prefix of each line since began
@@ -37,8 +38,8 @@ type deletionLog struct {
 	}
 }
 
-// admit reports whether to log a deletion, and how many of its size were omitted since the last such line. keys is 0
-// if it is unknown.
+// admit reports whether to log a deletion and, if so, how many deletions of the same order of magnitude were
+// omitted since the last one logged. keys is the number of deleted keys, or 0 if the outcome is unknown.
 func (l *deletionLog) admit(start []byte, keys uint64) (ok bool, omitted uint64) {
 	digits := 0
 	if keys > 0 {
@@ -73,8 +74,8 @@ func deletesRange(op *trivetpb.Op) bool {
 	return op.GetDelete().GetRange() != nil
 }
 
-// logDeletions logs the ranges in which the commands deleted keys. That includes replayed results, because the first
-// attempt may have ended without one. before is a revision that precedes the commands.
+// logDeletions logs the ranges in which the commands deleted keys, or may have. That includes replayed results,
+// because the first attempt may have ended without a result. before is a revision that precedes the commands.
 func (g *Gate) logDeletions(commands []*trivetpb.Command, results []*trivetpb.Result, before uint64) {
 	for i, c := range commands {
 		if results[i].GetProblem().GetUnknown() {

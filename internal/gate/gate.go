@@ -92,8 +92,8 @@ func (g *Gate) proposeAll(ctx context.Context, commands []*trivetpb.Command) ([]
 	return results, nil
 }
 
-// Problem converts a member's error to an API problem. Set write if the cluster may have received a
-// write; the outcome is then unknown unless the error proves it.
+// Problem converts a member's error to an API problem. A Problem is returned unchanged. For other errors, write
+// marks the outcome as unknown: set it if the cluster may have received a write.
 func (g *Gate) Problem(err error, write bool) *trivetpb.Problem {
 	var p *trivetpb.Problem
 	switch {
@@ -121,9 +121,10 @@ func requiredLevel(commands []*trivetpb.Command) (level uint64, what string) {
 	return level, what
 }
 
-// AwaitLevel returns nil if the cluster has reached the feature level, and otherwise a problem. It waits only in a new
-// cluster, until ctx is done. Elsewhere an upgrade can take arbitrarily long, and a waiting request would delay the
-// others in its batch.
+// AwaitLevel returns nil if the cluster has reached the feature level, and otherwise a problem. If the local
+// level is too low, it first catches up with the leader. It waits for the level to rise only in a new cluster,
+// for at most NewClusterWait or until ctx is done. Elsewhere an upgrade can take arbitrarily long, and a
+// waiting request would delay the others in its batch.
 func (g *Gate) AwaitLevel(ctx context.Context, level uint64, what string) *trivetpb.Problem {
 	data := g.node.Store()
 	if data.Level() >= level {

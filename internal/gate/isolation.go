@@ -32,7 +32,8 @@ func (g *Gate) Lagging() bool {
 	return ok && node.Lagging()
 }
 
-// leaderWaits holds the contexts of UntilIsolated. They share one timer, which runs only while there are any.
+// leaderWaits tracks the active contexts returned by UntilIsolated. They share one timer, which runs only while
+// at least one is active.
 type leaderWaits struct {
 	mu        sync.Mutex
 	all       map[*leaderWait]struct{}
@@ -46,10 +47,9 @@ type leaderWait struct {
 	cancel  context.CancelCauseFunc
 }
 
-// UntilIsolated returns a context for a request that waits for the local state to change. The context is
-// canceled with ErrIsolated once the member has, for timeout during the request, been unable to reach a leader
-// or been Lagging, because the rest of the cluster may have moved on. The caller must call the returned
-// function.
+// UntilIsolated returns a context for a request that waits for the local state to change. If the member cannot
+// reach a leader or is Lagging for longer than timeout during the request, the context is canceled with
+// ErrIsolated, because the rest of the cluster may have moved on. The caller must call the returned function.
 func (g *Gate) UntilIsolated(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	waits, w := &g.waits, &leaderWait{time.Now(), timeout, cancel}

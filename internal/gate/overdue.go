@@ -23,9 +23,9 @@ func (g *Gate) MayBeOverdue(proof raftnode.Proof) bool {
 	return proof.Consistency == raftnode.Linearizable && g.node.Store().MayBeOverdue(proof.UnixMS)
 }
 
-// AwaitExpiry returns once the local store has no key that op names and that was overdue (past its expires_at)
-// when a linearizable read began. It proposes the deletion of those keys, so it does not wait for unrelated
-// overdue keys.
+// AwaitExpiry waits until the local store has deleted the keys that op refers to and that were overdue (past
+// their expires_at) when the read began. It proposes those deletions itself, so it does not wait for unrelated
+// overdue keys. It does nothing unless the read is linearizable.
 func (g *Gate) AwaitExpiry(ctx context.Context, proof raftnode.Proof, op *trivetpb.Op) *trivetpb.Problem {
 	if !g.MayBeOverdue(proof) {
 		return nil
@@ -59,7 +59,8 @@ type expiry struct {
 	find    func(unixMS uint64) []string
 	now     uint64 // the cluster's Unix time in milliseconds; 0 while it is unknown
 	commits int
-	// first is the first key that the last attempt found. pause grows while it stays the same.
+	// first is the first overdue key that the last attempt found. pause is the delay before the next attempt,
+	// and grows while first stays the same.
 	first string
 	pause time.Duration
 }

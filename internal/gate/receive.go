@@ -10,9 +10,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// Receive takes jobs from a queue. If none is ready, it waits until waiting is done, and then returns
-// a result without jobs. It proposes a command only if there is a job, so idle workers cost no writes.
-// ctx bounds the proposals, and should outlast waiting.
+// Receive takes jobs from a queue. If none is ready, it waits for one, and returns a result without jobs once
+// the context waiting is done. It proposes a command only if the local store indicates that a job may be ready,
+// so idle workers cost no writes. ctx bounds the proposals, and should outlast waiting.
 func (g *Gate) Receive(ctx, waiting context.Context, caller *access.Token, receive *trivetpb.ReceiveOp) (*trivetpb.Result, *trivetpb.Problem) {
 	op := &trivetpb.Op{Op: &trivetpb.Op_Receive{Receive: receive}}
 	may := func(t *access.Token) *trivetpb.Problem { return t.Op(op) }

@@ -42,7 +42,7 @@ func bucketUpperBound(bucket int) time.Duration {
 	return time.Duration(low + 1<<shift - 1)
 }
 
-// Add records a duration. Negative durations count as 0.
+// Add records a duration. A negative duration goes into the bucket for 0.
 func (h *Histogram) Add(d time.Duration) {
 	h.buckets[bucketOf(d)]++
 	h.Count++

@@ -13,8 +13,8 @@ func (d *Document) Merge(patch *Document) []byte {
 	return append(out, d.text[d.nodes[0].end:]...)
 }
 
-// merge appends to out the result of patching node n with node p of patch. n is invalid if there is no old
-// value.
+// merge appends to out the result of patching node n with node p of patch. n is the constant invalid if there
+// is no old value.
 func (d *Document) merge(out []byte, n int, patch *Document, p int) []byte {
 	if !patch.isObject(p) {
 		return append(out, patch.raw(p)...)

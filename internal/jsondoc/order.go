@@ -15,8 +15,8 @@ const (
 	MaxExponent = 308
 )
 
-// TextEnd terminates the encoding of a text. Without it, the encoding of a text is a prefix of the encodings of
-// all texts that start with that text.
+// TextEnd terminates an encoded string. With TextEnd removed, the encoding of a string s is a prefix of the
+// encoding of every string that starts with s.
 const TextEnd = "\x00\x01"
 
 // AppendText encodes a string so that encodings sort in the order of its bytes. With fold, ASCII letters

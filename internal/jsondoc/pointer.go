@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 )
 
-// Pointer is a JSON Pointer (RFC 6901) through objects: the names of the members on the way. It
-// never selects an array's element. The empty Pointer selects the whole document.
+// Pointer is a JSON Pointer (RFC 6901), stored as the member names along the path. It traverses only objects,
+// and never selects an array element. The empty Pointer selects the whole document.
 type Pointer []string
 
 var tildes = strings.NewReplacer("~1", "/", "~0", "~")

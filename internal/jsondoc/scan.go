@@ -10,8 +10,8 @@ import (
 // MaxDepth is the maximum nesting of objects and arrays.
 const MaxDepth = 32
 
-// Document is a parsed JSON text. The zero value is ready for Parse, and reuses its memory. A
-// Document is not safe for concurrent use.
+// Document is a parsed JSON text. The zero value is ready for use, and successive calls of Parse reuse the
+// Document's memory. A Document is not safe for concurrent use.
 type Document struct {
 	text []byte
 	// nodes holds the root, then the members that are reachable through objects, in document order.
@@ -67,7 +67,7 @@ func (d *Document) IsCompact() bool { return !d.spaced }
 // such node.
 const invalid = -1
 
-// at returns the byte at i or, beyond the end of the text, 0, with which no token starts.
+// at returns text[i], or 0 if i is past the end. No JSON token starts with a zero byte.
 func at(text []byte, i int) byte {
 	if i < len(text) {
 		return text[i]
@@ -84,7 +84,8 @@ func (d *Document) skipSpace(i int) int {
 	return i
 }
 
-// value scans the value at i, which is inside depth containers.
+// value scans the value at offset i, which is nested in depth containers. It returns the offset after the
+// value, or invalid.
 func (d *Document) value(i, depth int) int {
 	switch c := at(d.text, i); {
 	case c == '"':
@@ -186,7 +187,8 @@ func (f *nameFilter) add(name []byte) {
 	*word |= bit
 }
 
-// duplicates reports whether two of the members from first on have the same name.
+// duplicates reports whether an object has two members with the same name. first is the node index of its first
+// member.
 func (d *Document) duplicates(first int) bool {
 	names := d.names[:0]
 	for n := first; n < len(d.nodes); n = int(d.nodes[n].next) {

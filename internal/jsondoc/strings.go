@@ -79,7 +79,8 @@ func codeUnit(b []byte) (rune, bool) {
 	return rune(n), err == nil
 }
 
-// ObjectInString returns the object whose JSON text is the content of the JSON string text, or nil.
+// ObjectInString parses a double-encoded object: a JSON string whose content is a JSON object. It returns nil
+// if text is not such a string.
 func ObjectInString(text []byte) *Document {
 	if text = bytes.Trim(text, " \t\r\n"); !bytes.HasPrefix(text, []byte(`"{`)) || !Valid(text) {
 		return nil

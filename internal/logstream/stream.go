@@ -50,7 +50,7 @@ const (
 var (
 	// ErrCorrupt is returned for input that is not a valid stream.
 	ErrCorrupt = errors.New("the log stream is corrupt")
-	// ErrVersion is returned for a stream in a newer format.
+	// ErrVersion is returned for a stream with an unknown format version or entry kind.
 	ErrVersion = errors.New("a newer version wrote the log stream")
 )
 

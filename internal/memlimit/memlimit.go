@@ -15,8 +15,8 @@ import (
 	"trivet/internal/sizing"
 )
 
-// Own returns the least of this process's RAM, cgroup limits and GOMEMLIMIT in bytes, or 0 if none
-// is known. The first call fixes the result.
+// Own returns the minimum of the machine's RAM, this process's cgroup limits and GOMEMLIMIT, in bytes, or 0 if
+// none is known. The result is cached on the first call.
 func Own() uint64 { return sizing.Least(Max(), soft()) }
 
 // OwnWithoutHigh is Own without the cgroup's memory.high.
@@ -29,7 +29,7 @@ var soft = sync.OnceValue(func() uint64 {
 	return 0
 })
 
-// Max is Own without GOMEMLIMIT, which a process can exceed.
+// Max is like Own, but ignores GOMEMLIMIT, a soft limit that a process can exceed.
 func Max() uint64 { return hard() }
 
 var hard = sync.OnceValue(func() uint64 { return Of(os.DirFS("/"), "self") })

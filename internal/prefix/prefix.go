@@ -1,8 +1,8 @@
 // Package prefix defines the key range of a prefix. Clients, the store and permissions must agree on it.
 package prefix
 
-// End returns the first key after all keys that start with p. It returns nil if there is none, because
-// p is empty or consists of 0xff bytes.
+// End returns the first key after all keys that start with p. It returns nil if there is none, because p is
+// empty or consists only of 0xff bytes.
 func End(p string) []byte {
 	for n := len(p); n > 0; n-- {
 		if p[n-1] != 0xff {

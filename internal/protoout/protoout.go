@@ -1,8 +1,8 @@
 // Package protoout appends the fields of protobuf messages to a buffer. It is for hot paths, where building
 // message structs for the generated code would be most of the cost.
 //
-// All field numbers must be below 16, so that a tag has one byte. Like append, each function returns the
-// extended buffer.
+// All field numbers must be below 16, so that a tag has one byte. Like append, each function that appends
+// returns the extended buffer.
 package protoout
 
 import (

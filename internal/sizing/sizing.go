@@ -40,7 +40,7 @@ const (
 	// minQuota is the minimum capacity, for machines that are too small for the formulas.
 	minQuota = 8 << 20
 
-	// fullMemory is the memory from which buffers and tables have their full size.
+	// fullMemory is the memory size at and above which Scale gives buffers and tables their full size.
 	fullMemory = 8 << 30
 )
 
@@ -52,9 +52,9 @@ func MemoryFor(data, reserved uint64) uint64 {
 // DiskFor returns the disk space needed for an amount of live data.
 func DiskFor(data uint64) uint64 { return max(MinDisk, LogReserve+diskFactor*data) }
 
-// RestoreMemory returns the memory that a member needs to hold stagedBytes of an uploaded backup, and states
-// whose estimated size is heapBytes (store.Store.HeapBytes). It adds an eighth for the runtime's metadata and
-// garbage.
+// RestoreMemory returns the memory that a member needs to hold stagedBytes of an uploaded backup, plus states
+// whose estimated total size is heapBytes (store.Store.HeapBytes). It adds an eighth of heapBytes for the
+// runtime's metadata and garbage.
 func RestoreMemory(stagedBytes, heapBytes uint64) uint64 {
 	return idleMemory + stagedBytes + heapBytes + heapBytes/8
 }
@@ -65,13 +65,13 @@ func RestoreNeeds(fileBytes, heapBytes uint64) (memory, disk uint64) {
 	return RestoreMemory(min(fileBytes, StagedBytes), heapBytes), 2*SegmentBytes + fileBytes + min(fileBytes, heapBytes)
 }
 
-// LargeState returns the size above which a member drops its state before it loads the next one. It is 0, for no
-// limit, if the memory is unknown.
+// LargeState returns the state size above which a member drops its current state before it loads a new one,
+// instead of holding both in memory. It is 0, for no limit, if the memory is unknown.
 func LargeState(memory uint64) uint64 { return memory / 8 }
 
-// Capacity returns the live data that a member can hold, the inverse of MemoryFor and DiskFor. It
-// is math.MaxUint64 if neither size limits it. The state machine uses it, so its results may change only
-// with a feature level.
+// Capacity returns the live data that a member can hold: the inverse of MemoryFor and DiskFor, but at least
+// minQuota. It is math.MaxUint64 if neither size limits it. The state machine uses it, so its results may
+// change only with a feature level.
 func Capacity(memory, disk, reserved uint64) uint64 {
 	data := uint64(math.MaxUint64)
 	if memory > 0 {
@@ -91,7 +91,8 @@ func Capacity(memory, disk, reserved uint64) uint64 {
 func BaseCapacity(memory, disk uint64) uint64 { return Capacity(memory, disk, UnknownReserve) }
 
 // History returns how many bytes of history to retain, given a member's BaseCapacity, its Capacity and the live
-// data. The history shrinks as the data nears the capacity, before writes are refused.
+// data. The limit drops once the data exceeds three quarters of the capacity, so the history shrinks before
+// writes are refused.
 func History(base, capacity, data uint64) uint64 {
 	if data > capacity/4*3 {
 		return base / 16
@@ -111,7 +112,7 @@ func SnapshotBytes(full, memory, disk uint64) uint64 {
 }
 
 // Scale returns the size limit of a buffer or table: full with at least 8 GiB of memory, and proportionally
-// less below that, but at least a sixteenth (at 512 MiB). The state machine uses it, so its results may change
+// less below that, down to a sixteenth of full at 512 MiB. The state machine uses it, so its results may change
 // only with a feature level.
 func Scale(full, memory uint64) uint64 {
 	if memory == 0 || memory >= fullMemory {

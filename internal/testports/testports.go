@@ -1,10 +1,10 @@
-// Package testports reserves TCP ports for tests that need a port while nothing listens on it: to
-// pass it to a process, to restart a server, or to have connections refused. A test that keeps its
-// listener open uses port 0 instead.
+// Package testports reserves TCP ports for tests that need a port while nothing listens on it: to pass it to a
+// process, to restart a server, or to have connections refused. A test that keeps its listener open uses port 0
+// instead.
 //
-// Ports come in blocks below the ephemeral range, so the kernel never assigns them. A block belongs
-// to the process that listens on the sentinel port before it, which excludes all other tests on the
-// host and ends with the process.
+// Ports come in blocks below the ephemeral range, so the kernel never assigns them. A process reserves a block
+// by listening on the sentinel port just below it. The reservation excludes all other tests on the host, and
+// cannot outlive the process.
 package testports
 
 import (
@@ -42,7 +42,8 @@ func Address(t testing.TB) string {
 
 // Reserve is Block for callers without a testing.TB.
 func Reserve() (first int, release func(), err error) {
-	// The random order avoids the block that was just released, whose processes may still be exiting.
+	// The random order makes it unlikely to reuse a block that was just released, whose processes may still be
+	// exiting.
 	for _, i := range rand.Perm(blocks) {
 		first = firstSentinel + i*(BlockSize+1) + 1
 		if release, err = reserveAt(first); err == nil {

@@ -25,8 +25,8 @@ func speaksPlainHTTP(err error) bool {
 	return errors.As(err, &noTLS) || errors.Is(err, http.ErrSchemeMismatch)
 }
 
-// AsksForCertificate reports whether err means that a required client certificate was missing or
-// from another CA.
+// AsksForCertificate reports whether err is a server's TLS alert that a required client certificate was missing
+// or was rejected, for example as expired or signed by an unknown CA.
 func AsksForCertificate(err error) bool {
 	var op *net.OpError
 	if !errors.As(err, &op) || op.Op != "remote error" || op.Err == nil {
@@ -46,7 +46,8 @@ func RefusedCertificate(err error) bool {
 	return errors.As(err, &untrusted) || err != nil && err.Error() == "tls: client didn't provide a certificate"
 }
 
-// Explain describes a TLS error for the user. It returns "" for other errors.
+// Explain describes a certificate error, or a server that serves plain HTTP, for the user. It returns "" for
+// other errors.
 func Explain(host string, err error, now time.Time) string {
 	var untrusted x509.UnknownAuthorityError
 	var invalid x509.CertificateInvalidError

@@ -24,8 +24,8 @@ func PlainHTTP(err error) (c net.Conn, read []byte) {
 	return b.Conn, append(b.plain, b.left...)
 }
 
-// keepPlain saves the bytes read if the connection starts like an HTTP method. There are few, because TLS fails
-// after the five-byte record header.
+// keepPlain saves the bytes read if the connection starts like an HTTP method. Only a few bytes are saved,
+// because TLS fails after the five-byte record header.
 func (b *below) keepPlain(read []byte) {
 	switch {
 	case len(read) == 0:

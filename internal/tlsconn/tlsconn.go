@@ -1,7 +1,7 @@
 // Package tlsconn provides TLS connections with batched I/O, and explains TLS errors.
 //
-// crypto/tls writes each record of up to 16 KiB separately, costing a system call and a wakeup of
-// the peer. A Conn writes all records of a message at once, and reads ahead.
+// crypto/tls writes each record of up to 16 KiB separately, costing a system call and a wakeup of the peer. A
+// Conn coalesces the records of a message into few writes, and reads ahead.
 package tlsconn
 
 import (
@@ -55,7 +55,7 @@ func (c *Conn) Write(message []byte) (int, error) {
 
 // WriteParts writes the concatenation of parts, and coalesces its TLS records into few writes.
 func (c *Conn) WriteParts(parts ...[]byte) (written int, err error) {
-	if err := c.Handshake(); err != nil { // first, because the handshake's records must not be buffered
+	if err := c.Handshake(); err != nil { // before hold, because the handshake's records must not be buffered
 		return 0, err
 	}
 	size := 0
@@ -138,8 +138,8 @@ func (b *below) read(p []byte) (int, error) {
 	return n, nil
 }
 
-// release returns the read-ahead buffer. An idle connection holds none, unless its last read exactly filled a
-// buffer.
+// release returns the read-ahead buffer to the pool. An idle connection holds none, unless its last read
+// exactly filled a buffer.
 func (b *below) release() {
 	buffers.Put(b.in)
 	b.in, b.left = nil, nil

@@ -20,8 +20,9 @@ func ParseDeadline(text string) (unixMS uint64, err error) {
 	return DeadlineMS(t)
 }
 
-// DeadlineMS returns t in Unix milliseconds, rounded up so that nothing ends early. It rejects the zero
-// values of Go and Unix, which are more likely unset variables than deadlines.
+// DeadlineMS returns t in Unix milliseconds, rounded up so that nothing ends early. It rejects times after the
+// year 9999, and times up to the Unix epoch: a zero time.Time or Unix time is more likely an unset variable
+// than a deadline.
 func DeadlineMS(t time.Time) (unixMS uint64, err error) {
 	end := time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)
 	if t.Unix() <= 0 || !t.Before(end) {

@@ -13,7 +13,8 @@ import (
 type DateOrder int
 
 const (
-	// InferOrder accepts only dates with one possible meaning. Dates with dots have the day first.
+	// InferOrder reads a numeric date with dots as day first, and accepts other dates only if they have one
+	// possible meaning.
 	InferOrder DateOrder = iota
 	// DayFirst reads 01/02/2026 as 1 February.
 	DayFirst
@@ -83,14 +84,15 @@ func ParseTime(text string, o TimeOptions) (t time.Time, twice bool, err error) 
 		zone = fixedZone(clock[7:])
 	case clock[0] == "":
 		if zone = cmp.Or(o.DateZone, o.Zone); zone != nil && time.Date(year, time.Month(month), day, 0, 0, 0, 0, zone).Hour() != 0 {
-			hour = 1 // daylight saving time begins at midnight
+			hour = 1 // daylight saving time skips midnight on this date
 		}
 	}
 	if zone == nil {
 		return time.Time{}, false, ErrNoZone
 	}
 	t = time.Date(year, time.Month(month), day, hour, minute, second, nanos, zone)
-	// time.Date normalizes 30 February, and times that daylight saving time skips.
+	// Reject times that time.Date has normalized, such as 30 February or a time that daylight saving time
+	// skips.
 	wall := [...]int{year, month, day, hour, minute, second}
 	if wallClock(t) != wall || !hasFourDigitYear(t) {
 		return time.Time{}, false, errNoSuchTime
@@ -132,7 +134,7 @@ func (order DateOrder) parseDate(a, b, c, separator string) (year, month, day in
 	return atoi(c), monthOf(a), atoi(b), nil
 }
 
-// isNumeral reports whether a part of a date, which has either digits or letters, has digits.
+// isNumeral reports whether a part of a date is a number. A part is either all digits or all letters.
 func isNumeral(part string) bool { return part[0] <= '9' }
 
 // fixedZone returns the zone for the last four groups of timeSuffix.

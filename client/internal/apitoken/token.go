@@ -61,7 +61,7 @@ func tokenIn(data []byte) (string, error) {
 	return words[0], nil
 }
 
-// Check returns an error if the token cannot be sent in an HTTP header.
+// Check returns an error unless the token consists of visible ASCII characters, as its HTTP header requires.
 func Check(token string) error {
 	for i := range len(token) {
 		if token[i] <= ' ' || token[i] > '~' {

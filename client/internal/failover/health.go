@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// State is the outcome of a node's last request or probe.
+// State is a node's health, as inferred from requests, probes and member lists.
 type State int
 
 const (
@@ -63,8 +63,8 @@ func (s *Set) Succeeded(n *Node) {
 	n.setState(Ready)
 }
 
-// Failed records a failed request. Other nodes are preferred until the backoff has ended and a probe
-// has succeeded.
+// Failed records a failed request. Ready nodes are preferred to n until a probe or a request to n succeeds. If
+// n was ready, its backoff also starts, which lowers its rank for a while.
 func (s *Set) Failed(n *Node, state State) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,7 +90,8 @@ func (s *Set) Failed(n *Node, state State) {
 	}
 }
 
-// Doubt schedules an early probe of the node. It is for a failure that may not be the node's fault.
+// Doubt schedules an early probe of the node, unless it is the only node and has no waits. It is for a failure
+// that may not be the node's fault.
 func (s *Set) Doubt(n *Node) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -78,7 +78,7 @@ func (s *Set) Observe(n *Node, kind Kind, took time.Duration) (reconnect bool) {
 	return !s.direct(n)
 }
 
-// LateAfter returns when a batch at the node is overdue.
+// LateAfter returns how long a batch at the node may take before it is overdue.
 func (s *Set) LateAfter(n *Node, kind Kind) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,8 +16,8 @@ const (
 	sharedTries = 3
 )
 
-// Order returns the nodes to try in one round, best first. Set batch if the first attempt will be
-// reported to Observe.
+// Order returns the nodes to try in one round, best first. A shared node appears sharedTries times. Set batch
+// if the first attempt will be reported to Observe.
 func (s *Set) Order(kind Kind, batch bool) []*Node {
 	now := time.Now()
 	s.mu.Lock()
@@ -98,5 +98,5 @@ func nearest(nodes []*Node, kind Kind, turn int, batch bool, now time.Time) *Nod
 	return choice
 }
 
-// Readers returns how many nodes were candidates for the last read, at least one.
+// Readers returns how many nodes shared the best rank for the last read, at least one.
 func (s *Set) Readers() int { return max(1, int(s.usable.Load())) }

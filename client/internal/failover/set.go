@@ -25,7 +25,7 @@ type Node struct {
 
 	// The rest is guarded by Set.mu.
 	member  string // ID of the member that responded last
-	shared  bool   // several members have responded at this address, as behind a load balancer
+	shared  bool   // the address is known to lead to several members, as behind a load balancer
 	reached bool   // a request or a probe has succeeded
 	failing bool   // the last request has failed
 	latency [kinds]latency
@@ -153,8 +153,8 @@ func (s *Set) Replace(source *Node, members []Member) {
 			continue
 		}
 		n := s.add(m.URL)
-		// A complete list resets shared unless it has the address twice. Otherwise a member that replaces
-		// another at the same address would look like a load balancer forever.
+		// If the list is complete, the node stays shared only if several members have its address. Otherwise a
+		// member that replaces another at the same address would look like a load balancer forever.
 		n.shared, listed[n] = listed[n] || n.shared && !complete, true
 		if !slices.Contains(s.members, n) {
 			s.members = append(s.members, n)
@@ -188,7 +188,8 @@ func (s *Set) Shared(n *Node) bool {
 	return n.shared
 }
 
-// Direct reports whether every connection to the node leads to the same member.
+// Direct reports whether the node is a member's advertised address and is not known to be shared. Every
+// connection to it is then assumed to reach the same member.
 func (s *Set) Direct(n *Node) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -197,14 +198,16 @@ func (s *Set) Direct(n *Node) bool {
 
 func (s *Set) direct(n *Node) bool { return !n.shared && slices.Contains(s.members, n) }
 
-// Down reports whether every node failed when it was last tried.
+// Down reports whether the last request to every node failed. Once members have been discovered, it ignores the
+// endpoints that are not among them.
 func (s *Set) Down() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !slices.ContainsFunc(s.all, func(n *Node) bool { return !n.failing && !s.fallback(n) })
 }
 
-// Unreachable reports whether an endpoint works, although no advertised address ever has.
+// Unreachable reports whether a fallback endpoint is ready, while all advertised addresses are silent and none
+// has ever worked.
 func (s *Set) Unreachable() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

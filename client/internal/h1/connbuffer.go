@@ -16,8 +16,9 @@ const (
 // The connection owns the buffer. A sync.Pool is emptied by two garbage collections, and on a small heap lists
 // cause dozens per second. Regrowing lost buffers accounted for a fifth of the bytes that lists allocated.
 //
-// A long response gets keptBufferSize bytes at once. The unused part is never touched, and acts as heap ballast:
-// with a 2 MiB heap the collector took a third of the client's CPU time, and 4 MiB more halves its frequency.
+// A response that is long or of unknown size gets keptBufferSize bytes at once, subject to maxLongConns. The
+// unused part is never touched, and acts as heap ballast: with a 2 MiB heap the collector took a third of the
+// client's CPU time, and 4 MiB more halves its frequency.
 func (c *conn) buffer(size int64) *bytes.Buffer {
 	if c.in == nil {
 		c.in = GetBuffer()

@@ -40,7 +40,7 @@ type Conns struct {
 	mu     sync.Mutex
 	closed bool
 	nodes  map[address]*nodeConns // only addresses that have a connection
-	reaper *time.Timer            // runs reap; nil while no connection is idle
+	reaper *time.Timer            // runs reap; nil if none is scheduled or running
 
 	longConns atomic.Int64 // number of connections that have keepsLong set
 }
@@ -88,13 +88,13 @@ type conn struct {
 	limit     limitedReader
 	heads     headReader
 	out       bytes.Buffer
-	in        *bytes.Buffer // the response buffer; nil until buffer is called
+	in        *bytes.Buffer // the response buffer; nil until buffer allocates it, and after it is returned to the pool
 	keepsLong bool          // it may keep a buffer of keptBufferSize until it is closed
 	used      time.Time
 }
 
 // take returns an idle connection to the member, or else a new one that is not yet connected. It returns nil at
-// the connection limit.
+// the connection limit, or if the pool is closed.
 func (cs *Conns) take(node *url.URL) *conn {
 	for {
 		c := cs.takeAny(address{node.Scheme, node.Host})

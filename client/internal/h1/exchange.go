@@ -26,8 +26,8 @@ const (
 )
 
 var (
-	// ErrUseTransport means that nothing was sent and the request must use the Transport, because the
-	// connection limit is reached or the request needs escaping or validation.
+	// ErrUseTransport means that nothing was sent and the request must use the Transport, because the pool is
+	// closed or at its connection limit, or the request needs escaping or validation.
 	ErrUseTransport = errors.New("request must be sent through net/http")
 	// ErrRefused means that nothing was sent, because Post.OnConn returned false.
 	ErrRefused = errors.New("the request was withdrawn")
@@ -56,7 +56,8 @@ type Field struct{ Name, Value string }
 // The zero value is ready for a single use. Interrupt is safe for concurrent use; everything else is confined
 // to the goroutine that calls Do.
 type Exchange struct {
-	// Watchdog is reset whenever bytes move. Link identifies the connection; Do sets it before sending.
+	// Watchdog is reset by each read, and after each Chunk of a long request is written. Link identifies the
+	// connection; Do sets it before sending.
 	Watchdog Watchdog
 	Link     *Link
 
@@ -156,7 +157,8 @@ func (x *Exchange) dial(c *conn) error {
 	return c.connect(ctx)
 }
 
-// explain returns the cause of the interruption if x was interrupted, and otherwise err.
+// explain returns the cause of the interruption if x was interrupted or the pool's context has ended, and
+// otherwise err.
 func (x *Exchange) explain(err error) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -169,7 +171,8 @@ func (x *Exchange) explain(err error) error {
 	return err
 }
 
-// release returns the connection to the pool if it is clean, with no data in flight, and otherwise closes it.
+// release returns the connection to the pool if it is clean (has no data in flight) and x was not interrupted.
+// Otherwise it closes the connection.
 func (x *Exchange) release(clean bool) {
 	x.mu.Lock()
 	c, interrupted := x.c, x.cause != nil
@@ -200,7 +203,8 @@ func (x *Exchange) Read(p []byte) (int, error) {
 // Close.
 func (x *Exchange) Buffer(size int64) *bytes.Buffer { return x.c.buffer(size) }
 
-// Close ends the exchange. The connection is reused if the response was read to its end.
+// Close ends the exchange. It returns the connection to the pool if the response allows reuse and was read to
+// its end, no further data is buffered, and x was not interrupted.
 func (x *Exchange) Close() error {
 	if x.c != nil {
 		x.c.releaseBuffer()

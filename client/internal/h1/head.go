@@ -63,8 +63,8 @@ func (h *headReader) read(r *bufio.Reader) (*http.Response, error) {
 	return http.ReadResponse(r, nil)
 }
 
-// readPlain parses the head of a 200 response with a Content-Length, if it is fully buffered in r. Otherwise it
-// consumes nothing and returns false.
+// readPlain parses a head that is fully buffered in r and has the status "200 OK", a Content-Length, and only
+// plain, distinct headers. For any other head, it consumes nothing and returns false.
 func (h *headReader) readPlain(r *bufio.Reader) bool {
 	const status = "HTTP/1.1 200 OK\r\n"
 	buffered, _ := r.Peek(r.Buffered())

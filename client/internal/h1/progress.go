@@ -15,8 +15,8 @@ type Watchdog struct {
 	idle  time.Duration
 }
 
-// NewWatchdog calls stalled after limit without progress. Once a transfer has begun, it waits at
-// least a second, because TCP needs time to recover a lost packet.
+// NewWatchdog returns a Watchdog that calls stalled after limit without progress. Once a transfer has begun, it
+// waits at least a second, because TCP needs time to recover a lost packet.
 func NewWatchdog(limit time.Duration, stalled func()) Watchdog {
 	return Watchdog{time.AfterFunc(limit, stalled), max(limit, time.Second)}
 }

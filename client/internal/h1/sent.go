@@ -49,8 +49,8 @@ type SendTracker struct {
 	blind, refused bool
 	// retired is set if net/http last chose a retired connection, to which nothing was written.
 	retired bool
-	// OnConn, if set, is called for each connection before anything is written to it. Returning false prevents
-	// the write.
+	// OnConn, if set, is called for each usable countedConn that the attempt acquires, before the request is
+	// written to it. Returning false prevents the write.
 	OnConn func() bool
 }
 
@@ -96,8 +96,8 @@ func (s *SendTracker) Link() *Link {
 	return &s.conns[len(s.conns)-1].link
 }
 
-// TakeRetired reports, once, whether the request failed because net/http chose a retired connection.
-// That connection is now closed, and the request should be repeated.
+// TakeRetired reports whether the request failed because net/http chose a retired connection, and clears the
+// flag. That connection is now closed, and the request should be retried.
 func (s *SendTracker) TakeRetired() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

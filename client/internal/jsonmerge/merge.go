@@ -130,9 +130,9 @@ func (m Mode) mergeObjects(stored, before, after []child) []byte {
 	return join('{', '}', merged)
 }
 
-// mergeArrays keeps the stored form of unchanged elements, wherever they have moved. A changed
-// element is merged with its predecessor only if no element seems to have moved or been removed.
-// Otherwise its identity is unknown, and it could inherit the members of another.
+// mergeArrays keeps the stored form of unchanged elements, wherever they have moved. A changed element is
+// merged with the stored element at the same position only if no element seems to have moved or been removed.
+// Otherwise its identity is unknown, and it could inherit the members of another element.
 func (m Mode) mergeArrays(stored, before, after []child) []byte {
 	if len(stored) != len(before) {
 		return join('[', ']', after)

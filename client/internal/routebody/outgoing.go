@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// Outgoing is the body of a client request that may take several attempts. It buffers nothing.
-// Transports close a body even if they cannot connect, so Outgoing defers the close of an unread one.
+// Outgoing is the body of a client request that may take several attempts. It buffers nothing. Transports close
+// a body even if they cannot connect, so Outgoing defers closing a body that has not been read.
 type Outgoing struct {
 	getBody func() (io.ReadCloser, error)
 	empty   bool

@@ -57,8 +57,9 @@ func (w *Writer) ProtoGet(revision uint64, it *store.Item) int {
 	return size
 }
 
-// ProtoRange appends up to most bytes of a range to a BatchResponse, and returns their encoded size.
-// The part ends early if there is no memory for more.
+// ProtoRange appends the first part of a range to a BatchResponse, and returns its encoded size. The part ends
+// at the operation's item limit, once its keys and values total at least most bytes, or when no memory is
+// available for another item.
 func (w *Writer) ProtoRange(v *store.View, op *trivetpb.RangeOp, most int) int {
 	form := TextValues.Unless(op.KeysOnly)
 	for first := range v.Range(op.Range, store.RangeOptions{}) {

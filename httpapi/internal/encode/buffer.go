@@ -6,8 +6,8 @@ const (
 	// PieceBytes is how much of a response is buffered before it is sent, if no spare memory is available for
 	// more.
 	PieceBytes = 16 << 10
-	// SpillBytes is how much of a response is collected before it is sent. A shorter response has a
-	// Content-Length, a longer one is sent in chunks.
+	// SpillBytes is how much of a response is buffered before it is sent, if memory allows. A response that is
+	// sent whole has a Content-Length; any other is sent in chunks.
 	SpillBytes = 64 << 10
 	// RangesBytes replaces SpillBytes for batches that read ranges in parts, which the Go client
 	// sends for many of its callers at once. Each write wakes the reader. With this size, sixteen

@@ -17,7 +17,7 @@ func appendItem(b []byte, it store.Item, form ValueForm) []byte {
 	return append(b, '}')
 }
 
-// AppendItem waits for the item's memory, and appends it.
+// AppendItem reserves memory for the item, waiting if necessary, and appends the item as JSON.
 func (w *Writer) AppendItem(it store.Item, form ValueForm) {
 	if !roomFor(w, it.Key, it.Value, form) {
 		return

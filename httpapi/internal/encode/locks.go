@@ -31,7 +31,7 @@ func appendHeldBy(b []byte, h *store.LockHolder) []byte {
 	return append(b, '}')
 }
 
-// HolderMessage converts a holder from the store's type to that of results.
+// HolderMessage converts a store.LockHolder to its protobuf message.
 func HolderMessage(h store.LockHolder) *trivetpb.LockHolder {
 	return &trivetpb.LockHolder{Token: h.Token, Lease: h.Lease, Owner: h.Owner, TtlMs: h.TTLMS}
 }

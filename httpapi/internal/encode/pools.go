@@ -117,7 +117,7 @@ func (w *Writer) Targets(name string, instances []store.InstanceInfo) {
 	w.Buf.B = append(w.Buf.B, '\n')
 }
 
-// Follower is a follower as its key describes it.
+// Follower is the ID and the latest report of a pool's follower, such as a load balancer.
 type Follower struct {
 	ID string
 	request.FollowerReport

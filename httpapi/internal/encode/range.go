@@ -84,7 +84,8 @@ func (w *Writer) ProtoPage(v *store.View, rq *request.Range) {
 	}
 }
 
-// InsertExpiry adds expires_at and ttl to the object at the end of b, unless the time is 0.
+// InsertExpiry adds the fields expires_at and ttl to the JSON object at the end of b. It does nothing if unixMS
+// is 0.
 func InsertExpiry(b []byte, unixMS, ttlMS uint64) []byte {
 	if unixMS == 0 {
 		return b

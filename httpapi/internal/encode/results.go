@@ -140,8 +140,8 @@ func (w *Writer) appendPut(r *trivetpb.PutResult) {
 	}
 }
 
-// appendDelete appends the result of a delete. prev is a single item if one key was deleted, and a
-// list if a range was.
+// appendDelete appends the result of a delete. The field prev, if present, is a list for a range delete, and a
+// single item for the delete of one key.
 func (w *Writer) appendDelete(op *trivetpb.DeleteOp, r *trivetpb.DeleteResult) {
 	w.Buf.B = AppendNumber(w.Buf.B, `"deleted":`, r.GetDeleted())
 	switch {

@@ -8,9 +8,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// WatchForm is the encoding of a watch's frames. Bit 0 says whether events include the previous
-// item. The other bits select the format: lines of JSON (neither is set), server-sent events or
-// protobuf. A store.Frame keeps its encodings under this number.
+// WatchForm is the encoding of a watch's frames, as a set of flags. formPrev includes the previous item in
+// events, and formJSONValues embeds JSON values. formSSE selects server-sent events, and formProto protobuf;
+// with neither, frames are lines of JSON. A store.Frame uses the form as the index into its cache of encodings.
 type WatchForm int
 
 const (
@@ -23,7 +23,7 @@ const (
 	watchForms = formProto + formPrev + 1
 )
 
-// This asserts at compile time that a store.Frame can cache every form.
+// This asserts at compile time that a store.Frame has room for all cached forms.
 var _ [store.FrameEncodings - watchForms]struct{}
 
 // WatchFormOf returns the form for a negotiated media type and the parameters prev and values.
@@ -178,7 +178,8 @@ var watchEncoders = func() (encoders [watchForms]func(*store.Frame) []byte) {
 	return encoders
 }()
 
-// AppendFrame appends a frame of changes. A small one is encoded once for all watches.
+// AppendFrame appends a frame of changes. A small frame is encoded once for all watches with the same form,
+// unless the form has formJSONValues.
 func (f WatchForm) AppendFrame(b []byte, frame *store.Frame, out Spiller) []byte {
 	if f&formJSONValues != 0 || !frame.Small() {
 		return f.appendChange(b, frame, out)

@@ -26,7 +26,8 @@ type Output interface {
 	Spare(size int) bool
 	// Spill sends the buffer if it is full. It returns false if the response has failed.
 	Spill() bool
-	// RemainingMS returns the time left for the key of a successful operation, or 0.
+	// RemainingMS returns the time until the key of a successful operation expires, or 0 if there is no expiry
+	// to report.
 	RemainingMS(op *trivetpb.Op, res *trivetpb.Result) uint64
 }
 
@@ -49,8 +50,8 @@ func (w *Writer) appendEach(n int, element func(i int)) {
 	w.Buf.B = append(w.Buf.B, ']')
 }
 
-// appendList appends a list of the entries that are valid text, under the name. If there are
-// others, they follow in base64, under the name with the suffix 64.
+// appendList appends the entries that are valid UTF-8 as a JSON array in the field name. Any other entries
+// follow in base64, in a second field whose name has the suffix 64.
 func appendList[T ~string | ~[]byte](w *Writer, name string, entries []T) {
 	text := func(entry T) bool { return utf8.ValidString(string(entry)) }
 	list := func(name string, wanted bool, write func(b []byte, entry T) []byte) {
@@ -83,7 +84,8 @@ func appendList[T ~string | ~[]byte](w *Writer, name string, entries []T) {
 	}
 }
 
-// roomFor waits for the memory of a key and its value.
+// roomFor reserves memory for an encoded key and value, waiting if necessary. It returns false if the response
+// has failed.
 func roomFor[K ~string | ~[]byte](w *Writer, key K, value []byte, form ValueForm) bool {
 	if form == noValues {
 		value = nil

@@ -63,8 +63,8 @@ func (c *Conn) Chunked() bool { return c.framing.chunked.Load() }
 // respond with Connection: close.
 func (c *Conn) Ambiguous() bool { return c.framing.ambiguous.Load() }
 
-// Read returns the leftover bytes first, then what arrives, without the blank lines that net/http
-// would refuse although it must ignore them.
+// Read returns the leftover bytes first, and then reads from the connection. It removes blank lines before a
+// request, which a server should ignore but net/http would reject.
 func (c *Conn) Read(p []byte) (int, error) {
 	for {
 		n, err := c.readNext(p)
@@ -116,8 +116,8 @@ func (c *Conn) CloseWrite() error {
 	return c.Close()
 }
 
-// Write writes p if it comes from a handler. Otherwise p is net/http's own response to a request that
-// it could not parse, in one write and as plain text, and Write sends Config.ErrorResponse instead.
+// Write writes p to the connection. The exception is net/http's own error response to a request that it could
+// not parse, which arrives in one write, outside any handler: Write sends Config.ErrorResponse in its place.
 func (c *Conn) Write(p []byte) (int, error) {
 	if c.corked != nil {
 		return c.writeCorked(p)
@@ -165,7 +165,8 @@ func BeginResponse(r *http.Request) *Conn {
 	return c
 }
 
-// EndRequest records that a request has ended. For short, see Config.IsShort.
+// EndRequest records that a request has ended. short says whether it is a short request, as defined by
+// Config.IsShort.
 func (c *Conn) EndRequest(r *http.Request, start time.Time, took time.Duration, short bool) {
 	// The next request's wait counts only from now, because a client that pipelines it has chosen to let it
 	// wait for this one. HTTP/2 requests do not wait for each other.

@@ -35,9 +35,9 @@ type connShare struct {
 	units int64
 }
 
-// addAnonymous lists a new connection. If the list is full, it waits for a place or until stop is
-// closed. The oldest connection is evicted only after half of HeaderTimeout, so that a storm of
-// legitimate handshakes makes progress.
+// addAnonymous adds a new connection to the list of anonymous ones, if the server is secured. If the list is
+// full, it evicts the oldest connection, but only once that is half of HeaderTimeout old, so that a storm of
+// legitimate handshakes makes progress. Until then it waits for a free place, or for stop to be closed.
 func (s *Server) addAnonymous(share *connShare, nc net.Conn, stop <-chan struct{}) {
 	for s.cfg.Secured && !s.anonymous.add(share, nc, max(s.cfg.MaxConns/8, MinAnonymousConns), s.cfg.HeaderTimeout/2) {
 		select {

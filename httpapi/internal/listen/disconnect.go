@@ -26,7 +26,7 @@ type disconnectWatch struct {
 	running bool
 	// timerSet is set if the timer was started for the current request.
 	timerSet bool
-	// checkDone gets one element when check has ended.
+	// checkDone receives a value each time check returns.
 	checkDone chan struct{}
 
 	mu sync.Mutex

@@ -39,8 +39,9 @@ type FastHandler interface {
 // fastBufferBytes is the size of one read. It holds the largest head that the fast path accepts.
 const fastBufferBytes = maxFastHead
 
-// FastConn is a connection on the fast path. It is also the ResponseWriter of the current
-// request. All fields except state and disconnect belong to the goroutine of serve.
+// FastConn is a connection on the fast path. It is also the ResponseWriter of the current request. Its fields
+// belong to the goroutine that runs serve, except that fastConns and the disconnect check also use state, conn,
+// nc and cancel, and disconnect synchronizes itself.
 type FastConn struct {
 	conn    *Conn
 	srv     *Server
@@ -68,8 +69,8 @@ type FastConn struct {
 	disconnect disconnectWatch
 }
 
-// The states of a FastConn. fastNew differs from fastIdle because the first request is
-// probably on its way, and must still be served if the server stops.
+// The states of a FastConn. Unlike an idle connection, a new one is not closed at once when the server stops,
+// because its first request is probably on its way.
 const (
 	fastNew int32 = iota
 	fastBusy
@@ -230,8 +231,8 @@ func (s *FastConn) readUntil(t time.Time) {
 	_ = s.nc.SetReadDeadline(t)
 }
 
-// SetReadDeadline sets the deadline for the request's body. It does nothing if the body has been
-// read already.
+// SetReadDeadline sets the deadline for the request's body. If the rest of the body is already in memory, it
+// does nothing, except that a zero t clears a deadline set earlier for this body.
 func (s *FastConn) SetReadDeadline(t time.Time) error {
 	if !s.body.buffered() || (t.IsZero() && s.body.slow) {
 		s.body.slow = true
@@ -251,7 +252,7 @@ type fastBody struct {
 	s *FastConn
 	// left is the number of bytes that are not read yet.
 	left int
-	// slow is set if a part of the body had not arrived when the handler began.
+	// slow is set once SetReadDeadline has set a deadline, because part of the body had not arrived yet.
 	slow bool
 }
 

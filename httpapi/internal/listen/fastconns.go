@@ -41,7 +41,7 @@ func (a *fastConns) end(s *FastConn) {
 	a.remove(s)
 }
 
-// remove forgets a connection, unless that has been done. The caller holds mu.
+// remove deletes s from all, if it is still there. The caller holds mu.
 func (a *fastConns) remove(s *FastConn) {
 	if _, ok := a.all[s]; !ok {
 		return

@@ -22,9 +22,9 @@ const (
 // fastMethods are the methods of fast-path requests.
 var fastMethods = []string{http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete, http.MethodPatch}
 
-// fastFields has the header fields that a fast-path request may have: their canonical names by their
-// names in lower case. Fields that begin with X- are allowed too, because no standard gives them a
-// meaning. None of these fields changes how a request must be read. An unknown field might.
+// fastFields maps the lowercase name of each header field that a fast-path request may have to its canonical
+// name. Fields that begin with X- are allowed too, because no standard gives them a meaning. Any other field
+// might change how the request must be read, so it is left to net/http.
 var fastFields = func() map[string]string {
 	names := map[string]string{}
 	for _, name := range []string{
@@ -51,7 +51,7 @@ type fastHead struct {
 	// header caches the parsed form of lines. Most clients repeat the same headers in every request.
 	header http.Header
 	lines  []byte
-	// parsed is set if the current request missed that cache.
+	// parsed is set if the current request's header fields differed from lines, and so had to be parsed.
 	parsed bool
 	host   string
 	length int // the Content-Length of the body

@@ -37,11 +37,13 @@ func (a *fastResponse) end() {
 	a.buf = nil
 }
 
-// WriteHead writes the status line and the header fields. Without a Content-Length, the body is
-// sent in chunks. First it reads the rest of the request's body, as net/http does, because the next
-// request follows it. It does not if the connection will be closed, or after EnableFullDuplex.
+// WriteHead writes the status line and the header fields. Without a Content-Length, the body is sent in chunks,
+// unless the status is 304.
 //
-// start is when the handler began. It sets the Date and the write deadline.
+// Like net/http, WriteHead first discards the rest of the request's body, because the next request follows it.
+// It skips that step if the connection will be closed, or after EnableFullDuplex.
+//
+// start is when the handler began. It determines the Date field and the default write deadline.
 func (s *FastConn) WriteHead(status int, fields []Field, start time.Time) {
 	a := &s.out
 	if a.headWritten {

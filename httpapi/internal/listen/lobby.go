@@ -36,8 +36,9 @@ type sockets interface {
 
 // lobby holds a listener's new connections during an overload (overload.go). Each has a connection slot.
 //
-// The newest are admitted first, because the oldest would time out before their response. Health checks,
-// watches and other requests that wait are admitted at once if they can be recognized.
+// The newest are admitted first, because the oldest would time out before their response. A connection is
+// admitted at once if its first bytes show a request that is not short (Config.IsShort), such as a health check
+// or a watch.
 type lobby struct {
 	l       *listener
 	sockets sockets
@@ -52,7 +53,7 @@ type arrival struct {
 	fd   int
 	from netip.Addr
 	at   time.Time
-	// known is set once the first bytes were examined.
+	// known is set once the first bytes were examined, or none have arrived within StaleAfter.
 	known bool
 }
 
@@ -160,8 +161,8 @@ func beginsShortRequest(first []byte, isShort func(target string) bool) bool {
 	return !complete || isShort(string(target))
 }
 
-// dropAbandoned closes the connections whose clients have left. A client that has closed only its
-// sending half looks the same, so it has StaleAfter to be admitted.
+// dropAbandoned closes the connections whose clients have left. A client that has closed only its sending half
+// looks the same, so a connection is not dropped until it has waited for StaleAfter.
 func (b *lobby) dropAbandoned(now time.Time) {
 	fds := make([]int, len(b.waiting))
 	for i, a := range b.waiting {

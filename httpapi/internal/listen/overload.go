@@ -31,7 +31,7 @@ const (
 	harmlessChurn = 0.2
 )
 
-// overload collects the signs of overload. Only short requests count: neither health checks nor requests that wait.
+// overload collects the signs of overload. Among requests, it counts only short ones (Config.IsShort).
 type overload struct {
 	// abandoned counts the requests and new connections whose client has left without a response.
 	abandoned atomic.Int64
@@ -107,7 +107,8 @@ type cpuProbe struct {
 	took  atomic.Int64 // zero until the measurement has ended
 }
 
-// short reports whether a recent measurement found the CPU short. It starts the next one.
+// short reports whether the latest measurement is recent and found the CPU saturated, and starts the next one.
+// While a measurement is still running, short reports whether it is already overdue.
 func (p *cpuProbe) short(now time.Time) bool {
 	age, took := now.Sub(p.began), time.Duration(p.took.Load())
 	if took == 0 && !p.began.IsZero() {
@@ -145,8 +146,8 @@ type pace float64
 // unpaced admits every connection.
 const unpaced pace = 1 << 20
 
-// next returns the pace after an interval. Slow responses lower it only if the CPU is their cause: during
-// an election or with a slow disk, connections cost nothing that is scarce.
+// next returns the pace after an interval; short says whether the CPU was saturated in it. Slow responses lower
+// the pace only in that case: during an election or with a slow disk, delaying connections would not help.
 func (p pace) next(short bool, o outcomes) pace {
 	finished := pace(o.finished)
 	switch {

@@ -22,8 +22,9 @@ type Config struct {
 	Handler http.Handler
 	// NewFastHandler returns the handler for a new connection's requests on the fast path.
 	NewFastHandler func(*FastConn) FastHandler
-	// IsShort reports whether a request target reads or writes data, rather than checking health or
-	// waiting for an event. Only short requests are delayed in an overload.
+	// IsShort reports whether a request target is a common data request that should finish quickly, such as a
+	// get or a txn. Health checks and requests that wait for an event are not short. In an overload, the lobby
+	// delays only connections that may begin with a short request.
 	IsShort func(target string) bool
 	// ErrorResponse returns the status, headers and body for a request that reaches no handler, given the
 	// proposed status and an explanation, which may be empty.
@@ -64,7 +65,7 @@ type Server struct {
 	conns     atomic.Int64
 	// exceeded is set by each connection beyond MaxConns.
 	exceeded atomic.Bool
-	// These limit the rate of log lines.
+	// refusedTLS and overloadWarning rate-limit their log messages.
 	refusedTLS, overloadWarning rate.Sometimes
 }
 

@@ -12,8 +12,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// The first labeledQueues queues by name have their own series. The rest are summed under
-// otherQueues, which no queue can be named because it contains a slash.
+// The first labeledQueues queues whose names are valid UTF-8, in name order, have their own series. The rest
+// are summed under otherQueues, which contains a slash and so cannot be a queue's name.
 const (
 	labeledQueues = 100
 	otherQueues   = "/others"

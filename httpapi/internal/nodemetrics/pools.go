@@ -19,7 +19,7 @@ type poolStats struct {
 	followers, behind, down int
 }
 
-// readPools reads the statistics of all pools.
+// readPools returns the statistics of at most labeledPools pools, and the sum of the rest.
 func (c *Collector) readPools(data *store.Store) []poolStats {
 	infos := data.Pools()
 	if len(infos) == 0 {

@@ -36,7 +36,7 @@ const (
 
 var freeFields = []string{freeName: "name", freeLeases: "leases"}
 
-// Free decodes which token name to free, and whether that includes its leases.
+// Free decodes the token name whose resources are to be freed, and whether its leases are included.
 func Free(body Body) (name string, leases bool, p *trivetpb.Problem) {
 	_, p = body.decode(SmallDocumentBytes, form{freeFields, strictjson.Fields(freeName), func(d *decoder, place int) (err *strictjson.Error) {
 		if place == freeName {

@@ -48,7 +48,8 @@ func (f form) decode(data []byte) (strictjson.FieldSet, *trivetpb.Problem) {
 	return seen, nil
 }
 
-// only restricts a form that several calls share to the known fields, and requires the needed ones.
+// only returns a variant of f, for one of several calls that share the form. The variant rejects fields that
+// are not in known, and requires those in needed.
 func (f form) only(known, needed strictjson.FieldSet) form {
 	return form{fields: f.fields, needed: needed, read: func(d *decoder, place int) *strictjson.Error {
 		if !known.Has(place) {
@@ -58,11 +59,10 @@ func (f form) only(known, needed strictjson.FieldSet) form {
 	}}
 }
 
-// BodyType returns the media type of the body of a txn or batch, which must be one of the known
-// types. JSON is assumed if there is no Content-Type, and for the one that `curl -d` sends: such
-// callers do mean JSON, and any other body is refused by the decoder. Browsers let any web page
-// send these two without a preflight request. That is safe, because the server refuses cross-origin
-// writes of every type.
+// BodyType returns the media type of a request's body, which must be one of the known types. It assumes JSON if
+// the Content-Type is missing, or is the form type that `curl -d` sends: such callers do mean JSON, and the
+// decoder rejects any other body. Browsers let any web page send both kinds of request without a preflight.
+// That is safe, because the server refuses cross-origin writes of every type.
 func BodyType(h http.Header, known ...string) (string, *trivetpb.Problem) {
 	given := h.Get("Content-Type")
 	if given == "" || given == media.JSON { // every call with a typed body accepts JSON

@@ -16,7 +16,7 @@ import (
 const (
 	minTTL = store.MinTTLMS * time.Millisecond
 	maxTTL = store.MaxTTLMS * time.Millisecond
-	// maxLockWait is the longest time that a request may wait in a lock's queue.
+	// maxLockWait is the longest time that a request may wait for a lock or a drain.
 	maxLockWait = store.MaxWaitMS * time.Millisecond
 	// defaultLockTTL and defaultSessionTTL apply if the request has no ttl. A lease has no default,
 	// because only the caller knows how long its keys should last.
@@ -24,9 +24,9 @@ const (
 	defaultSessionTTL = time.Minute
 )
 
-// parseDuration parses a duration within bounds and returns it in milliseconds, the unit of the replicated
-// clock. Otherwise it returns an error text. A positive duration is rounded up, to least if necessary, because
-// callers compute them from deadlines.
+// parseDuration parses a duration and returns it in milliseconds, the unit of the replicated clock. If the text
+// is malformed or out of bounds, wrong describes the error. A positive duration is rounded up to a whole
+// millisecond, and raised to least if it is shorter, because clients compute durations from deadlines.
 func parseDuration(text string, least, most time.Duration) (ms uint64, wrong string) {
 	d, err := units.ParseDuration(text)
 	switch {
@@ -70,7 +70,7 @@ func (q *Query) ttl(name string) (uint64, *trivetpb.Problem) {
 	return ms, nil
 }
 
-// Wait returns the parameter wait of a drain, or 0.
+// Wait parses ?wait= of a drain request. It returns 0 if the parameter is not given.
 func (q *Query) Wait() (time.Duration, *trivetpb.Problem) {
 	text, ok := q.Get("wait")
 	if !ok {

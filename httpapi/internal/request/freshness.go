@@ -5,10 +5,10 @@ import (
 	"trivet/trivetpb"
 )
 
-// ReadParams are the parameters that every read takes.
+// ReadParams are the query parameters that select how fresh a read must be. Freshness parses them.
 var ReadParams = []string{"consistency", "max_staleness", "min_revision"}
 
-// Consistencies are the names in docs/http-api.md.
+// Consistencies maps each consistency level to its name in ?consistency=.
 var Consistencies = map[raftnode.Consistency]string{
 	raftnode.Linearizable: "linearizable",
 	raftnode.Bounded:      "bounded",

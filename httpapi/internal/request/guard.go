@@ -177,7 +177,8 @@ func compareGuards(a, b *trivetpb.Guard) int {
 	return cmp.Or(bytes.Compare(a.Pool, b.Pool), bytes.Compare(a.Lock, b.Lock), cmp.Compare(a.Partition, b.Partition))
 }
 
-// MergeGuards returns the guards of a and b together. Each of the two was checked before.
+// MergeGuards returns the guards of a and b together, and rejects duplicates or too many guards. Both a and b
+// must already have passed checkGuards.
 func MergeGuards(a, b []*trivetpb.Guard) ([]*trivetpb.Guard, *trivetpb.Problem) {
 	switch {
 	case len(a) == 0:

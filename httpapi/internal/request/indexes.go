@@ -5,7 +5,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// indexDocumentBytes limits an index definition. The longest prefix fits.
+// indexDocumentBytes is the maximum size of an index definition. It leaves room for the longest allowed prefix.
 const indexDocumentBytes = 64 << 10
 
 // The indexes in specFields.

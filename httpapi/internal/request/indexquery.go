@@ -9,7 +9,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// indexQueryBytes limits a query. It has room for store.MaxInValues values of 1 KiB.
+// indexQueryBytes is the maximum body size of an index query. It has room for store.MaxInValues values of 1
+// KiB.
 const indexQueryBytes = 1 << 20
 
 // The indexes in indexQueryFields.
@@ -33,11 +34,11 @@ var indexQueryFields = []string{
 	queryIn: "in", queryOffset: "offset", queryCount: "count", queryStartAfter: "start_after", queryEndAt: "end_at", queryPrefix: "prefix",
 }
 
-// IndexQuery is a query with the options that only affect its response.
+// IndexQuery is a store.IndexQuery plus the options that control whether the response includes a count.
 type IndexQuery struct {
 	store.IndexQuery
 	Count bool
-	// CountOnly is set by count with an explicit limit of 0.
+	// CountOnly is set if the request has count: true and an explicit limit of 0.
 	CountOnly bool
 }
 
@@ -94,7 +95,8 @@ func (d *decoder) queryValues() ([][]byte, *strictjson.Error) {
 	return values, err
 }
 
-// position decodes the field next of an earlier page. An empty string yields nil, for the first page.
+// position decodes a pagination cursor, the "next" value of the previous page. An empty string yields nil,
+// which selects the first page.
 func (d *decoder) position() ([]byte, *strictjson.Error) {
 	text, err := d.Raw()
 	if err != nil || len(text) == 0 {

@@ -6,7 +6,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Put sets the options of a put. The caller provides its memory, key and value.
+// Put parses the options of a put from the query and headers into put. The caller sets the key and value.
 func Put(put *trivetpb.PutOp, q *Query, h http.Header) (p *trivetpb.Problem) {
 	if put.Precondition, p = Precondition(h); p != nil {
 		return p

@@ -12,14 +12,14 @@ import (
 	"trivet/trivetpb"
 )
 
-// The documents of leases, locks and sessions have few fields, so they share one decoder. Each call
-// passes the set of fields that it takes.
+// Request bodies for leases, locks and sessions have few fields, so they share one decoder. Each endpoint
+// passes the set of fields that it accepts.
 
 // SmallDocumentBytes limits request bodies with only a few short fields, such as those for leases, locks and
 // sessions. A lock owner of maximum length fits, however its characters are escaped.
 const SmallDocumentBytes = 16 << 10
 
-// maxOwnerBytes is the longest owner of a lock.
+// maxOwnerBytes is the maximum length of a lock's owner string.
 const maxOwnerBytes = store.MaxOwnerBytes
 
 // The indexes in smallFields.
@@ -42,7 +42,7 @@ type smallDocument struct {
 	continues     string
 }
 
-// decodeSmall decodes a body that takes the known fields and requires the needed ones.
+// decodeSmall decodes a body that may have the fields in known and must have those in needed.
 func decodeSmall(body Body, known, needed strictjson.FieldSet) (v smallDocument, p *trivetpb.Problem) {
 	_, p = body.decode(SmallDocumentBytes, v.form().only(known, needed))
 	return v, p
@@ -117,7 +117,7 @@ func LockKeepAlive(name []byte, body Body) (*trivetpb.LockKeepAlive, *trivetpb.P
 // leaseIDForms describes, for error messages, what parseLeaseID accepts.
 var leaseIDForms = fmt.Sprintf("a whole number up to %d, or 0x and up to 16 hexadecimal digits", uint64(MaxNumber))
 
-// parseLeaseID parses the id of a lease in a path or a query. 0 is no lease.
+// parseLeaseID parses a lease ID in a path or a query. It accepts 0, which means no lease.
 func parseLeaseID(text string) (uint64, bool) {
 	if id, ok := parseHexID(text); ok {
 		return id, true
@@ -144,7 +144,7 @@ func LeaseID(text string) (uint64, *trivetpb.Problem) {
 	return id, nil
 }
 
-// lease returns the parameter lease, 0 if it is not given.
+// lease returns the value of ?lease=, or 0 if it is absent.
 func (q *Query) lease() (uint64, *trivetpb.Problem) {
 	text, given := q.Get("lease")
 	if !given {

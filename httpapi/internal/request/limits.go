@@ -6,27 +6,27 @@ import (
 	"trivet/store"
 )
 
-// Fixed limits of a request. They are not configurable, so that all members treat it alike.
+// Fixed limits of a request. They are not configurable, so that all members enforce the same limits.
 const (
-	// maxKeyBytes is the longest key. A bound of a range may have one byte more.
+	// maxKeyBytes is the maximum length of a key. A range bound may be one byte longer.
 	maxKeyBytes = store.MaxKeyBytes
 	// MaxBatchOps is the largest number of operations in one batch.
 	MaxBatchOps = 4096
 	// MaxTxnOps is the largest number of operations in each branch of a txn, and of its
 	// comparisons.
 	MaxTxnOps = store.DefaultMaxTxnOps
-	// MaxElements is the largest number of operations, comparisons and guards in one document,
-	// including those inside txns. A limit on the body alone is not enough, because an operation of
-	// a few bytes takes more than a hundred in memory.
+	// MaxElements is the maximum total number of operations, comparisons, increments and guards in one
+	// document, including those inside txns. It also bounds a token's rules during decoding. A limit on the
+	// body size is not enough, because an operation of a few bytes takes more than a hundred in memory.
 	MaxElements    = 1 << 16
 	DefaultLimit   = store.DefaultRangeItems
 	MaxLimit       = store.MaxRangeItems
 	DefaultTimeout = 5 * time.Second
 	MaxTimeout     = 60 * time.Second
-	// MaxNumber is the largest number in JSON, except for counters: some languages cannot represent
-	// larger integers exactly.
+	// MaxNumber is the upper bound for integers in JSON such as revisions and fencing tokens, because some
+	// languages cannot represent larger integers exactly. It does not apply to counters.
 	MaxNumber = 1<<53 - 1
-	// PageBytes limits the keys and values on one page of a range, before they are encoded. A page
-	// always has at least one item, if there is one.
+	// PageBytes is the total size of keys and values, before encoding, at which a page of a range ends. The
+	// last item may take the page over this size.
 	PageBytes = 4 << 20
 )

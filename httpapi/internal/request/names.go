@@ -8,7 +8,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// CheckPoolMember checks the ID of an instance or a follower; what names its kind.
+// CheckPoolMember validates the ID of a pool's instance or follower. The argument what names which of the two
+// it is, for error messages.
 func CheckPoolMember(what, id string) *trivetpb.Problem {
 	return checkWord("the id of the "+what, id, store.MaxInstanceBytes, "._-:[]")
 }

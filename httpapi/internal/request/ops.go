@@ -83,8 +83,8 @@ var (
 	valueFields = strictjson.Fields(fieldValue, fieldValue64, fieldJSON)
 	jobFields   = strictjson.Fields(fieldOp, fieldQueue, fieldID)
 	rangeFields = strictjson.Fields(fieldPrefix, fieldPrefix64, fieldStart, fieldStart64, fieldEnd, fieldEnd64)
-	// batchOnly are the fields that an operation in a batch may have and one in a txn may not: the
-	// txn itself has conditions, guards and an identity.
+	// batchOnly holds the fields that are allowed on an operation in a batch but not on one inside a txn, where
+	// conditions, guards and seq belong to the txn as a whole.
 	batchOnly = strictjson.Fields(fieldIfMatch, fieldIfNoneMatch, fieldGuard, fieldSeq)
 	// batchWriteFields are the fields that every write in a batch may have.
 	batchWriteFields = strictjson.Fields(fieldGuard, fieldSeq)
@@ -124,15 +124,15 @@ type opValues struct {
 	group, unique, failure       []byte
 	delayMS, runAtMS             uint64
 	dead, refund                 bool
-	// ranged and txn are pointers, so that other operations do not allocate room for them.
+	// ranged and txn are pointers, so that other kinds of operation do not pay for their size.
 	ranged *trivetpb.RangeOp
 	txn    *trivetpb.TxnOp
 	guards []*trivetpb.Guard
 	seq    uint64
 }
 
-// decodeOp decodes an operation of a batch, and stores its guards and its seq in into. If into is
-// nil, it decodes an operation of a txn, which has neither.
+// decodeOp decodes one operation. For an operation in a batch, into receives its guards and seq. For an
+// operation inside a txn, which has neither, into is nil.
 func (d *decoder) decodeOp(into *trivetpb.BatchOp) (*trivetpb.Op, *strictjson.Error) {
 	inTxn := into == nil
 	if err := d.countElement(); err != nil {
@@ -385,8 +385,8 @@ func (v *opValues) precondition(seen strictjson.FieldSet) (*trivetpb.Preconditio
 	return nil, ""
 }
 
-// bytesField returns the value of a field that is given as text, or as base64 by the next field in
-// opFields; nil if neither is given.
+// bytesField returns the value of the text field at index place or of its base64 variant at place+1, or nil if
+// neither is present. Giving both is an error.
 func (v *opValues) bytesField(seen strictjson.FieldSet, place int) ([]byte, string) {
 	switch text, coded := seen.Has(place), seen.Has(place+1); {
 	case text && coded:

@@ -15,7 +15,7 @@ const (
 
 var incrementFields = []string{incrementField: "field", incrementDelta: "delta", incrementMin: "min", incrementMax: "max"}
 
-// decodeIncrements decodes the field add of a patch.
+// decodeIncrements decodes the "add" array of a patch operation.
 func (d *decoder) decodeIncrements() (all []*trivetpb.Increment, _ *strictjson.Error) {
 	err := d.Array(func() *strictjson.Error {
 		if err := d.countElement(); err != nil {

@@ -19,7 +19,7 @@ const (
 	maxHandover   = store.MaxHandoverMS * time.Millisecond
 )
 
-// releaseBytes is the longest document of a release, which may name every partition of a pool.
+// releaseBytes is the maximum body size of a release request, which may list every partition of a pool.
 const releaseBytes = 512 << 10
 
 // The indexes in poolFields.
@@ -210,7 +210,7 @@ func (d *decoder) uint32() (uint32, *strictjson.Error) {
 	return uint32(n), err
 }
 
-// positiveUint32 decodes a positive integer. 0 would mean that the field is not given.
+// positiveUint32 decodes a positive 32-bit integer. It rejects 0, which a command uses for an omitted field.
 func (d *decoder) positiveUint32() (uint32, *strictjson.Error) {
 	n, err := d.uint32()
 	if err == nil && n == 0 {
@@ -246,7 +246,8 @@ func (d *decoder) poolName() ([]byte, *strictjson.Error) {
 	return raw, nil
 }
 
-// isUnspecified reports whether the address has no usable host, such as 0.0.0.0:80 or [::]:80.
+// isUnspecified reports whether address is an unspecified IP address with a port, such as 0.0.0.0:80 or
+// [::]:80.
 func isUnspecified(address string) bool {
 	at, err := netip.ParseAddrPort(address)
 	return err == nil && at.Addr().IsUnspecified()

@@ -52,14 +52,14 @@ func parseMatch(h http.Header, name string) (Match, *trivetpb.Problem) {
 	return m, nil
 }
 
-// MatchesTag reports whether the header has the entity tag, by the weak comparison of RFC 9110,
-// section 8.8.3.2.
+// MatchesTag reports whether the header is `*` or lists entityTag, by the weak comparison of RFC 9110, section
+// 8.8.3.2.
 func (m Match) MatchesTag(entityTag string) bool {
 	return m.any || slices.Contains(m.tags, strings.Trim(entityTag, `"`))
 }
 
-// MatchesRevision reports whether the header has a tag of this revision, in any of the item's
-// forms.
+// MatchesRevision reports whether the header is `*` or lists an entity tag for modRevision, with or without the
+// JSON suffix.
 func (m Match) MatchesRevision(modRevision uint64) bool {
 	return m.any || slices.ContainsFunc(m.tags, func(tag string) bool {
 		n, ok := taggedRevision(tag)
@@ -67,8 +67,8 @@ func (m Match) MatchesRevision(modRevision uint64) bool {
 	})
 }
 
-// ParseMatches parses both headers, of which only one may be given. Every tag in ifMatch is a
-// revision, because no other tag could ever match here.
+// ParseMatches parses If-Match and If-None-Match, which are mutually exclusive. It rejects an If-Match tag that
+// is not a revision, because such a tag could never match.
 func ParseMatches(h http.Header) (ifMatch, ifNoneMatch Match, p *trivetpb.Problem) {
 	if ifMatch, p = parseMatch(h, "If-Match"); p != nil {
 		return
@@ -88,8 +88,8 @@ func ParseMatches(h http.Header) (ifMatch, ifNoneMatch Match, p *trivetpb.Proble
 	return
 }
 
-// Precondition returns the precondition that the headers of a PUT or DELETE ask for, nil if
-// they ask for none.
+// Precondition returns the precondition in the If-Match or If-None-Match header of a write, or nil if neither
+// is present.
 func Precondition(h http.Header) (*trivetpb.Precondition, *trivetpb.Problem) {
 	ifMatch, ifNoneMatch, p := ParseMatches(h)
 	switch {
@@ -113,8 +113,8 @@ func Precondition(h http.Header) (*trivetpb.Precondition, *trivetpb.Problem) {
 	return nil, nil
 }
 
-// NoPrecondition refuses both headers, for calls that do not support them. The caller relies on
-// them, so they must not be ignored.
+// NoPrecondition rejects If-Match and If-None-Match, for endpoints that do not support them. Ignoring them
+// would silently make a conditional request unconditional.
 func NoPrecondition(h http.Header) *trivetpb.Problem {
 	for _, name := range []string{"If-Match", "If-None-Match"} {
 		if len(h[name]) > 0 {
@@ -124,8 +124,8 @@ func NoPrecondition(h http.Header) *trivetpb.Problem {
 	return nil
 }
 
-// jsonTag follows the revision in the ETag of an item in JSON. The two forms of an item need
-// different tags, or a cache would return one form to a caller that asked for the other.
+// jsonTag is the suffix of the ETag of an item's JSON representation. The raw and JSON representations need
+// different tags, or a cache could serve one to a client that asked for the other.
 const jsonTag = "-json"
 
 // EntityTag returns the ETag of an item in the given media type.

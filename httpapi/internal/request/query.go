@@ -15,7 +15,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Query is a parsed query string. The call knows each of its parameters, and each is given once.
+// Query is a parsed query string. It contains no unknown or repeated parameters.
 type Query struct {
 	params []param
 	// Timeout is the value of ?timeout=, or its default.
@@ -24,9 +24,8 @@ type Query struct {
 
 type param struct{ name, value string }
 
-// ParseQuery parses raw for a call that takes the known parameters, and timeout, which every call
-// takes. It refuses unknown and repeated parameters by name, so that a typo is not silently
-// ignored.
+// ParseQuery parses a raw query string. It accepts the parameters in known, plus timeout. An unknown or
+// repeated parameter is an error that names it, so that a typo is not silently ignored.
 func ParseQuery(raw string, known []string) (Query, *trivetpb.Problem) {
 	q := Query{Timeout: DefaultTimeout}
 	for raw != "" {
@@ -128,7 +127,7 @@ func (q *Query) int64(name string) (*int64, *trivetpb.Problem) {
 	return &n, nil
 }
 
-// Bool returns a parameter that is true or false, false if it is not given.
+// Bool returns the value of a parameter that must be "true" or "false". An absent parameter is false.
 func (q *Query) Bool(name string) (bool, *trivetpb.Problem) {
 	text, ok := q.Get(name)
 	switch {
@@ -191,7 +190,8 @@ func (q *Query) ListLimit() (int, *trivetpb.Problem) {
 	return int(limit), p
 }
 
-// AfterName parses ?cursor= for lists by name: the last name of the page before, "" for the first page.
+// AfterName parses ?cursor= for lists ordered by name. It returns the last name on the previous page, or "" for
+// the first page.
 func (q *Query) AfterName() (string, *trivetpb.Problem) {
 	text, given := q.Get("cursor")
 	name, err := base64.RawURLEncoding.Strict().DecodeString(text)

@@ -17,7 +17,7 @@ var jobActions = map[string]trivetpb.JobOp_Action{
 	"delete_job": trivetpb.JobOp_DELETE,
 }
 
-// buildQueueOp returns an enqueue or one of jobActions, or says which field is missing.
+// buildQueueOp returns an enqueue or one of jobActions, or an error text if fields are missing or conflict.
 func (v *opValues) buildQueueOp(seen strictjson.FieldSet) (*trivetpb.Op, string) {
 	required := opForms[v.op] & strictjson.Fields(fieldQueue, fieldID, fieldReceipt)
 	if missing := required &^ seen; missing != 0 {
@@ -33,8 +33,9 @@ func (v *opValues) buildQueueOp(seen strictjson.FieldSet) (*trivetpb.Op, string)
 	return &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: enqueue}}, wrong
 }
 
-// QueueOp decodes an enqueue or an action on a job. The path names the queue and the job, and the body
-// has the other fields that the operation takes in a transaction. maxBytes applies if it may have a value or an error.
+// QueueOp decodes an enqueue or an action on a job. The path names the queue and the job, and the body has the
+// other fields that the operation takes in a transaction. The body is limited to maxBytes if the operation
+// takes a value or an error text, and to SmallDocumentBytes otherwise.
 func QueueOp(kind, queue, id string, maxBytes int, body Body) (*trivetpb.Op, *trivetpb.Problem) {
 	inPath := opForms[kind] & jobFields
 	inBody := opForms[kind] &^ inPath &^ batchOnly

@@ -18,7 +18,7 @@ type Range struct {
 	Freshness raftnode.ReadOptions
 	// Keys is the whole range; from is the part that follows the cursor or ?after=.
 	Keys, from *trivetpb.KeyRange
-	// prefix is the parameter of that name. The delimiter is only searched for after it.
+	// prefix is the value of ?prefix=. The search for the delimiter in a key starts after it.
 	prefix    []byte
 	Delimiter []byte
 	// Limit is the largest number of items and common prefixes together, 0 for no limit.
@@ -27,9 +27,9 @@ type Range struct {
 	KeysOnly, CountOnly bool
 	// Expiry adds expires_at and ttl to the items of a stream.
 	Expiry bool
-	// Revision is 0 for the current one.
+	// Revision is the revision to read at, or 0 for the current revision.
 	Revision uint64
-	// cursor is nil on the first page.
+	// cursor is the parsed ?cursor=, or nil if it is absent.
 	cursor *cursor
 }
 
@@ -93,8 +93,8 @@ func ParseRange(q *Query, stream bool) (rq Range, p *trivetpb.Problem) {
 	return rq, rq.parseCursor(q)
 }
 
-// parseAfter restricts the range to what follows a key in the order of the listing. Unlike a cursor,
-// a key names no revision, so it never expires. An empty key selects the first page.
+// parseAfter restricts the range to the keys that follow ?after= in listing order. Unlike a cursor, that key is
+// not tied to a revision, so it never expires. An empty value selects the first page.
 func (rq *Range) parseAfter(q *Query) *trivetpb.Problem {
 	rq.from = rq.Keys
 	after, _, p := q.Bytes("after")
@@ -152,8 +152,7 @@ func (rq *Range) parseCursor(q *Query) *trivetpb.Problem {
 		rq.from = &trivetpb.KeyRange{Start: cur.position, End: rq.Keys.End}
 	}
 	// An old revision never changes. So any member that has reached the cursor's revision returns the same
-	// page, and the read does not need the leader, unless the caller explicitly asks for
-	// consistency=linearizable.
+	// page, and the read does not need the leader, unless the caller explicitly asks for stronger consistency.
 	if c := rq.Freshness.Consistency; c == raftnode.Stale || (c == raftnode.Linearizable && !q.Has("consistency")) {
 		rq.Freshness.Consistency = raftnode.Session
 	}
@@ -203,7 +202,7 @@ func parseKeyRange(q *Query) (keys *trivetpb.KeyRange, prefix []byte, p *trivetp
 	return &trivetpb.KeyRange{Start: start, End: end}, nil, nil
 }
 
-// NextCursor returns the cursor of the page that begins at a position that Walk has returned.
+// NextCursor returns the cursor for the page that starts at position, a result of Walk.
 func (rq *Range) NextCursor(revision, count uint64, position []byte) string {
 	return cursor{revision: revision, count: count, identity: rq.identity(), position: position}.String()
 }
@@ -231,8 +230,9 @@ func (rq *Range) Walk(v *store.View, visit func(it store.Item, prefix []byte) bo
 	return next
 }
 
-// walkTo walks up to the first common prefix, and returns the rest of the range after it. The keys
-// with that prefix are skipped without being read.
+// walkTo visits the items of from, up to and including the first common prefix. rest is the range after that
+// prefix, whose keys are skipped without being read, or nil if the walk is over. If visit returns false, next
+// is the position of the rejected item.
 func (rq *Range) walkTo(v *store.View, from *trivetpb.KeyRange, visit func(it store.Item, prefix []byte) bool) (rest *trivetpb.KeyRange, next []byte) {
 	if len(from.End) > 0 && bytes.Compare(from.Start, from.End) >= 0 {
 		return nil, nil
@@ -301,7 +301,7 @@ func DeleteRange(q *Query, h http.Header) (*trivetpb.KeyRange, *trivetpb.Problem
 	return keys, nil
 }
 
-// Lines returns the number of lines in the stream.
+// Lines returns the number of items and common prefixes that a stream of the range contains.
 func (rq *Range) Lines(v *store.View) uint64 {
 	most := uint64(rq.Limit)
 	if most == 0 {

@@ -56,7 +56,7 @@ func (d *decoder) decodeRangeField(place int, op *trivetpb.RangeOp) (err *strict
 var itemOptionFields = strictjson.Fields(fieldAll, fieldSort, fieldOrder,
 	fieldMinModRevision, fieldMaxModRevision, fieldMinCreateRevision, fieldMaxCreateRevision)
 
-// buildRange returns the operation, or says which of its fields contradict each other.
+// buildRange returns the range operation, or an error text if fields are missing or conflict.
 func (v *opValues) buildRange(seen strictjson.FieldSet) (*trivetpb.Op, string) {
 	op := v.rangeOp()
 	var wrong string
@@ -76,7 +76,7 @@ func (v *opValues) buildRange(seen strictjson.FieldSet) (*trivetpb.Op, string) {
 	return &trivetpb.Op{Op: &trivetpb.Op_Range{Range: op}}, ""
 }
 
-// rangeOp returns the range that the fields are decoded into.
+// rangeOp returns the RangeOp that fields are decoded into, allocating it on first use.
 func (v *opValues) rangeOp() *trivetpb.RangeOp {
 	if v.ranged == nil {
 		v.ranged = &trivetpb.RangeOp{}

@@ -133,7 +133,7 @@ func (d *decoder) decodeRule() (*trivetpb.AccessRule, *strictjson.Error) {
 	case seen.Has(ruleLocks) || seen.Has(ruleLocks64):
 		rule.Kind = access.Locks
 	}
-	if rule.Kind == access.Indexes || rule.Kind == access.Enqueue { // a trailing slash selects an exact name; not for pools, where earlier releases take it literally
+	if rule.Kind == access.Indexes || rule.Kind == access.Enqueue { // a trailing slash selects an exact name; pool rules keep it literal, as in earlier releases
 		rule.Prefix, rule.Exact = bytes.CutSuffix(rule.Prefix, []byte("/"))
 	}
 	which := seen &^ strictjson.Fields(ruleRight)

@@ -8,8 +8,8 @@ type Trace struct {
 	Sampled       bool   // the caller records the trace
 }
 
-// ParseTrace returns the trace that the request belongs to. It returns the zero Trace if the header is missing
-// or malformed, since W3C Trace Context requires ignoring a malformed one.
+// ParseTrace returns the trace that the request belongs to. It returns the zero Trace if the header is missing,
+// repeated or malformed, since W3C Trace Context requires ignoring a malformed one.
 func ParseTrace(h http.Header) Trace {
 	values := h["Traceparent"]
 	if len(values) != 1 {

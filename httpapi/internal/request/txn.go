@@ -112,8 +112,8 @@ var cmpRelations = map[string]trivetpb.Compare_Relation{
 	"is_not_null": trivetpb.Compare_IS_NOT_NULL,
 }
 
-// decodeCompare decodes one comparison. Target, op and the value to compare with are all required,
-// because a default could hide a typo.
+// decodeCompare decodes one comparison. The target, op and operand have no defaults, because a default could
+// hide a typo. is_null and is_not_null need no operand.
 func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 	if err := d.countElement(); err != nil {
 		return nil, err
@@ -173,7 +173,8 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 	return cmp, nil
 }
 
-// needsDocument reports whether the field json is the only possible operand of a comparison.
+// needsDocument reports whether the comparison must take its operand from the "json" field, in which case a
+// null there is a value rather than an absent field.
 func needsDocument(cmp *trivetpb.Compare, seen strictjson.FieldSet) bool {
 	switch cmp.Target {
 	case trivetpb.Compare_VALUE:

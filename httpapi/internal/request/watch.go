@@ -10,7 +10,7 @@ import (
 // Watch holds the parameters of GET /v1/watch.
 type Watch struct {
 	Keys *trivetpb.KeyRange
-	// From is the first revision to send, 0 for the one after the current revision.
+	// From is the first revision to send. Unless Oldest is set, 0 means the revision after the current one.
 	From uint64
 	// Oldest is set if the changes begin with the oldest revision that is retained.
 	Oldest bool
@@ -52,8 +52,8 @@ func ParseWatch(q *Query, h http.Header) (wq Watch, p *trivetpb.Problem) {
 	if wq.Prev, p = q.Bool("prev"); p != nil {
 		return
 	}
-	// Last-Event-ID overrides the query: when a browser's EventSource reconnects, it sends the same
-	// URL again, and in this header how far it got.
+	// Last-Event-ID overrides the query's starting point: when a browser's EventSource reconnects, it sends the
+	// same URL, and this header holds the last revision that it received.
 	if last := h.Get("Last-Event-ID"); last != "" {
 		n, ok := ParseDigits(last)
 		if !ok || n >= MaxNumber {

@@ -85,8 +85,8 @@ func wireType(k protoreflect.Kind) protowire.Type {
 
 // wireCheck counts the elements of one body.
 type wireCheck struct {
-	// ops counts the operations of the batch. elements also counts the operations inside its txns,
-	// the comparisons and the guards.
+	// ops counts the batch's top-level operations. elements counts operations at any depth, comparisons, guards
+	// and increments.
 	ops, elements int
 }
 

@@ -27,7 +27,8 @@ type Error struct {
 	path []string
 	Pos  int
 	Text string
-	// Refused is set if the document is well formed but exceeds a limit.
+	// Refused, if not nil, is returned by Problem in place of a decoding error. Callers set it when a document
+	// has too many operations or elements.
 	Refused *trivetpb.Problem
 }
 
@@ -109,7 +110,7 @@ func (d *Decoder) End() *Error {
 	return nil
 }
 
-// FieldSet is a set of fields, by their index in a form.
+// FieldSet is a set of fields, identified by their indexes in the list of names passed to Object.
 type FieldSet uint64
 
 func Fields(places ...int) FieldSet {
@@ -289,8 +290,8 @@ func (d *Decoder) Text() (string, *Error) {
 	return string(raw), err
 }
 
-// Raw reads a string. The result aliases the document if it has no escapes, has no spare capacity,
-// and is nil only on error.
+// Raw reads a string and returns its unescaped content. If the string has no escapes, the result aliases the
+// document and has no spare capacity. The result is nil only on error.
 func (d *Decoder) Raw() ([]byte, *Error) {
 	if err := d.expect('"', "a string"); err != nil {
 		return nil, err

@@ -35,7 +35,7 @@ func plain(x uint64) bool {
 	return ((x-ones*' ')&^x|(quote-ones)&^quote|(backslash-ones)&^backslash)&highs == 0
 }
 
-// AppendString appends s as a JSON string. It must be valid UTF-8.
+// AppendString appends s, which must be valid UTF-8, as a JSON string.
 func AppendString[T ~string | ~[]byte](b []byte, s T) []byte { return appendQuoted(b, TextOf(s)) }
 
 func appendQuoted(b []byte, s string) []byte { return append(AppendEscaped(append(b, '"'), s), '"') }
@@ -66,7 +66,8 @@ func EncodedLen(s string) int {
 	return n
 }
 
-// AppendEscaped appends a part of a JSON string, without quotes. It may begin or end inside a character.
+// AppendEscaped appends s as part of a JSON string, escaped but without quotes. s may begin or end in the
+// middle of a UTF-8 sequence.
 func AppendEscaped(b []byte, s string) []byte {
 	from := 0
 	for i := 0; i < len(s); {

@@ -21,8 +21,8 @@ const (
 	smallHistoryBytes = 24 << 20
 )
 
-// voterResources is a voter's report of its memory, disk space and readiness. Resources is nil if it did not
-// respond.
+// voterResources is a voter's report of its memory, disk space and readiness. Resources is nil if the voter did
+// not respond or reported none.
 type voterResources struct {
 	id string
 	*trivetpb.Resources

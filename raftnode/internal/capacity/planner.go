@@ -127,7 +127,8 @@ func (p *Planner) keepCapacity() {
 	}
 }
 
-// Measure asks the voters for their resources and returns the limits that follow.
+// Measure asks the voters for their resources, and returns the limits derived from them. Without a Policy it
+// returns no limits.
 func (p *Planner) Measure() store.Capacity {
 	if p.cfg.Policy == nil {
 		return store.Capacity{}
@@ -200,7 +201,7 @@ func (p *Planner) watchShortage() {
 	}
 }
 
-// CheckPromotion refuses to make a voter of a member that cannot hold the data. It would add no fault
+// CheckPromotion refuses to make a voter of a member that cannot hold the data. Such a voter would add no fault
 // tolerance, or would lower the quota below the live data.
 func (p *Planner) CheckPromotion(ctx context.Context, id string) error {
 	if p.cfg.Policy == nil {

@@ -65,8 +65,9 @@ func (r RestoreRoom) disk(v voterResources, fileBytes, heapBytes uint64) uint64 
 	return disk
 }
 
-// Check returns a QUOTA_EXCEEDED problem unless this member and a quorum can restore a file with the
-// given size and store.SnapshotInfo.HeapBytes.
+// Check returns a QUOTA_EXCEEDED problem if this member lacks the memory or disk space for a restore, or if
+// some voter lacks it and no quorum is known to have it. fileBytes is the backup's size, and heapBytes its
+// store.SnapshotInfo.HeapBytes.
 func (r RestoreRoom) Check(fileBytes, heapBytes uint64) *trivetpb.Problem {
 	lacks := func(v voterResources) string {
 		memory, current := r.memory(v, fileBytes, heapBytes)

@@ -36,8 +36,8 @@ func demands(now *store.Stats, r *trivetpb.Resources) [3]demand {
 	if !now.Settings.Capacity.Automatic { // with a fixed quota, the operator has waived the safety margins
 		memory.has = 2 * min(sizing.BaseCapacity(r.GetMemoryLimitBytes(), 0), math.MaxInt64)
 	}
-	// Count the deleted values in the history only up to the history's size: they leave it as other writes
-	// arrive, and need not keep a member out until then.
+	// Count deleted values only up to the history's size. Any excess leaves the history as other writes arrive,
+	// and should not keep a member out of service until then.
 	room := demand{now.Bytes + min(now.HistoryBytes, now.ObsoleteBytes), r.GetDiskRoomBytes(), "free disk space"}
 	full := demand{resource: room.resource}
 	if r.GetDiskFull() {

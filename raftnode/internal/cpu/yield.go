@@ -20,13 +20,14 @@ type Yielder struct {
 }
 
 const (
-	// A yield may take yieldBudgetPerItem for each item that it gains, plus one. After a slower yield, the next
-	// yieldsToSkip are skipped.
+	// A yield that gains n items may take (n+1)*yieldBudgetPerItem. After a slower yield, the next yieldsToSkip
+	// yields are skipped.
 	yieldBudgetPerItem = 200 * time.Microsecond
 	yieldsToSkip       = 100
 )
 
-// Before is called before a batch is formed. waiting returns the number of pending items.
+// Before yields the processor if that is likely to enlarge the next batch. Call it before forming each batch.
+// waiting returns the number of pending items.
 func (y *Yielder) Before(waiting func() int) {
 	if !y.due() {
 		return

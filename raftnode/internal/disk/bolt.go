@@ -8,7 +8,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// RecoverCorruption converts bolt's panic on a corrupt page into an error.
+// RecoverCorruption converts a panic, such as bolt's on a corrupt page, into an error in *err. It must be
+// deferred.
 func RecoverCorruption(path string, err *error) {
 	if r := recover(); r != nil {
 		*err = fmt.Errorf("%s is corrupt: %v", path, r)
@@ -20,7 +21,7 @@ func RecoverCorruption(path string, err *error) {
 // s for 20 GiB.
 const lockTimeout = 15 * time.Second
 
-// OpenBolt opens a bolt file. It fails if a file that should exist is missing.
+// OpenBolt opens a bolt file. Unless fresh is set, the file must exist and pass CheckBolt.
 func OpenBolt(path string, fresh bool) (b *boltstore.BoltStore, err error) {
 	defer RecoverCorruption(path, &err)
 	if !fresh {

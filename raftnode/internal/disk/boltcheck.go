@@ -51,9 +51,9 @@ func checkBolt(path string, locked time.Duration) (err error) {
 	return nil
 }
 
-// checkPages finds pages that are both free and in use, which bolt would overwrite, or neither. Such corruption
-// can also cause a panic several writes later. readAllPages must run first, because Check reads in its own
-// goroutine, where a fault cannot be recovered.
+// checkPages finds pages that are both free and in use, which bolt would overwrite, and pages that are neither.
+// Such corruption can also cause a panic several writes later. readAllPages must run first, because Check reads
+// in its own goroutine, where a fault cannot be recovered.
 func checkPages(tx *bbolt.Tx) (first error) {
 	for err := range tx.Check() { // drain the channel, or bolt's goroutine leaks
 		first = cmp.Or(first, err)

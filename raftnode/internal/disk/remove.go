@@ -18,7 +18,8 @@ const (
 	shrinkPause = 10 * time.Millisecond
 )
 
-// OpenToRemove opens a file for a later Shrink. It fails if the file system has no link counts.
+// OpenToRemove opens a file for a later Shrink. It returns errors.ErrUnsupported if the file system reports a
+// link count of 0 for the file, because Shrink could then not tell whether the file still has a link.
 func OpenToRemove(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {

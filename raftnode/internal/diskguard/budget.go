@@ -56,7 +56,8 @@ const (
 	// Low means that the next snapshot and log segment may fit only after a compaction. Optional files are
 	// removed, the log is kept as short as possible, and writes are throttled during snapshots.
 	Low
-	// Full means that the next snapshot and log segment would not fit even after a compaction.
+	// Full means that the next snapshot and log segment would not fit even after a compaction. A disk is also
+	// Full if it stays almost out of free space, or if it is short of space and no snapshot can succeed.
 	Full
 )
 

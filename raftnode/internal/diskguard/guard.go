@@ -131,8 +131,8 @@ func (g *Guard) usage() (log, snapshots uint64) {
 	return disk.Usage(filepath.Join(g.cfg.Dir, "raft")), disk.Usage(filepath.Join(g.cfg.Dir, "snapshots"))
 }
 
-// keepBudget updates the budget every second, and after every CheckBytes appended to the log. It runs until the
-// member stops.
+// keepBudget updates the budget every second, and whenever another CheckBytes have been appended to the log. It
+// runs until the member stops.
 func (g *Guard) keepBudget() {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()

@@ -2,22 +2,21 @@ package diskguard
 
 import "time"
 
-// A lull is a period of lullWindow in which no second saw heavyBytesPerSecond of log applied (about 8,000 small
-// puts). The window outlasts an election or a long garbage collection on the leader, which would otherwise
-// start the snapshots of all members at once.
+// A lull is a period of lullWindow in which less than heavyBytesPerSecond of log (about 8,000 small puts) is
+// applied in every second. The window outlasts an election or a long garbage collection on the leader, which
+// would otherwise start the snapshots of all members at once.
 const (
 	lullWindow          = 12 * time.Second
 	heavyBytesPerSecond = 1 << 20
 )
 
-// waitForLull defers a due snapshot until a lull, because a member with many small keys would
-// otherwise spend much of its time on snapshots under full load (BenchmarkSnapshotCost).
-// It returns early if the log
-// reaches the size of the state, disk space runs low, or done is closed, and reports whether disk
-// space was the reason. state returns the store's Stats.Bytes and backlog the budget's BacklogBytes.
+// waitForLull defers a due snapshot until a lull, because a member with many small keys would otherwise spend
+// much of its time on snapshots under full load (BenchmarkSnapshotCost). It returns early if mayWait forbids
+// further deferral, disk space runs low, the snapshot is no longer due, or done is closed, and reports whether
+// disk space was the reason. state returns the store's Stats.Bytes and backlog the budget's BacklogBytes.
 func (s *schedule) waitForLull(done <-chan struct{}, state, backlog func() uint64) (lowOnSpace bool) {
 	before, _ := s.due()
-	initial := state() // an upper bound for size: new keys grow the state faster than the log, which would never reach it
+	initial := state() // caps size: new keys grow the state faster than the log, so the log would never catch up
 	// Count iterations instead of reading the clock, so that a paused process sees no lull.
 	for quiet := time.Duration(0); quiet < lullWindow; {
 		size := min(initial, state())

@@ -112,7 +112,8 @@ func (g *Guard) PrepareSnapshot(bytes uint64) {
 // snapshotOverheadBytes is for a snapshot's directory, its meta.json and partly used blocks.
 const snapshotOverheadBytes = 256 << 10
 
-// PrepareTransfer frees space for the leader's snapshot, or refuses it. An attempt that cannot succeed would only fill the disk.
+// PrepareTransfer frees space for the leader's snapshot, and returns an error if the snapshot still does not
+// fit. A transfer that cannot succeed would only fill the disk.
 func (g *Guard) PrepareTransfer(bytes uint64) error {
 	need := func() uint64 { return bytes + CheckBytes }
 	if g.PrepareSnapshot(need()); g.reclaim(need, true, g.cfg.Timeout) {

@@ -9,12 +9,12 @@ import (
 // schedule decides when a snapshot is due, by the bytes applied since the last one. They include the work of
 // commands that take longer than their size suggests (store.Store.Work).
 //
-// A snapshot's cost grows with the state, not with the writes. So a large one waits for as much log as its own size
-// (span), and under heavy writes for more (lull.go). The price is a longer replay at a start, so a lowered limit
-// disables both. The disk's budget bounds all of this.
+// A snapshot's cost grows with the state, not with the writes. So a large snapshot waits for as much log as its
+// own size (span), and under heavy writes for more (lull.go). The price is a longer replay at startup, so a
+// limit below DefaultLogBytes disables both delays. The disk's budget bounds all of this.
 //
-// Members apply the same entries, and would all take their snapshots at once. So each lowers its threshold by up to a
-// quarter at random.
+// Members apply the same entries, and would all take their snapshots at once. So each lowers its threshold by
+// up to a quarter at random.
 type schedule struct {
 	wake  chan struct{} // signaled when a snapshot is due; capacity 1
 	limit int64
@@ -90,7 +90,8 @@ func (s *schedule) applied(bytes int) {
 	}
 }
 
-// dueAfter makes the next snapshot due now if at least bytes were applied since the last.
+// dueAfter makes the next snapshot due now if at least the given number of bytes were applied since the last
+// attempt.
 func (s *schedule) dueAfter(bytes int64) {
 	s.mu.Lock()
 	if s.bytes >= bytes {
@@ -218,7 +219,7 @@ func (g *Guard) Restored(fileBytes int64) {
 	g.schedule.restored(int64(g.member.Snapshots().LatestBytes))
 }
 
-// Behind returns the bytes of log applied since the latest successful snapshot.
+// Behind returns the total cost that Applied has counted since the latest successful snapshot, in bytes.
 func (g *Guard) Behind() int64 { return g.schedule.behind() }
 
 // SnapshotBeforeStop reports whether a stopping member should take a final snapshot. If so, no other snapshot

@@ -29,7 +29,7 @@ func (g *Guard) underPressure() bool {
 	}
 	v, memory, b := g.view.Load(), g.cfg.MemoryBytes, g.Budget()
 	if v == nil {
-		return b.State >= Low && g.schedule.isDue() // throttle already: a busy member can fill a segment before the snapshot starts
+		return b.State >= Low && g.schedule.isDue() // throttle even now: a busy member can fill a segment before the snapshot starts
 	}
 	// A deferred snapshot is late from its start. That is harmless as long as the log stays within
 	// BacklogBytes.
@@ -52,5 +52,5 @@ func (g *Guard) Throttle(bytes int) {
 	}
 }
 
-// AppendedBytes returns the total that was passed to Throttle.
+// AppendedBytes returns the total number of bytes passed to Throttle.
 func (g *Guard) AppendedBytes() uint64 { return g.appended.Load() }

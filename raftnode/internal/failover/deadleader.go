@@ -110,7 +110,7 @@ type silence struct {
 	timedOutIn uint64
 }
 
-// noteTimeout records the current leader, or that this voter's timeout has expired. In that case raft has
+// noteTimeout records the current leader, or that this voter's timeout has expired. After a timeout, raft has
 // forgotten the leader, and requests pre-votes without leaving the term.
 func (f *Monitor) noteTimeout() {
 	term, leader := f.member.CurrentTerm(), f.member.LeaderID()
@@ -136,7 +136,8 @@ func (f *Monitor) silent(leader string) (bool, time.Duration) {
 }
 
 // DeadLeader returns the leader of this voter's term if it is dead, or if it is silent and some voter's timeout
-// has expired. Otherwise it returns "".
+// has expired. It returns "" otherwise, and also if this member should not campaign, for example because it is
+// slow, leaving or not a voter.
 func (f *Monitor) DeadLeader() (leader string, term uint64) {
 	s := &f.silence
 	s.mu.Lock()
@@ -162,8 +163,8 @@ type logEnd struct {
 	id          string
 }
 
-// before reports whether a is a better candidate than b. The more up-to-date log wins. Ties go by ID, starting
-// after the ID after and wrapping around.
+// before reports whether a is a better candidate than b. The more up-to-date log wins. Ties go to the lowest ID
+// that is greater than after, or if neither ID is greater, to the lowest ID.
 func (a logEnd) before(b logEnd, after string) bool {
 	switch {
 	case a.term != b.term:

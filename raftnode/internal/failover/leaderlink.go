@@ -38,7 +38,8 @@ func (l *leaderLink) suspect() {
 	}
 }
 
-// leaderGone reports whether the current term's leader refuses connections, or no request reaches it.
+// leaderGone reports whether the current term's leader refuses connections, or no request reaches it and no
+// overload explains that.
 func (f *Monitor) leaderGone(leader string) bool {
 	broken := f.leaderLink.brokenIn.Load()
 	return f.liveness.dead(leader) || broken != 0 && broken == f.member.CurrentTerm() && f.cfg.Health.Patience(leader) == 0
@@ -64,7 +65,7 @@ func (f *Monitor) testLeaderLink() {
 				continue
 			}
 			if !slices.ContainsFunc(f.otherVoters(), reaches) {
-				break // no voter is reachable, so the leader is not to blame
+				break // no other voter is reachable either, so the fault may be this member's
 			}
 			if follows() && f.leaderLink.brokenIn.Swap(term) == 0 {
 				f.cfg.Log.Warn("a probe of 10 KiB reaches another voter but not the leader, whose heartbeats arrive; check its network's MTU", "leader", leader)

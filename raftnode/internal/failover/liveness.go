@@ -84,8 +84,8 @@ func (l *liveness) watch(ctx context.Context, id string, p *livePeer) {
 		began := time.Now()
 		err := l.holdConnection(ctx, id, p)
 		if err == nil && time.Since(began) >= minRedialPause {
-			// The member may just have died, so redial at once. Back off only if it closes connections
-			// immediately.
+			// The member may just have died, so redial at once. A failed dial, or a connection that closed
+			// immediately, backs off below.
 			pause = minRedialPause
 			continue
 		}

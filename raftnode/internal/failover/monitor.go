@@ -95,7 +95,7 @@ func (f *Monitor) Dead(id string) bool { return f.liveness.dead(id) }
 // SuspectLink requests a test of the link to the leader, for example after a request was lost.
 func (f *Monitor) SuspectLink() { f.leaderLink.suspect() }
 
-// Replacements returns the number of elections that the Monitor has started.
+// Replacements returns the number of elections that the Monitor has started to replace a dead or silent leader.
 func (f *Monitor) Replacements() uint64 { return f.replacements.Load() }
 
 func (f *Monitor) votes() bool { return raftconf.IsVoter(f.member.Configuration(), f.cfg.ID) }

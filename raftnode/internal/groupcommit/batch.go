@@ -47,9 +47,9 @@ type Batch struct {
 	Commands [][]byte
 }
 
-// mustWait reports whether the next batch must wait, because the maximum number of batches is in
-// flight or because it would be smaller than one of them. Without the second condition, the first
-// caller to return from a large batch would occupy a slot alone and delay all the others.
+// mustWait reports whether the next batch of small proposals must wait, because the maximum number of batches
+// is in flight or because it would hold fewer proposals than one of them (largestProposals). Without the second
+// condition, the first caller to return from a large batch would occupy a slot alone and delay all the others.
 func (q *Queue) mustWait(inFlight, largestProposals int) bool {
 	return inFlight > 0 && (inFlight >= q.InFlight || len(q.queue) < largestProposals)
 }

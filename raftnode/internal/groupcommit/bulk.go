@@ -8,7 +8,7 @@ import "slices"
 const (
 	bulkCommands = maxBatchCommands / 2
 	bulkBytes    = maxBatchBytes / 2
-	// maxBulkBytesInFlight limits the total size of the bulk batches in flight. One batch may exceed it.
+	// No further bulk batch is sent while those in flight total maxBulkBytesInFlight or more.
 	maxBulkBytesInFlight = 4 << 20
 	// maxUnackedSeqs limits how many of this member's commands may overtake one that is unfinished
 	// (tooManyUnacked). It is half of store.MaxOpenSeqs, beyond which the state machine refuses a session's

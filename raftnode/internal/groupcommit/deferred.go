@@ -20,8 +20,9 @@ import (
 // deferredQueue holds deferred commands. It is used under Queue.mu.
 type deferredQueue struct {
 	queue []segment
-	// limit is the maximum number of commands in the next batch. It is twice the number that the last batch got
-	// applied, because a command that is deferred again is also written to the log again.
+	// limit is the maximum number of commands in the next batch. It is twice the number of commands in the last
+	// batch that were not deferred again, because a command that is deferred again is also written to the log
+	// again.
 	limit int
 	// inFlight is the one batch of deferred commands that has no outcome yet, or nil.
 	inFlight *Batch
@@ -87,7 +88,7 @@ func (q *Queue) settle(p *Proposal, i int, r *trivetpb.Result) {
 		c.stamp = stamp{}
 	}
 	c.state = queued
-	d.limit = max(d.limit-2, 0) // ended set the limit to twice the batch, so this leaves twice the number applied
+	d.limit = max(d.limit-2, 0) // ended allowed 2 per command in the batch; take back this command's share
 	if last := len(d.queue) - 1; last >= 0 && d.queue[last].p == p && d.queue[last].to == i {
 		d.queue[last].to++
 	} else {

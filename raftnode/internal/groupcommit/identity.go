@@ -152,7 +152,8 @@ func (q *Queue) opened(r *trivetpb.Result) {
 	case problem.Unknown, problem.Code == trivetpb.Code_NO_LEADER, problem.Code == trivetpb.Code_DRAINING:
 		// The next dispatch retries.
 	default:
-		// The session table is full. Fail the commands that need a session.
+		// The request was refused, for example because the session table is full. Fail the commands that need a
+		// session.
 		for _, s := range slices.Concat(q.queue, q.bulk.queue, q.deferred.queue) {
 			for i := s.from; i < s.to; i++ {
 				if c := &s.p.commands[i]; c.Kind == own && c.session == nil && c.state == queued {

@@ -22,9 +22,9 @@ type waitingExpire struct {
 	done    chan struct{}
 }
 
-// ProposeIn proposes an encoded leader command, only in the given term. It returns a channel that
-// is closed when the command is applied or abandoned, or nil if the term has ended or leadership is
-// being transferred.
+// ProposeIn proposes an encoded leader command, only in the given term. It returns a channel that is closed
+// when the command is applied or abandoned. It returns nil if the term has ended, the member has stopped, or
+// leadership is being transferred.
 func (q *Queue) ProposeIn(lead *Leadership, command []byte) <-chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -63,8 +63,9 @@ func (q *Queue) proposes(lead *Leadership) bool {
 	return q.lead == lead && !q.ended && q.paused != lead.Term
 }
 
-// releaseExpire creates the entry of the waiting Expire, unless an entry with the clock value now already
-// exists. It must be called before any other entry with that clock value is created.
+// releaseExpire creates the entry of the waiting Expire if the clock value now is later than that of every
+// existing entry. It abandons the Expire if its leadership may no longer propose. It must be called before any
+// other entry with that clock value is created.
 func (q *Queue) releaseExpire(now uint64) {
 	switch e := q.expire; {
 	case e == nil:

@@ -10,13 +10,13 @@ import (
 
 // Proposal holds one caller's pending commands.
 type Proposal struct {
-	// forwarded marks commands from another member. They are never forwarded again: they fail with NO_LEADER,
-	// and their origin retries at the new leader.
+	// forwarded marks commands from another member. They are never forwarded again: if this member does not
+	// lead, they fail with NO_LEADER, and their origin retries at the new leader.
 	forwarded bool
 	// bulk marks a proposal that waits in the bulkQueue.
 	bulk bool
-	// name is the token name that the commands are charged to. It is empty for forwarded commands,
-	// which their origin has charged.
+	// name is the token name that the commands are charged to. It is empty for commands without a token, and
+	// for forwarded commands, which their origin has charged.
 	name string
 	done chan struct{} // closed when every command has its result
 	// then, if set, is called with each command's result, with Queue.mu held.
@@ -111,8 +111,9 @@ func (q *Queue) submitAs(name string, commands []Command, forwarded bool) (*Prop
 	return p, nil
 }
 
-// Wait returns a proposal's results. If the context is done first, queued commands are withdrawn
-// unapplied, and those in flight have an unknown outcome.
+// Wait returns a proposal's results. If the context is done first, queued commands are withdrawn. The outcome
+// is then unknown for commands in flight, and for withdrawn commands whose earlier attempt may have been
+// applied.
 func (q *Queue) Wait(ctx context.Context, p *Proposal) []*trivetpb.Result {
 	select {
 	case <-p.done:
@@ -152,8 +153,8 @@ func (q *Queue) Wait(ctx context.Context, p *Proposal) []*trivetpb.Result {
 	return results
 }
 
-// sweep removes abandoned proposals once they make up half of the queue. Without a leader, the dispatcher would
-// never reach them.
+// sweep counts an abandoned proposal, and removes all of them once there are at least 64 and they make up half
+// of the queue. Without a leader, the dispatcher would never reach them.
 func (q *Queue) sweep() {
 	q.stale++
 	if q.stale < 64 || q.stale < (len(q.queue)+len(q.bulk.queue))/2 {

@@ -49,8 +49,8 @@ func (j *Judge) Wrote(took time.Duration, bytes int) {
 	j.diskIdleTicks = 0
 }
 
-// Probed records a voter's response to a probe. A nil report means that the voter is down, or runs a release
-// without probes.
+// Probed records a voter's response to a probe. A nil report makes the Judge forget the voter, for example
+// because it is down, was removed, or runs a release without probes.
 func (j *Judge) Probed(id string, roundTrip time.Duration, report *trivetpb.HealthReply) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -18,7 +18,7 @@ const (
 	// show a slowdown that affects them too.
 	confirmTicks = 3
 	// During a snapshot, a verdict takes snapshotTicks instead of confirmTicks, or severeSnapshotTicks if the
-	// delay reaches severeTicks, at which requests begin to time out.
+	// delay is at least severeTicks long. With such a delay, requests begin to time out.
 	snapshotTicks, severeSnapshotTicks, severeTicks = 60, 20, 2
 	// A verdict remains for minHoldTicks after the delay has ended, because a member may look healthy only
 	// while it has no clients. That time doubles at each relapse, up to maxHoldTicks.
@@ -62,7 +62,7 @@ func (v *Verdict) String() string {
 
 // State is the member's situation during a tick.
 type State struct {
-	// Voters includes this member, if it is one.
+	// Voters and Replicas count the members of each role, including this member.
 	Voters, Replicas int
 	Replica          bool
 	// Leader is the leader's ID, if one is known. LeadsTerm is the term that this member leads, or 0.
@@ -105,8 +105,8 @@ type Judge struct {
 	// persistent and occasional are this member's delays at the last tick.
 	persistent, occasional [causes]time.Duration
 	rare                   time.Duration // this member's rare disk delay at the last tick
-	// The numbers of consecutive ticks without a log write, without readiness, and with a delay that compare
-	// found.
+	// These count the consecutive ticks without a log write, without readiness, and in which compare returned a
+	// verdict, respectively.
 	diskIdleTicks, unreadyTicks, slowTicks int
 
 	now                                                       int // the current tick; the following fields are in ticks too
@@ -217,8 +217,8 @@ func (j *Judge) compareWithPeers(cause Cause, delay time.Duration, index int) *V
 	return nil
 }
 
-// healthyPeers returns the reports of the other voters, excluding except, that are serving and whose persistent
-// delay is negligible or far below the given one.
+// healthyPeers returns the reports of the other voters that are serving, are not slow, and have a persistent
+// delay that is negligible or far below the given one. It skips the voter whose ID is except.
 func (j *Judge) healthyPeers(delay time.Duration, except string) (reports []*trivetpb.HealthReply) {
 	for id, l := range j.links {
 		if r := l.report; id != except && r.Serving && !r.Slow && micros(r.PersistentMicros) < max(j.localFloor, delay/ratio) {

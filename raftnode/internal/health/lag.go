@@ -49,13 +49,14 @@ type awaited struct {
 // It does not block.
 func (j *Judge) Behind() *Verdict { return j.behind.Load() }
 
-// Lagging reports whether the member has a verdict of Behind or Verdict, and also trails the quorum right now.
-// A verdict alone may remain after the member has caught up. It does not block.
+// Lagging reports whether Behind or Verdict returns a verdict, and the member also trailed the quorum at the
+// last tick. A verdict alone may remain after the member has caught up. It does not block.
 func (j *Judge) Lagging() bool {
 	return j.lagging.Load() && (j.Behind() != nil || j.Verdict() != nil)
 }
 
-// quorumApplied returns the last entry that a quorum of other voters has applied, or 0.
+// quorumApplied returns the highest index that a quorum of other voters has applied, or 0 if too few have
+// reported.
 func (j *Judge) quorumApplied() uint64 {
 	var indexes []uint64
 	for _, l := range j.links {
@@ -85,7 +86,8 @@ func (t *trail) age(position uint64, next awaited) int {
 	return next.tick - (*t)[0].tick
 }
 
-// measureLag returns the age in ticks of the oldest entry that the member has not applied, and of the oldest that its log lacks.
+// measureLag returns two ages in ticks: of the oldest entry that a quorum has applied but this member has not,
+// and of the oldest entry that the leader has applied but this member's log lacks.
 func (j *Judge) measureLag(s State) (applied, stored int) {
 	l, quorum, leader := &j.lag, j.quorumApplied(), awaited{tick: j.now, serving: s.Ready}
 	if link := j.links[s.Leader]; link != nil {
@@ -108,7 +110,7 @@ func (j *Judge) judgeLag(s State) {
 	found := &Verdict{Cause: Lag, Delay: time.Duration(ticks) * j.tick}
 	l.recent.observe(found.Delay)
 	l.recent.tick()
-	// Lag that waits for a CPU can explain is left to judgeDelays, because the cause may be overload. Nor does
+	// If CPU delays can explain the lag, leave it to judgeDelays, because the cause may be overload. Nor does
 	// lag count if the quorum trails the leader too: all followers then advance by large batches, and which one
 	// is last is chance.
 	late := min(found.Delay, l.recent.occasional()) >= max(behindTicks*j.tick, ratio*j.occasional[CPU], ratio*l.recentQuorum.latest())

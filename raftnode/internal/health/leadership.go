@@ -39,8 +39,9 @@ func (j *Judge) PeerDeclines(id string) bool {
 	return j.links[id] != nil && !mayLead(j.links[id].report)
 }
 
-// MayHandOver reports whether the limit on leadership transfers (maxHandovers) allows this member to make one.
-// A transfer by a member that stayed slow as a follower does not count toward the limit.
+// MayHandOver reports whether this member may transfer leadership for being slow. Within handoverTicks, each
+// member may do so once, and at most maxHandovers members in all. A transfer by a member that stayed slow as a
+// follower does not count toward these limits.
 func (j *Judge) MayHandOver() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()

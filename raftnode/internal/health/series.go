@@ -29,7 +29,8 @@ func (s *series) tick() {
 	s.past[0], s.current = s.current, 0
 }
 
-// reached returns the longest delay that occurred in at least count of the last ticks.
+// reached returns the longest delay that was reached or exceeded in at least count ticks. ticks is the number
+// of recent ticks to consider.
 func (s *series) reached(count, ticks int) time.Duration {
 	sorted := s.past
 	slices.Sort(sorted[:ticks])

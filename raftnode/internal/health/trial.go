@@ -17,8 +17,9 @@ const (
 	minTrialBytes, maxTrialBytes = 2 << 10, 4 << 20
 	// trialTimeoutTicks is the timeout of a trial. A trial that reaches it counts as late.
 	trialTimeoutTicks = 2
-	// trialPauseTicks is the pause after a trial that changed nothing. It limits the trials' traffic to a
-	// sixteenth of the log's.
+	// trialPauseTicks is the pause after a timely trial, and between the trials of a member that has a Link
+	// verdict. A trial sends one tick's worth of the log, so trials at this interval add about a sixteenth to
+	// the log's traffic.
 	trialPauseTicks = 16
 	// trialsToLose is the number of consecutive trials that a leader must lose, so that one unlucky trial does
 	// not decide.
@@ -57,9 +58,10 @@ type trials struct {
 	bytesPerTick uint64
 
 	next int // the tick from which this member may begin another trial
-	// request asks the other voters to repeat a trial that was late on the leader. It expires at the tick next.
+	// request asks the other voters to repeat a trial that was late on the leader. It expires when Judge.now
+	// reaches next.
 	request *trivetpb.LinkTrial
-	took    time.Duration // the leader's own time in the trial of request
+	took    time.Duration // the leader's own time in the requested trial, capped at Trial.rateLimit
 	lost    int
 	// result is this member's time in the latest trial that it repeated for the leader.
 	result *trivetpb.LinkTrial
@@ -164,7 +166,7 @@ func (j *Judge) judgeTrial(s State) {
 	if t.term == 0 {
 		t.request = nil
 	}
-	if t.term == 0 && t.leader != "" { // reset only under another leader: one on a slow link may lose its lease and be reelected
+	if t.term == 0 && t.leader != "" { // keep the count while there is no leader: a leader on a slow link may lose its lease and be reelected
 		t.lost = 0
 	}
 	if t.request == nil {

@@ -60,8 +60,9 @@ type Conn struct {
 	closed          bool
 }
 
-// check returns an error if the connection is closed or the deadline has passed. Otherwise it returns a function that blocks
-// until either may have happened, wake is closed, or due is reached.
+// check returns an error if the connection is closed or the deadline has passed. Otherwise it returns a
+// function that blocks until the connection is closed, a deadline changes, the given deadline passes, wake is
+// closed, or due is reached.
 func (c *Conn) check(deadline *time.Time) (wait func(wake <-chan struct{}, due time.Time), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -177,7 +178,8 @@ func (c *Conn) Write(b []byte) (int, error) {
 	}
 }
 
-// send queues as much as the window has room for, and returns a channel that is closed when there may be more.
+// send queues as much of b as fits in the window, and returns a channel that is closed when the window may have
+// room again.
 func (n *Net) send(p *pipe, b []byte, latency time.Duration) (_ int, wake <-chan struct{}, _ error) {
 	n.Mu.Lock()
 	defer n.Mu.Unlock()

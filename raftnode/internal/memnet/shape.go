@@ -7,7 +7,8 @@ type Shape struct {
 	// MTU, if set, makes a stream stall at its first write of more bytes, as TCP does when large packets are
 	// dropped.
 	MTU int
-	// Rate is in bytes per second and direction. The host's streams take turns.
+	// Rate is the bandwidth of each direction, in bytes per second. The host's streams share it by taking
+	// turns.
 	Rate int
 }
 

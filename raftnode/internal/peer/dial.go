@@ -130,7 +130,7 @@ func (p *Port) introduce(id string) (hello *trivetpb.Hello, handleReply func(*tr
 	return hello, p.Members.Introduce(id, hello)
 }
 
-// dialAt connects to a member at an address, and is the calling side of the handshake.
+// dialAt connects to a member at an address, and performs the calling side of the handshake.
 func (p *Port) dialAt(ctx context.Context, kind byte, id, address string) (net.Conn, error) {
 	c, err := p.connect(ctx, id, address)
 	if err != nil {
@@ -188,7 +188,8 @@ func (p *Port) newRefusal(id, sentence string) bool {
 	return sentence != "" && !again
 }
 
-// Refusals returns the latest reasons for rejected peer connections.
+// Refusals returns the reasons why outgoing connections were refused, whether by the peer or by this member.
+// The result is sorted, and has at most one reason per peer.
 func (p *Port) Refusals() []string {
 	p.Mu.Lock()
 	defer p.Mu.Unlock()

@@ -40,7 +40,8 @@ func (f *Frames) Write(m frameMessage) error {
 	return err
 }
 
-// Read decodes the next frame into an empty message, copying all bytes.
+// Read decodes the next frame into m, which must be empty. The decoded message shares no memory with the read
+// buffer.
 func (f *Frames) Read(m vtMessage) error {
 	frame, err := f.readFrame(f.buf)
 	if err == nil {

@@ -30,7 +30,7 @@ type Port struct {
 	cluster string
 	ID      string
 	DialTo  func(ctx context.Context, address string) (net.Conn, error)
-	// Address returns a member's current address.
+	// Address returns a member's configured address, or an error if the member is unknown.
 	Address func(id string) (string, error)
 	// Serve handles a stream of peer requests until the connection closes.
 	Serve func(from Caller, c net.Conn)
@@ -308,9 +308,9 @@ func (p *Port) member(id string) bool {
 	return err == nil
 }
 
-// closeOldAddressConns closes a member's connections that have the same direction as the new connection now,
-// but another address. The member's old host may have vanished without closing them. They would otherwise time
-// out one by one, and count toward maxConnsPerPeer meanwhile.
+// closeOldAddressConns is called with a member's new connection. It closes the member's connections that have
+// the same incarnation and direction, but another address. The member's old host may have vanished without
+// closing them. They would otherwise time out one by one, and count toward maxConnsPerPeer meanwhile.
 func (p *Port) closeOldAddressConns(now Conn) {
 	p.Mu.Lock()
 	conns := maps.Clone(p.Conns)

@@ -245,8 +245,8 @@ func NewClients(port *Port) *Clients {
 	return &Clients{port: port, clients: map[string]*client{}}
 }
 
-// Call sends a request and waits for the response. Its error wraps ErrNotSent, ErrPeerLost or, if a
-// sent request timed out, the context's error.
+// Call sends a request and waits for the response. Its error wraps ErrNotSent, ErrPeerLost or, if ctx was done
+// after the request was queued, the context's error.
 func (p *Clients) Call(ctx context.Context, id string, req *trivetpb.PeerRequest) (*trivetpb.PeerReply, error) {
 	reply, err := p.client(id).call(ctx, req)
 	if err != nil {
@@ -255,9 +255,9 @@ func (p *Clients) Call(ctx context.Context, id string, req *trivetpb.PeerRequest
 	return reply, nil
 }
 
-// Begin sends a request without blocking. Unless the call is dropped, its outcome is delivered once
-// to the channel, which must have capacity. Begin returns false and delivers nothing if the
-// connection is missing or full.
+// Begin sends a request without blocking. Unless the call is dropped, its outcome is delivered once to the
+// channel, which must have capacity. Begin returns false and delivers nothing if it cannot queue the request,
+// for example because there is no connection or the send queue is full.
 func (p *Clients) Begin(id string, req *trivetpb.PeerRequest, to chan<- Response) (Call, bool) {
 	c := p.client(id)
 	c.mu.Lock()
@@ -315,7 +315,8 @@ type stream struct {
 	mu      sync.Mutex
 	lastID  uint64
 	pending map[uint64]chan<- Response // by request ID; each channel has capacity for the response
-	// silentSince is when the first request was sent since the peer was last heard, or zero.
+	// silentSince is the time of the first request that was begun after the peer last sent anything. It is zero
+	// if there is no such request.
 	silentSince time.Time
 	ended       bool
 }
@@ -333,8 +334,8 @@ type Call struct {
 }
 
 // begin sends a request, and waits for room in the queue until ctx is done. After an error, the request was
-// certainly not sent. With ErrNotSent, nothing is delivered to the channel; with ErrPeerLost, the loss of the
-// connection already was.
+// certainly not sent. With ErrNotSent, nothing is delivered to the channel. With ErrPeerLost, the channel has
+// already received a Response that reports the lost connection.
 func (s *stream) begin(ctx context.Context, req *trivetpb.PeerRequest, to chan<- Response) (Call, error) {
 	s.mu.Lock()
 	if s.ended {

@@ -89,7 +89,7 @@ var errNoTLS = errors.New("it does not use TLS")
 // support do.
 var errMaybeNoTLS = errors.New("the connection was closed in the TLS handshake")
 
-// errDistrusted aborts a TLS handshake with a peer that cannot prove to be the called member.
+// errDistrusted reports that a dialed peer cannot prove that it is the intended member.
 type errDistrusted struct{ why string }
 
 func (e *errDistrusted) Error() string { return e.why }
@@ -151,7 +151,7 @@ func refuseTLS(socket net.Conn, id string) error {
 	return errors.New(refused)
 }
 
-// tlsConn is a TLS connection with an authenticated peer's proof.
+// tlsConn is a TLS connection together with the Proof from the peer's certificate.
 type tlsConn struct {
 	*tlsconn.Conn
 	socket net.Conn

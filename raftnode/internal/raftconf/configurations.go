@@ -128,8 +128,8 @@ func (c *Configurations) Commit(index uint64, conf raft.Configuration, through u
 	return true
 }
 
-// Now returns the latest applied configuration, which must not be modified, its index, and a
-// channel that is closed on the next change.
+// Now returns the latest applied configuration, which must not be modified, its index, and a channel that is
+// closed on the next change. The configuration is empty until this member has applied its own admission.
 func (c *Configurations) Now() (raft.Configuration, uint64, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -184,16 +184,16 @@ func (c *Configurations) Known() Known {
 	return k
 }
 
-// Admits reports whether to admit a peer with the given data directory. It must be in the latest
-// configuration or the committed one (its removal may still fail), or claim a later one that this
-// member has not seen.
+// Admits reports whether to admit a peer with the given ID and incarnation. The peer must be in the latest
+// configuration or the committed one (its removal may still fail), or claim a configuration later than the
+// committed one.
 func (k Known) Admits(id, incarnation string, claim uint64) bool {
 	return hasIncarnation(k.Newest, id, incarnation) || hasIncarnation(k.Certain, id, incarnation) || claim > k.Index
 }
 
-// Witnesses reports whether a peer's evidence of a rollback counts. The peer must be in the latest
-// configuration, or claim a later one. A removed member's evidence does not count, because removing a member
-// gives up any data that only it holds.
+// Witnesses reports whether a peer's evidence of a rollback counts. If this member knows a configuration, the
+// peer must be in the latest one, or claim a later one. A removed member's evidence does not count, because
+// removing a member gives up any data that only it holds.
 func (k Known) Witnesses(id, incarnation string, claim uint64) bool {
 	return k.NewestIndex == 0 || hasIncarnation(k.Newest, id, incarnation) || claim > k.NewestIndex
 }

@@ -107,7 +107,8 @@ func IncarnationsOf(conf raft.Configuration) map[string]string {
 	return incarnations
 }
 
-// MatchesIncarnation reports whether a configured server matches a member's incarnation.
+// MatchesIncarnation reports whether a configured server has the given incarnation. A server whose incarnation
+// is unknown matches any.
 func MatchesIncarnation(s raft.Server, incarnation string) bool {
 	of := IncarnationOf(s)
 	return of == "" || of == incarnation
@@ -119,7 +120,8 @@ func hasIncarnation(conf raft.Configuration, id, incarnation string) bool {
 	return ok && MatchesIncarnation(s, incarnation)
 }
 
-// IsAddress reports whether peers could dial an address.
+// IsAddress reports whether s is a HOST:PORT of at most maxAddress bytes, with a non-empty host and a non-zero
+// numeric port.
 func IsAddress(s string) bool {
 	host, port, err := net.SplitHostPort(s)
 	if err != nil || len(s) > maxAddress || host == "" {

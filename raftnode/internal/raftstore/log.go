@@ -17,19 +17,20 @@ import (
 // Log is raft's log store. It wraps package wal or raft-boltdb and adds:
 //
 //   - Fencing. An entry is rejected if raft stamped it with a term other than its proposer's (logentry/meta.go).
-//   - A checksum, added when an entry is first stored and verified on every store and read. raft-wal verifies its own
-//     only during recovery, and bolt never does.
-//   - Poisoning after a failed write. A failed fsync is never retried, because the kernel may have dropped the dirty
-//     pages and would then report success (Rebello et al., "Can Applications Recover from fsync Failures?", 2020).
-//   - A watchdog (watchdog.go). A leader with a hung disk would otherwise stay leader, since other goroutines send
-//     raft's heartbeats (raft issues 503, 666).
+//   - A checksum, added when an entry is created and verified when it is stored or read from disk. raft-wal
+//     verifies its own only during recovery, and bolt never does.
+//   - Poisoning after a failed write. A failed fsync is never retried, because the kernel may have dropped the
+//     dirty pages and would then report success (Rebello et al., "Can Applications Recover from fsync
+//     Failures?", 2020).
+//   - A watchdog (watchdog.go). A leader with a hung disk would otherwise stay leader, since other goroutines
+//     send raft's heartbeats (raft issues 503, 666).
 //   - A cache of recent entries, so that replicating and applying them needs no disk reads.
 //   - Reads that are bounded by bytes (lazy.go).
 //   - A write queue, so that raft does not wait for the disk (writebehind.go).
 //   - Handling of snapshots received from the leader (snapshot.go).
 //   - A check that the leader does not contradict applied entries (applied.go).
 //
-// A poisoned store fails all further calls and stops the member (Node.fail).
+// A poisoned store fails all further writes and stops the member (Node.fail).
 type Log struct {
 	Inner raft.LogStore
 	Where string // the log's path, for errors
@@ -110,7 +111,8 @@ func (g *Log) Close(why error) {
 	g.synced.Broadcast()
 }
 
-// poison makes every later call fail with err, and takes the member out of service.
+// poison makes later writes and uncached reads fail with err, and takes the member out of service. It does
+// nothing if the store is already poisoned or closed.
 func (g *Log) poison(err error) {
 	g.mu.Lock()
 	first := g.broken == nil
@@ -130,9 +132,9 @@ func (g *Log) err() error {
 	return g.broken
 }
 
-// abandon terminates the calling raft goroutine after the member has failed. Its deferred calls run, so
-// Shutdown can still join it. Returning an error would make raft panic, and crash a program that embeds the
-// member. Before raft has started, abandon does nothing.
+// abandon terminates the calling raft goroutine when the member has failed or is shutting down. Its deferred
+// calls run, so Shutdown can still join it. Returning an error would make raft panic, and crash a program that
+// embeds the member. Before raft has started, abandon does nothing.
 func (g *Log) abandon() {
 	g.mu.Lock()
 	running := g.running

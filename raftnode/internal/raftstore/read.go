@@ -32,7 +32,8 @@ func (g *Log) GetLog(index uint64, l *raft.Log) error {
 	return g.read(index, l)
 }
 
-// ErrGone is returned by Read for a compacted entry.
+// ErrGone is returned for an entry that has been compacted. Load also returns it for an entry that has been
+// replaced.
 var ErrGone = errors.New("the log entry has been compacted")
 
 // Read is like GetLog for callers other than raft. It returns ErrGone for a compacted entry and

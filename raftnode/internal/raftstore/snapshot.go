@@ -34,8 +34,8 @@ import (
 //  4. A request that starts right after the snapshot is not checked against raft's cached last entry,
 //     which may be the deposed leader's (matchSnapshot in transport/transport.go).
 
-// Snapshot records the end of a durable snapshot, and deletes the log up to there if it diverges
-// from the snapshot. It is also called at startup, in case a crash interrupted it.
+// Snapshot records the end of a durable snapshot, and deletes the log up to there if it diverges from the
+// snapshot. It is also called at startup, in case a crash interrupted that deletion.
 func (g *Log) Snapshot(index, term uint64) {
 	g.mu.Lock()
 	newer := index > g.snapshotIndex

@@ -45,7 +45,8 @@ type commitPoller struct {
 // FollowClosely makes a follower poll for commits even if nothing waits for them.
 func (rd *Reader) FollowClosely() { rd.commitPoll.closely.Store(true) }
 
-// WatchPauses records that a busy watch will buffer its events for the given duration.
+// WatchPauses records that a busy watch will buffer its events for the given duration. It ignores durations
+// below QuietPause.
 func (rd *Reader) WatchPauses(left time.Duration) {
 	if left >= QuietPause {
 		rd.commitPoll.paused.Store(int64(time.Since(rd.started) + left))

@@ -85,7 +85,7 @@ func (p *poll) find(id string) *voter {
 	return nil
 }
 
-// first returns how many voters to ask initially, given that the round needs need more acks.
+// first returns how many voters to ask initially. need is the number of acks that the round still requires.
 func (p *poll) first(need int, now time.Time) int {
 	if now.Sub(p.askedAll) < AskAllEvery {
 		return min(need, len(p.order))

@@ -50,8 +50,8 @@ type lane struct {
 // A round is one run of f.
 type round struct {
 	joined int // number of readers; guarded by rounds.mu until the round begins
-	// done is closed once ri and err are set. soon is closed at the same time, or earlier if the timer late
-	// fires after lateAfter.
+	// done is closed once ri and err are set. soon is closed when the round ends or when lateAfter has passed,
+	// whichever comes first. late is the timer for lateAfter.
 	done, soon chan struct{}
 	late       *time.Timer
 	ri         Index
@@ -101,8 +101,8 @@ func (r *rounds) join(ctx context.Context) (Index, error) {
 	}
 }
 
-// wakeLane wakes the first idle lane, if there is one. It returns false if the member has stopped. The
-// caller must hold mu.
+// wakeLane wakes the first idle lane within the current width, if there is one. It returns false if the lane's
+// goroutine cannot be started because the member has stopped. The caller must hold mu.
 func (r *rounds) wakeLane() bool {
 	for i := range r.width() {
 		l := &r.lanes[i]

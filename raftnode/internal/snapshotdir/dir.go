@@ -66,7 +66,7 @@ func Open(path string, log *slog.Logger) (*Dir, error) {
 	return d, syncDir(path)
 }
 
-// tidy removes unfinished snapshots. It fails if a directory with another name holds a snapshot newer than
+// tidy removes unfinished snapshots. It fails if a misnamed subdirectory holds a snapshot that is newer than
 // newest.
 func (d *Dir) tidy(newest name) error {
 	entries, err := os.ReadDir(d.path)

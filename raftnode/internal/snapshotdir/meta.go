@@ -106,8 +106,8 @@ func corruptionError(format string, args ...any) error {
 
 const advice = "; if trivet status shows a healthy quorum of other members, replace this member (trivet cluster remove, then trivet serve --join with an empty directory); otherwise keep its directory, and recover another member or restore a backup"
 
-// WithoutAdvice strips from a Dir's error the advice for a member that cannot start. It does not apply to a
-// running member, which can write a new snapshot.
+// WithoutAdvice strips the operator advice from an error returned by a Dir. The advice is meant for a member
+// that cannot start, and does not apply to a running member, which can write a new snapshot.
 func WithoutAdvice(err error) error {
 	if text, ok := strings.CutSuffix(err.Error(), advice); ok {
 		return errors.New(text)

@@ -28,8 +28,8 @@ var syncFile, syncDir = (*os.File).Sync, disk.SyncDir
 
 var errCancelled = errors.New("the snapshot was cancelled")
 
-// Create starts a snapshot and returns its *Sink. It supersedes one with the same last entry
-// regardless of the clock, because recovery rewrites the same state with different members.
+// Create starts a snapshot and returns its *Sink. The new snapshot supersedes an existing one with the same
+// last entry even if the clock has gone back, because recovery rewrites the same state with different members.
 func (d *Dir) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	if version != raft.SnapshotVersionMax {
 		return nil, fmt.Errorf("cannot write raft snapshot version %d", version)
@@ -68,7 +68,8 @@ func (s *Sink) Write(p []byte) (int, error) {
 	return s.sum.Write(p)
 }
 
-// Close makes the snapshot durable and removes older ones. Later calls return the same result.
+// Close makes the snapshot durable, and removes all but the newest [Retained] snapshots. Later calls return the
+// same result.
 func (s *Sink) Close() error {
 	if s.ended {
 		return s.err

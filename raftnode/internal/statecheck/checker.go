@@ -20,7 +20,9 @@ type Member interface {
 	LeaderID() string
 	Configuration() raft.Configuration
 	AwaitApplied(ctx context.Context, index uint64) error
-	// ProbedLeader is called with the outcome of each request to the leader, and Spoke after each contact with a member.
+	// ProbedLeader is called with the outcome of each periodic request to the leader, or with an error if no
+	// leader is known. Spoke is called for the leader when it responds to such a request, and for a follower
+	// that sends one.
 	ProbedLeader(term uint64, err error)
 	Spoke(id string)
 	// Diverge takes the member out of service.
@@ -66,7 +68,8 @@ func New(ctx context.Context, cfg Config, member Member) *Checker {
 // Start starts the comparisons. Raft must be running.
 func (ck *Checker) Start() { ck.member.Spawn(ck.compareStates) }
 
-// Record must be called with the state hash after each entry or snapshot, before AwaitApplied returns for it.
+// Record must be called with the state hash after an entry is applied or a snapshot is restored, before
+// AwaitApplied returns for that index.
 func (ck *Checker) Record(index, hash uint64) { ck.ring.record(index, hash) }
 
 // ReportOf returns a member's latest report, or the zero value.

@@ -63,7 +63,8 @@ func (ck *Checker) compareWithLeader() {
 	ck.compared(leader, mine, reply.GetHash().Hash)
 }
 
-// compared compares this member's hash with another's at the same index, and starts judge after a mismatch.
+// compared compares this member's hash with another member's at the same index. After a mismatch it starts
+// judge, unless judge is already running.
 func (ck *Checker) compared(with string, mine hashAt, theirs uint64) {
 	ck.comparisons.Add(1)
 	if theirs == mine.hash {

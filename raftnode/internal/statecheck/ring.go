@@ -28,8 +28,8 @@ func (r *hashRing) newest() hashAt {
 	return r.last
 }
 
-// at returns the hash at an index. It returns false if that was overwritten, or if the entry has not reached
-// the state machine.
+// at returns the hash at an index. It returns false if no hash was recorded for the index, or if the hash has
+// been overwritten.
 func (r *hashRing) at(index uint64) (hash uint64, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -9,7 +9,7 @@ type hashCount struct {
 	responses int
 	leads     bool   // set if this member is the leader
 	leader    uint64 // the leader's hash, if known
-	known     bool   // set if the leader has responded
+	known     bool   // set if the leader's hash is known
 }
 
 type verdict int

@@ -22,7 +22,8 @@ import (
 //
 // Earlier versions ignore the record. A segment that they began is recorded at the next start.
 //
-// It is used only while the log is opened and by appends, which raft-wal serializes.
+// A begunSegment needs no lock: it is updated only while the log is opened and by appends, which raft-wal
+// serializes.
 type begunSegment struct {
 	meta  types.MetaStore
 	path  string // path of wal-meta.db, for errors

@@ -156,7 +156,8 @@ func (d *asyncIO) init() (err error) {
 	return nil
 }
 
-// Close waits for a write in flight. Open files can no longer be written, and may be closed later.
+// Close waits for any write in flight, and releases the ring. Writes to files that are still open then fail,
+// but those files can still be closed.
 func (d *asyncIO) Close() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -2,6 +2,6 @@
 
 package wal
 
-// fdatasync falls back to a full sync. Not every platform has fdatasync, and on macOS only what Sync does
-// reaches the disk.
+// fdatasync falls back to File.Sync. Not every platform has fdatasync, and on macOS only the full sync that
+// File.Sync requests flushes the disk's cache.
 func fdatasync(f segmentFile) error { return f.Sync() }

@@ -45,7 +45,7 @@ type Log struct {
 	allocator *allocator
 	encoder   *batchEncoder
 	begun     *begunSegment
-	direct    direct // nil if direct I/O is not available
+	direct    direct // nil if direct I/O is disabled or not available
 	// fellBack is set while the newest file uses buffered I/O.
 	fellBack *atomic.Bool
 	// closing excludes readers during DeleteRange and Close. raft-wal may close a file that is being read,
@@ -86,7 +86,8 @@ func (l *segmentList) now() []types.SegmentInfo {
 	return l.segments
 }
 
-// rotation remembers why the last segment rotation failed.
+// rotation remembers the last failure to create a segment or to commit the list of segments, which are the two
+// steps of a segment rotation.
 type rotation struct {
 	mu  sync.Mutex
 	err error

@@ -38,8 +38,9 @@ func newSpareFiles(dir string, marks *batchMarks, segmentBytes int64) *spareFile
 	return &spareFiles{dir: dir, marks: marks, segmentBytes: segmentBytes, rename: os.Rename}
 }
 
-// ReuseFiles enables recycling of segment files. The caller must ensure that the first release
-// never opens the directory again, because it would mistake stale batches for new ones.
+// ReuseFiles enables recycling of segment files. The caller must ensure that Trivet's first release can never
+// open the directory again, because that release would mistake the stale batches in a recycled file for new
+// ones.
 func (l *Log) ReuseFiles() {
 	l.spares.mu.Lock()
 	defer l.spares.mu.Unlock()
@@ -47,8 +48,8 @@ func (l *Log) ReuseFiles() {
 }
 
 // RemoveSpares deletes spare files to free their space. A log of one segment keeps one spare, because it needs
-// two files anyway. A longer log keeps none: it gets a file back after the next snapshot, which may need the
-// space first.
+// a second file to rotate. A longer log keeps none: compaction after the next snapshot frees one of its files,
+// and that snapshot may need the space first.
 func (l *Log) RemoveSpares() (err error) {
 	s := l.spares
 	s.mu.Lock()

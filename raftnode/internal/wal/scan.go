@@ -15,11 +15,11 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// Scan calls visit for the existing entries first to last, in order. Data and Extensions are valid
-// until visit returns. It must be called before any write.
+// Scan calls visit for the entries from first to last, in order, and fails if one is missing. An entry's Data
+// and Extensions are valid until visit returns. Scan must be called before any write to the log.
 //
-// It reads segments in large blocks, avoiding raft-wal's two reads, allocation and copy per entry.
-// It also verifies the index of each sealed segment.
+// It reads segments in large blocks, avoiding raft-wal's two reads, allocation and copy per entry. In a sealed
+// segment, it also checks each entry's offset against the segment's index.
 func (l *Log) Scan(first, last uint64, visit func(*raft.Log) error) error {
 	in := bufio.NewReaderSize(nil, scanBuffer)
 	next := first
@@ -111,7 +111,7 @@ type segmentWalk struct {
 	in    *bufio.Reader
 	file  io.ReaderAt
 	next  uint64 // index of the next entry
-	at    int64  // file offset of in
+	at    int64  // file offset of the next byte that in returns
 	index []byte // the offsets of the entries from next on; nil if the segment has no index
 	large []byte // holds an entry that exceeds in's buffer
 }

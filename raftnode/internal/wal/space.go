@@ -64,10 +64,12 @@ func (a *allocator) create(dir, name string, size uint64) (types.WritableFile, e
 	return f, err
 }
 
-// releaseUnlisted frees the space of the segments that wal-meta.db no longer lists, and reports whether there were any.
+// releaseUnlisted frees the space of the segments that wal-meta.db no longer lists, and reports whether it
+// removed any.
 //
-// To delete a whole log, raft-wal commits the new list, creates a segment, and only then deletes the old ones. Nothing
-// reads them meanwhile (Log.closing), and a start would delete them too. A segment is only created if no spare file is left.
+// To delete a whole log, raft-wal commits the new list, creates a segment, and only then deletes the old ones.
+// Removing them earlier is safe: nothing reads them meanwhile (Log.closing), and the next Open would delete
+// them too. No spare file is affected, because a new file is allocated only when no spare is left.
 func (f filer) releaseUnlisted(listed []types.SegmentInfo) (released bool) {
 	files, _ := f.List() // if listing fails, nothing is released
 	for _, s := range listed {
@@ -81,9 +83,10 @@ func (f filer) releaseUnlisted(listed []types.SegmentInfo) (released bool) {
 	return released
 }
 
-// reserveTail allocates the active segment if that failed or was interrupted, so that the member cannot run out of
-// space in the middle of it. If the segment still does not fit, the log grows as far as it can, because the next
-// compaction may free enough. The caller must exclude DeleteRange.
+// reserveTail preallocates the active segment's file if its earlier preallocation failed or was interrupted, so
+// that the member cannot run out of space in the middle of the segment. If there is still too little space, the
+// file grows with each write instead, and the next compaction may free enough. The caller must exclude
+// DeleteRange.
 func (l *Log) reserveTail(reserve func(segmentFile, int64) error) {
 	segments := l.segments.now()
 	if l.Lost() != nil || len(segments) == 0 {
@@ -139,7 +142,8 @@ func (l *Log) SpareBytes() uint64 {
 // Freeing reports whether removed segments are still returning their space.
 func (l *Log) Freeing() bool { return l.removed.Busy() }
 
-// ActiveEntries returns the number of entries in the active segment. Compacting them frees no space.
+// ActiveEntries returns the number of entries in the active segment, including any that were already compacted.
+// Compacting them frees no space.
 func (l *Log) ActiveEntries() uint64 {
 	last, _ := l.LastIndex() // 0 on an error
 	segments := l.segments.now()

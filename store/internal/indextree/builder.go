@@ -27,7 +27,7 @@ func (b *Builder) at(it item) Entry {
 	return b.full[it.number/builderPageEntries].at(int(it.number % builderPageEntries))
 }
 
-// item is an added entry, with the eight bytes of its values that are being sorted.
+// item is the number of an added entry, with the eight bytes of its values that the current pass sorts by.
 type item struct{ word, number uint64 }
 
 // Tree returns the entries as a tree, and empties b.
@@ -70,7 +70,8 @@ func (b *Builder) Tree() *Tree {
 	return t
 }
 
-// evenParts divides s into nodes that have room for insertions.
+// evenParts divides s into parts of nearly equal size, one per node. Each fills at most 7/8 of a node, to leave
+// room for insertions.
 func evenParts[T any](s []T) iter.Seq[[]T] {
 	const width = maxWidth * 7 / 8
 	return func(yield func([]T) bool) {

@@ -15,8 +15,8 @@ const (
 	spanPages     = 8
 )
 
-// Census counts the bytes of versions in each page of the heap. It only guides Copy, so if the allocator
-// changes, nothing worse happens than that the wrong versions are copied.
+// Census counts the bytes of versions in each page of the heap. It is only a heuristic for choosing versions to
+// Copy, so a change in Go's allocator can make that choice worse but cannot affect correctness.
 type Census map[uintptr]uint32
 
 // Add counts a live version.

@@ -4,18 +4,17 @@ import (
 	"hash/maphash"
 )
 
-// Table is a hash index of chains for point reads and writes, guarded by the store's lock. A lookup
-// takes two memory loads, compared with twenty in a tree of a million keys.
+// Table is a hash index of chains for point reads and writes, guarded by the store's lock. A lookup takes two
+// memory loads, compared with twenty in a tree of a million keys.
 //
-// Its shards grow independently, so no write waits for a full rehash. A Go map would rehash keys on
-// growth, with a cache miss each, and touch more cache lines on reads.
+// Its shards grow independently, so no write waits for a full rehash. A Go map would rehash keys on growth,
+// with a cache miss each, and touch more cache lines on reads.
 //
-// The garbage collector does not scan the table (tableSlot), so the tree keeps chains alive. A
-// chain must be added to the tree first and removed from it last (store's addChain and
-// removeChain).
+// The garbage collector does not scan the table (tableSlot), so the tree keeps chains alive. A chain must be
+// added to the tree first and removed from it last (store's addChain and removeChain).
 //
-// The hash is randomly seeded against collision attacks. The state remains deterministic because
-// nothing iterates over the table.
+// The hash is randomly seeded against collision attacks. The state remains deterministic because no result
+// depends on the order of the table's slots.
 type Table struct {
 	shards [1 << tableShardBits]tableShard
 }
@@ -145,7 +144,8 @@ func (s *tableShard) Put(hash uint32, c *Chain) {
 }
 
 // Take removes a chain by backward-shift deletion. If its bucket was full, searches may have probed past it, so
-// a displaced chain from a later bucket fills the gap. That repeats until a bucket that was not full.
+// a displaced chain from a later bucket fills the gap. That repeats for each new gap, until the scan reaches a
+// bucket that was not full.
 func (s *tableShard) Take(hash uint32, c *Chain) {
 	gap := s.home(hash)
 	at := s.buckets[gap].index(c)

@@ -126,7 +126,8 @@ func (t *tree) makeRoom(n *node, i int) {
 	t.share(n, i)
 }
 
-// share rebalances the children i and i+1 of n evenly, or merges them if the result is not nearly full.
+// share rebalances the children i and i+1 of n evenly, or merges them if together they have at most
+// maxChains-minChains chains.
 func (t *tree) share(n *node, i int) {
 	left, right := t.own(&n.children[i]), t.own(&n.children[i+1])
 	keep, size := len(left.chains)+len(right.chains), left.size+right.size

@@ -104,9 +104,10 @@ func Assign(parts []Ownership, ready []Instance, give func(partition int, instan
 	}
 }
 
-// Release selects partitions to reclaim from instances above their share, newest first, since
-// long-held ones cost most to move. At most moves partitions move at once; more reports that others
-// remain. It takes ownership of ready, which must be sorted by Token.
+// Release selects partitions to reclaim from instances above their share, newest first, since long-held ones
+// cost most to move. The moves argument limits how many partitions the ready instances are releasing at once,
+// including releases requested earlier; more reports whether that limit left any out. Release takes ownership
+// of ready, which must be sorted by Token.
 func Release(parts []Ownership, ready []Instance, moves int) (release []int, more bool) {
 	plan(parts, ready)
 	var over []int

@@ -43,7 +43,8 @@ func KnownEntry(entry *trivetpb.Entry, level uint64) error {
 	return nil
 }
 
-// KnownCommand is KnownEntry for one command.
+// KnownCommand returns an error if the command has anything outside the schema. Unlike KnownEntry, it does not
+// check the feature level.
 func KnownCommand(c *trivetpb.Command) error {
 	if c == nil {
 		return errEmpty
@@ -138,7 +139,8 @@ func KnownCommand(c *trivetpb.Command) error {
 	return errEmpty
 }
 
-// knownPlain checks a message without nested messages or enums.
+// knownPlain checks that m is not nil and has no unknown fields. The caller must check any nested messages and
+// enums.
 func knownPlain(m proto.Message) error {
 	r := m.ProtoReflect()
 	if !r.IsValid() {

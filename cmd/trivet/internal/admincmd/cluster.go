@@ -183,8 +183,8 @@ func unknownMember(f *connect.Flags, cmd *cobra.Command, id string) error {
 	return cli.Failf(cli.ExitNo, "member %q does not exist, so none was removed: the members are %s", id, members)
 }
 
-// findSimilarMember returns the list of members, and the member whose ID differs from id only in case or
-// surrounding whitespace.
+// findSimilarMember returns the members' IDs as a comma-separated list, and the ID that differs from id only in
+// case or surrounding whitespace, or "" if there is none.
 func findSimilarMember(f *connect.Flags, cmd *cobra.Command, id string) (members, similar string, err error) {
 	c, ctx, end, err := f.Open(cmd, false)
 	if err != nil {

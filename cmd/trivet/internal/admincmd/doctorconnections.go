@@ -52,8 +52,8 @@ func certificateNotice(cert *x509.Certificate) time.Duration {
 	return min(14*24*time.Hour, cert.NotAfter.Sub(cert.NotBefore)/6)
 }
 
-// examineConnections reports the members that reject this client's credentials or that this client cannot
-// trust, and the certificates that expire soon.
+// examineConnections reports the members that responded but returned no status, for example because they reject
+// this client's credentials or are not trusted. It also reports the certificates that expire soon.
 func examineConnections(ctx context.Context, c *connect.RawClient, nodes []nodeRow, timeout time.Duration) (findings []doctor.Finding) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

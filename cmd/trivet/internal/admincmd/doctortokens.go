@@ -14,8 +14,8 @@ import (
 // tokenNotice is how long before its expiry a token is reported. The alert TrivetTokenExpires uses the same time.
 const tokenNotice = 7 * 24 * time.Hour
 
-// examineTokens reports the tokens that expire soon. Without admin permission, it sees only the caller's own
-// token.
+// examineTokens reports the tokens that expire soon, except join tokens. Without admin permission, it sees only
+// the caller's own token.
 func examineTokens(ctx context.Context, c *connect.RawClient, endpoint string, timeout time.Duration) (findings []doctor.Finding) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

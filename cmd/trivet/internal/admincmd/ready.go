@@ -144,8 +144,9 @@ const (
 	maxReadyBackoff = time.Second
 )
 
-// awaitReady polls the members until all are ready or wait elapses, reporting changes through report. It returns the
-// remaining reasons, or "". timeout applies to each request.
+// awaitReady polls the members until all are ready, one fails permanently, wait elapses or ctx ends. While
+// waiting, it calls report each time the reasons change. It returns the reasons why members are still not
+// ready, or "". timeout applies to each request.
 func awaitReady(ctx context.Context, c *connect.RawClient, nodes []string, path string, wait, timeout time.Duration, report func(why string)) string {
 	end := time.Now().Add(wait)
 	last := ""

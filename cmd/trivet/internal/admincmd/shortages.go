@@ -7,7 +7,8 @@ import (
 	"trivet/internal/sizing"
 )
 
-// lowDisk describes a member's disk if it is stalled or nearly full, or returns "".
+// lowDisk describes a member's disk if it is stalled, has no space for the next snapshot, or is nearly full.
+// Otherwise it returns "".
 func (n nodeRow) lowDisk() string {
 	if n.member == nil {
 		return ""

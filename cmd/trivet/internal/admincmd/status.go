@@ -163,7 +163,7 @@ func fetchClusterStatus(ctx context.Context, c *connect.RawClient, endpoints []s
 }
 
 // noAddress returns the reason to show for a member whose API address is unknown. It names the endpoints that
-// did not respond and match no listed member, because one of them may be this member.
+// returned no status and match no listed member, because one of them may be this member.
 func noAddress(asked []nodeRow, members []member) string {
 	var silent []string
 	for _, n := range asked {
@@ -247,7 +247,8 @@ func fetchMembers(ctx context.Context, c *connect.RawClient, nodes []nodeRow) []
 	return all
 }
 
-// cluster returns the ID of the member's cluster, "" if the member did not respond.
+// cluster returns the ID of the member's cluster, or "" if the member returned no status or has not
+// bootstrapped.
 func (n nodeRow) cluster() string {
 	if n.Status == nil {
 		return ""
@@ -255,7 +256,8 @@ func (n nodeRow) cluster() string {
 	return n.Status.Cluster
 }
 
-// isFormer reports whether another cluster was recovered from this one.
+// isFormer reports whether any member in s says that its own cluster was recovered or restored from the given
+// cluster.
 func (s clusterStatus) isFormer(cluster string) bool {
 	return slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Status != nil && slices.Contains(n.Status.RecoveredFrom, cluster) })
 }
@@ -297,7 +299,8 @@ func (s clusterStatus) splitBrain() string {
 	return ""
 }
 
-// describeDownVoters describes the voters that are down and the effect on quorum, or returns "".
+// describeDownVoters describes the voters that are down and their effect on quorum, the voters whose API is
+// unreachable from here, and the members that have not bootstrapped. It returns "" if there are none.
 func (s clusterStatus) describeDownVoters() string {
 	var notes []string
 	for _, n := range s.Nodes {
@@ -347,7 +350,8 @@ func (n nodeRow) name() string {
 	return n.Node
 }
 
-// print prints the table, followed by the reasons why members are not ok.
+// print prints the table, followed by the reasons why members are not ok and by other notes, such as resource
+// shortages.
 func (s clusterStatus) print(out io.Writer) error {
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "NODE\tROLE\tHEALTH\tTERM\tAPPLIED\tLAG\tREVISION\tKEYS\tBYTES\tVERSION")
@@ -390,8 +394,8 @@ func (s clusterStatus) print(out io.Writer) error {
 	return nil
 }
 
-// describeMultipleClusters lists the members by cluster if there is more than one cluster, and otherwise
-// returns "". That happens if an endpoint belongs to another cluster, or if a member was left out of a
+// describeMultipleClusters lists the members by cluster, or returns "" if there are fewer than two clusters.
+// Several clusters appear if, for example, an endpoint belongs to another cluster or a member was left out of a
 // recovery.
 func (s clusterStatus) describeMultipleClusters() string {
 	var clusters []string

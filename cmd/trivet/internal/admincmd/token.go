@@ -183,7 +183,8 @@ func indexesRule(prefix string) adminjson.Rule { return adminjson.Rule{Indexes: 
 func enqueueRule(prefix string) adminjson.Rule { return adminjson.Rule{Enqueue: &prefix} }
 
 // createToken creates a token and prints its secret, formatted by shown. The secret is generated locally and
-// only its hash is sent, so the request is safe to retry and the secret is not transmitted.
+// only its hash is sent, so the request is safe to retry and the secret is not transmitted. A token that is
+// bound to a certificate has no secret, so its ID is printed instead.
 func createToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON, shown func(secret string) (string, error)) error {
 	if t.TTL != "" || cli.OnCommandLine(cmd, "ttl") {
 		ttl, err := units.ParseDuration(t.TTL)
@@ -294,7 +295,7 @@ func JoinTokenFor(state *tls.ConnectionState, secret string, notes io.Writer) (s
 	return certs.JoinToken(anchor, secret), nil
 }
 
-// getTokens fetches a token document and prints it like changeCluster.
+// getTokens sends a GET request to one of the token endpoints, and prints the response as changeCluster does.
 func getTokens(cmd *cobra.Command, f *connect.Flags, path string, response any, text func(out io.Writer) error) error {
 	return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodGet, Path: path}, response, text)
 }
@@ -454,7 +455,8 @@ The exit status is 1 if the token does not exist.`,
 	return cmd
 }
 
-// isLastAdmin reports whether this is the only admin token. It returns false if that cannot be found out.
+// isLastAdmin reports whether id identifies the only admin token. It returns false if the tokens cannot be
+// listed.
 func isLastAdmin(f *connect.Flags, id string) bool {
 	brief := *f
 	brief.Timeout = min(f.Timeout, connect.ResponseTimeout)

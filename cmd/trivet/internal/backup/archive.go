@@ -26,8 +26,8 @@ type Archive struct {
 
 	target target.Target
 	keys   Keys
-	// superseded is set by Series.For if the backup continues in another archive, in which case this one ends
-	// in a gap.
+	// superseded is set by Series.For if another archive of the series extends beyond this one. The end of this
+	// archive then counts as a gap.
 	superseded bool
 	// history is set by Archives to the number of the latest generation, up to and including this one, that was
 	// started because of a rollback; 0 if there is none.
@@ -89,7 +89,8 @@ func (a *Archive) empty(ctx context.Context) (bool, error) {
 	return index == 0, err
 }
 
-// lastIndex returns the index of the last entry whose data the archive holds or is known to have held.
+// lastIndex returns the index of the last log entry that the archive's segments, snapshots or recorded checks
+// cover.
 func (a *Archive) lastIndex(ctx context.Context) (uint64, error) {
 	c, err := a.listSnapshots(ctx)
 	if err != nil {

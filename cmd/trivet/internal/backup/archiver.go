@@ -22,11 +22,11 @@ type Config struct {
 	Every time.Duration
 	// FullEvery is the interval between snapshots.
 	FullEvery time.Duration
-	// Keep is the retention period; 0 keeps everything. Objects are removed only once they precede a verified snapshot
-	// that is at least a day old.
+	// Keep is the retention period, which is raised to a day if it is shorter; 0 keeps everything. Objects are
+	// removed only once they precede a verified snapshot that is at least that old.
 	Keep time.Duration
-	// Replay verifies each snapshot by replaying the log from the previous one, which needs as much memory as a member.
-	// Otherwise only checksums are compared.
+	// Replay verifies each snapshot by replaying the log from the previous one, which needs as much memory as a
+	// member. If Replay is false, or Keys cannot decrypt the backup, only checksums are compared.
 	Replay bool
 	// Spool is the directory for temporary snapshot files; empty for the system default.
 	Spool string
@@ -59,11 +59,13 @@ const (
 	maxBackoff = time.Minute
 )
 
-// Run archives until ctx is canceled, and then returns nil. When the cluster's history changes, it starts a new archive.
+// Run archives until ctx is canceled, and then returns nil. When the cluster's history changes, it starts a new
+// archive.
 //
-// It fails if the cluster rejects the caller or the target is not writable at startup, if it would continue an encrypted
-// backup unencrypted, or if the endpoints switch to an unrelated cluster. All other failures, including a full target, are
-// logged and retried.
+// At startup, it fails on any error other than a retryable cluster error, a history change or a full target;
+// for example, if the cluster rejects the caller or the target is not writable. Afterward, it fails only if it
+// would continue an encrypted backup unencrypted, or if the endpoints switch to an unrelated cluster. All other
+// failures are logged and retried.
 func (a *Archiver) Run(ctx context.Context) error {
 	started := false
 	for backoff := minBackoff; ctx.Err() == nil; {
@@ -100,13 +102,15 @@ type session struct {
 	gaplessFrom uint64
 
 	mu sync.Mutex
-	// position is the last entry copied. Only the log goroutine changes it, and closes moved when it does.
-	// position.compare is nil if the cluster had already compacted that entry when the archive was started.
+	// position is the last entry copied. Only the log goroutine changes it, and closes moved when it does. If
+	// the cluster had already compacted the entry at which the archive starts, position.compare is nil until
+	// the first segment is stored.
 	position mark
 	moved    chan struct{}
 	// Every write acknowledged before copiedAt is at or before position.
 	copiedAt time.Time
-	// restorable is true while a snapshot and the log after it reach position.
+	// restorable is true if the last audit found that a snapshot and the log after it reach position, and no
+	// loss is waiting for a new snapshot.
 	restorable bool
 }
 
@@ -149,8 +153,10 @@ func (s *session) startAt(ctx context.Context, index uint64) error {
 	return s.archive.writeAnchor(ctx, e)
 }
 
-// resume continues an archive at the earliest useful entry that the cluster still has. That refills segments lost since
-// the last snapshot, and the log before any one-off snapshots taken while no archiver was running.
+// resume sets the position from which to continue an existing archive. It prefers the point at which the
+// archived log breaks off, and tries later points, up to end, if the cluster has compacted that entry. Starting
+// early refills segments lost since the last snapshot, and copies the log before any one-off snapshots taken
+// while no archiver was running.
 func (s *session) resume(ctx context.Context, end mark) error {
 	c, err := s.archive.Contents(ctx)
 	if err != nil {

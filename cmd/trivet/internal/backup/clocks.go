@@ -66,8 +66,8 @@ func (a *Archive) checkTime(ctx context.Context, m Moment, fulls []Full, base in
 }
 
 // timeline returns a sample of the log's timestamps, starting at a snapshot. It includes the entries on both
-// sides of each point where the timestamps cross at or step back. It reads the segments between at and the next
-// snapshot, and other segments only if their names indicate such a point.
+// sides of each point where the timestamps step back or cross the time at. It reads the segments between that
+// time and the next snapshot, and other segments only if their names indicate such a point.
 func (a *Archive) timeline(ctx context.Context, at time.Time, fulls []Full, base int) ([]anchor, error) {
 	horizon := uint64(math.MaxUint64)
 	if i := slices.IndexFunc(fulls[base:], func(f Full) bool { return f.At.After(at) && !inFuture(f.At) }); i >= 0 {
@@ -87,7 +87,7 @@ func (a *Archive) timeline(ctx context.Context, at time.Time, fulls []Full, base
 	for i, l := range logs {
 		through := last(times).index
 		// A segment's name has only its latest timestamp, so the next segment's name is needed to tell whether
-		// the timestamps may cross at or step back within this segment.
+		// the timestamps may step back or cross the requested time within this segment.
 		next := logs[min(i+1, len(logs)-1)].At
 		turns := next.Before(l.At) || !last(times).at.After(at) && (l.At.After(at) || next.After(at))
 		if l.Last > through && (turns || l.At.After(at) && through <= horizon) {
@@ -102,7 +102,7 @@ func (a *Archive) timeline(ctx context.Context, at time.Time, fulls []Full, base
 }
 
 // appendTurns appends to a timeline the first and last of entries, and each pair of adjacent entries between
-// which the timestamps cross at or step back.
+// which the timestamps step back or cross the time at.
 func appendTurns(times []anchor, entries []logstream.Entry, at time.Time) []anchor {
 	turns := func(i int) bool {
 		return i == 0 || i == len(entries) || entries[i].At.Before(entries[i-1].At) || entries[i].At.After(at) != entries[i-1].At.After(at)
@@ -116,9 +116,9 @@ func appendTurns(times []anchor, entries []logstream.Entry, at time.Time) []anch
 }
 
 const (
-	// leaderSkew is how much healthy leaders' clocks may differ. If all matching states are within leaderSkew
-	// of the requested time, the earliest is restored, because no clock dates any of its writes after that
-	// time.
+	// leaderSkew is how much the clocks of healthy leaders may differ. If the timestamps between the first and
+	// last matching states all lie within leaderSkew of the requested time, the earliest state is restored,
+	// because no clock dates any of its writes after that time.
 	leaderSkew = 10 * time.Second
 	// suspectPeriod applies to a jump forward in the log's timestamps. If they step back within this period
 	// after the jump, the clock may have been wrong, and every time that the jump skipped is ambiguous.
@@ -160,8 +160,9 @@ func matchTime(times []anchor, at time.Time) (matches []int) {
 	return matches
 }
 
-// hasLater reports whether a snapshot may include an entry written after the given time. Its own timestamp comes from the
-// archiver's clock, which can lag the leader's, so this consults the segment that holds its last entry, or else its anchor.
+// hasLater reports whether a snapshot may include an entry written after the given time. The snapshot's
+// timestamp comes from the archiver's clock, which can lag the leader's, so this consults the segment that
+// holds its last entry, or else its anchor.
 func (a *Archive) hasLater(ctx context.Context, f Full, at time.Time) (late bool, err error) {
 	if at.IsZero() {
 		return false, nil

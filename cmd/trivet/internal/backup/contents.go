@@ -155,7 +155,8 @@ func isVerified(f Full, checks []Check) bool {
 	return !isCorrupt(f, checks) && slices.ContainsFunc(checks, func(c Check) bool { return c.of(f) && !c.Failed })
 }
 
-// hadLog reports whether a check shows that the log between two snapshots was archived. If so, a gap there is a loss.
+// hadLog reports whether a check shows that the log between two snapshots was once archived, or was already
+// recorded as lost. If so, a gap there is a loss.
 func hadLog(from, to Full, checks []Check) bool {
 	return slices.ContainsFunc(checks, func(c Check) bool { return c.of(to) && c.Base <= from.Index })
 }

@@ -113,7 +113,7 @@ func (c *cutter) included(index uint64, entry *trivetpb.Entry, results []*trivet
 func maxRevisions(entry *trivetpb.Entry) uint64 {
 	for _, command := range entry.Commands {
 		if level, _ := store.LevelOf(command); command.GetOp() == nil || level >= store.LevelDated {
-			return 1 << 62 // lease expiry, a restore or a revision jump
+			return 1 << 62 // may advance the revision by any amount, as lease expiry or a restore can
 		}
 	}
 	return uint64(len(entry.Commands)) + 1 // one extra revision may delete the remaining keys of jobs
@@ -139,8 +139,8 @@ func (c *cutter) cutCopy(at cutPoint) error {
 }
 
 // cut applies to p the commands that precede a point inside an entry. It reports false if that takes p past the
-// restore point. The restore point is then before the entry: the commands were retries, whose cached results
-// did not show that keys expired before them.
+// restore point, which then lies before the entry. This happens if the commands were retries: their cached
+// results have old revisions, which hide that keys expired at the start of the entry.
 func (c *cutter) cut(p *replayer, at cutPoint) (reached bool, err error) {
 	entry, err := p.decoder.Entry(at.entry.Data)
 	if err == nil {

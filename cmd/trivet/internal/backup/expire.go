@@ -21,9 +21,11 @@ const minRetention = 24 * time.Hour
 type Expiry struct {
 	// Removed is the number of objects removed.
 	Removed int
-	// Base is the intact snapshot that covers the start of the retention period; zero if the archive has none that old.
+	// Base is the newest verified, intact snapshot taken at or before the start of the retention period; zero
+	// if there is none.
 	Base Full
-	// Corrupt has an error for each snapshot that could not become the base.
+	// Corrupt has an error for each snapshot that was rejected as the base because rereading it revealed
+	// corruption.
 	Corrupt []error
 }
 
@@ -197,7 +199,7 @@ func (a *Archive) Expire(ctx context.Context, oldest time.Time) (e Expiry, err e
 	return e, err
 }
 
-// removeIfOlder removes the whole archive unless it contains anything written after oldest.
+// removeIfOlder removes the whole archive, unless its last segment or last snapshot is dated after oldest.
 func (a *Archive) removeIfOlder(ctx context.Context, oldest time.Time) (removed int, err error) {
 	c, err := a.Contents(ctx)
 	if err != nil || last(c.logs).At.After(oldest) || last(c.fulls).At.After(oldest) {

@@ -113,7 +113,8 @@ func (a *Archiver) spool(ctx context.Context, progress func(bytes int64), admit 
 	return t, err
 }
 
-// download writes a snapshot to w, validating it on the fly. It returns the header and the time at which that arrived.
+// download writes a snapshot to w, validating it on the fly. It returns the header and the time at which the
+// header arrived.
 func (a *Archiver) download(ctx context.Context, w io.Writer, progress func(int64), admit admitFunc) (header *trivetpb.SnapshotHeader, at time.Time, err error) {
 	ctx, fail := context.WithCancelCause(ctx) // the first failure wins and stops the rest
 	defer fail(nil)

@@ -181,7 +181,8 @@ func (a *Archiver) generations(ctx context.Context, c clusterLog) ([]*Archive, e
 	return slices.DeleteFunc(all, func(a *Archive) bool { return a.generation().cluster != name }), err
 }
 
-// locate returns the archive that the cluster may write to: its newest if it provably continues that, else a new one.
+// locate returns the archive that the cluster may write to: the cluster's newest archive if the cluster
+// provably continues it, and otherwise a new one.
 func (a *Archiver) locate(ctx context.Context, c clusterLog) (*Archive, error) {
 	all, err := a.generations(ctx, c)
 	if err != nil {
@@ -211,7 +212,8 @@ func (a *Archiver) locate(ctx context.Context, c clusterLog) (*Archive, error) {
 
 var errNoRecipient = errors.New("--age-recipient is missing: specify it, or use a different --to for an unencrypted backup")
 
-// checkEncryption refuses to follow an encrypted snapshot with unencrypted data.
+// checkEncryption fails if the cluster's newest snapshot is encrypted but this archiver has no recipients, so
+// that an encrypted backup is not continued unencrypted.
 func (a *Archiver) checkEncryption(ctx context.Context, generations []*Archive) error {
 	for _, archive := range slices.Backward(generations) {
 		switch fulls, err := archive.Fulls(ctx); {

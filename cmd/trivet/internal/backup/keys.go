@@ -50,8 +50,8 @@ func ReadIdentities(path string) ([]age.Identity, error) {
 	return identities, nil
 }
 
-// CheckPair validates a writer's keys. It rejects identities that match no recipient, and identities without
-// recipients, which would leave the backup unencrypted.
+// CheckPair validates a writer's keys. It rejects identities of which none matches a recipient, and identities
+// without recipients, which would leave the backup unencrypted.
 func (k Keys) CheckPair() error {
 	switch {
 	case len(k.Identities) == 0:

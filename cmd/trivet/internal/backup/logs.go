@@ -53,7 +53,7 @@ func (s *session) copyLog(ctx context.Context) error {
 type copier struct {
 	*session
 	response bytes.Buffer
-	// interrupted is set if a request has failed since the last segment was stored.
+	// interrupted is set if an attempt to copy the log has failed since the last segment was stored.
 	interrupted bool
 }
 

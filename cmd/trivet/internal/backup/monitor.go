@@ -16,11 +16,13 @@ const auditInterval = time.Minute
 // monitor is the state of the snapshot goroutine.
 type monitor struct {
 	*session
-	// base is the newest usable snapshot as of the last audit.
+	// base is the newest usable snapshot as of the last scrub or audit. Taking a snapshot clears it until the
+	// next audit.
 	base Full
 	// needed is set if a snapshot is required regardless of the schedule.
 	needed bool
-	// broken is set from the discovery of a loss until the next snapshot, so that the loss is reported once.
+	// broken is set when the newest snapshot or the log after it is found to be lost or unreadable. It stays
+	// set until the next snapshot, so that the problem is reported once.
 	broken bool
 	// takenAt is when this process last completed a snapshot.
 	takenAt time.Time
@@ -70,7 +72,8 @@ func (m *monitor) scrub(ctx context.Context) error {
 	if m.base = last(c.usable()); err != nil || m.base.Index == 0 {
 		return err
 	}
-	// checkEncryption looks only at the newest snapshot, so enabling encryption needs a new one.
+	// Take a new snapshot if the newest one was never verified. Also take one if encryption was just enabled,
+	// because checkEncryption looks only at the newest snapshot.
 	m.needed = c.Verified(m.base) == "no" || m.cfg.Keys.encrypts() && !m.base.Encrypted
 	through, _ := m.copied()
 	r, err := m.archive.readLog(ctx, m.base.Index, through)
@@ -91,7 +94,8 @@ func (m *monitor) audit(ctx context.Context) (due time.Time, err error) {
 		return due, err
 	}
 	if len(all) > 0 {
-		// Restores look for the latest state in the archive after a gap, so all writers must move there.
+		// If another process has started a newer archive after a gap, restores look for the latest state there,
+		// so this process must move there too.
 		if g := last(all).generation(); g.cause == causeGap && g.number > m.archive.generation().number {
 			return due, errSuperseded
 		}
@@ -136,7 +140,8 @@ func (m *monitor) audit(ctx context.Context) (due time.Time, err error) {
 	return due.Add(m.cfg.FullEvery), nil
 }
 
-// alarm logs and counts a loss of archived data. Operators alert on the prefix of the message.
+// alarm logs and counts a loss of archived data, or an archive that cannot be read. Operators alert on the
+// prefix of the message.
 func (a *Archiver) alarm(what string, err error) {
 	a.cfg.Logger.Error("THE BACKUP IS NOT GOOD: "+what, "error", err)
 	a.update(func(r *Report) { r.FailedChecks++ })
@@ -170,8 +175,9 @@ func (m *monitor) snapshot(ctx, active context.Context) error {
 	return nil
 }
 
-// verify reads a new snapshot back, verifies the log before it and records the result. It fails only if the snapshot
-// itself is unusable.
+// verify reads a new snapshot back, verifies the log before it and records the result. It fails if the snapshot
+// itself is unusable, or if cancellation interrupts the work. Problems with the earlier log are logged and
+// counted, but not returned.
 func (m *monitor) verify(ctx, active context.Context, t *spooled) error {
 	v := m.archive.Verifier()
 	v.replay, v.gaplessFrom = m.cfg.Replay && m.cfg.Keys.canRead(), m.gaplessFrom

@@ -63,7 +63,8 @@ type Check struct {
 	// Index, Revision and At identify the snapshot.
 	Index, Revision uint64
 	At              time.Time
-	// Base is the index from which the log was replayed. It equals Index if the check concerns only the snapshot.
+	// Base is the index of the earlier snapshot from which the log was replayed or found to be unusable. It
+	// equals Index if the check concerns only the snapshot.
 	Base uint64
 	// Failed is true if the snapshot (Base == Index) or the log before it (Base < Index) is unusable.
 	Failed bool

@@ -105,8 +105,8 @@ func (a *Archive) Ancestor(ctx context.Context, f Full) (id string, err error) {
 	return id, err
 }
 
-// checkSnapshot checks a snapshot's integrity without loading it. If it cannot be decrypted, it is compared with its
-// recorded checksum, and passes if there is none.
+// checkSnapshot checks a snapshot's integrity without loading it. A snapshot for which the key is missing is
+// compared with its recorded checksum instead, and passes if no checksum was recorded.
 func (a *Archive) checkSnapshot(ctx context.Context, f Full) error {
 	err := a.readSnapshot(ctx, f, func(r io.Reader) error {
 		_, err := store.VerifySnapshot(r)

@@ -16,17 +16,20 @@ type Report struct {
 	Target string
 	// Archive is the name of the archive being written.
 	Archive string
-	// Covered is the time before which every acknowledged write can be restored from that archive; zero if there is none.
+	// Covered is the time before which every acknowledged write can be restored from that archive; zero if no
+	// such time is known yet.
 	Covered time.Time
 	// Full and Verified are when the newest snapshot and the newest verified snapshot were taken.
 	Full, Verified time.Time
 	// FullBytes is the size of the newest snapshot.
 	FullBytes int64
-	// Bytes counts the bytes written, and Failures the operations that failed and were retried.
+	// Bytes counts the bytes of the segments and snapshots written, and Failures the failed operations that are
+	// retried.
 	Bytes, Failures uint64
-	// Gaps counts how often the cluster had compacted entries that the backup needed.
+	// Gaps counts how often the backup could not continue the archived log, usually because the cluster had
+	// compacted the entries that it needed.
 	Gaps uint64
-	// FailedChecks counts the checks that found missing, corrupt or inconsistent data.
+	// FailedChecks counts the checks that found missing, unreadable, corrupt or inconsistent data.
 	FailedChecks uint64
 }
 

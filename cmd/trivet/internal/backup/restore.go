@@ -46,7 +46,8 @@ func (m Moment) has(f Full) bool {
 
 // Restored describes the result of a restore.
 type Restored struct {
-	// Base is the snapshot that it started from, and Entries the number of log entries applied to that.
+	// Base is the snapshot that the restore started from, and Entries the number of log entries applied to that
+	// snapshot.
 	Base    Full
 	Entries uint64
 	// Index, Revision and Keys describe the restored state.
@@ -64,15 +65,17 @@ type Restored struct {
 	CreatedAt, DroppedAt uint64
 	// At is when the last entry was written or the snapshot was taken.
 	At time.Time
-	// Reached is true if the archive extends to the requested point. Otherwise it ends earlier, and later writes may exist.
+	// Reached is true if the archive is known to extend to the requested point. Otherwise the result is the
+	// archive's latest state, and later writes may exist. It is always false for the zero Moment.
 	Reached bool
-	// Skipped has an error for each object that could not be read. It is set even if the restore fails.
+	// Skipped has an error for each unreadable or inconsistent object that the restore passed over. It is set
+	// even if the restore fails.
 	Skipped []error
 }
 
-// Restore writes the state at m to w, as the same bytes that GET /v1/snapshot would have returned then. Unreadable
-// objects are replaced by earlier snapshots and overlapping segments. If a gap precedes m, or its time is ambiguous, it
-// fails without writing.
+// Restore writes the state at m to w, as the same bytes that GET /v1/snapshot would have returned then.
+// Unreadable objects are replaced by earlier snapshots and overlapping segments. If a gap precedes m, or m.Time
+// is ambiguous, Restore fails without writing.
 //
 // It needs as much memory as a member. progress, if not nil, is called with the number of entries applied.
 func (a *Archive) Restore(ctx context.Context, m Moment, w io.Writer, progress func(entries uint64)) (Restored, error) {
@@ -170,7 +173,8 @@ func (a *Archive) replayTo(ctx context.Context, c *cutter, listed Contents, prog
 	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return err
 	}
-	// A later snapshot of the same state shows that nothing was written in between.
+	// If a snapshot taken at or after m.Time ends at the last entry read, nothing was written between that
+	// entry and m.Time.
 	idle := !m.Time.IsZero() && slices.ContainsFunc(listed.fulls, func(f Full) bool {
 		return f.Index == r.through && !f.At.Before(m.Time) && !inFuture(f.At)
 	})

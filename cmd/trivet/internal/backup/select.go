@@ -105,7 +105,7 @@ func (a *Archive) goesBackTo(ctx context.Context, m Moment) (bool, error) {
 }
 
 // Rivals returns, for each later history of the cluster that goes back to m, the archive to restore m from. It
-// returns none unless s starts with the cluster's first archive: only that archive's name is ambiguous, because
+// returns none unless s starts with the cluster's first archive, the only one whose name is ambiguous because
 // it also names the cluster as a whole.
 func (s Series) Rivals(ctx context.Context, all []*Archive, m Moment) (rivals []*Archive, err error) {
 	later := slices.DeleteFunc(slices.Clone(all), func(a *Archive) bool {

@@ -41,21 +41,23 @@ func peek(ctx context.Context, source Source, index uint64) (header logstream.He
 	return r.Header(), e, err
 }
 
-// retryable reports whether a request to the cluster may succeed later without intervention.
+// retryable reports whether err is a client error that is marked as retryable.
 func retryable(err error) bool {
 	var e *client.Error
 	return errors.As(err, &e) && e.Retryable
 }
 
-// isWrongCluster reports whether the client has rejected a response from an unrelated cluster, which it will
-// never follow. If other endpoints are down, the call times out instead, and has the code only in its detail.
+// isWrongCluster reports whether the client has rejected a response from an unrelated cluster, to which the
+// client never switches. If other endpoints are down, the call times out instead, and has the code only in its
+// detail.
 func isWrongCluster(err error) bool {
 	const code = "wrong_cluster"
 	var e *client.Error
 	return errors.As(err, &e) && (e.Code == code || strings.Contains(e.Detail, code))
 }
 
-// explainSource adds a remedy to an error from the cluster.
+// explainSource adds a remedy to an authentication, permission or not-found error from the cluster. It returns
+// other errors unchanged.
 func explainSource(err error) error {
 	switch {
 	case errors.Is(err, client.ErrUnauthenticated), errors.Is(err, client.ErrPermissionDenied):

@@ -25,7 +25,8 @@ type Verifier struct {
 	archive *Archive
 	// replay is false if only the checksums of the log are compared.
 	replay bool
-	// gaplessFrom is the index after which any gap is a loss.
+	// gaplessFrom is an index from which the log must be complete: a gap after a snapshot at or beyond it is a
+	// loss.
 	gaplessFrom uint64
 	// checks and corrupt hold the results for Save: the text of each check, and the names of corrupt segments.
 	checks  map[Check][]byte

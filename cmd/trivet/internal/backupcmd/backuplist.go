@@ -32,7 +32,7 @@ type spanJSON struct {
 	Index     uint64     `json:"first_index"`
 	LastIndex uint64     `json:"last_index"`
 	Snapshots []fullJSON `json:"snapshots"`
-	// Restorable is false if all of the snapshots are corrupt.
+	// Restorable is false if every snapshot in the span is corrupt.
 	Restorable bool `json:"restorable"`
 }
 

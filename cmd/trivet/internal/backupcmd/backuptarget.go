@@ -65,7 +65,8 @@ func (f *targetFlags) keys() (keys backup.Keys, err error) {
 	return keys, nil
 }
 
-// open returns the target called name and the encryption keys. Errors about the target mention flag.
+// open returns the target called name and the encryption keys. flag names the command-line flag that supplied
+// name, for use in errors.
 func (f *targetFlags) open(flag, name string) (target.Target, backup.Keys, error) {
 	keys, err := f.keys()
 	if err != nil {

@@ -23,7 +23,7 @@ const (
 	// lookupRequests is the number of leases that are read at once.
 	lookupRequests = 32
 	// listStep is the number of leases listed per batch of rows. It is limited because the key stream is not
-	// read meanwhile, and a member closes a stream that stays unread for long.
+	// read during the listing, and a member closes a stream that stays unread for long.
 	listStep = 20_000
 )
 
@@ -31,7 +31,8 @@ const (
 // has ended since the export's revision.
 type ttlFinder struct {
 	c *client.Client
-	// listed has the cluster's leases in ID order, once there have been too many to read one by one.
+	// listed holds the leases listed so far, in ID order. Listing starts once there are too many leases to read
+	// one by one.
 	listed []leaseTTL
 	// nextLease and stopList pull from the listing of all leases. They are nil until list is first called.
 	nextLease func() (client.LeaseInfo, error, bool)
@@ -42,7 +43,8 @@ type ttlFinder struct {
 	denied atomic.Bool
 }
 
-// leaseTTL is a lease's ID and TTL. ttl is 0 if a load cannot recreate the lease as a TTL; see ttlOf.
+// leaseTTL is a lease's ID and TTL. ttl is 0 if the lease could not be read, or if a load cannot recreate it as
+// a TTL; see ttlOf.
 type leaseTTL struct {
 	id  uint64
 	ttl time.Duration

@@ -18,7 +18,8 @@ import (
 // history describes one of the backup histories among which the user must choose for a restore.
 type history struct {
 	series backup.Series
-	// start and end are the first and last restorable times. If there are none, start is empty and problem says why.
+	// start and end are the times at which the history's first span begins and its last span ends. If it has no
+	// span or cannot be listed, start is empty and problem says why.
 	start, end, problem string
 }
 

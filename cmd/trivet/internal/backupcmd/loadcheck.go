@@ -63,8 +63,9 @@ func (l *fileLoad) checkAndRewind(ctx context.Context, file *os.File) (checkedFi
 	return checked, err
 }
 
-// check validates the input, and reports every problem. Except in a dry run, it stops at once if the token
-// lacks permission to write the first key.
+// check validates the input and reports its problems. With --key it continues after an invalid row; without
+// --key the first one ends the check. Except in a dry run, it stops at once if the token lacks permission to
+// write the first key.
 func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile, err error) {
 	err = l.read(in, l.log.warn, func(position int64, p kvfile.Pair) error {
 		l.log.progress.Show("checked %d rows", position)
@@ -130,8 +131,8 @@ func (l *fileLoad) badRow(line int, err error) error {
 	return nil
 }
 
-// rememberKey records a key for reportDuplicates. Without --key duplicates are allowed, so a lack of temporary space is
-// only worth a warning.
+// rememberKey records a key for reportDuplicates. Without --key duplicates are allowed, so a failure to record
+// the key, such as a lack of temporary space, causes only a warning.
 func (l *fileLoad) rememberKey(position int64, p kvfile.Pair) error {
 	if l.keysErr == nil {
 		l.keysErr = l.keys.Add(duplicates.Entry{Key: p.Key, Row: position, Line: int64(p.Line)})
@@ -182,7 +183,7 @@ func (l *fileLoad) checkLength(ctx context.Context, p kvfile.Pair) error {
 		return nil
 	case errors.Is(err, client.ErrTooLarge):
 		err = l.inLine(p, err)
-	case errors.Is(err, client.ErrUnknown): // the precondition fails, so nothing was written even if the outcome is unknown
+	case errors.Is(err, client.ErrUnknown): // the precondition always fails, so nothing was written even if the outcome is unknown
 		err = &cli.ExitError{Status: cli.ExitUnserved, Err: err}
 	}
 	return cli.PartlyDone{Err: err, Done: "nothing was loaded"}

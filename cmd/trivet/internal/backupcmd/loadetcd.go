@@ -82,7 +82,7 @@ func (f *loadFlags) migrate(cmd *cobra.Command) error {
 	return m.run(ctx)
 }
 
-// run copies the keys, follows changes until ctx is canceled, and verifies the result.
+// run copies the keys, follows changes until ctx is canceled (unless m.once is set), and verifies the result.
 func (m *migration) run(ctx context.Context) error {
 	if err := m.copy(ctx); err != nil {
 		return err
@@ -124,8 +124,9 @@ func (m *migration) copy(ctx context.Context) error {
 	return nil
 }
 
-// advanceRevision compacts the destination above every revision that the source has issued, so that clients which
-// resume from one must resynchronize. If the cluster refuses, it warns and continues.
+// advanceRevision advances the destination's revision past every revision that the source has issued, and
+// compacts its history, so that clients which resume from a source revision must resynchronize. If the
+// destination refuses, advanceRevision prints a warning and returns nil.
 func (m *migration) advanceRevision(ctx context.Context) error {
 	if m.advance == nil {
 		return nil

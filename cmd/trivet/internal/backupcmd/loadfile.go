@@ -20,8 +20,8 @@ import (
 	"trivet/cmd/trivet/internal/rowfile"
 )
 
-// fileLoad is one run of load FILE. It reads the input twice: loadcheck.go validates it, and loadwrite.go writes it.
-// Only key-value pairs from a pipe are validated while they are written.
+// fileLoad is one run of load FILE. It reads the input twice: loadcheck.go validates it, and loadwrite.go
+// writes it. Without --key, input from a pipe is read only once, and is validated while it is written.
 type fileLoad struct {
 	c *client.Client
 	// source has the settings for streaming a prefix from the same cluster.
@@ -129,7 +129,7 @@ func (f *loadFlags) newFileLoad(cmd *cobra.Command, path string) (l *fileLoad, e
 	return l, err
 }
 
-// regularFile returns in if it can be read twice, and otherwise nil.
+// regularFile returns in as a file if it is a regular file, which can be read twice. Otherwise it returns nil.
 func regularFile(in io.Reader) *os.File {
 	if file, ok := in.(*os.File); ok {
 		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {

@@ -10,8 +10,8 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
-// readyIndexes returns the ready indexes that the caller may list. The result is used only for warnings, so
-// errors are ignored.
+// readyIndexes returns the ready indexes that the caller may list, except those that the --key template shows
+// to be unaffected by the load. The result is used only for warnings, so errors are ignored.
 func (l *fileLoad) readyIndexes(ctx context.Context) (ready []client.IndexInfo) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()

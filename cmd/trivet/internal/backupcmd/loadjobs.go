@@ -33,8 +33,8 @@ import (
 const (
 	// queueWriters is the number of queues that are written at once.
 	queueWriters = 64
-	// jobTxnOps is the maximum number of operations in a transaction. commitUnits splits it if the members'
-	// limit is lower.
+	// jobTxnOps is the maximum number of operations in a transaction. commitUnits splits the transaction if the
+	// members' limit is lower.
 	jobTxnOps = store.DefaultMaxTxnOps
 )
 
@@ -63,7 +63,7 @@ var partsByName = map[string]jobPart{
 	"dead": partDead, "group": partGroup, "error": partError, "unique": partUnique,
 }
 
-// parseJobKey splits queues/NAME/PART/ID. It returns the part 0 for any other key.
+// parseJobKey splits a key of the form queues/NAME/PART/ID. For any other key, part is 0.
 func parseJobKey(key string) (queue, id string, part jobPart) {
 	rest, ok := strings.CutPrefix(key, "queues/")
 	if !ok {
@@ -202,13 +202,13 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 	)
 	for j := range inDeliveryOrder(jobs) {
 		group, skip := j.group(), jobPart(0)
-		if j.holdsGroup() && begun[group] { // another job may hold the group, so this one waits for its turn
+		if j.holdsGroup() && begun[group] { // another job may hold the group, so load this one as blocked
 			skip = stateParts
 		}
 		if group != "" && j.inInput&stateParts&^skip == 0 {
 			waiting[group] = true
 		}
-		if j.inCluster&(stateParts|partGroup) != 0 || j.inCluster&partData == 0 { // if the payload is gone, a worker has just finished the job
+		if j.inCluster&(stateParts|partGroup) != 0 || j.inCluster&partData == 0 { // the cluster has the job already or, if its payload is gone, a worker has just finished it
 			l.count.ofKnownJobs.Add(int64(len(j.keys)))
 			continue
 		}
@@ -284,7 +284,7 @@ func (l *fileLoad) listJobs(ctx context.Context, prefix string, jobs map[string]
 }
 
 // listQueue calls visit for the keys of a queue's jobs. It lists the payloads last, so that a job that finishes
-// during the listing cannot appear to have a payload but no state, and be loaded again.
+// during the listing cannot appear to have a payload but no state, which would cause it to be loaded again.
 func (l *fileLoad) listQueue(ctx context.Context, prefix string, visit func(key, value string)) error {
 	for _, list := range []iter.Seq2[client.Item, error]{
 		l.c.List(ctx, client.Between(prefix+"dead/", prefix+"unique0")), // every part except data/

@@ -13,7 +13,8 @@ import (
 
 // loadCounts counts rows by outcome.
 type loadCounts struct {
-	// The writer goroutines update these counters. unknown counts writes that failed and may have been applied.
+	// These counters are atomic because concurrent writers update some of them. unknown counts the writes whose
+	// outcome is unknown.
 	loaded, kept, ofPool, ofKnownJobs, ofBusyGroups, rejected, unknown atomic.Int64
 	// Only the goroutine that reads the input updates these counters.
 	outside, withLease, bad int64
@@ -69,7 +70,7 @@ type loadLog struct {
 	out io.Writer
 
 	// warnings counts the lines for each warning text, and order lists the texts by first occurrence. overflow
-	// counts the warnings beyond maxWarnings.
+	// counts the warnings whose text did not fit among the first maxWarnings.
 	warnings map[string]*lineCount
 	order    []string
 	overflow int64

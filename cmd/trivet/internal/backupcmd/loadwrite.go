@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// loadWriters is the number of writes in flight: enough to fill the cluster's batches.
+	// loadWriters is the maximum number of single-key writes in flight: enough to fill the cluster's batches.
 	loadWriters = 256
-	// The rows of a table are grouped into transactions, which cost the members much less than single writes. A
-	// group ends at groupRows or groupBytes, and up to groupWriters groups are in flight.
+	// Without --if-absent, the rows of a table are grouped into transactions, which cost the members much less
+	// than single writes. A group ends at groupRows or groupBytes, and up to groupWriters groups are in flight.
 	groupRows, groupBytes, groupWriters = 128, 64 << 10, 8
 	// maxWaitingBytes is the approximate memory limit for values waiting to be written.
 	maxWaitingBytes = 64 << 20
@@ -110,7 +110,8 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 	return nil
 }
 
-// readToWrite calls write for each pair to load. Unless the input was checked, it also reports its problems.
+// readToWrite calls write for each pair to load. If the input was not checked in an earlier pass, readToWrite
+// also reports warnings, invalid rows and duplicates.
 func (l *fileLoad) readToWrite(in io.Reader, write func(kvfile.Pair) error) error {
 	if !l.checked {
 		defer l.log.flushWarnings()
@@ -154,7 +155,7 @@ func untilDone(ctx context.Context, in io.Reader) io.Reader {
 	return r
 }
 
-// stopped adds the progress so far and advice to an error.
+// stopped adds an exit status, the number of keys loaded so far, and advice to the error that stopped the load.
 func (l *fileLoad) stopped(err error) error {
 	var failed *cli.ExitError
 	errors.As(cli.WithStatus(cli.ExitUnserved, err), &failed)
@@ -281,8 +282,8 @@ func rejectsRow(err error) bool {
 	return errors.Is(err, client.ErrBadRequest) || errors.Is(err, client.ErrTooLarge) || errors.Is(err, client.ErrPoolConflict)
 }
 
-// needsUpgrade reports whether the cluster's feature level, or a member's release, is too old for a write.
-// Older members have no error code for that.
+// needsUpgrade reports whether err means that the cluster's feature level, or a member's release, is too old
+// for a write. An older member rejects the write as a bad request with an unknown field.
 func needsUpgrade(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	return ok && (e.Code == "upgrading" || e.Code == "bad_request" && strings.Contains(e.Detail, "unknown field"))

@@ -96,7 +96,8 @@ func (f *replaceFlags) replaceState(cmd *cobra.Command, file *os.File, name stri
 	return tokensErr
 }
 
-// announce says which cluster is about to be replaced and what it holds, and returns its ID.
+// announce prints the ID, endpoints and key count of the cluster that is about to be replaced, and returns the
+// ID.
 func (f *replaceFlags) announce(ctx context.Context, w io.Writer, c *client.Client) (string, error) {
 	cluster, err := c.Cluster(ctx)
 	if err != nil {
@@ -114,7 +115,8 @@ func (f *replaceFlags) announce(ctx context.Context, w io.Writer, c *client.Clie
 	return cluster.ID, nil
 }
 
-// confirm asks a question. An interrupt, which cancels ctx, counts as no.
+// confirm asks the user a yes-or-no question, and returns an error unless the answer is yes. An interrupt,
+// which cancels ctx, counts as no.
 func confirm(ctx context.Context, cmd *cobra.Command, question string) error {
 	const no = "not restored"
 	confirmed := make(chan error, 1)

@@ -245,10 +245,11 @@ func warnSkipped(w io.Writer, skipped []error) {
 	}
 }
 
-// notice identifies the restored state, and explains how it may differ from the requested one.
+// notice prints any warnings about the restored state, and explains how it may differ from the requested one.
+// It also prints the revision, unless the command's text summary will.
 func (f *restoreFlags) notice(w io.Writer, m backup.Moment, r backup.Restored) {
 	warnSkipped(w, r.Skipped)
-	if f.prefix == "" && (f.out == "" || f.out == "-" || f.JSON) { // in the other cases, the summary on standard output gives the revision
+	if f.prefix == "" && (f.out == "" || f.out == "-" || f.JSON) { // otherwise, the command's summary gives the revision
 		fmt.Fprintf(w, "trivet: the backup has revision %d, with %d keys, as of %s\n", r.Revision, r.Keys, moment(r.At))
 	}
 	if r.CreatedAt != 0 {

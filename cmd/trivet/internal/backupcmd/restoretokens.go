@@ -24,8 +24,8 @@ import (
 )
 
 // A restore leaves the cluster's API tokens as they are. With --tokens, the backup's tokens are then recreated
-// from their hashes through the API. Each thus gets an audit record, and the state machine needs no special
-// case.
+// from their hashes through the API. Each token thus gets an audit record, and the state machine needs no
+// special case.
 
 // savedTokens are the API tokens of a backup.
 type savedTokens struct {
@@ -68,8 +68,8 @@ func (s *savedTokens) expired(t *trivetpb.APIToken) bool {
 	return t.DeadlineMs != 0 && s.remaining(t) <= 0
 }
 
-// plan returns the tokens to add to a cluster, and prints which are added or left out. It returns none unless
-// wanted (--tokens) is set.
+// plan returns the backup's tokens that should be added to the cluster, and prints what it adds or leaves out.
+// It returns none if wanted (--tokens) is false, or if the backup is of this same cluster.
 func (s *savedTokens) plan(ctx context.Context, w io.Writer, c *client.Client, cluster string, wanted bool) ([]*trivetpb.APIToken, error) {
 	if len(s.APITokens()) == 0 {
 		if wanted {
@@ -134,7 +134,8 @@ func (s *savedTokens) describe(t *trivetpb.APIToken) string {
 	return fmt.Sprintf("%s %q %s", access.FormatID(t.Id), t.Name, strings.Join(parts, ", "))
 }
 
-// add creates the tokens. If the cluster refuses one, add continues with the others and fails at the end.
+// add creates the tokens. If the cluster rejects one with status 400 or 412, add continues with the others and
+// fails at the end. Any other error stops it at once.
 func (s *savedTokens) add(ctx context.Context, w io.Writer, c *client.Client, tokens []*trivetpb.APIToken) error {
 	if len(tokens) == 0 {
 		return nil

@@ -77,7 +77,8 @@ that is not a snapshot requires --force.`,
 // mayReplace returns an error if the file exists and must not be overwritten with a snapshot.
 func mayReplace(path string) error { return mayReplaceKind(path, "a snapshot", store.BeginsSnapshot) }
 
-// mayReplaceKind returns an error if the file has content, and is not of the same kind as what will replace it.
+// mayReplaceKind returns an error unless path is missing, an empty file, or a regular file whose content isKind
+// accepts. kind describes such a file in the error message.
 func mayReplaceKind(path, kind string, isKind func(io.Reader) bool) error {
 	switch info, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist):

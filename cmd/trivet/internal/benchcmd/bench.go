@@ -227,7 +227,7 @@ func (v benchValues) next(buf []byte) []byte {
 }
 
 const (
-	// loadOps and loadBytes limit the size of each transaction in load.
+	// loadOps and loadBytes limit the size of each transaction that bench.load sends.
 	loadOps   = 500
 	loadBytes = 1 << 20
 	loaders   = 8
@@ -320,7 +320,8 @@ func (b *bench) run(ctx context.Context) benchResult {
 	return r
 }
 
-// work sends one client's requests. Those that begin before start are warm-up, and are not counted.
+// work sends one client's requests until ctx is done. Requests that begin before start belong to the warm-up,
+// and are not counted.
 func (b *bench) work(ctx context.Context, w *benchWorker, start time.Time) {
 	values := b.values()
 	var value []byte

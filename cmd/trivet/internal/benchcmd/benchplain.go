@@ -16,8 +16,8 @@ import (
 )
 
 // plainLoad sends each operation as its own HTTP request, like a program without a Trivet client. Writes go to
-// the leader, and reads are spread over all members. Like http.DefaultTransport, it uses HTTP/2 over TLS by
-// default.
+// the leader, and reads are spread over all members; with --endpoints-only, writes go to the first endpoint,
+// and reads are spread over the endpoints. Like http.DefaultTransport, it uses HTTP/2 over TLS by default.
 type plainLoad struct {
 	// http is used without an http.Client, to leave more CPU for members on the same host.
 	http *http.Transport

@@ -8,9 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Action returns the RunE function for f. If f returns an error without an exit status, the command
-// exits with the given one. Errors that occur before f come from the parsing of the command line,
-// and are usage errors.
+// Action returns the RunE function for f. It passes f's error through [WithStatus], with status as the default
+// exit status. Errors that occur before f come from the parsing of the command line, and are usage errors.
 func Action(status int, f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		return WithStatus(status, f(cmd, args))

@@ -19,11 +19,13 @@ func EnvName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// connectionFlags select the cluster and the output format, and do not affect what a command does.
+// connectionFlags lists the flags that select the cluster, credentials, timeout and output format, as well as
+// --help and --version. None of them affects what a command writes.
 var connectionFlags = []string{"endpoints", "certs", "ca", "token", "token-file", "timeout", "json", "help", "version"}
 
-// writingCommands are the commands whose flags determine what is written. They print each flag that is taken
-// from the environment, because the variable may have been meant for another command.
+// writingCommands are the commands whose flags determine what is written. Except for connectionFlags, they
+// print each flag that is taken from the environment, because the variable may have been meant for another
+// command.
 var writingCommands = []string{"put", "add", "touch", "patch", "enqueue", "nack", "delete", "txn", "create", "save", "restore", "load"}
 
 // noEnvAnnotation is the annotation of flags that have no environment variable.
@@ -43,9 +45,9 @@ func NotFromEnv(cmd *cobra.Command, flag string) {
 	_ = cmd.Flags().SetAnnotation(flag, noEnvAnnotation, []string{}) // fails only if there is no such flag
 }
 
-// ApplyEnv sets the flags that are not on the command line from their environment variables. An
-// empty variable counts as not set, because scripts and unit files often leave one out that way.
-// The error names the variable.
+// ApplyEnv sets the flags that are not on the command line from their environment variables. An empty variable
+// counts as unset, because scripts and unit files often disable a setting by leaving it empty. The error names
+// the variable.
 func ApplyEnv(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if err != nil || f.Changed || !HasEnv(f) {
@@ -80,8 +82,8 @@ func ApplyEnv(cmd *cobra.Command) (err error) {
 	return err
 }
 
-// ChildEnv returns the environment for a child process. It omits the variables of all flags except the
-// connection flags.
+// ChildEnv returns the environment for a child process: this process's environment without the variables that
+// set Trivet's flags. The variables of connectionFlags are kept.
 func ChildEnv(cmd *cobra.Command) []string {
 	known := FlagVariables(cmd.Root())
 	return slices.DeleteFunc(os.Environ(), func(v string) bool {
@@ -104,8 +106,8 @@ func FlagVariables(cmd *cobra.Command) map[string]bool {
 	return known
 }
 
-// WarnOfTypos warns about unknown variables that nearly match a flag's: those with a typo, lowercase
-// letters or a byte order mark.
+// WarnOfTypos warns about unknown environment variables whose names nearly match that of a flag's variable, for
+// example because of a typo, lowercase letters or a byte order mark.
 func WarnOfTypos(cmd *cobra.Command, to io.Writer) {
 	known := FlagVariables(cmd.Root())
 	for _, v := range os.Environ() {

@@ -12,13 +12,14 @@ import (
 // they cannot start or had to stop.
 const (
 	ExitDone = 0
-	// ExitNo means that the key does not exist or a condition was not met.
+	// ExitNo means a negative result, such as a missing key or an unmet condition. It is also the general
+	// failure status of commands such as serve and restore.
 	ExitNo = 1
 	// ExitUsage means that the command line, environment or request is invalid.
 	ExitUsage = 2
-	// ExitUnserved means that no member could serve the request, and it was not applied.
+	// ExitUnserved means that the cluster could not or would not serve the request, which was not applied.
 	ExitUnserved = 3
-	// ExitUnknown means that the outcome of a write is unknown.
+	// ExitUnknown means that a write may have been applied, in whole or in part, although the command failed.
 	ExitUnknown = 4
 )
 
@@ -47,7 +48,8 @@ func (e PartlyDone) Error() string { return e.Err.Error() }
 
 func (e PartlyDone) Unwrap() error { return e.Err }
 
-// InnerError wraps a client error for embedding in another message, without the program name.
+// InnerError wraps an error for embedding in another message. Its text is one line, without the prefix "trivet:
+// ".
 type InnerError struct{ Err error }
 
 func (e InnerError) Error() string { return OneLine(e.Err) }
@@ -59,9 +61,9 @@ func Failf(status int, format string, args ...any) error {
 	return &ExitError{Status: status, Err: fmt.Errorf(format, args...)}
 }
 
-// AfterWrite handles an error that occurred while the result of a successful write was printed. The write was
-// applied, so the status must not say otherwise. It is ExitUnknown, because the caller does not know the
-// result. An error that already has a status is not a printing error, and is returned unchanged.
+// AfterWrite wraps an error from printing the result of a successful write. The exit status is ExitUnknown,
+// because other failure statuses would imply that the write was not applied. An error that already has a status
+// is not a printing error, and is returned unchanged.
 func AfterWrite(err error) error {
 	if own := (*ExitError)(nil); err == nil || errors.As(err, &own) {
 		return err
@@ -69,7 +71,8 @@ func AfterWrite(err error) error {
 	return Failf(ExitUnknown, "applied, but the result cannot be printed: %w", err)
 }
 
-// WithStatus adds an exit status to err, unless it has one.
+// WithStatus adds an exit status to err, unless err is nil or already has one. If err wraps a *client.Error,
+// the status is derived from that error, and the status argument is ignored.
 func WithStatus(status int, err error) error {
 	var own *ExitError
 	var fromClient *client.Error

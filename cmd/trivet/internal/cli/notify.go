@@ -28,7 +28,7 @@ func Notify(lines ...string) {
 	_, _ = conn.Write([]byte(strings.Join(lines, "\n")))
 }
 
-// StatusLine is the line that `systemctl status` shows of the service.
+// StatusLine returns the STATUS= assignment that makes `systemctl status` show text for the service.
 func StatusLine(text string) string {
 	return "STATUS=" + strings.Join(strings.Fields(text), " ") // a newline would start another assignment
 }
@@ -36,8 +36,9 @@ func StatusLine(text string) string {
 // statusInterval is the interval at which readiness is checked for changes.
 const statusInterval = time.Second
 
-// NotifyReady reports startup to systemd, then reports readiness changes until ctx is done. A member
-// counts as started once it listens, because its peers may be started after it.
+// NotifyReady reports startup to systemd, and starts a goroutine that reports readiness changes until ctx is
+// done. A member counts as started as soon as it listens, because it may not become ready until its peers are
+// started.
 func NotifyReady(ctx context.Context, node *raftnode.Node) {
 	if os.Getenv(NotifySocket) == "" {
 		return

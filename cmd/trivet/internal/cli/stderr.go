@@ -13,8 +13,9 @@ import (
 	"trivet/cmd/trivet/internal/logqueue"
 )
 
-// QueueStderr makes a long-running command survive a standard error that is blocked or closed. From then on,
-// cmd.ErrOrStderr returns the queue, as do further calls. The command must end with [FinishStderr].
+// QueueStderr puts a queue in front of standard error, so that a long-running command keeps working if standard
+// error is blocked or closed. Later calls of QueueStderr and cmd.ErrOrStderr return the same queue. The command
+// must end with [FinishStderr].
 func QueueStderr(cmd *cobra.Command) *logqueue.Queue {
 	out := cmd.ErrOrStderr()
 	if q, ok := out.(*logqueue.Queue); ok {
@@ -31,9 +32,9 @@ func QueueStderr(cmd *cobra.Command) *logqueue.Queue {
 	return q
 }
 
-// FinishStderr writes the command's last output, which may be empty, and flushes any queue. It returns the exit
-// status. That is a failure if audit records are still queued or were dropped unreported, because no other way
-// to report the loss is left.
+// FinishStderr writes the command's last output, which may be empty, flushes any queue, and returns the exit
+// status. It changes ExitDone to ExitNo if audit records are still queued or were dropped without a notice,
+// because the status is the only way left to report their loss.
 func FinishStderr(cmd *cobra.Command, last string, status int) int {
 	if q, ok := cmd.ErrOrStderr().(*logqueue.Queue); ok {
 		if q.Flush(last); status == ExitDone && q.AuditUnreported() {
@@ -45,8 +46,8 @@ func FinishStderr(cmd *cobra.Command, last string, status int) int {
 	return status
 }
 
-// DropNotice returns the notice about dropped log lines, in the given log format. It is logged at error level,
-// so that no --log-level hides it.
+// DropNotice returns a function that formats the notice about dropped log lines in the given log format. The
+// notice has error level, so that no --log-level hides it.
 func DropNotice(format string, attrs ...any) logqueue.Notice {
 	return func(lines, auditRecords uint64) []byte {
 		var line bytes.Buffer

@@ -24,8 +24,8 @@ func TerminalOf(stream any) *os.File {
 	return nil
 }
 
-// Ask prompts for confirmation. It fails with the message no if the user declines, and with unasked if
-// there is no terminal.
+// Ask prompts for confirmation, and returns nil if the user confirms. The parameters no and unasked are error
+// messages: no is used if the user declines, and unasked if standard input is not a terminal.
 func Ask(cmd *cobra.Command, question, unasked, no string) error {
 	if !CanAsk(cmd) {
 		return Failf(ExitUsage, "%s", unasked)

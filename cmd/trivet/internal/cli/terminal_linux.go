@@ -19,8 +19,8 @@ func Foreground(tty *os.File) (group int, err error) {
 	return int(id), err
 }
 
-// SetForeground sets the foreground process group of the terminal. If the caller is not in the
-// current one, it must ignore SIGTTOU during the call.
+// SetForeground sets the foreground process group of the terminal. If the caller is not in the current
+// foreground group, it must ignore SIGTTOU during the call.
 func SetForeground(tty *os.File, group int) error {
 	id := int32(group)
 	return terminalControl(tty, syscall.TIOCSPGRP, unsafe.Pointer(&id))

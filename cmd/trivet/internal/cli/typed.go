@@ -57,8 +57,8 @@ func onePerLine(text string) (string, error) {
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' }), ","), nil
 }
 
-// typedElement trims one value of a repeated flag. It rejects pure whitespace, because an empty prefix would
-// grant a token access to everything.
+// typedElement trims one value of a repeated flag. It rejects a nonempty value that is all whitespace: trimming
+// would turn it into an empty prefix, which would grant a token access to every key.
 func typedElement(text string) (string, error) {
 	plain := strings.TrimSpace(text)
 	if plain == "" && text != "" {

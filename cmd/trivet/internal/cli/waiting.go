@@ -14,8 +14,9 @@ var longRunningCommands = []string{
 	"receive", "dead", "retry", "query",
 }
 
-// ReportWaiting prints a notice on the terminal if the command takes more than a second. The returned
-// function cancels it.
+// ReportWaiting prints a notice on the terminal if a command with --timeout takes more than a second. Commands
+// that are expected to run for long, or may be reading from the terminal, get no notice. The returned function
+// cancels the notice.
 func ReportWaiting(cmd *cobra.Command) (end func()) {
 	tty, timeout := TerminalOf(cmd.ErrOrStderr()), cmd.Flags().Lookup("timeout")
 	typed := TerminalOf(cmd.InOrStdin()) != nil && slices.Contains([]string{"put", "patch", "enqueue", "txn"}, cmd.Name()) // the command may be waiting for the user's input

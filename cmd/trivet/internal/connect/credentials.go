@@ -45,8 +45,9 @@ func (c *Credentials) addFlags(cmd *cobra.Command) {
 	_ = cmd.MarkFlagFilename("token-file")
 }
 
-// chooseToken gives a token file precedence over a token in the environment. It rejects empty flags,
-// because a fallback token might have more permissions.
+// chooseToken gives a token file precedence over a token in the environment. It rejects --token together with
+// --token-file on the command line. It also rejects an empty value for either, because the token used instead
+// might have more permissions.
 func (c *Credentials) chooseToken(cmd *cobra.Command) error {
 	for _, flag := range []string{"token", "token-file"} {
 		if cli.OnCommandLine(cmd, flag) && strings.TrimSpace(cmd.Flags().Lookup(flag).Value.String()) == "" {
@@ -116,8 +117,9 @@ func (c *Credentials) load(warnings io.Writer) error {
 	return nil
 }
 
-// CurrentToken returns the token for the next request. It reloads the token file, and keeps the last valid token
-// while the file is being replaced. It is safe for concurrent use.
+// CurrentToken returns the token for the next request. If the token came from a regular file, CurrentToken
+// reads the file again, and falls back to the last valid token if the file is missing or invalid. It is safe
+// for concurrent use.
 func (c *Credentials) CurrentToken() string {
 	if c.reloaded == nil {
 		return c.Token

@@ -54,7 +54,8 @@ func AddConnectionFlags(cmd *cobra.Command) *Flags {
 	return f
 }
 
-// LoadCredentials reads the files that the flags name, the first time that it is called.
+// LoadCredentials reads the credential files that the flags name. Once it has succeeded, further calls do
+// nothing.
 func (f *Flags) LoadCredentials() error {
 	if f.loaded {
 		return nil
@@ -67,7 +68,8 @@ func (f *Flags) LoadCredentials() error {
 	return cli.WithStatus(cli.ExitUsage, err)
 }
 
-// Check returns an error if the flags have invalid values. It reads the files that they name.
+// Check validates the flags, loads the credentials and completes f.Endpoints. If there are credentials but no
+// endpoints are configured, it fails with ErrNoLocalCluster when the default endpoints refuse connections.
 func (f *Flags) Check() error {
 	if f.Timeout <= 0 {
 		return cli.Failf(cli.ExitUsage, "--timeout must be positive")
@@ -83,7 +85,7 @@ func (f *Flags) Check() error {
 		return &cli.ExitError{Status: cli.ExitUnserved, Err: ErrNoLocalCluster}
 	}
 	if f.TLS != nil {
-		for i, text := range f.Endpoints { // a CA implies HTTPS
+		for i, text := range f.Endpoints { // a CA or client certificate implies HTTPS
 			if text = strings.TrimSpace(text); text != "" && !strings.Contains(text, "://") {
 				f.Endpoints[i] = "https://" + withPort(text)
 			}
@@ -131,8 +133,9 @@ func ParseEndpoints(flag string, typed []string) ([]string, error) {
 // apiCallPath matches a URL path that contains an API route.
 var apiCallPath = regexp.MustCompile(`/v1/(kv|batch|txn|watch|leases|locks|sessions|pools|queues|indexes|snapshot|compact|cluster|status)(/|$)`)
 
-// WarnOfPaths warns if an endpoint includes an API route. Request paths are appended to it, so a write could go
-// to the wrong key. It is not an error, because a proxy may serve the API under any path.
+// WarnOfPaths warns if an endpoint includes an API route. Request paths are appended to the endpoint, so a
+// write could go to the wrong key. Such an endpoint is not rejected, because a proxy may serve the API under
+// any path.
 func WarnOfPaths(cmd *cobra.Command, to io.Writer) {
 	endpoints, _ := cmd.Flags().GetStringSlice("endpoints") // nil if the command has no such flag
 	for _, text := range endpoints {

@@ -11,8 +11,8 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 )
 
-// Explain returns the exit status of an error, and the line to print, "" for none. An error without
-// a status comes from the parsing of the command line.
+// Explain returns the exit status for an error and the line to print, which is "" if there is none. An error
+// without a status is treated as a usage error, because it comes from the parsing of the command line.
 func Explain(cmd *cobra.Command, err error) (status int, line string) {
 	var e *cli.ExitError
 	if !errors.As(err, &e) {

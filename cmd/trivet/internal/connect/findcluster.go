@@ -37,10 +37,10 @@ func ClusterFinder(endpoints []string, log *slog.Logger) func(context.Context) m
 	}
 }
 
-// ClusterAt returns the cluster ID that an endpoint reports; "" if it has not been bootstrapped.
+// ClusterAt returns the cluster ID that an endpoint reports, or "" if it reports none, as before bootstrap.
 //
-// It must work for a member that has lost its credentials, so it sends none and does not verify the
-// server's certificate. The response can only prevent a bootstrap: joining is authenticated.
+// The caller may be a member that has lost its credentials, so ClusterAt sends none and does not verify the
+// server's certificate. A forged response can only prevent a bootstrap, because joining is authenticated.
 func ClusterAt(ctx context.Context, endpoint string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoint+"/livez", nil)
 	if err != nil {

@@ -24,7 +24,8 @@ func AddReadFlags(cmd *cobra.Command) *ReadFlags {
 	return f
 }
 
-// Freshness converts the flags to client options. A bound given alone implies its consistency level.
+// Freshness converts the flags to client options. Without --consistency, --max-staleness implies a bounded
+// read; failing that, --min-revision implies a session read.
 func (f *ReadFlags) Freshness(cmd *cobra.Command) ([]client.Freshness, error) {
 	named := cmd.Flags().Changed("consistency")
 	bounded, session := cmd.Flags().Changed("max-staleness"), cmd.Flags().Changed("min-revision")

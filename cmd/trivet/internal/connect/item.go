@@ -49,8 +49,8 @@ func NewJSON(out io.Writer) *json.Encoder {
 	return e
 }
 
-// Printable returns s for a line of output. It quotes s like a Go string if s has characters that
-// would break the line, or looks as if it was quoted.
+// Printable returns s in a form that fits on one line of output. It quotes s like a Go string if s is not valid
+// UTF-8, contains unprintable characters, or begins with a double quote.
 func Printable[T ~string | ~[]byte](s T) string {
 	text := string(s)
 	if strings.HasPrefix(text, `"`) || !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }) {

@@ -29,7 +29,7 @@ import (
 // previous attempt.
 var Dialer = dial.New(context.Background())
 
-// RawClient sends plain HTTP requests to members.
+// RawClient sends individual HTTP or HTTPS requests to members, without failover.
 type RawClient struct {
 	HTTP  *http.Client
 	token func() string
@@ -184,13 +184,14 @@ func (c *RawClient) GetJSON(ctx context.Context, target string, into any, status
 	return fmt.Errorf("not a Trivet response: status %d", status)
 }
 
-// MinBackoff and MaxBackoff bound the delay between attempts in polling loops.
+// MinBackoff and MaxBackoff are the short and long delays from which retry and polling loops derive their
+// pauses.
 const (
 	MinBackoff = 20 * time.Millisecond
 	MaxBackoff = 500 * time.Millisecond
 )
 
-// ResponseTimeout is the timeout for health checks.
+// ResponseTimeout is the timeout for brief probes, such as a check that a member responds.
 const ResponseTimeout = time.Second
 
 // maxServerTimeout is the largest ?timeout= that a member accepts.

@@ -17,7 +17,7 @@ import (
 // StreamedItem is an item of a Stream.
 type StreamedItem struct {
 	ItemJSON
-	// ExpiresAt is zero if the key has no lease, or the member does not know when that ends.
+	// ExpiresAt is zero if the key has no lease, or the member does not know when the lease expires.
 	ExpiresAt time.Time `json:"expires_at"`
 	// TTL is the TTL of the key's lease as a duration string, which is zero if the key cannot be renewed. It is
 	// empty if ExpiresAt is zero, or if the member runs an earlier release.
@@ -40,7 +40,8 @@ type Stream struct {
 	Revision, Total, Done uint64
 
 	after, cluster string
-	// noExpiry is set once a member of an earlier release has refused the expiry query parameter.
+	// noExpiry omits the expiry query parameter, which earlier releases reject. It is set after the first
+	// bad_request error.
 	noExpiry bool
 }
 

@@ -45,7 +45,8 @@ func ReadTokenFile(path string) (string, error) {
 	return token, nil
 }
 
-// rereadToken reads a token file again, unless it is a pipe, which would block.
+// rereadToken reads a token file again. ok is false if the file is unreadable or invalid, or is not a regular
+// file: reading a pipe again would block.
 func rereadToken(path string) (token string, ok bool) {
 	if !isFile(path) {
 		return "", false
@@ -54,8 +55,9 @@ func rereadToken(path string) (token string, ok bool) {
 	return token, err == nil
 }
 
-// Exposure returns a warning if a token file is world-readable, and "" otherwise. This is not an
-// error, because container secrets are often mounted that way.
+// Exposure returns a warning if all local users can read a token file, judging by its mode and those of its
+// ancestor directories. Otherwise it returns "". Such a file is not rejected, because container secrets are
+// often mounted world-readable.
 func Exposure(path string) string {
 	info, err := os.Stat(path)
 	if err != nil || !info.Mode().IsRegular() || info.Mode()&0o004 == 0 || runtime.GOOS == "windows" { // Windows has no Unix permission bits

@@ -119,7 +119,8 @@ type devCluster struct {
 	leaderless time.Time // when the cluster lost its leader; zero while it has one
 }
 
-// dev runs the cluster until a signal arrives or the context is done.
+// dev runs the cluster until a signal arrives, ctx is done or an error occurs, such as the exit of the last
+// member.
 func (f *devFlags) dev(ctx context.Context, out io.Writer, wants devOptions) error {
 	if err := f.check(); err != nil {
 		return err
@@ -244,8 +245,8 @@ func (n *devNode) serveArgs() []string {
 	return args
 }
 
-// begin starts the members, waits until they are ready, and lists them. It skips members that were removed from
-// the cluster.
+// begin starts the members, waits until they are ready, and lists them. It does not start a removed member
+// whose data is missing, and tolerates the exit of any other removed member.
 func (c *devCluster) begin(ctx, watching context.Context) error {
 	for _, n := range c.nodes {
 		if c.dir.isRemoved(n.id) && c.dir.checkData(n.id) != nil {
@@ -285,7 +286,7 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 			if !c.dir.isRemoved(n.id) {
 				return err
 			}
-			fmt.Fprintln(c.out, err) // for example, its attempt to rejoin was refused
+			fmt.Fprintln(c.out, err) // for example, the removed member was not allowed to rejoin
 		case <-deadline.C:
 			return fmt.Errorf("%s is not ready after %v: %s (see %s)", waiting.id, devReadyTime, waiting.seen.reason, waiting.log)
 		case <-c.signals:

@@ -42,8 +42,9 @@ type devState struct {
 	// persisted before the first deletion, so that after a crash neither cluster starts from partially deleted
 	// files.
 	Clear int `json:"clear,omitempty"`
-	// Begun is set once all members have been ready. A data directory that is missing after that must not be
-	// recreated: the member would still count as a voter, but have forgotten what it acknowledged.
+	// Begun is set once the cluster has started, with all running members ready. From then on, a missing data
+	// directory must not be recreated: the member would still count as a voter, but would have lost the entries
+	// that it acknowledged.
 	Begun bool `json:"begun"`
 	// Removed has the IDs of members that were removed from the cluster, and have not served since. Their data directories may be missing.
 	Removed []string `json:"removed,omitempty"`
@@ -161,7 +162,7 @@ func (d *devDir) load(wants devOptions) error {
 	return nil
 }
 
-// checkData returns an error unless a member has its data directory.
+// checkData returns an error unless the member's data directory contains member.json.
 func (d *devDir) checkData(id string) error {
 	_, err := os.Stat(filepath.Join(d.data(id), "member.json"))
 	return err
@@ -224,7 +225,7 @@ func (d *devDir) create() error {
 	return d.save()
 }
 
-// markBegun records that all members have been ready.
+// markBegun sets Begun and persists it.
 func (d *devDir) markBegun() error {
 	if d.state.Begun {
 		return nil

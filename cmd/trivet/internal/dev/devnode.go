@@ -15,7 +15,7 @@ import (
 	"trivet/raftnode"
 )
 
-// devNode is one member of the local cluster. Its fields belong to the goroutine of dev (dev.go).
+// devNode is one member of the local cluster. Only the goroutine that runs devFlags.dev modifies its fields.
 type devNode struct {
 	id, url   string
 	api, peer string // addresses of the HTTP API and the peer port
@@ -32,7 +32,8 @@ type devNode struct {
 	// died is when the previous process's exit was observed.
 	died time.Time
 
-	// seen is the latest observation. absent is set once the member was reported as exited or unresponsive.
+	// seen is the latest observation. absent is set from when the member exits or is reported as unresponsive
+	// until it is reported as back.
 	seen   observation
 	absent bool
 }
@@ -43,7 +44,7 @@ type devExit struct {
 	how  string // exit status or signal
 }
 
-// start starts the member's process. When the process ends, that is sent to exits.
+// start starts the member's process. When the process ends, a devExit is sent to exits.
 func (n *devNode) start(s *proc.ChildStarter, program string, exits chan<- devExit) error {
 	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -109,8 +110,9 @@ func shellLine(words []string) string {
 	return strings.Join(quoted, " ")
 }
 
-// devEnv returns the members' environment. They inherit variables such as TRIVET_QUOTA, but not per-member
-// settings or certificates: TRIVET_CERTS usually holds client credentials for another cluster.
+// devEnv returns the members' environment. Members inherit variables such as TRIVET_QUOTA, but not those for
+// their identity, addresses, membership or certificates: TRIVET_CERTS, for example, usually names client
+// credentials for another cluster.
 func devEnv(env []string) []string {
 	return slices.DeleteFunc(env, func(v string) bool {
 		for _, flag := range []string{"id", "data", "api", "peer", "initial-cluster", "join", "role", "cluster-token", "advertise-api", "advertise-peer", "etcd", "advertise-etcd", "pprof",

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// devPollInterval is the pause between two requests for a member's status.
+	// devPollInterval is the interval at which each member's status is polled.
 	devPollInterval = 200 * time.Millisecond
 	// devReportAfter is how long a member must be unresponsive, or the cluster leaderless, before that is
 	// printed.
@@ -62,8 +62,8 @@ func observe(ctx context.Context, n *devNode, seen chan<- observation) {
 	}
 }
 
-// watch prints what happens to the cluster until it must stop. It returns an error if no member is
-// left.
+// watch reports cluster events and restarts members as scheduled. It returns errInterrupted on a signal or when
+// ctx is done, and another error if dev cannot continue, for example because no member is left.
 func (c *devCluster) watch(ctx, watching context.Context) error {
 	for {
 		select {
@@ -87,10 +87,11 @@ func (c *devCluster) watch(ctx, watching context.Context) error {
 	}
 }
 
-// handleObservation handles the response of a member. It returns an error if no member is left.
+// handleObservation records the result of a status poll, and reports changes in the member's availability and
+// in leadership. It returns an error if no member is left or dev.json cannot be saved.
 func (c *devCluster) handleObservation(o observation) error {
 	n := o.node
-	// The response may come from the previous process, so it says nothing about a restarted member.
+	// Ignore a response to a request sent before the last exit: it may come from the previous process.
 	if !o.respondedAt.After(n.died) {
 		return nil
 	}
@@ -117,8 +118,8 @@ func (c *devCluster) handleObservation(o observation) error {
 	return nil
 }
 
-// handleExit reports a member's exit, and schedules a restart with --restart. It returns an error if no member
-// is left.
+// handleExit reports a member's exit. With --restart, it schedules a restart, unless the member was removed
+// from the cluster. It returns an error if no member is left or dev.json cannot be saved.
 func (c *devCluster) handleExit(watching context.Context, e devExit) error {
 	n := e.node
 	if n.ended(); n.wasRemoved() {
@@ -180,7 +181,8 @@ func (c *devCluster) currentLeader() (id string, term uint64) {
 	return id, term
 }
 
-// reportLeader prints a line after each election, also one that a restarted leader wins.
+// reportLeader prints a line when the leader or its term changes, and when the cluster has had no leader for
+// devReportAfter.
 func (c *devCluster) reportLeader() {
 	now, term := c.currentLeader()
 	if now != "" {

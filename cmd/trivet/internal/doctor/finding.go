@@ -17,7 +17,7 @@ type Finding struct {
 	// What names the check.
 	What  string `json:"what"`
 	Level Level  `json:"level"`
-	// Found is the measurement and its threshold.
+	// Found describes what the check observed: usually a measurement and its threshold, or an error.
 	Found string `json:"found"`
 	// Remedy is the recommended action, if any.
 	Remedy string `json:"remedy,omitempty"`

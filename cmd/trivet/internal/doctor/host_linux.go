@@ -14,7 +14,8 @@ import (
 	"trivet/internal/sizing"
 )
 
-// Host checks a Linux host. The data directory dir identifies the member's process.
+// Host checks a Linux host. It takes the member's process to be the one that holds the lock on the data
+// directory dir.
 func Host(dir string, data Data) []Finding {
 	m := machine{root: "/"}
 	pid := m.holder(filepath.Join(dir, "LOCK"))
@@ -168,7 +169,7 @@ func (m machine) holder(path string) int {
 func (m machine) holderOf(major, minor uint32, inode uint64) int {
 	device := fmt.Sprintf("%02x:%02x:", major, minor)
 	if major == 0 {
-		device = "" // on btrfs and overlayfs, stat can report another device than the lock has
+		device = "" // on btrfs and overlayfs, stat and /proc/locks can report different devices
 	}
 	for line := range strings.Lines(m.read("proc/locks")) {
 		// Example: "1: FLOCK ADVISORY WRITE 1234 fe:00:5678 0 EOF".

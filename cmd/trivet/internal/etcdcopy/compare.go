@@ -82,7 +82,8 @@ func (c *Copier) fillUnexpired(ctx context.Context, from *scanner) error {
 	return nil
 }
 
-// popLowest consumes the lowest key of two filled scanners. The result is nil for a scanner that lacks the key.
+// popLowest consumes the lowest key of two filled scanners, and returns each scanner's version of it. src or
+// dst is nil if that scanner lacks the key; both are nil at the end of the range.
 func popLowest(from, to *scanner) (src, dst *mvccpb.KeyValue) {
 	order := 0
 	if len(from.page) > 0 && len(to.page) > 0 {
@@ -109,7 +110,8 @@ func (c *Copier) compareKey(src, dst *mvccpb.KeyValue) (entry, error) {
 	if e.equal {
 		c.copied[e.key] = src.ModRevision
 	} else if c.copied[e.key] == src.ModRevision {
-		// Copying it again would silently discard another client's write.
+		// The source's key is unchanged since it was copied, so another client changed the copy. Copying the
+		// key again would silently discard that write.
 		return entry{}, fmt.Errorf("%w: key %.64q was changed or deleted there", ErrDiverged, e.key)
 	}
 	return e, c.checkKey(e.key)

@@ -13,13 +13,14 @@ import (
 )
 
 var (
-	// ErrSourceBusy means that the source kept changing during verification.
+	// ErrSourceBusy means that the source kept changing during verification, or changed after it.
 	ErrSourceBusy = errors.New("the source is still being written to")
 	// ErrDiverged means that the destination contains a change that the Copier did not make.
 	ErrDiverged = errors.New("the destination was modified during the copy")
 )
 
-// maxPasses is how many comparisons may fail because the source changes or is compacted.
+// maxPasses is the number of comparisons that reconcile tries if the source is compacted, and the minimum
+// number that Verify makes before it returns ErrSourceBusy.
 const maxPasses = 5
 
 // Copier copies the keys with a prefix from one cluster to another. It is not safe for concurrent use. After an
@@ -34,8 +35,9 @@ type Copier struct {
 	// CreateAfter, if not zero, is a past revision of the destination. Keys that were created there at or before it
 	// are re-created, even if they already match the source.
 	CreateAfter int64
-	// PutOrdered, if not nil, writes keys to the destination in one round trip, at strictly increasing revisions.
-	// The etcd API needs a round trip for each revision, and is the fallback if PutOrdered fails.
+	// PutOrdered, if not nil, writes keys to the destination in one round trip, at strictly increasing
+	// revisions. If it is nil or fails, the Copier uses the etcd API, which needs a round trip for each
+	// revision.
 	PutOrdered func(context.Context, []*mvccpb.KeyValue) error
 
 	revision int64            // the source's revision at the latest comparison
@@ -83,8 +85,9 @@ func (c *Copier) Verify(ctx context.Context, grace time.Duration) (Summary, erro
 	}
 }
 
-// reconcile compares the clusters and writes the difference. matched reports that there was no difference,
-// apart from keys whose leases have expired, because leases keep expiring after the applications have stopped.
+// reconcile compares the clusters and writes the difference. matched reports whether there was no difference.
+// Keys whose leases have expired in the source do not count, because leases keep expiring after the
+// applications have stopped.
 func (c *Copier) reconcile(ctx context.Context, progress func(done, total int)) (_ Summary, matched bool, err error) {
 	d, err := c.compare(ctx)
 	for pass := 1; errors.Is(err, rpctypes.ErrCompacted) && pass < maxPasses; pass++ {
@@ -143,8 +146,8 @@ func (c *Copier) copyEntries(ctx context.Context, entries []entry) error {
 		kv, exists := kvs[i], e.toCreated != 0
 		ch := change{key: e.key, remove: exists && e.create, put: kv, create: e.create}
 		if kv == nil || kv.CreateRevision != e.fromCreated || expired[kv.Lease] {
-			// The key was deleted after the comparison. If it was also re-created, it belongs later in the
-			// creation order.
+			// The key was deleted, or its lease expired, after the comparison. If it was also re-created, it
+			// belongs later in the creation order.
 			ch = change{key: e.key, remove: exists}
 		}
 		if err := c.enqueue(ctx, ch); err != nil {

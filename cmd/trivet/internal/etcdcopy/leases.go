@@ -55,7 +55,8 @@ func readLease(ctx context.Context, cluster *clientv3.Client, id clientv3.LeaseI
 	return lease, nil
 }
 
-// expired reports whether a lease of the source has expired or was revoked. If not, it returns the granted TTL.
+// expired reports whether a lease of the source has expired or was revoked. If the lease is alive, ttlSeconds
+// is its granted TTL.
 func (c *Copier) expired(ctx context.Context, id clientv3.LeaseID) (expired bool, ttlSeconds int64, err error) {
 	lease, err := readLease(ctx, c.From, id)
 	if err != nil {
@@ -114,8 +115,8 @@ func (c *Copier) grant(ctx context.Context, id clientv3.LeaseID, ttlSeconds int6
 	return nil
 }
 
-// checkExisting accepts a lease of the destination if an earlier copy could have granted it. Otherwise it belongs
-// to another client, and the copied keys would expire with it.
+// checkExisting returns nil if a lease that already exists in the destination could have been granted by an
+// earlier copy. Any other lease belongs to another client, and the copied keys would expire with it.
 func (c *Copier) checkExisting(ctx context.Context, id clientv3.LeaseID, ttlSeconds int64) error {
 	existing, err := readLease(ctx, c.To, id, clientv3.WithAttachedKeys())
 	switch {
@@ -145,9 +146,9 @@ func checkTTL(destination, source int64) error {
 	return nil
 }
 
-// HandOver renews each copied lease and verifies its TTL, or revokes it if it has expired in the source. It also
-// copies leases without keys, unless Prefix is set: they might then belong to applications that are not migrating.
-// It returns the leases without keys that it skipped because their TTL exceeds the destination's limit.
+// HandOver renews each copied lease and verifies its TTL, or revokes it if it has expired in the source. It
+// also copies leases without keys, unless Prefix is set, in which case such leases might belong to applications
+// that are not migrating. skipped lists the leases without keys whose TTL exceeds the destination's limit.
 //
 // HandOver fails if a live lease has expired in the destination. Only another copy restores its keys.
 func (c *Copier) HandOver(ctx context.Context) (skipped []clientv3.LeaseID, err error) {

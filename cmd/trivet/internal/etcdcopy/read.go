@@ -9,7 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Pages are large because etcd counts all keys of the requested range for each one.
+// Pages are large because, for every page, etcd counts all keys in the requested range.
 const (
 	maxPageKeys = 10_000
 	pageBytes   = 8 << 20 // a target rather than a limit, because the sizes of the next values are unknown

@@ -17,7 +17,8 @@ const (
 	requestTimeout = 5 * time.Minute
 )
 
-// retry repeats an idempotent request while the cluster is unavailable.
+// retry repeats an idempotent request while the cluster is unavailable, up to maxAttempts times and within
+// requestTimeout.
 func retry[T any](ctx context.Context, request func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

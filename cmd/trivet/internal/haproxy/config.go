@@ -35,7 +35,8 @@ type Settings struct {
 	Key string
 	// RetryBroken retries aborted requests. The service must deduplicate them by Idempotency-Key.
 	RetryBroken bool
-	// Wait holds a request with a key while its partition moves or its owner is down. RetryBroken implies it.
+	// Wait makes a request that has a routing key wait while its partition moves or its owner is down. If Key
+	// is set, RetryBroken implies Wait.
 	Wait bool
 }
 
@@ -117,7 +118,8 @@ func (s Settings) routeAddress(b Backend) string {
 }
 
 const (
-	// slotHost is never resolved. HAProxy restores a server's address only if it has a host name.
+	// slotHost is the slots' placeholder host name, which is never resolved. HAProxy restores a server's
+	// address from the state file only if the server has a host name.
 	slotHost = "slot.invalid"
 )
 

@@ -36,8 +36,8 @@ func (p *followed) saveMap() error {
 	return nil
 }
 
-// saveState writes the state file if it has changed. The file lists only slots, because for any other server
-// its saved state would override the configuration.
+// saveState writes the state file if it has changed. The file lists only slots, because the saved state of any
+// other server would override that server's configuration.
 func (f *Follower) saveState() error {
 	if f.StateFile == "" {
 		return nil

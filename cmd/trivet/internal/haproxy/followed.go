@@ -14,8 +14,8 @@ type followed struct {
 	Backend
 	mapFile string // empty if there is no partition map
 	pool    pool
-	// revision is the revision that pool reflects, or 0 if nothing is known yet. See Report for applied and
-	// settled.
+	// revision is the revision of the last change to pool that could affect routing, or 0 if nothing is known
+	// yet. See Report for applied and settled.
 	revision, applied, settled uint64
 	// pending is set if HAProxy may be out of date. polling is set while a drain or handover waits for requests
 	// in flight.
@@ -52,7 +52,7 @@ type followed struct {
 }
 
 // load checks that HAProxy has slots for the pool. Unless p.loaded is set, it also reads the pool's map, and
-// whether the configuration holds requests.
+// detects whether the configuration makes requests wait for an owner.
 func (f *Follower) load(ctx context.Context, p *followed) error {
 	if len(p.slots) == 0 {
 		return fmt.Errorf(`%w in HAProxy for the pool %s: its configuration needs "%s" in a backend %s`,
@@ -158,8 +158,8 @@ func (f *Follower) updateMap(ctx context.Context, p *followed, to owners) error 
 	return nil
 }
 
-// abortHung returns commands that end the requests at instances that have left the pool and fail their
-// health checks. Otherwise, those requests would never reach the next owner.
+// abortHung returns commands that abort the requests in flight to instances that have left the pool and fail
+// their health checks. Otherwise, those requests would never reach the next owner.
 func (p *followed) abortHung(to plan) (commands []string) {
 	for _, s := range to.slots {
 		if _, busy := p.lingering[s.address]; busy && s.mode == draining && s.health == down && slices.Contains(to.lingering, s.address) {

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// probeInterval is how often HAProxy is checked for a reload, and checkInterval for any other change.
+	// probeInterval is how often the Follower normally checks whether HAProxy was reloaded. checkInterval is
+	// how often it compares all slots with the pools.
 	probeInterval = 100 * time.Millisecond
 	checkInterval = time.Second
 	// minPollInterval is the shortest interval at which requests are counted for a drain or handover.
@@ -30,8 +31,8 @@ type Config struct {
 	StateFile string
 	// MapDir is the directory for the partition maps, named POOL.map, or empty.
 	MapDir string
-	// Report is called after each change of a pool, and every second while HAProxy responds. It must
-	// not block.
+	// Report is called after a pool's changes are applied, about every second while HAProxy responds, and more
+	// often while a drain or handover waits for requests. It must not block.
 	Report func(pool string, r Report)
 	Log    *slog.Logger
 }
@@ -70,8 +71,8 @@ func New(c Config) *Follower {
 	return f
 }
 
-// Open creates missing maps and checks that HAProxy is reachable and has slots for at least one pool,
-// without modifying it. Use errors.Is to match this package's errors.
+// Open creates missing map files, and checks that HAProxy is reachable and has slots for at least one pool. It
+// does not modify HAProxy. Use errors.Is to match this package's errors.
 func (f *Follower) Open(ctx context.Context) error {
 	if err := f.MakeMaps(); err != nil {
 		return err
@@ -178,7 +179,8 @@ func (f *Follower) take(c Change) {
 	}
 }
 
-// round updates HAProxy, saves the files and reports. It returns only failures that affect all pools.
+// round updates HAProxy, saves the state and map files, and calls Report. It returns only failures that affect
+// all pools.
 func (f *Follower) round(ctx context.Context) error {
 	check := time.Since(f.checked) >= checkInterval
 	if check {
@@ -234,7 +236,7 @@ func (f *Follower) round(ctx context.Context) error {
 	return nil
 }
 
-// update applies the pending pools, and returns those that are now in sync.
+// update applies the changes of the pending pools to HAProxy, and returns the pools that it brought in sync.
 func (f *Follower) update(ctx context.Context, check bool) (updated []*followed, _ error) {
 	if err := f.observe(ctx); err != nil {
 		return nil, err
@@ -281,7 +283,8 @@ func isGlobal(err error) bool {
 	return errors.Is(err, errRestarted) || errors.Is(err, ErrNoSocket) || errors.Is(err, ErrSilent)
 }
 
-// observe reads the slots of all pools, and notices a new process.
+// observe reads the slots of all pools from HAProxy. If a new process responds, it becomes the current one, and
+// all pools are marked as pending.
 func (f *Follower) observe(ctx context.Context) error {
 	from, replies, err := f.socket.run(ctx, "show servers state")
 	if err == nil {

@@ -19,12 +19,13 @@ type Report struct {
 	// Applied is the pool revision by which HAProxy routes. Settled is the last applied revision at which Busy
 	// was empty.
 	Applied, Settled uint64
-	// Busy lists the drained instances that have requests in flight.
+	// Busy lists the drained instances that have requests in flight, or may have some in a former process that
+	// cannot be queried. An instance is no longer listed once its drain has timed out (see drainTimeout).
 	Busy []string
 	// Moving lists the releasing partitions that have requests in flight. It is nil unless HAProxy
 	// holds new requests for such partitions.
 	Moving []int
-	// Down maps ready instances that receive no requests to the reason.
+	// Down gives the reason, by instance ID, why a ready instance receives no requests.
 	Down map[string]string
 }
 

@@ -32,8 +32,8 @@ type names struct {
 
 	mu    sync.Mutex
 	known map[nameKey]*name
-	// changed is set if a lookup has produced a new result since the last call of lookUp. failed joins the
-	// errors of the lookups that began to fail since then.
+	// changed is set if, since the last call of lookUp, a name's first lookup has ended or its address has
+	// changed. failed joins the errors of the lookups that began to fail since then.
 	changed bool
 	failed  error
 }
@@ -126,7 +126,7 @@ func (n *names) start(ctx context.Context, hosts map[string]nameKey) (first []ch
 	return first
 }
 
-// hasChanged reports whether lookUp would return other addresses than last time.
+// hasChanged reports whether lookUp may return different addresses than it did last time.
 func (n *names) hasChanged() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -26,12 +26,12 @@ const foreignKey = ""
 
 var ownerKey = regexp.MustCompile(`^[0-9]+/[0-9]+$`)
 
-// replaceFrom is the number of changes from which the whole map is replaced instead, because HAProxy scans the
-// map for each single update.
+// replaceFrom is the number of changed entries at or above which the whole map is replaced. Updating entries
+// one by one is slow, because HAProxy scans the map for each update.
 const replaceFrom = 64
 
-// ownersOf builds a pool's map for a slot assignment. It omits partitions whose owner has no slot: their
-// requests go to any instance, which can forward them.
+// ownersOf builds a pool's map for a slot assignment. It omits partitions whose owner has no slot. Their
+// requests first wait for an owner if holds is set, and then go to any instance, which can forward them.
 func ownersOf(p *pool, to plan, holds bool) owners {
 	m := make(owners, len(p.owners)+1)
 	if holds {
@@ -89,8 +89,8 @@ func readOwners(text string) owners {
 	return m
 }
 
-// loadedMaps returns the paths in a response of "show map" without a name, whose lines begin with a number and a
-// path in brackets.
+// loadedMaps returns the map paths in a response to "show map" without arguments. Each line of that response
+// begins with a number and a path in parentheses.
 func loadedMaps(text string) (paths []string) {
 	for line := range strings.Lines(text) {
 		if words := strings.Fields(line); len(words) > 1 && words[0] != "#" {

@@ -62,7 +62,8 @@ func (p *pool) releasing() bool {
 	return false
 }
 
-// maxWait is how long a request waits for an owner: a little longer than it can take to replace one.
+// maxWait is how long a request waits for an owner: a little longer than the pool's TTL and handover time, but
+// at least 15 seconds and at most about ten minutes. It is zero if the pool has no instances.
 func (p *pool) maxWait() time.Duration {
 	if len(p.instances) == 0 {
 		return 0 // the instances may be cut off from Trivet, and then no owner will come
@@ -70,7 +71,7 @@ func (p *pool) maxWait() time.Duration {
 	return min(max(p.ttl, p.handover, 10*time.Second), 10*time.Minute) + 5*time.Second
 }
 
-// apply applies a change and reports whether it affects routing.
+// apply applies a change and reports whether it may affect routing.
 func (p *pool) apply(c Change) (matters bool, err error) {
 	if c.Reset || p.instances == nil {
 		*p = pool{instances: map[string]instance{}, owners: map[int]ownership{}}

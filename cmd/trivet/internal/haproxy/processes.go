@@ -46,7 +46,7 @@ func identify(pid string) string {
 	return pid + ":" + fields[startTime]
 }
 
-// list returns the identities of all processes, each after a space.
+// list returns the known identities of the processes, each preceded by a space.
 func (ps *processes) list() (list string) {
 	for _, t := range ps.all() {
 		if t.identity != "" {
@@ -98,7 +98,8 @@ func (ps *processes) keepAttached(ctx context.Context, s socket) {
 	}
 }
 
-// prune forgets the former processes that have no clients left, which allows them to exit.
+// prune forgets the former processes that have no clients left, and closes their sessions so that they can
+// exit. A process without a session is forgotten once it has exited, or at once if its identity is unknown.
 func (ps *processes) prune() {
 	ps.former = slices.DeleteFunc(ps.former, func(t *tracked) bool {
 		info := t.query("show info")

@@ -28,12 +28,12 @@ type plan struct {
 // contact with Trivet than died, and the remaining ones could not take their load.
 func (p plan) cutOff() bool { return len(p.lost) > p.serving }
 
-// planSlots assigns instances to slots. Instances missing from addresses are skipped. For a slot
-// without an instance, idle reports whether it has no requests left, and lost whether the instance
-// vanished without a drain.
+// planSlots assigns instances to slots. Instances missing from addresses are skipped. For a slot without an
+// instance, idle reports whether the slot can be freed, and lost whether its instance vanished recently and
+// without a drain.
 //
-// An instance keeps the slot with its address. A new one takes a free slot or, failing that, the slot
-// of a removed instance.
+// An instance keeps the slot with its address. A ready instance without a slot takes a free one or, failing
+// that, the slot of a removed instance.
 func planSlots(p *pool, addresses map[string]string, now []server, idle, lost func(server) bool) plan {
 	to := plan{slots: slices.Clone(now), place: map[string]int{}}
 	oldestFirst := slices.SortedFunc(maps.Keys(p.instances), func(a, b string) int {
@@ -113,7 +113,7 @@ func planSlots(p *pool, addresses map[string]string, now []server, idle, lost fu
 	return to
 }
 
-// reassigned returns the names of the slots that start to serve another address.
+// reassigned returns the names of the slots that change their address or are enabled after being off.
 func reassigned(now, to []server) map[string]bool {
 	names := map[string]bool{}
 	for i, s := range to {

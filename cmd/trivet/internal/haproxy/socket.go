@@ -23,11 +23,12 @@ var (
 	ErrPermission = errors.New("permission denied")
 	// ErrUnsupported means that HAProxy does not support a command.
 	ErrUnsupported = errors.New("this HAProxy is too old")
-	// ErrSilent means that the response timed out or was truncated.
+	// ErrSilent means that no complete response arrived, for example because of a timeout or a broken
+	// connection.
 	ErrSilent = errors.New("HAProxy did not respond")
 	// ErrNoSlots means that the backend is missing or has no slots.
 	ErrNoSlots = errors.New("no slots")
-	// errRestarted means that HAProxy's process ID changed.
+	// errRestarted means that a different HAProxy process responded than the expected one.
 	errRestarted = errors.New("HAProxy was restarted or reloaded")
 )
 
@@ -160,7 +161,7 @@ func (s socket) ask(ctx context.Context, text string) ([]byte, error) {
 	return nil, fmt.Errorf("%s: %w: %w", s.path, ErrSilent, err)
 }
 
-// explain adds a remedy to a dial error.
+// explain adds the socket's path to a dial error, and advice if the cause is a common one.
 func (s socket) explain(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

@@ -14,10 +14,10 @@ import (
 // low value makes a busy one collect constantly. The percentage therefore starts low and rises when
 // collection would exceed its CPU budget.
 const (
-	// minGCPercent and maxGCPercent are the GC percentages of an idle and a busy large heap.
+	// minGCPercent and maxGCPercent bound the GC percentage of a large heap. An idle member uses the minimum.
 	minGCPercent, maxGCPercent = 25, 100
-	// freeGarbage is the heap growth in bytes that is always allowed, so small heaps are collected less
-	// often.
+	// freeGarbage is the heap growth in bytes that is allowed even without load, so that small heaps are
+	// collected less often. It is subject to maxSmallHeapGCPercent.
 	freeGarbage = 24 << 20
 	// busyGarbage is the heap growth in bytes allowed under load, regardless of heap size.
 	busyGarbage = 128 << 20
@@ -33,8 +33,9 @@ const (
 	idleSamples      = 3
 	gcSampleInterval = time.Second
 
-	// startGarbage replaces freeGarbage during startup, when most allocations stay live. Larger heaps may
-	// double. It is a soft limit, adjusted every startupSampleInterval.
+	// startGarbage is the heap growth in bytes allowed during startup, when most allocations stay live. A heap
+	// larger than that may double. The limit is approximate, because the GC percentage is adjusted only every
+	// startupSampleInterval.
 	//
 	// GC is disabled while a snapshot is restored, which produces little garbage.
 	startGarbage          = 128 << 20
@@ -64,8 +65,8 @@ func LimitMemory(limit uint64) {
 	}
 }
 
-// BoundGarbage adjusts the GC percentage until ctx is done. It does nothing if GOGC or GOMEMLIMIT is
-// set. An idle member that is CatchingUp counts as Started.
+// BoundGarbage starts a goroutine that adjusts the GC percentage until ctx is done. It does nothing if GOGC or
+// GOMEMLIMIT is set. An idle member that is CatchingUp counts as Started.
 func BoundGarbage(ctx context.Context, phase func() Phase) {
 	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" {
 		return

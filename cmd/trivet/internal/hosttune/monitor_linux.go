@@ -59,7 +59,8 @@ func keepUsualSlack() {
 }
 
 // resetIdleThreads restores the default slack on this thread and on all idle ones. It locks one thread after
-// another, until the runtime has no idle thread left and creates more than the given number of threads.
+// another until the thread count exceeds threads, which shows that the runtime had no idle thread left and
+// created a new one.
 func resetIdleThreads(threads int) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

@@ -32,10 +32,10 @@ const (
 // available is GOMAXPROCS at process start.
 var available = runtime.GOMAXPROCS(0)
 
-// BoundProcessors adjusts GOMAXPROCS until ctx is done. It does nothing if the environment variable GOMAXPROCS
-// is set.
+// BoundProcessors starts a goroutine that adjusts GOMAXPROCS until ctx is done. It does nothing if the
+// environment variable GOMAXPROCS is set, or if the process's CPU time cannot be read.
 //
-// While held reports that the member makes long system calls or computations, it keeps at least two processors,
+// While held reports that the member makes long system calls or computations, GOMAXPROCS stays at two or more,
 // because the runtime's monitor thread is slow to reclaim a processor that such work occupies (monitor.go).
 func BoundProcessors(ctx context.Context, held func() bool) {
 	if os.Getenv("GOMAXPROCS") != "" {

@@ -26,7 +26,7 @@ func checkDots(ctx context.Context, stderr io.Writer, c *client.Client, prefix, 
 	}
 	nested := false
 	for item, err := range c.List(ctx, client.Prefix(prefix), client.Limit(sampledDocuments)) {
-		if err != nil { // without permission to read, fall back to the warning
+		if err != nil { // for example, no permission to read; the check is best effort
 			break
 		}
 		if document := jsonobj.Document(item.Value); document != nil && document[0] == '{' {

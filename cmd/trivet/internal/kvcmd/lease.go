@@ -115,7 +115,8 @@ renewed. With --keep, status 3 means that it may have expired.`,
 	return cmd
 }
 
-// keepLease keeps the lease alive until ctx is done, which is not an error.
+// keepLease renews the lease until ctx is done or the lease is lost. Once the renewals have started, the end of
+// ctx is not an error.
 func keepLease(ctx context.Context, c *client.Client, cmd *cobra.Command, f *connect.Flags, id uint64) error {
 	first, cancel := context.WithTimeout(ctx, f.Timeout)
 	lease, err := c.LeaseKeepAlive(first, id)

@@ -19,9 +19,9 @@ type heldCommand struct {
 	lock *client.Lock
 }
 
-// run runs the command and returns its exit status. If the lock is lost, it terminates the command and returns
-// an error. It also terminates the rest of the command's process group (EndRest). A canceled ctx means that a
-// signal arrived before the command started.
+// run runs the command and returns its exit status. If the lock is lost, run terminates the command and returns
+// an error. Whenever the command exits, run terminates the rest of its process group (EndRest). A canceled ctx
+// means that a signal arrived before the command started.
 func (h *heldCommand) run(ctx context.Context) (status int, err error) {
 	signals := make(chan os.Signal, len(proc.ForwardedSignals))
 	signal.Notify(signals, proc.ForwardedSignals...)

@@ -102,8 +102,8 @@ that case, restart with --initial.`,
 	return cmd
 }
 
-// watch prints every frame until ctx is done, which is not an error. A member sends its first frame at
-// once, so it is an error if none arrives within --timeout.
+// watch passes every frame to tell until the watch or tell fails, or until ctx is done, which is not an error.
+// A member sends its first frame at once, so it is an error if none arrives within --timeout.
 func watch(ctx context.Context, c *client.Client, f *connect.Flags, keys client.KeyRange, options []client.WatchOption, tell func(context.Context, client.WatchFrame) error) error {
 	watching, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

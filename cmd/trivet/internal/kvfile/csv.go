@@ -60,7 +60,7 @@ type table struct {
 	suspect Pair
 }
 
-// pairOf returns the pair in a row. It has no key if the row is empty or the header.
+// pairOf returns the pair in a row. For an empty row or the header, it returns a Pair with a nil Key.
 func (t *table) pairOf(record []string, line int) (none Pair, err error) {
 	// Skip empty rows, which spreadsheets export if they once had content.
 	if len(record) > 1 && allEmpty(record) || len(record) == 1 && t.width > 0 && strings.TrimSpace(record[0]) == "" {
@@ -110,8 +110,9 @@ var (
 	columnName = regexp.MustCompile(`(?i)^\s*((\pL*[_ ])?(id|key)|uuid|sku|code|(user)?name|e-?mail)\s*$`)
 )
 
-// warnOfHeader warns if the first row looks like column names: it has only words, and either its key is a common column
-// name or the next key is not a word. The row is still loaded, because it may be data.
+// warnOfHeader warns if the first row looks like column names: either it starts with the key column of trivet
+// export, or it has only words and its key is a common column name or the next key contains a digit or @. The
+// row is still loaded, because it may be data.
 func (t *table) warnOfHeader(p Pair, first bool) {
 	switch {
 	case first && isExportKeyColumn(string(p.Key)):

@@ -169,7 +169,8 @@ func (q *Queue) Flush(last string) {
 	}
 }
 
-// add queues a copy of p. If the output was idle, it returns a channel for the result of the write.
+// add queues a copy of p. If the output was idle, it returns a channel for the result of the write. It returns
+// errBlocked if p was queued behind other output, and errFull if p was dropped.
 func (q *Queue) add(p []byte, c class) (<-chan error, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

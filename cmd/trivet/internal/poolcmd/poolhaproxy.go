@@ -168,7 +168,7 @@ func (h *haproxyFlags) printConfig(cmd *cobra.Command, backends []haproxy.Backen
 // changeBuffer is how many changes can wait while HAProxy is updated. They are then applied together.
 const changeBuffer = 4096
 
-// follow updates HAProxy from the pools until a signal arrives.
+// follow updates HAProxy from the pools until a signal arrives or none of the pools can be watched.
 func (h *haproxyFlags) follow(cmd *cobra.Command, f *connect.Flags, backends []haproxy.Backend, log *slog.Logger) error {
 	c, ctx, end, err := f.Open(cmd, true)
 	if err != nil {
@@ -257,11 +257,12 @@ func followerID(host, socket string) string {
 	return id[:min(len(id), 128)]
 }
 
-// watchPool sends the current keys of a pool, and then their changes, until ctx is done.
+// watchPool sends the keys of a pool that routing depends on, and then their changes, until ctx is done or the
+// watch fails.
 func watchPool(ctx context.Context, c *client.Client, pool string, changes chan<- haproxy.Change) error {
 	prefix := "pools/" + pool + "/"
 	change := haproxy.Change{Pool: pool, Reset: true}
-	// The range omits followers/, which routing does not depend on.
+	// The range omits followers/ and holds/, which routing does not depend on.
 	for frame, err := range c.Watch(ctx, client.Between(prefix+"instances/", prefix+"settings0"), client.Initial(), client.WithResync()) {
 		if err != nil {
 			return err

@@ -25,8 +25,8 @@ type poolLife struct {
 	over    chan error
 }
 
-// join starts a goroutine that adds the instance to the pool once it is healthy, and keeps it there until
-// running is done.
+// join starts a goroutine that adds the instance to the pool once it is healthy, and maintains the membership
+// until running is done or the membership fails. With --joins, the goroutine runs watch instead.
 func (r *poolRun) join(running context.Context) *poolLife {
 	l := &poolLife{run: r, leaving: make(chan struct{}), left: make(chan struct{}), refused: make(chan struct{}), over: make(chan error, 1)}
 	go func() {
@@ -134,8 +134,8 @@ func (r *poolRun) hold() {
 	r.say("the command exited while drained, and stays drained after a restart")
 }
 
-// watch is used instead of the loop in live if the command joins the pool itself (--joins). It only removes the
-// instance if the command exits without leaving.
+// watch replaces the loop in live if the command joins the pool itself (--joins). Its only job is to remove the
+// instance if the command exits without leaving the pool.
 func (l *poolLife) watch(running context.Context) error {
 	l.wasHealthy.Store(true)
 	r := l.run
@@ -223,7 +223,7 @@ func (l *poolLife) awaitHealthy(ctx context.Context) error {
 }
 
 // awaitHang returns a channel that is closed once the command has failed its health checks for --hung. Checking
-// stops when ctx is done.
+// stops when ctx is done, and is disabled if --hung is 0.
 func (l *poolLife) awaitHang(ctx context.Context) <-chan struct{} {
 	hangs := make(chan struct{})
 	if l.run.hung == 0 {

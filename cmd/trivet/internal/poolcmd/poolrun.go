@@ -141,8 +141,9 @@ func (r *poolRun) check(pool string) error {
 	return nil
 }
 
-// run runs the command and returns its exit status. If the pool rejects the instance, it terminates the command
-// and returns the reason. A canceled ctx means that a signal arrived before the command started.
+// run runs the command and returns its exit status. If the membership fails, for example because the pool
+// rejects the instance, run terminates the command and returns the reason. A canceled ctx means that a signal
+// arrived before the command started.
 func (r *poolRun) run(ctx context.Context) (int, error) {
 	signals := make(chan os.Signal, len(proc.ForwardedSignals))
 	signal.Notify(signals, proc.ForwardedSignals...)

@@ -44,5 +44,5 @@ func (s *ChildStarter) Start(cmd *exec.Cmd) error {
 	return <-s.errs
 }
 
-// Close terminates the thread, which kills all remaining children.
+// Close terminates the thread. On Linux, that kills the remaining children that were started with ChildAttr.
 func (s *ChildStarter) Close() { close(s.commands) }

@@ -14,7 +14,8 @@ import (
 	"trivet/cmd/trivet/internal/logqueue"
 )
 
-// GroupCommand is a command that this process runs, together with all processes that it starts.
+// GroupCommand is a command that this process runs, together with the other processes in the command's process
+// group.
 type GroupCommand struct {
 	Cmd *exec.Cmd
 	// Grace is the time between SIGTERM and SIGKILL.
@@ -35,7 +36,8 @@ func (c *GroupCommand) SetStreams(stdin io.Reader, stdout, stderr io.Writer) {
 // logs.
 const finishTime = time.Second
 
-// EndRest terminates the remaining processes in the group, after waiting finishTime if finish is set.
+// EndRest terminates the remaining processes in the group. If finish is set, it first gives them finishTime, or
+// c.Grace if that is shorter, to exit by themselves.
 func (c *GroupCommand) EndRest(finish bool) {
 	id := c.Cmd.Process.Pid
 	run := func() bool { return groupRuns(id) }
@@ -56,9 +58,9 @@ func (c *GroupCommand) AwaitRest(deadline time.Time) {
 	}
 }
 
-// Signal sends a signal to the command and the processes that it started.
+// Signal sends a signal to the command's process group.
 func (c *GroupCommand) Signal(s syscall.Signal) {
-	// An error means that the group has exited, which Wait reports.
+	// An error normally means that the group has exited, which Wait reports.
 	_ = syscall.Kill(-c.Cmd.Process.Pid, s)
 }
 
@@ -77,9 +79,9 @@ func (c *GroupCommand) Status(err error) (int, error) {
 	return exit.ExitCode(), nil
 }
 
-// GiveTerminal makes the command's group the foreground group of the terminal, if this process has
-// one. The command can then read from the terminal and gets its Ctrl-C. The returned function takes
-// the terminal back.
+// GiveTerminal makes the command's group the foreground group of the terminal, if the command's standard input
+// is a terminal and this process is in its foreground. The command can then read from the terminal and gets its
+// Ctrl-C. The returned function takes the terminal back.
 func (c *GroupCommand) GiveTerminal() (takeBack func()) {
 	tty := cli.TerminalOf(c.Cmd.Stdin)
 	if tty == nil {

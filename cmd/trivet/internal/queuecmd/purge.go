@@ -39,7 +39,7 @@ run it again.`,
 	})
 	purge := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !*yes { // ask before connecting, whose signal handler would keep Ctrl-C from ending the prompt
+		if !*yes { // ask before Open, whose signal handler would keep Ctrl-C from ending the prompt
 			if err := cli.Ask(cmd, fmt.Sprintf("Delete all jobs of queue %q?", args[0]), "this deletes all jobs of the queue: confirm with --yes", "not purged"); err != nil {
 				return err
 			}

@@ -62,9 +62,9 @@ func numericEscape(rest []byte) (c byte, more int) {
 	return rest[0], 0
 }
 
-// looksLikeCopy reports whether the start of a file has tabs and uses \N for null, and has no more invalid
-// records as COPY text than as CSV. If the counts are equal, orCSV is set, and a file with CSV-style quoting is
-// not COPY text.
+// looksLikeCopy reports whether the start of a file has tabs, uses \N for null, and has fewer invalid records
+// as COPY text than as CSV. A tie also counts as COPY text, unless the file has CSV-style quoting. orCSV
+// reports such a tie.
 func looksLikeCopy(head []byte, o *Options) (isCopy, orCSV bool) {
 	if o.Separator != 0 && o.Separator != '\t' || bytes.IndexByte(head, '\t') < 0 {
 		return false, false

@@ -101,7 +101,8 @@ func newTable(head []byte, hasBOM bool, o *Options, warn kvfile.WarnFunc) (*tabl
 			return nil, fmt.Errorf("there is no column %q: the columns are %s", name, listNames(l.names))
 		}
 	}
-	// Spreadsheets use another separator where the comma is the decimal mark, and a point may group digits.
+	// Spreadsheets avoid the comma as a separator in locales where it is the decimal mark. In a CSV file with
+	// another separator, a point may therefore group digits.
 	c := newConverter(o, l.separator == ',' || l.dialect == Copy, func(name string) string { return l.names[findColumn(l.names, name)] }, warn)
 	return &table{
 		layout: l, converter: c, guessed: o.Dialect == Detected && l.separator == '\t', firstNull: map[string]string{},
@@ -153,7 +154,8 @@ func (t *table) checkGuess(rec record, lastLine int) error {
 // nullField matches \N as a whole field.
 var nullField = regexp.MustCompile(`(?m)(^|[,;|\t])\\N([,;|\t\r]|$)`)
 
-// mysqlEscape matches what MySQL's INTO OUTFILE escapes. A quote or separator after the backslash may have ended the field.
+// mysqlEscape matches an escape sequence of MySQL's INTO OUTFILE. It also matches a trailing backslash, because
+// the CSV reader may have taken the escaped quote or separator for the end of the field.
 var mysqlEscape = regexp.MustCompile(`\\([\\0",;|\t\n]|$)`)
 
 // warnOfEscapes warns if a record has a backslash that may be one of MySQL's escapes. The record may be invalid for that reason.

@@ -29,7 +29,8 @@ type layout struct {
 	dialect   Dialect
 	separator byte
 	names     []string
-	// line is the last line before the data, or 0 if there is none. The header starts at headerLine.
+	// line is the last line before the data, and headerLine is the first line of the header. Each is 0 if there
+	// is no such line.
 	line, headerLine int
 	// spaced reports whether the header has a space after every separator, which is then not part of any field.
 	spaced bool
@@ -45,9 +46,10 @@ type layout struct {
 	looseTab bool
 }
 
-// findLayout finds the separator and the header in the start of a file. The header is the first row that has all columns
-// of the key. If several separators produce one, the earliest and then the widest is chosen. Without a header, tabs that
-// fit every row win a tie, because COPY does not quote the commas in a value.
+// findLayout finds the separator and the header in the start of a file. The header is the first row that has
+// all columns of the key. If several separators produce one, the earliest and then the widest is chosen.
+// Without a header, the tab is preferred if the first row has an unquoted one and tabs give every row the same
+// width, because COPY does not quote the commas in a value.
 func findLayout(head []byte, hasBOM bool, dialect Dialect, o *Options) (layout, error) {
 	separators, start := []byte(",;\t|"), 0
 	if dialect != CSV {

@@ -88,15 +88,16 @@ func describeJSON(head []byte, dialect Dialect) string {
 	return text + map[Dialect]string{Copy: " in PostgreSQL COPY text", MongoDB: " with MongoDB's types"}[dialect]
 }
 
-// isCopied reports whether invalid JSON is valid without the escapes of COPY.
+// isCopied reports whether text, which is invalid JSON, becomes valid once the escapes of COPY are decoded.
 func isCopied(text []byte) bool {
 	text, usual := unescape(text, '\t')
 	return usual && json.Valid(text)
 }
 
-// escapeCheck detects JSON in the text format of PostgreSQL's COPY, which turns \n into \\n and is often still valid.
+// escapeCheck detects JSON that was written in the text format of PostgreSQL's COPY. That format doubles
+// backslashes, as in \\n for \n, and the result is often still valid JSON.
 type escapeCheck struct {
-	doubledAt int  // the first line with what looks like a doubled escape
+	doubledAt int  // the line of the first row with a backslash, or 0
 	single    bool // a backslash is not part of a doubled escape, which rules out COPY text
 }
 

@@ -222,7 +222,7 @@ func (r *valueReader) readRest() error {
 }
 
 // peekText returns the offset and value of the first unread byte at or after from that is not a space, tab or
-// carriage return. The byte is 0 if there is none.
+// carriage return. The byte is 0 if there is none before the end of the input or of the buffer.
 func (r *valueReader) peekText(from int) (at int, c byte) {
 	for at = from; ; at++ {
 		ahead, _ := r.in.Peek(at + 1) // the next read returns the error again

@@ -54,8 +54,8 @@ func isLongNumber(value []byte) bool {
 	return len(strings.TrimLeft(strings.Replace(digits, ".", "", 1), "-0")) > spreadsheetDigits
 }
 
-// looksMarked reports whether a cell's leading apostrophe is probably a mark, rather than the first of two
-// single quotes.
+// looksMarked reports whether a cell's leading apostrophe is probably a mark, rather than the opening quote of
+// text such as 'abc'.
 func looksMarked(text string) bool {
 	return isMarked(text) && !strings.HasSuffix(text, textMark)
 }
@@ -70,8 +70,8 @@ func isMarked(text string) bool {
 // line feed.
 var exportedHeader = regexp.MustCompile(`^("[^"]*")+(,("[^"]*")+)*\n`)
 
-// hasMarkedHeader reports whether a header says that cells are marked. Earlier releases said so only with a byte order
-// mark and KeyColumn.
+// hasMarkedHeader reports whether a header indicates that the file's cells are marked. It also recognizes the
+// exports of earlier releases, which have a byte order mark and an unmarked KeyColumn.
 func hasMarkedHeader(names []string, hasBOM bool, o *Options) bool {
 	if slices.Contains(names, textMark+KeyColumn) || hasBOM && slices.Contains(names, KeyColumn) {
 		return true

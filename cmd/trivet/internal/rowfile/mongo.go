@@ -44,7 +44,7 @@ func unwrap(value []byte) []byte {
 
 func isNumber(value []byte) bool { return value[0] == '-' || '0' <= value[0] && value[0] <= '9' }
 
-// mongoDate interprets a time or Unix milliseconds.
+// mongoDate parses the value of $date, which is a time as a string or a number of Unix milliseconds.
 func mongoDate(value []byte) (time.Time, bool) {
 	if value[0] == '"' {
 		t, _, err := units.ParseTime(jsonobj.Unquote(value), units.TimeOptions{})

@@ -14,7 +14,7 @@ import (
 type field struct {
 	text   string
 	quoted bool
-	// null is set if the field is the unquoted text for null.
+	// null is set if the field is unquoted and equals recordReader.null, or is \N in the Copy dialect.
 	null bool
 }
 
@@ -52,7 +52,7 @@ type recordReader struct {
 	detected bool
 	// trim removes spaces around fields.
 	trim bool
-	// lines is the number of line endings read.
+	// lines is the number of lines read completely.
 	lines int
 	// escaped lists the fields of the last record that had a backslash escape.
 	escaped []int

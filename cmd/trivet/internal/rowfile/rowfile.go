@@ -17,12 +17,12 @@ import (
 	"trivet/internal/units"
 )
 
-// Dialect selects how a file is parsed. JSON input is detected in every dialect; only Copy and MongoDB change
-// how it is read.
+// Dialect selects how a file is parsed. JSON input is detected in every dialect, unless Options.Columns or
+// Options.Separator is set. Only Copy and MongoDB change how JSON is read.
 type Dialect int
 
 const (
-	// Detected is CSV, or Copy if the file has tabs and \N.
+	// Detected is CSV, unless the start of the file looks like Copy (see looksLikeCopy).
 	Detected Dialect = iota
 	// CSV has quoted fields. Its cells are marked, as in SpreadsheetCSV, if its header says so.
 	CSV
@@ -57,12 +57,14 @@ type Options struct {
 	Columns []string
 	// Separator separates CSV fields. If it is 0, it is detected.
 	Separator byte
-	// Null is an unquoted CSV field that means null, in addition to the empty field.
+	// Null is the text of an unquoted field that means null. An unquoted empty field is also null, except in
+	// Copy, and in UnmarkedCSV if Null is set.
 	Null string
 	// Encoding is the encoding of a file without a byte order mark. Nil means UTF-8.
 	Encoding encoding.Encoding
 
-	// DecimalMark is '.' or ','. If it is 0, ambiguous numbers are errors.
+	// DecimalMark is '.' or ','. If it is 0, the mark is inferred from the values and the file's format, and a
+	// number that remains ambiguous is an error.
 	DecimalMark byte
 	// DateOrder resolves dates such as 01/02/2026.
 	DateOrder units.DateOrder
@@ -76,7 +78,7 @@ func (o *Options) named() []string {
 	for name := range o.Types {
 		names = append(names, name)
 	}
-	if o.TTLColumn != "" && o.TTLColumn != TTLColumn { // not required to exist: an export has TTLColumn only if some key has a TTL
+	if o.TTLColumn != "" && o.TTLColumn != TTLColumn { // trivet_ttl may be absent: an export has it only if some key has a TTL
 		names = append(names, o.TTLColumn)
 	}
 	if o.ExpiryColumn != "" {

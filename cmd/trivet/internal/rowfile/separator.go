@@ -6,9 +6,10 @@ import (
 	"fmt"
 )
 
-// settleSeparator chooses the separator of a CSV file without a header. first is the one that fits the first
-// row. It returns the separator that yields the most valid rows at the start of the file. It fails if two are
-// tied, or if the best is not first although first also yields valid rows.
+// settleSeparator chooses the separator of a CSV file without a header: the one that yields the most valid rows
+// at the start of the file. The argument first is the separator that fits the first row. settleSeparator fails
+// if two separators tie for the most valid rows, or if first yields valid rows but another separator yields
+// more.
 func settleSeparator(head []byte, first byte, o Options) (byte, error) {
 	if len(head) == lookaheadBytes {
 		head = head[:bytes.LastIndexAny(head, "\r\n")+1]

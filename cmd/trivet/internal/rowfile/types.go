@@ -20,7 +20,8 @@ const (
 	Boolean
 	Time
 	JSON
-	// Date is a Time that is stored as midnight UTC of its day, unless it has another time of day.
+	// Date is like Time, except that a date alone, or midnight in any zone, is stored as midnight UTC of that
+	// day.
 	Date
 )
 

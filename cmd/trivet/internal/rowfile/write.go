@@ -17,7 +17,8 @@ const (
 	ExpiresColumn = "trivet_expires_at"
 	// TTLColumn has the full TTL of a key that touch can renew.
 	TTLColumn = "trivet_ttl"
-	// ValueColumn has the text of a value that is not a JSON object.
+	// ValueColumn has the text of a value that is not a JSON object, or that has a field named like one of
+	// these columns.
 	ValueColumn = "trivet_value"
 )
 
@@ -98,7 +99,8 @@ type Writer struct {
 	// MarkHeader marks the first name in the header. Unless Selected is set, the caller must set it if
 	// NeedsMarks is true for any row.
 	MarkHeader bool
-	// Marked counts the cells that were marked as text, and Inexact the numbers that a spreadsheet would round.
+	// Marked counts the cells that were marked as text, and Inexact the unmarked numbers that a spreadsheet
+	// would round.
 	Marked, Inexact int64
 
 	cells []jsonobj.Member // the current row, in column order
@@ -124,7 +126,8 @@ func (w *Writer) Begin() error {
 	return err
 }
 
-// NeedsMarks reports whether Write would mark a cell of a result of Fields. It may be called before Begin.
+// NeedsMarks reports whether any cell of a row returned by [Fields] needs a mark. It may be called before
+// Begin.
 func (w *Writer) NeedsMarks(row []jsonobj.Member) bool {
 	return slices.ContainsFunc(row, w.marks)
 }
@@ -135,7 +138,7 @@ func (w *Writer) marks(m jsonobj.Member) bool {
 	return w.Format == SpreadsheetCSV && (needsMark(m.Value) || m.Name == ValueColumn && string(m.Value) == `""`)
 }
 
-// Write writes a result of Fields.
+// Write writes a row returned by [Fields].
 func (w *Writer) Write(row []jsonobj.Member) error {
 	if len(w.cells) == 0 {
 		return w.writeLine(row, false)

@@ -28,8 +28,8 @@ import (
 // resetFile is the file that trivet token reset creates in a data directory. It contains a token's hash in hex.
 const resetFile = "new-admin-token"
 
-// ResetToken writes the hash of a new admin token to a data directory, passes its secret to deliver, and
-// reports whether the member has added it. If the member has not added an earlier reset's token within
+// ResetToken writes the hash of a new admin token to a data directory, passes the token's secret to deliver,
+// and reports whether the member has added it. If the member has not added an earlier reset's token within
 // adoptedWait, that token is replaced.
 func ResetToken(ctx context.Context, data string, deliver func(secret string) error) (active bool, err error) {
 	if info, err := os.Stat(filepath.Join(data, "member.json")); err != nil || info.IsDir() {
@@ -154,7 +154,8 @@ func adoptFirst(ctx context.Context, node *raftnode.Node, hash []byte, log *slog
 	return true
 }
 
-// adoptReset adds the token in a file, and removes the file to confirm that.
+// adoptReset adds the token whose hash is in the file at path, if that exists. It then removes the file, which
+// tells ResetToken that the token is active.
 func adoptReset(path string, adopted *string, add func(hash []byte) error) error {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

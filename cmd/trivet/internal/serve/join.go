@@ -62,8 +62,9 @@ func joinThrough(ctx context.Context, urls []string, access joinAccess, replaces
 	}, nil
 }
 
-// sendToAny tries each endpoint in turn, with jittered exponential backoff, and reports new failure reasons to
-// report. It gives up only on a rejection or a permanent connection error.
+// sendToAny sends r to each endpoint in turn until one succeeds, with jittered exponential backoff between
+// rounds, and passes new failure reasons to report. It retries until ctx is done, a member rejects the request,
+// or a connection error is permanent.
 func sendToAny(ctx context.Context, endpoints []string, access joinAccess, r client.JSONRequest, report func(why string)) ([]byte, error) {
 	var err error
 	if access.certificate, err = access.certificateFiles.Read(); err != nil {
@@ -132,8 +133,8 @@ const (
 	deadPause = 500 * time.Millisecond
 )
 
-// removeDead removes the dead member that this process replaces. It returns refused if that member is
-// healthy, or does not exist, in which case the conflict has another cause.
+// removeDead removes the dead member that this process replaces. It returns the error refused if that member is
+// healthy or does not exist. If it does not exist, the conflict has another cause than the ID.
 func removeDead(ctx context.Context, endpoints []string, access joinAccess, id string, refused *joinRefused, report func(why string)) error {
 	report("checking whether member " + id + " is healthy")
 	for since := time.Now(); time.Since(since) < deadTime; {

@@ -12,7 +12,8 @@ import (
 	"trivet/cmd/trivet/internal/logqueue"
 )
 
-// openLog creates the main log. Its lines are held until the member has started.
+// openLog creates the main log. Its lines, other than audit records, are buffered until f.held is released, at
+// the latest when the member has opened its data directory.
 func (f *process) openLog(stderr *logqueue.Queue) {
 	level, format := f.logLevel.Value, f.logFormat.Value
 	stderr.SetNotice(cli.DropNotice(format, "node", f.id))
@@ -26,8 +27,8 @@ func (f *process) openLog(stderr *logqueue.Queue) {
 	}
 }
 
-// queueGRPCLog sends gRPC's errors through the queue, unless its log was configured for debugging. It must
-// precede any use of gRPC.
+// queueGRPCLog sends gRPC's error messages through the stderr queue, unless the environment configures gRPC's
+// log or the queue does not write to os.Stderr. It must be called before any use of gRPC.
 func queueGRPCLog(stderr *logqueue.Queue) {
 	if logqueue.Unwrap(stderr) == io.Writer(os.Stderr) && os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL")+os.Getenv("GRPC_GO_LOG_FORMATTER") == "" {
 		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, stderr))

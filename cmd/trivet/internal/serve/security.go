@@ -241,8 +241,9 @@ type joinAccess struct {
 	certificateFiles connect.ClientCertificate
 }
 
-// joinToken reads the join token, or returns the zero value if there is none. The token is single-use, so its
-// file may be missing once the member has certificates, and invalid once its data directory is initialized too.
+// joinToken reads the join token, or returns the zero value if there is none. The token is single-use, so a
+// member that has certificates tolerates a missing file. If its data directory is also initialized, it
+// tolerates an unreadable or invalid file too.
 func (f *serveFlags) joinToken(log *slog.Logger) (joinAccess, error) {
 	if f.joinTokenFile == "" {
 		return joinAccess{}, nil

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// StopTime limits each shutdown phase: draining requests, and closing the member.
+	// StopTime limits each of the two shutdown phases: draining requests, which also gets --shutdown-delay, and
+	// closing the member.
 	StopTime = 5 * time.Second
 	// Within the first StopTime, resignTime limits the leadership transfer, and leaveTime the wait for clients
 	// to switch to other members.
@@ -25,7 +26,7 @@ const (
 // errJoinsInstead means that an initial member found the cluster running and must restart to join it.
 var errJoinsInstead = errors.New("the cluster is already running")
 
-// serve runs the member until a signal arrives or the context is done.
+// serve runs the member until a signal arrives, ctx is done, or the member or one of its APIs fails.
 func (f *serveFlags) serve(ctx context.Context, stderr *logqueue.Queue) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -58,7 +59,8 @@ func (f *serveFlags) serve(ctx context.Context, stderr *logqueue.Queue) error {
 	return p.awaitEnd(ctx, node, server, served)
 }
 
-// awaitEnd waits for a signal or a failure, and stops the member.
+// awaitEnd waits for a signal or the end of ctx, and then stops the member gracefully. If the member or one of
+// its APIs fails first, it returns an error.
 func (f *process) awaitEnd(ctx context.Context, node *raftnode.Node, server *httpapi.Server, served <-chan error) error {
 	select {
 	case s := <-f.signals:

@@ -15,14 +15,15 @@ import (
 // errNewCertificates means that a joining member has replaced its certificates and must restart to use them.
 var errNewCertificates = errors.New("the certificates were replaced")
 
-// replaceStaleCerts runs just before a member joins. Its certificates may predate a rotation of the CA, as when a
-// pod unpacks them from its original Secret. No peer would accept those, so it obtains new ones with its join token.
+// replaceStaleCerts runs just before a member joins. The member's certificates may predate a rotation of the
+// CA, as when a pod unpacks them from its original Secret. No peer would accept those, so it obtains new ones
+// with its join token.
 func (f *process) replaceStaleCerts(ctx context.Context, endpoints []string, access joinAccess, report func(why string)) error {
 	if access.token == "" || f.replacedCerts {
 		return nil
 	}
-	// Fetch the current CA. The join token's fingerprint cannot identify it, because that may name the issuer
-	// of a --tls-cert.
+	// Fetch the current CA. The join token's fingerprint cannot identify it, because the fingerprint may be
+	// that of the issuer of a --tls-cert.
 	response, err := sendToAny(ctx, endpoints, access, client.JSONRequest{Method: http.MethodGet, Path: "/v1/ca", Idempotent: true}, report)
 	if err != nil {
 		return err

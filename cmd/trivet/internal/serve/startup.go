@@ -43,7 +43,8 @@ func (f *process) cleanUp() {
 	}
 }
 
-// prepareJoin obtains the certificates, and configures how the member finds its cluster.
+// prepareJoin obtains the certificates, and configures how the member finds its cluster. signalled reports that
+// a signal or the end of ctx interrupted it.
 func (f *process) prepareJoin(ctx context.Context) (signalled bool, err error) {
 	access, err := f.joinToken(f.log)
 	if err != nil {
@@ -189,7 +190,8 @@ func (f *process) openMember(ctx context.Context) (*raftnode.Node, error) {
 	return nil, nil
 }
 
-// startAPIs starts the HTTP and etcd servers, which report their end to served.
+// startAPIs starts the HTTP and etcd servers. When a server stops, the result of its Serve method is sent to
+// served.
 func (f *process) startAPIs(ctx context.Context, node *raftnode.Node, served chan error) (*httpapi.Server, error) {
 	if err := f.openAudit(); err != nil {
 		return nil, err

@@ -14,8 +14,8 @@ type spanSink struct{ *otlp.Exporter }
 
 func (s spanSink) Add(span httpapi.Span) { s.Exporter.Add(otlp.Span(span)) }
 
-// exportSpans starts the span exporter, or returns nil if there is no collector. end starts a final
-// flush and returns a channel that is closed on completion. It is idempotent.
+// exportSpans starts the span exporter, or returns nil if there is no collector. end starts a final flush and
+// returns a channel that is closed on completion. Calling end again is harmless.
 func (f *serveFlags) exportSpans(log *slog.Logger) (_ httpapi.SpanSink, end func() <-chan struct{}, _ error) {
 	done := make(chan struct{})
 	if f.otlp == "" {

@@ -94,7 +94,8 @@ func findRole(getenv func(string) string, region string) (s roleSource, err erro
 	return s, s.check()
 }
 
-// check refuses metadata services, and agents that would send credentials over the network in plain text.
+// check rejects an endpoint that is not an HTTP URL, the address of a metadata service, and a full URI that
+// uses plain HTTP for any host but loopback or the agent of ECS or EKS.
 func (s roleSource) check() error {
 	u, err := url.Parse(s.endpoint)
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
@@ -118,7 +119,8 @@ type role struct {
 	current  credentials.Value
 }
 
-// RetrieveWithCredContext renews the credentials. If that fails, the current ones serve until they expire.
+// RetrieveWithCredContext renews the credentials. If that fails, it returns the current ones, provided that
+// they remain valid for more than a minute.
 func (r *role) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
 	v, err := r.IAM.RetrieveWithCredContext(cc)
 	if err == nil && (v.AccessKeyID == "" || v.SecretAccessKey == "") {

@@ -118,7 +118,8 @@ func (d *directory) Remove(_ context.Context, name string) error {
 	return explain(err)
 }
 
-// explain adds a remedy to a file system error.
+// explain adds a remedy to an error that reports a full disk, a read-only file system or a denied permission.
+// It returns other errors unchanged.
 func explain(err error) error {
 	switch {
 	case err == nil:

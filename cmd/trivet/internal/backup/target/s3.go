@@ -31,14 +31,16 @@ type bucket struct {
 	wait         time.Duration
 }
 
-// partBytes is the minimum part size. Objects over four times as large use a multipart upload, whose parts are streamed
-// and retried individually. Tests lower it to S3's minimum of 5 MiB.
+// partBytes is the minimum size of every part of a multipart upload but the last. Objects over four times as
+// large use a multipart upload, whose parts are streamed and retried individually. Tests lower it to S3's
+// minimum of 5 MiB.
 var partBytes int64 = 16 << 20
 
 const (
 	// maxParts limits the parts of a multipart upload. It is below the 10,000 that S3 allows.
 	maxParts = 9000
-	// attempts is the maximum number of times a request is sent.
+	// attempts limits the tries of a request, the tries of a whole multipart upload, and the consecutive
+	// failures of a download.
 	attempts = 5
 )
 
@@ -129,14 +131,16 @@ func contentMD5(r io.ReaderAt, from, size int64) (string, error) {
 	return base64.StdEncoding.EncodeToString(sum.Sum(nil)), err
 }
 
-// needsNewUpload reports whether a multipart upload must start over. S3 requires that after a conflict. An upload also
-// disappears if it was completed but the response was lost; the next one then finds that the object exists.
+// needsNewUpload reports whether a multipart upload must start over. S3 requires that after a conflict. An
+// upload also disappears if it was completed but the response was lost; the next upload then finds that the
+// object exists.
 func needsNewUpload(err error) bool {
 	code := minio.ToErrorResponse(err).Code
 	return code == "ConditionalRequestConflict" || code == "NoSuchUpload"
 }
 
-// createInParts performs a multipart upload. The library's own does not make the completion conditional.
+// createInParts performs a multipart upload. The library's own implementation is not used, because it does not
+// make the completion conditional.
 func (b *bucket) createInParts(ctx context.Context, name string, r io.ReaderAt, size int64) (err error) {
 	var id string
 	err = b.try(ctx, func(ctx context.Context, _ *watchdog) (err error) {
@@ -278,7 +282,8 @@ func (b *bucket) Remove(ctx context.Context, name string) error {
 	}))
 }
 
-// explain adds the object's location and a remedy to an error.
+// explain adds the object's location and, if one is known, a remedy to an error. It maps S3 errors to
+// ErrExists, ErrMissing and ErrFull, and returns a cancellation unchanged.
 func (b *bucket) explain(name string, err error) error {
 	if err == nil {
 		return nil

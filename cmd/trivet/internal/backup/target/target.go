@@ -15,7 +15,8 @@ type Target interface {
 	// Create stores size bytes from r. If the object exists, it is left unchanged and the error is ErrExists. After any
 	// other error the object is either complete or absent.
 	Create(ctx context.Context, name string, r io.ReaderAt, size int64) error
-	// Open returns an object's content, which the caller must close. It returns ErrMissing if no such object.
+	// Open returns an object's content, which the caller must close. It returns ErrMissing if the object does
+	// not exist.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
 	// List returns the objects whose names start with prefix and are greater than after, sorted by name.
 	// prefix must be empty or end with '/'.
@@ -50,7 +51,8 @@ func full(cause error) error {
 
 // Options configure access to a bucket. Directories ignore them.
 type Options struct {
-	// Endpoint is the URL of the S3 service; empty for AWS.
+	// Endpoint is the URL of the S3 service. If empty, it comes from AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL,
+	// and defaults to AWS.
 	Endpoint string
 	// Region is the bucket's region. If empty, it comes from the environment or the endpoint, and defaults to
 	// us-east-1.
@@ -61,7 +63,8 @@ type Options struct {
 	Wait time.Duration
 }
 
-// Open returns the target for a directory path, s3://BUCKET or s3://BUCKET/PREFIX. It does not check that it exists.
+// Open returns the target for a directory path, s3://BUCKET or s3://BUCKET/PREFIX. It does not check that the
+// directory or bucket exists.
 func Open(name string, o Options) (Target, error) {
 	name = strings.TrimSpace(name)
 	scheme, rest, isURL := strings.Cut(name, "://")
