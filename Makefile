@@ -94,7 +94,7 @@ shell-check: ## run ShellCheck on the scripts that are newer than release 0.4; a
 race-check: ## run the most concurrent packages under the race detector
 	$(GO) test -race -vet=off $(addprefix ./raftnode/internal/,groupcommit peer raftstore transport) ./client/internal/h1 ./store/internal/indextree
 	GODEBUG=clobberfree=1 $(GO) test -vet=off -gcflags=trivet/store/internal/...=-d=checkptr ./store/internal/indextree
-	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimSearch|RoundsOverlap|OlderCopy|DuplicateClusters|ReadersWhileApplying|WatchersWithConcurrentWriter|IndexesLoad' -skip 'DuplicateClusters/TLS' ./raftnode ./raftnode/internal/readindex ./store
+	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimSearch|RoundsOverlapOnly|OlderCopy|DetectsAFork|RolledBackMemberIsRefused|DuplicateClusters|ReadersSeeConsistentState|WatchersMatchTheChangeLog|RestoreRebuildsIndexes' -skip 'DuplicateClusters/TLS' ./raftnode ./raftnode/internal/readindex ./store
 	$(GO) test -race -vet=off -run 'Batch|Session|Cache|Recovery' ./client
 	$(GO) test -race -vet=off -run 'Connection|Disconnect|Shutdown|Stream|Watch' ./httpapi ./httpapi/internal/listen ./etcdapi
 
@@ -111,7 +111,7 @@ sim: ## search for faults in virtual time, with fresh seeds for DURATION=30m or 
 
 .PHONY: sim-quiet
 sim-quiet: ## simulate step-by-step faults on clusters with few writes, and overlapping read rounds (SEEDS=FIRST+COUNT)
-	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run 'TestSimQuietNemesisInjectsFaultsIntoAnIdleCluster|TestSimOverlappingRounds' ./raftnode
+	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run 'TestSimMostlyIdleClusterStaysConsistentUnderRandomFaults|TestSimReadsAreLinearizableWhenConfirmationRoundsOverlap' ./raftnode
 
 .PHONY: calm
 calm: ## check that a simulated hour of load on a slow network causes no election

@@ -103,7 +103,7 @@ func TestLockWaiterKeepsItsPositionWheneverItsConnectionBreaks(t *testing.T) {
 	}
 }
 
-func TestALockIsKeptAfterAWaitWhileEveryMemberIsSlow(t *testing.T) {
+func TestLockAcquiredAfterAWaitStaysHeldDespiteSlowRenewals(t *testing.T) {
 	withLockPosts(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client, _ *lockPosts) {
 		held, err := cluster.Client().Lock(t.Context(), "l")
 		require.NoError(t, err)

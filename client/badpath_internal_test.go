@@ -54,7 +54,7 @@ func (c narrowConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func TestATransferThatMakesProgressIsNotRestarted(t *testing.T) {
+func TestSlowRequestIsNotRetriedWhileBytesKeepFlowing(t *testing.T) {
 	overBothPaths(t, func(t *testing.T, open func(func() net.Conn) *Client) {
 		value := make([]byte, 600_000) // three seconds each way
 		body, err := (&trivetpb.BatchResponse{Results: []*trivetpb.Result{{Result: &trivetpb.Result_Get{

@@ -77,7 +77,7 @@ func heldPuts(t *testing.T, f *fake, wg *sync.WaitGroup) (*client.Client, chan c
 
 // While many calls are in flight, new calls wait for them and share one batch. The completion of a small
 // concurrent batch does not release them.
-func TestNewCallsWaitWhileManyAreInFlight(t *testing.T) {
+func TestNewCallsQueueWhileManyCallsAreInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
 		var wg sync.WaitGroup
@@ -99,7 +99,7 @@ func TestNewCallsWaitWhileManyAreInFlight(t *testing.T) {
 }
 
 // Hundreds of writers are split into two concurrent batches, and never into more.
-func TestManyWritersAreSplitIntoTwoRequests(t *testing.T) {
+func TestHundredsOfQueuedWritesAreSentInTwoConcurrentRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
 		var wg sync.WaitGroup
@@ -234,7 +234,7 @@ func TestRejectedBatchIsSplit(t *testing.T) {
 }
 
 // Reads whose results are too large together are split. A result that is too large by itself is an error.
-func TestReadsWithLargeResultsAreSplit(t *testing.T) {
+func TestGetsAreRetriedIfTheirCombinedResultsAreTooLarge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		letGo := make(chan struct{})
 		first := underWay
@@ -339,7 +339,7 @@ func TestOnlyNonFinalErrorsAreRetried(t *testing.T) {
 }
 
 // A response that does not match the batch is not used for any of its calls.
-func TestMismatchedResultsAreRejected(t *testing.T) {
+func TestResponseThatDoesNotMatchItsRequestIsRejected(t *testing.T) {
 	put := &trivetpb.Result{Revision: 7, Result: &trivetpb.Result_Put{Put: &trivetpb.PutResult{Version: 1}}}
 	add := &trivetpb.Result{Revision: 7, Result: &trivetpb.Result_Add{Add: &trivetpb.AddResult{}}}
 	for name, batchResp := range map[string]*trivetpb.BatchResponse{

@@ -16,7 +16,7 @@ import (
 
 // After a write of its client outside its range, a cache does not ask the cluster, whatever
 // happened to that write.
-func TestACacheIgnoresWritesOutsideItsRange(t *testing.T) {
+func TestCacheReadsStayLocalAfterWritesOutsideTheCachedRange(t *testing.T) {
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		c, ctx := open(t, cluster.Config()), t.Context()
 		_, err := c.Put(ctx, "b/1", []byte("1"))

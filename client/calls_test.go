@@ -197,7 +197,7 @@ func TestListReadsAllPagesAtOneRevision(t *testing.T) {
 
 // Items belong to their caller: later lists do not change items that were kept, and changing one
 // item changes no other.
-func TestListedItemsBelongToTheCaller(t *testing.T) {
+func TestListedItemsCanBeRetainedAndModifiedByTheCaller(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	for at := 0; at < 4; at++ {
 		txn := c.Txn()
@@ -338,7 +338,7 @@ func TestOversizedValuesAndResponsesFail(t *testing.T) {
 	requireError(t, err, client.Unknown) // it was applied, but the client cannot know that
 }
 
-func TestDeletingEveryKeyRequiresTheAllRange(t *testing.T) {
+func TestDeleteRangeRejectsEmptyPrefixesAndBounds(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	for _, keys := range []client.KeyRange{{}, client.Prefix(""), client.From(""), client.Between("a", "")} {
 		_, err := c.DeleteRange(ctx, keys)
@@ -401,7 +401,7 @@ func (h inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // The client can call a node in its own process, without a connection.
-func TestClientWorksOverAnInProcessTransport(t *testing.T) {
+func TestClientWorksOverATransportThatCallsTheHandlerDirectly(t *testing.T) {
 	endpoints(t)
 	cluster, err := shared()
 	require.NoError(t, err)

@@ -155,7 +155,7 @@ func TestSessionOpensEvenIfItsCallerCancels(t *testing.T) {
 }
 
 // Close ends a call in flight and waits for it.
-func TestCloseEndsACall(t *testing.T) {
+func TestCloseFailsInFlightAndLaterCallsWithErrClosed(t *testing.T) {
 	h := serveHeld(t)
 	c := h.open(t, client.Config{})
 	h.hold("/v1/batch")

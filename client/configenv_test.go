@@ -27,7 +27,7 @@ func configFrom(t *testing.T, variables ...string) (client.Config, error) {
 	return client.ConfigFromEnv()
 }
 
-func TestConfigFromEnvReadsTheSharedEnvironmentVariables(t *testing.T) {
+func TestConfigFromEnvReadsEndpointsTokensAndCertificates(t *testing.T) {
 	r := newSecuredRealm(t, 1)
 	ca, token := filepath.Join(r.dir, "ca.crt"), filepath.Join(r.dir, "token")
 	listed := t.TempDir()

@@ -83,7 +83,7 @@ func TestTokensAreCreatedListedAndRevoked(t *testing.T) {
 
 // Token files are accepted as editors, shells and Windows save them. Errors explain the problem without
 // revealing any of the token.
-func TestTokenFileFormatsAndErrors(t *testing.T) {
+func TestTokenFileAcceptsCommonEncodingsAndErrorsOmitTheToken(t *testing.T) {
 	token, _ := access.Secret([32]byte{1, 2, 3})
 	utf16Of := func(text string, low int) (b []byte) {
 		for _, unit := range utf16.Encode([]rune("\ufeff" + text)) {
@@ -286,7 +286,7 @@ func TestCacheResumesWithANewToken(t *testing.T) {
 }
 
 // A lock whose token was revoked is lost when its TTL ends, and the error names the token as the cause.
-func TestLockIsLostAfterItsTokenIsRevoked(t *testing.T) {
+func TestLockIsLostAfterItsHoldersAPITokenIsRevoked(t *testing.T) {
 	r := newSecuredRealm(t, 1)
 	token := r.token("app")
 	cfg := r.config()

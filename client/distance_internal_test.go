@@ -59,7 +59,7 @@ func (z *zonedCluster) farShare() float64 {
 	return float64(far) / float64(near+far)
 }
 
-func TestReadsStayInTheirZoneUntilItsMemberIsBusy(t *testing.T) {
+func TestReadsPreferTheNearestMemberUnlessItIsSlow(t *testing.T) {
 	longtest.Skip(t)
 	for _, bounded := range []float64{0, 0.15, 1} {
 		synctest.Test(t, func(t *testing.T) {

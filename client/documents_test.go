@@ -16,7 +16,7 @@ import (
 	"trivet/trivettest"
 )
 
-func TestIncrementKeepsItsBoundsAndFirstTTL(t *testing.T) {
+func TestIncrementEnforcesBoundsAndPreservesTheKeysTTL(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx := t.Context()
 		for want := range int64(2) {
@@ -201,7 +201,7 @@ func fillDocuments(t *testing.T, c *client.Client, n int) (keys []string) {
 	return keys
 }
 
-func TestListWithAfterSurvivesCompaction(t *testing.T) {
+func TestListWithTheAfterOptionSurvivesCompaction(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx, keys, all := t.Context(), fillDocuments(t, c, 1100), client.Prefix("d/")
 		for _, opts := range [][]client.ListOption{{client.After("")}, {client.After(""), client.Reverse()}} {

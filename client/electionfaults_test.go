@@ -173,7 +173,7 @@ func TestElectionHasAtMostOneLeaderDespiteFaults(t *testing.T) {
 }
 
 // After an outage or a timeout, the errors are clear, and nothing is left in the lock's queue.
-func TestElectionErrorsOnOutageAndTimeout(t *testing.T) {
+func TestElectionReportsOutagesAndTimeoutsAndRemainsUsable(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {

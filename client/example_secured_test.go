@@ -30,7 +30,7 @@ func CreateOrdersToken(ctx context.Context, admin *client.Client) (string, error
 	return secret, err
 }
 
-func TestDocumentedConnectionToASecuredCluster(t *testing.T) {
+func TestSecuredConnectionExampleCreatesARestrictedToken(t *testing.T) {
 	r := newSecuredRealm(t, 1)
 	setEnv(t, "CERTS="+r.dir, "ENDPOINTS="+r.endpoints("https")[0])
 	admin, err := Connect(t.Context())

@@ -10,7 +10,7 @@ import (
 	"trivet/trivettest"
 )
 
-func TestAnExpiryTimeHoldsThroughAnOutage(t *testing.T) {
+func TestOutageDoesNotPostponeAnAbsoluteExpiryTime(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		c, ctx, later := cluster.Client(), t.Context(), time.Now().Add(2*time.Hour).Truncate(time.Second)

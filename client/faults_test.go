@@ -295,7 +295,7 @@ func TestReadsRejectResponsesThatAreNotFromTrivet(t *testing.T) {
 }
 
 // An empty page that says there is more ends the list. Otherwise the client would ask for ever.
-func TestEmptyPageWithACursorEndsAList(t *testing.T) {
+func TestListFailsOnAnEmptyPageWithACursor(t *testing.T) {
 	page := wire(&trivetpb.RangePage{Revision: 3, Next: "x"})
 	f := startFaulty(t, func(string, string) string {
 		return raw("200 OK", fmt.Sprintf("Content-Type: %s\r\nContent-Length: %d", protobufType, len(page)), page)
@@ -309,7 +309,7 @@ func TestEmptyPageWithACursorEndsAList(t *testing.T) {
 	require.Equal(t, 1, n)
 }
 
-func TestWriteIsRetriedAtAnotherMemberIfThatIsSafe(t *testing.T) {
+func TestWriteThatWasNotAppliedIsRetriedAtAnotherMember(t *testing.T) {
 	refusing := "http://" + testports.Address(t)
 	for name, wireText := range map[string]string{
 		"refused":   "",
@@ -335,7 +335,7 @@ func TestWriteIsRetriedAtAnotherMemberIfThatIsSafe(t *testing.T) {
 	require.ErrorAs(t, err, &dial)
 }
 
-func TestContextExpiryReportsTheRightOutcome(t *testing.T) {
+func TestCanceledOrTimedOutWriteHasAnUnknownOutcomeOnlyIfSent(t *testing.T) {
 	f := startFaulty(t, func(string, string) string { return hang })
 	c := open(t, client.Config{Endpoints: []string{f.url}, DisableDiscovery: true, MaxConnsPerNode: 1})
 	ended, cancel := context.WithCancel(t.Context())
@@ -373,7 +373,7 @@ func TestContextExpiryReportsTheRightOutcome(t *testing.T) {
 	requireError(t, err, client.NotApplied, client.ErrUnavailable, context.DeadlineExceeded)
 }
 
-func TestCloseFailsInFlightAndLaterCalls(t *testing.T) {
+func TestCloseFailsSentWritesAsUnknownAndLaterCallsAsNotApplied(t *testing.T) {
 	f := startFaulty(t, func(string, string) string { return hang })
 	c := open(t, client.Config{Endpoints: []string{f.url}})
 	for method := "GET"; method == "GET"; { // discovery hangs as well
@@ -401,7 +401,7 @@ func TestCloseFailsInFlightAndLaterCalls(t *testing.T) {
 }
 
 // Sent bytes are also tracked beneath TLS.
-func TestFailuresOverTLSReportTheRightOutcome(t *testing.T) {
+func TestFailedWriteOverTLSHasAnUnknownOutcomeOnlyIfSent(t *testing.T) {
 	puts := 0
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer s3cret" {

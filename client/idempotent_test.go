@@ -37,7 +37,7 @@ func TestWritesWithAnIdempotencyKeySurviveFaults(t *testing.T) {
 }
 
 // After an attempt with an unknown outcome, only a cached result settles the write.
-func TestOnlyAStoredResultResolvesAnUnknownOutcome(t *testing.T) {
+func TestOutcomeStaysUnknownUnlessARetryGetsADefinitiveResult(t *testing.T) {
 	for _, tt := range []struct {
 		status  int
 		code    string
@@ -74,7 +74,7 @@ func TestOnlyAStoredResultResolvesAnUnknownOutcome(t *testing.T) {
 }
 
 // If no member settles the write, it is retried until its context ends, and its outcome is unknown.
-func TestIdempotentWriteIsRetriedUntilTheContextEnds(t *testing.T) {
+func TestWriteWithAnIdempotencyKeyIsRetriedUntilItsDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {
 			if r.URL.Host == "n1" { // a node that hangs

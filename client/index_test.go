@@ -73,7 +73,7 @@ func TestStrictIndexRejectsWrongTypesAndIsQueriedByPrefix(t *testing.T) {
 	})
 }
 
-func TestAQuerySpansPages(t *testing.T) {
+func TestIndexQueryPaginatesAndHonorsBoundsOffsetAndOrder(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx, keys := t.Context(), fillDocuments(t, c, 1100)
 		_, err := c.CreateIndex(ctx, "n", client.IndexSpec{Prefix: "d/", Fields: []client.IndexField{{Field: "/n", Type: client.IndexDecimal}}})

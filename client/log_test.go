@@ -14,7 +14,7 @@ import (
 )
 
 // Members compact their logs independently, so the client tries the others after a "compacted" error.
-func TestLogSaveTriesOtherMembersAfterCompacted(t *testing.T) {
+func TestLogSaveTriesOtherMembersIfOneHasCompactedItsLog(t *testing.T) {
 	// have is the index of the request that gets the log, and busy that of one that fails temporarily.
 	var asked, have, busy atomic.Int32
 	node := func() string {

@@ -53,7 +53,7 @@ func TestUnsentWritesSurviveALongOutage(t *testing.T) {
 }
 
 // A write whose response was lost before the outage keeps its seq, because a new one could apply it twice.
-func TestASentWriteKeepsItsSeqOverALongOutage(t *testing.T) {
+func TestWriteSentBeforeALongOutageIsNotAppliedAgainAfterIt(t *testing.T) {
 	longtest.Skip(t)
 	for name, fault := range map[string]trivettest.Fault{"request": trivettest.LoseRequest(), "answer": trivettest.LoseAnswer()} {
 		t.Run(name, func(t *testing.T) {

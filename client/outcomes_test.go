@@ -65,7 +65,7 @@ func TestWriteIsAppliedAtMostOnceAcrossTokenRotation(t *testing.T) {
 
 // The cluster rejects an idempotency key that was first used under another token name. That does not reveal the
 // first request's outcome.
-func TestKeyConflictAfterTokenRotationLeavesTheOutcomeUnknown(t *testing.T) {
+func TestIdempotencyKeyConflictAfterTokenRotationHasAnUnknownOutcome(t *testing.T) {
 	path := tokenFile(t, "old")
 	synctest.Test(t, func(t *testing.T) {
 		s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {

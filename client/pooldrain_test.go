@@ -19,7 +19,7 @@ import (
 	"trivet/trivettest"
 )
 
-func TestADrainLastsUntilUndrain(t *testing.T) {
+func TestInstanceStaysDrainedAcrossRejoinsUntilUndrain(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
@@ -93,7 +93,7 @@ func TestDrainedOwnerGetsAlmostTheFullHandoverTime(t *testing.T) {
 	}
 }
 
-func TestDoneReleasesTheMemoryOfAnOwnership(t *testing.T) {
+func TestOwnershipCanBeGarbageCollectedAfterDone(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		own, _ := joined(t, pool(t, open(t, cluster.Config()), client.PoolSettings{}), 1).Owner(t.Context(), "k")

@@ -103,7 +103,7 @@ func TestAssignedYieldsPartitionsAgainAfterAnOutage(t *testing.T) {
 }
 
 // No other instance gets a partition before Done, even if the context of the work has ended.
-func TestPartitionHandoverWaitsForOwnershipDone(t *testing.T) {
+func TestPartitionHandoverWaitsUntilTheOwnerCallsDone(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		p := pool(t, open(t, cluster.Config()), client.PoolSettings{Partitions: 1})

@@ -69,7 +69,7 @@ func TestPartitionOfMatchesHAProxyCRC32(t *testing.T) {
 	require.Equal(t, 0x26, client.PartitionOf("123456789", 256))
 }
 
-func TestPartitionsAreHandedOver(t *testing.T) {
+func TestPartitionsAreHandedOverAsInstancesJoinAndLeave(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		c := open(t, cluster.Config())

@@ -435,7 +435,7 @@ func (in *routed) send(t *testing.T, line string, header ...string) (*http.Respo
 	return http.ReadResponse(bufio.NewReader(conn), nil)
 }
 
-func TestDoublyEncodedResponseListsBothEncodings(t *testing.T) {
+func TestForwardedResponseEncodedTwiceListsBothContentEncodings(t *testing.T) {
 	one, _, key := twoRouted(t)
 	resp, err := one.send(t, "GET /?encode&key="+key)
 	require.NoError(t, err)
@@ -549,7 +549,7 @@ func TestOwnerMayRespondBeforeReadingTheBody(t *testing.T) {
 	}
 }
 
-func TestOversizedBodyIsNotReportedAsAGatewayError(t *testing.T) {
+func TestForwardingAnOversizedBodyReturns413(t *testing.T) {
 	one, _, key := twoRouted(t)
 	status, text := one.post(t, key, strings.Repeat("x", 2<<20+1))
 	require.Equal(t, http.StatusRequestEntityTooLarge, status, text)

@@ -232,7 +232,7 @@ func TestTransportLosesNoRequestInAHandover(t *testing.T) {
 	})
 }
 
-func TestDrainWaitsOnlyForRequestsToItsOwnInstance(t *testing.T) {
+func TestDrainWaitsOnlyForRequestsToTheDrainingInstance(t *testing.T) {
 	withNetwork(t, client.PoolSettings{}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
 		one, c := n.start(p, 1, client.Instance{}), n.caller(p, "")
 		slow := c.begin("/slow")
@@ -275,7 +275,7 @@ func TestPoolTransportSurvivesLossOfContactWithTrivet(t *testing.T) {
 	})
 }
 
-func TestTransportAbandonsAHungOwner(t *testing.T) {
+func TestTransportRetriesAtTheNewPartitionOwnerIfTheOldOneHangs(t *testing.T) {
 	withNetwork(t, client.PoolSettings{Partitions: 1}, func(t *testing.T, cluster *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
 		paused, g := gated(t, cluster)
 		n.start(paused.Pool("b"), 1, client.Instance{})
@@ -323,7 +323,7 @@ func TestTransportAvoidsAFailingInstanceUntilItRecovers(t *testing.T) {
 	})
 }
 
-func TestTransportKeepsTheConventionsOfNetHTTP(t *testing.T) {
+func TestTransportHandlesRedirectsTimeoutsAndUpgradesLikeNetHTTP(t *testing.T) {
 	withNetwork(t, client.PoolSettings{}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
 		n.start(p, 1, client.Instance{Zone: "east"})
 		n.services.Store("other:80", n.start(p, 2, client.Instance{}))

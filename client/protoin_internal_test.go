@@ -127,7 +127,7 @@ func requirePage(t *testing.T, want []*trivetpb.Item, p *listPage) {
 
 // Items that are announced but do not arrive take at most a few times the memory of the data that
 // did arrive.
-func TestDeclaredSizesDoNotDriveAllocation(t *testing.T) {
+func TestDecodingManyEmptyItemsOrEventsAllocatesBoundedMemory(t *testing.T) {
 	const n = 1 << 20
 	item := []byte{1<<3 | 2, 1, 'k', 3 << 3, 1, 4 << 3, 1, 5 << 3, 1}
 	one := append([]byte{4<<3 | 2, byte(len(item))}, item...)

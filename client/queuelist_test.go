@@ -34,7 +34,7 @@ func TestJobsAreListedAcrossPages(t *testing.T) {
 	})
 }
 
-func TestAQueueIsPausedAndItsDeadLettersExpire(t *testing.T) {
+func TestQueuePausesAndResumesAndDeadLettersExpireAfterRetention(t *testing.T) {
 	inEachMode(t, func(t *testing.T, _ *trivettest.Cluster, q *client.Queue) {
 		ctx, id := t.Context(), enqueue(t, q, "")
 		require.NoError(t, q.Pause(ctx))

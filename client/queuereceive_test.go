@@ -99,7 +99,7 @@ func TestAJobIsDelayedRetriedAndDeadLettered(t *testing.T) {
 	})
 }
 
-func TestAnOrderedQueueWaitsForAnExtendedJob(t *testing.T) {
+func TestOrderedReceiveGetsNoJobWhileAWorkerHoldsTheFirstJob(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		q, worker := c.Queue("q"), open(t, cluster.Config())
 		first := enqueue(t, q, "")
@@ -213,7 +213,7 @@ func TestJobClaimedWithUnknownOutcomeIsReleased(t *testing.T) {
 	})
 }
 
-func TestAQueueThatFillsTheQuotaDrains(t *testing.T) {
+func TestJobsCanBeReceivedAndCompletedWhenTheStorageQuotaIsFull(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx, q, jobs := t.Context(), c.Queue("q"), 0
 		for ; ; jobs++ {
@@ -262,7 +262,7 @@ func TestARetriedPollWaitsOnlyForTheRemainingTime(t *testing.T) {
 	})
 }
 
-func TestAMissingJobIsReportedAfterALostResponse(t *testing.T) {
+func TestDeletingAMissingJobReturnsNotFoundDespiteALostResponse(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		q := c.Queue("q")
 		enqueue(t, q, "")

@@ -28,7 +28,7 @@ func timeOutTwice(t *testing.T, cluster *trivettest.Cluster) {
 	}
 }
 
-func TestOneCrashSuspectJobRunsAtATimeAlongsideOtherJobs(t *testing.T) {
+func TestJobsThatTimedOutTwiceRunOneAtATimeAlongsideOtherJobs(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		q, started := c.Queue("q"), make(chan string, 9)
 		enqueue(t, q, "suspect")
@@ -75,7 +75,7 @@ func (h withoutSkip) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, err
 }
 
-func TestWorkerWaitsForACrashSuspectJobOnOlderClusters(t *testing.T) {
+func TestJobsThatTimedOutTwiceRunOneAtATimeOnOlderClusters(t *testing.T) {
 	for status, code := range map[int]string{400: "bad_request", 503: "upgrading"} {
 		alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 			for range 3 {

@@ -173,7 +173,7 @@ func TestJobClaimThatExpiredInTransitIsDropped(t *testing.T) {
 	})
 }
 
-func TestWorkKeepsJobsAndGroupsThroughAnOutage(t *testing.T) {
+func TestWorkRunsJobsOnceAndInGroupOrderDespiteAnOutage(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		q := c.Queue("q")
 		enqueue(t, q, "long")
@@ -205,7 +205,7 @@ func TestWorkKeepsJobsAndGroupsThroughAnOutage(t *testing.T) {
 	})
 }
 
-func TestWorkersOutlastARestore(t *testing.T) {
+func TestWorkersKeepProcessingJobsAfterASnapshotRestore(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		q, other := open(t, cluster.Config()).Queue("q"), open(t, cluster.Config()).Queue("other")
 		enqueue(t, other, "")
@@ -225,7 +225,7 @@ func TestWorkersOutlastARestore(t *testing.T) {
 	})
 }
 
-func TestWorkSpendsOneRequestPerJobAndNoWriteWhenIdle(t *testing.T) {
+func TestWorkSendsOneRequestPerJobAndNoWritesWhenIdle(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		for range 20 {
 			enqueue(t, c.Queue("q"), "")
@@ -262,7 +262,7 @@ func TestCrashingJobDoesNotDeadLetterOthers(t *testing.T) {
 	})
 }
 
-func TestABacklogIsReportedRetriedAndPurged(t *testing.T) {
+func TestDeadLettersAreRetriedInBulkAndTheQueueIsPurged(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx, q := t.Context(), c.Queue("q")
 		txn := c.Txn().Then(q.OpEnqueue(nil, client.RunAt(time.Now().Add(time.Hour))))
@@ -376,7 +376,7 @@ func TestOutageCancelsAJobHandlerButKeepsItsGroupBlocked(t *testing.T) {
 	})
 }
 
-func TestTheSuccessorOfADeletedJobWaitsForItsHandler(t *testing.T) {
+func TestNextJobInAGroupWaitsForTheHandlerOfADeletedJob(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		q, finished := c.Queue("q"), make(chan string, 9)
 		slow := enqueue(t, q, "slow", client.Group("a"))
@@ -437,7 +437,7 @@ func TestWorkEndsIfItsTokenStaysRevoked(t *testing.T) {
 	})
 }
 
-func TestAPanicAfterDoneIsLogged(t *testing.T) {
+func TestHandlerPanicAfterJobDoneIsLogged(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		enqueue(t, c.Queue("q"), "")
 		cfg, log := cluster.Config(), new(bytes.Buffer)
@@ -452,7 +452,7 @@ func TestAPanicAfterDoneIsLogged(t *testing.T) {
 	})
 }
 
-func TestDeleteDeadKeepsJobsThatAreDeadLetteredMeanwhile(t *testing.T) {
+func TestDeleteDeadKeepsJobsDeadLetteredAfterTheCallStarted(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		q := c.Queue("q")
 		fail := func() {
@@ -490,7 +490,7 @@ func TestDeleteDeadKeepsAJobThatIsDeadLetteredAgain(t *testing.T) {
 }
 
 // This test replaces the output of the default logger, so it must not be parallel.
-func TestWorkLogsFailuresWithoutALogger(t *testing.T) {
+func TestWorkLogsFailuresToTheDefaultLoggerIfNoneIsConfigured(t *testing.T) {
 	var logged bytes.Buffer
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&logged)

@@ -198,7 +198,7 @@ func TestErrorReportsAMissingLeaderRatherThanADeadMember(t *testing.T) {
 	})
 }
 
-func TestBackoffGrowsUntilTheContextEnds(t *testing.T) {
+func TestRetriesBackOffExponentiallyUpToACapUntilTheDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &script{respond: func(r *http.Request, nth int) (*http.Response, error) {
 			return refusal(r, 503, "no_leader", "1")
@@ -228,7 +228,7 @@ func TestBackoffGrowsUntilTheContextEnds(t *testing.T) {
 
 // A member accepts requests but hangs. A read is only delayed; the outcome of a write without a session is
 // unknown.
-func TestCallFailsOverFromAHungMember(t *testing.T) {
+func TestReadFailsOverFromAHungMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &script{}
 		s.respond = func(r *http.Request, nth int) (*http.Response, error) {

@@ -273,7 +273,7 @@ func TestWatchSurvivesSecuringItsMember(t *testing.T) {
 }
 
 // wrong_member means that another member may be able to serve the request.
-func TestWrongMemberErrorFailsOver(t *testing.T) {
+func TestWriteFailsOverAfterAWrongMemberError(t *testing.T) {
 	s := &script{respond: func(r *http.Request, _ int) (*http.Response, error) {
 		if r.URL.Host == "n1" {
 			return response(r, 421, "application/problem+json", `{"code":"wrong_member","outcome":"not_applied","retryable":true}`), nil

@@ -156,7 +156,7 @@ func TestNewWritesSurviveAnExpiredSession(t *testing.T) {
 
 // An unused session is closed, and a new one is opened on demand. A session with a write of unknown outcome is
 // renewed for as long as that outcome can be resolved.
-func TestSessionsLastAsLongAsTheyAreNeeded(t *testing.T) {
+func TestIdleSessionIsClosedUnlessAWriteCanStillBeResolved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, cut, kept := newFake(), false, 0
 		s := over(f, func(_ *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
@@ -213,7 +213,7 @@ func TestSessionsLastAsLongAsTheyAreNeeded(t *testing.T) {
 
 // If the cluster has no room for a session, writes go without one: they are applied, and repeated
 // only if they were certainly not applied.
-func TestWritesProceedWithoutASession(t *testing.T) {
+func TestWritesProceedWithoutASessionIfTheClusterHasNoRoomForOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, cut := newFake(), false
 		s := over(f, func(_ *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {
@@ -245,7 +245,7 @@ func TestWritesProceedWithoutASession(t *testing.T) {
 
 // If opening a session fails, its unknown outcome is not that of the write, which was not sent. Nor
 // do later writes go without a session because of that.
-func TestAWriteWithoutAnOpenSessionIsNotApplied(t *testing.T) {
+func TestWriteIsReportedNotAppliedIfOpeningItsSessionFails(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		respond func(*http.Request) (*http.Response, error)

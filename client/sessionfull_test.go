@@ -57,7 +57,7 @@ func failedWrite(t *testing.T, cluster *trivettest.Cluster, c *client.Client, fa
 	return err
 }
 
-func TestLargeResultsAfterAnUnknownWriteDoNotBlockWrites(t *testing.T) {
+func TestLargeResultsAfterAWriteOfUnknownOutcomeDoNotBlockWrites(t *testing.T) {
 	t.Parallel()
 	for name, callers := range map[string]int{"one by one": 1, "in one batch": fillingWrites} {
 		t.Run(name, func(t *testing.T) {
@@ -112,7 +112,7 @@ func TestLargeResultsAfterASlowWriteDoNotBlockWrites(t *testing.T) {
 
 // One client's full sessions do not exhaust the cluster's result cache. The latest unknown write can still be
 // resolved.
-func TestOlderFullSessionsAreClosed(t *testing.T) {
+func TestClientClosesOlderSessionsThatReachedTheirResultSizeLimit(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const sessions = store.MaxAnswerBytes/store.MaxSessionAnswerBytes + 1

@@ -143,7 +143,7 @@ func TestFailingClusterCausesFewReconnectsAndDiscoveryRequests(t *testing.T) {
 	}
 }
 
-func TestBatchesStayLargeWhenLatencyRisesForAllSizes(t *testing.T) {
+func TestBatchedGetsMeetTheirDeadlinesAfterAUniformLatencyRise(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slowFrom := time.Now().Add(time.Second)
 		c := openWithLatency(t, 1, func(*http.Request, int) time.Duration {
@@ -162,7 +162,7 @@ func TestBatchesStayLargeWhenLatencyRisesForAllSizes(t *testing.T) {
 	})
 }
 
-func TestALimitOnTheRequestSizeIsRemembered(t *testing.T) {
+func TestClientSendsSmallerRequestsAfterATooLargeError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var refused atomic.Int32
 		c := openOver(t, func(r *http.Request) (*http.Response, error) {
@@ -179,7 +179,7 @@ func TestALimitOnTheRequestSizeIsRemembered(t *testing.T) {
 	})
 }
 
-func TestJobCallsAreNotOvertakenInAClientBacklog(t *testing.T) {
+func TestBackloggedClientSendsJobCallsBeforeNewerWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		br := openWithLatency(t, 1, nil).batchers.writes
 		var calls []*call
@@ -196,7 +196,7 @@ func TestJobCallsAreNotOvertakenInAClientBacklog(t *testing.T) {
 	})
 }
 
-func TestAllInstancesShareTheLoadSoonAfterACommonFailure(t *testing.T) {
+func TestAllPoolInstancesGetRequestsSoonAfterAllOfThemFailed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ts targets
 		for range 4 {

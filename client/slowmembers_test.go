@@ -83,7 +83,7 @@ func (c *crashable) RoundTrip(r *http.Request) (*http.Response, error) {
 	return c.RoundTripper.RoundTrip(r)
 }
 
-func TestCrashedWaitersDelayALockByOneTTL(t *testing.T) {
+func TestCrashedWaitersDelayALockByOneTTLInTotal(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		held, err := c.Lock(t.Context(), "l")
 		require.NoError(t, err)
@@ -131,7 +131,7 @@ func TestLockWaitersKeepTheirPositionsThroughAnOutage(t *testing.T) {
 	})
 }
 
-func TestLongCrashSuspectJobBlocksOthersOnlyOnItsLastAttempt(t *testing.T) {
+func TestLongJobsThatTimedOutTwiceRunAloneOnlyOnTheirLastAttempt(t *testing.T) {
 	for maxAttempts, want := range map[int]int{3: 1, 25: 2} {
 		alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 			q, started := c.Queue("q"), make(chan struct{}, 9)

@@ -114,7 +114,7 @@ const octets = "application/octet-stream"
 
 // A snapshot download that fails after partial output is not retried, because the retry would append to that
 // output.
-func TestInterruptedSnapshotIsNotRestarted(t *testing.T) {
+func TestSnapshotSaveIsNotRetriedAfterPartialOutput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		connections := []string{"", "half a", "never"}
 		s := &script{}

@@ -34,7 +34,7 @@ func alone(t *testing.T, f func(*testing.T, *trivettest.Cluster, *client.Client)
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) { f(t, cluster, cluster.Client()) }, append(opts, trivettest.Nodes(1))...)
 }
 
-func TestUpdateReturnsOnlyErrorsFromConsistentReads(t *testing.T) {
+func TestUpdateRerunsACallbackThatFailedAfterInconsistentReads(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		mustPut(t, c, "from", "token")
 		runs := 0
@@ -121,7 +121,7 @@ func TestTypedUpdatePreservesDataThatItsTypeCannotRepresent(t *testing.T) {
 	})
 }
 
-func TestUpdateCommitsViewAndQueueOperationsTogether(t *testing.T) {
+func TestUpdateCommitsTypedViewAndQueueOperationsTogether(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx, numbers, in, out := t.Context(), client.JSON[int](c, "n/"), c.Queue("in"), c.Queue("out")
 		mustPut(t, c, "n/a", "1", client.WithTTL(time.Hour))

@@ -108,7 +108,7 @@ func viewed(t *testing.T, c *client.Client) client.View[user] {
 
 // The calls of a view survive the same faults as those that they are made of, and each write is
 // applied once.
-func TestViewsSurviveFaults(t *testing.T) {
+func TestTypedViewCallsSurviveNetworkFaultsAndLeaderFailures(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
@@ -151,7 +151,7 @@ func TestViewsSurviveFaults(t *testing.T) {
 
 // If no node can be reached, or there is no time, the errors say so and name the key. A session
 // that has expired while the process was suspended is replaced.
-func TestViewErrorsOnOutageAndTimeout(t *testing.T) {
+func TestTypedViewErrorsNameTheKeyAndOutcomeOnOutageAndTimeout(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {

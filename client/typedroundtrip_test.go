@@ -137,7 +137,7 @@ func TestViewRefusesValuesThatEncodingWouldLose(t *testing.T) {
 	})
 }
 
-func TestGetManyMatchesTheModel(t *testing.T) {
+func TestGetManyReturnsExactlyTheRequestedDocumentsThatExist(t *testing.T) {
 	type doc struct{ N int }
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		const stored = 1000

@@ -188,7 +188,7 @@ func TestUpdateRetriesOnConflictAndAbortsOnError(t *testing.T) {
 
 // If many callers update one key at the same time, each repeats its function only a few times: one
 // that has lost waits for its turn.
-func TestUpdatesOfOneKeyTakeTurns(t *testing.T) {
+func TestConcurrentUpdatesOfOneKeyNeedFewRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := trivettest.Start(t, trivettest.InMemory())
 		c := cluster.Client()
@@ -253,7 +253,7 @@ func count(key string) func(tx *client.Tx) error {
 	}
 }
 
-func TestUpdateReportsTheFunctionsErrorIfItCannotValidate(t *testing.T) {
+func TestUpdateIncludesTheCallbackErrorIfReadValidationIsCanceled(t *testing.T) {
 	c := open(t, client.Config{Endpoints: endpoints(t)})
 	ctx, cancel := context.WithCancel(within(t))
 	defer cancel()

@@ -290,7 +290,7 @@ func TestWatchFailsOverFromASilentMember(t *testing.T) {
 	})
 }
 
-func TestWatchTerminationConditions(t *testing.T) {
+func TestWatchEndsOnCancellationBreakOrAPermanentError(t *testing.T) {
 	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		ends := func(c *client.Client, ctx context.Context, keys client.KeyRange, options ...client.WatchOption) (last error) {

@@ -109,7 +109,7 @@ func TestTxnComparesJSONFieldsWithTimesAndNull(t *testing.T) {
 	})
 }
 
-func TestTimeComparisonWorksAtLevel7(t *testing.T) {
+func TestTimeComparisonWorksAtFeatureLevel7(t *testing.T) {
 	t.Parallel()
 	c := open(t, client.Config{Endpoints: newHeldRealm(t, 1, 7).endpoints("http")})
 	mustPut(t, c, "d", `{"at":"2000-01-01T00:00:00Z"}`)
@@ -135,7 +135,7 @@ func (l *losingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, err
 }
 
-func TestTimeComparisonAtLevel7SurvivesALostResponse(t *testing.T) {
+func TestTimeComparisonAtFeatureLevel7SurvivesALostResponse(t *testing.T) {
 	t.Parallel()
 	transport := new(losingTransport)
 	c := open(t, client.Config{Endpoints: newHeldRealm(t, 1, 7).endpoints("http"), Transport: transport})

@@ -88,7 +88,7 @@ func TestGroupedWatchesKeepTheirOwnOptions(t *testing.T) {
 	require.Equal(t, []string{"-1: all to 4"}, ws.step(t, ws.progress), "nothing is sent twice")
 }
 
-func TestRevocationCancelsGroupedWatches(t *testing.T) {
+func TestTokenRevocationCancelsGroupedWatches(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	ws := stepped(t, s, slices.Repeat([]*pb.WatchCreateRequest{{Key: []byte("k")}}, 3)...)

@@ -40,7 +40,7 @@ type generator struct {
 }
 
 // TestLargestRequestsStayWithinMemoryAndWorkLimits sends the largest requests of every method. Package httpapi
-// has TestRequestsAtTheLimits for its routes.
+// has TestLargestHTTPRequestsStayWithinMemoryAndWorkLimits for its routes.
 //
 // Each is first sent while no memory is available, and must not allocate much. If it waited, it is sent again
 // and must succeed.

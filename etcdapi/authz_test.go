@@ -127,7 +127,7 @@ func (c forbiddenCall) outcome(ctx context.Context, t *testing.T, conn *grpc.Cli
 }
 
 // The response to a forbidden call stays the same while the keys that the token may not read change.
-func TestForbiddenCallsRevealNothing(t *testing.T) {
+func TestPermissionDeniedResponsesRevealNothingAboutUnreadableKeys(t *testing.T) {
 	t.Parallel()
 	s, r := serve(t, Config{RequireToken: true, MaxAnswerBytes: 100}), rand.New(rand.NewPCG(1, 2))
 	app := s.withToken(&trivetpb.APIToken{Name: "app", Rules: []*trivetpb.AccessRule{{Prefix: []byte("own"), Right: access.Write}}})

@@ -78,7 +78,7 @@ type closeFollower struct {
 
 func (n *closeFollower) FollowClosely() { n.told = true }
 
-func TestSerializableReadsAreKeptFresh(t *testing.T) {
+func TestNewServerAsksItsNodeToFollowCommitsClosely(t *testing.T) {
 	t.Parallel()
 	node := &closeFollower{Node: serve(t, Config{}).node}
 	s, err := New(node, Config{})
@@ -176,7 +176,7 @@ func TestEtcdClientCanUseLeasesAndMutexes(t *testing.T) {
 	require.Equal(t, []string{"http://" + s.addr}, members.Members[0].ClientURLs)
 }
 
-func TestLockServiceQueuesAndJSONWatchDeliversEvents(t *testing.T) {
+func TestLockServiceQueuesWaitersAndJSONWatchDeliversEvents(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	c, ctx := s.client(nil), soon(t)
@@ -268,7 +268,7 @@ func TestSecuredMemberEnforcesAPITokenPermissions(t *testing.T) {
 }
 
 // Requests from web pages are rejected, to prevent cross-site writes.
-func TestBrowsersAreRejected(t *testing.T) {
+func TestRequestsWithAnOriginHeaderAreRejected(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	for origin, want := range map[string]int{"": 200, "http://example.org": 403, "http://" + s.addr: 403} {

@@ -99,7 +99,7 @@ func TestCanceledLockWaiterLeavesTheQueue(t *testing.T) {
 	})
 }
 
-func TestDelayedCampaignDoesNotAffectItsRetry(t *testing.T) {
+func TestLateCommitOfATimedOutCampaignDoesNotAffectItsRetry(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		require.NoError(t, <-v.lock(v.ctx, 1))
 		_, err := pb.NewLeaseClient(v.conn).LeaseGrant(v.ctx, &pb.LeaseGrantRequest{ID: 2, TTL: 600})
@@ -119,7 +119,7 @@ func TestDelayedCampaignDoesNotAffectItsRetry(t *testing.T) {
 	})
 }
 
-func TestDelayedCleanupDoesNotRemoveALockHoldersKey(t *testing.T) {
+func TestDelayedCleanupOfACanceledLockCallKeepsTheHoldersKey(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		require.NoError(t, <-v.lock(v.ctx, 1))
 		retry := v.lock(v.ctx, 2)
@@ -137,7 +137,7 @@ func TestDelayedCleanupDoesNotRemoveALockHoldersKey(t *testing.T) {
 	})
 }
 
-func TestObserveReportsEveryLeaderAndValue(t *testing.T) {
+func TestElectionObserveReportsEveryLeaderAndProclaimedValue(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		v.member.commits.Store(true)
 		e, name := v3electionpb.NewElectionClient(v.conn), []byte("e")
@@ -196,7 +196,7 @@ func TestWatchFromNowWaitsForTheLogToBeReplayed(t *testing.T) {
 	})
 }
 
-func TestNegativeLeaseIDsCompareEqual(t *testing.T) {
+func TestTxnLeaseComparisonMatchesANegativeLeaseID(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		require.NoError(t, <-v.lock(v.ctx, -5))
 		for result, want := range map[pb.Compare_CompareResult]bool{pb.Compare_EQUAL: true, pb.Compare_NOT_EQUAL: false} {
@@ -209,7 +209,7 @@ func TestNegativeLeaseIDsCompareEqual(t *testing.T) {
 	})
 }
 
-func TestWatchFromTheCompactRevisionDropsNoDelete(t *testing.T) {
+func TestWatchFromTheCompactRevisionGetsItsDeletesOrACompactionError(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		v.member.commits.Store(true)
 		kv := pb.NewKVClient(v.conn)

@@ -10,7 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestIndexesConstrainEtcdClients(t *testing.T) {
+func TestEtcdPutsThatViolateAUniqueOrStrictIndexAreRejected(t *testing.T) {
 	t.Parallel()
 	s, ctx := serve(t, Config{}), soon(t)
 	c := s.client(nil)

@@ -210,7 +210,7 @@ func TestBlockedStreamAppliesBackpressure(t *testing.T) {
 	})
 }
 
-func TestLongDeadlineDoesNotExtendTheTimeout(t *testing.T) {
+func TestLongClientDeadlineDoesNotExtendTheServersRequestTimeout(t *testing.T) {
 	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
 		ctx, cancel := context.WithTimeout(v.ctx, time.Minute)
 		defer cancel()
@@ -243,7 +243,7 @@ func TestPanicFailsOnlyItsCall(t *testing.T) {
 	})
 }
 
-func TestSecuredPortRoutesEachRequest(t *testing.T) {
+func TestSecuredPortServesHTTPAndGRPCOnTheSameConn(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		resp, err := (&http.Client{Transport: v.raw}).Get("http://memory/version")
 		require.NoError(t, err)
@@ -269,7 +269,7 @@ func TestReflectionRequiresAToken(t *testing.T) {
 	})
 }
 
-func TestConnectionThatKeepsBeingRejectedIsDrained(t *testing.T) {
+func TestConnectionIsDrainedAfterRepeatedAuthenticationFailures(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		watch := v.watch(v.ctx, t, "k", 0)
 		require.True(t, next(t, watch).Created)
@@ -300,7 +300,7 @@ func TestAnonymousCallsHaveTheirOwnLimit(t *testing.T) {
 	})
 }
 
-func TestCompressedRequestCountsAtItsDecodedSize(t *testing.T) {
+func TestCompressedRequestReservesMemoryForItsDecompressedSize(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		results := make(chan codes.Code, 3)
 		for range cap(results) {

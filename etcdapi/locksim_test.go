@@ -29,8 +29,8 @@ import (
 // of a handler are delayed independently, so an abandoned call can start or clean up at any point of its retry.
 // TRIVET_SIM_SEEDS=FIRST+COUNT selects the seeds.
 
-// TestSimLockOnOneStore leaves out Raft, and so covers many more schedules.
-func TestSimLockOnOneStore(t *testing.T) {
+// TestSimLockOnOneStoreKeepsMutualExclusion leaves out Raft, and so covers many more schedules.
+func TestSimLockOnOneStoreKeepsMutualExclusion(t *testing.T) {
 	forSeeds(t, 50, func(t *testing.T, r *random) {
 		member := &fakeMember{data: store.New()}
 		member.commits.Store(true)
@@ -40,8 +40,8 @@ func TestSimLockOnOneStore(t *testing.T) {
 	})
 }
 
-// TestSimLockOnACluster adds real members, delayed peer messages, partitions and elections.
-func TestSimLockOnACluster(t *testing.T) {
+// TestSimLockOnAClusterKeepsMutualExclusion adds real members, delayed peer messages, partitions and elections.
+func TestSimLockOnAClusterKeepsMutualExclusion(t *testing.T) {
 	longtest.Skip(t)
 	forSeeds(t, 1, func(t *testing.T, r *random) { simulateLock(t, r, startFlakyCluster(t, r)...) })
 }

@@ -43,7 +43,7 @@ func (v *virtualServer) isolate() {
 	time.Sleep(2 * time.Second)
 }
 
-func TestGoClientLeavesAnIsolatedMember(t *testing.T) {
+func TestEtcdGoClientFailsOverFromAnIsolatedMember(t *testing.T) {
 	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
 		c := goClient(t, v, newVirtualServer(t, false))
 		v.isolate()
@@ -66,7 +66,7 @@ func TestGoClientLeavesAnIsolatedMember(t *testing.T) {
 	})
 }
 
-func TestCallsOutlastAnOutageWithinTheirDeadline(t *testing.T) {
+func TestCallsSucceedIfTheLeaderReturnsBeforeTheirDeadline(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		c := goClient(t, v)
 		for _, kv := range []pb.KVClient{clientv3.RetryKVClient(c), pb.NewKVClient(v.conn)} { // the second never retries

@@ -74,7 +74,7 @@ func TestMaxValueBytesLimitsValues(t *testing.T) {
 }
 
 // The size of a JSON body is limited before authentication.
-func TestBodySizeIsLimited(t *testing.T) {
+func TestUnauthenticatedJSONRequestBodySizeIsLimited(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{RequireToken: true})
 	c, err := net.Dial("tcp", s.addr)

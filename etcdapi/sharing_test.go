@@ -23,7 +23,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestUnreadResponsesDelayOnlyTheirOwner(t *testing.T) {
+func TestUnreadResponsesDelayOnlyLargeResponsesForTheSameToken(t *testing.T) {
 	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
 		kv, large := pb.NewKVClient(v.conn), &pb.RangeRequest{Key: []byte("large"), RangeEnd: []byte("m")}
 		request, err := proto.Marshal(large)
@@ -120,7 +120,7 @@ func TestStreamAndWatchLimitsRejectOnlyTheHeavyUser(t *testing.T) {
 	})
 }
 
-func TestRevocationFreesStreamsThatAreNotRead(t *testing.T) {
+func TestTokenRevocationFreesTheResourcesOfUnreadStreams(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		team, revoke := v.team(t, "shop")
 		v.watch(team, t, "large", 2)

@@ -135,7 +135,7 @@ func TestNoProgressResponseRightAfterAWatchIsCanceled(t *testing.T) {
 	require.Equal(t, []string{"-1: all to 1"}, ws.step(t, ws.progress))
 }
 
-func TestWatchThatIsCatchingUpDoesNotStarveOthers(t *testing.T) {
+func TestWatchThatIsCatchingUpDoesNotStarveOtherWatches(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	c := s.client(nil)

@@ -20,7 +20,7 @@ func buckets(at int, n uint64) []uint64 {
 	return b
 }
 
-func TestTheActivityOfAllNodesIsSummedUp(t *testing.T) {
+func TestActivityAggregatesTheSamplesOfAllMembers(t *testing.T) {
 	members := map[string][]*trivetpb.ActivitySample{
 		"n1": {
 			{Time: 2000, Reads: 2, Writes: 4, ReadTimes: buckets(2, 100), WriteTimes: buckets(0, 0), Leads: true, Term: 3, Revision: 7},

@@ -11,7 +11,7 @@ import (
 )
 
 // A restore jumps to the wall clock, so it would issue revisions ahead of the clock a second time.
-func TestAdvanceDoesNotOvertakeTheClock(t *testing.T) {
+func TestAdvanceRejectsARevisionAheadOfTheWallClock(t *testing.T) {
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	advance := func(to time.Time) response {
 		return d.do("POST", "/v1/advance", fmt.Sprintf(`{"at_least":%d}`, to.UnixMicro()))

@@ -23,12 +23,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// TestRequestsAtTheLimits sends the largest documented requests of every route to a member with the
+// TestLargestHTTPRequestsStayWithinMemoryAndWorkLimits sends the largest documented requests of every route to a member with the
 // budgets of 512 MiB. Package etcdapi has the same test for its methods.
 //
 // Each is first sent while no memory is available. It must then stream its response or wait, but not
 // allocate. If it waited, it is sent again and must succeed within what it reserves.
-func TestRequestsAtTheLimits(t *testing.T) {
+func TestLargestHTTPRequestsStayWithinMemoryAndWorkLimits(t *testing.T) {
 	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		m := newLimitsMember(t)

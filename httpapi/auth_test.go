@@ -194,7 +194,7 @@ func TestEveryRouteRequiresItsPermission(t *testing.T) {
 	}
 }
 
-func TestAnotherTokenCannotUseAnObjectByItsID(t *testing.T) {
+func TestATokenCannotUseLeasesSessionsOrLocksBeyondItsPermissions(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	d := openDoor(t, node, Config{RequireToken: true})
 	all := []*trivetpb.AccessRule{rule(access.Keys, "", access.Write), rule(access.Locks, "a", access.Write)}
@@ -314,7 +314,7 @@ func TestAMemberWithoutTokensCatchesUpBeforeAuthorizing(t *testing.T) {
 }
 
 // While a cluster is being secured, clients send tokens before it has any.
-func TestTokenOnAnUnsecuredCluster(t *testing.T) {
+func TestAnUnsecuredClusterWithoutTokensIgnoresBearerTokens(t *testing.T) {
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	text, _ := access.Secret([32]byte{1})
 	for range gate.UnknownTokensAtOnce + 1 {
@@ -323,7 +323,7 @@ func TestTokenOnAnUnsecuredCluster(t *testing.T) {
 }
 
 // Calls outside the state machine are authorized after a read barrier.
-func TestAdminTokenRevokedOnAnotherMember(t *testing.T) {
+func TestALaggingMemberRejectsARevokedAdminToken(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})
 	behind := true
@@ -342,7 +342,7 @@ func TestAdminTokenRevokedOnAnotherMember(t *testing.T) {
 	require.Equal(t, 401, d.do("DELETE", "/v1/cluster/members/n2", "", admin).status)
 }
 
-func TestAFloodOfUnknownTokensIsPacedButGets401(t *testing.T) {
+func TestAFloodOfUnknownTokensIsThrottledAndStillGets401(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSharedDoor(t, Config{})
 		wrong, _ := access.Secret([32]byte{99})
@@ -361,7 +361,7 @@ func TestAFloodOfUnknownTokensIsPacedButGets401(t *testing.T) {
 
 // While older members prevent tokens, a secured member reports a retryable error rather than a bad token, so
 // that clients move to an unsecured member.
-func TestTokensAreNotCalledInvalidDuringAnUpgrade(t *testing.T) {
+func TestSecuredMemberReturns503UntilTheClusterSupportsTokens(t *testing.T) {
 	node := newSoloNode()
 	node.advance(t, gate.NewClusterWait)
 	text, _ := access.Secret([32]byte{1})
@@ -443,7 +443,7 @@ func tokenIDOf(t testing.TB, header string) uint64 {
 	return id
 }
 
-func TestTokensOverHTTP(t *testing.T) {
+func TestTokensCanBeCreatedListedAndRevokedOverHTTP(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	d := openDoor(t, node, Config{})
 	r := d.do("POST", "/v1/tokens", `{"name":"deploy","ttl":"30d","rules":[{"keys":"app/","right":"write"},{"keys64":"/w==","right":"none"},{"locks":"app/","right":"write"},{"pools":"b","right":"read"}]}`)
@@ -499,7 +499,7 @@ func TestTokensOverHTTP(t *testing.T) {
 }
 
 // Health checks respond in any cluster state, and reveal no details to unauthenticated callers.
-func TestHealthChecksWithoutAToken(t *testing.T) {
+func TestReadyzHidesItsReasonsFromUnauthenticatedCallers(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	good := node.withToken(t, 1, &trivetpb.APIToken{Name: "svc"})
 	node.reasons = []string{"member n2 at 10.0.0.2 is away"}
@@ -557,7 +557,7 @@ func TestAuditLogRecordsAdminCallsWithoutSecrets(t *testing.T) {
 }
 
 // In a cluster with members of an earlier version there are no tokens yet.
-func TestTokensWaitForTheUpgrade(t *testing.T) {
+func TestTokenCreationIsRejectedUntilAllMembersAreUpgraded(t *testing.T) {
 	node := newSoloNode()
 	_, err := node.apply(nil, &trivetpb.Settings{Level: store.LevelTokens - 1})
 	require.NoError(t, err)

@@ -123,7 +123,7 @@ func forbiddenRequest(r *rand.Rand, leases []uint64) []string {
 }
 
 // Two servers that differ only in what a token may not read give it identical responses to forbidden requests.
-func TestForbiddenRequestsRevealNothing(t *testing.T) {
+func TestForbiddenResponsesRevealNothingAboutUnreadableData(t *testing.T) {
 	for seed := range uint64(6) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		a, b := newHiddenState(t, r), newHiddenState(t, r)

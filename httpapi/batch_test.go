@@ -237,7 +237,7 @@ func TestInvalidProtobufIsRejected(t *testing.T) {
 	require.True(t, resp.Results[5].GetPut().Created)
 }
 
-func TestBatchMediaTypes(t *testing.T) {
+func TestBatchNegotiatesJSONOrProtobufFromContentTypeAndAccept(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	jsonBody, protoBody := `{"ops":[]}`, ""
 	for _, row := range []struct{ contentType, accept, want string }{

@@ -22,7 +22,7 @@ func getOps(keys ...string) (ops []*trivetpb.Op) {
 }
 
 // A batch of only gets is encoded by hand, and one with a range by the generated code.
-func TestGetOnlyBatchesMatchMixedBatches(t *testing.T) {
+func TestGetResultsAreTheSameInGetOnlyAndMixedBatches(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	var keys []string
 	for i := range 3*store.Together + 1 {
@@ -63,7 +63,7 @@ func TestGetsInProtobufAreAuthorized(t *testing.T) {
 	require.Equal(t, []string{"1", "PERMISSION_DENIED", "PERMISSION_DENIED", "3"}, got)
 }
 
-func TestGetsInProtobufAreBounded(t *testing.T) {
+func TestProtobufGetsBeyondTheResponseSizeLimitFailAsTooLarge(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", strings.Repeat("v", 1<<20))
 	for i, r := range d.protoBatch(slices.Repeat(getOps("a"), 70)).Results {

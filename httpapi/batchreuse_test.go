@@ -18,7 +18,7 @@ import (
 
 // Sequential and concurrent batches reuse pooled memory without corrupting each other's results or writes.
 // TestMain makes the pool overwrite released bodies.
-func TestBatchesReuseMemory(t *testing.T) {
+func TestBatchesSharingPooledMemoryDoNotCorruptEachOther(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	var wg sync.WaitGroup

@@ -116,7 +116,7 @@ func TestAResponseThatRunsOutOfMemoryNeverLooksComplete(t *testing.T) {
 	})
 }
 
-func TestAReadyJobNeedsNoWaitSlot(t *testing.T) {
+func TestReceivingAReadyJobSucceedsAtTheLimitOfWaitingReceives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSharedDoor(t, Config{})
 		require.True(t, d.srv.receiving.Take("shop", maxQueueWaits))

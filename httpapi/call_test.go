@@ -13,7 +13,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestACallFitsItsSizeClass(t *testing.T) {
+func TestCallStructFitsThe1024ByteAllocatorSizeClass(t *testing.T) {
 	const allocatorsHeader = 8
 	require.LessOrEqual(t, unsafe.Sizeof(call{})+allocatorsHeader, uintptr(1024))
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // Close must disconnect first, or some streams would get a final frame and others not.
-func TestCloseDisconnectsStreamsBeforeItEndsThem(t *testing.T) {
+func TestCloseDisconnectsStreamsWithoutAFinalFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSharedDoor(t, Config{})
 		w := d.watch("key=k", d.shop)

@@ -78,7 +78,7 @@ func TestClusterLeasesExpire(t *testing.T) {
 }
 
 // A lock is granted in queue order, regardless of the waiters' members and of the leader.
-func TestClusterLocksAreHandedOver(t *testing.T) {
+func TestClusterGrantsLocksInQueueOrderAcrossALeaderChange(t *testing.T) {
 	doors := startFullCluster(t)
 	r := doors[0].do(t, "POST", "/v1/locks/l", `{"ttl":"1m"}`)
 	require.Equal(t, 200, r.status, r.body)

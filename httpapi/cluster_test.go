@@ -93,7 +93,7 @@ func startClusterWith(t testing.TB, n int, cfg Config) []member {
 }
 
 // Every member serves every request, and a read on any member sees the preceding write.
-func TestEveryMemberServesEveryOperation(t *testing.T) {
+func TestAWriteOnAnyMemberIsVisibleToReadsOnEveryMember(t *testing.T) {
 	doors := startCluster(t, 3)
 	for i, w := range doors {
 		value := fmt.Sprint("value ", i)
@@ -120,7 +120,7 @@ func TestEveryMemberServesEveryOperation(t *testing.T) {
 }
 
 // Without a quorum, an unapplied write is reported as such, and reads that need no leader succeed.
-func TestClusterWithoutAQuorum(t *testing.T) {
+func TestClusterWithoutAQuorumRejectsWritesButServesStaleReads(t *testing.T) {
 	doors := startCluster(t, 3)
 	resp, err := http.Get("http://" + doors[2].addr + "/v1/kv/k") // waits until the member has applied the log
 	require.NoError(t, err)

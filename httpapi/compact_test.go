@@ -12,7 +12,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestCompactionOnDemand(t *testing.T) {
+func TestCompactDiscardsOlderHistoryAndRejectsInvalidRevisions(t *testing.T) {
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	d.node.put(t, "a", "1", "a", "2", "a", "3") // revisions 2 to 4
 	compact := func(revision string, headers ...string) response {
@@ -60,7 +60,7 @@ func TestCompactionIsForAdmins(t *testing.T) {
 	require.Regexp(t, `path=/v1/compact .*name=admin status=200`, log.String())
 }
 
-func TestCompactionWaitsForTheUpgrade(t *testing.T) {
+func TestCompactionIsRejectedUntilAllMembersAreUpgraded(t *testing.T) {
 	node := newSoloNode()
 	_, err := node.apply(nil, &trivetpb.Settings{Level: store.LevelEtcd - 1})
 	require.NoError(t, err)

@@ -37,7 +37,7 @@ func (c *countedConn) Write(p []byte) (int, error) {
 
 // A watch's pending frames are sent in one write, even beyond net/http's buffer. Long parts are not copied, so
 // on this wrapped connection, which lacks writev, they take a write of their own.
-func TestFramesAreSentInOneWrite(t *testing.T) {
+func TestEventFramesAreSentInOneWriteUnlessLarge(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -59,7 +59,7 @@ func TestFramesAreSentInOneWrite(t *testing.T) {
 
 // A response is sent in one write, even beyond net/http's buffer: a value, a page, a batch, or a chunk of a
 // longer one. As above, long parts take a write of their own.
-func TestResponsesAreSentInOneWrite(t *testing.T) {
+func TestResponsesAreSentInOneWriteUnlessLarge(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

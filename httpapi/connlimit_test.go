@@ -128,7 +128,7 @@ func TestMemberAtItsConnectionLimitIsNotReady(t *testing.T) {
 	})
 }
 
-func TestFullMemberIsReadyUnlessAQuorumHasRoom(t *testing.T) {
+func TestMemberAtConnLimitStaysReadyUnlessAQuorumHasSpareCapacity(t *testing.T) {
 	for name, change := range map[string]func(self, peer *limitedMember){
 		"a peer is full":            func(_, peer *limitedMember) { peer.fill() },
 		"a peer is almost full":     func(_, peer *limitedMember) { peer.hold(testConnLimit - 1) },

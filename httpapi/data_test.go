@@ -67,7 +67,7 @@ func (d dataServer) protoBatch(ops []*trivetpb.Op, headers ...string) []*trivetp
 	return resp.Results
 }
 
-func TestBoundedCounters(t *testing.T) {
+func TestCounterAddBeyondMinOrMaxIsRejected(t *testing.T) {
 	d := newDataServer(t, Config{})
 	d.expect("POST /v1/kv/n?add=5&max=5&ttl=1m", "", 200, `{"value":5,"revision":`)
 	d.expect("POST /v1/kv/n?add=1&max=5", "", 409, `"code":"out_of_bounds"…"value":5`)
@@ -79,7 +79,7 @@ func TestBoundedCounters(t *testing.T) {
 	d.expect("GET /v1/kv/n", "", 404, "")
 }
 
-func TestTouchAndKeepLease(t *testing.T) {
+func TestTouchRenewsAKeysTTLAndKeepLeasePreservesIt(t *testing.T) {
 	d := newDataServer(t, Config{})
 	d.expect("PUT /v1/kv/login?keep_lease=true", "x", 404, "key_not_found")
 	d.expect("POST /v1/kv/login?touch=true", "", 404, "key_not_found")
@@ -129,7 +129,7 @@ func TestMergePatchesApplyWithinTheValueLimit(t *testing.T) {
 	require.Equal(t, trivetpb.Code_TOO_LARGE, d.protoBatch([]*trivetpb.Op{{Op: &trivetpb.Op_Patch{Patch: patch}}})[0].Problem.GetCode())
 }
 
-func TestPatchRetryMayReachAMemberWithAnotherValueLimit(t *testing.T) {
+func TestPatchRetryIsDeduplicatedOnAMemberWithADifferentValueLimit(t *testing.T) {
 	a := newDataServer(t, Config{MaxValueBytes: 100})
 	b := dataServer{openDoor(t, a.node, Config{MaxValueBytes: 200})}
 	a.node.put(t, "doc", `{}`)
@@ -141,7 +141,7 @@ func TestPatchRetryMayReachAMemberWithAnotherValueLimit(t *testing.T) {
 	a.expect("POST /v1/txn", `{"then":[`+strings.Replace(op, ":1", ":2", 1)+`]}`, 422, "", "Idempotency-Key: txn")
 }
 
-func TestInvalidDataOperations(t *testing.T) {
+func TestMalformedDocumentAndQueueOperationsGet400(t *testing.T) {
 	d := newDataServer(t, Config{})
 	for op, want := range map[string]string{
 		`{"op":"put","key":"k","value":"1","json":1}`:                                       "mutually exclusive",
@@ -223,7 +223,7 @@ func TestRangeResumesAfterAGivenKey(t *testing.T) {
 	d.expect("GET /v1/kv?after=a&count_only=true", "", 400, "")
 }
 
-func TestDataRequestsAwaitTheUpgrade(t *testing.T) {
+func TestNewerDataOperationsAreRejectedUntilAllMembersAreUpgraded(t *testing.T) {
 	d := dataServer{openDoor(t, newSoloNode(), Config{})}
 	d.node.advance(t, time.Minute)
 	for request, body := range map[string]string{

@@ -44,7 +44,7 @@ func newBacklogServer(t *testing.T) dataServer {
 	return d
 }
 
-func TestNoRequestSeesAnOverdueKeyDuringABacklog(t *testing.T) {
+func TestRequestsDoNotSeeExpiredKeysThatStillAwaitDeletion(t *testing.T) {
 	d := newBacklogServer(t)
 	for _, name := range []string{"query", "unique"} {
 		d.expect("PUT /v1/indexes/"+name, `{"prefix":"`+name+`/","unique":true,"fields":[{"field":"/a","type":"text"}]}`, 202, "ready")
@@ -83,7 +83,7 @@ func TestNoRequestSeesAnOverdueKeyDuringABacklog(t *testing.T) {
 	d.expect("GET /v1/kv?prefix=backlog/&timeout=1m", "", 200, `"items":[]`)
 }
 
-func TestAReadWaitsOnlyForItsOwnOverdueKeys(t *testing.T) {
+func TestAReadWaitsOnlyForDeletionOfExpiredKeysThatAffectItsResult(t *testing.T) {
 	d := newBacklogServer(t)
 	for _, name := range []string{"list", "page", "offset", "count"} {
 		value := `{"a":"` + name + `"}`
@@ -106,7 +106,7 @@ func TestAReadWaitsOnlyForItsOwnOverdueKeys(t *testing.T) {
 	d.expect(query+"?timeout=1m", `{"count":true,"limit":0}`, 200, `"count":1208`)
 }
 
-func TestInvalidExpiryTimes(t *testing.T) {
+func TestExpiresAtIsRejectedIfMalformedOrCombinedWithTTL(t *testing.T) {
 	d := newDataServer(t, Config{})
 	d.expect("PUT /v1/kv/k?expires_at=1893456000", "", 400, "RFC 3339")
 	d.expect("PUT /v1/kv/k?expires_at=2030-01-01T00:00:00Z&ttl=1m", "", 400, "cannot be used with")

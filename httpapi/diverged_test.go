@@ -35,7 +35,7 @@ func (l *logBuffer) String() string {
 }
 
 // A diverged member reports it in /readyz, /metrics, the log and every response. The other members continue.
-func TestDivergedMemberReportsIt(t *testing.T) {
+func TestMemberWithDivergedStateReportsItAndStopsServing(t *testing.T) {
 	var log logBuffer
 	doors := startClusterWith(t, 3, Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	do := func(d member, method, path, body string) (int, string) {

@@ -79,7 +79,7 @@ func TestStoreErrorKeepsItsCodeAndRevision(t *testing.T) {
 	require.Equal(t, "42", r.header.Get("Trivet-Revision"))
 }
 
-func TestPlainNodeErrorsBecomeProblems(t *testing.T) {
+func TestUntypedNodeErrorsBecomeTimeoutOrInternalErrorResponses(t *testing.T) {
 	for name, row := range map[string]struct {
 		err    error
 		code   trivetpb.Code
@@ -122,7 +122,7 @@ func proposalTimesOut(t *testing.T) {
 }
 
 // If the number of results is wrong, every command's outcome is unknown.
-func TestWrongNumberOfResultsMakesTheOutcomeUnknown(t *testing.T) {
+func TestProposalWithTheWrongResultCountReportsAnUnknownOutcome(t *testing.T) {
 	node := newSoloNode()
 	node.onPropose = func(context.Context, []*trivetpb.Command) ([]*trivetpb.Result, error) { return nil, nil }
 	d := openDoor(t, node, Config{})
@@ -146,7 +146,7 @@ func TestHandlerPanicBecomesAnInternalError(t *testing.T) {
 }
 
 // A truncated response never looks complete.
-func TestPanicDuringAResponse(t *testing.T) {
+func TestPanicAfterAPartialBodyAbortsTheResponse(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
@@ -192,7 +192,7 @@ func TestADisconnectEndsTheRequestWithoutLogging(t *testing.T) {
 }
 
 // Errors that net/http generates have the same format as the API's.
-func TestRequestsThatCannotBeParsed(t *testing.T) {
+func TestMalformedHTTPRequestsGetErrorsInTheAPIsFormat(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxHeaderBytes: 32 << 10})
 	for name, row := range map[string]struct {
 		request, says string
@@ -247,7 +247,7 @@ func TestRequestsThatCannotBeParsed(t *testing.T) {
 
 // A value that reads like an error response of net/http is still a value, even
 // where it makes up all of one write to the connection.
-func TestValuesAreNeverTakenForErrorResponses(t *testing.T) {
+func TestValueThatResemblesAnHTTPErrorResponseIsReturnedUnchanged(t *testing.T) {
 	const fake = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n400 Bad Request"
 	d := openDoor(t, newSoloNode(), Config{})
 	// Pad the response so that the value begins exactly at the end of net/http's buffer.

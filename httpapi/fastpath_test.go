@@ -186,7 +186,7 @@ func TestFastPathWaitsForALateBody(t *testing.T) {
 }
 
 // Shutdown closes idle connections, closes busy ones after their responses, and respects its deadline.
-func TestFastPathShutdown(t *testing.T) {
+func TestFastPathShutdownWaitsForRequestsInFlightUntilItsDeadline(t *testing.T) {
 	node, entered, leave := gatedNode()
 	d := openDoor(t, node, Config{})
 	waits, busy := d.dial(), d.dial()
@@ -234,7 +234,7 @@ func TestFastPathClosesConnectionsAfterAResponseWhileLeaving(t *testing.T) {
 }
 
 // A connection accepted just before shutdown still gets a response.
-func TestFastPathShutdownServesAFirstRequest(t *testing.T) {
+func TestFastPathShutdownRespondsToTheFirstRequestOfANewConn(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	c, silent := d.dial(), d.dial()
 	require.Eventually(t, func() bool { return d.fast() == 2 }, waitAtMost, waitStep)
@@ -338,7 +338,7 @@ func BenchmarkClients(b *testing.B) {
 	}
 }
 
-func TestDisableFastPath(t *testing.T) {
+func TestDisableFastPathRoutesRequestsThroughNetHTTP(t *testing.T) {
 	server, _ := withTLS(t)
 	for _, disabled := range []bool{false, true} {
 		node, viaNetHTTP := newSoloNode(), make(chan bool, 1)

@@ -57,7 +57,7 @@ func (c *rawConn) receiveFinal() (ends bool) {
 }
 
 // Some clients send a stray line break after the body.
-func TestBlankLinesBeforeARequest(t *testing.T) {
+func TestBlankLinesBeforeARequestAreIgnored(t *testing.T) {
 	for _, path := range []string{"/v1/kv", "/v1/leases"} { // the fast path, and net/http
 		d := openDoor(t, newSoloNode(), Config{})
 		c := d.dial()
@@ -72,7 +72,7 @@ func TestBlankLinesBeforeARequest(t *testing.T) {
 }
 
 // Over HTTP/1.0 a chunked body would be an empty one.
-func TestBodiesOverHTTP10(t *testing.T) {
+func TestHTTP10BodiesNeedContentLengthAndCannotBeChunked(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for _, row := range []struct {
 		request string
@@ -104,7 +104,7 @@ func TestBodiesOverHTTP10(t *testing.T) {
 }
 
 // A client that resumes an upload (curl -C) sends only the rest of the value.
-func TestPartialBodiesAreRejected(t *testing.T) {
+func TestUploadsWithContentRangeAreRejected(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "12345678")
 	for _, path := range []string{"/v1/kv/a", "/v1/snapshot"} {

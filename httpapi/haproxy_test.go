@@ -60,7 +60,7 @@ func behindHAProxy(t *testing.T, node *soloNode) (string, *tls.Config) {
 	return listener.Addr().String(), &tls.Config{RootCAs: member.CA.Pool()}
 }
 
-func TestExitedWorkerTakesNoJobBehindHAProxy(t *testing.T) {
+func TestQueueReceiveBehindHAProxyEndsWhenTheWorkerExits(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	address, config := behindHAProxy(t, node)
 	awaitWaiters := func(want int) {

@@ -50,7 +50,7 @@ func TestKeysAreServedOverHTTP2(t *testing.T) {
 }
 
 // A thousand watches share one connection, and receive their events and progress.
-func TestAThousandWatchesOverOneConnection(t *testing.T) { synctest.Test(t, thousandWatches) }
+func TestAThousandWatchesGetEventsOverOneHTTP2Connection(t *testing.T) { synctest.Test(t, thousandWatches) }
 
 func thousandWatches(t *testing.T) {
 	d := virtualHTTP2(t, Config{ProgressInterval: 300 * time.Millisecond}, 0)
@@ -122,7 +122,7 @@ func stalledAmongOthers(t *testing.T) {
 }
 
 // A stopping server sends its watches an error frame, and then closes the connection.
-func TestShutdownOverHTTP2(t *testing.T) {
+func TestShutdownEndsHTTP2EventResponsesWithADrainingError(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	w := openWatch(t, http2Client(t, 0), d.addr, "prefix=k", "Accept: application/x-protobuf")
 	require.Equal(t, trivetpb.WatchFrame_SYNCED, protoFrame(t, w.in).Type)
@@ -139,7 +139,7 @@ func TestShutdownOverHTTP2(t *testing.T) {
 }
 
 // The connection limit is also reported over HTTP/2.
-func TestTooManyConnectionsOverHTTP2(t *testing.T) {
+func TestHTTP2ConnectionsBeyondTheLimitGet429(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxConns: 1})
 	first := openWatch(t, http2Client(t, 0), d.addr, "prefix=k")
 	resp, err := http2Client(t, 0).Get("http://" + d.addr + "/v1/kv/k")
@@ -152,7 +152,7 @@ func TestTooManyConnectionsOverHTTP2(t *testing.T) {
 
 // HTTP/2 frames are coalesced, so a write may begin in the middle of a value. It must never be mistaken for one
 // of net/http's error responses.
-func TestValuesThatLookLikeResponsesOverHTTP2(t *testing.T) {
+func TestValuesThatResembleHTTP1ErrorsArriveIntactOverHTTP2(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	client := http2Client(t, 0)
 	value := strings.Repeat("HTTP/1.1 400 ", 250)
@@ -278,7 +278,7 @@ func TestHTTP2MatchesHTTP1(t *testing.T) {
 }
 
 // Malformed requests are rejected, write nothing, and do not affect others on the connection.
-func TestBadRequestsOverHTTP2(t *testing.T) {
+func TestMalformedHTTP2RequestsAreRejectedWithoutGOAWAY(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{BodyTimeout: 200 * time.Millisecond, MaxHeaderBytes: 32 << 10})
 	c := d.dial()
 	c.send(http2.ClientPreface)
@@ -325,7 +325,7 @@ func TestBadRequestsOverHTTP2(t *testing.T) {
 }
 
 // A leaving member makes its clients reconnect between two requests.
-func TestLeaveOverHTTP2(t *testing.T) {
+func TestLeavingMemberClosesAnHTTP2ConnAfterResponding(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.client = http2Client(t, 0)
 	d.srv.leaving.Store(true)
@@ -334,7 +334,7 @@ func TestLeaveOverHTTP2(t *testing.T) {
 }
 
 // A draining server responds to the first request of a connection, and sends GOAWAY.
-func TestFirstRequestWhileDrainingOverHTTP2(t *testing.T) {
+func TestDrainingServerRespondsToAFirstHTTP2RequestAndSendsGOAWAY(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.srv.Drain()
 	c := d.dial()
@@ -406,7 +406,7 @@ func TestRejectedBodyIsDiscardedOverHTTP2(t *testing.T) {
 	})
 }
 
-func TestEmptyBodyWithoutLengthIsNoBody(t *testing.T) {
+func TestBodylessRoutesAcceptAnEmptyBodyOfUnknownLength(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	var granted struct{ Lease uint64 }
 	d.do("POST", "/v1/leases", `{"ttl":"1m"}`).loosely(t, &granted)

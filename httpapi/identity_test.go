@@ -23,7 +23,7 @@ var writes = []struct{ method, path, body string }{
 }
 
 // Every kind of write carries the request's identity and guards in its command.
-func TestWritesCarryTheirIdentityAndGuards(t *testing.T) {
+func TestWriteCommandsCarryTheDeduplicationAndGuardHeaders(t *testing.T) {
 	node := newRecordingNode(nil)
 	d := openDoor(t, node.soloNode, Config{})
 	for _, w := range writes {
@@ -50,7 +50,7 @@ func TestWritesCarryTheirIdentityAndGuards(t *testing.T) {
 	}
 }
 
-func TestIdentityHeaders(t *testing.T) {
+func TestMalformedDeduplicationAndGuardHeadersAreRejected(t *testing.T) {
 	node := newRecordingNode(nil)
 	d := openDoor(t, node.soloNode, Config{})
 	for _, row := range []struct {
@@ -236,7 +236,7 @@ func TestFingerprintIsTheSameInJSONAndProtobuf(t *testing.T) {
 
 // In a batch with an idempotency key, each write has a derived key and the first is proposed alone. If the key
 // belongs to another request, nothing is applied.
-func TestBatchesWithAnIdempotencyKey(t *testing.T) {
+func TestBatchDerivesAnIdempotencyKeyPerWriteAndRejectsAReusedKey(t *testing.T) {
 	reused := false
 	node := newRecordingNode(func(c *trivetpb.Command) *trivetpb.Result {
 		if reused {
@@ -261,7 +261,7 @@ func TestBatchesWithAnIdempotencyKey(t *testing.T) {
 	require.Empty(t, node.taken())
 }
 
-func TestBatchesWithASession(t *testing.T) {
+func TestBatchPassesItsSessionSeqAndGuardsToEachWrite(t *testing.T) {
 	node := newRecordingNode(nil)
 	d := openDoor(t, node.soloNode, Config{})
 	r := d.do("POST", "/v1/batch", `{"session":7,"ack":2,"ops":[{"op":"get","key":"a"},{"op":"put","key":"a","value":"1","seq":4},{"op":"delete","key":"a","seq":3,"guard":[{"lock":"l","token":1}]},{"op":"txn","then":[{"op":"get","key":"a"}]}]}`,
@@ -286,7 +286,7 @@ func TestBatchesWithASession(t *testing.T) {
 }
 
 // The same rules hold for batches in protobuf.
-func TestProtobufBatchesWithASession(t *testing.T) {
+func TestProtobufBatchValidatesItsSessionSeqAndGuardFields(t *testing.T) {
 	node := newRecordingNode(nil)
 	d := openDoor(t, node.soloNode, Config{})
 	put, get := putOp("a", "1"), &trivetpb.Op{Op: &trivetpb.Op_Get{Get: &trivetpb.GetOp{Key: []byte("a")}}}
@@ -324,7 +324,7 @@ func TestProtobufBatchesWithASession(t *testing.T) {
 }
 
 // A read-only txn is a read even with an identity. With a guard, it goes through the log.
-func TestReadOnlyTxnsWithAnIdentityOrAGuard(t *testing.T) {
+func TestReadOnlyTxnIsProposedOnlyIfItHasAGuard(t *testing.T) {
 	node := newRecordingNode(func(*trivetpb.Command) *trivetpb.Result {
 		return &trivetpb.Result{Revision: 3, Result: &trivetpb.Result_Txn{Txn: &trivetpb.TxnResult{Succeeded: true, Results: []*trivetpb.Result{{Result: &trivetpb.Result_Get{Get: &trivetpb.GetResult{}}}}}}}
 	})
@@ -346,7 +346,7 @@ func TestReadOnlyTxnsWithAnIdentityOrAGuard(t *testing.T) {
 	d.do("POST", "/v1/txn", `{`+then+`,"guard":[{"lock":"l","token":3}]}`, "Trivet-Guard: l=3").requireProblem(t, trivetpb.Code_BAD_REQUEST)
 }
 
-func TestLeasesAndTTLsOfAPut(t *testing.T) {
+func TestPutParsesAndValidatesItsTTLAndLeaseParameters(t *testing.T) {
 	node := newRecordingNode(nil)
 	node.withPools(t)
 	d := openDoor(t, node.soloNode, Config{})
@@ -384,7 +384,7 @@ func TestLeasesAndTTLsOfAPut(t *testing.T) {
 
 // The keys of a batch's writes are all different, and none is longer than a
 // caller's may be.
-func TestIdempotencyKeysOfBatchWrites(t *testing.T) {
+func TestBatchWriteKeysAreDistinctAndFitTheIdempotencyKeyLimit(t *testing.T) {
 	seen := map[string]bool{}
 	for n := 1; n <= store.MaxIdempotencyKeyBytes; n++ {
 		key := strings.Repeat("k", n)

@@ -18,7 +18,7 @@ const (
 	emailIndex = `{"prefix":"users/","unique":true,"fields":[{"field":"/email","type":"text","fold":"ascii"}]}`
 )
 
-func TestIndexLifecycle(t *testing.T) {
+func TestIndexCanBeBuiltQueriedAndDeleted(t *testing.T) {
 	d := newDataServer(t, Config{})
 	for i := range 1500 {
 		d.node.put(t, fmt.Sprintf("items/%04d", i), fmt.Sprintf(`{"kind":"book","price":%d}`, i))
@@ -60,7 +60,7 @@ func TestIndexLifecycle(t *testing.T) {
 	d.expect("POST /v1/indexes/price/query", "", 404, "not_found")
 }
 
-func TestInvalidIndexDefinitions(t *testing.T) {
+func TestInvalidIndexDefinitionsAreRejected(t *testing.T) {
 	d := newDataServer(t, Config{})
 	for body, want := range map[string]string{
 		`{"prefix":"a/"}`: "fields is missing",
@@ -73,7 +73,7 @@ func TestInvalidIndexDefinitions(t *testing.T) {
 	}
 }
 
-func TestUniqueViolations(t *testing.T) {
+func TestDuplicatesFailAUniqueIndexBuildAndAreRejectedOnWrite(t *testing.T) {
 	d := newDataServer(t, Config{})
 	d.node.put(t, "users/1", `{"email":"a@x"}`, "users/2", `{"email":"A@x"}`)
 	d.expect("PUT /v1/indexes/email", emailIndex, 202, `"state":"failed","error":"`)
@@ -93,7 +93,7 @@ func TestUniqueViolations(t *testing.T) {
 	require.Equal(t, trivetpb.Code_NOT_UNIQUE, p.GetReason())
 }
 
-func TestAStrictIndexRejectsWhatItWouldSkip(t *testing.T) {
+func TestAStrictIndexRejectsDocumentsWithAWronglyTypedField(t *testing.T) {
 	d, strict := newDataServer(t, Config{}), strings.Replace(priceIndex, `false`, `false,"strict":true`, 1)
 	d.node.put(t, "items/1", `{"kind":"book","price":"free"}`)
 	d.expect("PUT /v1/indexes/price", strict, 202, `"strict":true…"state":"failed"…items/1`)

@@ -26,7 +26,7 @@ func inside(t *testing.T, s *Server) *client.Client {
 	return c
 }
 
-func TestClientInTheSameProcess(t *testing.T) {
+func TestGoClientWorksOverServerTransportWithoutANetwork(t *testing.T) {
 	node := newSoloNode()
 	s, err := New(node, Config{})
 	require.NoError(t, err)
@@ -77,7 +77,7 @@ func localRequest(ctx context.Context, method, url string) *http.Request {
 }
 
 // Covers client timeouts, failing handlers and the deadline of Shutdown.
-func TestFailedRequestsInTheSameProcess(t *testing.T) {
+func TestServerTransportReportsCancellationsBodyErrorsAndPanics(t *testing.T) {
 	node := newSoloNode()
 	entered := make(chan struct{}, 1)
 	node.onRead = func(ctx context.Context, _ raftnode.ReadOptions) (raftnode.Proof, error) {
@@ -161,7 +161,7 @@ type failing struct{}
 
 func (failing) Read([]byte) (int, error) { return 0, errors.New("cut") }
 
-func TestShutdownAfterItsDeadlineWithoutConnections(t *testing.T) {
+func TestShutdownPastItsDeadlineWithoutConnectionsFailsOnlyIfBusy(t *testing.T) {
 	expired, cancel := context.WithCancel(t.Context())
 	cancel()
 	s, err := New(newSoloNode(), Config{})

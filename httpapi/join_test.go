@@ -49,7 +49,7 @@ func joinDocument(t testing.TB, id string) string {
 }
 
 // A join token issues certificates for one new member and admits it, and works for no other.
-func TestJoiningWithAToken(t *testing.T) {
+func TestAJoinTokenAdmitsExactlyOneNewMember(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	_, hash := access.Secret([32]byte{5})
 	text, _ := access.Secret([32]byte{5})
@@ -104,7 +104,7 @@ func TestJoiningWithAToken(t *testing.T) {
 }
 
 // A removed member does not come back with the token that it joined with.
-func TestAJoinTokenEndsWithItsMember(t *testing.T) {
+func TestAJoinTokenIsRevokedWhenItsMemberIsRemoved(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})
 	text, hash := access.Secret([32]byte{5})

@@ -68,7 +68,7 @@ func TestLongPollReturnsWhenTheKeyChanges(t *testing.T) {
 }
 
 // Long polls take no slots from short requests, and have their own limit.
-func TestWaitersForKeysHaveTheirOwnQuota(t *testing.T) {
+func TestKeyLongPollsAreLimitedSeparatelyFromShortRequests(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxRequests: 1, MaxWatchers: 2})
 	one, two := d.later("/v1/kv/k?timeout=60s&wait_revision=1"), d.later("/v1/kv/k?timeout=60s&wait_revision=1")
 	d.do("GET", "/v1/kv/k?wait_revision=1", "").requireProblem(t, trivetpb.Code_OVERLOADED)

@@ -167,7 +167,7 @@ func TestPreconditionFailedNamesTheRevision(t *testing.T) {
 	require.Equal(t, "not_applied", p.Outcome)
 }
 
-func TestMatchHeadersThatAreRefused(t *testing.T) {
+func TestInvalidIfMatchAndIfNoneMatchHeadersAreRejected(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1")
 	for _, headers := range [][]string{
@@ -199,7 +199,7 @@ func TestMatchHeadersThatAreRefused(t *testing.T) {
 }
 
 // Entity tags come back from caches and proxies in lists, and weak if the response was compressed.
-func TestEntityTags(t *testing.T) {
+func TestConditionalRequestsAcceptWeakListedAndJSONETags(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1")
 	asJSON := "Accept: application/json"
@@ -274,7 +274,7 @@ func TestKeysInPathsAreNotCleaned(t *testing.T) {
 	require.EqualValues(t, 0, d.node.data.Stats().Keys)
 }
 
-func TestUnknownPaths(t *testing.T) {
+func TestUnknownPathsAndInvalidKeysAreRejected(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for _, target := range []string{"/", "//v1/kv/a", "/v1//kv/a", "/v1/%6bv/a", "/v1%2Fkv/a", "/v1/./kv/a", "/v1/kv/../../livez/", "/V1/kv/a", "/v1", "/v1/txn/", "/livez/x", "*"} {
 		r := d.raw("OPTIONS", target, "")
@@ -292,7 +292,7 @@ func TestUnknownPaths(t *testing.T) {
 	d.raw("CONNECT", "other:80", "").requireProblem(t, trivetpb.Code_NOT_FOUND)
 }
 
-func TestMethodsThatAreNotAllowed(t *testing.T) {
+func TestUnsupportedMethodsGet405WithAnAllowHeader(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for _, row := range []struct{ method, path, allow string }{
 		{"TRACE", "/v1/kv/a", "DELETE, GET, HEAD, OPTIONS, PATCH, POST, PUT"},
@@ -328,7 +328,7 @@ func TestOptionsReportsAllowedMethodsUnlessLeaving(t *testing.T) {
 	}
 }
 
-func TestQueriesThatAreRefused(t *testing.T) {
+func TestUnknownRepeatedOrMalformedQueryParametersAreRejected(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for _, row := range []struct{ method, target, names string }{
 		{"GET", "/v1/kv/a?consistancy=stale", "consistancy"},

@@ -31,7 +31,7 @@ func (n *hangingNode) Store() *store.Store {
 }
 
 // The kernel measures the wait, so this test sleeps. No assertion depends on how long anything else takes.
-func TestWriteThatWaitedInItsSocketIsNotApplied(t *testing.T) {
+func TestWriteThatTimedOutInTheSocketBufferIsNotApplied(t *testing.T) {
 	const timeout, longer = listen.StaleAfter, listen.StaleAfter + 50*time.Millisecond
 	serverTLS, clientTLS := withTLS(t)
 	var all sync.WaitGroup

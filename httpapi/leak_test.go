@@ -38,7 +38,7 @@ func openFiles(t *testing.T) []string {
 
 // An embedded member and its API leak nothing when closed with watches, a lock wait and requests in flight,
 // both over connections and in process. The test restarts it repeatedly on one data directory.
-func TestAnEmbeddedMemberLeavesNothingBehind(t *testing.T) {
+func TestAClosedEmbeddedMemberLeaksNoGoroutinesOrFiles(t *testing.T) {
 	dir, quiet := t.TempDir(), slog.New(slog.DiscardHandler)
 	goroutines := goleak.IgnoreCurrent()
 	before := openFiles(t)

@@ -89,7 +89,7 @@ func TestLeaseLockAndSessionRequestsMapToCommands(t *testing.T) {
 	require.Empty(t, node.taken())
 }
 
-func TestLeasesLocksAndSessionsThatAreRefused(t *testing.T) {
+func TestInvalidLeaseLockAndSessionRequestsAreRejected(t *testing.T) {
 	node := newRecordingNode(nil)
 	d := openDoor(t, node.soloNode, Config{})
 	long := func(n int) string {
@@ -291,7 +291,7 @@ func TestKeyTTLIsALeaseThatTheNextWriteReplaces(t *testing.T) {
 }
 
 // Paging returns each lease that exists throughout exactly once.
-func TestListsOfLeases(t *testing.T) {
+func TestPagingThroughLeasesReturnsEachLeaseOnce(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	require.Equal(t, `{"revision":1,"leases":[]}`+"\n", d.do("GET", "/v1/leases", "").body)
 	want := map[uint64]bool{}
@@ -330,7 +330,7 @@ func TestListsOfLeases(t *testing.T) {
 }
 
 // A page of leases may end with an id that came from etcd's API.
-func TestPagesOfLeasesWithLargeIDs(t *testing.T) {
+func TestLeaseListCursorAcceptsIDsBeyond53Bits(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	_, err := node.apply(nil, &trivetpb.Settings{Level: store.Level})

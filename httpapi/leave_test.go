@@ -81,7 +81,7 @@ func TestALeavingMemberServesAndClosesConnectionsAfterResponses(t *testing.T) {
 }
 
 // Leave does not wait beyond its grace period for clients that keep their connections.
-func TestLeaveDoesNotWaitForCallersThatStay(t *testing.T) {
+func TestLeaveStopsWaitingForClientsAtItsGracePeriodOrCancellation(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	quiet, err := net.Dial("tcp", d.addr)
 	require.NoError(t, err)

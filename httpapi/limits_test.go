@@ -45,7 +45,7 @@ func TestConfigDefaultsAndValidation(t *testing.T) {
 	}
 }
 
-func TestBodiesThatAreTooLarge(t *testing.T) {
+func TestOversizedRequestBodiesAreRejected(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxValueBytes: 10, MaxDocumentBytes: 30})
 	require.Equal(t, 201, d.do("PUT", "/v1/kv/a", "0123456789").status)
 	p := d.do("PUT", "/v1/kv/a", "0123456789a").requireProblem(t, trivetpb.Code_TOO_LARGE)
@@ -78,7 +78,7 @@ func TestBodiesThatAreTooLarge(t *testing.T) {
 
 // A caller that sends its whole body before it reads still gets the refusal. The body is more than the
 // kernel's buffers hold.
-func TestARefusalReachesACallerThatStillSends(t *testing.T) {
+func TestTooLargeErrorReachesAClientThatSendsItsWholeBodyFirst(t *testing.T) {
 	const size = 48 << 20
 	d := openDoor(t, newSoloNode(), Config{MaxValueBytes: 10})
 	part := strings.Repeat("v", 1<<20)
@@ -100,7 +100,7 @@ func TestARefusalReachesACallerThatStillSends(t *testing.T) {
 	}
 }
 
-func TestValuesInDocumentsHaveTheSameLimit(t *testing.T) {
+func TestMaxValueBytesAppliesToPutsInsideJSONRequests(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxValueBytes: 4})
 	p := d.do("POST", "/v1/txn", `{"then":[{"op":"put","key":"a","value":"12345"}]}`).requireProblem(t, trivetpb.Code_TOO_LARGE)
 	require.EqualValues(t, 4, *p.Limit)
@@ -136,7 +136,7 @@ func TestIncompleteBodiesTimeOut(t *testing.T) {
 }
 
 // The body's deadline does not limit the subsequent wait for the cluster.
-func TestTheBodysDeadlineEndsWithTheBody(t *testing.T) {
+func TestBodyTimeoutDoesNotLimitTheWaitForACommit(t *testing.T) {
 	node := newSoloNode()
 	node.onPropose = func(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 		select {
@@ -173,7 +173,7 @@ func TestIncompleteHeadersTimeOut(t *testing.T) {
 	idle.requireClosed()
 }
 
-func TestTooManyRequests(t *testing.T) {
+func TestRequestsBeyondMaxRequestsGet429ExceptHealthAndStatus(t *testing.T) {
 	node, entered, leave := gatedNode()
 	d := openDoor(t, node, Config{MaxRequests: 2})
 	done := make(chan int, 2)
@@ -213,7 +213,7 @@ func TestRequestBodiesBeyondTheMemoryBudgetGet429(t *testing.T) {
 	require.Equal(t, 200, d.do("PUT", "/v1/kv/a", strings.Repeat("v", 100)).status)
 }
 
-func TestTooManyConnections(t *testing.T) {
+func TestConnectionsBeyondMaxConnsAreServedOnlyHealthChecks(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{MaxConns: 2})
 	var conns []*rawConn
 	for range 2 {

@@ -111,7 +111,7 @@ func TestLockAcquireRenewReleaseAndExpiry(t *testing.T) {
 	d.do("PUT", "/v1/locks/a/b", `{"token":`+itoa(int(c.Token))+`}`).requireProblem(t, trivetpb.Code_GUARD_FAILED)
 }
 
-func TestLocksAreListed(t *testing.T) {
+func TestLockListSupportsPagingAndPrefixes(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	require.Equal(t, `{"revision":1,"locks":[]}`+"\n", d.do("GET", "/v1/locks", "").body)

@@ -128,7 +128,7 @@ func TestLongLockQueuesAreTruncatedInResponses(t *testing.T) {
 }
 
 // A wait ends at the request's deadline or on the replicated clock, whichever is first.
-func TestLockWaitsEndAtTheEarlierDeadline(t *testing.T) {
+func TestLockWaitTimesOutByTheLocalOrTheReplicatedClock(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	a := d.lock("l", `{"ttl":"1m","owner":"A"}`)
 	p := d.do("POST", "/v1/locks/l", `{"wait":"20ms"}`).requireProblem(t, trivetpb.Code_LOCKED)
@@ -156,7 +156,7 @@ func (n *soloNode) onCancel(f func() *trivetpb.Problem) {
 }
 
 // If the lock is granted just as the wait ends, the result of the cancellation decides.
-func TestCancellationDecidesIfALockIsGrantedAsTheWaitEnds(t *testing.T) {
+func TestLockGrantedAsTheWaitTimesOutIsReturnedIfStillHeld(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	a := d.lock("l", "")
@@ -373,7 +373,7 @@ func (d *door) shutDown() {
 }
 
 // A request that continues another takes its place, once the cluster supports that.
-func TestLockWaitsCanBeContinued(t *testing.T) {
+func TestLockRequestWithContinuesKeepsTheEarlierQueuePosition(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	a := d.lock("l", "")
 	first := d.wait(1, "l", `{"wait":"30s"}`, "Idempotency-Key: k1")

@@ -78,7 +78,7 @@ func TestLogEndpointReturnsEntriesFromAnIndex(t *testing.T) {
 }
 
 // A response is limited in size, and the next one continues where it ended.
-func TestALongLogComesInParts(t *testing.T) {
+func TestLogResponsesAreLimitedInSizeAndCanBeResumed(t *testing.T) {
 	node := newSoloNode()
 	node.keepsLog = true
 	for i := range 20 {
@@ -142,7 +142,7 @@ func TestLogLongPollDeliversNewEntries(t *testing.T) {
 }
 
 // A caller that reads nothing for too long is cut off.
-func TestInterruptedLogResponses(t *testing.T) {
+func TestUnreadLogResponseIsAbortedAfterWriteTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		node.keepsLog = true

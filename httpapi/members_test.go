@@ -11,7 +11,7 @@ import (
 )
 
 // Each request reaches the node as the right change, and the response reports whether anything changed.
-func TestMembershipRequestsReachTheMember(t *testing.T) {
+func TestMembershipRequestsMapToRaftNodeCalls(t *testing.T) {
 	n := newSoloNode()
 	var what string
 	var got raftnode.NewMember
@@ -62,7 +62,7 @@ func TestMembershipRequestsReachTheMember(t *testing.T) {
 	require.Empty(t, got.ID)
 }
 
-func TestMembershipRefusals(t *testing.T) {
+func TestInvalidOrConflictingMembershipRequestsAreRejected(t *testing.T) {
 	n := newSoloNode()
 	n.onChange = func(string, raftnode.NewMember) (raftnode.MemberChange, error) {
 		return raftnode.MemberChange{}, &trivetpb.Problem{Code: trivetpb.Code_MEMBER_CONFLICT, Detail: "why"}

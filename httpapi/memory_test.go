@@ -22,7 +22,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestAWatchSendsTheSameFramesWithoutMemory(t *testing.T) {
+func TestAWatchSendsTheSameFramesWhenTheResponseBudgetIsExhausted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSharedDoor(t, Config{})
 		for i := range 2000 {
@@ -63,7 +63,7 @@ func TestARequestWaitsForMemoryUntilItsDeadline(t *testing.T) {
 	})
 }
 
-func TestAnOversizedChunkedBodyIsTooLargeOnASmallMember(t *testing.T) {
+func TestChunkedBodyOverBothSizeAndMemoryLimitsGets413(t *testing.T) {
 	const limit = 1 << 20
 	s, err := New(newSoloNode(), Config{MaxDocumentBytes: limit, MaxHeldBytes: limit})
 	require.NoError(t, err)
@@ -74,7 +74,7 @@ func TestAnOversizedChunkedBodyIsTooLargeOnASmallMember(t *testing.T) {
 	}
 }
 
-func TestSmallListsAndRenewalsNeedNoMemory(t *testing.T) {
+func TestSmallListsAndPoolJoinsSucceedWhenTheResultBudgetIsExhausted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := New(newSoloNode().withPools(t), Config{})
 		require.NoError(t, err)

@@ -328,7 +328,7 @@ func metricsCount(t *testing.T) bool {
 }
 
 // Scrape under load, for the race detector.
-func TestScrapesUnderLoad(t *testing.T) {
+func TestMetricCountersNeverDecreaseUnderConcurrentLoad(t *testing.T) {
 	doors := startCluster(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), waitAtMost)
 	defer cancel()

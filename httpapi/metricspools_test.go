@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPoolMetrics(t *testing.T) {
+func TestPoolMetricsTrackInstancesPartitionsAndHandovers(t *testing.T) {
 	d := openPool(t, `{"partitions":4,"handover":"10s","ttl":"1h","settle":"0s"}`)
 	defer http.DefaultClient.CloseIdleConnections()
 	d.join("a", `{"address":"h:1"}`, 201)

@@ -45,7 +45,7 @@ func TestTxnDepthIsLimited(t *testing.T) {
 	require.NotNil(t, store.Check(&trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: txn}}, store.Limits{}))
 }
 
-func TestTxnsInATxn(t *testing.T) {
+func TestNestedTxnsCompareAgainstTheStateBeforeTheOuterTxn(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	d := openDoor(t, node, Config{})
 	node.put(t, "a", "1", "b", "1") // revisions 2 and 3

@@ -122,7 +122,7 @@ func (g nullCases) of(schema map[string]any) (cases []nullCase) {
 	return cases
 }
 
-func TestNullIsAbsentForEveryOptionalField(t *testing.T) {
+func TestNullInAnOptionalJSONFieldIsTreatedAsOmitted(t *testing.T) {
 	root, total := openAPIRoot(t), 0
 	variable, offset := regexp.MustCompile(`\{\w+\}`), regexp.MustCompile(` \(byte \d+\)`)
 	node := newSoloNode().withPools(t)
@@ -161,7 +161,7 @@ func TestNullIsAbsentForEveryOptionalField(t *testing.T) {
 	require.Greater(t, total, 300)
 }
 
-func TestNullIsADocumentOnlyWhereOneIsNeeded(t *testing.T) {
+func TestNullInTheJSONFieldIsAValueOnlyIfAnOperandIsRequired(t *testing.T) {
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	d.node.put(t, "doc", `{"a":null,"n":1}`, "null", "null")
 	for body, want := range map[string]string{

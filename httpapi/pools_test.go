@@ -28,7 +28,7 @@ func (n *soloNode) withPools(t testing.TB) *soloNode {
 }
 
 // The calls on pools become these commands, with the identity of the request.
-func TestCallsOnPoolsBecomeCommands(t *testing.T) {
+func TestPoolRequestsMapToStoreCommands(t *testing.T) {
 	node := newRecordingNode(nil)
 	node.withPools(t)
 	d := openDoor(t, node.soloNode, Config{})
@@ -84,7 +84,7 @@ func TestCallsOnPoolsBecomeCommands(t *testing.T) {
 	}
 }
 
-func TestCallsOnPoolsThatAreRefused(t *testing.T) {
+func TestInvalidPoolRequestsAreRejected(t *testing.T) {
 	node := newRecordingNode(nil)
 	node.withPools(t)
 	d := openDoor(t, node.soloNode, Config{})

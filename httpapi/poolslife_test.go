@@ -121,7 +121,7 @@ func TestPoolCreateUpdateAndDelete(t *testing.T) {
 	d.do("GET", "/v1/pools/a", "").requireProblem(t, trivetpb.Code_POOL_NOT_FOUND)
 }
 
-func TestInstanceLifecycle(t *testing.T) {
+func TestPoolInstanceOwnsPartitionsFromJoinUntilItLeaves(t *testing.T) {
 	d := openPool(t, `{"partitions":2,"ttl":"10s","handover":"4s"}`)
 	p := d.do("GET", "/v1/pools/b/owner?partition=1", "").requireProblem(t, trivetpb.Code_POOL_NOT_FOUND)
 	require.Contains(t, p.Detail, "partition 1 has no owner: retry shortly")
@@ -185,7 +185,7 @@ func TestInstanceLifecycle(t *testing.T) {
 }
 
 // A replayed join must not report an instance that has left as present.
-func TestRepeatedJoinOfAnInstanceThatLeft(t *testing.T) {
+func TestReplayedPoolJoinFailsIfTheInstanceHasSinceLeft(t *testing.T) {
 	d := openPool(t, `{"partitions":2}`)
 	const path, body = "/v1/pools/b/instances/i", `{"address":"h:1"}`
 	first := d.do("PUT", path, body, "Idempotency-Key: k")
@@ -250,7 +250,7 @@ func TestPoolResponseShowsInstancesOwnersAndFollowers(t *testing.T) {
 }
 
 // A drain ends once the instance has no partitions and all followers have applied that.
-func TestDrainWaitsForPartitionsAndFollowers(t *testing.T) {
+func TestInstanceDrainWaitsForPartitionHandoverAndPoolFollowers(t *testing.T) {
 	d := openPool(t, `{"partitions":8,"handover":"10m"}`)
 	d.join("a", `{"address":"h:1"}`, 201)
 	follow := func(revision string) {
@@ -315,7 +315,7 @@ func TestADrainEndsWhenItsInstanceLeaves(t *testing.T) {
 }
 
 // A waiting request ends with its caller or its member, but the drain continues.
-func TestDrainWaitEndsWithItsCallerOrMember(t *testing.T) {
+func TestDrainWaitEndsWhenTheClientGoesAwayOrTheMemberStops(t *testing.T) {
 	d := openPool(t, `{"partitions":8}`)
 	d.join("a", `{"address":"h:1"}`, 201)
 	waiting := func(n int64) {
@@ -345,7 +345,7 @@ func TestDrainWaitEndsWithItsCallerOrMember(t *testing.T) {
 }
 
 // A follower responds from its own state, once it has applied the write.
-func TestPoolResponsesReflectTheirWrites(t *testing.T) {
+func TestLaggingMemberAppliesAPoolWriteBeforeResponding(t *testing.T) {
 	leader, node := newSoloNode().withPools(t), newSoloNode().withPools(t)
 	var behind [][]*trivetpb.Command // what the leader has applied and the member has not
 	node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
@@ -391,7 +391,7 @@ func TestOneDrainDoesNotWaitForAnother(t *testing.T) {
 	require.Contains(t, d.do("GET", "/v1/pools/b", "").body, `"down":[{"instance":"owner","reason":"L4CON"}]`)
 }
 
-func TestHoldAndUndrain(t *testing.T) {
+func TestHeldDrainSurvivesARejoinUntilTheInstanceIsUndrained(t *testing.T) {
 	d := openPool(t, `{"partitions":1}`)
 	require.Equal(t, "drained", d.join("a", `{"address":"h:1","drained":true}`, 201).State)
 	d.drain("a", "?hold=true")
@@ -401,7 +401,7 @@ func TestHoldAndUndrain(t *testing.T) {
 	require.Equal(t, 404, d.do("DELETE", "/v1/pools/b/instances/x/drain", "").status)
 }
 
-func TestSelectingInstancesOfAPool(t *testing.T) {
+func TestGetPoolFiltersInstancesByIDOrAddress(t *testing.T) {
 	d := openPool(t, "")
 	d.join("a", `{"address":"h:1"}`, 201)
 	d.join("b", `{"address":"h:2"}`, 201)

@@ -66,7 +66,7 @@ func said(f *trivetpb.WatchFrame) watchFrame {
 }
 
 // A protobuf watch carries the same information as a JSON watch.
-func TestWatchInProtobuf(t *testing.T) {
+func TestProtobufWatchFramesMatchJSONFrames(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for i := range 2000 {
 		d.do("PUT", fmt.Sprintf("/v1/kv/k/%04d", i), fmt.Sprintf("value %050d", i))
@@ -134,7 +134,7 @@ func TestWatchInProtobuf(t *testing.T) {
 }
 
 // A protobuf page matches the JSON page, and its cursor works in both formats.
-func TestRangeInProtobuf(t *testing.T) {
+func TestProtobufRangePagesMatchJSONPages(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for i := range 50 {
 		d.do("PUT", fmt.Sprintf("/v1/kv/k/%d/%02d", i%3, i), fmt.Sprint(i))
@@ -217,7 +217,7 @@ func TestRangeInABatchEndsAtTheRequestedPartSize(t *testing.T) {
 
 // Many ranges are sent in one write with a Content-Length, because each write wakes the reader. Beyond
 // encode.RangesBytes, they are sent in chunks of at least that size.
-func TestRangesOfABatchAreSentTogether(t *testing.T) {
+func TestBatchOfRangesHasAContentLengthUnlessLarge(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	value := strings.Repeat("v", 1<<10)
 	for i := range 60 {

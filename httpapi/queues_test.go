@@ -24,7 +24,7 @@ func (d dataServer) receiveOne(want string) (id, path, receipt string) {
 	return got.Jobs[0].ID, "/v1/queues/q/jobs/" + got.Jobs[0].ID, fmt.Sprintf(`"receipt":%q`, got.Jobs[0].Receipt)
 }
 
-func TestJobLifecycle(t *testing.T) {
+func TestJobsCanBeEnqueuedReceivedExtendedNackedAckedAndDeleted(t *testing.T) {
 	for _, disableFastPath := range []bool{false, true} {
 		d := newDataServer(t, Config{DisableFastPath: disableFastPath})
 		counts := func(ready, inFlight, delayed, dead int) {
@@ -106,7 +106,7 @@ func TestLargePayloadsEndAPageOfJobs(t *testing.T) {
 	require.Len(t, page.Jobs, 1)
 }
 
-func TestInvalidQueueRequests(t *testing.T) {
+func TestInvalidQueueRequestsAreRejected(t *testing.T) {
 	d := newDataServer(t, Config{MaxValueBytes: 4})
 	d.expect("POST /v1/queues/a%2Fb/jobs", `{"json":1}`, 400, "slash")
 	d.expect("GET /v1/queues/a%2Fjobs", "", 400, "slash")
@@ -123,7 +123,7 @@ func TestInvalidQueueRequests(t *testing.T) {
 	d.expect("POST /v1/queues/q/receive", "", 400, "Idempotency-Key", "Idempotency-Key: k")
 }
 
-func TestReceiveInAProtobufBatch(t *testing.T) {
+func TestProtobufBatchRejectsReceiveInATxnOrWithAnIdempotencyKey(t *testing.T) {
 	d := newDataServer(t, Config{})
 	d.expect("POST /v1/queues/q/jobs", `{"value":"x"}`, 201, "")
 	receive := []*trivetpb.Op{{Op: &trivetpb.Op_Receive{Receive: &trivetpb.ReceiveOp{Queue: []byte("q")}}}}
@@ -133,7 +133,7 @@ func TestReceiveInAProtobufBatch(t *testing.T) {
 	require.Len(t, d.protoBatch(receive)[0].GetReceive().GetJobs(), 1)
 }
 
-func TestLongPollHoldsNoSharedResources(t *testing.T) {
+func TestWaitingReceiveHoldsNoRequestSlotOrBodyMemory(t *testing.T) {
 	d := newDataServer(t, Config{MaxRequests: 1})
 	poll := func() <-chan response {
 		done := make(chan response, 1)

@@ -128,7 +128,7 @@ func TestRangeResponseJSONFormat(t *testing.T) {
 	require.Equal(t, "Accept", r.header.Get("Vary"))
 }
 
-func TestRangeQueriesThatAreRefused(t *testing.T) {
+func TestInvalidRangeParametersAreRejected(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1", "b", "2", "c", "3")
 	next := d.list("limit=1").Next
@@ -172,7 +172,7 @@ func TestRangeQueriesThatAreRefused(t *testing.T) {
 
 // The pages add up to the range at the first page's revision despite concurrent writes, in either direction and
 // with a delimiter.
-func TestPagesAddUpToTheRange(t *testing.T) {
+func TestPagingReturnsTheWholeRangeAtOneRevisionDespiteWrites(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	rapid.Check(t, func(rt *rapid.T) {
 		keys := rapid.SliceOfN(rapid.StringMatching(`[ab/\x{ff}]{1,4}`), 1, 20).Draw(rt, "keys")
@@ -208,7 +208,7 @@ func TestPagesAddUpToTheRange(t *testing.T) {
 }
 
 // Later pages need no leader, because their revision is immutable. They only wait for the member to reach it.
-func TestACursorOnlyWaitsForItsRevision(t *testing.T) {
+func TestReadsWithACursorDefaultToSessionConsistencyAtItsRevision(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1", "b", "2")
 	next := d.list("limit=1").Next
@@ -224,7 +224,7 @@ func TestACursorOnlyWaitsForItsRevision(t *testing.T) {
 	}
 }
 
-func TestCompactedRanges(t *testing.T) {
+func TestReadsAndCursorsAtACompactedRevisionAreRejected(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	d.node.put(t, "a", "1", "b", "2")
@@ -258,7 +258,7 @@ func TestPagesAreLimitedInBytes(t *testing.T) {
 	require.Len(t, d.list("keys_only=true").names(), 6)
 }
 
-func TestDeleteRanges(t *testing.T) {
+func TestRangeDeleteRemovesMatchingKeysAndNeedsBoundsOrAllTrue(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1", "b/1", "2", "b/2", "3", "c", "4", "d", "5")
 	for _, query := range []string{"", "?prefix=", "?start=", "?start=&end=", "?all=false", "?prefix64="} {

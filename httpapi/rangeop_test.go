@@ -10,7 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestRangesThatAreSortedFilteredOrOld(t *testing.T) {
+func TestRangeOpSupportsSortingRevisionFiltersAndPastRevisions(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "a", "3", "b", "1", "c", "2", "a", "0") // revisions 2 to 5; b is the oldest then
 	d := openDoor(t, node, Config{})

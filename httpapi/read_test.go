@@ -153,7 +153,7 @@ var everyRead = []struct {
 	{"GET", "/v1/locks/held", "", nil},
 }
 
-func TestTimeoutsReachTheNode(t *testing.T) {
+func TestTimeoutParameterSetsTheDeadlineOfTheRead(t *testing.T) {
 	node := newSoloNode()
 	var left time.Duration
 	node.onRead = func(ctx context.Context, o raftnode.ReadOptions) (raftnode.Proof, error) {

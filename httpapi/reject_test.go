@@ -12,7 +12,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestRejectionWithoutATokenPrecedesTheBody(t *testing.T) {
+func TestUnauthenticatedRequestIsRejectedBeforeItsBodyArrives(t *testing.T) {
 	node := newSoloNode()
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})
 	unknown, _ := access.Secret([32]byte{99})

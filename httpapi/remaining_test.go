@@ -12,7 +12,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestResponsesSayHowLongAKeyHasLeft(t *testing.T) {
+func TestResponsesReportAKeysRemainingTTL(t *testing.T) {
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	d.do("POST", "/v1/kv/n?add=1&ttl=60s", "")
 	d.do("PUT", "/v1/kv/doc?ttl=60s", `{"n":1}`)

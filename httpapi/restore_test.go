@@ -196,7 +196,7 @@ func mustRequest(t *testing.T, method, url string, body []byte) *http.Request {
 	return req
 }
 
-func TestRestoresThatAreRefused(t *testing.T) {
+func TestInvalidOrConcurrentRestoreRequestsAreRejected(t *testing.T) {
 	file := string(backup(t))
 	synctest.Test(t, func(t *testing.T) {
 		node := newUploads()
@@ -287,7 +287,7 @@ func TestRestoreAcceptsASlowUpload(t *testing.T) {
 }
 
 // A stopping server aborts a restore, and the state is unchanged.
-func TestRestoresEndWithTheServer(t *testing.T) {
+func TestRestoreIsAbortedWhenTheServerStops(t *testing.T) {
 	file := backup(t)
 	node := newUploads()
 	d := openDoor(t, node.soloNode, Config{})
@@ -305,7 +305,7 @@ func TestRestoresEndWithTheServer(t *testing.T) {
 
 // Once proposed, the commit continues after a disconnect, because abandoning it would leave the outcome
 // unknown.
-func TestCommitOfARestoreOutlivesItsCaller(t *testing.T) {
+func TestRestoreCommitContinuesAfterTheRequestIsCanceled(t *testing.T) {
 	node := newUploads()
 	d := openDoor(t, node.soloNode, Config{})
 	ctx, goAway := context.WithCancel(t.Context())
@@ -327,7 +327,7 @@ func TestCommitOfARestoreOutlivesItsCaller(t *testing.T) {
 
 // A restore reproduces the backup at a revision above all earlier ones, and discards the previous locks and
 // sessions.
-func TestSnapshotsAreRestored(t *testing.T) {
+func TestRestoreReplacesTheStateWithTheSnapshotAtAHigherRevision(t *testing.T) {
 	from := openDoor(t, newSoloNode(), Config{})
 	lease := from.grant("10s")
 	require.Equal(t, 201, from.do("PUT", "/v1/kv/leased?lease="+itoa(int(lease)), "1").status)
@@ -396,7 +396,7 @@ func TestRestoreEndsLockWaits(t *testing.T) {
 
 // A restore succeeds although a new cluster, or a member that has just started, is briefly at an earlier
 // feature level.
-func TestRestoresWaitForTheLevel(t *testing.T) {
+func TestRestoreWaitsForTheRequiredFeatureLevel(t *testing.T) {
 	synctest.Test(t, restoresWaitForTheLevel)
 }
 

@@ -56,7 +56,7 @@ func pathsNear(pattern string, words []string) (paths []string) {
 }
 
 // Patterns, the fast path and the overload lobby interpret paths as gorilla/mux does.
-func TestAllMatchersAgreeOnPathsNearEveryRoute(t *testing.T) {
+func TestAllPathMatchersAgreeWithGorillaMuxOnVariantsOfEveryRoute(t *testing.T) {
 	resources := new(Server).resources()
 	rt := newRouter(resources)
 	words := []string{"", "x", "/", ".", "..", "%2F", "a%2Fjobs", "%6Aobs", "%25", "%3F", "%ff", "a+b", "{id}", `"`}
@@ -102,7 +102,7 @@ func TestAllMatchersAgreeOnPathsNearEveryRoute(t *testing.T) {
 	}
 }
 
-func TestOnlyDataRequestsThatDoNotWaitAreShort(t *testing.T) {
+func TestIsShortIsTrueOnlyForDataRequestsThatDoNotLongPoll(t *testing.T) {
 	rt := newRouter(new(Server).resources())
 	for target, short := range map[string]bool{
 		"/v1/kv/k": true, "/v1/kv?prefix=a": true, "/v1/txn": true, "/v1/batch": true, "/v1/indexes/i/query": true, "/v1/queues/q/jobs": true,

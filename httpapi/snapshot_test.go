@@ -37,7 +37,7 @@ func backup(t *testing.T) []byte {
 	return []byte(r.body)
 }
 
-func TestSnapshotDownloadAndItsConcurrencyLimit(t *testing.T) {
+func TestSnapshotDownloadsAreValidAndLimitedInConcurrency(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "a", "1", "b", noise(1<<20, 0), "a", "2")
 	d := openDoor(t, node, Config{})
@@ -67,7 +67,7 @@ func TestSnapshotDownloadAndItsConcurrencyLimit(t *testing.T) {
 }
 
 // A stalled client is disconnected, and its response does not look complete.
-func TestInterruptedSnapshots(t *testing.T) {
+func TestUnreadSnapshotDownloadIsAbortedAfterWriteTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		for i := range 64 {

@@ -56,7 +56,7 @@ func TestAPIIsServedOverTLS(t *testing.T) {
 }
 
 // A client that uses the wrong scheme gets a readable HTTP error.
-func TestTLSMismatchIsExplained(t *testing.T) {
+func TestUsingTheWrongURLSchemeGetsAnErrorNamingTheRightOne(t *testing.T) {
 	server, caller := withTLS(t)
 	plain, closed := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{TLS: server})
 	r := closed.do("GET", "/v1/kv/a", "")
@@ -94,7 +94,7 @@ func TestTLSMismatchIsExplained(t *testing.T) {
 
 // With TLS 1.3, a client sends its request before it learns that it needs a certificate. It must still get the
 // alert, which tells it that nothing was executed.
-func TestACallerWithoutACertificateGetsTheAlert(t *testing.T) {
+func TestClientWithoutACertificateGetsATLSAlertAfterSendingData(t *testing.T) {
 	server, caller := withTLS(t)
 	server.ClientAuth, server.ClientCAs = tls.RequireAndVerifyClientCert, caller.RootCAs
 	d := openDoor(t, newSoloNode(), Config{TLS: server})

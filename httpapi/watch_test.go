@@ -172,7 +172,7 @@ func deleteOp(key string) *trivetpb.Op {
 	return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Key: []byte(key)}}}
 }
 
-func TestWatchSendsFrames(t *testing.T) {
+func TestWatchSendsSyncedAndChangeFramesForItsKeyRange(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "a/1", "old", "b", "x")
 	d := openDoor(t, node, Config{})
@@ -217,7 +217,7 @@ func TestWatchSendsFrames(t *testing.T) {
 }
 
 // The initial items are followed by all later changes, without a gap.
-func TestWatchWithInitialItems(t *testing.T) {
+func TestWatchSendsInitialItemsThenSyncedThenChanges(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{})
 	empty := d.watch("initial=true&prefix=k")
@@ -293,7 +293,7 @@ func TestWatchHasNoGapAfterInitialItems(t *testing.T) {
 	}
 }
 
-func TestWatchAsServerSentEvents(t *testing.T) {
+func TestWatchSendsServerSentEventsAndResumesFromLastEventID(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "a", "1")
 	d := openDoor(t, node, Config{})
@@ -319,7 +319,7 @@ func TestWatchAsServerSentEvents(t *testing.T) {
 	require.Equal(t, "2", w.next().id)
 }
 
-func TestWatchesThatAreRefused(t *testing.T) {
+func TestWatchIsRejectedIfInvalidOverTheLimitOrTheServerIsDraining(t *testing.T) {
 	node := newSoloNode()
 	_, err := node.apply(nil, &trivetpb.Settings{HistoryRevisions: 3})
 	require.NoError(t, err)
@@ -386,7 +386,7 @@ func TestWatchesThatAreRefused(t *testing.T) {
 }
 
 // A watch from now or from a future revision needs a read barrier. One from a local revision does not.
-func TestWatchNeedsAReadBarrierUnlessFromALocalRevision(t *testing.T) {
+func TestWatchNeedsAReadBarrierUnlessItResumesFromLocalHistory(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "k", "1")
 	refused := &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER}
@@ -412,7 +412,7 @@ func TestWatchNeedsAReadBarrierUnlessFromALocalRevision(t *testing.T) {
 }
 
 // A watch from a local revision starts immediately, but is synced only once the member has caught up.
-func TestWatchIsSyncedWithTheCluster(t *testing.T) {
+func TestWatchSendsSyncedOnlyAfterTheMemberHasCaughtUp(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "k", "1")
 	asked := make(chan func() error)
@@ -448,7 +448,7 @@ func TestWatchIsSyncedWithTheCluster(t *testing.T) {
 }
 
 // timeout limits only the time to the first byte.
-func TestWatchTimeoutLimitsOnlyTheStart(t *testing.T) {
+func TestWatchTimeoutParameterLimitsOnlyTheTimeToFirstByte(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		wait := make(chan struct{})
@@ -476,7 +476,7 @@ func TestWatchTimeoutLimitsOnlyTheStart(t *testing.T) {
 }
 
 // Progress is sent with or without events, and advances past revisions of other keys.
-func TestWatchProgress(t *testing.T) {
+func TestWatchSendsProgressFramesWhetherIdleOrBusy(t *testing.T) {
 	node := newSoloNode()
 	d := openDoor(t, node, Config{ProgressInterval: 20 * time.Millisecond})
 	for _, headers := range [][]string{nil, {"Accept: text/event-stream"}} {

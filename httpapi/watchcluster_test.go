@@ -92,7 +92,7 @@ func TestWatchResumesOnAnotherMember(t *testing.T) {
 }
 
 // A new watch on any member omits writes acknowledged before it was opened, and includes all later ones.
-func TestWatchFromNowIsFreshEverywhere(t *testing.T) {
+func TestNewWatchOnAnyMemberStartsAfterAllAcknowledgedWrites(t *testing.T) {
 	doors := startCluster(t, 3)
 	transport := &http.Transport{}
 	defer transport.CloseIdleConnections()

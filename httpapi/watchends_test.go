@@ -24,7 +24,7 @@ import (
 
 // These tests cover how watches end: when the server or the member stops, and when a client does not read.
 
-func TestWatchEndsWithTheServer(t *testing.T) {
+func TestWatchEndsWithADrainingErrorWhenTheServerStops(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	json, sse := d.watch(""), d.watch("", "Accept: text/event-stream")
 	for _, w := range []*watchReader{json, sse} {
@@ -42,7 +42,7 @@ func TestWatchEndsWithTheServer(t *testing.T) {
 }
 
 // A lagging watch ends with the server, regardless of its backlog.
-func TestWatchThatLagsEndsWithTheServer(t *testing.T) {
+func TestLaggingWatchEndsWithoutItsBacklogWhenTheServerStops(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	slow := d.openStalled("key=k")
 	const writes = 400
@@ -66,7 +66,7 @@ func TestWatchThatLagsEndsWithTheServer(t *testing.T) {
 }
 
 // A failed member ends its watches with an error, so that clients move on, and rejects new ones.
-func TestWatchEndsWithItsNode(t *testing.T) {
+func TestWatchEndsWithARetryableErrorWhenTheRaftNodeStops(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "k", "1")
 	d := openDoor(t, node, Config{})
@@ -97,7 +97,7 @@ func (d *door) openStalled(query string) net.Conn {
 }
 
 // A watch that falls behind gets an error after its last events, and delays neither writes nor other watches.
-func TestWatchThatFallsBehind(t *testing.T) {
+func TestWatchThatFallsBehindGetsAnErrorAndDelaysNoOtherWatch(t *testing.T) {
 	longtest.Skip(t)
 	synctest.Test(t, watchFallsBehind)
 }
@@ -165,7 +165,7 @@ func TestWatchInitialItemsHaveATimeLimit(t *testing.T) {
 }
 
 // An in-process caller gets the same frames.
-func TestWatchInProcess(t *testing.T) {
+func TestWatchViaServeHTTPStreamsUntilCanceled(t *testing.T) {
 	node := newSoloNode()
 	node.put(t, "k", "1", "k", "2")
 	d := openDoor(t, node, Config{})

@@ -142,7 +142,7 @@ func TestWatchesOfOneRangeCoalesceEvents(t *testing.T) {
 	})
 }
 
-func TestWatchDelaysAreReportedToTheNode(t *testing.T) {
+func TestWatchCoalescingDelayIsReportedToTheRaftNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		openRecorded(t, node, 8, "")
@@ -174,7 +174,7 @@ func TestSoleWatchOfARangeGetsEventsWithoutDelay(t *testing.T) {
 }
 
 // History is replayed without pauses, however many watches share the range.
-func TestWatchOfHistoryDoesNotPause(t *testing.T) {
+func TestWatchReplaysHistoryWithoutCoalescingDelays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		for range 20 {

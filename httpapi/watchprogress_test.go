@@ -20,7 +20,7 @@ import (
 )
 
 // Each watch is due once per interval, even as others join and leave, and few are due at once.
-func TestProgressIsSpreadOverTheInterval(t *testing.T) {
+func TestProgressFramesAreStaggeredAcrossTheProgressInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const interval = 9 * time.Second
 		p := newProgress(interval, func() bool { return true })
@@ -73,7 +73,7 @@ func TestProgressIsSpreadOverTheInterval(t *testing.T) {
 }
 
 // A member without a leader tells all current and new watches, but not during a brief election.
-func TestProgressWithoutALeader(t *testing.T) {
+func TestProgressFramesAreDueOnceAfterASustainedLeaderLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var led atomic.Bool
 		led.Store(true)
@@ -152,7 +152,7 @@ func progressNamesTheProblem(t *testing.T) {
 }
 
 // Progress frames are not chunked if the response is not.
-func TestWatchProgressWithoutChunks(t *testing.T) {
+func TestWatchOverHTTP10GetsUnchunkedProgressFrames(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{ProgressInterval: 5 * time.Millisecond})
 	c := d.dial()
 	c.send("GET /v1/watch?key=k HTTP/1.0\r\n\r\n")
@@ -169,7 +169,7 @@ func TestWatchProgressWithoutChunks(t *testing.T) {
 }
 
 // An in-process caller gets progress frames too.
-func TestWatchProgressInProcess(t *testing.T) {
+func TestWatchViaServeHTTPSendsProgressFrames(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{ProgressInterval: 5 * time.Millisecond})
 	ctx, cancel := context.WithCancel(context.Background())
 	r := httptest.NewRequest("GET", "/v1/watch", nil).WithContext(ctx)

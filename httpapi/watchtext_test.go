@@ -57,7 +57,7 @@ func TestTextWatchesEndOnAnIsolatedMember(t *testing.T) {
 	}
 }
 
-func TestWaitsEndOnALaggingMemberThoughChangesArrive(t *testing.T) {
+func TestLaggingMemberReportsNoLeaderToWaitersEvenAsChangesArrive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSharedDoor(t, Config{})
 		d.client.Timeout = 0
@@ -86,7 +86,7 @@ func TestWaitsEndOnALaggingMemberThoughChangesArrive(t *testing.T) {
 }
 
 // The Go client, which in the first release also accepts NDJSON, keeps its watches through an outage.
-func TestProtobufWatchOutlastsIsolation(t *testing.T) {
+func TestProtobufWatchStaysOpenWhileTheMemberHasNoLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSharedDoor(t, Config{})
 		d.client.Timeout = 0
@@ -98,7 +98,7 @@ func TestProtobufWatchOutlastsIsolation(t *testing.T) {
 	})
 }
 
-func TestLineReadersCannotSplitAStream(t *testing.T) {
+func TestTextStreamsEscapeUnicodeLineSeparators(t *testing.T) {
 	const breaks = "\u0085\u2028\u2029"
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	key := "k" + breaks + "/" + breaks

@@ -311,7 +311,7 @@ func TestSimResentEntriesAreAcknowledgedAfterCompaction(t *testing.T) {
 }
 
 // Compacted entries cannot be compared. They are acknowledged only if the leader says that they are committed, or they lead to the snapshot's end.
-func TestSimCompactedEntriesAreAcknowledgedOnlyIfCommitted(t *testing.T) {
+func TestSimCompactedEntriesAreAckedOnlyIfCommittedOrMatchingTheSnapshotEnd(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
 		for range 3 {

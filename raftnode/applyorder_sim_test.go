@@ -11,7 +11,7 @@ import (
 )
 
 // A follower can apply a write, and show it to a reader, before the leader has applied it.
-func TestSimLeaderDoesNotReadBehindAFollower(t *testing.T) {
+func TestSimLeaderReadNeverMissesAWriteThatAFollowerHasServed(t *testing.T) {
 	valves := map[string]*valve{"n1": {}, "n2": {}, "n3": {}}
 	configure := func(c *Config) {
 		v := valves[c.ID]
@@ -32,7 +32,7 @@ func TestSimLeaderDoesNotReadBehindAFollower(t *testing.T) {
 }
 
 // The entries of the previous run have the same sequence numbers as those now in flight.
-func TestSimWriteDuringAReplayGetsItsOwnResult(t *testing.T) {
+func TestSimWriteDuringLogReplayGetsItsOwnResult(t *testing.T) {
 	slowly := func(c *Config) {
 		c.onEntry = func(uint64, *trivetpb.Entry) { time.Sleep(10 * time.Millisecond) } // virtual
 	}
@@ -45,7 +45,7 @@ func TestSimWriteDuringAReplayGetsItsOwnResult(t *testing.T) {
 	})
 }
 
-func TestSimReportedCommitIndexNeverCommitsAStaleEntry(t *testing.T) {
+func TestSimNewLeadersCommitIndexDoesNotApplyADeposedLeadersEntries(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		old := s.leader()

@@ -116,7 +116,7 @@ func TestSimWipeBeforeBootstrapIsHarmless(t *testing.T) {
 
 // The term and the first log entry of a new cluster are written separately. A crash may happen in
 // between.
-func TestSimBootstrapResumesBetweenTermAndFirstEntry(t *testing.T) {
+func TestSimBootstrapResumesAfterACrashBetweenSavingTermAndFirstEntry(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for _, id := range s.ids {
 			s.wipe(id)

@@ -189,7 +189,7 @@ func (w *bootstrapModel) fail(format string, args ...any) {
 
 // While only a minority is wiped, no two members bootstrap with different proposals, and none with another than
 // the majority's. Eventually all bootstrap, except those that were wiped too late.
-func TestInitialMembersAgreeOnOneProposal(t *testing.T) {
+func TestInitialMembersAgreeOnOneBootstrapProposal(t *testing.T) {
 	longtest.Skip(t)
 	late := 0
 	for seed := range int64(4_000) {

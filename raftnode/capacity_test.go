@@ -12,7 +12,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestSimQuotaFollowsAQuorum(t *testing.T) {
+func TestSimAutomaticQuotaFitsTheMemoryOfAQuorumOfVoters(t *testing.T) {
 	memory := map[string]uint64{"n1": 1 << 30, "n2": 256 << 20, "n3": 512 << 20}
 	runSim(t, 3, func(c *Config) { c.Sizing = &Sizing{MemoryBytes: memory[c.ID], Quota: QuotaAutomatic} }, func(s *sim) {
 		quotaMiB := func() uint64 {

@@ -167,7 +167,7 @@ func TestSimLeaseExpiresOnTimeAcrossLeaderChanges(t *testing.T) {
 
 // Ten thousand simultaneous expiries are spread over several entries, at the same revisions on all members, and
 // other writes commit in between.
-func TestSimMassLeaseExpiryIsSpreadOverEntries(t *testing.T) {
+func TestSimMassLeaseExpiryIsSpreadOverManyLogEntries(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		const leases = 10_000
 		n := s.leader()

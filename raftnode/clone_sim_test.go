@@ -155,7 +155,7 @@ func TestSimRefutedRollbackEvidencePausesAMemberOnlyOnce(t *testing.T) {
 	})
 }
 
-func TestSimMemberAccusedOfARollbackPausesUntilThePeerResponds(t *testing.T) {
+func TestSimMemberAccusedOfARollbackPausesUntilItsAccuserResponds(t *testing.T) {
 	for _, kind := range []string{"rollback", "fork"} {
 		t.Run(kind, func(t *testing.T) {
 			runSimWith(t, 1, 1, nil, func(s *sim) { // a sole voter could serve without any connection
@@ -188,7 +188,7 @@ func requirePaused(t *testing.T, n *Node) {
 }
 
 // The clone has no evidence against the originals, and they have none against it.
-func TestSimACloneCannotTakeOverAnAddress(t *testing.T) {
+func TestSimCloneCannotChangeTheAddressOfARunningMember(t *testing.T) {
 	for _, id := range []string{"n1", "n3"} { // the leader and a follower
 		t.Run(id, func(t *testing.T) {
 			runSim(t, 3, nil, func(s *sim) {
@@ -227,7 +227,7 @@ func TestSimMembersCanMoveWhileTheirOldAddressesStillWork(t *testing.T) {
 	})
 }
 
-func TestSimACloneCannotReportARemoval(t *testing.T) {
+func TestSimMemberRemovedInAClonedClusterKeepsRunningInTheOriginal(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		drill := s.cloneAll("n1", "n2", "n3")
 		drill.makeLead(drill.node("n2"))
@@ -246,7 +246,7 @@ func TestSimACloneCannotReportARemoval(t *testing.T) {
 
 // This is indistinguishable from a rollback of n1 and n2 whose only witness fails, so only an operator may end
 // the pause.
-func TestSimRecoveryResumesAMemberPausedByALostPeersClone(t *testing.T) {
+func TestSimRecoveryResumesAMemberPausedByUnverifiableRollbackEvidence(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {
 		s.makeLead(s.node("n1"))

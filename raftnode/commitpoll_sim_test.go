@@ -14,7 +14,7 @@ import (
 
 // Soon after the last write, stale reads see it on every follower that follows closely, even without waiters.
 // That costs one poll per follower.
-func TestSimIdleFollowersPollForTheLastWrite(t *testing.T) {
+func TestSimIdleFollowersPollOnceForTheCommitOfTheLastWrite(t *testing.T) {
 	for _, voters := range []int{3, 5} {
 		t.Run(fmt.Sprint(voters, " voters and a replica"), func(t *testing.T) {
 			runSimWith(t, voters, 1, nil, func(s *sim) {
@@ -58,7 +58,7 @@ func TestSimBusyFollowersDoNotPollForCommits(t *testing.T) {
 
 // While its watches pause, a follower polls only after the last of many writes. Waiting for a revision is
 // unaffected.
-func TestSimBufferingWatchesPollForCommitsOnlyAfterTheLastWrite(t *testing.T) {
+func TestSimFollowerDefersCommitPollsWhileWatchesBuffer(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[:1]
 		w, err := f[0].store.Watch(nil, 0)
@@ -138,7 +138,7 @@ func TestSimIdleCommitPollUsesTheLogStoresLastIndex(t *testing.T) {
 }
 
 // A follower without waiters that does not follow closely leaves commits to raft.
-func TestSimFollowersWithoutWaitersDoNotPoll(t *testing.T) {
+func TestSimFollowersWithoutWaitingReadersDoNotPollForCommits(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, followers := s.leader(), s.followers()
 		time.Sleep(time.Second) // virtual: idle

@@ -156,7 +156,7 @@ func TestSimALeaderWhoseStateDiffersStops(t *testing.T) {
 
 // While the third member is down, the other two cannot tell who is wrong, and wait for it. It decides when it
 // returns.
-func TestSimReturningVoterBreaksAHashTie(t *testing.T) {
+func TestSimReturningVoterBreaksATieBetweenStateHashes(t *testing.T) {
 	corrupting(t, 3, func(s *sim, corrupt func(...string)) {
 		bad := s.leader()
 		away := s.followers()[0]
@@ -174,7 +174,7 @@ func TestSimReturningVoterBreaksAHashTie(t *testing.T) {
 
 // Without a quorum for either hash, the member that differs from the leader stops. Here that leaves no quorum,
 // so no read is confirmed.
-func TestSimLeadersHashWinsWithoutAQuorum(t *testing.T) {
+func TestSimLeadersStateHashWinsIfNoHashHasAQuorum(t *testing.T) {
 	for _, members := range []int{2, 3} {
 		corrupting(t, members, func(s *sim, corrupt func(...string)) {
 			leader := s.leader()
@@ -193,7 +193,7 @@ func TestSimLeadersHashWinsWithoutAQuorum(t *testing.T) {
 }
 
 // A voter's hash still counts after the voter has forgotten that index, which happens quickly under load.
-func TestSimVotersStateHashCountsAfterItForgetsTheIndex(t *testing.T) {
+func TestSimReportedStateHashStillCountsAfterItsVoterEvictsIt(t *testing.T) {
 	corrupting(t, 3, func(s *sim, corrupt func(...string)) {
 		leader := s.leader()
 		bad := s.followers()[0]
@@ -212,7 +212,7 @@ func TestSimVotersStateHashCountsAfterItForgetsTheIndex(t *testing.T) {
 }
 
 // Five members, two of them wrong in different ways, one of these the leader.
-func TestSimTwoOfFiveWhoseStatesDifferStop(t *testing.T) {
+func TestSimTwoDivergedMembersOfFiveBothStop(t *testing.T) {
 	corrupting(t, 5, func(s *sim, corrupt func(...string)) {
 		a, b := s.leader(), s.followers()[0]
 		rest := others(s.up(), a, b)

@@ -25,7 +25,7 @@ func toldBy(n *Node) (ack, round uint64) {
 }
 
 // A follower's read needs a round only if its ack and the leader's are not a quorum.
-func TestSimFollowersAckAvoidsAConfirmationRound(t *testing.T) {
+func TestSimFollowerReadNeedsNoConfirmationRoundWithUpToThreeVoters(t *testing.T) {
 	for _, members := range []int{2, 3, 4, 5} {
 		runSim(t, members, nil, func(s *sim) {
 			leader := s.leader()
@@ -52,7 +52,7 @@ func TestSimFollowersAckAvoidsAConfirmationRound(t *testing.T) {
 }
 
 // An ack counts only with the member ID, term and incarnation that the leader expects.
-func TestSimAckMustMatchMemberTermAndIncarnation(t *testing.T) {
+func TestSimReadIndexRequestCountsAsAckOnlyIfVoterTermAndIncarnationMatch(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f, g := s.leader(), s.followers()[0], s.followers()[1]
 		s.converge()

@@ -95,7 +95,7 @@ func (d smallDisk) fillSegment() {
 	}
 }
 
-func TestOptionalFilesAreDeletedToFitTheLogAndSnapshots(t *testing.T) {
+func TestPreviousSnapshotIsDeletedToFitTheLogOrANewSnapshot(t *testing.T) {
 	longtest.Skip(t)
 	for consumer, take64MiB := range map[string]func(smallDisk){
 		"log":      smallDisk.fillSegment,
@@ -117,7 +117,7 @@ func TestOptionalFilesAreDeletedToFitTheLogAndSnapshots(t *testing.T) {
 	}
 }
 
-func TestOptionalFilesStayWhileThereIsSpace(t *testing.T) {
+func TestPreviousAndUnfinishedSnapshotsAreKeptWhileTheDiskHasSpace(t *testing.T) {
 	d := onSmallDisk(t)
 	previous := d.begin(1)
 	require.NoError(t, previous.Close())
@@ -163,7 +163,7 @@ func TestASnapshotThatCompletesLateFreesItsPredecessorForTheLog(t *testing.T) {
 	require.NoError(t, <-closed)
 }
 
-func TestTheLogWaitsForAnEvictedReaderToReleaseItsFile(t *testing.T) {
+func TestLogOnAFullDiskWaitsForAReaderToReleaseADeletedSnapshot(t *testing.T) {
 	longtest.Skip(t)
 	d := onSmallDisk(t)
 	previous := d.begin(40)

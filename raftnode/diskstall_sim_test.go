@@ -10,7 +10,7 @@ import (
 	"trivet/internal/longtest"
 )
 
-func TestSimStallOfAllDisksStopsNobody(t *testing.T) {
+func TestSimStallOfAllDisksStopsNoMember(t *testing.T) {
 	longtest.Skip(t)
 	for _, members := range []int{1, 3, 5} {
 		t.Run(fmt.Sprint(members), func(t *testing.T) {
@@ -31,7 +31,7 @@ func TestSimStallOfAllDisksStopsNobody(t *testing.T) {
 }
 
 // A leader syncs a configuration before it sends it, so the followers have nothing to write.
-func TestSimStallThatOnlyTheLeaderNoticesStopsNobody(t *testing.T) {
+func TestSimStallOfAllDisksDoesNotStopTheLeaderIfOnlyItIsWriting(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		time.Sleep(5 * time.Second) // virtual
@@ -46,7 +46,7 @@ func TestSimStallThatOnlyTheLeaderNoticesStopsNobody(t *testing.T) {
 	})
 }
 
-func TestSimDiskThatStaysHungAloneStopsItsMember(t *testing.T) {
+func TestSimMemberStopsIfItsDiskStaysHungAfterTheOthersRecover(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		leader := s.leader()

@@ -59,7 +59,7 @@ func (s *sim) lose(leader *Node) {
 
 // A request commits nothing beyond its own entries, even if the follower's log continues with a deposed
 // leader's.
-func TestSimRequestCommitsOnlyEntriesItCovers(t *testing.T) {
+func TestSimAppendEntriesCommitsNothingBeyondItsLastEntry(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := s.leader()
 		require.Nil(t, simPut(old, "k", "v", time.Second))
@@ -95,7 +95,7 @@ func TestSimRequestCommitsOnlyEntriesItCovers(t *testing.T) {
 
 // A member that becomes leader never replicates a deposed leader's entries that precede a snapshot it has
 // installed.
-func TestSimNoStaleEntriesBelowASnapshot(t *testing.T) {
+func TestSimStaleEntriesBeforeAnInstalledSnapshotAreNeverReplicated(t *testing.T) {
 	longtest.Skip(t)
 	// The snapshot ends before the stale entries do, with them, and after them.
 	for more := range groupcommit.MaxInFlightFar + 3 {
@@ -153,7 +153,7 @@ func (l slowListener) Close() error {
 }
 
 // A write whose sync failed may be on disk all the same.
-func TestSimFailedSyncLeavesTheOutcomeUnknown(t *testing.T) {
+func TestSimWriteWhoseLogSyncFailsReportsAnUnknownOutcome(t *testing.T) {
 	runSim(t, 1, func(c *Config) { c.PeerListener = slowListener{c.PeerListener} }, func(s *sim) {
 		n := s.leader()
 		require.Nil(t, simPut(n, "k", "before", time.Second))
@@ -263,7 +263,7 @@ func TestSimLeadershipNeverStartsInAnEndedTerm(t *testing.T) {
 }
 
 // A voter that is more distant than the quorum still gets connected, with a single dial.
-func TestSimDistantVoterIsDialedOnce(t *testing.T) {
+func TestSimReadsDoNotRepeatedlyRedialADistantVoter(t *testing.T) {
 	var far atomic.Pointer[string]
 	var dials atomic.Int64
 	runSim(t, 3, func(c *Config) {
@@ -293,7 +293,7 @@ func TestSimDistantVoterIsDialedOnce(t *testing.T) {
 }
 
 // A round fails as soon as a quorum is impossible.
-func TestSimConfirmationFailsOnceAQuorumIsImpossible(t *testing.T) {
+func TestSimConfirmLeadershipFailsAsSoonAsAQuorumIsImpossible(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		l := s.leader()
 		_, err := l.reads.ConfirmLeadership(l.ctx)

@@ -58,7 +58,7 @@ func TestSimKilledLeaderIsReplacedWhileAnotherMemberIsDown(t *testing.T) {
 }
 
 // The voter with the longest log campaigns first, so no candidate loses.
-func TestSimLongestLogCampaignsFirst(t *testing.T) {
+func TestSimVoterWithTheLongestLogReplacesAKilledLeader(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		for round := range 6 {
 			old, f, g := s.leader(), s.followers()[0], s.followers()[1]
@@ -142,7 +142,7 @@ func (s *sim) awaitDead(n *Node, id string) {
 }
 
 // One follower that wrongly considers the leader dead cannot depose it.
-func TestSimOneMistakenFollowerCausesNoElection(t *testing.T) {
+func TestSimOneFollowerWronglyDeclaringTheLeaderDeadCausesNoElection(t *testing.T) {
 	skipUnderTLS(t)
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0]
@@ -274,7 +274,7 @@ func TestSimSilentLeaderIsReplacedSoon(t *testing.T) {
 }
 
 // Followers that die and return, at once or later, cause no election.
-func TestSimRestartOfAFollowerDisturbsNobody(t *testing.T) {
+func TestSimRestartOfAFollowerCausesNoLeaderChange(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0].ID()
 		s.converge()

@@ -321,7 +321,7 @@ func TestSimLastEntriesOfABurstReplicateWithoutDelay(t *testing.T) {
 }
 
 // Every caller gets a result, whatever is in flight when the member closes.
-func TestSimCloseReturnsAResultToEveryCaller(t *testing.T) {
+func TestSimCloseUnblocksAllReadsAndWritesInFlight(t *testing.T) {
 	for round := range 10 {
 		runSim(t, 3, nil, func(s *sim) {
 			n := s.up()[round%3]
@@ -443,7 +443,7 @@ func TestSimConstantLeaderChangesBlockNoCaller(t *testing.T) {
 }
 
 // Weaker reads get the requested consistency, and their proofs report it.
-func TestSimWeakerReadsMeetTheirConsistency(t *testing.T) {
+func TestSimSessionBoundedAndStaleReadsMeetTheirConsistencyLevels(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0]
 		read := func(o ReadOptions) (Proof, *trivetpb.Problem) {
@@ -489,7 +489,7 @@ func TestSimWeakerReadsMeetTheirConsistency(t *testing.T) {
 }
 
 // A member that starts alone does not know its commit index. Reads must fail rather than report missing keys.
-func TestSimReadsFailUntilAnEntryIsApplied(t *testing.T) {
+func TestSimReadsFailAfterARestartUntilALogEntryIsApplied(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		require.Nil(t, simPut(s.leader(), "k", "v", time.Second))
 		for _, id := range s.ids {
@@ -535,7 +535,7 @@ func TestSimWriteWithoutALeaderIsNotApplied(t *testing.T) {
 }
 
 // A leader that is isolated during a write reports an unknown outcome.
-func TestSimIsolatedLeaderReportsAnUnknownOutcome(t *testing.T) {
+func TestSimWriteToAnIsolatedLeaderReportsAnUnknownOutcome(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := s.leader()
 		require.Nil(t, simPut(old, "k", "u", time.Second))

@@ -97,7 +97,7 @@ func TestSimReplacedEntriesAreUnreadableAfterASnapshot(t *testing.T) {
 }
 
 // Recovery ignores the stale entries after a survivor's snapshot.
-func TestSimRecoverIgnoresAStaleLog(t *testing.T) {
+func TestSimRecoverIgnoresStaleLogEntriesAfterTheSnapshot(t *testing.T) {
 	longtest.Skip(t)
 	runWithDeposed(t, func(s *sim, old deposed) {
 		end, term := old.logs.SnapshotEnd()

@@ -30,7 +30,7 @@ const goldenMember = `{
 }
 `
 
-func TestMemberFilesAreGolden(t *testing.T) {
+func TestMemberJSONMatchesTheGoldenFormatAndRejectsNewerFormats(t *testing.T) {
 	d := &dataDir{path: t.TempDir()}
 	read := func(name string) string {
 		b, err := os.ReadFile(filepath.Join(d.path, name))

@@ -205,7 +205,7 @@ func TestSimStalenessIsCheckedAfterWaitingForTheRevision(t *testing.T) {
 }
 
 // A read that cannot be served reports which requirement failed.
-func TestSimFailedReadsReportTheUnmetRequirement(t *testing.T) {
+func TestSimFailedReadsDistinguishNoLeaderFromNotFresh(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[0]
 		require.Nil(t, simPut(f, "k", "v", time.Second))

@@ -294,7 +294,7 @@ func TestSimRemovedIncarnationStopsWhenItsIDIsReused(t *testing.T) {
 
 // A new configuration closes the connections, in both directions, with the incarnations that it excludes, and
 // no others.
-func TestSimNewConfigurationDisconnectsOtherIncarnations(t *testing.T) {
+func TestSimNewConfigurationDisconnectsOnlyIncarnationsThatItExcludes(t *testing.T) {
 	skipUnderTLS(t)
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		leader := s.leader()
@@ -332,7 +332,7 @@ func TestSimNewConfigurationDisconnectsOtherIncarnations(t *testing.T) {
 }
 
 // A delayed removal does not remove the member's replacement.
-func TestSimDelayedRemovalDoesNotRemoveTheReplacement(t *testing.T) {
+func TestSimDelayedRemovalDoesNotRemoveANewMemberWithTheSameID(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		s.awaitIncarnations(3)

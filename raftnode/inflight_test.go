@@ -15,7 +15,7 @@ import (
 )
 
 // The limit on entries in flight follows the timing preset.
-func TestLimitOnEntriesInFlightFollowsTheTiming(t *testing.T) {
+func TestLimitOnEntriesInFlightIsHigherWithWANTiming(t *testing.T) {
 	for timing, most := range map[Timing]int{{}: 2, TimingLAN: 2, TimingWAN: 4} {
 		cfg, err := Config{ID: "n1", DataDir: "d", Timing: timing, InitialCluster: []Peer{{"n1", "x:1"}}}.withDefaults()
 		require.NoError(t, err)

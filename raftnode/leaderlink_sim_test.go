@@ -18,7 +18,7 @@ import (
 )
 
 // The sender's close waits behind the packets that are lost, so the receiver's end stays open.
-func TestSimLostRequestsDoNotLockAMemberOut(t *testing.T) {
+func TestSimLostLargeRequestsDoNotGetAMembersNewConnectionsRefused(t *testing.T) {
 	longtest.Skip(t)
 	skipUnderTLS(t)
 	runSim(t, 3, nil, func(s *sim) {
@@ -88,7 +88,7 @@ func TestSimNoElectionIfAllLinksLoseLargePackets(t *testing.T) {
 }
 
 // Established connections outlive an outage of DNS, and a probe needs a new one.
-func TestSimLeaderStaysWhileNobodyCanDial(t *testing.T) {
+func TestSimLeaderIsNotDeposedDuringAClusterWideDNSOutage(t *testing.T) {
 	var noDNS atomic.Bool
 	runSim(t, 3, func(c *Config) {
 		dial := c.Dial

@@ -38,7 +38,7 @@ func openFiles(t *testing.T) []string {
 
 // Close leaks no goroutine or file under load, with either log store, after a graceful stop, an immediate one
 // or a failure.
-func TestCloseLeavesNothingBehind(t *testing.T) {
+func TestCloseLeaksNoGoroutinesOrFileDescriptors(t *testing.T) {
 	longtest.Skip(t)
 	for _, kind := range []string{LogStoreWAL, LogStoreBoltDB} {
 		for _, how := range []string{"gracefully", "at once", "after a failure"} {
@@ -100,7 +100,7 @@ func TestCloseLeavesNothingBehind(t *testing.T) {
 }
 
 // A failed Open leaks nothing either, wherever it fails.
-func TestAnOpenThatFailsLeavesNothingBehind(t *testing.T) {
+func TestFailedOpenLeaksNoGoroutinesOrFileDescriptors(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{ID: "n1", DataDir: dir, PeerAddr: "127.0.0.1:0", AdvertisePeer: "127.0.0.1:1", Logger: testLog(t)}
 	cfg.InitialCluster = []Peer{{ID: "n1", Addr: "127.0.0.1:1"}}

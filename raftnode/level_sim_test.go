@@ -125,7 +125,7 @@ func TestSimFeatureLevelRisesOnlyOnceAllMembersSupportIt(t *testing.T) {
 
 // The level is the lowest that any member supports, including replicas. An older version that joins later is
 // admitted, and then stops itself.
-func TestSimLevelIsTheLowestOfAllMembers(t *testing.T) {
+func TestSimFeatureLevelIsTheLowestThatAnyVoterOrReplicaSupports(t *testing.T) {
 	simVersions(t, 3, 5, func(s *sim, knows func(string, uint64)) {
 		knows("n1", next+1)
 		knows("n2", next+1)
@@ -160,7 +160,7 @@ func TestSimVersionWithoutFeatureLevelsReportsLevelZero(t *testing.T) {
 }
 
 // One member's hold keeps the level, whoever leads, until the upgrade is finalized.
-func TestSimLevelIsHeldUntilFinalized(t *testing.T) {
+func TestSimHeldFeatureLevelRisesOnlyWhenTheUpgradeIsFinalized(t *testing.T) {
 	simVersions(t, 3, 3, func(s *sim, knows func(string, uint64)) {
 		versions := s.change
 		s.change = func(c *Config) {

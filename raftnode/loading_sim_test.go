@@ -149,7 +149,7 @@ func requireLoading(t *testing.T, n *Node) {
 	}
 }
 
-func TestSimAllMembersLoadARestoreAtOnce(t *testing.T) {
+func TestSimSlowRestoreOnAllMembersCausesNoElectionOrFault(t *testing.T) {
 	longtest.Skip(t)
 	for _, slowest := range []string{"leader", "follower"} {
 		t.Run(slowest, func(t *testing.T) {
@@ -227,7 +227,7 @@ var loadFailures = map[string]func(*loadFaults){
 }
 
 // A member that fails after the drop serves nothing, closes, and has everything after a restart.
-func TestSimAFailedLoadIsRepeatedAtTheNextStart(t *testing.T) {
+func TestSimFailedSnapshotOrBackupLoadIsRetriedAtTheNextStart(t *testing.T) {
 	longtest.Skip(t)
 	for name, failure := range loadFailures {
 		for _, what := range []string{"install", "restore"} {

@@ -63,7 +63,7 @@ func TestSimJoinedVotersCountTowardTheQuorumAndReplicasDoNot(t *testing.T) {
 }
 
 // An addition reports Changed even if another leader completes it. Repeating it reports no change.
-func TestSimAdditionReportsChangedAcrossALeaderChange(t *testing.T) {
+func TestSimAddMemberReportsChangedEvenIfTheLeaderIsReplaced(t *testing.T) {
 	longtest.Skip(t)
 	for name, replace := range map[string]func(*sim, *Node){
 		"it crashes":    func(s *sim, leader *Node) { s.crash(leader.ID()) },

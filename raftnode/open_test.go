@@ -254,7 +254,7 @@ func unfinishedDir(t *testing.T) string {
 	return dir
 }
 
-func TestAnUnfinishedStartDeletesNoCopiedData(t *testing.T) {
+func TestOpenKeepsRaftDataCopiedIntoAPartlyInitializedDirectory(t *testing.T) {
 	original := written(t, 1, nil)
 	require.NoError(t, os.Mkdir(filepath.Join(original, "snapshots", "2-3-4"), 0o700))
 	for name, file := range map[string]string{"raft": "stable.db", "snapshots": "2-3-4"} {
@@ -268,7 +268,7 @@ func TestAnUnfinishedStartDeletesNoCopiedData(t *testing.T) {
 	}
 }
 
-func TestAnUnfinishedStartDeletesNoForeignFiles(t *testing.T) {
+func TestOpenKeepsUnknownFilesInAPartlyInitializedDirectory(t *testing.T) {
 	dir := unfinishedDir(t)
 	d := &dataDir{path: dir}
 	require.NoError(t, os.Mkdir(d.file("lost+found"), 0))
@@ -503,7 +503,7 @@ func TestOpenAcceptsASnapshotOfALaterTerm(t *testing.T) {
 }
 
 // A torn last write is accepted as the result of a crash, unless the member had recorded it as committed.
-func TestOpenAcceptsATornLastWrite(t *testing.T) {
+func TestOpenAcceptsATornLastWriteUnlessItWasRecordedAsCommitted(t *testing.T) {
 	dir := written(t, 1, nil)
 	n, err := openAlone(t, dir, nil)
 	require.NoError(t, err)
@@ -530,7 +530,7 @@ func TestOpenAcceptsATornLastWrite(t *testing.T) {
 }
 
 // Close leaves no connection open, though raft's transport pools some.
-func TestCloseLeavesNothingOpen(t *testing.T) {
+func TestCloseClosesThePeerListenerAndAllPeerConnections(t *testing.T) {
 	nodes := realCluster(t, 3, nil)
 	ctx, cancel := within(20 * time.Second)
 	defer cancel()

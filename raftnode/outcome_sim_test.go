@@ -275,7 +275,7 @@ func TestSimSlowCommitsAloneDoNotDeposeTheLeader(t *testing.T) {
 	}
 }
 
-func TestSimSlowDiskIsFoundWithWANTiming(t *testing.T) {
+func TestSimWANTimingDetectsASlowDiskOnlyIfSyncsExceedTheRoundTrip(t *testing.T) {
 	for name, c := range map[string]struct {
 		oneWay, sync time.Duration
 		slow         bool
@@ -313,7 +313,7 @@ func TestSimLeaderWithRecurringDiskStallsTransfersLeadership(t *testing.T) {
 	})
 }
 
-func TestSimSecondSlowLeaderDoesNotWaitIfTheFirstStaysSlow(t *testing.T) {
+func TestSimConsecutiveLeadersWithSlowDisksAreEachReplacedPromptly(t *testing.T) {
 	runSim(t, 5, nil, func(s *sim) {
 		s.writeFor(2 * time.Second)
 		for range 2 {

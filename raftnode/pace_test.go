@@ -14,7 +14,7 @@ import (
 
 // A snapshot takes four times as long on a busy member. It is not throttled on an idle or stopping one, or when
 // it is late.
-func TestPacerThrottlesOnlyABusyMember(t *testing.T) {
+func TestPacerThrottlesSnapshotWritesOnlyWhileTheMemberIsBusy(t *testing.T) {
 	const pieces = 1000 // of a millisecond
 	for _, c := range []struct {
 		name    string
@@ -82,7 +82,7 @@ func TestPacerSleepsForABoundedTime(t *testing.T) {
 	})
 }
 
-func TestOnlyALateSnapshotIsNotThrottled(t *testing.T) {
+func TestLargeLogLiftsThrottlingOfSnapshotsButNotOfBackups(t *testing.T) {
 	const limit = 1 << 20
 	for name, c := range map[string]struct {
 		pace func(*Node, io.Writer) io.Writer

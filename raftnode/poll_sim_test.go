@@ -123,7 +123,7 @@ func TestSimADeadVoterDelaysNoReadRound(t *testing.T) {
 }
 
 // A closer voter is discovered, although the current one is enough for a quorum.
-func TestSimACloserVoterIsAskedFirst(t *testing.T) {
+func TestSimReadRoundsAskTheLowerLatencyVoterFirst(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		s.converge()

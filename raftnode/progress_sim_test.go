@@ -78,7 +78,7 @@ func TestSimSnapshotFollowsAMemberToANewHost(t *testing.T) {
 }
 
 // Each lost host leaves connections that the others believe to be open.
-func TestSimMemberThatKeepsChangingHostsIsNotLockedOut(t *testing.T) {
+func TestSimLeaderClosesConnectionsFromAMembersPreviousHosts(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		id := s.followers()[0].ID()
@@ -164,7 +164,7 @@ func TestSimSlowEntryTransferDoesNotTimeOut(t *testing.T) {
 	})
 }
 
-func TestSimSnapshotResumesWhenTheFollowerReturns(t *testing.T) {
+func TestSimFollowerThatCrashedDuringASnapshotTransferCatchesUpPromptly(t *testing.T) {
 	runWithSnapshotNeeded(t, func(s *sim, behind string, _ func()) {
 		s.startReceiving(behind, 4<<20)
 		s.crash(behind)

@@ -24,7 +24,7 @@ import (
 // stays in that state. Here writes are rare, and everything is checked after each fault.
 
 // Random steps on a cluster with few writes, over each kind of disk in turn. Over files, every other run ends with a recovery of each member.
-func TestSimQuietNemesisInjectsFaultsIntoAnIdleCluster(t *testing.T) {
+func TestSimMostlyIdleClusterStaysConsistentUnderRandomFaults(t *testing.T) {
 	longtest.Skip(t)
 	first, seeds := simSeeds(t, 6)
 	for seed := first; seed < first+seeds; seed++ {

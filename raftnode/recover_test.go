@@ -97,7 +97,7 @@ func TestSurvivorsShareAClusterIDOnlyWithEqualStates(t *testing.T) {
 }
 
 // All survivors compute the same configuration, whether or not the old one had incarnations.
-func TestRecoveredConfigurationIsTheSameForAll(t *testing.T) {
+func TestAllSurvivorsComputeTheSameRecoveredConfiguration(t *testing.T) {
 	peers := []Peer{{"n1", "a:1"}, {"n2", "b:2"}, {"n9", "c:3"}}
 	before := func(incarnations ...string) raft.Configuration {
 		var conf raft.Configuration
@@ -329,7 +329,7 @@ func TestRecoverIgnoresConfigurationsThatASnapshotReplaces(t *testing.T) {
 	require.Equal(t, whole.NewCluster, resumed.NewCluster)
 }
 
-func TestRecoveringOneCopyTwiceReusesNoClusterIDOrRevision(t *testing.T) {
+func TestRecoveringTwoCopiesOfADirectoryReusesNoClusterIDOrRevision(t *testing.T) {
 	original := written(t, 5, nil)
 	var cluster string
 	var revision uint64

@@ -68,7 +68,7 @@ func TestAPanicInApplyNamesItsEntry(t *testing.T) {
 		func() { (&fsm{n: n}).apply(&raft.Log{Index: 70, Term: 3}) })
 }
 
-func TestRecoverStopsBeforeAnEntryOnlyOnRequest(t *testing.T) {
+func TestRecoverDiscardsFromAPanickingEntryOnlyWithStopBefore(t *testing.T) {
 	longtest.Skip(t)
 	for _, c := range []struct{ boltDB, snapshot bool }{{false, false}, {false, true}, {true, true}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
@@ -117,7 +117,7 @@ func TestRecoverKeepsTheLogIfItsSnapshotWouldNotLoad(t *testing.T) {
 	require.Equal(t, 4, keysAfterStart(t, dir))
 }
 
-func TestRecoverReplaysARestoreWithOneStateInMemory(t *testing.T) {
+func TestRecoverSpoolsAReplayedRestoreAndDropsThePreviousState(t *testing.T) {
 	dir := t.TempDir()
 	n, err := openAlone(t, dir, func(c *Config) { c.firstLevel = store.Level })
 	require.NoError(t, err)

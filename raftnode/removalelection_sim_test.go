@@ -57,7 +57,7 @@ func (s *sim) interruptChange(change, id string, reached []string, after time.Du
 }
 
 // Four voters become three, and the leader is lost. The others are a quorum of both configurations.
-func TestSimAQuorumElectsALeaderWhoeverHasReceivedARemoval(t *testing.T) {
+func TestSimQuorumElectsALeaderAfterAPartlyReplicatedVoterRemoval(t *testing.T) {
 	for change := range voteRemovals {
 		// A leader that is to be removed first transfers leadership, so any of the other three may then be the
 		// leader that is lost.

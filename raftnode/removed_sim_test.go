@@ -75,7 +75,7 @@ func TestSimRemovalDistinguishesUnknownFromRemovedIDs(t *testing.T) {
 
 // A removed member stops, whether it is running at that moment or started later. It causes no new
 // term.
-func TestSimRemovedMemberStopsAndDisturbsNobody(t *testing.T) {
+func TestSimRemovedMemberStopsAndCausesNoElection(t *testing.T) {
 	for _, down := range []bool{false, true} {
 		t.Run(fmt.Sprint("down=", down), func(t *testing.T) {
 			runSim(t, 4, nil, func(s *sim) {
@@ -111,7 +111,7 @@ func TestSimRemovedMemberStopsAndDisturbsNobody(t *testing.T) {
 }
 
 // No member keeps a connection to a removed member, or tries to open one.
-func TestSimRemovedMemberIsCutOff(t *testing.T) {
+func TestSimMembersKeepNoConnectionToARemovedMember(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := s.leader()
 		id := s.followers()[0].ID()

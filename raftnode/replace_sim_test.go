@@ -65,7 +65,7 @@ func (s *securedSim) replaceHalfway(id string) *Node {
 	return n
 }
 
-func TestSimAReplacementIgnoresEarlierConfigurations(t *testing.T) {
+func TestSimReplacementMemberIgnoresConfigurationsFromBeforeItJoined(t *testing.T) {
 	longtest.Skip(t)
 	for _, id := range []string{"n1", "n4"} {
 		for _, secured := range []bool{false, true} {
@@ -90,7 +90,7 @@ func TestSimAReplacementIgnoresEarlierConfigurations(t *testing.T) {
 	}
 }
 
-func TestSimAReplacementLearnsOfItsRemovalWhileCatchingUp(t *testing.T) {
+func TestSimReplacementMemberLearnsOfItsRemovalWhileCatchingUp(t *testing.T) {
 	runSecuredSim(t, 1, 2, true, nil, func(s *securedSim) {
 		n := s.replaceHalfway("n1")
 		_, err := s.leader().RemoveMember(s.t.Context(), "n1")
@@ -101,7 +101,7 @@ func TestSimAReplacementLearnsOfItsRemovalWhileCatchingUp(t *testing.T) {
 	})
 }
 
-func TestSimAReplacementRefusesEarlierMembers(t *testing.T) {
+func TestSimJoiningMemberRefusesAMemberRemovedBeforeItJoined(t *testing.T) {
 	runSecuredSim(t, 1, 3, true, nil, func(s *securedSim) {
 		key, incarnation := s.certs.of("n1"), s.members["n1"].disk.incarnation
 		s.replaceHalfway("n4")

@@ -12,7 +12,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestSimRestoringAForeignBackupLiftsHoldLevelUnlessUpgrading(t *testing.T) {
+func TestSimRestoringAnotherClustersBackupLiftsHoldLevelUnlessUpgrading(t *testing.T) {
 	const held = store.LevelLineage - 1
 	runSim(t, 1, onFiles(t.TempDir(), LogStoreWAL, func(c *Config) { c.HoldLevel, c.firstLevel = held, 0 }), func(s *sim) {
 		n := s.leader()

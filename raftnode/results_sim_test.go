@@ -10,7 +10,7 @@ import (
 )
 
 // A caller's results are not overwritten by later entries, whether those are commands or configurations.
-func TestSimLaterEntriesDoNotOverwriteResults(t *testing.T) {
+func TestSimLaterLogEntriesDoNotOverwriteResultsReturnedByPropose(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {
 		leader := s.leader()
 		ctx, cancel := within(time.Second)

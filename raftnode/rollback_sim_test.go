@@ -88,7 +88,7 @@ func TestSimCommittedEntriesAreNotTruncatedAfterARestart(t *testing.T) {
 }
 
 // While its only witness is down, the copy can pass the index and the term that the witness saw.
-func TestSimAnOlderCopyIsRefusedEvenAfterItsLogHasGrown(t *testing.T) {
+func TestSimRolledBackMemberIsRefusedEvenAfterItsLogHasGrown(t *testing.T) {
 	for _, caller := range []string{"n1", "n2"} {
 		t.Run(caller+" calls", func(t *testing.T) { overtakeWitness(t, caller) })
 	}
@@ -170,7 +170,7 @@ func TestSimMemberAccusedOfARollbackNeitherVotesNorServes(t *testing.T) {
 }
 
 // The witness meets the intact leader of the other history first.
-func TestSimMemberThatDetectsAForkStopsItselfAndTheOlderCopy(t *testing.T) {
+func TestSimMemberThatDetectsAForkStopsItselfAndTheRolledBackMember(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old := forkBehindWitness(s)
 		s.makeLead(s.node("n3"))
@@ -193,7 +193,7 @@ func TestSimMemberThatDetectsAForkStopsItselfAndTheOlderCopy(t *testing.T) {
 }
 
 // The leader is intact, but was elected with the vote of an older copy that it could not recognize.
-func TestSimASnapshotOfAnotherHistoryDoesNotOverwriteCommittedEntries(t *testing.T) {
+func TestSimSnapshotOfAForkedHistoryDoesNotOverwriteCommittedEntries(t *testing.T) {
 	longtest.Skip(t)
 	small := func(c *Config) { c.SnapshotBytes, c.onApplied = 4<<10, nil }
 	runSim(t, 3, small, func(s *sim) {
@@ -242,7 +242,7 @@ func TestSimRemovedMembersRollbackEvidenceIsIgnored(t *testing.T) {
 }
 
 // No configuration of the older copies has the witness, so they cannot ask it.
-func TestSimOlderCopiesPauseWhileALaterMemberAccusesThem(t *testing.T) {
+func TestSimRolledBackMembersPauseWhileAMemberUnknownToThemReportsTheRollback(t *testing.T) {
 	longtest.Skip(t)
 	runSimWith(t, 3, 1, func(c *Config) { c.onApplied, c.onLeading = nil, nil }, func(s *sim) {
 		s.converge()

@@ -16,7 +16,7 @@ import (
 )
 
 // Reads are linearizable under faults when members are far enough apart for their rounds to overlap.
-func TestSimOverlappingRoundsAreLinearizable(t *testing.T) {
+func TestSimReadsAreLinearizableWhenConfirmationRoundsOverlap(t *testing.T) {
 	longtest.Skip(t)
 	first, seeds := simSeeds(t, 2) // three voters and five
 	for seed := first; seed < first+seeds; seed++ {

@@ -221,7 +221,7 @@ func (s *securedSim) requireTLS() {
 }
 
 // A new cluster whose members have certificates never uses anything but TLS, and pins each member's key.
-func TestSimSecuredClusterBootstrapsWithTLSAndPins(t *testing.T) {
+func TestSimSecuredClusterBootstrapsOverTLSAndPinsMemberKeys(t *testing.T) {
 	runSecuredSim(t, 3, 0, true, nil, func(s *securedSim) {
 		s.leader()
 		s.requireTLS()
@@ -299,7 +299,7 @@ func TestSimNonMembersAreRefusedDespiteACertificate(t *testing.T) {
 }
 
 // A member's key is pinned for as long as it is a member, and all peers refuse it after its removal.
-func TestSimPinsFollowTheConfiguration(t *testing.T) {
+func TestSimMemberKeysArePinnedOnJoinAndRefusedAfterRemoval(t *testing.T) {
 	runSecuredSim(t, 3, 1, true, nil, func(s *securedSim) {
 		leader := s.leader()
 		s.converge()

@@ -488,7 +488,7 @@ func (s *sim) converge() {
 	}
 }
 
-func TestSimWriteAndReadEverywhere(t *testing.T) {
+func TestSimWriteThroughAnyMemberIsReadableOnEveryMember(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.leader()
 		for i, n := range s.up() {

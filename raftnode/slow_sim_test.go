@@ -134,7 +134,7 @@ func TestSimLeadershipRarelyMovesIfEveryLeaderBecomesSlow(t *testing.T) {
 	})
 }
 
-func TestSimNoMemberIsSlowWithoutAHealthyQuorumToCompare(t *testing.T) {
+func TestSimSharedOrBriefDelaysMarkNoMemberAsSlow(t *testing.T) {
 	longtest.Skip(t)
 	for name, begin := range map[string]func(*sim, *random){
 		"all disks slow": func(s *sim, _ *random) {
@@ -177,7 +177,7 @@ func TestSimNoMemberIsSlowWithoutAHealthyQuorumToCompare(t *testing.T) {
 	}
 }
 
-func TestSimOverloadDelaysHeartbeatsWithoutAnElection(t *testing.T) {
+func TestSimDelayedHeartbeatsOfAnOverloadedLeaderCauseNoElection(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.writeFor(2 * time.Second)
 		leader, term := s.leader(), s.leader().Term()

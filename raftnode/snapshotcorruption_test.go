@@ -11,7 +11,7 @@ import (
 
 // Any wrong term or index in the newest snapshot's meta.json fails both a start and a recovery. Once the file
 // is repaired, no data is missing.
-func TestACorruptSnapshotIndexOrTermLosesNothing(t *testing.T) {
+func TestCorruptSnapshotIndexOrTermFailsOpenAndRecoverWithoutDataLoss(t *testing.T) {
 	for _, emptyLog := range []bool{false, true} {
 		t.Run(fmt.Sprint("empty log: ", emptyLog), func(t *testing.T) {
 			dir := snapshotted(t)

@@ -201,7 +201,7 @@ func TestSimNotReadyWhileASnapshotArrives(t *testing.T) {
 }
 
 // A member that catches up from the log is not ready while it lags, even though it has applied all that it has.
-func TestSimNotReadyWhileTheLogArrives(t *testing.T) {
+func TestSimFollowerIsNotReadyWhileCatchingUpFromTheLog(t *testing.T) {
 	runSim(t, 3, func(*Config) {}, func(s *sim) {
 		const entries, maxLag = 600, 100
 		leader, id := s.leader(), s.followers()[0].ID()

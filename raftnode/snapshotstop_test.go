@@ -18,7 +18,7 @@ import (
 
 // A graceful stop takes a snapshot if a sixteenth of SnapshotBytes was applied since the last one, and
 // otherwise does not.
-func TestAGracefulStopTakesASnapshot(t *testing.T) {
+func TestGracefulStopTakesASnapshotOnlyIfTheLogHasGrownEnough(t *testing.T) {
 	dir := written(t, 20, func(c *Config) { c.SnapshotBytes = 1 << 20 })
 	small := func(c *Config) { c.SnapshotBytes = 1 << 20 }
 	newest := func(n *Node) uint64 {

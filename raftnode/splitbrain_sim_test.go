@@ -26,7 +26,7 @@ func (s *sim) growAndWipe() string {
 	return cluster
 }
 
-func TestSimWipedInitialMembersDoNotBootstrapAgain(t *testing.T) {
+func TestSimWipedInitialMembersStopIfTheyFindTheirExistingCluster(t *testing.T) {
 	longtest.Skip(t)
 	for name, c := range map[string]struct {
 		initial, restarted int
@@ -88,14 +88,14 @@ func TestSimDuplicateClustersReportEachOther(t *testing.T) {
 	}
 }
 
-func TestABootstrapWithAnEarlierReleaseKeepsTheOriginAsID(t *testing.T) {
+func TestClusterIDDependsOnlyOnInitialPeersIfOneRunsAnEarlierRelease(t *testing.T) {
 	origin := originOf([]Peer{{"n2", "127.0.0.1:7172"}, {"n1", "127.0.0.1:7171"}}, "")
 	require.Equal(t, "8e86d9936b0ac069", origin)
 	require.Equal(t, origin, bootstrapID(origin, map[string]string{"n1": newIncarnation(), "n2": "0123456789abcdef"}))
 }
 
 // A recovered cluster has the same origin, and its configuration has the index of the initial one.
-func TestSimAWipedInitialMemberFindsARecoveredCluster(t *testing.T) {
+func TestSimWipedInitialMemberStopsIfItFindsARecoveredCluster(t *testing.T) {
 	runSim(t, 3, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {
 		s.converge()
 		wiped, survivor := s.node("n1").cfg.DataDir, s.node("n3").cfg.DataDir

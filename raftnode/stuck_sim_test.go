@@ -99,7 +99,7 @@ func TestSimAStuckLeaderIsReplacedThoughAVoterIsBehind(t *testing.T) {
 	})
 }
 
-func TestSimASharedStallCausesNoElection(t *testing.T) {
+func TestSimStallOnAllMembersCausesNoElection(t *testing.T) {
 	longtest.Skip(t)
 	runLoopStalls(t, func(s *loopStalls, stall func(*Node, time.Duration)) {
 		leader, term := s.leader(), s.leader().Term()
@@ -140,7 +140,7 @@ func TestSimALeaderThatLosesJumboFramesIsReplaced(t *testing.T) {
 	})
 }
 
-func TestSimTwoFaultyVotersDoNotAlternateAsLeader(t *testing.T) {
+func TestSimTwoVotersThatLoseLargePacketsDoNotAlternateAsLeader(t *testing.T) {
 	runSim(t, 5, nearPeers, func(s *sim) {
 		s.converge()
 		_, err := s.leader().Transfer(s.t.Context(), "n1")

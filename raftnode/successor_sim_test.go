@@ -67,7 +67,7 @@ func TestSimStartingMembersStopIfTheirClusterWasRecovered(t *testing.T) {
 	}
 }
 
-func TestSimAMistakenRecoveryStopsNoRunningMember(t *testing.T) {
+func TestSimRecoveringOneMemberOfALiveClusterDoesNotStopTheOthers(t *testing.T) {
 	runSim(t, 3, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {
 		s.converge()
 		s.crashAll() // only a member that restarts looks for a successor

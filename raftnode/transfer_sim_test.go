@@ -98,7 +98,7 @@ func TestSimImpossibleLeadershipTransferIsRefused(t *testing.T) {
 }
 
 // Just after an election, a voter knows the term but not yet its leader.
-func TestSimTransferWaitsUntilTheTargetFollows(t *testing.T) {
+func TestSimLeadershipTransferWaitsUntilTheTargetKnowsTheLeader(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		old, followers := s.leader(), s.followers()

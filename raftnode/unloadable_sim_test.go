@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSimAnUnloadableSnapshotReplacesNothing(t *testing.T) {
+func TestSimUnloadableSnapshotDoesNotReplaceThePreviousOne(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.SnapshotBytes = 8 << 10 }, func(s *sim) {
 		fill := func() {
 			for range 30 {

@@ -11,7 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestOneWrongClockDoesNotMoveADeadline(t *testing.T) {
+func TestKeyExpiresOnTimeDespiteTheLeadersWrongWallClock(t *testing.T) {
 	for name, c := range map[string]struct {
 		skew         time.Duration
 		followerDown bool

@@ -26,7 +26,7 @@ func (s *sim) slow(sync, way time.Duration) {
 }
 
 // A put takes one round trip and one sync, because the leader and the followers sync in parallel.
-func TestSimPutWaitsForOneSync(t *testing.T) {
+func TestSimPutLatencyIsOneRoundTripAndOneDiskSync(t *testing.T) {
 	const sync, way = 7 * time.Millisecond, 2 * time.Millisecond
 	for _, members := range []int{3, 5} {
 		runSim(t, members, nil, func(s *sim) {

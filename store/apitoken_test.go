@@ -67,7 +67,7 @@ func withTokens(t testing.TB) *Store {
 }
 
 // Only the log order matters: a write after its token's revocation fails, even within the same entry.
-func TestNoWriteAfterItsTokenWasRevoked(t *testing.T) {
+func TestCommandsAreRefusedAfterTheirAPITokenIsRevoked(t *testing.T) {
 	s := withTokens(t)
 	fine(t, s, 1000, createToken("svc", 1, mayWrite("app/")), by(1, opCommand(putOp("app/a", "1"))))
 	results := apply(t, s, &trivetpb.Entry{ClockMs: 1001, Commands: []*trivetpb.Command{
@@ -295,7 +295,7 @@ func TestGoldenSnapshotOfFormat5(t *testing.T) {
 }
 
 // A backup must not change permissions.
-func TestARestoreKeepsTheTokens(t *testing.T) {
+func TestRestoreKeepsTheCurrentAPITokensAndIgnoresThoseInTheBackup(t *testing.T) {
 	file := snapshotOf(t, fullTokens(t)).Bytes()
 	s := withTokens(t)
 	c := createAdmin(8)
@@ -411,7 +411,7 @@ func withBinding(t testing.TB) *Store {
 	return s
 }
 
-func TestCertificateBindingsNeedTheirLevelAndAValidIdentity(t *testing.T) {
+func TestCertificateBindingsNeedTheirFeatureLevelAndAValidIdentity(t *testing.T) {
 	s := withTokens(t)
 	refused(t, s, 0, trivetpb.Code_BAD_REQUEST, bindToken("web", "CN=web"))
 	level, _ := LevelOf(bindToken("web", "CN=web"))
@@ -427,7 +427,7 @@ func TestCertificateBindingsNeedTheirLevelAndAValidIdentity(t *testing.T) {
 	require.Equal(t, "CN=web", restored(t, s).APITokens().Find(id).Certificate)
 }
 
-func TestBindingsAreRenewedAndReplacedInPlace(t *testing.T) {
+func TestCertificateBindingsAreRenewedAndReplacedInPlace(t *testing.T) {
 	s := withBinding(t)
 	bind := func(name string, ttlMS uint64, metrics, replace bool) *trivetpb.Command {
 		c := bindToken(name, "CN=web")

@@ -141,7 +141,7 @@ func TestBackgroundBacklogDoesNotStarveOtherKindsOfWork(t *testing.T) {
 	}
 }
 
-func TestALockDoesNotWaitForLargeLeases(t *testing.T) {
+func TestLockExpiryIsNotDelayedByExpiringLeasesWithManyKeys(t *testing.T) {
 	s := storeAt(t, Level)
 	for n := range 3 {
 		lease := fineFast(t, s, grant(1000)).GetLease().Lease
@@ -153,7 +153,7 @@ func TestALockDoesNotWaitForLargeLeases(t *testing.T) {
 }
 
 // No command here visits a range or parses a document, so only the check between commands can bound the entry.
-func TestAnEntryOfSmallCommandsIsBounded(t *testing.T) {
+func TestEntryOfManySmallCommandsDefersThoseBeyondItsWorkLimit(t *testing.T) {
 	const keys = 500
 	for name, prepare := range map[string]func(t *testing.T) (s *Store, commands int, command func(i int) *trivetpb.Command){
 		"deletes by key": func(t *testing.T) (*Store, int, func(int) *trivetpb.Command) {
@@ -224,7 +224,7 @@ func TestAnEntryOfSmallCommandsIsBounded(t *testing.T) {
 	}
 }
 
-func TestOrdinaryEntriesDeferNothing(t *testing.T) {
+func TestEntryWithARangeDeleteAndAThousandIndexedPutsDefersNoCommand(t *testing.T) {
 	s, _ := taggedStore(t, 0, 0)
 	fine(t, s, 0, createIndex(indexSpec("a", "d/", true, "/a")))
 	fillStore(t, s, 50_000, func(i int) *trivetpb.Op { return putOp(fmt.Sprint("old/", i), "") })

@@ -108,7 +108,7 @@ func TestOversizedBackupIsReadFullyBelowLevelBounded(t *testing.T) {
 }
 
 // Without a quota, CheckBackup is limited by the process's memory.
-func TestABackupBeyondTheMemoryIsRefused(t *testing.T) {
+func TestCheckBackupRefusesABackupThatExceedsTheMemoryLimit(t *testing.T) {
 	file := largeBackup(t)
 	_, err := New().CheckBackup(bytes.NewReader(file), 5<<20)
 	require.Contains(t, problemOf(t, err).Detail, "5242880 bytes of memory")
@@ -119,7 +119,7 @@ func TestABackupBeyondTheMemoryIsRefused(t *testing.T) {
 
 // A file whose level the cluster has not reached yet is refused before the commit, which would
 // refuse it too.
-func TestCheckBackupRejectsHigherLevel(t *testing.T) {
+func TestCheckBackupRejectsABackupOfAHigherFeatureLevel(t *testing.T) {
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(Level))
 	file := snapshotOf(t, s).Bytes()
@@ -130,7 +130,7 @@ func TestCheckBackupRejectsHigherLevel(t *testing.T) {
 }
 
 // Verification must not retain the records that a small file can hold in huge numbers.
-func TestVerificationRetainsNoResultsOrLocks(t *testing.T) {
+func TestSnapshotVerificationRetainsNoCachedResultsOrLocks(t *testing.T) {
 	s := fullStore(t)
 	for i := range 50 {
 		fine(t, s, 6000, acquire(strings.Repeat("n", i+1), "owner", 60_000, 0))
@@ -207,7 +207,7 @@ func TestAnUploadMayExceedFourGiB(t *testing.T) {
 	require.Nil(t, apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{restoreChunk(1, MaxUploadBytes, []byte("x"))}})[0].Problem)
 }
 
-func TestDelaysAndKeyTTLsKeepTheirRemainingTime(t *testing.T) {
+func TestRestoreKeepsTheRemainingTimeOfJobDelaysAndKeyTTLs(t *testing.T) {
 	const ttl, saved = 60_000, 50_000
 	from, token, overdue := storeAt(t, LevelData), putOp("token", ""), putOp("overdue", "")
 	token.GetPut().TtlMs, overdue.GetPut().TtlMs = ttl, 1000

@@ -23,7 +23,7 @@ func walkedBy(s *Store, op *trivetpb.Op) (uint64, *trivetpb.Problem) {
 
 // A small txn with many ranges may visit no more keys than any other command. Below levelBounded there is no
 // limit.
-func TestCommandScanLimit(t *testing.T) {
+func TestCommandThatScansTooManyKeysIsRefused(t *testing.T) {
 	longtest.Skip(t)
 	const keys = 5000
 	all := func(c *trivetpb.Compare) *trivetpb.Op {
@@ -116,7 +116,7 @@ func TestDeleteScanStopsAtLastLiveKey(t *testing.T) {
 }
 
 // The commands of an entry share a limit on visited keys. Cheap commands succeed regardless.
-func TestEntryScanLimit(t *testing.T) {
+func TestCommandsOfOneEntryShareAScanLimitThatExemptsCheapOnes(t *testing.T) {
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(levelBounded))
 	e := entryOf(1)
@@ -308,7 +308,7 @@ func TestRangeIsChargedForVersionsAndSorting(t *testing.T) {
 }
 
 // Tombstones are charged until any member may have dropped them, which is the entry after their compaction.
-func TestTombstonesAreChargedUntilEntryAfterCompaction(t *testing.T) {
+func TestScansAreChargedForTombstonesUntilTheEntryAfterCompaction(t *testing.T) {
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(Level))
 	for i := range 100 {

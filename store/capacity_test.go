@@ -35,7 +35,7 @@ type evictions int
 
 func (e *evictions) Evict() { *e++ }
 
-func TestOnlyReadersThatPinTooMuchAreEvicted(t *testing.T) {
+func TestOnlyViewsThatPinTooMuchHistoryAreEvicted(t *testing.T) {
 	s := New()
 	s.SetMemoryLimit(8 * 100_000)
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryRevisions: 1}))
@@ -56,7 +56,7 @@ func TestOnlyReadersThatPinTooMuchAreEvicted(t *testing.T) {
 	require.Equal(t, []evictions{1, 0, 0}, []evictions{slow, recent, finished})
 }
 
-func TestTablesOverALoweredLimitSurviveASnapshot(t *testing.T) {
+func TestLeasesBeyondALoweredLeaseLimitSurviveASnapshot(t *testing.T) {
 	longtest.Skip(t)
 	s := New()
 	grant := &trivetpb.Command{Command: &trivetpb.Command_LeaseGrant{LeaseGrant: &trivetpb.LeaseGrant{TtlMs: 60_000}}}

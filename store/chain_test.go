@@ -96,7 +96,7 @@ func TestViewsSeeNoLaterOrUndoneWrites(t *testing.T) {
 }
 
 // The test has an open View, and keys whose newest version is a value, a tombstone, or missing.
-func TestUndoRestoresChainHeads(t *testing.T) {
+func TestUndoneTxnRestoresTheNewestVersionOfEachKey(t *testing.T) {
 	s := New()
 	do(t, s, putOp("text", "none"), putOp("value", "1"), putOp("gone", "1"), deleteOp("gone"))
 	v := view(t, s, 0)
@@ -152,8 +152,8 @@ func TestViewReadsThroughUndoneVersion(t *testing.T) {
 	requireSound(t, s, false)
 }
 
-// TestRecreatedKeyWithOpenViews: a key is deleted, compacted, and created again.
-func TestRecreatedKeyWithOpenViews(t *testing.T) {
+// TestOpenViewsAreUnchangedWhenAKeyIsDeletedCompactedAndRecreated: a key is deleted, compacted, and created again.
+func TestOpenViewsAreUnchangedWhenAKeyIsDeletedCompactedAndRecreated(t *testing.T) {
 	s := New()
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryRevisions: 1}))
 	do(t, s, putOp("a", "first"), putOp("other", "1"))

@@ -142,7 +142,7 @@ func TestChangeListIgnoresTruncatedBlocks(t *testing.T) {
 
 // A restore sets the changes after all heads are in place, so a block of new keys may include one that a later
 // block overwrites.
-func TestChangeListSetAcceptsOlderVersion(t *testing.T) {
+func TestChangeListSetAcceptsAChangeWhoseKeyWasLaterOverwritten(t *testing.T) {
 	var written changeList
 	var want []change
 	for sub := range uint32(2 * changeBlockLen) {

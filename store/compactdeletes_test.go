@@ -21,7 +21,7 @@ func compactedAtDelete(t testing.TB, level uint64, keys int) *Store {
 	return s
 }
 
-func TestKeysDeletedAtCompactRevisionAreCompleteOrUnknown(t *testing.T) {
+func TestCompactDeletesReturnsAllDeletedKeysOrReportsThemUnknown(t *testing.T) {
 	for _, c := range []struct {
 		level         uint64
 		deleted, kept int

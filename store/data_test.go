@@ -61,7 +61,7 @@ func fullData(t testing.TB) *Store {
 	return s
 }
 
-func TestGoldenDataOfLevel7(t *testing.T) {
+func TestLevel7EntryAndSnapshotMatchTheirGoldenFiles(t *testing.T) {
 	entry, err := dataEntry().MarshalVT()
 	require.NoError(t, err)
 	require.Equal(t, golden(t, "entry7.golden", entry), entry)
@@ -76,7 +76,7 @@ func TestGoldenDataOfLevel7(t *testing.T) {
 	require.Equal(t, s.Stats().Bytes, info.Bytes)
 }
 
-func TestDataCommandsNeedTheirLevel(t *testing.T) {
+func TestCommandsIntroducedAtLevelDataAreRefusedBelowIt(t *testing.T) {
 	s := New()
 	apply(t, s, levelEntry(LevelData-1))
 	for _, c := range dataEntry().Commands {
@@ -88,7 +88,7 @@ func TestDataCommandsNeedTheirLevel(t *testing.T) {
 	}
 }
 
-func TestInvalidDataOperations(t *testing.T) {
+func TestInvalidAddPatchCompareAndQueueOperationsAreRejected(t *testing.T) {
 	inverted := addOp("n", 1)
 	inverted.GetAdd().Min, inverted.GetAdd().Max = new(int64(2)), new(int64(1))
 	ranged := fieldCompare("", "/a", 0, "1")
@@ -142,7 +142,7 @@ func TestFieldComparisons(t *testing.T) {
 	}
 }
 
-func TestPatchesAreBounded(t *testing.T) {
+func TestPatchResultsAndFieldComparisonsAreLimitedInSize(t *testing.T) {
 	s := dataStore(t)
 	do(t, s, putOp("d", `{"a":1}`))
 	grow := txnOp(patchOp("d", `{"b":"123456"}`))
@@ -157,7 +157,7 @@ func TestPatchesAreBounded(t *testing.T) {
 	refused(t, s, 0, trivetpb.Code_TOO_LARGE, opCommand(many))
 }
 
-func TestTouchNeedsPermissionForTheWholeLease(t *testing.T) {
+func TestTouchNeedsPermissionForEveryKeyOnTheLease(t *testing.T) {
 	s := dataStore(t)
 	fine(t, s, 0, createToken("svc", 1, mayWrite("a/")), opCommand(ttlPut("a/1", "v", 5000)))
 	touched := fine(t, s, 0, by(1, opCommand(touchOp("a/1")))).GetTouch()
@@ -166,7 +166,7 @@ func TestTouchNeedsPermissionForTheWholeLease(t *testing.T) {
 	refused(t, s, 0, trivetpb.Code_PERMISSION_DENIED, by(1, opCommand(touchOp("a/1"))))
 }
 
-func TestOnlyTheQuotaLimitsTTLs(t *testing.T) {
+func TestKeysWithTTLsAreLimitedByTheQuotaAndNotByMaxLeases(t *testing.T) {
 	s := dataStore(t)
 	one := func(c *trivetpb.Command) trivetpb.Code {
 		return apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{c}})[0].Problem.GetCode()

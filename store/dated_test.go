@@ -90,7 +90,7 @@ func TestCommandsSeeExactlyTheKeysThatAreNotOverdue(t *testing.T) {
 	}
 }
 
-func TestABacklogDefersOnlyRangesWithManyOverdueKeys(t *testing.T) {
+func TestExpiryBacklogDefersRangesWithManyOverdueKeysButNotThoseWithFew(t *testing.T) {
 	s := storeAt(t, LevelDated)
 	addBacklog(t, s, 5)
 	later := []*trivetpb.Op{datedPut("later/overdue", "", 3)}
@@ -110,7 +110,7 @@ func TestABacklogDefersOnlyRangesWithManyOverdueKeys(t *testing.T) {
 	require.Zero(t, atUnix(t, s, 3, all).GetTxn().Results[0].GetRange().Count)
 }
 
-func TestABacklogOfIndexedArraysLeavesWorkForCommands(t *testing.T) {
+func TestExpiryBacklogOfIndexedDocumentsDoesNotStarveCommands(t *testing.T) {
 	s := withIndexOptions(t)
 	puts := []*trivetpb.Op{putOp("large", documentOf(8<<10))}
 	for i := range datedPerEntry + 1 {
@@ -127,7 +127,7 @@ func TestABacklogOfIndexedArraysLeavesWorkForCommands(t *testing.T) {
 }
 
 // A read that has already checked for overdue keys may see the state after any later entry.
-func TestAKeyThatIsWrittenOverdueDoesNotOutlastItsEntry(t *testing.T) {
+func TestKeyWrittenWithAPastExpiryTimeExpiresInTheSameLogEntry(t *testing.T) {
 	s := storeAt(t, LevelDated)
 	addBacklog(t, s, 2)
 	atUnix(t, s, 1, datedPut("k/first", "", 5), datedPut("k/undone", "", 11))
@@ -140,7 +140,7 @@ func TestAKeyThatIsWrittenOverdueDoesNotOutlastItsEntry(t *testing.T) {
 	require.Equal(t, s.Stats(), restored(t, s).Stats())
 }
 
-func TestWrongUnixTimeHasNoLastingEffect(t *testing.T) {
+func TestEntryWithAFarFutureUnixTimeDoesNotExpireLaterKeysEarly(t *testing.T) {
 	s := storeAt(t, LevelDated)
 	atUnix(t, s, MaxUnixMS, putOp("a", ""))
 	atUnix(t, s, 10, datedPut("k", "v", 20))
@@ -172,7 +172,7 @@ func TestTouchReplacesATTL(t *testing.T) {
 	require.EqualValues(t, 9000, do(t, restored(t, s), touchOp("longer")).GetTouch().TtlMs)
 }
 
-func TestExpiresAtNeedsItsLevelAndCannotBeRenewed(t *testing.T) {
+func TestExpiresAtNeedsLevelDatedAndCannotBeRenewed(t *testing.T) {
 	for _, op := range []*trivetpb.Op{datedPut("k", "", 5), txnOp(touchFor("k", 1000))} {
 		level, what := LevelOf(opCommand(op))
 		require.EqualValues(t, LevelDated, level)

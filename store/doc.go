@@ -41,10 +41,10 @@
 //
 // # Tests
 //
-// TestStoreIsTheModel runs random entries, views, snapshots and restores against a naive model, and recomputes
+// TestStoreMatchesTheModelUnderRandomOperations runs random entries, views, snapshots and restores against a naive model, and recomputes
 // all derived data after each step. TestDataOperationsMatchTheModel does the same for counters, documents,
 // queues and indexes. TestEveryReachableStateCanBeLoaded mixes all commands on the same keys, and reloads a
 // snapshot after each entry. TestEveryCommandKindIsValidated and TestSnapshotHoldsEveryField fail until a new
 // command or field is handled everywhere. TestWatchersMatchChangeLog compares watchers with a complete log.
-// TestReadersWhileApplying checks lock-free reads under the race detector.
+// TestConcurrentReadersSeeConsistentStateWhileEntriesAreApplied checks lock-free reads under the race detector.
 package store

@@ -25,7 +25,7 @@ func timeCompare(relation trivetpb.Compare_Relation, operand string) *trivetpb.O
 }
 
 // The model is a SQL row with a nullable integer column.
-func TestMissingAndNullFieldsMatchTheModel(t *testing.T) {
+func TestMissingAndNullFieldsBehaveLikeANullableSQLColumn(t *testing.T) {
 	s, r := documentStore(t), rand.New(rand.NewPCG(1, 2))
 	var isRow bool
 	var column *int64
@@ -86,7 +86,7 @@ func TestTimesCompareAsInstants(t *testing.T) {
 	require.Contains(t, Check(timeCompare(trivetpb.Compare_LESS, `"today"`), Limits{}).GetDetail(), "RFC 3339")
 }
 
-func TestPatchesAndComparisonsKeepTheirOldRulesAtLevel7(t *testing.T) {
+func TestLevel7AllowsNonObjectPatchesAndRefusesNullAndTimeComparisons(t *testing.T) {
 	s := dataStore(t)
 	p := do(t, s, putOp("d", `{"n":null}`), txnOp(patchOp("d", "", &trivetpb.Increment{Field: "/n", Delta: 1}))).Problem
 	require.Equal(t, trivetpb.Code_NOT_A_NUMBER, p.GetCode())

@@ -36,7 +36,7 @@ func fullLevel8(t testing.TB) *Store {
 	return s
 }
 
-func TestGoldenOfLevel8(t *testing.T) {
+func TestLevel8EntryAndSnapshotMatchTheirGoldenFiles(t *testing.T) {
 	entry, err := level8Entry().MarshalVT()
 	require.NoError(t, err)
 	require.Equal(t, golden(t, "entry8.golden", entry), entry)

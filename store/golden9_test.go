@@ -28,7 +28,7 @@ func fullLevel9(t testing.TB) *Store {
 	return s
 }
 
-func TestGoldenOfLevel9(t *testing.T) {
+func TestGoldenSnapshotOfLevel9RestoresTheSameState(t *testing.T) {
 	s, old := fullLevel9(t), New()
 	require.NoError(t, old.Restore(bytes.NewReader(golden(t, "snapshot8.golden", snapshotOf(t, s).Bytes()))))
 	require.Equal(t, s.Stats(), old.Stats())

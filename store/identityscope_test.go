@@ -52,7 +52,7 @@ func TestCachedResultsReplayWithoutATokenButNotForAnotherTokenName(t *testing.T)
 	}
 }
 
-func TestLevel8KeepsCommandsWithoutATokenInTheirOwnScope(t *testing.T) {
+func TestLevel8DoesNotReplayATokensCachedResultToACallerWithoutAToken(t *testing.T) {
 	add := func() *trivetpb.Command { return under(opCommand(addOp("n", 1)), "key", "add") }
 	require.False(t, fine(t, teams(t, 8), 0, by(shop, add()), add()).Replayed, "released members would diverge")
 }

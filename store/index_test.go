@@ -139,7 +139,7 @@ func TestAnIndexPageIsBounded(t *testing.T) {
 	require.Equal(t, []string{"k2"}, queryKeys(t, view(t, s, 0), "a", IndexQuery{After: page.Next}))
 }
 
-func TestAUniqueIndexAllowsSwaps(t *testing.T) {
+func TestUniqueIndexRejectsDuplicatesButAllowsSwappingValuesInATxn(t *testing.T) {
 	s := dataStore(t)
 	fine(t, s, 0, createIndex(indexSpec("email", "u/", true, "/e")), opCommand(putOp("u/secret", `{"e":"a"}`)), opCommand(putOp("u/2", `{"e":"b"}`)))
 	p := refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(patchOp("u/2", `{"e":"a"}`)))
@@ -184,7 +184,7 @@ func TestIndexIsBuiltInStepsAndFailsOverQuota(t *testing.T) {
 	require.Zero(t, info.Bytes)
 }
 
-func TestIndexLimits(t *testing.T) {
+func TestIndexPrefixCountAndQuotaLimitsAreEnforced(t *testing.T) {
 	s := dataStore(t)
 	for _, prefix := range []string{"", "p", "pools/a/", "queues/"} {
 		refused(t, s, 0, trivetpb.Code_BAD_REQUEST, createIndex(indexSpec("x", prefix, false, "/a")))
@@ -243,7 +243,7 @@ func BenchmarkIndexedRestore(b *testing.B) {
 	b.Run("indexed", measure)
 }
 
-func TestIndexesLoadInSeveralBatches(t *testing.T) {
+func TestRestoreRebuildsIndexesOverSeveralBatchesOfDocuments(t *testing.T) {
 	s := storeAt(t, Level)
 	fine(t, s, 0, createIndex(indexSpec("a", "d/", true, "/a")), createIndex(indexSpec("b", "d/", false, "/b")), createIndex(indexSpec("c", "d/1", false, "/a")))
 	for i := range 300 {

@@ -12,7 +12,7 @@ import (
 )
 
 // Index pages hide their pointers, so only a View's key tree keeps these chains from the collector.
-func TestAViewKeepsTheChainsOfItsIndexEntries(t *testing.T) {
+func TestOpenViewKeepsItsIndexedKeysFromBeingGarbageCollected(t *testing.T) {
 	s := withIndexOptions(t)
 	fine(t, s, 0, createIndex(indexSpec("v", "a/", true, "/v")))
 	empty := snapshotOf(t, s).Bytes()

@@ -153,7 +153,7 @@ func TestIndexQueriesMatchTheModel(t *testing.T) {
 }
 
 // The alphabet has the bytes that the encoding of a text escapes or ends with, and the highest character.
-func TestTextBoundsMatchTheModel(t *testing.T) {
+func TestIndexQueriesWithTextBoundsAndPrefixesMatchTheModel(t *testing.T) {
 	r, s := rand.New(rand.NewPCG(7, 8)), storeAt(t, Level)
 	word := func() (w string) {
 		for range r.IntN(4) {
@@ -222,7 +222,7 @@ func withStrictIndex(t *testing.T) *Store {
 	return s
 }
 
-func TestAStrictIndexIsPartOfLevel9(t *testing.T) {
+func TestStrictIndexNeedsLevel9AndStaysStrictAfterARestore(t *testing.T) {
 	s, create, bad := withStrictIndex(t), createIndex(strictIndex("tags", "/tags")), trivetpb.Code_BAD_REQUEST
 	level, _ := LevelOf(create)
 	require.EqualValues(t, levelStrict, level)
@@ -321,7 +321,7 @@ func tagsUpTo(n int) string {
 	return `{"tags":` + string(text) + `}`
 }
 
-func TestIndexOptionsHaveLimits(t *testing.T) {
+func TestInvalidIndexOptionsAndQueriesAreRejected(t *testing.T) {
 	s, bad := storeAt(t, Level), trivetpb.Code_BAD_REQUEST
 	for _, field := range []string{"/tags", "/rank"} {
 		c := createIndex(decimalIndex("x", false, field))
@@ -383,7 +383,7 @@ func TestEachIndexedArrayElementCountsTowardWorkLimits(t *testing.T) {
 	require.Nil(t, apply(t, s, entryOf(0, deleteRangeOp("a/", "a/01")))[0].Problem)
 }
 
-func TestIndexChargeNeverGrowsWithTheLevel(t *testing.T) {
+func TestIndexQuotaChargeDoesNotGrowWhenTheFeatureLevelIsRaised(t *testing.T) {
 	for _, c := range []struct{ value, pad, before, after int }{{10, 0, 143, 48}, {10, reparsedBytes, 143, 96}, {500, 0, 633, 633}} {
 		s := dataStore(t)
 		do(t, s, putOp("a/1", fmt.Sprintf(`{"v":"%*s"}%*s`, c.value, "", c.pad, "")))

@@ -113,7 +113,7 @@ func (g indexedWrites) object(percent int) string {
 	return "{" + strings.Join(members, ",") + "}"
 }
 
-func TestViewsDoNotShareThePagesOfABuild(t *testing.T) {
+func TestViewHoldsNoEntriesOfAnIndexThatIsStillBuilding(t *testing.T) {
 	s := storeAt(t, Level)
 	for i := range buildStepKeys + 1 {
 		do(t, s, putOp(fmt.Sprint("d/", i), `{"a":""}`))

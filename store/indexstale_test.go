@@ -226,7 +226,7 @@ func TestQuotaDoesNotForceEagerIndexUpkeep(t *testing.T) {
 	}
 }
 
-func TestASmallIndexIsEnforcedAtOnceAfterALargeDelete(t *testing.T) {
+func TestSmallUniqueIndexCreatedAfterALargeDeleteIsEnforcedAtOnce(t *testing.T) {
 	for kept, small := range map[int]bool{1: true, buildStepKeys + 1: false} {
 		s, _ := taggedStore(t, kept+2000, 10)
 		require.Nil(t, do(t, s, deleteRangeOp(documentKey(kept), "d0")).Problem)

@@ -9,7 +9,7 @@ import (
 )
 
 // The memory overhead of an idempotency key. These are part of the state machine and must never change.
-// TestChargeOfIdempotencyKeysCoversTheHeap checks compactOverheadBytes against the heap.
+// TestIdempotencyKeysAreChargedAtLeastTheirHeapUsage checks compactOverheadBytes against the heap.
 const (
 	keyedOverheadBytes   = 256
 	compactOverheadBytes = 192

@@ -14,7 +14,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestChargeOfIdempotencyKeysCoversTheHeap(t *testing.T) {
+func TestIdempotencyKeysAreChargedAtLeastTheirHeapUsage(t *testing.T) {
 	require.LessOrEqual(t, unsafe.Sizeof(idempotencyEntry{}), uintptr(64))
 	liveHeap := func() int64 {
 		runtime.GC()

@@ -17,7 +17,7 @@ func lastChange(s *Store) *keyindex.Version {
 	return changes.at(changes.n - 1).v
 }
 
-func TestLeaseExpiresOnlyByCommand(t *testing.T) {
+func TestOverdueLeaseLastsUntilAnExpireCommandIsApplied(t *testing.T) {
 	s := New()
 	lease := fine(t, s, 1000, grant(5000)).GetLease()
 	require.EqualValues(t, 5000, lease.TtlMs)

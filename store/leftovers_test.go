@@ -39,7 +39,7 @@ var leftoversOfLevel8 = map[string]func(*testing.T, uint64) *Store{
 	"snapshot7sharedid.golden":   withSharedID,
 }
 
-func TestOldSnapshotsWithIrregularLeasesMatchLogReplay(t *testing.T) {
+func TestLevel8SnapshotWithAnEmptyLeaseOrASharedIDMatchesLogReplay(t *testing.T) {
 	for name, build := range leftoversOfLevel8 {
 		t.Run(name, func(t *testing.T) {
 			replayed, loaded := build(t, 8), New()
@@ -58,7 +58,7 @@ func TestOldSnapshotsWithIrregularLeasesMatchLogReplay(t *testing.T) {
 	}
 }
 
-func TestOldBackupsWithIrregularLeasesNeedLevel9(t *testing.T) {
+func TestLevel8BackupWithAnEmptyLeaseOrASharedIDNeedsLevel9(t *testing.T) {
 	for name := range leftoversOfLevel8 {
 		t.Run(name, func(t *testing.T) {
 			s, file := storeAt(t, 8), stored(t, name)
@@ -74,7 +74,7 @@ func TestOldBackupsWithIrregularLeasesNeedLevel9(t *testing.T) {
 	}
 }
 
-func TestATTLEndsWithItsKeyFromLevel9(t *testing.T) {
+func TestTTLLeaseIsRemovedWithItsKeyFromLevel9(t *testing.T) {
 	require.Zero(t, withExpiredDeadLetter(t, 9).Stats().Leases)
 
 	s := withExpiredDeadLetter(t, 8)
@@ -129,7 +129,7 @@ func TestLeasesThatEndTogetherChangeEachKeyOnce(t *testing.T) {
 }
 
 // The golden file was written by the release that introduced level 9, which cannot read it.
-func TestASnapshotWithAKeyThatChangedTwiceLoads(t *testing.T) {
+func TestSnapshotWithTwoVersionsOfAKeyAtOneRevisionLoads(t *testing.T) {
 	replayed, loaded := withJobOnEndedLeases(t, 9, partGroup, deletePool("p", true)), New()
 	file := golden(t, "snapshot8twoversions.golden", snapshotOf(t, replayed).Bytes())
 	require.NoError(t, loaded.Restore(bytes.NewReader(file)))

@@ -135,7 +135,7 @@ func TestAddExplainsTrailingNewline(t *testing.T) {
 }
 
 // A command needs the level of the newest thing in it, whoever sends it.
-func TestLevelOfCommandWithToken(t *testing.T) {
+func TestLevelOfCommandWithATokenIsThatOfItsNewestFeature(t *testing.T) {
 	for _, c := range []*trivetpb.Command{
 		{Command: &trivetpb.Command_Compact{Compact: &trivetpb.Compact{Revision: 2}}},
 		{Command: &trivetpb.Command_LeaseGrant{LeaseGrant: &trivetpb.LeaseGrant{TtlMs: 5000, Id: 7}}},

@@ -63,7 +63,7 @@ func TestGoldenSnapshotOfFormat6(t *testing.T) {
 	require.EqualValues(t, someUnixMicros, old.Revision())
 }
 
-func TestNoSequenceOfRestoresAndRecoveriesReissuesANumber(t *testing.T) {
+func TestRestoresAndRecoveriesNeverReissueARevisionLockTokenOrLeaseID(t *testing.T) {
 	longtest.Skip(t)
 	for seed := range uint64(10) {
 		rnd, now := rand.New(rand.NewPCG(seed, 0)), uint64(someUnixMicros)
@@ -122,7 +122,7 @@ func TestRestoringAnotherClustersBackupJumpsTheRevision(t *testing.T) {
 	require.EqualValues(t, someUnixMicros+2, fine(t, source, 0, restoreAt(file, someUnixMicros+99)...).Revision, "a cluster's own past needs no jump")
 }
 
-func TestRevisionJumpInTheMiddleOfAnEntry(t *testing.T) {
+func TestRevisionJumpWithinAnEntryCompactsOnlyTheWritesBeforeIt(t *testing.T) {
 	s := New()
 	require.NotNil(t, at(t, s, 0, advanceTo(1000)).Problem, "before its level")
 	fine(t, s, 0, clusterMarker("c", 0), opCommand(putOp("gone", "")))
@@ -142,7 +142,7 @@ func TestRevisionJumpInTheMiddleOfAnEntry(t *testing.T) {
 	restored(t, s)
 }
 
-func TestARecoveryRenewsTheTokensOfPartitions(t *testing.T) {
+func TestRecoveryIssuesNewFencingTokensForPoolPartitions(t *testing.T) {
 	s := pooled(t, 4)
 	fine(t, s, 0, join("b", "one", "10.0.0.1:80"))
 	s.Detach(Lineage{Cluster: "old"})

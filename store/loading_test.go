@@ -232,7 +232,7 @@ func TestReadersSeeNoEmptyStoreWhileASnapshotLoads(t *testing.T) {
 	}
 }
 
-func TestSmallStateIsNotDroppedBeforeTheNextLoads(t *testing.T) {
+func TestSmallStateIsKeptWhileItsReplacementLoads(t *testing.T) {
 	for _, replace := range replacements {
 		s := storeAt(t, Level)
 		s.SetLoadOptions(LoadOptions{LargeBytes: 1 << 20, Dropped: func(func() int) { t.Error("dropped") }})
@@ -263,7 +263,7 @@ func TestInvalidSnapshotKeepsOldState(t *testing.T) {
 	}
 }
 
-func TestAReadErrorAfterTheDropShowsNoEmptyStore(t *testing.T) {
+func TestStoreStaysLoadingIfASnapshotReadFailsAfterTheOldStateIsDropped(t *testing.T) {
 	s, file := allLarge(fullStore(t)), snapshotOf(t, fullStore(t)).Bytes()
 	err := s.Install(iotest.ErrReader(os.ErrClosed), func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(file)), nil })
 	require.ErrorIs(t, err, os.ErrClosed)
@@ -271,7 +271,7 @@ func TestAReadErrorAfterTheDropShowsNoEmptyStore(t *testing.T) {
 }
 
 // The other members accept the file, so this one must not conclude that it is corrupt.
-func TestCorruptSpoolIsNotACorruptBackup(t *testing.T) {
+func TestCorruptUploadSpoolFileFailsApplyWithErrStateLost(t *testing.T) {
 	file := snapshotOf(t, fullStore(t)).Bytes()
 	for _, step := range []string{"repeated chunk", "verification", "load"} {
 		s, spool := storeAt(t, Level), new(memorySpool)

@@ -62,7 +62,7 @@ func TestALockIsFirstComeFirstServed(t *testing.T) {
 	require.Greater(t, d.Holder.Token, c.Holder.Token, "a later holder's token is greater")
 }
 
-func TestKeysEndWithLockLease(t *testing.T) {
+func TestReleasingALockDeletesTheKeysOnItsLease(t *testing.T) {
 	s := New()
 	h := fine(t, s, 0, acquire("lock", "", 5000, 0)).GetLock().Holder
 	fine(t, s, 0, opCommand(leasePut("b", "", h.Lease)), opCommand(leasePut("a", "", h.Lease)))
@@ -286,7 +286,7 @@ func TestAwaitLockEndsWithItsContext(t *testing.T) {
 }
 
 // The call keeps waiting if the new state has the waiter, and fails otherwise.
-func TestAwaitLockWhenTheStateIsReplaced(t *testing.T) {
+func TestAwaitLockSurvivesARestoreOnlyIfTheNewStateHasItsWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New()
 		fine(t, s, 0, acquire("lock", "", 5000, 0))
@@ -313,9 +313,9 @@ func TestAwaitLockWhenTheStateIsReplaced(t *testing.T) {
 	})
 }
 
-// TestAwaitLockWhileApplying is for the race detector: many wait, and each releases the lock when
+// TestConcurrentAwaitLockCallersHoldTheLockOneAtATime is for the race detector: many wait, and each releases the lock when
 // it gets it.
-func TestAwaitLockWhileApplying(t *testing.T) {
+func TestConcurrentAwaitLockCallersHoldTheLockOneAtATime(t *testing.T) {
 	const callers = 20
 	s := New()
 	var mu sync.Mutex // there is only one writer

@@ -10,7 +10,7 @@ import (
 
 // A request for a lock takes over the position of an earlier one, with a wait of its own. If there
 // is no such position it begins at the end, like any other.
-func TestLockRequestTakesOverEarlierWait(t *testing.T) {
+func TestContinuedLockRequestKeepsTheEarlierRequestsQueuePosition(t *testing.T) {
 	going := func(lock, after string) *trivetpb.Command {
 		c := acquire(lock, "B again", 2000, 5000)
 		c.GetLockAcquire().Continues = []byte(after)
@@ -52,7 +52,7 @@ func TestLockRequestTakesOverEarlierWait(t *testing.T) {
 }
 
 // A cancellation names its request, so it does not affect a later one that has taken over the position.
-func TestLockCancelIgnoresTakenOverWait(t *testing.T) {
+func TestCancelingALockRequestDoesNotCancelItsContinuation(t *testing.T) {
 	s := New()
 	apply(t, s, levelEntry(levelContinues))
 	a := fine(t, s, 0, acquire("l", "A", 60_000, 0)).GetLock().Holder

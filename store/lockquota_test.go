@@ -11,7 +11,7 @@ import (
 )
 
 // Locks may take an eighth of the quota. Keys do not count towards that.
-func TestLocksHaveAShareOfTheQuota(t *testing.T) {
+func TestLocksAreLimitedToAnEighthOfTheQuota(t *testing.T) {
 	const quota = 16 << 20
 	s := NewOfLevel(Level)
 	apply(t, s, quotaEntry(1, quota))

@@ -11,7 +11,7 @@ import (
 
 // Below levelYears, every command rejects a TTL over a day, with the same text as older releases. From then on,
 // such TTLs are exact to the millisecond.
-func TestTTLsBeyondADayNeedTheirLevel(t *testing.T) {
+func TestTTLsLongerThanADayAreRefusedBelowLevelYears(t *testing.T) {
 	const long = dayMS + 1
 	pool := putPool("b", 1)
 	pool.GetPoolPut().TtlMs = long

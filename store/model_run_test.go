@@ -29,8 +29,8 @@ type heldView struct {
 	raw   []byte
 }
 
-// TestStoreIsTheModel compares the store with the model under random entries, Views, snapshots and restores.
-func TestStoreIsTheModel(t *testing.T) {
+// TestStoreMatchesTheModelUnderRandomOperations compares the store with the model under random entries, Views, snapshots and restores.
+func TestStoreMatchesTheModelUnderRandomOperations(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		mc := &machine{m: newModel(), stores: [2]*Store{New(), allLarge(New())}}
 		defer func() {

@@ -31,7 +31,7 @@ func withCachedResult(t *testing.T, level uint64, result *trivetpb.Result) []byt
 // A backup with deeply nested results is rejected, because decoding them could overflow the stack. Below
 // levelBounded, the first releases restore it, so all members must. Snapshots of that state must then stay
 // readable at later levels.
-func TestBackupWithDeeplyNestedResult(t *testing.T) {
+func TestBackupWithADeeplyNestedResultIsRefusedFromLevelBounded(t *testing.T) {
 	for _, level := range []uint64{0, 1, levelBounded} {
 		file := withCachedResult(t, min(level, 1), nestedResult(60))
 		_, err := New().CheckBackup(bytes.NewReader(file), 0)

@@ -95,7 +95,7 @@ func handOver(t testing.TB, s *Store, pool string) (moved int) {
 	return 0
 }
 
-func TestAPoolIsBalancedOnceItHasSettled(t *testing.T) {
+func TestPoolRebalancesItsPartitionsAfterTheSettleDelay(t *testing.T) {
 	s := pooled(t, 12)
 	fine(t, s, 0, join("b", "one", "h:1"))
 	require.Equal(t, "one=12", shares(s, "b"), "what nobody owns is given at once")
@@ -233,7 +233,7 @@ func TestExpiredInstanceLosesPartitions(t *testing.T) {
 	}
 }
 
-func TestPoolJoinWithDuplicateIDOrAddress(t *testing.T) {
+func TestPoolJoinReplacesTheInstanceAtItsAddressButRefusesADuplicateID(t *testing.T) {
 	s := pooled(t, 4)
 	one := fine(t, s, 0, join("b", "one", "h:1")).GetPool()
 	refused(t, s, 0, trivetpb.Code_POOL_NOT_FOUND, join("other", "one", "h:1"))
@@ -349,7 +349,7 @@ func TestPoolPutKeepsOmittedSettings(t *testing.T) {
 }
 
 // One Expire frees a limited number of partitions, however many pools are due.
-func TestExpireBoundsPoolWork(t *testing.T) {
+func TestOneExpireCommandFreesALimitedNumberOfPoolPartitions(t *testing.T) {
 	s := New()
 	apply(t, s, levelEntry(LevelPools))
 	const pools, partitions = 6, MaxPartitions
@@ -369,14 +369,14 @@ func TestExpireBoundsPoolWork(t *testing.T) {
 	}
 }
 
-func TestPoolsNeedTheirLevel(t *testing.T) {
+func TestCreatingAPoolIsRefusedBelowLevelPools(t *testing.T) {
 	s := New()
 	refused(t, s, 0, trivetpb.Code_BAD_REQUEST, putPool("b", 1))
 	apply(t, s, levelEntry(LevelPools))
 	fine(t, s, 0, putPool("b", 1))
 }
 
-func TestInvalidPoolCommands(t *testing.T) {
+func TestInvalidPoolCommandsAreRejected(t *testing.T) {
 	long := strings.Repeat("x", 300)
 	for name, change := range map[string]func(c *trivetpb.PoolJoin){
 		"the pool's name must be":             func(c *trivetpb.PoolJoin) { c.Pool = []byte("a/b") },

@@ -69,7 +69,7 @@ func TestHeldPoolInstanceRejoinsDrained(t *testing.T) {
 	require.Empty(t, contents(view(t, s, 0)))
 }
 
-func TestPoolDeleteCompletesAfterTheEntrysWorkIsSpent(t *testing.T) {
+func TestPoolDeleteCompletesEvenIfItsEntryHasReachedTheWorkLimit(t *testing.T) {
 	s := storeAt(t, Level)
 	fillStore(t, s, EntryWork/keyWork, func(i int) *trivetpb.Op { return putOp(fmt.Sprint("old/", i), "") })
 	for _, c := range []*trivetpb.Command{putPool("b", 256), join("b", "one", "h:1"), join("b", "two", "h:2"), holdInstance("b", "two")} {

@@ -20,7 +20,7 @@ import (
 // releases must stay in the source while upgrades from those levels are supported; new wording needs a later
 // level. The golden file has the texts of all problems that can be cached, including every error about a
 // restored file.
-func TestEarlyProblemTextsAreUnchanged(t *testing.T) {
+func TestProblemTextsOfLevel1AreStillInTheSource(t *testing.T) {
 	texts := map[string]bool{}
 	files, err := filepath.Glob("*.go")
 	require.NoError(t, err)
@@ -94,7 +94,7 @@ func TestProblemTextsAreNotInTheHash(t *testing.T) {
 
 // Sizes are the same on a member that reaches the new level with its log, and on one that was
 // restored from a snapshot of the old level.
-func TestProblemTextsCountUpToTheEntryThatRaisesTheLevel(t *testing.T) {
+func TestCachedProblemTextsAreNoLongerChargedOnceTheLevelIsRaised(t *testing.T) {
 	s := refuser(t, 1)
 	open := view(t, s, 0)
 	before, records := s.Stats(), rawRecords(t, open)
@@ -119,7 +119,7 @@ func TestProblemTextsCountUpToTheEntryThatRaisesTheLevel(t *testing.T) {
 }
 
 // A backup from an earlier level has the old sizes; the restored state has the new ones.
-func TestRestoreRecountsResultsAtCurrentLevel(t *testing.T) {
+func TestRestoreRecomputesCachedResultSizesAtTheCurrentLevel(t *testing.T) {
 	file := snapshotOf(t, refuser(t, 1)).Bytes()
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(levelDetailUncounted))

@@ -28,7 +28,7 @@ func receiveJobs(t testing.TB, s *Store, limit, maxAttempts uint32) *trivetpb.Re
 	return fine(t, s, 0, opCommand(receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q"), Limit: limit, MaxAttempts: maxAttempts}))).GetReceive()
 }
 
-func TestQueuesFollowKeysThatClientsWrite(t *testing.T) {
+func TestQueueStateReflectsJobKeysThatClientsWriteDirectly(t *testing.T) {
 	s := dataStore(t)
 	fine(t, s, 0, opCommand(putOp("queues/q/jobs/old", "")), opCommand(putOp("queues/q/jobs/"+strings.Repeat("x", MaxJobIDBytes+1), "")), opCommand(putOp("queues/q", "")))
 	require.Empty(t, receiveJobs(t, s, 1, 0).Jobs, "there is no payload")
@@ -44,7 +44,7 @@ func TestQueuesFollowKeysThatClientsWrite(t *testing.T) {
 	require.Empty(t, infos)
 }
 
-func TestACommandWritesAJobKeyOnce(t *testing.T) {
+func TestTxnCannotWriteAKeyOfAJobThatItAlsoEnqueues(t *testing.T) {
 	s := dataStore(t)
 	id := func(n int) string { return fmt.Sprintf("%016x-%016x", s.Revision()+1, n) }
 	refused(t, s, 0, trivetpb.Code_DUPLICATE_KEY, opCommand(txnOp(enqueueOp("q", "", 0), putOp("queues/q/data/"+id(0), ""))))
@@ -55,7 +55,7 @@ func TestACommandWritesAJobKeyOnce(t *testing.T) {
 	require.Equal(t, want, string(results[1].GetJob().Id), "an ID in use is skipped")
 }
 
-func TestAFullStoreDrainsItsQueues(t *testing.T) {
+func TestJobsCanBeReceivedNackedAndAckedInAFullStore(t *testing.T) {
 	s := dataStore(t)
 	do(t, s, enqueueOp("q", "1", 0), enqueueOp("q", "2", 0))
 	setQuota(t, s, s.Stats().Bytes)
@@ -71,7 +71,7 @@ func TestAFullStoreDrainsItsQueues(t *testing.T) {
 	require.Equal(t, []uint64{0, 0}, []uint64{s.Stats().Bytes, s.Stats().Leases})
 }
 
-func TestAReceiveIsBounded(t *testing.T) {
+func TestReceiveLimitsItsPayloadBytesAndDeadLetteredJobs(t *testing.T) {
 	s := dataStore(t)
 	for i := range MaxDeadPerReceive + 1 {
 		id := fmt.Sprintf("0-%03d", i)
@@ -180,7 +180,7 @@ func TestFailedJobsTakeNoRoomFromOtherWrites(t *testing.T) {
 	}
 }
 
-func TestAttemptsWithoutJobsCountTowardTheQuota(t *testing.T) {
+func TestAttemptCounterKeysWithoutAJobCountTowardTheQuota(t *testing.T) {
 	s := storeAt(t, Level)
 	setQuota(t, s, 20_000)
 	fillWith(t, s, func(i int) *trivetpb.Op { return putOp(fmt.Sprint("queues/q/tries/", i), "1") })

@@ -8,7 +8,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestNoDeadLetterExpiresUnderAReplacedRetention(t *testing.T) {
+func TestExtendingRetentionKeepsDeadLettersPastTheirOldDeadline(t *testing.T) {
 	const letters = 20
 	survivors := func(level, retentionMS uint64) int {
 		s := storeAt(t, level)

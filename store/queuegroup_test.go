@@ -16,7 +16,7 @@ func nackOf(j *trivetpb.Job, text string) *trivetpb.Op {
 	return op
 }
 
-func TestGroupsAndFairRetriesBeginAtTheirLevel(t *testing.T) {
+func TestJobGroupsAndRetryingBehindNewJobsBeginAtLevelGroups(t *testing.T) {
 	s := dataStore(t)
 	refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(txnOp(groupOp("a", "", 0))))
 	do(t, s, enqueueOp("q", "failing", 0), enqueueOp("q", "new", 0), putOp("queues/q/data/x", ""), putOp("queues/q/group/x", "mine"), deleteOp("queues/q/data/x"))
@@ -43,7 +43,7 @@ func TestDeletingAnyKeyOfAJobLeavesItsGroupRunning(t *testing.T) {
 	}
 }
 
-func TestErrorsOfJobsDoNotFillTheStore(t *testing.T) {
+func TestErrorTextsOfFailedJobsDoNotFillTheStore(t *testing.T) {
 	for _, capped := range []bool{false, true} {
 		s := storeAt(t, LevelGroups)
 		if capped {

@@ -12,7 +12,7 @@ import (
 )
 
 // trivet load writes neighboring keys concurrently, and starts again after an interruption.
-func TestLoadedGroupsKeepTheirOrder(t *testing.T) {
+func TestJobGroupKeepsItsOrderWhenItsKeysAreLoadedOutOfOrder(t *testing.T) {
 	const jobs = 20
 	for seed := range uint64(20) {
 		r, source, s := rand.New(rand.NewPCG(seed, 0)), storeAt(t, Level), storeAt(t, Level)
@@ -45,7 +45,7 @@ func TestLoadedGroupsKeepTheirOrder(t *testing.T) {
 	}
 }
 
-func TestADeadLetterWithoutItsTTLGetsTheRetention(t *testing.T) {
+func TestDeadLetterLoadedWithoutATTLExpiresAfterTheQueuesRetention(t *testing.T) {
 	s := storeAt(t, Level)
 	do(t, s, settingOp(trivetpb.JobOp_RETAIN, 1000), putOp("queues/q/data/1", ""), putOp("queues/q/dead/1", retainedPrefix+"1000"))
 	fine(t, s, 0, expire())

@@ -363,7 +363,7 @@ func (m *queueModel) requireEqual() {
 	requireDerivedSound(m.t, st)
 }
 
-func TestGroupsAndAttemptsMatchTheModel(t *testing.T) {
+func TestJobGroupsAndAttemptsMatchTheQueueModel(t *testing.T) {
 	longtest.Skip(t)
 	for seed := range uint64(6) {
 		m := &queueModel{Rand: rand.New(rand.NewPCG(seed, 8)), t: t, s: storeAt(t, LevelGroups)}

@@ -11,7 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestQueueControlBeginsAtItsLevel(t *testing.T) {
+func TestPauseRetentionAndUniqueJobsNeedLevelQueueControl(t *testing.T) {
 	s, unique := storeAt(t, LevelGroups), enqueueOp("q", "", 0)
 	unique.GetEnqueue().Unique = []byte("u")
 	for _, op := range []*trivetpb.Op{

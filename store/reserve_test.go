@@ -225,7 +225,7 @@ func TestMemoryReserveRejectsNothingThatFitBeforeUpgrade(t *testing.T) {
 }
 
 // Tiny queues reserve more memory than they count as live data.
-func TestTinyQueuesKeepTheirQuotaAndDrain(t *testing.T) {
+func TestTinyQueuesCanFillTheBaseQuotaAndStillBeDrained(t *testing.T) {
 	kinds := itemKinds()
 	k := kinds[len(kinds)-1]
 	s := k.newStore(t, LevelReserve)
@@ -240,7 +240,7 @@ func TestTinyQueuesKeepTheirQuotaAndDrain(t *testing.T) {
 	require.EqualValues(t, ballastBytes, s.Stats().Bytes)
 }
 
-func TestFailingJobsLeaveTheRoomForOtherWrites(t *testing.T) {
+func TestJobsAwaitingARetryDoNotReduceTheFreeAutomaticQuota(t *testing.T) {
 	k := itemKind{queue: func(int) string { return "q" }, ops: func(_ int, value string) []*trivetpb.Op { return []*trivetpb.Op{enqueueOp("q", value, 0)} }}
 	s := k.newStore(t, LevelReserve)
 	setAutomaticQuota(t, s, LevelReserve)

@@ -21,7 +21,7 @@ func uploadAll(id uint64, file []byte, chunkBytes int) (commands []*trivetpb.Com
 	return append(commands, restoreCommit(id, uint64(len(file))))
 }
 
-func TestRestoringThroughTheLog(t *testing.T) {
+func TestRestoreCommitReplacesTheStateWithTheUploadedBackup(t *testing.T) {
 	// The state that is backed up.
 	old := New()
 	fine(t, old, 5000, seedMarker(1), opCommand(putOp("a", "0")), opCommand(putOp("a", "1")), opCommand(putOp("gone", "")), opCommand(deleteOp("gone")))

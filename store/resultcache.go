@@ -103,7 +103,7 @@ func resultBytes(r *trivetpb.Result) uint64 {
 }
 
 // resultBytesWithDetail is resultBytes below levelDetailUncounted. At those levels a problem's text counts
-// toward the state, so the texts must never change (TestEarlyProblemTextsAreUnchanged).
+// toward the state, so the texts must never change (TestProblemTextsOfLevel1AreStillInTheSource).
 func resultBytesWithDetail(r *trivetpb.Result) uint64 {
 	if r.Problem == nil {
 		switch o := r.Result.(type) {

@@ -90,7 +90,7 @@ func manyPuts(n int) (ops []*trivetpb.Op) {
 
 // Only small results are cached in encoded form. That affects neither their charge nor what a retry gets, even
 // in a full page.
-func TestCachedResultsAroundEncodingLimit(t *testing.T) {
+func TestCachedResultsAreChargedAndReplayedAlikeWhetherEncodedOrNot(t *testing.T) {
 	longtest.Skip(t)
 	s := New()
 	session := opened(t, s, 60_000, false)
@@ -303,7 +303,7 @@ func largeStore(t *testing.T) *Store {
 }
 
 // The session accepts commands again after an ack.
-func TestFullSessionRejectsInsteadOfEvicting(t *testing.T) {
+func TestSessionWithAFullResultCacheRejectsCommandsUntilAnAck(t *testing.T) {
 	s := largeStore(t)
 	session, other, node := opened(t, s, 60_000, false), opened(t, s, 60_000, false), opened(t, s, 60_000, true)
 	n, p := fullOf(t, s, func(c *trivetpb.Command, n uint64) *trivetpb.Command { return in(c, session, n, 0) })
@@ -440,8 +440,8 @@ func TestResultCacheMatchesMap(t *testing.T) {
 	}
 }
 
-// TestSnapshotsWhileSessionsWrite is for the race detector.
-func TestSnapshotsWhileSessionsWrite(t *testing.T) {
+// TestViewSnapshotIsStableDuringConcurrentSessionWrites is for the race detector.
+func TestViewSnapshotIsStableDuringConcurrentSessionWrites(t *testing.T) {
 	s := New()
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryRevisions: 30}))
 	id := opened(t, s, 60_000, true)
@@ -497,7 +497,7 @@ func TestViewKeepsItsCachedResults(t *testing.T) {
 	}
 }
 
-func TestCachedResultDoesNotPinOthers(t *testing.T) {
+func TestCachedResultsAreCopiesOfTheResultsThatApplyReturns(t *testing.T) {
 	s := New()
 	id := opened(t, s, 60_000, false)
 	put := putOp("a", "")

@@ -92,7 +92,7 @@ func TestAnotherTokenNameCanOpenSessionsInAFullTable(t *testing.T) {
 	require.Nil(t, open(bank, 1))
 }
 
-func TestFreeingATokenNameLeavesOtherNamesResources(t *testing.T) {
+func TestReleasingOneTokenNamesResourcesKeepsThoseOfOtherNames(t *testing.T) {
 	full := fullShares(t)
 	s := restored(t, full)
 	require.Equal(t, full.state.shares, s.state.shares)
@@ -108,7 +108,7 @@ func TestFreeingATokenNameLeavesOtherNamesResources(t *testing.T) {
 	require.EqualValues(t, 2, s.state.shares[sharedLocks].Held("bank"), "its waiter got the lock")
 }
 
-func TestIdempotencyKeysAreScopedByName(t *testing.T) {
+func TestIdempotencyKeysAreScopedByTokenName(t *testing.T) {
 	add := func(key string) *trivetpb.Command { return under(opCommand(addOp("n", 1)), key, "add") }
 	other := func() *trivetpb.Command { return by(bank, under(opCommand(addOp("n", 1)), "old", "other")) }
 	s := teams(t, levelFair-1)
@@ -137,7 +137,7 @@ func TestScopedIdempotencyKeysKeepTheirSortOrder(t *testing.T) {
 	}
 }
 
-func TestAPoolReaderWritesOnlyItsOwnReports(t *testing.T) {
+func TestTokenThatReadsAPoolMayWriteOnlyItsOwnFollowerKeys(t *testing.T) {
 	const prefix = "pools/p/followers/"
 	s := teams(t, levelFair-1)
 	fine(t, s, 0, by(balancer, followerPut("lb", 0)), by(viewer, putText(prefix+"old", "anything")))
@@ -159,7 +159,7 @@ func TestAPoolReaderWritesOnlyItsOwnReports(t *testing.T) {
 		by(viewer, deleteCommand(prefix+"own")), by(shop, deleteCommand(prefix+"lb")))
 }
 
-func TestFollowerEntriesEndWithTheLastTokenOfTheirName(t *testing.T) {
+func TestPoolFollowerKeysAreDeletedWithTheLastAPITokenOfTheirOwner(t *testing.T) {
 	for _, level := range []uint64{LevelMeter - 1, LevelMeter} {
 		s := storeAt(t, level)
 		reads := &trivetpb.AccessRule{Kind: access.Pools, Right: access.Read}

@@ -79,9 +79,9 @@ func testRoundTrip(t *testing.T, s *Store) {
 	}
 }
 
-// TestEveryBrokenSnapshotIsRefused: every truncation, every flipped bit, and additional bytes at
+// TestEveryTruncatedBitFlippedOrExtendedSnapshotIsRefused: every truncation, every flipped bit, and additional bytes at
 // the end.
-func TestEveryBrokenSnapshotIsRefused(t *testing.T) {
+func TestEveryTruncatedBitFlippedOrExtendedSnapshotIsRefused(t *testing.T) {
 	longtest.Skip(t)
 	file := snapshotOf(t, fullStore(t)).Bytes()
 	s := New()

@@ -51,7 +51,7 @@ func (x *series) next() float64 {
 }
 
 // A snapshot is correct whatever changed since the last one, even if that change is already compacted.
-func TestASnapshotCopiesOnlyWhatHasNotChanged(t *testing.T) {
+func TestSnapshotCopiesOnlyUnchangedPiecesFromThePreviousSnapshot(t *testing.T) {
 	x, r := newSeries(t, "v"), rand.New(rand.NewPCG(1, 2))
 	require.Greater(t, x.next(), 0.9)
 	const rounds = 200

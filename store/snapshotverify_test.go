@@ -15,7 +15,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestWriteVerifiedAcceptsExactlyWhatLoads(t *testing.T) {
+func TestWriteVerifiedRejectsCorruptAndTruncatedSnapshots(t *testing.T) {
 	s := fullStore(t)
 	for i, key := range []string{"long/a", "long/a", "long/b", "long/c", "long/d"} { // values that are not copied
 		do(t, s, putOp(key, strings.Repeat(key, 1000-i)))
@@ -35,7 +35,7 @@ func TestWriteVerifiedAcceptsExactlyWhatLoads(t *testing.T) {
 	require.ErrorIs(t, s.verifyOwn(nil), ErrSnapshotUnloadable, "the reader panics")
 }
 
-func TestAFailedWriteIsNotAFailedVerification(t *testing.T) {
+func TestWriteVerifiedDoesNotReportAWriteErrorAsAnUnloadableSnapshot(t *testing.T) {
 	s := fullStore(t)
 	r, full := io.Pipe()
 	r.CloseWithError(io.ErrShortWrite)

@@ -279,9 +279,9 @@ func TestAppendingToAReturnedValueDoesNotModifyTheStore(t *testing.T) {
 	require.NotNil(t, item.Value)
 }
 
-// TestReadersWhileApplying is for the race detector: point reads, Views of old revisions, snapshots
+// TestConcurrentReadersSeeConsistentStateWhileEntriesAreApplied is for the race detector: point reads, Views of old revisions, snapshots
 // and counts, while a writer compacts all the time.
-func TestReadersWhileApplying(t *testing.T) {
+func TestConcurrentReadersSeeConsistentStateWhileEntriesAreApplied(t *testing.T) {
 	s := New()
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryRevisions: 20}))
 	done := make(chan struct{})

@@ -9,7 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// TestStoreIsTheModel covers the behavior of nested txns. These tests cover their limits.
+// TestStoreMatchesTheModelUnderRandomOperations covers the behavior of nested txns. These tests cover their limits.
 
 // txnsIn wraps an operation in the given number of txns.
 func txnsIn(depth int, op *trivetpb.Op) *trivetpb.Op {

@@ -136,7 +136,7 @@ func TestIncrementalSnapshotVerificationHidesNoError(t *testing.T) {
 	}
 }
 
-func TestFramesOfEveryKindAreVerified(t *testing.T) {
+func TestWriteVerifiedAcceptsIncompressibleAndHighlyCompressibleValues(t *testing.T) {
 	s, source := storeAt(t, Level), rand.NewChaCha8([32]byte{})
 	incompressible := make([]byte, maxPieceFrameBytes/3)
 	for range 4 { // the versions of one key, in a frame that is not buffered

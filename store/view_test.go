@@ -36,7 +36,7 @@ func TestAnIteratorDoesNotHoldUpTheWriter(t *testing.T) {
 	}
 }
 
-func TestViewsShareACopyUntilSomethingChanges(t *testing.T) {
+func TestViewsShareOneKeyTreeUntilAKeyIsAddedOrRemoved(t *testing.T) {
 	s := New()
 	do(t, s, putOp("a", "1"))
 	one, two := view(t, s, 0), view(t, s, 0)

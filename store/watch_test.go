@@ -137,7 +137,7 @@ func TestWatchReturnsChanges(t *testing.T) {
 	requireNoWatches(t, s)
 }
 
-func TestNotifyCallsOnceWhenThereIsMore(t *testing.T) {
+func TestWatcherNotifyCallsBackOnceWhenEventsAreAvailable(t *testing.T) {
 	s := New()
 	calls := make([]int, 5)
 	var all []*Watcher
@@ -198,7 +198,7 @@ func TestWatchRejectsUnavailableRevision(t *testing.T) {
 }
 
 // A watcher that keeps up does not need a history as long as an entry.
-func TestWatchKeepsUpWithAShortHistory(t *testing.T) {
+func TestWatcherGetsAllEventsOfAnEntryThatExceedsTheRetainedHistory(t *testing.T) {
 	s := New()
 	keepRevisions(t, s, 1)
 	w := mustWatch(t, s, nil, 0)
@@ -210,7 +210,7 @@ func TestWatchKeepsUpWithAShortHistory(t *testing.T) {
 
 // A lagging watcher reads the history while that reaches back far enough, and then fails permanently with
 // COMPACTED.
-func TestWatchThatFallsBehind(t *testing.T) {
+func TestLaggingWatcherReadsTheHistoryOrFailsOnceItIsCompacted(t *testing.T) {
 	s := New()
 	s.watches.ring.maxFrames = 2
 	keepRevisions(t, s, 10)

@@ -258,7 +258,7 @@ func (m *watchMachine) readSome(t *rapid.T, w *heldWatcher, limit int) {
 
 // For the race detector: watchers of any speed run concurrently with a writer. Each matches the log, or gets
 // COMPACTED and restarts.
-func TestWatchersWithConcurrentWriter(t *testing.T) {
+func TestWatchersMatchTheChangeLogDuringConcurrentWrites(t *testing.T) {
 	log, s := newChangeLog(), New()
 	s.watches.ring.maxFrames = 40
 	s.watches.readChanges = 16

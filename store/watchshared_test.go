@@ -10,7 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestWatchersOfTheHistoryShareALargeRevision(t *testing.T) {
+func TestWatchersThatCatchUpShareTheEventsOfALargeRevision(t *testing.T) {
 	s := New()
 	for i := range 2 * readChanges {
 		mustApply(t, s, putText(fmt.Sprintf("k%04d", i), ""))
@@ -28,7 +28,7 @@ func TestWatchersOfTheHistoryShareALargeRevision(t *testing.T) {
 	require.Nil(t, frameOf("other"))
 }
 
-func TestWatchersCatchUpInTurnsWithoutHoldingUpWrites(t *testing.T) {
+func TestWatcherWaitsForACatchUpSlotWithoutBlockingWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New()
 		mustApply(t, s, putText("k", ""))

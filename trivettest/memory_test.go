@@ -17,7 +17,7 @@ import (
 )
 
 // In a synctest bubble, a TTL of a minute passes instantly. It does not expire early across a leader change.
-func TestTimeIsVirtualInABubble(t *testing.T) {
+func TestTTLExpiresOnTimeAcrossALeaderChangeInASynctestBubble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, ctx := trivettest.Start(t, trivettest.InMemory()), t.Context()
 		c, began := cluster.Client(), time.Now()

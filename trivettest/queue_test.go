@@ -17,7 +17,7 @@ import (
 	"trivet/trivettest"
 )
 
-func TestOneJobCostsAtMostOneReceivePerMember(t *testing.T) {
+func TestOneJobCausesAtMostOneReceiveProposalPerMemberWithManyWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := trivettest.Start(t, trivettest.InMemory())
 		ctx, cancel := context.WithCancel(t.Context())

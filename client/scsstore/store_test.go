@@ -43,7 +43,7 @@ func TestASessionEndsAtItsExpiry(t *testing.T) {
 	})
 }
 
-func TestACommitAfterTheLogoutHasNoEffect(t *testing.T) {
+func TestCommitDoesNotRecreateADeletedSession(t *testing.T) {
 	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, s *scsstore.Store) {
 		_, err := cluster.Client().Put(t.Context(), "sessions2", []byte("unrelated"))
 		require.NoError(t, err)
@@ -73,7 +73,7 @@ func TestMalformedTokenFindsNoSessionButAnOutageIsAnError(t *testing.T) {
 	})
 }
 
-func TestALogoutSucceedsInAFullStore(t *testing.T) {
+func TestDeletingASessionSucceedsWhenTheStorageQuotaIsFull(t *testing.T) {
 	withStore(t, func(t *testing.T, _ *trivettest.Cluster, s *scsstore.Store) {
 		token := "a"
 		for ; s.Commit(token, []byte("x"), time.Now().Add(time.Minute)) == nil; token += "a" {

@@ -22,7 +22,7 @@ import (
 	"trivet/internal/longtest"
 )
 
-func TestBoundCertificatesAuthenticateOnBothPorts(t *testing.T) {
+func TestCertificateBoundToATokenAuthenticatesOnTheHTTPAndEtcdAPIs(t *testing.T) {
 	longtest.Skip(t)
 	s, ctx := newSecuredSite(t), t.Context()
 	etcdURL := "https://" + s.api(2)

@@ -11,7 +11,7 @@ import (
 )
 
 // A member that serves its own removal stops right after responding, so it cannot list the remaining members.
-func TestARemovalSucceedsThoughTheMembersCannotBeListed(t *testing.T) {
+func TestClusterRemoveSucceedsEvenIfListingMembersAfterwardsFails(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodDelete {
 			http.NotFound(w, r)

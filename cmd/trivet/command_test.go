@@ -71,7 +71,7 @@ type failingWriter struct{}
 func (failingWriter) Write([]byte) (int, error) { return 0, errors.New("no room") }
 
 // The carriage return is not stripped, because a directory with that name may already hold a member's data.
-func TestACarriageReturnInAVariableIsKeptWithAWarning(t *testing.T) {
+func TestCarriageReturnInAnEnvironmentVariableIsKeptWithAWarning(t *testing.T) {
 	t.Setenv("TRIVET_DATA", "d\r")
 	cmd, _, err := newRoot().Find([]string{"serve"})
 	require.NoError(t, err)

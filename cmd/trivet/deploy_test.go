@@ -42,7 +42,7 @@ func TestDeploymentsUseKnownFlagsAndVariables(t *testing.T) {
 	}
 }
 
-func TestBackupManifestSetsKnownVariables(t *testing.T) {
+func TestBackupAndRestoreManifestsSetOnlyKnownEnvironmentVariables(t *testing.T) {
 	for _, c := range []struct{ file, command, variable string }{{"backup.yaml", "backup run", "TRIVET_TO"}, {"restore.yaml", "restore", "TRIVET_FROM"}} {
 		command, _, err := newRoot().Find(strings.Fields(c.command))
 		require.NoError(t, err)

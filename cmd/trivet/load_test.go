@@ -38,7 +38,7 @@ func loadInto(t *testing.T, cluster *trivettest.Cluster, path, stdin string) (st
 	return status, stderr.String(), counted
 }
 
-func TestAFileWithAnOversizedRowChangesNothing(t *testing.T) {
+func TestLoadWritesNothingIfItsFileHasAnOversizedRow(t *testing.T) {
 	cluster, path := trivettest.Start(t, trivettest.Nodes(1)), filepath.Join(t.TempDir(), "keys.csv")
 	for why, line := range map[string]string{
 		"the key is":    strings.Repeat("k", store.MaxKeyBytes+1) + ",1",

@@ -92,7 +92,7 @@ func TestLongRunningCommandsSurviveABrokenLogOutput(t *testing.T) {
 	}
 }
 
-func TestEveryEntryOfTheServicesListIsACommand(t *testing.T) {
+func TestListOfLongRunningCommandsNamesOnlyExistingCommands(t *testing.T) {
 	for _, path := range services {
 		cmd, _, err := newRoot().Find(strings.Fields(path)[1:])
 		require.NoError(t, err)

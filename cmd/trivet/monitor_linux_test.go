@@ -130,7 +130,7 @@ func TestChildProcessesDieWhenTheirStarterCloses(t *testing.T) {
 }
 
 // A real member has the monitor's slack, and still dies with the thread that started it.
-func TestMemberSetsMonitorSlackAndDiesWithItsParent(t *testing.T) {
+func TestMemberRaisesTheSysmonTimerSlackAndDiesWithItsParent(t *testing.T) {
 	if hosttune.Slack() != hosttune.UsualSlack {
 		t.Skip("somebody has set the slack")
 	}
@@ -168,12 +168,12 @@ func TestMemberSetsMonitorSlackAndDiesWithItsParent(t *testing.T) {
 }
 
 // A slack that was set explicitly is kept.
-func TestCalmMonitorKeepsAnExplicitSlack(t *testing.T) {
+func TestCalmMonitorKeepsAnExplicitlySetTimerSlack(t *testing.T) {
 	_, lines := slackOf(t, "set before")
 	require.True(t, slices.ContainsFunc(lines, func(l string) bool { return strings.Contains(l, "own 70000") }), lines)
 }
 
-func TestOnlyServeArgumentsStartAMember(t *testing.T) {
+func TestIsNodeIsTrueOnlyForTheServeCommand(t *testing.T) {
 	require.True(t, isNode([]string{"trivet", "serve", "--dir", "d"}))
 	for _, args := range [][]string{nil, {"trivet"}, {"trivet", "dev"}, {"trivet", "put", "serve", "1"}} {
 		require.False(t, isNode(args), args)

@@ -17,7 +17,7 @@ import (
 )
 
 // pool run --joins removes an instance as soon as it dies, without waiting for its TTL.
-func TestDeadInstanceThatJoinedByItselfIsRemoved(t *testing.T) {
+func TestPoolRunWithJoinsRemovesTheInstanceWhenItsProcessDies(t *testing.T) {
 	longtest.Skip(t)
 	dir, port, binary := t.TempDir(), testports.Block(t), buildServiceb(t)
 	cluster := trivettest.Start(t)

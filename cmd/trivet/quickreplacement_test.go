@@ -14,7 +14,7 @@ import (
 
 // The client's member list is newer than its refresh interval throughout, so only the removed member can
 // tell it where to go.
-func TestABusyClientFollowsAQuickReplacementOfAllMembers(t *testing.T) {
+func TestClientWritesSucceedWhileTheOnlyMemberIsQuicklyReplaced(t *testing.T) {
 	longtest.Skip(t)
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()

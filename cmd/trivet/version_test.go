@@ -12,7 +12,7 @@ import (
 	"trivet/store"
 )
 
-func TestEveryBuildHasTheReleaseNumber(t *testing.T) {
+func TestUntaggedBuildsGetAVersionBasedOnTheCurrentRelease(t *testing.T) {
 	v := "v" + number + ".0"
 	for module, want := range map[string]string{
 		"":                                   v,

@@ -194,7 +194,7 @@ func TestPoolReadPermissionCoversOnlyThatPoolsKeys(t *testing.T) {
 	require.NotNil(t, token.One(Locks, []byte("pools/b/settings"), Read))
 }
 
-func TestAdminMetricsAndOwnershipChecks(t *testing.T) {
+func TestAdminTokenPassesAdminMetricsAndOwnerChecksThatOthersFail(t *testing.T) {
 	plain := New(&trivetpb.APIToken{Id: 1, Name: "plain", Rules: all()})
 	metrics := New(&trivetpb.APIToken{Id: 1, Name: "monitor", Metrics: true})
 	admin := New(&trivetpb.APIToken{Id: 1, Name: "admin", Admin: true})

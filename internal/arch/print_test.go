@@ -13,7 +13,7 @@ import (
 
 // Server code must use log/slog instead of printing, because an application may embed a member, and owns the
 // standard streams.
-func TestServersDoNotPrint(t *testing.T) {
+func TestServerPackagesDoNotPrintToStandardStreamsOrExit(t *testing.T) {
 	banned := map[string]func(name string) bool{
 		"fmt": func(name string) bool { return strings.HasPrefix(name, "Print") },
 		"log": func(name string) bool { return name != "Logger" },

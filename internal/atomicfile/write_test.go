@@ -67,7 +67,7 @@ func TestFailedWriteChangesNothing(t *testing.T) {
 	require.Equal(t, map[string]string{"f": "old"}, contents(t, dir))
 }
 
-func TestExclusiveWriteNeverReplaces(t *testing.T) {
+func TestExclusiveWriteNeverReplacesAnExistingFile(t *testing.T) {
 	noHardLinks := func(_, _ string) error { return syscall.EPERM }
 	for _, linkFunc := range []func(_, _ string) error{os.Link, noHardLinks} {
 		replace(t, &link, linkFunc)

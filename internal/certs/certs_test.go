@@ -140,7 +140,7 @@ func TestAPICertificatesAreRenewed(t *testing.T) {
 }
 
 // A replaced certificate is used for new connections as soon as it is valid.
-func TestChangedFilesAreReloaded(t *testing.T) {
+func TestChangedCertificateFilesAreReloadedOnlyIfValid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(now))
 		f := open(t, newCluster(t), "n1")
@@ -294,7 +294,7 @@ func TestCraftedMemberIDCannotImpersonateAnotherMember(t *testing.T) {
 
 // The clocks of a replica and of the signing voter may be days apart. The new certificate is then due at once,
 // and must not be renewed in a tight loop.
-func TestRenewalPausesWhenClocksDiffer(t *testing.T) {
+func TestClockSkewDoesNotCauseATightRenewalLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(now))
 		dir := newCluster(t)
@@ -322,7 +322,7 @@ func TestAnUnreadableDirectoryCountsAsExisting(t *testing.T) {
 	require.True(t, Exists(filepath.Join(file, "certs")))
 }
 
-func TestOnlyRootMayShareAKeyWithAGroup(t *testing.T) {
+func TestGroupReadableKeyFileIsAcceptedOnlyIfOwnedByRoot(t *testing.T) {
 	path := t.TempDir() + "/tls.key"
 	require.NoError(t, os.WriteFile(path, nil, 0o600))
 	root := os.Geteuid() == 0

@@ -47,7 +47,7 @@ func TestRenewalAfterACARotationUsesTheNewCA(t *testing.T) {
 	require.NoError(t, server.Certificate().Leaf.CheckSignatureFrom(from.CA.Cert))
 }
 
-func TestAStuckLockStopsNeitherAStartNorARenewal(t *testing.T) {
+func TestStuckDirectoryLockDoesNotPreventCertificateLoadingOrRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := open(t, newCluster(t), "n1")
 		unlock, err := dirlock.Lock(t.Context(), f.Dir)

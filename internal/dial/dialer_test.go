@@ -78,7 +78,7 @@ func TestCachedAddressesAreUsedOnlyIfTheNameServerFails(t *testing.T) {
 	})
 }
 
-func TestEveryAddressIsTried(t *testing.T) {
+func TestDialFallsBackToTheNextResolvedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		require.Equal(t, "a:1", attempt(fakeDialer(t, fakeLookup(0, nil, "silent", "closed", "a"))))
 		require.Contains(t, attempt(fakeDialer(t, fakeLookup(0, nil, "closed", "silent"))), "refused")
@@ -99,7 +99,7 @@ func TestBackupNameServerIsUsedOnlyIfTheFirstIsSlow(t *testing.T) {
 	})
 }
 
-func TestDialsRotateWithinThePreferredFamily(t *testing.T) {
+func TestDialsRotateAmongAddressesOfThePreferredIPFamily(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := fakeDialer(t, fakeLookup(0, nil, "a", "::1", "b"))
 		require.Equal(t, []string{"a:1", "b:1", "a:1"}, []string{attempt(d), attempt(d), attempt(d)})

@@ -48,7 +48,7 @@ func TestHeavyUsersAreReportedNearTheLimit(t *testing.T) {
 	require.Equal(t, []Usage{{"slots", "shop", 41, 80}, {"slots", "", 10, 80}}, HeavyUsers(b))
 }
 
-func TestWaitEndsWithAReleaseOrItsContext(t *testing.T) {
+func TestWaitReturnsWhenEnoughUnitsAreReleasedOrItsContextExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := NewBudget("slots", 8)
 		exhaust(b, "shop")

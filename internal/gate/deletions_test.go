@@ -76,7 +76,7 @@ func TestADeletedRangeIsLoggedWithTheRevisionToRestore(t *testing.T) {
 	require.Regexp(t, fmt.Sprintf(`msg="may have deleted a range of keys" prefix=k{256}… restore_to=%d\n`, before), s.log.String())
 }
 
-func TestRoutineDeletionsNeitherFloodTheLogNorHideOthers(t *testing.T) {
+func TestRangeDeletionLogIsRateLimitedButShowsNewPrefixesAndLargerDeletions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newDeletionSite()
 		for i := range 100 {

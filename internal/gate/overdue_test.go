@@ -99,7 +99,7 @@ func withBacklogNode(t *testing.T, test func(*testing.T, *backlogNode)) {
 	})
 }
 
-func TestAnUncontendedReadWaitsOnlyForItsOwnOverdueKeys(t *testing.T) {
+func TestUncontendedReadWaitsOnlyForDeletionOfExpiredKeysInItsRange(t *testing.T) {
 	withBacklogNode(t, func(t *testing.T, n *backlogNode) {
 		require.Zero(t, n.latency(t, "none/", 0))
 		require.Zero(t, n.proposals.Load())
@@ -107,7 +107,7 @@ func TestAnUncontendedReadWaitsOnlyForItsOwnOverdueKeys(t *testing.T) {
 	})
 }
 
-func TestReadersOfTheSameOverdueKeysShareProposals(t *testing.T) {
+func TestReadersOfTheSameExpiredKeysShareDeletionProposals(t *testing.T) {
 	withBacklogNode(t, func(t *testing.T, n *backlogNode) {
 		const readers, commits = 20, 30
 		var all sync.WaitGroup
@@ -119,7 +119,7 @@ func TestReadersOfTheSameOverdueKeysShareProposals(t *testing.T) {
 	})
 }
 
-func TestSmallReadsDoNotWaitBehindLargeOnes(t *testing.T) {
+func TestReadsWithFewExpiredKeysDoNotWaitBehindReadsWithMany(t *testing.T) {
 	withBacklogNode(t, func(t *testing.T, n *backlogNode) {
 		const readers = 30
 		n.startLargeReads(t.Context(), readers)
@@ -134,7 +134,7 @@ func TestSmallReadsDoNotWaitBehindLargeOnes(t *testing.T) {
 	})
 }
 
-func TestRefusedDeletionsOfOverdueKeysBackOff(t *testing.T) {
+func TestDeletionOfExpiredKeysBacksOffWhileTheNodeIsOverloaded(t *testing.T) {
 	withBacklogNode(t, func(t *testing.T, n *backlogNode) {
 		n.overloaded.Store(true)
 		time.AfterFunc(10*maxOverduePause, func() { n.overloaded.Store(false) })
@@ -143,7 +143,7 @@ func TestRefusedDeletionsOfOverdueKeysBackOff(t *testing.T) {
 	})
 }
 
-func TestFailedReadsDoNotBlockLaterOnes(t *testing.T) {
+func TestReadsThatFailWhileDeletingExpiredKeysDoNotBlockLaterReads(t *testing.T) {
 	for _, code := range []trivetpb.Code{trivetpb.Code_TIMEOUT, trivetpb.Code_NO_LEADER} {
 		withBacklogNode(t, func(t *testing.T, n *backlogNode) {
 			ctx, cancel := context.WithCancel(t.Context())

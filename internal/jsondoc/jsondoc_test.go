@@ -33,7 +33,7 @@ func parsed(t testing.TB, text string) *Document {
 }
 
 // The results are part of the state machine, so the golden file must never change.
-func TestBehaviorMatchesTheGoldenFile(t *testing.T) {
+func TestParseEncodeMergeAndSetResultsMatchTheGoldenFile(t *testing.T) {
 	var out bytes.Buffer
 	patch := parsed(t, `{"gone":null,"new":{"x":null,"y":1},"a":{"n":2}}`)
 	for _, s := range samples {
@@ -239,7 +239,7 @@ func TestStringScannerHandlesEveryByteAtEveryOffset(t *testing.T) {
 	}
 }
 
-func TestOnlyEqualNamesAreDuplicates(t *testing.T) {
+func TestOnlyEqualNamesInTheSameObjectAreDuplicates(t *testing.T) {
 	names := []string{``, `a`, `\u0061`, `axbxc`, `aybyc`, `a\u0078bxc`, `é`, `\u00e9`}
 	for _, a := range names {
 		for _, b := range names {

@@ -21,7 +21,7 @@ func example() []byte {
 }
 
 // The format must never change, because backups store it.
-func TestTheFormatIsGolden(t *testing.T) {
+func TestStreamEncodingMatchesTheGoldenBytes(t *testing.T) {
 	b := example()
 	require.Equal(t, golden, hex.EncodeToString(b)[:len(golden)])
 }

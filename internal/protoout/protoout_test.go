@@ -38,7 +38,7 @@ func (e encoded) MarshalToSizedBufferVT(b []byte) (int, error) {
 }
 
 // The buffer's spare capacity is zero, enough for the tag and the length, or more than needed.
-func TestAGeneratedMessageFollowsItsLength(t *testing.T) {
+func TestMessageAppendsALengthDelimitedFieldWithAnySpareCapacity(t *testing.T) {
 	for _, size := range []int{0, 1, 200} {
 		content := bytes.Repeat([]byte("v"), size)
 		for _, room := range []int{0, 2, 1000} {
@@ -49,7 +49,7 @@ func TestAGeneratedMessageFollowsItsLength(t *testing.T) {
 }
 
 // The sizes lie around those at which the length of the content, or of one of the messages, takes a byte more. The guesses are too low, too high and right.
-func TestNestedMessagesGetTheirLengths(t *testing.T) {
+func TestNestedMessageLengthPrefixesAreCorrectAtVarintBoundaries(t *testing.T) {
 	random := make([]byte, 1<<21+1)
 	rand.NewChaCha8([32]byte{}).Read(random)
 	for _, edge := range []int{1 << 7, 1 << 14, 1 << 21} {

@@ -9,12 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestAnIdleBlockStaysReserved(t *testing.T) {
+func TestReservedPortBlockCannotBeReservedAgain(t *testing.T) {
 	_, err := reserveAt(Block(t))
 	require.ErrorIs(t, err, syscall.EADDRINUSE)
 }
 
-func TestABlockWithAListenerIsNotReserved(t *testing.T) {
+func TestPortBlockWithAPortInUseCannotBeReserved(t *testing.T) {
 	first, release, err := Reserve()
 	require.NoError(t, err)
 	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", first+BlockSize-1))

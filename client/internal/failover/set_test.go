@@ -104,7 +104,7 @@ func TestHealthReportsOfAnIsolatedMemberAreIgnored(t *testing.T) {
 	})
 }
 
-func TestBehindABalancerOnlyLongPollsAtUnhealthyMembersMove(t *testing.T) {
+func TestLongPollBehindABalancerFailsOverOnlyIfItsMemberIsUnhealthy(t *testing.T) {
 	withSet(t, func(t *testing.T, f *fixture) {
 		moved := make(chan string, 4)
 		for _, member := range []string{"", "a", "b", "c"} {

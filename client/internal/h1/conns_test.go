@@ -256,7 +256,7 @@ func TestAnExchangeEndsWhenItIsInterrupted(t *testing.T) {
 
 // An exchange that is interrupted before it starts sends nothing, and interrupting a finished one has no
 // effect. Neither harms the connection, which another exchange may be using.
-func TestInterruptOutsideAnExchangeKeepsTheConn(t *testing.T) {
+func TestInterruptBeforeOrAfterAnExchangeLeavesTheConnReusable(t *testing.T) {
 	s := serveScript(t, []string{fine, fine})
 	cs := newConns(t, Config{})
 	mine := errors.New("mine")

@@ -10,7 +10,7 @@ import (
 )
 
 // seal counts a write that began before it. A later write sends nothing and is not counted.
-func TestASealedConnSendsNothing(t *testing.T) {
+func TestSealRejectsLaterWritesAndCountsWritesInProgress(t *testing.T) {
 	c := &countedConn{}
 	c.begun.Add(1) // a write in progress
 	require.EqualValues(t, 1, c.seal())

@@ -32,7 +32,7 @@ func TestMergeRewritesOnlyWhatChanged(t *testing.T) {
 }
 
 // Each element is a string of members that the type knows. A stored element also has its position in "x".
-func TestUnknownJSONFieldsStayWithTheirArrayElement(t *testing.T) {
+func TestMergeNeverMovesUnknownFieldsToAnotherArrayElement(t *testing.T) {
 	array := func(elements []string, unknown bool) []byte {
 		var list []child
 		for i, members := range elements {

@@ -14,7 +14,7 @@ import (
 )
 
 // The parts of an item are those of the store, whatever its bytes are.
-func TestItemJSON(t *testing.T) {
+func TestItemIsEncodedAsJSONWithOrWithoutItsValue(t *testing.T) {
 	it := store.Item{Key: "k\x7f\u2028", Value: []byte{0, '\\', '/'}, CreateRevision: 1, ModRevision: 2, Version: 3, Lease: 4}
 	require.Equal(t, `{"key":"k`+"\x7f\u2028"+`","value":"\u0000\\/","create_revision":1,"mod_revision":2,"version":3,"lease":4}`, string(appendItem(nil, it, TextValues)))
 	require.Equal(t, string(appendItem(nil, it, TextValues)), string(appendProtoItem(nil, it.Proto(), TextValues)))
@@ -45,7 +45,7 @@ func (c *collector) Spill(b []byte) []byte {
 	return b[:0]
 }
 
-func TestAnItemInPiecesHasTheSameBytes(t *testing.T) {
+func TestStreamedAndBufferedItemEncodingsAreIdentical(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
 		alphabet := [][]string{{"a", "é", "😀", `\"`, " "}, {"a", "\x00", "\n", "\t", `"`}, {"\x01"}, {"a", "\xff"}}[random.IntN(4)]

@@ -27,7 +27,7 @@ func writeCalls(t *testing.T) (n int) {
 }
 
 // Over TCP, corked writes take one system call, and a long one is not copied.
-func TestCorkWritesInOneCall(t *testing.T) {
+func TestCorkedWritesTakeOneSystemCall(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer l.Close()

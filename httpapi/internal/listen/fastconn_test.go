@@ -30,7 +30,7 @@ func TestTheDeadlineOfABodyDoesNotApplyToTheNextRequest(t *testing.T) {
 	require.Greater(t, time.Until(s.readBy), time.Minute)
 }
 
-func TestAResponseOfAnyLengthIsOneWrite(t *testing.T) {
+func TestShortAndLongResponsesEachTakeOneWrite(t *testing.T) {
 	sizes := map[string]int{"/v1/kv/short": 1, "/v1/kv/long": 32 << 10}
 	c, s := connect(t, respondWith(func(r *http.Request) string { return strings.Repeat("v", sizes[r.URL.Path]) }), "")
 	for path, size := range sizes {

@@ -45,7 +45,7 @@ func TestOnlyAbandonedShortRequestsAreASignOfOverload(t *testing.T) {
 	}
 }
 
-func TestAHealthCheckIsRecognizedBeforeItsHandshake(t *testing.T) {
+func TestHealthCheckIsRecognizedFromItsTLSClientHello(t *testing.T) {
 	for protocol, short := range map[string]bool{"h2": true, healthCheckProtocol: false} {
 		client, server := net.Pipe()
 		go tls.Client(client, &tls.Config{ServerName: "n1", NextProtos: []string{"http/1.1", protocol}}).Handshake()
@@ -109,7 +109,7 @@ func (s *fakeSockets) open(fd int) (net.Conn, error) {
 
 func (s *fakeSockets) drop(fd int) { s.dropped = append(s.dropped, fd) }
 
-func TestAdmissionIsThrottledOnlyWhileAMemberIsStarved(t *testing.T) {
+func TestAdmissionIsThrottledOnlyWhileAMemberIsStarvedOfCPU(t *testing.T) {
 	for name, stall := range map[string]time.Duration{"healthy": 0, "starved": paceInterval} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

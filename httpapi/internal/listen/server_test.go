@@ -148,7 +148,7 @@ func TestAConnectionLeavesTheFastPathPermanently(t *testing.T) {
 	eventually(t, func() bool { return s.srv.Open() == 0 })
 }
 
-func TestShutdownServesAFirstRequest(t *testing.T) {
+func TestShutdownServesTheFirstRequestOfAnAcceptedConnection(t *testing.T) {
 	c, s := connect(t, Config{}, "")
 	down := make(chan error, 1)
 	go func() { down <- s.srv.Shutdown(t.Context()) }()
@@ -160,7 +160,7 @@ func TestShutdownServesAFirstRequest(t *testing.T) {
 
 // Close must disconnect first, or the handler's error for its canceled context would reach some clients and not
 // others.
-func TestCloseDisconnectsBeforeItCancels(t *testing.T) {
+func TestCloseDisconnectsClientsBeforeCancelingTheirRequests(t *testing.T) {
 	server, client := net.Pipe()
 	defer client.Close()
 	require.NoError(t, server.SetWriteDeadline(time.Unix(1, 0)))

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestAHandlersWriteIsNeverTakenForAnErrorResponse(t *testing.T) {
+func TestHandlerOutputThatResemblesAnHTTPParseErrorIsNotRewritten(t *testing.T) {
 	const fake = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n400 Bad Request"
 	client, server := net.Pipe()
 	defer client.Close()

@@ -13,7 +13,7 @@ func problemOf[T any](_ T, p *trivetpb.Problem) *trivetpb.Problem { return p }
 
 func problemOf2[T, U any](_ T, _ U, p *trivetpb.Problem) *trivetpb.Problem { return p }
 
-func TestEveryBodyIsBoundedAndStrict(t *testing.T) {
+func TestBodyDecodersRejectUnknownFieldsMalformedJSONAndOversizedBodies(t *testing.T) {
 	for valid, decode := range map[string]func(Body) *trivetpb.Problem{
 		`{"ttl":"1s"}`:                    func(b Body) *trivetpb.Problem { return problemOf(LeaseGrant(b)) },
 		`{"ttl":"1m"}`:                    func(b Body) *trivetpb.Problem { return problemOf(SessionOpen(b)) },

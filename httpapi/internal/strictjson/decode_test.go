@@ -8,7 +8,7 @@ import (
 )
 
 // The eight-byte check finds every quote, backslash and control character, regardless of the adjacent bytes.
-func TestPlainCheckFindsEveryByteThatNeedsEscaping(t *testing.T) {
+func TestEightByteScanFindsEveryByteThatNeedsEscaping(t *testing.T) {
 	for _, beside := range []byte{' ', '!', '#', 'A', '[', ']', 0x7f, 0x80, 0xff} {
 		for b := range 256 {
 			for at := range 8 {

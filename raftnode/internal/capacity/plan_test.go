@@ -97,7 +97,7 @@ func TestHistoryShrinksDuringARestartOnlyIfAQuorumLacksSpace(t *testing.T) {
 	}
 }
 
-func TestAMillionOrdersFitInOneAndAHalfGiB(t *testing.T) {
+func TestAutomaticQuotaIs640MiBWith1536MiBOfMemory(t *testing.T) {
 	now := store.Stats{Bytes: 585 << 20, Settings: store.Settings{QuotaBytes: sizing.MaxQuota, Level: store.LevelReserve}}
 	voters := []voterResources{{"n1", &trivetpb.Resources{MemoryLimitBytes: 1536 << 20}, true}}
 	require.EqualValues(t, 640<<20, plannedQuota(Policy{Automatic: true}, now, voters))

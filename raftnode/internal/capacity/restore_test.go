@@ -34,7 +34,7 @@ func TestRestoreOnAnEmptyMemberNeedsThePredictedMemory(t *testing.T) {
 }
 
 // A queue per job reserves three times its live data.
-func TestAFullStoreCanRestoreItsOwnBackupWithAnyReserve(t *testing.T) {
+func TestFullStoreCanRestoreItsOwnBackupWithAnyMemoryReserve(t *testing.T) {
 	for memory := uint64(256 << 20); memory <= 16<<30; memory *= 2 {
 		base := sizing.BaseCapacity(memory, 0)
 		for reserved := uint64(0); reserved <= 3*base; reserved += base / 4 {

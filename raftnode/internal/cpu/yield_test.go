@@ -8,7 +8,7 @@ import (
 )
 
 // There is no yield without a possible gain, nor for a while after a slow one that gained little.
-func TestYielderSkipsUnprofitableYields(t *testing.T) {
+func TestYielderSkipsYieldsForALoneCallerOrAfterASlowYield(t *testing.T) {
 	var y Yielder
 	require.False(t, y.due())
 	y.Before(func() int { t.Error("it yields"); return 0 })

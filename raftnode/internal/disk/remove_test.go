@@ -38,7 +38,7 @@ func TestShrinkerFreesSpaceGradually(t *testing.T) {
 	})
 }
 
-func TestShrinkerKeepsLinkedFiles(t *testing.T) {
+func TestShrinkerDoesNotTruncateAFileThatIsStillLinked(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a")
 	file, err := os.Create(path)
 	require.NoError(t, err)

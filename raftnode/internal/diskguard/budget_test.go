@@ -10,7 +10,7 @@ import (
 	"trivet/internal/sizing"
 )
 
-func TestDiskBudgetFollowsFromTheMeasurement(t *testing.T) {
+func TestPlanDerivesDiskStateAndSizeLimitsFromDiskUsage(t *testing.T) {
 	// Sizes are in MiB. The member's files are its log, its latest snapshot and optional ones.
 	type disk struct{ size, free, log, latest, optional, partial, state, sampled uint64 }
 	type sizes struct{ log, backlog, snapshot, room, restore uint64 }

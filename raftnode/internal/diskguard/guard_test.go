@@ -37,7 +37,7 @@ func newGuard(t *testing.T, limit int64) (*Guard, *fakeMember) {
 	}, m), m
 }
 
-func TestDeletingKeysFreesAFullDisk(t *testing.T) {
+func TestDeletingKeysOnAFullDiskMakesASnapshotDue(t *testing.T) {
 	g, m := newGuard(t, DefaultLogBytes)
 	m.files.LatestBytes = 100 * MiB
 	g.Wrote(100*MiB, 100*MiB, nil)
@@ -104,7 +104,7 @@ func TestAFailedSnapshotIsRetriedOnceDeletesMayHaveMadeItFit(t *testing.T) {
 	require.False(t, retriesAfterFailingAt(state), "nothing was deleted")
 }
 
-func TestADiskThatStaysWithoutFreeSpaceIsFull(t *testing.T) {
+func TestDiskCountsAsFullAfterTwoMeasurementsWithoutFreeSpace(t *testing.T) {
 	g, _ := newGuard(t, DefaultLogBytes)
 	fullWith := func(free uint64) bool {
 		g.update(measurement{free: free, size: 1 << 30, available: free + 3*sizing.SegmentBytes})
@@ -193,7 +193,7 @@ func TestExceededFileSystemQuotaCountsAsAFullDiskForAWhile(t *testing.T) {
 	})
 }
 
-func TestOnlyASnapshotThatCannotFitIsRefused(t *testing.T) {
+func TestPrepareTransferRefusesOnlyASnapshotThatCannotFitOnDisk(t *testing.T) {
 	for _, size := range []uint64{100 * MiB, 1 << 40} {
 		g, _ := newGuard(t, DefaultLogBytes)
 		g.cfg.Space = func() (uint64, uint64) { return 3 * MiB, size }

@@ -161,7 +161,7 @@ func TestADeferredSnapshotKeepsItsJitter(t *testing.T) {
 }
 
 // The log that a failed snapshot did not save still counts, so the retry is not deferred as long again.
-func TestUnsavedLogCountsAfterAFailedSnapshot(t *testing.T) {
+func TestFailedSnapshotDoesNotResetTheCountOfLogBytesSinceTheLastOne(t *testing.T) {
 	const state = 4 * DefaultLogBytes
 	s := newSchedule(DefaultLogBytes)
 	s.applied(state + 1)

@@ -58,7 +58,7 @@ func TestSmallWritesDoNotWaitForQueuedLargeOnes(t *testing.T) {
 }
 
 // The state machine refuses a command whose seq is too far ahead of its session's ack.
-func TestPendingForwardLimitsTheSessionsOpenSeqs(t *testing.T) {
+func TestPendingForwardKeepsUnackedSessionSequenceNumbersWithinTheLimit(t *testing.T) {
 	const maxOpenSeqs = 65_536 // store.MaxOpenSeqs
 	d := newFakeQueue()
 	d.Queue.InFlight, d.MaxBytes, d.leaderIs = MaxInFlight, 1<<30, "n2"

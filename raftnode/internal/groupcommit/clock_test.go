@@ -16,7 +16,7 @@ func (d *fakeQueue) counted(passes time.Duration) time.Duration {
 	return time.Duration(d.Leading().Now()-before) * time.Millisecond
 }
 
-func TestTheClockCountsSlowCommitsButNotStalls(t *testing.T) {
+func TestReplicatedClockAdvancesDuringSlowCommitsButNotDuringStalls(t *testing.T) {
 	for name, seconds := range map[string]struct{ latencies, counted []time.Duration }{
 		"healthy":            {[]time.Duration{0, 1, 0, 1}, []time.Duration{0, 1, 0, 1}},
 		"repeated stalls":    {[]time.Duration{15, 15, 0, 15}, []time.Duration{1, 1, 0, 1}},
@@ -46,7 +46,7 @@ func TestTheClockCountsSlowCommitsButNotStalls(t *testing.T) {
 }
 
 // A paused process proposes nothing, so only the missing tick reveals the pause.
-func TestTheClockStopsInAPausedProcess(t *testing.T) {
+func TestReplicatedClockStopsWhileTheProcessIsPaused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newFakeQueue()
 		d.NextTick = func() (uint64, bool) { return d.highestClockMS + 500, true }

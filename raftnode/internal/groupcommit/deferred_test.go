@@ -80,7 +80,7 @@ func TestADeferredCommandThatMayHaveBeenAppliedKeepsItsSeq(t *testing.T) {
 	require.Equal(t, d.command(t, 0, 0).Seq, d.command(t, 1, 0).Seq)
 }
 
-func TestEveryDeferredProposalGetsItsTurn(t *testing.T) {
+func TestNoDeferredProposalStarvesAmongCompetingCallers(t *testing.T) {
 	for callers := 2; callers <= 12; callers++ {
 		d := newFakeQueue()
 		d.leaderIs = "n2"

@@ -11,7 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestAnExpireIsTheFirstEntryOfItsMillisecond(t *testing.T) {
+func TestExpireCommandPrecedesWritesStampedWithANewMillisecond(t *testing.T) {
 	expire, err := (&trivetpb.Command{Command: &trivetpb.Command_Expire{Expire: &trivetpb.Expire{}}}).MarshalVT()
 	require.NoError(t, err)
 	type entry struct {

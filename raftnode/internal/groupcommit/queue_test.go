@@ -128,7 +128,7 @@ func TestQueueIsBoundedByBytes(t *testing.T) {
 	require.False(t, problem.Unknown)
 }
 
-func TestTimedOutCallerGetsTheKnownOutcome(t *testing.T) {
+func TestTimedOutCommandIsWithdrawnIfQueuedAndUnknownIfInFlight(t *testing.T) {
 	d := newFakeQueue()
 	d.lead(3)
 	under, _ := d.submit(commandsOf(1, 10), false)
@@ -244,7 +244,7 @@ func TestLateStepDownNoticeDoesNotAffectTheCurrentTerm(t *testing.T) {
 	})
 }
 
-func TestCommandsAreForwardedOnlyOnce(t *testing.T) {
+func TestCommandForwardedByAPeerIsNotForwardedAgain(t *testing.T) {
 	d := newFakeQueue()
 	d.leaderIs = "n2"
 	_, problem := d.submit(commandsOf(1, 10), true)
@@ -324,7 +324,7 @@ func TestForwardsAreRetriedUntilTheyHaveResults(t *testing.T) {
 
 // If a caller gives up on a requeued command, it is reported as not applied only if no earlier attempt may have
 // been.
-func TestTimeoutAfterARetryReflectsEarlierAttempts(t *testing.T) {
+func TestRequeuedCommandTimesOutAsUnknownOnlyIfItMayHaveBeenApplied(t *testing.T) {
 	for name, c := range map[string]struct {
 		respond *trivetpb.Result
 		err     error
@@ -504,7 +504,7 @@ func putCommand(key, value string) *trivetpb.Command {
 		Put: &trivetpb.PutOp{Key: []byte(key), Value: []byte(value)}}}}}
 }
 
-func TestAFullQueueAcceptsOtherTokenNames(t *testing.T) {
+func TestQueueFilledByOneTokenStillAcceptsWritesOfAnother(t *testing.T) {
 	d := newFakeQueue()
 	d.TokenName = func(id uint64) string { return []string{1: "shop", 2: "bank"}[id] }
 	_, problem := d.submitAs("shop", []Command{{Data: make([]byte, d.MaxBytes)}}, false)

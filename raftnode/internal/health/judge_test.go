@@ -83,7 +83,7 @@ func TestOnlyAMinorityCanBeSlow(t *testing.T) {
 	require.Empty(t, newCluster(5).run(100, starved, starved, starved))
 }
 
-func TestPausesAreNotSlowness(t *testing.T) {
+func TestBriefProcessPausesDoNotMarkAMemberAsSlow(t *testing.T) {
 	c := newCluster(3)
 	for range 20 {
 		require.Empty(t, c.run(1, machine{cpuWait: 5 * time.Second, write: 5 * time.Second}))

@@ -18,7 +18,7 @@ func TestThrottledMemberIsSlowAtAnyUptime(t *testing.T) {
 	require.Equal(t, map[int]string{0: "cpu"}, c.run(10, throttled, idle, idle))
 }
 
-func TestMemberAtTheSameCPULimitAsItsPeersIsOverloaded(t *testing.T) {
+func TestMemberThrottledAtTheSameCPULimitAsItsPeersIsNotSlow(t *testing.T) {
 	idle := machine{cpuWait: ms, write: ms, cpus: 0.05, cpuLimit: 0.2}
 	require.Empty(t, newCluster(3).run(200, machine{cpuWait: 90 * ms, write: 90 * ms, cpus: 0.2, cpuLimit: 0.2}, idle, idle))
 }
@@ -157,7 +157,7 @@ func TestSlowDiskIsDetectedAgainstPeersOfEarlierReleases(t *testing.T) {
 	require.Equal(t, "disk", s.Verdict().CauseName())
 }
 
-func TestLeadersNetworkIsSlowOnlyIfAQuorumIsMuchFaster(t *testing.T) {
+func TestLeaderNetworkIsJudgedSlowOnlyIfPeersHaveMuchFasterLinks(t *testing.T) {
 	const timeout = 500 * ms
 	for name, c := range map[string]struct {
 		own   time.Duration
@@ -206,7 +206,7 @@ func TestOnlyTheLeaderStartsLinkTrialsAndTheirSizeIsBounded(t *testing.T) {
 	require.False(t, due, "once")
 }
 
-func TestLaggingClearsOnCatchUpWhileTheVerdictRemains(t *testing.T) {
+func TestLaggingIsFalseAfterCatchUpWhileBehindStillReportsLag(t *testing.T) {
 	s := newSubject()
 	s.run(100, s.keepUp)
 	require.False(t, s.Lagging())

@@ -366,7 +366,7 @@ func TestPeerRequestsCloseASilentConnection(t *testing.T) {
 	})
 }
 
-func TestFramesAreReadAsTheyArrive(t *testing.T) {
+func TestReadFrameGrowsItsBufferAsDataArrivesAndRejectsOversizedFrames(t *testing.T) {
 	frame := func(n int, body []byte) *Frames {
 		return &Frames{r: bufio.NewReader(bytes.NewReader(append(binary.BigEndian.AppendUint32(nil, uint32(n)), body...)))}
 	}

@@ -89,7 +89,7 @@ func TestTLSHandshakeLimitsUnidentifiedConnections(t *testing.T) {
 }
 
 // A member without a certificate says so, instead of letting the caller wait.
-func TestTLSIsRefusedWithoutACertificate(t *testing.T) {
+func TestMemberWithoutACertificateRefusesTLSDialsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, other := portPair(t, memnet.New())
 		n2 := other("c1", "n2")

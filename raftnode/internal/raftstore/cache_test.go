@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestEntryCacheHoldsTheNewest(t *testing.T) {
+func TestEntryCacheKeepsTheNewestEntriesWithinItsCountAndByteLimits(t *testing.T) {
 	var c entryCache
 	for i := uint64(5); i < 5000; i++ {
 		c.add(&raft.Log{Index: i, Data: make([]byte, 10)})

@@ -175,7 +175,7 @@ func TestPoisonedLogTerminatesRaftsReader(t *testing.T) {
 }
 
 // Readers other than raft get applied entries, and ErrGone for compacted ones.
-func TestLogReadServesCallersOtherThanRaft(t *testing.T) {
+func TestLogReadDistinguishesCompactedMissingAndCorruptEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := memdisk.New()
 		g, failed := guarded(d)

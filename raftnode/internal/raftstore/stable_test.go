@@ -75,7 +75,7 @@ func TestStableReadsTheVoteOfAnEarlierVersion(t *testing.T) {
 	})
 }
 
-func TestStableBelongsToOneMember(t *testing.T) {
+func TestStableStoreRefusesAClaimByAnotherMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := NewStable(memdisk.New(), "stable.db", func(error) {})
 		require.NoError(t, err)

@@ -55,7 +55,7 @@ func TestQueuedEntriesAreReadAtOnceAndSyncedTogether(t *testing.T) {
 	})
 }
 
-func TestOtherLogChangesDrainTheWriteQueueFirst(t *testing.T) {
+func TestTruncationsSnapshotsAndDirectWritesDrainTheWriteQueueFirst(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(g *Log) error
 		last   int

@@ -28,7 +28,7 @@ func TestPollWaitFollowsTheRoundTrip(t *testing.T) {
 }
 
 // The order lists each voter of the configuration once, and is stable.
-func TestPollOrderFollowsTheConfiguration(t *testing.T) {
+func TestPollOrderListsTheOtherVotersWithResponsiveOnesFirst(t *testing.T) {
 	p := poll{}
 	server := func(id string, s raft.ServerSuffrage) raft.Server {
 		return raft.Server{ID: raft.ServerID(id), Suffrage: s}

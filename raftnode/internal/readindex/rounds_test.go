@@ -34,7 +34,7 @@ func heldRounds(ctx context.Context) (*rounds, chan time.Duration, *atomic.Uint6
 }
 
 // A reader returns exactly at its deadline, and within lateAfter of a cancellation.
-func TestSlowRoundsHonorDeadlinesAndCancellation(t *testing.T) {
+func TestReaderHonorsItsDeadlineAndCancellationDuringASlowRound(t *testing.T) {
 	const never = time.Hour
 	for name, row := range map[string]struct {
 		rounds       []time.Duration // the duration of each round

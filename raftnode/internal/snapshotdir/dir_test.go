@@ -163,7 +163,7 @@ func TestEveryBitFlipInMetaIsDetectedOrHarmless(t *testing.T) {
 	}
 }
 
-func TestMetaSavedByAnEditorIsAccepted(t *testing.T) {
+func TestMetaFileWithAByteOrderMarkAndExtraWhitespaceIsAccepted(t *testing.T) {
 	d := open(t, t.TempDir())
 	id := take(t, d, 1, nil)
 	path := filepath.Join(d.pathOf(id), metaName)
@@ -203,7 +203,7 @@ func TestCorruptMetaOfAnOlderSnapshotIsHarmless(t *testing.T) {
 	}
 }
 
-func TestACopyIsIgnoredButARenamedSnapshotIsReported(t *testing.T) {
+func TestOpenIgnoresACopiedSnapshotButRejectsARenamedOne(t *testing.T) {
 	d := open(t, t.TempDir())
 	first := take(t, d, 5, nil)
 	require.NoError(t, os.CopyFS(d.pathOf(first+".bak"), os.DirFS(d.pathOf(first))))
@@ -233,7 +233,7 @@ func TestLaterSnapshotWinsAtTheSameIndex(t *testing.T) {
 	}
 }
 
-func TestASnapshotThatFailsLeavesNothing(t *testing.T) {
+func TestFailedOrCanceledSnapshotLeavesNoDirectory(t *testing.T) {
 	d := open(t, t.TempDir())
 	kept := begin(t, d, 1)
 	finish(t, kept, nil)

@@ -113,7 +113,7 @@ func TestAppendAckWaitsForTheLeadersAndFollowersSyncs(t *testing.T) {
 }
 
 // raft never sees a commit index beyond the request. HeardCommit does, but only with the frame codec.
-func TestRaftSeesNoCommitIndexBeyondTheRequest(t *testing.T) {
+func TestCommitIndexPassedToRaftIsCappedAtTheRequestsLastEntry(t *testing.T) {
 	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
 		req, sent := request(5), make(chan error, 1)
 		req.LeaderCommitIndex = 50

@@ -80,7 +80,7 @@ func TestLeaderKeepsItsLeaseWhileItsHeartbeatsWaitForACPU(t *testing.T) {
 	})
 }
 
-func TestSilentFollowersEndTheLeaseOnTime(t *testing.T) {
+func TestLeaderStepsDownAtLeaseExpiryIfItsFollowersAreSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader, tr := leadWithGuard(t)
 		tr.silent.Store(true)

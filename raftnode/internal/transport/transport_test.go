@@ -115,7 +115,7 @@ func TestAVoterThatIsDownIsDialedOnce(t *testing.T) {
 }
 
 // raft runs before NewRaft returns. Its messages must wait until then, because resolving an address needs raft.
-func TestNothingIsSentBeforeSetState(t *testing.T) {
+func TestOutgoingRaftRPCsBlockUntilSetStateOrClose(t *testing.T) {
 	for name, send := range map[string]func(*Transport) error{
 		"pre-vote": func(tr *Transport) error {
 			return tr.RequestPreVote("n2", "", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{})

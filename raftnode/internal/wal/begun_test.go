@@ -76,7 +76,7 @@ func TestWALDetectsALostNewestSegment(t *testing.T) {
 
 // A process is killed before it has synced a segment's first batch, and the power fails while the next start syncs it. The batch
 // was never acknowledged, so the start after that must not miss it.
-func TestWALRecordsASegmentOnlyOnceItIsSynced(t *testing.T) {
+func TestWALOpensAfterPowerLossDiscardsASegmentsUnsyncedFirstBatch(t *testing.T) {
 	dir := t.TempDir()
 	disk := &powerFiles{VFS: fs.New(), files: map[string]*powerFile{}}
 	files := segmentFiles{VFS: disk, syncData: disk.syncData}
@@ -102,7 +102,7 @@ func (m unnotingMeta) SetStable(key, value []byte) error {
 	return m.MetaStore.SetStable(key, value)
 }
 
-func TestWALFailsABatchIfItsSegmentCannotBeRecorded(t *testing.T) {
+func TestWALFailsABatchIfItsSegmentCannotBeRecordedInTheMetaDB(t *testing.T) {
 	l, err := openOver(t.TempDir(), hclog.NewNullLogger(), unnotingMeta{&metadb.BoltMetaDB{}}, fs.New(), smallSegment, &begunSegment{})
 	require.NoError(t, err)
 	defer l.Close()

@@ -105,7 +105,7 @@ func TestDirectIOIsRefusedOnTmpfs(t *testing.T) {
 }
 
 // One ring serves several files in turn, as it does the segments of a log.
-func TestDirectFilesShareOneRing(t *testing.T) {
+func TestConcurrentDirectWritesSucceedThroughOneSharedRing(t *testing.T) {
 	d, _, path := directFor(t)
 	var wg sync.WaitGroup
 	for i := range 4 {

@@ -77,7 +77,7 @@ func unevenEntry(i uint64) *raft.Log {
 
 // Direct and buffered writes produce identical files, sealed or active, even across a reopen. The entries can
 // be read at any time.
-func TestWALDirectIOWritesIdenticalFiles(t *testing.T) {
+func TestWALDirectAndBufferedIOWriteIdenticalSegments(t *testing.T) {
 	for name, direct := range directWays(t) {
 		t.Run(name, func(t *testing.T) {
 			files := segmentFiles{VFS: fs.New(), syncData: fdatasync}
@@ -125,7 +125,7 @@ func TestWALDirectIOWritesIdenticalFiles(t *testing.T) {
 }
 
 // Direct I/O also writes zeros ahead, once per step.
-func TestWALDirectIOWritesZerosAhead(t *testing.T) {
+func TestWALDirectIOZeroFillsTheSegmentAheadOfItsBatches(t *testing.T) {
 	for _, length := range []int{9000, zeroBatch - 3000} {
 		const size = 12*zeroStep - 1000
 		dir := t.TempDir()
@@ -217,7 +217,7 @@ func (f *failingDirect) write(at, end int64, parts ...[]byte) error {
 
 // If the file system rejects a direct write, that batch and all later ones use buffered I/O. Any other error
 // fails the batch, and does not affect its replacement.
-func TestWALDirectIOFallsBackOrFailsTheBatch(t *testing.T) {
+func TestWALDirectWriteFallsBackIfUnsupportedButFailsOnADiskError(t *testing.T) {
 	disk := errors.New("a bad disk")
 	for _, err := range []error{errNoDirectIO, disk} {
 		dir := t.TempDir()

@@ -57,7 +57,7 @@ func (f *writtenFile) WriteAt(b []byte, at int64) (int, error) {
 }
 
 // Most batches overwrite zeros, and the zeros never extend a file.
-func TestWALWritesZerosAhead(t *testing.T) {
+func TestWALZeroFillsAheadOfItsBatchesWithoutGrowingTheSegment(t *testing.T) {
 	const segmentBytes, batches = 8*zeroStep - 1000, 150
 	dir := t.TempDir()
 	written := &writtenFiles{VFS: fs.New()}
@@ -79,7 +79,7 @@ func TestWALWritesZerosAhead(t *testing.T) {
 }
 
 // A long batch is not followed by zeros.
-func TestWALWritesNoZerosForLargeBatches(t *testing.T) {
+func TestWALDoesNotZeroFillAfterALargeBatch(t *testing.T) {
 	written := &writtenFiles{VFS: fs.New()}
 	f, err := segmentFiles{VFS: written, syncData: fdatasync}.Create(t.TempDir(), "segment", 8*zeroStep)
 	require.NoError(t, err)

@@ -127,7 +127,7 @@ func stamped(index uint64, data []byte) *raft.Log {
 
 // In a log from a version without marks, corruption is still reported, and a torn batch of frame-like values is
 // still dropped. That holds at the first start and at later ones.
-func TestWALRecoversUnmarkedSegments(t *testing.T) {
+func TestWALDistinguishesTornBatchesFromCorruptionInOldFormatSegments(t *testing.T) {
 	for _, torn := range []bool{false, true} {
 		for starts := range 3 {
 			dir := t.TempDir()

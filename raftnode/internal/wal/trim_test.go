@@ -64,7 +64,7 @@ func TestTruncationReleasesPreallocatedSpace(t *testing.T) {
 	require.Equal(t, 1, files, "trimmed files are not kept for reuse")
 }
 
-func TestCorruptIndexOffsetTrimsNothing(t *testing.T) {
+func TestSegmentWithACorruptIndexOffsetIsNotTrimmed(t *testing.T) {
 	dir := t.TempDir()
 	l := openRoomy(t, dir)
 	defer l.Close()

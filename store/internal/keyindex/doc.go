@@ -12,6 +12,6 @@
 // Reading order: version.go (a value and its metadata in one allocation), chain.go (a key and its versions),
 // record.go (variable-size allocations), tree.go, table.go, warm.go (prefetching).
 //
-// Besides this package's tests, TestStoreIsTheModel in package store compares everything with a naive model,
+// Besides this package's tests, TestStoreMatchesTheModelUnderRandomOperations in package store compares everything with a naive model,
 // with open Views.
 package keyindex

@@ -119,8 +119,8 @@ func TestTableProbingWrapsAround(t *testing.T) {
 	}
 }
 
-// TestKeysWithCollidingHashes: two keys with the same hash stay separate.
-func TestKeysWithCollidingHashes(t *testing.T) {
+// TestTableKeepsKeysWithCollidingHashesSeparate: two keys with the same hash stay separate.
+func TestTableKeepsKeysWithCollidingHashesSeparate(t *testing.T) {
 	var table Table
 	hash := maphash.String(TableSeed, "a")
 	other := NewChain("other")

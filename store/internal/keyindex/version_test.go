@@ -68,10 +68,10 @@ func TestChainCopiesKeysOfEveryLength(t *testing.T) {
 	}
 }
 
-// TestRecordsFitSizeClasses: a record is at least as large as asked, in the next size class of the
+// TestRecordsAreZeroedAndGCScansAtMostTheirFirstWord: a record is at least as large as asked, in the next size class of the
 // allocator. The garbage collector knows that its first word is a pointer and the others are not.
 // In unscanned memory, that pointer keeps nothing alive.
-func TestRecordsFitSizeClasses(t *testing.T) {
+func TestRecordsAreZeroedAndGCScansAtMostTheirFirstWord(t *testing.T) {
 	var kept []unsafe.Pointer
 	hidden := map[unsafe.Pointer]weak.Pointer[[4]int]{}
 	for size := 1; size <= MaxRecord; size++ {

@@ -42,7 +42,7 @@ func settle(t *testing.T, parts []Ownership, ready []Instance, moves int) (moved
 	}
 }
 
-func TestSharesAreFairAndMovesAreFew(t *testing.T) {
+func TestPartitionsAreBalancedByWeightWithTheFewestMoves(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 300 {
 		parts := make([]Ownership, 1+r.IntN(300))
@@ -85,7 +85,7 @@ func TestSharesAreFairAndMovesAreFew(t *testing.T) {
 	}
 }
 
-func TestTheNewestOwnershipsMoveFirst(t *testing.T) {
+func TestReleasePicksTheMostRecentlyAssignedPartitionsFirst(t *testing.T) {
 	parts := []Ownership{{Owner: 1, Token: 7}, {Owner: 1, Token: 9}, {Owner: 1, Token: 3}, {Owner: 1, Token: 5}}
 	ready := []Instance{{Token: 1, Weight: 1}, {Token: 2, Weight: 1}}
 	release, more := Release(parts, slices.Clone(ready), 1)
@@ -100,7 +100,7 @@ func TestTheNewestOwnershipsMoveFirst(t *testing.T) {
 	require.True(t, more)
 }
 
-func TestPartitionsWaitForAnInstance(t *testing.T) {
+func TestAssignLeavesPartitionsUnownedWithoutAReadyInstance(t *testing.T) {
 	Assign(make([]Ownership, 3), nil, func(int, uint64) { t.Error("given to nobody") })
 }
 

@@ -10,7 +10,7 @@ import (
 	"trivet/internal/adminjson"
 )
 
-func TestStatusPrintsOneLinePerHeavyUser(t *testing.T) {
+func TestStatusPrintsOneLinePerTokenNameNearAResourceLimit(t *testing.T) {
 	status := &connect.NodeStatus{Status: adminjson.Status{HeavyUsers: []adminjson.HeavyUser{{Resource: "sessions", Name: "shop", Held: 9, Limit: 10}}}}
 	s := clusterStatus{Nodes: []nodeRow{{Node: "n1", Status: status}, {Node: "n2"}, {Node: "n3", Status: status}}}
 	var out strings.Builder

@@ -259,7 +259,7 @@ func TestCorruptionIsDetected(t *testing.T) {
 }
 
 // The log after the newest snapshot cannot be compared with a later snapshot, so it is verified by a restore.
-func TestTheEndOfTheLogIsVerified(t *testing.T) {
+func TestVerifierChecksLogSegmentsAfterTheNewestSnapshot(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		w.write(40)
 		time.Sleep(time.Minute)
@@ -302,7 +302,7 @@ func TestASnapshotCorruptedInTransitIsReplaced(t *testing.T) {
 }
 
 // A log that does not reproduce the next snapshot is detected, although every object is intact.
-func TestInconsistentLogIsDetected(t *testing.T) {
+func TestArchiverDetectsALogThatDoesNotReproduceTheNextSnapshot(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		w.write(20)
 		time.Sleep(time.Minute)
@@ -377,7 +377,7 @@ func TestOldBackupsExpire(t *testing.T) {
 }
 
 // Restore times follow the leader's clock, even if it is ahead of the archiver's.
-func TestRequestedTimesFollowTheLeadersClock(t *testing.T) {
+func TestRestoreToATimeUsesTheLeadersClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWork(t)
 		w.c.ahead = 5 * time.Minute
@@ -407,7 +407,7 @@ func TestNewerFormatsAreNotReportedAsCorrupt(t *testing.T) {
 	})
 }
 
-func TestEncryptionThatIsTurnedOnStaysOn(t *testing.T) {
+func TestArchiverRefusesToAddUnencryptedBackupsToAnEncryptedArchive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		key, err := age.GenerateX25519Identity()
 		require.NoError(t, err)

@@ -17,7 +17,7 @@ func datedPut(key, value string, unixMS uint64) *trivetpb.Command {
 }
 
 // Overdue keys expire before an entry's commands and between them, each at its own revision.
-func TestARestoreToARevisionIsExactAmongOverdueKeys(t *testing.T) {
+func TestRestoreStopsAtTheExactRevisionIfKeysExpireWithinALogEntry(t *testing.T) {
 	for _, more := range [][]*trivetpb.Command{nil, {put("late", "")}} {
 		state := store.New()
 		_, err := state.Apply(1, &trivetpb.Entry{Commands: []*trivetpb.Command{
@@ -44,7 +44,7 @@ func TestARestoreToARevisionIsExactAmongOverdueKeys(t *testing.T) {
 	}
 }
 
-func TestARestoreStopsBeforeTheExpiriesAfterItsRevision(t *testing.T) {
+func TestRestoreDoesNotApplyKeyExpiriesAfterTheRequestedRevision(t *testing.T) {
 	retried := put("retried", "")
 	retried.IdempotencyKey, retried.Fingerprint = []byte("once"), make([]byte, store.FingerprintBytes)
 	for name, test := range map[string]struct {

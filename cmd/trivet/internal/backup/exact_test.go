@@ -84,7 +84,7 @@ func TestAWrongLeaderClockNeverSelectsTheWrongState(t *testing.T) {
 	})
 }
 
-func TestHarmlessClockStepsLeaveATimeUnambiguous(t *testing.T) {
+func TestRestoreToATimeToleratesSmallClockSkewAndLaterClockJumps(t *testing.T) {
 	scenario(t, "skew between leaders", func(t *testing.T, w *work) {
 		w.backUp(20)
 		w.c.ahead = -5 * time.Second
@@ -118,7 +118,7 @@ func (w *work) busyDay() {
 	w.once()
 }
 
-func TestPrunedAndFailedBackupsDoNotHideTheNewest(t *testing.T) {
+func TestRestoreFindsTheNewestBackupDespitePrunedOrFailedBackups(t *testing.T) {
 	for name, c := range map[string]struct {
 		removed []string
 		index   uint64 // 0 for an error
@@ -155,7 +155,7 @@ func TestPrunedAndFailedBackupsDoNotHideTheNewest(t *testing.T) {
 	}
 }
 
-func TestIndexesChangedAtTheRequestedRevisionAreKept(t *testing.T) {
+func TestRestoreKeepsAnIndexCreatedOrDroppedAtTheRequestedRevision(t *testing.T) {
 	create := &trivetpb.Command{Command: &trivetpb.Command_IndexCreate{IndexCreate: &trivetpb.IndexSpec{
 		Name: "email", Prefix: []byte("users/"), Fields: []*trivetpb.IndexField{{Field: "/email"}}}}}
 	drop := &trivetpb.Command{Command: &trivetpb.Command_IndexDrop{IndexDrop: &trivetpb.IndexDrop{Name: "email"}}}
@@ -194,7 +194,7 @@ func TestIndexesChangedAtTheRequestedRevisionAreKept(t *testing.T) {
 	}
 }
 
-func TestAClockJumpExpiresNothing(t *testing.T) {
+func TestForwardClockJumpDoesNotExpireBackupsEarly(t *testing.T) {
 	scenario(t, "on the archiver and the leader", func(t *testing.T, w *work) {
 		w.cfg.Keep, w.cfg.Every = 24*time.Hour, time.Minute
 		w.backUp(5)

@@ -119,7 +119,7 @@ func TestRestoreUsesAnyIntactCopy(t *testing.T) {
 	})
 }
 
-func TestCorruptionIsDetectedWithoutTheKey(t *testing.T) {
+func TestCorruptionOfEncryptedBackupsIsDetectedWithoutTheSecretKey(t *testing.T) {
 	for _, dir := range []string{"/full/", "/log/"} {
 		scenario(t, dir, func(t *testing.T, w *work) {
 			w.encrypt()
@@ -162,7 +162,7 @@ func TestMisdatedSnapshotsAffectNeitherScheduleNorExpiry(t *testing.T) {
 	})
 }
 
-func TestExpiryRereadsTheSnapshotThatItReliesOn(t *testing.T) {
+func TestExpireKeepsOlderBackupsIfTheNewerSnapshotIsCorrupt(t *testing.T) {
 	scenario(t, "without the key", func(t *testing.T, w *work) {
 		identities := w.encrypt()
 		w.twoSnapshots()
@@ -176,7 +176,7 @@ func TestExpiryRereadsTheSnapshotThatItReliesOn(t *testing.T) {
 	})
 }
 
-func TestReadOnlyAndPartlyUnreadableTargetsAreHandled(t *testing.T) {
+func TestArchiverFailsOnAReadOnlyTargetButSkipsUnreadableDirectories(t *testing.T) {
 	scenario(t, "read-only", func(t *testing.T, w *work) {
 		w.backUp(5)
 		w.to.readOnly = true

@@ -191,7 +191,7 @@ func TestARunningArchiverDetectsARollbackOrANewCluster(t *testing.T) {
 }
 
 // Earlier releases wrote no anchors.
-func TestAnArchiveWithoutAnchorsContinuesUnlessRolledBack(t *testing.T) {
+func TestArchiveOfAnEarlierReleaseIsExtendedUnlessTheClusterRolledBack(t *testing.T) {
 	for _, rollback := range []bool{false, true} {
 		scenario(t, fmt.Sprint("rollback=", rollback), func(t *testing.T, w *work) {
 			w.write(20)
@@ -311,7 +311,7 @@ func TestCompactionDuringABackupLeavesAReportedGap(t *testing.T) {
 }
 
 // With two archivers, an upload that is delayed across a rollback leaves segments of both histories in one archive.
-func TestRestoreDoesNotJoinSegmentsThatDisagree(t *testing.T) {
+func TestRestoreRejectsLogSegmentsFromDivergentHistories(t *testing.T) {
 	for name, boundary := range map[string]int{"overlapping": 18, "adjacent": 21} {
 		scenario(t, name, func(t *testing.T, w *work) {
 			w.backUp(9)

@@ -64,7 +64,7 @@ func scribble(ctx context.Context, c *client.Client, seed uint64) {
 }
 
 // Restores match GET /v1/snapshot byte for byte, under load and across a leader change, a restart and a restore.
-func TestAnyPointInTimeIsReproduced(t *testing.T) {
+func TestRestoreToALogIndexMatchesALiveSnapshotByteForByte(t *testing.T) {
 	longtest.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := trivettest.Start(t, trivettest.InMemory(), trivettest.History(500))
@@ -126,7 +126,7 @@ func TestAnyPointInTimeIsReproduced(t *testing.T) {
 }
 
 // Every revision can be restored, including those inside a log entry.
-func TestEveryRevisionIsReproduced(t *testing.T) {
+func TestRestoreReproducesRevisionsWithinALogEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWork(t)
 		w.start()

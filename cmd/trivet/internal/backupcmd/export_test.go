@@ -147,7 +147,7 @@ func (w interruptedResponse) Write(p []byte) (int, error) {
 	return n + rest, err
 }
 
-func TestAnExportHasOneRevisionOrFails(t *testing.T) {
+func TestExportReadsAllKeysAtOneRevisionOrFails(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	c := cluster.Client()
 	var rows strings.Builder

@@ -58,7 +58,7 @@ func TestAnInterruptedLoadReportsUnknownOutcomes(t *testing.T) {
 	})
 }
 
-func TestAnUnknownOutcomeOfTheSizeCheckIsNotAnUnknownLoad(t *testing.T) {
+func TestLoadExitsAsUnservedIfItsSizeCheckGetsNoResponse(t *testing.T) {
 	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, l *fileLoad) {
 		cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/batch"), trivettest.Times(1000))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -101,7 +101,7 @@ func execute(t *testing.T, cmd *cobra.Command, in io.Reader, out io.Writer, args
 	return status, errOut.String()
 }
 
-func TestLoadReadsNothingWithoutACluster(t *testing.T) {
+func TestLoadReadsNoInputIfTheClusterIsUnreachable(t *testing.T) {
 	in := strings.NewReader("id\n1\n")
 	status, stderr := execute(t, NewLoad(), in, io.Discard, "-", "--key", "{id}", "--timeout", "100ms", "--endpoints", testports.Address(t))
 	require.Equal(t, cli.ExitUnserved, status, stderr)

@@ -275,7 +275,7 @@ func TestWorkersMayRunDuringALoad(t *testing.T) {
 	}
 }
 
-func TestALoadedJobWaitsForTheHolderOfItsGroup(t *testing.T) {
+func TestLoadedJobWaitsForTheInFlightJobOfItsGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimSite(t)
 		queue := s.Queue("mail")

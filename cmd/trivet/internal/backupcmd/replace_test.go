@@ -148,7 +148,7 @@ func TestTokensAreRestoredOnlyOnRequest(t *testing.T) {
 	require.NotContains(t, s.restore(file), "token")
 }
 
-func TestRevokedTokensStayRevoked(t *testing.T) {
+func TestRestoreDoesNotBringBackRevokedTokens(t *testing.T) {
 	lost, target := newSite(t), t.TempDir()
 	leaked := lost.create(client.NewToken{Name: "leaked"})
 	before, err := lost.Put(t.Context(), "k", nil)
@@ -171,7 +171,7 @@ func TestRevokedTokensStayRevoked(t *testing.T) {
 	require.Equal(t, want, s.tokens())
 }
 
-func TestOverdueKeysCanBeExportedAfterARestore(t *testing.T) {
+func TestKeysThatExpireOnRestoreCanBeExportedAtThePrintedRevision(t *testing.T) {
 	s := newSite(t)
 	notice := regexp.MustCompile(`trivet export PREFIX --revision (\d+)\n`).FindStringSubmatch(s.restore(overdueSnapshot(t, 1).Name()))
 	require.NotNil(t, notice)
@@ -182,7 +182,7 @@ func TestOverdueKeysCanBeExportedAfterARestore(t *testing.T) {
 	require.Contains(t, stderr, "left out the expiry time of 1 key")
 }
 
-func TestExportOfAnEarlierRevision(t *testing.T) {
+func TestExportReadsAnEarlierRevisionUnlessItIsCompacted(t *testing.T) {
 	s, ctx := newSite(t), t.Context()
 	var revision uint64
 	for _, key := range []string{"a", "b", "c"} {

@@ -13,7 +13,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestARestoreReportsWhatIsOverdueBeforeItAsks(t *testing.T) {
+func TestRestoreReportsExpiredKeysAndDueJobsBeforeConfirmation(t *testing.T) {
 	for unixMS, want := range map[uint64]string{1: `^trivet: overdue in this backup: 2 keys, .* and 1 job`, store.MaxUnixMS: `^$`} {
 		file := overdueSnapshot(t, unixMS)
 		var stderr strings.Builder

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestAFullSpoolDirectoryNamesTheFlag(t *testing.T) {
+func TestRestoreSuggestsTheSpoolFlagIfTheSpoolDirectoryIsFull(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT} {
 		f := restoreFlags{replaceFlags: replaceFlags{yes: true}, spool: t.TempDir()}
 		err := f.intoCluster(&cobra.Command{}, func(io.Writer) error { return &os.PathError{Op: "write", Err: errno} }, nil)

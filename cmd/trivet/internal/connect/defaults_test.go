@@ -12,7 +12,7 @@ import (
 )
 
 // "No member is listening" is reported only for calls that got no response.
-func TestNoMemberIsListeningIsReportedOnlyWithoutAResponse(t *testing.T) {
+func TestExplainSaysNoMemberIsListeningOnlyIfNoneResponded(t *testing.T) {
 	at := testports.Address(t)
 	cmd := &cobra.Command{Use: "watch"}
 	AddClusterFlags(cmd)

@@ -56,7 +56,7 @@ func TestKeepSecretMakesOnlyANewEmptyFilePrivate(t *testing.T) {
 	}
 }
 
-func TestCurrentTokenFollowsItsFile(t *testing.T) {
+func TestCurrentTokenRereadsTheTokenFileAndIgnoresInvalidContent(t *testing.T) {
 	first, _ := access.Secret([32]byte{1})
 	second, _ := access.Secret([32]byte{2})
 	path := filepath.Join(t.TempDir(), "token")

@@ -154,7 +154,7 @@ func TestEveryCopyStepKeepsValuesLeasesAndCreationOrder(t *testing.T) {
 	}
 }
 
-func TestMergeRestoresTheOrderOfExistingKeys(t *testing.T) {
+func TestMergeRecreatesExistingKeysInTheSourceCreationOrder(t *testing.T) {
 	c, ctx := newCopier(t), t.Context()
 	c.Merge = true
 	for _, key := range []string{"later", "oldest", "waiter", "holder"} {

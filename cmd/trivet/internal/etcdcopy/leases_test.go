@@ -44,7 +44,7 @@ func (r *renewals) KeepAliveOnce(ctx context.Context, id clientv3.LeaseID) (*cli
 	return r.Lease.KeepAliveOnce(ctx, id)
 }
 
-func TestLiveLeasesAreRenewedForTheirOwners(t *testing.T) {
+func TestHandOverRenewsOnlyLeasesThatAreLiveInTheSource(t *testing.T) {
 	for _, prefix := range []string{"", "k/"} {
 		from, to := cluster(t), cluster(t)
 		renewed := &renewals{Lease: to.Lease}
@@ -98,7 +98,7 @@ func TestALeaseInItsLastSecondKeepsItsKeys(t *testing.T) {
 	require.Equal(t, contents(t, t.Context(), from), contents(t, t.Context(), to))
 }
 
-func TestALostLeaseIsNotRegrantedWithoutItsKeys(t *testing.T) {
+func TestHandOverFailsIfACopiedLeaseIsGoneFromTheDestination(t *testing.T) {
 	from, to := cluster(t), cluster(t)
 	lost := grant(t, from, "leader")
 	c := &Copier{From: from, To: to}
@@ -176,7 +176,7 @@ func TestKeysAreNotAttachedToAnotherLeaseWithTheSameID(t *testing.T) {
 }
 
 // etcd grants TTLs of up to 285 years, which exceeds Trivet's limit.
-func TestAKeylessLeaseThatIsTooLongIsLeftOut(t *testing.T) {
+func TestHandOverSkipsAKeylessLeaseWhoseTTLExceedsTheLimit(t *testing.T) {
 	from, to := cluster(t), cluster(t)
 	long, short := grant(t, from), grant(t, from)
 	from.Lease = told{from.Lease, func(r *clientv3.LeaseTimeToLiveResponse) {

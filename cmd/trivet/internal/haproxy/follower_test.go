@@ -11,7 +11,7 @@ import (
 )
 
 // A new instance receives requests, a draining one only finishes its own, and one that leaves frees its slot.
-func TestInstancesJoinDrainAndLeave(t *testing.T) {
+func TestTrafficAndSlotsTrackInstancesThatJoinDrainAndLeave(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	x, y := startBackend(t, "x"), startBackend(t, "yy")
@@ -239,7 +239,7 @@ func TestRequestsAreRoutedToThePartitionOwner(t *testing.T) {
 	expect("x", "p/67=167")
 }
 
-func TestAnUnmanagedMapCausesAWarning(t *testing.T) {
+func TestAPartitionMapOutsideMapDirCausesAWarning(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, func(s *Settings) { s.Key = "req.hdr(X-Key)" })
 	for dir, warns := range map[string]bool{b.settings.MapDir: false, "": true, t.TempDir(): true} {

@@ -41,7 +41,7 @@ func TestAnOwnershipTokenReachesOnlyThePartitionOwner(t *testing.T) {
 	require.Contains(t, f.log.String(), "a ready instance receives no requests")
 }
 
-func TestEverySpellingOfARoutingKeyHasTheSamePartition(t *testing.T) {
+func TestPercentEncodingDoesNotChangeARoutingKeysPartition(t *testing.T) {
 	t.Parallel()
 	for expression, spellings := range map[string][][]string{
 		"path,field(3,/)": {{"/c/a@b,+c%2Fd/x"}, {"/c/a%40b%2C%2Bc%2fd"}},
@@ -62,7 +62,7 @@ func TestEverySpellingOfARoutingKeyHasTheSamePartition(t *testing.T) {
 
 // A partition is reported as in use until its requests finish, also across a reload, and new requests
 // wait for the next owner.
-func TestRequestsWaitForAHandover(t *testing.T) {
+func TestRequestsForAPartitionBeingHandedOverWaitForTheNextOwner(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, func(s *Settings) { s.Key, s.Wait = "req.hdr(X-Key)", true })
 	x, y := startBackend(t, "x"), startBackend(t, "yy")

@@ -77,7 +77,7 @@ func TestSocketErrorsHaveRemedies(t *testing.T) {
 }
 
 // A request to a hung HAProxy ends with its context.
-func TestAHungSocketHonorsTheContext(t *testing.T) {
+func TestACallToAHungSocketReturnsWhenItsContextIsCanceled(t *testing.T) {
 	t.Parallel()
 	asked, release := make(chan struct{}), make(chan struct{})
 	path := fakeSocket(t, func(string) string {

@@ -206,7 +206,7 @@ func (p *memberProxy) holdWrites() (writers []*tls.Conn) {
 	return writers
 }
 
-func TestAQueuedWriteIsDroppedWhenItsCallerLeaves(t *testing.T) {
+func TestAQueuedWriteIsDroppedWhenItsClientDisconnects(t *testing.T) {
 	// With one member, no write is queued while another member has room.
 	p := startMemberProxy(t, proxyOptions{deadMembers: 2})
 	writers := p.holdWrites()
@@ -227,7 +227,7 @@ func TestAQueuedWriteIsDroppedWhenItsCallerLeaves(t *testing.T) {
 	require.EqualValues(t, crowd, p.arrived.Load())
 }
 
-func TestStalledUploadsBlockNobody(t *testing.T) {
+func TestStalledUploadsDoNotBlockOtherRequests(t *testing.T) {
 	part := strings.Repeat("x", 20000)
 	for name, upload := range map[string]struct {
 		beginning string
@@ -248,7 +248,7 @@ func TestStalledUploadsBlockNobody(t *testing.T) {
 	}
 }
 
-func TestUnfinishedDownloadsBlockNobody(t *testing.T) {
+func TestUnfinishedDownloadsDoNotBlockWrites(t *testing.T) {
 	p := startMemberProxy(t, proxyOptions{})
 	var readers []*tls.Conn
 	for range crowd {
@@ -284,7 +284,7 @@ func TestQueuedWritesBlockNeitherStaleReadsNorWatches(t *testing.T) {
 	}
 }
 
-func TestAFullQueueRejectsUntilItDrains(t *testing.T) {
+func TestLinearizableReadsGet429WhileTheProxyQueueIsFull(t *testing.T) {
 	p := startMemberProxy(t, proxyOptions{deadMembers: 2, burst: 10})
 	for sent := 1; p.queued() < 10; sent++ {
 		p.send("PUT /v1/kv/held", smallBody)

@@ -64,7 +64,7 @@ func TestGCPercentScalesWithProcessorsAndSampleInterval(t *testing.T) {
 }
 
 // Early collections of a small heap do not predict the cost of later ones.
-func TestStartupRecordsTheCostOfItsLastCollection(t *testing.T) {
+func TestGCTunerRecordsTheCostOfTheLastCollectionDuringStartup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		defer debug.SetGCPercent(debug.SetGCPercent(100))
 		var heap heapState
@@ -180,7 +180,7 @@ func startedIf(is bool) Phase {
 
 // GC is disabled while a snapshot is restored. A low allocation rate does not end startup while restoring or
 // opening.
-func TestNothingIsCollectedWhileASnapshotIsRestored(t *testing.T) {
+func TestGCIsDisabledWhileASnapshotIsRestored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		set := debug.SetGCPercent(100)
 		defer debug.SetGCPercent(set)
@@ -209,7 +209,7 @@ func TestNothingIsCollectedWhileASnapshotIsRestored(t *testing.T) {
 }
 
 // Startup ends when the member is ready, when it becomes idle while catching up, or on cancellation.
-func TestStartupGCTuningEnds(t *testing.T) {
+func TestStartupGCTuningEndsWhenStartedIdleOrCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		set := debug.SetGCPercent(100) // restored at the end
 		defer debug.SetGCPercent(set)

@@ -23,7 +23,7 @@ func onThreads(n int, f func()) {
 	done.Wait()
 }
 
-func TestIdleThreadsGetTheDefaultSlackBack(t *testing.T) {
+func TestResetIdleThreadsRestoresTheDefaultTimerSlack(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	const threads = 32
 	// A thread that the kernel has preempted on its way to parking is not idle yet, so a loaded

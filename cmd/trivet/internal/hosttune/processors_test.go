@@ -19,7 +19,7 @@ func (p *processors) sampleRepeatedly(busy float64, samples int) int {
 }
 
 // GOMAXPROCS drops by one after sustained low load, and doubles as soon as the processors are busy.
-func TestProcessorsFollowCPUUsage(t *testing.T) {
+func TestGOMAXPROCSRisesAndFallsWithCPUUsage(t *testing.T) {
 	p := &processors{least: 1, n: 8, most: 8}
 	require.Equal(t, 8, p.sampleRepeatedly(5, 100), "more than barely")
 	require.Equal(t, 8, p.sampleRepeatedly(1, underusedSamples-1))
@@ -50,7 +50,7 @@ func TestProcessorsFollowCPUUsage(t *testing.T) {
 }
 
 // If other processes occupy the CPUs, the member's usage is low but its scheduling delays are long.
-func TestSchedulingDelaysAddProcessors(t *testing.T) {
+func TestLongSchedulingDelaysRaiseGOMAXPROCS(t *testing.T) {
 	p := &processors{least: 1, n: 1, most: 4}
 	require.Equal(t, 1, p.sample(0.4, longWaits))
 	require.Equal(t, 2, p.sample(0.4, longWaits+0.01))

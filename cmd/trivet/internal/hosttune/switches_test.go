@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestEnvironmentDisablesTuning(t *testing.T) {
+func TestGoRuntimeEnvironmentVariablesDisableTheMatchingTuning(t *testing.T) {
 	for _, c := range []struct {
 		name, value        string
 		tunesGC, tunesCPUs bool

@@ -18,7 +18,7 @@ func TestCheckDocument(t *testing.T) {
 	require.ErrorContains(t, CheckDocument([]byte(`{"x":[{"a":{},"\u0061":2}]}`)), `field "a" appears twice`)
 }
 
-func TestSplitEqualsDocumentAndMembers(t *testing.T) {
+func TestSplitAgreesWithTheDocumentAndMembersFunctions(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	pick := func(options ...string) string {
 		token := options[r.IntN(len(options))]

@@ -121,7 +121,7 @@ func TestSpacesAroundACSVFieldAreKeptAndFlagged(t *testing.T) {
 	}, got)
 }
 
-func TestJSONItemsKeepTheirTTLAndDocument(t *testing.T) {
+func TestReadParsesTTLsAndJSONValuesInJSONLines(t *testing.T) {
 	for line, want := range map[string]Pair{
 		`{"key":"a","value":"x","ttl":"30m"}`:               {Value: []byte("x"), TTL: 30 * time.Minute},
 		`{"Key":"a","Value":"x","TTL":1.0005}`:              {Value: []byte("x"), TTL: 1001 * time.Millisecond},
@@ -168,7 +168,7 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-func TestConsulsBase64IsNotLoadedSilently(t *testing.T) {
+func TestBase64ValuesInAConsulExportCauseAnErrorOrWarning(t *testing.T) {
 	const entry = `{"key":"db/port","flags":0,"value":"NTQzMg=="}`
 	_, err := read("[" + entry + "]")
 	require.ErrorContains(t, err, "value64")

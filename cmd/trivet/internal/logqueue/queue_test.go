@@ -31,7 +31,7 @@ func taking(d time.Duration) *output {
 	return &output{before: func() error { time.Sleep(d); return nil }} // virtual
 }
 
-func TestWriteReturnsAfterAFastOutputHasTheLine(t *testing.T) {
+func TestWriteIsSynchronousWhileTheOutputIsFast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		out := taking(10 * time.Microsecond)
 		q := New(out)
@@ -56,7 +56,7 @@ func TestASlowOutputDelaysCallersOnlyBriefly(t *testing.T) {
 	}
 }
 
-func TestABlockedOutputKeepsAuditRecordsAndTheFinalError(t *testing.T) {
+func TestQueueKeepsAuditRecordsAndTheFinalErrorWhileOutputIsBlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		resume := make(chan struct{})
 		out := &output{before: func() error { <-resume; return nil }}
@@ -79,7 +79,7 @@ func TestABlockedOutputKeepsAuditRecordsAndTheFinalError(t *testing.T) {
 	})
 }
 
-func TestEveryLineIsWrittenInOrderOrReported(t *testing.T) {
+func TestEveryLineIsWrittenInOrderOrReportedAsDropped(t *testing.T) {
 	const each = 1000
 	padding := strings.Repeat("x", 8<<10)
 	for seed := range uint64(5) {

@@ -40,7 +40,7 @@ func TestPostgreSQLCopyTextIsDetectedAndUnescaped(t *testing.T) {
 	assertLines(t, copied, Options{}, `1 u/1`, `error: line 2: the JSON has the doubled backslashes of COPY`)
 }
 
-func TestFilesWithTabsAreNotMisreadSilently(t *testing.T) {
+func TestTabSeparatedDialectIsDetectedOrReportedAsAmbiguous(t *testing.T) {
 	null := Options{Null: `\N`}
 	assertLines(t, "id\ts\n1\t\"a\"\"b\"\n2\t\\N\n", null, `2 u/1 {"id":"1","s":"a\"b"}`, `3 u/2 {"id":"2","s":null}`)
 	assertLines(t, "id\ts\n1\t\"a\nb\"\n2\t\\N\n", null, `2 u/1 {"id":"1","s":"a\nb"}`, `4 u/2`)
@@ -120,7 +120,7 @@ func TestMongoDBExtendedJSONIsConvertedOrReported(t *testing.T) {
 	assertLines(t, `{"id":1,"end":{"$date":"2999-01-01T00:00:00Z"}}`, Options{ExpiryColumn: "end", Omit: []string{"end"}}, `1 u/1 expires 32472144000000`)
 }
 
-func TestAnExportSurvivesASpreadsheet(t *testing.T) {
+func TestCSVExportLoadsUnchangedAfterASpreadsheetResavesIt(t *testing.T) {
 	const document = `{"id":"7","zip":"01067","s":"'a"}`
 	for _, columns := range [][]string{{KeyColumn, "id", "zip", "s"}, {"id", "zip", "s"}} {
 		var file strings.Builder
@@ -149,7 +149,7 @@ func TestAnExportSurvivesASpreadsheet(t *testing.T) {
 	assertLines(t, "'90s hit,id\n'Til,1\n", Options{}, `2 u/1 {"'90s hit":"'Til"`)
 }
 
-func TestSelectedColumnsLoadWhateverTheirNames(t *testing.T) {
+func TestColumnNamesWithDigitsOrApostrophesRoundTripInSpreadsheetCSV(t *testing.T) {
 	for _, first := range []string{"a", "2fa", "owner's", "2026", "'a'"} {
 		var file strings.Builder
 		w := Writer{Out: bufio.NewWriter(&file), Format: SpreadsheetCSV, Selected: true}
@@ -229,7 +229,7 @@ func TestRemovingLeadingApostrophesWarnsUnlessRequested(t *testing.T) {
 	assertLines(t, file, Options{Dialect: UnmarkedCSV}, `2 u/1 {"id":"1","s":"'95"}`)
 }
 
-func TestMySQLsEscapesAreNotKeptSilently(t *testing.T) {
+func TestMySQLBackslashEscapesInCSVCauseAWarning(t *testing.T) {
 	const file = "1,\"C:\\\\dir\",\\N\n2,\"one\\\ntwo\",3\n"
 	o := Options{Columns: []string{"id", "s", "n"}, Null: `\N`}
 	assertLines(t, file, o, "1 warning: kept a backslash", `1 u/1 {"id":"1","s":"C:\\\\dir"`, "2 warning: kept a backslash", `2 u/2 {"id":"2","s":"one\\\ntwo"`)
@@ -245,7 +245,7 @@ func TestMySQLsEscapesAreNotKeptSilently(t *testing.T) {
 	assertLines(t, "1\ta\\\tb\\\nc\\\\d\\0e\t\\N\n", o, `1 u/1 {"id":"1","s":"a\u0009b\nc\\d\u0000e","n":null}`)
 }
 
-func TestTheEndMarkerOfPgDumpNamesItsFormat(t *testing.T) {
+func TestPgDumpEndMarkerCausesAHintToUseCopyFormat(t *testing.T) {
 	require.Regexp(t, `2 bad: .*use --format copy`, read("1\tmug\n\\.\n\n\n", Options{Columns: []string{"id", "s"}}))
 	require.Regexp(t, `2 warning: .*use --format copy`, read("1\n\\.\n\n\n", Options{Columns: []string{"id"}}))
 }

@@ -65,7 +65,7 @@ func TestAPostgreSQLCSVExportBecomesTypedDocuments(t *testing.T) {
 `, Options{Types: map[string]Type{"id": Integer, "ok": Boolean, "at": Time, "doc": JSON}, Omit: []string{"secret"}, Null: `\N`}))
 }
 
-func TestEveryLayoutGivesTheSameDocument(t *testing.T) {
+func TestARowYieldsTheSameDocumentInEveryFileFormatAndEncoding(t *testing.T) {
 	for name, c := range map[string]struct {
 		file string
 		line int
@@ -159,7 +159,7 @@ func TestTTLColumnAcceptsDurationsAndTimes(t *testing.T) {
 	})
 }
 
-func TestADateKeepsItsDay(t *testing.T) {
+func TestDateColumnsKeepTheirCalendarDayInAnyTimeZone(t *testing.T) {
 	for _, name := range []string{"Europe/Berlin", "America/Sao_Paulo"} { // the latter skipped this midnight
 		zone, err := time.LoadLocation(name)
 		require.NoError(t, err)
@@ -206,7 +206,7 @@ func TestFastAndSlowPathsReadAJSONLineAlike(t *testing.T) {
 	}
 }
 
-func TestSpreadsheetsKeepTextAsText(t *testing.T) {
+func TestCellsThatASpreadsheetWouldConvertGetALeadingApostrophe(t *testing.T) {
 	cell := func(value string) string {
 		return string(new(Writer).appendCell(nil, []byte(value), needsMark([]byte(value))))
 	}

@@ -42,7 +42,7 @@ func TestRecordsGoToTheMainLogWhileTheAuditFileFails(t *testing.T) {
 	})
 }
 
-func TestOtherLinesDoNotCrowdOutAuditRecords(t *testing.T) {
+func TestAuditRecordsAreKeptWhenTheLogQueueDropsOrdinaryLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader, stderr := io.Pipe()
 		p := &process{serveFlags: &serveFlags{logLevel: &cli.Choice{Value: "debug"}, logFormat: &cli.Choice{Value: "json"}}}

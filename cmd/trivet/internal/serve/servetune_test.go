@@ -11,7 +11,7 @@ type diskUse struct{ direct, snapshot bool }
 func (d diskUse) LogDirect() bool      { return d.direct }
 func (d diskUse) WritesSnapshot() bool { return d.snapshot }
 
-func TestBufferedSyncsAndSnapshotsHoldAProcessor(t *testing.T) {
+func TestHoldsAProcessorIsFalseOnlyForDirectIOWithoutASnapshot(t *testing.T) {
 	require.False(t, holdsAProcessor(diskUse{direct: true}))
 	require.True(t, holdsAProcessor(diskUse{direct: true, snapshot: true}))
 	require.True(t, holdsAProcessor(diskUse{}))

@@ -108,7 +108,7 @@ func TestAccessKeysTakePrecedenceOverARole(t *testing.T) {
 	require.Equal(t, []string{"id "}, i.signers)
 }
 
-func TestCredentialsOutliveAFailedRenewal(t *testing.T) {
+func TestRoleCredentialsStayInUseAfterAFailedRenewal(t *testing.T) {
 	i, to := withRole(t, fullURIVariable+"=URL")
 	require.NoError(t, create(to, "a", nil))
 	i.fault = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }
