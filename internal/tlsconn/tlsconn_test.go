@@ -113,6 +113,9 @@ func TestConcurrentWritesAreNotInterleaved(t *testing.T) {
 	for w := range writers {
 		require.Equal(t, each*size, bytes.Count(got, []byte{byte(w)}))
 	}
+	for at := 0; at < len(got); at += size {
+		require.Equal(t, size, bytes.Count(got[at:at+size], got[at:at+1]), "the message at offset %d", at)
+	}
 	require.Nil(t, from.below.held)
 }
 
