@@ -25,7 +25,7 @@ func (c *Client) write(ctx context.Context, kind callKind, name string, op Op, p
 		return nil, e
 	}
 	// Copy the Result, because free recycles it. The message within it is not recycled.
-	result := &trivetpb.Result{Revision: a.result.Revision, Result: a.result.Result}
+	result := &trivetpb.Result{Revision: a.result.Revision, Result: a.result.Result, Replayed: a.result.Replayed}
 	c.caches.wroteOps([]Op{op}, a.timeline, result.Revision)
 	a.free()
 	return result, nil
