@@ -73,7 +73,7 @@ func (a *fastConns) shutdown() <-chan struct{} {
 		case s.state.Load() == fastNew:
 			// If the request arrives at this moment, this deadline does no harm: disconnectWatch sets
 			// another one before it reads, and the connection is closed after the response.
-			_ = s.nc.SetReadDeadline(time.Now().Add(firstRequestWait))
+			_ = s.conn.SetReadDeadline(time.Now().Add(firstRequestWait))
 		}
 	}
 	return a.allClosed
