@@ -148,14 +148,14 @@ func (r *Reader) Header() Header { return r.header }
 // Next returns the next entry, whose data is valid until the following call. Indexes are consecutive. It returns io.EOF
 // after the last entry, io.ErrUnexpectedEOF for a truncated entry, ErrCorrupt, ErrVersion, or a read error.
 func (r *Reader) Next() (Entry, error) {
-	if _, err := r.in.Peek(1); err != nil {
+	// Every entry is longer than the longest varint. Buffering that much separates read errors from invalid lengths.
+	if start, err := r.in.Peek(binary.MaxVarintLen64); len(start) == 0 {
 		return Entry{}, err
+	} else if err != nil {
+		return Entry{}, noEOF(err)
 	}
 	size, err := binary.ReadUvarint(r.in)
-	switch {
-	case err == io.EOF || err == io.ErrUnexpectedEOF:
-		return Entry{}, io.ErrUnexpectedEOF
-	case err != nil || size < entryBytes || size > entryBytes+MaxDataBytes:
+	if err != nil || size < entryBytes || size > entryBytes+MaxDataBytes {
 		return Entry{}, fmt.Errorf("%w: entry %d has an invalid length", ErrCorrupt, r.next)
 	}
 	if err := r.read(int(size) + sumBytes); err != nil {

@@ -3,9 +3,11 @@ package logstream
 import (
 	"bytes"
 	"encoding/hex"
+	"errors"
 	"io"
 	"math/rand/v2"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -85,6 +87,18 @@ func TestStreamsAreReadAsTheyWereWritten(t *testing.T) {
 		} else {
 			require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 		}
+	}
+}
+
+func TestReadErrorsAreNotReportedAsCorruption(t *testing.T) {
+	b := AppendEntry(example(), Entry{Index: 11, Data: make([]byte, 200)}) // its length takes two bytes
+	failure := errors.New("connection reset")
+	for n := range len(b) {
+		r, err := NewReader(io.MultiReader(bytes.NewReader(b[:n]), iotest.ErrReader(failure)))
+		for err == nil {
+			_, err = r.Next()
+		}
+		require.ErrorIs(t, err, failure, "after %d bytes", n)
 	}
 }
 
