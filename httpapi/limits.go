@@ -80,8 +80,9 @@ type Config struct {
 	// TokenCache, if set, authenticates requests for /readyz, /metrics, /v1/status, /v1/cluster and
 	// /v1/activity until the member has caught up.
 	TokenCache TokenCache
-	// Audit, if set, receives a record of each administrative request, including rejected ones, with
-	// the caller, address, operation, status and object. Otherwise Logger receives those of writes.
+	// Audit, if set, receives records of administrative requests: the caller, address, operation, status and
+	// object. Records of rejections without a valid token are rate-limited, and cross-origin rejections have
+	// none. If Audit is nil, Logger receives the records of writes, rate-limited if they changed nothing.
 	Audit *slog.Logger
 	// HeaderTimeout is the longest time for a request's headers to arrive. Default 10 s.
 	HeaderTimeout time.Duration

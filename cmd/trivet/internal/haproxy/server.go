@@ -143,7 +143,7 @@ type serverStat struct {
 // so splitting at commas is safe.
 const statQueued, statSessions, statCheckStatus, statCheckCode = 2, 4, 36, 37
 
-// parseStats returns a response to "show stat", indexed by BACKEND/SERVER.
+// parseStats parses a "show stat" response, and returns each server's statistics by BACKEND/SERVER.
 func parseStats(text string) map[string]serverStat {
 	stats := map[string]serverStat{}
 	for line := range strings.Lines(text) {

@@ -57,8 +57,8 @@ func newConverter(o *Options, pointIsDecimal bool, spell func(string) string, wa
 	return c
 }
 
-// convert replaces the values of typed members, and returns the row. source, if not nil, is a valid document with these
-// members, which the row may retain.
+// convert builds a Row from the members of a JSON object. It converts, in place, the values whose column has a
+// declared type. source, if not nil, is the object's valid JSON text, which the Row may retain.
 func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (row Row, err error) {
 	c.rowLine = line
 	size := 2
