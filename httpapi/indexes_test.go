@@ -123,7 +123,7 @@ func TestIndexRequiresReadOnItsWholePrefix(t *testing.T) {
 	}
 }
 
-func TestIndexReportSuggestsEachOptionForArrayField(t *testing.T) {
+func TestIndexReportSuggestsTheEachFlagForAnArrayField(t *testing.T) {
 	d := newDataServer(t, Config{})
 	d.node.put(t, "users/1", `{"email":["a@x"]}`)
 	d.expect("PUT /v1/indexes/email", emailIndex, 202, "failed")

@@ -200,7 +200,7 @@ func TestAPrefixQuotaCanCountIndexEntries(t *testing.T) {
 	refused(t, storeAt(t, LevelMeter-1), 0, trivetpb.Code_BAD_REQUEST, quotaWithIndexes("d/", 1, true))
 }
 
-func TestQuotaDoesNotForceEagerIndexUpkeep(t *testing.T) {
+func TestQuotaCheckAfterARangeDeleteDoesBoundedIndexCleanup(t *testing.T) {
 	longtest.Skip(t)
 	const documents, tags = 2000, 64
 	s, _ := taggedStore(t, documents, tags)
