@@ -77,7 +77,8 @@ type request struct {
 	onConn func() bool
 	// onFailure, if set, is called for each failed attempt.
 	onFailure func(*Error)
-	// nodeTimeout limits an attempt at one member. Zero selects the default (timeoutIn).
+	// nodeTimeout limits an attempt at one member in the first round. Unless longPoll is set, the limit doubles
+	// in later rounds. Zero selects the default. See timeoutIn.
 	nodeTimeout time.Duration
 	// grace is how long the client keeps waiting after the timeout that it sent to the member.
 	grace time.Duration
@@ -226,8 +227,8 @@ func (c *Client) exchange(ctx context.Context, n *node, r *request, limit time.D
 	return c.receive(r, n, resp)
 }
 
-// send sends the request to one member, passing left as its timeout, and returns as soon as the response
-// headers arrive. The body can be read until ctx ends.
+// send sends the request to one member, with a timeout parameter derived from left, and returns as soon as the
+// response headers arrive. The body can be read until ctx ends.
 func (c *Client) send(ctx context.Context, n *node, r *request, left time.Duration) (*http.Response, *Error) {
 	watched, traced, transport := r.tracker, ctx, c.transport
 	if watched == nil {

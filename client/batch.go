@@ -27,7 +27,7 @@ const (
 	// probably in transit, and receiving it avoids having to resolve the write later.
 	responseGrace = 250 * time.Millisecond
 
-	// maxOpOverhead is the maximum number of framing bytes per operation: tag, length and seq.
+	// maxOpOverhead is an upper bound on the framing bytes of one operation: tag, length and seq.
 	maxOpOverhead = 32
 )
 

@@ -28,8 +28,8 @@ const (
 	// large.
 	minBatchBytes = 16 << 10
 
-	// queueCalls and queueBytes limit a batcher's queue to roughly a second of work or more. Beyond that, it is
-	// better to fail a call immediately.
+	// queueCalls and queueBytes limit a batcher's queue. A full queue holds about a second of work or more, so
+	// it is better to fail further calls immediately.
 	queueCalls = 1 << 16
 	queueBytes = 64 << 20
 

@@ -17,12 +17,13 @@ type CallInfo struct {
 	Description string
 	Start       time.Time
 	Duration    time.Duration
-	// FailedAttempts is the number of attempts that failed. For an unbatched call, it excludes a last attempt
-	// whose error cannot be retried.
+	// FailedAttempts is the number of attempts that failed. A last attempt whose error cannot be retried is
+	// counted only if the call was batched and the whole request failed.
 	FailedAttempts int
-	// Queued is the number of calls that were waiting for a batch when this one arrived.
+	// Queued is the number of calls that were waiting in the same batch queue when this one arrived. It is 0
+	// for an unbatched call.
 	Queued int
-	// Err is nil if the cluster executed the call, including a batched Get that found no key.
+	// Err is the call's error, or nil if it succeeded. A batched Get that finds no key counts as a success.
 	Err error
 }
 

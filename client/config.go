@@ -79,7 +79,7 @@ type Config struct {
 	// MaxResponseBytes is the maximum size of a response. A larger response fails the call. The
 	// default of 64 MiB holds the largest page of a list.
 	MaxResponseBytes int64
-	// Logger receives failures that the client handles itself at debug level, and likely
+	// Logger receives events that no call reports, such as failed attempts at debug level and likely
 	// misconfigurations as warnings. If it is nil, only [Queue.Work] and [Queue.Every] log, to [slog.Default].
 	Logger *slog.Logger
 	// OnCall, if non-nil, is called after each call with the call's context, for metrics and traces.

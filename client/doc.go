@@ -61,9 +61,10 @@
 // deadline. A request is retried only when that is safe:
 //
 //   - Reads, and renewals of leases and locks, are retried after any failure unless the request is invalid.
-//   - Writes to keys and queues, LeaseGrant, LeaseRevoke and Compact carry a sequence number in a session,
-//     which the client opens on its first write. The cluster applies each number once and returns the stored
-//     result for duplicates, so a failover or a lost response only delays the write.
+//   - Writes to keys and queues, LeaseGrant, LeaseRevoke, Compact, AdvanceRevision and changes to API tokens
+//     carry a sequence number in a session, which the client opens on its first such write. The cluster applies
+//     each number once and returns the cached result for duplicates, so a failover or a lost response only
+//     delays the write. Some other calls, such as Lock and Pool.Join, generate an idempotency key instead.
 //   - Writes with [WithIdempotencyKey] are deduplicated in the same way, even across processes.
 //   - Other writes are retried only if they are harmless to repeat, like membership changes, or are known not
 //     to have been applied, because nothing was sent or a member rejected them with the outcome not_applied.

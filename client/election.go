@@ -27,11 +27,11 @@ type Leadership struct {
 	lock *Lock
 }
 
-// Campaign blocks until the caller is elected, and publishes value for Leader and Observe.
-// Candidates are elected in FIFO order. The options and errors are those of [Client.Lock]. A
-// failover within the cluster only delays the call.
+// Campaign blocks until the caller is elected, and publishes value for Leader and Observe. Candidates are
+// elected in FIFO order. The options and errors are those of [Client.Lock]. A failover within the cluster only
+// delays the call.
 //
-// If the value cannot be written, Campaign resigns and returns the error from Put.
+// If the value cannot be written, Campaign resigns and returns the error from [Leadership.Proclaim].
 func (e *Election) Campaign(ctx context.Context, value []byte, opts ...LockOption) (*Leadership, error) {
 	if err := checkKey("campaign for "+quoteShort(e.name), e.name); err != nil {
 		return nil, err
@@ -81,8 +81,8 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 // It behaves like [Lock.Unlock].
 func (l *Leadership) Resign(ctx context.Context) error { return l.lock.Unlock(ctx) }
 
-// Leader returns the item that holds the leader's value, or [ErrNotFound] if there is no leader.
-// Each leadership has a distinct CreateRevision.
+// Leader returns the item that holds the leader's value, or [ErrNotFound] if there is no leader or the leader
+// has not published its value yet. Each leadership has a distinct CreateRevision.
 func (e *Election) Leader(ctx context.Context, opts ...GetOption) (Item, error) {
 	return e.c.Get(ctx, e.name, opts...)
 }

@@ -34,8 +34,8 @@ var (
 	// guarantees that the write was not applied. Reads never return ErrUnknown.
 	ErrUnknown = errors.New("trivet: outcome unknown")
 
-	// ErrNotFound means that the key does not exist at the revision that was read. Client.LogSave also returns
-	// it if the members do not support that call.
+	// ErrNotFound means that the key does not exist. Client.LogSave also returns it if the members do not
+	// support that call.
 	ErrNotFound = errors.New("trivet: not found")
 	// ErrConflict means that a precondition (IfRevision, IfAbsent or IfExists) failed.
 	// Error.ModRevision is the key's current revision, or 0 if the key does not exist.
@@ -75,7 +75,8 @@ var (
 	ErrOverflow = errors.New("trivet: overflow")
 	// ErrOutOfBounds means that a sum would violate its Min or Max. Error.Value is the unchanged value.
 	ErrOutOfBounds = errors.New("trivet: out of bounds")
-	// ErrNoTTL means that Touch found a key without a TTL of its own.
+	// ErrNoTTL means that Touch found a key without a TTL of its own, or that a lease cannot be renewed because
+	// it ends at a fixed time.
 	ErrNoTTL = errors.New("trivet: the key has no TTL")
 	// ErrNotUnique means that another document has the same values in the unique index Error.Index.
 	ErrNotUnique = errors.New("trivet: unique index violated")
@@ -98,7 +99,9 @@ var (
 	// ErrFutureRevision means that the revision does not exist yet. Error.Revision is the current
 	// revision.
 	ErrFutureRevision = errors.New("trivet: the revision is in the future")
-	// ErrTooLarge means that the request or response exceeds Error.Limit.
+	// ErrTooLarge means that the request, its effect or its result exceeds a limit, which is in Error.Limit. A
+	// call whose response exceeds Config.MaxResponseBytes fails with the code bad_response instead, unless the
+	// response is a watch frame.
 	ErrTooLarge = errors.New("trivet: too large")
 	// ErrBadRequest means that the request is invalid and should not be retried.
 	ErrBadRequest = errors.New("trivet: bad request")
@@ -113,7 +116,8 @@ var (
 	ErrTokenNotFound = errors.New("trivet: API token not found")
 	// ErrMemberConflict means that the change conflicts with the current membership.
 	ErrMemberConflict = errors.New("trivet: conflict with the current membership")
-	// ErrQuota means that the quota of the store or a prefix is exhausted. Reads and deletes still succeed.
+	// ErrQuota means that the write would exceed a quota, such as that of the store or of a prefix. Reads and
+	// deletes still succeed.
 	ErrQuota = errors.New("trivet: quota exceeded")
 
 	// ErrUnavailable means that the cluster was unreachable or could not serve the call in time.
@@ -123,16 +127,18 @@ var (
 	// ErrOverloaded means that the client's queue is full, or that a member's queue was full for
 	// the duration of the call.
 	ErrOverloaded = errors.New("trivet: overloaded")
-	// ErrNoLeader means that the cluster had no leader for the duration of the call.
+	// ErrNoLeader means that the member could not reach a leader, or that the leader was lost during the call.
 	ErrNoLeader = errors.New("trivet: no leader")
-	// ErrNotFresh means that no member reached the required minimum revision in time.
+	// ErrNotFresh means that no member caught up in time to serve the read: for example, none reached the
+	// required minimum revision.
 	ErrNotFresh = errors.New("trivet: required revision not reached")
 
 	// ErrDocument means that a View could not decode or encode a value as JSON, or that Patch
 	// found a value that is not valid JSON.
 	ErrDocument = errors.New("trivet: invalid document")
 
-	// ErrClosed means that the client, or the Cache being read, was closed before or during the call.
+	// ErrClosed means that the client, or the Cache or PoolTransport in use, was closed before or during the
+	// call.
 	ErrClosed = errors.New("trivet: the client is closed")
 )
 
@@ -243,7 +249,8 @@ type Error struct {
 	// job_lost, not_a_document (from a View), local_failure (for example, the caller's reader or writer
 	// failed), token_not_found, job_not_found, index_not_found, index_failed, canceled, closed or timeout.
 	Code string
-	// Status is the HTTP status code, or 0 if there was no response.
+	// Status is the HTTP status code of the response, or the one that corresponds to Code for an operation in a
+	// batch or a Cache miss. It is 0 if there was no response.
 	Status int
 	// Detail is an optional human-readable explanation.
 	Detail string
@@ -265,8 +272,8 @@ type Error struct {
 	Operation, Key string
 	// Holder is set for ErrLocked if the response identified the holder.
 	Holder *LockHolder
-	// Node is the ID of the member that responded, or the URL of the member that did not. It is
-	// empty if no member was contacted.
+	// Node is the ID of the member that responded, or the member's URL if no response identified it. It is
+	// empty if the error does not come from a particular member.
 	Node string
 
 	// ticket lets Resolve determine the outcome. It is nil if the write cannot be resolved.

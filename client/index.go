@@ -227,8 +227,8 @@ func (c *Client) DropIndex(ctx context.Context, name string) (dropped bool, err 
 	return dropped, err
 }
 
-// indexRequest returns a request for the named index. The request is non-nil even if there is an error because
-// the name is empty.
+// indexRequest returns a request for the named index. If the name is empty, it also returns an error; the
+// request is never nil.
 func indexRequest(verb, method, name string) (*request, *Error) {
 	r := &request{op: verb + " index " + quoteShort(name), method: method, path: indexesPath + "/" + escaped(name)}
 	if name == "" {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// JSON decoding accepts unknown fields, which a newer server may send. Callers of decodeJSON check for required
-// fields (see missing), so that a proxy's `{}` is not mistaken for a result.
+// JSON decoding accepts unknown fields, which a newer server may send. Most callers of decodeJSON check for
+// required fields (see missing), so that a proxy's `{}` is not mistaken for a result.
 
 var errNotJSON = errors.New("expected a JSON document")
 

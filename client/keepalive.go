@@ -13,10 +13,10 @@ type KeptLease struct {
 	k     *keeper
 }
 
-// KeepAlive renews a lease until ctx is done, the client is closed or the lease is lost; see
-// [KeptLease.Done]. It renews the lease once before returning, then three times per TTL and at
-// least once an hour. When renewal stops, the lease is left to expire and is not revoked. KeepAlive
-// returns [ErrLeaseNotFound] if the lease no longer exists.
+// KeepAlive renews a lease until ctx is done, the client is closed or the lease is lost; see [KeptLease.Done].
+// It renews the lease once before returning, then three times per TTL and at least once an hour. When renewal
+// stops, the lease is left to expire and is not revoked. KeepAlive returns [ErrLeaseNotFound] if the lease no
+// longer exists, and [ErrNoTTL] if it ends at a fixed time.
 func (c *Client) KeepAlive(ctx context.Context, id uint64) (*KeptLease, error) {
 	sent := time.Now()
 	credential := c.credentials.keep() // keep the current token, because its name may own the lease
@@ -158,7 +158,8 @@ func (k *keeper) expiry() time.Time {
 	return k.expires
 }
 
-// err returns why life ended, or nil. It first ends life if the local deadline has passed.
+// err returns why life ended, or nil. If the local deadline has passed, it first ends life, or calls overdue
+// instead if mayOutlastDeadline is true.
 func (k *keeper) err() error {
 	switch {
 	case k.life.Err() != nil, time.Now().Before(k.expiry()):

@@ -149,9 +149,9 @@ func itemOfHeaders(key string, a *response) (Item, error) {
 
 // Put sets the value of a key. It neither modifies nor retains value.
 //
-// Put returns [ErrConflict] if a precondition fails, [ErrGuardFailed] if a guard fails,
-// [ErrLeaseNotFound] if the lease does not exist, [ErrTooLarge] if the value exceeds the cluster's
-// limit, and [ErrQuota] if the store is full.
+// Put returns [ErrConflict] if a precondition fails, [ErrGuardFailed] if a guard fails, [ErrLeaseNotFound] if
+// the lease does not exist, [ErrTooLarge] if the value exceeds the cluster's limit, and [ErrQuota] if the quota
+// of the store or of a prefix would be exceeded.
 func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...PutOption) (PutResult, error) {
 	p := paramsOf(opts, PutOption.toPut)
 	if p.hasIdempotencyKey || len(value) > batchBytes {

@@ -59,8 +59,8 @@ func (c *Client) LeaseGrant(ctx context.Context, ttl time.Duration, opts ...Idem
 }
 
 // LeaseKeepAlive renews a lease once. A renewal is idempotent, so it is retried even if its outcome is unknown.
-// It returns [ErrLeaseNotFound] if the lease no longer exists. To renew a lease continuously, use
-// [Client.KeepAlive].
+// It returns [ErrLeaseNotFound] if the lease no longer exists, and [ErrNoTTL] if it ends at a fixed time. To
+// renew a lease continuously, use [Client.KeepAlive].
 func (c *Client) LeaseKeepAlive(ctx context.Context, id uint64) (Lease, error) {
 	return c.leaseKeepAlive(ctx, id, 0, nil)
 }

@@ -9,8 +9,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Each call has its own option type, so passing an unsupported option is a compile-time error. If
-// two options set the same parameter, the last one wins.
+// Each call has its own option type, so passing an unsupported option is a compile-time error. If two options
+// set the same parameter, the last one wins unless documented otherwise.
 type (
 	// GetOption is an option for Get: a Freshness or AtRevision.
 	GetOption interface{ toGet(*params) }
@@ -28,7 +28,7 @@ type (
 	// DeleteOption is an option for Delete: IfRevision, IfExists, WithPrev, WithGuard,
 	// WithOwnership or WithIdempotencyKey.
 	DeleteOption interface{ toDelete(*params) }
-	// WriteOption is an option for DeleteRange, Add, Touch, Update and changes to jobs: WithGuard,
+	// WriteOption is an option for DeleteRange, Add, Touch, TouchFor, Update and changes to jobs: WithGuard,
 	// WithOwnership or, except for Update, WithIdempotencyKey.
 	WriteOption interface{ toWrite(*params) }
 	// WatchOption is an option for Watch: FromRevision, Initial, WithProgress, WithResync or
@@ -139,9 +139,9 @@ func MaxStaleness(d time.Duration) Freshness {
 	return Freshness{func(p *params) { p.bounded, p.maxStaleness = true, d }}
 }
 
-// MinRevision makes a read wait until the member has applied the given revision, typically one
-// received from another process. Reads wait for [Client.Revision] even without this option. The
-// read fails with [ErrNotFresh] if the revision is not reached in time.
+// MinRevision makes a read wait until the member has applied the given revision, typically one received from
+// another process. Except with AnyState, reads observe [Client.Revision] even without this option. The read
+// fails with [ErrNotFresh] if the revision is not reached in time.
 func MinRevision(revision uint64) Freshness {
 	return Freshness{func(p *params) { p.session, p.minRevision = true, revision }}
 }
@@ -248,8 +248,8 @@ func WithResync() FollowOption {
 	return FollowOption{func(p *params) { p.resync = true }}
 }
 
-// WithLease attaches the key to a lease, so that it is deleted when the lease expires or is
-// revoked. Writing the key without this option detaches it. The write fails with [ErrLeaseNotFound]
+// WithLease attaches the key to a lease, so that it is deleted when the lease expires or is revoked. A later
+// put without this option or KeepLease detaches the key from the lease. The write fails with [ErrLeaseNotFound]
 // if the lease does not exist. If both WithLease and WithTTL are given, the last one wins.
 func WithLease(id uint64) LeaseOption {
 	return LeaseOption{func(p *params) { p.forgetExpiry(); p.lease, p.hasLease = id, true }}
@@ -323,15 +323,14 @@ func WithOwnership(pool string, partition int, token uint64) GuardOption {
 	return GuardOption{guard{pool: pool, partition: partition, token: token}}
 }
 
-// WithIdempotencyKey ensures that a write is applied at most once. The key must consist of 1 to 128
-// visible ASCII characters. For at least 10 minutes, a retry from any process returns the original
-// result with Replayed set, and a different write with the same key fails with
-// [ErrIdempotencyKeyReused]. The client retries such a write after any failure, and the caller may
-// retry it after [ErrUnknown].
+// WithIdempotencyKey ensures that a write is applied at most once. The key must consist of 1 to 128 visible
+// ASCII characters. For at least 10 minutes, a retry from any process returns the original result with Replayed
+// set, and a different write with the same key fails with [ErrIdempotencyKeyReused]. The client retries such a
+// write even if its outcome is unknown, and the caller may retry it after [ErrUnknown].
 //
-// The cluster keeps each result in memory for that time, which adds up at high write rates. A
-// transaction with an idempotency key is sent as JSON of at most 16 MiB, in which binary values
-// grow by a third and each control character takes six bytes.
+// The cluster keeps each result in memory for that time, which adds up at high write rates. A transaction with
+// an idempotency key is sent as JSON of at most 16 MiB, in which binary values grow by a third and each control
+// character takes six bytes.
 func WithIdempotencyKey(key string) IdempotencyOption {
 	return IdempotencyOption{func(p *params) { p.idempotencyKey, p.hasIdempotencyKey = key, true }}
 }

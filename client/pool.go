@@ -273,10 +273,10 @@ func (p *Pool) Delete(ctx context.Context, force bool) error {
 	})
 }
 
-// Drain asks an instance to release its partitions and stops assigning it partitions and requests. It waits up
-// to wait for completion and returns the progress; see [DrainStatus.Done]. An unfinished drain continues after
-// the call returns. The instance stays drained until Undrain is called or its process is restarted; see also
-// [Pool.Hold].
+// Drain asks an instance to release its partitions and stops assigning it partitions and requests. It returns
+// the progress once the drain is complete, the instance is undrained or wait has elapsed; see
+// [DrainStatus.Done]. An unfinished drain continues after the call returns. The instance stays drained until
+// Undrain is called or its process is restarted; see also [Pool.Hold].
 func (p *Pool) Drain(ctx context.Context, id string, wait time.Duration) (DrainStatus, error) {
 	return p.drain(ctx, id, 0, wait)
 }

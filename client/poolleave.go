@@ -84,8 +84,9 @@ func (m *PoolMember) resumeDrain() {
 //
 // Drain waits until all of the pool's followers, such as trivet pool haproxy, have acknowledged the drain. If
 // the pool has no followers other than PoolTransports, Drain also waits for Instance.Linger. It returns a
-// context error if ctx is done first. If ctx has no deadline, the limit is the pool's handover time plus 20
-// seconds, and at least 30 seconds.
+// context error if ctx is done before the drain is complete; after that, ctx only cuts the remaining wait
+// short. If ctx has no deadline, the limit is the pool's handover time plus 20 seconds, and at least 30
+// seconds.
 func (m *PoolMember) Drain(ctx context.Context) error {
 	m.mu.Lock()
 	m.stopping = true

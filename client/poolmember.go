@@ -160,8 +160,8 @@ func (m *PoolMember) ID() string { return m.in.ID }
 // Address returns the instance's advertised address.
 func (m *PoolMember) Address() string { return m.in.Address }
 
-// Token returns the instance's token, which increases with each instance that joins. It changes if
-// the instance rejoins.
+// Token returns the instance's token, which increases with each instance that joins. It is 0 from when the
+// instance learns that it has expired until it rejoins with a new token.
 func (m *PoolMember) Token() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()

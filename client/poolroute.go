@@ -98,7 +98,7 @@ func ownerHeaderValue(pool string, partition int, token uint64) string {
 	return pool + "/" + strconv.Itoa(partition) + "=" + strconv.FormatUint(token, 10)
 }
 
-// closeIfLeaving sets "Connection: close" if this instance is draining.
+// closeIfLeaving sets "Connection: close" if this instance is draining or drained.
 func (m *PoolMember) closeIfLeaving(w http.ResponseWriter) {
 	if m.Drained() {
 		w.Header().Set("Connection", "close")

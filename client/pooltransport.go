@@ -110,8 +110,9 @@ func (t *PoolTransport) Close() error {
 func (t *PoolTransport) follow() {
 	for change := range t.p.changes(t.life) {
 		t.mu.Lock()
-		// Report early only for drains and handovers, which wait for it, and after a resync or a failed report.
-		// A join thus costs no write.
+		// Report early if an instance is draining, has left or is releasing partitions, because a drain or
+		// handover may be waiting for the report. Also report early after a resync or a failed report. A join
+		// thus costs no write.
 		due := change.complete || t.reportErr != nil
 		for _, id := range t.routes.apply(change) {
 			in := t.routes.instances[id]

@@ -17,7 +17,7 @@ type QueueStats struct {
 	Ready, InFlight, Delayed, Dead uint64
 }
 
-// Stats returns the number of jobs in each state. An unused queue has none.
+// Stats returns the number of ready, in-flight, delayed and dead jobs. All are 0 for an unused queue.
 func (q *Queue) Stats(ctx context.Context, opts ...Freshness) (QueueStats, error) {
 	info, err := q.Info(ctx, opts...)
 	return info.QueueStats, err
@@ -208,8 +208,8 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 	}
 }
 
-// Retry makes a dead or delayed job ready and resets its attempts. It returns [ErrJobNotFound] if the
-// queue has no such job.
+// Retry requeues a dead or delayed job at once and resets its attempts. It returns [ErrJobNotFound] if the
+// queue has no dead or delayed job with that ID.
 func (q *Queue) Retry(ctx context.Context, id string, opts ...WriteOption) error {
 	return q.change(ctx, trivetpb.JobOp_RETRY, id, "", 0, opts)
 }

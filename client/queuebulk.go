@@ -9,8 +9,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// bulkJobs is the number of jobs per transaction of a bulk change. The transactions run one at a time, so other
-// writes wait only briefly.
+// bulkJobs is the maximum number of jobs per transaction of a bulk change. The transactions run one at a time,
+// so other writes wait only briefly.
 const bulkJobs = 128
 
 // Purge deletes the queue's jobs in all states, and returns their number. Jobs that are enqueued meanwhile

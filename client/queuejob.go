@@ -88,7 +88,8 @@ func (j *Job) ID() string { return j.id }
 // Value returns the job's payload. The caller owns the slice.
 func (j *Job) Value() []byte { return j.value }
 
-// Attempt returns the number of times the job has been delivered, including this one.
+// Attempt returns the number of times the job has been delivered, including this one. Deliveries that were
+// released with Nack.Refund are not counted.
 func (j *Job) Attempt() int { return j.attempt }
 
 // Group returns the job's [Group], or "".
@@ -102,12 +103,12 @@ func (j *Job) Suspect() bool { return j.suspect }
 // [Queue.Extend].
 func (j *Job) Receipt() string { return j.receipt }
 
-// Lost returns a channel that is closed when the client is closed, or could not extend the job in
-// time, so that another worker may own it. Err returns the reason. Ending the job does not close the
-// channel.
+// Lost returns a channel that is closed when the client is closed, finds that the job was deleted, or fails to
+// extend the job in time, so that another worker may own it. Err returns the reason. Ending the job does not
+// close the channel.
 //
-// Unless Lost or Err is used, the client keeps trying to extend the job until the cluster refuses, so
-// the job survives an outage, during which its visibility timeout does not run.
+// Unless Lost or Err is used, the client keeps trying to extend the job until the cluster refuses, so the job
+// survives an outage, during which its visibility timeout does not run.
 func (j *Job) Lost() <-chan struct{} {
 	j.watched.Store(true)
 	_ = j.keeper.err()
@@ -203,7 +204,8 @@ func (j *Job) OpDone() Op {
 	return op
 }
 
-// endsJob reports whether the transaction acknowledges a job.
+// endsJob reports whether either branch contains an operation on an existing job, such as an ack, a nack or a
+// deletion.
 func (t *Txn) endsJob() bool {
 	ends := func(op Op) bool { return op.kind == opJob || op.txn != nil && op.txn.endsJob() }
 	return slices.ContainsFunc(t.branch(true), ends) || slices.ContainsFunc(t.branch(false), ends)

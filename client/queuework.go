@@ -149,13 +149,14 @@ type worker struct {
 
 	// claimed and running are semaphores. A job holds a slot of claimed until its handler returns, and a slot
 	// of running until its outcome is committed. The next job can thus be claimed in the same commit as the
-	// ack, but starts only afterwards.
+	// ack, but starts only afterwards. A job that is blocked on its group, or whose handler ignores its
+	// context, frees slots earlier (see process and attempt).
 	claimed, running chan struct{}
 	// full is set while receiveAll waits for a slot.
 	full   atomic.Bool
 	groups groupHolders
 	// suspect is closed when the running suspect job has finished or its isolation time is over. It is nil if
-	// no suspect is running. receiveAll owns it.
+	// no suspect is being isolated. receiveAll owns it.
 	suspect <-chan struct{}
 	// At shutdown, handling is canceled to stop the handlers, and ending later, to stop the acks and nacks.
 	handling, ending context.Context
@@ -271,8 +272,8 @@ func (w *worker) isolation(job *Job) time.Duration {
 	return d
 }
 
-// runsSuspect reports whether a suspect job, one that may crash the process, is running. A second suspect must
-// not start, because a crash would cost both of them an attempt.
+// runsSuspect reports whether a suspect job, one that may crash the process, is running and still within its
+// isolation time. A second suspect must not start then, because a crash would cost both of them an attempt.
 func (w *worker) runsSuspect() bool {
 	select {
 	case <-w.suspect:

@@ -45,7 +45,7 @@ func (c *Client) SnapshotSave(ctx context.Context, w io.Writer, progress func(by
 type RestoreResult struct {
 	// Revision is the cluster's new revision. It exceeds all earlier revisions, which are now compacted.
 	Revision uint64
-	// Keys, Bytes and Leases are the size of the snapshot.
+	// Keys and Leases count the snapshot's keys and leases, and Bytes is the size of its data.
 	Keys, Bytes, Leases uint64
 	// Warning is not empty if the cluster may reissue revisions and fencing tokens that the snapshot's source
 	// cluster issued after the snapshot was taken.

@@ -236,7 +236,7 @@ func (s *streams) turn(ctx context.Context, n *node) (done func(), err error) {
 	return func() { <-turn }, nil
 }
 
-// connected reports whether there is a connection to a node that has responded over HTTP/2.
+// connected reports whether a connection to address is open and the node is known to support HTTP/2.
 func (s *streams) connected(n *node, address string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

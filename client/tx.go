@@ -21,7 +21,7 @@ type Tx struct {
 	written map[string]int
 	// yielded is the total time for which reads have waited to let other clients go first (updateturns.go).
 	yielded time.Duration
-	// readFailed is set once a read has failed for a reason other than a missing key.
+	// readFailed is set once a read from the cluster has failed for a reason other than a missing key.
 	readFailed bool
 	over       bool
 }

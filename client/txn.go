@@ -123,7 +123,8 @@ func (t *Txn) writes() bool {
 	return slices.ContainsFunc(t.then, writesKey) || slices.ContainsFunc(t.elseOps, writesKey)
 }
 
-// writtenKey returns a key that the Txn may write; "" if it writes none, or only ranges.
+// writtenKey returns a key that the caller must have permission to write, or "" if the Txn writes nothing or
+// only ranges.
 func (t *Txn) writtenKey() string {
 	for _, ops := range [][]Op{t.then, t.elseOps} {
 		for i := range ops {

@@ -189,7 +189,8 @@ type DocumentEvent[T any] struct {
 	// Synced means that all existing documents have been yielded and only changes follow. The only
 	// other field set is Revision.
 	Synced bool
-	// Revision is the revision of the change.
+	// Revision is the revision at which the document was written or deleted. With Synced, it is the revision up
+	// to which the watch is complete.
 	Revision uint64
 }
 

@@ -96,7 +96,7 @@ func (r *frameReader) buffered() bool {
 	return n > 0 && size <= uint64(len(b)-n)
 }
 
-// next returns the next frame, io.EOF if there is none.
+// next returns the next frame, or io.EOF if the stream ends between frames.
 func (r *frameReader) next() (f wireFrame, err error) {
 	if _, err = r.in.Discard(r.used); err != nil {
 		return f, err

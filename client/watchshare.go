@@ -61,7 +61,7 @@ type watchGroup struct {
 	feedEnded atomic.Int64
 }
 
-// enter adds the watch to its group.
+// enter adds the watch to its group, and starts the group's feed if it needs one.
 func (s *watchGroups) enter(w *watch) *watchGroup {
 	key := watchKey{prev: w.prev}
 	key.start, key.end = w.keys.bounds()
@@ -121,7 +121,7 @@ func (g *watchGroup) needsFeed() bool {
 }
 
 // feedCovers reports whether a watch that is using its own stream can switch to the group's feed without
-// missing a change.
+// missing a change. If the group needs a feed and has none, feedCovers starts one and returns false.
 func (g *watchGroup) feedCovers(w *watch) bool {
 	f := g.feed.Load()
 	if f == nil {
@@ -144,8 +144,8 @@ type feed struct {
 	c      *Client
 	group  *watchGroup
 	cancel context.CancelFunc
-	// started is closed once from is known, done when the feed has ended. timeline is the history that from
-	// belongs to; it is set before started is closed.
+	// started is closed once from is known, and done is closed when the feed has ended. timeline is the
+	// timeline that from belongs to; it is set before started is closed.
 	started, done chan struct{}
 	timeline      *timeline
 	// from is the first revision from which the list has every change, or 0 until it is known. It only grows.

@@ -94,8 +94,8 @@ func (s *Server) read(ctx context.Context, caller *access.Token, check func(*acc
 	return cmp.Or(s.authorize(ctx, caller, check), err)
 }
 
-// awaitRead waits until the local store can serve a linearizable read of op, which may be nil.
-// A serializable read may be stale.
+// awaitRead waits until the local store can serve a read of op, which may be nil. The read is linearizable
+// unless serializable is set, in which case it may be stale.
 func (s *Server) awaitRead(ctx context.Context, op *trivetpb.Op, serializable bool) error {
 	o := raftnode.ReadOptions{Consistency: raftnode.Linearizable}
 	if serializable {
@@ -158,8 +158,9 @@ func (s *Server) proposeAll(ctx context.Context, caller *access.Token, commands 
 	return results, nil
 }
 
-// awaitApplied waits until this member has applied the commands. etcd does so before it acknowledges a write, and
-// clients expect a later serializable read or watch on the same member to be ordered after the write.
+// awaitApplied waits until this member has applied the commands, and ignores a failure of that wait. etcd
+// applies commands before it acknowledges a write, and clients expect a later serializable read or watch on the
+// same member to be ordered after the write.
 func (s *Server) awaitApplied(ctx context.Context, commands []*trivetpb.Command, results []*trivetpb.Result) {
 	var last uint64
 	for i, r := range results {

@@ -6,8 +6,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// appendCompare translates an etcd comparison and appends it to all. etcd treats an empty range as one missing
-// key: its numeric fields are 0, and every comparison of its value is false.
+// appendCompare translates an etcd comparison and appends it to all. etcd treats a range that contains no keys
+// as one missing key: its numeric fields are 0, and every comparison of its value is false.
 func appendCompare(all []*trivetpb.Compare, c *pb.Compare) []*trivetpb.Compare {
 	one := &trivetpb.Compare{OrMissing: len(c.RangeEnd) > 0}
 	if len(c.RangeEnd) == 0 {

@@ -10,8 +10,8 @@ import (
 	"trivet/store"
 )
 
-// All watches of a range receive the same events under different watch IDs. The events are therefore encoded
-// once, and each response prepends its own header.
+// Unfiltered watches of a range receive the same events under different watch IDs. The events are therefore
+// encoded once (with or without previous values), and each response prepends its own header.
 
 // codec extends gRPC's protobuf codec to pass through pre-encoded responses.
 type codec struct{ encoding.CodecV2 }

@@ -29,7 +29,8 @@ var etcdErrors = map[trivetpb.Code]error{
 	trivetpb.Code_NOT_FRESH:         rpctypes.ErrGRPCTimeout,
 }
 
-// otherCodes maps the error codes that keep Trivet's message to gRPC codes.
+// otherCodes holds the gRPC codes of errors that have no etcd equivalent and keep Trivet's message. The default
+// is InvalidArgument.
 var otherCodes = map[trivetpb.Code]codes.Code{
 	trivetpb.Code_TOO_LARGE: codes.InvalidArgument,
 	trivetpb.Code_UPGRADING: codes.Unavailable,

@@ -69,7 +69,8 @@ type grpcBody struct {
 	source    io.ReadCloser
 	streaming bool // the client may send any number of messages
 	memory    *reservation
-	// timeout closes source. It is stopped between the messages of a stream.
+	// timeout closes source if a message does not arrive within receiveTimeout. It is stopped between the
+	// messages of a stream.
 	timeout *time.Timer
 	done    <-chan struct{}
 	cancel  context.CancelFunc

@@ -13,7 +13,8 @@ const (
 	headerTimeout = 30 * time.Second
 	// receiveTimeout limits how long one request message may take to arrive.
 	receiveTimeout = 30 * time.Second
-	// writeTimeout limits how long a client may accept no data.
+	// writeTimeout limits how long a write may make no progress because the client is not reading. A single
+	// unread stream may stay open for longer; see responseWriter.
 	writeTimeout = time.Minute
 	// responseMemoryTimeout limits how long a call waits for its share of MaxResponseBytes.
 	responseMemoryTimeout = 30 * time.Second

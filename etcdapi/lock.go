@@ -139,7 +139,8 @@ func (s *Server) awaitTurn(ctx context.Context, name []byte, own *mvccpb.KeyValu
 	}
 }
 
-// reclaim rewrites a key that another call has taken over, so that a failure of that call no longer removes it.
+// reclaim rewrites the key own after another call has taken it over, so that the other call no longer removes
+// the key if it fails.
 func (s *Server) reclaim(ctx context.Context, own *mvccpb.KeyValue) (*pb.ResponseHeader, error) {
 	resp, err := s.Txn(ctx, &pb.TxnRequest{
 		Compare: []*pb.Compare{{Key: own.Key, Target: pb.Compare_CREATE, TargetUnion: &pb.Compare_CreateRevision{CreateRevision: own.CreateRevision}}},

@@ -16,7 +16,7 @@ import (
 )
 
 // Streams, Lock and Campaign can last indefinitely. The server ends them when it shuts down, when their token
-// is revoked, and, if the client requires a leader, when the member has lost it.
+// is revoked, and, if the client requires a leader, when the member cannot reach one.
 
 const (
 	checkInterval = 500 * time.Millisecond

@@ -176,7 +176,7 @@ func finish(r *pb.RangeRequest, resp *pb.RangeResponse) {
 	applyKeysOnly(r, resp.Kvs)
 }
 
-// order sorts items as requested. They must be in key order.
+// order sorts kvs as r requests. On entry, kvs must be in key order.
 func order(r *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
 	if r.SortTarget == pb.RangeRequest_KEY && r.SortOrder != pb.RangeRequest_DESCEND {
 		return

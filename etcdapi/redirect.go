@@ -28,7 +28,7 @@ const (
 	// isolatedChecks is the number of consecutive checks without a leader after which calls are redirected.
 	// Until then they wait for an election.
 	isolatedChecks = 3
-	// clientAttempts is how often etcd's Go client tries a unary call by default.
+	// clientAttempts is the default maximum number of attempts that etcd's Go client makes for a unary call.
 	clientAttempts = 100
 )
 

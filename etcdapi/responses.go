@@ -93,7 +93,8 @@ func (c *call) evictIfStalled(h *charge) *time.Timer {
 	})
 }
 
-// tryReserve reserves memory for a next response of this size, and reports whether it was available.
+// tryReserve reserves memory for the call's next response of size bytes, without waiting, and reports whether
+// it succeeded.
 func (c *call) tryReserve(size int) bool {
 	cost := c.cost(size)
 	if cost == 0 {

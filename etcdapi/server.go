@@ -35,7 +35,7 @@ type Node interface {
 	Transfer(ctx context.Context, to string) (leader string, err error)
 	// FollowClosely makes a follower learn of commits promptly, which keeps stale reads fresher.
 	FollowClosely()
-	// WatchPauses is not called. It remains for compatibility.
+	// WatchPauses is not called by this package. It remains in the interface for compatibility.
 	WatchPauses(left time.Duration)
 }
 
@@ -63,8 +63,8 @@ type Config struct {
 	MaxWatches int
 	// MaxConns is the maximum number of connections; additional ones are closed immediately. The default is 16,384.
 	MaxConns int
-	// Audit, if not nil, logs the calls that require admin permission, in the same format as the HTTP API.
-	// Otherwise Logger does. Records of refused calls may be rate-limited.
+	// Audit, if not nil, logs the Compact and MoveLeader calls, which require admin permission, in the same
+	// format as the HTTP API. Otherwise Logger does. Records of refused calls may be rate-limited.
 	Audit *slog.Logger
 	// Logger receives warnings and errors. The default is slog.Default().
 	Logger *slog.Logger

@@ -174,7 +174,8 @@ type taken struct {
 	err  error  // cancels the watch after the events are sent
 }
 
-// deliver sends the events if the caller is still authorized. It may cancel the watch.
+// deliver sends the events. It cancels the watch instead if the caller is no longer authorized to read them, or
+// afterwards if t.err is set.
 func (w *watcher) deliver(events parts, t taken) (err error) {
 	if len(events) > 0 {
 		if p := w.stream.mayWatch(w.request.Key, w.request.RangeEnd); p != nil {
@@ -188,8 +189,8 @@ func (w *watcher) deliver(events parts, t taken) (err error) {
 	return err
 }
 
-// fail cancels the watch and sends the reason. While the member loads a snapshot, it ends the stream instead,
-// because clients resume a broken stream but not a canceled watch.
+// fail cancels the watch and sends the reason. If p is NOT_FRESH, as while the member loads a snapshot, fail
+// ends the stream instead, because clients resume a broken stream but not a canceled watch.
 func (w *watcher) fail(p *trivetpb.Problem) error {
 	w.close()
 	if p.Code == trivetpb.Code_NOT_FRESH {

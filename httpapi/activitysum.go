@@ -17,7 +17,7 @@ type activityDocument struct {
 	// T is the end of each step, in milliseconds since 1970.
 	T   []uint64       `json:"t"`
 	All activitySeries `json:"all"`
-	// Nodes holds the series of the members that responded, by ID.
+	// Nodes holds the series of the members that responded, by member ID.
 	Nodes  map[string]nodeSeries `json:"nodes"`
 	Stored storedNow             `json:"stored"`
 	Events []activityEvent       `json:"events"`

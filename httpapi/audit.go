@@ -45,7 +45,7 @@ func (r *auditRecord) describeChanged(changed bool) {
 	}
 }
 
-// endAudit writes the record. p is the problem that the call ended with.
+// endAudit writes the call's audit record. p is the problem that the call ended with, or nil.
 func (c *call) endAudit(p *trivetpb.Problem) {
 	r := c.audit()
 	r.Remote, r.Method, r.Path, r.Caller = c.r.RemoteAddr, c.r.Method, c.r.URL.Path, c.caller

@@ -198,7 +198,7 @@ func (c *call) may(check func(*access.Token) *trivetpb.Problem) *trivetpb.Proble
 	return c.srv.gate.May(c.caller, check) // do not update c.caller: a batch's writes read it concurrently
 }
 
-// permitted removes the elements of a list that fail the check for the caller's token.
+// permitted removes the elements of list that fail the check for the caller's token. It modifies list in place.
 func permitted[T any](c *call, list []T, check func(*access.Token, T) *trivetpb.Problem) ([]T, *trivetpb.Problem) {
 	p := c.may(func(t *access.Token) *trivetpb.Problem {
 		list = slices.DeleteFunc(list, func(element T) bool { return check(t, element) != nil })

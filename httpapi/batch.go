@@ -14,9 +14,10 @@ import (
 	"trivet/trivetpb"
 )
 
-// batch serves POST /v1/batch: many independent requests in one, each with its own result. All writes are
-// proposed in one call; with an idempotency key, the first write goes ahead alone. The reads share one
-// freshness check and, unless all are gets, one view. Writes and reads run concurrently.
+// batch serves POST /v1/batch: many independent requests in one, each with its own result. The writes are
+// proposed together, except that with an idempotency key the first write is proposed on its own before the
+// rest. The reads share one freshness check and, unless all are gets, one view. Writes and reads run
+// concurrently.
 func (s *Server) batch(c *call) *trivetpb.Problem {
 	sent, p := request.BodyType(c.r.Header, media.JSON, media.Protobuf)
 	if p != nil {
@@ -137,8 +138,8 @@ type batchRun struct {
 	slab []batchCommand
 	// refused is set if the whole batch is refused after it started.
 	refused *trivetpb.Problem
-	// view serves the reads. It is not opened if all are gets, because gets need no common revision, and an
-	// open view forces writes to copy what they change.
+	// view serves the reads. It is not opened if all reads are gets, because gets need no common revision, and
+	// an open view forces writes to copy what they change.
 	view  *store.View
 	store *store.Store
 	// writeBytes is the memory for the results of the writes, which are all in memory together.
@@ -232,7 +233,8 @@ func (b *batchRun) close() {
 // batchRuns holds batchRuns whose slices are empty.
 var batchRuns = sync.Pool{New: func() any { return new(batchRun) }}
 
-// maxKeptOps is the largest batch whose memory is reused; it takes about 200 KiB.
+// maxKeptOps is the number of operations in the largest batch whose memory is reused. Such a batch takes about
+// 200 KiB.
 const maxKeptOps = 1024
 
 // release makes the memory available to other batches. The response must have been written.
@@ -247,8 +249,8 @@ func (b *batchRun) release() {
 	batchRuns.Put(b)
 }
 
-// run proposes the writes and waits until the store is fresh enough for the reads, both at the same
-// time. If one of the two fails, all of its operations get the same problem.
+// run proposes the writes and waits until the store is fresh enough for the reads, both at the same time. If
+// the proposal fails, its writes get the problem as their result. If the wait fails, the reads do.
 func (b *batchRun) run(c *call, freshness raftnode.ReadOptions) {
 	// Create the deadline first, because two goroutines may call begin from here on.
 	c.begin()

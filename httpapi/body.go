@@ -215,8 +215,8 @@ func (c *call) abandonBody() {
 	}
 }
 
-// setReadDeadline and setWriteDeadline do nothing if the request did not come over a connection:
-// the embedded client calls the handler in the same process.
+// setReadDeadline and setWriteDeadline do nothing if the ResponseWriter does not support deadlines, as for a
+// request through Server.Transport.
 func (c *call) setReadDeadline(t time.Time) {
 	if w, ok := c.w.(interface{ SetReadDeadline(time.Time) error }); ok {
 		_ = w.SetReadDeadline(t)

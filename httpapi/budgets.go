@@ -9,9 +9,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// budgets are the server's bounded resources, charged to token names. A request waits only for the memory of
-// its response. If any other budget is exhausted, it is rejected immediately, because queuing it would hide the
-// overload from the client.
+// budgets are the server's bounded resources, charged to token names. A request waits for the budgets results
+// and responses. If any other budget is exhausted, the request is normally rejected immediately, because
+// queuing it would hide the overload from the client.
 type budgets struct {
 	// held, results and responses count the bytes of request bodies, of what was read from the store for
 	// responses, and of response buffers: see memory.go.
@@ -23,7 +23,7 @@ type budgets struct {
 	// connections counts the connections that have presented a token. streams and anonymousStreams limit HTTP/2
 	// streams; see serveStream.
 	connections, streams, anonymousStreams *fair.Budget
-	// These count the requests of one expensive route each.
+	// Each of these counts the requests in flight for one expensive endpoint.
 	activities, snapshots, restores, logs, scrapes *fair.Budget
 }
 

@@ -26,14 +26,16 @@ type call struct {
 	w     http.ResponseWriter
 	r     *http.Request
 	query request.Query
-	// resource is what the path names, nil if there is no such path.
+	// resource is the route that matches the path. It is nil until the request is routed, and if no route
+	// matches.
 	resource *resource
-	// took is set when the call ends.
+	// start is when serving began. took is the call's duration, and is set when the call ends.
 	start time.Time
 	took  time.Duration
 	// bytesIn and bytesOut are the sizes of the bodies.
 	bytesIn, bytesOut int64
-	// caller is the request's API token. If it is nil after authentication, everything is allowed.
+	// caller is the request's API token. After successful authentication, it is nil only on an unsecured member
+	// or for a route that needs no token.
 	caller *access.Token
 	// proof is the freshness of a read, for the response headers. It is valid if fresh is set.
 	proof raftnode.Proof
@@ -62,14 +64,16 @@ type call struct {
 	admitted *fair.Budget
 	// held and resultBytes are what the request has reserved in Server.held and Server.results.
 	held, resultBytes int64
-	// hostProblem is set if the request must be refused because of its Host; see checkHost.
+	// hostProblem is the result of checkHost. If it is set, the request is refused, unless its resource has
+	// anyHost.
 	hostProblem *trivetpb.Problem
 	// deadline expires after the request's ?timeout=; see begin.
 	deadline context.Context
 	cancel   context.CancelFunc
 	// cpu measures the CPU time of a large request. It is nil until the request's first step or chunk.
 	cpu *cpushare.Meter
-	// conn is the connection of the request, nil if the request came from the same process.
+	// conn is the request's connection. It is nil if the request did not arrive through this server's listener,
+	// as with Transport or a direct call of ServeHTTP.
 	conn *listen.Conn
 	// fields are the response headers, with unique names. room backs fields, and values backs net/http's
 	// copies: a slice per header would be most of a response's allocations.
@@ -143,8 +147,8 @@ func (c *call) releaseBody() {
 	}
 }
 
-// releaseSlot releases the request's slot in admitted: the request has ended, or it will wait for
-// long and is counted in another budget.
+// releaseSlot releases the request's slot in admitted, when the request ends or begins a long wait that another
+// budget counts.
 func (c *call) releaseSlot() {
 	if c.admitted != nil {
 		c.admitted.Release(c.name(), 1)

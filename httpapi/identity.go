@@ -25,8 +25,8 @@ func (c *call) refuseGuards() *trivetpb.Problem {
 	return nil
 }
 
-// refuseIdentityAndGuards rejects a session, an idempotency key or guards, on a call that supports none of
-// them.
+// refuseIdentityAndGuards rejects a request that has a session, an idempotency key or guards. Handlers that
+// support none of them call it.
 func (c *call) refuseIdentityAndGuards() *trivetpb.Problem {
 	switch {
 	case c.id.Session != 0:

@@ -80,7 +80,8 @@ func awaitKey(c *call, key string, since uint64, o raftnode.ReadOptions) (change
 	}
 }
 
-// keyChanged reports whether the key has changed after revision since, and returns the current revision.
+// keyChanged reports whether the key differs from its state at revision since, or may differ because that
+// revision is compacted. It also returns the current revision.
 func (s *Server) keyChanged(key string, since uint64) (changed bool, revision uint64, _ *trivetpb.Problem) {
 	data := s.node.Store()
 	it, there, revision := data.Get([]byte(key))

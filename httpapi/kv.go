@@ -12,8 +12,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// getKey serves GET and HEAD /v1/kv/{key}: the raw value, or the item as JSON if Accept asks for
-// it.
+// getKey serves GET and HEAD /v1/kv/{key}. It responds with the raw value, or with the item as JSON; see
+// keyMediaType.
 func (s *Server) getKey(c *call) *trivetpb.Problem {
 	key, p := pathKey(c)
 	if p != nil {

@@ -65,7 +65,7 @@ func (s *Server) revokeLease(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// getLease serves GET /v1/leases/{id}: the lease and its first keys.
+// getLease serves GET /v1/leases/{id}: the lease and its keys, up to the requested limit.
 func (s *Server) getLease(c *call) *trivetpb.Problem {
 	id, p := request.LeaseID(c.pathVariable("{id}"))
 	if p != nil {

@@ -102,9 +102,9 @@ type Config struct {
 	// DisableFastPath makes net/http parse and serve every request. By default, common HTTP/1.1 requests, such
 	// as those for keys, bypass net/http, which saves CPU time. The responses are the same.
 	DisableFastPath bool
-	// SlowRequest, if not 0, logs requests that take at least this long, without their keys. Requests whose
-	// duration the client chooses are excluded: watches, long polls, lock acquisitions, drains, receives, and
-	// transfers of snapshots or the log.
+	// SlowRequest, if not 0, logs requests that take at least this long, without their keys. The log lines are
+	// rate-limited. Requests whose duration the client chooses are excluded: watches, long polls, lock
+	// acquisitions, drains, receives, and transfers of snapshots or the log.
 	SlowRequest time.Duration
 	// Spans, if set, receives a span for each completed request with a sampled traceparent header.
 	Spans SpanSink

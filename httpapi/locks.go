@@ -65,8 +65,8 @@ func (s *Server) releaseLock(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// getLock serves GET /v1/locks/{name}. It is never "not found": a lock that was never used is a
-// lock without a holder.
+// getLock serves GET /v1/locks/{name}. A lock that was never used is reported as having no holder, not as
+// missing.
 func (s *Server) getLock(c *call) *trivetpb.Problem {
 	name, p := pathName(c)
 	if p != nil {

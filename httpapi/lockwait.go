@@ -100,8 +100,7 @@ func checkContinuesSupported(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// acquire requests the lock and waits for it. It returns the holder, which is the caller, or the
-// problem.
+// acquire requests the lock and waits for it. On success, the returned holder is the caller.
 func (a *acquisition) acquire(command *trivetpb.LockAcquire) (*trivetpb.LockHolder, *trivetpb.Problem) {
 	lock, p := a.propose(command)
 	if p != nil {

@@ -106,7 +106,8 @@ type logWriter struct {
 // full reports whether the response must end.
 func (w *logWriter) full() bool { return w.err != nil || w.sent+len(w.buf) >= maxLogBytes }
 
-// gather buffers the applied entries from next on, and sends each full chunk. It returns ReadLog's error.
+// gather buffers the applied entries from *next on until the response is full, advances *next, and sends each
+// full chunk. It returns ReadLog's error.
 func (w *logWriter) gather(node logNode, next *uint64) (err error) {
 	paced := node.PaceLog(w)
 	*next, err = node.ReadLog(*next, func(e raftnode.LogEntry) bool {
@@ -126,7 +127,7 @@ func (w *logWriter) gather(node logNode, next *uint64) (err error) {
 	return err
 }
 
-// follow sends the entries that are applied during wait.
+// follow sends entries from index next on as they are applied, for at most the duration wait.
 func (w *logWriter) follow(node logNode, next uint64, wait time.Duration) error {
 	ctx, cancel := context.WithTimeout(w.c.r.Context(), wait)
 	defer cancel()

@@ -99,7 +99,7 @@ func (s *Server) demoteMember(c *call) *trivetpb.Problem {
 	return changeMember(c, s.node.DemoteMember)
 }
 
-// changeMember serves a change of the member whose id is in the path.
+// changeMember serves a membership change by calling change with the member ID in the path.
 func changeMember(c *call, change func(context.Context, string) (raftnode.MemberChange, error)) *trivetpb.Problem {
 	if p := c.refuseIdentityAndGuards(); p != nil {
 		return p

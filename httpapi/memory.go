@@ -151,7 +151,8 @@ func (m *responseMemory) grow(c *call, size int) bool {
 	return ok
 }
 
-// spare is like grow, but takes only spare memory. It is for a buffer that can be sent instead of growing.
+// spare is like grow, but takes only spare memory. Use it if the buffer can be flushed when the reservation
+// fails.
 func (m *responseMemory) spare(c *call, size int) bool {
 	if m.holds(size) {
 		return true
@@ -169,8 +170,8 @@ func (m *responseMemory) full(c *call, buffer []byte, most int) bool {
 	return len(buffer) >= most || !m.spare(c, len(buffer)+encode.PieceBytes)
 }
 
-// cover grows the reservation to a buffer that is already filled, and therefore must not wait. Call it
-// before a write, which a slow client can block.
+// cover grows the reservation to the length of a buffer that is already filled. It does not wait, because the
+// memory is already in use. Call it before a write, which a slow client can block.
 func (m *responseMemory) cover(c *call, buffer []byte) *trivetpb.Problem {
 	// Health checks, status and metrics are exempt, because an overloaded member must still report on itself.
 	if m.holds(len(buffer)) || c.resource.alwaysServed || m.grow(c, len(buffer)) {

@@ -22,8 +22,8 @@ type httpMetrics struct {
 	writes   prometheus.Counter
 	all      []prometheus.Collector
 
-	// routes has the counters of each resource; none has those of requests for unknown paths. Both
-	// are complete before the first request.
+	// routes holds the counters of each resource. The field none holds those of requests without a route. Both
+	// are set before the first request.
 	routes map[*resource]*routeMetrics
 	none   *routeMetrics
 }

@@ -119,7 +119,8 @@ func (s *Server) undrainInstance(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// await waits until the instance is drained, or the wait is over.
+// await waits until the instance is drained and all followers have stopped using it, the drain is canceled, or
+// wait has elapsed.
 func (d *drain) await(wait time.Duration) *trivetpb.Problem {
 	s := d.c.srv
 	over := time.NewTimer(wait)
@@ -142,7 +143,7 @@ func (d *drain) await(wait time.Duration) *trivetpb.Problem {
 	}
 }
 
-// follow waits like await, but returns with done false if the watchers end before that.
+// follow waits like await, but returns done == false if a watcher ends first.
 func (d *drain) follow(ctx context.Context, changes *drainChanges, over <-chan time.Time) (done bool, _ *trivetpb.Problem) {
 	s := d.c.srv
 	for {
@@ -197,7 +198,7 @@ func (d *drain) refresh() (err error) {
 	in, _, ok := data.PoolInstance(d.pool, d.id)
 	// The key is read after the instance, so it is not older.
 	key, there, _ := data.Get([]byte(instanceKey(d.pool, d.id)))
-	if !ok || !there || key.CreateRevision > d.startedAt { // the key belongs to a later instance
+	if !ok || !there || key.CreateRevision > d.startedAt { // the instance is gone, or was replaced by a later one
 		d.state, d.partitions = instanceLeft, 0
 	} else {
 		d.state, d.partitions, d.changedAt = in.State, in.Partitions, key.ModRevision

@@ -14,7 +14,7 @@ import (
 // A follower is a consumer of a pool's state, such as a load balancer. It reports its applied revision in a key
 // with a TTL. Drain requests wait on these keys, so a dead follower delays them by at most its TTL.
 
-// The keys under which the state of a pool is published.
+// poolKey, instanceKey and followerKey return the keys under which the state of a pool is published.
 func poolKey(pool, part string) string   { return "pools/" + pool + "/" + part }
 func instanceKey(pool, id string) string { return poolKey(pool, "instances/"+id) }
 func followerKey(pool, id string) string { return poolKey(pool, "followers/"+id) }

@@ -12,8 +12,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// putInstance serves PUT /v1/pools/{pool}/instances/{id}. Without a token, the instance joins the
-// pool. With its token, it renews its ttl and reports what has changed.
+// putInstance serves PUT /v1/pools/{pool}/instances/{id}. Without an instance token, the request adds the
+// instance to the pool. With the token, it renews the instance's TTL and updates the fields that it specifies.
 func (s *Server) putInstance(c *call) *trivetpb.Problem {
 	pool, id, p := poolMember(c, "instance")
 	if p != nil {

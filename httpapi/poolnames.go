@@ -10,7 +10,8 @@ const poolsPrefix = "/v1/pools/"
 
 // store.CheckCommand validates the names in commands. These checks also cover requests that propose no command.
 
-// poolName returns the name in the path. It refuses guards, because commands on pools take none.
+// poolName returns the pool name in the path. It rejects a request with guards, because pool commands take
+// none.
 func poolName(c *call) (string, *trivetpb.Problem) {
 	if p := c.refuseGuards(); p != nil {
 		return "", p

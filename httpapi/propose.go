@@ -96,8 +96,9 @@ func (s *Server) problemOf(err error, write bool) *trivetpb.Problem {
 // proposeTryingFingerprints proposes the only command of a request.
 //
 // An operation is the same write whether it is sent alone or as a batch of one, but the two forms have
-// different fingerprints, which must stay compatible with earlier releases. So if the idempotency key is taken,
-// the command is proposed again in its other forms. A rejected proposal changes nothing.
+// different fingerprints, which must stay compatible with earlier releases. So if the result is
+// IDEMPOTENCY_KEY_REUSED, the command is proposed again with the fingerprints of its other forms. A rejected
+// proposal changes nothing.
 func (c *call) proposeTryingFingerprints(command *trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
 	commands := []*trivetpb.Command{command}
 	results, p := c.propose(commands)

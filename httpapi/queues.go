@@ -49,8 +49,8 @@ func (s *Server) getQueue(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// listQueues serves GET /v1/queues: one page of the queues that have jobs or settings and that the caller may read,
-// by name. The cursor names only such queues, so it reveals no others.
+// listQueues serves GET /v1/queues: one page of the queues that have jobs or settings and that the caller may
+// read, ordered by name. The cursor names only such queues, so it reveals no others.
 func (s *Server) listQueues(c *call) *trivetpb.Problem {
 	limit, p := c.query.ListLimit()
 	if p != nil {

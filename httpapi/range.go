@@ -35,7 +35,7 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 		doc.ProtoPage(v, &rq)
 		doc.end()
 	default:
-		if rq.Delimiter != nil { // the common prefixes are collected, and follow the items
+		if rq.Delimiter != nil { // the common prefixes are held in memory until the items are written
 			if p := c.reserveResults(int64(rq.Limit) * prefixEntryBytes); p != nil {
 				return p
 			}

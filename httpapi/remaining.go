@@ -93,7 +93,8 @@ func (c *call) resultRemainingMS(op *trivetpb.Op, res *trivetpb.Result) uint64 {
 	return 0
 }
 
-// noteRemaining must follow each proposal. It adds the time left to the results that a counter's bound has rejected.
+// noteRemaining records that the call has written, for later lookups of remaining times; call.propose calls it
+// after each proposal. It also adds the key's remaining time to each result that failed with OUT_OF_BOUNDS.
 func (c *call) noteRemaining(commands []*trivetpb.Command, results []*trivetpb.Result) {
 	c.ownWrites = unchecked
 	for i, res := range results {

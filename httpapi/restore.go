@@ -403,7 +403,8 @@ func (u *upload) abort() {
 	}}}, func(*trivetpb.Problem) bool { return false })
 }
 
-// propose proposes a command until it is applied, again returns false for its problem, or ctx ends.
+// propose proposes a command, and retries until it succeeds, the callback again returns false for the problem,
+// or ctx ends.
 func (u *upload) propose(ctx context.Context, command *trivetpb.Command, again func(*trivetpb.Problem) bool) (*trivetpb.Result, *trivetpb.Problem) {
 	commands := []*trivetpb.Command{command}
 	gate.Sign(u.c.caller, commands)

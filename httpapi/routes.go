@@ -12,7 +12,7 @@ import (
 // handler serves a call. It either writes the response, or writes nothing and returns a problem.
 type handler func(*call) *trivetpb.Problem
 
-// resource is what a path names, with its methods.
+// resource is an entry of the route table: a path pattern, its methods and its options.
 type resource struct {
 	// path is the pattern of the path. {key}, {name} and {file} match the rest of the path, including
 	// slashes. Other variables match one segment.
@@ -31,8 +31,8 @@ type resource struct {
 	// bounded is set if requests finish within the server's write timeout, so that over HTTP/2 they need no
 	// streamWriter.
 	bounded bool
-	// alwaysServed is set if the resource is served even during a drain or overload, so that such a member does not
-	// look dead.
+	// alwaysServed is set if the resource is served even while the member is draining or overloaded, so that
+	// the member does not look dead.
 	alwaysServed bool
 	// anyHost is set if browsers may use any Host here: health checks often look like browsers, and a foreign
 	// web site learns nothing from these responses.

@@ -38,7 +38,8 @@ func observe(o prometheus.Observer, took time.Duration, t request.Trace) {
 	o.Observe(took.Seconds())
 }
 
-// report logs the request if it was slow, and passes it to Config.Spans if its trace is sampled.
+// report passes the request to Config.Spans if its trace is sampled. It also logs a slow request, unless the
+// request is long-running (isLongRunning) or the log's rate limit is exceeded.
 func (c *call) report(t request.Trace) {
 	cfg := &c.srv.cfg
 	took := c.took

@@ -28,9 +28,9 @@ import (
 //
 // A member that knows no leader may be cut off from a cluster that continues without it. Its watches would get
 // no events, and could not tell that from a quiet cluster. So once the member has known no leader for
-// leaderlessFor, it tells all watches at once, and again in each progress frame. Text watches get no progress
-// frames during that time, and end if it lasts (watchStream.run). A member that is far behind counts as one
-// without a leader.
+// leaderlessFor, it tells all protobuf watches at once, and again in each progress frame. Text watches get no
+// progress frames during that time, and end if it lasts (watchStream.run). A member that is far behind counts
+// as one without a leader.
 type progress struct {
 	slots []progressSlot
 	// tick is the time between two slots.
@@ -159,8 +159,9 @@ func (p *progress) take(slot int, due []*watchStream, out *directWriter) []*watc
 }
 
 // progressDue sends the watch a progress frame. It writes the frame itself if the handler is asleep, the watch
-// is up to date, the API tokens are unchanged and the connection allows direct writes. Otherwise it marks the
-// frame as due, for the handler to write.
+// is up to date, the API tokens are unchanged (or the caller has none) and the connection allows direct writes.
+// Otherwise it marks the frame as due, for the handler to write. It skips a sleeping text watch while the
+// member is leaderless.
 func (ws *watchStream) progressDue(out *directWriter) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

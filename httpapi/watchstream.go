@@ -302,7 +302,8 @@ var always = func() chan struct{} {
 }()
 
 // gather buffers the available frames, and writes them once they fill the buffer. It returns after one such
-// write, so that the caller can check whether the watch must end. drained is set if no frames are left.
+// write, so that the caller can check whether the watch must end. drained is set if no frames are left, or if a
+// watch with follow=false is complete.
 func (ws *watchStream) gather() (drained bool, p *trivetpb.Problem) {
 	frames := 0
 	defer func() { ws.c.srv.metrics.http.frames.Add(float64(frames)) }()

@@ -79,7 +79,8 @@ func (as *accusations) drop(a *trivetpb.Accusation) {
 	as.paused.Store(len(as.pending) > 0)
 }
 
-// expire drops an accusation, without refuting it, if it was not repeated for accuserTimeout.
+// expire drops an accusation, without refuting it, if it was not repeated for accuserTimeout. It reports
+// whether it dropped the accusation.
 func (as *accusations) expire(a *trivetpb.Accusation) bool {
 	as.mu.Lock()
 	defer as.mu.Unlock()

@@ -29,8 +29,8 @@ type Config struct {
 	// PeerAddr is the address that the peer port listens on.
 	// Default 127.0.0.1:7171.
 	PeerAddr string
-	// AdvertisePeer is the peer address that other members connect to. It defaults to the listen
-	// address.
+	// AdvertisePeer is the peer address that other members connect to. It defaults to the listen address or, if
+	// that is a wildcard, to the member's address in the cluster configuration.
 	AdvertisePeer string
 	// PeerListener, if set, is used instead of listening on PeerAddr. The
 	// Node owns it and closes it.

@@ -49,14 +49,15 @@ var (
 	// ErrNotElected means that the target did not win its election in time. Any member may be the
 	// leader now.
 	ErrNotElected = errors.New("the target was not elected")
-	// ErrNoSuccessor means that every other voter is stopping, has failed or refuses connections, as
-	// when the whole cluster shuts down. It wraps ErrNotCaughtUp.
+	// ErrNoSuccessor means that every other voter is stopping, has failed, cannot hold the data or refuses
+	// connections, as when the whole cluster shuts down. If the transfer names a target, only that voter is
+	// considered. It wraps ErrNotCaughtUp.
 	ErrNoSuccessor = fmt.Errorf("%w: all other voters are down, failed or stopping", ErrNotCaughtUp)
 )
 
 // TransferLeadership transfers leadership to the given voter or, if to is empty, to the reachable voter with
 // the longest log. It returns nil once this member has stepped down and the named target, if any, is the
-// leader. A transfer to the current leader does nothing. Requests are still accepted; writes wait for the
+// leader. A transfer from the leader to itself does nothing. Requests are still accepted; writes wait for the
 // election.
 //
 // The error wraps ErrNotLeader, ErrNotVoter, ErrNotCaughtUp, ErrNotElected or the context's error, unless the
@@ -193,8 +194,8 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 }
 
 // rankVoters returns the voters that are in this term and nearly caught up, longest log first, and the number
-// that are down, failed or declining leadership. Once it has a candidate, it waits only briefly for the
-// remaining responses.
+// that refuse connections, have failed, are stopping or cannot hold the data. Once it has a candidate, it waits
+// only briefly for the remaining responses.
 func (n *Node) rankVoters(ctx context.Context, term uint64, voters []string) (ids []string, gone int) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timing.Election)
 	defer cancel()

@@ -105,9 +105,9 @@ func (n *Node) automaticLevel() uint64 {
 	return min(n.cfg.HoldLevel, n.store.KnownLevel())
 }
 
-// FinalizeUpgrade raises the cluster's feature level to the highest that this member supports,
-// regardless of any member's Config.HoldLevel. It is idempotent, and cannot be undone. It returns the
-// errors of AddMember; MEMBER_CONFLICT means that a member is down or runs an older version.
+// FinalizeUpgrade raises the cluster's feature level to the highest that this member supports, regardless of
+// any member's Config.HoldLevel. It is idempotent, and cannot be undone. It returns the errors of AwaitRead and
+// AddMember; MEMBER_CONFLICT means that a member is down or runs an older version.
 func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 	if _, err := n.AwaitRead(ctx, ReadOptions{}); err != nil || n.store.Level() >= n.store.KnownLevel() {
 		return err

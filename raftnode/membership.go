@@ -77,7 +77,8 @@ func (n *Node) AddMember(ctx context.Context, m NewMember) (MemberChange, error)
 	return n.changeMembers(ctx, req)
 }
 
-// CheckNewMember returns the error with which AddMember would refuse m now. It changes nothing.
+// CheckNewMember returns the error with which AddMember would refuse m because it is invalid or conflicts with
+// the current configuration. It changes nothing, and does not check whether m could be promoted to voter.
 func (n *Node) CheckNewMember(ctx context.Context, m NewMember) error {
 	req, err := m.request()
 	if err != nil {

@@ -123,9 +123,9 @@ func (n *Node) spawn(f func()) bool { return n.tasks.spawn(f) }
 // own session. A follower forwards them to the leader, and retries across leader changes until ctx is done. The
 // caller must validate them with store.CheckCommand.
 //
-// A command that did not complete has a Problem in its Result: NO_LEADER, DRAINING or TIMEOUT. Unknown is set
-// if the command was in flight and may have been or may still be applied. If no command was accepted, the error
-// is a *trivetpb.Problem with a code such as OVERLOADED, DRAINING or TOO_LARGE.
+// A command that did not complete has a Problem in its Result, such as NO_LEADER, DRAINING or TIMEOUT. Unknown
+// is set if the command was in flight and may have been or may still be applied. An error means that no command
+// was accepted. It is a *trivetpb.Problem with a code such as OVERLOADED, DRAINING or TOO_LARGE.
 //
 // The caller must not modify the results, and may reuse the commands after Propose returns.
 func (n *Node) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {

@@ -66,8 +66,8 @@ type Proof struct {
 // AwaitRead blocks until the local state is as fresh as requested. The error is a *trivetpb.Problem: NO_LEADER
 // or TIMEOUT if ctx was done before a leader confirmed the read, or while the member was holding requests
 // (hold.go); NOT_FRESH if MinRevision was not reached, nothing has been applied yet, or a snapshot is being
-// loaded in place of a large state; DRAINING if the member has stopped or its state has diverged. A diverged
-// member rejects even stale reads.
+// loaded in place of a large state; DRAINING if the read cannot be served because the member has stopped or its
+// state has diverged. A diverged member rejects even stale reads.
 func (n *Node) AwaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
 	proof, err := Proof{}, n.awaitRelease(ctx, o.Consistency)
 	if err == nil {

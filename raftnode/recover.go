@@ -50,17 +50,16 @@ type RecoverOptions struct {
 	onEntry func(*store.Store, *trivetpb.Entry) // for tests
 }
 
-// Recover turns a stopped member's data directory into that of a voter in a new cluster, after
-// permanent loss of quorum. Uncommitted entries may become committed, and entries that only the
-// lost members had are gone. When the new cluster elects its first leader, its revision and fencing
-// tokens jump beyond any that the old one issued.
+// Recover turns a stopped member's data directory into that of a voter in a new cluster, after permanent loss
+// of quorum. Uncommitted entries may become committed, and entries that only the lost members had are gone.
+// When the new cluster elects its first leader, its revision and fencing tokens jump beyond any that the old
+// one issued, provided that the wall clock is correct.
 //
-// confirm is called before anything is changed, and its error aborts the recovery. After a crash,
-// Recover must be run again before the member can start.
+// confirm is called before anything is changed, and its error aborts the recovery. After a crash, Recover must
+// be run again before the member can start.
 //
-// To recover several survivors, run Recover on each with the same peers. They get the same
-// NewCluster only if their logs are identical; otherwise, wipe the one that is behind and join it
-// to the other.
+// To recover several survivors, run Recover on each with the same peers. They get the same NewCluster only if
+// their logs are identical; otherwise, wipe the one that is behind and join it to the other.
 func Recover(dir string, peers []Peer, log *slog.Logger, confirm func(Recovery) error) (Recovery, error) {
 	return RecoverWith(dir, peers, RecoverOptions{Logger: log}, confirm)
 }

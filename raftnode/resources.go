@@ -47,7 +47,8 @@ func (n *Node) Upgraded() bool { return !n.storage.sized }
 
 // Resources describes a member's memory and disk. 0 means unknown.
 type Resources struct {
-	// MemoryBytes is the memory that the Go runtime holds, and MemoryLimitBytes is Sizing.MemoryBytes.
+	// MemoryBytes is the memory that the Go runtime holds. MemoryLimitBytes is Sizing.MemoryBytes or, below
+	// feature level 8, Sizing.UpgradeMemoryBytes if that is set.
 	MemoryBytes, MemoryLimitBytes uint64
 	// DiskFreeBytes and DiskSizeBytes describe the data directory's file system.
 	DiskFreeBytes, DiskSizeBytes uint64

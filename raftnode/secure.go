@@ -103,7 +103,7 @@ func (n peerAdmission) Distrusts(c peer.Conn) string {
 		}
 	}
 	if !c.Incoming || c.Claim <= k.Index || c.Key == "" {
-		if why == "" { // the caller is not a member, which Admit will tell it
+		if why == "" { // the peer is in neither configuration, so only the CA can authenticate it
 			why = n.credentialRejection(c, "")
 		}
 		return why

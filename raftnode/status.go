@@ -79,9 +79,9 @@ type Member struct {
 	Healthy       bool // the member responded and has not failed
 	AppliedIndex  uint64
 	Lag           uint64 // entries committed at the queried member that the described member has not applied
-	// LastContact is the time since the last contact with the member, or negative if it has not responded to a
-	// status request since the queried member started. API, Etcd and Version come from its latest status
-	// response.
+	// LastContact is the time since the last contact with the member. It is 0 for the queried member itself,
+	// and negative for another that has not responded to a status request since the queried member started.
+	// API, Etcd and Version come from the member's latest status response.
 	LastContact time.Duration
 	Version     string
 	// Etcd is the URL of the member's etcd API; empty if it serves none.

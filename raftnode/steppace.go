@@ -39,7 +39,7 @@ type stepCost struct {
 
 // stepPace sizes the steps of background work. It belongs to runClock.
 type stepPace struct {
-	index   uint64 // the log index of the last step, assuming that no other entry preceded it
+	index   uint64 // expected log index of the last step: the applied index when it was proposed, plus 1
 	latency time.Duration
 	// commit estimates a step's commit latency: its total latency, without the time to apply it or to wait for
 	// the previous step.
@@ -85,7 +85,7 @@ func (p *stepPace) measure(work uint32, latency time.Duration, cost *stepCost) {
 }
 
 // tick proposes a step of background work, and waits until it is applied or abandoned. It returns false if the
-// step was not proposed, because the term has ended or leadership is being transferred.
+// step was not proposed, for example because the term has ended or leadership is being transferred.
 func (n *Node) tick(lead *groupcommit.Leadership, pace *stepPace) bool {
 	// The entry that caused the background work is not a competing write. So the first step after a pause is
 	// paced, but does not mark the cluster as busy; the next step sees whether other writes have arrived.

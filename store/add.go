@@ -7,8 +7,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// add adds to the decimal number at a key, which counts from 0 if it is missing. An existing key keeps
-// its lease.
+// add adds op.Delta to the decimal number stored at a key. A missing key counts as 0. An existing key keeps its
+// lease.
 func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Problem {
 	key := keyString(op.Key)
 	c := a.table.Find(key)

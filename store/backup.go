@@ -11,7 +11,8 @@ import (
 // backupBounds limits the decoded size of a backup. The file size is no guide: 100 KB can decompress to
 // gigabytes of keys. The zero value has no limits.
 type backupBounds struct {
-	// strict also limits the history to maxRetainedChanges.
+	// strict limits the history to maxRetainedChanges, and revisions and tokens to MaxBackupRevision. It also
+	// rejects records that are nested too deeply.
 	strict bool
 	// quota limits the live keys, as Stats.Bytes counts them. memory limits the leases, which even verification
 	// keeps. 0 means no limit.

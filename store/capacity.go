@@ -19,7 +19,7 @@ type Capacity struct {
 	Automatic bool
 	// DiskFull is set if too few voters for a quorum have space for a snapshot.
 	DiskFull bool
-	// LimitedBy names what determines QuotaBytes, such as "the memory of member n2".
+	// LimitedBy names what determines QuotaBytes, such as "the free disk space of member n2".
 	LimitedBy string
 }
 

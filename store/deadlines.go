@@ -56,7 +56,7 @@ type deadlineClass uint8
 
 const (
 	classHolders  deadlineClass = iota // locks and their waiters, pools and their instances, tokens, uploads
-	classTimeouts                      // jobs in flight and follower entries
+	classTimeouts                      // urgent leases, such as those of jobs in flight and follower entries
 	classLeases                        // granted by clients
 	classTTLs
 	classDelays

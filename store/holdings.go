@@ -6,9 +6,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// Releases yields the commands that free what a token name holds: its sessions and, with leases, also
-// its lock waits and its leases, including those of locks, pool instances and follower entries.
-// Idempotency keys are left to expire, because a retry would otherwise be applied twice.
+// Releases yields the commands that free what a token name holds: its sessions and, if leases is set, also its
+// lock waits and its leases, including those of locks, pool instances and follower entries. Idempotency keys
+// are left to expire, because a retry would otherwise be applied twice.
 func (v *View) Releases(name string, leases bool) iter.Seq[*trivetpb.Command] {
 	return func(yield func(*trivetpb.Command) bool) {
 		more := name != "" // the empty name would match members' sessions and all keys with a TTL

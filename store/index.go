@@ -54,8 +54,8 @@ type index struct {
 // indexStatus is the replicated part of an index that changes.
 type indexStatus struct {
 	state trivetpb.SnapshotIndex_State
-	// cursor is the last key that the build has indexed, or the key at which it failed. It is empty once the
-	// index is ready.
+	// cursor is the last key that the build has indexed, or the key at which it failed. It is empty before the
+	// build reaches its first key, and once the index is ready.
 	cursor  string
 	failure trivetpb.Code
 	indexTotals

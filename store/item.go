@@ -16,7 +16,7 @@ const ItemOverheadBytes = 128
 // in etcd.
 type Item struct {
 	Key string
-	// Value aliases the store's memory and must not be modified. It is never nil.
+	// Value aliases the store's memory and must not be modified. It is never nil for a key that exists.
 	Value []byte
 	// CreateRevision is the revision that last created the key, and ModRevision the one that last wrote it.
 	CreateRevision, ModRevision uint64

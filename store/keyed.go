@@ -26,7 +26,8 @@ type idempotencyEntry struct {
 	fingerprint [FingerprintBytes]byte
 	// large is the result if it is not in record.
 	large *trivetpb.Result
-	// token is the ID of the owner's token; 0 below levelFair.
+	// token is the ID of the token that the key came with; 0 if there was none, or if the key was cached below
+	// levelFair.
 	token uint64
 	// bytes is the charge against the limit on idempotency keys. compact is set if that is the lower charge of
 	// levelCompactKeyed.

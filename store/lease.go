@@ -30,7 +30,8 @@ type lease struct {
 	delay bool
 	// dated marks a per-key lease whose deadline is a Unix time. It has no TTL.
 	dated bool
-	// urgent marks the per-key lease of a job in flight or a follower entry, from LevelMeter.
+	// urgent marks a per-key lease in classTimeouts, such as that of a job in flight or a follower entry. It is
+	// set only from LevelMeter on.
 	urgent bool
 	// run is owned by the writer, and shared by all copies of the lease.
 	run *leaseRun

@@ -76,7 +76,8 @@ func (a *applier) checkFollowerLease(id uint64, l lease) *trivetpb.Problem {
 }
 
 // endFollowersOf deletes a token name's follower entries if the name has no token left. Its followers can no
-// longer report progress, so every drain would otherwise wait for the entries to expire.
+// longer report progress, so every drain would otherwise wait for the entries to expire. It does nothing below
+// LevelMeter.
 func (a *applier) endFollowersOf(name string) {
 	if a.settings.Level < LevelMeter || name == "" {
 		return

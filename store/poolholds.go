@@ -40,8 +40,9 @@ func (a *applier) addHold(pool, id string) *trivetpb.Problem {
 	return nil
 }
 
-// undrain removes an ID's hold and makes its instance ready. Either may be missing. Partitions that
-// were already requested still move, because the owner may have stopped serving them.
+// undrain removes an ID's hold, if any, and makes its instance ready. The instance may be missing if the ID has
+// a hold and c names no token. Partitions that were already requested still move, because the owner may have
+// stopped serving them.
 func (a *applier) undrain(p *pool, c *trivetpb.PoolDrain, result *trivetpb.Result) *trivetpb.Problem {
 	in, missing := p.find(c.Id, c.Token)
 	if missing != nil && (c.Token != 0 || !a.held(p.name, string(c.Id))) {

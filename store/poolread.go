@@ -235,8 +235,9 @@ func (s *Store) PoolOwnerships(pool string) ([]OwnershipInfo, bool) {
 	return infos, true
 }
 
-// PoolOwner returns a partition's ownership and its owner, whose partition counts are not set. For an unowned
-// partition, only owner.Partition is set. ok is false if the pool or partition does not exist.
+// PoolOwner returns a partition's ownership and the instance that owns it. The instance's Partitions and
+// Releasing are not set. For an unowned partition, only owner.Partition is set. ok is false if the pool or
+// partition does not exist.
 func (s *Store) PoolOwner(pool string, partition int) (owner OwnershipInfo, instance InstanceInfo, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -49,8 +49,8 @@ func (m groupMember) less(n groupMember) bool {
 	return m.id < n.id
 }
 
-// replace makes now the job's membership, and returns the previous one. The zero value stands for none. It
-// copies the name of the group.
+// replace sets the job's group membership to now, and returns the previous membership. The zero groupMember
+// means that the job is in no group. replace copies the name of the group.
 func (g *jobGroups) replace(id string, now groupMember) (was groupMember) {
 	was, ok := btreeOf(&g.byID).Get(id)
 	if was == now {
@@ -164,7 +164,7 @@ func (a *applier) requeueInGroup(j job) {
 	}
 }
 
-// deletedReceipt precedes the receipt of a grouped job that was deleted in flight. Such a job has only
+// deletedReceipt is prepended to the receipt of a grouped job that was deleted in flight. Such a job has only
 // taken/ID and group/ID, and holds its group until its worker, which may still run it, responds or times out.
 const deletedReceipt = "deleted:"
 

@@ -89,7 +89,7 @@ func (a *applier) inUse(j job) bool {
 	return false
 }
 
-// receive puts the next ready jobs in flight.
+// receive puts the next ready jobs in flight. A job that has used up op.MaxAttempts is marked dead instead.
 func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *trivetpb.Problem {
 	received := &trivetpb.ReceiveResult{}
 	result.Result = &trivetpb.Result_Receive{Receive: received}
@@ -250,7 +250,8 @@ func (a *applier) nack(j job, op *trivetpb.JobOp) *trivetpb.Problem {
 	return nil
 }
 
-// recordError replaces a job's error.
+// recordError stores text as a job's error, cut to MaxJobErrorBytes. It deletes the error instead if text is
+// empty, the job has no payload, or there is no room. Below LevelGroups, it does nothing.
 func (a *applier) recordError(j job, text []byte) *trivetpb.Problem {
 	if a.settings.Level < LevelGroups {
 		return nil
@@ -271,7 +272,8 @@ func (a *applier) roomForError(j job) bool {
 	return (quota == 0 || a.charged(a.totals) <= quota-quota/10) && !slices.ContainsFunc(a.quotas, full)
 }
 
-// retry resets a dead or delayed job.
+// retry clears the attempts and the error of a dead or delayed job, and makes the job ready unless its group
+// blocks it.
 func (a *applier) retry(j job) *trivetpb.Problem {
 	var member groupMember
 	if q, ok := btreeOf(&a.queues).Get(j.queue); ok && a.settings.Level >= LevelGroups {

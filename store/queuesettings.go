@@ -76,7 +76,7 @@ func (st *state) relievesQueue(op *trivetpb.Op) bool {
 	return ok && q.keys[partData] > 0
 }
 
-// parseRetention returns 0 unless text is a valid TTL.
+// parseRetention parses a retention in milliseconds. It returns 0 unless text is a valid TTL.
 func parseRetention(text string) uint64 {
 	ms, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || checkTTL(ms, MaxTTLMS) != nil {

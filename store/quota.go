@@ -102,8 +102,8 @@ func (a *applier) overQuota(op *trivetpb.Op) *trivetpb.Problem {
 	return a.deferIfStale("", problemf(trivetpb.Code_QUOTA_EXCEEDED, "the store would hold %d bytes, and its quota is %d%s", a.charged(now), quota, a.quotaCause(now)))
 }
 
-// drainsQueue reports whether workers need the operation to empty a queue in a full store. It can
-// exceed the quota by two small keys and a lease per job.
+// drainsQueue reports whether the operation is a receive or a nack. Both may add data, but workers need them to
+// empty a queue in a full store. They can exceed the quota by two small keys and a lease per job.
 func drainsQueue(op *trivetpb.Op) bool {
 	return op.GetReceive() != nil || op.GetJob().GetAction() == trivetpb.JobOp_NACK
 }

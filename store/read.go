@@ -9,9 +9,9 @@ import (
 type reading struct {
 	tree       keyindex.Tree
 	tombstones *keySet
-	// table is nil in a View, because the table is not copy-on-write.
+	// table is nil except while a command is applied. A View cannot use it, because it is not copy-on-write.
 	table *keyindex.Table
-	// writer is the state that the current command modifies, or nil in a View.
+	// writer is the state that the current command modifies, or nil for a read outside a command.
 	writer *state
 	// revision is the revision to read at; newer versions are skipped.
 	revision uint64

@@ -15,18 +15,19 @@ import (
 // entry with the commit, the file is decoded under the lock; clients avoid that by committing only after every
 // chunk was acknowledged.
 //
-// If the current state is large, the file is only verified here, and the command loads it (loading.go).
+// From LevelRestore on, if the current state is large, the file is only verified here, and the command loads it
+// (loading.go).
 type prepared struct {
 	of *upload
 	// level and quota are the settings under which the file was decoded.
 	level, quota uint64
 	size         uint64
-	state        *state // nil if the file was only verified
+	state        *state // nil if err is set, or if the file was only verified
 	err          error
 }
 
-// prepare decodes the upload if the entry has a RestoreCommit for it. It does not change the state, in case
-// that command is rejected or is a duplicate.
+// prepare decodes or verifies the upload if the entry has a RestoreCommit for it. It does not change the state,
+// in case that command is rejected or is a duplicate.
 func (s *Store) prepare(entry *trivetpb.Entry) *prepared {
 	st, u := s.state, s.state.upload
 	if u == nil {

@@ -13,9 +13,9 @@ const (
 	MaxNodeSessions = 1000
 	// MaxOpenSeqs is how far a seq may be ahead of the session's ack.
 	MaxOpenSeqs = 65_536
-	// MaxSessionAnswerBytes limits the cached results of one client session, MaxNodeAnswerBytes those of one
-	// member session, and MaxAnswerBytes those of all client sessions. A command whose result does not fit is
-	// rejected; results are never evicted early.
+	// MaxSessionAnswerBytes limits the cached results of one client session, and MaxNodeAnswerBytes those of
+	// one member session. The shared limit for all client sessions is derived from MaxAnswerBytes (shares.go).
+	// A command whose result does not fit is rejected; results are never evicted early.
 	MaxSessionAnswerBytes = 16 << 20
 	MaxNodeAnswerBytes    = 64 << 20
 	MaxAnswerBytes        = 128 << 20

@@ -213,7 +213,7 @@ func holds(relation trivetpb.Compare_Relation, order int) bool {
 	case trivetpb.Compare_GREATER_OR_EQUAL:
 		return order >= 0
 	}
-	return false // not reached: knownCompare refuses other relations
+	return false // not reached: compareField handles null tests, and knownCompare rejects the rest
 }
 
 func numberOf(target trivetpb.Compare_Target, v *keyindex.Version) uint64 {
@@ -230,5 +230,5 @@ func numberOf(target trivetpb.Compare_Target, v *keyindex.Version) uint64 {
 	case trivetpb.Compare_LEASE:
 		return v.Lease()
 	}
-	return 0 // not reached: knownCompare refuses other targets
+	return 0 // not reached: callers handle VALUE, FIELD and TIME, and knownCompare rejects the rest
 }

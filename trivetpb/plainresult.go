@@ -2,9 +2,9 @@ package trivetpb
 
 import "slices"
 
-// AppendPlain appends the bytes that MarshalVT returns, if the result is plain: that of a put without
-// Prev, of an add, or of a txn with only such operations, and neither a problem nor a replay. For any
-// other result it returns b and false.
+// AppendPlain appends the bytes that MarshalVT returns, if the result is plain. A plain result is that of a put
+// without Prev, of an add, or of a txn whose results are all plain; it has no problem or unknown fields, and is
+// not replayed. For any other result, AppendPlain returns b and false.
 func (x *Result) AppendPlain(b []byte) (out []byte, ok bool) {
 	if !x.isPlain() {
 		return b, false

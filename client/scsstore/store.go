@@ -44,7 +44,8 @@ func (s *Store) FindCtx(ctx context.Context, token string) (data []byte, found b
 	return item.Value, true, nil
 }
 
-// CommitCtx stores a session until expiry. It does nothing if the session was deleted within the last hour.
+// CommitCtx stores a session until expiry. It does nothing while the key holds the empty value that
+// [Store.DeleteCtx] leaves for an hour.
 func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry time.Time) error {
 	if len(token) > maxTokenBytes || len(data) == 0 {
 		return errors.New("scsstore: a session needs data, and a token of at most 512 bytes")

@@ -34,5 +34,5 @@ func init() {
 	}
 }
 
-// isNode reports whether the arguments start a member.
+// isNode reports whether the arguments run trivet serve.
 func isNode(args []string) bool { return len(args) > 1 && args[1] == "serve" }

@@ -135,7 +135,7 @@ func negativeDelta(root *cobra.Command, args []string) []string {
 	return args
 }
 
-// usageTemplate is cobra's template plus a note about environment variables.
+// usageTemplate is adapted from cobra's template, and adds a note about environment variables.
 const usageTemplate = `Usage:{{if .Runnable}}
   {{.UseLine}}{{end}}{{if .HasAvailableSubCommands}}
   {{.CommandPath}} COMMAND{{end}}{{if .HasExample}}

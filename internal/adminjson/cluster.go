@@ -18,7 +18,7 @@ type Member struct {
 	Healthy       bool      `json:"healthy"`
 	AppliedIndex  uint64    `json:"applied_index"`
 	Lag           *uint64   `json:"lag"`             // null unless the member is healthy
-	LastContactMS *int64    `json:"last_contact_ms"` // null if the member has never responded
+	LastContactMS *int64    `json:"last_contact_ms"` // null if not heard from since the queried member started
 	Version       string    `json:"version"`
 	Resources     Resources `json:"resources,omitzero"`
 	Reason        string    `json:"reason,omitempty"` // why the member is not ready

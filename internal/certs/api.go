@@ -165,7 +165,8 @@ func (f *MemberDir) SignRequest(id string, request []byte, now time.Time) ([]byt
 }
 
 // Keep renews the API certificate after 60 days or when it lacks a name, until ctx is done. If the directory
-// has no CA key, Keep has the certificate signed by the function elsewhere, which may be nil.
+// has no CA key, Keep calls the argument elsewhere to get the certificate signed; if that is nil, the renewal
+// fails.
 //
 // A certificate that cannot be saved is passed directly to server. The one on disk then remains due for
 // renewal, so the renewal is repeated every hour until the files can be written.

@@ -16,5 +16,5 @@
 // the file and, where possible, a remedy.
 //
 // Start with authority.go and memberdir.go. api.go renews certificates, server.go reloads them, join.go
-// provisions new members, and savedca.go reads a CA that is kept apart from them.
+// provisions new members, and savedca.go reads a CA and its key from a member's directory or a saved copy.
 package certs

@@ -78,8 +78,8 @@ func (s *Server) changed() (times [2]time.Time) {
 // reloadInterval is the interval at which Follow checks the files.
 const reloadInterval = 2 * time.Second
 
-// Follow reloads changed files until ctx is done. If they are invalid, it logs once, keeps the last
-// valid certificate and retries, since chmod, chown or time may fix them.
+// Follow reloads changed files until ctx is done. If they are invalid, it logs one warning per change, keeps
+// the last valid certificate and retries, since chmod, chown or time may fix them.
 func (s *Server) Follow(ctx context.Context, log *slog.Logger) {
 	look := time.NewTicker(reloadInterval)
 	defer look.Stop()

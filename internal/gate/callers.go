@@ -29,8 +29,8 @@ func (g *Gate) Tokens() *store.APITokens { return g.node.Store().APITokens() }
 func (g *Gate) Open(tokens *store.APITokens) bool { return !g.requireToken && !tokens.Ever() }
 
 // Identify authenticates a secret. If the token is unknown locally, Identify catches up with the cluster, using
-// the context that ask returns; both results are nil if the cluster then proves to be unsecured. Health checks
-// pass a nil ask to avoid waiting.
+// the context that ask returns; both results are nil if the cluster then proves to be unsecured. If ask is nil,
+// Identify uses only the local tokens, and never waits.
 func (g *Gate) Identify(secret string, ask func() context.Context) (*access.Token, *trivetpb.Problem) {
 	id, hash, err := access.ParseSecret(secret)
 	if err != nil {

@@ -5,9 +5,9 @@ import (
 	"encoding/binary"
 )
 
-// The Append functions encode a value of a valid document, and report whether it has their type. For
-// one type, encodings sort bytewise as the values do, equal values have equal encodings, and no
-// encoding is a prefix of another. Concatenated encodings therefore sort as tuples.
+// The Append functions encode a value of a valid document, and report whether the value is of the type that the
+// function encodes. For one type, encodings sort bytewise as the values do, equal values have equal encodings,
+// and no encoding is a prefix of another. Concatenated encodings therefore sort as tuples.
 
 // The limits of the numbers that AppendDecimal accepts.
 const (

@@ -24,7 +24,8 @@ type Document struct {
 	spaced bool
 }
 
-// node is the root or an object's member. Its fields are offsets into the text, except the last three.
+// node is the root or an object's member. Its fields are offsets into the text, except for next, plain and
+// plainEnd.
 type node struct {
 	// lead is where the whitespace before the name starts. name and nameEnd include the quotes.
 	lead, name, nameEnd int32

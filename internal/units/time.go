@@ -159,7 +159,7 @@ func monthOf(text string) int {
 	return 0
 }
 
-// atoi returns 0 for text that is not a number.
+// atoi parses a decimal number. It returns 0 for text that is not a number.
 func atoi(text string) int {
 	if text == "" {
 		return 0 // avoids the allocation of Atoi's error

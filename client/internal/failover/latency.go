@@ -39,7 +39,7 @@ type latency struct {
 	slowness         float64 // a decaying count of slow responses
 	late             bool    // a response is overdue
 	// While backoff is active, other nodes are preferred. remeasure spaces out the reads that are sent to a
-	// distant node only to measure its latency.
+	// distant or unmeasured node only to measure its latency.
 	backoff, remeasure Backoff
 }
 

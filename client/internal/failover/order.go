@@ -70,8 +70,8 @@ func (s *Set) rank(n *Node, kind Kind, now time.Time) int {
 	return 1
 }
 
-// nearest returns the least busy of the near nodes, or a distant node whose latency is due to be measured
-// again.
+// nearest returns the least busy of the near nodes, or, for a batch, a distant or unmeasured node whose latency
+// is due to be measured.
 //
 // The latency difference between zones is no larger than the noise in an average, but noise only adds time. So
 // a node is distant if its fastest responses are slower than another node's typical ones. When the nearest node

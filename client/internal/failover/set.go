@@ -27,7 +27,7 @@ type Node struct {
 	member  string // ID of the member that responded last
 	shared  bool   // the address is known to lead to several members, as behind a load balancer
 	reached bool   // a request or a probe has succeeded
-	failing bool   // the last request has failed
+	failing bool   // set by Failed and cleared by Succeeded
 	latency [kinds]latency
 	health
 }
@@ -136,7 +136,8 @@ func (s *Set) Replace(source *Node, members []Member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.leader, s.discovered = nil, time.Now()
-	// A member may lack the addresses of peers that it cannot reach. Such a list removes no node.
+	// A member may lack the addresses of peers that it cannot reach. Such a list removes no node, unless more
+	// than maxKept have accumulated.
 	complete := !slices.ContainsFunc(members, func(m Member) bool { return m.URL == nil })
 	if complete || len(s.members) > maxKept {
 		s.members = nil
@@ -198,8 +199,8 @@ func (s *Set) Direct(n *Node) bool {
 
 func (s *Set) direct(n *Node) bool { return !n.shared && slices.Contains(s.members, n) }
 
-// Down reports whether the last request to every node failed. Once members have been discovered, it ignores the
-// endpoints that are not among them.
+// Down reports whether the last request outcome recorded for every node is a failure. Once members have been
+// discovered, it ignores the endpoints that are not among them.
 func (s *Set) Down() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -34,8 +34,9 @@ func (l *Link) Retire() {
 	}
 }
 
-// RetireGroup retires the connection and all others to the same member. Connections to other members behind the
-// same load balancer are kept, because their replacements could reach the failed member.
+// RetireGroup retires the connection and all others that reach the same member through the same address.
+// Connections to other members behind the same load balancer are kept, because their replacements could reach
+// the failed member.
 func (l *Link) RetireGroup() {
 	if l.Retire(); l != nil && l.group.Load() != nil {
 		l.group.Load().retired.Store(true)

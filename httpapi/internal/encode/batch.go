@@ -58,8 +58,8 @@ func (w *Writer) ProtoGet(revision uint64, it *store.Item) int {
 }
 
 // ProtoRange appends the first part of a range to a BatchResponse, and returns its encoded size. The part ends
-// at the operation's item limit, once its keys and values total at least most bytes, or when no memory is
-// available for another item.
+// at the operation's item limit, once the size of its keys and values reaches the byte limit most, or when no
+// memory is available for another item.
 func (w *Writer) ProtoRange(v *store.View, op *trivetpb.RangeOp, most int) int {
 	form := TextValues.Unless(op.KeysOnly)
 	for first := range v.Range(op.Range, store.RangeOptions{}) {

@@ -120,7 +120,7 @@ func (w *Writer) appendFindings(name string, count uint64, listed int, item func
 	w.Buf.B = append(w.Buf.B, '}')
 }
 
-// IndexReport writes what an index omits, and its duplicates.
+// IndexReport writes an index's report: the skipped and incomplete documents, and the groups of duplicates.
 func (w *Writer) IndexReport(revision uint64, r store.IndexReport) {
 	w.Buf.B = AppendNumber(AppendNumber(w.Buf.B, `{"revision":`, revision), `,"total":`, r.Total)
 	w.appendOmitted("skipped", r.SkippedCount, r.Skipped)

@@ -35,7 +35,7 @@ func appendBool(b []byte, name string, v bool) []byte {
 	return strconv.AppendBool(append(b, name...), v)
 }
 
-// appendNext appends a position as the field next.
+// appendNext appends the field next: the position at which the listing continues, in base64url.
 func appendNext(b, position []byte) []byte {
 	return append(base64.RawURLEncoding.AppendEncode(append(b, `,"next":"`...), position), '"')
 }

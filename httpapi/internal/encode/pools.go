@@ -9,7 +9,7 @@ import (
 	"trivet/store"
 )
 
-// PoolDetails is a pool with everything that belongs to it.
+// PoolDetails is a pool with its instances, partition owners and followers.
 type PoolDetails struct {
 	Info      store.PoolInfo
 	Instances []store.InstanceInfo

@@ -13,7 +13,8 @@ func AppendProblem(b []byte, p *trivetpb.Problem) []byte {
 	return AppendProblemAs(b, p, p.Cause().Info().Status)
 }
 
-// AppendProblemAs is AppendProblem with another status than that of the problem's code.
+// AppendProblemAs is like AppendProblem, but reports the given HTTP status instead of the one for the problem's
+// code.
 func AppendProblemAs(b []byte, p *trivetpb.Problem, status int) []byte {
 	info := p.Cause().Info()
 	b = append(b, `{"type":"urn:trivet:problem:`...)

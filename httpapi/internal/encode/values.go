@@ -54,8 +54,8 @@ func (f ValueForm) embeds(value []byte) bool {
 	return f == validDocuments || f == JSONValues && request.IsDocument(value)
 }
 
-// appendOnOneLine appends a part of a valid document, which has line breaks only between tokens. Streams
-// need one item per line.
+// appendOnOneLine appends part of a valid JSON document without its CR and LF bytes, because streams need one
+// item per line. That is safe, because these bytes occur only between tokens.
 func appendOnOneLine(b, value []byte) []byte {
 	for line := range bytes.SplitSeq(value, []byte("\n")) {
 		for part := range bytes.SplitSeq(line, []byte("\r")) {

@@ -178,8 +178,8 @@ func (c *Conn) EndRequest(r *http.Request, start time.Time, took time.Duration, 
 	}
 }
 
-// WaitedUnread reports whether the kernel held the current request for longer than its timeout, and if
-// so, for at least how long. Only Linux can tell.
+// WaitedUnread reports whether the kernel held the current request for longer than both timeout and StaleAfter,
+// and if so, for at least how long. Only Linux can tell.
 func (c *Conn) WaitedUnread(timeout time.Duration) (waited time.Duration, late bool) {
 	// A very short timeout must not turn the kernel's coarse clock or a busy CPU into rejections.
 	limit := max(timeout, StaleAfter)

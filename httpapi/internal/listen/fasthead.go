@@ -197,8 +197,8 @@ func extensionField(lower []byte) (string, bool) {
 	return http.CanonicalHeaderKey(string(lower)), true
 }
 
-// keepsAlive reports whether the connection stays open after the request, and remains
-// HTTP/1.1.
+// keepsAlive reports whether the fast path accepts this value of the Connection header. With both accepted
+// values, the connection stays open and remains HTTP/1.1.
 func keepsAlive(value string) bool {
 	return strings.EqualFold(value, "keep-alive") || value == "Upgrade, HTTP2-Settings"
 }

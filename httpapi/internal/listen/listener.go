@@ -10,9 +10,10 @@ import (
 )
 
 // listener limits the number of connections. Up to Config.MaxConns, connections are served. A reserve of
-// another eighth serves only token names with few connections (connshare.go), and rejects any other request
-// with "overloaded": the request must be read first, because closing a connection with unread bytes resets it,
-// and the client would lose the response. Further connections wait in the kernel's queue.
+// another eighth is for token names with few connections (connshare.go). The handler rejects other requests
+// there with "overloaded", except those that it always serves, such as health checks. Such a request must be
+// read first, because closing a connection with unread bytes resets it, and the client would lose the response.
+// Further connections wait in the kernel's queue.
 //
 // net/http uses it as its listener for the connections that net/http serves. Those over TCP are served by
 // fastconn.go first.

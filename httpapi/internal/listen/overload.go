@@ -146,8 +146,9 @@ type pace float64
 // unpaced admits every connection.
 const unpaced pace = 1 << 20
 
-// next returns the pace after an interval; short says whether the CPU was saturated in it. Slow responses lower
-// the pace only in that case: during an election or with a slow disk, delaying connections would not help.
+// next returns the pace after an interval. short says whether the CPU was saturated in it while new connections
+// were a large part of the load. Slow responses lower the pace only in that case: during an election or with a
+// slow disk, delaying connections would not help.
 func (p pace) next(short bool, o outcomes) pace {
 	finished := pace(o.finished)
 	switch {

@@ -33,7 +33,8 @@ type APIState struct {
 	Draining bool
 	// Certificate is the served certificate, with Leaf set; nil without TLS.
 	Certificate *tls.Certificate
-	// TokenDeadlineMS is when the next token expires on the replicated clock; 0 if none does.
+	// TokenDeadlineMS is when the next token other than a join token expires, on the replicated clock; 0 if
+	// none does.
 	TokenDeadlineMS uint64
 	HeavyUsers      []store.Usage
 }

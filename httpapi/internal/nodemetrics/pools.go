@@ -6,8 +6,8 @@ import (
 	"trivet/store"
 )
 
-// labeledPools is how many pools have their own values, the first ones by name. The values of the
-// others are added up under a label that cannot be the name of a pool.
+// The first labeledPools pools, in name order, have their own series. The rest are summed under otherPools,
+// which cannot be a pool's name.
 const (
 	labeledPools = 100
 	otherPools   = "(others)"

@@ -8,7 +8,7 @@ import (
 // decoder decodes a JSON document of the API.
 type decoder struct {
 	strictjson.Decoder
-	// elements is the number of operations, comparisons and guards so far.
+	// elements counts the operations, comparisons, increments, guards and token rules decoded so far.
 	elements int
 	// depth is the number of txns that surround the current position.
 	depth int
@@ -18,8 +18,7 @@ func newDecoder(document []byte) *decoder {
 	return &decoder{Decoder: strictjson.Decoder{Data: document}}
 }
 
-// countElement counts an operation, comparison or guard, and refuses the document if it has too
-// many.
+// countElement increments elements, and rejects the document if it has more than MaxElements.
 func (d *decoder) countElement() *strictjson.Error {
 	if d.elements++; d.elements > MaxElements {
 		return &strictjson.Error{Refused: tooManyElements()}

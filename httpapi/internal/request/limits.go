@@ -12,8 +12,7 @@ const (
 	maxKeyBytes = store.MaxKeyBytes
 	// MaxBatchOps is the largest number of operations in one batch.
 	MaxBatchOps = 4096
-	// MaxTxnOps is the largest number of operations in each branch of a txn, and of its
-	// comparisons.
+	// MaxTxnOps is the maximum number of comparisons in a txn, and of operations in each of its branches.
 	MaxTxnOps = store.DefaultMaxTxnOps
 	// MaxElements is the maximum total number of operations, comparisons, increments and guards in one
 	// document, including those inside txns. It also bounds a token's rules during decoding. A limit on the

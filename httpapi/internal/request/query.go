@@ -85,7 +85,8 @@ func (q *Query) Has(names ...string) bool {
 	return slices.ContainsFunc(q.params, func(p param) bool { return slices.Contains(names, p.name) })
 }
 
-// Duration returns a parameter that is a positive Go duration.
+// Duration returns a parameter that is a positive duration, in the syntax of units.ParseDuration, and whether
+// it is given.
 func (q *Query) Duration(name string) (time.Duration, bool, *trivetpb.Problem) {
 	text, ok := q.Get(name)
 	if !ok {
@@ -181,7 +182,7 @@ func decodeBase64(text string) ([]byte, bool) {
 	return b, err == nil
 }
 
-// ListLimit parses ?limit= for lists of leases and the like.
+// ListLimit parses ?limit=, the page size of a listing. It returns DefaultLimit if the parameter is absent.
 func (q *Query) ListLimit() (int, *trivetpb.Problem) {
 	limit, ok, p := q.Uint("limit", 1, MaxLimit)
 	if !ok {

@@ -51,8 +51,8 @@ func (d *decoder) decodeRangeField(place int, op *trivetpb.RangeOp) (err *strict
 	return err
 }
 
-// itemOptionFields are the fields that filter or sort a range's items. They are rejected with count_only, which would
-// ignore them.
+// itemOptionFields are the fields that filter or sort a range's items, or lift the limit on their number. They
+// are rejected with count_only, which would ignore them.
 var itemOptionFields = strictjson.Fields(fieldAll, fieldSort, fieldOrder,
 	fieldMinModRevision, fieldMaxModRevision, fieldMinCreateRevision, fieldMaxCreateRevision)
 

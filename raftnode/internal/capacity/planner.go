@@ -169,7 +169,7 @@ func (p *Planner) DroppedOut() string {
 }
 
 // watchShortage periodically decides whether this member must drop out (shortage.go), and if so transfers
-// leadership. It runs until the member stops.
+// leadership. It runs until the member stops, or returns at once if there is no Policy.
 func (p *Planner) watchShortage() {
 	if p.cfg.Policy == nil {
 		return

@@ -181,7 +181,7 @@ func (g *Guard) update(m measurement) {
 	if b.State >= Low {
 		g.removeOptionalFiles()
 	}
-	if g.cfg.Store.UploadBytes() == 0 { // an upload must not trigger a snapshot, which would contain it
+	if g.cfg.Store.UploadBytes() == 0 { // keep the previous bound during an upload, so that it triggers no snapshot that would contain it
 		g.schedule.setBound(b.LogBytes)
 	}
 }

@@ -129,8 +129,8 @@ func (s *schedule) behind() int64 {
 	return s.unsaved + s.bytes
 }
 
-// late reports whether the snapshot being written must no longer be throttled: the member is stopping, or the
-// log has grown by limit beyond span, not counting a successful wait for a lull.
+// late reports whether the snapshot being written is overdue, and so must run at full speed: the member is
+// stopping, or the log has grown by limit beyond span, not counting a successful wait for a lull.
 func (s *schedule) late() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,7 +169,8 @@ const (
 	maxStopBytes = 512 << 20
 )
 
-// takeSnapshots takes each snapshot that becomes due, after waiting for a lull. It runs until the member stops.
+// takeSnapshots takes each snapshot that becomes due, after waiting for a lull if it may be deferred. It runs
+// until the member stops.
 func (g *Guard) takeSnapshots() {
 	backlog := func() uint64 { return g.Budget().BacklogBytes }
 	for {

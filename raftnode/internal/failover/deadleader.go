@@ -56,7 +56,8 @@ const (
 	// deadWaitDivisor determines how long a polled voter waits to see the leader dead before it disagrees. The
 	// polling voter waits twice as long for responses.
 	deadWaitDivisor = 5
-	// deadPauseDivisor determines the pause between two rounds of polling.
+	// deadPauseDivisor determines the pause between two rounds of polling, before any backoff, and how long a
+	// voter leaves the campaign to a better-ranked one.
 	deadPauseDivisor = 10
 )
 

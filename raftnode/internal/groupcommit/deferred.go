@@ -71,7 +71,8 @@ func retriesAtFront(p *Proposal, position int, r *trivetpb.Result) bool {
 	return position > 0 && p.forwarded && len(p.commands) == 1 && r.Problem.IsDeferral()
 }
 
-// settle concludes a command with its result from the state machine, or queues it if it was deferred.
+// settle concludes a command with its result from the state machine. It queues a deferred command for another
+// attempt instead, unless another member forwarded it, its caller has given up, or the Queue was abandoned.
 func (q *Queue) settle(p *Proposal, i int, r *trivetpb.Result) {
 	c, d := &p.commands[i], &q.deferred
 	if p.turn == 0 || !r.Problem.IsDeferral() {

@@ -84,8 +84,8 @@ type State struct {
 
 // Judge holds one member's measurements and verdict. It is safe for concurrent use.
 type Judge struct {
-	// tick is the length of a tick. floor is the shortest stall of a link or a heartbeat that counts as a
-	// delay.
+	// tick is the length of a tick. floor is the shortest stall of a link that counts as a delay, and the
+	// shortest wait for a CPU that makes the member busy. It also caps localFloor.
 	tick, floor     time.Duration
 	verdict, behind atomic.Pointer[Verdict] // the results of Verdict and Behind; written under mu
 	lagging         atomic.Bool             // set if the member trailed the quorum at the last tick, with or without a verdict

@@ -66,8 +66,8 @@ type trials struct {
 	// result is this member's time in the latest trial that it repeated for the leader.
 	result *trivetpb.LinkTrial
 
-	// unfit is the Link verdict. It is set once trialsToLose trials are lost, until trials of the same size
-	// (unfitBytes) pass.
+	// unfit is the Link verdict. It is set once trialsToLose trials are lost, and cleared when trials of the
+	// same size (unfitBytes) pass or the member becomes a replica.
 	unfit      *Verdict
 	unfitBytes int
 	passed     int

@@ -120,8 +120,9 @@ const (
 	// maxHandshakes limits the unidentified connections (handshakes.go), each of which costs a goroutine and a
 	// few KiB. A member must complete its handshake before this many newer connections arrive.
 	maxHandshakes = 256
-	// maxConnsPerPeer limits the connections with one member. It leaves ample room for raft's pool, entries,
-	// snapshots, spares and peer requests.
+	// maxConnsPerPeer is the number of connections with one member, in both directions, at which further
+	// incoming ones are refused. It leaves ample room for raft's pool, entries, snapshots, spares and peer
+	// requests.
 	maxConnsPerPeer = 32
 	// maxUnlistedConns limits the connections of all peers together that are not in this member's
 	// configuration. There are few such peers, because members are added one at a time.

@@ -28,8 +28,8 @@ const (
 	// unblockedBytes is the largest request that always fits into an empty socket buffer, so that writing it
 	// cannot block.
 	unblockedBytes = 8 << 10
-	// For a peer that sends no notices, the timeout is extended by its own length for each bytesPerLimit of a
-	// request.
+	// For a peer that sends no notices, a request is allowed one additional timeout period for each
+	// bytesPerLimit of its size.
 	bytesPerLimit = 1 << 20
 )
 

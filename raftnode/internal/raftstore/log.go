@@ -102,8 +102,8 @@ func (g *Log) Start() {
 	g.mu.Unlock()
 }
 
-// Close makes later calls fail with the given error, without failing the member. Call it after raft has
-// stopped, and before closing Inner.
+// Close makes later writes and uncached reads fail with the given error, without failing the member. Call it
+// after raft has stopped, and before closing Inner.
 func (g *Log) Close(why error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

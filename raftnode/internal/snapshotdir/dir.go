@@ -15,8 +15,8 @@ import (
 	"trivet/raftnode/internal/disk"
 )
 
-// Dir is a raft.SnapshotStore backed by a directory. It is safe for concurrent use, and its errors
-// name the snapshot.
+// Dir is a raft.SnapshotStore backed by a directory. It is safe for concurrent use. An error about a corrupt
+// snapshot includes the snapshot's path.
 type Dir struct {
 	path string
 	log  *slog.Logger

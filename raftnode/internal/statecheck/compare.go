@@ -42,7 +42,7 @@ func (ck *Checker) compareWithLeader() {
 	if leader == ck.cfg.ID || mine.index == 0 {
 		return
 	}
-	if leader == "" { // record a failed probe, or a stray heartbeat would make a partitioned member ready
+	if leader == "" { // record a failed probe; otherwise a stray heartbeat would make a partitioned member ready
 		ck.member.ProbedLeader(ck.member.CurrentTerm(), errors.New("contact with it was lost"))
 		return
 	}

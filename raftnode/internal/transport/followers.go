@@ -24,13 +24,15 @@ type followers struct {
 type follower struct {
 	// heard is when the request in flight began or last made progress; zero if there is none, or its progress is unknown.
 	heard time.Time
-	// err is why the last attempt failed; nil after any response.
+	// err is why the last attempt failed. It is cleared when the follower responds to entries, or when a
+	// snapshot transfer begins. Heartbeats do not affect it.
 	err error
 	// base is the index of the last entry that the follower has, or is receiving in a snapshot; 0 if unknown.
+	// After the follower rejects a request, it is only an estimate.
 	base uint64
 	// withheld is when a heartbeat was last withheld from the follower (see unreachable).
 	withheld time.Time
-	// matched is set if the follower accepted the last request.
+	// matched is set if the follower accepted the last request other than a heartbeat or a snapshot.
 	matched bool
 }
 

@@ -21,8 +21,8 @@ type heartbeats struct {
 
 type heartbeat struct {
 	req raft.AppendEntriesRequest
-	// heard is when the follower last responded before this heartbeat, or else when the term's first heartbeat
-	// was sent.
+	// heard is when the follower last accepted a heartbeat before this one, or else when the term's first
+	// heartbeat was sent.
 	heard time.Time
 	done  chan struct{} // closed once the following fields are set
 	ended time.Time

@@ -103,7 +103,8 @@ func (b *Builder) sort(items, spare []item, depth int) {
 	}
 }
 
-// sortWords is a stable radix sort by the bytes in which the words differ.
+// sortWords stably sorts items by word. Unless there are few items, it uses a radix sort that skips the bytes
+// in which all words agree.
 func sortWords(items, spare []item, differing uint64) {
 	if len(items) < 64 {
 		slices.SortFunc(items, func(a, b item) int { return cmp.Or(cmp.Compare(a.word, b.word), cmp.Compare(a.number, b.number)) })

@@ -9,7 +9,7 @@ const MaxRefNumber = keptHash >> refShift
 
 const refShift = 12
 
-// NewRef returns a Ref.
+// NewRef returns a Ref that holds c and n, which must be from 0 to MaxRefNumber.
 func NewRef(c *Chain, n int) Ref { return Ref{newSlot(uint32(n)<<refShift, c)} }
 
 // Chain returns the chain.

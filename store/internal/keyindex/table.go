@@ -21,7 +21,7 @@ type Table struct {
 
 const (
 	tableShardBits = 10
-	// bucketChains makes a bucket exactly one 64-byte cache line.
+	// bucketChains makes a bucket of packed slots (slot.go) exactly one 64-byte cache line.
 	bucketChains = 8
 )
 

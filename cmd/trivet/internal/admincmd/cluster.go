@@ -171,7 +171,8 @@ func alreadyRemoved(f *connect.Flags, cmd *cobra.Command, id string) (string, er
 	return id + " is not a member; the members are " + members, nil
 }
 
-// unknownMember returns the error for an ID that has never been a member.
+// unknownMember returns the error for an attempt to remove a member that does not exist. The error suggests a
+// similar ID if there is one.
 func unknownMember(f *connect.Flags, cmd *cobra.Command, id string) error {
 	members, similar, err := findSimilarMember(f, cmd, id)
 	switch {

@@ -214,7 +214,8 @@ func oddVoters(voters int) string {
 // maxLANRoundTrip is the round-trip time above which the LAN timeouts are too short.
 const maxLANRoundTrip = 10 * time.Millisecond
 
-// examineAddresses probes both ports of each member.
+// examineAddresses checks each member's advertised addresses: whether both ports are reachable, whether the
+// peer address is a loopback address while others are not, the round-trip time and the clock skew.
 func examineAddresses(ctx context.Context, c *connect.RawClient, members []*member) []doctor.Finding {
 	local := 0
 	for _, m := range members {

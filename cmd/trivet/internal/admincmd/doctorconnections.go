@@ -53,7 +53,8 @@ func certificateNotice(cert *x509.Certificate) time.Duration {
 }
 
 // examineConnections reports the members that responded but returned no status, for example because they reject
-// this client's credentials or are not trusted. It also reports the certificates that expire soon.
+// this client's credentials or are not trusted. It skips those that are merely not ready. It also reports the
+// certificates that expire soon.
 func examineConnections(ctx context.Context, c *connect.RawClient, nodes []nodeRow, timeout time.Duration) (findings []doctor.Finding) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -26,7 +26,7 @@ func (n nodeRow) lowDisk() string {
 	return fmt.Sprintf("its disk is nearly full: %d of %d MiB are free", r.DiskFreeBytes>>20, r.DiskSizeBytes>>20)
 }
 
-// shortages returns a line for each member whose disk is stalled or nearly full, and one if the store's quota
+// shortages returns a line for each member whose disk has a problem (see lowDisk), and one if the store's quota
 // is nearly used up.
 func (s clusterStatus) shortages() string {
 	var text strings.Builder

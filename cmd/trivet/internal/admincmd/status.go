@@ -93,7 +93,7 @@ type nodeRow struct {
 	Lag     uint64              `json:"lag"`
 	Status  *connect.NodeStatus `json:"status"`
 
-	member *member // nil if no member list includes it
+	member *member // nil if the row matches no entry of a member list
 	err    error   // why Status is nil, if the member was asked
 }
 

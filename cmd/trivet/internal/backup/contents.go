@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// maxClockSkew is how far in the future a timestamp may be before it is considered wrong.
+// maxClockSkew is the largest discrepancy between clocks that is tolerated. For example, a timestamp that lies
+// further in the future is considered wrong.
 const maxClockSkew = 5 * time.Minute
 
 func inFuture(t time.Time) bool { return time.Until(t) > maxClockSkew }

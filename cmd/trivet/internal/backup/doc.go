@@ -36,6 +36,6 @@
 //
 // # Tests
 //
-// TestRestoreToALogIndexMatchesALiveSnapshotByteForByte compares restores with snapshots of a real cluster under mixed load. The other
-// tests run in virtual time against a fake cluster and target that inject faults.
+// TestRestoreToALogIndexMatchesALiveSnapshotByteForByte compares restores with snapshots of a real cluster
+// under mixed load. Most other tests run in virtual time against a fake cluster and target that inject faults.
 package backup

@@ -212,8 +212,8 @@ func (a *Archiver) locate(ctx context.Context, c clusterLog) (*Archive, error) {
 
 var errNoRecipient = errors.New("--age-recipient is missing: specify it, or use a different --to for an unencrypted backup")
 
-// checkEncryption fails if the cluster's newest snapshot is encrypted but this archiver has no recipients, so
-// that an encrypted backup is not continued unencrypted.
+// checkEncryption fails if the newest snapshot in the cluster's archives is encrypted but this archiver has no
+// recipients, so that an encrypted backup is not continued unencrypted.
 func (a *Archiver) checkEncryption(ctx context.Context, generations []*Archive) error {
 	for _, archive := range slices.Backward(generations) {
 		switch fulls, err := archive.Fulls(ctx); {

@@ -57,7 +57,8 @@ type copier struct {
 	interrupted bool
 }
 
-// copySegment copies what the cluster writes within wait. Entries that arrive before an error are still stored.
+// copySegment stores the entries after the current position as one segment, including those that the cluster
+// writes within wait. Entries that arrive before an error are still stored.
 func (c *copier) copySegment(ctx, flush context.Context, wait time.Duration) error {
 	covered := time.Now()
 	entries, err := c.next(ctx, wait)

@@ -224,7 +224,8 @@ func (m *monitor) verify(ctx, active context.Context, t *spooled) error {
 	return nil
 }
 
-// findOlderLosses reports gaps in the parts of the log that audit no longer lists and that once passed verification.
+// findOlderLosses raises an alarm for each new gap in a part of the log that once passed verification. audit
+// misses such gaps, because it lists only the log after the newest usable snapshot.
 func (m *monitor) findOlderLosses(ctx context.Context) error {
 	c, err := m.archive.Contents(ctx)
 	for i := 1; i < len(c.Spans); i++ {

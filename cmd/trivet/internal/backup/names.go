@@ -51,7 +51,8 @@ type Full struct {
 type Log struct {
 	// First and Last are the indexes of its first and last entries.
 	First, Last uint64
-	// At is the latest append time of its entries, by the leader's clock.
+	// At is the latest append time of its entries, by the leader's clock. If no entry has a time, At is when
+	// the archiver created the segment.
 	At time.Time
 	// Sum is a prefix of the object's SHA-256.
 	Sum       string

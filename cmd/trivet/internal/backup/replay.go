@@ -65,7 +65,7 @@ type logReader struct {
 	logs    []Log // ordered by Last
 	// through is the last entry read so far, and upTo the last one wanted.
 	through, upTo uint64
-	// skipped has an error for each unreadable segment.
+	// skipped has an error for each segment that was unreadable or disagreed with another segment.
 	skipped []error
 }
 
@@ -75,7 +75,8 @@ func (a *Archive) readLog(ctx context.Context, after, upTo uint64) (*logReader, 
 	return &logReader{archive: a, logs: logs, through: after, upTo: upTo}, err
 }
 
-// each calls read with successive segments until it returns false. If read fails, other segments are tried.
+// each calls read with successive segments, until read returns false, no segment continues the range, or ctx is
+// canceled. If read fails, each tries other segments with the same entries.
 func (r *logReader) each(ctx context.Context, read func(Log) (more bool, err error)) {
 	plan, _ := cover(r.logs, r.through+1, r.upTo)
 	for len(plan) > 0 && ctx.Err() == nil {

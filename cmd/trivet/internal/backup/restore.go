@@ -63,7 +63,7 @@ type Restored struct {
 	// CreatedAt is the first log entry that created an index at the requested revision, and DroppedAt the first
 	// that dropped one; 0 if there is none. The restored state includes the creation, but not the drop.
 	CreatedAt, DroppedAt uint64
-	// At is when the last entry was written or the snapshot was taken.
+	// At is the append time of the last applied entry that has one, or else the time of the base snapshot.
 	At time.Time
 	// Reached is true if the archive is known to extend to the requested point. Otherwise the result is the
 	// archive's latest state, and later writes may exist. It is always false for the zero Moment.
@@ -74,7 +74,7 @@ type Restored struct {
 }
 
 // Restore writes the state at m to w, as the same bytes that GET /v1/snapshot would have returned then.
-// Unreadable objects are replaced by earlier snapshots and overlapping segments. If a gap precedes m, or m.Time
+// Unreadable objects are replaced by earlier snapshots and overlapping segments. If m falls in a gap, or m.Time
 // is ambiguous, Restore fails without writing.
 //
 // It needs as much memory as a member. progress, if not nil, is called with the number of entries applied.

@@ -17,7 +17,8 @@ type backupMetrics struct {
 	latest        atomic.Pointer[backup.Report]
 }
 
-// start publishes an empty report for the target with this label. It returns the function for backup.Config.Report.
+// start publishes an empty report for the target with this label, and starts the HTTP server if there is an
+// address. report is the callback for backup.Config.Report, and stop stops the server.
 func (m *backupMetrics) start(label string, log *slog.Logger) (report func(backup.Report), stop func(), err error) {
 	if err := m.publish(backup.Report{Target: label}); err != nil {
 		return nil, nil, cli.Failf(cli.ExitUsage, "--metrics-file: %w", err)

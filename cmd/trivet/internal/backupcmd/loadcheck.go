@@ -147,7 +147,8 @@ func duplicatesError(err error) error {
 	return fmt.Errorf("cannot check for duplicate keys: %w: set TMPDIR to a writable directory with free space", err)
 }
 
-// reportDuplicates reports repeated keys. With --key they are bad rows, which it marks and counts as dropped.
+// reportDuplicates reports repeated keys. Without --key, they cause only warnings. With --key, each row that
+// repeats a key is a bad row: it is marked so that the second pass skips it, and is counted in dropped.
 func (l *fileLoad) reportDuplicates() (dropped int64, err error) {
 	l.log.progress.Show("checking for duplicate keys")
 	if err = l.keysErr; err == nil {

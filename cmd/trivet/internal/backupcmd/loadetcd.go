@@ -33,7 +33,8 @@ type migration struct {
 	from, to string // the clusters' names in messages
 	once     bool
 	out      io.Writer
-	// advance raises the destination's revision. It is nil if the revision is to be kept.
+	// advance raises the destination's revision. It is nil with --keep-revision or --to-etcd, and after the
+	// destination has refused to advance.
 	advance func(ctx context.Context, atLeast uint64) (uint64, error)
 	// advancedTo is the revision that the latest successful advance returned.
 	advancedTo int64

@@ -20,8 +20,9 @@ import (
 	"trivet/cmd/trivet/internal/rowfile"
 )
 
-// fileLoad is one run of load FILE. It reads the input twice: loadcheck.go validates it, and loadwrite.go
-// writes it. Without --key, input from a pipe is read only once, and is validated while it is written.
+// fileLoad is one run of load FILE. Except in a dry run, it reads the input twice: loadcheck.go validates it,
+// and loadwrite.go writes it. Without --key, input from a pipe is read only once, and is validated while it is
+// written.
 type fileLoad struct {
 	c *client.Client
 	// source has the settings for streaming a prefix from the same cluster.

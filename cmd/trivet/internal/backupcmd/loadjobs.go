@@ -116,7 +116,8 @@ func (j *heldJob) holdsGroup() bool {
 // heldQueues has the jobs of the input, by queue and ID.
 type heldQueues map[string]map[string]*heldJob
 
-// hold records a job's key, and reports whether it is held back for loadJobs.
+// hold records p in queues if it is a key of a job, and reports whether p is held back for loadJobs. A payload
+// is recorded, but not held back.
 func (l *fileLoad) hold(queues heldQueues, p kvfile.Pair) bool {
 	queue, id, part := parseJobKey(string(p.Key))
 	if part == 0 || part != partData && len(p.Value) > store.MaxJobErrorBytes { // no queue writes such a large value, so this is an ordinary key

@@ -46,7 +46,7 @@ func (f *restoreFlags) exportPrefix(ctx context.Context, cmd *cobra.Command, arc
 		if p.End(); err != nil {
 			return withRestoreStatus(err)
 		}
-		if m.Revision != 0 && !r.Reached { // a backup of an idle cluster may end before a requested time, but not before a requested revision
+		if m.Revision != 0 && !r.Reached { // unlike a time, a revision cannot lie beyond the end of the backup merely because the cluster was idle
 			return fmt.Errorf("the backup ends at revision %d, before revision %d, so nothing was written: check the history, or repeat this after the next upload", r.Revision, m.Revision)
 		}
 		f.notice(stderr, m, r)

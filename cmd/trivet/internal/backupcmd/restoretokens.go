@@ -30,7 +30,8 @@ import (
 // savedTokens are the API tokens of a backup.
 type savedTokens struct {
 	*store.SnapshotInfo
-	// at is the latest time at which the snapshot can have been taken.
+	// at is the time of the backup's state or, for a snapshot file, its modification time. The time since then
+	// is deducted from the tokens' remaining TTLs.
 	at time.Time
 }
 

@@ -19,7 +19,7 @@ func EnvName(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// connectionFlags lists the flags that select the cluster, credentials, timeout and output format, as well as
+// connectionFlags lists flags that select the cluster, credentials, timeout and output format, as well as
 // --help and --version. None of them affects what a command writes.
 var connectionFlags = []string{"endpoints", "certs", "ca", "token", "token-file", "timeout", "json", "help", "version"}
 

@@ -19,7 +19,8 @@ const (
 	ExitUsage = 2
 	// ExitUnserved means that the cluster could not or would not serve the request, which was not applied.
 	ExitUnserved = 3
-	// ExitUnknown means that a write may have been applied, in whole or in part, although the command failed.
+	// ExitUnknown means that the command failed, but may have taken effect in whole or in part. For example, a
+	// write may have been applied.
 	ExitUnknown = 4
 )
 
@@ -38,7 +39,8 @@ func (e *ExitError) Error() string {
 
 func (e *ExitError) Unwrap() error { return e.Err }
 
-// PartlyDone is an error with a description of the work completed, which is appended to its message.
+// PartlyDone is an error with a description of the work completed. Error omits the description; connect.Explain
+// appends it to the message that the user sees.
 type PartlyDone struct {
 	Err  error
 	Done string

@@ -147,7 +147,8 @@ func (c *RawClient) Ask(ctx context.Context, endpoint string) (statusAndReadines
 	return a, err
 }
 
-// Certificate returns the certificate of an endpoint, or nil if it presents none.
+// Certificate returns the certificate of an endpoint, or nil if the request fails or the endpoint does not use
+// TLS.
 func (c *RawClient) Certificate(ctx context.Context, endpoint string) *x509.Certificate {
 	resp, err := c.open(ctx, http.MethodGet, endpoint+"/livez", nil)
 	if err != nil {

@@ -34,8 +34,8 @@ const (
 
 	// devReadyTime is the time limit for all members to become ready.
 	devReadyTime = time.Minute
-	// devStopTime is how long the members may take to stop gracefully. It is longer than the time
-	// that serve allows itself.
+	// devStopTime is how long the members may take to stop gracefully. It is longer than the time that serve
+	// allows itself without --shutdown-delay.
 	devStopTime = 2*serve.StopTime + 5*time.Second
 )
 
@@ -114,7 +114,7 @@ type devCluster struct {
 	seen     chan observation
 	restarts chan *devNode
 
-	leader     string    // ID of the last reported leader
+	leader     string    // ID of the last reported leader; empty once its loss is reported
 	term       uint64    // the term of the last reported leader
 	leaderless time.Time // when the cluster lost its leader; zero while it has one
 }

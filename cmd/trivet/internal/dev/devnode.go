@@ -24,7 +24,8 @@ type devNode struct {
 	data, log string // paths of the data directory and the log file
 	command   []string
 
-	// process is the running process, nil if there is none.
+	// process is the running process that dev started, or nil. It is nil for a member that the user restarted
+	// manually.
 	process   *os.Process
 	logOffset int64 // where the current process's output starts in the log
 	backoff   time.Duration

@@ -15,7 +15,7 @@ import (
 )
 
 // Host checks a Linux host. It takes the member's process to be the one that holds the lock on the data
-// directory dir.
+// directory dir. If there is none, Host checks the CPU and memory limits of its own process instead.
 func Host(dir string, data Data) []Finding {
 	m := machine{root: "/"}
 	pid := m.holder(filepath.Join(dir, "LOCK"))

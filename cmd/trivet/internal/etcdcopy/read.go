@@ -95,7 +95,7 @@ func (s *scanner) pop() *mvccpb.KeyValue {
 	return kv
 }
 
-// fetch returns the latest version of each entry in the source, or nil for one that no longer exists.
+// fetch returns the latest version of each entry's key in the source, or nil for a key that no longer exists.
 func (c *Copier) fetch(ctx context.Context, entries []entry) ([]*mvccpb.KeyValue, error) {
 	ops := make([]clientv3.Op, len(entries))
 	for i, e := range entries {

@@ -12,8 +12,9 @@
 //     changes, and the state file is written before the maps.
 //   - Every response identifies HAProxy's process. If it changes, all state is read again, and the former
 //     process is tracked until its requests finish.
-//   - A removed instance gets no new requests, and keeps its slot until those in flight finish. If most
-//     instances vanish without a drain, they are left to the health checks.
+//   - A removed instance gets no new requests, and keeps its slot until those in flight finish, drainTimeout
+//     passes, or a ready instance finds no free slot. If most instances vanish without a drain, they are left
+//     to the health checks.
 //   - A failure in one pool does not stop the updates of another.
 //
 // Start with follower.go (the main loop), followed.go (one pool) and slots.go (slot assignment).

@@ -169,9 +169,9 @@ func (p *followed) abortHung(to plan) (commands []string) {
 	return commands
 }
 
-// isLost reports whether the instance of a now unassigned slot vanished recently and without a drain. Recently
-// means within two TTLs, because leases that expire for a common cause, such as a network partition, do so
-// within one TTL of each other.
+// isLost reports whether the instance of a now unassigned slot vanished recently and without a drain. It
+// returns false while p.deleted is set. Recently means within two TTLs, because leases that expire for a common
+// cause, such as a network partition, do so within one TTL of each other.
 func (p *followed) isLost(s server) bool {
 	return !p.deleted && (s.mode == ready || time.Since(p.lost[s.address]) < 2*p.pool.ttl)
 }

@@ -9,7 +9,8 @@ import (
 
 const (
 	// drainTimeout is how long a drain waits for an instance's requests in flight, unless the pool's handover
-	// time is longer. It is also how long a removed instance keeps its slot while it has requests in flight.
+	// time is longer. It also limits how long a removed instance's requests in flight keep its slot from being
+	// freed.
 	drainTimeout = time.Minute
 	showStat     = "show stat -1 4 -1"
 )

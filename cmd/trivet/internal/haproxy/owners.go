@@ -13,7 +13,8 @@ import (
 
 // owners is the content of a pool's partition map in HAProxy. countKey maps to the partition count, and
 // PARTITION/COUNT to SLOT:TOKEN, so that a request reads the owner and its token atomically. If the
-// configuration holds requests, the suffix :wait makes them wait, and waitKey maps to the limit in seconds.
+// configuration holds requests, the suffix :wait on a partition's value makes its requests wait, and waitKey
+// maps to the maximum wait in seconds.
 //
 // A stale count would route a key to the wrong owner with a valid guard. The count is therefore kept in the
 // map, and repeated in each key in case the pool is recreated between a request's two lookups.

@@ -91,7 +91,8 @@ func (ps *processes) replace(with process, pools []*followed) {
 	ps.current = next
 }
 
-// keepAttached opens a session with the current process, or keeps it from timing out.
+// keepAttached opens a session with the current process, or sends a command on the existing session so that it
+// does not time out.
 func (ps *processes) keepAttached(ctx context.Context, s socket) {
 	if t := ps.current; t.query("show info") == "" {
 		t.session, _ = s.attach(ctx, t.process) // on failure, the next check tries again

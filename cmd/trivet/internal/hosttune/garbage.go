@@ -174,7 +174,7 @@ func (g *gcTuner) start(ctx context.Context, read func() heapState, phase func()
 // feedback loop would need several slow collections to react to a burst.
 type gcTuner struct {
 	seen  heapState // the previous sample
-	cost  float64   // CPU seconds that the last collection took
+	cost  float64   // mean CPU seconds per collection, in the latest sample that had any
 	rate  float64   // decaying peak allocation rate, in bytes per second
 	quiet int       // consecutive idle samples
 }

@@ -42,7 +42,7 @@ func CalmMonitor() {
 	if Slack() == MonitorSlack {
 		_ = syscall.Exec(path, os.Args, append(os.Environ(), SlackIsSet+"=1"))
 	}
-	SetSlack(UsualSlack) // the exec failed
+	SetSlack(UsualSlack) // setting the slack or the exec failed
 }
 
 // keepUsualSlack restores the default slack on the threads that run goroutines. It runs for the life

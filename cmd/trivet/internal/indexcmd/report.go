@@ -82,9 +82,9 @@ func duplicateLines(groups []client.DuplicateGroup) (lines []string) {
 // reportWait limits the time spent on an index report that is fetched only for a warning or hint.
 const reportWait = 2 * time.Second
 
-// reportHint returns advice to run trivet index report if the index has failed or is known to omit documents,
-// and otherwise "". For a failed index or skipped documents, the advice includes an example if one is found
-// within reportWait.
+// reportHint returns advice to run trivet index report if the index has failed or is known to omit documents.
+// It returns "" otherwise, or if i.Total is 0. For a failed index or skipped documents, the advice includes an
+// example if one is found within reportWait.
 func reportHint(ctx context.Context, c *client.Client, i client.IndexInfo) string {
 	hint := "see trivet index report " + connect.Printable(i.Name)
 	switch {

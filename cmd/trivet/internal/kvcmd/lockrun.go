@@ -29,7 +29,7 @@ func (h *heldCommand) run(ctx context.Context) (status int, err error) {
 	if ctx.Err() != nil {
 		return 0, cli.Failf(cli.ExitUnserved, "lock %s: interrupted", connect.Printable(h.lock.Name()))
 	}
-	// The thread that starts the command must live as long as the command, see ChildStarter.
+	// The thread that starts the command must live as long as the command (see proc.ChildStarter).
 	starter := proc.NewChildStarter()
 	defer starter.Close()
 	if err := starter.Start(h.Cmd); err != nil {

@@ -136,7 +136,7 @@ func (it *item) set(name string, value []byte) (known bool, err error) {
 		err = errors.New("expected a string")
 	case name == "key":
 		it.Key = []byte(jsonobj.Unquote(value))
-	case name == "value": // any other type is stored as JSON
+	case name == "value": // a value that is not a string is stored as its JSON text
 		it.Value = []byte(jsonobj.Unquote(value))
 	case name == "key64":
 		err = decode(&it.key64, "base64")

@@ -23,7 +23,7 @@ type Pair struct {
 	ExpiresAt time.Time
 	// Line is the 1-based line number.
 	Line int
-	// Padded reports whether a CSV key or value has leading or trailing whitespace.
+	// Padded reports whether a key or value that [Read] found in a CSV file begins or ends with a space or tab.
 	Padded bool
 }
 

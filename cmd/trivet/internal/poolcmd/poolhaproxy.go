@@ -245,8 +245,8 @@ func openHAProxy(ctx context.Context, follower *haproxy.Follower, timeout time.D
 	}
 }
 
-// followerID derives an ID from the host and the socket. The ID differs for each HAProxy, and stays the same
-// after a restart.
+// followerID derives an ID from the host name and the socket path, which together identify an HAProxy across
+// restarts. The ID is truncated to 128 bytes.
 func followerID(host, socket string) string {
 	id := strings.Map(func(r rune) rune {
 		if isNameRune(r) || r == ':' {

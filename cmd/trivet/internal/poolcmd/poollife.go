@@ -17,7 +17,8 @@ import (
 type poolLife struct {
 	run        *poolRun
 	wasHealthy atomic.Bool
-	// leaving is closed to request a drain, and left when the drain has ended.
+	// leaving is closed to request a drain. left is closed when the command may be stopped: the drain has
+	// ended, or this process has nothing to drain.
 	leaving, left chan struct{}
 	// refused is closed if the membership fails, for example because the pool rejects the instance. over
 	// receives that error, or nil, once the membership has ended.

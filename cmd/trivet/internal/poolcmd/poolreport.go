@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// followTTL is how long drains wait for a HAProxy that no longer reports.
+	// followTTL is how long drains wait for an HAProxy that no longer reports.
 	followTTL = 10 * time.Second
 	// maxDownReported limits the down instances in a report, which keeps it small when a whole pool is down.
 	maxDownReported = 1000

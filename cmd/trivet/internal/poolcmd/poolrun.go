@@ -159,7 +159,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 	if r.checkHealth(probe) == nil {
 		return 0, cli.Failf(cli.ExitUsage, "another process is already serving at %s: stop it or choose another address", r.address)
 	}
-	// The thread that starts the command must live as long as the command, see ChildStarter.
+	// The thread that starts the command must live as long as the command (see proc.ChildStarter).
 	starter := proc.NewChildStarter()
 	defer starter.Close()
 	if err := starter.Start(r.Cmd); err != nil {

@@ -14,8 +14,8 @@ func endGroup(id int, grace time.Duration) {
 }
 
 // endAll sends SIGTERM to a set of processes, and SIGKILL if any remain after grace. signal signals the set,
-// and run reports whether any are alive. A process that outlives endAll is blocked in the kernel, and runs no
-// more of its own code.
+// and run reports whether any are alive. endAll waits at most killTime after SIGKILL: a killed process that
+// still exists then is blocked in the kernel, and runs no more of its own code.
 func endAll(signal func(syscall.Signal), run func() bool, grace time.Duration) {
 	if !run() {
 		return

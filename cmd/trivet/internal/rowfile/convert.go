@@ -28,7 +28,7 @@ type converter struct {
 	expiryColumn string
 	warn         kvfile.WarnFunc
 	rowLine      int
-	// numbers has a parser for each numeric column.
+	// numbers has a parser for each column with a declared type. Only Integer and Decimal columns use theirs.
 	numbers map[string]*numberParser
 }
 

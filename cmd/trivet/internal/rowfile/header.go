@@ -156,7 +156,8 @@ func (l layout) describe() string {
 	return text
 }
 
-// findColumn returns the index of a name or JSON Pointer, or -1. It ignores case unless there is an exact match.
+// findColumn returns the index of name in names, or -1. It tries an exact match, then a match that ignores
+// case, and then reads name as a JSON Pointer such as /id.
 func findColumn(names []string, name string) int {
 	if i := slices.Index(names, name); i >= 0 {
 		return i

@@ -72,7 +72,7 @@ type Options struct {
 	Zone *time.Location
 }
 
-// named returns all columns that the options refer to.
+// named returns the columns that the file must have because the options refer to them, in sorted order.
 func (o *Options) named() []string {
 	names := slices.Concat(o.Key.columns(), o.Omit)
 	for name := range o.Types {

@@ -17,8 +17,8 @@ const (
 	ExpiresColumn = "trivet_expires_at"
 	// TTLColumn has the full TTL of a key that touch can renew.
 	TTLColumn = "trivet_ttl"
-	// ValueColumn has the text of a value that is not a JSON object, or that has a field named like one of
-	// these columns.
+	// ValueColumn has the text of a value that is not a JSON object, that jsonobj.Document rejects, or that has
+	// a field named like one of these columns.
 	ValueColumn = "trivet_value"
 )
 

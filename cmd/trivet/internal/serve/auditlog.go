@@ -23,8 +23,9 @@ const (
 	divertedMessage = "cannot write a record to the audit log"
 )
 
-// openAuditLog returns the logger for --audit-log, or nil if path is empty. The path "-" selects stderr. A file
-// is reopened at every signal on reopen, until closeLog is called.
+// openAuditLog returns the logger for --audit-log, or nil if path is empty. The path "-" selects stderr. Any
+// other path is a file, which is opened again whenever the channel reopen receives a signal, until closeLog is
+// called.
 func openAuditLog(path string, reopen <-chan os.Signal, stderr io.Writer, log *slog.Logger) (audit *slog.Logger, closeLog func(), err error) {
 	switch path {
 	case "":

@@ -134,7 +134,7 @@ const (
 )
 
 // removeDead removes the dead member that this process replaces. It returns the error refused if that member is
-// healthy or does not exist. If it does not exist, the conflict has another cause than the ID.
+// healthy or does not exist. If it does not exist, the conflict was not caused by the ID.
 func removeDead(ctx context.Context, endpoints []string, access joinAccess, id string, refused *joinRefused, report func(why string)) error {
 	report("checking whether member " + id + " is healthy")
 	for since := time.Now(); time.Since(since) < deadTime; {

@@ -169,8 +169,8 @@ func (f *serveFlags) keepSecure(ctx context.Context, node *raftnode.Node, certDi
 	}
 }
 
-// warnOfMissingCAKey logs a warning once this member, which has no CA key, is a voter. It polls the actual
-// role, because a replica keeps its --role flag when it is promoted or recovered.
+// warnOfMissingCAKey warns that this member has no CA key. With --role replica, it first polls until the member
+// is no longer a replica, because a replica keeps that flag when it is promoted or recovered.
 func (f *serveFlags) warnOfMissingCAKey(ctx context.Context, node *raftnode.Node, log *slog.Logger) {
 	for f.role.Value == "replica" && node.Status().Role == "replica" {
 		select {

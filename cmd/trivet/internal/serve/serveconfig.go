@@ -170,6 +170,6 @@ func (f *serveFlags) maxConns() int {
 	if f.etcd != "" {
 		apis = 2
 	}
-	// The API accepts an eighth more connections than its limit, in order to reject them with an error.
+	// The HTTP API accepts an eighth more connections than its limit, in order to reject them with an error.
 	return min(max((int(limit.Cur)-reserve)*8/9/apis, least), most)
 }

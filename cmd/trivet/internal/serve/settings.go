@@ -42,7 +42,8 @@ func checkSettings(cmd *cobra.Command, file string) (err error) {
 	return cli.Failf(cli.ExitUsage, "TRIVET_ID is not set: set it in %s%s", file, hiddenLine(text))
 }
 
-// hiddenLine explains why systemd may have ignored a line of the file, or returns "".
+// hiddenLine explains why systemd may have ignored a line of the environment file with the given text. The
+// result is a suffix for an error message, or "" if no cause is found.
 func hiddenLine(text []byte) string {
 	switch plain, err := textfile.Decode(text); {
 	case bytes.HasPrefix(text, []byte{0xEF, 0xBB, 0xBF}):

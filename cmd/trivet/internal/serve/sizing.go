@@ -17,7 +17,7 @@ import (
 	"trivet/store"
 )
 
-// sizingFlags holds the limits of data, history and log.
+// sizingFlags holds the flags that limit the size of the data, the history, the log and a restore.
 type sizingFlags struct {
 	quota, historyBytes, snapshotBytes autoSize
 	maxRestore                         autoSize

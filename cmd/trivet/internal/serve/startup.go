@@ -147,7 +147,7 @@ func (f *process) openPorts(ctx context.Context) (err error) {
 	return nil
 }
 
-// openAudit opens the audit log, unless it is open.
+// openAudit opens the audit log, unless it is already open.
 func (f *process) openAudit() error {
 	if f.security.audit != nil {
 		return nil
@@ -160,7 +160,8 @@ func (f *process) openAudit() error {
 	return err
 }
 
-// openMember opens the data directory. It returns nil without an error if it is interrupted.
+// openMember opens the member from its data directory. It returns nil, nil if a signal arrives or ctx is done
+// first.
 func (f *process) openMember(ctx context.Context) (*raftnode.Node, error) {
 	opened := tuneHost(ctx, &f.cfg)
 

@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// Target stores objects by name. A name consists of '/'-separated components made of letters, digits, '-', '_' and '.'.
-// All methods are safe for concurrent use, and their errors name the target.
+// Target stores objects by name. A name consists of '/'-separated components made of letters, digits, '-', '_'
+// and '.'. All methods are safe for concurrent use. Errors from the file system or the S3 service name the
+// target.
 type Target interface {
 	// Create stores size bytes from r. If the object exists, it is left unchanged and the error is ErrExists. After any
 	// other error the object is either complete or absent.
@@ -63,8 +64,8 @@ type Options struct {
 	Wait time.Duration
 }
 
-// Open returns the target for a directory path, s3://BUCKET or s3://BUCKET/PREFIX. It does not check that the
-// directory or bucket exists.
+// Open returns the target for a directory path, file://PATH, s3://BUCKET or s3://BUCKET/PREFIX. It does not
+// check that the directory or bucket exists.
 func Open(name string, o Options) (Target, error) {
 	name = strings.TrimSpace(name)
 	scheme, rest, isURL := strings.Cut(name, "://")
