@@ -177,7 +177,7 @@ func TestConfigTimeoutEndsQueuedAndInFlightCalls(t *testing.T) {
 }
 
 // If a server rejects a whole batch, the batch is split until only the offending call gets the error.
-func TestRejectedBatchIsSplit(t *testing.T) {
+func TestRejectedBatchIsSplitSoThatOnlyOffendingCallsFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
 		letGo := make(chan struct{})
@@ -301,7 +301,7 @@ func TestCloseEndsCallsInBatches(t *testing.T) {
 
 // An operation is retried after an error that does not settle its outcome. Errors that the session caches are
 // final.
-func TestOnlyNonFinalErrorsAreRetried(t *testing.T) {
+func TestWriteIsRetriedOnlyAfterTransientErrors(t *testing.T) {
 	for _, tt := range []struct {
 		problem *trivetpb.Problem
 		asked   int // the expected attempts; 0 means until the deadline

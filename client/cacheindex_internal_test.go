@@ -12,7 +12,7 @@ import (
 
 // An index has the same content as a map after the same changes, and earlier versions of it do not
 // change.
-func TestImmutableItemIndexBehavesLikeAMap(t *testing.T) {
+func TestItemIndexMatchesAMapAndKeepsOldVersionsIntact(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	x, model := &index{}, map[string]uint64{}
 	type past struct {

@@ -119,7 +119,7 @@ func TestTokenFileAcceptsCommonEncodingsAndErrorsOmitTheToken(t *testing.T) {
 
 // A token is replaced while calls are made, and no call fails. The old one is revoked right after the
 // new one is in the file, so that the client learns of the change from a refusal.
-func TestReplacingATokenFailsNoCall(t *testing.T) {
+func TestCallsSucceedDuringAPITokenRotation(t *testing.T) {
 	r := newSecuredRealm(t, 3)
 	first := r.token("app")
 	path := tokenFile(t, first)
@@ -196,7 +196,7 @@ func TestIdempotencyKeySurvivesTokenRotation(t *testing.T) {
 }
 
 // The next token may have another name, to which the session of the client does not belong.
-func TestTokenWithAnotherNameGetsANewSession(t *testing.T) {
+func TestClientOpensANewSessionAfterSwitchingToATokenWithAnotherName(t *testing.T) {
 	r := newSecuredRealm(t, 1)
 	old, next := r.token("old"), r.token("next")
 	path := tokenFile(t, old)

@@ -41,7 +41,7 @@ func observed(t *testing.T, e *client.Election) <-chan string {
 
 // With any one kind of request failing, an election works: it is won and kept, the next candidate
 // gets a greater token, and an observer sees each change once.
-func TestElectionsSurviveFaults(t *testing.T) {
+func TestElectionWorksDespiteFailedRequests(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {

@@ -182,7 +182,7 @@ var faults = []struct {
 
 // A write without a session is sent once, whatever is wrong with its response, and the error claims no more
 // than is known.
-func TestFaultyWriteResponsesReportTheRightOutcome(t *testing.T) {
+func TestWriteIsSentOnceAndReportsItsOutcomeAfterAFaultyResponse(t *testing.T) {
 	for _, tt := range faults {
 		for _, reused := range []bool{false, true} {
 			for _, value := range []string{"", "value"} {
@@ -255,7 +255,7 @@ const value = "Content-Type: application/octet-stream\r\nETag: \"5\"\r\nTrivet-C
 	"Trivet-Version: 2\r\nTrivet-Lease: 0\r\nTrivet-Revision: 9\r\nTrivet-Node: n1\r\n"
 
 // A read succeeds after any fault, because another node is asked.
-func TestReadsSurviveFaults(t *testing.T) {
+func TestReadsFailOverAfterAFaultyResponse(t *testing.T) {
 	good := startFaulty(t, func(string, string) string { return agree })
 	for _, tt := range faults {
 		switch tt.kind {

@@ -14,7 +14,7 @@ import (
 )
 
 // A write with an idempotency key is retried after any fault, unless the request itself is the cause.
-func TestWritesWithAnIdempotencyKeySurviveFaults(t *testing.T) {
+func TestWriteWithAnIdempotencyKeyFailsOverAfterAFaultyResponse(t *testing.T) {
 	good := startFaulty(t, func(string, string) string {
 		return raw("200 OK", jsonHead+"\r\nTrivet-Replayed: true", putBody)
 	})

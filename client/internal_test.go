@@ -253,7 +253,7 @@ func TestErrorDoesNotInheritErrUnknownFromAWrappedAttempt(t *testing.T) {
 }
 
 // The error of an unsent write does not claim that it got no response.
-func TestErrorSaysThatAWriteWaitedForItsSession(t *testing.T) {
+func TestTimeoutErrorSaysThatAWriteWasWaitingForASessionToOpen(t *testing.T) {
 	late := func(op string) *attemptLog {
 		return &attemptLog{attempts: 1, last: &Error{op: op, Code: "unavailable", causes: []error{context.DeadlineExceeded}}}
 	}

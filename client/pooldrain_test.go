@@ -65,7 +65,7 @@ func TestInstanceStaysDrainedAcrossRejoinsUntilUndrain(t *testing.T) {
 
 // Work gets almost the whole handover time, wherever the drain falls between two renewals, and still
 // ends before the next owner starts.
-func TestDrainedOwnerGetsAlmostTheFullHandoverTime(t *testing.T) {
+func TestDrainingPartitionOwnerGetsAlmostTheFullHandoverTime(t *testing.T) {
 	t.Parallel()
 	for _, phase := range []time.Duration{100 * time.Millisecond, 3200 * time.Millisecond} {
 		inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {

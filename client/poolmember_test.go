@@ -251,7 +251,7 @@ func TestInstanceNoticesPoolDeletionAndAnExternalDrain(t *testing.T) {
 }
 
 // A drain waits for the followers of the pool.
-func TestADrainWaitsForTheBalancers(t *testing.T) {
+func TestDrainWaitsForLoadBalancersThatFollowThePool(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
 		ctx := t.Context()

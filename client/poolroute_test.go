@@ -508,7 +508,7 @@ func TestPartitionOwnerDecidesWhetherToSend100Continue(t *testing.T) {
 	}
 }
 
-func TestOwnerMayRespondBeforeReadingTheBody(t *testing.T) {
+func TestPartitionOwnerMayRespondBeforeReadingAForwardedBody(t *testing.T) {
 	one, two, key := twoRouted(t)
 	body := make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
@@ -557,7 +557,7 @@ func TestForwardingAnOversizedBodyReturns413(t *testing.T) {
 	require.Equal(t, http.StatusRequestEntityTooLarge, status, text)
 }
 
-func TestStreamedBodyIsForwardedOnlyOnce(t *testing.T) {
+func TestForwardedRequestWithAStreamedBodyIsNotRetried(t *testing.T) {
 	one, two, key := twoRouted(t)
 	served := two.served.Load()
 	two.breaks.Store(1)

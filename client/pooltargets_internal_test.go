@@ -8,7 +8,7 @@ import (
 )
 
 // Requests that hang at an instance are retried only once its target is removed.
-func TestDroppedPoolInstanceHasItsRequestsCanceled(t *testing.T) {
+func TestRequestsToARemovedPoolInstanceAreCanceled(t *testing.T) {
 	for name, forget := range map[string]func(*targets, *target){
 		"it expires during a drain": func(ts *targets, _ *target) {
 			ts.update("a", instanceView{Address: "a:1", State: InstanceDrained})

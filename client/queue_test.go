@@ -51,7 +51,7 @@ func TestAQueueIsFirstInFirstOut(t *testing.T) {
 }
 
 // Many workers in several processes complete each job once, including jobs that other workers have released.
-func TestEachJobIsDoneOnce(t *testing.T) {
+func TestConcurrentWorkersCompleteEachJobExactlyOnce(t *testing.T) {
 	ctx := within(t)
 	const jobs, workers = 200, 24
 	name := t.Name()

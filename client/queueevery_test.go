@@ -98,7 +98,7 @@ func TestQueueEverySkipsThePeriodsOfAnOutage(t *testing.T) {
 	})
 }
 
-func TestQueueEveryEnqueuesJobsForTwoPeriodsOnOneQueue(t *testing.T) {
+func TestQueueEveryRunsSchedulesWithDifferentPeriodsOnOneQueue(t *testing.T) {
 	withSchedules(t, func(s *schedules) {
 		s.run(11, 41, 10, 0)
 		s.run(25, 34, 3, 0)

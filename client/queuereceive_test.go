@@ -252,7 +252,7 @@ func TestQueuesAreListedAcrossPages(t *testing.T) {
 	})
 }
 
-func TestARetriedPollWaitsOnlyForTheRemainingTime(t *testing.T) {
+func TestRetriedReceiveWaitsOnlyForTheRestOfMaxWait(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		time.Sleep(2 * time.Second) // a new cluster delays writes until it has raised its feature level
 		q, began := c.Queue("q"), time.Now()

@@ -96,7 +96,7 @@ func TestJobsThatTimedOutTwiceRunOneAtATimeOnOlderClusters(t *testing.T) {
 	}
 }
 
-func TestFailedJobsAreReceivedInBatches(t *testing.T) {
+func TestReceiveBatchReturnsRepeatedlyReleasedJobsTogether(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		q := c.Queue("q")
 		for range 3 {

@@ -79,7 +79,7 @@ func hookedQueue(t *testing.T, cluster *trivettest.Cluster, edit func(*trivetpb.
 	return open(t, cfg).Queue("q")
 }
 
-func TestWorkRetriesAndRecordsFailures(t *testing.T) {
+func TestWorkRetriesFailedJobsAndDeadLettersThemWithTheirErrors(t *testing.T) {
 	longtest.Skip(t)
 	for level := 6; level <= 8; level++ {
 		alone(t, func(t *testing.T, cluster *trivettest.Cluster, _ *client.Client) {

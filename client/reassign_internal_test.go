@@ -70,7 +70,7 @@ func newMovingWrite(t *testing.T) *movingWrite {
 	return w
 }
 
-func TestAWriteThatIsCanceledBetweenTwoSessionsIsNotSent(t *testing.T) {
+func TestWriteCanceledWhileAReplacementSessionOpensIsNotSent(t *testing.T) {
 	w := newMovingWrite(t)
 	var canceled *Error
 	w.opening = func() { canceled = w.cancel(context.Canceled) }

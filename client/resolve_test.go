@@ -112,7 +112,7 @@ func TestResolveReportsTheFinalOutcomeOfAWrite(t *testing.T) {
 }
 
 // If the response arrives after the call was canceled, Resolve need not contact the cluster.
-func TestLateResponseResolvesAWrite(t *testing.T) {
+func TestResolveUsesALateResponseWithoutContactingTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
 		s, letGo := hold(f, 1)

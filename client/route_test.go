@@ -50,7 +50,7 @@ func TestEndpointOfAnotherClusterIsIgnored(t *testing.T) {
 }
 
 // Reads weaker than linearizable name the revision that the client has seen.
-func TestWeakReadsAreMonotonic(t *testing.T) {
+func TestStaleReadsRequireTheLatestRevisionThatTheClientHasSeen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, query := newFake(), ""
 		s := over(f, func(r *http.Request, _ int, respond func() *http.Response) (*http.Response, error) {

@@ -198,7 +198,7 @@ func writeToken(t testing.TB, path, token string) {
 
 // While members are secured one by one, a client with http:// URLs sees no failed call, and each write is
 // applied once. It soon stops sending plain HTTP to secured members.
-func TestSecuringAClusterFailsNoCall(t *testing.T) {
+func TestCallsSucceedWhileMembersAreSecuredOneByOne(t *testing.T) {
 	r := newRealm(t, 3)
 	c := open(t, client.Config{Endpoints: r.endpoints("http"), TLS: r.caller, Token: r.admin})
 	ctx := within(t)

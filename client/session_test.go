@@ -296,7 +296,7 @@ func TestWriteIsReportedNotAppliedIfOpeningItsSessionFails(t *testing.T) {
 }
 
 // A write in a request of its own has its seq in a header, and is repeated with the same one.
-func TestWriteOutsideABatchIsRetriedWithItsSeq(t *testing.T) {
+func TestWriteOutsideABatchIsRetriedWithTheSameSequenceNumber(t *testing.T) {
 	large := make([]byte, 1<<20+1)
 	for name, tt := range map[string]struct {
 		do   func(ctx context.Context, c *client.Client) error

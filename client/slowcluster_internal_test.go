@@ -61,7 +61,7 @@ func problemWith(status int, code string) *http.Response {
 		fmt.Sprintf(`{"status":%d,"code":%q,"outcome":"not_applied","retryable":%t}`, status, code, status >= 500))
 }
 
-func TestALongScanBehindABalancerMeetsItsDeadline(t *testing.T) {
+func TestSlowCountThroughALoadBalancerMeetsItsDeadline(t *testing.T) {
 	counted, err := (&trivetpb.BatchResponse{Results: []*trivetpb.Result{{Revision: 1, Result: &trivetpb.Result_Range{Range: &trivetpb.RangeResult{}}}}}).MarshalVT()
 	require.NoError(t, err)
 	for takes, timeout := range map[time.Duration]time.Duration{500 * time.Millisecond: time.Second, 3500 * time.Millisecond: 10 * time.Second} {

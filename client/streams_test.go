@@ -217,7 +217,7 @@ func TestSharedWatchesSurviveMemberFailures(t *testing.T) {
 }
 
 // A closed client leaves no connection open, even if its watches over HTTP/2 have just ended.
-func TestCloseLeavesNoConnection(t *testing.T) {
+func TestCloseLeavesNoHTTP2ConnectionOpen(t *testing.T) {
 	urls := endpoints(t)
 	for range 20 {
 		c, err := client.Open(t.Context(), client.Config{Endpoints: urls})

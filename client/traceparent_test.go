@@ -14,7 +14,7 @@ import (
 	"trivet/trivettest"
 )
 
-func TestOnlyAValidTraceparentIsSentOverTheDefaultConnections(t *testing.T) {
+func TestTraceparentHeaderIsSentOnlyIfValid(t *testing.T) {
 	const valid = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 	type traceKey struct{}
 	member := trivettest.Start(t, trivettest.Nodes(1)).Handler(0)

@@ -128,7 +128,7 @@ func TestUpdateChangesOnlyEditedFields(t *testing.T) {
 	})
 }
 
-func TestViewRefusesValuesThatEncodingWouldLose(t *testing.T) {
+func TestTypedViewRejectsValuesThatJSONEncodingWouldLose(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		view, n := client.JSON[map[string]any](c, ""), big.NewInt(7)
 		require.NoError(t, errorOfCall(view.Put(t.Context(), "d", map[string]any{"a": n, "b": struct{}{}, "c": []big.Int{*n}, "d": nil})))

@@ -17,7 +17,7 @@ import (
 	"trivet/trivettest"
 )
 
-func TestAnUpdateOfTooManyKeysNamesTheLimit(t *testing.T) {
+func TestUpdateOfTooManyKeysFailsAndReportsTheKeyLimit(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	_, err := c.Update(ctx, func(tx *client.Tx) (err error) {
 		for i := 0; i < 600 && err == nil; i++ {

@@ -74,7 +74,7 @@ func (s *watchScript) open(t *testing.T) *client.Client {
 	return c
 }
 
-func TestWatchResumesAtAnotherMember(t *testing.T) {
+func TestWatchResumesAtAnotherMemberWithoutGapsOrDuplicates(t *testing.T) {
 	for name, tt := range map[string]struct {
 		options     []client.WatchOption
 		connections []string // the last one must end with compacted

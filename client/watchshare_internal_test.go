@@ -386,7 +386,7 @@ func (f *feed) holds() int {
 	return f.held
 }
 
-func TestSharedStreamReadsLittleAheadOfTheFastestWatch(t *testing.T) {
+func TestSharedStreamLimitsItsReadAheadWhileAllWatchesAreSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newLogNode()
 		c := openOn(n)

@@ -149,7 +149,7 @@ func TestTimeComparisonAtFeatureLevel7SurvivesALostResponse(t *testing.T) {
 	}
 }
 
-func TestFractionalDurationsAreRoundedUp(t *testing.T) {
+func TestFractionalTTLsAndJobDelaysAreRoundedUp(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx := t.Context()
 		post := func(path, format string, d time.Duration) string {

@@ -16,7 +16,7 @@ import (
 )
 
 // Watches that share a stream receive the same events as on separate streams, in whatever order they are served.
-func TestGroupedWatchesGetTheSameEventsAsSingleOnes(t *testing.T) {
+func TestWatchesGetTheSameEventsOnSharedAndSeparateStreams(t *testing.T) {
 	t.Parallel()
 	s, random := serve(t, Config{}), rand.New(rand.NewPCG(1, 2))
 	c, k := s.client(nil), []byte("k")

@@ -283,7 +283,7 @@ func TestConnectionIsDrainedAfterRepeatedAuthenticationFailures(t *testing.T) {
 	})
 }
 
-func TestAnonymousCallsHaveTheirOwnLimit(t *testing.T) {
+func TestLimitOnAnonymousCallsDoesNotAffectAuthenticatedCalls(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		call := func(ctx context.Context) codes.Code {
 			_, err := pb.NewAuthClient(v.conn).AuthStatus(ctx, &pb.AuthStatusRequest{})

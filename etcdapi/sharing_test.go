@@ -105,7 +105,7 @@ func TestJSONResponsesHoldTheirMemoryUntilTheyAreRead(t *testing.T) {
 	})
 }
 
-func TestStreamAndWatchLimitsRejectOnlyTheHeavyUser(t *testing.T) {
+func TestStreamAndWatchLimitsRejectOnlyTheTokenNameThatExhaustsThem(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		heavy, _ := v.team(t, "heavy")
 		for _, b := range []*fair.Budget{v.named.calls, v.watching} {

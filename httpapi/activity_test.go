@@ -57,7 +57,7 @@ func TestActivityAggregatesTheSamplesOfAllMembers(t *testing.T) {
 	require.Equal(t, append(doc.Events[1:], activityEvent{8000, "back", "n1", 0}), later.Events, "what came before says what is new")
 }
 
-func TestActivityReportsADeadLeader(t *testing.T) {
+func TestActivityReportsTheLeaderChangeAfterALeaderDies(t *testing.T) {
 	members := map[string][]*trivetpb.ActivitySample{ // n1 led in term 2 and is down, so its samples are unavailable
 		"n2": {{Time: 2000, Term: 2}, {Time: 4000, Term: 3, Leads: true}, {Time: 6000, Term: 3, Leads: true, Silent: []string{"n1"}}},
 		"n3": {{Time: 2000, Term: 2}, {Time: 4000, Term: 3}, {Time: 6000, Term: 3}},

@@ -128,7 +128,7 @@ func TestReceivingAReadyJobSucceedsAtTheLimitOfWaitingReceives(t *testing.T) {
 	})
 }
 
-func TestStreamsWithoutATokenAreBounded(t *testing.T) {
+func TestConcurrentUnauthenticatedHTTP2StreamsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSharedDoor(t, Config{MaxHeldBytes: 16 << 20})
 		for range d.srv.anonymousStreams.Limit() / int64(d.srv.cfg.MaxHeaderBytes) {
@@ -140,7 +140,7 @@ func TestStreamsWithoutATokenAreBounded(t *testing.T) {
 	})
 }
 
-func TestConnectionsWithoutATokenAreEvicted(t *testing.T) {
+func TestUnauthenticatedConnectionsBeyondTheirLimitAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSharedDoor(t, Config{MaxConns: 2 * listen.MinAnonymousConns})
 		d.stall("GET", "/v1/watch", "", d.bank)

@@ -54,7 +54,7 @@ func (r response) number(t testing.TB, field string) string {
 }
 
 // A lease granted on one member holds a key written on another, and expires on all at the same revision.
-func TestClusterLeasesExpire(t *testing.T) {
+func TestLeaseExpiryIsVisibleOnAllMembersAtTheSameRevision(t *testing.T) {
 	doors := startFullCluster(t)
 	r := doors[1].do(t, "POST", "/v1/leases", `{"ttl":"5s"}`)
 	require.Equal(t, 201, r.status, r.body)

@@ -47,7 +47,7 @@ func TestCompactDiscardsOlderHistoryAndRejectsInvalidRevisions(t *testing.T) {
 }
 
 // Only an admin may compact, and each attempt is logged.
-func TestCompactionIsForAdmins(t *testing.T) {
+func TestCompactionRequiresAnAdminTokenAndIsAudited(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})
 	plain := node.withToken(t, 2, &trivetpb.APIToken{Name: "svc", Rules: []*trivetpb.AccessRule{rule(access.Keys, "", access.Write)}})

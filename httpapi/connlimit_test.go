@@ -153,7 +153,7 @@ func TestMemberAtConnLimitStaysReadyUnlessAQuorumHasSpareCapacity(t *testing.T) 
 	}
 }
 
-func TestConnectionLimitsLeaveAQuorumReady(t *testing.T) {
+func TestAQuorumStaysReadyWhenMembersReachTheirConnectionLimits(t *testing.T) {
 	for _, voters := range []int{1, 2, 3, 4, 5} {
 		synctest.Test(t, func(t *testing.T) {
 			all, r := startLimitedMembers(t, voters), rand.New(rand.NewPCG(uint64(voters), 0))

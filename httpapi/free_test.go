@@ -11,7 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestFreeReleasesATokenNamesSessionsAndLeasesInBatches(t *testing.T) {
+func TestFreeEndpointReleasesSessionsAndLeasesByTokenNameInBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSharedDoor(t, Config{})
 		admin := d.node.withToken(t, 3, &trivetpb.APIToken{Name: "admin", Admin: true})

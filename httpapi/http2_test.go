@@ -375,7 +375,7 @@ func TestLockWaitOutlastsWriteTimeoutOverHTTP2(t *testing.T) {
 	})
 }
 
-func TestUnreadResponseIsDroppedOverHTTP2(t *testing.T) {
+func TestHTTP2ResponseIsAbortedIfTheClientDoesNotReadItInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := virtualHTTP2(t, Config{}, 64<<10)
 		d.node.put(t, "k", strings.Repeat("v", 1<<20))

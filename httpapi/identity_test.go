@@ -384,7 +384,7 @@ func TestPutParsesAndValidatesItsTTLAndLeaseParameters(t *testing.T) {
 
 // The keys of a batch's writes are all different, and none is longer than a
 // caller's may be.
-func TestBatchWriteKeysAreDistinctAndFitTheIdempotencyKeyLimit(t *testing.T) {
+func TestIdempotencyKeysDerivedForABatchAreDistinctAndFitTheSizeLimit(t *testing.T) {
 	seen := map[string]bool{}
 	for n := 1; n <= store.MaxIdempotencyKeyBytes; n++ {
 		key := strings.Repeat("k", n)

@@ -109,7 +109,7 @@ func TestAStrictIndexRejectsDocumentsWithAWronglyTypedField(t *testing.T) {
 	d.expect("POST /v1/indexes/price/query", `{"prefix":1}`, 400, "must be a string")
 }
 
-func TestIndexRequiresReadOnItsWholePrefix(t *testing.T) {
+func TestReadingAnIndexRequiresReadPermissionOnItsWholePrefix(t *testing.T) {
 	d := newDataServer(t, Config{})
 	d.expect("PUT /v1/indexes/price", priceIndex, 202, "")
 	d.expect("PUT /v1/indexes/email", emailIndex, 202, "")

@@ -161,7 +161,7 @@ type failing struct{}
 
 func (failing) Read([]byte) (int, error) { return 0, errors.New("cut") }
 
-func TestShutdownPastItsDeadlineWithoutConnectionsFailsOnlyIfBusy(t *testing.T) {
+func TestOverdueShutdownWithoutConnectionsFailsOnlyIfARequestIsInFlight(t *testing.T) {
 	expired, cancel := context.WithCancel(t.Context())
 	cancel()
 	s, err := New(newSoloNode(), Config{})

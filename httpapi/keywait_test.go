@@ -78,7 +78,7 @@ func TestKeyLongPollsAreLimitedSeparatelyFromShortRequests(t *testing.T) {
 }
 
 // A member that stops does not wait for long polls.
-func TestShutdownEndsTheWaitForAKey(t *testing.T) {
+func TestShutdownEndsAKeyLongPollWithADrainingError(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	waits := d.later("/v1/kv/k?timeout=60s&wait_revision=1")
 	d.shutDown()

@@ -157,7 +157,7 @@ func TestKeyReadAndWriteScenarios(t *testing.T) {
 }
 
 // A precondition that fails says what the key's revision is, 0 for a missing key.
-func TestPreconditionFailedNamesTheRevision(t *testing.T) {
+func TestPreconditionFailureReportsTheModRevisionOfTheKey(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	p := d.do("PUT", "/v1/kv/a", "1", `If-Match: "7"`).requireProblem(t, trivetpb.Code_PRECONDITION_FAILED)
 	require.EqualValues(t, 0, *p.ModRevision)

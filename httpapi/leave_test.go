@@ -93,7 +93,7 @@ func TestLeaveStopsWaitingForClientsAtItsGracePeriodOrCancellation(t *testing.T)
 	d.srv.Leave(ctx, time.Hour)
 }
 
-func TestImpairedMemberServesAndThenClosesOlderConnections(t *testing.T) {
+func TestImpairedMemberClosesConnectionsAfterAResponseUnlessJustOpened(t *testing.T) {
 	for _, row := range []struct {
 		impaired bool
 		age      time.Duration

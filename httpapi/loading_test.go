@@ -87,7 +87,7 @@ func TestMemberLoadingASnapshotRespondsWithoutBlocking(t *testing.T) {
 
 // Dropping a state aborts the responses that hold memory, so lists that wait for memory resume while there is
 // no state.
-func TestListWaitingForMemoryDoesNotBlockOnASnapshotLoad(t *testing.T) {
+func TestListRequestAwaitingMemoryFailsAsNotFreshDuringASnapshotLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newSoloNode()
 		n.put(t, "k", "makes the state large")

@@ -67,7 +67,7 @@ func (w *waiting) held(t testing.TB) lockJSON {
 }
 
 // A waiter whose token was revoked gets neither the lock nor its state.
-func TestAWaiterWithARevokedTokenGetsNoLock(t *testing.T) {
+func TestLockWaiterWhoseAPITokenIsRevokedDoesNotGetTheLock(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	d := openDoor(t, node, Config{})
 	token := node.withToken(t, 1, &trivetpb.APIToken{Name: "svc", Rules: []*trivetpb.AccessRule{rule(access.Locks, "l", access.Write)}})
@@ -192,7 +192,7 @@ func TestAFailedLockCancellationLeavesTheOutcomeUnknown(t *testing.T) {
 }
 
 // A disconnected caller leaves the queue, unless it has an identity.
-func TestADisconnectedWaiterLeavesTheQueueUnlessItCanRetry(t *testing.T) {
+func TestDisconnectedLockWaiterStaysQueuedOnlyIfItsRequestIsIdempotent(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	a := d.lock("l", `{"ttl":"1h"}`)
 	w := d.wait(1, "l", `{"wait":"30s"}`)

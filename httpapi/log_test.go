@@ -40,7 +40,7 @@ func applyLog(t *testing.T, s *store.Store, body io.Reader) (logstream.Header, u
 	}
 }
 
-func TestLogEndpointReturnsEntriesFromAnIndex(t *testing.T) {
+func TestLogEndpointReturnsEntriesStartingAtTheRequestedIndex(t *testing.T) {
 	node := newSoloNode()
 	node.keepsLog = true
 	node.put(t, "a", "1", "b", "2", "a", "3")

@@ -99,7 +99,7 @@ func TestSmallListsAndPoolJoinsSucceedWhenTheResultBudgetIsExhausted(t *testing.
 	})
 }
 
-func TestBatchesThatWriteAndReadDoNotDeadlock(t *testing.T) {
+func TestConcurrentReadWriteBatchesDoNotDeadlockOnTheMemoryBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()
 		for i := range 1000 {

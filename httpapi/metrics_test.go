@@ -177,7 +177,7 @@ func TestMetricsPassThePrometheusLinter(t *testing.T) {
 }
 
 // Metrics are served while all other requests are rejected, and labels contain no client input.
-func TestMetricsAreServedWhileRequestsAreRejected(t *testing.T) {
+func TestMetricsAreServedWhileTheServerIsOverloadedOrDraining(t *testing.T) {
 	node := newSoloNode()
 	entered, leave := make(chan struct{}), make(chan struct{})
 	node.onRead = func(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {

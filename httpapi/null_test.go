@@ -161,7 +161,7 @@ func TestNullInAnOptionalJSONFieldIsTreatedAsOmitted(t *testing.T) {
 	require.Greater(t, total, 300)
 }
 
-func TestNullInTheJSONFieldIsAValueOnlyIfAnOperandIsRequired(t *testing.T) {
+func TestNullInTheFieldNamedJSONIsAValueOnlyIfTheOpStillNeedsOne(t *testing.T) {
 	d := openDoor(t, newSoloNode().withPools(t), Config{})
 	d.node.put(t, "doc", `{"a":null,"n":1}`, "null", "null")
 	for body, want := range map[string]string{

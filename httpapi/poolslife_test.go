@@ -377,7 +377,7 @@ func TestLaggingMemberAppliesAPoolWriteBeforeResponding(t *testing.T) {
 	require.Contains(t, p.Detail, "the request was applied")
 }
 
-func TestOneDrainDoesNotWaitForAnother(t *testing.T) {
+func TestInstanceDrainDoesNotWaitForAProxyBusyWithAnotherInstance(t *testing.T) {
 	d := openPool(t, `{"partitions":1,"settle":"1m"}`)
 	for i, id := range []string{"owner", "slow", "fast"} {
 		d.join(id, fmt.Sprintf(`{"address":"h:%d"}`, i+1), 201)

@@ -60,7 +60,7 @@ func TestJobsCanBeEnqueuedReceivedExtendedNackedAckedAndDeleted(t *testing.T) {
 	}
 }
 
-func TestJobsAreListedMergedPausedAndRetained(t *testing.T) {
+func TestQueueSupportsJobListingDeduplicationPausingAndDeadJobRetention(t *testing.T) {
 	d := newDataServer(t, Config{})
 	const unique = `{"json":{"n":1},"group":"ann","unique":"u"}`
 	var first struct{ ID string }
@@ -91,7 +91,7 @@ func TestJobsAreListedMergedPausedAndRetained(t *testing.T) {
 	require.NotContains(t, d.expect("GET /v1/queues/q", "", 200, "").body, "retention")
 }
 
-func TestLargePayloadsEndAPageOfJobs(t *testing.T) {
+func TestJobListPagesAreLimitedByTotalPayloadSize(t *testing.T) {
 	d := newDataServer(t, Config{})
 	for range 5 {
 		d.node.apply1(t, &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: &trivetpb.EnqueueOp{Queue: []byte("q"), Value: bytes.Repeat([]byte("v"), jobPageBytes/4)}}})

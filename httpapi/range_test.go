@@ -364,7 +364,7 @@ func TestInterruptedStreamsEndWithAnErrorLine(t *testing.T) {
 }
 
 // A client that does not read is disconnected, and its view is closed.
-func TestStreamsThatAreNotReadAreCut(t *testing.T) {
+func TestUnreadRangeStreamIsAbortedAfterWriteTimeout(t *testing.T) {
 	node := newSoloNode()
 	for i := range 64 {
 		node.put(t, "k"+strconv.Itoa(i), strings.Repeat("v", 1<<20))

@@ -20,7 +20,7 @@ const (
 	waitStep   = time.Millisecond
 )
 
-func TestConsistencyParametersReachTheMember(t *testing.T) {
+func TestConsistencyParametersMapToRaftNodeReadOptions(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a", "1")
 	for query, want := range map[string]raftnode.ReadOptions{

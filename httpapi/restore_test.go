@@ -68,7 +68,7 @@ func newUploads() *uploads {
 }
 
 // A snapshot's chunks and then its commit are proposed in order, even if results are lost.
-func TestRestoreProposesChunksAndCommitDespiteFailures(t *testing.T) {
+func TestRestoreRetriesProposalsAfterTransientErrorsAndReportsOthers(t *testing.T) {
 	longtest.Skip(t)
 	file := backup(t)
 	require.Greater(t, len(file), 3<<20)
@@ -431,7 +431,7 @@ func restoresWaitForTheLevel(t *testing.T) {
 	require.Zero(t, old.node.index, "nothing is proposed")
 }
 
-func TestRestoreWithoutARevisionJumpReturnsAWarning(t *testing.T) {
+func TestRestoreFromAnotherClusterWithoutARevisionJumpReturnsAWarning(t *testing.T) {
 	from, to := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{})
 	from.node.put(t, "a", "1")
 	file := from.do("GET", "/v1/snapshot", "").body

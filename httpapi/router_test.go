@@ -14,7 +14,7 @@ import (
 	"trivet/httpapi/internal/request"
 )
 
-func TestFastPathRoutesLikeTheRouter(t *testing.T) {
+func TestFindFastResolvesRoutesAndSkipsEscapedOrUnknownPaths(t *testing.T) {
 	s, err := New(newSoloNode(), Config{})
 	require.NoError(t, err)
 	for path, want := range map[string]string{

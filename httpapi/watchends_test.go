@@ -136,7 +136,7 @@ func watchFallsBehind(t *testing.T) {
 	d.do("GET", fmt.Sprint("/v1/watch?key=k&from_revision=", last+1), "").requireProblem(t, trivetpb.Code_COMPACTED)
 }
 
-func TestWatchersThatDoNotReadAreCut(t *testing.T) {
+func TestUnreadWatchIsAbortedAfterWriteTimeout(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{WriteTimeout: 50 * time.Millisecond})
 	d.openStalled("")
 	// Allow plenty of time for busy machines.

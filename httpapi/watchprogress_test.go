@@ -211,7 +211,7 @@ func (l smallBuffers) Accept() (net.Conn, error) {
 
 // The unsent rest of a progress frame precedes all other output, and a client that never reads it is
 // disconnected.
-func TestUnreadWatchProgressStaysInOrderAndTimesOut(t *testing.T) {
+func TestPartlySentWatchProgressFrameIsCompletedFirstOrTimesOut(t *testing.T) {
 	// The first write must also meet the short timeout.
 	for _, timeout := range []time.Duration{time.Minute, 500 * time.Millisecond} {
 		t.Run(fmt.Sprint(timeout), func(t *testing.T) {

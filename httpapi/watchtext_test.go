@@ -20,7 +20,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestTextWatchesEndOnAnIsolatedMember(t *testing.T) {
+func TestNDJSONAndSSEWatchesEndOnAnIsolatedMember(t *testing.T) {
 	config, err := os.ReadFile("../deploy/haproxy/trivet.cfg")
 	require.NoError(t, err)
 	proxyTimeout, err := time.ParseDuration(string(regexp.MustCompile(`set-timeout server (\S+)`).FindSubmatch(config)[1]))

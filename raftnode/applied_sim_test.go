@@ -262,7 +262,7 @@ func TestSimUnopenableSnapshotStopsOnlyItsReceiver(t *testing.T) {
 }
 
 // Entries after a member's snapshot are stored even if their request begins with compacted ones.
-func TestSimRequestOverlappingASnapshotStoresTheLaterEntries(t *testing.T) {
+func TestSimAppendEntriesOverlappingASnapshotStoresTheEntriesAfterIt(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
 		s.converge()

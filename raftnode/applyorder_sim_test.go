@@ -32,7 +32,7 @@ func TestSimLeaderReadNeverMissesAWriteThatAFollowerHasServed(t *testing.T) {
 }
 
 // The entries of the previous run have the same sequence numbers as those now in flight.
-func TestSimWriteDuringLogReplayGetsItsOwnResult(t *testing.T) {
+func TestSimWriteDuringLogReplayDoesNotGetTheResultOfAReplayedEntry(t *testing.T) {
 	slowly := func(c *Config) {
 		c.onEntry = func(uint64, *trivetpb.Entry) { time.Sleep(10 * time.Millisecond) } // virtual
 	}

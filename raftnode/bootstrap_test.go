@@ -269,7 +269,7 @@ func TestBootstrapIgnoresResponsesOfEarlierRounds(t *testing.T) {
 
 // A member that finds two different final proposals adopts neither. Nor does it adopt one that lacks its own
 // incarnation.
-func TestBootstrapAdoptsNeitherOfTwoFinalProposals(t *testing.T) {
+func TestBootstrapAdoptsNoFinalProposalThatConflictsOrOmitsItsIncarnation(t *testing.T) {
 	f := newBootstrapper("n3", &storage{incarnation: "c", peers: map[string]string{"n1": "1", "n2": "2", "n3": "3"}})
 	for range 3 {
 		f.addResponse("n1", f.currentRound(), &trivetpb.HelloReply{Incarnation: "a", Folders: map[string]string{"n1": "a", "n2": "b", "n3": "c"}})

@@ -208,7 +208,7 @@ func TestSimCloneCannotChangeTheAddressOfARunningMember(t *testing.T) {
 	}
 }
 
-func TestSimMembersCanMoveWhileTheirOldAddressesStillWork(t *testing.T) {
+func TestSimMembersCanChangeAddressesWhileTheOldOnesStillReachThem(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		s.crashAll()

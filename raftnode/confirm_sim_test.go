@@ -95,7 +95,7 @@ func TestSimAckOfANonvoterConfirmsNoRead(t *testing.T) {
 }
 
 // As in the previous test, but the old leader and its follower are two of five voters.
-func TestSimAckOfOneOfFiveVotersConfirmsNoRead(t *testing.T) {
+func TestSimOneFollowersAckCannotConfirmAReadWithFiveVoters(t *testing.T) {
 	runSim(t, 5, farTiming, func(s *sim) { s.electBehind(s.leader(), s.followers()[0]) })
 }
 

@@ -147,7 +147,7 @@ func TestASlowSnapshotIsAbortedIfTheLogNeedsItsSpace(t *testing.T) {
 	require.NoError(t, d.snapshot(), "the next one may try again")
 }
 
-func TestASnapshotThatCompletesLateFreesItsPredecessorForTheLog(t *testing.T) {
+func TestSnapshotCompletedWhileTheLogAwaitsDiskSpaceFreesThePreviousOne(t *testing.T) {
 	longtest.Skip(t)
 	d := onSmallDisk(t)
 	previous := d.begin(40)

@@ -80,7 +80,7 @@ func TestSimLeaderWithAHungDiskAndAnUnreachableVoterStepsDown(t *testing.T) {
 }
 
 // The leader hears from every voter, so it knows that no quorum can replace it.
-func TestSimStalledLeaderWithoutASuccessorKeepsServingReads(t *testing.T) {
+func TestSimLeaderWithAHungDiskServesReadsIfNoQuorumCanReplaceIt(t *testing.T) {
 	for _, c := range []struct{ voters, stalled int }{{3, 3}, {3, 2}, {2, 1}} {
 		t.Run(fmt.Sprintf("%d of %d disks", c.stalled, c.voters), func(t *testing.T) {
 			runSim(t, c.voters, nil, func(s *sim) {

@@ -42,7 +42,7 @@ func counterIs(t *testing.T, n *Node, key string, want int) {
 
 // Each message in turn is lost, or is the last of its connection or its leader. Every write through a surviving
 // member gets a result, and is applied once.
-func TestSimExactlyOnceWhateverMessageIsLost(t *testing.T) {
+func TestSimWritesAreAppliedExactlyOnceWhicheverMessageIsLost(t *testing.T) {
 	step := longtest.Size(17, 1)
 	for _, how := range []string{"lost", "last", "the leader dies"} {
 		t.Run(how, func(t *testing.T) {
@@ -229,7 +229,7 @@ func TestSimCallersExpiredSessionIsNotMistakenForTheMembersOwn(t *testing.T) {
 }
 
 // A restore during writes ends all sessions, and no caller is told a wrong outcome.
-func TestSimWritesDuringARestoreReportTrueOutcomes(t *testing.T) {
+func TestSimWritesSucceedOnEveryMemberDuringARestore(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
 		simDo(t, follower, addOne("n"), time.Second)

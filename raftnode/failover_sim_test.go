@@ -244,7 +244,7 @@ func TestSimPartitionedLeaderIsReplacedOnlyAfterATimeout(t *testing.T) {
 
 // After the first timeout, a silent leader is replaced without waiting for the others' timeouts, whoever has
 // the longest log.
-func TestSimSilentLeaderIsReplacedSoon(t *testing.T) {
+func TestSimIsolatedLeaderIsReplacedSoonAfterTheFirstFollowerTimesOut(t *testing.T) {
 	longtest.Skip(t)
 	runSim(t, 3, nil, func(s *sim) {
 		rnd := newRandom(1)
@@ -387,7 +387,7 @@ func TestSimRepeatedLeaderKillsLoseNoWrites(t *testing.T) {
 
 // A single write that hangs at a silent leader goes to the next one as soon as that is known, even if nothing
 // else is queued.
-func TestSimSingleWriteMovesFromASilentLeaderToTheNext(t *testing.T) {
+func TestSimWriteForwardedToAnIsolatedLeaderIsRetriedAtTheNewLeader(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		old, f, g := s.leader(), s.followers()[0], s.followers()[1]
 		require.Nil(t, simPut(f, "k", "before", time.Second))

@@ -231,7 +231,7 @@ func TestSimCorruptEntryStopsARunningMember(t *testing.T) {
 
 // A read on a follower of an idle cluster does not wait for the next
 // AppendEntries to learn of the commit that the follower already holds.
-func TestSimFollowerLearnsTheCommitIndexFromAReadRequest(t *testing.T) {
+func TestSimFollowerLearnsTheCommitIndexFromAReadIndexResponse(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, f := s.leader(), s.followers()[0]
 		time.Sleep(time.Second) // virtual: idle

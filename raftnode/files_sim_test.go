@@ -82,7 +82,7 @@ func runWithDeposed(t *testing.T, f func(s *sim, old deposed)) {
 
 // Entries that the leader's snapshot has replaced can no longer be read, by a backup or for a comparison with
 // the leader's.
-func TestSimReplacedEntriesAreUnreadableAfterASnapshot(t *testing.T) {
+func TestSimLogEntriesSupersededByAnInstalledSnapshotAreUnreadable(t *testing.T) {
 	runWithDeposed(t, func(s *sim, old deposed) {
 		_, err := old.ReadLog(old.snapshot.request.LastLogIndex, func(LogEntry) bool { return false })
 		require.ErrorIs(s.t, err, ErrLogGone)

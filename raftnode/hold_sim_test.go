@@ -9,7 +9,7 @@ import (
 )
 
 // Like release 0.6 without a leader, a member that holds writes reports that in each result.
-func TestSimCommandsHeldAfterAStartFailWithNoLeader(t *testing.T) {
+func TestSimWritesToAnIsolatedMemberThatJustStartedFailWithNoLeader(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		s.crashAll()

@@ -23,7 +23,7 @@ func putLargeEntries(s *sim, count int) (first, last uint64) {
 	return first, leader.store.Index()
 }
 
-func TestSimCatchingUpReadsEachLargeEntryOnce(t *testing.T) {
+func TestSimLeaderReadsEachLargeEntryAboutOnceToCatchUpAFollower(t *testing.T) {
 	const entries = 16
 	var reads atomic.Int64
 	var counted atomic.Value

@@ -18,7 +18,7 @@ import (
 )
 
 // The sender's close waits behind the packets that are lost, so the receiver's end stays open.
-func TestSimLostLargeRequestsDoNotGetAMembersNewConnectionsRefused(t *testing.T) {
+func TestSimMemberWhoseLargePacketsAreLostCanStillOpenNewConnections(t *testing.T) {
 	longtest.Skip(t)
 	skipUnderTLS(t)
 	runSim(t, 3, nil, func(s *sim) {
@@ -36,7 +36,7 @@ func TestSimLostLargeRequestsDoNotGetAMembersNewConnectionsRefused(t *testing.T)
 }
 
 // No large entry reaches the log, so the leader's own traffic is unaffected.
-func TestSimLeaderThatNoLargeRequestReachesIsReplaced(t *testing.T) {
+func TestSimLeaderThatCannotReceiveLargeRequestsIsReplaced(t *testing.T) {
 	withAndWithoutTLS(t, func(s *sim) {
 		s.converge()
 		time.Sleep(3 * time.Second) // virtual

@@ -254,7 +254,7 @@ func unfinishedDir(t *testing.T) string {
 	return dir
 }
 
-func TestOpenKeepsRaftDataCopiedIntoAPartlyInitializedDirectory(t *testing.T) {
+func TestOpenFailsWithoutDeletingRaftDataInAPartlyInitializedDirectory(t *testing.T) {
 	original := written(t, 1, nil)
 	require.NoError(t, os.Mkdir(filepath.Join(original, "snapshots", "2-3-4"), 0o700))
 	for name, file := range map[string]string{"raft": "stable.db", "snapshots": "2-3-4"} {
@@ -268,7 +268,7 @@ func TestOpenKeepsRaftDataCopiedIntoAPartlyInitializedDirectory(t *testing.T) {
 	}
 }
 
-func TestOpenKeepsUnknownFilesInAPartlyInitializedDirectory(t *testing.T) {
+func TestOpenFailsWithoutDeletingUnknownFilesInAPartlyInitializedDirectory(t *testing.T) {
 	dir := unfinishedDir(t)
 	d := &dataDir{path: dir}
 	require.NoError(t, os.Mkdir(d.file("lost+found"), 0))
@@ -317,7 +317,7 @@ func TestOpenRecreatesAnUnfinishedDirectory(t *testing.T) {
 
 // The directory of an unfinished join holds no data, so another member may use it. It gets a new incarnation,
 // because the old one may have been admitted.
-func TestOpenReusesADirectoryThatNeverJoined(t *testing.T) {
+func TestOpenReusesADirectoryLeftByAFailedJoin(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	incarnations := map[string]bool{}
 	for _, id := range []string{"n2", "n3", "n3"} {

@@ -68,7 +68,7 @@ func TestSimFollowerVotesWhileItReceivesASnapshot(t *testing.T) {
 	}
 }
 
-func TestSimSnapshotFollowsAMemberToANewHost(t *testing.T) {
+func TestSimMemberThatChangesHostsDuringASnapshotTransferCatchesUp(t *testing.T) {
 	runWithSnapshotNeeded(t, func(s *sim, behind string, _ func()) {
 		s.startReceiving(behind, 4<<20)
 		s.moveHost(behind)
@@ -210,7 +210,7 @@ func TestSimHeartbeatsStopIfEntriesCannotBeDelivered(t *testing.T) {
 }
 
 // Neither a disk nor one bad connection keeps heartbeats from a follower.
-func TestSimHeartbeatsGoOnWhileAFollowerIsBusy(t *testing.T) {
+func TestSimFollowersHungDiskOrStalledConnectionCausesNoElection(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.DiskTimeout = time.Hour }, func(s *sim) {
 		s.converge()
 		busy := s.followers()[0].ID()

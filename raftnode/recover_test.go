@@ -272,7 +272,7 @@ func TestRecoverRefusesCorruptFiles(t *testing.T) {
 }
 
 // Neither a copy of the newest snapshot nor a corrupt name in an older one prevents a recovery.
-func TestRecoverIgnoresCopiedAndCorruptOlderSnapshots(t *testing.T) {
+func TestRecoverIgnoresSnapshotCopiesAndCorruptOlderSnapshots(t *testing.T) {
 	dir := snapshotted(t)
 	where := filepath.Join(dir, "snapshots")
 	newer, older := bothSnapshots(t, dir)

@@ -557,7 +557,7 @@ func TestSimClusterIsSecuredMemberByMember(t *testing.T) {
 }
 
 // Neither member has heard of a leader since it started.
-func TestSimARestartedOrJoiningMemberRefusesARemovedOne(t *testing.T) {
+func TestSimRestartedOrJoiningMemberRefusesConnectionsFromARemovedMember(t *testing.T) {
 	runSecuredSim(t, 3, 2, true, nil, func(s *securedSim) {
 		s.converge()
 		s.join("n4", s.leader(), true)

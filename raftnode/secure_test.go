@@ -12,7 +12,7 @@ import (
 )
 
 // A member that requires TLS does not start without its certificate, since no peer would accept it.
-func TestASecuredDirectoryRequiresItsCertificate(t *testing.T) {
+func TestOpenRefusesASecuredMembersDataDirectoryWithoutPeerTLS(t *testing.T) {
 	made := newTestCerts(t)
 	cfg := Config{
 		ID: "n1", DataDir: t.TempDir(), PeerAddr: "127.0.0.1:0", AdvertisePeer: "127.0.0.1:1", Logger: testLog(t),
@@ -54,7 +54,7 @@ func TestOpenNamesAWrongCertificate(t *testing.T) {
 }
 
 // PeerTLS accepts the directories that trivet cert init creates.
-func TestCertInitDirectoriesFormACluster(t *testing.T) {
+func TestMembersFormAClusterWithCertificatesFromCertInit(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	require.NoError(t, certs.Init(dir, []certs.Host{{ID: "n1"}, {ID: "n2"}, {ID: "n3"}}, time.Now()))
 	nodes := realCluster(t, 3, func(c *Config) {

@@ -71,7 +71,7 @@ func TestSimAMemberThatCannotHoldTheDataIsNotPromoted(t *testing.T) {
 	})
 }
 
-func TestSimBriefVoterOutageBesideAFullDiskDoesNotLowerTheHistoryLimit(t *testing.T) {
+func TestSimHistoryLimitIsKeptIfOneVoterIsBrieflyDownAndAnotherHasAFullDisk(t *testing.T) {
 	var used simDisks
 	runSim(t, 3, used.configure, func(s *sim) {
 		leader := s.node("n1")

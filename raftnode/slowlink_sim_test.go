@@ -42,7 +42,7 @@ func TestSimMemberCatchesUpOverASlowLink(t *testing.T) {
 }
 
 // A single entry may take longer than a request's timeout.
-func TestSimSlowLinkCarriesALargeEntry(t *testing.T) {
+func TestSimLargeEntryCommitsOverASlowLink(t *testing.T) {
 	const size, rate = 4 << 20, 1 << 20
 	runSim(t, 3, nil, func(s *sim) {
 		s.limitLinks(rate)

@@ -54,7 +54,7 @@ func TestCorruptSnapshotIndexOrTermFailsOpenAndRecoverWithoutDataLoss(t *testing
 
 // raft's store removes an old snapshot by the ID in its meta.json. If that ID is empty, it removes all
 // snapshots.
-func TestACorruptOlderSnapshotLosesNothing(t *testing.T) {
+func TestPruningAnOlderSnapshotWithCorruptMetadataLosesNoData(t *testing.T) {
 	dir := snapshotted(t)
 	_, older := bothSnapshots(t, dir)
 	replaceInMeta(t, filepath.Join(dir, "snapshots", older.ID), `"ID"`, `"IE"`)

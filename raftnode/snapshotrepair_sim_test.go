@@ -46,7 +46,7 @@ func (s *sim) leaveBehind() (leader *Node, behind, third string) {
 }
 
 // The only quorum needs a follower that needs the unreadable snapshot, so nothing commits before the repair.
-func TestSimAnUnreadableSnapshotIsReplacedWithoutAQuorum(t *testing.T) {
+func TestSimLeaderRewritesItsUnreadableSnapshotEvenIfNothingCanCommit(t *testing.T) {
 	for corruption := range snapshotCorruptions {
 		for _, since := range []string{"nothing", "a write", "a restart"} {
 			t.Run(corruption+" after "+since, func(t *testing.T) {

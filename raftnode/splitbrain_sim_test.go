@@ -88,7 +88,7 @@ func TestSimDuplicateClustersReportEachOther(t *testing.T) {
 	}
 }
 
-func TestClusterIDDependsOnlyOnInitialPeersIfOneRunsAnEarlierRelease(t *testing.T) {
+func TestClusterIDIgnoresIncarnationsIfAnInitialMemberRunsAnEarlierRelease(t *testing.T) {
 	origin := originOf([]Peer{{"n2", "127.0.0.1:7172"}, {"n1", "127.0.0.1:7171"}}, "")
 	require.Equal(t, "8e86d9936b0ac069", origin)
 	require.Equal(t, origin, bootstrapID(origin, map[string]string{"n1": newIncarnation(), "n2": "0123456789abcdef"}))

@@ -163,7 +163,7 @@ func TestSimTwoVotersThatLoseLargePacketsDoNotAlternateAsLeader(t *testing.T) {
 	})
 }
 
-func TestSimSecondSlowLeaderTransfersLeadershipToo(t *testing.T) {
+func TestSimSuccessorOfASlowLeaderIsReplacedIfItsDiskAlsoBecomesSlow(t *testing.T) {
 	runSim(t, 3, nearPeers, func(s *sim) {
 		s.converge()
 		lastFailedWrite(s.up(), 3*time.Second, smallWrites)

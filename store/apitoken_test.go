@@ -102,7 +102,7 @@ func TestTokensExpireAtTheirDeadline(t *testing.T) {
 
 // A retry of an applied write gets the cached result: it changes nothing, and its sender must learn the
 // outcome.
-func TestRetryAfterRevocationGetsCachedResult(t *testing.T) {
+func TestRetryAfterTokenRevocationGetsTheCachedResult(t *testing.T) {
 	s := withTokens(t)
 	session := fine(t, s, 1000, createToken("svc", 1, mayWrite("")), by(1, openSession(9000, false))).GetSession().Session
 	write := func() *trivetpb.Command { return by(1, in(opCommand(addOp("n", 1)), session, 1, 0)) }
@@ -255,7 +255,7 @@ func TestTokenCreateIsIdempotentAndValidated(t *testing.T) {
 	}
 }
 
-func TestAJoinTokenWorksForOneMember(t *testing.T) {
+func TestJoinTokenAdmitsOnlyOneMember(t *testing.T) {
 	s := withTokens(t)
 	fine(t, s, 0, createJoin(1, 5000), createToken("svc", 2, mayWrite("")))
 	refused(t, s, 0, trivetpb.Code_UNAUTHENTICATED, useToken(tokenID(2), "n4"))

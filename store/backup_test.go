@@ -201,7 +201,7 @@ func TestAStoreRestoredOverItsQuotaServesReadsAndDeletes(t *testing.T) {
 	fine(t, s, 1, opCommand(deleteOp("a")), opCommand(deleteOp("b")), opCommand(putOp("c", "")))
 }
 
-func TestAnUploadMayExceedFourGiB(t *testing.T) {
+func TestBackupUploadMayExceedFourGiB(t *testing.T) {
 	s := storeAt(t, LevelRestore)
 	s.state.upload = &upload{id: 1, size: MaxUploadBytes, deadlineMS: never}
 	require.Nil(t, apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{restoreChunk(1, MaxUploadBytes, []byte("x"))}})[0].Problem)

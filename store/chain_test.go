@@ -134,7 +134,7 @@ func TestUndoneTxnRestoresTheNewestVersionOfEachKey(t *testing.T) {
 
 // The test forces a rare interleaving: a View loads a head in the middle of a command, and follows it after the
 // undo.
-func TestViewReadsThroughUndoneVersion(t *testing.T) {
+func TestViewIgnoresAWriteBeforeAndAfterItIsUndone(t *testing.T) {
 	s := New()
 	do(t, s, putOp("a", "1"), putOp("b", "1"))
 	do(t, s, putOp("a", "2"))

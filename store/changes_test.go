@@ -111,7 +111,7 @@ func TestChangeListMatchesSlice(t *testing.T) {
 }
 
 // A block gets its versions when one of its keys is written again, and no other block does. A revision may span blocks.
-func TestHistoryStoresOnlyOnePointerPerNewKey(t *testing.T) {
+func TestChangeBlockStoresVersionsOnlyOnceOneOfItsKeysIsOverwritten(t *testing.T) {
 	const blocks = 4
 	for _, again := range []int{0, changeBlockLen - 1, changeBlockLen, 3*changeBlockLen - 1, 3 * changeBlockLen} {
 		var list changeList

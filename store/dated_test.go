@@ -40,7 +40,7 @@ func addBacklog(t testing.TB, s *Store, entries int) {
 	atUnix(t, s, 1, ops...)
 }
 
-func TestCommandsSeeExactlyTheKeysThatAreNotOverdue(t *testing.T) {
+func TestCommandsSeeExactlyTheKeysWhoseExpiryTimeHasNotPassed(t *testing.T) {
 	longtest.Skip(t)
 	for seed := range uint64(4) {
 		r, s := rand.New(rand.NewPCG(seed, 0)), storeAt(t, LevelDated)

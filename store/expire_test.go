@@ -50,7 +50,7 @@ func TestNothingExpiresEarly(t *testing.T) {
 }
 
 // At equal deadlines, the lease expires before the wait.
-func TestWaiterGetsLockThatExpiresAtItsDeadline(t *testing.T) {
+func TestWaiterGetsALockThatExpiresExactlyWhenTheWaitTimesOut(t *testing.T) {
 	s := New()
 	fine(t, s, 0, acquire("lock", "first", 1000, 0), acquire("lock", "too short", 1000, 999), acquire("lock", "just right", 1000, 1000), acquire("lock", "longer", 1000, 5000))
 	fine(t, s, 30_000, expire())
@@ -62,7 +62,7 @@ func TestWaiterGetsLockThatExpiresAtItsDeadline(t *testing.T) {
 }
 
 // One Expire processes a limited number of deadlines and keys, but always at least one deadline.
-func TestExpireIsBounded(t *testing.T) {
+func TestOneExpireCommandEndsALimitedNumberOfLeasesAndKeys(t *testing.T) {
 	const leases = 10_000
 	s := New()
 	var ids []uint64

@@ -46,9 +46,9 @@ func TestHistoryIsCompactedBySize(t *testing.T) {
 	requireSound(t, s, true)
 }
 
-// TestViewsOutliveCompaction: what a View reads stays while the View is open. After that it is cut,
+// TestOpenViewStillReadsACompactedRevision: what a View reads stays while the View is open. After that it is cut,
 // a limited number of changes at a time.
-func TestViewsOutliveCompaction(t *testing.T) {
+func TestOpenViewStillReadsACompactedRevision(t *testing.T) {
 	s := New()
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryRevisions: 1}))
 	do(t, s, txnOp(putOp("a", "old"), putOp("b", "old"), putOp("c", "old")))

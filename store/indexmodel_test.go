@@ -451,7 +451,7 @@ func TestIndexReportFindsDuplicatesInBoundedMemory(t *testing.T) {
 	}
 }
 
-func TestAStrictIndexRejectsADocumentEncodedTwice(t *testing.T) {
+func TestStrictAndUniqueIndexesRejectADoublyJSONEncodedDocument(t *testing.T) {
 	const twice = `"{\"tags\": [1]}"`
 	for _, spec := range []*trivetpb.IndexSpec{strictIndex("x", "/tags"), decimalIndex("x", true, "/tags")} {
 		old, s := storeAt(t, levelEncodedTwice-1), storeAt(t, levelEncodedTwice)
@@ -468,7 +468,7 @@ func TestAStrictIndexRejectsADocumentEncodedTwice(t *testing.T) {
 	}
 }
 
-func TestIndexReportNamesDocumentsEncodedTwiceFirst(t *testing.T) {
+func TestIndexReportListsDoublyJSONEncodedDocumentsFirst(t *testing.T) {
 	plain, withDefault := indexSpec("plain", "u/", true, "/e"), indexSpec("default", "u/", false, "/e")
 	withDefault.Fields[0].Default = `"none"`
 	s := storeAt(t, levelEncodedTwice)

@@ -29,7 +29,7 @@ func finishBackground(t testing.TB, s *Store) {
 	}
 }
 
-func TestLargeDeletesDeferIndexUpkeep(t *testing.T) {
+func TestLargeDeletesLeaveIndexEntryRemovalToLaterExpireCommands(t *testing.T) {
 	longtest.Skip(t)
 	const documents, tags = 9000, 64 // more entries than a range delete could remove below LevelMeter
 	s, lease := taggedStore(t, documents, tags)

@@ -72,7 +72,7 @@ func TestRevokingALeaseDeletesItsKeysInOneRevision(t *testing.T) {
 }
 
 // Each case writes the key "k", which starts on the first of two leases. own is the lease of a put's TTL.
-func TestWritesChangeLeaseAttachment(t *testing.T) {
+func TestEachKindOfWriteKeepsReplacesOrDetachesTheKeysLease(t *testing.T) {
 	prev := leasePut("k", "", 0)
 	prev.GetPut().Prev = true
 	for name, c := range map[string]struct {
@@ -300,7 +300,7 @@ func TestLeasePagination(t *testing.T) {
 }
 
 // Two clusters generate different IDs, and the first seed is permanent.
-func TestIDsDeriveFromSeed(t *testing.T) {
+func TestLeaseAndSessionIDsDeriveFromTheFirstNonzeroSeed(t *testing.T) {
 	draw := func(seeds ...uint64) (ids []uint64) {
 		s := New()
 		for _, seed := range seeds {

@@ -129,7 +129,7 @@ func TestLeasesThatEndTogetherChangeEachKeyOnce(t *testing.T) {
 }
 
 // The golden file was written by the release that introduced level 9, which cannot read it.
-func TestSnapshotWithTwoVersionsOfAKeyAtOneRevisionLoads(t *testing.T) {
+func TestSnapshotLoadsDespiteTwoVersionsOfAKeyAtOneRevision(t *testing.T) {
 	replayed, loaded := withJobOnEndedLeases(t, 9, partGroup, deletePool("p", true)), New()
 	file := golden(t, "snapshot8twoversions.golden", snapshotOf(t, replayed).Bytes())
 	require.NoError(t, loaded.Restore(bytes.NewReader(file)))

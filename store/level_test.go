@@ -125,7 +125,7 @@ func TestGoldenSnapshotOfFormat3(t *testing.T) {
 
 // If echo or an editor has added a line break to a number, the problem says so, at levels where its
 // text may change.
-func TestAddExplainsTrailingNewline(t *testing.T) {
+func TestAddErrorPointsOutATrailingNewlineInTheStoredNumber(t *testing.T) {
 	s := New()
 	do(t, s, putOp("n", "5\n"), putOp("text", "five\n"))
 	require.Contains(t, do(t, s, addOp("n", 1)).Problem.GetDetail(), "is not the decimal text")

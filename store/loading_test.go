@@ -293,7 +293,7 @@ func TestCorruptUploadSpoolFileFailsApplyWithErrStateLost(t *testing.T) {
 	}
 }
 
-func TestASpoolLastsAsLongAsItsUploadAndViews(t *testing.T) {
+func TestUploadSpoolFileStaysOpenUntilItsUploadAndViewsEnd(t *testing.T) {
 	file := snapshotOf(t, fullStore(t)).Bytes()
 	for _, room := range []int{0, 250} { // what does not fit stays in memory
 		s, plain, spool := storeAt(t, Level), storeAt(t, Level), &memorySpool{room: room}

@@ -418,7 +418,7 @@ func (m *model) dues() (all []modelDue) {
 }
 
 // expire ends everything that is due. A model is too small for the limits of one command to matter
-// (TestExpireIsBounded).
+// (TestOneExpireCommandEndsALimitedNumberOfLeasesAndKeys).
 func (m *model) expire() {
 	for {
 		all := m.dues()

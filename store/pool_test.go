@@ -148,7 +148,7 @@ func TestAnOwnerThatDoesNotReleaseLosesThePartition(t *testing.T) {
 }
 
 // An instance that is cut off relies on the handover time that it was given when it joined.
-func TestPoolSettingsApplyOnlyToNewInstances(t *testing.T) {
+func TestChangedPoolTTLAndHandoverTimeApplyOnlyToNewInstances(t *testing.T) {
 	s := pooled(t, 2)
 	one := fine(t, s, 0, join("b", "one", "h:1")).GetPool()
 	less := putPool("b", 2)

@@ -84,7 +84,7 @@ func TestReceiveLimitsItsPayloadBytesAndDeadLetteredJobs(t *testing.T) {
 	require.Equal(t, []int{MaxDeadPerReceive, 0, 1, 2}, []int{int(first.Dead), len(first.Jobs), int(second.Dead), len(second.Jobs)})
 }
 
-func TestAJobWakesOneWaiter(t *testing.T) {
+func TestEnqueuedJobWakesOneAwaitJobCallerAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := dataStore(t)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -154,7 +154,7 @@ func TestQuotaFitsTheSameNumberOfJobsAfterAnUpgrade(t *testing.T) {
 	require.Equal(t, fmt.Sprint(backlog(LevelData)), fmt.Sprint(backlog(Level)))
 }
 
-func TestFailedJobsTakeNoRoomFromOtherWrites(t *testing.T) {
+func TestNackedJobsDoNotReduceTheQuotaAvailableToOtherWrites(t *testing.T) {
 	const jobs = 40
 	put := func(i int) *trivetpb.Op { return putOp(fmt.Sprint("k", i), "") }
 	room := func(level uint64, otherTTLs int, fail bool) int {

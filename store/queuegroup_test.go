@@ -16,7 +16,7 @@ func nackOf(j *trivetpb.Job, text string) *trivetpb.Op {
 	return op
 }
 
-func TestJobGroupsAndRetryingBehindNewJobsBeginAtLevelGroups(t *testing.T) {
+func TestJobGroupsAndRequeuingNackedJobsAtTheBackNeedLevelGroups(t *testing.T) {
 	s := dataStore(t)
 	refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(txnOp(groupOp("a", "", 0))))
 	do(t, s, enqueueOp("q", "failing", 0), enqueueOp("q", "new", 0), putOp("queues/q/data/x", ""), putOp("queues/q/group/x", "mine"), deleteOp("queues/q/data/x"))
@@ -33,7 +33,7 @@ func TestJobGroupsAndRetryingBehindNewJobsBeginAtLevelGroups(t *testing.T) {
 	require.True(t, s.state.hasPart(job{"q", "x"}, partGroup))
 }
 
-func TestDeletingAnyKeyOfAJobLeavesItsGroupRunning(t *testing.T) {
+func TestDeletingAKeyOfAJobDoesNotBlockTheNextJobOfItsGroup(t *testing.T) {
 	for _, part := range []string{"data", "jobs", "group"} {
 		s := storeAt(t, LevelGroups)
 		id := do(t, s, groupOp("a", "1", 0)).GetJob().Id
@@ -153,7 +153,7 @@ func TestDelayedJobDoesNotProbeAllClientChosenLeaseIDs(t *testing.T) {
 	require.Less(t, s.state.nextID, uint64(10))
 }
 
-func TestClientWrittenReceiptDoesNotMarkALastAttempt(t *testing.T) {
+func TestNackWithAClientWrittenLastAttemptReceiptDoesNotDeadLetterTheJob(t *testing.T) {
 	s := storeAt(t, LevelGroups)
 	j := &trivetpb.Job{Id: do(t, s, enqueueOp("q", "", 0)).GetJob().Id, Receipt: []byte("worker-" + lastAttempt)}
 	nack := nackOf(j, "")

@@ -225,7 +225,7 @@ func TestMemoryReserveRejectsNothingThatFitBeforeUpgrade(t *testing.T) {
 }
 
 // Tiny queues reserve more memory than they count as live data.
-func TestTinyQueuesCanFillTheBaseQuotaAndStillBeDrained(t *testing.T) {
+func TestManyTinyQueuesCanFillTheAutomaticQuotaAndStillBeDrained(t *testing.T) {
 	kinds := itemKinds()
 	k := kinds[len(kinds)-1]
 	s := k.newStore(t, LevelReserve)

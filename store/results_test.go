@@ -86,7 +86,7 @@ func TestRecyclingResultMemoryLeavesCachedResultsIntact(t *testing.T) {
 }
 
 // Reused memory is empty, however much an entry needs.
-func TestReusedResultsAreEmpty(t *testing.T) {
+func TestRecycledResultsCarryNoDataFromEarlierEntries(t *testing.T) {
 	s := New()
 	for i, n := range []int{1, 3, 200, 5000, 7, 200} {
 		e := benchEntry(n, 10, 8)

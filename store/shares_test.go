@@ -78,7 +78,7 @@ func TestOnlyTheTokenNameThatExhaustsAResourceIsRejected(t *testing.T) {
 	}
 }
 
-func TestAnotherTokenNameCanOpenSessionsInAFullTable(t *testing.T) {
+func TestTokenNameCanOpenSessionsAfterAnotherHasReachedMaxSessions(t *testing.T) {
 	s := teams(t, levelFair-1)
 	open := func(team, n int) *trivetpb.Problem {
 		return apply(t, s, &trivetpb.Entry{Commands: slices.Repeat([]*trivetpb.Command{by(team, openSession(9000, false))}, n)})[n-1].Problem

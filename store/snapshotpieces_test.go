@@ -74,7 +74,7 @@ func TestSnapshotCopiesOnlyUnchangedPiecesFromThePreviousSnapshot(t *testing.T) 
 	require.Greater(t, copied/rounds, 0.6)
 }
 
-func TestSnapshotCopiesNoCorruptOrForeignPieces(t *testing.T) {
+func TestSnapshotCopiesNoPiecesThatAreCorruptOrFromAnotherState(t *testing.T) {
 	x := newSeries(t, "v")
 	whole := x.next()
 	x.file[len(x.file)/2]++

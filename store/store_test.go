@@ -159,7 +159,7 @@ func TestNoOpCommandsCreateNoRevision(t *testing.T) {
 	require.EqualValues(t, 77, s.Stats().ClockMS)
 }
 
-func TestAQuotaLetsDeletesAndShrinkingThrough(t *testing.T) {
+func TestStoreOverItsQuotaAcceptsOnlyWritesThatDoNotGrowIt(t *testing.T) {
 	s := New()
 	do(t, s, putOp("a", strings.Repeat("x", 100)), putOp("b", strings.Repeat("x", 100)))
 	apply(t, s, settingsEntry(&trivetpb.Settings{QuotaBytes: 300})) // the store already exceeds this quota

@@ -49,7 +49,7 @@ func TestNestedTxnsRejectDuplicateWrites(t *testing.T) {
 }
 
 // A sorted range over many items returns the first ones in sort order.
-func TestSortedRangeReturnsFirstItems(t *testing.T) {
+func TestSortedRangeAppliesItsLimitAfterSorting(t *testing.T) {
 	s := NewOfLevel(Level)
 	apply(t, s, levelEntry(Level))
 	const keys = 500

@@ -29,7 +29,7 @@ func piecedStore(t *testing.T) *Store {
 	return s
 }
 
-func TestVerificationSkipsCopiedPiecesOfEveryReachableState(t *testing.T) {
+func TestSnapshotVerificationSkipsAlreadyVerifiedPiecesUnderRandomCommands(t *testing.T) {
 	s, r := piecedStore(t), rand.New(rand.NewPCG(1, 2))
 	s.eagerWork = 0 // so that range deletes leave stale documents
 	var file []byte

@@ -427,7 +427,7 @@ func TestRestoringABackupEndsWatchesWithCompacted(t *testing.T) {
 }
 
 // A cluster never rolls a store back. If that happens anyway, a watcher that is ahead of the store fails.
-func TestWatchFailsAfterRollback(t *testing.T) {
+func TestWatcherFailsIfTheStoreIsRestoredToAnEarlierRevision(t *testing.T) {
 	s := New()
 	mustApply(t, s, putText("k", "1"))
 	w := mustWatch(t, s, nil, 0)

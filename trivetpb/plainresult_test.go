@@ -31,7 +31,7 @@ func TestAppendPlainMatchesGeneratedCode(t *testing.T) {
 	}
 }
 
-func TestAppendPlainDeclinesComplexResults(t *testing.T) {
+func TestAppendPlainDeclinesAllButBarePutAddAndTxnResults(t *testing.T) {
 	unknown, put := []byte{15 << 3, 1}, putResult(&PutResult{Version: 1})
 	for _, r := range []*Result{
 		{}, putResult(nil), putResult(&PutResult{Prev: &Item{}}), putResult(&PutResult{unknownFields: unknown}),

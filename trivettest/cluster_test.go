@@ -195,7 +195,7 @@ func TestEveryMemberIsReadyAfterStart(t *testing.T) {
 }
 
 // Clients keep dialing all endpoints, and must not reach the cluster of a parallel test.
-func TestLostMembersKeepTheirPortsUntilClose(t *testing.T) {
+func TestPortOfAMemberDroppedByRecoverStaysReserved(t *testing.T) {
 	c := trivettest.Start(t, trivettest.Nodes(2))
 	c.Recover(0)
 	lost := netip.MustParseAddrPort(strings.TrimPrefix(c.Endpoints()[1], "http://"))

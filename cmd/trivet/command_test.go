@@ -97,7 +97,7 @@ func TestFlagValuesAreNormalized(t *testing.T) {
 	}
 }
 
-func TestLeadingZerosAreNotOctal(t *testing.T) {
+func TestIntegerFlagsWithLeadingZerosAreParsedAsDecimal(t *testing.T) {
 	for text, want := range map[string]string{"050": "50", "0_50": "50", " 008 ": "8", "0": "0", "000": "0", "100": "100", "0x10": "16", "18446744073709551615": "18446744073709551615"} {
 		cmd, args, err := newRoot().Find([]string{"get", "--revision", text})
 		require.NoError(t, err)

@@ -14,7 +14,7 @@ import (
 
 // All of a member's output goes through its logger, including that of raft, raft-wal, bolt, go-metrics and
 // net/http.
-func TestAllOutputGoesThroughTheLogger(t *testing.T) {
+func TestAllMemberOutputGoesThroughTheStructuredLogger(t *testing.T) {
 	c := newTestCluster(t)
 	start := func(i int, store string) *process {
 		c.args = []string{"--log-store", store, "--snapshot-bytes", "16KiB", "--log-format", "json", "--log-level", "debug"}

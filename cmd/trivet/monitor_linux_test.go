@@ -108,7 +108,7 @@ func TestCalmMonitorOffTheMainThreadKeepsPdeathsig(t *testing.T) {
 
 // Children die with their starter on any thread. With this many starters, one usually begins on the main
 // thread, which never terminates.
-func TestChildProcessesDieWhenTheirStarterCloses(t *testing.T) {
+func TestClosingAChildStarterKillsItsChildProcesses(t *testing.T) {
 	starters := make([]*proc.ChildStarter, 32)
 	children := make([]*exec.Cmd, len(starters))
 	for i := range starters {

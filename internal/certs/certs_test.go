@@ -183,7 +183,7 @@ func TestChangedCertificateFilesAreReloadedOnlyIfValid(t *testing.T) {
 }
 
 // A certificate and its key work as editors save them, or the error names the cause.
-func TestEditedKeyPairFilesLoadOrNameTheError(t *testing.T) {
+func TestReadPairAcceptsBOMsAndUTF16AndExplainsUnusableFiles(t *testing.T) {
 	f := open(t, newCluster(t), "n1")
 	cert, err := os.ReadFile(f.path(apiCertFile))
 	require.NoError(t, err)

@@ -10,7 +10,7 @@ import (
 )
 
 // A saved CA issues certificates that its clients trust, or the error names what is wrong with the copy.
-func TestSavedCAIssuesCertificatesOrNamesTheError(t *testing.T) {
+func TestValidCABackupIssuesCertificatesAndInvalidOneIsDiagnosed(t *testing.T) {
 	dir, other := newCluster(t), newCluster(t)
 	read := func(path string) string {
 		data, err := os.ReadFile(path)

@@ -18,7 +18,7 @@ func exhaust(b *Budget, name string) (n int64) {
 	return n
 }
 
-func TestASingleTokenNameGetsExactlyTheLimit(t *testing.T) {
+func TestSoleUserOfABudgetCanTakeExactlyItsLimit(t *testing.T) {
 	for limit := range int64(50) {
 		for _, name := range []string{"", "shop"} {
 			b := NewBudget("slots", limit)
@@ -30,7 +30,7 @@ func TestASingleTokenNameGetsExactlyTheLimit(t *testing.T) {
 	}
 }
 
-func TestEachFurtherTokenNameGetsHalfOfTheRemainingReserve(t *testing.T) {
+func TestEachNewUserOfAnExhaustedBudgetGetsHalfOfTheRemainingReserve(t *testing.T) {
 	b := NewBudget("slots", 256)
 	for i, want := range []int64{256, 32, 16, 8, 4, 2, 1, 0} {
 		require.Equal(t, want, exhaust(b, strconv.Itoa(i)))

@@ -59,7 +59,7 @@ func (s *deletionSite) filled(prefix string, keys int) *trivetpb.Op {
 	return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Range: store.PrefixRange([]byte(prefix))}}}
 }
 
-func TestADeletedRangeIsLoggedWithTheRevisionToRestore(t *testing.T) {
+func TestRangeDeletionIsLoggedWithThePrecedingRevisionAsRestorePoint(t *testing.T) {
 	s := newDeletionSite()
 	s.do(s.filled("empty/", 0))
 	s.do(&trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: &trivetpb.TxnOp{Else: []*trivetpb.Op{s.filled("skipped/", 1)}}}})

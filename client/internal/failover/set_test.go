@@ -85,7 +85,7 @@ func TestASlowMemberIsAvoidedUntilItRecovers(t *testing.T) {
 	}
 }
 
-func TestFailedMemberIsRecheckedByProbesAndNotByCalls(t *testing.T) {
+func TestFailedMemberGetsNoReadsUntilAHealthProbeSucceeds(t *testing.T) {
 	withSet(t, func(t *testing.T, f *fixture) {
 		f.read(1, fast)
 		f.down.Store(f.b)
@@ -137,7 +137,7 @@ func TestAReplacedMemberIsNotMistakenForABalancer(t *testing.T) {
 	})
 }
 
-func TestDiscoverySlowsDownAfterTheLastSlowWrite(t *testing.T) {
+func TestSlowWritesMarkTheMemberListOutdatedOnlyBriefly(t *testing.T) {
 	withSet(t, func(t *testing.T, f *fixture) {
 		for _, took := range []time.Duration{time.Millisecond, time.Second, time.Second} {
 			f.Observe(f.a, Write, took)

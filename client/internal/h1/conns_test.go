@@ -460,7 +460,7 @@ func TestTLSCertificatesAreChecked(t *testing.T) {
 }
 
 // A connection keeps its buffer for long responses, up to a size limit.
-func TestConnKeepsItsResponseBuffer(t *testing.T) {
+func TestConnReusesItsResponseBufferUpToASizeLimit(t *testing.T) {
 	bodies := []string{"fine", strings.Repeat("l", longResponse+1), strings.Repeat("m", keptBufferSize/2), strings.Repeat("h", 5*keptBufferSize), "fine"}
 	var script []string
 	for _, a := range bodies {

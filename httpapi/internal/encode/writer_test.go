@@ -31,7 +31,7 @@ func (s *sender) Spill() bool {
 
 func (s *sender) RemainingMS(*trivetpb.Op, *trivetpb.Result) uint64 { return 0 }
 
-func TestListsAreSentInPiecesAndStopOnWriteFailure(t *testing.T) {
+func TestWriterFlushesListsIncrementallyAndStopsOnWriteFailure(t *testing.T) {
 	const n = 1000
 	item := &trivetpb.Item{Key: []byte("k\xff"), Value: []byte("\"\n")}
 	ranged := &trivetpb.Result{Result: &trivetpb.Result_Range{Range: &trivetpb.RangeResult{Items: slices.Repeat([]*trivetpb.Item{item}, n)}}}

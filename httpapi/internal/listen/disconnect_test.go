@@ -30,7 +30,7 @@ func gated() (cfg Config, entered chan context.Context, leave chan struct{}) {
 	}), entered, leave
 }
 
-func TestDisconnectCheckKeepsTheNextRequest(t *testing.T) {
+func TestDisconnectCheckLosesNoBytesOfAPipelinedRequest(t *testing.T) {
 	cfg, entered, leave := gated()
 	c, s := connect(t, cfg, head("GET", "/v1/kv/a"))
 	<-entered
@@ -66,7 +66,7 @@ func TestNoDisconnectCheckBetweenRequests(t *testing.T) {
 	}
 }
 
-func TestAHalfCloseAfterPipelinedRequestsIsNoDisconnect(t *testing.T) {
+func TestHalfCloseAfterPipelinedRequestsIsNotTreatedAsADisconnect(t *testing.T) {
 	cfg, entered, leave := gated()
 	defer close(leave)
 	c, s := connect(t, cfg, head("GET", "/v1/kv/a")+head("GET", "/v1/kv/b"))

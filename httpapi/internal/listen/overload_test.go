@@ -201,7 +201,7 @@ func TestAdmissionThrottlingEndsThoughAClientKeepsCanceling(t *testing.T) {
 	}
 }
 
-func TestCanceledRequestsDelayNoConnectionOfAHealthyMember(t *testing.T) {
+func TestClientDisconnectsDoNotThrottleAdmissionWithoutACPUShortage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer(Config{})
 		port := bufconn.Listen(1024)

@@ -139,7 +139,7 @@ func (c *testClient) get(target string) string {
 	return c.receive()
 }
 
-func TestAConnectionLeavesTheFastPathPermanently(t *testing.T) {
+func TestConnectionHandedToNetHTTPNeverReturnsToTheFastPath(t *testing.T) {
 	c, s := connect(t, Config{}, "")
 	require.Equal(t, "fast path", c.get("/v1/kv/a"))
 	require.Equal(t, "net/http", c.get("/v1/leases"))

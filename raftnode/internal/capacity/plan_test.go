@@ -57,7 +57,7 @@ func TestJobRetryBytesReduceTheDiskQuota(t *testing.T) {
 	}
 }
 
-func TestFullDisksDoNotRetainDeletedValues(t *testing.T) {
+func TestHistoryLimitExcludesDeletedValuesIfAQuorumOfDisksIsFull(t *testing.T) {
 	history := func(obsolete uint64, full ...bool) uint64 {
 		var voters []voterResources
 		for _, f := range full {

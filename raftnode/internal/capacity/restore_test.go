@@ -46,7 +46,7 @@ func TestFullStoreCanRestoreItsOwnBackupWithAnyMemoryReserve(t *testing.T) {
 	}
 }
 
-func TestARestoreMustFitThisMemberAndAQuorum(t *testing.T) {
+func TestRestoreNeedsEnoughMemoryAndDiskOnTheLocalMemberAndAQuorum(t *testing.T) {
 	const MiB = 1 << 20
 	type report = trivetpb.Resources
 	enough, small, crowded := &report{MemoryMaxBytes: 512 * MiB, DiskSpareBytes: 400 * MiB}, &report{MemoryMaxBytes: 256 * MiB}, &report{DiskSpareBytes: 300 * MiB}

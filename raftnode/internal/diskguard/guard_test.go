@@ -73,7 +73,7 @@ func TestWritesSlowDownOnALowDiskOnceASnapshotIsDue(t *testing.T) {
 	require.False(t, g.underPressure())
 }
 
-func TestALateSnapshotThrottlesWritesOnlyIfSpaceIsLimited(t *testing.T) {
+func TestOverdueSnapshotThrottlesWritesOnlyWithLowDiskSpaceOrASmallLogLimit(t *testing.T) {
 	for name, row := range map[string]struct {
 		limit         int64
 		applied, free uint64

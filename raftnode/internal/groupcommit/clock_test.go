@@ -60,7 +60,7 @@ func TestReplicatedClockStopsWhileTheProcessIsPaused(t *testing.T) {
 	})
 }
 
-func TestAPendingExpireIsProposedOnceAStalledEntryCommits(t *testing.T) {
+func TestQueuedExpireCommandIsProposedOnceAStalledEntryCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, proposed := newFakeQueue(), make(chan raft.Log, 2)
 		d.Apply = func(l raft.Log) { proposed <- l }

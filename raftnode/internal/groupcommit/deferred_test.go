@@ -119,7 +119,7 @@ func TestDeferredForwardedCommandGoesFirstInTheNextEntry(t *testing.T) {
 }
 
 // During a backlog of overdue keys, even the first command of an entry can be deferred many times.
-func TestRepeatedlyDeferredCommandReturnsToItsFollower(t *testing.T) {
+func TestForwardedCommandDeferredAtTheStartOfAnEntryIsReturnedToItsSender(t *testing.T) {
 	d := newFakeQueue()
 	d.lead(3)
 	forwarded, _ := d.submit(commandsOf(1, 30), true)

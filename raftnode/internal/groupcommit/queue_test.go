@@ -128,7 +128,7 @@ func TestQueueIsBoundedByBytes(t *testing.T) {
 	require.False(t, problem.Unknown)
 }
 
-func TestTimedOutCommandIsWithdrawnIfQueuedAndUnknownIfInFlight(t *testing.T) {
+func TestTimeoutWithdrawsAQueuedCommandButLeavesAnInFlightOutcomeUnknown(t *testing.T) {
 	d := newFakeQueue()
 	d.lead(3)
 	under, _ := d.submit(commandsOf(1, 10), false)

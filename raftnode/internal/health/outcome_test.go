@@ -138,7 +138,7 @@ func TestRecurringLagMarksAMemberAsBehind(t *testing.T) {
 	require.NotNil(t, s.Behind())
 }
 
-func TestCatchUpLagIsNoFaultAndClearsOnceCaughtUp(t *testing.T) {
+func TestLagDuringInitialCatchUpIsNotAFaultAndClearsImmediately(t *testing.T) {
 	s := newSubject()
 	s.state.Ready = false
 	s.run(2*maxAwaited, s.peersAdvance)

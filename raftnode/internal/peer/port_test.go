@@ -248,7 +248,7 @@ func (s echoServer) Confirm(r *trivetpb.ConfirmRequest) *trivetpb.ConfirmReply {
 }
 
 // Each request's timeout is shorter than Port.Silence, but together they exceed it.
-func TestSilenceAcrossShortRequestsClosesTheConnection(t *testing.T) {
+func TestConnectionClosesAfterSeveralUnansweredRequestsWithShortTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()
 		n1, other := portPair(t, sn)
@@ -333,7 +333,7 @@ func TestConcurrentPeerRequestsGetTheirOwnResponsesOrErrors(t *testing.T) {
 }
 
 // A connection that falls silent with a request in flight is closed, so that the next request redials.
-func TestPeerRequestsCloseASilentConnection(t *testing.T) {
+func TestSilentConnectionIsReplacedAfterAPeerRequestTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sn := memnet.New()
 		n1, other := portPair(t, sn)

@@ -43,7 +43,7 @@ func TestLogAddsMetadataToEntriesThatRaftCreates(t *testing.T) {
 	})
 }
 
-func TestLogNamesACorruptEntry(t *testing.T) {
+func TestLogCorruptionErrorIncludesTheEntryIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, corrupt := range []func(*raft.Log){
 			func(l *raft.Log) { l.Data[0] ^= 1 },
@@ -158,7 +158,7 @@ func TestEntryOfALaterFormatStopsTheMember(t *testing.T) {
 }
 
 // A read from a poisoned store terminates raft's goroutine, because raft would panic on an error.
-func TestPoisonedLogTerminatesRaftsReader(t *testing.T) {
+func TestGetLogOnAPoisonedLogExitsTheCallingGoroutine(t *testing.T) {
 	g := NewLog(memdisk.New(), "the log", time.Second, func(error) {}, nil)
 	require.NoError(t, g.StoreLogs([]*raft.Log{memdisk.Entry(1, 1, 1, "a"), memdisk.Entry(2, 1, 1, "b")}))
 	g.Start()

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestStableKeepsTermAndVote(t *testing.T) {
+func TestStableStorePersistsTermAndVoteAcrossRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := memdisk.New()
 		s, err := NewStable(d, "stable", func(error) {})

@@ -10,7 +10,7 @@ import (
 
 // The wait follows the duration of rounds, up to a limit, so that a distant cluster does not always ask all
 // voters.
-func TestPollWaitFollowsTheRoundTrip(t *testing.T) {
+func TestPollWaitScalesWithRoundTripTimeWithinLimits(t *testing.T) {
 	for _, row := range []struct{ round, want time.Duration }{
 		{0, MinPollWait},
 		{100 * time.Microsecond, MinPollWait},

@@ -322,7 +322,7 @@ func TestSnapshotIsSyncedBeforeItsRename(t *testing.T) {
 	require.Equal(t, want, synced)
 }
 
-func TestOpenKeepsForeignTemporaryFiles(t *testing.T) {
+func TestOpenKeepsUnrelatedTemporaryFiles(t *testing.T) {
 	foreign := filepath.Join(t.TempDir(), "copy.tmp")
 	require.NoError(t, os.WriteFile(foreign, nil, 0o600))
 	d, err := Open(filepath.Dir(foreign), slog.New(slog.DiscardHandler))
@@ -331,7 +331,7 @@ func TestOpenKeepsForeignTemporaryFiles(t *testing.T) {
 	require.FileExists(t, foreign)
 }
 
-func TestRemovingASnapshotKeepsForeignFilesInIt(t *testing.T) {
+func TestRemovingASnapshotKeepsUnrelatedFilesInItsDirectory(t *testing.T) {
 	d := open(t, t.TempDir())
 	dirs := []string{d.pathOf(take(t, d, 1, nil)), d.pathOf("3-1-1" + unfinished)}
 	for _, dir := range dirs {

@@ -47,7 +47,7 @@ func request(term uint64, entries ...*raft.Log) *raft.AppendEntriesRequest {
 	}
 }
 
-func TestRequestsAndResponsesRoundTrip(t *testing.T) {
+func TestAppendEntriesRequestsAndResponsesRoundTripInBothCodecs(t *testing.T) {
 	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
 		dated := memdisk.Entry(11, 5, 5, "c")
 		dated.Type, dated.AppendedAt = raft.LogConfiguration, time.Unix(1_800_000_000, 7).UTC()

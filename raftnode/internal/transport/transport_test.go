@@ -59,7 +59,7 @@ func transportsOver(t *testing.T, p1, p2 *peer.Port) (n1 *Transport, n2 *Transpo
 }
 
 // Pooled connections are dead if the voter was restarted since the last election.
-func TestVoteRequestIsRetriedOnDeadConnections(t *testing.T) {
+func TestVoteRequestIsRetriedIfPooledConnectionsAreDead(t *testing.T) {
 	for name, ask := range map[string]func(*Transport) error{
 		"pre-vote": func(tr *Transport) error {
 			return tr.RequestPreVote("n1", "", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{})
@@ -208,7 +208,7 @@ func TestTransportAddressesMembersByID(t *testing.T) {
 }
 
 // A request commits only the entries that it covers, over either transport.
-func TestNoMessageCommitsBeyondItsLastEntry(t *testing.T) {
+func TestAppendEntriesCommitsNothingBeyondItsLastEntryOnEitherTransport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, n2 := heartbeatPair(t)
 		n1.SetState(func() raft.RaftState { return raft.Follower }, func() uint64 { return 0 }, nil)

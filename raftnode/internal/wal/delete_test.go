@@ -100,7 +100,7 @@ func (f spiedFile) Close() error {
 
 // Closing a file under its reader would look like corruption. The race is too rare to provoke, so this checks
 // the lock.
-func TestNoFileIsClosedWhileOneIsRead(t *testing.T) {
+func TestSegmentFileReadsAndClosesExcludeEachOther(t *testing.T) {
 	files := &spiedFiles{VFS: fs.New(), reading: func() {}, closing: func() {}}
 	l, err := openOver(t.TempDir(), hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, smallSegment, &begunSegment{})
 	require.NoError(t, err)

@@ -51,7 +51,7 @@ func requireEven(t *testing.T, l *Log) uint64 {
 	return last
 }
 
-func TestFilesAreRecycledOnlyOnceEnabled(t *testing.T) {
+func TestSegmentFilesAreRecycledOnlyAfterReuseFilesIsCalled(t *testing.T) {
 	for allowed, spares := range map[bool]int{false: 0, true: maxSpares} {
 		dir, files := t.TempDir(), segmentFiles{VFS: fs.New(), syncData: fdatasync}
 		count := func() int {
@@ -176,7 +176,7 @@ func TestCorruptionInARecycledFileIsDetected(t *testing.T) {
 	}
 }
 
-func TestRemovingSpareSegmentsLeavesTwoFiles(t *testing.T) {
+func TestRemoveSparesLeavesTwoSegmentFilesAndAWritableLog(t *testing.T) {
 	for _, compacted := range []uint64{44, 49} { // leaves two segments, or one
 		dir := t.TempDir()
 		l := openWALFiles(t, dir, segmentFiles{VFS: fs.New(), syncData: fdatasync}, reusedSegment)

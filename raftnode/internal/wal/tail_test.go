@@ -28,7 +28,7 @@ func numbers(n uint64) []byte {
 
 // A crash tears, at each possible sector, a batch whose values look like frames. Exactly that batch is dropped,
 // without a trace.
-func TestWALDropsATornBatchOfFrameLikeValues(t *testing.T) {
+func TestWALDropsATornBatchWhoseDataResemblesFrameHeaders(t *testing.T) {
 	var values []uint64
 	for shift := range 8 { // one of these shifts aligns the values with real frames
 		for _, n := range []uint64{frameEntry | 64<<32, frameIndex, frameCommit} {

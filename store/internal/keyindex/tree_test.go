@@ -84,7 +84,7 @@ func TestTreeMatchesSortedList(t *testing.T) {
 	}
 }
 
-func TestLeavesAreNearlyFull(t *testing.T) {
+func TestTreeLeavesStayMostlyFullInOrderedAndRandomInsertion(t *testing.T) {
 	const keys = 20_000
 	random := rand.New(rand.NewPCG(1, 2)).Perm(keys)
 	for name, c := range map[string]struct {

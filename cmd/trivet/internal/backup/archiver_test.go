@@ -120,7 +120,7 @@ func (w *work) requireLast() Restored {
 	return r
 }
 
-func TestArchiverCopiesVerifiesAndResumes(t *testing.T) {
+func TestArchiverTakesVerifiedBackupsAndResumesAfterARestart(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		began := time.Now()
 		w.write(60)
@@ -215,7 +215,7 @@ func TestFailedSnapshotsAreRetried(t *testing.T) {
 }
 
 // An emptied target is detected and refilled.
-func TestAnEmptiedTargetIsRefilled(t *testing.T) {
+func TestArchiverTakesANewSnapshotAfterItsTargetIsEmptied(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		w.write(20)
 		w.to.mu.Lock()
@@ -231,7 +231,7 @@ func TestAnEmptiedTargetIsRefilled(t *testing.T) {
 }
 
 // The next verification reports a corrupt object in the log, the metrics and the archive.
-func TestCorruptionIsDetected(t *testing.T) {
+func TestArchiverReportsCorruptSnapshotsAndLogSegments(t *testing.T) {
 	for what, corruption := range map[string]func(w *work, name string){
 		"a changed byte": func(w *work, name string) {
 			w.to.change(name, func(b []byte) []byte { b[len(b)/2] ^= 1; return b })

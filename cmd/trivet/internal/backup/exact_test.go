@@ -15,7 +15,7 @@ import (
 
 // Even if the leader's clock was wrong for a while, a restore to a time yields the state at that time, or
 // offers choices on both sides of it.
-func TestAWrongLeaderClockNeverSelectsTheWrongState(t *testing.T) {
+func TestRestoreToATimeNeverYieldsAWrongStateAfterALeaderClockJump(t *testing.T) {
 	longtest.Skip(t)
 	const year = 365 * 24 * time.Hour
 	for _, offset := range []time.Duration{0, 2 * time.Hour, -2 * time.Hour, year, -20 * year} {

@@ -81,7 +81,7 @@ func TestLostLogSegmentsAreReportedOrCopiedAgain(t *testing.T) {
 }
 
 // With two archivers and two snapshots, no single corrupt object prevents a restore.
-func TestRestoreUsesAnyIntactCopy(t *testing.T) {
+func TestRestoreFromARedundantArchiveSurvivesOneCorruptObject(t *testing.T) {
 	for _, encrypted := range []bool{false, true} {
 		scenario(t, fmt.Sprint("encrypted=", encrypted), func(t *testing.T, w *work) {
 			if encrypted {

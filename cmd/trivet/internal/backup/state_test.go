@@ -58,7 +58,7 @@ func liveHeapBytes() int {
 	return int(m.HeapAlloc)
 }
 
-func TestAReplayKeepsOnlyOneLargeStateInMemory(t *testing.T) {
+func TestLogReplayKeepsOnlyOneCopyOfALargeStateInMemory(t *testing.T) {
 	const stateBytes = 4 << 20
 	run(t, func(t *testing.T, w *work) {
 		time.Sleep(time.Second)

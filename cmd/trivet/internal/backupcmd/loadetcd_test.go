@@ -30,7 +30,7 @@ func (e *emptyEtcd) Get(context.Context, string, ...clientv3.OpOption) (*clientv
 	return &clientv3.GetResponse{Header: &pb.ResponseHeader{Revision: e.revision}}, nil
 }
 
-func TestMigrationKeepsTheRevisionAheadOfTheSource(t *testing.T) {
+func TestMigrationKeepsTheDestinationRevisionAheadOfTheSource(t *testing.T) {
 	var out strings.Builder
 	var requested []uint64
 	var failure error

@@ -58,7 +58,7 @@ func TestAnInterruptedLoadReportsUnknownOutcomes(t *testing.T) {
 	})
 }
 
-func TestLoadExitsAsUnservedIfItsSizeCheckGetsNoResponse(t *testing.T) {
+func TestLoadFailsWithExitUnservedIfItsValueSizeCheckGetsNoResponse(t *testing.T) {
 	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, l *fileLoad) {
 		cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/batch"), trivettest.Times(1000))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -182,7 +182,7 @@ func requireSameState(t *testing.T, source, target simSite) {
 	require.Equal(t, want, got)
 }
 
-func TestAnExportedStateRoundTrips(t *testing.T) {
+func TestQueueStateRoundTripsThroughExportAndLoad(t *testing.T) {
 	roundTrips(t, func(t *testing.T, _ *rand.Rand, source, target simSite, file []byte) {
 		require.NoError(t, target.load(t.Context(), file, false))
 		requireSameState(t, source, target)
@@ -241,7 +241,7 @@ func (s simSite) work() (stop func() map[string][]string) {
 	}
 }
 
-func TestWorkersMayRunDuringALoad(t *testing.T) {
+func TestLoadLosesNoJobWhileQueueWorkersAreRunning(t *testing.T) {
 	longtest.Skip(t)
 	for _, interrupted := range []bool{false, true} {
 		t.Run(fmt.Sprint("interrupted=", interrupted), func(t *testing.T) {

@@ -65,7 +65,7 @@ func TestHostChecksReportProblemsFromProcAndSys(t *testing.T) {
 	require.Empty(t, findings(t, nil, all(1<<30)), "what cannot be read is left out")
 }
 
-func TestDataDirectoryLockIdentifiesTheProcess(t *testing.T) {
+func TestHolderReturnsThePIDOfTheProcessThatLockedAFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "LOCK")
 	m := machine{root: "/"}
 	require.Zero(t, m.holder(path))

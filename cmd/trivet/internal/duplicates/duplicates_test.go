@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestFinderMatchesAMapModel(t *testing.T) {
+func TestFinderReportsEveryDuplicateKeyAtAnyMemoryLimit(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
 	for _, memoryBytes := range []int{1, 1000, 1 << 20} {

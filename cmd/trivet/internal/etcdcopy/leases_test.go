@@ -124,7 +124,7 @@ func TestHandOverFailsIfALeasedKeyAppearsAfterTheCopy(t *testing.T) {
 	require.Empty(t, must(to.Leases(t.Context())).Leases)
 }
 
-func TestHandOverVerifiesTTLs(t *testing.T) {
+func TestHandOverFailsIfALeasesTTLDiffersFromTheSource(t *testing.T) {
 	c := newCopier(t)
 	grant(t, c.From, "leader")
 	copyAll(t, c)

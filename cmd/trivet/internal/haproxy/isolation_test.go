@@ -10,7 +10,7 @@ import (
 )
 
 // A drain waits for requests in a former process, and delays no other drain.
-func TestADrainWaitsForRequestsInAFormerHAProxyProcess(t *testing.T) {
+func TestDrainWaitsForRequestsInTheOldHAProxyProcessAfterAReload(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	x, y := startBackend(t, "x"), startBackend(t, "yy")
@@ -54,7 +54,7 @@ func TestVanishedInstancesKeepTrafficIfTheyAreTheMajority(t *testing.T) {
 	require.Equal(t, map[string]int{"x": 3, "zzz": 3}, b.countResponders(6))
 }
 
-func TestAMissingOrForeignBackendDoesNotAffectAPool(t *testing.T) {
+func TestMissingOrUnmanagedBackendDoesNotAffectOtherPools(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
 	b.edit("\nbackend back\n", "\nbackend mine\n    server one1 127.0.0.1:1\n\nbackend back\n")

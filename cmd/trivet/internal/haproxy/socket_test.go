@@ -98,7 +98,7 @@ func TestACallToAHungSocketReturnsWhenItsContextIsCanceled(t *testing.T) {
 }
 
 // Commands are batched into lines that fit HAProxy's buffer, and each runs once, in order.
-func TestCommandsAreBatchedIntoLines(t *testing.T) {
+func TestSocketCommandsAreBatchedIntoLinesThatFitHAProxysBuffer(t *testing.T) {
 	t.Parallel()
 	var got []string
 	path := fakeSocket(t, func(line string) string {

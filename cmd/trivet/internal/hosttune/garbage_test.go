@@ -133,7 +133,7 @@ func TestAnIdleMemberReleasesMemory(t *testing.T) {
 	}
 }
 
-func TestOnlyASmallIdleHeapIsCollectedTwice(t *testing.T) {
+func TestReleaseGarbageRunsASecondCollectionOnlyForASmallHeap(t *testing.T) {
 	for live, want := range map[uint64]uint32{busyGarbage - 1: 2, busyGarbage: 1} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)

@@ -65,7 +65,7 @@ func TestTabSeparatedDialectIsDetectedOrReportedAsAmbiguous(t *testing.T) {
 }
 
 // Rows have children as json_agg, a json column and jq write them. One row may lose a structural character or its end.
-func TestACorruptRowIsSkippedEntirely(t *testing.T) {
+func TestCorruptJSONRowIsSkippedWithItsNestedObjects(t *testing.T) {
 	forms := []string{
 		`{"id":%d,"kids":[{"id":0}]}`,
 		"{\"id\":%d,\"kids\":[{\"id\":0}, \n {\"id\":0}, \n {\"id\":0}],\"x\":{\"y\":1}}",
@@ -169,7 +169,7 @@ func TestColumnNamesWithDigitsOrApostrophesRoundTripInSpreadsheetCSV(t *testing.
 	assertLines(t, "id,'tis\n1,'a\n", Options{}, `2 u/1 {"id":"1","'tis":"'a"}`)
 }
 
-func TestAnExportedTTLRestartsOnlyOnRequest(t *testing.T) {
+func TestExportedKeysKeepTheirExpiryTimeUnlessTTLColumnIsSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the clock starts on 1 January 2000
 		const file = "id,trivet_expires_at,trivet_ttl\n1,2000-01-01T00:01:00Z,30m0s\n2,1999-12-31T00:00:00Z,30m0s\n3,2000-01-01T00:01:00Z,\n"
 		assertLines(t, file, Options{}, "2 warning: set a fixed", "2 u/1 expires 946684860000", "3 u/2 0s true", "4 u/3 expires")

@@ -190,7 +190,7 @@ func TestAKeyCanNameANestedField(t *testing.T) {
 	require.Contains(t, read(row, o), "error:", "the field would be stored")
 }
 
-func TestDoubledBackslashesAreReported(t *testing.T) {
+func TestDoublyEscapedJSONStringsCauseAWarning(t *testing.T) {
 	for text, doubled := range map[string]bool{`a\\nb`: true, `C:\\\\x`: true, `a\nb`: false, `C:\\Users\\tom`: false, `ab`: false} {
 		require.Equal(t, doubled, strings.Contains(read(`{"id":"`+text+`"}`, Options{}), "warning"), text)
 	}
@@ -220,6 +220,6 @@ func TestCellsThatASpreadsheetWouldConvertGetALeadingApostrophe(t *testing.T) {
 	}
 }
 
-func TestARowOfTotalsIsReported(t *testing.T) {
+func TestSpreadsheetTotalsRowCausesAWarning(t *testing.T) {
 	require.Contains(t, read("id,n\n1,2\nTotal:,2\n", Options{}), "3 warning: this looks like a row of totals")
 }

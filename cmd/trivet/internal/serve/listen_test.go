@@ -19,7 +19,7 @@ func TestListenRetriesAnAddressInUse(t *testing.T) {
 	require.NoError(t, ln.Close())
 }
 
-func TestOnlyLoopbackHostsPassTheListenCheck(t *testing.T) {
+func TestOnlyLoopbackRejectsNonLoopbackHosts(t *testing.T) {
 	for host, ok := range map[string]bool{
 		"127.0.0.1": true, "127.1.2.3": true, "::1": true, "localhost": true,
 		"": false, "0.0.0.0": false, "::": false, "10.0.0.1": false, "8.8.8.8": false, "fe80::1": false, "::ffff:10.0.0.1": false,
