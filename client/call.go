@@ -16,7 +16,7 @@ type call struct {
 	kind   callKind
 	// write is set if the call may change state.
 	write bool
-	// endsJob is set for a transaction that acknowledges a job.
+	// endsJob is set for a transaction that acknowledges, nacks, deletes or retries a job.
 	endsJob bool
 	// key or keys is the target of the call.
 	key  string
