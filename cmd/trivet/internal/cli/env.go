@@ -21,7 +21,7 @@ func EnvName(flag string) string {
 
 // connectionFlags lists flags that select the cluster, credentials, timeout and output format, as well as
 // --help and --version. None of them affects what a command writes.
-var connectionFlags = []string{"endpoints", "certs", "ca", "token", "token-file", "timeout", "json", "help", "version"}
+var connectionFlags = []string{"endpoints", "certs", "ca", "client-cert", "client-key", "token", "token-file", "timeout", "json", "help", "version"}
 
 // writingCommands are the commands whose flags determine what is written. Except for connectionFlags, they
 // print each flag that is taken from the environment, because the variable may have been meant for another
