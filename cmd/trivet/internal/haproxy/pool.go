@@ -71,14 +71,16 @@ func (p *pool) maxWait() time.Duration {
 	return min(max(p.ttl, p.handover, 10*time.Second), 10*time.Minute) + 5*time.Second
 }
 
-// apply applies a change and reports whether it may affect routing.
-func (p *pool) apply(c Change) (matters bool, err error) {
+// apply applies a change and reports whether it may affect routing. It skips invalid keys, and returns the error
+// of the first.
+func (p *pool) apply(c Change) (matters bool, invalid error) {
 	if c.Reset || p.instances == nil {
 		*p = pool{instances: map[string]instance{}, owners: map[int]ownership{}}
 		matters = true
 	}
 	for _, k := range c.Keys {
 		kind, id, _ := strings.Cut(k.Name, "/")
+		var err error
 		switch kind {
 		case "settings":
 			var settings struct {
@@ -101,12 +103,12 @@ func (p *pool) apply(c Change) (matters bool, err error) {
 		default:
 			continue
 		}
-		if err != nil {
-			return true, fmt.Errorf("invalid value for pools/%s/%s: %w", c.Pool, k.Name, err)
+		if err != nil && invalid == nil {
+			invalid = fmt.Errorf("invalid value for pools/%s/%s: %w", c.Pool, k.Name, err)
 		}
 		matters = true
 	}
-	return matters, nil
+	return matters, invalid
 }
 
 // set decodes a JSON value into entries[key], or deletes the entry if value is nil.
