@@ -17,8 +17,8 @@ const (
 	schedulesPrefix = "schedules/"
 	// maxScheduleSleep limits how late a job can be after the process was suspended or a clock was corrected.
 	maxScheduleSleep = time.Minute
-	// maxScheduleSkew is the tolerated clock skew between members. A recorded period that starts more than a
-	// period and this much in the future came from a wrong clock, and is overwritten.
+	// maxScheduleSkew is the tolerated clock skew between members. A recorded start time later than now +
+	// period + maxScheduleSkew came from a wrong clock, and is overwritten.
 	maxScheduleSkew = time.Minute
 	scheduleRetry   = time.Second
 )

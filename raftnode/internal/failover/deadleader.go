@@ -264,7 +264,8 @@ func (f *Monitor) LeaderDead(ctx context.Context, from string, r *trivetpb.Leade
 	ctx, cancel := context.WithTimeout(ctx, f.cfg.Heartbeat/deadWaitDivisor)
 	defer cancel()
 	no := &trivetpb.LeaderDeadReply{}
-	f.leaderLink.suspect() // test the link now: this member may have sent nothing large recently
+	// Probe the link to the leader now. If it drops only large packets, this member may not have noticed yet.
+	f.leaderLink.suspect()
 	for {
 		verdicts := f.liveness.changes()
 		// A voter in an earlier term can still agree, since it knows no later leader either.

@@ -26,7 +26,7 @@ type Disk struct {
 	Kv      map[string][]byte
 	Snaps   []*simSnapshot
 	Delay   func() time.Duration // duration of each sync
-	Failing error                // if set, writes fail with it
+	Failing error                // if set, writes other than DeleteRange fail with it
 	Hang    chan struct{}        // if set, writes wait until it is closed
 	Writes  int
 }

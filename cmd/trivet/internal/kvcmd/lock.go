@@ -80,7 +80,8 @@ have been lost before CMD exited.`,
 		if err != nil {
 			return err
 		}
-		defer end() // closing the client leaves the lock's queue, so a signal must only cancel ctx, not kill the process
+		defer end()
+		// Catch signals so that end runs: closing the client removes its request from the lock's queue.
 		ctx, stop := signal.NotifyContext(ctx, proc.ForwardedSignals...)
 		defer stop()
 		lock, err := l.acquire(ctx, c, f, cmd, args[0])
