@@ -91,7 +91,7 @@ func chunksOf(upload uint64, file []byte) (chunks []*trivetpb.Command) {
 
 // The first releases read the whole file, and report its size or any corruption after the quota is reached.
 // This release does the same at their levels, without building the state.
-func TestOversizedBackupIsReadFullyBelowLevelBounded(t *testing.T) {
+func TestOversizedBackupIsReadToTheEndBelowFeatureLevel2(t *testing.T) {
 	file := largeBackup(t)
 	st, err := readBackup(bytes.NewReader(file), 1, 1, 1<<20)
 	require.NoError(t, err)

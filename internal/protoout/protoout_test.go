@@ -14,7 +14,7 @@ func delimited(b []byte, field protowire.Number, content []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), content)
 }
 
-func TestNumbersAreEncodedAsByProtowire(t *testing.T) {
+func TestUintAndBoolEncodingMatchesProtowire(t *testing.T) {
 	for _, n := range []uint64{1, 127, 128, 1 << 14, math.MaxUint64} {
 		want := protowire.AppendVarint(protowire.AppendTag(nil, 15, protowire.VarintType), n)
 		require.Equal(t, want, Uint(nil, 15, n))
