@@ -50,7 +50,9 @@ func TestKeysAreServedOverHTTP2(t *testing.T) {
 }
 
 // A thousand watches share one connection, and receive their events and progress.
-func TestAThousandWatchesGetEventsOverOneHTTP2Connection(t *testing.T) { synctest.Test(t, thousandWatches) }
+func TestAThousandWatchesGetEventsOverOneHTTP2Connection(t *testing.T) {
+	synctest.Test(t, thousandWatches)
+}
 
 func thousandWatches(t *testing.T) {
 	d := virtualHTTP2(t, Config{ProgressInterval: 300 * time.Millisecond}, 0)

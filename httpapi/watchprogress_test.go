@@ -118,7 +118,9 @@ func TestProgressFramesAreDueOnceAfterASustainedLeaderLoss(t *testing.T) {
 
 // In protobuf this is a progress frame with a problem. JSON watches get none, because their clients take
 // progress as a sign of health.
-func TestProtobufProgressFramesReportAMissingLeader(t *testing.T) { synctest.Test(t, progressNamesTheProblem) }
+func TestProtobufProgressFramesReportAMissingLeader(t *testing.T) {
+	synctest.Test(t, progressNamesTheProblem)
+}
 
 func progressNamesTheProblem(t *testing.T) {
 	node := newSoloNode()

@@ -102,7 +102,9 @@ func pauseAndResume(t *testing.T, opts ...trivettest.Option) {
 
 // A partitioned member is still reachable by clients. It serves local reads, but nothing that needs the other
 // members.
-func TestPartitionedMemberServesOnlyLocalReadsUntilHealed(t *testing.T) { everywhere(t, partitionAndHeal) }
+func TestPartitionedMemberServesOnlyLocalReadsUntilHealed(t *testing.T) {
+	everywhere(t, partitionAndHeal)
+}
 
 func partitionAndHeal(t *testing.T, opts ...trivettest.Option) {
 	cluster, ctx := trivettest.Start(t, opts...), within(t)
