@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -279,9 +280,34 @@ func (l *fileLoad) listJobs(ctx context.Context, prefix string, jobs map[string]
 	case errors.Is(err, client.ErrPermissionDenied):
 		l.log.printf("warning: the token cannot read all of %.200q, so jobs that are already there may run twice", prefix)
 		reset(partData)
-		err = nil
+		err = l.readHeldKeys(ctx, jobs, visit)
 	}
 	return groups, err
+}
+
+// readHeldKeys calls visit, one call at a time, for each held key that exists in the cluster. A token that may write
+// these keys may also read them.
+func (l *fileLoad) readHeldKeys(ctx context.Context, jobs map[string]*heldJob, visit func(key, value string)) error {
+	var mu sync.Mutex
+	readers, ctx := errgroup.WithContext(ctx)
+	readers.SetLimit(loadWriters)
+	for _, j := range jobs {
+		for _, k := range j.keys {
+			readers.Go(func() error {
+				item, err := l.c.Get(ctx, string(k.Key))
+				if errors.Is(err, client.ErrNotFound) {
+					return nil
+				} else if err != nil {
+					return err
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				visit(string(k.Key), string(item.Value))
+				return nil
+			})
+		}
+	}
+	return readers.Wait()
 }
 
 // listQueue calls visit for the keys of a queue's jobs. It lists the payloads last, so that a job that finishes
@@ -371,7 +397,10 @@ func (l *fileLoad) advanceGroups(ctx context.Context, prefix string, groups []st
 			leave = append(leave, []client.Op{client.OpDelete(taken), client.OpDelete(member)})
 		}
 		for _, units := range [][][]client.Op{enter, leave} {
-			if _, _, err := l.commitUnits(ctx, units); err != nil {
+			if _, _, err := l.commitUnits(ctx, units); errors.Is(err, client.ErrPermissionDenied) {
+				l.log.printf("warning: the token cannot write all of %.200q, so a group stays blocked if its running job finished during the load", prefix)
+				return nil
+			} else if err != nil {
 				return err
 			}
 		}
