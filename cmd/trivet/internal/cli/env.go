@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -86,10 +87,21 @@ func ApplyEnv(cmd *cobra.Command) (err error) {
 // set Trivet's flags. The variables of connectionFlags are kept.
 func ChildEnv(cmd *cobra.Command) []string {
 	known := FlagVariables(cmd.Root())
-	return slices.DeleteFunc(os.Environ(), func(v string) bool {
+	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
 		return known[name] && !slices.ContainsFunc(connectionFlags, func(flag string) bool { return EnvName(flag) == name })
 	})
+	// A child that changes its directory must still find the client certificate, even if it does not need one.
+	for i, v := range env {
+		name, path, _ := strings.Cut(v, "=")
+		if name != EnvName("client-cert") && name != EnvName("client-key") || strings.TrimSpace(path) == "" {
+			continue
+		}
+		if path, err := filepath.Abs(path); err == nil {
+			env[i] = name + "=" + path
+		}
+	}
+	return env
 }
 
 // FlagVariables returns the variables of all flags of a command and its subcommands.
