@@ -24,6 +24,9 @@ func EnvName(flag string) string {
 // --help and --version. None of them affects what a command writes.
 var connectionFlags = []string{"endpoints", "certs", "ca", "client-cert", "client-key", "token", "token-file", "timeout", "json", "help", "version"}
 
+// clientCertFlags are the connectionFlags that name the files of the client certificate.
+var clientCertFlags = []string{"client-cert", "client-key"}
+
 // writingCommands are the commands whose flags determine what is written. Except for connectionFlags, they
 // print each flag that is taken from the environment, because the variable may have been meant for another
 // command.
@@ -84,22 +87,32 @@ func ApplyEnv(cmd *cobra.Command) (err error) {
 }
 
 // ChildEnv returns the environment for a child process: this process's environment without the variables that
-// set Trivet's flags. The variables of connectionFlags are kept.
+// set Trivet's flags. The variables of connectionFlags are kept, those of clientCertFlags only if the child can
+// use them.
 func ChildEnv(cmd *cobra.Command) []string {
-	known := FlagVariables(cmd.Root())
+	dropped := FlagVariables(cmd.Root())
+	for _, flag := range connectionFlags {
+		dropped[EnvName(flag)] = slices.Contains(clientCertFlags, flag)
+	}
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool {
 		name, _, _ := strings.Cut(v, "=")
-		return known[name] && !slices.ContainsFunc(connectionFlags, func(flag string) bool { return EnvName(flag) == name })
+		return dropped[name]
 	})
-	// A child that changes its directory must still find the client certificate, even if it does not need one.
-	for i, v := range env {
-		name, path, _ := strings.Cut(v, "=")
-		if name != EnvName("client-cert") && name != EnvName("client-key") || strings.TrimSpace(path) == "" {
-			continue
+	return append(env, clientCertEnv()...)
+}
+
+// clientCertEnv returns the variables of clientCertFlags with absolute paths, or nil unless both name regular files.
+// A child that gets an unusable certificate fails, even if the members require none.
+func clientCertEnv() (env []string) {
+	for _, flag := range clientCertFlags {
+		path := os.Getenv(EnvName(flag))
+		if dir, err := os.Getwd(); err == nil && !filepath.IsAbs(path) {
+			path = dir + string(filepath.Separator) + path // Join would remove "..", which is wrong after a symbolic link
 		}
-		if path, err := filepath.Abs(path); err == nil {
-			env[i] = name + "=" + path
+		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+			return nil
 		}
+		env = append(env, EnvName(flag)+"="+path)
 	}
 	return env
 }
