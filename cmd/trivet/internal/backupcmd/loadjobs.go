@@ -196,6 +196,13 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 	if err != nil {
 		return err
 	}
+	advance, err := l.canAdvanceGroups(ctx, prefix, jobs)
+	if err != nil {
+		return err
+	}
+	if !advance { // a holder that is loaded as blocked might never become ready
+		clear(begun)
+	}
 	var (
 		batch     [][]client.Op
 		ops       int
@@ -207,7 +214,7 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 		if j.holdsGroup() && begun[group] { // another job may hold the group, so load this one as blocked
 			skip = stateParts
 		}
-		if group != "" && j.inInput&stateParts&^skip == 0 {
+		if advance && group != "" && j.inInput&stateParts&^skip == 0 {
 			waiting[group] = true
 		}
 		if j.inCluster&(stateParts|partGroup) != 0 || j.inCluster&partData == 0 { // the cluster has the job already or, if its payload is gone, a worker has just finished it
@@ -383,6 +390,30 @@ func (l *fileLoad) commitUnits(ctx context.Context, units [][]client.Op) (applie
 	return first + second, unknown, err
 }
 
+// canAdvanceGroups reports whether any job has a group and the token permits advanceGroups. It warns if only the
+// permission is missing.
+func (l *fileLoad) canAdvanceGroups(ctx context.Context, prefix string, jobs map[string]*heldJob) (bool, error) {
+	for _, j := range jobs {
+		if j.group() == "" {
+			continue
+		}
+		// The else branch never runs, but the token needs the permissions of both branches.
+		taken, member := placeholderKeys(prefix, 0)
+		_, err := l.c.Txn().Else(client.OpDelete(taken), client.OpDelete(member)).Commit(ctx)
+		if errors.Is(err, client.ErrPermissionDenied) {
+			l.log.printf("warning: the token cannot write all of %.200q, so two jobs of a group may run at once, or the group may stay blocked until you repeat the load with a token that can", prefix)
+			return false, nil
+		}
+		return err == nil, err
+	}
+	return false, nil
+}
+
+// placeholderKeys returns the keys of the i-th placeholder of advanceGroups.
+func placeholderKeys(prefix string, i int) (taken, member string) {
+	return fmt.Sprint(prefix, "taken/trivet-load-", i), fmt.Sprint(prefix, "group/trivet-load-", i)
+}
+
 // advanceGroups makes the next job of each group ready, unless another job holds the group. Only the state
 // machine can decide that atomically, and it does so when a holder is removed. So advanceGroups adds and then
 // removes a placeholder holder for each group. The placeholder consists of the two keys of a job that was
@@ -392,15 +423,12 @@ func (l *fileLoad) advanceGroups(ctx context.Context, prefix string, groups []st
 	for some := range slices.Chunk(groups, jobTxnOps/2) {
 		var enter, leave [][]client.Op
 		for i, group := range some {
-			taken, member := fmt.Sprint(prefix, "taken/trivet-load-", i), fmt.Sprint(prefix, "group/trivet-load-", i)
+			taken, member := placeholderKeys(prefix, i)
 			enter = append(enter, []client.Op{client.OpPut(taken, []byte("deleted:"), ttl), client.OpPut(member, []byte(group), ttl)})
 			leave = append(leave, []client.Op{client.OpDelete(taken), client.OpDelete(member)})
 		}
 		for _, units := range [][][]client.Op{enter, leave} {
-			if _, _, err := l.commitUnits(ctx, units); errors.Is(err, client.ErrPermissionDenied) {
-				l.log.printf("warning: the token cannot write all of %.200q, so a group stays blocked if its running job finished during the load", prefix)
-				return nil
-			} else if err != nil {
+			if _, _, err := l.commitUnits(ctx, units); err != nil {
 				return err
 			}
 		}
