@@ -45,8 +45,11 @@ var faults = map[string]func(r *search, id string) harm{
 	},
 	"slow link": func(r *search, id string) harm {
 		if r.rnd.Intn(2) == 0 {
-			loads := 3
-			if id == r.ledAtStrike && r.voters+r.replicas-1 == loads {
+			loads, followers := 3, r.voters+r.replicas-1
+			if r.operation == "join" {
+				followers++
+			}
+			if id == r.ledAtStrike && followers == loads {
 				// A link that carries exactly the load of all followers delays no commit, so the leader stays. But it has no
 				// bandwidth left for a follower to catch up.
 				loads++
