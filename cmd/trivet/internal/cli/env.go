@@ -87,8 +87,8 @@ func ApplyEnv(cmd *cobra.Command) (err error) {
 }
 
 // ChildEnv returns the environment for a child process: this process's environment without the variables that
-// set Trivet's flags. The variables of connectionFlags are kept, those of clientCertFlags only if the child can
-// use them.
+// set Trivet's flags. The variables of connectionFlags are kept, those of clientCertFlags only if both name
+// regular files.
 func ChildEnv(cmd *cobra.Command) []string {
 	dropped := FlagVariables(cmd.Root())
 	for _, flag := range connectionFlags {
