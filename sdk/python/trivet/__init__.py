@@ -5,6 +5,7 @@ from ._errors import PermanentError, TrivetError
 from ._hooks import CallInfo
 from ._job import AsyncJob, Job
 from ._lock import AsyncLock, Lock
+from ._once import Once
 from ._values import Change, Counter, Deleted, Item, Page, Snapshot, TxnResult, Written
 from ._watch import AsyncWatch, Watch
 
@@ -21,6 +22,7 @@ __all__ = [
     "Item",
     "Job",
     "Lock",
+    "Once",
     "Page",
     "PermanentError",
     "Snapshot",

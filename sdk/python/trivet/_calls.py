@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from datetime import date, datetime
 from decimal import Decimal
 from time import monotonic
-from typing import Any, ClassVar
+from typing import Any, ClassVar, cast
 from uuid import UUID
 
 from ._api import NO_BODY, Api, Parameters
@@ -19,6 +19,7 @@ from ._hooks import CallInfo, Hooks
 from ._http import Response
 from ._json import Encoder, encode_document
 from ._lock import AsyncLock, Lock
+from ._once import Once, Record
 from ._runtime import Runtime, T
 from ._turns import Turn
 from ._values import (
@@ -43,7 +44,7 @@ from ._values import (
 )
 
 MAX_OPERATIONS = 512
-Guard = Lock | AsyncLock | None
+Guard = Lock | AsyncLock | str | None
 Scalar = str | int | float | bool | Decimal | UUID | date
 _TOKEN = re.compile(r"[-!#$%&'*+.^_`|~0-9A-Za-z]+")
 _NOT_IN_HEADER = re.compile(r"[^\t -~]")
@@ -54,8 +55,19 @@ def _key_path(key: str) -> str:
     return f"/v1/kv/{escape(key)}"
 
 
+def _guard_header(guard: Lock | AsyncLock | str) -> dict[str, str]:
+    if not isinstance(guard, str):
+        if not hasattr(guard, "token"):
+            raise TypeError(f"a guard must be a lock or the str of a Trivet-Owner header, not {type(guard).__name__}")
+        return {"trivet-guard": f"{escape(guard.name)}={guard.token}"}
+    if _NOT_IN_HEADER.search(guard):  # services pass on the header unchecked; the member checks its syntax
+        detail = "the guard has a character that is not valid in a Trivet-Owner header"
+        raise TrivetError({"code": "bad_request", "detail": detail})
+    return {"trivet-owner": guard}
+
+
 def _conditions(guard: Guard, if_revision: int | None = None) -> dict[str, str]:
-    headers = {"trivet-guard": f"{escape(guard.name)}={guard.token}"} if guard else {}
+    headers = _guard_header(guard) if guard else {}
     if if_revision is not None:
         if _NOT_IN_HEADER.search(str(if_revision)):  # services pass on their callers' revisions unchecked
             raise TrivetError({"code": "bad_request", "detail": "if_revision must be an integer"})
@@ -75,6 +87,29 @@ def _get_operation(key: str) -> dict[str, str]:
     if not isinstance(key, str):
         raise TypeError(f"a key must be a str, not {type(key).__name__}")
     return {"op": "get", "key64": b64encode(key.encode(errors="surrogateescape")).decode()}
+
+
+def _has_revision(get: dict[str, str], revision: int) -> dict[str, object]:
+    return {"key64": get["key64"], "target": "mod_revision", "op": "==", "number": revision}
+
+
+def _new_values(returned: object, count: int) -> list[Any]:
+    """Checks what the function of `update_many` has returned."""
+    if not isinstance(returned, list | tuple) or len(returned) != count or any(value is None for value in returned):
+        raise TypeError("the function of update_many must return a list with the new value of each key")
+    return list(returned)
+
+
+def _values_and_result(returned: object, absent: list[bool]) -> tuple[list[Any], object]:
+    """Checks what the function of `update_once` has returned. None may stay None, so that a refusal creates no key."""
+    values, result = returned if isinstance(returned, tuple) and len(returned) == 2 else (None, None)
+    if (
+        not isinstance(values, list | tuple)
+        or len(values) != len(absent)
+        or any(value is None and not was_none for value, was_none in zip(values, absent, strict=True))
+    ):
+        raise TypeError("the function of update_once must return (values, result), with the new value of each key")
+    return list(values), result
 
 
 class _Conflict(Exception):
@@ -126,6 +161,76 @@ class BaseClient:
                 await runtime.sleep(random.uniform(0, min(took * spread, 1, spare)))
         finally:
             turns.end(turn)
+
+    async def _transact(
+        self,
+        call: str,
+        keys: Iterable[str],
+        fn: Callable[[list[Any]], object],
+        record: Record | None,
+        ttl: Duration | None,
+        guard: Guard,
+        timeout: Duration | None,
+    ) -> Any:
+        """Runs `update_many`, or `update_once` if there is a record, which is read and created along with the keys."""
+        if isinstance(keys, str):
+            raise TypeError(f"{call} takes a list of keys, not one key")
+        names = list(keys)
+        gets = [_get_operation(key) for key in names]
+        if len({get["key64"] for get in gets}) < len(gets):
+            raise ValueError("the keys of an update must be distinct")
+        get_record = [_get_operation(record.key)] if record and record.key else []
+        if get_record and get_record[0] in gets:
+            raise ValueError("the record must not be among the updated keys")
+
+        async def attempt(deadline: float) -> Any:
+            api, encoder = self._api, Encoder(document=True)
+
+            def value64(value: object) -> str:
+                return b64encode(value if isinstance(value, BINARY) else encoder.encode(value)).decode()
+
+            async def read(ops: list[dict[str, str]]) -> list[Any]:
+                path, left = "/v1/txn?values=json", deadline - monotonic()
+                response = await api.send("POST", path, None, {"then": ops}, repeatable=True, timeout=left)
+                results = encoder.decode(response.content, api.decimals)["results"]
+                return [None if item["status"] == 404 else item for item in results]
+
+            items = await read(gets + get_record)
+            if record and get_record and (stored := items.pop()):
+                return record.replay(stored)
+            old = [item and value_of(item) for item in items]
+            # The function may change the values in place.
+            before = [item and value64(value) for item, value in zip(items, old, strict=True)]
+            absent = [value is None for value in old]
+            returned = await self._apply(fn, old)
+            unchanged, puts = [], []
+            result: object
+            if record:
+                values, result = _values_and_result(returned, absent)
+                recorded, result = record.encode(result, encoder)
+                for get in get_record:
+                    unchanged.append(_has_revision(get, 0))
+                    puts.append(get | present(op="put", value64=value64(recorded), ttl=record.ttl))
+            else:
+                values = result = _new_values(returned, len(items))
+            for get, item, old64, value in zip(gets, items, before, values, strict=True):
+                unchanged.append(_has_revision(get, item["mod_revision"] if item else 0))
+                if value is not None and (new64 := value64(value)) != old64:
+                    expiry = present(keep_lease=True) if item else present(ttl=duration(ttl))
+                    puts.append(get | present(op="put", value64=new64) | expiry)
+            body, headers, left = {"if": unchanged, "then": puts}, _conditions(guard), deadline - monotonic()
+            try:
+                if (await api.json("POST", "/v1/txn", None, body, headers=headers, timeout=left))["succeeded"]:
+                    return result
+            except TrivetError as error:
+                # A duplicate may have committed since the read, so this attempt's failure is not yet the request's.
+                if record and get_record and error.code == "guard_failed" and (stored := (await read(get_record))[0]):
+                    return record.replay(stored)
+                raise
+            detail = "other writes changed the keys of the update until its timeout"
+            raise _Conflict({"code": "precondition_failed", "detail": detail})
+
+        return await self._update(names, attempt, timeout)
 
     async def _apply(self, fn: Callable[[Any], object], old: object) -> Any:
         nested = _UPDATING.get()
@@ -234,36 +339,26 @@ class Calls(BaseClient):
 
         The result is committed only if none of the keys has changed. A value that stays the same is not written.
         """
-        if isinstance(keys, str):
-            raise TypeError("update_many takes a list of keys, not one key")
-        names = list(keys)
-        gets = [_get_operation(key) for key in names]
-        if len({get["key64"] for get in gets}) < len(gets):
-            raise ValueError("the keys of an update must be distinct")
+        return cast(list[Any], await self._transact("update_many", keys, fn, None, ttl, guard, timeout))
 
-        async def attempt(deadline: float) -> list[Any]:
-            api, encoder = self._api, Encoder(document=True)
+    async def update_once(
+        self,
+        once: Once,
+        keys: Iterable[str],
+        fn: Callable[[list[Any]], object],
+        *,
+        ttl: Duration | None = None,
+        guard: Guard = None,
+        timeout: Duration | None = None,
+    ) -> Any:
+        """Like `update_many`, for a request with an idempotency key and up to 511 keys.
 
-            def value64(value: object) -> str:
-                return b64encode(value if isinstance(value, BINARY) else encoder.encode(value)).decode()
-
-            read = await api.send("POST", "/v1/txn?values=json", None, {"then": gets}, repeatable=True, timeout=deadline - monotonic())
-            items = [None if item["status"] == 404 else item for item in encoder.decode(read.content, api.decimals)["results"]]
-            before = [item and value64(value_of(item)) for item in items]  # the function may change them in place
-            values = await self._apply(fn, [item and value_of(item) for item in items])
-            if not isinstance(values, list | tuple) or len(values) != len(items) or any(value is None for value in values):
-                raise TypeError("the function of update_many must return a list with the new value of each key")
-            unchanged, puts = [], []
-            for get, item, old, new in zip(gets, items, before, map(value64, values), strict=True):
-                unchanged.append({"key64": get["key64"], "target": "mod_revision", "op": "==", "number": item["mod_revision"] if item else 0})
-                if new != old:
-                    puts.append(get | {"op": "put", "value64": new} | ({"keep_lease": True} if item else present(ttl=duration(ttl))))
-            body = {"if": unchanged, "then": puts}
-            if not (await api.json("POST", "/v1/txn", None, body, headers=_conditions(guard), timeout=deadline - monotonic()))["succeeded"]:
-                raise _Conflict({"code": "precondition_failed", "detail": "other writes changed the keys of the update until its timeout"})
-            return list(values)
-
-        return await self._update(names, attempt, timeout)
+        `fn` returns the tuple `(values, result)`, in which a missing key may stay None. The result is recorded in the
+        same transaction as the values, and returned as decoded from its JSON. While the record exists, any client
+        returns its result without calling `fn`, or fails with `idempotency_key_reused` if the request differs.
+        If `fn` raises, nothing is written or recorded.
+        """
+        return await self._transact("update_once", keys, fn, Record(once, self._api.decimals), ttl, guard, timeout)
 
     async def patch(
         self, key: str, patch: Mapping[str, object], *, if_revision: int | None = None, guard: Guard = None, timeout: Duration | None = None

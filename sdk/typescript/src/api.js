@@ -4,7 +4,7 @@
 /** @import { RequestOptions } from './types.js' */
 /** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'optional' | 'probed' | 'commitTimeout' | 'attempted' | 'unused'>} ApiOptions */
 import { bytesOf, parse, segment, stringify } from './encoding.js';
-import { closedError, hasCode } from './errors.js';
+import { closedError, hasCode, TrivetError } from './errors.js';
 import { Gate } from './gate.js';
 import { observe, trace } from './hooks.js';
 import { given } from './options.js';
@@ -122,7 +122,19 @@ function encode(method, path, options, write, deadline) {
     body = bytes ? Buffer.from(bytes) : Buffer.from(stringify(options.body));
     headers['content-type'] = bytes ? 'application/octet-stream' : 'application/json';
   }
-  if (guard) headers['trivet-guard'] = `${segment(guard.name)}=${guard.token}`;
+  if (guard) Object.assign(headers, guardHeader(guard));
   if (options.headers) for (const [name, value] of Object.entries(options.headers)) if (value !== null || given(name, value)) headers[name.toLowerCase()] = value;
   return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, optional, probed, commitTimeout, attempted, unused };
+}
+
+/** @type {(guard: NonNullable<RequestOptions['guard']>) => Record<string, string>} */
+function guardHeader(guard) {
+  if (typeof guard !== 'string') {
+    if (typeof guard.name !== 'string') throw new TypeError('a guard must be a lock or a Trivet-Owner header');
+    return { 'trivet-guard': `${segment(guard.name)}=${guard.token}` };
+  }
+  // Services pass on the header unchecked. The member checks its syntax.
+  if (!/[^\t -~]/.test(guard)) return { 'trivet-owner': guard };
+  const detail = 'the guard has a character that is not valid in a Trivet-Owner header';
+  throw new TrivetError({ code: 'bad_request', detail });
 }

@@ -8,7 +8,7 @@ import { every } from './every.js';
 import { lock } from './lock.js';
 import { common, warnOfUnknown, warnUnlessObject, withoutNulls } from './options.js';
 import { now, pause } from './time.js';
-import { update, updateMany } from './update.js';
+import { update, updateMany, updateOnce } from './update.js';
 import { watch } from './watch.js';
 import { Worker } from './worker.js';
 
@@ -117,6 +117,23 @@ export class Trivet {
    */
   async updateMany(keys, change, options = {}) {
     return updateMany(this.#api, keys, change, options);
+  }
+
+  /**
+   * Is `updateMany` for a request with an idempotency key, and takes up to 511 keys. The function returns
+   * `{ values, result }`, and the result is recorded in the same transaction as the values. While the record exists,
+   * any client returns its result without calling the function, or fails with `idempotency_key_reused` if the request
+   * differs. The result is returned as decoded from its JSON. If the function throws, nothing is written or recorded.
+   * @template [T=unknown]
+   * @template [R=unknown]
+   * @param {t.Once} once
+   * @param {readonly string[]} keys
+   * @param {t.OnceChange<T, R>} change
+   * @param {t.UpdateOptions} [options]
+   * @returns {Promise<R>}
+   */
+  async updateOnce(once, keys, change, options = {}) {
+    return updateOnce(this.#api, once, keys, change, options);
   }
 
   /**

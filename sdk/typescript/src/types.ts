@@ -41,8 +41,11 @@ export interface CallInfo {
 
 export interface CallOptions { timeout?: number; signal?: AbortSignal }
 export interface WriteOptions extends CallOptions {
-  /** Applies the write only while this lock is held. */
-  guard?: Pick<Lock, 'name' | 'token'>;
+  /**
+   * Applies the write only while this lock is held. A string is the value of a pool's `Trivet-Owner` header, and
+   * applies the write only while that ownership lasts. An empty string is no guard.
+   */
+  guard?: Pick<Lock, 'name' | 'token'> | string | null;
 }
 export interface ConditionOptions extends WriteOptions {
   /** Applies the write only if the key has this `modRevision`. For a put, 0 means that it must not exist. `undefined` is no condition, so prefer `update`. */
@@ -53,6 +56,25 @@ export interface UpdateOptions extends WriteOptions {
   /** Applies if the update creates the key. */
   ttl?: number;
 }
+/** Identifies a request for `updateOnce`. Its record is the key `prefix + key`. */
+export interface Once {
+  /** It must not be empty. */
+  prefix: string;
+  /** The caller's idempotency key. If it is absent or empty, nothing is recorded. */
+  key?: string | null;
+  /** Describes the request, such as its method, path and body. Another request with the same key is refused. */
+  request?: string | Uint8Array | null;
+  /** How long the record is kept. The default is 600,000, which is 10 minutes. */
+  ttl?: number;
+}
+export interface OnceOutcome<T = unknown, R = unknown> {
+  /** The new value of each key, in order. A missing key may stay `undefined`. */
+  values: (T | undefined)[];
+  /** An absent result is recorded and returned as null. */
+  result?: R;
+}
+export type OnceChange<T = unknown, R = unknown> =
+  (values: (T | undefined)[]) => OnceOutcome<T, R> | Promise<OnceOutcome<T, R>>;
 export interface AddOptions extends WriteOptions { min?: Integer; max?: Integer; ttl?: number }
 export interface ListOptions extends CallOptions { after?: string; reverse?: boolean; limit?: number }
 export interface EnqueueOptions extends WriteOptions { delay?: number; runAt?: Date; group?: string; unique?: string }

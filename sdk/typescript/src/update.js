@@ -1,9 +1,10 @@
 /** @import { Api } from './api.js' */
 /** @import { NumberText } from './encoding.js' */
 /** @import { Turn } from './turns.js' */
-/** @import { RawItem, TxnResult, UpdateOptions } from './types.js' */
+/** @import { Once, OnceChange, OpResult, RawItem, TxnResult, UpdateOptions } from './types.js' */
 import { duration, encodeValue, parse, parseNumbersAsText, segment, valueOf } from './encoding.js';
 import { hasCode, orMissing, TrivetError } from './errors.js';
+import { OnceRecord } from './once.js';
 import { common } from './options.js';
 import { now, pause } from './time.js';
 
@@ -26,32 +27,98 @@ export function update(api, key, change, options) {
 }
 
 /** @type {<T>(api: Api, keys: readonly string[], change: (values: (T | undefined)[]) => T[] | Promise<T[]>, options: UpdateOptions) => Promise<T[]>} */
-export function updateMany(api, given, change, options) {
+export function updateMany(api, keys, change, options) {
+  return transact(api, keys, options, async (old) => {
+    const count = old.length, values = await change(old);
+    if (!Array.isArray(values) || values.length !== count || values.includes(/** @type {never} */ (undefined))) {
+      throw new TypeError('the function of an update must return an array with the new value of each key');
+    }
+    return { values, result: values };
+  });
+}
+
+/**
+ * @template T, R
+ * @param {Api} api
+ * @param {Once} once
+ * @param {readonly string[]} keys
+ * @param {OnceChange<T, R>} change
+ * @param {UpdateOptions} options
+ * @returns {Promise<R>}
+ */
+export function updateOnce(api, once, keys, change, options) {
+  const record = new OnceRecord(once);
+  return transact(api, keys, options, async (old) => {
+    const missing = old.map((value) => value === undefined), { values, result } = await change(old) ?? {};
+    // A missing key may stay missing, so that a refusal can be recorded without creating it.
+    if (!Array.isArray(values) || values.length !== missing.length
+      || missing.some((absent, i) => !absent && values[i] === undefined)) {
+      throw new TypeError('the function of updateOnce must return { values, result }, with the new value of each key');
+    }
+    const encoded = record.encode(result);
+    return { values, result: /** @type {R} */ (encoded.result), record64: encoded.value64 };
+  }, record);
+}
+
+/**
+ * Reads the keys, and commits what `decide` returns for their values if none of them has changed. If the record has a
+ * key, it is read and created in the same transactions, and an existing one supplies the result instead.
+ * @template R
+ * @param {Api} api
+ * @param {readonly string[]} given
+ * @param {UpdateOptions} options
+ * @param {(values: never[]) => Promise<{values: unknown[], result: R, record64?: string}>} decide
+ * @param {OnceRecord} [record]
+ * @returns {Promise<R>}
+ */
+function transact(api, given, options, decide, record) {
   if (!Array.isArray(given) || given.some((key) => typeof key !== 'string')) throw new TypeError('the keys must be an array of strings');
   const keys = /** @type {string[]} */ ([...given]), { signal, guard } = common(options, 'ttl');
   if (new Set(keys).size < keys.length) throw new TypeError('the keys of an update must be distinct');
+  const recordKeys = record?.key ? [record.key] : [], allKeys = [...keys, ...recordKeys];
+  if (record?.key && keys.includes(record.key)) throw new TypeError('the record must not be among the updated keys');
+  /** @type {(stored?: OpResult) => {value: R} | undefined} */
+  const replay = (stored) => (record && stored && stored.status !== 404
+    ? { value: /** @type {R} */ (record.replay(/** @type {RawItem} */ (stored))) }
+    : undefined);
   return retryConflicts(api, keys, options, async (turn, left) => {
-    const read = { then: keys.map((key) => ({ op: 'get', key })) };
-    const text = (await api.send('POST', '/v1/txn', { query, body: read, repeatable: true, timeout: left(), signal })).body.toString();
+    const read = async (/** @type {string[]} */ names) => {
+      const body = { then: names.map((key) => ({ op: 'get', key })) };
+      const response = await api.send('POST', '/v1/txn', { query, body, repeatable: true, timeout: left(), signal });
+      return response.body.toString();
+    };
+    const text = await read(allKeys), { results } = /** @type {TxnResult} */ (parse(text));
+    const replayed = replay(results[keys.length]);
+    if (replayed) return replayed;
     const texts = /** @type {TxnResult} */ (parseNumbersAsText(text)).results;
-    const items = /** @type {TxnResult} */ (parse(text)).results.map((result, i) => {
+    const items = results.slice(0, keys.length).map((result, i) => {
       if (result.status === 404) return undefined;
       const value = valueOf(/** @type {RawItem} */ (result)), numberText = originalNumbers(result.json, texts[i]?.json);
       // The function may change the value in place.
       return { value, numberText, before: base64(value, numberText), revision: result.mod_revision };
     });
-    const values = await turn.run(() => change(items.map((item) => /** @type {never} */ (item?.value))));
-    if (!Array.isArray(values) || values.length !== keys.length || values.includes(/** @type {never} */ (undefined))) {
-      throw new TypeError('the function of an update must return an array with the new value of each key');
-    }
-    const then = keys.flatMap((key, i) => {
+    const old = items.map((item) => /** @type {never} */ (item?.value));
+    const { values, result, record64 } = await turn.run(() => decide(old));
+    const puts = keys.flatMap((key, i) => {
+      if (values[i] === undefined) return [];
       const item = items[i], value64 = base64(values[i], item?.numberText);
       return value64 === item?.before ? [] : [{ op: 'put', key, value64, ...(item ? { keep_lease: true } : { ttl: duration(options.ttl) }) }];
     });
-    const unchanged = keys.map((key, i) => ({ key, target: 'mod_revision', op: '==', number: items[i]?.revision ?? 0 }));
-    /** @type {TxnResult} */
-    const { succeeded } = await api.json('POST', '/v1/txn', { body: { if: unchanged, then }, timeout: left(), signal, guard });
-    return succeeded ? { value: values } : { conflict: new TrivetError({ code: 'precondition_failed', detail: 'other writes changed the keys of the update until its timeout' }) };
+    const then = [...puts, ...recordKeys.map((key) => ({ op: 'put', key, value64: record64, ttl: record?.ttl }))];
+    const unchanged = allKeys.map((key, i) => (
+      { key, target: 'mod_revision', op: '==', number: items[i]?.revision ?? 0 }));
+    try {
+      const commit = { body: { if: unchanged, then }, timeout: left(), signal, guard };
+      if (/** @type {TxnResult} */ (await api.json('POST', '/v1/txn', commit)).succeeded) return { value: result };
+    } catch (error) {
+      if (!record?.key || !hasCode(error, 'guard_failed')) throw error;
+      // A duplicate may have committed since the read, so the failure of this attempt is not yet the request's.
+      const duplicate = replay(/** @type {TxnResult} */ (parse(await read(recordKeys))).results[0]);
+      if (duplicate) return duplicate;
+      throw error;
+    }
+    const detail = 'other writes changed the keys of the update until its timeout';
+    return { conflict: new TrivetError({ code: 'precondition_failed', detail }) };
   });
 }
 

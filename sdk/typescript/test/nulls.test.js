@@ -20,6 +20,8 @@ const calls = [
   [[...write, 'ttl', 'expiresAt', 'keepTtl'], (c, o) => c.put('k', 1, o)],
   [[...write, 'ttl'], (c, o) => c.update('k', () => 1, o)],
   [[...write, 'ttl'], (c, o) => c.updateMany(['k'], () => [1], o)],
+  [[...write, 'ttl'], (c, o) => c.updateOnce({ prefix: 'p' }, ['k'], () => ({ values: [1] }), o)],
+  [['key', 'request', 'ttl'], (c, o) => c.updateOnce({ prefix: 'p', ...o }, ['k'], () => ({ values: [1] }))],
   [write, (c, o) => c.patch('k', {}, o)],
   [write, (c, o) => c.delete('k', o)],
   [[...write, 'ttl'], (c, o) => c.add('k', 1, o)],

@@ -1,5 +1,5 @@
 // Compiled against the installed package, to check its declarations.
-import { Trivet, TrivetError, type Item } from 'trivet-client';
+import { Trivet, TrivetError, type Item, type Once } from 'trivet-client';
 import { startServer } from 'trivet-client/testing';
 
 export async function usage(trivet: Trivet): Promise<number> {
@@ -18,6 +18,12 @@ export async function usage(trivet: Trivet): Promise<number> {
   total += await trivet.update<number>('n', (n = 0) => n + 1);
   const [first = 0] = await trivet.updateMany<number>(['a', 'b'], ([a = 0, b = 0]) => [a - 1, b + 1]);
   await trivet.txn({ then: [{ op: 'put', key: 'n', json: first, ttl: 60_000 }] });
+  const headers = new Map<string, string>(), guard = headers.get('trivet-owner');
+  const once: Once = { prefix: 'requests/', key: headers.get('idempotency-key'), request: Uint8Array.of(1) };
+  total += await trivet.updateOnce<number, number>(once, ['n'], ([n = 0]) => ({ values: [n], result: n }), { guard });
+  total += (await trivet.updateOnce(once, ['n'], async (values) => ({ values, result: { n: 1 } }))).n;
+  // @ts-expect-error The function returns the values and a result.
+  await trivet.updateOnce<number>(once, ['n'], () => [1]);
   await (await startServer()).trivet.every('q', 60_000, { onError: console.error });
   new Trivet({ onCall: ({ op, error }) => console.log(op, error?.code), traceparent: () => undefined });
   return total + (await trivet.add('n')).value + (await trivet.add('n', 2)).value + ((await trivet.getMany<number>(['n']))[0]?.value ?? 0);
