@@ -1,4 +1,4 @@
-import { h, text, num, some } from './dom.js';
+import { h, appendAll, text, num, some } from './dom.js';
 import { call, fresh } from './api.js';
 import { poll } from './poll.js';
 import { may, mayAll } from './access.js';
@@ -28,14 +28,14 @@ export function open(main) {
         h('ol', { class: 'partitions', 'aria-label': `Partitions of ${i.id}` }, mine.map(o =>
           h('li', { class: o.state, title: `partition ${o.partition}, token ${o.token}${o.state === 'releasing' ? ', asked back' : ''}` }))));
     };
-    body.replaceChildren(...p.instances.map(row));
+    body.replaceChildren(appendAll(new DocumentFragment(), p.instances.map(row)));
   };
   const polling = poll(async signal => {
     const stale = fresh.stale ? '?consistency=stale' : '';
     try {
       const pools = (await call('/v1/pools' + stale, { signal })).pools;
       const name = chosen() ?? pools[0]?.name;
-      names.replaceChildren(...pools.map(p => h('a', { href: '/ui/pools?' + new URLSearchParams({ pool: p.name }), 'aria-current': p.name === name && 'page' }, p.name)));
+      names.replaceChildren(appendAll(new DocumentFragment(), pools.map(p => h('a', { href: '/ui/pools?' + new URLSearchParams({ pool: p.name }), 'aria-current': p.name === name && 'page' }, p.name))));
       if (!name) { body.replaceChildren(); text(note, scoped ? 'There are no pools that this token may read.' : 'There are no pools. Create one with trivet pool create NAME.'); }
       else draw(await call(`/v1/pools/${encodeURIComponent(name)}${stale}`, { signal }));
     } catch (e) {

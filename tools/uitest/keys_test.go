@@ -178,3 +178,17 @@ func TestANewKeyByKeyboard(t *testing.T) {
 	p.until(`document.activeElement.id === 'find'`) // no key is left to go to
 	require.Contains(t, c.do("GET", "/v1/kv?prefix=new/&count_only=true", ""), `"count":0`)
 }
+
+// Each token of the array becomes a node, and there are more of them than a call can take as arguments.
+func TestLongJSONArrayIsShown(t *testing.T) {
+	c := shared(t)
+	c.do("PUT", "/v1/kv/long/array", "["+strings.Repeat("0,", 99_999)+"7]")
+	p := open(t, c.url(1)+"/ui/keys?key=long/array")
+	p.until(`document.querySelectorAll('pre.content .lit').length === 100000 && document.querySelector('pre.content').textContent.endsWith('7\n]')`)
+}
+
+func TestElementTakesAnyNumberOfChildren(t *testing.T) {
+	p := open(t, shared(t).url(1)+"/ui/keys")
+	p.do(chromedp.Evaluate[chromedp.Void](`void import('/ui/dom.js').then(({ h }) => { window.children = h('p', {}, Array(300000).fill('x')).childNodes.length; })`))
+	p.until(`window.children === 300000`)
+}
