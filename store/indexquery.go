@@ -137,7 +137,9 @@ func (v *View) match(name string, q IndexQuery) (x *index, m matches, p *trivetp
 	if v.hasStale(x) {
 		live = v
 	}
-	m, p = x.match(q, live)
+	if m, p = x.match(q, live); p != nil {
+		p = v.explainInvalidQuery(x, p)
+	}
 	return x, m, p
 }
 
@@ -197,7 +199,7 @@ func (x *index) bounds(q IndexQuery) (prefixes []string, start, end string, p *t
 		f := x.spec.Fields[field]
 		encoded, ok := encodeValue(f, text)
 		if !ok {
-			p = problemf(trivetpb.Code_BAD_REQUEST, "the value for field %q must be %s", f.Field, fieldTypes[f.Type])
+			p = x.wrongQueryValue(f, text)
 		}
 		return encoded[:min(len(encoded), indextree.MaxValuesBytes)] // a truncated value is still longer than any entry, so it sorts the same
 	}

@@ -94,7 +94,7 @@ func (r *IndexReport) findOmitted(x *index, documents iter.Seq2[Item, string], l
 			continue
 		}
 		if *count++; *count <= limit {
-			*list = append(*list, OmittedKey{item.Key, x.whyOmitted(item.Value)})
+			*list = append(*list, OmittedKey{item.Key, x.explainOmitted(item.Value)})
 		}
 	}
 }

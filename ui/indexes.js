@@ -27,7 +27,8 @@ export function open(main) {
         state(x), x.documents == null ? num(x.entries) : `${num(x.documents)} of ${some(x.total, 'document')}`, h('span', { class: x.skipped > 0 && 'warn' }, num(x.skipped)), size(x.bytes)]);
       text(note, wanted && !index ? `Index ${wanted} does not exist${admin() ? '' : ', or this token may not read it'}.` : all.length ? ''
         : admin() ? 'There are no indexes. Create one with trivet index create.' : 'There are no indexes that this token may read.');
-      text(failure, index?.error ? `${index.name}: ${index.error}` : '');
+      text(failure, index?.error ? `${index.name}: ${index.error}`
+        : index?.state === 'ready' && index.skipped > 0 && !index.entries ? `${index.name} has no entries, because it skips documents. Press "Check all documents" for the cause and the fix.` : '');
       const definition = index && JSON.stringify([index.name, index.fields, index.state]);
       if (definition !== shown) detail.replaceChildren(...(index?.state === 'ready' ? [queryForm(index)] : []), ...(index ? [report(index)] : []));
       shown = definition;

@@ -167,3 +167,14 @@ func (p *tab) awaitData() {
 	p.until(`document.body.dataset.page !== 'leases' || /no leases|Lease.*keys/s.test(document.querySelector('main').textContent)`)
 	p.until(`!['queues', 'indexes'].includes(document.body.dataset.page) || document.querySelector('main .acts, [name=equal0]') !== null`)
 }
+
+func TestIndexThatSkipsEveryDocumentIsPointedOut(t *testing.T) {
+	c := shared(t)
+	c.do("PUT", "/v1/kv/seats/1", `{"row":7}`)
+	c.do("PUT", "/v1/indexes/row", `{"prefix":"seats/","fields":[{"field":"/row","type":"text"}]}`)
+	p := open(t, c.url(1)+"/ui/indexes?index=row")
+	p.until(`document.querySelector('.said')?.textContent.includes('row has no entries')`)
+	p.until(`document.querySelector('[name=report]').click() ?? true`)
+	p.until(`/is a number.*type decimal/.test(document.querySelector('[aria-label=Report]').textContent)`)
+	c.do("DELETE", "/v1/indexes/row", "")
+}

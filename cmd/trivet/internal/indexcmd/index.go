@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 	"text/tabwriter"
 
@@ -36,6 +37,7 @@ can require their values to be unique. The cluster maintains it on every write.`
 // action adds the cluster flags, and makes cmd call run with a client.
 func action(cmd *cobra.Command, run func(ctx context.Context, c *client.Client, args []string, asJSON bool) error) *cobra.Command {
 	f := connect.AddClusterFlags(cmd)
+	f.Logger = slog.New(slog.DiscardHandler) // the commands print their own warnings
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		c, ctx, end, err := f.Open(cmd, false)
 		if err != nil {
@@ -59,6 +61,9 @@ func newList() *cobra.Command {
 		indexes, err := c.Indexes(ctx)
 		if err != nil {
 			return err
+		}
+		for _, info := range indexes {
+			warnIfAllSkipped(ctx, cmd.ErrOrStderr(), c, info)
 		}
 		if asJSON {
 			for _, info := range indexes {

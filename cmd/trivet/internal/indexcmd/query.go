@@ -75,6 +75,7 @@ The exit status is 1 if the index does not exist or is not ready.`,
 		if err != nil {
 			return err
 		}
+		warnIfAllSkipped(ctx, cmd.ErrOrStderr(), c, index)
 		for _, text := range args[1:] {
 			value, err := valueOf(index.Fields, len(q.Equal), text)
 			if err != nil {

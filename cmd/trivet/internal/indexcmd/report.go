@@ -2,6 +2,7 @@ package indexcmd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -101,6 +102,15 @@ func reportHint(ctx context.Context, c *client.Client, i client.IndexInfo) strin
 		return ""
 	}
 	return hint
+}
+
+// warnIfAllSkipped warns of a ready index that has skipped documents and has no entries. The usual cause is a
+// field with the wrong type.
+func warnIfAllSkipped(ctx context.Context, stderr io.Writer, c *client.Client, i client.IndexInfo) {
+	if i.State == client.IndexReady && i.Entries == 0 && i.Skipped > 0 {
+		fmt.Fprintf(stderr, "trivet: warning: index %s skips documents and has no entries: %s\n",
+			connect.Printable(i.Name), cmp.Or(reportHint(ctx, c, i), "check the types of its fields"))
+	}
 }
 
 type findingsJSON[T any] struct {
