@@ -23,6 +23,7 @@ type Client struct {
 	// currentTimeline is the revision history of the cluster that the client is bound to. It is never nil.
 	currentTimeline   atomic.Pointer[timeline]
 	warnedUnreachable atomic.Bool
+	warnedUnitless    atomic.Bool
 	// transport carries all requests that have no dedicated transport below. ownTransport is the same value, or
 	// nil if it is Config.Transport. batchConns is the fast path for repeatable batches and index queries. It
 	// is nil with Config.Transport, DialContext or DisableFastPath.

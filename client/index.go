@@ -31,7 +31,7 @@ type IndexSpec struct {
 type IndexField struct {
 	// Field is a JSON Pointer through objects, such as "/email".
 	Field string
-	// Type defaults to IndexText.
+	// Type defaults to IndexText, which accepts only strings. A field with numbers needs IndexDecimal.
 	Type IndexType
 	// FoldASCII makes a text field ignore the case of A to Z.
 	FoldASCII bool
@@ -139,6 +139,8 @@ const maxIndexPause = 250 * time.Millisecond
 // AwaitIndex waits until an index is ready or ctx is done. It returns [ErrIndexFailed] with the
 // reason if the build fails. If progress is not nil, it is called several times per second while the
 // index is building.
+//
+// If the index skips documents and has no entries, AwaitIndex logs a warning with the reason.
 func (c *Client) AwaitIndex(ctx context.Context, name string, progress func(IndexInfo)) (IndexInfo, error) {
 	op := "build index " + quoteShort(name)
 	ctx, detach, err := c.attach(ctx)
@@ -149,8 +151,11 @@ func (c *Client) AwaitIndex(ctx context.Context, name string, progress func(Inde
 	for pause := minRetryPause; ; pause = min(2*pause, maxIndexPause) {
 		info, err := c.Index(ctx, name)
 		switch {
-		case err != nil, info.State == IndexReady:
+		case err != nil:
 			return info, err
+		case info.State == IndexReady:
+			c.warnIfAllSkipped(ctx, info)
+			return info, nil
 		case info.State == IndexFailed:
 			return info, &Error{op: op, Code: codeIndexFailed, Detail: info.Failure, Outcome: NotApplied}
 		case progress != nil:

@@ -154,6 +154,7 @@ func itemOfHeaders(key string, a *response) (Item, error) {
 // of the store or of a prefix would be exceeded.
 func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...PutOption) (PutResult, error) {
 	p := paramsOf(opts, PutOption.toPut)
+	c.warnIfUnitless(p.givenTTL)
 	if p.hasIdempotencyKey || len(value) > batchBytes {
 		return c.putUnbatched(ctx, key, value, p)
 	}

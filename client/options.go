@@ -265,7 +265,7 @@ func WithExpiresAt(t time.Time) LeaseOption {
 }
 
 func (p *params) forgetExpiry() {
-	p.lease, p.ttl, p.expiresAtMS = 0, 0, 0
+	p.lease, p.ttl, p.givenTTL, p.expiresAtMS = 0, 0, 0, 0
 	p.hasLease, p.hasTTL, p.hasExpiresAt, p.keepLease = false, false, false, false
 }
 
@@ -278,11 +278,12 @@ func KeepLease() LeaseOption {
 
 // WithTTL attaches the key to a new lease that is not renewed, so the cluster deletes the key after ttl unless
 // it is overwritten. The TTL must be positive and at most ten years. It is rounded up to whole milliseconds,
-// and to at least one second.
+// and to at least one second. A client logs a warning for its first TTL below a millisecond, because
+// WithTTL(30) means 30 nanoseconds.
 //
 // For Lock, it sets how long the lock remains held after its last renewal, 10 seconds by default.
 func WithTTL(ttl time.Duration) TTLOption {
-	return TTLOption{func(p *params) { p.forgetExpiry(); p.ttl, p.hasTTL = roundTTL(ttl), true }}
+	return TTLOption{func(p *params) { p.forgetExpiry(); p.ttl, p.givenTTL, p.hasTTL = roundTTL(ttl), ttl, true }}
 }
 
 // WithWait limits the wait for a lock to d. If d is 0, the lock is acquired only if it is free.
@@ -369,6 +370,7 @@ type params struct {
 	expiresAtMS      uint64
 	lease            uint64
 	ttl              time.Duration
+	givenTTL         time.Duration // ttl before it was rounded
 
 	maxAge time.Duration
 

@@ -58,7 +58,7 @@ func (q *Queue) Every(ctx context.Context, period time.Duration) error {
 		case errors.Is(err, ErrClosed), !accepted && (errors.Is(err, ErrDenied) || errors.Is(err, ErrBadRequest)):
 			return err
 		default:
-			q.log().Warn("trivet: scheduling a job failed; retrying", "queue", q.name, "error", err)
+			q.c.loggerOrDefault().Warn("trivet: scheduling a job failed; retrying", "queue", q.name, "error", err)
 			pause = scheduleRetry
 		}
 		sleep(ctx, min(pause, maxScheduleSleep))

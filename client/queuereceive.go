@@ -42,7 +42,7 @@ type ReceiveOption struct{ set func(*receiver) }
 // Visibility sets how long a job stays in flight after its worker was last heard from. It is limited
 // and rounded as in [WithTTL]. The default is 30 seconds.
 func Visibility(d time.Duration) ReceiveOption {
-	return ReceiveOption{func(r *receiver) { r.visibility = roundTTL(d) }}
+	return ReceiveOption{func(r *receiver) { r.visibility, r.givenVisibility = roundTTL(d), d }}
 }
 
 // MaxAttempts marks jobs dead instead of delivering them more than n times. If n is 0, attempts are unlimited.
@@ -139,6 +139,7 @@ type receiver struct {
 	op                    string
 	limit, maxAttempts    int
 	visibility, wait      time.Duration
+	givenVisibility       time.Duration // visibility before it was rounded
 	ordered, skipSuspects bool
 	// fallback permits claiming by transaction if the cluster has no server-side queues. fellBack is set if the
 	// last claim did so.
@@ -166,6 +167,7 @@ func (r *receiver) run(ctx context.Context) (jobs []*Job, err error) {
 	if e := r.check(); e != nil {
 		return nil, e
 	}
+	r.q.c.warnIfUnitless(r.givenVisibility)
 	ctx, detach, err := r.q.c.attach(ctx)
 	if err != nil {
 		return nil, (&request{op: r.op}).contextError(err, &attemptLog{})

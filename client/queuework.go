@@ -100,7 +100,7 @@ func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) err
 		receiver: receiver{q: q, op: "work on queue " + quoteShort(q.name), limit: 1, visibility: defaultVisibility, maxAttempts: 25},
 		handle:   handle, concurrency: 1, timeout: 30 * time.Minute, grace: 20 * time.Second, firstBackoff: time.Second, maxBackoff: time.Hour,
 	}
-	w.log = q.log()
+	w.log = q.c.loggerOrDefault()
 	for _, o := range opts {
 		o.toWork(w)
 	}
@@ -129,14 +129,6 @@ func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) err
 		return (&request{op: w.op}).contextError(ErrClosed, &attemptLog{})
 	}
 	return err
-}
-
-// log returns the logger for failures that no caller would otherwise see.
-func (q *Queue) log() *slog.Logger {
-	if q.c.cfg.Logger == noLogger {
-		return slog.Default()
-	}
-	return q.c.cfg.Logger
 }
 
 // worker is one call of Work.
