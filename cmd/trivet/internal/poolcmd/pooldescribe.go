@@ -62,7 +62,7 @@ func printPool(out io.Writer, p client.PoolStatus) error {
 			}
 		}
 		table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(table, "\nINSTANCE\tADDRESS\tZONE\tSTATE\tWEIGHT\tALIVE FOR\tPARTITIONS")
+		fmt.Fprintln(table, "\nINSTANCE\tADDRESS\tZONE\tSTATE\tWEIGHT\tEXPIRES IN\tPARTITIONS")
 		for _, in := range p.Instances {
 			zone := in.Zone
 			if zone == "" {
