@@ -28,13 +28,14 @@
 //		synctest.Test(t, func(t *testing.T) {
 //			cluster := trivettest.Start(t, trivettest.InMemory())
 //			…
-//			time.Sleep(time.Minute) // returns almost immediately
+//			time.Sleep(time.Minute) // takes about a second of CPU time
 //		})
 //	}
 //
 // Tests can then use production timeouts and TTLs without being slow or flaky. Idle virtual time
-// still costs CPU for heartbeats; WithTiming(raftnode.TimingWAN) reduces that. The cluster must be
-// started and used within one bubble, and a goroutine blocked on a real socket stops the clock.
+// still costs CPU for heartbeats. For a TTL of many minutes, configure a shorter one in the test, or
+// use Nodes(1) and WithTiming(raftnode.TimingWAN). The cluster must be started and used within one
+// bubble, and a goroutine blocked on a real socket stops the clock.
 //
 // All goroutines, connections and files are released when the test ends.
 package trivettest
