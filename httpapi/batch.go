@@ -165,7 +165,7 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 	b.results = slices.Grow(b.results, len(b.ops))[:len(b.ops)]
 	var print []byte
 	if c.id.Key != "" {
-		print = request.BatchFingerprint(req.Ops)
+		print = request.KeyedWrite{Ops: req.Ops}.Fingerprint(c.srv.node.Store().Level())
 	}
 	for i, op := range b.ops {
 		if p := store.Check(op.Op, c.srv.limits); p != nil {
@@ -321,6 +321,9 @@ func (b *batchRun) propose(c *call) {
 				b.refused = p
 				return
 			}
+			for _, command := range b.commands[1:] {
+				command.Fingerprint = b.commands[0].Fingerprint // that of the first attempt, if this is a retry
+			}
 		}
 	}
 	b.proposePart(c, done, len(b.writes))
@@ -333,8 +336,12 @@ func (b *batchRun) proposePart(c *call, from, to int) {
 	}
 	var results []*trivetpb.Result
 	var p *trivetpb.Problem
-	if len(b.ops) == 1 && c.id.Key != "" {
-		results, p = c.proposeTryingFingerprints(b.commands[0])
+	if from == 0 && c.id.Key != "" {
+		write := request.KeyedWrite{Ops: b.ops}
+		if len(b.ops) == 1 {
+			write.Command = b.commands[0]
+		}
+		results, p = c.proposeFirst(b.commands[0], write)
 	} else {
 		results, p = c.propose(b.commands[from:to])
 	}

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"bytes"
 	"errors"
 
 	"trivet/httpapi/internal/encode"
@@ -67,7 +66,7 @@ func (c *call) authorizeAndPropose(command *trivetpb.Command) (*trivetpb.Result,
 	if p := c.may(func(t *access.Token) *trivetpb.Problem { return t.Command(command) }); p != nil {
 		return nil, p
 	}
-	results, p := c.proposeTryingFingerprints(command)
+	results, p := c.proposeFirst(command, request.KeyedWrite{Command: command})
 	if p != nil {
 		return nil, p
 	}
@@ -91,35 +90,6 @@ func (c *call) proposeOp(op *trivetpb.Op) (*trivetpb.Result, *trivetpb.Problem) 
 // problemOf converts a member's error to an API problem. Set write if the cluster may have received a write.
 func (s *Server) problemOf(err error, write bool) *trivetpb.Problem {
 	return s.gate.Problem(err, write)
-}
-
-// proposeTryingFingerprints proposes the only command of a request.
-//
-// An operation is the same write whether it is sent alone or as a batch of one, but the two forms have
-// different fingerprints, which must stay compatible with earlier releases. So if the result is
-// IDEMPOTENCY_KEY_REUSED, the command is proposed again with the fingerprints of its other forms. A rejected
-// proposal changes nothing.
-func (c *call) proposeTryingFingerprints(command *trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
-	commands := []*trivetpb.Command{command}
-	results, p := c.propose(commands)
-	taken := func() bool {
-		return p == nil && results[0].GetProblem().GetCode() == trivetpb.Code_IDEMPOTENCY_KEY_REUSED
-	}
-	op, own := command.GetOp(), command.Fingerprint
-	if op == nil || !taken() {
-		return results, p
-	}
-	forms := [][]byte{request.Fingerprint(command), request.BatchFingerprint([]*trivetpb.BatchOp{{Op: op, Guards: command.Guards}})}
-	if len(command.Guards) > 0 { // a batch's fingerprint omits the guards in its headers
-		forms = append(forms, request.BatchFingerprint([]*trivetpb.BatchOp{{Op: op}}))
-	}
-	for _, form := range forms {
-		if taken() && !bytes.Equal(form, own) {
-			command.Fingerprint = form
-			results, p = c.propose(commands)
-		}
-	}
-	return results, p
 }
 
 // checkAndWriteOp is like writeOp, but first validates the operation, to keep an invalid one out of the log.

@@ -23,7 +23,7 @@ import (
 //   - Describe the level in docs/design/compatibility.md, which lists everything that each one adds.
 
 // Level is the highest feature level that this version supports.
-const Level = 10
+const Level = 11
 
 // The first level with each feature. These are part of the state machine and must never change.
 // The levels of the Raft configuration are in raftconf/level.go.
@@ -125,6 +125,10 @@ const (
 	// levelEncodedTwice makes a strict or unique index reject a document that was encoded twice: a JSON string
 	// whose content is an object with one of the index's fields.
 	levelEncodedTwice = 10
+
+	// LevelHandover is the first level at which a former owner's write does not use up its idempotency key
+	// (fencedOff), and at which no fingerprint covers an ownership guard.
+	LevelHandover = 11
 )
 
 // formatOf returns the snapshot format of a level. It is also the newest format that a release limited to that

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"encoding/json"
 	"slices"
 	"strconv"
 	"strings"
@@ -160,6 +161,15 @@ func ownershipJSON(x partitions.Ownership, owner string) []byte {
 		return append(b, `,"state":"releasing"}`...)
 	}
 	return append(b, `,"state":"owned"}`...)
+}
+
+// OwnerToken returns the fencing token of a partition's owner at the view's revision, or 0 if it had none.
+func (v *View) OwnerToken(pool string, partition int) uint64 {
+	var published struct{ Token uint64 }
+	if item, ok := v.Get([]byte(partitionKey(pool, partition))); !ok || json.Unmarshal([]byte(item.Value), &published) != nil {
+		return 0
+	}
+	return published.Token
 }
 
 // reserved rejects a write to a key that the state machine maintains for a pool.

@@ -12,9 +12,9 @@ import (
 )
 
 // A fingerprint distinguishes a retry from a different request with the same idempotency key. It covers what
-// the request does: the operations with all their parameters, and the guards. It does not cover how long the
-// caller waits (?timeout=) or which media type it accepts. The protobuf encoding is suitable, because the
-// schema has no maps and so equal messages have equal bytes.
+// the request does: the operations with all their parameters, and the guards that it is given (see KeyedWrite).
+// It does not cover how long the caller waits (?timeout=) or which media type it accepts. The protobuf encoding
+// is suitable, because the schema has no maps and so equal messages have equal bytes.
 
 // fingerprintBytes is how many bytes of the SHA-256 are used.
 const fingerprintBytes = store.FingerprintBytes
@@ -33,9 +33,11 @@ func Fingerprint(command *trivetpb.Command) []byte {
 
 // BatchFingerprint returns the fingerprint of a batch. It omits the seqs, which a batch with an idempotency key
 // cannot have.
-func BatchFingerprint(ops []*trivetpb.BatchOp) []byte {
+func BatchFingerprint(ops []*trivetpb.BatchOp) []byte { return batchFingerprint(ops, asSent) }
+
+func batchFingerprint(ops []*trivetpb.BatchOp, guards guardsFunc) []byte {
 	return fingerprint("batch", len(ops), func(i int) marshaler {
-		return &trivetpb.BatchOp{Op: canonical(ops[i].Op), Guards: ops[i].Guards}
+		return &trivetpb.BatchOp{Op: canonical(ops[i].Op), Guards: guards(ops[i].Guards)}
 	})
 }
 

@@ -1,0 +1,96 @@
+package request
+
+import (
+	"bytes"
+	"slices"
+
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// KeyedWrite is a request with an idempotency key. One write can have several fingerprints, which must all stay
+// compatible with earlier releases:
+//
+//   - An operation may be sent alone or as a batch of one.
+//   - A batch's fingerprint omits the guards in its headers.
+//   - A retry at a partition's next owner has another ownership guard, so fingerprints omit such guards. Those of
+//     release 0.7 and earlier include them.
+type KeyedWrite struct {
+	// Command is the request's command, with all its guards. It is nil for a batch of several operations.
+	Command *trivetpb.Command
+	// Ops is nil unless the request is a batch.
+	Ops []*trivetpb.BatchOp
+}
+
+// guardsFunc returns the guards to fingerprint in place of the given ones, which it must not modify.
+type guardsFunc func([]*trivetpb.Guard) []*trivetpb.Guard
+
+// Fingerprint returns the fingerprint to propose at a feature level.
+//
+// Below store.LevelHandover, a retry may reach a member of release 0.7, which must recognize it. Such a member
+// tries the form of an unguarded batch of one. Any other write therefore keeps its ownership guards until then.
+func (w KeyedWrite) Fingerprint(level uint64) []byte {
+	op, guards := w.Command.GetOp(), w.Command.GetGuards()
+	if len(w.Ops) == 1 {
+		op, guards = w.Ops[0].Op, w.Ops[0].Guards
+	}
+	switch {
+	case !w.hasOwnership():
+	case op != nil && (level >= store.LevelHandover || len(withoutOwnership(guards)) == 0):
+		return BatchFingerprint([]*trivetpb.BatchOp{{Op: op, Guards: withoutOwnership(guards)}})
+	case level >= store.LevelHandover:
+		return w.fingerprint(withoutOwnership)
+	}
+	return w.fingerprint(asSent)
+}
+
+// HasOtherForms reports whether another attempt of the write can have another fingerprint.
+func (w KeyedWrite) HasOtherForms() bool { return w.Command.GetOp() != nil || w.hasOwnership() }
+
+// Matches reports whether an earlier attempt of the write can have had this fingerprint. tokenThen returns the token
+// of a guard's partition at the time of that attempt.
+func (w KeyedWrite) Matches(print []byte, tokenThen func(*trivetpb.Guard) uint64) bool {
+	op := w.Command.GetOp()
+	matches := func(guards guardsFunc) bool {
+		return bytes.Equal(print, w.fingerprint(guards)) || op != nil &&
+			(bytes.Equal(print, KeyedWrite{Command: w.Command}.fingerprint(guards)) ||
+				bytes.Equal(print, BatchFingerprint([]*trivetpb.BatchOp{{Op: op, Guards: guards(w.Command.Guards)}})))
+	}
+	return matches(asSent) ||
+		op != nil && bytes.Equal(print, BatchFingerprint([]*trivetpb.BatchOp{{Op: op}})) ||
+		w.hasOwnership() && (matches(withoutOwnership) || matches(withTokens(tokenThen)))
+}
+
+// fingerprint returns the fingerprint of the form in which the write was sent.
+func (w KeyedWrite) fingerprint(guards guardsFunc) []byte {
+	if w.Ops == nil {
+		return Fingerprint(&trivetpb.Command{Command: w.Command.Command, Guards: guards(w.Command.Guards)})
+	}
+	return batchFingerprint(w.Ops, guards)
+}
+
+func (w KeyedWrite) hasOwnership() bool {
+	return slices.ContainsFunc(w.Command.GetGuards(), isOwnership) ||
+		slices.ContainsFunc(w.Ops, func(op *trivetpb.BatchOp) bool { return slices.ContainsFunc(op.Guards, isOwnership) })
+}
+
+func isOwnership(g *trivetpb.Guard) bool { return len(g.Pool) > 0 }
+
+func asSent(guards []*trivetpb.Guard) []*trivetpb.Guard { return guards }
+
+func withoutOwnership(guards []*trivetpb.Guard) []*trivetpb.Guard {
+	return slices.DeleteFunc(slices.Clone(guards), isOwnership)
+}
+
+// withTokens replaces the tokens of ownership guards.
+func withTokens(token func(*trivetpb.Guard) uint64) guardsFunc {
+	return func(guards []*trivetpb.Guard) []*trivetpb.Guard {
+		guards = slices.Clone(guards)
+		for i, g := range guards {
+			if isOwnership(g) {
+				guards[i] = &trivetpb.Guard{Pool: g.Pool, Partition: g.Partition, Token: token(g)}
+			}
+		}
+		return guards
+	}
+}
