@@ -19,6 +19,8 @@ type Tx struct {
 	// ops are the operations to commit. written maps a key to the index in ops of the operation that writes it.
 	ops     []Op
 	written map[string]int
+	// record is the key of UpdateOnce's record, if any. Updates do not contend for it, so it gets no turn.
+	record string
 	// yielded is the total time for which reads have waited to let other clients go first (updateturns.go).
 	yielded time.Duration
 	// readFailed is set once a read from the cluster has failed for a reason other than a missing key.
@@ -132,10 +134,10 @@ func (tx *Tx) check(tooMany bool) *Error {
 	return nil
 }
 
-// first returns the lowest key that was read.
+// first returns the lowest key that was read, other than the record.
 func (tx *Tx) first() (first string) {
 	for key := range tx.read {
-		if first == "" || key < first {
+		if key != tx.record && (first == "" || key < first) {
 			first = key
 		}
 	}
