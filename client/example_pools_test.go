@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -17,7 +18,7 @@ import (
 // The code of docs/pools.md. It is copied from here; a test compares the two.
 
 // Serve serves as an instance of the pool carts until ctx ends, as signal.NotifyContext has it do
-// with SIGTERM. The last part of a request's path is its key, and the key's owner serves it.
+// with SIGTERM, or until the instance is replaced. The last part of a request's path is its key, and the key's owner serves it.
 func Serve(ctx context.Context, c *client.Client, l net.Listener, in client.Instance, carts http.Handler) error {
 	pool := c.Pool("carts")
 	if _, err := pool.Create(ctx, client.PoolSettings{}); err != nil { // an existing pool is unchanged
@@ -33,7 +34,12 @@ func Serve(ctx context.Context, c *client.Client, l net.Listener, in client.Inst
 	server := &http.Server{Handler: mux}
 	go server.Serve(l)
 
-	<-ctx.Done()
+	select {
+	case <-ctx.Done():
+	case <-member.Context().Done(): // for example, another process has joined at this address
+		_ = server.Close()
+		return context.Cause(member.Context())
+	}
 	ctx = context.WithoutCancel(ctx)
 	_ = member.Drain(ctx) // keep serving until traffic has moved away
 	leaving, cancel := context.WithTimeout(ctx, 30*time.Second)
@@ -42,15 +48,28 @@ func Serve(ctx context.Context, c *client.Client, l net.Listener, in client.Inst
 	return member.Leave(leaving)
 }
 
-// PutCart returns a handler that writes what came, while this instance owns the cart.
-func PutCart(c *client.Client) http.Handler {
+// AddItem returns a handler that adds the item in the request's body to a cart, once, and responds with the cart.
+func AddItem(c *client.Client) http.Handler {
+	carts := client.JSON[[]string](c, "carts/")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		own := client.OwnershipOf(r.Context())
-		cart, err := io.ReadAll(r.Body)
-		if err == nil {
-			_, err = c.Put(r.Context(), r.URL.Path[1:], cart, own.Guard())
-		}
+		item, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 100))
 		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		once := client.Once{Prefix: "requests/", Key: r.Header.Get("Idempotency-Key"), Request: r.URL.Path + " " + string(item)}
+		cart, err := client.UpdateOnce(r.Context(), c, once, func(tx *client.Tx) ([]string, error) {
+			return carts.In(tx).Update(path.Base(r.URL.Path), func(cart *[]string, _ bool) error {
+				*cart = append(*cart, string(item))
+				return nil
+			})
+		}, client.OwnershipOf(r.Context()).Guard())
+		switch {
+		case err == nil:
+			fmt.Fprintln(w, cart)
+		case errors.Is(err, client.ErrIdempotencyKeyReused):
+			http.Error(w, err.Error(), http.StatusUnprocessableEntity)
+		default: // the caller may retry with the same key
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
@@ -83,7 +102,7 @@ func Example_pool() {
 		wg.Go(func() {
 			// No balancer asks for its health, so it need not linger for that.
 			in := client.Instance{Address: l.Addr().String(), Linger: -1}
-			if err := Serve(ctx, c, l, in, PutCart(c)); err != nil {
+			if err := Serve(ctx, c, l, in, AddItem(c)); err != nil {
 				fmt.Println(err)
 			}
 		})

@@ -26,6 +26,13 @@ func (m *PoolMember) Drained() bool {
 	return m.drained || m.stopping
 }
 
+// TTL returns how long the instance keeps its partitions without a renewal.
+func (m *PoolMember) TTL() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.ttl
+}
+
 // Handover returns how long the instance may take to release a partition.
 func (m *PoolMember) Handover() time.Duration {
 	m.mu.Lock()
@@ -206,14 +213,19 @@ func (m *PoolMember) Leave(ctx context.Context) error {
 
 // Healthz serves load balancer health checks. It responds with 200 while the instance should receive requests
 // and with 404 while it is draining or drained, which signals a drain to balancers that do not follow the pool.
+// If the membership has ended without a drain (see [PoolMember.Context]), it responds with 503.
 func (m *PoolMember) Healthz() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
-		if m.Drained() {
+		switch {
+		case m.Drained():
 			w.WriteHeader(http.StatusNotFound)
 			_, _ = io.WriteString(w, "leaving\n")
-			return
+		case m.life.Err() != nil:
+			w.WriteHeader(http.StatusServiceUnavailable)
+			_, _ = io.WriteString(w, "no longer a member of the pool\n")
+		default:
+			_, _ = io.WriteString(w, "ok\n")
 		}
-		_, _ = io.WriteString(w, "ok\n")
 	})
 }

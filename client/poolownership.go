@@ -46,6 +46,16 @@ func (o *Ownership) Guard() GuardOption {
 // derives from the context passed to Owner or Assigned.
 func (o *Ownership) Context() context.Context { return o.ctx }
 
+// Moving returns a channel that is closed when the pool asks for the partition back, or the ownership ends. Work
+// that could last longer than a request, such as a long poll, should then finish, because the handover waits for
+// it and so do new requests for the partition. Guarded writes succeed until Context is canceled.
+func (o *Ownership) Moving() <-chan struct{} { return o.t.assigned.Done() }
+
+// endWhenMoving cancels the ownership as soon as Moving is closed, unless stop was called.
+func (o *Ownership) endWhenMoving() (stop func() bool) {
+	return context.AfterFunc(o.t.assigned, func() { o.cancel(context.Cause(o.t.assigned)) })
+}
+
 // Done marks the work as finished. A pending handover proceeds once all users of the partition have
 // called Done.
 func (o *Ownership) Done() {

@@ -172,7 +172,7 @@ func (t *PoolTransport) choose(r *http.Request, key string) *destination {
 			return nil
 		}
 		to.owner, to.replaced = ownerHeaderValue(t.p.name, partition, part.token), t.routes.replaced(partition, part.token)
-		if r.Header.Get("Upgrade") == "" { // upgrades are not counted, so that a handover does not wait for a WebSocket to end
+		if !isLongLived(r) {
 			token = part.token
 			t.inFlight[token]++
 		}

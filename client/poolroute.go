@@ -1,10 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"trivet/client/internal/routebody"
@@ -41,6 +43,11 @@ func OwnershipOf(ctx context.Context) *Ownership {
 //
 // If this instance owns the partition, next serves the request and can call [OwnershipOf]. Otherwise the
 // request is forwarded to the owner. During a handover, requests wait, typically for a few milliseconds.
+//
+// A handover waits for the requests in flight, except for upgraded connections, such as WebSockets, and for GET
+// requests whose Accept header starts with text/event-stream. Their context is canceled as soon as the partition
+// must move, and the handler should then close the connection, so that the caller reconnects to the next owner.
+// Any other handler that may wait for long should return when [Ownership.Moving] is closed.
 //
 // Forwarding preserves Request.RequestURI, so Instance.Address must serve the same handler chain, and the chain
 // runs on both instances. Forwarded requests carry the Trivet-Routed header, which the load balancer must strip
@@ -98,6 +105,16 @@ func ownerHeaderValue(pool string, partition int, token uint64) string {
 	return pool + "/" + strconv.Itoa(partition) + "=" + strconv.FormatUint(token, 10)
 }
 
+// isLongLived reports whether the request opens a connection that a handover must not wait for. The configuration
+// of trivet pool haproxy has the same rule. An offer of h2c does not count, because Java's HttpClient adds one to
+// ordinary requests.
+func isLongLived(r *http.Request) bool {
+	if upgrade := r.Header.Get("Upgrade"); upgrade != "" && !strings.EqualFold(upgrade, "h2c") {
+		return true
+	}
+	return cmp.Or(r.Method, http.MethodGet) == http.MethodGet && strings.HasPrefix(strings.ToLower(r.Header.Get("Accept")), "text/event-stream")
+}
+
 // closeIfLeaving sets "Connection: close" if this instance is draining or drained.
 func (m *PoolMember) closeIfLeaving(w http.ResponseWriter) {
 	if m.Drained() {
@@ -122,6 +139,9 @@ func (t *routing) serve() {
 	for began := time.Now(); ; {
 		if own, ok := t.m.Owner(t.r.Context(), t.key); ok {
 			defer own.Done()
+			if isLongLived(t.r) {
+				defer own.endWhenMoving()()
+			}
 			t.serveAs(own)
 			return
 		}
@@ -137,7 +157,8 @@ func (t *routing) serve() {
 		t.m.mu.Lock()
 		maxWait := t.m.routes.maxWait()
 		t.m.mu.Unlock()
-		if t.r.Context().Err() != nil || time.Since(began) >= maxWait {
+		// Once the membership has ended, this instance learns of no new owner.
+		if t.r.Context().Err() != nil || t.m.life.Err() != nil || time.Since(began) >= maxWait {
 			t.w.Header().Set("Retry-After", "1")
 			http.Error(t.w, "the partition for this request currently has no owner", http.StatusServiceUnavailable)
 			return

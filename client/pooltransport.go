@@ -52,7 +52,8 @@ type TransportOptions struct {
 // another. One request tries it after a second, and then after up to 30 seconds.
 //
 // The transport is a follower of the pool, so drains wait until its response bodies have been read or closed.
-// It keeps its last view while Trivet is unreachable. It needs permission to read the pool.
+// Handovers do too, except for the WebSockets and event streams that [PoolMember.Route] describes. The transport
+// keeps its last view while Trivet is unreachable. It needs permission to read the pool.
 type PoolTransport struct {
 	p    *Pool
 	id   string
