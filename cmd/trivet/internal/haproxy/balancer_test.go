@@ -198,6 +198,10 @@ type backend struct {
 	began, finish chan struct{}
 	// health is the status of /healthz, or 0 for 200.
 	health atomic.Int32
+	// While hung is set, no request gets a response, not even a health check.
+	hung atomic.Bool
+	// aborted counts the requests to /abort, whose connections the instance closes without a response.
+	aborted atomic.Int32
 }
 
 var lastHost atomic.Uint32
@@ -217,10 +221,25 @@ func startBackend(t *testing.T, name string) *backend {
 	in := &backend{name: name, began: make(chan struct{}, 16), finish: make(chan struct{}, 16)}
 	in.Server = &httptest.Server{Listener: listenAtOwnHost(t), Config: new(http.Server)}
 	in.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if in.hung.Load() {
+			io.Copy(io.Discard, r.Body)
+			if r.URL.Path != "/healthz" {
+				select {
+				case in.began <- struct{}{}:
+				default:
+				}
+			}
+			<-r.Context().Done()
+			return
+		}
+		if r.URL.Path == "/abort" {
+			in.aborted.Add(1)
+			panic(http.ErrAbortHandler)
+		}
 		if status := in.health.Load(); status != 0 && r.URL.Path == "/healthz" {
 			w.WriteHeader(int(status))
 		}
-		if r.Header.Get("Upgrade") != "" {
+		if r.Header.Get("Upgrade") == "echo" {
 			conn, _, _ := http.NewResponseController(w).Hijack()
 			defer conn.Close()
 			fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: echo\r\nCaller: %v\r\n\r\n", r.Header["X-Forwarded-For"])

@@ -132,6 +132,9 @@ func slotsLine(prefix, count string) string {
 // HAProxy evaluates rules once per request, not per retry. To wait for an owner, a request therefore passes
 // through HAProxy twice: the second pass responds with 425 until there is an owner, and the first pass retries.
 // Only a request that fits HAProxy's buffer can be retried.
+//
+// For the same reason, the second pass must not retry an aborted request itself. It would return to the same owner,
+// whose kernel still accepts connections if the process hangs.
 var configuration = template.Must(template.New("").Parse(`# HAProxy ` + oldestVersion + ` or later, with "trivet pool haproxy" beside it, which fills the slots.
 global
     # Keep the user, group, chroot and log that your system's configuration has.
@@ -178,7 +181,7 @@ backend {{.Name}}:wait
     timeout server 1h
     http-request set-var(txn.hash) {{$.Key}},crc32
     http-request set-var(txn.wait) str(` + waitKey + `),map({{.Map}},15)
-    http-request set-header Trivet-Route %[var(txn.hash)]:%[date,add(txn.wait)]
+    http-request set-header Trivet-Route %[var(txn.hash)]:%[date,add(txn.wait)]{{if $.RetryBroken}}:%[rand]{{end}}
     http-response set-status 503 if { status 425 }
     server route {{.Route}}
 
@@ -186,6 +189,11 @@ frontend {{.Name}}:route
     bind {{.Route}}
     http-request set-var(txn.hash) req.hdr(Trivet-Route),field(1,:)
     http-request set-var(txn.deadline) req.hdr(Trivet-Route),field(2,:)
+{{- if $.RetryBroken}}
+    # Counts the attempts of each request, so that one that makes its handler crash is not repeated endlessly.
+    stick-table type integer size 8k expire 10s store http_req_cnt
+    http-request set-var(txn.id) req.hdr(Trivet-Route),field(3,:)
+{{- end}}
     http-request del-header Trivet-Route
     acl large req.hdr_val(content-length) gt 8192
     acl large req.hdr(transfer-encoding) -m found
@@ -231,8 +239,13 @@ backend {{.Name}}
     acl may_wait var(txn.may_wait) -m found
     acl owned var(txn.owner) -m found
     acl moving var(txn.owner) -m end :wait
+    # A handover does not wait for WebSockets or event streams. Some clients offer h2c with ordinary requests.
     acl upgrade req.hdr(upgrade) -m found
-    http-request track-sc2 var(txn.partition) table {{.Name}}:wait if owned !upgrade !moving || owned !upgrade !may_wait
+    acl h2c req.hdr(upgrade) -i h2c
+    acl events req.fhdr(accept) -i -m beg text/event-stream
+    http-request set-var(txn.long) bool(1) if upgrade !h2c || METH_GET events
+    acl long var(txn.long) -m found
+    http-request track-sc2 var(txn.partition) table {{.Name}}:wait if owned !long !moving || owned !long !may_wait
     # A handover may have begun just before the request was counted.
     http-request set-var(txn.owner) var(txn.partition),concat(/,txn.partitions),map({{.Map}})
     timeout tarpit 50ms
@@ -240,7 +253,17 @@ backend {{.Name}}
     # Status 425 is reserved for retries. It replaces the 503 for an owner that refuses connections.
     http-response set-var(txn.responded) bool(1)
     http-response set-status 503 if keyed { status 425 }
-    http-after-response set-status 425 if may_wait owned { status 503 } !{ var(txn.responded) -m found }
+    acl responded var(txn.responded) -m found
+    http-after-response set-status 425 if may_wait owned !responded { status 503 }
+{{- if $.RetryBroken}}
+    # It also replaces the 502 for an aborted request, and the 504 of an owner that has been replaced or is down,
+    # so that the retry looks up the owner again.
+    http-request disable-l7-retry if keyed
+    http-request track-sc1 var(txn.id) table {{.Name}}:route if keyed
+    acl same_owner var(txn.partition),concat(/,txn.partitions),map({{.Map}},none),strcmp(txn.owner) eq 0
+    http-after-response set-status 425 if may_wait owned !responded { status 502 } { sc1_http_req_cnt le 3 }
+    http-after-response set-status 425 if may_wait owned !responded { status 504 } !same_owner
+{{- end}}
 {{- end}}
     http-request set-header Trivet-Owner {{.Pool}}/%[var(txn.partition)]=%[var(txn.owner),field(2,:)] if { var(txn.owner) -m found }
     use-server %[var(txn.owner),field(1,:)] if { var(txn.owner) -m found }

@@ -45,6 +45,8 @@ type followed struct {
 	// those with a nonzero count.
 	examined  []string
 	lingering addedTimes
+	// silent has the addresses of removed instances whose last health check timed out.
+	silent map[string]bool
 	// finishing has the drained instances with requests in flight, by ID.
 	finishing addedTimes
 
@@ -158,11 +160,13 @@ func (f *Follower) updateMap(ctx context.Context, p *followed, to owners) error 
 	return nil
 }
 
-// abortHung returns commands that abort the requests in flight to instances that have left the pool and fail
-// their health checks. Otherwise, those requests would never reach the next owner.
+// abortHung returns commands that abort the requests in flight to instances that have left the pool, and are down
+// or have not responded to a health check. Otherwise, those requests would never reach the next owner. One timeout
+// is enough, because two can take longer than the pool's TTL.
 func (p *followed) abortHung(to plan) (commands []string) {
 	for _, s := range to.slots {
-		if _, busy := p.lingering[s.address]; busy && s.mode == draining && s.health == down && slices.Contains(to.lingering, s.address) {
+		hung := s.health == down || p.silent[s.address]
+		if _, busy := p.lingering[s.address]; busy && hung && s.mode == draining && slices.Contains(to.lingering, s.address) {
 			commands = append(commands, "shutdown sessions server "+p.Name+"/"+s.name)
 		}
 	}

@@ -141,6 +141,9 @@ func (u *usage) report(ctx context.Context, p *followed) (r Report, err error) {
 	}
 	p.lingering.update(slices.DeleteFunc(slices.Clone(p.plan.lingering), func(address string) bool { return !busy[address] }))
 	p.examined = p.plan.lingering
+	if p.silent, err = u.silent(ctx, p); err != nil {
+		return r, err
+	}
 	p.finishing.update(slices.DeleteFunc(drained, func(id string) bool { return !unknown && !busy[p.addresses[id]] }))
 	for _, id := range slices.Sorted(maps.Keys(p.finishing)) {
 		if time.Since(p.finishing[id]) < max(drainTimeout, p.pool.handover) {
@@ -153,6 +156,21 @@ func (u *usage) report(ctx context.Context, p *followed) (r Report, err error) {
 	r.Applied, r.Settled = p.applied, p.settled
 	p.polling = len(r.Busy)+len(r.Moving) > 0
 	return r, nil
+}
+
+// silent returns the addresses of the removed instances with requests in flight whose last health check timed out.
+func (u *usage) silent(ctx context.Context, p *followed) (map[string]bool, error) {
+	if len(p.lingering) == 0 {
+		return nil, nil
+	}
+	stats, err := u.of(ctx, u.f.processes.current)
+	silent := map[string]bool{}
+	for _, s := range p.plan.slots {
+		if _, busy := p.lingering[s.address]; busy && s.mode == draining && stats[p.Name+"/"+s.name].check == "L7TOUT" {
+			silent[s.address] = true
+		}
+	}
+	return silent, err
 }
 
 // down returns why ready instances receive no requests.

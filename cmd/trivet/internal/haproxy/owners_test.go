@@ -127,6 +127,43 @@ func TestWebSocketsReachTheOwnerAndDoNotDelayAHandover(t *testing.T) {
 	require.NoError(t, err)
 }
 
+func TestAHandoverWaitsForOrdinaryRequestsButNotForEventStreams(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, func(s *Settings) { s.Key, s.Wait = "req.hdr(X-Key)", true })
+	x := startBackend(t, "x")
+	f := b.follow()
+	f.tell(exists, x.key("ready"))
+	for _, c := range []struct {
+		method string
+		header http.Header
+		waits  bool
+	}{
+		{"GET", http.Header{"Accept": {"text/event-stream"}}, false},
+		{"GET", http.Header{"Accept": {"application/json, text/event-stream"}}, true},
+		{"POST", http.Header{"Accept": {"text/event-stream"}}, true},
+		{"POST", http.Header{"Connection": {"Upgrade"}, "Upgrade": {"h2c"}}, true},
+	} {
+		f.tell(x.owning("a", 7, "owned"))
+		r, err := http.NewRequestWithContext(t.Context(), c.method, "http://balancer/slow", nil)
+		require.NoError(t, err)
+		r.Header = c.header
+		r.Header.Set("X-Key", "a")
+		done := make(chan error, 1)
+		go func() {
+			resp, err := b.http.Do(r)
+			if err == nil {
+				resp.Body.Close()
+			}
+			done <- err
+		}()
+		await(t, x.began)
+		f.tell(x.owning("a", 7, releasing))
+		require.Equal(t, c.waits, len(f.last.Moving) > 0, c)
+		x.finish <- struct{}{}
+		require.NoError(t, await(t, done))
+	}
+}
+
 func TestAnEarlierReleasesHAProxyConfigurationStillWorks(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, byHeader)

@@ -1,0 +1,90 @@
+package haproxy
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func retryingByHeader(s *Settings) {
+	s.Key, s.RetryBroken, s.HealthTimeout = "req.hdr(X-Key)", true, 500*time.Millisecond
+}
+
+// HAProxy may mark a hung owner as down before or after its partition has moved.
+func TestRequestsToAHungOwnerAreRetriedAtTheNextOwner(t *testing.T) {
+	t.Parallel()
+	for name, fall := range map[string]string{"down first": "fall 2", "moved first": "fall 1000"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := startBalancer(t, retryingByHeader)
+			b.edit("fall 2", fall)
+			b.edit("timeout server 30s", "timeout server 1h") // the request must not depend on this timeout
+			x, y := startBackend(t, "x"), startBackend(t, "yy")
+			f := b.follow()
+			f.tell(exists, x.key("ready"), y.key("ready"), x.owning("a", 7, "owned"))
+			x.hung.Store(true)
+			stuck := b.begin("/", "X-Key", "a", "Idempotency-Key", "k")
+			await(t, x.began)
+			if name == "down first" {
+				f.until(func(r Report) bool { return r.Down["x"] != "" })
+			}
+			f.say(x.gone(), y.owning("a", 8, "owned"))
+			require.Equal(t, "yy: a body p/67=8 k", await(t, stuck))
+		})
+	}
+}
+
+// If the successor takes longer than HAProxy waits for a response, the request still waits for it.
+func TestARequestThatTimesOutAtAReplacedOwnerIsRetried(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, retryingByHeader)
+	b.edit("timeout server 30s", "timeout server 2s")
+	x, y := startBackend(t, "x"), startBackend(t, "yy")
+	f := b.follow()
+	f.tell(exists, x.key("ready"), y.key("ready"), x.owning("a", 7, "owned"))
+	require.Contains(t, await(t, b.begin("/slow", "X-Key", "a")), "504", "a slow owner gets a request only once")
+	await(t, x.began)
+	require.Empty(t, x.began)
+
+	b.edit("timeout server 2s", "timeout server 5s")
+	f.again()
+	stuck := b.begin("/slow", "X-Key", "a", "Idempotency-Key", "k")
+	await(t, x.began)
+	f.say(y.owning("a", 8, "owned"))
+	y.finish <- struct{}{}
+	require.Equal(t, "yy: a body p/67=8 k", await(t, stuck))
+}
+
+// A handler that panics closes its connection, too. Its request must not be repeated for as long as it may wait.
+func TestARequestThatAHealthyOwnerAbortsIsRetriedOnlyAFewTimes(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, retryingByHeader)
+	x := startBackend(t, "x")
+	b.follow().tell(exists, x.key("ready"), x.owning("a", 7, "owned"))
+	require.Contains(t, await(t, b.begin("/abort", "X-Key", "a")), "502")
+	require.LessOrEqual(t, x.aborted.Load(), int32(8))
+}
+
+func TestTheConfigurationOfRelease07StillRetriesAtTheNextOwner(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, retryingByHeader)
+	old, err := os.ReadFile("testdata/e4c9feaf.cfg")
+	require.NoError(t, err)
+	config := strings.NewReplacer("DIR", b.dir, "retries 3", "retries 1").Replace(string(old))
+	require.NoError(t, os.WriteFile(b.dir+"/cfg", []byte(config), 0o600))
+	b.reload()
+	x, y := startBackend(t, "x"), startBackend(t, "yy")
+	f := b.follow()
+	f.tell(exists, x.key("ready"), y.key("ready"), x.owning("a", 7, "owned"))
+	broken := b.begin("/slow", "X-Key", "a", "Idempotency-Key", "k")
+	await(t, x.began)
+	f.tell(x.owning("a", 7, releasing))
+	require.Equal(t, []int{67}, f.last.Moving)
+	x.Config.Close()
+	f.say(x.gone(), y.owning("a", 8, "owned"))
+	y.finish <- struct{}{}
+	require.Equal(t, "yy: a body p/67=8 k", await(t, broken))
+}
