@@ -17,18 +17,19 @@ import (
 //	orders/<number>   an Order, as JSON
 //	limits/<item>     how much of an item a cart may hold, a number
 //	next-order        the number of the last order, a counter
+//	requests/<key>    the result of a recent request, by its Idempotency-Key
 const (
 	cartPrefix  = "carts/"
 	orderPrefix = "orders/"
 	limitPrefix = "limits/"
 	orderNumber = "next-order"
+
+	requestPrefix = "requests/"
 )
 
 // Cart holds the quantity of each item that a customer has selected.
 type Cart struct {
 	Items map[string]int `json:"items"`
-	// Recent is the idempotency keys of the last changes, where the cart has an owner.
-	Recent []string `json:"recent,omitempty"`
 	// Writer and Token identify the instance and ownership of the last write, for checking the history.
 	Writer string `json:"writer,omitempty"`
 	Token  uint64 `json:"token,omitempty"`
@@ -63,7 +64,7 @@ type service struct {
 }
 
 func newService(store *client.Client, stopping <-chan struct{}) *service {
-	return &service{store, client.JSON[Cart](store, cartPrefix), newLimits(store), newOwned(store), stopping}
+	return &service{store, client.JSON[Cart](store, cartPrefix), newLimits(store), newOwned(), stopping}
 }
 
 func (s *service) handler() http.Handler {
@@ -80,13 +81,14 @@ func (s *service) handler() http.Handler {
 }
 
 func (s *service) getCart(w http.ResponseWriter, r *http.Request) {
+	load := func() (Cart, error) { return s.load(r.Context(), r.PathValue("cart")) }
 	if own := client.OwnershipOf(r.Context()); own != nil {
-		cart, err := s.owned.get(r.Context(), own, r.PathValue("cart"))
+		cart, err := s.owned.get(own, r.PathValue("cart"), load)
 		reply(w, cart, err)
 		return
 	}
-	cart, _, err := s.load(r.Context(), r.PathValue("cart"))
-	reply(w, cart.shown(), err)
+	cart, err := load()
+	reply(w, cart, err)
 }
 
 // setQuantity sets how many of the item there are: ?quantity=3.
@@ -115,10 +117,8 @@ func (s *service) deleteItem(w http.ResponseWriter, r *http.Request) {
 
 // change changes the quantity of the item that the request names, and replies with the cart as it is then.
 //
-// Two instances may do this to one cart at the same time. Update reads the cart, has it changed, and writes it
-// back on the condition that it is still at the revision that was read; of two such writes one succeeds, and
-// the other starts again from what the first one left. So no change is lost. And none is made twice: the client
-// retries a write whose response was lost under its original identity.
+// Two instances may do this to one cart at the same time. The transaction commits only if the cart is still at the
+// revision that was read. Of two such commits, one succeeds, and the other starts again, so no change is lost.
 func (s *service) change(w http.ResponseWriter, r *http.Request, to func(had int) int) {
 	item := r.PathValue("item")
 	most, err := s.limits.of(r.Context(), item)
@@ -127,6 +127,9 @@ func (s *service) change(w http.ResponseWriter, r *http.Request, to func(had int
 		return
 	}
 	change := func(cart *Cart, _ bool) error {
+		if own := client.OwnershipOf(r.Context()); own != nil {
+			cart.Writer, cart.Token = s.owned.instance, own.Token()
+		}
 		if cart.Items == nil {
 			cart.Items = map[string]int{}
 		}
@@ -140,14 +143,24 @@ func (s *service) change(w http.ResponseWriter, r *http.Request, to func(had int
 		}
 		return nil
 	}
+	cart, err := changeOnce(s, r, func(tx *client.Tx) (Cart, error) {
+		cart, err := s.carts.In(tx).Update(r.PathValue("cart"), change)
+		return cart.shown(), err
+	})
+	reply(w, cart, err)
+}
+
+// changeOnce runs a transaction that changes the request's cart. If the request has an Idempotency-Key, a retry at any
+// instance gets the result of the first attempt.
+func changeOnce[T any](s *service, r *http.Request, f func(*client.Tx) (T, error)) (T, error) {
+	var guards []client.WriteOption
 	if own := client.OwnershipOf(r.Context()); own != nil {
-		// Nobody else changes the cart: see owned.
-		cart, err := s.owned.change(r.Context(), own, r.PathValue("cart"), r.Header.Get("Idempotency-Key"), change)
-		reply(w, cart, err)
-		return
+		// The guard rejects the write of an instance that has lost the cart, for example while it was paused.
+		guards = append(guards, own.Guard())
+		defer s.owned.forget(own, r.PathValue("cart"))
 	}
-	cart, err := s.carts.Update(r.Context(), r.PathValue("cart"), change)
-	reply(w, cart.shown(), err)
+	once := client.Once{Prefix: requestPrefix, Key: r.Header.Get("Idempotency-Key"), Request: r.Method + " " + r.URL.RequestURI()}
+	return client.UpdateOnce(r.Context(), s.store, once, f, guards...)
 }
 
 // quantityError is a change that a cart does not allow.
@@ -155,67 +168,49 @@ type quantityError string
 
 func (e quantityError) Error() string { return string(e) }
 
-// load returns a cart and its revision. One that nobody has put anything into is
-// empty, at revision 0. The read is linearizable: it sees what any instance has
+// load returns a cart, which is empty if it does not exist. The read is linearizable: it sees what any instance has
 // acknowledged to its caller.
-func (s *service) load(ctx context.Context, name string) (Cart, uint64, error) {
+func (s *service) load(ctx context.Context, name string) (Cart, error) {
 	doc, err := s.carts.Get(ctx, name)
 	if errors.Is(err, client.ErrNotFound) {
-		return Cart{Items: map[string]int{}}, 0, nil
+		err = nil
 	}
-	return doc.Value, doc.Item.ModRevision, err
+	return doc.Value.shown(), err
 }
 
-// checkout turns the cart into an order: in one transaction the order is there
-// and the cart is gone, if the cart is still the one that was read.
+var errEmptyCart = errors.New("the cart is empty")
+
+// checkout turns the cart into an order. One transaction creates the order and deletes the cart.
 //
-// The number comes from a counter that all instances share. It is taken before,
-// so a checkout that fails leaves a gap; no number is ever used twice.
+// The number comes from a counter that all instances share. It is taken outside the transaction, so that checkouts do
+// not conflict. A checkout that fails therefore leaves a gap, but no number is used twice.
 func (s *service) checkout(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("cart")
-	order := Order{Cart: name}
-	var guards []client.TxnOption
-	if own := client.OwnershipOf(r.Context()); own != nil {
-		guards = append(guards, own.Guard())
-		defer s.owned.forget(own, name)
-	}
-	for {
-		cart, revision, err := s.load(r.Context(), name)
-		if err != nil {
-			reply(w, nil, err)
-			return
+	var number int64
+	order, err := changeOnce(s, r, func(tx *client.Tx) (Order, error) {
+		cart, err := s.carts.In(tx).Get(name)
+		if err != nil && !errors.Is(err, client.ErrNotFound) {
+			return Order{}, err
 		}
-		if len(cart.Items) == 0 {
-			fail(w, http.StatusConflict, "the cart is empty")
-			return
+		if len(cart.Value.Items) == 0 {
+			return Order{}, errEmptyCart
 		}
-		if order.Number == 0 {
-			if order.Number, err = s.store.Add(r.Context(), orderNumber, 1); err != nil {
-				// Not even a number that may have been taken does harm.
-				fail(w, http.StatusServiceUnavailable, "nothing was ordered: "+err.Error())
-				return
+		if number == 0 {
+			if number, err = s.store.Add(r.Context(), orderNumber, 1); err != nil {
+				return Order{}, fmt.Errorf("%w: no order number: %v", client.ErrUnavailable, err) // nothing was ordered
 			}
 		}
-		order.Items = cart.Items
-		value, err := json.Marshal(order)
-		if err != nil {
-			reply(w, nil, err)
-			return
-		}
-		res, err := s.store.Txn().
-			If(client.ModRevisionOf(cartPrefix+name).Equal(revision)).
-			Then(
-				client.OpPut(orderPrefix+strconv.FormatInt(order.Number, 10), value),
-				client.OpDelete(cartPrefix+name),
-			).
-			Commit(r.Context(), guards...)
-		if err == nil && !res.Succeeded {
-			continue // the cart has changed
-		}
+		order := Order{Number: number, Cart: name, Items: cart.Value.Items}
+		orders := client.JSON[Order](s.store, orderPrefix)
+		return order, tx.Do(orders.OpPut(strconv.FormatInt(number, 10), order), client.OpDelete(cartPrefix+name))
+	})
+	switch {
+	case err == nil:
 		w.Header().Set("Location", "/orders/"+strconv.FormatInt(order.Number, 10))
-		reply(w, order, err)
-		return
+	case errors.Is(err, client.ErrUnknown): // the caller can look there to find out
+		w.Header().Set("Location", "/orders/"+strconv.FormatInt(number, 10))
 	}
+	reply(w, order, err)
 }
 
 func (s *service) getOrder(w http.ResponseWriter, r *http.Request) {
@@ -240,6 +235,10 @@ func reply(w http.ResponseWriter, v any, err error) {
 	switch {
 	case errors.As(err, &refused):
 		fail(w, http.StatusUnprocessableEntity, refused.Error())
+	case errors.Is(err, errEmptyCart):
+		fail(w, http.StatusConflict, errEmptyCart.Error())
+	case errors.Is(err, client.ErrIdempotencyKeyReused):
+		fail(w, http.StatusUnprocessableEntity, "the Idempotency-Key belongs to a different request")
 	case err == nil:
 		w.Header().Set("Content-Type", "application/json")
 		json.NewEncoder(w).Encode(v)
@@ -251,9 +250,8 @@ func reply(w http.ResponseWriter, v any, err error) {
 	case errors.Is(err, client.ErrBadRequest), errors.Is(err, client.ErrTooLarge):
 		fail(w, http.StatusBadRequest, err.Error())
 	case errors.Is(err, client.ErrUnknown):
-		// To try again by ourselves could make the change twice. The caller knows
-		// whether that matters.
-		fail(w, http.StatusGatewayTimeout, "it may have been done, look before trying again: "+err.Error())
+		// A retry is safe only with an Idempotency-Key, which the caller must have sent with this attempt too.
+		fail(w, http.StatusGatewayTimeout, "it may have been done, look before trying again without an Idempotency-Key: "+err.Error())
 	case errors.Is(err, client.ErrUnavailable):
 		w.Header().Set("Retry-After", "1")
 		fail(w, http.StatusServiceUnavailable, "nothing was done, try again: "+err.Error())

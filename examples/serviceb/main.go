@@ -98,9 +98,16 @@ func run(ctx context.Context, args []string, getenv func(string) string, logTo i
 	}
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(l) }()
+	var replaced <-chan struct{}
+	if p.member != nil {
+		replaced = p.member.Context().Done()
+	}
 	select {
 	case err := <-served:
 		return err
+	case <-replaced:
+		srv.Close()
+		return context.Cause(p.member.Context())
 	case <-ctx.Done(): // an instance that is drained remotely keeps running, so that it can be undrained
 	}
 	log.Info("stopping")

@@ -2,22 +2,17 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"sync"
 
 	"trivet/client"
 )
 
-// owned is the carts of the partitions that this instance owns, in memory. Nobody else writes
-// them in that time, so a change of a cart is one write, and a look at it none at all.
+// owned caches the carts of the partitions that this instance owns. No other instance writes them during that time, so
+// a read needs no request to the cluster.
 type owned struct {
-	store *client.Client
 	// instance is this instance's ID in the pool.
 	instance string
 
@@ -37,14 +32,10 @@ type ownedCart struct {
 	cart   Cart
 }
 
-// recentChanges is how many changes of a cart are remembered by their idempotency keys: more
-// than are under way at a time.
-const recentChanges = 32
+func newOwned() *owned { return &owned{parts: map[int]*part{}} }
 
-func newOwned(store *client.Client) *owned { return &owned{store: store, parts: map[int]*part{}} }
-
-// of returns the cart, locked and as it is.
-func (o *owned) of(ctx context.Context, own *client.Ownership, name string) (*ownedCart, error) {
+// get returns a cart, and calls load unless it is cached.
+func (o *owned) get(own *client.Ownership, name string, load func() (Cart, error)) (Cart, error) {
 	o.mu.Lock()
 	p := o.parts[own.Partition()]
 	if p == nil || p.token < own.Token() {
@@ -59,66 +50,16 @@ func (o *owned) of(ctx context.Context, own *client.Ownership, name string) (*ow
 	o.mu.Unlock()
 
 	c.mu.Lock()
-	if c.loaded {
-		return c, nil
-	}
-	item, err := o.store.Get(ctx, cartPrefix+name)
-	c.cart = Cart{}
-	if err == nil {
-		err = json.Unmarshal(item.Value, &c.cart)
-	}
-	if err != nil && !errors.Is(err, client.ErrNotFound) {
-		c.mu.Unlock()
-		return nil, err
-	}
-	c.loaded = true
-	return c, nil
-}
-
-// get returns what is in the cart.
-func (o *owned) get(ctx context.Context, own *client.Ownership, name string) (Cart, error) {
-	c, err := o.of(ctx, own, name)
-	if err != nil {
-		return Cart{}, err
-	}
 	defer c.mu.Unlock()
-	return c.cart.shown(), nil
+	var err error
+	if !c.loaded {
+		c.cart, err = load()
+		c.loaded = err == nil
+	}
+	return c.cart, err
 }
 
-// change changes a cart. key is the request's idempotency key: a balancer sends a request again
-// whose instance died, and the cart says whether that instance had done it.
-func (o *owned) change(ctx context.Context, own *client.Ownership, name, key string, change func(*Cart, bool) error) (Cart, error) {
-	c, err := o.of(ctx, own, name)
-	if err != nil {
-		return Cart{}, err
-	}
-	defer c.mu.Unlock()
-	if key != "" && slices.Contains(c.cart.Recent, key) {
-		return c.cart.shown(), nil
-	}
-	next := Cart{Items: maps.Clone(c.cart.Items), Recent: slices.Clone(c.cart.Recent), Writer: o.instance, Token: own.Token()}
-	if err := change(&next, true); err != nil {
-		return Cart{}, err
-	}
-	if key != "" {
-		next.Recent = append(next.Recent, key)
-		next.Recent = next.Recent[max(0, len(next.Recent)-recentChanges):]
-	}
-	value, err := json.Marshal(next)
-	if err != nil {
-		return Cart{}, err
-	}
-	// The guard has the cluster refuse the write of an instance that only believes that it
-	// still owns the cart, because it was stopped for a while.
-	if _, err := o.store.Put(ctx, cartPrefix+name, value, own.Guard()); err != nil {
-		c.loaded = false // what is there now is not known
-		return Cart{}, err
-	}
-	c.cart = next
-	return next.shown(), nil
-}
-
-// forget has the cart read anew, after something else than change has written it.
+// forget removes a cart from the cache. Call it after each attempt to change the cart, before the response.
 func (o *owned) forget(own *client.Ownership, name string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

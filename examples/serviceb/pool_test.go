@@ -2,7 +2,9 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -65,16 +67,28 @@ func TestAPoolOfInstances(t *testing.T) {
 			require.EqualValues(t, added[cart].Load(), in.cart(fmt.Sprint("c", cart))["apple"])
 		}
 	}
+}
 
-	// A balancer sends a request again whose instance died: the owner knows it by its key.
-	for _, in := range instances {
-		req, err := http.NewRequest("POST", in.url+"/carts/again/items/apple?add=1", nil)
+// A balancer repeats a request whose instance has died. Any instance then responds with the first result.
+func TestARepeatedRequestGetsItsFirstResult(t *testing.T) {
+	cluster := trivettest.Start(t)
+	instances := []*instance{startPooled(t, cluster.Endpoints()), startPooled(t, cluster.Endpoints())}
+	post := func(in *instance, path, key string) string {
+		req, err := http.NewRequest("POST", in.url+"/carts/ann/"+path, nil)
 		require.NoError(t, err)
-		req.Header.Set("Idempotency-Key", "the same")
+		req.Header.Set("Idempotency-Key", key)
 		resp, err := in.http.Do(req)
 		require.NoError(t, err)
-		resp.Body.Close()
-		require.Equal(t, http.StatusOK, resp.StatusCode)
+		defer resp.Body.Close()
+		body, err := io.ReadAll(resp.Body)
+		require.NoError(t, err)
+		return fmt.Sprint(resp.StatusCode, " ", strings.TrimSpace(string(body)))
 	}
-	require.Equal(t, map[string]int{"apple": 1}, instances[0].cart("again"))
+	for _, in := range instances {
+		require.Equal(t, `200 {"items":{"apple":1}}`, post(in, "items/apple?add=1", "first"))
+		require.Equal(t, `200 {"items":{"apple":3}}`, post(in, "items/apple?add=2", "second"))
+		require.Equal(t, `200 {"number":1,"cart":"ann","items":{"apple":3}}`, post(in, "checkout", "third"))
+		require.Contains(t, post(in, "items/pear?add=1", "first"), "422")
+		require.Empty(t, in.cart("ann"))
+	}
 }
