@@ -145,6 +145,11 @@ soak: trivet ## run small secured members against their memory and disk limits, 
 	$(GO) build -o $(BIN)/soak ./tools/soak
 	unshare --net --mount sh -c 'ip link set lo up && exec env -i PATH="$$PATH" $(BIN)/soak -trivet $(BIN)/trivet -duration $(DURATION) $(ARGS)'
 
+.PHONY: pool-check
+pool-check: trivet ## kill and pause the owners of two services around their commits, and check what callers were told; needs HAProxy
+	$(GO) build -o $(BIN)/pooldemo ./examples/pooldemo
+	tools/scripts/demo-pool -story bank $(ARGS)
+
 .PHONY: jepsen
 jepsen: trivet ## inject faults into a real cluster for a minute and check the client history (SEED=1)
 	$(GO) run ./jepsen-lite --binary $(BIN)/trivet --duration 60s --seed $(SEED)

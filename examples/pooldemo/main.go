@@ -1,10 +1,13 @@
-// Pooldemo runs a pool on this machine: three Trivet members, a real HAProxy, instances of the example
-// service at their own addresses, and a service A that calls them directly. Under steady load,
-// instances join, drain, crash and hang, HAProxy is reloaded, and the cluster's leader is killed. The
-// demo then reports failed requests and checks the pool's history. `make demo-pool` runs it.
+// Pooldemo runs pools on this machine, with three Trivet members and a real HAProxy, under load and faults. It has two
+// stories.
 //
-// Read story.go for what happens, load.go and servicea.go for the callers, history.go for what is
-// checked, and processes.go for what runs.
+// In "carts", instances of the example service join, drain, crash and hang, HAProxy is reloaded, and the cluster's
+// leader is killed. The demo reports failed requests, and checks the pool's history. `make demo-pool` runs it. Read
+// story.go for what happens, load.go and servicea.go for the callers, and history.go for what is checked.
+//
+// In "bank", the owners of two services are killed and paused just before and after they commit a deposit, on a secured
+// cluster. The demo checks that each caller was told the truth. `make pool-check` runs it. Read bank.go for what
+// happens, bankservices.go for the services, and bankledger.go for what is checked.
 package main
 
 import (
@@ -22,9 +25,22 @@ func main() {
 	flag.IntVar(&s.port, "port", 7400, "first of 100 ports on 127.0.0.1 that are free")
 	flag.IntVar(&s.most, "instances", 20, "how many instances there are at the height")
 	flag.IntVar(&s.callers, "callers", 16, "how many callers there are, each with a request at a time")
+	name := flag.String("story", "carts", "carts or bank")
+	service := flag.String("serve", "", "run one instance of this service of the bank story; the story starts these itself")
+	listen := flag.String("listen", "", "the address of that instance")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
-	err := s.run(ctx)
+	var err error
+	switch {
+	case *service != "":
+		err = serveBank(ctx, *service, *listen)
+	case *name == "carts":
+		err = s.processes.run(func() error { return s.run(ctx) })
+	case *name == "bank":
+		err = s.processes.run(func() error { return runBank(ctx, &s.processes, s.bin, s.port) })
+	default:
+		err = fmt.Errorf("-story: %q is neither carts nor bank", *name)
+	}
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "pooldemo:", err)

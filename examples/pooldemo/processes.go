@@ -9,16 +9,35 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
 
 // processes are all that runs, each with a file for its output.
 type processes struct {
-	dir     string // of the files
+	dir string // of the files
+
+	mu      sync.Mutex
 	running []*process
+}
+
+// run calls f, and then stops the processes that it has started. Their files are kept if f fails.
+func (ps *processes) run(f func() error) (err error) {
+	if ps.dir, err = os.MkdirTemp("", "pooldemo"); err != nil {
+		return err
+	}
+	defer func() {
+		if ps.stop(); err != nil {
+			err = fmt.Errorf("%w\nthe output of the processes is in %s", err, ps.dir)
+			return
+		}
+		os.RemoveAll(ps.dir)
+	}()
+	return f()
 }
 
 type process struct {
@@ -46,6 +65,8 @@ func (ps *processes) start(name, program string, args ...string) (*process, erro
 		p.cmd.Wait()
 		close(p.ended)
 	}()
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
 	ps.running = append(ps.running, p)
 	return p, nil
 }
@@ -116,21 +137,24 @@ func (s *story) address(n int) string {
 func (s *story) instance(ctx context.Context) (*instance, error) {
 	s.started++
 	in := &instance{address: s.address(s.started)}
-	var err error
-	// The shell says which process the service is, and becomes it.
-	in.process, err = s.processes.start(fmt.Sprint("instance-", s.started), filepath.Join(s.bin, "trivet"),
-		"pool", "run", poolName, "--joins", "--address", in.address, "--endpoints", s.endpoints, "--",
-		"sh", "-c", `echo "pid $$"; exec "$@"`, "sh",
+	err := in.start(ctx, &s.processes, fmt.Sprint("instance-", s.started),
+		[]string{filepath.Join(s.bin, "trivet"), "pool", "run", poolName, "--joins", "--address", in.address, "--endpoints", s.endpoints},
 		filepath.Join(s.bin, "serviceb"), "--pool", poolName, "--listen", in.address, "--trivet", s.endpoints)
-	if err != nil {
-		return nil, err
+	return in, err
+}
+
+// start starts the service under a command line of `trivet pool run`.
+func (in *instance) start(ctx context.Context, ps *processes, name string, poolRun []string, service ...string) (err error) {
+	// The shell says which process the service is, and becomes it.
+	args := slices.Concat(poolRun[1:], []string{"--", "sh", "-c", `echo "pid $$"; exec "$@"`, "sh"}, service)
+	if in.process, err = ps.start(name, poolRun[0], args...); err != nil {
+		return err
 	}
 	pid, err := in.said(ctx, `^pid (\d+)$`)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		in.service, err = strconv.Atoi(pid[1])
 	}
-	in.service, err = strconv.Atoi(pid[1])
-	return in, err
+	return err
 }
 
 // suspended stops the service's process while f runs.

@@ -41,21 +41,10 @@ type story struct {
 	load                      *load
 }
 
-func (s *story) run(ctx context.Context) (err error) {
+func (s *story) run(ctx context.Context) error {
 	if s.most < 8 {
 		return errors.New("-instances: it takes 8 at least")
 	}
-	if s.processes.dir, err = os.MkdirTemp("", "pooldemo"); err != nil {
-		return err
-	}
-	defer func() {
-		s.processes.stop()
-		if err != nil {
-			err = fmt.Errorf("%w\nwhat the processes said is in %s", err, s.processes.dir)
-			return
-		}
-		os.RemoveAll(s.processes.dir)
-	}()
 	if err := s.begin(ctx); err != nil {
 		return err
 	}
