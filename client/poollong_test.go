@@ -23,6 +23,7 @@ var requestKinds = []struct {
 	{"event stream", "GET", http.Header{"Accept": {"text/event-stream"}}, false},
 	{"plain", "GET", http.Header{}, true},
 	{"offer of h2c", "POST", http.Header{"Upgrade": {"h2c"}}, true},
+	{"offer of TLS", "GET", http.Header{"Upgrade": {"TLS/1.2"}}, true},
 	{"write with a streamed response", "POST", http.Header{"Accept": {"text/event-stream"}}, true},
 }
 

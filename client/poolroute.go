@@ -106,10 +106,11 @@ func ownerHeaderValue(pool string, partition int, token uint64) string {
 }
 
 // isLongLived reports whether the request opens a connection that a handover must not wait for. The configuration
-// of trivet pool haproxy has the same rule. An offer of h2c does not count, because Java's HttpClient adds one to
-// ordinary requests.
+// of trivet pool haproxy has the same rule. An offer of HTTP/2 or TLS does not count, because the HTTP clients of
+// Java and Apache add one to ordinary requests.
 func isLongLived(r *http.Request) bool {
-	if upgrade := r.Header.Get("Upgrade"); upgrade != "" && !strings.EqualFold(upgrade, "h2c") {
+	upgrade := strings.ToLower(r.Header.Get("Upgrade"))
+	if upgrade != "" && !strings.HasPrefix(upgrade, "h2") && !strings.HasPrefix(upgrade, "tls/") {
 		return true
 	}
 	return cmp.Or(r.Method, http.MethodGet) == http.MethodGet && strings.HasPrefix(strings.ToLower(r.Header.Get("Accept")), "text/event-stream")

@@ -239,11 +239,11 @@ backend {{.Name}}
     acl may_wait var(txn.may_wait) -m found
     acl owned var(txn.owner) -m found
     acl moving var(txn.owner) -m end :wait
-    # A handover does not wait for WebSockets or event streams. Some clients offer h2c with ordinary requests.
+    # A handover does not wait for WebSockets or event streams. Some clients offer h2c or TLS with ordinary requests.
     acl upgrade req.hdr(upgrade) -m found
-    acl h2c req.hdr(upgrade) -i h2c
+    acl offer req.hdr(upgrade) -i -m beg h2 tls/
     acl events req.fhdr(accept) -i -m beg text/event-stream
-    http-request set-var(txn.long) bool(1) if upgrade !h2c || METH_GET events
+    http-request set-var(txn.long) bool(1) if upgrade !offer || METH_GET events
     acl long var(txn.long) -m found
     http-request track-sc2 var(txn.partition) table {{.Name}}:wait if owned !long !moving || owned !long !may_wait
     # A handover may have begun just before the request was counted.
@@ -260,6 +260,7 @@ backend {{.Name}}
     # so that the retry looks up the owner again.
     http-request disable-l7-retry if keyed
     http-request track-sc1 var(txn.id) table {{.Name}}:route if keyed
+    http-request deny deny_status 502 if { sc1_http_req_cnt gt 4 }
     acl same_owner var(txn.partition),concat(/,txn.partitions),map({{.Map}},none),strcmp(txn.owner) eq 0
     http-after-response set-status 425 if may_wait owned !responded { status 502 } { sc1_http_req_cnt le 3 }
     http-after-response set-status 425 if may_wait owned !responded { status 504 } !same_owner

@@ -91,8 +91,11 @@ func (f *Follower) apply(ctx context.Context, p *followed) (changed bool, err er
 	}
 	to := planSlots(&p.pool, addresses, p.slots, p.idle, p.isLost)
 	commands := commandsFor(p.Name, p.slots, to.slots)
-	if p.holds {
-		commands = append(commands, p.abortHung(to)...)
+	hung := p.hungAddresses(to)
+	if p.holds { // otherwise, their requests would never reach the next owner
+		for _, slot := range slotsAt(to.slots, hung) {
+			commands = append(commands, "shutdown sessions server "+p.Name+"/"+slot)
+		}
 	}
 	wanted := ownersOf(&p.pool, to, p.holds)
 	if err := f.updateMap(ctx, p, p.owners.without(reassigned(p.slots, to.slots))); err != nil {
@@ -106,6 +109,7 @@ func (f *Follower) apply(ctx context.Context, p *followed) (changed bool, err er
 	}
 	for _, t := range f.processes.former {
 		t.updateMap(p, addresses)
+		t.abortRequests(p, hung)
 	}
 	p.recordLost(to)
 	f.logPlan(p, to)
@@ -160,17 +164,26 @@ func (f *Follower) updateMap(ctx context.Context, p *followed, to owners) error 
 	return nil
 }
 
-// abortHung returns commands that abort the requests in flight to instances that have left the pool, and are down
-// or have not responded to a health check. Otherwise, those requests would never reach the next owner. One timeout
-// is enough, because two can take longer than the pool's TTL.
-func (p *followed) abortHung(to plan) (commands []string) {
+// hungAddresses returns the instances that have left the pool with requests in flight, and are down or have not
+// responded to a health check. One timeout is enough, because two can take longer than the pool's TTL.
+func (p *followed) hungAddresses(to plan) (addresses []string) {
 	for _, s := range to.slots {
-		hung := s.health == down || p.silent[s.address]
-		if _, busy := p.lingering[s.address]; busy && hung && s.mode == draining && slices.Contains(to.lingering, s.address) {
-			commands = append(commands, "shutdown sessions server "+p.Name+"/"+s.name)
+		_, busy := p.lingering[s.address]
+		if busy && s.mode == draining && (s.health == down || p.silent[s.address]) && slices.Contains(to.lingering, s.address) {
+			addresses = append(addresses, s.address)
 		}
 	}
-	return commands
+	return addresses
+}
+
+// slotsAt returns the names of the enabled slots that have one of the addresses.
+func slotsAt(slots []server, addresses []string) (names []string) {
+	for _, s := range slots {
+		if s.mode != off && slices.Contains(addresses, s.address) {
+			names = append(names, s.name)
+		}
+	}
+	return names
 }
 
 // isLost reports whether the instance of a now unassigned slot vanished recently and without a drain. It

@@ -13,10 +13,10 @@ func retryingByHeader(s *Settings) {
 	s.Key, s.RetryBroken, s.HealthTimeout = "req.hdr(X-Key)", true, 500*time.Millisecond
 }
 
-// HAProxy may mark a hung owner as down before or after its partition has moved.
+// HAProxy may mark a hung owner as down before or after its partition has moved, and may be reloaded meanwhile.
 func TestRequestsToAHungOwnerAreRetriedAtTheNextOwner(t *testing.T) {
 	t.Parallel()
-	for name, fall := range map[string]string{"down first": "fall 2", "moved first": "fall 1000"} {
+	for name, fall := range map[string]string{"down first": "fall 2", "moved first": "fall 1000", "reloaded": "fall 1000"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := startBalancer(t, retryingByHeader)
@@ -28,8 +28,12 @@ func TestRequestsToAHungOwnerAreRetriedAtTheNextOwner(t *testing.T) {
 			x.hung.Store(true)
 			stuck := b.begin("/", "X-Key", "a", "Idempotency-Key", "k")
 			await(t, x.began)
-			if name == "down first" {
+			switch name {
+			case "down first":
 				f.until(func(r Report) bool { return r.Down["x"] != "" })
+			case "reloaded":
+				f.again()
+				b.replace()
 			}
 			f.say(x.gone(), y.owning("a", 8, "owned"))
 			require.Equal(t, "yy: a body p/67=8 k", await(t, stuck))
@@ -64,8 +68,23 @@ func TestARequestThatAHealthyOwnerAbortsIsRetriedOnlyAFewTimes(t *testing.T) {
 	b := startBalancer(t, retryingByHeader)
 	x := startBackend(t, "x")
 	b.follow().tell(exists, x.key("ready"), x.owning("a", 7, "owned"))
-	require.Contains(t, await(t, b.begin("/abort", "X-Key", "a")), "502")
-	require.LessOrEqual(t, x.aborted.Load(), int32(8))
+	// Leave idle connections between the two passes. On those, HAProxy reports an abort by closing them too.
+	var slow []<-chan string
+	for range 12 {
+		slow = append(slow, b.begin("/slow", "X-Key", "a"))
+		await(t, x.began)
+	}
+	for range slow {
+		x.finish <- struct{}{}
+	}
+	for _, response := range slow {
+		await(t, response)
+	}
+	status, _ := b.get("/", "X-Key", "a")
+	require.Equal(t, "x", status)
+	status, _ = b.get("/abort", "X-Key", "a")
+	require.Contains(t, status, "502")
+	require.EqualValues(t, 4, x.aborted.Load())
 }
 
 func TestTheConfigurationOfRelease07StillRetriesAtTheNextOwner(t *testing.T) {

@@ -142,6 +142,7 @@ func TestAHandoverWaitsForOrdinaryRequestsButNotForEventStreams(t *testing.T) {
 		{"GET", http.Header{"Accept": {"application/json, text/event-stream"}}, true},
 		{"POST", http.Header{"Accept": {"text/event-stream"}}, true},
 		{"POST", http.Header{"Connection": {"Upgrade"}, "Upgrade": {"h2c"}}, true},
+		{"GET", http.Header{"Connection": {"Upgrade"}, "Upgrade": {"TLS/1.2"}}, true},
 	} {
 		f.tell(x.owning("a", 7, "owned"))
 		r, err := http.NewRequestWithContext(t.Context(), c.method, "http://balancer/slow", nil)

@@ -157,3 +157,19 @@ func (t *tracked) updateMap(p *followed, addresses map[string]string) {
 	}
 	old.owners = wanted
 }
+
+// abortRequests aborts a former process's requests to the given addresses, so that they are retried at the next owner.
+// It names each stream, because a process that is stopping refuses commands for a whole server.
+func (t *tracked) abortRequests(p *followed, addresses []string) {
+	slots, holds := p.slotsIn(t)
+	names := slotsAt(slots, addresses)
+	if !holds || len(names) == 0 {
+		return
+	}
+	for line := range strings.Lines(t.query("show sess")) {
+		if slices.ContainsFunc(names, func(slot string) bool { return strings.Contains(line, " be="+p.Name+" srv="+slot+" ") }) {
+			stream, _, _ := strings.Cut(line, ":")
+			t.query("shutdown session " + stream)
+		}
+	}
+}
