@@ -26,13 +26,6 @@ func (m *PoolMember) Drained() bool {
 	return m.drained || m.stopping
 }
 
-// TTL returns how long the instance keeps its partitions without a renewal.
-func (m *PoolMember) TTL() time.Duration {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.ttl
-}
-
 // Handover returns how long the instance may take to release a partition.
 func (m *PoolMember) Handover() time.Duration {
 	m.mu.Lock()

@@ -82,11 +82,10 @@ func (l *poolLife) live(running context.Context) error {
 		if m.Drained() {
 			l.run.say("the instance is drained: run \"trivet pool undrain %s %s\" to return it to service", l.run.pool, l.run.id)
 		}
-		hangTime := l.run.hangTime(m.TTL())
-		hangs := l.awaitHang(joining, hangTime)
+		hangs := l.awaitHang(joining)
 		select {
 		case <-hangs:
-			l.run.say("the command has not responded for %v: removed from the pool until it recovers", hangTime)
+			l.run.say("the command has not responded for %v: removed from the pool until it recovers", l.run.hung)
 			hung, drained = true, m.Drained()
 			l.run.leave(m)
 			continue
@@ -224,35 +223,26 @@ func (l *poolLife) awaitHealthy(ctx context.Context) error {
 	return nil
 }
 
-// hangTime returns how long the command may fail its health checks. By default, a hung command keeps its partitions
-// no longer than a dead one, unless that would cut a single health check short.
-func (r *poolRun) hangTime(ttl time.Duration) time.Duration {
-	if r.hungGiven {
-		return r.hung
-	}
-	return min(r.hung, max(ttl, r.healthTimeout+time.Second))
-}
-
-// awaitHang returns a channel that is closed once the command has failed its health checks for limit. Checking
-// stops when ctx is done, and is disabled if limit is 0.
-func (l *poolLife) awaitHang(ctx context.Context, limit time.Duration) <-chan struct{} {
+// awaitHang returns a channel that is closed once the command has failed its health checks for --hung. Checking
+// stops when ctx is done, and is disabled if --hung is 0.
+func (l *poolLife) awaitHang(ctx context.Context) <-chan struct{} {
 	hangs := make(chan struct{})
-	if limit == 0 {
+	if l.run.hung == 0 {
 		return hangs
 	}
 	go func() {
 		for last := time.Now(); ; {
 			select {
-			case <-time.After(limit / 10):
+			case <-time.After(l.run.hung / 10):
 			case <-ctx.Done():
 				return
 			}
-			check, cancel := context.WithTimeout(ctx, max(limit-time.Since(last), connect.ResponseTimeout))
+			check, cancel := context.WithTimeout(ctx, max(l.run.hung-time.Since(last), connect.ResponseTimeout))
 			err := l.run.checkHealth(check)
 			cancel()
 			if err == nil {
 				last = time.Now()
-			} else if time.Since(last) >= limit {
+			} else if time.Since(last) >= l.run.hung {
 				close(hangs)
 				return
 			}

@@ -60,7 +60,7 @@ this one, CMD is terminated and the exit status is 1.`,
 	flags.IntVar(&r.weight, "weight", 1, "relative share of requests and partitions, 1 to 256")
 	flags.StringVar(&r.zone, "zone", "", "zone label; Go transports prefer instances in their own zone")
 	flags.DurationVar(&r.start, "start", time.Minute, "time limit for CMD to become healthy")
-	flags.DurationVar(&r.hung, "hung", 10*time.Second, "remove CMD from the pool after it is unhealthy for this long, by default sooner if the pool's TTL and --health-timeout are shorter; 0s disables this")
+	flags.DurationVar(&r.hung, "hung", 10*time.Second, "remove CMD from the pool after it is unhealthy for this long; 0s disables this")
 	flags.DurationVar(&r.linger, "linger", 5*time.Second, "time to keep serving during a drain if no load balancer follows the pool")
 	flags.BoolVar(&r.joins, "joins", false, "CMD joins and leaves the pool itself (Pool.Join); only remove it when it dies")
 	flags.DurationVar(&r.drain, "drain", defaultDrain, "time limit for draining before CMD receives the signal, by default at least the pool's handover time plus 20s")
@@ -70,7 +70,7 @@ this one, CMD is terminated and the exit status is 1.`,
 		if err := r.check(args[0]); err != nil {
 			return err
 		}
-		r.drainGiven, r.hungGiven = flags.Changed("drain"), flags.Changed("hung")
+		r.drainGiven = flags.Changed("drain")
 		program, err := exec.LookPath(args[1])
 		if err != nil {
 			return cli.Failf(cli.ExitUsage, "%v", err)
@@ -102,7 +102,7 @@ type poolRun struct {
 	client                          *client.Client
 	pool, id, address, zone, health string
 	weight                          int
-	joins, drainGiven, hungGiven    bool
+	joins, drainGiven               bool
 	start, hung, linger             time.Duration
 	drain, timeout, healthTimeout   time.Duration
 }
