@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"strings"
 
 	"trivet/internal/jsondoc"
 	"trivet/trivetpb"
@@ -50,6 +51,8 @@ func (def *indexDefinition) typeAdvice(text []byte) string {
 		switch found, fix := describeMismatch(f, value); {
 		case isArray && def.each < 0, fix == "": // in the first case, whyOmitted has already suggested Each
 			return ""
+		case value[0] == '[' && def.each >= 0 && def.each != i: // only one field may have Each
+			return ""
 		default:
 			return fmt.Sprintf(", but is %s: to index such values, %s", found, fix)
 		}
@@ -67,7 +70,9 @@ func describeMismatch(f *trivetpb.IndexField, value []byte) (found, fix string) 
 	case '[':
 		for first := range jsondoc.Elements(value) {
 			kind, fieldType := scalarType(first)
-			if _, fits := appendValue(nil, f, first); fits || kind == "" {
+			proposed := &trivetpb.IndexField{Type: trivetpb.IndexField_Type(trivetpb.IndexField_Type_value[strings.ToUpper(fieldType)])}
+			_, fitsNow := appendValue(nil, f, first)
+			if _, wouldFit := encodeElements(proposed, value); fitsNow || kind == "" || !wouldFit {
 				break
 			}
 			return "an array with " + kind, recreate + `with "each" and the type ` + fieldType + " for that field"

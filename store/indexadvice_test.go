@@ -25,6 +25,8 @@ func TestReportOfAnIndexWithTheWrongTypeNamesTheFix(t *testing.T) {
 		{each, `[7]`, `but is an array with a number: .* the type decimal`},
 		{each, `"a"`, `but is a string: .* without "each"`},
 		{each, `["a",7]`, `each a string$`},
+		{each, `[7,"a"]`, `each a string$`},
+		{each, `[true]`, `but is an array with a boolean: .* the type boolean`},
 	} {
 		s := dataStore(t)
 		apply(t, s, levelEntry(levelIndexOptions))
@@ -35,4 +37,15 @@ func TestReportOfAnIndexWithTheWrongTypeNamesTheFix(t *testing.T) {
 		require.Len(t, r.Skipped, 1, c.value)
 		require.Regexp(t, `^field "/v" .*`+c.want, r.Skipped[0].Reason)
 	}
+}
+
+func TestReportDoesNotRecommendEachForASecondField(t *testing.T) {
+	s := dataStore(t)
+	apply(t, s, levelEntry(levelIndexOptions))
+	do(t, s, putOp("d/1", `{"tags":["a"],"v":[7]}`))
+	fields := []*trivetpb.IndexField{{Field: "/tags", Each: true}, {Field: "/v"}}
+	fine(t, s, 0, createIndex(&trivetpb.IndexSpec{Name: "v", Prefix: []byte("d/"), Fields: fields}))
+	r, err := view(t, s, 0).ReportIndex(t.Context(), "v", 1)
+	require.NoError(t, err)
+	require.NotContains(t, r.Skipped[0].Reason, `"each"`)
 }
