@@ -244,7 +244,7 @@ func reply(w http.ResponseWriter, v any, err error) {
 		json.NewEncoder(w).Encode(v)
 	case errors.Is(err, client.ErrGuardFailed):
 		w.Header().Set("Retry-After", "1")
-		fail(w, http.StatusServiceUnavailable, "nothing was done, another instance has the cart now: try again")
+		fail(w, http.StatusServiceUnavailable, "another instance has the cart now: try again, with the same Idempotency-Key")
 	case errors.Is(err, client.ErrNotFound):
 		fail(w, http.StatusNotFound, "not found")
 	case errors.Is(err, client.ErrBadRequest), errors.Is(err, client.ErrTooLarge):
@@ -254,7 +254,8 @@ func reply(w http.ResponseWriter, v any, err error) {
 		fail(w, http.StatusGatewayTimeout, "it may have been done, look before trying again without an Idempotency-Key: "+err.Error())
 	case errors.Is(err, client.ErrUnavailable):
 		w.Header().Set("Retry-After", "1")
-		fail(w, http.StatusServiceUnavailable, "nothing was done, try again: "+err.Error())
+		// This attempt did nothing, but a balancer may have sent an earlier one to another instance.
+		fail(w, http.StatusServiceUnavailable, "try again, with the same Idempotency-Key: "+err.Error())
 	default:
 		fail(w, http.StatusInternalServerError, err.Error())
 	}
