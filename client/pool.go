@@ -176,6 +176,7 @@ func (c *Client) Pools(ctx context.Context) ([]PoolInfo, error) {
 func (p *Pool) Create(ctx context.Context, s PoolSettings) (PoolInfo, error) {
 	r := p.request("create", http.MethodPut, "")
 	r.write, r.idempotent = true, true
+	p.c.warnIfUnitless(s.TTL)
 	fields := map[string]any{}
 	for _, d := range []struct {
 		name  string

@@ -54,6 +54,7 @@ func (p *Pool) putFollower(ctx context.Context, id string, report FollowerReport
 	if e := checkTTL(r.op, ttl); e != nil {
 		return e
 	}
+	p.c.warnIfUnitless(ttl)
 	r.setJSON(struct {
 		FollowerReport
 		TTL string `json:"ttl"`
