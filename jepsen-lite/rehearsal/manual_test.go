@@ -63,7 +63,7 @@ var (
 	certSwitchCA = from("security.md", "trivet cert renew /etc/trivet/certs --authority new/n1")
 
 	saveSnapshot    = from("upgrade.md", "trivet snapshot save before-upgrade.snapshot")
-	holdLevel       = from("upgrade.md", "TRIVET_HOLD_LEVEL=9")
+	holdLevel       = from("upgrade.md", "TRIVET_HOLD_LEVEL=10")
 	clusterFinalize = from("upgrade.md", "trivet cluster finalize")
 
 	clusterList = from("kubernetes.md", "trivet cluster list")
