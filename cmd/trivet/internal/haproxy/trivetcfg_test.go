@@ -43,6 +43,8 @@ type memberProxy struct {
 	arrived atomic.Int32
 	// release lets the requests for the keys "held" and "streamed" finish.
 	release chan struct{}
+	// beforeHandshake, if set, runs when HAProxy opens a connection to a member for a request.
+	beforeHandshake atomic.Pointer[func()]
 }
 
 type proxyOptions struct {
@@ -50,6 +52,10 @@ type proxyOptions struct {
 	deadMembers int
 	// burst is TRIVET_BURST, or 0 for its default.
 	burst int
+	// keepRetries keeps the published retries and connect timeouts.
+	keepRetries bool
+	// edits are pairs of old and new text, which are replaced in the configuration last.
+	edits []string
 }
 
 func (p *memberProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -89,8 +95,12 @@ func startMemberProxy(t *testing.T, options proxyOptions) *memberProxy {
 	config := fmt.Sprintf("global\n stats socket %s/stats\n maxconn 1000\n max-spread-checks 1ms\n%s", dir, published)
 	config = strings.NewReplacer("/etc/haproxy", dir, "bind :7070", "bind fd@3").Replace(config)
 	// No timer may fire on a slow machine, and no retry may hide the choice of a dead member.
-	config = regexp.MustCompile(`(timeout (connect|check|queue)| inter|wait-for-body time) \d+m?s`).ReplaceAllString(config, "$1 5m")
-	config = regexp.MustCompile(`retries \d+`).ReplaceAllString(config, "retries 0")
+	config = regexp.MustCompile(`(timeout (check|queue)| inter|wait-for-body time) \d+m?s`).ReplaceAllString(config, "$1 5m")
+	if !options.keepRetries {
+		config = regexp.MustCompile(`timeout connect \d+m?s`).ReplaceAllString(config, "timeout connect 5m")
+		config = regexp.MustCompile(`retries \d+`).ReplaceAllString(config, "retries 0")
+	}
+	config = strings.NewReplacer(options.edits...).Replace(config)
 	for i := range 3 {
 		address := "127.0.0.1:1"
 		if i >= options.deadMembers {
@@ -126,6 +136,12 @@ func startMemberProxy(t *testing.T, options proxyOptions) *memberProxy {
 func (p *memberProxy) startMember() string {
 	member := httptest.NewUnstartedServer(p)
 	member.Config.ErrorLog = log.New(io.Discard, "", 0)
+	member.TLS = &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if hook := p.beforeHandshake.Load(); hook != nil && !slices.Contains(hello.SupportedProtos, "trivet-health") {
+			(*hook)()
+		}
+		return nil, nil
+	}}
 	member.StartTLS()
 	p.t.Cleanup(member.Close)
 	key, err := x509.MarshalPKCS8PrivateKey(member.TLS.Certificates[0].PrivateKey)
@@ -164,10 +180,16 @@ func (p *memberProxy) stats(prefix, column string) (cells []string) {
 	return cells
 }
 
-func (p *memberProxy) queued() int {
-	n, _ := strconv.Atoi(strings.Join(p.stats("trivet-data/BACKEND", "qcur"), ""))
+// counter returns a number from one row of HAProxy's statistics.
+func (p *memberProxy) counter(row, column string) int {
+	n, _ := strconv.Atoi(strings.Join(p.stats(row, column), ""))
 	return n
 }
+
+func (p *memberProxy) queued() int { return p.counter("trivet-data/BACKEND", "qcur") }
+
+// singleThread is an edit that makes HAProxy handle its timers and sockets in order.
+var singleThread = []string{" maxconn 1000\n", " maxconn 1000\n nbthread 1\n"}
 
 // send sends the beginning of a request on a new connection. rest follows the Host header.
 func (p *memberProxy) send(methodAndTarget, rest string) *tls.Conn {
