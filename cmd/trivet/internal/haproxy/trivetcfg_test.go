@@ -33,6 +33,9 @@ import (
 // crowd exceeds the number of requests that trivet.cfg lets through to three members at once.
 const crowd = 250
 
+// streamedWatch is the target of a watch that the members keep open.
+const streamedWatch = "/v1/watch?key=streamed"
+
 // memberProxy is HAProxy with trivet.cfg, and the handler of its members.
 type memberProxy struct {
 	t *testing.T
@@ -43,6 +46,8 @@ type memberProxy struct {
 	arrived atomic.Int32
 	// release lets the requests for the keys "held" and "streamed" finish.
 	release chan struct{}
+	// watches receives the member's side of each streamedWatch, after its header is sent.
+	watches chan http.ResponseWriter
 	// beforeHandshake, if set, runs when HAProxy opens a connection to a member for a request.
 	beforeHandshake atomic.Pointer[func()]
 }
@@ -59,6 +64,12 @@ type proxyOptions struct {
 }
 
 func (p *memberProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.RequestURI() == streamedWatch {
+		w.(http.Flusher).Flush()
+		p.watches <- w
+		<-r.Context().Done()
+		return
+	}
 	key, isKey := strings.CutPrefix(r.URL.Path, "/v1/kv/")
 	if !isKey {
 		if r.URL.Path == "/readyz" && p.noQuorum {
@@ -88,11 +99,11 @@ func startMemberProxy(t *testing.T, options proxyOptions) *memberProxy {
 	dir, err := os.MkdirTemp("", "haproxy") // t.TempDir is too long for a socket's path
 	require.NoError(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	p := &memberProxy{t: t, proxyOptions: options, dir: dir, release: make(chan struct{})}
+	p := &memberProxy{t: t, proxyOptions: options, dir: dir, release: make(chan struct{}), watches: make(chan http.ResponseWriter, crowd)}
 
 	published, err := os.ReadFile("../../../../deploy/haproxy/trivet.cfg")
 	require.NoError(t, err)
-	config := fmt.Sprintf("global\n stats socket %s/stats\n maxconn 1000\n max-spread-checks 1ms\n%s", dir, published)
+	config := fmt.Sprintf("global\n stats socket %s/stats level admin\n maxconn 1000\n max-spread-checks 1ms\n%s", dir, published)
 	config = strings.NewReplacer("/etc/haproxy", dir, "bind :7070", "bind fd@3").Replace(config)
 	// No timer may fire on a slow machine, and no retry may hide the choice of a dead member.
 	config = regexp.MustCompile(`(timeout (check|queue)| inter|wait-for-body time) \d+m?s`).ReplaceAllString(config, "$1 5m")
