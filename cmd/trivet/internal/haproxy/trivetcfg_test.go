@@ -57,6 +57,8 @@ type proxyOptions struct {
 	deadMembers int
 	// burst is TRIVET_BURST, or 0 for its default.
 	burst int
+	// plain removes TLS between the callers and HAProxy.
+	plain bool
 	// keepRetries keeps the published retries and connect timeouts.
 	keepRetries bool
 	// edits are pairs of old and new text, which are replaced in the configuration last.
@@ -110,6 +112,9 @@ func startMemberProxy(t *testing.T, options proxyOptions) *memberProxy {
 	if !options.keepRetries {
 		config = regexp.MustCompile(`timeout connect \d+m?s`).ReplaceAllString(config, "timeout connect 5m")
 		config = regexp.MustCompile(`retries \d+`).ReplaceAllString(config, "retries 0")
+	}
+	if options.plain {
+		config = regexp.MustCompile(` ssl crt .*`).ReplaceAllString(config, "")
 	}
 	config = strings.NewReplacer(options.edits...).Replace(config)
 	for i := range 3 {
