@@ -23,7 +23,8 @@ func writeAdapters(ctx context.Context, c *client.Client) {
 		check(sessions.CommitCtx(ctx, token, []byte("cart\xff"), time.Now().Add(time.Hour)))
 	}
 	check(sessions.DeleteCtx(ctx, "ended"))
-	schedule(ctx, c)
+	for schedule(ctx, c) == 0 {
+	}
 }
 
 // readAdapters checks that the logout still holds, and that the schedule does not enqueue its period again.
@@ -33,16 +34,15 @@ func readAdapters(ctx context.Context, c *client.Client) {
 	if all := must(sessions.AllCtx(ctx)); len(all) != 1 || string(all["kept"]) != "cart\xff" {
 		panic(fmt.Sprintf("the sessions are %q", all))
 	}
-	schedule(ctx, c)
+	if jobs := schedule(ctx, c); jobs != 1 {
+		panic(fmt.Sprintf("the schedule has enqueued %d jobs in one period", jobs))
+	}
 }
 
-// schedule runs a schedule for two seconds, and checks that its queue then has one job. The period began in 1970, and
-// lasts for a century.
-func schedule(ctx context.Context, c *client.Client) {
+// schedule runs a schedule for two seconds, and returns the number of its jobs. The current period ends in 2069.
+func schedule(ctx context.Context, c *client.Client) int {
 	running, stop := context.WithTimeout(ctx, 2*time.Second)
 	defer stop()
-	check(c.Queue("report").Every(running, 100*365*24*time.Hour))
-	if info := must(c.Queue("report").Info(ctx)); info.Ready != 1 {
-		panic(fmt.Sprintf("the schedule has enqueued %d jobs", info.Ready))
-	}
+	check(c.Queue("report").Every(running, 50*365*24*time.Hour))
+	return int(must(c.Queue("report").Info(ctx)).Ready)
 }
