@@ -14,8 +14,9 @@ const defaultMaxLag = 1000
 // Ready returns the reasons why the member cannot serve requests, or nil if it can. Among other conditions, a
 // ready member knows a leader and can reach it, lags by at most maxLag committed entries (1,000 if maxLag is
 // 0), is not much slower than a healthy quorum, is not receiving or loading a snapshot, and is not stopping.
-// Unless maxLag exceeds 1,000, it has also applied all that was committed at its start, and applies entries
-// about as soon as a quorum does. Without a leader, the reasons include rejections by peers.
+// A leader is not ready while its entries reach no quorum, nor just after it has stepped down for that reason.
+// Unless maxLag exceeds 1,000, a ready member has also applied all that was committed at its start, and
+// applies entries about as soon as a quorum does. Without a leader, the reasons include rejections by peers.
 func (n *Node) Ready(maxLag uint64) []string {
 	reasons, _ := n.Readiness(maxLag)
 	return reasons
@@ -47,6 +48,9 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 	}
 	if n.loops.unready.Load() {
 		add("the member is stuck", ": it stores or applies no entries, although other voters can")
+	}
+	if n.transport.ReachesNoQuorum() {
+		add("its entries do not reach a quorum", "")
 	}
 	if slow != nil {
 		add("the member is slow", ": "+slow.String())

@@ -13,8 +13,8 @@ import (
 	"trivet/raftnode/internal/raftconf"
 )
 
-// followers records the progress of replication to each follower. It guides heartbeats, campaigns, compaction
-// and the size of requests, but no commit depends on it.
+// followers records the progress of replication to each follower. It guides heartbeats, campaigns, readiness,
+// compaction and the size of requests, but no commit depends on it.
 type followers struct {
 	mu   sync.Mutex
 	term uint64
@@ -88,6 +88,36 @@ func (t *Transport) failedAsLeader() bool {
 		}
 	}
 	return unreached > len(voters)/2
+}
+
+// ReachesNoQuorum reports whether this member's entries are stalled at so many voters that the rest are no quorum.
+// A follower counts after half of the timeout without progress, so that a load balancer drops the leader before
+// it steps down. It still counts for a timeout after a heartbeat was withheld from it, because a former leader
+// receives its successor's heartbeats even if entries do not reach it either.
+func (t *Transport) ReachesNoQuorum() bool {
+	configuration := t.Configuration.Load()
+	if configuration == nil {
+		return false
+	}
+	voters, stalled := raftconf.Voters((*configuration)()), 0
+	for _, id := range voters {
+		if t.stalled(id) {
+			stalled++
+		}
+	}
+	return stalled > 0 && len(voters)-stalled <= len(voters)/2
+}
+
+// stalled reports whether a follower counts for ReachesNoQuorum, by its record of the last term that this member led.
+func (t *Transport) stalled(id string) bool {
+	limit := t.appends.timeout / 2
+	if t.Patience != nil {
+		limit = max(limit, t.Patience(id)) // an overload delays progress notices as much as heartbeats
+	}
+	t.followers.mu.Lock()
+	defer t.followers.mu.Unlock()
+	f := t.followers.by[raft.ServerID(id)]
+	return f != nil && (!f.heard.IsZero() && time.Since(f.heard) > limit || time.Since(f.withheld) < t.appends.timeout)
 }
 
 // Abdicate gives up leadership of a term without choosing a successor. The member sends no more heartbeats or
