@@ -3,10 +3,12 @@ package httpapi
 import (
 	"bufio"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -122,5 +124,79 @@ func TestWriteThatTimedOutInTheSocketBufferIsNotApplied(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// The kernel measures the wait, so this test sleeps. The wait is far shorter than the requests' timeout.
+func TestWriteThatWaitedInTheSocketBufferIsDroppedOnlyIfItsClientLeft(t *testing.T) {
+	serverTLS, clientTLS := withTLS(t)
+	var all sync.WaitGroup
+	defer all.Wait()
+	for path, cfg := range map[string]Config{
+		"fast path": {}, "net/http": {DisableFastPath: true},
+		"fast path, TLS": {TLS: serverTLS}, "net/http, TLS": {TLS: serverTLS, DisableFastPath: true},
+	} {
+		for name, client := range map[string]struct {
+			bytes  int
+			then   func(*net.TCPConn) error
+			served bool
+		}{
+			"waits":                     {2, func(*net.TCPConn) error { return nil }, true},
+			"closes its sending half":   {2, (*net.TCPConn).CloseWrite, true},
+			"closes":                    {2, (*net.TCPConn).Close, false},
+			"closes after a large body": {200 << 10, (*net.TCPConn).Close, false}, // more than the receive window
+			"resets":                    {2, func(c *net.TCPConn) error { return errors.Join(c.SetLinger(0), c.Close()) }, false},
+		} {
+			all.Go(func() {
+				t.Run(path+"/"+name, func(t *testing.T) {
+					node := &hangingNode{soloNode: newSoloNode()}
+					admin := node.withToken(t, 1, &trivetpb.APIToken{Name: "admin", Admin: true})
+					srv, err := New(node, cfg)
+					require.NoError(t, err)
+					defer srv.Close()
+					ln, err := net.Listen("tcp", "127.0.0.1:0")
+					require.NoError(t, err)
+					go srv.Serve(ln)
+					socket, err := net.DialTCP("tcp", nil, ln.Addr().(*net.TCPAddr))
+					require.NoError(t, err)
+					defer socket.Close()
+					require.NoError(t, socket.SetWriteBuffer(1<<20)) // no write may block while the member hangs
+					var nc net.Conn = socket
+					if cfg.TLS != nil {
+						config := clientTLS.Clone()
+						config.ServerName = "127.0.0.1"
+						nc = tls.Client(nc, config)
+					}
+					in := bufio.NewReader(nc)
+					put := func(key string, bytes int) {
+						_, err := fmt.Fprintf(nc, "PUT /v1/kv/%s?timeout=1m HTTP/1.1\r\nHost: localhost\r\n%s\r\nContent-Length: %d\r\n\r\n%s",
+							key, admin, bytes, strings.Repeat("x", bytes))
+						require.NoError(t, err)
+					}
+					requireCreated := func() {
+						resp, err := http.ReadResponse(in, nil)
+						require.NoError(t, err)
+						body, err := io.ReadAll(resp.Body)
+						require.NoError(t, err)
+						require.Equal(t, http.StatusCreated, resp.StatusCode, string(body))
+					}
+					put("first", 2)
+					requireCreated()
+
+					node.hang.Lock()
+					put("k", client.bytes)
+					err = client.then(socket)
+					time.Sleep(3 * listen.StaleAfter)
+					node.hang.Unlock()
+					require.NoError(t, err)
+					if client.served {
+						requireCreated()
+					}
+					require.NoError(t, srv.Shutdown(t.Context())) // waits for the request
+					_, applied, _ := node.data.Get([]byte("k"))
+					require.Equal(t, client.served, applied)
+				})
+			})
+		}
 	}
 }

@@ -88,7 +88,7 @@ func newHTTPMetrics(s *Server) *httpMetrics {
 		}, []string{"reason"}),
 		late: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "trivet_http_late_requests_total",
-			Help: "Requests rejected because they waited unread for longer than their timeout.",
+			Help: "Requests rejected because they waited unread for longer than their timeout, or until their client had left.",
 		}),
 		frames: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "trivet_watch_frames_total",

@@ -9,19 +9,42 @@ import (
 
 // queuedState returns the time since a new connection last received data, and whether the client has closed it.
 func queuedState(nc net.Conn) (waited time.Duration, closed bool) {
+	info := tcpInfo(nc)
+	if info == nil { // the connection is served
+		return 0, false
+	}
+	return time.Duration(info.Last_data_recv) * time.Millisecond, info.State == unix.BPF_TCP_CLOSE_WAIT || info.State == unix.BPF_TCP_CLOSE
+}
+
+// awaitAcknowledgment reports whether the client acknowledges all written bytes within limit, instead of
+// resetting the connection. It polls, because the kernel signals no acknowledgments.
+func awaitAcknowledgment(nc net.Conn, limit time.Duration) bool {
+	for end := time.Now().Add(limit); ; time.Sleep(time.Millisecond) {
+		switch info := tcpInfo(nc); {
+		case info == nil || info.State == unix.BPF_TCP_CLOSE:
+			return false
+		case info.Unacked == 0 && info.Notsent_bytes == 0:
+			return true
+		case time.Now().After(end):
+			return false
+		}
+	}
+}
+
+// tcpInfo returns the kernel's state of a TCP connection, or nil after any error.
+func tcpInfo(nc net.Conn) (info *unix.TCPInfo) {
 	tcp, ok := nc.(*net.TCPConn)
 	if !ok {
-		return 0, false
+		return nil
 	}
 	raw, err := tcp.SyscallConn()
 	if err != nil {
-		return 0, false
+		return nil
 	}
-	_ = raw.Control(func(fd uintptr) { // on any error, the connection is served
-		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			waited = time.Duration(info.Last_data_recv) * time.Millisecond
-			closed = info.State == unix.BPF_TCP_CLOSE_WAIT || info.State == unix.BPF_TCP_CLOSE
+	_ = raw.Control(func(fd uintptr) {
+		if got, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+			info = got
 		}
 	})
-	return waited, closed
+	return info
 }

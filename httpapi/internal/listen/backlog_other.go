@@ -8,3 +8,5 @@ import (
 )
 
 func queuedState(net.Conn) (waited time.Duration, closed bool) { return 0, false }
+
+func awaitAcknowledgment(net.Conn, time.Duration) bool { return true }

@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"trivet/internal/tlsconn"
 )
 
 // Conn is one connection of a listener. net/http responds to requests that it cannot parse by itself,
@@ -20,6 +18,9 @@ type Conn struct {
 	// unread is the earliest time, relative to accepted, from which the next request counts as waiting unread;
 	// 0 if unknown. It lets WaitedUnread skip its system call on a busy connection.
 	unread atomic.Int64
+	// stale is set from when WaitedUnread finds a wait until the request ends. The rest of a large body, and the
+	// close behind it, arrive only once the member reads again, and then show no wait.
+	stale atomic.Bool
 	// overLimit is set if the connection was accepted beyond Config.MaxConns.
 	overLimit bool
 	share     connShare
@@ -34,6 +35,9 @@ type Conn struct {
 	// tell the handler's bytes from net/http's own responses. Only the goroutine that serves the
 	// connection uses it. Over HTTP/2 it is never set.
 	responding bool
+	// sentAhead is set from when Abandoned sends the start of a response until the rest follows. Like
+	// responding, it belongs to the goroutine that serves the connection, and is never set over HTTP/2.
+	sentAhead bool
 	// http2 is set from the first HTTP/2 request on. Everything that is written then is a frame,
 	// and a single write can begin in the middle of a value, so it may look like one of net/http's
 	// own responses and must not be replaced.
@@ -119,6 +123,11 @@ func (c *Conn) CloseWrite() error {
 // Write writes p to the connection. The exception is net/http's own error response to a request that it could
 // not parse, which arrives in one write, outside any handler: Write sends Config.ErrorResponse in its place.
 func (c *Conn) Write(p []byte) (int, error) {
+	if c.sentAhead && len(p) > 0 {
+		sent := c.takeSentAhead()
+		n, err := c.Write(p[sent:])
+		return sent + n, err
+	}
 	if c.corked != nil {
 		return c.writeCorked(p)
 	}
@@ -173,29 +182,29 @@ func (c *Conn) EndRequest(r *http.Request, start time.Time, took time.Duration, 
 	if r.ProtoMajor == 1 {
 		c.unread.Store(int64(start.Sub(c.accepted) + took))
 	}
+	c.stale.Store(false)
 	if short {
 		c.srv.overload.count(r, took)
 	}
 }
 
-// WaitedUnread reports whether the kernel held the current request for longer than both timeout and StaleAfter,
-// and if so, for at least how long. Only Linux can tell.
-func (c *Conn) WaitedUnread(timeout time.Duration) (waited time.Duration, late bool) {
-	// A very short timeout must not turn the kernel's coarse clock or a busy CPU into rejections.
-	limit := max(timeout, StaleAfter)
-	now := c.Age()
-	if since := time.Duration(c.unread.Load()); since != 0 && now-since <= limit {
-		return 0, false
+// WaitedUnread returns for at least how long the kernel held the current request, or 0 unless that exceeds
+// StaleAfter. A shorter wait may be due to the kernel's coarse clock or a busy CPU. Only Linux can tell.
+func (c *Conn) WaitedUnread() time.Duration {
+	now, since := c.Age(), time.Duration(c.unread.Load())
+	if since != 0 && now-since <= StaleAfter {
+		return 0
 	}
-	socket := c.Conn
-	if secured, ok := socket.(*tlsconn.Conn); ok {
-		socket = secured.Below()
+	waited, _ := queuedState(c.socket())
+	if since != 0 {
+		waited = min(waited, now-since)
 	}
-	if waited, _ = queuedState(socket); waited > limit {
-		return waited, true
+	if waited > StaleAfter {
+		c.stale.Store(true)
+		return waited
 	}
 	c.unread.Store(int64(now - waited))
-	return 0, false
+	return 0
 }
 
 // connState is called by net/http. A connection that becomes idle has sent its response.

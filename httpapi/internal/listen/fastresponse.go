@@ -55,7 +55,7 @@ func (s *FastConn) WriteHead(status int, fields []Field, start time.Time) {
 	}
 	cut := !a.close && !a.fullDuplex && !s.body.discard()
 	a.close = a.close || cut
-	b := append(a.buf.b, "HTTP/1.1 "...)
+	b := append(a.buf.b, "HTTP/1.1 "[s.conn.takeSentAhead():]...)
 	b = strconv.AppendInt(b, int64(status), 10)
 	b = append(append(b, ' '), http.StatusText(status)...)
 	b = append(append(b, "\r\nDate: "...), a.date.at(start)...)
