@@ -74,12 +74,7 @@ func (f *process) awaitEnd(ctx context.Context, node *raftnode.Node, server *htt
 			return errJoinsInstead
 		}
 		if errors.Is(node.Err(), raftnode.ErrRemoved) {
-			// Keep serving briefly, so that clients can fetch the member list. They may know none of the
-			// remaining members.
-			select {
-			case <-time.After(time.Second):
-			case <-f.signals:
-			}
+			lingerAfterRemoval(f.shutdownDelay, f.signals)
 			// This member may be serving the request that removed it, so let that response go out.
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			_ = server.Shutdown(ctx)
@@ -91,7 +86,7 @@ func (f *process) awaitEnd(ctx context.Context, node *raftnode.Node, server *htt
 		return errors.Join(err, node.Close(context.Background()))
 	}
 	cli.Notify("STOPPING=1", cli.StatusLine("stopping"))
-	stopped := make(chan struct{})
+	stopped, delayed := make(chan struct{}), time.After(f.shutdownDelay)
 	go func() {
 		defer close(stopped)
 		f.stop(f.log, server, node, f.shutdownDelay)
@@ -102,6 +97,9 @@ func (f *process) awaitEnd(ctx context.Context, node *raftnode.Node, server *htt
 	case <-f.signals:
 		return fmt.Errorf("shutdown of member %s was aborted by a second signal", f.id)
 	case <-node.Failed():
+		if errors.Is(node.Err(), raftnode.ErrRemoved) {
+			awaitUnlessSignalled(delayed, f.signals)
+		}
 		return fmt.Errorf("member %s failed while it was stopping: %w", f.id, node.Err())
 	}
 	f.log.Info("stopped", "node", f.id)

@@ -82,8 +82,8 @@ non-loopback address requires --certs or --insecure.
 On SIGTERM or SIGINT, the member reports draining on /readyz, transfers
 leadership, closes each connection after its next response, finishes in-flight
 requests and exits with status 0. With --shutdown-delay, it keeps serving until
-load balancers have noticed. A second signal stops it immediately. SIGHUP
-reopens the audit log.
+load balancers have noticed. A removed member also waits that long before it
+exits. A second signal stops it immediately. SIGHUP reopens the audit log.
 
 If startup fails, it prints the file, address or flag at fault and exits with
 status 1. If restarting cannot help, because the member was removed or the data
