@@ -57,6 +57,7 @@ type Node struct {
 	witness      *witness
 	accusations  accusations
 	moves        moveProbes
+	callers      callers
 	successor    successorSearch
 	duplicates   duplicateClusters
 	introduce    introductions

@@ -17,6 +17,9 @@ const defaultMaxLag = 1000
 // A leader is not ready while its entries reach no quorum, nor just after it has stepped down for that reason.
 // Unless maxLag exceeds 1,000, a ready member has also applied all that was committed at its start, and
 // applies entries about as soon as a quorum does. Without a leader, the reasons include rejections by peers.
+//
+// A voter that follows is also not ready until each other voter that serves has connected to it since its start,
+// so that any one member can be stopped while all are ready.
 func (n *Node) Ready(maxLag uint64) []string {
 	reasons, _ := n.Readiness(maxLag)
 	return reasons
@@ -25,7 +28,15 @@ func (n *Node) Ready(maxLag uint64) []string {
 // Readiness returns the reasons of Ready, and a version of them for unauthenticated callers that
 // names no member, address or file.
 func (n *Node) Readiness(maxLag uint64) (reasons, public []string) {
-	return n.readinessWith(maxLag, n.health.Verdict(), n.health.Behind())
+	if reasons, public = n.readinessWith(maxLag, n.health.Verdict(), n.health.Behind()); len(reasons) > 0 {
+		return reasons, public
+	}
+	// This reason is not part of the health report, because the member can serve, and its peers' waits depend on that report.
+	if ids := n.awaitedVoters(); len(ids) > 0 {
+		const cause = "waiting for other voters to connect after a start"
+		return []string{cause + ": " + strings.Join(ids, ", ")}, []string{cause}
+	}
+	return nil, nil
 }
 
 func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reasons, public []string) {

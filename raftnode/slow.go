@@ -41,6 +41,7 @@ func (n *Node) judgeHealth() {
 	clients, probers := peer.NewClients(n.port), map[string]context.CancelFunc{}
 	ticked := make(chan struct{}, 1)
 	n.spawn(func() { n.runTrials(ticked) })
+	n.keepProbers(clients, probers) // readiness needs the voters' reports before the first tick (callers.go)
 	var cpuLimit float64
 	var was *health.Verdict
 	for tick, usage := 0, newCPUMeter(); n.sampleCPU(); tick++ {

@@ -228,6 +228,14 @@ func (j *Judge) healthyPeers(delay time.Duration, except string) (reports []*tri
 	return reports
 }
 
+// Serving reports whether another voter has recently reported that it is serving.
+func (j *Judge) Serving(id string) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	l := j.links[id]
+	return l != nil && l.report.Serving
+}
+
 // ProbeOften reports whether any voter has just seen a stall. All voters then probe at the same higher rate, so
 // that their measurements are comparable.
 func (j *Judge) ProbeOften() bool {
