@@ -18,8 +18,8 @@ const defaultMaxLag = 1000
 // Unless maxLag exceeds 1,000, a ready member has also applied all that was committed at its start, and
 // applies entries about as soon as a quorum does. Without a leader, the reasons include rejections by peers.
 //
-// A voter that follows is also not ready until each other voter that serves has connected to it since its start,
-// so that any one member can be stopped while all are ready.
+// For up to 45 seconds after its start, a voter that follows is also not ready until every other serving voter has
+// connected to it. That keeps a rollout from stopping the leader while a DNS cache holds this member's old address.
 func (n *Node) Ready(maxLag uint64) []string {
 	reasons, _ := n.Readiness(maxLag)
 	return reasons

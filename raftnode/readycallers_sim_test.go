@@ -108,3 +108,23 @@ func TestSimHealthyVotersDoNotWaitForConnections(t *testing.T) {
 		}
 	})
 }
+
+// A firewall that lets n1 call only the leader would otherwise keep every other follower unready after a rollout.
+func TestSimRestartedVotersStopWaitingForAVoterThatNeverConnects(t *testing.T) {
+	var stale staleNames
+	runSim(t, 5, stale.configure, func(s *sim) {
+		s.makeLead(s.node("n2"))
+		s.settle()
+		blocked := []string{"n3", "n4", "n5"}
+		stale.set(blocked...)
+		for _, id := range blocked {
+			s.crash(id)
+			s.start(id)
+			s.converge()
+		}
+		time.Sleep(maxCallerWait) // virtual
+		for _, n := range s.up() {
+			require.Empty(s.t, n.Ready(0), n.ID())
+		}
+	})
+}
