@@ -118,3 +118,35 @@ func TestSimOneBadFollowerDoesNotMakeTheLeaderUnready(t *testing.T) {
 		})
 	}
 }
+
+func TestSimLeaderStaysReadyWhileAllDisksAreSlow(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.settle()
+		leader := s.leader()
+		for _, id := range s.ids {
+			s.delaySyncs(id, leader.cfg.Timing.RPC*3/4)
+			defer s.delaySyncs(id, 0)
+		}
+		var writes sync.WaitGroup
+		defer writes.Wait()
+		writes.Go(func() { s.writeFor(6 * time.Second) })
+		pollFor(6*time.Second, func() { require.Empty(s.t, leader.Ready(0)) })
+	})
+}
+
+func TestSimOverloadedLeaderWaitsLongerForProgress(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.settle()
+		leader, timeout := s.leader(), TimingLAN.RPC
+		s.net.Shape(leader.ID(), memnet.Shape{MTU: 1400})
+		simPut(leader, "large", newRandom(1).noise(2000), time.Millisecond)
+		overload := func() { leader.health.Woke(30*time.Millisecond, 1) } // too short a delay for a verdict of slowness
+		pollFor(timeout*7/8, func() {
+			overload()
+			require.Empty(s.t, leader.Ready(0))
+		})
+		pollFor(timeout/4, overload)
+		_, public := leader.Readiness(0)
+		require.Equal(s.t, []string{"its entries do not reach a quorum"}, public)
+	})
+}

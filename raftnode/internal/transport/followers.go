@@ -90,10 +90,10 @@ func (t *Transport) failedAsLeader() bool {
 	return unreached > len(voters)/2
 }
 
-// ReachesNoQuorum reports whether this member's entries are stalled at so many voters that the rest are no quorum.
-// A follower counts after half of the timeout without progress, so that a load balancer drops the leader before
-// it steps down. It still counts for a timeout after a heartbeat was withheld from it, because a former leader
-// receives its successor's heartbeats even if entries do not reach it either.
+// ReachesNoQuorum reports whether this member's entries are stalled at so many voters that the others cannot form
+// a quorum. A follower counts as stalled after half of the timeout without progress, so that a load balancer drops
+// the leader before it steps down. It still counts for one timeout after a heartbeat was withheld from it, because a
+// former leader receives its successor's heartbeats even if entries do not reach it either.
 func (t *Transport) ReachesNoQuorum() bool {
 	configuration := t.Configuration.Load()
 	if configuration == nil {
