@@ -14,9 +14,9 @@ import (
 // responseStart is the first byte of every HTTP/1 response.
 const responseStart = "H"
 
-// Abandoned reports whether WaitedUnread has found that the current request waited, and its client has closed the
-// connection and will not read a response. If the client has stopped sending, it blocks for a round trip, or for at
-// most StaleAfter. A handler may call it only before it writes. Only Linux can tell.
+// Abandoned reports whether the client has left a request for which WaitedUnread has found a wait. If the client
+// has stopped sending, Abandoned blocks for a round trip, or for at most StaleAfter. A client that has not reset the
+// connection by then counts as present. A handler may call Abandoned only before it writes. Only Linux can tell.
 func (c *Conn) Abandoned() bool {
 	if !c.stale.Load() {
 		return false
@@ -27,14 +27,18 @@ func (c *Conn) Abandoned() bool {
 	if c.http2.Load() { // HTTP/2 clients end their streams instead of half-closing the connection
 		return true
 	}
-	if !c.sentAhead {
-		c.sentAhead = true
-		_ = c.Conn.SetWriteDeadline(time.Now().Add(c.srv.cfg.ResponseTimeout)) // the previous response's may have passed
-		if _, err := c.Conn.Write([]byte(responseStart)); err != nil {
-			return true
-		}
+	if c.sentAhead { // an earlier call has already waited
+		return awaitReset(c.socket(), 0)
 	}
-	return !awaitAcknowledgment(c.socket(), StaleAfter)
+	c.sentAhead = true
+	if c.disconnect != nil {
+		defer c.disconnect.pause()() // it would take the FIN for a disconnect, and cancel the request during the wait
+	}
+	_ = c.Conn.SetWriteDeadline(time.Now().Add(c.srv.cfg.ResponseTimeout)) // the previous response's may have passed
+	if _, err := c.Conn.Write([]byte(responseStart)); err != nil {
+		return true
+	}
+	return awaitReset(c.socket(), StaleAfter)
 }
 
 // takeSentAhead returns how many bytes to omit from the start of a response, because Abandoned has sent them.

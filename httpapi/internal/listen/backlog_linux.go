@@ -16,16 +16,14 @@ func queuedState(nc net.Conn) (waited time.Duration, closed bool) {
 	return time.Duration(info.Last_data_recv) * time.Millisecond, info.State == unix.BPF_TCP_CLOSE_WAIT || info.State == unix.BPF_TCP_CLOSE
 }
 
-// awaitAcknowledgment reports whether the client acknowledges all written bytes within limit, instead of
-// resetting the connection. It polls, because the kernel signals no acknowledgments.
-func awaitAcknowledgment(nc net.Conn, limit time.Duration) bool {
+// awaitReset reports whether the client resets the connection within limit. It returns false as soon as the client
+// has acknowledged all written bytes. It polls, because the kernel signals no acknowledgments.
+func awaitReset(nc net.Conn, limit time.Duration) bool {
 	for end := time.Now().Add(limit); ; time.Sleep(time.Millisecond) {
 		switch info := tcpInfo(nc); {
 		case info == nil || info.State == unix.BPF_TCP_CLOSE:
-			return false
-		case info.Unacked == 0 && info.Notsent_bytes == 0:
 			return true
-		case time.Now().After(end):
+		case info.Unacked == 0 && info.Notsent_bytes == 0, !time.Now().Before(end):
 			return false
 		}
 	}

@@ -9,4 +9,4 @@ import (
 
 func queuedState(net.Conn) (waited time.Duration, closed bool) { return 0, false }
 
-func awaitAcknowledgment(net.Conn, time.Duration) bool { return true }
+func awaitReset(net.Conn, time.Duration) bool { return false }

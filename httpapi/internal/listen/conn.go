@@ -38,6 +38,9 @@ type Conn struct {
 	// sentAhead is set from when Abandoned sends the start of a response until the rest follows. Like
 	// responding, it belongs to the goroutine that serves the connection, and is never set over HTTP/2.
 	sentAhead bool
+	// disconnect is the fast path's check for a disconnect; nil once net/http has the connection. It belongs to the
+	// goroutine that serves the connection.
+	disconnect *disconnectWatch
 	// http2 is set from the first HTTP/2 request on. Everything that is written then is a frame,
 	// and a single write can begin in the middle of a value, so it may look like one of net/http's
 	// own responses and must not be replaced.

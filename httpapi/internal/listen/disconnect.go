@@ -58,6 +58,15 @@ func (w *disconnectWatch) startTimer() {
 	}
 }
 
+// pause stops the timer, unless it has already fired. resume restarts it with the full delay, and must be called
+// before end.
+func (w *disconnectWatch) pause() (resume func()) {
+	if !w.timerSet || !w.timer.Stop() {
+		return func() {}
+	}
+	return func() { w.timer.Reset(disconnectCheckDelay) }
+}
+
 // check runs in its own goroutine when the timer fires.
 func (w *disconnectWatch) check() {
 	defer func() { w.checkDone <- struct{}{} }()

@@ -83,7 +83,7 @@ func newFastConn(l *listener, c *Conn, nc halfCloser) *FastConn {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.r = (&http.Request{Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, RemoteAddr: nc.RemoteAddr().String()}).WithContext(s.ctx)
 	s.body.s = s
-	s.disconnect.s = s
+	s.disconnect.s, c.disconnect = s, &s.disconnect
 	s.handler = l.srv.cfg.NewFastHandler(s)
 	return s
 }
@@ -180,7 +180,7 @@ func (s *FastConn) abandonedEarly() bool {
 
 // handOver moves the connection to net/http.
 func (s *FastConn) handOver() {
-	s.conn.leftover = s.in[s.at:]
+	s.conn.leftover, s.conn.disconnect = s.in[s.at:], nil
 	s.readUntil(time.Time{})
 	if !s.writeBy.IsZero() {
 		_ = s.nc.SetWriteDeadline(time.Time{})
