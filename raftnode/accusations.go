@@ -134,23 +134,16 @@ func (n *Node) accuse(a *trivetpb.Accusation, evidence error) {
 	n.log.Warn("pausing until a peer's evidence is confirmed or refuted", "peer", a.Member, "evidence", evidence)
 }
 
-// finding is the result of one round of probes about an accusation.
-type finding int
-
-const (
-	findingOpen      finding = iota
-	findingConfirmed         // the evidence is valid, and the member is about to stop
-	findingRefuted
-	// findingDoubtful means that the accuser is not in this member's configuration, and that no other voter
-	// confirms its evidence. Either the accuser joined a cluster of clones, or a whole quorum was rolled back.
-	findingDoubtful
-)
-
 // settleAccusation probes the peers until an accusation is confirmed, refuted or expired.
 func (n *Node) settleAccusation(a *trivetpb.Accusation) {
 	for {
-		switch found := n.investigate(a); {
-		case found == findingConfirmed:
+		switch found, by := n.investigate(a); {
+		case found == findingRolledBack:
+			n.recordRollback(by.id, by.missing)
+			return
+		case found == findingForked:
+			n.sleep(memberTimeout) // stay up briefly: a peer that our probes have paused needs our confirmation
+			n.fail(by.fork)
 			return
 		case found == findingRefuted:
 			n.accusations.refute(a)
@@ -168,45 +161,19 @@ func (n *Node) settleAccusation(a *trivetpb.Accusation) {
 	}
 }
 
-// investigate probes all peers once, and reports whether their responses confirm or refute the accusation.
-func (n *Node) investigate(a *trivetpb.Accusation) finding {
-	k := n.confs.Known()
-	voters, agreeing := raftconf.OtherVoters(k.Newest, n.cfg.ID), 0
+// investigate probes all peers once, and returns the verdict as soon as there is one.
+func (n *Node) investigate(a *trivetpb.Accusation) (finding, probeResponse) {
+	round := probeRound{accusation: a, self: n.cfg.ID, start: n.progress().GetStart(), known: n.confs.Known()}
 	for id, r := range n.probePeers(n.others(), peer.DialTimeout) {
-		if r.Code == trivetpb.HelloReply_OTHER_CLUSTER || !k.Witnesses(id, r.Incarnation, r.ConfigIndex) || n.isCopy(id, r.Incarnation, r.Starts) {
-			continue
-		}
-		if missing := n.missingProgress(r.Seen); missing != "" {
-			n.recordRollback(id, missing)
-			return findingConfirmed
-		}
-		accuser := id == a.Member && r.Incarnation == a.Incarnation
-		if a.Fork != nil && (accuser || k.Votes(id, r.Incarnation)) {
-			terms := r.Terms
-			if accuser && len(r.Starts) == 0 && r.Progress.GetTerm() >= a.Fork.Term && r.Progress.GetIndex() >= a.Fork.Index {
-				terms = []*trivetpb.Progress{a.Fork} // release 0.6 sends no terms in its response
-			}
-			if _, err := n.checkFork(id, terms); err != nil {
-				n.sleep(memberTimeout) // stay up briefly: a peer that our probes have paused needs our confirmation
-				n.fail(err)
-				return findingConfirmed
-			}
-		}
-		switch {
-		case r.Code != trivetpb.HelloReply_NONE || r.Progress == nil: // inconclusive: the peer may have dropped its evidence
-		case accuser:
-			return findingRefuted
-		case k.Votes(id, r.Incarnation) && r.ConfigIndex <= k.NewestIndex:
-			agreeing++
+		response := probeResponse{id: id, reply: r, isCopy: n.isCopy(id, r.Incarnation, r.Starts), missing: n.missingProgress(r.Seen)}
+		_, response.fork = n.checkFork(id, termsShown(a, id, r))
+		round.responses = append(round.responses, response)
+		if found, by := round.verdict(); found != findingOpen {
+			return found, by
 		}
 	}
-	switch {
-	case k.Has(a.Member, a.Incarnation) || agreeing == 0 || agreeing < len(voters):
-		return findingOpen
-	case a.Fork != nil || a.Seen.GetStart() > n.progress().GetStart(): // the accuser saw a start later than this process's, so it saw a clone
-		return findingRefuted
-	}
-	return findingDoubtful
+	round.complete = true
+	return round.verdict()
 }
 
 // dispute starts settleDispute, unless it is running. It is called when a peer that is itself an older copy

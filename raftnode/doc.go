@@ -67,7 +67,7 @@
 // current.
 //
 // Cluster identity: bootstrap.go, clusterid.go, splitbrain.go, successor.go and recover.go. rollback.go and
-// fork.go find evidence of a lost history, and accusations.go confirms it.
+// fork.go find evidence of a lost history, and accusations.go confirms it by the rules in verdict.go.
 //
 // Memory and disk space: resources.go and fulldisks.go.
 //

@@ -1,0 +1,85 @@
+package raftnode
+
+import (
+	"trivet/raftnode/internal/raftconf"
+	"trivet/trivetpb"
+)
+
+// The verdict on an accusation (accusations.go) depends only on one round of probes. This file implements the
+// table under "Confirming evidence" in docs/design/recovery.md, and has no side effects.
+
+// finding is what a round of probes shows about an accusation.
+type finding int
+
+const (
+	findingOpen       finding = iota // the responses so far decide nothing
+	findingRolledBack                // a member has confirmed that this data directory is an older copy
+	findingForked                    // a member has confirmed that the histories have forked
+	findingRefuted                   // the accusation came from a clone
+	// findingDoubtful means that the accuser is not in this member's configuration, and that no other voter
+	// confirms its evidence. Either the accuser joined a cluster of clones, or a whole quorum was rolled back.
+	findingDoubtful
+)
+
+// probeRound is one round of probes about an accusation, and what the accused member knew when it began.
+type probeRound struct {
+	accusation *trivetpb.Accusation
+	self       string // the accused member's ID
+	start      uint64 // its current Progress.Start
+	known      raftconf.Known
+	responses  []probeResponse // in order of arrival
+	complete   bool            // set once every probe has returned or timed out
+}
+
+// probeResponse is a peer's response to a probe, compared with the accused member's own state.
+type probeResponse struct {
+	id      string
+	reply   *trivetpb.HelloReply
+	isCopy  bool   // the peer lacks progress that the accused member has seen of it
+	missing string // the peer's evidence of a rollback, or ""
+	fork    error  // the peer's evidence of a fork, or nil
+}
+
+// verdict returns the round's finding. For findingRolledBack and findingForked, it also returns the response
+// that has the evidence. The first decisive response counts, so the caller need not wait for the others once the
+// finding is not findingOpen.
+func (p probeRound) verdict() (finding, probeResponse) {
+	a, k, agreeing := p.accusation, p.known, 0
+	for _, response := range p.responses {
+		id, r := response.id, response.reply
+		accuser, voter := isAccuser(a, id, r), k.Votes(id, r.Incarnation)
+		switch {
+		case r.Code == trivetpb.HelloReply_OTHER_CLUSTER || !k.Witnesses(id, r.Incarnation, r.ConfigIndex) || response.isCopy:
+		case response.missing != "":
+			return findingRolledBack, response
+		case a.Fork != nil && response.fork != nil && (accuser || voter):
+			return findingForked, response
+		case r.Code != trivetpb.HelloReply_NONE || r.Progress == nil: // inconclusive: the peer may have dropped its evidence
+		case accuser:
+			return findingRefuted, probeResponse{}
+		case voter && r.ConfigIndex <= k.NewestIndex:
+			agreeing++
+		}
+	}
+	switch {
+	case !p.complete || k.Has(a.Member, a.Incarnation) || agreeing == 0 || agreeing < len(raftconf.OtherVoters(k.Newest, p.self)):
+		return findingOpen, probeResponse{}
+	case a.Fork != nil || a.Seen.GetStart() > p.start: // the accuser saw a start later than this process's, so it saw a clone
+		return findingRefuted, probeResponse{}
+	}
+	return findingDoubtful, probeResponse{}
+}
+
+// isAccuser reports whether a response from the address of member id came from the accuser's data directory.
+func isAccuser(a *trivetpb.Accusation, id string, r *trivetpb.HelloReply) bool {
+	return id == a.Member && r.Incarnation == a.Incarnation
+}
+
+// termsShown returns the terms by which to check a response for a fork. Release 0.6 sends none, so an accuser
+// of that release upholds its evidence if it has reached the term and the entry in question.
+func termsShown(a *trivetpb.Accusation, id string, r *trivetpb.HelloReply) []*trivetpb.Progress {
+	if a.Fork != nil && isAccuser(a, id, r) && len(r.Starts) == 0 && r.Progress.GetTerm() >= a.Fork.Term && r.Progress.GetIndex() >= a.Fork.Index {
+		return []*trivetpb.Progress{a.Fork}
+	}
+	return r.Terms
+}
