@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -118,7 +117,7 @@ func (n *Node) refuseOtherCluster(h *trivetpb.Hello, r *trivetpb.HelloReply) boo
 	same := n.sameCluster(h)
 	if r.ClusterId = n.ClusterID(); !same {
 		peer.RefuseCluster(h, r, n.cfg.ID, cmp.Or(r.ClusterId, n.storage.cluster))
-		r.Successor = slices.Contains(n.RecoveredFrom(), h.ClusterId)
+		r.Successor = n.succeeds(h.ClusterId)
 	}
 	return !same
 }

@@ -1,10 +1,15 @@
 package raftnode
 
 import (
+	"context"
+	"net"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/raftnode/internal/peer"
+	"trivet/trivetpb"
 )
 
 // recoverAlone makes a member a cluster of its own.
@@ -80,5 +85,74 @@ func TestSimRecoveringOneMemberOfALiveClusterDoesNotStopTheOthers(t *testing.T) 
 		time.Sleep(5 * time.Second) // virtual
 		s.requireKeepsServing()
 		require.Contains(s.t, s.node("n1").Status().Twins, s.node("n3").ClusterID())
+	})
+}
+
+// The successor cannot authenticate the old members, but they can authenticate it.
+func TestSimStartingMembersFindASuccessorThatNoLongerTrustsThem(t *testing.T) {
+	for name, secured := range map[string]bool{"it has rotated its CA": true, "it has enabled TLS": false} {
+		t.Run(name, func(t *testing.T) {
+			runSecuredSim(t, 3, 0, secured, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *securedSim) {
+				s.converge()
+				s.crash("n1")
+				s.crash("n2")
+				s.use("n3", s.certs.signedBy(newTestCerts(s.t).ca, "n3"))
+				s.recoverAlone("n3")
+				s.converge()
+				s.requireReplaced(s.node("n3"), s.start("n1"), s.start("n2"))
+			})
+		})
+	}
+}
+
+// requireReplaced requires that the old members acknowledge no write, and stop because of their successor.
+func (s *sim) requireReplaced(successor *Node, old ...*Node) {
+	s.t.Helper()
+	require.NotNil(s.t, simPut(old[0], "k", "v", 20*time.Second))
+	time.Sleep(5 * time.Second) // virtual
+	for _, n := range old {
+		require.ErrorIs(s.t, n.Err(), errClusterReplaced, n.ID())
+		require.ErrorContains(s.t, n.Err(), successor.ClusterID())
+	}
+}
+
+func TestSimSuccessorWithAnotherKeyStopsNoMember(t *testing.T) {
+	runSecuredSim(t, 3, 0, true, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *securedSim) {
+		s.converge()
+		s.crash("n1")
+		s.crash("n2")
+		s.use("n3", newTestCerts(s.t).of("n3"))
+		s.recoverAlone("n3")
+		for _, n := range []*Node{s.start("n1"), s.start("n2")} {
+			require.Nil(s.t, simPut(n, "k", "v", 20*time.Second))
+			require.NoError(s.t, n.Err())
+		}
+	})
+}
+
+func TestSimSuccessorTellsAnUntrustedCallerOnlyThatItsClusterWasReplaced(t *testing.T) {
+	runSecuredSim(t, 2, 0, true, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *securedSim) {
+		s.converge()
+		old := s.node("n1").ClusterID()
+		s.crash("n1")
+		s.recoverAlone("n2")
+		s.converge()
+		successor := s.node("n2")
+		replyTo := func(cluster string) *trivetpb.HelloReply {
+			caller := peer.NewPort(nil, cluster, "n1", testLog(s.t))
+			caller.TLS = &peer.TLS{Certificate: newTestCerts(s.t).of("n1").Certificate}
+			caller.Address = func(id string) (string, error) { return s.members[id].at, nil }
+			caller.DialTo = func(ctx context.Context, address string) (net.Conn, error) { return s.net.Dial(ctx, "n1", address) }
+			r := caller.Probe(s.t.Context(), "n2")
+			require.NotEmpty(s.t, r.GetRefused())
+			r.Refused = ""
+			return r
+		}
+		want := &trivetpb.HelloReply{Code: trivetpb.HelloReply_OTHER_CLUSTER, ClusterId: successor.ClusterID(), Successor: true}
+		require.EqualExportedValues(s.t, want, replyTo(old))
+		for _, cluster := range []string{successor.ClusterID(), old[:originLen] + "00000000", ""} {
+			require.EqualExportedValues(s.t, &trivetpb.HelloReply{}, replyTo(cluster), cluster)
+		}
+		require.Empty(s.t, successor.Status().Twins)
 	})
 }

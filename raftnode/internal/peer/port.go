@@ -42,6 +42,10 @@ type Port struct {
 	// OtherCluster reports whether a caller belongs to another cluster, and if so fills in the
 	// refusal. By default the caller must name the ID given to NewPort.
 	OtherCluster func(*trivetpb.Hello, *trivetpb.HelloReply) bool
+	// Succeeds, if set, reports whether this member's cluster was recovered or restored from the given one. A
+	// caller that names such a cluster is passed to OtherCluster even if it cannot be authenticated, because
+	// this cluster may have changed its CA since.
+	Succeeds func(cluster string) bool
 	// TLS holds this member's credentials. Nil disables TLS.
 	TLS *TLS
 	// Seen, if set, is called when a member has connected.
@@ -246,10 +250,11 @@ func (p *Port) acceptHandshake(socket net.Conn) (c net.Conn, kind byte, from Cal
 	if head[0] == StreamRequests {
 		with.requestsSince = time.Now()
 	}
-	refused := p.distrusts(with) // checked first, so that an unauthenticated peer learns nothing else
+	refused := p.distrusts(with) // checked first, so that an unauthenticated peer learns at most that its cluster was replaced
+	mayLearnCluster := refused == "" || with.Signed && with.CertID == hello.From || p.Succeeds != nil && p.Succeeds(hello.ClusterId)
 	var reply trivetpb.HelloReply
 	switch {
-	case (refused == "" || with.Signed && with.CertID == hello.From) && hello.Protocol == peerProtocol && p.OtherCluster(&hello, &reply):
+	case mayLearnCluster && hello.Protocol == peerProtocol && p.OtherCluster(&hello, &reply):
 		refused = reply.Refused // takes precedence: this cluster's configuration cannot authenticate another cluster's member
 	case refused != "":
 	case hello.Protocol != peerProtocol:
