@@ -69,8 +69,12 @@ var errIncarnationMismatch = errors.New("its data directory differs from the one
 // configuration records no incarnation for it (raftconf/incarnation.go).
 var errIncarnationTooNew = errors.New("its data directory is newer than this member's configuration")
 
-// errPaused ends the calls of a paused member (accusations.go).
+// errPaused ends the calls of a member that refuses its peers.
 var errPaused = errors.New("this member is paused")
+
+// refusesPeers reports whether the member may have no peer connections other than probes: it is paused
+// (accusations.go), or has found a successor (successor.go).
+func (n *Node) refusesPeers() bool { return n.accusations.paused.Load() || n.successor.deciding() }
 
 // foreignDirError is returned when a member is started on another member's data directory.
 type foreignDirError struct{ dir, owner, cluster, id string }
@@ -127,7 +131,7 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	k := n.confs.Known()
 	r.ConfigIndex, r.Admitted = k.Index, k.Index > 0
 	r.Incarnation, r.JoinedAt = n.storage.incarnation, n.storage.joinedAt
-	r.Forming = n.forming()
+	r.Forming, r.Starting = n.forming(), n.successor.starting()
 	if n.refuseOtherCluster(h, r) { // this member may have bootstrapped since the port checked
 		return
 	}
@@ -160,6 +164,9 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	}
 	if why := n.pauseReason(); why != "" && r.Refused == "" {
 		r.Refused = fmt.Sprintf("member %s is paused: %s", n.cfg.ID, why)
+	}
+	if n.successor.deciding() && r.Refused == "" {
+		r.Refused = fmt.Sprintf("member %s is checking whether its cluster has been replaced", n.cfg.ID)
 	}
 	if r.Refused == "" && listed && raftconf.MatchesIncarnation(known, h.Incarnation) && raftconf.PeerOf(known) != h.Address && raftconf.IsAddress(h.Address) {
 		if err := n.checkMove(h); err != nil {
@@ -222,7 +229,7 @@ func (n *Node) handleHelloReply(id string, round uint64, r *trivetpb.HelloReply)
 	case r.Code == trivetpb.HelloReply_OTHER_FOLDER:
 		fail(fmt.Errorf("%w: %s", errDataDirRejected, r.Refused))
 	case r.Refused != "":
-	case n.accusations.paused.Load():
+	case n.refusesPeers():
 		return errPaused
 	case n.forming():
 		n.bootstrapper.addResponse(id, round, r)

@@ -55,7 +55,7 @@ func (n *Node) mayTakeVote(l *raft.Log, id string) bool {
 
 // StillAuthorized reports whether the current configuration allows a connection.
 func (n peerAdmission) StillAuthorized(c peer.Conn) bool {
-	if n.accusations.paused.Load() || n.Distrusts(c) != "" {
+	if n.refusesPeers() || n.Distrusts(c) != "" {
 		return false
 	}
 	k := n.confs.Known()

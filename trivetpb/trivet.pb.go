@@ -9377,7 +9377,10 @@ type HelloReply struct {
 	Starts []*Progress `protobuf:"bytes,34,rep,name=starts,proto3" json:"starts,omitempty"`
 	Terms  []*Progress `protobuf:"bytes,35,rep,name=terms,proto3" json:"terms,omitempty"`
 	// successor is true if the responder's cluster was recovered or restored from the caller's.
-	Successor     bool `protobuf:"varint,36,opt,name=successor,proto3" json:"successor,omitempty"`
+	Successor bool `protobuf:"varint,36,opt,name=successor,proto3" json:"successor,omitempty"`
+	// starting is true while the responder could still exit because it finds a successor. Release 0.7 and earlier
+	// omit it.
+	Starting      bool `protobuf:"varint,37,opt,name=starting,proto3" json:"starting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9527,6 +9530,13 @@ func (x *HelloReply) GetTerms() []*Progress {
 func (x *HelloReply) GetSuccessor() bool {
 	if x != nil {
 		return x.Successor
+	}
+	return false
+}
+
+func (x *HelloReply) GetStarting() bool {
+	if x != nil {
+		return x.Starting
 	}
 	return false
 }
@@ -12977,7 +12987,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12!\n" +
 	"\fconfig_index\x18\x04 \x01(\x04R\vconfigIndex\x12\x16\n" +
 	"\x06signer\x18\x05 \x01(\fR\x06signer\x12\x1c\n" +
-	"\tsignature\x18\x06 \x01(\fR\tsignature\"\x92\x06\n" +
+	"\tsignature\x18\x06 \x01(\fR\tsignature\"\xae\x06\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12.\n" +
@@ -12997,7 +13007,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\badmitted\x18! \x01(\bR\badmitted\x12+\n" +
 	"\x06starts\x18\" \x03(\v2\x13.trivet.v1.ProgressR\x06starts\x12)\n" +
 	"\x05terms\x18# \x03(\v2\x13.trivet.v1.ProgressR\x05terms\x12\x1c\n" +
-	"\tsuccessor\x18$ \x01(\bR\tsuccessor\x1a:\n" +
+	"\tsuccessor\x18$ \x01(\bR\tsuccessor\x12\x1a\n" +
+	"\bstarting\x18% \x01(\bR\bstarting\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"G\n" +

@@ -44,6 +44,8 @@ const (
 	// What release 0.7 adds.
 	goldenHelloStarts = "ea01" + goldenProgress
 	goldenReplyStarts = "9202" + goldenProgress + "9a02" + goldenProgress + "a00201"
+	// What release 0.8 adds.
+	goldenStarting = "a80201"
 	// From a version that sent the peers it had met (field 25).
 	earlierHello = "0801120263311a026e3222026e31a2010430613162a80105b00107ba0109686f73743a37313731c00101"
 	earlierReply = "0a036e6179a00102a80109b2010430633164b80103c00101c80101"
@@ -68,10 +70,11 @@ func TestHandshakeIsGolden(t *testing.T) {
 			Introductions: []*trivetpb.Introduction{{Id: "n", Incarnation: "f", Key: "k", ConfigIndex: 4, Signer: []byte("p"), Signature: []byte("s")}},
 			Starts:        []*trivetpb.Progress{progress},
 		}, &trivetpb.Hello{}},
-		{"reply", goldenReply + goldenAppendFrames + goldenReplySeen + goldenNotices + goldenAdmitted + goldenReplyStarts, &trivetpb.HelloReply{
+		{"reply", goldenReply + goldenAppendFrames + goldenReplySeen + goldenNotices + goldenAdmitted + goldenReplyStarts + goldenStarting, &trivetpb.HelloReply{
 			Refused: "nay", Code: trivetpb.HelloReply_OTHER_FOLDER, ConfigIndex: 9, Incarnation: "0c1d", JoinedAt: 3, Forming: true,
 			Folders: map[string]string{"n1": "0c1d"}, Named: true, AppendFrames: true, ClusterId: "c1", Seen: progress, Progress: progress,
 			ProgressNotices: true, Admitted: true, Starts: []*trivetpb.Progress{progress}, Terms: []*trivetpb.Progress{progress}, Successor: true,
+			Starting: true,
 		}, &trivetpb.HelloReply{}},
 		{"append", goldenAppend, &trivetpb.AppendRequest{
 			Term: 5, PrevIndex: 9, PrevTerm: 4, CommitIndex: 3,
