@@ -38,6 +38,8 @@ type accusations struct {
 	mu               sync.Mutex
 	pending, refuted []*trivetpb.Accusation
 	heard            map[*trivetpb.Accusation]time.Time // when each pending accusation was last received
+	// unverifiable has the pending accusations for which a round of probes has had findingUnverifiable.
+	unverifiable map[*trivetpb.Accusation]bool
 }
 
 // add records an accusation, and reports whether it did so. It ignores an accusation that was recently refuted
@@ -60,7 +62,7 @@ func (as *accusations) add(a *trivetpb.Accusation) bool {
 		return false
 	}
 	if as.heard == nil {
-		as.heard = map[*trivetpb.Accusation]time.Time{}
+		as.heard, as.unverifiable = map[*trivetpb.Accusation]time.Time{}, map[*trivetpb.Accusation]bool{}
 	}
 	as.pending, as.heard[a] = append(as.pending, a), time.Now()
 	as.paused.Store(true)
@@ -76,6 +78,7 @@ func (as *accusations) wasRefuted(a *trivetpb.Accusation) bool {
 func (as *accusations) drop(a *trivetpb.Accusation) {
 	as.pending = slices.DeleteFunc(as.pending, func(b *trivetpb.Accusation) bool { return a == b })
 	delete(as.heard, a)
+	delete(as.unverifiable, a)
 	as.paused.Store(len(as.pending) > 0)
 }
 
@@ -109,18 +112,50 @@ func (as *accusations) list() []*trivetpb.Accusation {
 	return slices.Clone(as.pending)
 }
 
+// markUnverifiable marks a pending accusation as unverifiable, and reports whether it was not marked already.
+func (as *accusations) markUnverifiable(a *trivetpb.Accusation) bool {
+	as.mu.Lock()
+	defer as.mu.Unlock()
+	marked := as.unverifiable[a]
+	as.unverifiable[a] = true
+	return !marked
+}
+
+// foremost returns the pending accusation to report, or nil: the first unverifiable one, or else the first.
+func (as *accusations) foremost() (a *trivetpb.Accusation, unverifiable bool) {
+	as.mu.Lock()
+	defer as.mu.Unlock()
+	if len(as.pending) == 0 {
+		return nil, false
+	}
+	i := slices.IndexFunc(as.pending, func(a *trivetpb.Accusation) bool { return as.unverifiable[a] })
+	return as.pending[max(i, 0)], i >= 0
+}
+
 // pauseReason explains why the member is paused; "" if it is not.
 func (n *Node) pauseReason() string {
-	pending := n.accusations.list()
-	if len(pending) == 0 {
+	a, unverifiable := n.accusations.foremost()
+	if a == nil {
 		return ""
 	}
 	claim := "this data directory is out of date"
-	if pending[0].Fork != nil {
+	if a.Fork != nil {
 		claim = "its history differs from this member's"
 	}
-	return fmt.Sprintf("a peer that identifies as %s reports that %s; waiting for that member to confirm or refute this at its configured address", pending[0].Member, claim)
+	var outlook string
+	switch {
+	case n.hasAddress(a.Member):
+		outlook = "waiting for that member to confirm or refute this at its configured address"
+	case unverifiable:
+		outlook = "this member has no address for that peer and cannot check the report, so it will not resume by itself; " + replaceAdvice
+	default:
+		outlook = "this member has no address for that peer, and is waiting for the other voters to respond and for that peer to stop calling"
+	}
+	return fmt.Sprintf("a peer that identifies as %s reports that %s; %s", a.Member, claim, outlook)
 }
+
+// hasAddress reports whether a member can be probed.
+func (n *Node) hasAddress(id string) bool { return slices.Contains(n.others(), id) }
 
 // accuse records an accusation. Unless accusations.add ignores it, accuse pauses the member, closes all peer
 // connections before it returns, and starts to investigate.
@@ -137,7 +172,11 @@ func (n *Node) accuse(a *trivetpb.Accusation, evidence error) {
 // settleAccusation probes the peers until an accusation is confirmed, refuted or expired.
 func (n *Node) settleAccusation(a *trivetpb.Accusation) {
 	for {
-		switch found, by := n.investigate(a); {
+		found, by := n.investigate(a)
+		if found == findingUnverifiable && n.accusations.markUnverifiable(a) {
+			n.log.Error("the pause will not end by itself", "peer", a.Member, "reason", n.pauseReason())
+		}
+		switch {
 		case found == findingRolledBack:
 			n.recordRollback(by.id, by.missing)
 			return
@@ -164,6 +203,7 @@ func (n *Node) settleAccusation(a *trivetpb.Accusation) {
 // investigate probes all peers once, and returns the verdict as soon as there is one.
 func (n *Node) investigate(a *trivetpb.Accusation) (finding, probeResponse) {
 	round := probeRound{accusation: a, self: n.cfg.ID, start: n.progress().GetStart(), known: n.confs.Known()}
+	round.hasAddress = n.hasAddress(a.Member)
 	for id, r := range n.probePeers(n.others(), peer.DialTimeout) {
 		response := probeResponse{id: id, reply: r, isCopy: n.isCopy(id, r.Incarnation, r.Starts), missing: n.missingProgress(r.Seen)}
 		_, response.fork = n.checkFork(id, termsShown(a, id, r))

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -267,5 +268,69 @@ func TestSimRolledBackMembersPauseWhileAMemberUnknownToThemReportsTheRollback(t 
 		s.crash("n4")
 		time.Sleep(time.Minute) // virtual
 		s.requireKeepsServing()
+	})
+}
+
+// The copy's configuration has no other member, so there is nobody to ask.
+func TestSimRevertedFounderSaysThatItsPauseWillNotEnd(t *testing.T) {
+	runSimWith(t, 1, 2, func(c *Config) { c.onApplied, c.onLeading = nil, nil }, func(s *sim) {
+		s.converge()
+		time.Sleep(2 * saveInterval) // virtual
+		rollBack := s.copyDisk("n1")
+		for _, id := range []string{"n2", "n3"} {
+			s.join(id, s.leader(), false)
+			s.awaitRole(id, "voter")
+		}
+		s.converge()
+		time.Sleep(2 * saveInterval) // virtual
+		for _, stop := range []func(){rollBack, func() { s.crash("n1") }} {
+			stop()
+			founder := s.start("n1")
+			time.Sleep(5 * time.Second) // virtual
+			requirePaused(s.t, founder)
+			require.Contains(s.t, fmt.Sprint(founder.Ready(0)), "will not resume by itself")
+			require.Contains(s.t, simPut(founder, "k", "v", time.Second).GetDetail(), replaceAdvice)
+			require.Nil(s.t, simPut(s.node("n2"), "k", "v", time.Second))
+		}
+	})
+}
+
+func TestSimPauseIsReportedAsEndlessOnlyIfNoResponseCanEndIt(t *testing.T) {
+	longtest.Skip(t)
+	const endless = "will not resume by itself"
+	runSimWith(t, 3, 2, nil, func(s *sim) {
+		s.makeLead(s.node("n2"))
+		s.converge()
+		accused := s.node("n1")
+		reasonAfterAccusation := func(from string) string {
+			accuseAs(accused, s.members[from], func(h *trivetpb.Hello) { falseEvidence(accused)["rollback"](h); h.ConfigIndex = late })
+			time.Sleep(5 * time.Second) // virtual
+			return accused.pauseReason()
+		}
+
+		s.crash("n3")
+		reason := reasonAfterAccusation("n4")
+		require.Contains(s.t, reason, "waiting for the other voters")
+		require.NotContains(s.t, reason, endless)
+		s.start("n3")
+		time.Sleep(5 * time.Second) // virtual
+		s.requireKeepsServing()
+
+		s.makeLead(s.node("n2"))
+		s.crash("n3")
+		reason = reasonAfterAccusation("n3")
+		require.Contains(s.t, reason, "waiting for that member")
+		require.NotContains(s.t, reason, endless)
+
+		// The paused member cannot learn of n5. The earlier accusation must not hide the one that lasts.
+		s.isolate("n1")
+		s.start("n3")
+		s.join("n5", s.leader(), true)
+		s.crash("n3")
+		s.heal()
+		require.Contains(s.t, reasonAfterAccusation("n5"), endless)
+		s.start("n3")
+		time.Sleep(5 * time.Second) // virtual
+		require.Contains(s.t, accused.pauseReason(), endless)
 	})
 }

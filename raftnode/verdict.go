@@ -19,6 +19,10 @@ const (
 	// findingDoubtful means that the accuser is not in this member's configuration, and that no other voter
 	// confirms its evidence. Either the accuser joined a cluster of clones, or a whole quorum was rolled back.
 	findingDoubtful
+	// findingUnverifiable means that the accuser has no address in this member's configuration, and that the
+	// other voters cannot refute it either: there are none, or one knows a later configuration, which a paused
+	// member cannot learn. Only a confirmation or an operator can end the pause.
+	findingUnverifiable
 )
 
 // probeRound is one round of probes about an accusation, and what the accused member knew when it began.
@@ -27,6 +31,7 @@ type probeRound struct {
 	self       string // the accused member's ID
 	start      uint64 // its current Progress.Start
 	known      raftconf.Known
+	hasAddress bool            // the accuser's ID has a configured address, and is probed
 	responses  []probeResponse // in order of arrival
 	complete   bool            // set once every probe has returned or timed out
 }
@@ -44,12 +49,16 @@ type probeResponse struct {
 // that has the evidence. The first decisive response counts, so the caller need not wait for the others once the
 // finding is not findingOpen.
 func (p probeRound) verdict() (finding, probeResponse) {
-	a, k, agreeing := p.accusation, p.known, 0
+	a, k := p.accusation, p.known
+	agreeing, outdated := 0, false
 	for _, response := range p.responses {
 		id, r := response.id, response.reply
 		accuser, voter := isAccuser(a, id, r), k.Votes(id, r.Incarnation)
+		if r.Code == trivetpb.HelloReply_OTHER_CLUSTER || !k.Witnesses(id, r.Incarnation, r.ConfigIndex) || response.isCopy {
+			continue
+		}
+		outdated = outdated || voter && r.ConfigIndex > k.NewestIndex
 		switch {
-		case r.Code == trivetpb.HelloReply_OTHER_CLUSTER || !k.Witnesses(id, r.Incarnation, r.ConfigIndex) || response.isCopy:
 		case response.missing != "":
 			return findingRolledBack, response
 		case a.Fork != nil && response.fork != nil && (accuser || voter):
@@ -61,8 +70,12 @@ func (p probeRound) verdict() (finding, probeResponse) {
 			agreeing++
 		}
 	}
-	switch {
-	case !p.complete || k.Has(a.Member, a.Incarnation) || agreeing == 0 || agreeing < len(raftconf.OtherVoters(k.Newest, p.self)):
+	switch voters := len(raftconf.OtherVoters(k.Newest, p.self)); {
+	case !p.complete || k.Has(a.Member, a.Incarnation):
+		return findingOpen, probeResponse{}
+	case !p.hasAddress && (voters == 0 || outdated):
+		return findingUnverifiable, probeResponse{}
+	case agreeing == 0 || agreeing < voters:
 		return findingOpen, probeResponse{}
 	case a.Fork != nil || a.Seen.GetStart() > p.start: // the accuser saw a start later than this process's, so it saw a clone
 		return findingRefuted, probeResponse{}

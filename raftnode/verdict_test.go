@@ -30,7 +30,10 @@ func roundOf(a *trivetpb.Accusation, responses ...probeResponse) probeRound {
 	}
 	conf.Servers[3].Suffrage = raft.Nonvoter
 	known := raftconf.Known{Newest: conf, NewestIndex: accusedConfigIndex, Certain: conf, Index: accusedConfigIndex}
-	return probeRound{accusation: a, self: "n1", start: accusedStart, known: known, responses: responses, complete: true}
+	return probeRound{
+		accusation: a, self: "n1", start: accusedStart, known: known, responses: responses, complete: true,
+		hasAddress: raftconf.HasServer(conf, a.Member),
+	}
 }
 
 func rollbackSeenBy(id string, start uint64) *trivetpb.Accusation {
@@ -122,23 +125,30 @@ func TestVerdictFollowsTheTableInTheDesignNote(t *testing.T) {
 			"the current start": {roundOf(unknownAccuser, n2, n3), findingDoubtful, ""},
 			"an earlier start":  {roundOf(rollbackSeenBy("n9", accusedStart-1), n2, n3), findingDoubtful, ""},
 		},
+		"The accuser has no configured address, and there is no other voter, or one knows a later configuration": {
+			"no other voter":        {soleVoter(roundOf(unknownAccuser, n4)), findingUnverifiable, ""},
+			"a later configuration": {roundOf(unknownAccuser, n2, responseOf("n3", laterConfig)), findingUnverifiable, ""},
+			"and a silent voter":    {roundOf(forkSeenBy("n9"), responseOf("n3", laterConfig)), findingUnverifiable, ""},
+			"and a refusal":         {roundOf(unknownAccuser, responseOf("n3", laterConfig, rejects)), findingUnverifiable, ""},
+		},
 		"None of these": {
-			"no member responds":                     {roundOf(rollback), findingOpen, ""},
-			"all but the accuser respond":            {roundOf(forkSeenBy("n4"), n2, n3), findingOpen, ""},
-			"the accuser is a copy":                  {roundOf(rollback, responseOf("n2", isCopy)), findingOpen, ""},
-			"a copy shows evidence":                  {roundOf(fork, responseOf("n2", isCopy, showsRollback, showsFork)), findingOpen, ""},
-			"another cluster shows evidence":         {roundOf(rollback, responseOf("n2", otherCluster, showsRollback)), findingOpen, ""},
-			"a removed directory shows evidence":     {roundOf(rollback, responseOf("n3", otherDir, showsRollback)), findingOpen, ""},
-			"the accuser has been replaced":          {roundOf(rollback, responseOf("n2", otherDir, laterConfig)), findingOpen, ""},
-			"the accuser rejects the member":         {roundOf(rollback, responseOf("n2", rejects)), findingOpen, ""},
-			"the accuser reports no progress":        {roundOf(rollback, responseOf("n2", noProgress)), findingOpen, ""},
-			"another replica shows a fork":           {roundOf(fork, responseOf("n4", showsFork)), findingOpen, ""},
-			"a fork, but not in the accusation":      {roundOf(rollback, responseOf("n3", showsFork)), findingOpen, ""},
-			"unknown accuser, a silent voter":        {roundOf(unknownAccuser, n2, n4), findingOpen, ""},
-			"unknown accuser, a voter is a copy":     {roundOf(unknownAccuser, n2, responseOf("n3", isCopy)), findingOpen, ""},
-			"unknown accuser, a probe is pending":    {incomplete(roundOf(forkSeenBy("n9"), n2, n3)), findingOpen, ""},
-			"unknown accuser, no other voter":        {soleVoter(roundOf(unknownAccuser, n4)), findingOpen, ""},
-			"unknown accuser, a later configuration": {roundOf(unknownAccuser, n2, responseOf("n3", laterConfig)), findingOpen, ""},
+			"a sole voter's accuser has an address": {soleVoter(roundOf(rollbackSeenBy("n4", accusedStart))), findingOpen, ""},
+			"a replacement has an address":          {roundOf(replacementAccuser, responseOf("n3", laterConfig)), findingOpen, ""},
+			"a copy knows a later configuration":    {roundOf(unknownAccuser, responseOf("n3", laterConfig, isCopy)), findingOpen, ""},
+			"no member responds":                    {roundOf(rollback), findingOpen, ""},
+			"all but the accuser respond":           {roundOf(forkSeenBy("n4"), n2, n3), findingOpen, ""},
+			"the accuser is a copy":                 {roundOf(rollback, responseOf("n2", isCopy)), findingOpen, ""},
+			"a copy shows evidence":                 {roundOf(fork, responseOf("n2", isCopy, showsRollback, showsFork)), findingOpen, ""},
+			"another cluster shows evidence":        {roundOf(rollback, responseOf("n2", otherCluster, showsRollback)), findingOpen, ""},
+			"a removed directory shows evidence":    {roundOf(rollback, responseOf("n3", otherDir, showsRollback)), findingOpen, ""},
+			"the accuser has been replaced":         {roundOf(rollback, responseOf("n2", otherDir, laterConfig)), findingOpen, ""},
+			"the accuser rejects the member":        {roundOf(rollback, responseOf("n2", rejects)), findingOpen, ""},
+			"the accuser reports no progress":       {roundOf(rollback, responseOf("n2", noProgress)), findingOpen, ""},
+			"another replica shows a fork":          {roundOf(fork, responseOf("n4", showsFork)), findingOpen, ""},
+			"a fork, but not in the accusation":     {roundOf(rollback, responseOf("n3", showsFork)), findingOpen, ""},
+			"unknown accuser, a silent voter":       {roundOf(unknownAccuser, n2, n4), findingOpen, ""},
+			"unknown accuser, a voter is a copy":    {roundOf(unknownAccuser, n2, responseOf("n3", isCopy)), findingOpen, ""},
+			"unknown accuser, a probe is pending":   {incomplete(roundOf(forkSeenBy("n9"), n2, n3)), findingOpen, ""},
 		},
 	}
 	require.ElementsMatch(t, documentedResponses(t), slices.Collect(maps.Keys(table)))
