@@ -15,7 +15,7 @@ import (
 // cluster at its address has restored a backup. Only the state of the voters shows whether that is a test.
 func runWithRestoredCluster(t *testing.T, voters int, f func(s *sim, restored *Node)) {
 	skipUnderTLS(t)
-	runSimWith(t, voters, 1, nil, func(s *sim) {
+	runSimWith(t, voters, 2, nil, func(s *sim) {
 		replica := s.ids[voters]
 		s.join(replica, s.leader(), true)
 		s.converge()
@@ -131,6 +131,19 @@ func TestSimStartingMembersDoNotCountAsARunningQuorum(t *testing.T) {
 		s.net.Set(s.ids, func(from, to string) bool { return from != "n1" && to != "n1" })
 		s.start("n2")
 		s.start("n3")
+		s.requireReplaced(restored, s.start("n1"))
+	})
+}
+
+// n2 and n3 are a quorum of the three voters that n1 knows, but not of the four that the cluster has by now.
+func TestSimMemberWithAnOutdatedConfigurationCompletesNoQuorum(t *testing.T) {
+	runWithRestoredCluster(t, 3, func(s *sim, restored *Node) {
+		s.crash("n1")
+		s.join("n5", s.leader(), false)
+		s.awaitRole("n5", "voter")
+		require.Nil(s.t, simPut(s.node("n2"), "k", "v", 10*time.Second))
+		s.crash("n5")
+		require.NotNil(s.t, simPut(s.node("n2"), "k", "v", 10*time.Second))
 		s.requireReplaced(restored, s.start("n1"))
 	})
 }
