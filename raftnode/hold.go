@@ -12,7 +12,7 @@ import (
 
 // holdsRequest reports whether a request with the given consistency must wait. Writes pass Linearizable.
 func (n *Node) holdsRequest(c Consistency) bool {
-	return n.accusations.paused.Load() || c != Stale && (n.successor.holding.Load() || n.successor.deciding())
+	return n.accusations.paused.Load() || c != Stale && n.successor.holds()
 }
 
 // awaitRelease waits until a request may proceed. The error is a *trivetpb.Problem.

@@ -3,7 +3,7 @@ package raftnode
 // ReachesLeader reports whether the member knows a leader and can send requests to it. It does not block.
 func (n *Node) ReachesLeader() bool {
 	leader := n.leaderID()
-	return leader != "" && !n.accusations.paused.Load() && n.failover.LeaderUnreachable(leader) == nil
+	return leader != "" && !n.refusesPeers() && n.failover.LeaderUnreachable(leader) == nil
 }
 
 // Lagging reports whether the member applies entries much later than a healthy quorum does, so that watches and

@@ -54,7 +54,7 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 	}
 	if why := n.pauseReason(); why != "" {
 		add("the member is paused", ": "+why)
-	} else if n.successor.holding.Load() && n.Err() == nil {
+	} else if n.successor.holds() && n.Err() == nil {
 		add("contacting the other members after a start", "")
 	}
 	if n.loops.unready.Load() {

@@ -147,3 +147,25 @@ func TestSimMemberWithAnOutdatedConfigurationCompletesNoQuorum(t *testing.T) {
 		s.requireReplaced(restored, s.start("n1"))
 	})
 }
+
+// The successor is too slow for the first round of probes, so n1 and n2 have a leader before they find it. n3 does
+// not respond, so they decide only after a timeout.
+func TestSimMemberIsNotReadyWhileItDecidesAboutASuccessor(t *testing.T) {
+	runWithRestoredCluster(t, 3, func(s *sim, _ *Node) {
+		for _, id := range s.first {
+			s.crash(id)
+		}
+		s.isolate("n3")
+		s.delayAt("n4", 2*memberTimeout)
+		s.start("n1")
+		s.start("n2")
+		time.Sleep(memberTimeout - time.Millisecond) // virtual
+		s.delayAt("n4", 100*time.Millisecond)
+		leader := s.leader()
+		for leader.successor.holding.Load() || !leader.successor.deciding() {
+			time.Sleep(time.Millisecond) // virtual
+		}
+		require.Contains(s.t, leader.Ready(0), "contacting the other members after a start")
+		require.False(s.t, leader.ReachesLeader())
+	})
+}
