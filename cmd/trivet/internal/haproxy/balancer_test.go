@@ -200,6 +200,8 @@ type backend struct {
 	health atomic.Int32
 	// While hung is set, no request gets a response, not even a health check.
 	hung atomic.Bool
+	// While fenced is set, requests get 503, as from a former owner.
+	fenced atomic.Bool
 	// aborted counts the requests to /abort, whose connections the instance closes without a response.
 	aborted atomic.Int32
 }
@@ -255,6 +257,9 @@ func startBackend(t *testing.T, name string) *backend {
 			}
 		}
 		w.Header().Set("Instance", name)
+		if in.fenced.Load() && r.URL.Path != "/healthz" {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
 		fmt.Fprintf(w, "%s %s %s", body, r.Header.Get("Trivet-Owner"), r.Header.Get("Idempotency-Key"))
 	})
 	in.Start()

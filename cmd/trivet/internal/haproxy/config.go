@@ -210,7 +210,7 @@ backend {{.Name}}
     option redispatch 1
 {{- if $.RetryBroken}}
     # So is one that was aborted, even if it was applied. This is safe only if the service passes
-    # the Idempotency-Key header on to Trivet with its writes.
+    # the Idempotency-Key header on to Trivet with its writes, or records it with UpdateOnce.
     retry-on conn-failure empty-response
 {{- else}}
     retry-on conn-failure
@@ -256,14 +256,14 @@ backend {{.Name}}
     acl responded var(txn.responded) -m found
     http-after-response set-status 425 if may_wait owned !responded { status 503 }
 {{- if $.RetryBroken}}
-    # It also replaces the 502 for an aborted request, and the 504 of an owner that has been replaced or is down,
-    # so that the retry looks up the owner again.
+    # It also replaces the 502 for an aborted request, and a 503 or 504 if the owner has since been replaced or is
+    # down, so that the retry looks up the owner again.
     http-request disable-l7-retry if keyed
     http-request track-sc1 var(txn.id) table {{.Name}}:route if keyed
     http-request deny deny_status 502 if { sc1_http_req_cnt gt 4 }
     acl same_owner var(txn.partition),concat(/,txn.partitions),map({{.Map}},none),strcmp(txn.owner) eq 0
     http-after-response set-status 425 if may_wait owned !responded { status 502 } { sc1_http_req_cnt le 3 }
-    http-after-response set-status 425 if may_wait owned !responded { status 504 } !same_owner
+    http-after-response set-status 425 if may_wait owned { status 503 504 } !same_owner
 {{- end}}
 {{- end}}
     http-request set-header Trivet-Owner {{.Pool}}/%[var(txn.partition)]=%[var(txn.owner),field(2,:)] if { var(txn.owner) -m found }

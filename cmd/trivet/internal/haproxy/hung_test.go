@@ -62,6 +62,27 @@ func TestARequestThatTimesOutAtAReplacedOwnerIsRetried(t *testing.T) {
 	require.Equal(t, "yy: a body p/67=8 k", await(t, stuck))
 }
 
+// An owner that resumes just after it was replaced responds before HAProxy has noticed its hang.
+func TestARequestThatAReplacedOwnerRefusesIsRetried(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, retryingByHeader)
+	x, y := startBackend(t, "x"), startBackend(t, "yy")
+	f := b.follow()
+	f.tell(exists, x.key("ready"), y.key("ready"), x.owning("a", 7, "owned"))
+	x.fenced.Store(true)
+	x.finish <- struct{}{}
+	require.Contains(t, await(t, b.begin("/slow", "X-Key", "a")), "503", "the current owner's response is final")
+	await(t, x.began)
+	require.Empty(t, x.began)
+
+	refused := b.begin("/slow", "X-Key", "a", "Idempotency-Key", "k")
+	await(t, x.began)
+	f.tell(y.owning("a", 8, "owned"))
+	x.finish <- struct{}{}
+	y.finish <- struct{}{}
+	require.Equal(t, "yy: a body p/67=8 k", await(t, refused))
+}
+
 // A handler that panics closes its connection, too. Its request must not be repeated for as long as it may wait.
 func TestARequestThatAHealthyOwnerAbortsIsRetriedOnlyAFewTimes(t *testing.T) {
 	t.Parallel()

@@ -65,7 +65,7 @@ not running.`,
 	flags.StringVar(&h.keyHeader, "key-header", "", "with --print-config: request header that contains the routing key")
 	flags.StringVar(&h.key, "key", "", "with --print-config: HAProxy expression for the routing key, such as path,field(3,/)")
 	flags.BoolVar(&h.wait, "wait-for-owner", false, "with --print-config and a key: hold requests while their partition moves or its owner is down; implied by --retry-broken")
-	flags.BoolVar(&h.retryBroken, "retry-broken", false, "with --print-config: retry aborted requests; safe only if the service forwards Idempotency-Key to Trivet")
+	flags.BoolVar(&h.retryBroken, "retry-broken", false, "with --print-config: retry aborted requests; safe only if the service forwards Idempotency-Key to Trivet or records it with UpdateOnce")
 	cmd.MarkFlagsMutuallyExclusive("key-header", "key")
 	cli.NeedValues(cmd, "key-header", "key")
 	f := connect.AddConnectionFlags(cmd)
