@@ -202,8 +202,10 @@ type backend struct {
 	hung atomic.Bool
 	// While fenced is set, requests get 503, as from a former owner.
 	fenced atomic.Bool
-	// aborted counts the requests to /abort, whose connections the instance closes without a response.
+	// aborted counts the requests whose connections the instance has closed without a response: those to /abort,
+	// and all while dying is set.
 	aborted atomic.Int32
+	dying   atomic.Bool
 }
 
 var lastHost atomic.Uint32
@@ -234,7 +236,7 @@ func startBackend(t *testing.T, name string) *backend {
 			<-r.Context().Done()
 			return
 		}
-		if r.URL.Path == "/abort" {
+		if r.URL.Path == "/abort" || in.dying.Load() && r.URL.Path != "/healthz" {
 			in.aborted.Add(1)
 			panic(http.ErrAbortHandler)
 		}

@@ -181,7 +181,7 @@ backend {{.Name}}:wait
     timeout server 1h
     http-request set-var(txn.hash) {{$.Key}},crc32
     http-request set-var(txn.wait) str(` + waitKey + `),map({{.Map}},15)
-    http-request set-header Trivet-Route %[var(txn.hash)]:%[date,add(txn.wait)]{{if $.RetryBroken}}:%[rand]{{end}}
+    http-request set-header Trivet-Route %[var(txn.hash)]:%[date,add(txn.wait)]{{if $.RetryBroken}}:%[uuid]{{end}}
     http-response set-status 503 if { status 425 }
     server route {{.Route}}
 
@@ -190,8 +190,8 @@ frontend {{.Name}}:route
     http-request set-var(txn.hash) req.hdr(Trivet-Route),field(1,:)
     http-request set-var(txn.deadline) req.hdr(Trivet-Route),field(2,:)
 {{- if $.RetryBroken}}
-    # Counts the attempts of each request, so that one that makes its handler crash is not repeated endlessly.
-    stick-table type integer size 8k expire 10s store http_req_cnt
+    # Counts each request's passes to its owner, and in gpc0 those whose connection was refused.
+    stick-table type string len 36 size 8k expire 10s store http_req_cnt,gpc0
     http-request set-var(txn.id) req.hdr(Trivet-Route),field(3,:)
 {{- end}}
     http-request del-header Trivet-Route
@@ -254,16 +254,24 @@ backend {{.Name}}
     http-response set-var(txn.responded) bool(1)
     http-response set-status 503 if keyed { status 425 }
     acl responded var(txn.responded) -m found
+{{- if $.RetryBroken}}
+    http-after-response set-var(txn.refused) sc1_inc_gpc0 if keyed !responded { status 503 }
+{{- end}}
     http-after-response set-status 425 if may_wait owned !responded { status 503 }
 {{- if $.RetryBroken}}
     # It also replaces the 502 for an aborted request, and a 503 or 504 if the owner has since been replaced or is
     # down, so that the retry looks up the owner again.
     http-request disable-l7-retry if keyed
-    http-request track-sc1 var(txn.id) table {{.Name}}:route if keyed
-    http-request deny deny_status 502 if { sc1_http_req_cnt gt 4 }
     acl same_owner var(txn.partition),concat(/,txn.partitions),map({{.Map}},none),strcmp(txn.owner) eq 0
-    http-after-response set-status 425 if may_wait owned !responded { status 502 } { sc1_http_req_cnt le 3 }
+    http-after-response set-status 425 if may_wait owned !responded { status 502 } { var(txn.pass) -m int lt 19 }
     http-after-response set-status 425 if may_wait owned { status 503 504 } !same_owner
+    # A request may crash its handler, so it is delivered at most four times: in passes 1, 7, 13 and 19. The passes
+    # in between pause, because a dying process resets its connections one by one.
+    http-request track-sc1 var(txn.id) table {{.Name}}:route if keyed
+    http-request set-var(txn.refused) sc1_get_gpc0
+    http-request set-var(txn.pass) sc1_http_req_cnt,sub(txn.refused)
+    http-request deny deny_status 502 if { var(txn.pass) -m int gt 19 }
+    http-request tarpit deny_status 425 if { var(txn.pass),add(5),mod(6) gt 0 }
 {{- end}}
 {{- end}}
     http-request set-header Trivet-Owner {{.Pool}}/%[var(txn.partition)]=%[var(txn.owner),field(2,:)] if { var(txn.owner) -m found }

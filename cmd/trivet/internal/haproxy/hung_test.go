@@ -83,6 +83,41 @@ func TestARequestThatAReplacedOwnerRefusesIsRetried(t *testing.T) {
 	require.Equal(t, "yy: a body p/67=8 k", await(t, refused))
 }
 
+// A process that is being killed resets its connections one after the other, so immediate retries would all fail.
+func TestTheRetriesOfAnAbortedRequestAreSpacedOut(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, retryingByHeader)
+	b.edit("timeout tarpit 50ms", "timeout tarpit 500ms") // leaves the follower time on a busy machine
+	x, y := startBackend(t, "x"), startBackend(t, "yy")
+	f := b.follow()
+	f.tell(exists, x.key("ready"), y.key("ready"), x.owning("a", 7, "owned"))
+	x.dying.Store(true)
+	broken := b.begin("/", "X-Key", "a", "Idempotency-Key", "k")
+	require.Eventually(t, func() bool { return x.aborted.Load() > 0 }, timeout, time.Millisecond)
+	f.again()
+	f.say(x.gone(), y.owning("a", 8, "owned"))
+	require.Equal(t, "yy: a body p/67=8 k", await(t, broken))
+}
+
+// While the follower is stopped, nothing tells HAProxy to hold the requests for a dead owner.
+func TestRefusedConnectionsDoNotUseUpARequestsAttempts(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, retryingByHeader)
+	b.edit("retries 3", "retries 1")
+	x, y := startBackend(t, "x"), startBackend(t, "yy")
+	f := b.follow()
+	f.tell(exists, x.key("ready"), y.key("ready"), x.owning("a", 7, "owned"))
+	f.stop()
+	x.Close()
+	waiting := b.begin("/", "X-Key", "a", "Idempotency-Key", "k")
+	require.Eventually(t, func() bool {
+		_, replies, err := socket{b.settings.Socket}.run(t.Context(), "show table back:route data.gpc0 ge 5")
+		return len(waiting) > 0 || err == nil && strings.Contains(replies[0].text, "key=")
+	}, timeout, 10*time.Millisecond)
+	b.follow().say(exists, y.key("ready"), y.owning("a", 8, "owned"))
+	require.Equal(t, "yy: a body p/67=8 k", await(t, waiting))
+}
+
 // A handler that panics closes its connection, too. Its request must not be repeated for as long as it may wait.
 func TestARequestThatAHealthyOwnerAbortsIsRetriedOnlyAFewTimes(t *testing.T) {
 	t.Parallel()
