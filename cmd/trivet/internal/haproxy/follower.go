@@ -19,6 +19,8 @@ const (
 	checkInterval = time.Second
 	// minPollInterval is the shortest interval at which requests are counted for a drain or handover.
 	minPollInterval = 10 * time.Millisecond
+	// maxReloadRetries is how often a step is repeated at once if another HAProxy process responds in its middle.
+	maxReloadRetries = 3
 )
 
 // Config configures a Follower.
@@ -74,6 +76,14 @@ func New(c Config) *Follower {
 // Open creates missing map files, and checks that HAProxy is reachable and has slots for at least one pool. It
 // does not modify HAProxy. Use errors.Is to match this package's errors.
 func (f *Follower) Open(ctx context.Context) error {
+	err := f.open(ctx)
+	for retry := 0; errors.Is(err, errRestarted) && retry < maxReloadRetries; retry++ {
+		err = f.open(ctx)
+	}
+	return err
+}
+
+func (f *Follower) open(ctx context.Context) error {
 	if err := f.MakeMaps(); err != nil {
 		return err
 	}
@@ -136,7 +146,7 @@ func (f *Follower) Run(ctx context.Context, changes <-chan Change) {
 		}
 		began := time.Now()
 		err := f.round(ctx)
-		for retry := 0; errors.Is(err, errRestarted) && retry < 3; retry++ {
+		for retry := 0; errors.Is(err, errRestarted) && retry < maxReloadRetries; retry++ {
 			f.checked = time.Time{}
 			err = f.round(ctx)
 		}

@@ -3,7 +3,11 @@ package haproxy
 import (
 	"bytes"
 	"fmt"
+	"io"
+	"log/slog"
+	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -248,4 +252,31 @@ func TestAPartitionMapOutsideMapDirCausesAWarning(t *testing.T) {
 		f.stop()
 		require.Equal(t, warns, strings.Contains(f.log.String(), "not being updated"), "%q: %s", dir, f.log)
 	}
+}
+
+// A supervisor may start the follower just as HAProxy is reloaded, so that two processes respond in turn.
+func TestTheFollowerStartsDuringAReload(t *testing.T) {
+	t.Parallel()
+	old, next := startBalancer(t, nil), startBalancer(t, nil)
+	path := filepath.Join(old.dir, "both.sock")
+	l, err := net.Listen("unix", path)
+	require.NoError(t, err)
+	defer l.Close()
+	go func() {
+		for to := old; ; to = next {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			if process, err := net.Dial("unix", to.settings.Socket); err == nil {
+				go io.Copy(process, conn)
+				io.Copy(conn, process)
+				process.Close()
+			}
+			conn.Close()
+		}
+	}()
+	f := New(Config{Socket: path, Backends: old.settings.Backends, Log: slog.New(slog.DiscardHandler)})
+	require.NoError(t, f.Open(t.Context()))
+	require.Equal(t, next.process.Process.Pid, f.processes.current.pid)
 }
