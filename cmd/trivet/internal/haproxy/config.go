@@ -133,7 +133,7 @@ func slotsLine(prefix, count string) string {
 // through HAProxy twice: the second pass responds with 425 until there is an owner, and the first pass retries.
 // Only a request that fits HAProxy's buffer can be retried.
 //
-// For the same reason, the second pass must not retry an aborted request itself. It would return to the same owner,
+// For the same reason, the second pass must not itself retry an aborted request that may wait. It would return to the same owner,
 // whose kernel still accepts connections if the process hangs.
 var configuration = template.Must(template.New("").Parse(`# HAProxy ` + oldestVersion + ` or later, with "trivet pool haproxy" beside it, which fills the slots.
 global
@@ -191,7 +191,8 @@ frontend {{.Name}}:route
     http-request set-var(txn.deadline) req.hdr(Trivet-Route),field(2,:)
 {{- if $.RetryBroken}}
     # Counts each request's passes to its owner, and in gpc0 those whose connection was refused.
-    stick-table type string len 36 size 8k expire 10s store http_req_cnt,gpc0
+    # An entry must outlast a hang, and each open connection holds one.
+    stick-table type string len 36 size 100k expire 11m store http_req_cnt,gpc0
     http-request set-var(txn.id) req.hdr(Trivet-Route),field(3,:)
 {{- end}}
     http-request del-header Trivet-Route
@@ -261,7 +262,7 @@ backend {{.Name}}
 {{- if $.RetryBroken}}
     # It also replaces the 502 for an aborted request, and a 503 or 504 if the owner has since been replaced or is
     # down, so that the retry looks up the owner again.
-    http-request disable-l7-retry if keyed
+    http-request disable-l7-retry if may_wait
     acl same_owner var(txn.partition),concat(/,txn.partitions),map({{.Map}},none),strcmp(txn.owner) eq 0
     http-after-response set-status 425 if may_wait owned !responded { status 502 } { var(txn.pass) -m int lt 19 }
     http-after-response set-status 425 if may_wait owned { status 503 504 } !same_owner

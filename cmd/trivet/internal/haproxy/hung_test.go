@@ -1,6 +1,10 @@
 package haproxy
 
 import (
+	"bufio"
+	"io"
+	"net"
+	"net/http"
 	"os"
 	"strings"
 	"testing"
@@ -140,6 +144,23 @@ func TestARequestThatAHealthyOwnerAbortsIsRetriedOnlyAFewTimes(t *testing.T) {
 	require.Equal(t, "x", status)
 	status, _ = b.get("/abort", "X-Key", "a")
 	require.Contains(t, status, "502")
+	require.EqualValues(t, 4, x.aborted.Load())
+}
+
+// A chunked request cannot wait for the next owner, but HAProxy can resend a small one to the same owner.
+func TestAnAbortedRequestThatCannotWaitIsRetriedAtItsOwner(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, retryingByHeader)
+	x := startBackend(t, "x")
+	b.follow().tell(exists, x.key("ready"), x.owning("a", 7, "owned"))
+	conn, err := net.Dial("unix", b.dir+"/front.sock")
+	require.NoError(t, err)
+	defer conn.Close()
+	_, err = io.WriteString(conn, "POST /abort HTTP/1.1\r\nHost: b\r\nX-Key: a\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n")
+	require.NoError(t, err)
+	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	require.NoError(t, err)
+	require.Equal(t, http.StatusBadGateway, resp.StatusCode)
 	require.EqualValues(t, 4, x.aborted.Load())
 }
 
