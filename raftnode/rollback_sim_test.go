@@ -326,6 +326,7 @@ func TestSimPauseIsReportedAsEndlessOnlyIfNoResponseCanEndIt(t *testing.T) {
 		s.isolate("n1")
 		s.start("n3")
 		s.join("n5", s.leader(), true)
+		time.Sleep(time.Second) // virtual: if n3 leads, n2 has yet to learn that the configuration is committed
 		s.crash("n3")
 		s.heal()
 		require.Contains(s.t, reasonAfterAccusation("n5"), endless)
