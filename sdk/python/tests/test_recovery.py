@@ -20,7 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 from unittest import mock
 
-from trivet import AsyncClient, Client, Job, TrivetError
+from trivet import AsyncClient, Client, Job, Once, TrivetError
 from trivet._endpoint import KEPT_IDLE, Endpoint
 from trivet._runtime import TASKS
 from trivet._session import MAX_RETAINED_BYTES
@@ -181,6 +181,7 @@ for file in files:
             arguments = {"put": [key, 2], "patch": [key, {"m": 1}], "update": [key, str], "enqueue": [key, 1], "get_many": [[key]], "txn": []}
             arguments |= {"request": ["GET", f"/v1/kv/{key}"], "query": [self.name], "query_page": [self.name], "watch": []}
             arguments |= {"update_many": [[key], lambda values: [2]]}
+            arguments |= {"update_once": [Once(f"{key}-requests/", "k"), [key], lambda values: ([2], 1)]}
             required = {"create_index": {"prefix": key, "fields": fields}, "txn": {"then": [{"op": "delete", "key": key}]}}
             required |= {"watch": {"prefix" if "key" in options else "key": key}}
             if name == "work":
