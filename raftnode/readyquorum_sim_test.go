@@ -75,7 +75,8 @@ func TestSimLeaderThatSteppedDownForLostEntriesStaysUnready(t *testing.T) {
 func TestSimLeaderStaysReadyWhileItsEntriesAdvance(t *testing.T) {
 	for name, c := range map[string]struct{ size, rate int }{
 		"large write": {4 << 20, 1 << 20},
-		"slow links":  {128 << 10, 32 << 10},
+		// At 32 KiB/s, heartbeats would wait behind single packets for about as long as the lease of the leader.
+		"slow links": {512 << 10, 128 << 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withAndWithoutTLS(t, func(s *sim) {
