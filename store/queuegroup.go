@@ -3,9 +3,9 @@ package store
 import (
 	"cmp"
 	"fmt"
-	"strconv"
 	"strings"
 
+	"trivet/internal/queuekey"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -107,7 +107,7 @@ func (st *state) placeOf(j job) (place string, moved bool) {
 		return j.id, false
 	}
 	group, data := st.jobChain(j, partGroup).Newest(), st.jobChain(j, partData).Newest()
-	switch enqueued := revisionIn(j.id); {
+	switch enqueued := queuekey.RevisionIn(j.id); {
 	case enqueued == 0:
 	case !data.Live() || data.Create() != enqueued || group.Create() != enqueued:
 		return "", true
@@ -115,15 +115,6 @@ func (st *state) placeOf(j job) (place string, moved bool) {
 		return j.id, false
 	}
 	return fmt.Sprintf("%016x", group.Mod), true
-}
-
-// revisionIn returns the revision in a job ID that enqueue generated, or 0 for any other ID.
-func revisionIn(id string) uint64 {
-	text, sequence, _ := strings.Cut(id, "-")
-	if revision, err := strconv.ParseUint(text, 16, 64); err == nil && len(text) == 16 && len(sequence) == 16 {
-		return revision
-	}
-	return 0
 }
 
 // groupOf returns the name of a job's group, which is empty if it has none.
@@ -164,17 +155,14 @@ func (a *applier) requeueInGroup(j job) {
 	}
 }
 
-// deletedReceipt is prepended to the receipt of a grouped job that was deleted in flight. Such a job has only
-// taken/ID and group/ID, and holds its group until its worker, which may still run it, responds or times out.
-const deletedReceipt = "deleted:"
-
+// holdsAfterDeletion reports whether a job was deleted in flight and still holds its group.
 func (st *state) holdsAfterDeletion(j job) bool {
-	return st.settings.Level >= LevelQueueControl && strings.HasPrefix(keyString(st.partValue(j, partTaken)), deletedReceipt)
+	return st.settings.Level >= LevelQueueControl && queuekey.DeletedInFlight(keyString(st.partValue(j, partTaken)))
 }
 
 // holdsFor reports whether a deleted job holds its group for the worker with this receipt.
 func (st *state) holdsFor(j job, receipt []byte) bool {
-	return st.holdsAfterDeletion(j) && string(st.partValue(j, partTaken)) == deletedReceipt+string(receipt)
+	return st.holdsAfterDeletion(j) && string(st.partValue(j, partTaken)) == queuekey.DeletedReceipt+string(receipt)
 }
 
 // releaseOnAck is called after an operation has failed with JOB_LOST. If that was the ack of a deleted job, the
@@ -203,7 +191,7 @@ func (a *applier) holdGroup(j job) bool {
 	}
 	l, _ := a.leases.get(taken.Lease())
 	hold := a.grantPerKeyLease(lease{ttlMS: cmp.Or(l.ttlMS, DefaultVisibilityMS), urgent: true})
-	return a.setPart(j, partTaken, append([]byte(deletedReceipt), taken.Bytes()...), hold) == nil
+	return a.setPart(j, partTaken, append([]byte(queuekey.DeletedReceipt), taken.Bytes()...), hold) == nil
 }
 
 // groupsIn returns what in the operation needs LevelGroups; "" if nothing does.

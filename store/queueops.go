@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"trivet/internal/queuekey"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -53,7 +54,7 @@ func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *triv
 		if !a.budget.walk(1) {
 			return a.budget.checkExhausted()
 		}
-		j.id = fmt.Sprintf("%016x-%016x", a.revision+1, a.enqueued)
+		j.id = queuekey.NewID(a.revision+1, a.enqueued)
 		a.enqueued++
 	}
 	result.Result = &trivetpb.Result_Job{Job: &trivetpb.JobResult{Id: []byte(j.id)}}

@@ -3,6 +3,7 @@ package store
 import (
 	"slices"
 
+	"trivet/internal/queuekey"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -40,7 +41,7 @@ var statesOfParts = [...]struct {
 
 // hasState reports whether a job has one of the keys of statesOfParts. A blocked job has none.
 func (st *state) hasState(j job) bool {
-	return st.hasPart(j, partJob) || st.hasPart(j, partDelayed) || st.hasPart(j, partDead) || st.hasPart(j, partTaken)
+	return queuekey.HasState(func(part jobPart) bool { return st.hasPart(j, part) })
 }
 
 // Job returns a job and the current revision. ok is false if the queue has no such job.

@@ -1,0 +1,17 @@
+// Package queuekey defines the keys in which a queue is stored, and the states of a job that they express.
+//
+// A queue consists of ordinary keys, which released Go clients and trivet load also write directly:
+//
+//	queues/NAME/data/ID     the payload
+//	queues/NAME/jobs/ID     the job is ready or in flight
+//	queues/NAME/taken/ID    the receipt; its TTL is the visibility timeout
+//	queues/NAME/tries/ID    the number of deliveries
+//	queues/NAME/delayed/ID  replaces jobs/ID until its TTL expires
+//	queues/NAME/dead/ID     replaces jobs/ID after the last attempt
+//	queues/NAME/group/ID    the name of the job's group, from store.LevelGroups
+//	queues/NAME/error/ID    why the last attempt failed, from store.LevelGroups
+//	queues/NAME/unique/ID   the job's unique key, from store.LevelQueueControl
+//	queues/NAME/settings/…  see store/queuesettings.go
+//
+// The state machine depends on this package, so any change to its results needs a feature level.
+package queuekey
