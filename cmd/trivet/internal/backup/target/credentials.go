@@ -16,35 +16,56 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// findCredentials returns the first credentials that it finds in the access key variables, an AWS profile, or a
-// role that the environment names. A role's credentials are fetched by the first request.
-func findCredentials(region string) (*credentials.Credentials, error) {
-	static := credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
-	if v, err := static.GetWithContext(nil); err == nil && v.AccessKeyID != "" {
+// findCredentials returns the first credentials that it finds in the access key variables, the profile, or a
+// role that the environment names. A role's credentials are fetched by the first request. warn may be nil.
+func findCredentials(p *profile, region string, warn func(string)) (_ *credentials.Credentials, fromProfile bool, _ error) {
+	static := credentials.NewEnvAWS()
+	v, profileErr := static.GetWithContext(nil)
+	if fromProfile = v.AccessKeyID == "" && v.SecretAccessKey == ""; fromProfile {
+		static = credentials.New(p)
+		v, profileErr = static.GetWithContext(nil)
+	}
+	if v.AccessKeyID != "" {
 		if strings.ContainsAny(v.AccessKeyID+v.SecretAccessKey+v.SessionToken, "\r\n") {
-			return nil, errors.New("the S3 credentials contain a line break: save the file that sets them with Unix line endings")
+			return nil, false, errors.New("the S3 credentials contain a line break: save the file that sets them with Unix line endings")
 		}
-		return static, nil
+		return static, fromProfile, nil
+	}
+	if !p.named && (!p.exists || errors.Is(profileErr, errNoKeys)) { // the default profile need not have credentials
+		profileErr = nil
 	}
 	source, err := findRole(os.Getenv, region)
-	if err != nil {
-		return nil, err
+	switch {
+	case errors.Is(err, errNoCredentials) && profileErr != nil:
+		return nil, false, profileErr
+	case err != nil:
+		return nil, false, err
+	case profileErr != nil && warn != nil:
+		warn(fmt.Sprintf("%v; using the role that %s names instead", profileErr, source.variable))
 	}
+	from, err := source.credentials()
+	return from, false, err
+}
+
+var errNoCredentials = errors.New("no S3 credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE for a profile in ~/.aws/credentials, " +
+	"or give the EKS pod or ECS task a role; EC2 instance profiles are not used")
+
+func (s roleSource) credentials() (*credentials.Credentials, error) {
 	transport, err := minio.DefaultTransport(true)
 	if err != nil {
 		return nil, err
 	}
-	if source.variable != webIdentityVariable {
+	if s.variable != webIdentityVariable {
 		transport.Proxy = nil // an agent is local, and its response is a secret
 	}
 	// Without an Endpoint, the provider falls back to the instance metadata service. With one, and without redirects,
 	// it contacts nothing else.
-	provider := &credentials.IAM{Endpoint: source.endpoint, Client: &http.Client{
+	provider := &credentials.IAM{Endpoint: s.endpoint, Client: &http.Client{
 		Transport:     transport,
 		Timeout:       roleTimeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
-	return credentials.New(&role{IAM: provider, variable: source.variable}), nil
+	return credentials.New(&role{IAM: provider, variable: s.variable}), nil
 }
 
 // roleTimeout limits a request for credentials, which the library detaches from the caller's context.
@@ -88,8 +109,7 @@ func findRole(getenv func(string) string, region string) (s roleSource, err erro
 	case getenv(fullURIVariable) != "":
 		s = roleSource{fullURIVariable, getenv(fullURIVariable)}
 	default:
-		return s, errors.New("no S3 credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE for a profile in ~/.aws/credentials, " +
-			"or give the EKS pod or ECS task a role; EC2 instance profiles are not used")
+		return s, errNoCredentials
 	}
 	return s, s.check()
 }

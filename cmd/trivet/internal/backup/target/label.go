@@ -21,7 +21,7 @@ func Label(t Target) string {
 		return redact(path, "@?")
 	}
 	label := "s3://" + redact(strings.TrimPrefix(b.String(), "s3://"), "@?:")
-	if endpoint := b.core.EndpointURL(); !s3utils.IsAmazonEndpoint(*endpoint) {
+	if endpoint := b.core.Load().EndpointURL(); !s3utils.IsAmazonEndpoint(*endpoint) {
 		label += "?endpoint=" + endpoint.Host
 	}
 	return label

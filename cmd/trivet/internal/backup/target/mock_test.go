@@ -191,6 +191,7 @@ func TestTransientS3ErrorsAreRetried(t *testing.T) {
 		"503":                 func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 503, "SlowDown") },
 		"400":                 func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 400, "RequestTimeout") },
 		"expired credentials": func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 400, "ExpiredToken") },
+		"a token to refresh":  func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 400, "TokenRefreshRequired") },
 		"409":                 func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 409, "ConditionalRequestConflict") },
 		"a cut connection":    func(_ *mock, w http.ResponseWriter, _ *http.Request) { hijack(w) },
 		"a cut in the middle": func(m *mock, w http.ResponseWriter, r *http.Request) {
@@ -240,12 +241,16 @@ func TestPermanentS3ErrorsNameARemedy(t *testing.T) {
 		status int
 		says   string
 	}{
-		"NoSuchBucket":         {404, "create it"},
-		"AccessDenied":         {403, "access denied"},
-		"PermanentRedirect":    {301, "--s3-region"},
-		"XMinioStorageFull":    {507, "free some space"},
-		"NotImplemented":       {501, "does not support If-None-Match"},
-		"SomethingElseIsWrong": {400, "SomethingElseIsWrong"},
+		"NoSuchBucket":          {404, "create it"},
+		"AccessDenied":          {403, "access denied"},
+		"RequestTimeTooSkewed":  {403, "clock"},
+		"InvalidObjectState":    {403, "storage class"},
+		"InvalidAccessKeyId":    {403, "does not know the access key"},
+		"SignatureDoesNotMatch": {403, "secret access key"},
+		"PermanentRedirect":     {301, "--s3-region"},
+		"XMinioStorageFull":     {507, "free some space"},
+		"NotImplemented":        {501, "does not support If-None-Match"},
+		"SomethingElseIsWrong":  {400, "SomethingElseIsWrong"},
 	} {
 		m.fault = func(w http.ResponseWriter, _ *http.Request) bool { refuse(w, want.status, code); return true }
 		err := create(to, "o", []byte("x"))

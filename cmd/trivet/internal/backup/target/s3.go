@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -25,10 +26,13 @@ import (
 //
 // Every write sends If-None-Match: *, so the service refuses to overwrite an object.
 type bucket struct {
-	core         *minio.Core
-	credentials  *credentials.Credentials
-	name, prefix string // prefix is empty or ends with '/'
-	wait         time.Duration
+	core atomic.Pointer[minio.Core]
+	// inDefaultRegion, if not nil, replaces core when the service rejects the region of the profile. That region
+	// is a preference for all services, and need not be the bucket's.
+	inDefaultRegion *minio.Core
+	credentials     *credentials.Credentials
+	name, prefix    string // prefix is empty or ends with '/'
+	wait            time.Duration
 }
 
 // partBytes is the minimum size of every part of a multipart upload but the last. Objects over four times as
@@ -57,15 +61,49 @@ func newBucket(path string, o Options) (*bucket, error) {
 		prefix += "/"
 	}
 	endpoint := cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
+	u, err := parseEndpoint(endpoint)
+	if err != nil {
+		return nil, err
+	}
+	p, region := readProfile(), cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
+	from, fromProfile, err := findCredentials(p, cmp.Or(region, regionOf(u), defaultRegion), o.Warn)
+	if err != nil {
+		return nil, err
+	}
+	profileRegion := ""
+	if fromProfile || p.named {
+		endpoint, profileRegion = cmp.Or(endpoint, p.endpoint()), p.settings["region"]
+		if u, err = parseEndpoint(endpoint); err != nil {
+			return nil, fmt.Errorf("%w %q: %w", errProfile, p.Profile, err)
+		}
+	}
+	region = cmp.Or(region, regionOf(u))
+	b := &bucket{credentials: from, name: name, prefix: prefix, wait: cmp.Or(o.Wait, time.Minute)}
+	o.Endpoint = endpoint
+	core, err := newCore(u, cmp.Or(region, profileRegion, defaultRegion), from, o)
+	if err == nil && region == "" && profileRegion != "" {
+		b.inDefaultRegion, err = newCore(u, defaultRegion, from, o)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("s3://%s: %w", path, err)
+	}
+	b.core.Store(core)
+	return b, nil
+}
+
+const defaultRegion = "us-east-1"
+
+// parseEndpoint parses the URL of a service. The empty string means AWS.
+func parseEndpoint(endpoint string) (*url.URL, error) {
 	u, err := url.Parse(cmp.Or(endpoint, "https://s3.amazonaws.com"))
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || strings.Trim(u.Path, "/") != "" {
 		return nil, fmt.Errorf("the endpoint %q is not a URL such as https://s3.example.com", endpoint)
 	}
-	region := cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), regionOf(u), "us-east-1")
-	from, err := findCredentials(region)
-	if err != nil {
-		return nil, err
-	}
+	return u, nil
+}
+
+// newCore returns a client for u, which is the parsed o.Endpoint.
+func newCore(u *url.URL, region string, from *credentials.Credentials, o Options) (*minio.Core, error) {
 	lookup := minio.BucketLookupAuto
 	if o.PathStyle {
 		lookup = minio.BucketLookupPath
@@ -78,11 +116,11 @@ func newBucket(path string, o Options) (*bucket, error) {
 		Region:     region,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("s3://%s: %w", path, err)
+		return nil, err
 	}
 	// The library would replace an AWS endpoint by its dual-stack name, which a VPC endpoint may not cover.
-	core.SetS3EnableDualstack(endpoint == "" || strings.Contains(u.Host, "dualstack"))
-	return &bucket{core: core, credentials: from, name: name, prefix: prefix, wait: cmp.Or(o.Wait, time.Minute)}, nil
+	core.SetS3EnableDualstack(o.Endpoint == "" || strings.Contains(u.Host, "dualstack"))
+	return core, nil
 }
 
 var awsRegion = regexp.MustCompile(`^[a-z]+(-[a-z]+)+-\d+$`)
@@ -118,7 +156,7 @@ func (b *bucket) create(ctx context.Context, name string, r io.ReaderAt, size in
 	options := minio.PutObjectOptions{DisableContentSha256: size == 0}
 	options.SetMatchETagExcept("*")
 	return b.try(ctx, func(ctx context.Context, w *watchdog) error {
-		_, err := b.core.PutObject(ctx, b.name, name, w.reader(r, 0, size), size, sum, "", options)
+		_, err := b.core.Load().PutObject(ctx, b.name, name, w.reader(r, 0, size), size, sum, "", options)
 		return err
 	})
 }
@@ -144,7 +182,7 @@ func needsNewUpload(err error) bool {
 func (b *bucket) createInParts(ctx context.Context, name string, r io.ReaderAt, size int64) (err error) {
 	var id string
 	err = b.try(ctx, func(ctx context.Context, _ *watchdog) (err error) {
-		id, err = b.core.NewMultipartUpload(ctx, b.name, name, minio.PutObjectOptions{})
+		id, err = b.core.Load().NewMultipartUpload(ctx, b.name, name, minio.PutObjectOptions{})
 		return err
 	})
 	if err != nil {
@@ -154,7 +192,7 @@ func (b *bucket) createInParts(ctx context.Context, name string, r io.ReaderAt, 
 		if err != nil { // abandoned parts are billed until the upload is aborted
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 			defer cancel()
-			_ = b.core.AbortMultipartUpload(ctx, b.name, name, id)
+			_ = b.core.Load().AbortMultipartUpload(ctx, b.name, name, id)
 		}
 	}()
 	var parts []minio.CompletePart
@@ -166,7 +204,7 @@ func (b *bucket) createInParts(ctx context.Context, name string, r io.ReaderAt, 
 			return err
 		}
 		err = b.try(ctx, func(ctx context.Context, w *watchdog) error {
-			part, err := b.core.PutObjectPart(ctx, b.name, name, id, len(parts)+1, w.reader(r, from, n), n, minio.PutObjectPartOptions{Md5Base64: sum})
+			part, err := b.core.Load().PutObjectPart(ctx, b.name, name, id, len(parts)+1, w.reader(r, from, n), n, minio.PutObjectPartOptions{Md5Base64: sum})
 			if err == nil {
 				parts = append(parts, minio.CompletePart{PartNumber: part.PartNumber, ETag: part.ETag})
 			}
@@ -180,7 +218,7 @@ func (b *bucket) createInParts(ctx context.Context, name string, r io.ReaderAt, 
 	options.SetMatchETagExcept("*")
 	var completeErr error
 	err = b.try(ctx, func(ctx context.Context, _ *watchdog) error {
-		if _, completeErr = b.core.CompleteMultipartUpload(ctx, b.name, name, id, parts, options); needsNewUpload(completeErr) {
+		if _, completeErr = b.core.Load().CompleteMultipartUpload(ctx, b.name, name, id, parts, options); needsNewUpload(completeErr) {
 			return nil // retrying only this request cannot succeed
 		}
 		return completeErr
@@ -191,10 +229,15 @@ func (b *bucket) createInParts(ctx context.Context, name string, r io.ReaderAt, 
 // try calls send, retrying transient errors.
 func (b *bucket) try(ctx context.Context, send func(context.Context, *watchdog) error) error {
 	for n, pause := 1, firstRetry; ; n, pause = n+1, 2*pause {
+		core := b.core.Load()
 		attempt, w := b.watch(ctx)
 		err := w.cause(send(attempt, w))
 		w.stop()
-		if minio.ToErrorResponse(err).Code == "ExpiredToken" { // the local clock may be behind
+		if wrongRegion(err) && b.inDefaultRegion != nil && core != b.inDefaultRegion {
+			b.core.Store(b.inDefaultRegion)
+			return b.try(ctx, send)
+		}
+		if code := minio.ToErrorResponse(err).Code; code == "ExpiredToken" || code == "TokenRefreshRequired" { // the local clock may be behind
 			b.credentials.Expire()
 		}
 		if err == nil || n == attempts || ctx.Err() != nil || !transient(err) {
@@ -208,12 +251,17 @@ func (b *bucket) try(ctx context.Context, send func(context.Context, *watchdog) 
 	}
 }
 
+// wrongRegion reports whether the service has rejected the region of a request.
+func wrongRegion(err error) bool {
+	return slices.Contains([]string{"AuthorizationHeaderMalformed", "PermanentRedirect", "InvalidRegion", "InvalidRegionName", "IllegalLocationConstraintException"}, minio.ToErrorResponse(err).Code)
+}
+
 // transient reports whether a request that failed with err should be retried.
 func transient(err error) bool {
 	response := minio.ToErrorResponse(err)
 	switch response.Code {
 	case "RequestTimeout", "IncompleteBody", "BadDigest", // status 400: the body stalled or was corrupted in transit
-		"ExpiredToken",                                   // status 400: the next attempt renews the credentials
+		"ExpiredToken", "TokenRefreshRequired", // status 400: the next attempt renews the credentials
 		"ConditionalRequestConflict", "OperationAborted": // status 409: a concurrent operation on the same key
 		return true
 	}
@@ -264,7 +312,7 @@ func (b *bucket) Dirs(ctx context.Context) ([]string, error) {
 func (b *bucket) list(ctx context.Context, options minio.ListObjectsOptions) (found []minio.ObjectInfo, err error) {
 	err = b.try(ctx, func(ctx context.Context, w *watchdog) error {
 		found = nil
-		for o := range b.core.Client.ListObjects(ctx, b.name, options) {
+		for o := range b.core.Load().Client.ListObjects(ctx, b.name, options) {
 			if o.Err != nil {
 				return o.Err
 			}
@@ -278,7 +326,7 @@ func (b *bucket) list(ctx context.Context, options minio.ListObjectsOptions) (fo
 
 func (b *bucket) Remove(ctx context.Context, name string) error {
 	return b.explain(name, b.try(ctx, func(ctx context.Context, _ *watchdog) error {
-		return b.core.Client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
+		return b.core.Load().Client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{})
 	}))
 }
 
@@ -303,12 +351,20 @@ func (b *bucket) explain(name string, err error) error {
 		return fmt.Errorf("%s: %w", where, ErrMissing)
 	case response.StatusCode == http.StatusInsufficientStorage, strings.Contains(response.Code, "Quota"), strings.Contains(response.Code, "StorageFull"):
 		return fmt.Errorf("%s: %w", where, full(err))
-	case errors.Is(err, errRole):
+	case errors.Is(err, errRole), errors.Is(err, errProfile):
 	case response.Code == "NoSuchBucket":
 		remedy = "the bucket does not exist: create it or choose another"
-	case response.StatusCode == http.StatusForbidden:
+	case response.Code == "RequestTimeTooSkewed":
+		remedy = "this machine's clock differs too much from the service's: correct it"
+	case response.Code == "InvalidObjectState":
+		remedy = "the object is in an archive storage class: restore it there first"
+	case response.Code == "InvalidAccessKeyId":
+		remedy = "the service does not know the access key: check its ID and the endpoint"
+	case response.Code == "SignatureDoesNotMatch":
+		remedy = "the signature is wrong: check the secret access key"
+	case response.Code == "AccessDenied":
 		remedy = "access denied: the credentials need permission to get, put, list and delete objects in the bucket"
-	case response.Code == "AuthorizationHeaderMalformed", response.Code == "PermanentRedirect":
+	case wrongRegion(err):
 		remedy = "the bucket is in another region: specify --s3-region"
 	case response.StatusCode == http.StatusServiceUnavailable, response.Code == "SlowDown":
 		remedy = "the service is overloaded"

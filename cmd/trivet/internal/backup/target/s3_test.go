@@ -22,7 +22,7 @@ func TestRequestsGoToTheGivenEndpoint(t *testing.T) {
 	hostOf := func(endpoint, region string) string {
 		b, err := newBucket("backups", Options{Endpoint: endpoint, Region: region, PathStyle: true})
 		require.NoError(t, err)
-		u, err := b.core.PresignedGetObject(t.Context(), b.name, "object", time.Minute, nil)
+		u, err := b.core.Load().PresignedGetObject(t.Context(), b.name, "object", time.Minute, nil)
 		require.NoError(t, err)
 		return u.Host
 	}

@@ -38,7 +38,7 @@ func (r *bucketReader) open() error {
 		options.Set("Range", fmt.Sprintf("bytes=%d-", r.offset))
 	}
 	ctx, w := r.b.watch(r.ctx)
-	body, info, header, err := r.b.core.GetObject(ctx, r.b.name, r.b.prefix+r.name, options)
+	body, info, header, err := r.b.core.Load().GetObject(ctx, r.b.name, r.b.prefix+r.name, options)
 	if err != nil {
 		err = w.cause(err)
 		w.stop()

@@ -52,16 +52,18 @@ func full(cause error) error {
 
 // Options configure access to a bucket. Directories ignore them.
 type Options struct {
-	// Endpoint is the URL of the S3 service. If empty, it comes from AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL,
-	// and defaults to AWS.
+	// Endpoint is the URL of the S3 service. If empty, it comes from AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or
+	// the profile, and defaults to AWS.
 	Endpoint string
-	// Region is the bucket's region. If empty, it comes from the environment or the endpoint, and defaults to
-	// us-east-1.
+	// Region is the bucket's region. If empty, it comes from the environment, the endpoint or the profile, and
+	// defaults to us-east-1.
 	Region string
 	// PathStyle forces path-style URLs instead of virtual-hosted-style URLs.
 	PathStyle bool
 	// Wait limits how long a request may take without any progress; 0 for a minute.
 	Wait time.Duration
+	// Warn, if set, is called by Open if it uses a role in place of a profile that has failed.
+	Warn func(text string)
 }
 
 // Open returns the target for a directory path, file://PATH, s3://BUCKET or s3://BUCKET/PREFIX. It does not
