@@ -47,6 +47,8 @@ var (
 	// The groups are hour, minute, second, fraction, AM or PM, zone, and the sign, hours, minutes and seconds of its offset.
 	timeSuffix = regexp.MustCompile(`^(?i)(?:T|,? +)([0-9]{1,2}):([0-9]{2})(?::([0-9]{2})(?:[.,]([0-9]+))?)?[ \x{202f}]?([AP]M)? ?` +
 		`(Z|UTC|GMT|([-+])([01][0-9]|2[0-4])(?::?([0-5][0-9]))?(?::([0-5][0-9]))?(?: UTC)?)?$`)
+	// namedOffset matches an offset such as GMT+4 or UTC-03:30. The groups are its sign, hours and minutes.
+	namedOffset = regexp.MustCompile(`(?i)(?:GMT|UTC)([-+])([0-9]{1,2})(?::?([0-9]{2}))?$`)
 )
 
 // ParseTime parses a time or a date as programs, databases and spreadsheets write it. If the time occurs twice
@@ -66,7 +68,7 @@ func ParseTime(text string, o TimeOptions) (t time.Time, twice bool, err error) 
 	}
 	clock := make([]string, timeSuffix.NumSubexp()+1)
 	if rest := text[len(date[0]):]; rest != "" {
-		if clock = timeSuffix.FindStringSubmatch(rest); clock == nil {
+		if clock = matchClock(rest); clock == nil {
 			return time.Time{}, false, ErrNotATime
 		}
 	}
@@ -101,6 +103,19 @@ func ParseTime(text string, o TimeOptions) (t time.Time, twice bool, err error) 
 		t = earlier
 	}
 	return t, wallClock(t.Add(time.Hour)) == wall, nil
+}
+
+// matchClock returns the groups of timeSuffix, or nil. It also accepts a namedOffset.
+func matchClock(text string) []string {
+	if clock := timeSuffix.FindStringSubmatch(text); clock != nil {
+		return clock
+	}
+	m := namedOffset.FindStringSubmatch(text)
+	if m == nil {
+		return nil
+	}
+	hours := strings.Repeat("0", 2-len(m[2])) + m[2]
+	return timeSuffix.FindStringSubmatch(strings.TrimSuffix(text, m[0]) + m[1] + hours + m[3])
 }
 
 func hasFourDigitYear(t time.Time) bool { return t.UTC().Year() >= 0 && t.UTC().Year() <= 9999 }

@@ -102,7 +102,26 @@ func (t *table) pairOf(record []string, line int) (none Pair, err error) {
 	t.begun = t.begun || value != ""
 	p := Pair{Key: []byte(key), Value: []byte(value), Line: line, Padded: padded(key) || padded(value)}
 	t.warnOfHeader(p, first)
+	if HasRedisEscape(key) || HasRedisEscape(value) {
+		t.warn(line, RedisEscapeWarning)
+	}
 	return p, nil
+}
+
+// RedisEscapeWarning is the warning about a field for which [HasRedisEscape] is true.
+const RedisEscapeWarning = `kept an escape such as \xc3 or \n as text: if redis-cli --csv wrote the file, export it with redis-cli --json instead`
+
+var (
+	// redisText matches printable ASCII in which each backslash begins an escape of redis-cli. A quote rules it
+	// out, because redis-cli writes quotes in a way that is not valid CSV.
+	redisText = regexp.MustCompile(`^([ !#-\[\]-~]|\\[\\nrtab]|\\x[0-9a-f]{2})*$`)
+	// notRedisText matches a bytea value of PostgreSQL, and the start of a Windows path.
+	notRedisText = regexp.MustCompile(`^(\\x[0-9a-f]*$|[A-Za-z]:\\[^\\])`)
+)
+
+// HasRedisEscape reports whether a CSV field looks as if redis-cli has escaped some of its bytes.
+func HasRedisEscape(field string) bool {
+	return strings.Contains(field, `\`) && redisText.MatchString(field) && !notRedisText.MatchString(field)
 }
 
 var (

@@ -88,6 +88,9 @@ func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 	if hasFlags && len(it.Value) > 0 && isBase64(it.Value) {
 		warn(line, "kept a value that looks like base64 as text: if Consul wrote the file, convert the original with "+consulFilter)
 	}
+	if it.zeroTTL && it.ExpiresAt.IsZero() {
+		warn(line, "a ttl of 0 is read as no TTL: Redis reports 0 for a key that is about to expire, so remove such lines if Redis wrote them, and otherwise write -1")
+	}
 	if it.Key == nil {
 		it.Key = it.key64
 	}
@@ -119,6 +122,7 @@ func isBase64(text []byte) bool {
 type item struct {
 	Pair
 	key64, value64, document []byte
+	zeroTTL                  bool
 }
 
 func (it *item) set(name string, value []byte) (known bool, err error) {
@@ -145,7 +149,8 @@ func (it *item) set(name string, value []byte) (known bool, err error) {
 	case name == "lease":
 		err = decode(&it.Lease, "a lease ID")
 	case name == "ttl":
-		if text := jsonobj.Unquote(value); text != "" && text != "0" && text != "0s" {
+		text := jsonobj.Unquote(value)
+		if it.zeroTTL = text == "0"; text != "" && text != "0s" && !it.zeroTTL {
 			it.TTL, err = ParseTTL(text)
 		}
 	case name == "trivet_expires_at":

@@ -144,6 +144,13 @@ func TestReadWarnsOfLikelyHeadersAndIgnoredFields(t *testing.T) {
 	for file, want := range map[string]string{
 		"id,email\n1,a@example.com\n":                     `^1 this looks like a header, but is treated as the key "id"[^\n]*\n$`,
 		"\nItem,Price\nA-1,3\nA-2,4\n":                    `^2 this looks like a header[^\n]*\n$`,
+		`{"key":"a","value":"x","ttl":0}`:                 `^1 a ttl of 0 is read as no TTL`,
+		`{"key":"a","value":"x","ttl":-1}`:                `^$`,
+		`a:1,"caf\xc3\xa9"`:                               `^1 kept an escape`,
+		`a:1,"one\ntwo"`:                                  `^1 kept an escape`,
+		`a:1,"{""a"":""\n""}"`:                            `^$`,
+		`a:1,\xdeadbeef`:                                  `^$`,
+		`a:1,C:\temp`:                                     `^$`,
 		"color,blue\nsize,12\nk1,2\n":                     `^$`,
 		"key,value\nid,email\n1,2\n":                      `^$`,
 		`{"key":"a","value":"x","version":2,"owner":"b"}`: `^1 ignored the field "owner"[^\n]*\n$`,

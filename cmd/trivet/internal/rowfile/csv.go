@@ -158,7 +158,7 @@ var nullField = regexp.MustCompile(`(?m)(^|[,;|\t])\\N([,;|\t\r]|$)`)
 // the CSV reader may have taken the escaped quote or separator for the end of the field.
 var mysqlEscape = regexp.MustCompile(`\\([\\0",;|\t\n]|$)`)
 
-// warnOfEscapes warns if a record has a backslash that may be one of MySQL's escapes. The record may be invalid for that reason.
+// warnOfEscapes warns if a record has a backslash that may be an escape of MySQL or redis-cli. The record may be invalid for that reason.
 func (t *table) warnOfEscapes(rec record) {
 	for i, f := range rec.fields {
 		switch {
@@ -168,6 +168,8 @@ func (t *table) warnOfEscapes(rec record) {
 		case i < len(t.names) && t.omit[t.names[i]], t.guessed && !f.quoted: // checkGuess already warns about unquoted fields in a guessed dialect
 		case t.mayBeEscaped && mysqlEscape.MatchString(f.text):
 			t.warn(rec.line, "kept a backslash as text: if MySQL's INTO OUTFILE wrote the file, export it without a FIELDS clause and use --format copy; otherwise use --format csv")
+		case f.quoted && t.Dialect == Detected && strings.Contains(f.text, `\x`) && kvfile.HasRedisEscape(f.text):
+			t.warn(rec.line, kvfile.RedisEscapeWarning)
 		}
 	}
 }
