@@ -38,11 +38,13 @@ func loadInto(t *testing.T, cluster *trivettest.Cluster, path, stdin string) (st
 	return status, stderr.String(), counted
 }
 
-func TestLoadWritesNothingIfItsFileHasAnOversizedRow(t *testing.T) {
+var oversizedKey = strings.Repeat("k", store.MaxKeyBytes+1) + ",1"
+
+func TestLoadWritesNothingIfItsFileHasARowThatNoClusterAccepts(t *testing.T) {
 	cluster, path := trivettest.Start(t, trivettest.Nodes(1)), filepath.Join(t.TempDir(), "keys.csv")
 	for why, line := range map[string]string{
-		"the key is":    strings.Repeat("k", store.MaxKeyBytes+1) + ",1",
-		"the value has": "long," + strings.Repeat("v", store.DefaultMaxValueBytes+1),
+		"the key is":    oversizedKey,
+		"the value has": "long," + strings.Repeat("v", store.HardMaxValueBytes+1),
 	} {
 		require.NoError(t, os.WriteFile(path, []byte(around(line)), 0o600))
 		status, said, keys := loadInto(t, cluster, path, "")
@@ -55,7 +57,7 @@ func TestLoadWritesNothingIfItsFileHasAnOversizedRow(t *testing.T) {
 
 func TestAFailedLoadReportsHowManyKeysItWrote(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
-	status, said, keys := loadInto(t, cluster, "-", around("long,"+strings.Repeat("v", store.DefaultMaxValueBytes+1)))
+	status, said, keys := loadInto(t, cluster, "-", around(oversizedKey))
 	require.Equal(t, cli.ExitUsage, status, said)
-	require.Contains(t, said, fmt.Sprintf("the limit is set by trivet serve --max-value; %d keys were loaded; once that is corrected", keys))
+	require.Contains(t, said, fmt.Sprintf("; %d keys were loaded; once that is corrected", keys))
 }

@@ -26,6 +26,8 @@ type loadFlags struct {
 
 	// The remaining flags apply only to loading a file.
 	ifAbsent, leased, dryRun bool
+	compare, sync, yes       bool
+	expectRows               uint64
 	ttl                      time.Duration
 	rows                     rowFlags
 }
@@ -46,16 +48,30 @@ removes the apostrophes that mark text, and mongo converts mongoexport's types.
 In the template, {id} stands for the column id, {id:08} pads it with zeros, and
 {/address/city} is a nested field. CSV columns are text unless --type is set.
 The whole input is validated first. Invalid rows and duplicate keys are reported
-with their line, and nothing is loaded unless --skip-bad-rows is set. If the
-cluster rejects rows, the others are loaded and the exit status is 1.
+with their line, and nothing is loaded unless --skip-bad-rows is set.
 
 Without --key, the input is either the output of trivet list --json, or CSV with
 two columns and an optional header line "key,value". A file is validated first,
-so malformed input or an oversized key or value changes nothing. Invalid input
-from a pipe may be loaded partially.
+so malformed input changes nothing. Invalid input from a pipe may be loaded
+partially, unless --expect-rows is set.
+
+If the cluster rejects rows, for example because of a unique index or their
+size, they are reported, the others are loaded, and the exit status is 1.
 
 The jobs of queues are loaded last, each atomically, so workers may be running.
-A job that the cluster already has keeps its state.
+A job that the cluster already has keeps its state. If new jobs would overtake
+those from another cluster, the revision is advanced, as described below.
+
+--compare writes nothing. It lists the missing, changed and extra keys under the
+prefix of --key or --prefix, or else the one that the file's keys share. With
+--if-absent, it lists only missing keys. The exit status is 0 if it lists none,
+1 if it lists any, and higher after an error.
+
+--sync makes the prefix of --key or --prefix equal to the file: it deletes the
+extra keys, and writes the missing and changed ones. It first validates the
+whole input, prints the counts, and asks for confirmation. Input from a pipe
+deletes keys only with --expect-rows. A key that changes after it was compared
+is reported and left alone, and the exit status is then 1.
 
 With --from-etcd, copy all keys from a running etcd and follow its changes:
 
@@ -76,6 +92,8 @@ resynchronize. This requires admin permission; --keep-revision skips it.
 With --to-etcd, copy from Trivet to etcd. etcd's revision is not advanced.`,
 		Example: `  trivet load users.csv --key 'users/{id}' --type age=integer,joined=time
   trivet load logins.jsonl --key 'logins/{token}' --expiry-column ends --dry-run
+  trivet load users.jsonl --key 'users/{id}' --sync --expect-rows 1952
+  trivet load users.jsonl --key 'users/{id}' --compare
   trivet list --json >keys.json && trivet load keys.json
   trivet load settings.csv --if-absent
   trivet load --from-etcd http://10.0.0.9:2379
@@ -94,14 +112,18 @@ With --to-etcd, copy from Trivet to etcd. etcd's revision is not advanced.`,
 	flags.BoolVar(&f.leased, "leased", false, "with FILE: also load keys that had a lease, as permanent keys")
 	flags.DurationVar(&f.ttl, "ttl", 0, "with FILE: TTL of the keys that have none in the file")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "with FILE: validate it and print the first rows, without contacting the cluster")
+	flags.BoolVar(&f.compare, "compare", false, "with FILE: list its differences from the cluster, and write nothing")
+	flags.BoolVar(&f.sync, "sync", false, "with FILE: write only its differences from the cluster, and delete the extra keys under its prefix")
+	flags.BoolVar(&f.yes, "yes", false, "with --sync: do not ask for confirmation")
+	flags.Uint64Var(&f.expectRows, "expect-rows", 0, "with FILE: write nothing unless it has exactly this `number` of rows, not counting a header")
 	f.rows.add(cmd)
-	fileFlags := append([]string{"key", "ttl", "dry-run"}, keyOnlyFlags...)
+	fileFlags := append([]string{"key", "ttl", "dry-run", "compare", "sync", "yes", "expect-rows"}, keyOnlyFlags...)
 	for _, name := range fileFlags {
 		cli.NotFromEnv(cmd, name) // these flags describe one file, and TRIVET_TTL may be set for another command
 	}
 	flags.BoolVar(&f.once, "once", false, "copy, verify and exit without following changes")
 	flags.BoolVar(&f.merge, "merge", false, "allow a destination that already has keys, and overwrite those with the same name")
-	flags.BoolVar(&f.keepRevision, "keep-revision", false, "with --from-etcd: do not advance Trivet's revision or compact its history")
+	flags.BoolVar(&f.keepRevision, "keep-revision", false, "with --from-etcd or jobs from another cluster: do not advance Trivet's revision or compact its history")
 	flags.StringVar(&f.etcdTLS.TrustedCAFile, "etcd-ca", "", "CA certificate file for verifying etcd")
 	flags.StringVar(&f.etcdTLS.CertFile, "etcd-cert", "", "client certificate file for etcd")
 	flags.StringVar(&f.etcdTLS.KeyFile, "etcd-key", "", "private key file for --etcd-cert")
@@ -118,14 +140,20 @@ With --to-etcd, copy from Trivet to etcd. etcd's revision is not advanced.`,
 			return cli.Failf(cli.ExitUsage, "--%s requires a FILE", firstGiven(cmd, fileFlags))
 		case len(f.from) > 0 && len(f.to) > 0:
 			return cli.Failf(cli.ExitUsage, "--from-etcd and --to-etcd are mutually exclusive: one side is always the cluster at --endpoints")
-		case len(f.from) == 0 && cli.OnCommandLine(cmd, "keep-revision"):
-			return cli.Failf(cli.ExitUsage, "--keep-revision requires --from-etcd")
+		case len(f.to) > 0 && cli.OnCommandLine(cmd, "keep-revision"):
+			return cli.Failf(cli.ExitUsage, "--keep-revision requires --from-etcd or a FILE")
 		case etcd:
 			return f.migrate(cmd)
 		case len(args) == 0:
 			return cli.Failf(cli.ExitUsage, "nothing to load: specify a FILE, - for standard input, --from-etcd URL or --to-etcd URL")
 		case cli.OnCommandLine(cmd, "merge") || cli.OnCommandLine(cmd, "once"):
 			return cli.Failf(cli.ExitUsage, "--merge and --once require --from-etcd or --to-etcd")
+		case f.sync && (f.compare || f.dryRun), f.compare && f.dryRun:
+			return cli.Failf(cli.ExitUsage, "--sync, --compare and --dry-run are mutually exclusive: --compare alone shows what --sync would change")
+		case f.sync && f.ifAbsent:
+			return cli.Failf(cli.ExitUsage, "--sync overwrites and deletes keys, so it cannot be combined with --if-absent")
+		case f.sync && f.rows.skipBadRows:
+			return cli.Failf(cli.ExitUsage, "--sync cannot be combined with --skip-bad-rows, because it would delete the keys of the skipped rows")
 		}
 		return f.loadFile(cmd, args[0])
 	})

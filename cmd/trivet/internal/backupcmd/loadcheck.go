@@ -1,6 +1,7 @@
 package backupcmd
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -23,6 +24,8 @@ import (
 type checkedFile struct {
 	keys    int64       // number of keys to load
 	longest kvfile.Pair // the pair with the longest value
+	// commonPrefix is the text with which all keys begin.
+	commonPrefix []byte
 	// preview holds the first pairs, for --dry-run.
 	preview []kvfile.Pair
 }
@@ -64,15 +67,22 @@ func (l *fileLoad) checkAndRewind(ctx context.Context, file *os.File) (checkedFi
 }
 
 // check validates the input and reports its problems. With --key it continues after an invalid row; without
-// --key the first one ends the check. Except in a dry run, it stops at once if the token lacks permission to
+// --key the first one ends the check. Before a plain load, it stops at once if the token lacks permission to
 // write the first key.
 func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile, err error) {
+	var unwritable error
 	err = l.read(in, l.log.warn, func(position int64, p kvfile.Pair) error {
 		l.log.progress.Show("checked %d rows", position)
-		if checked.keys == 0 && l.c != nil {
-			if err := l.checkLength(ctx, kvfile.Pair{Key: p.Key}); errors.Is(err, client.ErrPermissionDenied) {
-				return err
+		if checked.keys == 0 && l.c != nil && l.pairs == nil {
+			if unwritable = l.checkWritable(ctx, p.Key); unwritable != nil {
+				return unwritable
 			}
+		}
+		if checked.keys == 0 {
+			checked.commonPrefix = p.Key
+		}
+		for !bytes.HasPrefix(p.Key, checked.commonPrefix) {
+			checked.commonPrefix = checked.commonPrefix[:len(checked.commonPrefix)-1]
 		}
 		if checked.keys++; len(p.Value) >= len(checked.longest.Value) {
 			checked.longest = p
@@ -91,10 +101,12 @@ func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile
 	switch {
 	case ctx.Err() != nil:
 		return checked, errors.New("interrupted; nothing was loaded")
-	case errors.Is(err, client.ErrPermissionDenied):
-		return checked, err
+	case unwritable != nil:
+		return checked, unwritable
 	case err != nil:
 		return checked, cli.Failf(cli.ExitUsage, "%s: %w; nothing was loaded", l.log.name, err)
+	case l.count.bad > 0 && l.pairs != nil && !l.skipBadRows:
+		return checked, cli.Failf(cli.ExitUsage, "%s has %s: correct the file; nothing was compared or written", l.log.name, plural(l.count.bad, "bad row"))
 	case l.count.bad > maxBadRowsShown && !l.skipBadRows:
 		return checked, cli.Failf(cli.ExitUsage, "%s has %d bad rows: correct them, or list all with --dry-run --skip-bad-rows; nothing was loaded", l.log.name, l.count.bad)
 	case l.count.bad > 0 && !l.skipBadRows:
@@ -131,13 +143,18 @@ func (l *fileLoad) badRow(line int, err error) error {
 	return nil
 }
 
-// rememberKey records a key for reportDuplicates. Without --key duplicates are allowed, so a failure to record
-// the key, such as a lack of temporary space, causes only a warning.
-func (l *fileLoad) rememberKey(position int64, p kvfile.Pair) error {
+// rememberKey records a key for reportDuplicates and, in a comparison, spools its pair. A plain load without --key
+// allows duplicates, so there a failure to record the key, such as a lack of temporary space, causes only a warning.
+func (l *fileLoad) rememberKey(position int64, p kvfile.Pair) (err error) {
+	if l.pairs != nil {
+		if position, err = l.pairs.add(p); err != nil {
+			return err
+		}
+	}
 	if l.keysErr == nil {
 		l.keysErr = l.keys.Add(duplicates.Entry{Key: p.Key, Row: position, Line: int64(p.Line)})
 	}
-	if l.keysErr != nil && l.rows != nil {
+	if l.keysErr != nil && (l.rows != nil || l.pairs != nil) {
 		return duplicatesError(l.keysErr)
 	}
 	return nil
@@ -164,7 +181,7 @@ func (l *fileLoad) reportDuplicates() (dropped int64, err error) {
 	}
 	switch {
 	case err == nil:
-	case l.rows != nil:
+	case l.rows != nil, l.pairs != nil:
 		return dropped, duplicatesError(err)
 	default:
 		l.log.printf("warning: %s: %v", l.log.name, duplicatesError(err))
@@ -176,14 +193,12 @@ func (l *fileLoad) reportDuplicates() (dropped int64, err error) {
 // fails.
 const neverRevision = 1<<53 - 1
 
-// checkLength checks a value against the members' size limit, by writing it with a precondition that no key meets.
-func (l *fileLoad) checkLength(ctx context.Context, p kvfile.Pair) error {
-	_, err := l.c.Put(ctx, string(p.Key), p.Value, client.IfRevision(neverRevision))
+// checkWritable checks that the cluster accepts writes to a key, with a precondition that no key meets.
+func (l *fileLoad) checkWritable(ctx context.Context, key []byte) error {
+	_, err := l.c.Put(ctx, string(key), nil, client.IfRevision(neverRevision))
 	switch {
-	case err == nil, errors.Is(err, client.ErrConflict), errors.Is(err, client.ErrPoolConflict):
+	case err == nil, errors.Is(err, client.ErrConflict), rejectsRow(err):
 		return nil
-	case errors.Is(err, client.ErrTooLarge):
-		err = l.inLine(p, err)
 	case errors.Is(err, client.ErrUnknown): // the precondition always fails, so nothing was written even if the outcome is unknown
 		err = &cli.ExitError{Status: cli.ExitUnserved, Err: err}
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/etcdcopy"
 	"trivet/store"
@@ -140,7 +139,7 @@ func (m *migration) advanceRevision(ctx context.Context) error {
 		return nil
 	}
 	revision, err := m.advance(ctx, uint64(source)+1)
-	if refusal, ok := errors.AsType[*client.Error](err); ok && refusal.Status != 0 && (!refusal.Retryable || refusal.Code == "upgrading") {
+	if refusesAdvance(err) {
 		fmt.Fprintf(m.out, "warning: cannot advance the revision of %s, which requires admin permission and an upgraded cluster: %v\n", m.to, err)
 		m.advance = nil
 		return nil

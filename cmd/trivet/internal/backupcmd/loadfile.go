@@ -7,9 +7,11 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/semaphore"
 
 	"trivet/client"
@@ -18,22 +20,30 @@ import (
 	"trivet/cmd/trivet/internal/duplicates"
 	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/cmd/trivet/internal/rowfile"
+	"trivet/internal/queuekey"
 )
 
-// fileLoad is one run of load FILE. Except in a dry run, it reads the input twice: loadcheck.go validates it,
-// and loadwrite.go writes it. Without --key, input from a pipe is read only once, and is validated while it is
-// written.
+// fileLoad is one run of load FILE. A plain load reads the input twice: loadcheck.go validates it, and loadwrite.go
+// writes it. Without --key and --expect-rows, input from a pipe is read only once, and is validated while it is
+// written. loadcompare.go and loadsync.go replace the second pass for --compare and --sync.
 type fileLoad struct {
 	c *client.Client
 	// source has the settings for streaming a prefix from the same cluster.
 	source connect.Stream
 	// rows says how table rows become documents. It is nil without --key.
-	rows        *rowfile.Options
-	prefix      string
-	ttl         time.Duration
-	ifAbsent    bool
-	leased      bool
-	skipBadRows bool
+	rows         *rowfile.Options
+	prefix       string
+	ttl          time.Duration
+	ifAbsent     bool
+	leased       bool
+	skipBadRows  bool
+	keepRevision bool
+	// expectedRows is nil without --expect-rows.
+	expectedRows *uint64
+	// large is nil with --key, because a service could not update such a document through the HTTP API.
+	large *largeValues
+	// pairs has the input of a comparison, at the offsets that keys has as rows. It is nil in a plain load.
+	pairs *pairSpool
 
 	// dialect describes the format of the rows, once it is known.
 	dialect string
@@ -47,6 +57,8 @@ type fileLoad struct {
 	// held limits the size of the values waiting to be written.
 	held  *semaphore.Weighted
 	count loadCounts
+	// rejectedPayloads is the set of the keys of rejected payloads.
+	rejectedPayloads sync.Map
 }
 
 // loadFile runs trivet load FILE.
@@ -78,8 +90,27 @@ func (f *loadFlags) loadFile(cmd *cobra.Command, path string) error {
 	if err := l.checkConnection(ctx); err != nil {
 		return err
 	}
+	if l.rows == nil {
+		l.large = &largeValues{timeout: f.Timeout, dial: func(ctx context.Context) (*clientv3.Client, error) { return f.trivet(ctx, c) }}
+		defer l.large.close()
+	}
+	if !f.compare && !f.sync {
+		return l.load(ctx, in, cmd.OutOrStdout())
+	}
+	if l.pairs, err = newPairSpool(); err != nil {
+		return &cli.ExitError{Status: cli.ExitUsage, Err: err}
+	}
+	defer l.pairs.close()
+	if f.sync {
+		return l.sync(ctx, cmd, in, f.yes)
+	}
+	return l.compare(ctx, in, cmd.OutOrStdout())
+}
+
+// load runs a plain load.
+func (l *fileLoad) load(ctx context.Context, in io.Reader, out io.Writer) (err error) {
 	file := regularFile(in)
-	if file == nil && l.rows != nil {
+	if file == nil && (l.rows != nil || l.expectedRows != nil) {
 		if file, err = l.spool(untilDone(ctx, in)); err != nil {
 			return cli.Failf(cli.ExitUsage, "cannot copy %s to a temporary file: %w; nothing was loaded", l.log.name, cmp.Or(context.Cause(ctx), err))
 		}
@@ -92,18 +123,13 @@ func (f *loadFlags) loadFile(cmd *cobra.Command, path string) error {
 			return err
 		}
 	}
-	if checked.keys > 0 && !l.skipBadRows {
-		if err := l.checkLength(ctx, checked.longest); err != nil {
-			return err
-		}
-	}
 	indexes := l.readyIndexes(ctx)
 	if err := l.run(ctx, in, checked.keys); err != nil {
 		return err
 	}
 	l.log.progress.End()
 	l.warnOfOmissions(ctx, indexes)
-	if err := l.count.write(cmd.OutOrStdout(), "loaded"); err != nil {
+	if err := l.count.write(out, "loaded"); err != nil {
 		return cli.AfterWrite(err)
 	}
 	if rejected := l.count.rejected.Load(); rejected > 0 && !l.skipBadRows {
@@ -114,12 +140,15 @@ func (f *loadFlags) loadFile(cmd *cobra.Command, path string) error {
 
 func (f *loadFlags) newFileLoad(cmd *cobra.Command, path string) (l *fileLoad, err error) {
 	l = &fileLoad{
-		prefix: f.prefix, ifAbsent: f.ifAbsent, leased: f.leased, skipBadRows: f.rows.skipBadRows,
+		prefix: f.prefix, ifAbsent: f.ifAbsent, leased: f.leased, skipBadRows: f.rows.skipBadRows, keepRevision: f.keepRevision,
 		held: semaphore.NewWeighted(maxWaitingBytes),
 		log:  loadLog{name: path, out: cmd.ErrOrStderr(), progress: cli.NewProgress(cmd.ErrOrStderr(), "")},
 	}
 	if path == "-" {
 		l.log.name = "standard input"
+	}
+	if cli.OnCommandLine(cmd, "expect-rows") {
+		l.expectedRows = &f.expectRows
 	}
 	if cli.OnCommandLine(cmd, "ttl") {
 		if l.ttl, err = kvfile.RoundTTL(f.ttl); err != nil {
@@ -161,8 +190,9 @@ func (l *fileLoad) spool(in io.Reader) (*os.File, error) {
 }
 
 // read calls visit for each valid row that is to be loaded, with its position among all rows, and bad for each
-// invalid row. It counts the rows that it leaves out in l.count.
-func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kvfile.Pair) error, bad func(line int, err error) error) error {
+// invalid row. It counts the rows that it leaves out in l.count, and fails if there are not as many rows as
+// expected.
+func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kvfile.Pair) error, bad func(line int, err error) error) (err error) {
 	position := int64(-1)
 	filter := func(r rowfile.Row) error {
 		switch position++; {
@@ -170,10 +200,13 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 			return bad(r.Line, r.Err)
 		case !strings.HasPrefix(string(r.Key), l.prefix):
 			l.count.outside++
-		case r.Lease != 0 && r.TTL == 0 && !l.leased:
+		case l.leavesOutLeased(r.Pair):
 			l.count.withLease++
-			if _, _, part := parseJobKey(string(r.Key)); part == partDelayed || part == partDead {
+			if _, part, _, ok := parseJobKey(r.Key); ok && (part == queuekey.Delayed || part == queuekey.Dead) {
 				warn(r.Line, "a delayed or dead job loses its state, because the file has no expiry times: copy queues with trivet restore --prefix")
+			}
+			if l.pairs != nil { // the input has the key, so it is not extra
+				return l.rememberKey(position, r.Pair)
 			}
 		case r.Expired && (r.ExpiresAt.IsZero() || !isTimer(r.Key)):
 			l.count.expired.add(r.Line)
@@ -196,7 +229,17 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 	if l.rows != nil {
 		o := *l.rows
 		o.Recognized = func(description string) { l.dialect = description }
-		return rowfile.Read(in, o, filter, warn)
+		err = rowfile.Read(in, o, filter, warn)
+	} else {
+		err = kvfile.Read(in, func(p kvfile.Pair) error { return filter(rowfile.Row{Pair: p}) }, warn)
 	}
-	return kvfile.Read(in, func(p kvfile.Pair) error { return filter(rowfile.Row{Pair: p}) }, warn)
+	if rows := position + 1; err == nil && l.expectedRows != nil && uint64(rows) != *l.expectedRows {
+		return fmt.Errorf("found %s, but --expect-rows is %d: check that the export succeeded", plural(rows, "row"), *l.expectedRows)
+	}
+	return err
+}
+
+// leavesOutLeased reports whether a pair is not loaded because its key had a lease of unknown duration.
+func (l *fileLoad) leavesOutLeased(p kvfile.Pair) bool {
+	return p.Lease != 0 && p.TTL == 0 && !l.leased
 }

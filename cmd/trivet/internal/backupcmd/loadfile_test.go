@@ -58,12 +58,12 @@ func TestAnInterruptedLoadReportsUnknownOutcomes(t *testing.T) {
 	})
 }
 
-func TestLoadFailsWithExitUnservedIfItsValueSizeCheckGetsNoResponse(t *testing.T) {
+func TestLoadFailsWithExitUnservedIfItsPermissionCheckGetsNoResponse(t *testing.T) {
 	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, l *fileLoad) {
 		cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/batch"), trivettest.Times(1000))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		err := l.checkLength(ctx, kvfile.Pair{Key: []byte("a")})
+		err := l.checkWritable(ctx, []byte("a"))
 		require.ErrorIs(t, err, client.ErrUnknown)
 		var failed *cli.ExitError
 		require.ErrorAs(t, err, &failed)
@@ -179,5 +179,20 @@ func TestALoadStopsAndAsksToUpgradeAnOldCluster(t *testing.T) {
 		require.Error(t, err)
 		_, said := connect.Explain(&cobra.Command{}, l.stopped(l.inLine(kvfile.Pair{}, err)))
 		require.Contains(t, said, "the cluster must be upgraded")
+	}
+}
+
+func TestRejectedRowsDoNotKeepTheOthersFromLoading(t *testing.T) {
+	s := newSyncSite(t)
+	file := `{"key":"u/1","value":{"n":1},"n":1}` + "\n" + `{"key":"u/2","value":{"n":"x"},"n":"x"}` + "\n" +
+		`{"key":"u/3","value":"` + strings.Repeat("x", store.DefaultMaxValueBytes+1) + `"}` + "\n" + `{"key":"u/4","value":{"n":4},"n":4}`
+	s.put("u/new", `{"n":1}`)
+	for _, flags := range []string{"", "--if-absent", "--key {key}", "--key {key} --if-absent"} {
+		out := s.load(cli.ExitNo, file, flags)
+		require.Contains(t, out, "loaded 1 keys\nleft out 3 that the cluster rejected\n")
+		require.Regexp(t, "line 1: .*not_unique", out)
+		require.Regexp(t, "line 3: .*--max-value", out)
+		_, err := s.Delete(t.Context(), "u/4")
+		require.NoError(t, err)
 	}
 }

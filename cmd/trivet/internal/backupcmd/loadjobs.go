@@ -17,13 +17,15 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/internal/prefix"
+	"trivet/internal/queuekey"
 	"trivet/store"
 )
 
-// A job consists of several keys (see store/queue.go). Workers and expiry would act on a partially written job,
+// A job consists of several keys (see package queuekey). Workers and expiry would act on a partially written job,
 // so a load cannot write its keys one by one. Instead:
 //
-//   1. Payloads and settings are written like other keys. Nothing acts on a payload alone.
+//   1. Payloads and settings are written with the other keys (loadpayload.go). Nothing acts on a payload alone.
 //   2. The queue is listed. A job that already has a state keeps it: it may have run since an earlier load.
 //   3. Every other job gets its remaining keys in one transaction, in the order of delivery.
 //   4. Groups with blocked jobs are advanced, because the job that held the group may have finished before the
@@ -39,49 +41,25 @@ const (
 	jobTxnOps = store.DefaultMaxTxnOps
 )
 
-// jobPart identifies one of a job's keys. Each value is a single bit, so the type also represents a set of
-// parts.
-type jobPart uint16
+// jobParts is a set of the parts of a job.
+type jobParts uint16
 
-const (
-	partData jobPart = 1 << iota
-	partJobs
-	partTaken
-	partTries
-	partDelayed
-	partDead
-	partGroup
-	partError
-	partUnique
+func (s jobParts) has(part queuekey.Part) bool { return s&(1<<part) != 0 }
+func (s *jobParts) add(part queuekey.Part)     { *s |= 1 << part }
 
-	// stateParts are the keys that give a job a state. A job that has none of them but has partGroup is blocked
-	// by its group.
-	stateParts = partJobs | partTaken | partDelayed | partDead
-)
+// enqueued reports whether a job with these parts has a state, or is blocked by its group.
+func (s jobParts) enqueued() bool { return queuekey.HasState(s.has) || s.has(queuekey.Group) }
 
-var partsByName = map[string]jobPart{
-	"data": partData, "jobs": partJobs, "taken": partTaken, "tries": partTries, "delayed": partDelayed,
-	"dead": partDead, "group": partGroup, "error": partError, "unique": partUnique,
-}
-
-// parseJobKey splits a key of the form queues/NAME/PART/ID. For any other key, part is 0.
-func parseJobKey(key string) (queue, id string, part jobPart) {
-	rest, ok := strings.CutPrefix(key, "queues/")
-	if !ok {
-		return "", "", 0
-	}
-	queue, rest, _ = strings.Cut(rest, "/")
-	name, id, _ := strings.Cut(rest, "/")
-	if queue == "" || id == "" {
-		return "", "", 0
-	}
-	return queue, id, partsByName[name]
+// parseJobKey is queuekey.Parse, except that ok is false for a setting.
+func parseJobKey[T string | []byte](key T) (queue string, part queuekey.Part, id string, ok bool) {
+	queue, part, id, ok = queuekey.Parse(string(key))
+	return queue, part, id, ok && part != queuekey.Settings
 }
 
 // isTimer reports whether the expiry of a key changes a job's state.
 func isTimer(key []byte) bool {
-	_, _, part := parseJobKey(string(key))
-	return part&(partTaken|partDelayed|partDead) != 0
+	_, part, _, ok := parseJobKey(key)
+	return ok && part.IsTimer()
 }
 
 // heldJob is a job of the input whose keys are held back until loadJobs writes them.
@@ -90,29 +68,24 @@ type heldJob struct {
 	// keys are the job's keys, except its payload.
 	keys []heldKey
 	// inInput and inCluster are the sets of the job's parts that exist in the input and in the cluster.
-	inInput, inCluster jobPart
+	inInput, inCluster jobParts
 }
 
 type heldKey struct {
 	kvfile.Pair
-	part jobPart
+	part queuekey.Part
 }
 
 func (j *heldJob) group() string {
 	for _, k := range j.keys {
-		if k.part == partGroup {
+		if k.part == queuekey.Group {
 			return string(k.Value)
 		}
 	}
 	return ""
 }
 
-// holdsGroup reports whether a job blocks the other jobs of its group: it is ready, in flight or waiting for a
-// retry.
-func (j *heldJob) holdsGroup() bool {
-	const retrying = partDelayed | partTries
-	return j.group() != "" && (j.inInput&(partJobs|partTaken) != 0 || j.inInput&retrying == retrying)
-}
+func (j *heldJob) holdsGroup() bool { return j.group() != "" && queuekey.HoldsGroup(j.inInput.has) }
 
 // heldQueues has the jobs of the input, by queue and ID.
 type heldQueues map[string]map[string]*heldJob
@@ -120,8 +93,8 @@ type heldQueues map[string]map[string]*heldJob
 // hold records p in queues if it is a key of a job, and reports whether p is held back for loadJobs. A payload
 // is recorded, but not held back.
 func (l *fileLoad) hold(queues heldQueues, p kvfile.Pair) bool {
-	queue, id, part := parseJobKey(string(p.Key))
-	if part == 0 || part != partData && len(p.Value) > store.MaxJobErrorBytes { // no queue writes such a large value, so this is an ordinary key
+	queue, part, id, ok := parseJobKey(p.Key)
+	if !ok || part != queuekey.Data && len(p.Value) > store.MaxJobErrorBytes { // no queue writes such a large value, so this is an ordinary key
 		return false
 	}
 	if queues[queue] == nil {
@@ -132,9 +105,9 @@ func (l *fileLoad) hold(queues heldQueues, p kvfile.Pair) bool {
 		j = &heldJob{id: id}
 		queues[queue][id] = j
 	}
-	j.inInput |= part
+	j.inInput.add(part)
 	switch earlier := slices.IndexFunc(j.keys, func(k heldKey) bool { return k.part == part }); {
-	case part == partData:
+	case part == queuekey.Data:
 		return false
 	case earlier < 0:
 		j.keys = append(j.keys, heldKey{p, part})
@@ -153,7 +126,7 @@ func (queues heldQueues) releaseFragments(write func(kvfile.Pair) error) error {
 	var fragments []*heldKey
 	for name, jobs := range queues {
 		for id, j := range jobs {
-			if j.inInput&partData != 0 {
+			if j.inInput.has(queuekey.Data) {
 				continue
 			}
 			delete(jobs, id)
@@ -177,6 +150,10 @@ func (queues heldQueues) releaseFragments(write func(kvfile.Pair) error) error {
 // loadJobs writes the keys that were held back. All other keys must already have been written. After a failure,
 // the transactions in flight still complete, so that they are counted.
 func (l *fileLoad) loadJobs(ctx context.Context, queues heldQueues) error {
+	l.dropRejectedJobs(queues)
+	if err := l.advancePastJobs(ctx, queues); err != nil {
+		return err
+	}
 	writers, failed := errgroup.WithContext(ctx)
 	writers.SetLimit(queueWriters)
 	for name, jobs := range queues {
@@ -191,12 +168,11 @@ func (l *fileLoad) loadJobs(ctx context.Context, queues heldQueues) error {
 }
 
 func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*heldJob) error {
-	prefix := "queues/" + name + "/"
-	begun, err := l.listJobs(ctx, prefix, jobs)
+	begun, err := l.listJobs(ctx, name, jobs)
 	if err != nil {
 		return err
 	}
-	advance, err := l.canAdvanceGroups(ctx, prefix, jobs)
+	advance, err := l.canAdvanceGroups(ctx, name, jobs)
 	if err != nil {
 		return err
 	}
@@ -210,28 +186,26 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 		stateless int64
 	)
 	for j := range inDeliveryOrder(jobs) {
-		group, skip := j.group(), jobPart(0)
-		if j.holdsGroup() && begun[group] { // another job may hold the group, so load this one as blocked
-			skip = stateParts
-		}
-		if advance && group != "" && j.inInput&stateParts&^skip == 0 {
+		group := j.group()
+		blocked := j.holdsGroup() && begun[group] // another job may hold the group, so this one is loaded without its state
+		if advance && group != "" && (blocked || !queuekey.HasState(j.inInput.has)) {
 			waiting[group] = true
 		}
-		if j.inCluster&(stateParts|partGroup) != 0 || j.inCluster&partData == 0 { // the cluster has the job already or, if its payload is gone, a worker has just finished it
+		if j.inCluster.enqueued() || !j.inCluster.has(queuekey.Data) { // the cluster has the job already or, if its payload is gone, a worker has just finished it
 			l.count.ofKnownJobs.Add(int64(len(j.keys)))
 			continue
 		}
 		if j.holdsGroup() {
 			begun[group] = true
-		} else if j.inInput&(stateParts|partGroup) == 0 {
+		} else if !j.inInput.enqueued() {
 			stateless++
 		}
 		var puts []client.Op
 		for _, k := range j.keys {
 			switch {
-			case k.part&skip != 0:
+			case blocked && k.part.IsState():
 				l.count.ofBusyGroups.Add(1)
-			case l.ifAbsent && k.part&j.inCluster != 0:
+			case l.ifAbsent && j.inCluster.has(k.part):
 				l.count.kept.Add(1)
 			default:
 				puts = append(puts, opPut(k.Pair))
@@ -253,40 +227,43 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 	if stateless > 0 {
 		l.log.printf("warning: queue %.200q has %s with a payload but no state: trivet queue retry NAME ID makes such a job ready", name, plural(stateless, "job"))
 	}
-	return l.advanceGroups(ctx, prefix, slices.Sorted(maps.Keys(waiting)))
+	return l.advanceGroups(ctx, name, slices.Sorted(maps.Keys(waiting)))
 }
 
 // listJobs sets inCluster for each job, and returns the groups that have jobs in the cluster.
-func (l *fileLoad) listJobs(ctx context.Context, prefix string, jobs map[string]*heldJob) (groups map[string]bool, _ error) {
-	reset := func(parts jobPart) {
+func (l *fileLoad) listJobs(ctx context.Context, name string, jobs map[string]*heldJob) (groups map[string]bool, _ error) {
+	reset := func(parts jobParts) {
 		groups = map[string]bool{}
 		for _, j := range jobs {
 			j.inCluster = parts
 		}
 	}
 	visit := func(key, value string) {
-		_, id, part := parseJobKey(key)
-		if part == partGroup {
+		_, part, id, ok := parseJobKey(key)
+		if !ok {
+			return
+		}
+		if part == queuekey.Group {
 			groups[value] = true
 		}
 		if j := jobs[id]; j != nil {
-			j.inCluster |= part
+			j.inCluster.add(part)
 		}
 	}
 	reset(0)
-	err := l.listQueue(ctx, prefix, visit)
+	err := l.listQueue(ctx, name, visit)
 	switch {
 	case errors.Is(err, client.ErrCompacted): // fall back to a stream, which survives compaction but also transfers the payloads
 		reset(0)
 		stream := l.source
-		stream.Prefix = prefix
+		stream.Prefix = queuekey.QueuePrefix(name)
 		err = stream.Each(ctx, func(it connect.StreamedItem) error {
-			visit(string(it.Key64)+*cmp.Or(it.Key, new("")), string(it.Value64)+*cmp.Or(it.Value, new("")))
+			visit(string(bytesOf(it.Key, it.Key64)), string(bytesOf(it.Value, it.Value64)))
 			return nil
 		})
 	case errors.Is(err, client.ErrPermissionDenied):
-		l.log.printf("warning: the token cannot read all of %.200q, so jobs that are already there may run twice", prefix)
-		reset(partData)
+		l.log.printf("warning: the token cannot read all of %.200q, so jobs that are already there may run twice", queuekey.QueuePrefix(name))
+		reset(1 << queuekey.Data)
 		err = l.readHeldKeys(ctx, jobs, visit)
 	}
 	return groups, err
@@ -319,10 +296,11 @@ func (l *fileLoad) readHeldKeys(ctx context.Context, jobs map[string]*heldJob, v
 
 // listQueue calls visit for the keys of a queue's jobs. It lists the payloads last, so that a job that finishes
 // during the listing cannot appear to have a payload but no state, which would cause it to be loaded again.
-func (l *fileLoad) listQueue(ctx context.Context, prefix string, visit func(key, value string)) error {
+func (l *fileLoad) listQueue(ctx context.Context, name string, visit func(key, value string)) error {
+	payloads := queuekey.Key(name, queuekey.Data, "")
 	for _, list := range []iter.Seq2[client.Item, error]{
-		l.c.List(ctx, client.Between(prefix+"dead/", prefix+"unique0")), // every part except data/
-		l.c.List(ctx, client.Prefix(prefix+"data/"), client.KeysOnly()),
+		l.c.List(ctx, client.Between(string(prefix.End(payloads)), string(prefix.End(queuekey.QueuePrefix(name))))), // all other parts sort after the payloads
+		l.c.List(ctx, client.Prefix(payloads), client.KeysOnly()),
 	} {
 		for item, err := range list {
 			if err != nil {
@@ -392,16 +370,16 @@ func (l *fileLoad) commitUnits(ctx context.Context, units [][]client.Op) (applie
 
 // canAdvanceGroups reports whether any job has a group and the token permits advanceGroups. It warns if only the
 // permission is missing.
-func (l *fileLoad) canAdvanceGroups(ctx context.Context, prefix string, jobs map[string]*heldJob) (bool, error) {
+func (l *fileLoad) canAdvanceGroups(ctx context.Context, name string, jobs map[string]*heldJob) (bool, error) {
 	for _, j := range jobs {
 		if j.group() == "" {
 			continue
 		}
 		// The else branch never runs, but the token needs the permissions of both branches.
-		taken, member := placeholderKeys(prefix, 0)
+		taken, member := placeholderKeys(name, 0)
 		_, err := l.c.Txn().Else(client.OpDelete(taken), client.OpDelete(member)).Commit(ctx)
 		if errors.Is(err, client.ErrPermissionDenied) {
-			l.log.printf("warning: the token cannot write all of %.200q, so two jobs of a group may run at once, or the group may stay blocked until you repeat the load with a token that can", prefix)
+			l.log.printf("warning: the token cannot write all of %.200q, so two jobs of a group may run at once, or the group may stay blocked until you repeat the load with a token that can", queuekey.QueuePrefix(name))
 			return false, nil
 		}
 		return err == nil, err
@@ -410,21 +388,22 @@ func (l *fileLoad) canAdvanceGroups(ctx context.Context, prefix string, jobs map
 }
 
 // placeholderKeys returns the keys of the i-th placeholder of advanceGroups.
-func placeholderKeys(prefix string, i int) (taken, member string) {
-	return fmt.Sprint(prefix, "taken/trivet-load-", i), fmt.Sprint(prefix, "group/trivet-load-", i)
+func placeholderKeys(name string, i int) (taken, member string) {
+	id := fmt.Sprint("trivet-load-", i)
+	return queuekey.Key(name, queuekey.Taken, id), queuekey.Key(name, queuekey.Group, id)
 }
 
 // advanceGroups makes the next job of each group ready, unless another job holds the group. Only the state
 // machine can decide that atomically, and it does so when a holder is removed. So advanceGroups adds and then
 // removes a placeholder holder for each group. The placeholder consists of the two keys of a job that was
 // deleted in flight, so no worker can receive it. The keys expire if the load is interrupted.
-func (l *fileLoad) advanceGroups(ctx context.Context, prefix string, groups []string) error {
+func (l *fileLoad) advanceGroups(ctx context.Context, name string, groups []string) error {
 	ttl := client.WithTTL(5 * time.Second)
 	for some := range slices.Chunk(groups, jobTxnOps/2) {
 		var enter, leave [][]client.Op
 		for i, group := range some {
-			taken, member := placeholderKeys(prefix, i)
-			enter = append(enter, []client.Op{client.OpPut(taken, []byte("deleted:"), ttl), client.OpPut(member, []byte(group), ttl)})
+			taken, member := placeholderKeys(name, i)
+			enter = append(enter, []client.Op{client.OpPut(taken, []byte(queuekey.DeletedReceipt), ttl), client.OpPut(member, []byte(group), ttl)})
 			leave = append(leave, []client.Op{client.OpDelete(taken), client.OpDelete(member)})
 		}
 		for _, units := range [][][]client.Op{enter, leave} {

@@ -275,6 +275,86 @@ func TestLoadLosesNoJobWhileQueueWorkersAreRunning(t *testing.T) {
 	}
 }
 
+// Some jobs are deleted and the others purged, also in flight. Their holds end before, during and after the load.
+func TestDeletedAndPurgedJobsSurviveTheirRestore(t *testing.T) {
+	roundTrips(t, func(t *testing.T, rnd *rand.Rand, s, _ simSite, _ []byte) {
+		ctx, queue := t.Context(), s.Queue("mail")
+		payloads := func() (keys []string) {
+			for item, err := range s.List(ctx, client.Prefix("queues/mail/data/")) {
+				require.NoError(t, err)
+				keys = append(keys, item.Key)
+			}
+			return keys
+		}
+		file, want := s.export(), payloads()
+		var running []receivedJob
+		for range 40 {
+			if job, ok := s.receive("mail", []time.Duration{time.Second + time.Duration(rnd.IntN(500))*time.Millisecond, shortTimer}[rnd.IntN(2)]); ok {
+				running = append(running, job)
+			}
+		}
+		require.True(t, slices.ContainsFunc(running, func(job receivedJob) bool { return job.Group != "" }))
+		for _, job := range running[:len(running)/2] {
+			require.NoError(t, queue.Delete(ctx, job.ID))
+		}
+		_, err := queue.Purge(ctx, nil)
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+		s.loadInterrupted(rnd, file)
+		for _, job := range running {
+			if rnd.IntN(2) == 0 {
+				require.ErrorIs(t, queue.Ack(ctx, job.ID, job.Receipt), client.ErrJobLost)
+			}
+		}
+		time.Sleep(outage)
+		require.Equal(t, want, payloads())
+
+		stop := s.work()
+		time.Sleep(outage)
+		received := stop()
+		for _, job := range running {
+			require.Contains(t, received["mail/"+job.Group], job.ID)
+		}
+	})
+}
+
+func TestAMovedQueueKeepsItsOrderAndReplacesNoJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, source, target := t.Context(), newSimSite(t), newSimSite(t)
+		enqueue := func(s simSite, payload string) string {
+			id, err := s.Queue("mail").Enqueue(ctx, []byte(payload))
+			require.NoError(t, err)
+			return id
+		}
+		want := []string{enqueue(target, "own")}
+		require.Equal(t, want[0], enqueue(source, "foreign"))
+		for range 50 {
+			_, err := source.Put(ctx, "other", nil)
+			require.NoError(t, err)
+		}
+		want = append(want, enqueue(source, "1"), enqueue(source, "2"))
+		file := source.export()
+
+		var said strings.Builder
+		l := &fileLoad{c: target.Client, keepRevision: true, held: semaphore.NewWeighted(maxWaitingBytes), log: loadLog{out: &said, progress: cli.NewProgress(io.Discard, "")}}
+		require.ErrorContains(t, l.load(ctx, bytes.NewReader(file), io.Discard), "rejected 1 row")
+		require.Contains(t, said.String(), "has another payload")
+		require.Contains(t, said.String(), "warning: new jobs are delivered before")
+
+		require.NoError(t, target.load(ctx, file, false))
+		own, err := target.Get(ctx, "queues/mail/data/"+want[0])
+		require.NoError(t, err)
+		require.Equal(t, "own", string(own.Value))
+		for _, id := range append(want, enqueue(target, "3")) {
+			job, _ := target.receive("mail", longTimer)
+			require.Equal(t, id, job.ID)
+		}
+
+		require.NoError(t, source.load(ctx, file, false))
+		require.Less(t, source.Revision(), uint64(100), "a cluster's own jobs do not advance its revision")
+	})
+}
+
 func TestLoadedJobWaitsForTheInFlightJobOfItsGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimSite(t)

@@ -15,10 +15,10 @@ import (
 type loadCounts struct {
 	// These counters are atomic because concurrent writers update some of them. unknown counts the writes whose
 	// outcome is unknown.
-	loaded, kept, ofPool, ofKnownJobs, ofBusyGroups, rejected, unknown atomic.Int64
+	loaded, kept, ofPool, ofKnownJobs, ofBusyGroups, revived, rejected, unknown atomic.Int64
 	// Only the goroutine that reads the input updates these counters.
-	outside, withLease, bad int64
-	expired, padded         lineCount
+	outside, withLease, bad, ofRejectedJobs int64
+	expired, padded                         lineCount
 }
 
 // lineCount counts occurrences and remembers the line of the first.
@@ -27,12 +27,17 @@ type lineCount struct {
 	first int
 }
 
-func (c *lineCount) add(line int) { c.n, c.first = c.n+1, cmp.Or(c.first, line) }
+func (c *lineCount) add(line int) { c.n, c.first = c.n+1, min(cmp.Or(c.first, line), line) }
 
 // write prints the summary, which starts with verb.
 func (c *loadCounts) write(out io.Writer, verb string) error {
+	_, err := fmt.Fprintf(out, "%s %d keys\n%s", verb, c.loaded.Load(), c.remarks())
+	return err
+}
+
+// remarks returns a line for each kind of row that was left out or needs attention.
+func (c *loadCounts) remarks() string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "%s %d keys\n", verb, c.loaded.Load())
 	for _, left := range []struct {
 		keys int64
 		why  string
@@ -46,6 +51,7 @@ func (c *loadCounts) write(out io.Writer, verb string) error {
 		{c.expired.n, fmt.Sprintf("have expired, first in line %d", c.expired.first)},
 		{c.bad, "are invalid or duplicate"},
 		{c.rejected.Load(), "the cluster rejected"},
+		{c.ofRejectedJobs, "belong to rejected jobs"},
 	} {
 		if left.keys > 0 {
 			fmt.Fprintf(&text, "left out %d that %s\n", left.keys, left.why)
@@ -54,8 +60,10 @@ func (c *loadCounts) write(out io.Writer, verb string) error {
 	if c.padded.n > 0 {
 		fmt.Fprintf(&text, "kept spaces before or after the key or value of %d, first in line %d\n", c.padded.n, c.padded.first)
 	}
-	_, err := io.WriteString(out, text.String())
-	return err
+	if n := c.revived.Load(); n > 0 {
+		fmt.Fprintf(&text, "restored %s deleted in flight: each runs again once its worker responds or times out\n", plural(n, "job"))
+	}
+	return text.String()
 }
 
 // maxWarnings is the number of distinct warnings that are printed. The rest are counted.

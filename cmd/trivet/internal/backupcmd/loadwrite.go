@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 
@@ -194,6 +195,17 @@ func (l *fileLoad) write(ctx context.Context, group []kvfile.Pair, stop func(err
 		one(group[0])
 		return
 	}
+	separately := func() {
+		var each sync.WaitGroup
+		for _, p := range group {
+			each.Go(func() { one(p) })
+		}
+		each.Wait()
+	}
+	if slices.ContainsFunc(group, func(p kvfile.Pair) bool { return isPayload(p.Key) }) {
+		separately()
+		return
+	}
 	ops := make([]client.Op, len(group))
 	for i, p := range group {
 		ops[i] = opPut(p)
@@ -205,11 +217,7 @@ func (l *fileLoad) write(ctx context.Context, group []kvfile.Pair, stop func(err
 		l.count.unknown.Add(int64(len(group)))
 		stop(l.inLine(group[0], err))
 	case rejectsRow(err), errors.Is(err, client.ErrQuota), errors.Is(err, client.ErrPermissionDenied):
-		var each sync.WaitGroup // retry the rows one by one, to find out which are at fault
-		for _, p := range group {
-			each.Go(func() { one(p) })
-		}
-		each.Wait()
+		separately() // to find out which rows are at fault
 	default:
 		stop(l.inLine(group[0], err))
 	}
@@ -239,6 +247,20 @@ func opPut(p kvfile.Pair) client.Op {
 }
 
 func (l *fileLoad) put(ctx context.Context, p kvfile.Pair) error {
+	if isPayload(p.Key) {
+		return l.putPayload(ctx, p)
+	}
+	switch err := l.putKey(ctx, p); {
+	case !errors.Is(err, client.ErrTooLarge):
+		return err
+	case l.ifAbsent:
+		return l.large.put(ctx, p, err, etcdUnchanged(p.Key, 0))
+	default:
+		return l.large.put(ctx, p, err)
+	}
+}
+
+func (l *fileLoad) putKey(ctx context.Context, p kvfile.Pair) error {
 	var opts []client.PutOption
 	if l.ifAbsent {
 		opts = append(opts, client.IfAbsent())
@@ -258,17 +280,28 @@ func (l *fileLoad) record(p kvfile.Pair, err error) error {
 	case errors.Is(err, client.ErrUnknown):
 		l.count.unknown.Add(1)
 		return err
-	case l.rows != nil && rejectsRow(err):
-		l.count.rejected.Add(1)
-		l.log.error(p.Line, err)
-	case errors.Is(err, client.ErrPoolConflict):
+	case l.rows == nil && errors.Is(err, client.ErrPoolConflict):
 		l.count.ofPool.Add(1)
-	case errors.Is(err, client.ErrConflict) && l.ifAbsent && !rejectsRow(err):
+	case rejectsRow(err), errors.Is(err, errJobRejected):
+		l.reject(p, err)
+	case errors.Is(err, client.ErrConflict) && l.ifAbsent:
 		l.count.kept.Add(1)
 	default:
 		return err
 	}
 	return nil
+}
+
+// reject reports and counts a row that the cluster does not accept.
+func (l *fileLoad) reject(p kvfile.Pair, err error) {
+	if errors.Is(err, client.ErrTooLarge) {
+		err = fmt.Errorf("%w; the limit is set by trivet serve --max-value", err)
+	}
+	l.count.rejected.Add(1)
+	l.log.error(p.Line, err)
+	if isPayload(p.Key) {
+		l.rejectedPayloads.Store(string(p.Key), nil)
+	}
 }
 
 // rejectsRow reports whether err is specific to one row, as a violation of a unique index is.

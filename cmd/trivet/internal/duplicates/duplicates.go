@@ -7,7 +7,9 @@ import (
 	"cmp"
 	"container/heap"
 	"encoding/binary"
+	"errors"
 	"io"
+	"iter"
 	"os"
 	"slices"
 )
@@ -15,7 +17,7 @@ import (
 // Entry is one occurrence of a key.
 type Entry struct {
 	Key []byte
-	// Row is the position in the input, starting at 0. Several rows can share a Line.
+	// Row identifies the row. It is not negative, and grows with the position in the input. Several rows can share a Line.
 	Row, Line int64
 }
 
@@ -97,6 +99,27 @@ func (f *Finder) Each(visit func(first, repeat Entry) error) error {
 		first, begun = e, true
 		return nil
 	})
+}
+
+// Distinct yields one occurrence of each key, in key order: the last one if last is set, and otherwise the first.
+func (f *Finder) Distinct(last bool) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		var chosen Entry
+		begun, stopped := false, errors.New("stopped")
+		err := f.sorted(func(e Entry) error {
+			repeat := begun && bytes.Equal(e.Key, chosen.Key)
+			if begun && !repeat && !yield(chosen, nil) {
+				return stopped
+			}
+			if !repeat || last {
+				chosen, begun = e, true
+			}
+			return nil
+		})
+		if err != stopped && (begun || err != nil) {
+			yield(chosen, err)
+		}
+	}
 }
 
 func (f *Finder) sorted(visit func(Entry) error) error {

@@ -52,8 +52,16 @@ func ParseTemplate(text string) (Template, error) {
 	return t, nil
 }
 
-// Prefix returns text with which all keys begin.
-func (t Template) Prefix() string { return t[0].text }
+// Prefix returns the text before the first column, with which all keys begin.
+func (t Template) Prefix() (prefix string) {
+	for i := 0; t[i].column == ""; i++ {
+		prefix += t[i].text
+	}
+	return prefix
+}
+
+// HasSuffix reports whether text follows the last column.
+func (t Template) HasSuffix() bool { return t[len(t)-1].column == "" }
 
 func (t Template) columns() (names []string) {
 	for _, s := range t {

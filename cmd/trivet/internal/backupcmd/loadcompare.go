@@ -1,0 +1,217 @@
+package backupcmd
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"strings"
+	"time"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/duplicates"
+	"trivet/cmd/trivet/internal/jsonobj"
+	"trivet/cmd/trivet/internal/kvfile"
+)
+
+// A comparison validates its input like a load, and keeps the pairs in a pairSpool. The check for duplicates has then
+// sorted their keys, which are merged with a stream of the prefix at one revision.
+
+// differenceKind says how a key in the cluster differs from the input.
+type differenceKind string
+
+const (
+	keyMissing differenceKind = "missing"
+	keyChanged differenceKind = "changed"
+	keyExtra   differenceKind = "extra"
+)
+
+// change locates a difference.
+type change struct {
+	// offset is that of the pair in the pairSpool. The comparison does not set it for an extra key.
+	offset int64
+	// revision is the key's mod revision in the cluster, or 0 if it is absent.
+	revision uint64
+}
+
+// comparison counts the keys under a prefix.
+type comparison struct {
+	prefix    string
+	equal     int64
+	different map[differenceKind]int64
+}
+
+func (c comparison) String() string {
+	return fmt.Sprintf("prefix %q: %d equal, %d missing, %d changed, %d extra", c.prefix, c.equal, c.different[keyMissing], c.different[keyChanged], c.different[keyExtra])
+}
+
+// statedPrefix returns the longer of --prefix and the prefix of the template.
+func (l *fileLoad) statedPrefix() (string, error) {
+	switch {
+	case l.rows == nil, strings.HasPrefix(l.prefix, l.rows.Key.Prefix()):
+		return l.prefix, nil
+	case strings.HasPrefix(l.rows.Key.Prefix(), l.prefix):
+		return l.rows.Key.Prefix(), nil
+	}
+	return "", cli.Failf(cli.ExitUsage, "--key builds no key that begins with --prefix %q", l.prefix)
+}
+
+// inferPrefix cuts the text with which all keys begin after its last slash or, if it has none, its last colon.
+func inferPrefix(common []byte) string {
+	return string(common[:cmp.Or(bytes.LastIndexByte(common, '/')+1, bytes.LastIndexByte(common, ':')+1)])
+}
+
+// compare runs load --compare.
+func (l *fileLoad) compare(ctx context.Context, in io.Reader, stdout io.Writer) error {
+	prefix, err := l.statedPrefix()
+	if err != nil {
+		return err
+	}
+	out, scrolls := bufio.NewWriter(stdout), cli.TerminalOf(stdout) != nil
+	defer out.Flush()
+	differs := false
+	result, err := l.findDifferences(ctx, in, prefix, func(kind differenceKind, key []byte, _ change) error {
+		if l.ifAbsent && kind != keyMissing {
+			return nil
+		}
+		differs = true
+		if _, err := fmt.Fprintf(out, "%s\t%s\n", kind, connect.Printable(key)); err != nil || !scrolls {
+			return err
+		}
+		l.log.progress.End()
+		return out.Flush()
+	})
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "%v\n%s", result, l.count.remarks()) // Flush returns the error
+	if err := out.Flush(); err != nil || !differs {
+		return err
+	}
+	return &cli.ExitError{Status: cli.ExitNo}
+}
+
+// findDifferences validates the whole input, and then calls found for each difference, in key order. It infers an
+// empty prefix from the input.
+func (l *fileLoad) findDifferences(ctx context.Context, in io.Reader, prefix string, found func(differenceKind, []byte, change) error) (comparison, error) {
+	defer l.log.progress.End()
+	if prefix != "" { // report a missing permission before the input is read
+		if _, err := l.c.Count(ctx, client.Prefix(prefix)); err != nil {
+			return comparison{}, err
+		}
+	}
+	checked, err := l.check(ctx, untilDone(ctx, in))
+	if l.reportDialect(); err != nil {
+		return comparison{}, err
+	}
+	result, err := l.merge(ctx, cmp.Or(prefix, inferPrefix(checked.commonPrefix)), found)
+	if err != nil {
+		return result, cli.PartlyDone{Err: orInterrupted(ctx, err), Done: "the comparison is incomplete, and nothing was written"}
+	}
+	return result, nil
+}
+
+// orInterrupted returns err, unless ctx was canceled.
+func orInterrupted(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return errors.New("interrupted")
+	}
+	return err
+}
+
+// merge walks through the sorted keys of the input and of the cluster.
+func (l *fileLoad) merge(ctx context.Context, prefix string, found func(differenceKind, []byte, change) error) (comparison, error) {
+	result := comparison{prefix: prefix, different: map[differenceKind]int64{}}
+	if err := l.pairs.flush(); err != nil {
+		return result, err
+	}
+	report := func(kind differenceKind, key []byte, c change) error {
+		result.different[kind]++
+		return found(kind, key, c)
+	}
+	// judge compares a row with its item, which is nil if the cluster lacks the key.
+	judge := func(row duplicates.Entry, it *connect.StreamedItem) error {
+		p, err := l.pairs.read(row.Row)
+		expired := p.TTL == 0 && !p.ExpiresAt.IsZero() && time.Until(p.ExpiresAt) <= 0
+		switch {
+		case err != nil, l.leavesOutLeased(p):
+			return err
+		case it != nil && jsonobj.Equal(p.Value, bytesOf(it.Value, it.Value64)) && sameExpiry(p, it):
+			result.equal++
+		case it != nil && expired:
+			return report(keyExtra, p.Key, change{revision: it.ModRevision})
+		case it != nil:
+			return report(keyChanged, p.Key, change{row.Row, it.ModRevision})
+		case expired:
+			l.count.expired.add(p.Line)
+		default:
+			return report(keyMissing, p.Key, change{offset: row.Row})
+		}
+		return nil
+	}
+	next, stop := iter.Pull2(l.keys.Distinct(l.rows == nil && !l.ifAbsent))
+	defer stop()
+	row, rowErr, more := next()
+	// skipTo handles the rows before a key, or all remaining rows if key is nil.
+	skipTo := func(key []byte) error {
+		for ; more && rowErr == nil && (key == nil || bytes.Compare(row.Key, key) < 0); row, rowErr, more = next() {
+			if err := cmp.Or(ctx.Err(), judge(row, nil)); err != nil {
+				return err
+			}
+		}
+		return rowErr
+	}
+	stream := l.source
+	stream.Prefix = prefix
+	err := stream.Each(ctx, func(it connect.StreamedItem) error {
+		l.log.progress.Show("compared %d of %d keys", stream.Done, stream.Total)
+		key := bytesOf(it.Key, it.Key64)
+		if err := skipTo(key); err != nil {
+			return err
+		}
+		if !more || !bytes.Equal(row.Key, key) {
+			return report(keyExtra, key, change{revision: it.ModRevision})
+		}
+		err := judge(row, &it)
+		row, rowErr, more = next()
+		return err
+	})
+	if err == nil {
+		err = skipTo(nil)
+	}
+	return result, err
+}
+
+// bytesOf returns the key or value of a streamed item.
+func bytesOf(text *string, binary []byte) []byte {
+	if text != nil {
+		return []byte(*text)
+	}
+	return binary
+}
+
+// expirySlack is the tolerance for times that were derived from a running TTL.
+const expirySlack = 2 * time.Second
+
+// sameExpiry reports whether a key expires as its row says. The TTL of a row may be the time that its key had left,
+// so it may be shorter than the key's.
+func sameExpiry(p kvfile.Pair, it *connect.StreamedItem) bool {
+	if permanent := p.TTL == 0 && p.ExpiresAt.IsZero(); permanent || it.Lease == 0 {
+		return permanent && it.Lease == 0
+	}
+	switch ttl, err := time.ParseDuration(it.TTL); {
+	case it.ExpiresAt.IsZero(): // the member does not know more
+		return true
+	case p.TTL > 0:
+		return err != nil || ttl > 0 && p.TTL <= ttl+expirySlack
+	case ttl > 0:
+		return it.ExpiresAt.Sub(p.ExpiresAt).Abs() <= expirySlack
+	}
+	return it.ExpiresAt.Sub(p.ExpiresAt).Abs() < time.Millisecond
+}

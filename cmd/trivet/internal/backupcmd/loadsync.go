@@ -1,0 +1,100 @@
+package backupcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/internal/queuekey"
+)
+
+// syncPrefix returns the prefix that --sync may change. It is never inferred from the input.
+func (l *fileLoad) syncPrefix() (string, error) {
+	prefix, err := l.statedPrefix()
+	if err != nil {
+		return "", err
+	}
+	if prefix == "" {
+		return "", cli.Failf(cli.ExitUsage, "--sync deletes the keys that the input lacks, so it needs a prefix: pass --prefix, or begin --key with one")
+	}
+	for _, managed := range []string{queuekey.Prefix, "pools/"} {
+		if strings.HasPrefix(prefix, managed) || strings.HasPrefix(managed, prefix) {
+			return "", cli.Failf(cli.ExitUsage, "--sync cannot change the prefix %q, because the cluster manages the keys under %s", prefix, managed)
+		}
+	}
+	// The prefix of user{id} covers users/1, and that of users/{id}/profile covers users/1/cart.
+	if last, _ := utf8.DecodeLastRuneInString(prefix); l.prefix == "" && (l.rows.Key.HasSuffix() || unicode.IsLetter(last) || unicode.IsDigit(last)) {
+		return "", cli.Failf(cli.ExitUsage, "--sync would delete all other keys that begin with %q, even those that do not fit --key: if you intend that, add --prefix %[1]q", prefix)
+	}
+	return prefix, nil
+}
+
+// sync runs load --sync.
+func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, confirmed bool) error {
+	prefix, err := l.syncPrefix()
+	if err != nil {
+		return err
+	}
+	var deletes, puts []change
+	result, err := l.findDifferences(ctx, in, prefix, func(kind differenceKind, key []byte, c change) (err error) {
+		if kind != keyExtra {
+			puts = append(puts, c)
+			return nil
+		}
+		c.offset, err = l.pairs.add(kvfile.Pair{Key: key})
+		deletes = append(deletes, c)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err := l.pairs.flush(); err != nil {
+		return cli.PartlyDone{Err: err, Done: "nothing was written"}
+	}
+	if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%v\n%s", result, l.count.remarks()); err != nil {
+		return err
+	}
+	switch {
+	case len(deletes)+len(puts) == 0:
+		return nil
+	case result.equal == 0 && len(puts) == 0:
+		return cli.Failf(cli.ExitUsage, "%s has no row to load under %q, so --sync would empty that prefix: if you intend that, use trivet delete --prefix; nothing was written", l.log.name, prefix)
+	case len(deletes) > 0 && l.expectedRows == nil && regularFile(in) == nil:
+		return cli.Failf(cli.ExitUsage, "%s is a pipe and may have ended early, so --sync deletes keys only with --expect-rows; nothing was written", l.log.name)
+	case !confirmed:
+		if err := confirmSync(ctx, cmd, fmt.Sprintf("%s and delete %d under %q", plural(int64(len(puts)), "key"), len(deletes), prefix)); err != nil {
+			return err
+		}
+	}
+	indexes := l.readyIndexes(ctx)
+	w := &syncWriter{fileLoad: l, total: len(deletes) + len(puts)}
+	err = w.apply(ctx, deletes, puts)
+	if l.log.progress.End(); err != nil {
+		return w.stopped(orInterrupted(ctx, err))
+	}
+	l.warnOfOmissions(ctx, indexes)
+	return w.summarize(cmd.OutOrStdout())
+}
+
+// confirmSync asks for confirmation. Ctrl-C only cancels ctx, so the answer is read by a goroutine, which may last
+// until the process exits.
+func confirmSync(ctx context.Context, cmd *cobra.Command, changes string) error {
+	const declined = "nothing was written"
+	answer := make(chan error, 1)
+	go func() {
+		answer <- cli.Ask(cmd, "Write "+changes+"?", "this would write "+changes+": confirm with --yes", declined)
+	}()
+	select {
+	case err := <-answer:
+		return err
+	case <-ctx.Done():
+		return cli.Failf(cli.ExitNo, declined)
+	}
+}

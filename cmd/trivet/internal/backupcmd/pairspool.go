@@ -1,0 +1,82 @@
+package backupcmd
+
+import (
+	"bufio"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"trivet/cmd/trivet/internal/duplicates"
+	"trivet/cmd/trivet/internal/kvfile"
+)
+
+// pairSpool keeps pairs in a temporary file, so that a comparison parses its input once, needs no memory for it,
+// and is not affected if it changes. Only read is safe for concurrent use.
+type pairSpool struct {
+	file *os.File
+	out  *bufio.Writer
+	size int64
+}
+
+// spooledNumbers is the number of varints that precede the key and value of a pair.
+const spooledNumbers = 7
+
+func newPairSpool() (*pairSpool, error) {
+	file, err := duplicates.TempFile()
+	if err != nil {
+		return nil, spoolError(err)
+	}
+	return &pairSpool{file: file, out: bufio.NewWriterSize(file, 64<<10)}, nil
+}
+
+// add appends a pair and returns its offset. The pair can be read after the next flush.
+func (s *pairSpool) add(p kvfile.Pair) (offset int64, _ error) {
+	b := s.out.AvailableBuffer()
+	for _, n := range [spooledNumbers]int64{
+		int64(len(p.Key)), int64(len(p.Value)), int64(p.Line), int64(p.Lease), int64(p.TTL), p.ExpiresAt.Unix(), int64(p.ExpiresAt.Nanosecond()),
+	} {
+		b = binary.AppendVarint(b, n)
+	}
+	written, err := s.out.Write(append(append(b, p.Key...), p.Value...))
+	offset, s.size = s.size, s.size+int64(written)
+	return offset, spoolError(err)
+}
+
+func (s *pairSpool) flush() error { return spoolError(s.out.Flush()) }
+
+// read returns the pair at an offset.
+func (s *pairSpool) read(offset int64) (kvfile.Pair, error) {
+	b := make([]byte, 512) // most pairs need no second read
+	got, err := s.file.ReadAt(b, offset)
+	if err != nil && (err != io.EOF || got == 0) {
+		return kvfile.Pair{}, spoolError(err)
+	}
+	b = b[:got]
+	var n [spooledNumbers]int64
+	for i := range n {
+		value, size := binary.Varint(b)
+		n[i], b = value, b[size:]
+	}
+	keyEnd, end := int(n[0]), int(n[0]+n[1])
+	if have := len(b); have < end {
+		b = slices.Grow(b, end-have)[:end]
+		if _, err := s.file.ReadAt(b[have:], offset+int64(got)); err != nil {
+			return kvfile.Pair{}, spoolError(err)
+		}
+	}
+	return kvfile.Pair{
+		Key: b[:keyEnd], Value: b[keyEnd:end], Line: int(n[2]), Lease: uint64(n[3]), TTL: time.Duration(n[4]), ExpiresAt: time.Unix(n[5], n[6]),
+	}, nil
+}
+
+func (s *pairSpool) close() { s.file.Close() }
+
+func spoolError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("cannot keep the rows in a temporary file: %w: set TMPDIR to a writable directory with free space", err)
+}
