@@ -299,6 +299,7 @@ func TestDeletedAndPurgedJobsSurviveTheirRestore(t *testing.T) {
 		}
 		_, err := queue.Purge(ctx, nil)
 		require.NoError(t, err)
+		purged := s.export()
 		time.Sleep(time.Second)
 		s.loadInterrupted(rnd, file)
 		for _, job := range running {
@@ -308,6 +309,13 @@ func TestDeletedAndPurgedJobsSurviveTheirRestore(t *testing.T) {
 		}
 		time.Sleep(outage)
 		require.Equal(t, want, payloads())
+
+		// The holds in a later file do not affect the restored jobs.
+		require.NoError(t, s.load(ctx, purged, false))
+		state := s.state()
+		for _, job := range running {
+			require.Empty(t, state["queues/mail/taken/"+job.ID])
+		}
 
 		stop := s.work()
 		time.Sleep(outage)

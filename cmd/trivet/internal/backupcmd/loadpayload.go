@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
@@ -81,6 +82,27 @@ func (l *fileLoad) dropRejectedJobs(queues heldQueues) {
 			delete(queues[queue], id)
 		}
 	}
+}
+
+// dropStaleHolds removes the remains of jobs that were deleted in flight, if the cluster has a job with the same ID.
+// They would replace its receipt and group, and could delete it when they expire.
+func (l *fileLoad) dropStaleHolds(ctx context.Context, queues heldQueues) error {
+	isHold := func(k heldKey) bool { return k.part == queuekey.Taken && queuekey.DeletedInFlight(string(k.Value)) }
+	for name, jobs := range queues {
+		for id, j := range jobs {
+			if j.inInput.has(queuekey.Data) || !slices.ContainsFunc(j.keys, isHold) {
+				continue
+			}
+			switch _, err := l.c.Get(ctx, queuekey.Key(name, queuekey.Data, id)); {
+			case err == nil:
+				l.count.ofKnownJobs.Add(int64(len(j.keys)))
+				delete(jobs, id)
+			case !errors.Is(err, client.ErrNotFound) && !errors.Is(err, client.ErrPermissionDenied):
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // advancePastJobs raises the cluster's revision if the ID of a job has a later one. Jobs are delivered in the order of

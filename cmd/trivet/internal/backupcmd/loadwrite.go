@@ -82,6 +82,11 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 		return add(p)
 	})
 	if err == nil {
+		if err = l.dropStaleHolds(ctx, jobs); err != nil {
+			cancel(err)
+		}
+	}
+	if err == nil {
 		err = jobs.releaseFragments(add)
 	}
 	if err == nil && len(group) > 0 {
