@@ -25,6 +25,8 @@ type page struct {
 	scenes map[string]scene
 	// afterREADME runs the page in the README's shell and on its cluster, after the pages that the README links to earlier.
 	afterREADME bool
+	// needs lists the programs without which the page is skipped.
+	needs []string
 }
 
 type scene struct {
@@ -48,6 +50,12 @@ var pages = []page{
 	{file: "docs/etcd.md", afterREADME: true},
 	{file: "docs/sql.md", afterREADME: true},
 	{file: "docs/import.md", afterREADME: true},
+	{file: "docs/migrate.md", needs: []string{"postgres", "psql", "redis-server", "redis-cli"}, begins: `make cluster; . "$TESTDATA/databases.sh"`, scenes: map[string]scene{
+		"$ export_users && load_users --sync": {before: "write_after_the_copy"},
+		"$ rows=":                             {before: "write_after_catching_up"},
+		"trivet put ids/":                     {before: "check_the_redis_keys"},
+		"trivet export users/":                {before: "write_after_the_switch", after: `psql -XAtc 'SELECT joined FROM users WHERE id = 2003' | grep 12:00`},
+	}},
 	{file: "docs/install.md", begins: `. "$TESTDATA/packages.sh"; port=7071; peer_port=7171; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
 		"export TRIVET_CERTS=":                 {before: `others; soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
 		"install -o trivet -g trivet -m 600 t": {before: "trivet token join > t; machine=n4; apt install", after: "trivet status | grep 'n4 *follower *ok'"},
@@ -151,6 +159,12 @@ func TestPages(t *testing.T) {
 		t.Run(p.file, func(t *testing.T) {
 			if p.file != "README.md" {
 				longtest.Skip(t)
+			}
+			for _, program := range p.needs {
+				debian, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + program) // not in the PATH
+				if _, err := exec.LookPath(program); err != nil && debian == nil {
+					t.Skipf("%s is not installed", program)
+				}
 			}
 			t.Parallel()
 			s := openPageShell(t, serviceb)
