@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -91,12 +92,10 @@ func (s *Stream) read(ctx context.Context, c *RawClient, endpoint string, visit 
 	if retry, err := s.begin(resp); err != nil {
 		return retry, err
 	}
-	for lines := json.NewDecoder(resp.Body); s.Done < s.Total; s.Done++ {
-		var line struct {
-			StreamedItem
-			Problem *Problem
-		}
-		if err := lines.Decode(&line); err != nil {
+	lines := lineDecoder{in: bufio.NewReaderSize(resp.Body, 64<<10)}
+	for ; s.Done < s.Total; s.Done++ {
+		line, err := lines.next()
+		if err != nil {
 			return true, fmt.Errorf("%s: the response ended early: %w", endpoint, err)
 		}
 		if line.Problem != nil {
