@@ -159,9 +159,9 @@ jepsen-long: ## run jepsen in rounds for DURATION; violations are saved in jepse
 	$(GO) run ./jepsen-lite --duration $(DURATION) --seed $(SEED) --wall-clocks --report jepsen-report
 
 .PHONY: availability
-availability: trivet ## print what a service sees while each fault stays in place; needs root, HAProxy and Node (ARGS="--scenarios disk")
+availability: trivet ## measure what a service sees during each fault, and update docs/availability.md; needs root, HAProxy, etcd and Node (ARGS="--scenarios disk")
 	tools/scripts/sdk-tools
-	$(GO) run ./jepsen-lite availability --binary $(BIN)/trivet --seed $(SEED) $(ARGS)
+	$(GO) run ./jepsen-lite availability --binary $(BIN)/trivet --seed $(SEED) --pool availability-report $(ARGS)
 
 .PHONY: alerts
 alerts: trivet ## inject faults and check that each Prometheus alert fires; takes five minutes

@@ -26,10 +26,9 @@ const (
 	busyWindow = 3 * time.Second
 	// riseTime is how long HAProxy takes to use a member that has become ready.
 	riseTime = 3500 * time.Millisecond
-
-	busyHeader = "| Busy path | Peak, puts/s | Kept at twice the peak | After that | After a pause | After a rolling restart | After a kill | During the restart |\n" +
-		"| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |\n"
 )
+
+var busyColumns = []string{"Busy path", "Peak, puts/s", "Kept at twice the peak", "After that", "After a pause", "After a rolling restart", "After a kill", "During the restart"}
 
 // busyPath is a row of the table of busy clusters. Each has a cluster to itself, because it uses most of it.
 type busyPath struct {
@@ -111,6 +110,11 @@ func (p busyPath) measure(ctx context.Context, t *trial) (r row, err error) {
 	}
 	r.cells = fmt.Sprintf(" %d | %d%% | %v | %v | %v | %v | %v |", b.peak, overloaded.keptPercent,
 		overloaded.after, paused.after, restarted.after, killed.after, restarted.during)
+	r.figures = map[string]float64{
+		keptFigure:      float64(overloaded.keptPercent),
+		recoveredFigure: min(overloaded.after.Percent(), paused.after.Percent(), restarted.after.Percent(), killed.after.Percent()),
+		restartFigure:   restarted.during.Percent(),
+	}
 	return r, t.crashes()
 }
 
@@ -124,7 +128,7 @@ func (b busyTrial) around(ctx context.Context, inject fault, percent int) (o bus
 	var loads sync.WaitGroup
 	loading, stop := context.WithCancel(ctx)
 	loads.Go(func() { steady = service.Puts(loading, b.store, b.peak*busyPercent/100, b.Seed) })
-	err = sleep(ctx, time.Second)
+	err = b.settle(ctx, time.Second)
 
 	began := time.Now()
 	overloading, stopExcess := context.WithCancel(ctx)

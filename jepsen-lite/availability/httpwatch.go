@@ -12,8 +12,8 @@ import (
 
 const (
 	watchedKey = "watched"
-	// watchTarget is the longest acceptable delay of a change: HAProxy's timeout, and a reconnection.
-	watchTarget = 9 * time.Second
+	// watchTarget is the longest acceptable delay of a change.
+	watchTarget = 5 * time.Second
 	// watchPatience is how long the watches get to catch up after the trial.
 	watchPatience = 15 * time.Second
 )
@@ -33,7 +33,7 @@ type httpWatches struct {
 // watchOutcome is the longest delay between the acknowledgment of a change and its arrival.
 type watchOutcome struct {
 	delay time.Duration
-	// missed counts the changes that never arrived.
+	// missed counts the changes that never arrived. Their delay is how long they were awaited.
 	missed int
 }
 
@@ -159,6 +159,7 @@ func (w *httpWatches) outcome() (o watchOutcome) {
 				o.delay = max(o.delay, at.Sub(written))
 			} else {
 				o.missed++
+				o.delay = max(o.delay, time.Since(written))
 			}
 		}
 	}

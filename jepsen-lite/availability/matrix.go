@@ -3,129 +3,70 @@ package availability
 import (
 	"context"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
-	"regexp"
-	"slices"
-	"strings"
-	"time"
-
-	"trivet/jepsen-lite/service"
 )
 
-// Config selects and configures the scenarios.
-type Config struct {
-	// Binary is the path of trivet.
-	Binary string
-	// Dir receives a directory of logs for each scenario.
-	Dir string
-	// HAProxyConfig is the text of deploy/haproxy/trivet.cfg.
-	HAProxyConfig string
-	// Scenarios matches the names of those to run.
-	Scenarios *regexp.Regexp
-	// Duration is how long each fault is measured, after service.Grace.
-	Duration time.Duration
-	// Seed determines the requests and the follower.
-	Seed uint64
+// pass is a set of paths that are loaded at the same time. Each pass runs every scenario.
+type pass struct {
+	paths []path
+	// haproxy means that the pass includes haproxyPath, and also has watches through HAProxy.
+	haproxy bool
 }
 
-// measurement produces one row of a table, on a new cluster.
-type measurement struct {
-	name, header string
-	measure      func(context.Context, *trial) (row, error)
+// All paths at once would starve the members of a machine with two cores, above all when a fault makes the
+// clients open new TLS connections.
+var passes = []pass{
+	{paths: []path{goPath, balancedPath, haproxyPath, etcdPath}, haproxy: true},
+	{paths: []path{typeScriptPath, pythonPath}},
 }
 
-type row struct {
-	// cells is the Markdown after the row's name.
-	cells    string
-	findings []string
-}
-
-// require adds a finding unless a percentage of the requests succeeded.
-func (r *row) require(when string, result service.Result, percent int) {
-	if result.Requests == 0 || 100*result.Succeeded < percent*result.Requests {
-		r.findings = append(r.findings, fmt.Sprintf("%s, %d of %d requests succeeded: %v", when, result.Succeeded, result.Requests, result.LastError))
+func (p pass) measurement(s scenario) measurement {
+	columns := []string{"Scenario"}
+	for _, path := range p.paths {
+		columns = append(columns, path.name)
 	}
-}
-
-func measurements(totals summary) (list []measurement) {
-	header := "| Scenario |"
-	for _, p := range paths {
-		header += " " + p.name + " |"
+	columns = append(columns, "Elections", "Longest gap in writes")
+	if p.haproxy {
+		columns = append(columns, "Until then, HAProxy", "Watch delay, HAProxy")
 	}
-	header += " Elections | Until then, HAProxy | Watch delay, HAProxy |\n| --- |" + strings.Repeat(" ---: |", len(paths)+3) + "\n"
-	for _, s := range scenarios() {
-		list = append(list, measurement{s.name, header, func(ctx context.Context, t *trial) (row, error) {
-			t.scenario = s
-			o, err := t.observe(ctx)
-			if err != nil {
-				return row{}, err
-			}
-			totals.add(s.name, o)
-			return row{o.row(), o.findings(s)}, nil
-		}})
-	}
-	for _, p := range busyPaths {
-		list = append(list, measurement{p.name, busyHeader, p.measure})
-	}
-	return append(list, measurement{"connections:haproxy", connectionsHeader, measureConnections})
-}
-
-// Run prints the tables in Markdown, one row at a time. It reports false if a fault caused lasting
-// failures, a lost holding or a needless election. Merely missing the target is only marked, because that
-// also depends on the machine.
-func Run(ctx context.Context, config Config, out io.Writer) (available bool, err error) {
-	totals := make(summary, len(paths))
-	chosen := slices.DeleteFunc(measurements(totals), func(m measurement) bool { return !config.Scenarios.MatchString(m.name) })
-	if len(chosen) == 0 {
-		return false, fmt.Errorf("no scenario matches %q", config.Scenarios)
-	}
-	fmt.Fprintf(out, "Percent of requests that succeeded / took under %v, from %v into the fault. Bold misses 99.9 / 95.\n", service.Quick, service.Grace)
-	var findings []string
-	for i, m := range chosen {
-		if i == 0 || m.header != chosen[i-1].header {
-			fmt.Fprint(out, "\n", m.header)
-		}
-		t := &trial{Config: config, dir: filepath.Join(config.Dir, strings.ReplaceAll(m.name, ":", "-"))}
-		if err := os.Mkdir(t.dir, 0o755); err != nil {
-			return false, err
-		}
-		r, err := t.run(ctx, m)
+	return measurement{s.name, columns, func(ctx context.Context, t *trial) (row, error) {
+		t.scenario = s
+		o, err := t.observe(ctx, p)
 		if err != nil {
-			return false, fmt.Errorf("%s: %w; logs are in %s", m.name, err, t.dir)
+			return row{}, err
 		}
-		fmt.Fprintf(out, "| %s |%s\n", m.name, r.cells)
-		for _, finding := range r.findings {
-			findings = append(findings, m.name+": "+finding)
-		}
-	}
-	totals.print(out)
-	for _, finding := range findings {
-		fmt.Fprintf(out, "\n%s\n", finding)
-	}
-	return len(findings) == 0, nil
+		return o.row(s), nil
+	}}
 }
 
-func (o outcome) row() (row string) {
+func (o outcome) row(s scenario) row {
+	r := row{figures: map[string]float64{gapFigure: o.writeGap.Seconds()}, findings: o.findings(s)}
+	var haproxyCells string
 	for _, c := range o.cells {
-		if c.steady.MeetsTarget() {
-			row += fmt.Sprintf(" %v |", c.steady)
-		} else {
-			row += fmt.Sprintf(" **%v** |", c.steady)
+		r.figures[c.name] = c.steady.Percent()
+		switch {
+		case s.inSnapshot: // there is no quorum for a time that depends on the size of the data
+			r.cells += " no target |"
+		case c.steady.MeetsTarget():
+			r.cells += fmt.Sprintf(" %v |", c.steady)
+		default:
+			r.cells += fmt.Sprintf(" **%v** |", c.steady)
+		}
+		if c.name == haproxyPath.name {
+			r.figures[onsetFigure], r.figures[watchFigure] = c.onset.Percent(), o.watch.delay.Seconds()
+			haproxyCells = fmt.Sprintf(" %v | %v |", c.onset, o.watch)
 		}
 	}
-	const haproxy = 2
-	return row + fmt.Sprintf(" %d | %v | %v |", o.elections, o.cells[haproxy].onset, o.watch)
+	r.cells += fmt.Sprintf(" %d | %.1f s |%s", o.elections, o.writeGap.Seconds(), haproxyCells)
+	return r
 }
 
 func (o outcome) findings(s scenario) (findings []string) {
-	for i, c := range o.cells {
-		if failed := c.late.Requests - c.late.Succeeded; !paths[i].advisory && 100*failed >= c.late.Requests {
-			findings = append(findings, fmt.Sprintf("%s: %d of the last %d requests failed: %v", paths[i].name, failed, c.late.Requests, c.late.LastError))
+	for _, c := range o.cells {
+		if failed := c.late.Requests - c.late.Succeeded; !c.advisory && 100*failed >= c.late.Requests {
+			findings = append(findings, fmt.Sprintf("%s: %d of the last %d requests failed: %v", c.name, failed, c.late.Requests, c.late.LastError))
 		}
 		if c.lost != nil {
-			findings = append(findings, fmt.Sprintf("%s: %v", paths[i].name, c.lost))
+			findings = append(findings, fmt.Sprintf("%s: %v", c.name, c.lost))
 		}
 	}
 	if o.watch.missed > 0 {

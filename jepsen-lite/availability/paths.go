@@ -22,21 +22,23 @@ import (
 
 const etcdPort = "2379"
 
-// paths are the columns of the matrix.
-var paths = []struct {
+// path is a way for a service to reach the cluster, and a column of the matrix.
+type path struct {
 	name string
 	open func(*trial, context.Context) (service.Store, error)
 	// advisory means that failures do not affect the verdict. etcd's client sends requests to each
 	// connected endpoint in turn, whatever its health.
 	advisory bool
-}{
-	{name: "Go client", open: (*trial).direct},
-	{name: "Go client, TCP balancer", open: (*trial).balanced},
-	{name: "HTTP, HAProxy", open: (*trial).proxied},
-	{name: "etcd's client", open: (*trial).etcd, advisory: true},
-	{name: "TypeScript", open: driven(sdk.TypeScript)},
-	{name: "Python", open: driven(sdk.Python)},
 }
+
+var (
+	goPath         = path{name: "Go client", open: (*trial).direct}
+	balancedPath   = path{name: "Go client, TCP balancer", open: (*trial).balanced}
+	haproxyPath    = path{name: "HTTP, HAProxy", open: (*trial).proxied}
+	etcdPath       = path{name: "etcd's client", open: (*trial).etcd, advisory: true}
+	typeScriptPath = path{name: "TypeScript", open: driven(sdk.TypeScript)}
+	pythonPath     = path{name: "Python", open: driven(sdk.Python)}
+)
 
 func (t *trial) cert(name string) string { return filepath.Join(t.dir, "certs", name) }
 

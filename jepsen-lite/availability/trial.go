@@ -42,6 +42,8 @@ type trial struct {
 	leader, follower string
 	// throttled means that the members and HAProxy have fixed shares of the CPU.
 	throttled bool
+	// cpuPercent is the highest use of the machine that settle has seen.
+	cpuPercent int
 
 	mu       sync.Mutex
 	cleanups []func() error
@@ -52,9 +54,12 @@ type outcome struct {
 	cells     []cell // by path
 	watch     watchOutcome
 	elections uint64
+	// writeGap is the longest time in which no path had a write acknowledged.
+	writeGap time.Duration
 }
 
 type cell struct {
+	path
 	// onset covers the fault until its grace period ends, steady the rest, and late the second half of that.
 	onset, steady, late service.Result
 	// lost names the holdings that did not survive.
@@ -79,12 +84,13 @@ func (t *trial) run(ctx context.Context, m measurement) (_ row, err error) {
 	return m.measure(ctx, t)
 }
 
-// observe loads all paths while the scenario's faults are in place.
-func (t *trial) observe(ctx context.Context) (o outcome, err error) {
+// observe loads the paths of a pass while the scenario's faults are in place.
+func (t *trial) observe(ctx context.Context, pass pass) (o outcome, err error) {
 	if err := t.start(ctx); err != nil {
 		return o, err
 	}
 
+	paths := pass.paths
 	histories, holdings := make([]service.History, len(paths)), make([]checker, len(paths))
 	var loads sync.WaitGroup
 	defer loads.Wait()
@@ -105,11 +111,13 @@ func (t *trial) observe(ctx context.Context) (o outcome, err error) {
 			histories[i] = service.Load(loading, store, requestsPerSecond, t.Seed<<8+uint64(i))
 		})
 	}
-	watches, err := t.watchOverHTTP(ctx)
-	if err != nil {
-		return o, err
+	var watches *httpWatches
+	if pass.haproxy {
+		if watches, err = t.watchOverHTTP(ctx); err != nil {
+			return o, err
+		}
 	}
-	if err := sleep(ctx, warmUp); err != nil {
+	if err := t.settle(ctx, warmUp); err != nil {
 		return o, err
 	}
 
@@ -134,8 +142,11 @@ func (t *trial) observe(ctx context.Context) (o outcome, err error) {
 	stop()
 	loads.Wait()
 
+	o.writeGap = slices.Concat(histories...).LongestWriteGap(began, to)
+	failures := fmt.Appendf(nil, "The fault began at %s, with leader %s and follower %s.\n", began.Format(time.RFC3339Nano), t.leader, t.follower)
 	for i, h := range histories {
-		c := cell{onset: h.Between(began, from), steady: h.Between(from, to), late: h.Between(to.Add(-t.Duration/2), to)}
+		failures = fmt.Appendf(failures, "\n%s:\n%s", paths[i].name, h.Failures(began))
+		c := cell{path: paths[i], onset: h.Between(began, from), steady: h.Between(from, to), late: h.Between(to.Add(-t.Duration/2), to)}
 		if holdings[i] != nil {
 			checking, cancel := context.WithTimeout(ctx, service.Grace)
 			c.lost = holdings[i].Check(checking)
@@ -143,10 +154,12 @@ func (t *trial) observe(ctx context.Context) (o outcome, err error) {
 		}
 		o.cells = append(o.cells, c)
 	}
-	if err := t.crashes(); err != nil {
+	if err := errors.Join(os.WriteFile(filepath.Join(t.dir, "failures.log"), failures, 0o600), t.crashes()); err != nil {
 		return o, err
 	}
-	o.watch = watches.finish(ctx)
+	if watches != nil {
+		o.watch = watches.finish(ctx)
+	}
 	term, err := t.termAtHealthyMember(ctx)
 	o.elections = term - before.Term
 	return o, err
