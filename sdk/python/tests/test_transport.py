@@ -18,6 +18,7 @@ from trivet._gate import LONGEST_TURN, SLOTS, Gate, Ticket
 from trivet._http import H11Response, HttptoolsResponse
 from trivet._outcome import Outcome
 from trivet._renewal import keep_alive
+from trivet._router import _Readiness
 from trivet._runtime import THREADS, run
 
 
@@ -85,6 +86,19 @@ class OutcomeTest(unittest.TestCase):
                         outcome.unanswered(sent=event == "sent")
                 expected = {"read": "not_applied", "anonymous": anonymous}.get(kind, identified)
                 self.assertEqual(outcome.decide(problems.get(event, {})), expected, (events, kind))
+
+
+class ReadinessTest(unittest.TestCase):
+    def test_a_member_whose_slow_responses_have_raised_the_patience_still_has_one_second_to_answer_a_probe(self) -> None:
+        probe = mock.Mock(result=None)
+        with mock.patch("trivet._router.monotonic", side_effect=itertools.count(0, 0.6)), mock.patch("trivet._router.Attempt", return_value=probe):
+            readiness = _Readiness(mock.Mock())
+            probe.silence = 0.9
+            self.assertTrue(readiness.check(patience=4))
+            probe.silence = 1.1
+            self.assertFalse(readiness.check(patience=4))
+            probe.result = H11Response("GET")
+            self.assertTrue(readiness.check(patience=4))
 
 
 class GateTest(unittest.TestCase):

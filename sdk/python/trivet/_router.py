@@ -14,6 +14,7 @@ from ._runtime import TICK, Runtime
 
 LONGEST_PATIENCE = 2.0
 PROBE_EVERY = 0.5
+LONGEST_PROBE = 1.0  # a starved member raises the patience with its own slow responses, which must not excuse it
 QUICK_TRIES = 6  # the attempts of a call through a balancer before it slows down: a third of them may reach one hung member
 AVOID_FOR = 5.0
 RECONNECT_AFTER = 1.0  # a connection that was idle, or an address, is then suspected instead of the member
@@ -100,7 +101,7 @@ class _Readiness:
         self._probed = self._asked = monotonic()
 
     def check(self, patience: float) -> bool:
-        """Returns the last known readiness. Each step of a probe may take `patience`."""
+        """Returns the last known readiness. Each step of a probe may take `patience`, up to LONGEST_PROBE."""
         now = monotonic()
         if now - self._asked > TICK / 10 and not self._mutex.locked():
             with self._mutex:  # unlike acquire, this survives an exception from a signal handler
@@ -116,7 +117,7 @@ class _Readiness:
                         if isinstance(probe.result, Response) or "status" in probe.result:
                             self.alive = probe.sent
                         probe.close()
-                    elif probe.silence > patience:
+                    elif probe.silence > min(patience, LONGEST_PROBE):
                         self._ready = False
         return self._ready
 

@@ -9,6 +9,8 @@ import { now } from './time.js';
 
 const empty = Buffer.alloc(0);
 const probeEvery = 500;
+/** A starved member raises the patience with its own slow responses, which must not excuse it. */
+const longestProbe = 1000;
 /** A connection that is silent for longer has failed. Members time out after 5 s, and send a watch's progress at least every 9 s. */
 export const silence = 15_000;
 /** Bounds the connections that a hung member ties up. */
@@ -84,7 +86,7 @@ export class Member {
 
   /**
    * Returns the last known readiness, and refreshes it in the background.
-   * @param {number} patience how long a probe may take
+   * @param {number} patience how long a probe may take, up to `longestProbe`
    */
   ready(patience) {
     if (!this.#probing && now() - this.#probed > probeEvery) {
@@ -95,7 +97,7 @@ export class Member {
         this.confirmed = problem ? -Infinity : now();
       });
     }
-    return this.#ready && !(this.#probing && now() - this.#probed > patience);
+    return this.#ready && !(this.#probing && now() - this.#probed > Math.min(patience, longestProbe));
   }
 }
 
