@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"trivet/raftnode/internal/diskguard"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/peer"
@@ -120,6 +122,8 @@ type Config struct {
 	onLeading func(term uint64)
 	clockSkew func() time.Duration
 	onEntry   func(index uint64, entry *trivetpb.Entry)
+	// onResults receives each applied entry and its results, which it must not retain.
+	onResults func(*raft.Log, []*trivetpb.Result)
 	// changeLoad lets tests adjust the options with which the store loads a large state.
 	changeLoad func(*Node, *store.LoadOptions)
 	// inFlight limits the log entries or forwarded batches in flight; see groupcommit.MaxInFlight.

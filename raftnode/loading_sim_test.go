@@ -300,6 +300,7 @@ func (r *search) whileDropped(f *loadFaults) {
 		name = oneOf(r.rnd, name, "read error")
 	}
 	r.t.Logf("%s on %s between the drop and the load", name, id)
+	r.allowErrors(id, errLoadFault.Error())
 	r.lastLoadFault.Store(time.Now().UnixNano())
 	r.restarting.Go(func() {
 		defer func() { <-r.machines[id] }()

@@ -29,6 +29,8 @@ var burstFaults = map[string]func(r *search, id string){
 	"one-way cuts":        (*search).cutOneWay,
 	"reset connections":   func(r *search, id string) { r.net.Crash(id) },
 	"silent connections":  (*search).silenceSome,
+	"resent entries":      (*search).resendEntries,
+	"deposed leader":      (*search).depose,
 	"campaign":            (*search).campaign,
 	"rival campaigns":     (*search).rivalCampaigns,
 	"handover":            (*search).handOverTo,
@@ -42,7 +44,7 @@ var burstFaultNames = append(slices.Sorted(maps.Keys(burstFaults)), "power cycle
 // runBursts runs bursts under a load of small requests and late messages.
 func (r *search) runBursts() {
 	ctx, cancel := context.WithCancel(context.Background())
-	r.startChecked(int64(r.seed)*2+1, 2, r.scaled(200*time.Millisecond))
+	r.startChecked(2, r.scaled(200*time.Millisecond))
 	defer r.stopChecked()
 	defer r.stragglers(ctx, int64(r.seed)).Wait()
 	defer r.background.Wait()
@@ -64,7 +66,7 @@ func (r *search) runBursts() {
 		}
 		r.burst(names, subject)
 		complete()
-		r.requireService(r.scaled(burstRecoveryTime), r.in()...)
+		r.requireRepaired()
 	}
 	r.delayLinks(nil)
 	for _, id := range r.ids {
@@ -78,9 +80,10 @@ func (r *search) burst(names []string, subject string) {
 	for range 1 + r.rnd.Intn(5) {
 		name, id := oneOf(r.rnd, names...), oneOf(r.rnd, subject, oneOf(r.rnd, r.in()...))
 		r.requireNoneStopped()
+		r.keepDiskCopy(id)
 		r.note("%s: %s", name, id)
 		if name == "blocked disk" { // only a drill keeps it blocked, on all members at once
-			r.stallDisk(id)
+			r.stallDisk(id, never)
 		} else {
 			burstFaults[name](r, id)
 		}
@@ -150,6 +153,30 @@ func (r *search) silenceSome(id string) {
 			c.Silence()
 		}
 	}
+}
+
+// resendEntries resets a member's connections while a write waits for the followers' disks.
+func (r *search) resendEntries(id string) {
+	for _, n := range r.up() {
+		if n.leads() == 0 {
+			r.stallDisk(n.ID(), r.scaled(150*time.Millisecond))
+		}
+	}
+	r.attempt(id, func(_ context.Context, n *Node) { r.add(n) })
+	r.sleepUpTo(50 * time.Millisecond)
+	r.net.Crash(id)
+}
+
+// depose isolates a leader that has just served a read, and has another voter campaign before the leader can notice.
+func (r *search) depose(id string) {
+	n := r.node(id)
+	if n == nil || n.leads() == 0 {
+		return
+	}
+	r.attempt(id, func(ctx context.Context, n *Node) { _, _ = n.AwaitRead(ctx, ReadOptions{}) })
+	r.sleepUpTo(20 * time.Millisecond)
+	r.isolate(id)
+	r.campaign(oneOf(r.rnd, without(r.in(), id)...))
 }
 
 // campaign makes a voter wrongly conclude that the leader is dead.

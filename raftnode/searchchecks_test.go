@@ -151,6 +151,21 @@ func (r *search) requireService(limit time.Duration, ids ...string) {
 	}
 }
 
+// requireRepaired requires that no fault has a lasting effect: all members serve, have forgotten the configurations that
+// were truncated, and log no more errors.
+func (r *search) requireRepaired() {
+	r.t.Helper()
+	r.requireService(r.scaled(burstRecoveryTime), r.in()...)
+	for _, n := range r.up() {
+		r.requireWithin(r.timing.RPC, n.ID()+" admits peers by the configuration that raft uses", func() bool {
+			return slices.Equal(n.confs.Known().Newest.Servers, n.configuration().Servers)
+		})
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	clear(r.allowedErrors)
+}
+
 // requireWithin fails the test unless done reports true within the limit.
 func (r *search) requireWithin(limit time.Duration, what string, done func() bool) {
 	r.t.Helper()

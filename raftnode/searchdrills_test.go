@@ -7,18 +7,20 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/raftnode/internal/raftconf"
 	"trivet/trivetpb"
 )
 
 // A drill checks a promise about time or availability that holds only for a cluster without other faults. It runs before the bursts.
 var drills = map[string]func(*search){
-	"failover":            (*search).drillFailover,
-	"stuck leader":        (*search).drillStuckLeader,
-	"slow leader":         (*search).drillSlowLeader,
-	"outage":              (*search).drillOutage,
-	"absent member":       (*search).drillAbsentMember,
-	"interrupted removal": (*search).drillInterruptedRemoval,
-	"rolling replacement": (*search).drillRollingReplacement,
+	"failover":              (*search).drillFailover,
+	"stuck leader":          (*search).drillStuckLeader,
+	"slow leader":           (*search).drillSlowLeader,
+	"outage":                (*search).drillOutage,
+	"absent member":         (*search).drillAbsentMember,
+	"interrupted removal":   (*search).drillInterruptedRemoval,
+	"interrupted promotion": (*search).drillInterruptedPromotion,
+	"rolling replacement":   (*search).drillRollingReplacement,
 }
 
 var drillNames = slices.Sorted(maps.Keys(drills))
@@ -30,7 +32,7 @@ func (r *search) runDrill() {
 	r.note("repair")
 	r.repair()
 	r.powerOn()
-	r.requireService(r.scaled(burstRecoveryTime), r.in()...)
+	r.requireRepaired()
 }
 
 // inject applies one of the named burstFaults to members.
@@ -127,11 +129,7 @@ func (r *search) drillRollingReplacement() {
 
 // drillInterruptedRemoval loses the leader while four voters become three. The survivors are a quorum before and after.
 func (r *search) drillInterruptedRemoval() {
-	voters, replicas := r.voters, r.replicas
-	r.voters, r.replicas = 4, 0
-	r.assignRoles()
-	r.voters, r.replicas = voters, replicas
-
+	r.resize(4, 0)
 	id, change := oneOf(r.rnd, r.in()...), oneOf(r.rnd, "removal", "demotion")
 	reached := []string{id}
 	if r.rnd.Intn(3) == 0 {
@@ -152,5 +150,23 @@ func (r *search) drillInterruptedRemoval() {
 	if change == "removal" {
 		r.retire(id)
 	}
+	r.assignRoles()
+}
+
+// drillInterruptedPromotion cuts off the leader and the replica that it promotes. They are half of the new voters, while the
+// other two are a quorum of the old ones.
+func (r *search) drillInterruptedPromotion() {
+	r.resize(3, 1)
+	leader, replica := r.leader(), r.in()[3]
+	others := leader.otherVoters()
+	r.note("promotion of %s, which reaches no other follower of %s", replica, leader.ID())
+	r.isolate(leader.ID(), replica)
+	server, _ := raftconf.ServerOf(leader.configuration(), replica)
+	leader.raft.AddVoter(server.ID, server.Address, 0, 0) // as if PromoteMember had just passed its checks
+	r.campaign(oneOf(r.rnd, others...))
+	r.requireService(r.scaled(failoverTime), others...)
+	r.sleepUpTo(time.Second)
+	r.heal()
+	r.requireRepaired()
 	r.assignRoles()
 }

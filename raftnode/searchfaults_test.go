@@ -70,6 +70,7 @@ var faults = map[string]func(r *search, id string) harm{
 		return harm{catchesUp: true}
 	},
 	"hung disk": func(r *search, id string) harm {
+		r.allowErrors(id, loggedStuck, loggedDiskStall, loggedDiskTimeout)
 		r.onRepair(r.hangDisk(id))
 		return harm{mayStop: true}
 	},

@@ -53,9 +53,16 @@ func (r *search) spare() string {
 }
 
 func (r *search) setLeaving(id string) {
+	r.allowErrors(id, ErrRemoved.Error())
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.leaving = id
+}
+
+// removeForGood is sim.removeForGood for a member that may notice its removal.
+func (r *search) removeForGood(id string) {
+	r.allowErrors(id, ErrRemoved.Error())
+	r.sim.removeForGood(id)
 }
 
 // retire removes a member and wipes its disk. The machine may keep its certificate.
@@ -110,19 +117,22 @@ func (r *search) admitVoter(id string) {
 }
 
 // assignRoles gives the cluster the plan's numbers of voters and replicas.
-func (r *search) assignRoles() {
+func (r *search) assignRoles() { r.resize(r.voters, r.replicas) }
+
+// resize adds and removes members, and makes the first ones the voters.
+func (r *search) resize(voters, replicas int) {
 	for _, id := range r.ids {
-		if len(r.in()) < r.voters+r.replicas && !r.isIn(id) {
+		if len(r.in()) < voters+replicas && !r.isIn(id) {
 			r.admit(id, true)
 		}
 	}
 	for i, id := range r.in() {
-		if i >= r.voters+r.replicas {
+		if i >= voters+replicas {
 			r.removeForGood(id)
 			continue
 		}
 		change, role := (*Node).PromoteMember, "voter"
-		if i >= r.voters {
+		if i >= voters {
 			change, role = (*Node).DemoteMember, "replica"
 		}
 		r.eventually(id+" becomes a "+role, func() bool {

@@ -122,6 +122,12 @@ func propose(ctx context.Context, via *Node, command proto.Message) bool {
 func (r *search) restore(ctx context.Context) {
 	r.stopChecked() // the backup has all that these clients were told
 	via := r.anyone()
+	backup := r.takeBackup(ctx, via)
+	r.begin(via.ID(), r.commits(2*(2+len(backup)/backupChunkBytes)))
+	uploadBackup(ctx, via, backup, 0)
+}
+
+func (r *search) takeBackup(ctx context.Context, via *Node) []byte {
 	var view *store.View
 	r.eventually("the member has a current state", func() bool {
 		_, err := via.AwaitRead(ctx, ReadOptions{})
@@ -133,16 +139,22 @@ func (r *search) restore(ctx context.Context) {
 	var file bytes.Buffer
 	require.NoError(r.t, view.WriteSnapshot(&file))
 	view.Close()
-	const chunk, upload = 128 << 10, 2
-	r.begin(via.ID(), r.commits(2*(2+file.Len()/chunk)))
+	return file.Bytes()
+}
+
+const backupChunkBytes = 128 << 10
+
+// uploadBackup restores a backup, and reports whether that succeeded. unixMicros is for RestoreCommit.
+func uploadBackup(ctx context.Context, via *Node, backup []byte, unixMicros uint64) bool {
+	const upload = 2 // the load aborts upload 1
 	offset := 0
-	for data := range slices.Chunk(file.Bytes(), chunk) {
+	for data := range slices.Chunk(backup, backupChunkBytes) {
 		if !propose(ctx, via, &trivetpb.RestoreChunk{Upload: upload, Offset: uint64(offset), Data: data}) {
-			return
+			return false
 		}
 		offset += len(data)
 	}
-	propose(ctx, via, &trivetpb.RestoreCommit{Upload: upload, Size: uint64(offset)})
+	return propose(ctx, via, &trivetpb.RestoreCommit{Upload: upload, Size: uint64(offset), UnixMicros: unixMicros})
 }
 
 func (r *search) raiseLevel(ctx context.Context) {
@@ -175,12 +187,14 @@ func (r *search) secure(ctx context.Context) {
 func (r *search) rotateCA(ctx context.Context) {
 	ca, err := certs.NewAuthority(time.Now())
 	require.NoError(r.t, err)
-	r.rollingRestart(ctx, func(id string) {
-		rotated := r.certs.signedBy(ca, id)
-		r.certs.mu.Lock()
-		defer r.certs.mu.Unlock()
-		r.certs.made[id] = rotated
-	})
+	r.rollingRestart(ctx, func(id string) { r.reissue(ca, id) })
+}
+
+func (r *search) reissue(ca *certs.Authority, id string) {
+	rotated := r.certs.signedBy(ca, id)
+	r.certs.mu.Lock()
+	defer r.certs.mu.Unlock()
+	r.certs.made[id] = rotated
 }
 
 // rollingRestart reconfigures one member after the other, as an operator would: it waits until each is ready again, and goes

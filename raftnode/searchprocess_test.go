@@ -43,7 +43,7 @@ func (v *valve) shut() (open func()) {
 
 // instrument connects a member that is about to start to the search.
 func (r *search) instrument(c *Config) {
-	id, p, onLeading := c.ID, new(process), c.onLeading
+	id, p, onLeading, ledger := c.ID, new(process), c.onLeading, r.ledger
 	r.mu.Lock()
 	var replayed uint64
 	if previous := r.processes[id]; previous != nil && r.rnd.Intn(2) == 0 {
@@ -51,7 +51,12 @@ func (r *search) instrument(c *Config) {
 	}
 	r.processes[id] = p
 	r.mu.Unlock()
-	c.Logger = slog.New(blockingHandler{r.log.Handler(), &p.logger})
+	c.Logger = slog.New(blockingHandler{r.log.Handler(), &p.logger, func(record slog.Record) { r.checkError(id, record) }})
+	c.onResults = func(l *raft.Log, results []*trivetpb.Result) {
+		if err := ledger.applied(l, results); err != nil {
+			r.violation("%s applied entry %d of term %d: %v", id, l.Index, l.Term, err)
+		}
+	}
 	c.onEntry = func(index uint64, _ *trivetpb.Entry) {
 		p.applied.Store(index)
 		if index <= replayed { // a replay takes time, so that requests arrive during it
@@ -63,8 +68,16 @@ func (r *search) instrument(c *Config) {
 	c.onLeading = func(term uint64) {
 		onLeading(term)
 		r.signal(event{elected, id})
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if r.onElected != nil {
+			r.onElected(id)
+		}
 	}
 	if s := c.storage; s != nil {
+		disk := s.log.(*simDisk)
+		ledger.setDisk(id, disk)
+		s.log = observedLog{disk, ledger}
 		s.stable = observedVotes{s.stable, func(term uint64, candidate string) {
 			if !p.dead.Load() { // otherwise the write is lost
 				r.checkVote(ballot{id, s.incarnation, term}, candidate)
@@ -86,6 +99,7 @@ func (r *search) holdUntilRepair(id string, release func()) {
 		release()
 		return
 	}
+	r.allowErrors(id, loggedStuck)
 	release = sync.OnceFunc(release)
 	r.onRepair(release)
 	r.mu.Lock()
@@ -95,13 +109,17 @@ func (r *search) holdUntilRepair(id string, release func()) {
 
 func (r *search) blockLogger(id string) { r.holdUntilRepair(id, r.processOf(id).logger.shut()) }
 func (r *search) blockApply(id string)  { r.holdUntilRepair(id, r.processOf(id).apply.shut()) }
-func (r *search) blockDisk(id string)   { r.holdUntilRepair(id, r.hangDisk(id)) }
 
-// stallDisk is like blockDisk, but ends before the disk timeout, at which a member is meant to stop.
-func (r *search) stallDisk(id string) {
+func (r *search) blockDisk(id string) {
+	r.allowErrors(id, loggedDiskStall)
+	r.holdUntilRepair(id, r.hangDisk(id))
+}
+
+// stallDisk is like blockDisk, but ends after the limit, and before the disk timeout, at which a member is meant to stop.
+func (r *search) stallDisk(id string, limit time.Duration) {
 	if n := r.node(id); n != nil {
 		release := sync.OnceFunc(r.hangDisk(id))
-		time.AfterFunc(n.cfg.DiskTimeout*4/5, release)
+		time.AfterFunc(min(limit, n.cfg.DiskTimeout*4/5), release)
 		r.holdUntilRepair(id, release)
 	}
 }
@@ -150,6 +168,7 @@ func (r *search) powerOff(ids ...string) {
 		wg.Go(func() {
 			<-n.Done() // it acknowledges nothing after this
 			synced := m.disk.clone()
+			r.ledger.setDisk(id, synced)
 			r.mu.Lock()
 			releases := p.releases
 			r.mu.Unlock()
@@ -232,10 +251,14 @@ func (s observedVotes) Set(key, value []byte) error {
 // virtual time stops while a goroutine waits for a mutex.
 type blockingHandler struct {
 	slog.Handler
-	valve *valve
+	valve   *valve
+	onError func(slog.Record)
 }
 
 func (h blockingHandler) Handle(ctx context.Context, record slog.Record) error {
+	if record.Level >= slog.LevelError {
+		h.onError(record)
+	}
 	if record.Level >= slog.LevelInfo {
 		defer h.valve.pass()
 	}
@@ -243,7 +266,7 @@ func (h blockingHandler) Handle(ctx context.Context, record slog.Record) error {
 }
 
 func (h blockingHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return blockingHandler{h.Handler.WithAttrs(attrs), h.valve}
+	return blockingHandler{h.Handler.WithAttrs(attrs), h.valve, h.onError}
 }
 
 // trace keeps the log of a seed's members and faults, because a seed that fails may pass when it is repeated.
