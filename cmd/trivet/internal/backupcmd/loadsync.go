@@ -29,11 +29,15 @@ func (l *fileLoad) syncPrefix() (string, error) {
 			return "", cli.Failf(cli.ExitUsage, "--sync cannot change the prefix %q, because the cluster manages the keys under %s", prefix, managed)
 		}
 	}
-	// The prefix of user{id} covers users/1, and that of users/{id}/profile covers users/1/cart.
-	if last, _ := utf8.DecodeLastRuneInString(prefix); l.prefix == "" && (l.rows.Key.HasSuffix() || unicode.IsLetter(last) || unicode.IsDigit(last)) {
-		return "", cli.Failf(cli.ExitUsage, "--sync would delete all other keys that begin with %q, even those that do not fit --key: if you intend that, add --prefix %[1]q", prefix)
+	// The prefix of user{id} covers users/1.
+	if last, _ := utf8.DecodeLastRuneInString(prefix); l.prefix == "" && (unicode.IsLetter(last) || unicode.IsDigit(last)) {
+		return "", coversOtherData(prefix)
 	}
 	return prefix, nil
+}
+
+func coversOtherData(prefix string) error {
+	return cli.Failf(cli.ExitUsage, "--sync would delete all other keys that begin with %q, even those that do not fit --key: if you intend that, add --prefix %[1]q", prefix)
 }
 
 // sync runs load --sync.
@@ -42,11 +46,18 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 	if err != nil {
 		return err
 	}
+	mayDelete := func([]byte) bool { return true }
+	if l.prefix == "" { // the prefix of users/{user}/orders/{id} also covers users/1
+		mayDelete = l.rows.Key.Matcher()
+	}
 	var deletes, puts []change
 	result, err := l.findDifferences(ctx, in, prefix, func(kind differenceKind, key []byte, c change) (err error) {
 		if kind != keyExtra {
 			puts = append(puts, c)
 			return nil
+		}
+		if !mayDelete(key) {
+			return fmt.Errorf("found %.200q: %w", key, coversOtherData(prefix))
 		}
 		c.offset, err = l.pairs.add(kvfile.Pair{Key: key})
 		deletes = append(deletes, c)

@@ -139,6 +139,8 @@ func TestDoubtfulInputChangesNothing(t *testing.T) {
 		{"u/1,{}", "--sync --yes", "needs a prefix"},
 		{part, "--sync --yes --key u{id}", "do not fit --key"},
 		{part, "--sync --yes --key u/{id}/profile", "do not fit --key"},
+		{part, "--sync --yes --key u/{id}/orders/{n}", "do not fit --key"},
+		{part, "--sync --yes --key u/{id}/{n}", "do not fit --key"},
 		{part, "--sync --yes --key queues/mail/{id}", "manages"},
 		{"p1,1", "--sync --yes --prefix p", "manages"},
 	} {
@@ -152,6 +154,8 @@ func TestDoubtfulInputChangesNothing(t *testing.T) {
 	require.Equal(t, before, s.items())
 
 	require.Contains(t, s.load(cli.ExitDone, `{"id":1}`, "--sync --yes --key u/{{/{id}"), "deleted 0")
+	s.put("u/x/1/orders/1", "{}")
+	require.Contains(t, s.load(cli.ExitDone, part, "--sync --yes --key u/x/{id}/orders/{n} --omit n"), "deleted 1")
 	status, stderr := execute(t, NewLoad(), strings.NewReader(part), io.Discard, strings.Fields("- --expect-rows 2 --endpoints "+s.cluster.Endpoints()[0]+" "+syncUsers)...)
 	require.Zero(t, status, stderr)
 	require.Len(t, s.items(), 2)

@@ -60,8 +60,16 @@ func (t Template) Prefix() (prefix string) {
 	return prefix
 }
 
-// HasSuffix reports whether text follows the last column.
-func (t Template) HasSuffix() bool { return t[len(t)-1].column == "" }
+// Matcher returns a function that reports whether a key fits the template, with any text for its columns.
+func (t Template) Matcher() func(key []byte) bool {
+	pattern := `(?s)^`
+	for _, s := range t {
+		if pattern += regexp.QuoteMeta(strings.ToValidUTF8(s.text, "\uFFFD")); s.column != "" {
+			pattern += `.*`
+		}
+	}
+	return regexp.MustCompile(pattern + `$`).Match
+}
 
 func (t Template) columns() (names []string) {
 	for _, s := range t {
