@@ -199,8 +199,11 @@ func bytesOf(text *string, binary []byte) []byte {
 // expirySlack is the tolerance for times that were derived from a running TTL.
 const expirySlack = 2 * time.Second
 
+// loadDelay is the time by which a key may outlive its row, because its TTL started at the load, not at the export.
+const loadDelay = time.Minute
+
 // sameExpiry reports whether a key expires as its row says. The TTL of a row may be the time that its key had left,
-// so it may be shorter than the key's.
+// so it may be anything between the key's remaining time and its TTL.
 func sameExpiry(p kvfile.Pair, it *connect.StreamedItem) bool {
 	if permanent := p.TTL == 0 && p.ExpiresAt.IsZero(); permanent || it.Lease == 0 {
 		return permanent && it.Lease == 0
@@ -209,7 +212,7 @@ func sameExpiry(p kvfile.Pair, it *connect.StreamedItem) bool {
 	case it.ExpiresAt.IsZero(): // the member does not know more
 		return true
 	case p.TTL > 0:
-		return err != nil || ttl > 0 && p.TTL <= ttl+expirySlack
+		return err != nil || ttl > 0 && p.TTL <= ttl+expirySlack && p.TTL+loadDelay >= min(ttl, time.Until(it.ExpiresAt))
 	case ttl > 0:
 		return it.ExpiresAt.Sub(p.ExpiresAt).Abs() <= expirySlack
 	}

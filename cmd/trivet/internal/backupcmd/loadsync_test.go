@@ -13,6 +13,8 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/trivettest"
 )
 
@@ -112,10 +114,17 @@ func TestSyncCorrectsExpiry(t *testing.T) {
 	at := func(d time.Duration) string {
 		return `,"trivet_expires_at":"` + time.Now().Add(d).Format(time.RFC3339Nano) + `"`
 	}
-	for _, expiry := range []string{"", `,"ttl":"1h"`, `,"ttl":"2h"`, at(time.Hour), at(time.Hour + time.Second), `,"ttl":"1h"`, ""} {
+	for _, expiry := range []string{"", `,"ttl":"1h"`, `,"ttl":"2h"`, `,"ttl":"30m"`, at(time.Hour), at(time.Hour + time.Second), `,"ttl":"1h"`, ""} {
 		file := `{"key":"a/1","value":"x"` + expiry + "}"
 		require.Contains(t, s.load(cli.ExitDone, file, "--sync --prefix a/ --yes"), "wrote 1 key", expiry)
 		s.load(cli.ExitDone, file, "--compare")
+	}
+}
+
+func TestARowMayHaveTheTimeThatItsKeyHadLeft(t *testing.T) {
+	it := &connect.StreamedItem{ItemJSON: connect.ItemJSON{Lease: 1}, TTL: "24h", ExpiresAt: time.Now().Add(2 * time.Hour)}
+	for hours, same := range map[int]bool{1: false, 2: true, 3: true, 24: true, 25: false} {
+		require.Equal(t, same, sameExpiry(kvfile.Pair{TTL: time.Duration(hours) * time.Hour}, it), hours)
 	}
 }
 
