@@ -218,6 +218,16 @@ func TestSyncMovesUniqueValuesAndRecreatesAKeyOnlyInALongCycle(t *testing.T) {
 	}
 }
 
+func TestSyncDoesNotOpenACycleThatItCannotClose(t *testing.T) {
+	const rows = groupRows + 2
+	s := newSyncSite(t)
+	s.load(cli.ExitDone, numbered(rows, identity), syncUsers)
+	s.afterComparison = func() { s.put("u/50", `{"id":50,"n":50,"live":true}`) }
+	out := s.load(cli.ExitNo, numbered(rows, func(id int) int { return (id + 1) % rows }), syncUsers)
+	require.Equal(t, rows, len(s.items()))
+	require.Contains(t, out, `left "u/50" alone`)
+}
+
 func TestSyncKeepsTheDocumentOfARejectedRow(t *testing.T) {
 	s := newSyncSite(t)
 	s.load(cli.ExitDone, numbered(5, identity), syncUsers)

@@ -71,6 +71,10 @@ func (w *syncWriter) findHolders(ctx context.Context) (puts []*dependentPut, _ e
 			if err != nil && !errors.Is(err, client.ErrNotFound) {
 				return err
 			}
+			if old.ModRevision != e.revision { // it keeps its values, so a cycle through it must not be opened
+				w.countEdit(e, false)
+				continue
+			}
 			put, before, after := &dependentPut{change: e.change}, indexes.entries(e.Key, old.Value), indexes.entries(e.Key, e.Value)
 			mu.Lock()
 			for _, entry := range before {
