@@ -54,6 +54,8 @@ type fileLoad struct {
 	keysErr error
 	// checked is set once the first pass has validated the input.
 	checked bool
+	// editsPayloads is set if the first pass has found no keys of jobs but payloads. Such input brings no jobs of its own.
+	editsPayloads bool
 	// held limits the size of the values waiting to be written.
 	held  *semaphore.Weighted
 	count loadCounts

@@ -363,6 +363,25 @@ func TestAMovedQueueKeepsItsOrderAndReplacesNoJob(t *testing.T) {
 	})
 }
 
+func TestAFileOfOnlyPayloadsEditsItsJobs(t *testing.T) {
+	s := newSyncSite(t)
+	id, err := s.Queue("mail").Enqueue(t.Context(), []byte("old"))
+	require.NoError(t, err)
+	payload, state := "queues/mail/data/"+id, "queues/mail/jobs/"+id+",\n"
+	for _, c := range []struct {
+		file, flags, want string
+		status            int
+	}{
+		{payload + ",a\n" + state, "", "old", cli.ExitNo},
+		{payload + ",b\n", "--if-absent", "old", cli.ExitDone},
+		{payload + ",c\n", "", "c", cli.ExitDone},
+		{payload + ",d\n" + state, "--prefix queues/mail/data/", "d", cli.ExitDone},
+	} {
+		s.load(c.status, c.file, c.flags)
+		require.Equal(t, c.want, string(s.items()[payload].Value))
+	}
+}
+
 func TestLoadedJobWaitsForTheInFlightJobOfItsGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimSite(t)
