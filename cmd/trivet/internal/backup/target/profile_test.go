@@ -57,14 +57,18 @@ func TestAProfileSelectsTheEndpoint(t *testing.T) {
 		require.Equal(t, want, Label(to))
 	}
 
-	// The default profile does not redirect an access key from the environment.
-	useProfile(t, "[default]\nendpoint_url = http://127.0.0.1:1\n")
-	t.Setenv("AWS_PROFILE", "")
+	// No profile redirects an access key from the environment.
+	useProfile(t, "endpoint_url = http://127.0.0.1:1\n[default]\nendpoint_url = http://127.0.0.1:1\n")
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "s")
-	to, err := Open("s3://bucket", Options{})
-	require.NoError(t, err)
-	require.Equal(t, "s3://bucket", Label(to))
+	for _, name := range []string{"", "p"} {
+		t.Setenv("AWS_PROFILE", name)
+		warned := false
+		to, err := Open("s3://bucket", Options{Warn: func(string) { warned = true }})
+		require.NoError(t, err)
+		require.Equal(t, "s3://bucket", Label(to))
+		require.Equal(t, name != "", warned)
+	}
 }
 
 func TestAnUnusableProfileIsExplained(t *testing.T) {

@@ -71,7 +71,11 @@ func newBucket(path string, o Options) (*bucket, error) {
 		return nil, err
 	}
 	profileRegion := ""
-	if fromProfile || p.named {
+	if !fromProfile && p.named && endpoint == "" && p.endpoint() != "" { // these credentials may belong to another service
+		if o.Warn != nil {
+			o.Warn(fmt.Sprintf("the endpoint_url of the AWS profile %q is ignored, because the credentials come from elsewhere: pass --s3-endpoint to use it", p.Profile))
+		}
+	} else if fromProfile || p.named {
 		endpoint, profileRegion = cmp.Or(endpoint, p.endpoint()), p.settings["region"]
 		if u, err = parseEndpoint(endpoint); err != nil {
 			return nil, fmt.Errorf("%w %q: %w", errProfile, p.Profile, err)
