@@ -36,6 +36,10 @@ func NewStatus() *cobra.Command {
   LAG       committed entries not yet applied
   REVISION  revision of the member's data; KEYS and BYTES give its size
 
+A line on standard error says whether the cluster has a healthy quorum, which is
+a majority of ready voters, and how many more may fail. With --json, this is the
+field "quorum". It is unknown, and null, if no cluster or several respond.
+
 The exit status is 1 if a voter is unreachable or has failed, if there is a
 split brain, or if a member of a cluster that was recovered or restored
 elsewhere is still running. It is 3 if no member responds.`,
@@ -57,10 +61,13 @@ elsewhere is still running. It is 3 if no member responds.`,
 		ctx, cancel := context.WithTimeout(ctx, f.Timeout)
 		defer cancel()
 		s := fetchClusterStatus(ctx, connect.NewRawClient(f.Credentials), endpoints, f.Timeout)
-		if f.JSON {
-			err = json.NewEncoder(cmd.OutOrStdout()).Encode(s)
-		} else {
-			err = s.print(cmd.OutOrStdout())
+		if q := s.quorum(); f.JSON {
+			err = json.NewEncoder(cmd.OutOrStdout()).Encode(struct {
+				clusterStatus
+				Quorum *quorum `json:"quorum"`
+			}{s, q})
+		} else if err = s.print(cmd.OutOrStdout()); err == nil && q != nil {
+			fmt.Fprintln(cmd.ErrOrStderr(), q) // scripts read a healthy cluster's standard output as one member per line
 		}
 		if err == nil && !slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Status != nil }) {
 			// The table has already shown the reasons.
