@@ -66,7 +66,7 @@ func Exposure(path string) string {
 	if inPrivateDirectory(path) {
 		return ""
 	}
-	return fmt.Sprintf("%s is world-readable (%v): run chmod 600 %s; if the token may have leaked, replace and revoke it", path, info.Mode(), path)
+	return fmt.Sprintf("%s is world-readable (%v): run chmod 600 %s, or mount a Kubernetes Secret with defaultMode 0440 and an fsGroup; if the token may have leaked, replace and revoke it", path, info.Mode(), path)
 }
 
 // inPrivateDirectory reports whether an ancestor directory denies other users access to the file.

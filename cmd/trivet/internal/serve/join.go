@@ -113,7 +113,7 @@ var (
 // refusal converts a permanent join failure into an error for the user.
 func (a joinAccess) refusal(err *client.Error) error {
 	if a.token == "" && (err.Code == httpsRequired || err.Code == unauthenticated || err.Status == 0) {
-		return fmt.Errorf("--join: %s requires a join token: create one with trivet token join, and pass --join-token-file and --certs", err.Node)
+		return fmt.Errorf("--join: %s requires a join token: create one with trivet token join, or with trivet cluster replace if this member has lost its data, and pass --join-token-file and --certs", err.Node)
 	}
 	if err.Status == 0 {
 		return fmt.Errorf("--join: %s: %s", err.Node, err.Detail)
