@@ -37,6 +37,10 @@ help: ## list the targets
 trivet: ## build bin/trivet
 	$(GO) build $(TOOLEXEC) -pgo=$(PGO) -o $(BIN)/trivet ./cmd/trivet
 
+.PHONY: kubectl-trivet
+kubectl-trivet: ## build the kubectl plugin, bin/kubectl-trivet
+	$(GO) build -o $(BIN)/kubectl-trivet ./cmd/kubectl-trivet
+
 .PHONY: build
 build: trivet ## build bin/trivet and the example service, bin/serviceb
 	$(GO) build -o $(BIN)/serviceb ./examples/serviceb
@@ -86,7 +90,7 @@ check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and impo
 
 .PHONY: shell-check
 shell-check: ## run ShellCheck on the scripts that are newer than release 0.4; add yours here
-	shellcheck --severity=warning .ci/run deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/adapters tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-tools
+	shellcheck --severity=warning .ci/run deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/manifests tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/adapters tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-tools
 
 # Changing a member's address triggers a harmless race in hashicorp/raft (docs/design/raft.md). So does recording its key,
 # which is part of the address. Only simulations that do neither can run here, such as seed 0 of the fault search.
@@ -219,6 +223,17 @@ s3-check: ## test backups against a real S3 service, which it builds (versitygw)
 	GOBIN=$(abspath $(BIN)) $(GO) install $(VERSITYGW)
 	TRIVET_TEST_VERSITYGW=$(abspath $(BIN))/versitygw $(GO) test -count=1 ./cmd/trivet/internal/backup/target
 
+.PHONY: chart-check
+chart-check: ## lint the Helm chart, and check that deploy/kubernetes is rendered from it; needs Helm
+	helm lint --strict --quiet --kube-version 1.30.0 deploy/helm/trivet
+	tools/scripts/manifests --check
+
+.PHONY: kubernetes-check
+kubernetes-check: kubectl-trivet ## run the chart and the plugin under load in a test cluster: KUBE_CONTEXT=… IMAGE=… PREVIOUS_IMAGE=… (STEPS=scale,recover)
+	@[ -n "$(KUBE_CONTEXT)" ] && [ -n "$(IMAGE)" ] || { echo "kubernetes-check needs KUBE_CONTEXT and IMAGE: see CONTRIBUTING.md"; exit 2; }
+	$(GO) test -vet=off -count=1 -timeout 2h -parallel $(or $(PARALLEL),1) -v ./tools/kubecheck -context "$(KUBE_CONTEXT)" -plugin "$(abspath $(BIN))/kubectl-trivet" \
+		-image "$(IMAGE)" -previous-image "$(PREVIOUS_IMAGE)" -steps "$(STEPS)" $(ARGS)
+
 .PHONY: etcd-check
 etcd-check: trivet ## compare the responses of etcd and Trivet, in under a minute: tools/etcdsuites/README.md (ARGS="-seed 7 -requests 100000")
 	cd tools/etcdsuites && $(GO) vet ./...
@@ -263,6 +278,10 @@ generate: ## regenerate the protobuf code from trivetpb/trivet.proto
 	cd trivetpb && $(GO) run $(BUF) generate
 	cd trivetpb && sed -i -E -f depth.sed trivet_vtproto.pb.go && gofmt -w trivet_vtproto.pb.go
 
+.PHONY: manifests
+manifests: ## render deploy/kubernetes from the Helm chart
+	tools/scripts/manifests
+
 .PHONY: pgo
 pgo: ## profile the members under the loads of bench-pool, for the compiler (cmd/trivet/release.pgo)
 	$(MAKE) bench-pool ARGS='-systems trivet,http -scenarios reads-16,zipf-64,shop-16,tls -turn 1s -profile $(CURDIR)/$(PGO) -out $(CURDIR)/bench-report/pgo'
@@ -275,13 +294,14 @@ screenshots: trivet ## regenerate the README screenshots; takes ten minutes
 ##@ Package (Linux)
 
 .PHONY: release
-release: ## build bin/release/trivet: static and reproducible (VERSION=… overrides its version)
+release: ## build trivet and kubectl-trivet in bin/release: static and reproducible (VERSION=… overrides its version)
 	@mkdir -p $(BIN)/release
 	tools/scripts/package-build $(BIN)/release/trivet
+	tools/scripts/package-build $(BIN)/release/kubectl-trivet kubectl-trivet
 
 .PHONY: install
 install: ## install Trivet with man pages, completions and the systemd units below PREFIX (`make release` builds it before sudo)
-	@[ -x $(BIN)/release/trivet ] && [ -z "$$(find . -name '*.go' -newer $(BIN)/release/trivet -print -quit)" ] || $(MAKE) release
+	@[ -x $(BIN)/release/trivet ] && [ -x $(BIN)/release/kubectl-trivet ] && [ -z "$$(find . -name '*.go' -newer $(BIN)/release/trivet -print -quit)" ] || $(MAKE) release
 	tools/scripts/package-files $(BIN)/release/trivet $(BIN)/release/trivet "$(DESTDIR)" "$(PREFIX)"
 
 .PHONY: package
@@ -293,5 +313,5 @@ package-check: ## check that packages are reproducible and validate the files in
 	tools/scripts/package-check
 
 .PHONY: image
-image: ## build the container image trivet:latest (IMAGE=name:tag)
+image: ## build the container image trivet, tagged with its version and latest (IMAGE=name:tag)
 	tools/scripts/package-image

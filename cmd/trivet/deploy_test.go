@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -62,4 +63,12 @@ func TestSystemdUnitMatchesNoRestartStatus(t *testing.T) {
 	told := regexp.MustCompile(`(?m)^Environment=TRIVET_NO_RESTART_STATUS=(\d+)$`).FindStringSubmatch(string(unit))
 	require.NotNil(t, told)
 	require.Contains(t, strings.Split(string(unit), "\n"), "RestartPreventExitStatus="+told[1])
+}
+
+func TestChartNamesThisRelease(t *testing.T) {
+	for file, format := range map[string]string{"Chart.yaml": "\nversion: %[1]s.0\nappVersion: v%[1]s.0\n", "values.yaml": "\nimage: trivet:v%s.0\n"} {
+		text, err := os.ReadFile("../../deploy/helm/trivet/" + file)
+		require.NoError(t, err)
+		require.Contains(t, string(text), fmt.Sprintf(format, number))
+	}
 }

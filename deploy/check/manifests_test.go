@@ -38,7 +38,7 @@ func TestManifestsAreOfTheAPI(t *testing.T) {
 		t.Fatal(err)
 	}
 	requireResources(t, recovery.Spec)
-	for _, file := range []string{"rollout-policy.yaml", "backup.yaml", "restore.yaml"} {
+	for _, file := range []string{"rollout-policy.yaml", "backup.yaml", "restore.yaml", "client.yaml"} {
 		if text, err = os.ReadFile("../kubernetes/" + file); err != nil {
 			t.Fatal(err)
 		}
@@ -49,8 +49,8 @@ func TestManifestsAreOfTheAPI(t *testing.T) {
 			}
 			if backup, ok := object.(*appsv1.Deployment); ok {
 				requireResources(t, backup.Spec.Template.Spec)
-			} else if restore, ok := object.(*corev1.Pod); ok {
-				requireResources(t, restore.Spec)
+			} else if pod, ok := object.(*corev1.Pod); ok {
+				requireResources(t, pod.Spec)
 			}
 		}
 	}
@@ -72,6 +72,9 @@ func TestManifestsAreOfTheAPI(t *testing.T) {
 				}
 				if set, ok := object.(*appsv1.StatefulSet); ok {
 					sets++
+					if variant == "closed" {
+						requireSameAsChart(t, decoder, set)
+					}
 					pod := set.Spec.Template.Spec
 					requireOrder(t, pod.Containers[0].Env)
 					requireResources(t, pod)

@@ -1,5 +1,5 @@
-# A continuous backup of the secured cluster in this namespace. It needs the Secret trivet-backup: see docs/kubernetes.md.
-
+# Generated from deploy/helm by make manifests. To use a copy, see docs/reference/kubernetes.md.
+# A continuous backup of the cluster. If that is secured, it needs the Secret trivet-backup: see docs/kubernetes.md.
 # Bind a role for the bucket to this account, or put an access key in the Secret trivet-backup-s3.
 apiVersion: v1
 kind: ServiceAccount
@@ -41,11 +41,12 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: backup
-          image: trivet:latest
+          image: trivet:v0.8.0
+          imagePullPolicy: IfNotPresent
           args: [backup, run]
           env:
             - {name: TRIVET_TO, value: "s3://BUCKET/trivet"}
-            - {name: TRIVET_S3_REGION, value: us-east-1} # the bucket's region
+            - {name: TRIVET_S3_REGION, value: "us-east-1"} # the bucket's region
             - {name: TRIVET_SPOOL, value: /tmp}
             - {name: TRIVET_METRICS_LISTEN, value: ":7271"}
             # For the unsecured variant, use http, and delete the two variables below and the volume `credentials`.

@@ -1,4 +1,5 @@
-# Runs trivet recover on the volume of a stopped member. Follow docs/kubernetes.md, which fills in the member's name.
+# Generated from deploy/helm by make manifests. To use a copy, see docs/reference/kubernetes.md.
+# Runs trivet recover on the volume of a stopped member. Fill in the member's name. Prefer kubectl trivet recover.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -18,7 +19,8 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: trivet
-      image: trivet:latest
+      image: trivet:v0.8.0
+      imagePullPolicy: IfNotPresent
       args: [recover, --data, /var/lib/trivet/data, --peers, /recover/peers, --yes=false]
       resources: # as much memory as a member
         requests: {cpu: 500m, memory: 1Gi}

@@ -1,4 +1,5 @@
-# Runs a command that reads the backup, such as trivet restore. Follow docs/kubernetes.md, which fills in the arguments.
+# Generated from deploy/helm by make manifests. To use a copy, see docs/reference/kubernetes.md.
+# Runs a command that reads the backup, such as trivet restore. Fill in the arguments. Prefer kubectl trivet restore.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -16,7 +17,8 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: trivet
-      image: trivet:latest
+      image: trivet:v0.8.0
+      imagePullPolicy: IfNotPresent
       args: [ARGUMENTS]
       env:
         - {name: TRIVET_FROM, value: "s3://BUCKET/trivet"}

@@ -1,7 +1,11 @@
+# Generated from deploy/helm by make manifests. To use a copy, see docs/reference/kubernetes.md.
+# Both objects are cluster-scoped, and cover the StatefulSet named trivet in every namespace. They need Kubernetes 1.30.
+#
 # Pauses a rolling update while a member is down. With podManagementPolicy: Parallel, the StatefulSet controller waits only
 # for higher ordinals, and it ignores the PodDisruptionBudget: it would stop trivet-2 although trivet-0 is down.
 #
-# Both objects are cluster-scoped, and cover the StatefulSet named trivet in every namespace. They need Kubernetes 1.30.
+# Do not delete it to install it again. Once the last such binding is gone, an API server stops following StatefulSets until
+# it restarts, and the policy has no effect: https://github.com/kubernetes/kubernetes/issues/130887
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

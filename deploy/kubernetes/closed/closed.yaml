@@ -1,3 +1,4 @@
+# Generated from deploy/helm by make manifests. To use a copy, see docs/reference/kubernetes.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -10,6 +11,7 @@ spec:
       initContainers:
         - name: certs
           image: busybox:stable
+          imagePullPolicy: IfNotPresent
           command: [sh, -euc]
           args:
             - |
@@ -34,6 +36,11 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/trivet}
             - {name: certs, mountPath: /secret, readOnly: true}
+      volumes:
+        - name: certs
+          secret: {secretName: trivet-certs, defaultMode: 0440}
+        - name: join
+          secret: {secretName: trivet-join, optional: true, defaultMode: 0440}
       containers:
         - name: trivet
           env:
@@ -60,8 +67,3 @@ spec:
             httpGet: {scheme: HTTPS}
           readinessProbe:
             httpGet: {scheme: HTTPS}
-      volumes:
-        - name: certs
-          secret: {secretName: trivet-certs, defaultMode: 0440}
-        - name: join
-          secret: {secretName: trivet-join, optional: true, defaultMode: 0440}

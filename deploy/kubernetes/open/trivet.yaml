@@ -1,5 +1,4 @@
-# Three members in the namespace that this is applied to. Clients in it use http://trivet:7071. See docs/kubernetes.md.
-
+# Generated from deploy/helm by make manifests. To use a copy, see docs/reference/kubernetes.md.
 # Where members reach each other. They must find one another before they are ready.
 apiVersion: v1
 kind: Service
@@ -67,10 +66,10 @@ metadata:
   labels: {app.kubernetes.io/name: trivet}
 spec:
   serviceName: trivet-members
-  # Scale by changing this number, not with kubectl scale. Remove a member from the cluster before you lower it.
+  # Run kubectl trivet scale first, and then set this number to match.
   replicas: 3
   # After a full stop, all start together: none is ready without a majority. Updates go one by one, but need
-  # ../rollout-policy.yaml to wait for every member that is down.
+  # the rollout policy to wait for every member that is down.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app.kubernetes.io/name: trivet}
@@ -95,7 +94,7 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app.kubernetes.io/name: trivet}
-      # A preference: a requirement would exclude nodes without a zone, and strand members whose volumes share one.
+      # DoNotSchedule excludes nodes without a zone, and strands members whose volumes share one.
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -104,7 +103,8 @@ spec:
             matchLabels: {app.kubernetes.io/name: trivet}
       containers:
         - name: trivet
-          image: trivet:latest
+          image: trivet:v0.8.0
+          imagePullPolicy: IfNotPresent
           env:
             - name: TRIVET_ID
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

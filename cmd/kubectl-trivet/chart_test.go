@@ -1,0 +1,39 @@
+package main
+
+import (
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func renderChart(t *testing.T, release, values string) (string, error) {
+	if _, err := exec.LookPath("helm"); err != nil {
+		t.Skip("helm is not installed")
+	}
+	out, err := exec.Command("helm", "template", release, "../../deploy/helm/trivet", "--kube-version=1.30.0", "--set", values).CombinedOutput()
+	return string(out), err
+}
+
+func TestChartAndPluginAgreeOnNames(t *testing.T) {
+	for _, release := range []string{"trivet", "trivet-eu", "1.shop", strings.Repeat("a-", 26) + "z"} {
+		out, err := renderChart(t, release, "backup.to=s3://bucket,podMonitor.enabled=true")
+		require.NoError(t, err, out)
+		c := &cluster{name: objectName(release)}
+		for _, name := range []string{c.certsSecret(), c.joinSecret(), c.backupName()} {
+			require.Contains(t, out, "secretName: "+name+",")
+		}
+		for _, name := range regexp.MustCompile(`(?m)(?:^  name|io/name): (\S+)`).FindAllStringSubmatch(out, -1) {
+			require.True(t, strings.HasPrefix(name[1], c.name), "%s would collide with another release", name[1])
+		}
+	}
+}
+
+func TestChartRejectsInvalidValues(t *testing.T) {
+	for _, value := range []string{"members=4", "replicas=5", "memory=1GB", "memory=512m", "secured=no", "backup.to=bucket", "backup.to=/backup"} {
+		out, _ := renderChart(t, "trivet", value)
+		require.Contains(t, out, "schema", value)
+	}
+}

@@ -1,0 +1,201 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+)
+
+const recoverCommand = "recover"
+
+func newRecover(c *cluster) *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "recover [MEMBER]",
+		Short: "Recover after the loss of a majority of the volumes",
+		Long: `Stop all members, inspect their volumes, and start a new cluster from the one
+whose log ends last. Acknowledged writes that never reached it are lost. Once it
+serves, the command asks again, deletes the other volumes, and joins the others.
+
+Name the surviving MEMBER if a volume cannot be inspected, as on a dead node.
+Suspend any tool that applies the manifests automatically.`,
+		Args: takes(0, 1),
+		RunE: c.changing(func(ctx context.Context, args []string) error {
+			if force && len(args) == 0 {
+				return errors.New("--force needs the name of the surviving member")
+			}
+			return c.recover(ctx, strings.TrimPrefix(cmp.Or(args...), "pod/"), force)
+		}),
+	}
+	cmd.Flags().BoolVar(&force, "force", false, "use MEMBER even if other volumes have later data or are a majority; their data is lost")
+	return cmd
+}
+
+func (c *cluster) recover(ctx context.Context, named string, force bool) error {
+	op, err := c.unfinished()
+	if err != nil {
+		return err
+	}
+	if op.Command != recoverCommand { // a recovery takes precedence over a rotation, which can be repeated afterwards
+		if op, err = c.planRecovery(ctx, named, force); err != nil {
+			return err
+		}
+	}
+	if named != "" {
+		if err := c.checkID(named, op.Members); err != nil {
+			return err
+		}
+		if op.Survivor != "" && named != op.Survivor {
+			return fmt.Errorf("a recovery from %s is unfinished: run kubectl trivet recover", op.Survivor)
+		}
+	}
+	if !op.Recovered {
+		if err := c.confirm(ctx, "All members will stop, and a new cluster will start from one volume. Acknowledged writes that never reached it are LOST.\nThe other volumes are deleted only after the new cluster serves."); err != nil {
+			return err
+		}
+		if err := c.startSurvivor(ctx, &op, named, force); err != nil {
+			return err
+		}
+	}
+	return c.joinSurvivor(ctx, op)
+}
+
+// planRecovery refuses a cluster that serves. With force, other members than the named one may serve, because
+// they may have bootstrapped an empty cluster.
+func (c *cluster) planRecovery(ctx context.Context, named string, force bool) (operation, error) {
+	op := operation{Command: recoverCommand, Members: c.set.Spec.Replicas}
+	pods, err := c.pods(ctx)
+	if err != nil {
+		return op, err
+	}
+	if op.Members < minMembers { // the operator has stopped members already
+		later, err := c.volumes(ctx, c.ids(maxMembers)[minMembers:])
+		if err != nil {
+			return op, err
+		}
+		if op.Members = minMembers; len(later) > 0 {
+			op.Members = maxMembers
+		}
+	}
+	for _, id := range c.ids(op.Members) {
+		if pods[id].ready() && (!force || id == named) {
+			return op, fmt.Errorf("%s is ready, so the cluster has a quorum and needs no recovery: use kubectl trivet replace for a failed member", id)
+		}
+	}
+	return op, nil
+}
+
+// startSurvivor recovers one volume, and starts its member alone, so that empty members cannot bootstrap a cluster.
+func (c *cluster) startSurvivor(ctx context.Context, op *operation, named string, force bool) error {
+	ids := c.ids(op.Members)
+	c.state = "The members are stopped, and every volume is kept."
+	c.step("stopping all members")
+	if err := c.record(ctx, op, fields{"replicas": 0}); err != nil {
+		return err
+	}
+	if err := c.awaitStopped(ctx, ids); err != nil {
+		return err
+	}
+	if op.Survivor == "" {
+		found, err := c.inspect(ctx, ids)
+		if err != nil {
+			return err
+		}
+		if op.Survivor, err = chooseSurvivor(found, named, force); err != nil {
+			return errors.Join(err, c.abandonRecovery(ctx, op.Members))
+		}
+		if err := c.record(ctx, op, fields{}); err != nil {
+			return err
+		}
+	}
+
+	c.step("recovering the volume of %s", op.Survivor)
+	if err := c.startRecoveryTask(ctx, op.Survivor, "--yes"); err != nil {
+		return err
+	}
+	if r, err := c.awaitTask(ctx, recoveryTask(op.Survivor), time.Now().Add(c.timeout)); err != nil {
+		return err
+	} else if !r.succeeded {
+		return fmt.Errorf("trivet recover failed: %s", r.output)
+	}
+	if err := c.delete(ctx, "pod/"+recoveryTask(op.Survivor), "secret/"+c.joinSecret()); err != nil {
+		return err
+	}
+	c.step("starting %s alone", op.Survivor)
+	op.Recovered = true
+	return c.record(ctx, op, fields{"replicas": 1, "ordinals": fields{"start": slices.Index(ids, op.Survivor)}})
+}
+
+func (c *cluster) abandonRecovery(ctx context.Context, members int) error {
+	c.step("starting the members again")
+	err := c.record(ctx, nil, fields{"replicas": members, "ordinals": nil})
+	if err == nil {
+		c.state = "Nothing was recovered or deleted, and the members are starting again."
+	}
+	return err
+}
+
+// joinSurvivor waits until the recovered member serves, and then joins the others with empty volumes.
+func (c *cluster) joinSurvivor(ctx context.Context, op operation) error {
+	ids := c.ids(op.Members)
+	c.state = op.Survivor + " is recovered, but the other members have not all joined it."
+	c.step("waiting until %s serves", op.Survivor)
+	v, err := c.awaitServing(ctx, c.timeout, []string{op.Survivor})
+	if err != nil {
+		return err
+	}
+	if absent := slices.DeleteFunc(slices.Clone(ids), v.has); len(absent) > 0 {
+		joins, err := c.joins(ctx)
+		if err != nil {
+			return err
+		}
+		volumes, err := c.volumes(ctx, absent)
+		if err != nil {
+			return err
+		}
+		old := joins.old(volumes)
+		if err := c.confirm(ctx, "%s serves. Check its data now, for example with kubectl trivet exec -- list PREFIX.\nThe others will join with empty volumes. %s", op.Survivor, deletions(old)); err != nil {
+			return err
+		}
+		for _, id := range absent {
+			if err := c.admit(ctx, v, id, old[id]); err != nil {
+				return err
+			}
+		}
+	}
+	if err := c.resize(ctx, op.Members); err != nil {
+		return err
+	}
+	if err := c.forgetJoins(ctx, ids...); err != nil {
+		return err
+	}
+	if err := c.record(ctx, nil, fields{}); err != nil {
+		return err
+	}
+	c.say("The cluster was recovered from %s, and has %d ready members.", op.Survivor, op.Members)
+	return nil
+}
+
+func recoveryTask(id string) string { return id + "-recover" }
+
+// startRecoveryTask runs trivet recover on the volume of a stopped member, with the member's image and resources.
+func (c *cluster) startRecoveryTask(ctx context.Context, id, confirmation string) error {
+	spec := c.set.Spec.Template.Spec
+	task := spec.Containers[0]
+	task.Args = []string{"recover", "--data=" + c.set.env("TRIVET_DATA"), "--peers=/recover/peers", confirmation}
+	task.Env, task.EnvFrom = nil, nil
+	task.VolumeMounts = []fields{{"name": "data", "mountPath": "/var/lib/trivet"}, {"name": "peers", "mountPath": "/recover"}}
+	spec.InitContainers, spec.Containers = nil, []container{task}
+	spec.Volumes = []fields{
+		{"name": "data", "persistentVolumeClaim": fields{"claimName": claimOf(id)}},
+		{"name": "peers", "downwardAPI": fields{"items": []fields{{"path": "peers", "fieldRef": fields{"fieldPath": "metadata.annotations['peers']"}}}}},
+	}
+	peer := strings.NewReplacer("$(TRIVET_ID)", id, "$(NAMESPACE)", c.namespace).Replace(c.set.env("TRIVET_ADVERTISE_PEER"))
+	return c.startTask(ctx, metadata{Name: recoveryTask(id), Annotations: map[string]string{"peers": id + "=" + peer}}, spec)
+}

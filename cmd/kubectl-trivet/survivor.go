@@ -1,0 +1,123 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// inspection is what an unconfirmed trivet recover found on a member's volume.
+type inspection struct {
+	id      string
+	summary string
+	// unknown is set if the inspection did not finish, so that the volume may have any data.
+	unknown bool
+
+	cluster               string // empty if the volume has no usable data
+	revision, index, term uint64
+	damaged               bool // the end of its log is lost, so the member cannot start
+}
+
+// mountTime is how long an inspection may take to start. That of a volume on a dead node never does.
+const mountTime = 2 * time.Minute
+
+// inspect examines the volumes of stopped members concurrently, and prints the results.
+func (c *cluster) inspect(ctx context.Context, ids []string) (found []inspection, err error) {
+	c.step("inspecting the volumes")
+	volumes, err := c.volumes(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	for id := range volumes {
+		if err := c.startRecoveryTask(ctx, id, "--yes=false"); err != nil {
+			return nil, err
+		}
+	}
+	startBy := time.Now().Add(min(mountTime, c.timeout/2))
+	for _, id := range ids {
+		in := inspection{id: id, summary: "no volume"}
+		if _, exists := volumes[id]; exists {
+			switch r, err := c.awaitTask(ctx, recoveryTask(id), startBy); {
+			case errors.Is(err, errNotStarted):
+				in.unknown, in.summary = true, err.Error()
+			case err != nil:
+				return nil, err
+			default:
+				in = parseInspection(id, r)
+			}
+		}
+		if err := c.delete(ctx, "pod/"+recoveryTask(id)); err != nil {
+			return nil, err
+		}
+		c.say("  %s: %s", id, in.summary)
+		found = append(found, in)
+	}
+	return found, nil
+}
+
+// emptyDirectory matches the errors of trivet recover for a data directory that is missing or was never used.
+var emptyDirectory = regexp.MustCompile(`stat \S+/data: no such file|is not initialized|has never participated`)
+
+func parseInspection(id string, r taskResult) inspection {
+	for line := range strings.Lines(r.output) {
+		rest, isSummary := strings.CutPrefix(strings.TrimSpace(line), "member "+id+" of ")
+		in := inspection{id: id, summary: rest}
+		_, err := fmt.Sscanf(rest, "cluster %s revision %d, %d keys; its log ends at entry %d of term %d", &in.cluster, &in.revision, new(uint64), &in.index, &in.term)
+		if isSummary && err == nil {
+			if in.damaged = strings.Contains(r.output, "WRITES MAY BE LOST"); in.damaged {
+				in.summary += "; the rest of its log is LOST"
+			}
+			return in
+		}
+	}
+	// Only a directory that was never part of a cluster is certain to have nothing. Another failure, such as too
+	// little memory, can hide the latest data.
+	if r.exitCode == 1 && emptyDirectory.MatchString(r.output) {
+		return inspection{id: id, summary: "no data"}
+	}
+	return inspection{id: id, summary: r.output, unknown: true}
+}
+
+// compareLogs orders volumes by how recent their data is. Terms are comparable only within a cluster.
+func compareLogs(a, b inspection) int {
+	if a.cluster != b.cluster {
+		return cmp.Compare(a.revision, b.revision)
+	}
+	return cmp.Or(cmp.Compare(a.term, b.term), cmp.Compare(a.index, b.index))
+}
+
+// chooseSurvivor returns the member to recover from. Without force, it refuses a choice that is known to lose more
+// than necessary. If no member is named, it also refuses one that might.
+func chooseSurvivor(found []inspection, named string, force bool) (string, error) {
+	usable := slices.DeleteFunc(slices.Clone(found), func(in inspection) bool { return in.cluster == "" })
+	if len(usable) == 0 {
+		return "", errors.New("no volume has data that could be read: if all are lost, restore a backup into a new cluster")
+	}
+	latest := slices.MaxFunc(usable, compareLogs)
+	i := slices.IndexFunc(usable, func(in inspection) bool { return in.id == cmp.Or(named, latest.id) })
+	if i < 0 {
+		return "", fmt.Errorf("%s has no usable data: did you mean %s?", named, latest.id)
+	}
+	chosen, intact := usable[i], 0
+	for _, in := range found {
+		switch {
+		case named == "" && (in.unknown || in.cluster != "" && in.cluster != chosen.cluster):
+			return "", fmt.Errorf("the volume of %s may have data that %s lacks: to give it up, run kubectl trivet recover %[2]s", in.id, chosen.id)
+		case in.cluster == chosen.cluster && !in.damaged:
+			intact++
+		}
+	}
+	switch {
+	case force:
+	case intact > len(found)/2:
+		return "", fmt.Errorf("%d of %d volumes have data, which is a quorum: find out from the logs why their members do not serve, or run kubectl trivet recover %s --force", intact, len(found), latest.id)
+	case compareLogs(chosen, latest) < 0:
+		return "", fmt.Errorf("%s has later data than %s: recover from it, or pass --force to lose that data", latest.id, named)
+	}
+	return chosen.id, nil
+}

@@ -1,0 +1,7 @@
+apiVersion: v2
+name: trivet
+description: A key-value store replicated with Raft
+type: application
+version: 0.8.0
+appVersion: v0.8.0
+kubeVersion: ">=1.30.0-0"

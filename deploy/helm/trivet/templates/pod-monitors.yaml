@@ -1,0 +1,39 @@
+{{- if .Values.podMonitor.enabled -}}
+{{- $name := include "trivet.name" . -}}
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $name }}
+  labels: {{ toJson .Values.podMonitor.labels }}
+spec:
+  jobLabel: app.kubernetes.io/name
+  selector:
+    matchLabels: {app.kubernetes.io/name: {{ $name }}}
+  podMetricsEndpoints:
+    - port: api
+      relabelings: # a pod's address changes at every restart
+        - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
+      {{- if .Values.secured }}
+      scheme: https
+      authorization:
+        credentials: {name: {{ $name }}-metrics, key: token}
+      tlsConfig:
+        serverName: {{ $name }} # the certificates do not cover pod addresses
+        ca:
+          secret: {name: {{ $name }}-metrics, key: ca.crt}
+      {{- end }}
+{{- if .Values.backup.to }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $name }}-backup
+  labels: {{ toJson .Values.podMonitor.labels }}
+spec:
+  jobLabel: app.kubernetes.io/name
+  selector:
+    matchLabels: {app.kubernetes.io/name: {{ $name }}-backup}
+  podMetricsEndpoints:
+    - port: metrics
+{{- end }}
+{{- end }}
