@@ -18,9 +18,10 @@ var (
 	saveNewCA     = from("security.md", "mkdir -p saved-ca && cp new/n1/ca.crt new/n1/ca.key saved-ca")
 	certInitSaved = from("recovery.md", "trivet cert init --dir new --authority saved-ca n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
 
-	podSwitchCA = from("kubernetes.md", "cat saved-ca/ca.crt saved-ca/ca.key | kubectl exec -i $pod -- trivet cert renew /var/lib/trivet/certs --authority -")
-	podList     = from("kubernetes.md", "run_pod 'backup, list'")
-	podRestore  = from("kubernetes.md", "run_pod 'restore, --tokens, --yes'")
+	// The plugin runs these in pods.
+	podSwitchCA = quote{"kubernetes.md", "cat saved-ca/ca.crt saved-ca/ca.key | trivet cert renew /var/lib/trivet/certs --authority -"}
+	podList     = from("kubernetes.md", "kubectl trivet backups").with("backups", "backup list")
+	podRestore  = from("kubernetes.md", "kubectl trivet restore --tokens").plus("--yes")
 )
 
 // loseEverything leaves only saved-ca and a backup, whose target it returns, and bootstraps a cluster from the former.
@@ -59,14 +60,14 @@ func (s *site) restorePods() {
 	s.clients.away.Store(false)
 }
 
-// inRestorePod turns a call of run_pod into a command that has the variables of restore.yaml, and no client directory.
+// inRestorePod turns a call of the plugin into a command that has the variables of restore.yaml, and no client directory.
 func (s *site) inRestorePod(call quote, target string) quote {
 	local := strings.NewReplacer("s3://BUCKET/trivet", target, "https://trivet:7071", s.members[0].url(), "/credentials", "certs/admin", "/tmp", ".")
 	script := "unset TRIVET_CERTS; "
 	for _, v := range regexp.MustCompile(`\{name: (TRIVET_\w+), value: (\S+)\}`).FindAllStringSubmatch(s.manifest("restore.yaml"), -1) {
 		script += "export " + v[1] + "=" + local.Replace(v[2]) + "; "
 	}
-	return call.with("run_pod", script+"trivet", "'", "", ",", "")
+	return call.with("kubectl ", script)
 }
 
 func (s *site) manifest(name string) string {
@@ -98,7 +99,7 @@ func (s *site) rotatePodCA() {
 	s.distributeCA()
 	s.run(saveNewCA.with("n1", s.members[0].id))
 	for _, m := range s.members {
-		s.run(podSwitchCA.with("kubectl exec -i $pod -- ", "", "/var/lib/trivet/certs", m.certs()))
+		s.run(podSwitchCA.with("/var/lib/trivet/certs", m.certs()))
 		s.copy("new/"+m.id, "certs/"+m.id) // the Secret
 	}
 	s.settle()

@@ -66,7 +66,7 @@ var (
 	holdLevel       = from("upgrade.md", "TRIVET_HOLD_LEVEL=10")
 	clusterFinalize = from("upgrade.md", "trivet cluster finalize")
 
-	clusterList = from("kubernetes.md", "trivet cluster list")
+	clusterList = from("reference/kubernetes.md", "kubectl trivet exec -- cluster list").with("kubectl trivet exec --", "trivet")
 )
 
 // with replaces example values, given as pairs of old and new text.
@@ -111,7 +111,7 @@ func TestQuotesAreInTheManual(t *testing.T) {
 
 func TestEverySubcommandInTheExamplesIsRehearsed(t *testing.T) {
 	subcommand := regexp.MustCompile(`(?:^| do )(trivet (?:(?:cert|cluster|snapshot|token) )?[a-z]+)`)
-	for _, page := range []string{"operations.md", "recovery.md", "security.md", "upgrade.md", "kubernetes.md"} {
+	for _, page := range []string{"operations.md", "recovery.md", "security.md", "upgrade.md"} {
 		_, lines := codeOn(t, page)
 		for _, line := range lines {
 			if found := subcommand.FindStringSubmatch(line); found != nil {

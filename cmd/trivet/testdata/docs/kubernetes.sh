@@ -1,20 +1,19 @@
-# docs/kubernetes.md edits the manifests, so it gets a copy.
+# The pages name the chart, the manifests, and the files that kubectl trivet certs creates.
 mkdir -p deploy
-cp -r "$TESTDATA/../../../../deploy/kubernetes" deploy
+cp -r "$TESTDATA/../../../../deploy/"{helm,kubernetes} deploy
+trivet cert init trivet-0=localhost
 
-# kubectl requires the files that it is given, and consumes its input.
+# kubectl requires the files that it is given. The tests of cmd/kubectl-trivet parse the plugin's commands.
 kubectl() {
   local arg
   for arg in "$@"; do
     case $arg in
-    deploy/* | certs/* | join) [ -e "$arg" ] || return ;;
-    - | */dev/stdin) [ -n "$(cat)" ] || return ;;
-    --dry-run=client) echo 'kind: Secret' ;;
+    deploy/* | certs/*) [ -e "$arg" ] || exit ;;
     esac
   done
 }
 
-# Commands that need a cluster are only parsed.
-trivet() {
-  if [ "$1" = cert ]; then command trivet "$@"; else command trivet "$@" --help; fi
+# helm renders the chart with the page's values, if it is installed.
+helm() {
+  ! type -P helm || command helm template "${@:2}" --kube-version 1.30.0 >/dev/null || exit
 }
