@@ -67,7 +67,7 @@ func restoreBackup(s *site) {
 
 	// Lose everything but the backup, the saved CA and the clients' Secrets.
 	s.awaitBackup()
-	s.run("helm", "uninstall", s.release, "--cascade=foreground", "--wait")
+	s.uninstall()
 	s.kubectl("delete", "secret/"+s.name+"-certs", "pvc/data-"+s.id(0), "pvc/data-"+s.id(1), "pvc/data-"+s.id(2))
 	require.NoError(s.t, os.Rename(filepath.Join(s.dir, "certs"), filepath.Join(s.dir, "old-certs")))
 	s.run("helm", s.helmUpgrade()...)

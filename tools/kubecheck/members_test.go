@@ -20,13 +20,13 @@ func scaleRelease(s *site) {
 	s.run("helm", s.helmUpgrade("members=5")...)
 	s.awaitHealthy(5)
 	s.refuses("kubectl trivet scale", "kubectl", "patch", "statefulset", s.name, `--patch={"spec":{"replicas":3}}`)
-	s.refuses("", "helm", "rollback", s.release, "1")
+	s.refuses("kubectl", "helm", "rollback", s.release, "1") // the conflict or the policy names the plugin
 	s.refuses("not confirmed", "trivet", "scale", "3")
 	s.interrupt("scale", "3")
 	s.awaitHealthy(3)
 	s.stopLoad()
 
-	s.run("helm", "uninstall", s.release, "--cascade=foreground", "--wait")
+	s.uninstall()
 	require.Equal(s.t, original, s.volumes())
 	s.refuses("set members to 3", "helm", s.helmUpgrade("members=5")...)
 	s.run("helm", s.helmUpgrade()...)

@@ -167,6 +167,11 @@ func (s *site) install(members int, values ...string) {
 	s.startLoad()
 }
 
+func (s *site) uninstall() {
+	s.run("helm", "uninstall", s.release)
+	s.await("the pods to stop", func() bool { return s.kubectl("get", "pods", "--selector=app.kubernetes.io/name", "-o=name") == "" })
+}
+
 func (s *site) awaitStatus(text string) {
 	s.t.Helper()
 	s.await(text, func() bool {
