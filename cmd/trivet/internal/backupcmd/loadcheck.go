@@ -26,8 +26,6 @@ type checkedFile struct {
 	longest kvfile.Pair // the pair with the longest value
 	// commonPrefix is the text with which all keys begin.
 	commonPrefix []byte
-	// hasJobs is set if a key belongs to a job and is not its payload.
-	hasJobs bool
 	// preview holds the first pairs, for --dry-run.
 	preview []kvfile.Pair
 }
@@ -64,7 +62,7 @@ func (l *fileLoad) checkAndRewind(ctx context.Context, file *os.File) (checkedFi
 		return checked, err
 	}
 	l.checked, l.count = true, loadCounts{bad: l.count.bad} // the second pass counts the rest again
-	l.editsPayloads = !checked.hasJobs
+	l.editsPayloads = !l.hasJobs
 	_, err = file.Seek(begin, io.SeekStart)
 	return checked, err
 }
@@ -89,9 +87,6 @@ func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile
 		}
 		if checked.keys++; len(p.Value) >= len(checked.longest.Value) {
 			checked.longest = p
-		}
-		if _, _, _, ok := parseJobKey(p.Key); ok && !isPayload(p.Key) {
-			checked.hasJobs = true
 		}
 		if len(checked.preview) < previewRows {
 			checked.preview = append(checked.preview, p)

@@ -54,6 +54,8 @@ type fileLoad struct {
 	keysErr error
 	// checked is set once the first pass has validated the input.
 	checked bool
+	// hasJobs is set once a key under --prefix belongs to a job and is not its payload, even if it is left out.
+	hasJobs bool
 	// editsPayloads is set if the first pass has found no keys of jobs but payloads. Such input brings no jobs of its own.
 	editsPayloads bool
 	// held limits the size of the values waiting to be written.
@@ -197,6 +199,9 @@ func (l *fileLoad) spool(in io.Reader) (*os.File, error) {
 func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kvfile.Pair) error, bad func(line int, err error) error) (err error) {
 	position := int64(-1)
 	filter := func(r rowfile.Row) error {
+		if _, part, _, ok := parseJobKey(r.Key); ok && part != queuekey.Data && strings.HasPrefix(string(r.Key), l.prefix) {
+			l.hasJobs = true
+		}
 		switch position++; {
 		case r.Err != nil:
 			return bad(r.Line, r.Err)

@@ -373,6 +373,7 @@ func TestAFileOfOnlyPayloadsEditsItsJobs(t *testing.T) {
 		status            int
 	}{
 		{payload + ",a\n" + state, "", "old", cli.ExitNo},
+		{`{"key":"` + payload + `","value":"a"}` + "\n" + `{"key":"queues/mail/delayed/` + id + `","value":"","lease":7}`, "", "old", cli.ExitNo},
 		{payload + ",b\n", "--if-absent", "old", cli.ExitDone},
 		{payload + ",c\n", "", "c", cli.ExitDone},
 		{payload + ",d\n" + state, "--prefix queues/mail/data/", "d", cli.ExitDone},
