@@ -148,6 +148,9 @@ func (l *fileLoad) badRow(line int, err error) error {
 // allows duplicates, so there a failure to record the key, such as a lack of temporary space, causes only a warning.
 func (l *fileLoad) rememberKey(position int64, p kvfile.Pair) (err error) {
 	if l.pairs != nil {
+		if l.rows != nil {
+			l.keyDepth = max(l.keyDepth, l.rows.Key.Depth(p.Key))
+		}
 		if position, err = l.pairs.add(p); err != nil {
 			return err
 		}

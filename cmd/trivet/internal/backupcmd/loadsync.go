@@ -47,8 +47,11 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 		return err
 	}
 	mayDelete := func([]byte) bool { return true }
-	if l.prefix == "" { // the prefix of users/{user}/orders/{id} also covers users/1
-		mayDelete = l.rows.Key.Matcher()
+	if l.prefix == "" { // the prefix of users/{user}/orders/{id} also covers users/1, and that of users/{id} the orders
+		fits := l.rows.Key.Matcher()
+		mayDelete = func(key []byte) bool { // input without rows is refused below
+			return l.keyDepth == 0 || fits(key) && l.rows.Key.Depth(key) <= l.keyDepth
+		}
 	}
 	var deletes, puts []change
 	result, err := l.findDifferences(ctx, in, prefix, func(kind differenceKind, key []byte, c change) (err error) {

@@ -128,6 +128,26 @@ func TestARowMayHaveTheTimeThatItsKeyHadLeft(t *testing.T) {
 	}
 }
 
+func TestSyncDeletesNoKeyThatIsNestedDeeperThanItsRows(t *testing.T) {
+	s := newSyncSite(t)
+	for _, c := range []struct {
+		template, id, extra string
+		status              int
+	}{
+		{"a/{id}/profile", "1", "a/1/pets/2/profile", cli.ExitUsage},
+		{"b/{id}", "1", "b/1/orders/2", cli.ExitUsage},
+		{"c:{id}", "1", "c:1:cart", cli.ExitUsage},
+		{"d/{id} --prefix d/", "1", "d/1/orders/2", cli.ExitDone},
+		{"e/{id}", "img/new", "e/img/old", cli.ExitDone},
+		{"f/{id}", "1", "f/12:30", cli.ExitDone},
+	} {
+		s.put(c.extra, "{}")
+		s.load(c.status, `{"id":"`+c.id+`"}`, "--sync --yes --key "+c.template)
+		_, kept := s.items()[c.extra]
+		require.Equal(t, c.status == cli.ExitUsage, kept, c.extra)
+	}
+}
+
 func TestDoubtfulInputChangesNothing(t *testing.T) {
 	s, part := newSyncSite(t), numbered(2, func(id int) int { return -id })
 	s.load(cli.ExitDone, numbered(5, identity), syncUsers)
@@ -165,7 +185,7 @@ func TestDoubtfulInputChangesNothing(t *testing.T) {
 	require.Contains(t, s.load(cli.ExitDone, `{"id":1}`, "--sync --yes --key u/{{/{id}"), "deleted 0")
 	s.put("u/x/1/orders/1", "{}")
 	require.Contains(t, s.load(cli.ExitDone, part, "--sync --yes --key u/x/{id}/orders/{n} --omit n"), "deleted 1")
-	status, stderr := execute(t, NewLoad(), strings.NewReader(part), io.Discard, strings.Fields("- --expect-rows 2 --endpoints "+s.cluster.Endpoints()[0]+" "+syncUsers)...)
+	status, stderr := execute(t, NewLoad(), strings.NewReader(part), io.Discard, strings.Fields("- --expect-rows 2 --prefix u/ --endpoints "+s.cluster.Endpoints()[0]+" "+syncUsers)...)
 	require.Zero(t, status, stderr)
 	require.Len(t, s.items(), 2)
 }

@@ -71,6 +71,15 @@ func (t Template) Matcher() func(key []byte) bool {
 	return regexp.MustCompile(pattern + `$`).Match
 }
 
+// Depth returns how often a key has the separator with which the prefix ends, or 0 if there is no prefix.
+func (t Template) Depth(key []byte) int {
+	prefix := t.Prefix()
+	if prefix == "" {
+		return 0
+	}
+	return strings.Count(string(key), prefix[len(prefix)-1:])
+}
+
 func (t Template) columns() (names []string) {
 	for _, s := range t {
 		if s.column != "" {
