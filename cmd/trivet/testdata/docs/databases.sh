@@ -58,6 +58,8 @@ check_the_redis_keys() {
   [ "$(trivet get $'shop:two\nlines')" = café ]
   [ "$(trivet get shop:ann | jq -cS .)" = '{"visits":8,"zip":"01067"}' ]
   [ "$(trivet add shop:counter:2 1)" = 42 ]
+  redis-cli -e SET late x PXAT 4102444800900
+  [ "$(bash export-redis late | jq -r .trivet_expires_at)" = 2100-01-01T00:00:00Z ]
   redis-cli <<<'HSET binary field "\xff"'
   for unsupported in jobs binary; do
     if bash export-redis $unsupported; then return 1; fi
