@@ -26,7 +26,7 @@ export -f redis-cli
 soon psql -Xc 'SELECT 1'
 soon redis-cli -e PING
 
-psql -Xc "CREATE TABLE users (id serial PRIMARY KEY, email text UNIQUE DEFERRABLE, joined timestamp, settings jsonb);
+psql -Xc "CREATE TABLE users (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, email text UNIQUE DEFERRABLE, joined timestamp, settings jsonb);
   INSERT INTO users (email, joined, settings)
   SELECT i || '@example.com', timestamp '2026-01-01 12:00' + i * interval '1 day', jsonb_build_object('name', e'é\"\n', 'credit', i / 8.0)
   FROM generate_series(1, 2000) i"
