@@ -60,7 +60,7 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 			return nil
 		}
 		if !mayDelete(key) {
-			return fmt.Errorf("found %.200q: %w", key, coversOtherData(prefix))
+			return cli.Failf(cli.ExitUsage, "found %.200q: %w", key, coversOtherData(prefix))
 		}
 		c.offset, err = l.pairs.add(kvfile.Pair{Key: key})
 		deletes = append(deletes, c)

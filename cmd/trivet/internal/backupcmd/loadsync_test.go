@@ -169,7 +169,7 @@ func TestDoubtfulInputChangesNothing(t *testing.T) {
 		{part, "--sync --yes --key u{id}", "do not fit --key"},
 		{part, "--sync --yes --key u/{id}/profile", "do not fit --key"},
 		{part, "--sync --yes --key u/{id}/orders/{n}", "do not fit --key"},
-		{part, "--sync --yes --key u/{id}/{n}", "do not fit --key"},
+		{part, "--sync --yes --key u/{id}/{n}", `found "u/0"`},
 		{part, "--sync --yes --key queues/mail/{id}", "manages"},
 		{"p1,1", "--sync --yes --prefix p", "manages"},
 	} {
