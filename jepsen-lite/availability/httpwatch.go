@@ -63,23 +63,18 @@ func (t *trial) watchOverHTTP(ctx context.Context) (*httpWatches, error) {
 	}
 	var watches, writer sync.WaitGroup
 	t.atEnd(func() error { watches.Wait(); writer.Wait(); return nil }) // ctx has ended by then
-	// A member that is not ready gets no watch, so the attempts are bounded.
-	members := map[string]bool{}
-	for attempt := 0; attempt < 100 && len(members) < len(t.urls); attempt++ {
-		resp := w.open(ctx, first.Revision)
-		if resp == nil {
-			continue
-		}
-		if member := resp.Header.Get("Trivet-Node"); members[member] {
-			resp.Body.Close()
-		} else {
-			seen := map[uint64]time.Time{}
-			members[member], w.seen = true, append(w.seen, seen)
-			watches.Go(func() { w.follow(ctx, resp, first.Revision, seen) })
-		}
+	running := len(t.urls)
+	if t.inSnapshot {
+		running--
 	}
-	if len(members) == 0 {
-		return nil, fmt.Errorf("no watch opens at %s", at)
+	responses, err := w.openAtEach(ctx, running, first.Revision)
+	if err != nil {
+		return nil, err
+	}
+	for _, resp := range responses {
+		seen := map[uint64]time.Time{}
+		w.seen = append(w.seen, seen)
+		watches.Go(func() { w.follow(ctx, resp, first.Revision, seen) })
 	}
 	writing, stop := context.WithCancel(ctx)
 	w.stopWrites = func() { stop(); writer.Wait() }
@@ -93,6 +88,27 @@ func (t *trial) watchOverHTTP(ctx context.Context) (*httpWatches, error) {
 		}
 	})
 	return w, nil
+}
+
+// openAtEach returns a watch for each of a number of members, which ends with ctx. It waits for those that HAProxy
+// avoids at first, because only the watch at the member that will fail shows a delay.
+func (w *httpWatches) openAtEach(ctx context.Context, members int, after uint64) (map[string]*http.Response, error) {
+	responses := map[string]*http.Response{}
+	for len(responses) < members {
+		if err := sleep(ctx, 20*time.Millisecond); err != nil {
+			return nil, fmt.Errorf("watches at %s reach only %d of %d members: %w", w.url, len(responses), members, err)
+		}
+		resp := w.open(ctx, after)
+		if resp == nil {
+			continue
+		}
+		if member := resp.Header.Get("Trivet-Node"); responses[member] != nil {
+			resp.Body.Close()
+		} else {
+			responses[member] = resp
+		}
+	}
+	return responses, nil
 }
 
 // open returns a watch of the changes after a revision, or nil after a pause.
