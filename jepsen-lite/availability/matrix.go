@@ -31,14 +31,14 @@ func (p pass) measurement(s scenario) measurement {
 	return measurement{s.name, columns, func(ctx context.Context, t *trial) (row, error) {
 		t.scenario = s
 		o, err := t.observe(ctx, p)
-		if err != nil {
-			return row{}, err
-		}
-		return o.row(s), nil
+		return o.row(s), err
 	}}
 }
 
 func (o outcome) row(s scenario) row {
+	if len(o.cells) == 0 {
+		return row{}
+	}
 	r := row{figures: map[string]float64{gapFigure: o.writeGap.Seconds()}, findings: o.findings(s)}
 	var haproxyCells string
 	for _, c := range o.cells {

@@ -84,7 +84,8 @@ func (t *trial) run(ctx context.Context, m measurement) (_ row, err error) {
 	return m.measure(ctx, t)
 }
 
-// observe loads the paths of a pass while the scenario's faults are in place.
+// observe loads the paths of a pass while the scenario's faults are in place. If it fails after the measurement,
+// it still returns the outcome, which is then likely to be the worst.
 func (t *trial) observe(ctx context.Context, pass pass) (o outcome, err error) {
 	if err := t.start(ctx); err != nil {
 		return o, err
@@ -154,15 +155,18 @@ func (t *trial) observe(ctx context.Context, pass pass) (o outcome, err error) {
 		}
 		o.cells = append(o.cells, c)
 	}
-	if err := errors.Join(os.WriteFile(filepath.Join(t.dir, "failures.log"), failures, 0o600), t.crashes()); err != nil {
-		return o, err
-	}
 	if watches != nil {
 		o.watch = watches.finish(ctx)
 	}
+	if err := errors.Join(os.WriteFile(filepath.Join(t.dir, "failures.log"), failures, 0o600), t.crashes()); err != nil {
+		return o, err
+	}
 	term, err := t.termAtHealthyMember(ctx)
+	if err != nil {
+		return o, err
+	}
 	o.elections = term - before.Term
-	return o, err
+	return o, nil
 }
 
 // crashes returns an error if a member has panicked. The others may hide that from the clients.
