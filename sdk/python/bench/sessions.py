@@ -42,7 +42,12 @@ def application(engine: str) -> WSGIHandler:
         ROOT_URLCONF=__name__,
         MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"],
         SESSION_ENGINE=engine,
-        CACHES={"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": f"redis://127.0.0.1:{os.environ['REDIS_PORT']}"}},
+        CACHES={
+            "default": {
+                "BACKEND": "django.core.cache.backends.redis.RedisCache",
+                "LOCATION": f"redis://127.0.0.1:{os.environ['REDIS_PORT']}",
+            }
+        },
     )
     return get_wsgi_application()
 
@@ -60,10 +65,19 @@ def site(engine: str) -> Iterator[Callable[[str], int]]:
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
         url, fd = f"http://127.0.0.1:{listener.getsockname()[1]}", listener.fileno()
-        options = [f"--threads={THREADS}", f"--bind=fd://{fd}", "--log-level=warning", f"--pythonpath={Path(__file__).parent}"]
-        with subprocess.Popen([sys.executable, "-m", "gunicorn", *options, f"sessions:application({engine!r})"], pass_fds=[fd]) as server:
+        options = [
+            f"--threads={THREADS}",
+            f"--bind=fd://{fd}",
+            "--log-level=warning",
+            f"--pythonpath={Path(__file__).parent}",
+        ]
+        with subprocess.Popen(
+            [sys.executable, "-m", "gunicorn", *options, f"sessions:application({engine!r})"], pass_fds=[fd]
+        ) as server:
             try:
-                with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"{url}/writes", timeout=60) as login:
+                with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
+                    f"{url}/writes", timeout=60
+                ) as login:
                     cookie = login.headers["set-cookie"].partition(";")[0]
                 yield measure
             finally:
@@ -76,4 +90,6 @@ if __name__ == "__main__":
             trivet(page), redis(page)  # warms up
             for _ in range(RUNS):
                 ours, theirs = trivet(page), redis(page)
-                print(f"a page that {page} its session: {ours} requests/s, {theirs} with Django's Redis backend, ratio {ours / theirs:.2f}")
+                print(
+                    f"a page that {page} its session: {ours} requests/s, {theirs} with Django's Redis backend, ratio {ours / theirs:.2f}"
+                )

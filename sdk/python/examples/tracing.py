@@ -14,7 +14,9 @@ def on_call(call: CallInfo) -> None:
     if not trace.get_current_span().get_span_context().is_valid:
         return  # such as an idle worker's poll
     attributes = {"db.system.name": "trivet", "trivet.failed_attempts": call.failed_attempts}
-    span = tracer.start_span(call.op, kind=trace.SpanKind.CLIENT, start_time=int(call.start * 1e9), attributes=attributes)
+    span = tracer.start_span(
+        call.op, kind=trace.SpanKind.CLIENT, start_time=int(call.start * 1e9), attributes=attributes
+    )
     if call.error:
         span.set_attribute("error.type", call.error.code)
         span.set_status(trace.StatusCode.ERROR)

@@ -44,7 +44,9 @@ class BackendTest(unittest.TestCase):
         self.prefix, self.client = f"{uuid.uuid4()}/", Client(timeout=60)
         self.addCleanup(self.client.close)
         self.calls: list[CallInfo] = []
-        options = override_settings(TRIVET={"timeout": 60, "on_call": self.calls.append}, TRIVET_SESSION_PREFIX=self.prefix)
+        options = override_settings(
+            TRIVET={"timeout": 60, "on_call": self.calls.append}, TRIVET_SESSION_PREFIX=self.prefix
+        )
         options.enable()
         self.addCleanup(options.disable)
         self.addCleanup(self.close_clients)
@@ -68,7 +70,9 @@ class CacheTest(BackendTest):
         values = [None, True, 0, -(2**63), 10**5000, 1.5, "7", b"7", {1: (2,)}]
         self.assertEqual(self.cache.set_many(dict(enumerate(values))), [])
         found = self.cache.get_many(range(len(values) + 1))
-        self.assertTrue([(type(value), value) for value in found.values()] == [(type(value), value) for value in values])
+        self.assertTrue(
+            [(type(value), value) for value in found.values()] == [(type(value), value) for value in values]
+        )
         keys = ["a" * 5000, "a" * 5001, "\ud800", "\udcff", "é/../\0"]
         with self.assertWarns(CacheKeyWarning):
             self.assertTrue(all(self.cache.add(key, n) for n, key in enumerate(keys)))
@@ -78,7 +82,9 @@ class CacheTest(BackendTest):
         self.cache.set("k", 1.5)
         self.assertEqual((self.cache.add("k", 2), self.remaining()), (False, [1]))
         for timeout, hours in ((None, [None]), (7200, [2]), (10**12, [3650 * 24]), (0, [])):
-            self.assertEqual((self.cache.get("k"), self.cache.touch("k", timeout), self.remaining()), (1.5, True, hours))
+            self.assertEqual(
+                (self.cache.get("k"), self.cache.touch("k", timeout), self.remaining()), (1.5, True, hours)
+            )
         self.assertEqual([self.cache.touch("k", None), self.cache.touch("k"), self.cache.delete("k")], [False] * 3)
         self.cache.set("k", 1)
         self.cache.set("k", 2, -1)
@@ -90,7 +96,9 @@ class CacheTest(BackendTest):
             self.cache.set("n", start, 7200)
             with ThreadPoolExecutor(4) as threads:
                 counts = set(threads.map(self.cache.incr, ["n"] * 12))
-            self.assertEqual((counts, self.cache.decr("n", 12), self.remaining()), ({start + n + 1 for n in range(12)}, start, [2]))
+            self.assertEqual(
+                (counts, self.cache.decr("n", 12), self.remaining()), ({start + n + 1 for n in range(12)}, start, [2])
+            )
         self.cache.set("n", "text")
         self.assertRaises(TypeError, self.cache.incr, "n")
 
@@ -119,7 +127,9 @@ class CacheTest(BackendTest):
         self.assertEqual([item.key for item in self.client.list(self.prefix[:-1])], neighbors)
         for prefix in ("", "cache", None):
             self.assertRaises(ImproperlyConfigured, TrivetCache, "", {"OPTIONS": {"prefix": prefix}})
-        self.assertRaisesRegex(ImproperlyConfigured, "PREFIX", TrivetCache, "", {"OPTIONS": {"PREFIX": "other/", "MAX_ENTRIES": 5}})
+        self.assertRaisesRegex(
+            ImproperlyConfigured, "PREFIX", TrivetCache, "", {"OPTIONS": {"PREFIX": "other/", "MAX_ENTRIES": 5}}
+        )
 
 
 class SessionTest(BackendTest):
@@ -161,7 +171,9 @@ class SessionTest(BackendTest):
         sessions = [self.login(user) for user in ("7", "7", "7", "70", "\ud83d" * 2000)]
         with mock.patch("trivet.django.sessions._DELETED_AT_ONCE", 2):
             self.open().delete_all_of(7)
-        self.assertEqual([session.exists(session.session_key) for session in sessions], [False, False, False, True, True])
+        self.assertEqual(
+            [session.exists(session.session_key) for session in sessions], [False, False, False, True, True]
+        )
         for wrong in (None, mock.Mock(pk=7)):
             self.assertRaises(TypeError, self.open().delete_all_of, wrong)
 

@@ -61,7 +61,11 @@ class RecoveryTest(unittest.TestCase):
                     sys.setprofile(interrupt)
                     call()
                     sys.setprofile(None)
-                self.assertEqual((process.reads.current()._inside, process.writes.current()._inside, process.pending), ({}, {}, set()), step)
+                self.assertEqual(
+                    (process.reads.current()._inside, process.writes.current()._inside, process.pending),
+                    ({}, {}, set()),
+                    step,
+                )
                 if next(steps) <= step:
                     break
                 call()
@@ -101,7 +105,9 @@ for file in files:
     def test_a_new_connection_waits_for_the_current_addresses(self) -> None:
         def resolve(address: str) -> object:
             steps = endpoint.addresses()
-            with mock.patch("socket.getaddrinfo", lambda *_, **__: time.sleep(0.01) or [(socket.AF_INET, 0, 0, "", address)]):
+            with mock.patch(
+                "socket.getaddrinfo", lambda *_, **__: time.sleep(0.01) or [(socket.AF_INET, 0, 0, "", address)]
+            ):
                 while True:
                     try:
                         next(steps)
@@ -131,7 +137,9 @@ for file in files:
         asyncio.run(burst())
         until(lambda: not tasks._api.process.sessions)
         until(lambda: len(tasks._api.process.transport.router.endpoints[0]._idle) == KEPT_IDLE)
-        self.assertEqual((len(self.client._api.process.sessions), self.client._api.process.sessions._trimmer), (1, None))
+        self.assertEqual(
+            (len(self.client._api.process.sessions), self.client._api.process.sessions._trimmer), (1, None)
+        )
 
     def test_concurrent_updates_of_a_key_do_not_conflict(self) -> None:
         def increment(n: int | None) -> int:
@@ -178,11 +186,26 @@ for file in files:
         def run(name: str, options: dict[str, Any]) -> object:
             key = f"{self.name}-{next(keys)}"
             client.put(key, 1 if name == "add" else {"n": 1}, ttl=3600)
-            arguments = {"put": [key, 2], "patch": [key, {"m": 1}], "update": [key, str], "enqueue": [key, 1], "get_many": [[key]], "txn": []}
-            arguments |= {"request": ["GET", f"/v1/kv/{key}"], "query": [self.name], "query_page": [self.name], "watch": []}
+            arguments = {
+                "put": [key, 2],
+                "patch": [key, {"m": 1}],
+                "update": [key, str],
+                "enqueue": [key, 1],
+                "get_many": [[key]],
+                "txn": [],
+            }
+            arguments |= {
+                "request": ["GET", f"/v1/kv/{key}"],
+                "query": [self.name],
+                "query_page": [self.name],
+                "watch": [],
+            }
             arguments |= {"update_many": [[key], lambda values: [2]]}
             arguments |= {"update_once": [Once(f"{key}-requests/", "k"), [key], lambda values: ([2], 1)]}
-            required = {"create_index": {"prefix": key, "fields": fields}, "txn": {"then": [{"op": "delete", "key": key}]}}
+            required = {
+                "create_index": {"prefix": key, "fields": fields},
+                "txn": {"then": [{"op": "delete", "key": key}]},
+            }
             required |= {"watch": {"prefix" if "key" in options else "key": key}}
             if name == "work":
                 return work(key, **options)
@@ -210,7 +233,14 @@ for file in files:
 
     def test_request_takes_headers_in_bytes_and_does_not_ask_for_compression(self) -> None:
         self.client.put(self.name, 1)
-        self.assertRaisesRegex(TrivetError, "precondition", self.client.request, "DELETE", f"/v1/kv/{self.name}", headers={b"If-Match": b'"1"'})
+        self.assertRaisesRegex(
+            TrivetError,
+            "precondition",
+            self.client.request,
+            "DELETE",
+            f"/v1/kv/{self.name}",
+            headers={b"If-Match": b'"1"'},
+        )
         with mock.patch.object(self.client._api, "send", wraps=self.client._api.send) as send:
             self.client.request("GET", f"/v1/kv/{self.name}", headers={"Accept-Encoding": "gzip"})
         self.assertEqual(send.call_args.kwargs["headers"], {})
@@ -220,7 +250,10 @@ for file in files:
             async with AsyncClient(timeout=60) as tasks:
                 watches = [tasks.watch(key=self.name) for _ in range(20)]
                 await asyncio.gather(*map(anext, watches))
-                with mock.patch.object(TASKS, "poll", wraps=TASKS.poll) as poll, mock.patch("trivet._streams.monotonic", lambda: 1e9):
+                with (
+                    mock.patch.object(TASKS, "poll", wraps=TASKS.poll) as poll,
+                    mock.patch("trivet._streams.monotonic", lambda: 1e9),
+                ):
                     reads = [asyncio.ensure_future(anext(watch, None)) for watch in watches]
                     await asyncio.sleep(0)
                 self.assertEqual(sum(call.args[1] > 60 for call in poll.call_args_list), 19)

@@ -50,7 +50,9 @@ class UpdateManyTest(ServiceTest):
             values[0]["n"] += 1
             return [*values[:3], {"moved": values[0]["exact"]}]
 
-        keys = changed, same, binary, created = [f"{self.name}/{name}" for name in ("changed", "same", "\udcff", "created")]
+        keys = changed, same, binary, created = [
+            f"{self.name}/{name}" for name in ("changed", "same", "\udcff", "created")
+        ]
         self.client.put(changed, b'{"n": 1, "exact": 0.10000000000000000001}', ttl=7200)
         self.client.put(same, b"[1.50, 2]")
         self.client.put(binary, b"\xff")
@@ -93,7 +95,9 @@ class UpdateManyTest(ServiceTest):
             self.assertRaises(TypeError, self.client.update_many, [self.name], mock.Mock(return_value=result))
         with self.client.lock(self.name) as released:
             pass
-        self.assertRaisesRegex(TrivetError, "guard_failed", self.client.update_many, [self.name], lambda _: [1], guard=released)
+        self.assertRaisesRegex(
+            TrivetError, "guard_failed", self.client.update_many, [self.name], lambda _: [1], guard=released
+        )
         self.assertIsNone(self.client.get(self.name))
 
 
@@ -354,7 +358,10 @@ class ScheduleTest(ServiceTest):
                 raise failures.pop()
             return json(*arguments, **options)
 
-        with mock.patch.object(self.client._api, "json", mock.Mock(side_effect=unavailable_once)), self.assertLogs("trivet", "WARNING"):
+        with (
+            mock.patch.object(self.client._api, "json", mock.Mock(side_effect=unavailable_once)),
+            self.assertLogs("trivet", "WARNING"),
+        ):
             schedule = ThreadPoolExecutor().submit(self.client.every, self.name, DECADE)
             until(lambda: not failures and self.jobs())
         self.client.close()
@@ -372,7 +379,9 @@ def requests() -> Iterator[list[bytes]]:
 class HookTest(ServiceTest):
     def test_reports_each_call_once_without_its_key(self) -> None:
         calls: list[CallInfo] = []
-        with Client(["https://127.0.0.1:1", os.environ["TRIVET_ENDPOINTS"]], timeout=60, on_call=calls.append) as client:
+        with Client(
+            ["https://127.0.0.1:1", os.environ["TRIVET_ENDPOINTS"]], timeout=60, on_call=calls.append
+        ) as client:
             client.get(self.name)
             client.touch(self.name)
             client.add(self.name)
@@ -426,10 +435,14 @@ class HookTest(ServiceTest):
                 self.assertRaises(TrivetError, client.put, self.name, 1, if_revision=1)
         parents = {span.context.span_id for span in exporter.get_finished_spans() if span.name == "page"}
         spans = [span for span in exporter.get_finished_spans() if span.name != "page"]
-        self.assertEqual([(span.name, span.status.is_ok) for span in spans], [("get", True), ("get", True), ("put", False)])
+        self.assertEqual(
+            [(span.name, span.status.is_ok) for span in spans], [("get", True), ("get", True), ("put", False)]
+        )
         self.assertEqual({span.parent.span_id for span in spans}, parents)
         for span in spans:
-            self.assertIn(b"traceparent: 00-%032x-%016x-" % (span.context.trace_id, span.parent.span_id), b"".join(sent))
+            self.assertIn(
+                b"traceparent: 00-%032x-%016x-" % (span.context.trace_id, span.parent.span_id), b"".join(sent)
+            )
             self.assertNotIn(self.name, span.to_json())
 
 
@@ -461,10 +474,18 @@ class TestServerTest(ServiceTest):
     def test_ends_with_a_test_process_that_is_killed(self) -> None:
         script = "import os, trivet.testing; print(trivet.testing.start_server().endpoint, flush=True); os.killpg(0, 9)"
         environment = {**os.environ, "TMPDIR": self.directory}
-        killed = subprocess.run([sys.executable, "-B", "-c", script], env=environment, capture_output=True, start_new_session=True, timeout=120)
+        killed = subprocess.run(
+            [sys.executable, "-B", "-c", script],
+            env=environment,
+            capture_output=True,
+            start_new_session=True,
+            timeout=120,
+        )
         self.assertEqual(killed.returncode, -signal.SIGKILL)
         until(lambda: not os.listdir(self.directory))
-        self.assertRaises(ConnectionError, socket.create_connection, ("127.0.0.1", int(killed.stdout.rpartition(b":")[2])))
+        self.assertRaises(
+            ConnectionError, socket.create_connection, ("127.0.0.1", int(killed.stdout.rpartition(b":")[2]))
+        )
 
     def test_the_fixture_gives_each_test_an_empty_server_also_for_django(self) -> None:
         Path(self.directory, "conftest.py").write_text('pytest_plugins = ["trivet.testing"]')
@@ -480,5 +501,7 @@ def test(trivet_server, run):
     assert len(list(trivet_server.client.list(""))) == 2
 """)
         command, environment = [sys.executable, "-B", "-m", "pytest", "-q"], {**os.environ, "PYTHONPATH": os.getcwd()}
-        result = subprocess.run(command, cwd=self.directory, env=environment, capture_output=True, text=True, timeout=240)
+        result = subprocess.run(
+            command, cwd=self.directory, env=environment, capture_output=True, text=True, timeout=240
+        )
         self.assertIn("2 passed", result.stdout)

@@ -73,12 +73,20 @@ class Hooks:
         if failure is None or isinstance(failure, TrivetError):
             error = failure
         else:
-            error = TrivetError({"code": "aborted", "detail": "the call was canceled", "outcome": "unknown" if call.write else "not_applied"})
+            error = TrivetError(
+                {
+                    "code": "aborted",
+                    "detail": "the call was canceled",
+                    "outcome": "unknown" if call.write else "not_applied",
+                }
+            )
         if error and error.code == "continued":  # the wait for a lock goes on
             return
         op, duration = _operation(call), time.monotonic() - began
         missed = error and error.code == "key_not_found" and op in ("get", "touch")
         try:
-            self.on_call(CallInfo(op, time.time() - duration, duration, call.failed_attempts, None if missed else error))
+            self.on_call(
+                CallInfo(op, time.time() - duration, duration, call.failed_attempts, None if missed else error)
+            )
         except Exception:
             log.exception("the hook on_call has failed")

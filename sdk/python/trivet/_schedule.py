@@ -46,7 +46,9 @@ class Schedule:
             except TrivetError as error:
                 if self._stopped():
                     return
-                if error.code == "closed" or (not accepted and error.code in ("unauthenticated", "permission_denied", "bad_request", "bad_key")):
+                if error.code == "closed" or (
+                    not accepted and error.code in ("unauthenticated", "permission_denied", "bad_request", "bad_key")
+                ):
                     raise
                 log.warning("queue %s: scheduling failed; retrying: %s", self._queue, error)
                 due = monotonic() + RETRY_AFTER
@@ -62,7 +64,9 @@ class Schedule:
             await self._record(item, _last_start(item))
             item = await self._read()
         if "remaining_ms" not in item:
-            raise TrivetError({"code": "no_ttl", "detail": f"{self._key} has lost its expiry: another program may be writing it"})
+            raise TrivetError(
+                {"code": "no_ttl", "detail": f"{self._key} has lost its expiry: another program may be writing it"}
+            )
         read, now, last = monotonic(), FAR_MS - int(item["remaining_ms"]), _last_start(item)
         start = now - now % self._period_ms
         due = last < start or last > now + self._period_ms + MAX_SKEW_MS
@@ -72,7 +76,11 @@ class Schedule:
 
     async def _read(self) -> dict[str, Any]:
         body = {"then": [{"op": "get", "key": self._key}]}
-        return dict((await self._api.json("POST", "/v1/txn?values=json", None, body, repeatable=True, stop=self._stopped))["results"][0])
+        return dict(
+            (await self._api.json("POST", "/v1/txn?values=json", None, body, repeatable=True, stop=self._stopped))[
+                "results"
+            ][0]
+        )
 
     async def _record(self, item: dict[str, Any], start: int, *more: object) -> bool:
         unchanged = {"key": self._key, "target": "mod_revision", "op": "==", "number": item.get("mod_revision", 0)}

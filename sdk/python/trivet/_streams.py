@@ -16,7 +16,9 @@ from ._runtime import TICK, Runtime
 class Streams:
     def __init__(self, router: Router, runtime: Runtime[Any]) -> None:
         self._router, self._runtime, self._pid = router, runtime, os.getpid()
-        self._mutex = threading.RLock()  # keeps a reader from closing a socket during its interruption; reentrant for signal handlers
+        self._mutex = (
+            threading.RLock()
+        )  # keeps a reader from closing a socket during its interruption; reentrant for signal handlers
         self._waiting: dict[Attempt, Connection] = {}
         self._checker: Attempt | None = None
         self._checked = -math.inf

@@ -51,7 +51,18 @@ class Server:
         """The URL, for other clients and for `TRIVET_ENDPOINTS`."""
         self.client: Client = _IsolatedClient(self.endpoint)
         self._id, self._log = f"test-{secrets.token_hex(8)}", tempfile.TemporaryFile()  # noqa: SIM115
-        flags = ["--id", self._id, "--api", api, "--peer", peer, "--initial-cluster", f"{self._id}={peer}", "--log-level", "error"]
+        flags = [
+            "--id",
+            self._id,
+            "--api",
+            api,
+            "--peer",
+            peer,
+            "--initial-cluster",
+            f"{self._id}={peer}",
+            "--log-level",
+            "error",
+        ]
         self._supervisor = subprocess.Popen(
             [sys.executable, "-I", "-S", "-c", _SUPERVISOR, str(os.getpid()), binary, "serve", *flags],
             env={name: value for name, value in os.environ.items() if not name.startswith("TRIVET_")},

@@ -9,22 +9,35 @@ import { createClient } from 'redis';
 import { SessionStore } from '../src/express.js';
 import { Trivet } from '../src/index.js';
 
-const runs = 3, seconds = 3, connections = 32;
-const trivet = new Trivet(), redis = await createClient({ url: `redis://127.0.0.1:${process.env.REDIS_PORT}` }).connect();
+const runs = 3;
+const seconds = 3;
+const connections = 32;
+const trivet = new Trivet();
+const redis = await createClient({ url: `redis://127.0.0.1:${process.env.REDIS_PORT}` }).connect();
 
 /** Returns a function that measures a page. @type {(store: session.Store) => Promise<(path: string) => Promise<number>>} */
 async function site(store) {
   const server = express()
     .use(session({ store, secret: 'bench', resave: false, saveUninitialized: false, cookie: { maxAge: 86_400_000 } }))
-    .get('/login', (req, res) => res.json(req.session.user = 'ann'))
+    .get('/login', (req, res) => res.json((req.session.user = 'ann')))
     .get('/reads', (req, res) => res.sendStatus(req.session.user ? 200 : 401))
-    .get('/writes', (req, res) => res.json(req.session.seen = Math.random()))
-    .listen(0, '127.0.0.1').unref();
+    .get('/writes', (req, res) => res.json((req.session.seen = Math.random())))
+    .listen(0, '127.0.0.1')
+    .unref();
   await once(server, 'listening');
-  const url = `http://127.0.0.1:${server.address().port}`, login = await fetch(`${url}/login`), [cookie] = login.headers.get('set-cookie').split(';');
+  const url = `http://127.0.0.1:${server.address().port}`;
+  const login = await fetch(`${url}/login`);
+  const [cookie] = login.headers.get('set-cookie').split(';');
   await login.text();
   return async (path) => {
-    const { stdout } = await promisify(execFile)('wrk', ['-t1', `-c${connections}`, `-d${seconds}s`, '-H', `Cookie: ${cookie}`, url + path]);
+    const { stdout } = await promisify(execFile)('wrk', [
+      '-t1',
+      `-c${connections}`,
+      `-d${seconds}s`,
+      '-H',
+      `Cookie: ${cookie}`,
+      url + path,
+    ]);
     if (/Non-2xx|Socket errors/.test(stdout)) throw new Error(stdout);
     return Math.round(Number(/Requests\/sec: *(\S+)/.exec(stdout)[1]));
   };
@@ -34,8 +47,11 @@ const sites = { trivet: await site(new SessionStore(trivet)), redis: await site(
 for (const path of ['/reads', '/writes']) {
   for (const measure of Object.values(sites)) await measure(path); // warms up
   for (let run = 0; run < runs; run++) {
-    const ours = await sites.trivet(path), theirs = await sites.redis(path);
-    console.log(`a page that ${path.slice(1)} its session: ${ours} requests/s, ${theirs} with connect-redis, ratio ${(ours / theirs).toFixed(2)}`);
+    const ours = await sites.trivet(path);
+    const theirs = await sites.redis(path);
+    console.log(
+      `a page that ${path.slice(1)} its session: ${ours} requests/s, ${theirs} with connect-redis, ratio ${(ours / theirs).toFixed(2)}`,
+    );
   }
 }
 process.exit(); // requests that wrk has left may still be running

@@ -10,25 +10,37 @@ const session = require('express-session');
 const { Trivet } = require('trivet-client');
 const { RateLimitStore, SessionStore } = require('trivet-client/express');
 
-const trivet = new Trivet(), app = express(), secret = process.env.SESSION_SECRET ?? 'insecure: only for trying the example';
+const trivet = new Trivet();
+const app = express();
+const secret = process.env.SESSION_SECRET ?? 'insecure: only for trying the example';
 
 // need: sessions
 const store = new SessionStore(trivet, { owner: (data) => data.user });
 app.use(session({ store, secret, resave: false, saveUninitialized: false, cookie: { maxAge: 86_400_000 } }));
-app.post('/login/:user', (req, res, next) => req.session.regenerate((error) => (error ? next(error) : res.json(req.session.user = req.params.user))));
+app.post('/login/:user', (req, res, next) =>
+  req.session.regenerate((error) => (error ? next(error) : res.json((req.session.user = req.params.user)))),
+);
 app.get('/me', (req, res) => (req.session.user ? res.type('text').send(req.session.user) : res.sendStatus(401)));
-app.post('/logout-all', async (req, res) => (req.session.user ? res.json(await store.destroyAllOf(req.session.user)) : res.sendStatus(401)));
+app.post('/logout-all', async (req, res) =>
+  req.session.user ? res.json(await store.destroyAllOf(req.session.user)) : res.sendStatus(401),
+);
 
 // need: cache
 app.get('/price/:id', async ({ params: { id } }, res) => {
-  const cached = await trivet.get(`cache/${id}`), price = cached?.value ?? Math.random();
+  const cached = await trivet.get(`cache/${id}`);
+  const price = cached?.value ?? Math.random();
   // A full cache refuses the put, which must not fail the request.
   if (!cached) await trivet.put(`cache/${id}`, price, { ttl: 60_000 }).catch(console.error);
   res.json(price);
 });
 
 // need: rate
-const limiter = rateLimit({ store: new RateLimitStore(trivet), windowMs: 600_000, limit: 50, keyGenerator: (req) => req.params.key });
+const limiter = rateLimit({
+  store: new RateLimitStore(trivet),
+  windowMs: 600_000,
+  limit: 50,
+  keyGenerator: (req) => req.params.key,
+});
 app.get('/limited/:key', limiter, (req, res) => res.sendStatus(200));
 
 // need: periodic
@@ -37,34 +49,60 @@ trivet.work('tick', (job) => job.done([{ op: 'add', key: `ticks/${job.value}`, d
 
 // need: jobs
 app.post('/orders/:customer/:id', async ({ params: { customer, id } }, res) => {
-  await trivet.txn({ then: [
-    { op: 'put', key: `orders/${id}`, json: { id, customer, created: new Date(), mails: 0 } },
-    { op: 'enqueue', queue: 'mail', json: id }] });
+  await trivet.txn({
+    then: [
+      { op: 'put', key: `orders/${id}`, json: { id, customer, created: new Date(), mails: 0 } },
+      { op: 'enqueue', queue: 'mail', json: id },
+    ],
+  });
   res.sendStatus(200);
 });
-trivet.work('mail', (job) => job.done([{ op: 'patch', key: `orders/${job.value}`, add: [{ field: '/mails', delta: 1 }] }]), { concurrency: 4 });
+trivet.work(
+  'mail',
+  (job) => job.done([{ op: 'patch', key: `orders/${job.value}`, add: [{ field: '/mails', delta: 1 }] }]),
+  { concurrency: 4 },
+);
 
 // need: transfer
 app.post('/transfer/:from/:to', async ({ params: { from, to } }, res) => {
   await trivet.updateMany([`accounts/${from}`, `accounts/${to}`], ([a, b]) => {
-    return [{ ...a, balance: a.balance - 1 }, { ...b, balance: b.balance + 1 }];
+    return [
+      { ...a, balance: a.balance - 1 },
+      { ...b, balance: b.balance + 1 },
+    ];
   });
   res.sendStatus(200);
 });
 
 // need: pages
-const indexed = trivet.createIndex('orders', { prefix: 'orders/', fields: [{ field: '/customer', type: 'text' }, { field: '/created', type: 'time' }] });
+const indexed = trivet.createIndex('orders', {
+  prefix: 'orders/',
+  fields: [
+    { field: '/customer', type: 'text' },
+    { field: '/created', type: 'time' },
+  ],
+});
 app.get('/orders/:customer', async ({ params, query }, res) => {
-  const { items, next } = await trivet.queryPage('orders', { equal: [params.customer], reverse: true, limit: 20, after: query.after || null });
+  const { items, next } = await trivet.queryPage('orders', {
+    equal: [params.customer],
+    reverse: true,
+    limit: 20,
+    after: query.after || null,
+  });
   res.json({ items: items.map((item) => item.value), next });
 });
 
 // need: migration
 app.post('/migrate', async (req, res) => {
-  const batch = [], flush = () => trivet.txn({ then: batch.splice(0) });
+  const batch = [];
+  const flush = () => trivet.txn({ then: batch.splice(0) });
   for await (const { key } of trivet.list('orders/')) {
-    const lacksCurrency = [{ key, target: 'version', op: '>', number: 0 }, { key, target: 'field', field: '/currency', op: 'is_null' }];
-    if (batch.push({ op: 'txn', if: lacksCurrency, then: [{ op: 'patch', key, json: { currency: 'EUR' } }] }) === 100) await flush();
+    const lacksCurrency = [
+      { key, target: 'version', op: '>', number: 0 },
+      { key, target: 'field', field: '/currency', op: 'is_null' },
+    ];
+    if (batch.push({ op: 'txn', if: lacksCurrency, then: [{ op: 'patch', key, json: { currency: 'EUR' } }] }) === 100)
+      await flush();
   }
   await flush();
   res.sendStatus(200);
@@ -77,7 +115,7 @@ app.get('/ready', (req, res) => res.sendStatus(200));
 // The tests log out while this request runs.
 app.post('/slow', async (req, res) => {
   await trivet.put('orders/slow-started', 1);
-  while (!await trivet.get('orders/slow-finish')) await sleep(100);
+  while (!(await trivet.get('orders/slow-finish'))) await sleep(100);
   req.session.draft = Date.now();
   res.sendStatus(200);
 });

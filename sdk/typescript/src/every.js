@@ -13,10 +13,23 @@ const maxSkew = 60_000;
 const retryTime = 1000;
 
 /** @type {(trivet: Trivet, api: Api, queue: string, period: number, options: EveryOptions) => Promise<void>} */
-export async function every(trivet, api, queue, period, { signal, onError = (/** @type {unknown} */ error) => console.error(`trivet: schedule ${queue}: ${describe(error)}`) }) {
-  if (!(Number.isSafeInteger(period) && period >= 1000)) throw new RangeError('the period must be a whole number of milliseconds, and at least 1000');
-  if (!segment(queue) || queue.includes('/')) throw new TypeError('the name of a queue must not be empty or have a slash');
-  const stop = new AbortController(), abort = () => stop.abort(), canceled = derived(signal);
+export async function every(
+  trivet,
+  api,
+  queue,
+  period,
+  {
+    signal,
+    onError = (/** @type {unknown} */ error) => console.error(`trivet: schedule ${queue}: ${describe(error)}`),
+  },
+) {
+  if (!(Number.isSafeInteger(period) && period >= 1000))
+    throw new RangeError('the period must be a whole number of milliseconds, and at least 1000');
+  if (!segment(queue) || queue.includes('/'))
+    throw new TypeError('the name of a queue must not be empty or have a slash');
+  const stop = new AbortController();
+  const abort = () => stop.abort();
+  const canceled = derived(signal);
   api.closers.add(abort);
   canceled?.addEventListener('abort', abort);
   try {
@@ -28,7 +41,11 @@ export async function every(trivet, api, queue, period, { signal, onError = (/**
         accepted = true;
       } catch (error) {
         if (signal?.aborted) return;
-        if (hasCode(error, 'closed') || (!accepted && hasCode(error, 'unauthenticated', 'permission_denied', 'bad_request', 'bad_key'))) throw error;
+        if (
+          hasCode(error, 'closed') ||
+          (!accepted && hasCode(error, 'unauthenticated', 'permission_denied', 'bad_request', 'bad_key'))
+        )
+          throw error;
         onError(error);
       }
       await pause(Math.min(sleep, longestSleep), stop.signal);
@@ -50,16 +67,29 @@ async function enqueueIfDue(trivet, queue, period, signal) {
   const record = async (item, start, ...more) => {
     /** @type {Compare} */
     const unchanged = { key, target: 'mod_revision', op: '==', number: item?.modRevision ?? 0 };
-    return (await trivet.txn({ if: [unchanged], then: [{ op: 'put', key, json: start, expires_at: new Date(far) }, ...more] }, { signal })).succeeded;
+    return (
+      await trivet.txn(
+        { if: [unchanged], then: [{ op: 'put', key, json: start, expires_at: new Date(far) }, ...more] },
+        { signal },
+      )
+    ).succeeded;
   };
   let item = await trivet.get(key, { signal });
   if (item?.remaining === undefined) {
     await record(item, lastStart(item));
     item = await trivet.get(key, { signal });
   }
-  if (item?.remaining === undefined) throw new Error(`the key ${key} has lost its expiry: another program may be writing it`);
-  const time = far - item.remaining, start = time - time % period, last = lastStart(item), end = now() + start + period - time;
-  if ((last < start || last > time + period + maxSkew) && !await record(item, start, { op: 'enqueue', queue, json: start })) return 0;
+  if (item?.remaining === undefined)
+    throw new Error(`the key ${key} has lost its expiry: another program may be writing it`);
+  const time = far - item.remaining;
+  const start = time - (time % period);
+  const last = lastStart(item);
+  const end = now() + start + period - time;
+  if (
+    (last < start || last > time + period + maxSkew) &&
+    !(await record(item, start, { op: 'enqueue', queue, json: start }))
+  )
+    return 0;
   return end - now();
 }
 

@@ -8,10 +8,12 @@ const validTraceparent = /^(?!ff)[\da-f]{2}-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f
 
 /** Names a call as the Go client does, without its key. @type {(call: Call) => string} */
 function operation({ method, path }) {
-  const [route = '', query] = path.split('?'), [, version, resource, name, part, job] = route.split('/');
+  const [route = '', query] = path.split('?');
+  const [, version, resource, name, part, job] = route.split('/');
   if (resource === 'kv' && name === undefined && method === 'GET') return 'list';
   if (resource === 'kv' && name === undefined && method === 'DELETE') return 'delete_range';
-  if (resource === 'kv') return method !== 'POST' ? method.toLowerCase() : new URLSearchParams(query).has('add') ? 'add' : 'touch';
+  if (resource === 'kv')
+    return method !== 'POST' ? method.toLowerCase() : new URLSearchParams(query).has('add') ? 'add' : 'touch';
   if (resource === 'txn') return resource;
   if (resource === 'queues' && method === 'POST' && part === 'receive') return part;
   if (resource === 'queues' && method === 'POST' && part === 'jobs') return job === undefined ? 'enqueue' : 'job';
@@ -39,9 +41,20 @@ export function trace(call, traceparent) {
 
 /** Reports a call that has just begun, once it has settled. @type {(call: Call, result: Promise<unknown>, onCall: (info: CallInfo) => void) => void} */
 export function observe(call, result, onCall) {
-  const start = new Date(), began = now();
-  const report = (/** @type {CallInfo['error']} */ error) => void guarded('onCall', () => onCall({
-    op: operation(call), start, duration: now() - began, failedAttempts: call.failedAttempts ?? 0, error,
-  }));
-  result.then(() => report(undefined), (error) => report(hasCode(error, 'key_not_found') && /^(get|touch)$/.test(operation(call)) ? undefined : error));
+  const start = new Date();
+  const began = now();
+  const report = (/** @type {CallInfo['error']} */ error) =>
+    void guarded('onCall', () =>
+      onCall({
+        op: operation(call),
+        start,
+        duration: now() - began,
+        failedAttempts: call.failedAttempts ?? 0,
+        error,
+      }),
+    );
+  result.then(
+    () => report(undefined),
+    (error) => report(hasCode(error, 'key_not_found') && /^(get|touch)$/.test(operation(call)) ? undefined : error),
+  );
 }

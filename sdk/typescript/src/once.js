@@ -11,7 +11,8 @@ export class OnceRecord {
 
   /** @param {Once} once */
   constructor({ prefix, key, request, ttl, ...others }) {
-    const [unknown] = Object.keys(others), content = bytesOf(request) ?? request ?? '';
+    const [unknown] = Object.keys(others);
+    const content = bytesOf(request) ?? request ?? '';
     if (unknown !== undefined) throw new TypeError(`unknown field ${unknown} in the first argument of updateOnce`);
     if (typeof prefix !== 'string' || !prefix) throw new TypeError('updateOnce needs a prefix for its records');
     if (typeof (key ?? '') !== 'string') throw new TypeError(`the idempotency key must be a string, not ${typeof key}`);

@@ -37,7 +37,10 @@ export class RateLimitStore {
   async increment(name) {
     const key = storeKey(this.prefix, name);
     // A counter without a TTL, as after a reset by a put, starts a window like a missing one.
-    const { succeeded: first, results: [sum] } = await this.#trivet.txn({
+    const {
+      succeeded: first,
+      results: [sum],
+    } = await this.#trivet.txn({
       if: [{ key, target: 'lease', op: '==', number: 0 }],
       then: [{ op: 'put', key, json: 1, ttl: this.#window }],
       else: [{ op: 'add', key, delta: 1, ttl: this.#window }],
@@ -47,7 +50,9 @@ export class RateLimitStore {
 
   /** Does nothing once the window has ended. @type {(name: string) => Promise<void>} */
   async decrement(name) {
-    await this.#trivet.add(storeKey(this.prefix, name), -1, { min: 0 }).catch((error) => { if (!hasCode(error, 'out_of_bounds')) throw error; });
+    await this.#trivet.add(storeKey(this.prefix, name), -1, { min: 0 }).catch((error) => {
+      if (!hasCode(error, 'out_of_bounds')) throw error;
+    });
   }
 
   /** @type {(name: string) => Promise<void>} */

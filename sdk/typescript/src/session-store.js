@@ -43,7 +43,8 @@ export class SessionStore extends EventEmitter {
     warnOfUnknown('SessionStore', options, 'prefix', 'ttl', 'owner');
     const { prefix = 'sessions/', ttl = 86_400_000, owner } = withoutNulls(options);
     checkStore(trivet, prefix);
-    if (!(typeof ttl === 'number' && ttl >= 1000)) throw new RangeError('the TTL must be a number of milliseconds, and at least 1000');
+    if (!(typeof ttl === 'number' && ttl >= 1000))
+      throw new RangeError('the TTL must be a number of milliseconds, and at least 1000');
     if (owner !== undefined && typeof owner !== 'function') throw new TypeError('owner must be a function');
     this.#trivet = trivet;
     this.#prefix = prefix;
@@ -68,7 +69,10 @@ export class SessionStore extends EventEmitter {
 
   /** @type {(id: string, callback?: Callback) => void} */
   destroy(id, callback) {
-    respond(this.#trivet.delete(storeKey(this.#prefix, id)).then(() => {}), callback);
+    respond(
+      this.#trivet.delete(storeKey(this.#prefix, id)).then(() => {}),
+      callback,
+    );
   }
 
   /**
@@ -77,7 +81,8 @@ export class SessionStore extends EventEmitter {
    * @returns {Promise<void>}
    */
   async destroyAllOf(owner) {
-    const equal = ownerOf(owner), index = this.#prefix.replace(/\/$/, '').replace(/^\.|[^\w.-]/g, '-');
+    const equal = ownerOf(owner);
+    const index = this.#prefix.replace(/\/$/, '').replace(/^\.|[^\w.-]/g, '-');
     if (!this.#owner) throw new TypeError('destroyAllOf needs a store with the option owner');
     if (equal === undefined) throw new TypeError(`the owner is ${owner}`);
     await this.#trivet.createIndex(index, { prefix: this.#prefix, fields: [{ field: '/owner', type: 'text' }] });
@@ -91,7 +96,8 @@ export class SessionStore extends EventEmitter {
 
   /** @type {<D>(request: object, data: object) => D} */
   createSession(request, data) {
-    const session = this.#base.createSession.call(this, request, data), stored = this.#stored.get(data);
+    const session = this.#base.createSession.call(this, request, data);
+    const stored = this.#stored.get(data);
     if (stored) this.#stored.set(Object(session), stored);
     return /** @type {never} */ (session);
   }
@@ -108,7 +114,8 @@ export class SessionStore extends EventEmitter {
 
   /** Requests that arrive together share one call, which costs more than the rest of a simple page. @param {string} key */
   async #fetch(key) {
-    const { keys, items } = this.#batch ??= this.#newBatch(), position = keys.push(key) - 1;
+    const { keys, items } = (this.#batch ??= this.#newBatch());
+    const position = keys.push(key) - 1;
     return (await items)[position];
   }
 
@@ -127,7 +134,8 @@ export class SessionStore extends EventEmitter {
     const item = await this.#fetch(storeKey(this.#prefix, id));
     if (!item) return undefined;
     // An application that had a store of its own may have written the session as the document.
-    const stored = Object(item.value), data = typeof stored.data === 'string' && !stored.cookie ? JSON.parse(stored.data) : stored;
+    const stored = Object(item.value);
+    const data = typeof stored.data === 'string' && !stored.cookie ? JSON.parse(stored.data) : stored;
     if (!data.cookie) return undefined;
     this.#stored.set(data, { id, end: Date.now() + (item.remaining ?? Infinity) });
     return data;
@@ -135,7 +143,8 @@ export class SessionStore extends EventEmitter {
 
   /** @type {(id: string, data: Data) => Promise<void>} */
   async #write(id, data) {
-    const key = storeKey(this.#prefix, id), ttl = this.#lifetime(data);
+    const key = storeKey(this.#prefix, id);
+    const ttl = this.#lifetime(data);
     // The session is text, because a document refuses or changes some of what JSON.stringify accepts.
     const json = { owner: ownerOf(this.#owner?.(/** @type {S} */ (data))), data: JSON.stringify(data) };
     /** @type {Compare[]} */
@@ -148,8 +157,10 @@ export class SessionStore extends EventEmitter {
 
   /** @type {(id: string, data: Data) => Promise<void>} */
   async #extend(id, data) {
-    const key = storeKey(this.#prefix, id), ttl = this.#lifetime(data), stored = this.#stored.get(data);
-    if (ttl <= 0) return void await this.#trivet.delete(key);
+    const key = storeKey(this.#prefix, id);
+    const ttl = this.#lifetime(data);
+    const stored = this.#stored.get(data);
+    if (ttl <= 0) return void (await this.#trivet.delete(key));
     const gain = stored?.id === id ? Date.now() + ttl - stored.end : Infinity;
     if (Math.abs(gain) <= ttl * slack) return;
     await Promise.resolve(); // express-session sends the headers right after this call
@@ -158,7 +169,8 @@ export class SessionStore extends EventEmitter {
 
   /** A loaded session's `expires` is that of its last save, so it can be past although the cookie was renewed. @param {Data} data */
   #lifetime({ cookie }) {
-    const left = cookie?.originalMaxAge ?? (cookie?.expires ? Number(new Date(cookie.expires)) - Date.now() : undefined);
+    const left =
+      cookie?.originalMaxAge ?? (cookie?.expires ? Number(new Date(cookie.expires)) - Date.now() : undefined);
     return Math.min(typeof left === 'number' && !Number.isNaN(left) ? left : this.#ttl, longestTtl);
   }
 }
@@ -166,13 +178,17 @@ export class SessionStore extends EventEmitter {
 /** Reports whether a response leaves the browser's cookie to expire as before, as it does without the option `rolling`. @type {(id: string, data: Data) => boolean} */
 function keepsOldCookie(id, data) {
   const response = /** @type {{req?: {res?: ServerResponse}}} */ (data).req?.res;
-  return Boolean(data.cookie?.expires && response?.headersSent) && !String(response?.getHeader('set-cookie')).includes(encodeURIComponent(id));
+  return (
+    Boolean(data.cookie?.expires && response?.headersSent) &&
+    !String(response?.getHeader('set-cookie')).includes(encodeURIComponent(id))
+  );
 }
 
 /** Returns a hash, which fits the index whatever the ID is. The number 7 and the string "7" are the same owner. @param {unknown} id */
 function ownerOf(id) {
   if (id === undefined || id === null) return undefined;
-  if (/^\[object \w+\]$/.test(String(id)) && typeof id === 'object') throw new TypeError("the owner of a session must be a user's ID, not an object or a promise");
+  if (/^\[object \w+\]$/.test(String(id)) && typeof id === 'object')
+    throw new TypeError("the owner of a session must be a user's ID, not an object or a promise");
   return digest(String(id));
 }
 
@@ -181,6 +197,13 @@ function ownerOf(id) {
  * `req.session.destroy()` may have no callback.
  * @type {(result: Promise<unknown>, callback?: Callback) => void}
  */
-function respond(result, callback = (/** @type {unknown} */ error) => error && process.emitWarning(`a session was not written: ${describe(error)}`, 'TrivetWarning')) {
-  result.then((value) => process.nextTick(callback, null, value), (error) => process.nextTick(callback, error));
+function respond(
+  result,
+  callback = (/** @type {unknown} */ error) =>
+    error && process.emitWarning(`a session was not written: ${describe(error)}`, 'TrivetWarning'),
+) {
+  result.then(
+    (value) => process.nextTick(callback, null, value),
+    (error) => process.nextTick(callback, error),
+  );
 }

@@ -14,6 +14,8 @@ export function storeKey(prefix, name) {
 
 /** Checks the arguments that the stores share. @type {(trivet: unknown, prefix: unknown) => void} */
 export function checkStore(trivet, prefix) {
-  if (typeof Object(trivet).txn !== 'function') throw new TypeError('the first argument of a store must be a Trivet client');
-  if (typeof prefix !== 'string' || prefix === '') throw new TypeError('the prefix of a store must be a string that is not empty');
+  if (typeof Object(trivet).txn !== 'function')
+    throw new TypeError('the first argument of a store must be a Trivet client');
+  if (typeof prefix !== 'string' || prefix === '')
+    throw new TypeError('the prefix of a store must be a string that is not empty');
 }

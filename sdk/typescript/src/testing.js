@@ -49,15 +49,41 @@ export async function startServer() {
 
 /** @returns {Promise<TestServer>} */
 async function start() {
-  const [api, peer] = await freeAddresses(), id = `test-${randomBytes(8).toString('hex')}`, endpoint = `http://${api}`;
+  const [api, peer] = await freeAddresses();
+  const id = `test-${randomBytes(8).toString('hex')}`;
+  const endpoint = `http://${api}`;
   // NODE_OPTIONS may load a debugger or a test runner's hooks.
-  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(TRIVET_|NODE_OPTIONS$)/.test(name)));
-  const flags = ['--id', id, '--api', `${api}`, '--peer', `${peer}`, '--initial-cluster', `${id}=${peer}`, '--log-level', 'error'];
-  const child = spawn(process.execPath, ['-e', supervisor, 'serve', ...flags], { env, detached: true, stdio: ['pipe', 'ignore', 'pipe'] });
-  const handles = [child, /** @type {Socket} */ (child.stdin), /** @type {Socket} */ (child.stderr)], exit = new AbortController();
+  const env = Object.fromEntries(
+    Object.entries(process.env).filter(([name]) => !/^(TRIVET_|NODE_OPTIONS$)/.test(name)),
+  );
+  const flags = [
+    '--id',
+    id,
+    '--api',
+    `${api}`,
+    '--peer',
+    `${peer}`,
+    '--initial-cluster',
+    `${id}=${peer}`,
+    '--log-level',
+    'error',
+  ];
+  const child = spawn(process.execPath, ['-e', supervisor, 'serve', ...flags], {
+    env,
+    detached: true,
+    stdio: ['pipe', 'ignore', 'pipe'],
+  });
+  const handles = [child, /** @type {Socket} */ (child.stdin), /** @type {Socket} */ (child.stderr)];
+  const exit = new AbortController();
   let log = '';
-  child.stderr.setEncoding('utf8').on('data', (text) => { log = (log + text).slice(-4000); });
-  const exited = once(child, 'close').catch((error) => { log += error; }).finally(() => exit.abort());
+  child.stderr.setEncoding('utf8').on('data', (text) => {
+    log = (log + text).slice(-4000);
+  });
+  const exited = once(child, 'close')
+    .catch((error) => {
+      log += error;
+    })
+    .finally(() => exit.abort());
   const trivet = new Trivet(/** @type {Options} */ ({ endpoints: endpoint, [environment]: {} }));
   const stop = async () => {
     await trivet.close();
@@ -67,7 +93,9 @@ async function start() {
   };
   try {
     const options = { timeout: startTime, signal: exit.signal };
-    const status = await trivet.request('GET', '/v1/status', options).catch((error) => { if (hasCode(error, 'aborted', 'unavailable')) throw error; });
+    const status = await trivet.request('GET', '/v1/status', options).catch((error) => {
+      if (hasCode(error, 'aborted', 'unavailable')) throw error;
+    });
     if (Object(status).node !== id) throw new Error(`${api} is in use by another server`);
     await trivet.get('ready', options);
   } catch (error) {

@@ -43,10 +43,18 @@ export class Turns {
   /** @type {(key: string, deadline: number, signal?: AbortSignal) => Promise<() => void>} */
   async #enter(key, deadline, signal) {
     const line = this.#lines.get(key) ?? { gate: new Gate(1), users: 0 };
-    const forget = () => { if (--line.users === 0) this.#lines.delete(key); };
+    const forget = () => {
+      if (--line.users === 0) this.#lines.delete(key);
+    };
     this.#lines.set(key, line);
     line.users++;
-    await line.gate.enter(deadline - now(), signal)?.catch((error) => { forget(); throw error; });
-    return () => { line.gate.leave(); forget(); };
+    await line.gate.enter(deadline - now(), signal)?.catch((error) => {
+      forget();
+      throw error;
+    });
+    return () => {
+      line.gate.leave();
+      forget();
+    };
   }
 }

@@ -10,7 +10,8 @@ import { Worker } from '../src/worker.js';
 const trivet = new Trivet({ timeout: 60_000 });
 after(() => trivet.close());
 
-const read = ['timeout', 'signal'], write = [...read, 'guard'];
+const read = ['timeout', 'signal'];
+const write = [...read, 'guard'];
 const query = [...read, 'equal', 'in', 'start', 'startAfter', 'end', 'endAt', 'prefix', 'reverse', 'limit', 'after'];
 /** @type {[string[], (client: Trivet, options: object) => Promise<unknown>][]} */
 const calls = [
@@ -42,7 +43,8 @@ const calls = [
 
 test('a null option sends the same request as a missing one', async (t) => {
   t.mock.method(performance, 'now', () => 0);
-  const sent = [], end = new Error('recorded');
+  const sent = [];
+  const end = new Error('recorded');
   t.mock.method(Transport.prototype, 'send', async ({ method, path, headers, body, deadline, wait, signal }) => {
     if (String(body).includes('continues')) throw end; // a failed lock call withdraws
     if (path.startsWith('/v1/sessions')) return { body: '{"session":1}' };
@@ -66,15 +68,38 @@ test('a null option sends the same request as a missing one', async (t) => {
 });
 
 test('null settings of a client and a worker have their defaults', async (t) => {
-  const tokens = t.mock.method(Config.prototype, 'token').mock, runs = t.mock.method(Worker.prototype, 'run', async () => {}).mock;
-  for (const name of ['endpoints', 'certs', 'ca', 'token', 'tokenFile', 'clientCert', 'clientKey', 'timeout', 'onCall', 'traceparent']) {
+  const tokens = t.mock.method(Config.prototype, 'token').mock;
+  const runs = t.mock.method(Worker.prototype, 'run', async () => {}).mock;
+  for (const name of [
+    'endpoints',
+    'certs',
+    'ca',
+    'token',
+    'tokenFile',
+    'clientCert',
+    'clientKey',
+    'timeout',
+    'onCall',
+    'traceparent',
+  ]) {
     const client = new Trivet({ [name]: null });
     assert.equal(await client.get(randomUUID(), { timeout: 60_000 }), undefined, name);
     assert.equal(tokens.calls.at(-1).this.timeout, 10_000);
     await client.close();
   }
-  const names = ['signal', 'concurrency', 'visibility', 'jobTimeout', 'grace', 'backoff', 'maxBackoff', 'ordered', 'onError'];
-  for (const options of [{}, Object.fromEntries(names.map((name) => [name, null]))]) await trivet.work('q', () => {}, options);
+  const names = [
+    'signal',
+    'concurrency',
+    'visibility',
+    'jobTimeout',
+    'grace',
+    'backoff',
+    'maxBackoff',
+    'ordered',
+    'onError',
+  ];
+  for (const options of [{}, Object.fromEntries(names.map((name) => [name, null]))])
+    await trivet.work('q', () => {}, options);
   const [expected, actual] = runs.calls.map((call) => Object.entries(call.this.options).map(String));
   assert.deepEqual(actual, expected);
   await trivet.work('q', () => {}, { maxAttempts: null });
@@ -82,7 +107,8 @@ test('null settings of a client and a worker have their defaults', async (t) => 
 });
 
 test('a null bound, condition, delta or prefix is refused', async () => {
-  const key = randomUUID(), refused = { code: 'bad_request' };
+  const key = randomUUID();
+  const refused = { code: 'bad_request' };
   await trivet.put(key, 1);
   for (const name of ['min', 'max']) await assert.rejects(trivet.add(key, 1, { [name]: null }), refused);
   await assert.rejects(trivet.add(key, null), refused);

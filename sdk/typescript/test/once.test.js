@@ -5,7 +5,10 @@ import { after, describe, test } from 'node:test';
 import { Api } from '../src/api.js';
 import { Trivet, TrivetError } from '../src/index.js';
 
-const timeout = 60_000, minute = 60_000, trivet = new Trivet({ timeout }), other = new Trivet({ timeout });
+const timeout = 60_000;
+const minute = 60_000;
+const trivet = new Trivet({ timeout });
+const other = new Trivet({ timeout });
 after(() => Promise.all([trivet.close(), other.close()]));
 
 const sha256 = (text) => createHash('sha256').update(text).digest('hex');
@@ -14,13 +17,15 @@ const never = () => assert.fail('the function was called');
 
 /** Returns a new request, the key of its record, and a key for it to change. */
 function newRequest() {
-  const key = randomUUID(), once = { prefix: `${key}/requests/`, key: 'a', request: 'POST /café' };
+  const key = randomUUID();
+  const once = { prefix: `${key}/requests/`, key: 'a', request: 'POST /café' };
   return { once, record: `${once.prefix}a`, key };
 }
 
 /** Creates a pool with one instance, and returns its Trivet-Owner header and a function that ends its ownership. */
 async function ownership() {
-  const pool = randomUUID(), path = `/v1/pools/${pool}`;
+  const pool = randomUUID();
+  const path = `/v1/pools/${pool}`;
   await trivet.request('PUT', path, { body: { partitions: 1, ttl: '10m' } });
   const { partitions } = await trivet.request('PUT', `${path}/instances/a`, { body: { address: '127.0.0.1:1' } });
   return { guard: `${pool}/0=${partitions[0].token}`, leave: () => trivet.request('DELETE', `${path}/instances/a`) };
@@ -39,24 +44,32 @@ describe('updateOnce', { timeout: 120_000 }, () => {
 
   test('applies one of two duplicates that have both read the keys', async () => {
     const { once, key } = newRequest();
-    let runs = 0, proceed;
-    const both = new Promise((resolve) => { proceed = resolve; });
+    let runs = 0;
+    let proceed;
+    const both = new Promise((resolve) => {
+      proceed = resolve;
+    });
     // Each writes a key of its own, so that only the record can make them conflict.
     const keys = [`${key}/1`, `${key}/2`];
-    const attempt = (client, i) => client.updateOnce(once, [keys[i]], async () => {
-      if (++runs === 2) proceed();
-      await both;
-      return { values: [1], result: i };
-    });
+    const attempt = (client, i) =>
+      client.updateOnce(once, [keys[i]], async () => {
+        if (++runs === 2) proceed();
+        await both;
+        return { values: [1], result: i };
+      });
     const results = await Promise.all([trivet, other].map(attempt));
     assert.deepEqual([runs, results[0]], [2, results[1]]);
     assert.deepEqual((await trivet.getMany(keys)).map(Boolean), [results[0] === 0, results[0] === 1]);
   });
 
   test('refuses another request with the same key, and a value that is no record', async () => {
-    const { once, record, key } = newRequest(), hash = sha256(once.request);
-    const reused = (error) => error instanceof TrivetError && error.code === 'idempotency_key_reused'
-      && error.outcome === 'not_applied' && error.problem.status === 422;
+    const { once, record, key } = newRequest();
+    const hash = sha256(once.request);
+    const reused = (error) =>
+      error instanceof TrivetError &&
+      error.code === 'idempotency_key_reused' &&
+      error.outcome === 'not_applied' &&
+      error.problem.status === 422;
     await trivet.updateOnce(once, [key], deposit);
     await assert.rejects(other.updateOnce({ ...once, request: 'another' }, [key], never), reused);
     for (const value of [null, 1, 'text', [], { request: hash }, { result: 1 }, Buffer.of(255), Buffer.of()]) {
@@ -66,11 +79,17 @@ describe('updateOnce', { timeout: 120_000 }, () => {
   });
 
   test('gives the record its own TTL', async () => {
-    for (const [ttl, minutes] of [[undefined, 10], [60 * minute, 60]]) {
+    for (const [ttl, minutes] of [
+      [undefined, 10],
+      [60 * minute, 60],
+    ]) {
       const { once, record, key } = newRequest();
       await trivet.updateOnce({ ...once, ttl }, [key], deposit, { ttl: 120 * minute });
       const items = await trivet.getMany([record, key]);
-      assert.deepEqual(items.map(({ remaining }) => Math.round(remaining / (10 * minute)) * 10), [minutes, 120]);
+      assert.deepEqual(
+        items.map(({ remaining }) => Math.round(remaining / (10 * minute)) * 10),
+        [minutes, 120],
+      );
     }
   });
 
@@ -83,8 +102,14 @@ describe('updateOnce', { timeout: 120_000 }, () => {
   });
 
   test('records a refusal that is returned, but not one that is thrown', async () => {
-    const { once, record, key } = newRequest(), refusal = new Error('no funds');
-    await assert.rejects(trivet.updateOnce(once, [key], () => { throw refusal; }), refusal);
+    const { once, record, key } = newRequest();
+    const refusal = new Error('no funds');
+    await assert.rejects(
+      trivet.updateOnce(once, [key], () => {
+        throw refusal;
+      }),
+      refusal,
+    );
     assert.equal(await trivet.get(record), undefined);
     assert.equal(await trivet.updateOnce(once, [key], (values) => ({ values, result: 'no funds' })), 'no funds');
     assert.equal(await trivet.get(key), undefined);
@@ -93,7 +118,14 @@ describe('updateOnce', { timeout: 120_000 }, () => {
 
   test('returns the same decoded result at first and in a replay', async () => {
     const big = 12345678901234567890n;
-    for (const [result, decoded] of [[undefined, null], [0, 0], [[new Date(0), big], [new Date(0).toJSON(), big]]]) {
+    for (const [result, decoded] of [
+      [undefined, null],
+      [0, 0],
+      [
+        [new Date(0), big],
+        [new Date(0).toJSON(), big],
+      ],
+    ]) {
       const { once } = newRequest();
       assert.deepEqual(await trivet.updateOnce(once, [], (values) => ({ values, result })), decoded);
       assert.deepEqual(await other.updateOnce(once, [], never), decoded);
@@ -101,7 +133,12 @@ describe('updateOnce', { timeout: 120_000 }, () => {
   });
 
   test("replays a record in Go's format", async () => {
-    const { once: { prefix }, record, key } = newRequest(), deep = '['.repeat(40) + ']'.repeat(40);
+    const {
+      once: { prefix },
+      record,
+      key,
+    } = newRequest();
+    const deep = '['.repeat(40) + ']'.repeat(40);
     const empty = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
     for (const result of ['{"note":"\\u003cé\\u003e"}', 'null', deep]) {
       await trivet.put(record, Buffer.from(`{"request":"${empty}","result":${result}}`));
@@ -127,19 +164,28 @@ describe('updateOnce', { timeout: 120_000 }, () => {
     await assert.rejects(trivet.updateOnce({ ...once, ttl: 0 }, [key], deposit), { code: 'bad_request' });
     const unencodable = [new Set(), NaN, never, '\ud83d'].map((result) => ({ values: [2], result }));
     for (const outcome of [undefined, [2], { values: [] }, { values: [undefined] }, ...unencodable]) {
-      await assert.rejects(trivet.updateOnce(once, [key], () => outcome), TypeError);
+      await assert.rejects(
+        trivet.updateOnce(once, [key], () => outcome),
+        TypeError,
+      );
     }
-    assert.deepEqual((await trivet.getMany([key, record])).map((item) => item?.value), [1, undefined]);
+    assert.deepEqual(
+      (await trivet.getMany([key, record])).map((item) => item?.value),
+      [1, undefined],
+    );
   });
 
   test('takes up to 511 keys', async () => {
-    const { once, key } = newRequest(), keys = Array.from({ length: 512 }, (_, i) => `${key}/${i}`);
+    const { once, key } = newRequest();
+    const keys = Array.from({ length: 512 }, (_, i) => `${key}/${i}`);
     await assert.rejects(trivet.updateOnce(once, keys, never), TrivetError);
     assert.equal(await trivet.updateOnce(once, keys.slice(1), (values) => ({ values: values.fill(1), result: 7 })), 7);
   });
 
   test('lets a former owner replay, but not write', async () => {
-    const { once, key } = newRequest(), { guard, leave } = await ownership(), next = { ...once, key: 'b' };
+    const { once, key } = newRequest();
+    const { guard, leave } = await ownership();
+    const next = { ...once, key: 'b' };
     await trivet.updateOnce(once, [key], deposit, { guard });
     await leave();
     assert.deepEqual(await trivet.updateOnce(once, [key], never, { guard }), { balance: 5 });
@@ -148,25 +194,41 @@ describe('updateOnce', { timeout: 120_000 }, () => {
   });
 
   test('returns the result of a duplicate that committed before its guard failed', async () => {
-    const { once, key } = newRequest(), { guard, leave } = await ownership();
-    const result = await trivet.updateOnce(once, [key], async () => {
-      await leave();
-      await other.updateOnce(once, [key], deposit);
-      return { values: [100], result: 'too late' };
-    }, { guard });
+    const { once, key } = newRequest();
+    const { guard, leave } = await ownership();
+    const result = await trivet.updateOnce(
+      once,
+      [key],
+      async () => {
+        await leave();
+        await other.updateOnce(once, [key], deposit);
+        return { values: [100], result: 'too late' };
+      },
+      { guard },
+    );
     assert.deepEqual([result, (await trivet.get(key)).value], [{ balance: 5 }, 5]);
   });
 
   test('does not report a failed guard if it cannot read the record afterwards', async (t) => {
-    const { once, key } = newRequest(), { guard, leave } = await ownership(), { send } = Api.prototype;
+    const { once, key } = newRequest();
+    const { guard, leave } = await ownership();
+    const { send } = Api.prototype;
     await leave();
-    await assert.rejects(trivet.updateOnce(once, [key], (values) => {
-      t.mock.method(Api.prototype, 'send', async function (method, path, options) {
-        if (options.repeatable) throw new TrivetError({ code: 'unavailable' });
-        return send.call(this, method, path, options);
-      });
-      return deposit(values);
-    }, { guard }), { code: 'unavailable' });
+    await assert.rejects(
+      trivet.updateOnce(
+        once,
+        [key],
+        (values) => {
+          t.mock.method(Api.prototype, 'send', async function (method, path, options) {
+            if (options.repeatable) throw new TrivetError({ code: 'unavailable' });
+            return send.call(this, method, path, options);
+          });
+          return deposit(values);
+        },
+        { guard },
+      ),
+      { code: 'unavailable' },
+    );
   });
 });
 
@@ -186,7 +248,8 @@ describe('a Trivet-Owner header as the guard', { timeout: 120_000 }, () => {
   ];
 
   test('admits every write of the owner, and none of a former owner', async () => {
-    const key = randomUUID(), { guard, leave } = await ownership();
+    const key = randomUUID();
+    const { guard, leave } = await ownership();
     for (const write of writes) await write(key, { guard });
     await leave();
     for (const write of writes) await assert.rejects(write(key, { guard }), { code: 'guard_failed' });
@@ -194,7 +257,8 @@ describe('a Trivet-Owner header as the guard', { timeout: 120_000 }, () => {
   });
 
   test('is refused if it is malformed', async () => {
-    const key = randomUUID(), refusal = { code: 'bad_request', outcome: 'not_applied', message: /Trivet-Owner/ };
+    const key = randomUUID();
+    const refusal = { code: 'bad_request', outcome: 'not_applied', message: /Trivet-Owner/ };
     for (const write of writes) {
       for (const guard of ['p/0=1\r\nif-match: "1"', 'p/0=1\n', 'p/0=1\0', 'é/0=1', 'name', 'p/0=x', ' ']) {
         await assert.rejects(write(key, { guard }), refusal);

@@ -18,12 +18,14 @@ import tracing from '../examples/tracing.cjs';
 import { Trivet, TrivetError } from '../src/index.js';
 import { startServer } from '../src/testing.js';
 
-const timeout = 60_000, day = 86_400_000, trivet = new Trivet({ timeout });
+const timeout = 60_000;
+const day = 86_400_000;
+const trivet = new Trivet({ timeout });
 after(() => trivet.close());
 
 /** @param {() => unknown} condition */
 async function until(condition) {
-  while (!await condition()) await sleep(20);
+  while (!(await condition())) await sleep(20);
 }
 
 /** Returns a client that is closed at the end of the test. @type {(t: import('node:test').TestContext, options?: import('../src/types.js').Options) => Trivet} */
@@ -36,22 +38,40 @@ function own(t, options) {
 describe('a schedule', { timeout: 120_000 }, () => {
   /** Runs a schedule on each client until the queue has n more jobs, and returns their values. @type {(clients: Trivet[], queue: string, period: number, n: number) => Promise<number[]>} */
   async function run(clients, queue, period, n) {
-    const stop = new AbortController(), { signal } = stop, starts = [];
+    const stop = new AbortController();
+    const { signal } = stop;
+    const starts = [];
     await Promise.all([
       ...clients.map((client) => client.every(queue, period, { signal, onError: null })),
-      trivet.work(queue, (job) => { if (starts.push(job.value) >= n) stop.abort(); }, { signal }),
+      trivet.work(
+        queue,
+        (job) => {
+          if (starts.push(job.value) >= n) stop.abort();
+        },
+        { signal },
+      ),
     ]);
     return starts;
   }
 
   test('enqueues each period once, however many instances run', async (t) => {
-    const starts = await run([1, 2, 3, 4].map(() => own(t)), randomUUID(), 1000, 4);
+    const starts = await run(
+      [1, 2, 3, 4].map(() => own(t)),
+      randomUUID(),
+      1000,
+      4,
+    );
     assert.deepEqual(starts, [...new Set(starts)].sort());
-    assert.ok(starts.every((start) => start % 1000 === 0 && Math.abs(start - Date.now()) < day), String(starts));
+    assert.ok(
+      starts.every((start) => start % 1000 === 0 && Math.abs(start - Date.now()) < day),
+      String(starts),
+    );
   });
 
   test("ignores the instance's clock, skips missed periods, and repairs its key", async (t) => {
-    const now = Date.now(), period = 3650 * day, current = now - now % period;
+    const now = Date.now();
+    const period = 3650 * day;
+    const current = now - (now % period);
     t.mock.method(Date, 'now', () => now + 2 * period);
     for (const last of [undefined, current - 3 * period, current + 5 * period, 'text']) {
       const queue = randomUUID();
@@ -61,7 +81,9 @@ describe('a schedule', { timeout: 120_000 }, () => {
   });
 
   test('does not repeat a recorded period, also with a longer one', async (t) => {
-    const queue = randomUUID(), ops = [], client = own(t, { onCall: ({ op }) => ops.push(op) });
+    const queue = randomUUID();
+    const ops = [];
+    const client = own(t, { onCall: ({ op }) => ops.push(op) });
     await trivet.put(`schedules/${queue}`, Date.now());
     const closed = assert.rejects(client.every(queue, 3650 * day), { code: 'closed' });
     await until(() => ops.length >= 3);
@@ -70,8 +92,13 @@ describe('a schedule', { timeout: 120_000 }, () => {
   });
 
   test('outlasts an outage, but not a refusal at its start', async (t) => {
-    const client = own(t), queue = randomUUID(), stop = new AbortController(), errors = [];
-    t.mock.method(client, 'get').mock.mockImplementationOnce(() => Promise.reject(new TrivetError({ code: 'unavailable' })));
+    const client = own(t);
+    const queue = randomUUID();
+    const stop = new AbortController();
+    const errors = [];
+    t.mock
+      .method(client, 'get')
+      .mock.mockImplementationOnce(() => Promise.reject(new TrivetError({ code: 'unavailable' })));
     const running = client.every(queue, day, { signal: stop.signal, onError: (error) => errors.push(error.code) });
     await until(async () => (await trivet.get(`schedules/${queue}`))?.value > 0);
     stop.abort();
@@ -85,45 +112,82 @@ describe('a schedule', { timeout: 120_000 }, () => {
 
 describe('an update of several keys', { concurrency: true, timeout: 120_000 }, () => {
   test('loses nothing among other clients and single updates', async (t) => {
-    const keys = [0, 1, 2].map(() => randomUUID()), clients = [own(t), own(t)];
-    await Promise.all(Array.from({ length: 60 }, (_, i) => Promise.all([
-      clients[i % 2].updateMany([keys[i % 3], keys[(i + 1) % 3]], ([a = 0, b = 0]) => [a - 1, b + 2]),
-      clients[i % 2].update(keys[i % 3], (n = 0) => n + 1),
-    ])));
-    assert.deepEqual((await trivet.getMany(keys)).map(({ value }) => value), [40, 40, 40]);
+    const keys = [0, 1, 2].map(() => randomUUID());
+    const clients = [own(t), own(t)];
+    await Promise.all(
+      Array.from({ length: 60 }, (_, i) =>
+        Promise.all([
+          clients[i % 2].updateMany([keys[i % 3], keys[(i + 1) % 3]], ([a = 0, b = 0]) => [a - 1, b + 2]),
+          clients[i % 2].update(keys[i % 3], (n = 0) => n + 1),
+        ]),
+      ),
+    );
+    assert.deepEqual(
+      (await trivet.getMany(keys)).map(({ value }) => value),
+      [40, 40, 40],
+    );
   });
 
   test("takes turns with one client's other updates, in any order of the keys", async () => {
     const keys = [randomUUID(), randomUUID()];
     let runs = 0;
-    await Promise.all(Array.from({ length: 40 }, (_, i) => trivet.updateMany(i % 2 ? keys : keys.toReversed(), () => [++runs, runs])));
+    await Promise.all(
+      Array.from({ length: 40 }, (_, i) => trivet.updateMany(i % 2 ? keys : keys.toReversed(), () => [++runs, runs])),
+    );
     assert.equal(runs, 40);
   });
 
   test('keeps TTLs, digits and bytes, and writes only what has changed', async () => {
-    const keys = [0, 1, 2, 3].map(() => randomUUID()), [edited, same, binary] = keys;
+    const keys = [0, 1, 2, 3].map(() => randomUUID());
+    const [edited, same, binary] = keys;
     await trivet.put(edited, Buffer.from('{"a":0.10000000000000000001,"b":12345678901234567890}'), { ttl: day });
     await trivet.put(same, Buffer.from('[1.0, 2]'));
     await trivet.put(binary, Buffer.of(255));
     await trivet.updateMany(keys, ([a, b, c]) => [Object.assign(a, { n: 1 }), b, c.fill(254), null], { ttl: 3 * day });
     assert.equal(String(await trivet.getBytes(edited)), '{"a":0.10000000000000000001,"b":12345678901234567890,"n":1}');
     const items = await trivet.getMany(keys);
-    assert.deepEqual(items.map(({ version, remaining = 0 }) => [version, Math.round(remaining / day)]), [[2, 1], [1, 0], [2, 0], [1, 3]]);
-    assert.deepEqual(items.slice(2).map(({ value }) => value), [Buffer.of(254), null]);
+    assert.deepEqual(
+      items.map(({ version, remaining = 0 }) => [version, Math.round(remaining / day)]),
+      [
+        [2, 1],
+        [1, 0],
+        [2, 0],
+        [1, 3],
+      ],
+    );
+    assert.deepEqual(
+      items.slice(2).map(({ value }) => value),
+      [Buffer.of(254), null],
+    );
   });
 
   test('runs again if a key that it only read has changed', async () => {
     const [read, written] = [randomUUID(), randomUUID()];
     await trivet.put(read, 1);
-    assert.deepEqual(await trivet.updateMany([read, written], async ([n]) => [n, n === 1 ? await trivet.add(read) : n]), [2, 2]);
+    assert.deepEqual(
+      await trivet.updateMany([read, written], async ([n]) => [n, n === 1 ? await trivet.add(read) : n]),
+      [2, 2],
+    );
   });
 
   test('writes nothing after a mistake or under a lost lock', async () => {
-    const keys = [randomUUID(), randomUUID()], guard = await trivet.lock(keys[0], { ttl: day });
+    const keys = [randomUUID(), randomUUID()];
+    const guard = await trivet.lock(keys[0], { ttl: day });
     await guard.release();
-    await assert.rejects(trivet.updateMany(keys, () => [1, 2], { guard }), { code: 'guard_failed' });
-    for (const result of [undefined, [1], [1, undefined], [1, 2, 3], [1, new Set()]]) await assert.rejects(trivet.updateMany(keys, () => result), TypeError);
-    for (const bad of [[keys[0], keys[0]], 'ab', [keys[0], null]]) await assert.rejects(trivet.updateMany(bad, () => [1, 2]), TypeError);
+    await assert.rejects(
+      trivet.updateMany(keys, () => [1, 2], { guard }),
+      { code: 'guard_failed' },
+    );
+    for (const result of [undefined, [1], [1, undefined], [1, 2, 3], [1, new Set()]])
+      await assert.rejects(
+        trivet.updateMany(keys, () => result),
+        TypeError,
+      );
+    for (const bad of [[keys[0], keys[0]], 'ab', [keys[0], null]])
+      await assert.rejects(
+        trivet.updateMany(bad, () => [1, 2]),
+        TypeError,
+      );
     assert.deepEqual(await trivet.getMany(keys), [undefined, undefined]);
     assert.deepEqual(await trivet.updateMany([], () => []), []);
   });
@@ -131,49 +195,84 @@ describe('an update of several keys', { concurrency: true, timeout: 120_000 }, (
 
 describe('the hooks', { timeout: 120_000 }, () => {
   test('give OpenTelemetry a span for each call of a request, without keys', async (t) => {
-    const exporter = new InMemorySpanExporter(), client = own(t, tracing), key = randomUUID();
+    const exporter = new InMemorySpanExporter();
+    const client = own(t, tracing);
+    const key = randomUUID();
     trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
     context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
-    t.after(() => { trace.disable(); context.disable(); });
+    t.after(() => {
+      trace.disable();
+      context.disable();
+    });
     await client.get(key);
     // Some of the requests wait in the client's queue.
-    const parents = await Promise.all(Array.from({ length: 40 }, (_, i) => trace.getTracer('test').startActiveSpan('request', async (span) => {
-      const name = `${key}-${i}`;
-      await client.get(name);
-      await client.touch(name);
-      await client.add(name);
-      await assert.rejects(client.put(name, 1, { ifRevision: 0 }));
-      await client.list(name).next();
-      await client.enqueue(name, 1);
-      await client.request('GET', `/v1/queues/${name}`);
-      return span.spanContext().spanId;
-    })));
+    const parents = await Promise.all(
+      Array.from({ length: 40 }, (_, i) =>
+        trace.getTracer('test').startActiveSpan('request', async (span) => {
+          const name = `${key}-${i}`;
+          await client.get(name);
+          await client.touch(name);
+          await client.add(name);
+          await assert.rejects(client.put(name, 1, { ifRevision: 0 }));
+          await client.list(name).next();
+          await client.enqueue(name, 1);
+          await client.request('GET', `/v1/queues/${name}`);
+          return span.spanContext().spanId;
+        }),
+      ),
+    );
     const spans = exporter.getFinishedSpans();
     assert.equal(spans.length, 7 * parents.length);
     for (const parent of parents) {
-      assert.deepEqual(spans.filter((span) => span.parentSpanContext.spanId === parent).map((span) => span.name + (span.status.code ? '!' : '')),
-        ['get', 'touch', 'add', 'put!', 'list', 'enqueue', 'GET /v1/queues']);
+      assert.deepEqual(
+        spans
+          .filter((span) => span.parentSpanContext.spanId === parent)
+          .map((span) => span.name + (span.status.code ? '!' : '')),
+        ['get', 'touch', 'add', 'put!', 'list', 'enqueue', 'GET /v1/queues'],
+      );
     }
-    assert.ok(!JSON.stringify(spans.map(({ attributes, status, events }) => [attributes, status, events])).includes(key));
+    assert.ok(
+      !JSON.stringify(spans.map(({ attributes, status, events }) => [attributes, status, events])).includes(key),
+    );
   });
 
   test('send a valid traceparent in every attempt, and never change a result', async (t) => {
-    const headers = [], calls = [], warnings = t.mock.method(process, 'emitWarning', () => {}).mock;
+    const headers = [];
+    const calls = [];
+    const warnings = t.mock.method(process, 'emitWarning', () => {}).mock;
     const server = createServer((request, response) => {
-      if (request.url.includes('/v1/kv')) response.statusCode = headers.push(request.headers.traceparent) === 1 ? 503 : 200;
+      if (request.url.includes('/v1/kv'))
+        response.statusCode = headers.push(request.headers.traceparent) === 1 ? 503 : 200;
       response.end('{"json":1}');
     }).listen(0, '127.0.0.1');
-    t.after(() => { server.close().closeAllConnections(); propagation.disable(); context.disable(); });
+    t.after(() => {
+      server.close().closeAllConnections();
+      propagation.disable();
+      context.disable();
+    });
     await once(server, 'listening');
-    const endpoints = `http://127.0.0.1:${server.address().port}`, parent = { traceId: 'a'.repeat(32), spanId: 'b'.repeat(16), traceFlags: 1 };
+    const endpoints = `http://127.0.0.1:${server.address().port}`;
+    const parent = { traceId: 'a'.repeat(32), spanId: 'b'.repeat(16), traceFlags: 1 };
     context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
     propagation.setGlobalPropagator(new W3CTraceContextPropagator());
     const client = own(t, { endpoints, traceparent: tracing.traceparent, onCall: (call) => calls.push(call) });
     await context.with(trace.setSpanContext(context.active(), parent), () => client.get('k'));
-    assert.deepEqual([[...new Set(headers)], calls.length, calls[0].failedAttempts > 0], [[`00-${parent.traceId}-${parent.spanId}-01`], 1, true]);
+    assert.deepEqual(
+      [[...new Set(headers)], calls.length, calls[0].failedAttempts > 0],
+      [[`00-${parent.traceId}-${parent.spanId}-01`], 1, true],
+    );
 
-    const fail = () => { throw new Error('broken'); };
-    for (const hook of [fail, async () => fail(), () => 'a\r\nb: c', () => `00-${'0'.repeat(32)}-${parent.spanId}-01`, () => null, null]) {
+    const fail = () => {
+      throw new Error('broken');
+    };
+    for (const hook of [
+      fail,
+      async () => fail(),
+      () => 'a\r\nb: c',
+      () => `00-${'0'.repeat(32)}-${parent.spanId}-01`,
+      () => null,
+      null,
+    ]) {
       assert.equal((await own(t, { endpoints, traceparent: hook, onCall: hook }).get('k')).value, 1);
       assert.equal(headers.at(-1), undefined);
     }
@@ -185,17 +284,24 @@ describe('the test server', { concurrency: true, timeout: 120_000 }, () => {
   const script = `import { startServer } from '${new URL('../src/testing.js', import.meta.url)}'; console.log((await startServer()).endpoint);`;
 
   test('is a cluster of its own, whatever the environment names', async () => {
-    const key = randomUUID(), servers = await Promise.all([startServer(), startServer()]);
+    const key = randomUUID();
+    const servers = await Promise.all([startServer(), startServer()]);
     await servers[0].trivet.put(key, 1, { timeout });
     assert.deepEqual([await servers[1].trivet.get(key, { timeout }), await trivet.get(key)], [undefined, undefined]);
     await Promise.all([...servers, ...servers].map(({ stop }) => stop()));
   });
 
-  for (const [ending, rest] of [['ends', ''], ['is killed', 'setInterval(() => {}, 1000)']]) {
+  for (const [ending, rest] of [
+    ['ends', ''],
+    ['is killed', 'setInterval(() => {}, 1000)'],
+  ]) {
     test(`leaves nothing behind when the test process ${ending}`, async (t) => {
       const TMPDIR = mkdtempSync(join(tmpdir(), 'trivet-'));
       t.after(() => rmSync(TMPDIR, { recursive: true }));
-      const child = spawn(process.execPath, ['--input-type=module', '-e', script + rest], { env: { ...process.env, TMPDIR }, stdio: ['ignore', 'pipe', 'inherit'] });
+      const child = spawn(process.execPath, ['--input-type=module', '-e', script + rest], {
+        env: { ...process.env, TMPDIR },
+        stdio: ['ignore', 'pipe', 'inherit'],
+      });
       const exited = once(child, 'exit');
       await once(child.stdout, 'data');
       if (rest) assert.equal(readdirSync(TMPDIR).length, 1);
@@ -206,6 +312,9 @@ describe('the test server', { concurrency: true, timeout: 120_000 }, () => {
   }
 
   test('says so if there is no binary', async () => {
-    await assert.rejects(promisify(execFile)(process.execPath, ['--input-type=module', '-e', script], { env: { PATH: '/nonexistent' } }), /trivet, which must be in the PATH/);
+    await assert.rejects(
+      promisify(execFile)(process.execPath, ['--input-type=module', '-e', script], { env: { PATH: '/nonexistent' } }),
+      /trivet, which must be in the PATH/,
+    );
   });
 });

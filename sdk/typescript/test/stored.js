@@ -15,6 +15,6 @@ if (process.argv[2] === 'write') {
 } else {
   for (const id of ids) assert.deepEqual((await get(id))?.cart, ['mug'], id);
   await store.destroyAllOf('ann');
-  for (const id of ids) assert.ok(!await get(id), `${id} has survived a logout everywhere`);
+  for (const id of ids) assert.ok(!(await get(id)), `${id} has survived a logout everywhere`);
 }
 await trivet.close();

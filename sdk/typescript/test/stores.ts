@@ -9,7 +9,10 @@ export function middleware(trivet: Trivet): unknown[] {
   new SessionStore(trivet, { ttl: '1h' });
   return [
     session({ secret: 'secret', store: new SessionStore(trivet, { owner: (data) => data.user }) }),
-    session({ secret: 'secret', store: new SessionStore<{ user?: { id: number } }>(trivet, { owner: (data) => data.user?.id }) }),
+    session({
+      secret: 'secret',
+      store: new SessionStore<{ user?: { id: number } }>(trivet, { owner: (data) => data.user?.id }),
+    }),
     rateLimit({ store: new RateLimitStore(trivet, { prefix: 'rate/login/' }) }),
   ];
 }

@@ -32,7 +32,11 @@ def login(request: HttpRequest, user: str) -> HttpResponse:
 
 @route("me")
 def me(request: HttpRequest) -> HttpResponse:
-    return JsonResponse({"user": request.session[SESSION_KEY]}) if SESSION_KEY in request.session else HttpResponse(status=401)
+    return (
+        JsonResponse({"user": request.session[SESSION_KEY]})
+        if SESSION_KEY in request.session
+        else HttpResponse(status=401)
+    )
 
 
 @route("logout-all")
@@ -58,7 +62,9 @@ def limited(request: HttpRequest, key: str) -> HttpResponse:
 @route("orders/<customer>/<id>")
 def order(request: HttpRequest, customer: str, id: str) -> HttpResponse:
     document = {"id": id, "customer": customer, "created": datetime.now(timezone.utc), "mails": 0}
-    trivet.txn(then=[{"op": "put", "key": f"orders/{id}", "json": document}, {"op": "enqueue", "queue": "mail", "json": id}])
+    trivet.txn(
+        then=[{"op": "put", "key": f"orders/{id}", "json": document}, {"op": "enqueue", "queue": "mail", "json": id}]
+    )
     return HttpResponse()
 
 
@@ -66,14 +72,19 @@ def order(request: HttpRequest, customer: str, id: str) -> HttpResponse:
 @route("transfer/<source>/<target>")
 def transfer(request: HttpRequest, source: str, target: str) -> HttpResponse:
     def move(accounts: list[Any]) -> list[Any]:
-        return [account | {"balance": account["balance"] + change} for account, change in zip(accounts, (-1, 1), strict=True)]
+        return [
+            account | {"balance": account["balance"] + change}
+            for account, change in zip(accounts, (-1, 1), strict=True)
+        ]
 
     trivet.update_many([f"accounts/{source}", f"accounts/{target}"], move)
     return HttpResponse()
 
 
 # need: pages
-trivet.create_index("orders", prefix="orders/", fields=[{"field": "/customer", "type": "text"}, {"field": "/created", "type": "time"}])
+trivet.create_index(
+    "orders", prefix="orders/", fields=[{"field": "/customer", "type": "text"}, {"field": "/created", "type": "time"}]
+)
 
 
 @route("orders/<customer>")
@@ -86,7 +97,10 @@ def orders(request: HttpRequest, customer: str) -> HttpResponse:
 @route("migrate")
 def migrate(request: HttpRequest) -> HttpResponse:
     def backfill(key: str) -> dict[str, object]:
-        lacks = [{"key": key, "target": "version", "op": ">", "number": 0}, {"key": key, "target": "field", "field": "/currency", "op": "is_null"}]
+        lacks = [
+            {"key": key, "target": "version", "op": ">", "number": 0},
+            {"key": key, "target": "field", "field": "/currency", "op": "is_null"},
+        ]
         return {"op": "txn", "if": lacks, "then": [{"op": "patch", "key": key, "json": {"currency": "EUR"}}]}
 
     items = trivet.list("orders/")

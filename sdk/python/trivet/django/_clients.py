@@ -31,7 +31,9 @@ def _shared(kind: type[Calls], endpoints: str) -> Calls:
     if not (client := _clients.get(key)):
         options = {**getattr(settings, "TRIVET", {}), **({"endpoints": endpoints} if endpoints else {})}
         if _config.test_endpoint:  # without the credentials of another cluster
-            options = {name: options[name] for name in options.keys() & {"endpoints", "timeout", "on_call", "traceparent"}}
+            options = {
+                name: options[name] for name in options.keys() & {"endpoints", "timeout", "on_call", "traceparent"}
+            }
         client = _clients.setdefault(key, kind(**options))
     return client
 

@@ -49,7 +49,9 @@ class TrivetCache(BaseCache):
         super().__init__(params)
         self._endpoints = location if isinstance(location, str) else ",".join(location)
         if unknown := params.get("OPTIONS", {}).keys() - {"prefix", "MAX_ENTRIES", "CULL_FREQUENCY"}:
-            raise ImproperlyConfigured(f"the cache has no option {min(unknown)}: its own option is prefix, and the client's go in TRIVET")
+            raise ImproperlyConfigured(
+                f"the cache has no option {min(unknown)}: its own option is prefix, and the client's go in TRIVET"
+            )
         self._prefix = checked_prefix(params.get("OPTIONS", {}).get("prefix", "cache/"), "the cache's prefix")
 
     def get(self, key: object, default: object = None, version: int | None = None) -> Any:
@@ -67,19 +69,27 @@ class TrivetCache(BaseCache):
     def set(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         run(self._store(blocking_client(self._endpoints), [self._put(self._key(key, version), value, timeout)]))
 
-    async def aset(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
+    async def aset(
+        self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+    ) -> None:
         await self._store(async_client(self._endpoints), [self._put(self._key(key, version), value, timeout)])
 
-    def set_many(self, data: Mapping[Any, object], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> list[Any]:
+    def set_many(
+        self, data: Mapping[Any, object], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+    ) -> list[Any]:
         return run(self._set_many(blocking_client(self._endpoints), data, timeout, version))
 
-    async def aset_many(self, data: Mapping[Any, object], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> list[Any]:
+    async def aset_many(
+        self, data: Mapping[Any, object], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+    ) -> list[Any]:
         return await self._set_many(async_client(self._endpoints), data, timeout, version)
 
     def add(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         return run(self._add(blocking_client(self._endpoints), key, value, timeout, version))
 
-    async def aadd(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
+    async def aadd(
+        self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+    ) -> bool:
         return await self._add(async_client(self._endpoints), key, value, timeout, version)
 
     def touch(self, key: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
@@ -167,7 +177,9 @@ class TrivetCache(BaseCache):
         items = await trivet.get_many([self._key(name, version) for name in names])
         return {name: _loads(item.value) for name, item in zip(names, items, strict=True) if item}
 
-    async def _set_many(self, trivet: Calls, data: Mapping[Any, object], timeout: Any, version: int | None) -> list[Any]:
+    async def _set_many(
+        self, trivet: Calls, data: Mapping[Any, object], timeout: Any, version: int | None
+    ) -> list[Any]:
         names = {self._key(name, version): name for name in data}
         ops = [self._put(key, data[name], timeout) for key, name in names.items()]
         return [names[key] for key in await self._store(trivet, ops)] if ops else []

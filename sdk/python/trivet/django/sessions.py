@@ -110,7 +110,10 @@ class SessionStore(SessionBase):
 
     def _put(self, session_key: str, data: dict[str, Any]) -> dict[str, object]:
         document = {"owner": _owner(data.get(_USER)), "data": self.encode(data)}
-        return expiring({"op": "put", "key": _prefix() + session_key, "json": document}, self.get_expiry_age(expiry=data.get("_session_expiry")))
+        return expiring(
+            {"op": "put", "key": _prefix() + session_key, "json": document},
+            self.get_expiry_age(expiry=data.get("_session_expiry")),
+        )
 
     async def _create(self, trivet: Calls) -> None:
         """The write itself finds a key that is taken, so there is no read before it."""
