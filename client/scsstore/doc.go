@@ -4,7 +4,8 @@
 //	sessions.Store = scsstore.New(c, "sessions/")
 //
 // A session is one key, which expires when the session does. Loading it is one linearizable read, so a logout
-// takes effect on all instances at once. An unavailable cluster is an error, not a missing session.
+// takes effect on all instances at once. An unavailable cluster is an error, not a missing session. No error, and
+// nothing that the client reports to Config.OnCall, contains a token.
 //
 // scs does not tell a store whether a commit creates a session or updates one. So Delete leaves an empty value
 // for an hour, during which commits to that token have no effect: a request that was running at the logout cannot

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"trivet/client"
+	"trivet/client/internal/secretkeys"
 )
 
 const (
@@ -23,8 +24,9 @@ type Store struct {
 	prefix string
 }
 
-// New returns a store whose keys begin with prefix, or with sessions/ if that is empty. The prefix must hold no other
-// keys, and the client's token must be able to write it.
+// New returns a store whose keys begin with prefix, or with sessions/ if that is empty. The prefix must hold only
+// sessions, and the client's token must be able to write it. Stores with different prefixes cannot reach each other's
+// sessions, even if one prefix begins with the other.
 func New(c *client.Client, prefix string) *Store {
 	return &Store{c, cmp.Or(prefix, "sessions/")}
 }
@@ -34,7 +36,8 @@ func (s *Store) FindCtx(ctx context.Context, token string) (data []byte, found b
 	if len(token) > maxTokenBytes { // the token comes from a cookie, so it can be anything
 		return nil, false, nil
 	}
-	item, err := s.client.Get(ctx, s.prefix+token)
+	ctx = secretkeys.Below(ctx, s.prefix)
+	item, err := s.client.Get(ctx, s.key(token))
 	if errors.Is(err, client.ErrNotFound) {
 		err = nil
 	}
@@ -50,7 +53,8 @@ func (s *Store) CommitCtx(ctx context.Context, token string, data []byte, expiry
 	if len(token) > maxTokenBytes || len(data) == 0 {
 		return errors.New("scsstore: a session needs data, and a token of at most 512 bytes")
 	}
-	key := s.prefix + token
+	ctx = secretkeys.Below(ctx, s.prefix)
+	key := s.key(token)
 	_, err := s.client.Txn().If(client.ValueOf(key).NotEqual([]byte{})).Then(client.OpPut(key, data, client.WithExpiresAt(expiry))).Commit(ctx)
 	return err
 }
@@ -61,22 +65,24 @@ func (s *Store) DeleteCtx(ctx context.Context, token string) error {
 	if token == "" || len(token) > maxTokenBytes { // scs also destroys sessions that it never stored
 		return nil
 	}
-	_, err := s.client.Put(ctx, s.prefix+token, nil, client.WithTTL(tombstoneTTL))
+	ctx = secretkeys.Below(ctx, s.prefix)
+	_, err := s.client.Put(ctx, s.key(token), nil, client.WithTTL(tombstoneTTL))
 	if errors.Is(err, client.ErrQuota) {
-		_, err = s.client.Delete(ctx, s.prefix+token)
+		_, err = s.client.Delete(ctx, s.key(token))
 	}
 	return err
 }
 
 // AllCtx returns the data of all sessions by token. It reads them all into memory.
 func (s *Store) AllCtx(ctx context.Context) (map[string][]byte, error) {
+	ctx = secretkeys.Below(ctx, s.prefix)
 	sessions := map[string][]byte{}
 	for item, err := range s.client.List(ctx, client.Prefix(s.prefix)) {
 		if err != nil {
 			return nil, err
 		}
-		if len(item.Value) > 0 {
-			sessions[item.Key[len(s.prefix):]] = item.Value
+		if token, ok := s.token(item.Key); ok && len(item.Value) > 0 {
+			sessions[token] = item.Value
 		}
 	}
 	return sessions, nil

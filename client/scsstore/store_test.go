@@ -73,6 +73,41 @@ func TestMalformedTokenFindsNoSessionButAnOutageIsAnError(t *testing.T) {
 	})
 }
 
+func TestStoresWithOverlappingPrefixesCannotReachEachOthersSessions(t *testing.T) {
+	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, outer *scsstore.Store) {
+		token := "2" + strings.Repeat("x", 42) // as long as those of scs
+		expiry := time.Now().Add(time.Hour)
+		require.NoError(t, outer.Commit(token, []byte("outer"), expiry))
+		for _, extension := range []string{"forum/", "forum:", "forum-", "2"} {
+			inner := scsstore.New(cluster.Client(), "sessions/"+extension)
+			require.NoError(t, inner.Commit(token, []byte("inner"), expiry))
+			for s, alias := range map[*scsstore.Store]string{outer: extension + token, inner: token[1:]} {
+				require.Empty(t, find(t, s, alias), extension)
+				require.NoError(t, s.Delete(alias))
+			}
+			for s, data := range map[*scsstore.Store]string{outer: "outer", inner: "inner"} {
+				all, err := s.All()
+				require.NoError(t, err)
+				require.Equal(t, map[string][]byte{token: []byte(data)}, all, extension)
+			}
+		}
+	})
+}
+
+func TestTokensOfOtherShapesAreStoredAndListed(t *testing.T) {
+	withStore(t, func(t *testing.T, _ *trivettest.Cluster, s *scsstore.Store) {
+		want := map[string][]byte{}
+		for _, token := range []string{"a/b", "#612f62", strings.Repeat("x", 512)} {
+			want[token] = []byte(token)
+			require.NoError(t, s.Commit(token, want[token], time.Now().Add(time.Hour)))
+			require.Equal(t, token, find(t, s, token))
+		}
+		all, err := s.All()
+		require.NoError(t, err)
+		require.Equal(t, want, all)
+	})
+}
+
 func TestDeletingASessionSucceedsWhenTheStorageQuotaIsFull(t *testing.T) {
 	withStore(t, func(t *testing.T, _ *trivettest.Cluster, s *scsstore.Store) {
 		token := "a"
