@@ -144,17 +144,20 @@ class BaseClient:
         if (api := self._api).closed:
             self._api = Api(api.config, api.runtime, api.decimals, api.hooks)
 
-    async def _update(self, keys: Sequence[str], attempt: Callable[[float], Awaitable[T]], timeout: Duration | None) -> T:
-        """Repeats an attempt, which takes the deadline, while it raises `_Conflict`."""
+    async def _update(self, keys: Sequence[str], attempt: Callable[[Turn, float], Awaitable[T]], timeout: Duration | None) -> T:
+        """Repeats an attempt, which takes its turn and the deadline, while it raises `_Conflict`."""
         runtime, turns, limit = self._runtime, self._api.process.turns, self._api.timeout(timeout)
         turn, deadline, spread = Turn(runtime, () if _UPDATING.get() else keys), monotonic() + limit, 1
+        conflicts, last_wait = 0, monotonic() + 0.9 * limit
         try:
-            await turns.take(turn, monotonic() + 0.9 * limit)
             while True:
-                began = monotonic()
+                if not turn.granted:
+                    await turns.take(turn, conflicts, last_wait)
+                began, turn.writes = monotonic(), False
                 try:
-                    return await attempt(deadline)
+                    return await attempt(turn, deadline)
                 except _Conflict as conflict:
+                    conflicts += 1
                     took, spread = monotonic() - began, min(2 * spread, 64)
                     if (spare := deadline - monotonic() - 2 * took) <= 0:
                         raise TrivetError(*conflict.args) from None
@@ -183,7 +186,7 @@ class BaseClient:
         if get_record and get_record[0] in gets:
             raise ValueError("the record must not be among the updated keys")
 
-        async def attempt(deadline: float) -> Any:
+        async def attempt(turn: Turn, deadline: float) -> Any:
             api, encoder = self._api, Encoder(document=True)
 
             def value64(value: object) -> str:
@@ -218,6 +221,7 @@ class BaseClient:
                 if value is not None and (new64 := value64(value)) != old64:
                     expiry = present(keep_lease=True) if item else present(ttl=duration(ttl))
                     puts.append(get | present(op="put", value64=new64) | expiry)
+                    turn.writes = True
             body, headers, left = {"if": unchanged, "then": puts}, _conditions(guard), deadline - monotonic()
             try:
                 if (await api.json("POST", "/v1/txn", None, body, headers=headers, timeout=left))["succeeded"]:
@@ -307,7 +311,7 @@ class Calls(BaseClient):
         their exact text. The key keeps its TTL; `ttl` applies if this creates it. A client's updates of one key take turns.
         """
 
-        async def attempt(deadline: float) -> Any:
+        async def attempt(turn: Turn, deadline: float) -> Any:
             api, encoder = self._api, Encoder(document=True)
             found = await self._find("GET", key, "values=json", deadline - monotonic())
             item = encoder.decode(found.content, api.decimals) if found else None
@@ -316,6 +320,7 @@ class Calls(BaseClient):
                 raise TypeError("the function of update must return the new value")
             query: Parameters = {"keep_lease": True} if item else {"ttl": duration(ttl)}
             body, headers = _content(value, encoder.encode, _conditions(guard, item["mod_revision"] if item else 0))
+            turn.writes = True
             try:
                 await api.send("PUT", _key_path(key), query, body, headers=headers, timeout=deadline - monotonic())
             except TrivetError as error:

@@ -7,7 +7,8 @@ import { now, tick } from './time.js';
  * @property {number} half When it has used half of its time.
  * @property {number} last When too little time is left to send it.
  * @property {AbortSignal | undefined} signal
- * @property {() => void} admit
+ * @property {number} patience How many calls of `excuse` it stays for.
+ * @property {(how?: 'excused') => void} admit
  * @property {(error: Error) => void} refuse
  */
 
@@ -46,12 +47,24 @@ export class Gate {
     this.#free = slots;
   }
 
-  /** Takes a slot, which the caller must `hold` or `leave`. @type {(timeout: number, signal?: AbortSignal) => Promise<void> | undefined} */
-  enter(timeout, signal) {
+  /**
+   * Takes a slot, which the caller must `hold` or `leave`, unless it is excused.
+   * @type {(timeout: number, signal?: AbortSignal, patience?: number) => Promise<'excused' | void> | undefined}
+   */
+  enter(timeout, signal, patience = 0) {
     if (this.#free > 0) return void this.#free--;
     this.#sweeper ??= setInterval(() => { this.#endLongTurns(); this.#sweep(); }, tick);
     const time = now();
-    return new Promise((admit, refuse) => this.#waiting.push({ began: time, half: time + timeout / 2, last: time + timeout * 0.9, signal, admit, refuse }));
+    return new Promise((admit, refuse) => this.#waiting.push({ began: time, half: time + timeout / 2, last: time + timeout * 0.9, signal, patience, admit, refuse }));
+  }
+
+  /** Lets the waiters that have no patience left go on without a slot. */
+  excuse() {
+    const waiters = this.#waiting.splice(this.#first);
+    for (const waiter of waiters) {
+      if (waiter.patience-- > 0) this.#waiting.push(waiter);
+      else waiter.admit('excused');
+    }
   }
 
   /** Keeps a slot until a call has settled or is overdue. @param {Promise<unknown>} call */

@@ -1,3 +1,4 @@
+import { hasCode } from './errors.js';
 import { Gate } from './gate.js';
 import { now } from './time.js';
 
@@ -6,31 +7,55 @@ const longestChange = 1000;
 
 /**
  * @typedef {object} Turn
- * @property {<T>(change: () => T) => Promise<Awaited<T>>} run Calls the update's function, and ends the turn if that takes long.
+ * @property {<T>(change: () => T) => Promise<Awaited<T>>} run Calls the update's function, and passes the turn on if
+ *   that takes long.
+ * @property {boolean} writes The attempt sets this before it sends a write.
  * @property {() => void} end
  */
 
-/** Lets a client's updates of a key make their attempts one at a time. Of concurrent attempts, all but one would conflict. */
+/**
+ * Lets a client's updates of a key make their attempts one at a time, because all but one of concurrent attempts would
+ * conflict. Turns only save work: an update is correct without one, because its write is conditional.
+ *
+ * If a turn ends without a write, as for a product that is sold out, the waiting updates probably write nothing either,
+ * so they go on without a turn. An update waits for one more such turn for each conflict that it has had.
+ */
 export class Turns {
-  /** Only keys in use have an entry. @type {Map<string, {gate: Gate, users: number}>} */
+  /**
+   * Only keys in use have an entry.
+   * @type {Map<string, {gate: Gate, users: number}>}
+   */
   #lines = new Map();
 
-  /** Waits for the turn at all keys. Taking them in order prevents a deadlock. @type {(keys: readonly string[], deadline: number, signal?: AbortSignal) => Promise<Turn>} */
-  async take(keys, deadline, signal) {
+  /**
+   * Waits for the turn at all keys. Taking them in order prevents a deadlock.
+   * @type {(keys: readonly string[], conflicts: number, deadline: number, signal?: AbortSignal) => Promise<Turn>}
+   */
+  async take(keys, conflicts, deadline, signal) {
     /** @type {(() => void)[]} */
     const held = [];
-    const end = () => held.splice(0).forEach((leave) => leave());
+    const release = () => held.splice(0).forEach((leave) => leave());
     try {
-      for (const key of keys.toSorted()) held.push(await this.#enter(key, deadline, signal));
+      for (const key of keys.toSorted()) {
+        const leave = await this.#enter(key, conflicts, deadline, signal);
+        if (!leave) break;
+        held.push(leave);
+      }
     } catch (error) {
-      end();
+      release();
       throw error;
     }
-    return {
-      end,
+    const heldKeys = keys.toSorted().slice(0, held.length);
+    /** @type {Turn} */
+    const turn = {
+      writes: false,
+      end: () => {
+        if (!turn.writes) for (const key of heldKeys) this.#lines.get(key)?.gate.excuse();
+        release();
+      },
       /** @type {Turn['run']} */
       async run(change) {
-        const timer = setTimeout(end, Math.max(Math.min(longestChange, (deadline - now()) / 4), 0));
+        const timer = setTimeout(release, Math.max(Math.min(longestChange, (deadline - now()) / 4), 0));
         try {
           return await change();
         } finally {
@@ -38,20 +63,27 @@ export class Turns {
         }
       },
     };
+    return turn;
   }
 
-  /** @type {(key: string, deadline: number, signal?: AbortSignal) => Promise<() => void>} */
-  async #enter(key, deadline, signal) {
+  /**
+   * Returns the function that ends the turn at a key, or undefined if the update is to go on without that turn.
+   * @type {(key: string, conflicts: number, deadline: number, signal?: AbortSignal) => Promise<(() => void) | void>}
+   */
+  async #enter(key, conflicts, deadline, signal) {
     const line = this.#lines.get(key) ?? { gate: new Gate(1), users: 0 };
     const forget = () => {
       if (--line.users === 0) this.#lines.delete(key);
     };
     this.#lines.set(key, line);
     line.users++;
-    await line.gate.enter(deadline - now(), signal)?.catch((error) => {
+    try {
+      if ((await line.gate.enter(deadline - now(), signal, conflicts)) === 'excused') return forget();
+    } catch (error) {
       forget();
+      if (hasCode(error, 'unavailable')) return; // the wait has run out
       throw error;
-    });
+    }
     return () => {
       line.gate.leave();
       forget();

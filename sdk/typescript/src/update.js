@@ -19,6 +19,7 @@ export function update(api, key, change, options) {
     const numberText = text === undefined ? undefined : originalNumbers(item?.json, /** @type {RawItem} */ (parseNumbersAsText(text)).json);
     const value = await turn.run(() => change(item && valueOf(item)));
     if (value === undefined) throw new TypeError('the function of an update must return the new value');
+    turn.writes = true;
     return api.send('PUT', path, {
       ...common({ timeout: left(), signal, guard, ifRevision: item?.mod_revision ?? 0 }),
       query: item ? { keep_lease: true } : { ttl: duration(options.ttl) }, body: encodeValue(value, numberText),
@@ -107,6 +108,7 @@ function transact(api, given, options, decide, record) {
     const then = [...puts, ...recordKeys.map((key) => ({ op: 'put', key, value64: record64, ttl: record?.ttl }))];
     const unchanged = allKeys.map((key, i) => (
       { key, target: 'mod_revision', op: '==', number: items[i]?.revision ?? 0 }));
+    turn.writes = puts.length > 0;
     try {
       const commit = { body: { if: unchanged, then }, timeout: left(), signal, guard };
       if (/** @type {TxnResult} */ (await api.json('POST', '/v1/txn', commit)).succeeded) return { value: result };
@@ -138,7 +140,7 @@ async function retryConflicts(api, keys, options, attempt) {
   const { timeout = api.transport.config.timeout, signal, headers } = common(options, 'ttl'), deadline = now() + timeout;
   if (headers) throw new TypeError('update takes no ifRevision');
   for (let conflicts = 0; ; conflicts++) {
-    const turn = await api.turns.take(keys, deadline, signal), began = now();
+    const turn = await api.turns.take(keys, conflicts, deadline, signal), began = now();
     const result = await attempt(turn, () => deadline - now()).finally(turn.end);
     if ('value' in result) return result.value;
     const backoff = Math.random() * Math.min(10 * 2 ** conflicts, 1000), round = now() - began;

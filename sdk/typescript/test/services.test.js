@@ -1,4 +1,5 @@
-// Schedules, updates of several keys, hooks and the test server. These tests need the same member as client.test.js, and trivet in the PATH.
+// Schedules, updates of several keys, hooks and the test server.
+// These tests need the same member as client.test.js, and trivet in the PATH.
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
@@ -28,7 +29,10 @@ async function until(condition) {
   while (!(await condition())) await sleep(20);
 }
 
-/** Returns a client that is closed at the end of the test. @type {(t: import('node:test').TestContext, options?: import('../src/types.js').Options) => Trivet} */
+/**
+ * Returns a client that is closed at the end of the test.
+ * @type {(t: import('node:test').TestContext, options?: import('../src/types.js').Options) => Trivet}
+ */
 function own(t, options) {
   const client = new Trivet({ timeout, ...options });
   t.after(() => client.close());
@@ -36,7 +40,10 @@ function own(t, options) {
 }
 
 describe('a schedule', { timeout: 120_000 }, () => {
-  /** Runs a schedule on each client until the queue has n more jobs, and returns their values. @type {(clients: Trivet[], queue: string, period: number, n: number) => Promise<number[]>} */
+  /**
+   * Runs a schedule on each client until the queue has n more jobs, and returns their values.
+   * @type {(clients: Trivet[], queue: string, period: number, n: number) => Promise<number[]>}
+   */
   async function run(clients, queue, period, n) {
     const stop = new AbortController();
     const { signal } = stop;
@@ -135,6 +142,35 @@ describe('an update of several keys', { concurrency: true, timeout: 120_000 }, (
       Array.from({ length: 40 }, (_, i) => trivet.updateMany(i % 2 ? keys : keys.toReversed(), () => [++runs, runs])),
     );
     assert.equal(runs, 40);
+  });
+
+  test('does not line up updates that write nothing', async () => {
+    const key = randomUUID();
+    await trivet.put(key, 0);
+    const refuse = (check) => trivet.update(key, () => check().then(() => Promise.reject(new Error('sold out'))));
+    const keep = (check) => trivet.updateMany([key], (values) => check().then(() => values));
+    for (const [buy, outcome] of [
+      [refuse, 'Error: sold out'],
+      [keep, '0'],
+    ]) {
+      // The checks after the first end only once they all run at the same time.
+      const running = [];
+      const check = () =>
+        new Promise((resolve) => {
+          if ([1, 100].includes(running.push(resolve))) running.forEach((finish) => finish());
+        });
+      const results = await Promise.all(Array.from({ length: 100 }, () => buy(check).then(String, String)));
+      assert.deepEqual(results, Array(100).fill(outcome));
+    }
+  });
+
+  test('sells exactly the stock while refusals and writes mix', async () => {
+    const key = randomUUID();
+    await trivet.put(key, 20);
+    const buy = (count) => trivet.update(key, (stock) => (stock >= count ? stock - count : Promise.reject('sold out')));
+    const results = await Promise.allSettled(Array.from({ length: 60 }, (_, i) => buy(i % 2 ? 1 : 100)));
+    assert.equal(results.filter(({ reason }) => reason === 'sold out').length, 40);
+    assert.equal((await trivet.get(key)).value, 0);
   });
 
   test('keeps TTLs, digits and bytes, and writes only what has changed', async () => {
@@ -281,7 +317,8 @@ describe('the hooks', { timeout: 120_000 }, () => {
 });
 
 describe('the test server', { concurrency: true, timeout: 120_000 }, () => {
-  const script = `import { startServer } from '${new URL('../src/testing.js', import.meta.url)}'; console.log((await startServer()).endpoint);`;
+  const script = `import { startServer } from '${new URL('../src/testing.js', import.meta.url)}';
+    console.log((await startServer()).endpoint);`;
 
   test('is a cluster of its own, whatever the environment names', async () => {
     const key = randomUUID();
