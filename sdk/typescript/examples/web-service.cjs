@@ -17,13 +17,19 @@ const secret = process.env.SESSION_SECRET ?? 'insecure: only for trying the exam
 // need: sessions
 const store = new SessionStore(trivet, { owner: (data) => data.user });
 app.use(session({ store, secret, resave: false, saveUninitialized: false, cookie: { maxAge: 86_400_000 } }));
-app.post('/login/:user', (req, res, next) =>
-  req.session.regenerate((error) => (error ? next(error) : res.json((req.session.user = req.params.user)))),
-);
+app.post('/login/:user', (req, res, next) => {
+  req.session.regenerate((error) => {
+    if (error) return next(error);
+    req.session.user = req.params.user;
+    req.session.save((error) => (error ? next(error) : res.json(req.params.user)));
+  });
+});
 app.get('/me', (req, res) => (req.session.user ? res.type('text').send(req.session.user) : res.sendStatus(401)));
-app.post('/logout-all', async (req, res) =>
-  req.session.user ? res.json(await store.destroyAllOf(req.session.user)) : res.sendStatus(401),
-);
+app.post('/logout-all', async (req, res) => {
+  if (!req.session.user) return res.sendStatus(401);
+  await store.destroyAllOf(req.session.user);
+  res.sendStatus(200);
+});
 
 // need: cache
 app.get('/price/:id', async ({ params: { id } }, res) => {

@@ -2,7 +2,8 @@
 /** @import { Attempt } from './member.js' */
 /** @import { Call } from './transport.js' */
 /** @import { RequestOptions } from './types.js' */
-/** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'optional' | 'probed' | 'commitTimeout' | 'attempted' | 'unused'>} ApiOptions */
+/** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'optional' | 'probed' | 'commitTimeout' | 'attempted' | 'unused' | 'secretPrefix' | 'label'>} ApiOptions */
+import { concealKeys } from './conceal.js';
 import { bytesOf, parse, segment, stringify } from './encoding.js';
 import { closedError, hasCode, TrivetError } from './errors.js';
 import { Gate } from './gate.js';
@@ -12,6 +13,9 @@ import { Sessions } from './sessions.js';
 import { Bell, now } from './time.js';
 import { Transport } from './transport.js';
 import { Turns } from './turns.js';
+
+/** The property through which the stores reach a client's `Api`, even from the package's other build. */
+export const apiProperty = Symbol.for('trivet.api');
 
 const slots = 32;
 /** `close` waits for the next pending write for a third of the timeout, up to this. */
@@ -65,7 +69,8 @@ export class Api {
   #run(call, repeatable, gate) {
     const result = repeatable || call.headers['idempotency-key'] ? this.transport.send(call) : this.#sessions.write(call);
     gate?.hold(result);
-    return result;
+    const { secretPrefix } = call;
+    return secretPrefix ? result.catch((error) => Promise.reject(concealKeys(error, secretPrefix))) : result;
   }
 
   #settled = () => {
@@ -109,7 +114,7 @@ export class Api {
 
 /** @type {(method: string, path: string, options: ApiOptions, write: boolean, deadline: number) => Call} */
 function encode(method, path, options, write, deadline) {
-  const { query, guard, wait, signal, urgent, stream, optional, probed, commitTimeout, attempted, unused } = options;
+  const { query, guard, wait, signal, urgent, stream, optional, probed, commitTimeout, attempted, unused, secretPrefix, label } = options;
   for (const name in query) {
     if (given(name, query[name])) path += `${path.includes('?') ? '&' : '?'}${name}=${encodeURIComponent(String(query[name]))}`;
   }
@@ -124,7 +129,7 @@ function encode(method, path, options, write, deadline) {
   }
   if (guard) Object.assign(headers, guardHeader(guard));
   if (options.headers) for (const [name, value] of Object.entries(options.headers)) if (value !== null || given(name, value)) headers[name.toLowerCase()] = value;
-  return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, optional, probed, commitTimeout, attempted, unused };
+  return { method, path, headers, body, deadline, wait, signal, write, urgent, stream, optional, probed, commitTimeout, attempted, unused, secretPrefix, label };
 }
 
 /** @type {(guard: NonNullable<RequestOptions['guard']>) => Record<string, string>} */

@@ -1,6 +1,6 @@
 /** @import * as t from './types.js' */
 import { gunzipSync } from 'node:zlib';
-import { Api } from './api.js';
+import { Api, apiProperty } from './api.js';
 import { Config } from './config.js';
 import { bytesOf, duration, encodeValue, itemOf, parse, segment, withDurations } from './encoding.js';
 import { hasCode, orMissing, TrivetError } from './errors.js';
@@ -31,6 +31,7 @@ export class Trivet {
     const options = withoutNulls(more ? { ...named, ...withoutNulls(more) } : named);
     warnOfUnknown('Trivet', options, 'endpoints', 'certs', 'ca', 'token', 'tokenFile', 'clientCert', 'clientKey', 'timeout', 'onCall', 'traceparent');
     this.#api = new Api(new Config(options));
+    Reflect.defineProperty(this, apiProperty, { value: this.#api });
   }
 
   /**

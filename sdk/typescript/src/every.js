@@ -5,7 +5,10 @@ import { segment } from './encoding.js';
 import { closedError, describe, hasCode } from './errors.js';
 import { derived, now, pause } from './time.js';
 
-/** A schedule's key expires at this time, so its remaining time tells the member's clock. This process's clock is never used. */
+/**
+ * A schedule's key expires at this time, so its remaining time tells the member's clock. This process's clock is never
+ * used.
+ */
 const far = Date.UTC(2200, 0);
 const longestSleep = 60_000;
 /** A period that starts this much later than the next one was recorded by a wrong clock. */

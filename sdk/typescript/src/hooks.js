@@ -7,7 +7,8 @@ import { now } from './time.js';
 const validTraceparent = /^(?!ff)[\da-f]{2}-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2}$/;
 
 /** Names a call as the Go client does, without its key. @type {(call: Call) => string} */
-function operation({ method, path }) {
+function operation({ method, path, label }) {
+  if (label) return label;
   const [route = '', query] = path.split('?');
   const [, version, resource, name, part, job] = route.split('/');
   if (resource === 'kv' && name === undefined && method === 'GET') return 'list';
@@ -39,7 +40,10 @@ export function trace(call, traceparent) {
   if (typeof value === 'string' && validTraceparent.test(value)) call.headers['traceparent'] ??= value;
 }
 
-/** Reports a call that has just begun, once it has settled. @type {(call: Call, result: Promise<unknown>, onCall: (info: CallInfo) => void) => void} */
+/**
+ * Reports a call that has just begun, once it has settled.
+ * @type {(call: Call, result: Promise<unknown>, onCall: (info: CallInfo) => void) => void}
+ */
 export function observe(call, result, onCall) {
   const start = new Date();
   const began = now();

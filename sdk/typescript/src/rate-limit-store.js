@@ -1,8 +1,10 @@
 /** @import { Trivet } from './client.js' */
 /** @typedef {{totalHits: number, resetTime: Date}} Hits */
-import { hasCode } from './errors.js';
-import { warnOfUnknown, withoutNulls } from './options.js';
+import { concealKeys } from './conceal.js';
+import { describe, hasCode } from './errors.js';
+import { warn, warnOfUnknown, withoutNulls } from './options.js';
 import { checkStore, storeKey } from './store-key.js';
+import { warnOnFailure } from './unawaited.js';
 
 /** A store for express-rate-limit. A key's window starts with its first request, and all instances count in it. */
 export class RateLimitStore {
@@ -25,6 +27,7 @@ export class RateLimitStore {
   /** @param {{windowMs: number}} options */
   init({ windowMs }) {
     this.#window = Number(windowMs);
+    if (this.#window < 1000) warn(`a windowMs of ${windowMs} lasts a second, which is the shortest TTL`);
   }
 
   /** @type {(name: string) => Promise<Hits | undefined>} */
@@ -48,16 +51,24 @@ export class RateLimitStore {
     return this.#hits(first ? 1 : sum?.value, sum?.remaining_ms ?? this.#window);
   }
 
-  /** Does nothing once the window has ended. @type {(name: string) => Promise<void>} */
+  /**
+   * Does nothing once the window has ended. It never rejects, because some versions of express-rate-limit would leave
+   * that rejection unhandled, which ends the process.
+   * @type {(name: string) => Promise<void>}
+   */
   async decrement(name) {
-    await this.#trivet.add(storeKey(this.prefix, name), -1, { min: 0 }).catch((error) => {
-      if (!hasCode(error, 'out_of_bounds')) throw error;
-    });
+    try {
+      await this.#trivet.add(storeKey(this.prefix, name), -1, { min: 0 });
+    } catch (error) {
+      if (hasCode(error, 'out_of_bounds')) return;
+      process.emitWarning(`a hit was not refunded: ${describe(concealKeys(error, this.prefix))}`, 'TrivetWarning');
+    }
   }
 
   /** @type {(name: string) => Promise<void>} */
-  async resetKey(name) {
-    await this.#trivet.delete(storeKey(this.prefix, name));
+  resetKey(name) {
+    const deleted = this.#trivet.delete(storeKey(this.prefix, name)).then(() => {});
+    return warnOnFailure('a rate limit was not reset', deleted);
   }
 
   /** @type {(count: unknown, remaining: number) => Hits} */

@@ -1,35 +1,37 @@
 /** @import { ServerResponse } from 'node:http' */
 /** @import { Trivet } from './client.js' */
-/** @import { Compare, Item, Op } from './types.js' */
-/** @typedef {{cookie?: {originalMaxAge?: number | null, expires?: Date | string | null}}} Data */
+/** @typedef {{originalMaxAge?: number | null | undefined, expires?: Date | string | null | undefined}} Cookie */
+/** @typedef {{cookie?: Cookie | undefined}} Data */
 /** @typedef {(error?: unknown) => void} Callback */
 import { EventEmitter } from 'node:events';
-import { setImmediate } from 'node:timers/promises';
-import { describe } from './errors.js';
 import { baseStore } from './express-session.cjs';
 import { warnOfUnknown, withoutNulls } from './options.js';
+import { SessionKeys } from './session-keys.js';
 import { checkStore, digest, storeKey } from './store-key.js';
+import { warnOnFailure } from './unawaited.js';
 
+const dayMs = 86_400_000;
+/** The cluster's limit. */
+const maxTtlMs = 3650 * dayMs;
 /** A page view extends a session only if that moves its end by more than this share of its lifetime. */
 const slack = 1 / 20;
-/** The cluster's limit. */
-const longestTtl = 3650 * 86_400_000;
-const deletesAtOnce = 100;
 
 /**
- * A store for express-session. A session ends with its cookie or its logout, and a request that is still running cannot bring it back.
- * @template [S=Record<string, unknown>] the fields of a session
+ * A store for express-session. A session ends with its cookie or its logout, and a request that is still running
+ * cannot bring it back. A method that is called without its callback returns a promise.
+ * @template [S=Record<string, any>] the fields of a session
  */
 export class SessionStore extends EventEmitter {
-  #trivet;
+  #keys;
   #prefix;
   #ttl;
   #owner;
   #base = baseStore();
-  /** The sessions that were loaded or saved, and when each ends. @type {WeakMap<object, {id: string, end: number}>} */
+  /**
+   * The sessions that were loaded or saved, and when each ends.
+   * @type {WeakMap<object, {id: string, end: number}>}
+   */
   #stored = new WeakMap();
-  /** The reads of this turn of the event loop, which are not yet sent. @type {{keys: string[], items: Promise<(Item | undefined)[]>} | undefined} */
-  #batch;
 
   /**
    * @param {Trivet} trivet
@@ -41,38 +43,76 @@ export class SessionStore extends EventEmitter {
   constructor(trivet, options = {}) {
     super();
     warnOfUnknown('SessionStore', options, 'prefix', 'ttl', 'owner');
-    const { prefix = 'sessions/', ttl = 86_400_000, owner } = withoutNulls(options);
+    const { prefix = 'sessions/', ttl = dayMs, owner } = withoutNulls(options);
     checkStore(trivet, prefix);
-    if (!(typeof ttl === 'number' && ttl >= 1000))
+    if (!(typeof ttl === 'number' && ttl >= 1000)) {
       throw new RangeError('the TTL must be a number of milliseconds, and at least 1000');
+    }
     if (owner !== undefined && typeof owner !== 'function') throw new TypeError('owner must be a function');
-    this.#trivet = trivet;
+    this.#keys = new SessionKeys(trivet, prefix);
     this.#prefix = prefix;
     this.#ttl = ttl;
     this.#owner = owner;
   }
 
-  /** @type {<D>(id: string, callback: (error: unknown, data?: D) => void) => void} */
+  /**
+   * The promise resolves to null if there is no such session.
+   * @template [D=S & Data]
+   * @param {string} id
+   * @param {(error: unknown, data?: D) => void} [callback]
+   * @returns {Promise<D | null>}
+   */
   get(id, callback) {
-    respond(this.#read(id), /** @type {Callback} */ (callback));
+    const found = /** @type {Promise<D | undefined>} */ (this.#read(id));
+    return respond(callback ? found : found.then((data) => data ?? null), callback);
   }
 
-  /** Does nothing if the session has ended since it was loaded. @type {(id: string, data: Data, callback?: Callback) => void} */
+  /**
+   * Does nothing if the session has ended since it was loaded.
+   * @type {(id: string, data: Data | S, callback?: Callback) => Promise<void>}
+   */
   set(id, data, callback) {
-    respond(this.#write(id, data), callback);
+    return respond(this.#write(id, /** @type {Data} */ (data)), callback);
   }
 
-  /** @type {(id: string, data: Data, callback?: Callback) => void} */
+  /** @type {(id: string, data: Data, callback?: Callback) => Promise<void>} */
   touch(id, data, callback) {
-    respond(this.#extend(id, data), callback);
+    return respond(this.#extend(id, data), callback);
   }
 
-  /** @type {(id: string, callback?: Callback) => void} */
+  /** @type {(id: string, callback?: Callback) => Promise<void>} */
   destroy(id, callback) {
-    respond(
-      this.#trivet.delete(storeKey(this.#prefix, id)).then(() => {}),
-      callback,
-    );
+    return respond(this.#keys.delete(storeKey(this.#prefix, id)), callback);
+  }
+
+  /**
+   * Reads all sessions into memory, and adds the field `id` to each.
+   * @template [D=S & Data & {id: string}]
+   * @param {(error: unknown, sessions?: D[]) => void} [callback]
+   * @returns {Promise<D[]>}
+   */
+  all(callback) {
+    const sessions = this.#map((id, data) => ({ ...data, id }));
+    return respond(sessions, callback);
+  }
+
+  /** @type {(callback?: (error: unknown, ids?: string[]) => void) => Promise<string[]>} */
+  ids(callback) {
+    const ids = this.#map((id) => id);
+    return respond(ids, callback);
+  }
+
+  /** @type {(callback?: (error: unknown, length?: number) => void) => Promise<number>} */
+  length(callback) {
+    return respond(this.#count(), callback);
+  }
+
+  /**
+   * Ends all sessions of this store. It stops at the first error.
+   * @type {(callback?: Callback) => Promise<void>}
+   */
+  clear(callback) {
+    return respond(this.#clear(), callback);
   }
 
   /**
@@ -80,18 +120,8 @@ export class SessionStore extends EventEmitter {
    * @param {unknown} owner what the option `owner` returns for those sessions
    * @returns {Promise<void>}
    */
-  async destroyAllOf(owner) {
-    const equal = ownerOf(owner);
-    const index = this.#prefix.replace(/\/$/, '').replace(/^\.|[^\w.-]/g, '-');
-    if (!this.#owner) throw new TypeError('destroyAllOf needs a store with the option owner');
-    if (equal === undefined) throw new TypeError(`the owner is ${owner}`);
-    await this.#trivet.createIndex(index, { prefix: this.#prefix, fields: [{ field: '/owner', type: 'text' }] });
-    for (let after, more = true; more;) {
-      /** @type {import('./types.js').Page} */
-      const { items, next } = await this.#trivet.queryPage(index, { equal: [equal], limit: deletesAtOnce, after });
-      if (items.length > 0) await this.#trivet.txn({ then: items.map(({ key }) => ({ op: 'delete', key })) });
-      [after, more] = [next, Boolean(next)];
-    }
+  destroyAllOf(owner) {
+    return respond(this.#destroyAllOf(owner));
   }
 
   /** @type {<D>(request: object, data: object) => D} */
@@ -112,32 +142,11 @@ export class SessionStore extends EventEmitter {
     this.#base.regenerate.call(this, request, callback);
   }
 
-  /** Requests that arrive together share one call, which costs more than the rest of a simple page. @param {string} key */
-  async #fetch(key) {
-    const { keys, items } = (this.#batch ??= this.#newBatch());
-    const position = keys.push(key) - 1;
-    return (await items)[position];
-  }
-
-  #newBatch() {
-    /** @type {string[]} */
-    const keys = [];
-    const items = setImmediate().then(async () => {
-      this.#batch = undefined;
-      return keys.length === 1 ? [await this.#trivet.get(String(keys[0]))] : this.#trivet.getMany(keys);
-    });
-    return { keys, items };
-  }
-
   /** @param {string} id */
   async #read(id) {
-    const item = await this.#fetch(storeKey(this.#prefix, id));
-    if (!item) return undefined;
-    // An application that had a store of its own may have written the session as the document.
-    const stored = Object(item.value);
-    const data = typeof stored.data === 'string' && !stored.cookie ? JSON.parse(stored.data) : stored;
-    if (!data.cookie) return undefined;
-    this.#stored.set(data, { id, end: Date.now() + (item.remaining ?? Infinity) });
+    const item = await this.#keys.get(storeKey(this.#prefix, id));
+    const data = sessionOf(item?.json);
+    if (data) this.#stored.set(data, { id, end: Date.now() + (item?.remaining_ms ?? Infinity) });
     return data;
   }
 
@@ -145,13 +154,14 @@ export class SessionStore extends EventEmitter {
   async #write(id, data) {
     const key = storeKey(this.#prefix, id);
     const ttl = this.#lifetime(data);
-    // The session is text, because a document refuses or changes some of what JSON.stringify accepts.
-    const json = { owner: ownerOf(this.#owner?.(/** @type {S} */ (data))), data: JSON.stringify(data) };
-    /** @type {Compare[]} */
-    const unlessEnded = this.#stored.get(data)?.id === id ? [{ key, target: 'version', op: '>', number: 0 }] : [];
-    /** @type {Op} */
-    const write = ttl > 0 ? { op: 'put', key, json, ttl } : { op: 'delete', key };
-    await this.#trivet.txn({ if: unlessEnded, then: [write] });
+    const document = {
+      owner: hashOwner(this.#owner?.(/** @type {S} */ (data))),
+      // These are JSON text, because a document refuses or changes some of what JSON.stringify accepts.
+      data: JSON.stringify(data),
+      full_id: key === this.#prefix + id ? undefined : JSON.stringify(id),
+    };
+    if (ttl > 0) await this.#keys.put(key, document, { ttl, mustExist: this.#stored.get(data)?.id === id });
+    else await this.#keys.delete(key);
     this.#stored.set(data, { id, end: Date.now() + ttl });
   }
 
@@ -159,51 +169,113 @@ export class SessionStore extends EventEmitter {
   async #extend(id, data) {
     const key = storeKey(this.#prefix, id);
     const ttl = this.#lifetime(data);
+    if (ttl <= 0) return this.#keys.delete(key);
     const stored = this.#stored.get(data);
-    if (ttl <= 0) return void (await this.#trivet.delete(key));
     const gain = stored?.id === id ? Date.now() + ttl - stored.end : Infinity;
     if (Math.abs(gain) <= ttl * slack) return;
     await Promise.resolve(); // express-session sends the headers right after this call
-    if (gain < 0 || !keepsOldCookie(id, data)) await this.#trivet.touch(key, { ttl });
+    if (gain < 0 || !keepsOldCookie(id, data)) await this.#keys.touch(key, ttl);
   }
 
-  /** A loaded session's `expires` is that of its last save, so it can be past although the cookie was renewed. @param {Data} data */
+  /** @param {unknown} owner */
+  async #destroyAllOf(owner) {
+    const hash = hashOwner(owner);
+    if (!this.#owner) throw new TypeError('destroyAllOf needs a store with the option owner');
+    if (hash === undefined) throw new TypeError(`the owner is ${owner}`);
+    await this.#keys.deleteAllOf(hash);
+  }
+
+  /** Yields the sessions in pages, and skips other data below the prefix. */
+  async *#pages() {
+    for await (const page of this.#keys.pages()) {
+      yield page.flatMap(({ key, document }) => {
+        const data = sessionOf(document);
+        if (!data) return [];
+        const { full_id: fullId } = Object(document);
+        return [{ key, data, id: fullId ? JSON.parse(fullId) : key.slice(this.#prefix.length) }];
+      });
+    }
+  }
+
+  /** @type {<T>(convert: (id: string, data: Data) => T) => Promise<T[]>} */
+  async #map(convert) {
+    const results = [];
+    for await (const page of this.#pages()) results.push(...page.map(({ id, data }) => convert(id, data)));
+    return results;
+  }
+
+  async #count() {
+    let count = 0;
+    for await (const page of this.#pages()) count += page.length;
+    return count;
+  }
+
+  async #clear() {
+    for await (const page of this.#pages()) await Promise.all(page.map(({ key }) => this.#keys.delete(key)));
+  }
+
+  /**
+   * Prefers `originalMaxAge`. A loaded session's `expires` is that of its last save, so it can be past although the
+   * cookie was renewed.
+   * @param {Data} data
+   */
   #lifetime({ cookie }) {
-    const left =
-      cookie?.originalMaxAge ?? (cookie?.expires ? Number(new Date(cookie.expires)) - Date.now() : undefined);
-    return Math.min(typeof left === 'number' && !Number.isNaN(left) ? left : this.#ttl, longestTtl);
+    let ttl = cookie?.originalMaxAge;
+    if (cookie?.expires) ttl ??= Number(new Date(cookie.expires)) - Date.now();
+    if (typeof ttl !== 'number' || Number.isNaN(ttl)) ttl = this.#ttl;
+    return Math.min(ttl, maxTtlMs);
   }
 }
 
-/** Reports whether a response leaves the browser's cookie to expire as before, as it does without the option `rolling`. @type {(id: string, data: Data) => boolean} */
+/**
+ * Returns a new copy of the session in a document, or undefined if the document holds something else.
+ * @param {unknown} document
+ * @returns {Data | undefined}
+ */
+function sessionOf(document) {
+  const fields = Object(document);
+  // An application that had a store of its own may have written the session as the document.
+  if (fields.cookie) return globalThis.structuredClone(fields);
+  try {
+    const data = JSON.parse(fields.data ?? '{}');
+    return data.cookie ? data : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Reports whether a response leaves the browser's cookie to expire as before, as it does without the option `rolling`.
+ * @type {(id: string, data: Data) => boolean}
+ */
 function keepsOldCookie(id, data) {
   const response = /** @type {{req?: {res?: ServerResponse}}} */ (data).req?.res;
-  return (
-    Boolean(data.cookie?.expires && response?.headersSent) &&
-    !String(response?.getHeader('set-cookie')).includes(encodeURIComponent(id))
-  );
+  if (!data.cookie?.expires || !response?.headersSent) return false;
+  return !String(response.getHeader('set-cookie')).includes(encodeURIComponent(id));
 }
 
-/** Returns a hash, which fits the index whatever the ID is. The number 7 and the string "7" are the same owner. @param {unknown} id */
-function ownerOf(id) {
+/**
+ * Returns a hash, which fits the index whatever the ID is. The number 7 and the string "7" are the same owner.
+ * @param {unknown} id
+ */
+function hashOwner(id) {
   if (id === undefined || id === null) return undefined;
-  if (/^\[object \w+\]$/.test(String(id)) && typeof id === 'object')
+  if (typeof id === 'object' && /^\[object \w+\]$/.test(String(id))) {
     throw new TypeError("the owner of a session must be a user's ID, not an object or a promise");
+  }
   return digest(String(id));
 }
 
 /**
- * Calls back outside the promise, so that an exception in the callback is not taken for a failure of the store.
- * `req.session.destroy()` may have no callback.
- * @type {(result: Promise<unknown>, callback?: Callback) => void}
+ * Passes a result to the callback, if there is one; the returned promise then never rejects. The callback runs outside
+ * the promise, so that an exception in it is not taken for a failure of the store.
+ * @type {<R>(result: Promise<unknown>, callback?: (error: unknown, value: never) => void) => Promise<R>}
  */
-function respond(
-  result,
-  callback = (/** @type {unknown} */ error) =>
-    error && process.emitWarning(`a session was not written: ${describe(error)}`, 'TrivetWarning'),
-) {
-  result.then(
+function respond(result, callback) {
+  if (!callback) return /** @type {never} */ (warnOnFailure('a call of the session store has failed', result));
+  const delivered = result.then(
     (value) => process.nextTick(callback, null, value),
     (error) => process.nextTick(callback, error),
   );
+  return /** @type {never} */ (delivered);
 }

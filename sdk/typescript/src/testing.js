@@ -22,8 +22,10 @@ const maxStarts = 3;
 
 /** A process that owns the server and its directory. Its input closes when the test process ends, even by SIGKILL. */
 const supervisor = `
-  const fs = require('node:fs'), dir = fs.mkdtempSync(require('node:path').join(require('node:os').tmpdir(), 'trivet-test-'));
-  const server = require('node:child_process').spawn('trivet', [...process.argv.slice(1), '--data', dir], { stdio: ['ignore', 'ignore', 'pipe'] });
+  const fs = require('node:fs');
+  const dir = fs.mkdtempSync(require('node:path').join(require('node:os').tmpdir(), 'trivet-test-'));
+  const flags = [...process.argv.slice(1), '--data', dir];
+  const server = require('node:child_process').spawn('trivet', flags, { stdio: ['ignore', 'ignore', 'pipe'] });
   const stop = () => server.kill('SIGKILL');
   process.stderr.on('error', stop);
   server.stderr?.on('data', (text) => process.stderr.write(text));

@@ -10,24 +10,16 @@ import { rateLimit } from 'express-rate-limit';
 import session from 'express-session';
 import { RateLimitStore, SessionStore } from '../src/express.js';
 import { Trivet } from '../src/index.js';
+import { listen } from './site.js';
 
 const hour = 3_600_000;
 const trivet = new Trivet({ timeout: 60_000 });
 after(() => trivet.close());
 
-/** Returns a function that requests a path. @type {(t: import('node:test').TestContext, app: express.Express) => Promise<(path: string, cookie?: string) => Promise<Response>>} */
-async function listen(t, app) {
-  const server = app.set('env', 'test').listen(0, '127.0.0.1');
-  t.after(() => server.close().closeAllConnections());
-  await once(server, 'listening');
-  return async (path, cookie = '') => {
-    const response = await fetch(`http://127.0.0.1:${server.address().port}${path}`, { headers: { cookie } });
-    await response.clone().arrayBuffer(); // the last byte follows the session's write
-    return response;
-  };
-}
-
-/** Starts a site with its own client and prefix. @type {(t: import('node:test').TestContext, options?: Partial<session.SessionOptions>) => Promise<object>} */
+/**
+ * Starts a site with its own client and prefix.
+ * @type {(t: import('node:test').TestContext, options?: Partial<session.SessionOptions>) => Promise<object>}
+ */
 async function site(t, options) {
   const ops = [];
   const prefix = `${randomUUID()}/`;

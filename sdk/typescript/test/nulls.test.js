@@ -1,4 +1,5 @@
-// Null means absent in every option, unless that would remove a bound or a condition. These tests need the same member as client.test.js.
+// Null means absent in every option, unless that would remove a bound or a condition.
+// These tests need the same member as client.test.js.
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, test } from 'node:test';

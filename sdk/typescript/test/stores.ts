@@ -13,6 +13,13 @@ export function middleware(trivet: Trivet): unknown[] {
       secret: 'secret',
       store: new SessionStore<{ user?: { id: number } }>(trivet, { owner: (data) => data.user?.id }),
     }),
+    session({ secret: 'secret', store: new SessionStore(trivet, { owner: (data) => data.passport?.user }) }),
     rateLimit({ store: new RateLimitStore(trivet, { prefix: 'rate/login/' }) }),
   ];
+}
+
+export async function users(store: SessionStore<{ user: string }>): Promise<(string | undefined)[]> {
+  await store.set('id', { cookie: {}, user: 'ann' });
+  const all = await store.all();
+  return [(await store.get('id'))?.user, ...all.map(({ id, user }) => id + user)];
 }

@@ -1,0 +1,94 @@
+/** @import { Op, OpResult } from './types.js' */
+import { setImmediate } from 'node:timers';
+import { hasCode, TrivetError } from './errors.js';
+
+/**
+ * @typedef {object} Entry
+ * @property {Op} op
+ * @property {string} key
+ * @property {boolean} mergeable Of several mergeable operations on a key, it is enough to run the last.
+ * @property {(result: OpResult | undefined) => void} resolve
+ * @property {(error: unknown) => void} reject
+ */
+
+/** A transaction may have 512 nested comparisons and operations, and an entry has up to six. */
+const maxKeys = 80;
+/** In UTF-16 units. It keeps a request within the body limits of the members, and the usual ones of proxies. */
+const maxLength = 128 * 1024;
+
+/**
+ * Sends the operations of one turn of the event loop as one transaction, because a request costs more than the rest
+ * of a simple page. The operations stay independent: if the cluster refuses the transaction, each is sent alone.
+ */
+export class Batcher {
+  #send;
+  #closers;
+  /** @type {Entry[]} */
+  #entries = [];
+  /** @type {Map<string, Entry>} */
+  #lastByKey = new Map();
+  #length = 0;
+
+  /**
+   * @param {(ops: Op[]) => Promise<OpResult[]>} send
+   * @param {Set<() => void>} closers The client calls these before it closes, so that no operation is left behind.
+   */
+  constructor(send, closers) {
+    this.#send = send;
+    this.#closers = closers;
+  }
+
+  /**
+   * @param {string} key
+   * @param {Op} op
+   * @param {{mergeable?: boolean, length?: number}} [options] The length is that of the value to write.
+   * @returns {Promise<OpResult | undefined>}
+   */
+  add(key, op, { mergeable = false, length = 0 } = {}) {
+    // A transaction may write a key only once.
+    const earlier = this.#lastByKey.get(key);
+    const collides = earlier && !(earlier.mergeable && mergeable);
+    if (collides || this.#lastByKey.size === maxKeys || this.#length + length > maxLength) this.#flush();
+    if (this.#entries.length === 0) {
+      setImmediate(this.#flush);
+      this.#closers.add(this.#flush);
+    }
+    return new Promise((resolve, reject) => {
+      const entry = { op, key, mergeable, resolve, reject };
+      this.#entries.push(entry);
+      this.#lastByKey.set(key, entry);
+      this.#length += length;
+    });
+  }
+
+  #flush = () => {
+    if (this.#entries.length > 0) void this.#run(this.#entries);
+    this.#entries = [];
+    this.#lastByKey.clear();
+    this.#length = 0;
+    this.#closers.delete(this.#flush);
+  };
+
+  /** @param {Entry[]} entries */
+  async #run(entries) {
+    const ops = new Map(entries.map(({ key, op }) => [key, op]));
+    try {
+      const results = await this.#send([...ops.values()]);
+      const resultByKey = new Map([...ops.keys()].map((key, i) => [key, results[i]]));
+      for (const { key, resolve } of entries) resolve(resultByKey.get(key));
+    } catch (error) {
+      for (const entry of entries) {
+        if (entries.length > 1 && isRefusal(error)) void this.#run([entry]);
+        else entry.reject(error);
+      }
+    }
+  }
+}
+
+/**
+ * Reports whether nothing was applied, for a reason that may lie in a single operation.
+ * @param {unknown} error
+ */
+function isRefusal(error) {
+  return error instanceof TrivetError && error.outcome === 'not_applied' && !hasCode(error, 'unavailable', 'closed');
+}

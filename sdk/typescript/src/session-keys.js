@@ -1,0 +1,181 @@
+/** @import { Api } from './api.js' */
+/** @import { Trivet } from './client.js' */
+/** @import { Compare, Op, OpResult, RawItem, TxnResult } from './types.js' */
+import { apiProperty } from './api.js';
+import { Batcher } from './batcher.js';
+import { concealKeys } from './conceal.js';
+import { duration, keyOf } from './encoding.js';
+import { hasCode } from './errors.js';
+
+const query = { values: 'json' };
+const pageSize = 500;
+
+/**
+ * The keys of one session store. They contain session IDs, so they appear in no URL and in no error.
+ *
+ * Each document names the prefix of its store, which tells it from those of a store whose prefix overlaps. A document
+ * without that field belongs to every store whose prefix covers it.
+ */
+export class SessionKeys {
+  #trivet;
+  #api;
+  #prefix;
+  #reads;
+  #writes;
+  /**
+   * For each key that is being written, a promise that resolves when all those writes have ended.
+   * @type {Map<string, Promise<unknown>>}
+   */
+  #pendingWrites = new Map();
+
+  /**
+   * @param {Trivet} trivet
+   * @param {string} prefix
+   */
+  constructor(trivet, prefix) {
+    this.#trivet = trivet;
+    this.#api = /** @type {Api} */ (Reflect.get(trivet, apiProperty));
+    this.#prefix = prefix;
+    this.#reads = new Batcher((ops) => this.#send(ops, { repeatable: true }), this.#api.closers);
+    this.#writes = new Batcher((ops) => this.#send(ops), this.#api.closers);
+  }
+
+  /**
+   * Waits for this store's writes of the key first, because a browser follows a redirect before the session is saved.
+   * @param {string} key
+   * @returns {Promise<OpResult | undefined>}
+   */
+  async get(key) {
+    await this.#pendingWrites.get(key);
+    const result = await this.#reads.add(key, { op: 'get', key }, { mergeable: true });
+    return result?.json && this.#owns(result.json) ? result : undefined;
+  }
+
+  /**
+   * @param {string} key
+   * @param {{data: string}} document
+   * @param {{ttl: number, mustExist: boolean}} options
+   */
+  put(key, document, { ttl, mustExist }) {
+    /** @type {Op} */
+    const put = { op: 'put', key, json: { trivet_prefix: this.#prefix, ...document }, ttl: duration(ttl) };
+    const op = mustExist ? ifExists(key, put) : this.#unlessForeign(key, put);
+    return this.#write(key, op, { mergeable: mustExist, length: document.data.length });
+  }
+
+  /**
+   * @param {string} key
+   * @param {number} ttl
+   */
+  touch(key, ttl) {
+    return this.#write(key, this.#unlessForeign(key, ifExists(key, { op: 'touch', key, ttl: duration(ttl) })));
+  }
+
+  /** @param {string} key */
+  delete(key) {
+    return this.#write(key, this.#unlessForeign(key, { op: 'delete', key }));
+  }
+
+  /**
+   * Deletes the documents with an owner, and creates the index for that if it is missing.
+   * @param {string} owner
+   */
+  async deleteAllOf(owner) {
+    const index = this.#prefix.replace(/\/$/, '').replace(/^\.|[^\w.-]/g, '-');
+    try {
+      await this.#trivet.createIndex(index, { prefix: this.#prefix, fields: [{ field: '/owner', type: 'text' }] });
+    } catch (error) {
+      throw concealKeys(error, this.#prefix);
+    }
+    await Promise.all(this.#pendingWrites.values());
+    let after;
+    do {
+      /** @type {{items: RawItem[], next?: string}} */
+      const page = await this.#api.json('POST', `/v1/indexes/${index}/query`, {
+        query,
+        body: { equal: [owner], limit: pageSize, after },
+        repeatable: true,
+        secretPrefix: this.#prefix,
+      });
+      await Promise.all(page.items.map((item) => this.delete(keyOf(item).key)));
+      after = page.next;
+    } while (after);
+  }
+
+  /**
+   * Yields the store's documents. Each page reads the current state.
+   * @returns {AsyncGenerator<{key: string, document: unknown}[], void, undefined>}
+   */
+  async *pages() {
+    await Promise.all(this.#pendingWrites.values());
+    const end = `${this.#prefix}\u{10ffff}`;
+    let start = this.#prefix;
+    let limit = pageSize;
+    for (;;) {
+      let page;
+      try {
+        [page] = await this.#send([{ op: 'range', start, end, limit }], { repeatable: true });
+      } catch (error) {
+        if (!hasCode(error, 'too_large') || limit === 1) throw error;
+        limit = Math.ceil(limit / 2);
+        continue;
+      }
+      const items = (page?.items ?? []).map((item) => ({ key: keyOf(item).key, document: item.json }));
+      yield items.filter(({ key, document }) => this.#lists(key, document));
+      if (!page?.more) return;
+      start = `${items.at(-1)?.key}\0`;
+    }
+  }
+
+  /** @param {unknown} document */
+  #owns(document) {
+    return (Object(document).trivet_prefix ?? this.#prefix) === this.#prefix;
+  }
+
+  /**
+   * A listing leaves out a document that names no store and lies in a deeper directory. It is probably not ours.
+   * @param {string} key
+   * @param {unknown} document
+   */
+  #lists(key, document) {
+    return Object(document).trivet_prefix ? this.#owns(document) : !key.includes('/', this.#prefix.length);
+  }
+
+  /** @type {(key: string, op: Op) => Op} */
+  #unlessForeign(key, op) {
+    /** @type {Compare[]} */
+    const foreign = [
+      { key, target: 'field', field: '/trivet_prefix', op: '>', json: '' },
+      { key, target: 'field', field: '/trivet_prefix', op: '!=', json: this.#prefix },
+    ];
+    return { op: 'txn', if: foreign, else: [op] };
+  }
+
+  /** @type {(...args: Parameters<Batcher['add']>) => Promise<void>} */
+  async #write(key, op, options) {
+    const written = this.#writes.add(key, op, options);
+    const pending = Promise.allSettled([this.#pendingWrites.get(key), written]).then(() => {
+      if (this.#pendingWrites.get(key) === pending) this.#pendingWrites.delete(key);
+    });
+    this.#pendingWrites.set(key, pending);
+    await written;
+  }
+
+  /** @type {(ops: Op[], options?: {repeatable?: boolean}) => Promise<OpResult[]>} */
+  async #send(ops, { repeatable } = {}) {
+    /** @type {TxnResult} */
+    const { results } = await this.#api.json('POST', '/v1/txn', {
+      query,
+      body: { then: ops },
+      repeatable,
+      secretPrefix: this.#prefix,
+      label: ops.length === 1 && ops[0]?.op === 'get' ? 'get' : 'txn',
+    });
+    return results;
+  }
+}
+
+/** @type {(key: string, op: Op) => Op} */
+function ifExists(key, op) {
+  return { op: 'txn', if: [{ key, target: 'version', op: '>', number: 0 }], then: [op] };
+}
