@@ -90,6 +90,4 @@ if __name__ == "__main__":
             trivet(page), redis(page)  # warms up
             for _ in range(RUNS):
                 ours, theirs = trivet(page), redis(page)
-                print(
-                    f"a page that {page} its session: {ours} requests/s, {theirs} with Django's Redis backend, ratio {ours / theirs:.2f}"
-                )
+                print(f"Django {page}: {ours} requests/s, {theirs} with its Redis backend, ratio {ours / theirs:.2f}")

@@ -1,6 +1,9 @@
 """Django's backends, through their blocking and their async methods. These tests need the member of test_client.py."""
 
 import asyncio
+import fnmatch
+import random
+import traceback
 import unittest
 import uuid
 from collections.abc import Callable
@@ -19,7 +22,8 @@ from django.test import override_settings
 from tests.test_recovery import until
 from trivet import CallInfo, Client, TrivetError
 from trivet.django import _clients
-from trivet.django.cache import TrivetCache
+from trivet.django._pattern import Pattern
+from trivet.django.cache import LockError, LockNotOwnedError, TrivetCache
 from trivet.django.sessions import SessionStore
 
 settings.configure(SECRET_KEY="test")
@@ -54,6 +58,10 @@ class BackendTest(unittest.TestCase):
     def close_clients(self) -> None:
         for client in _clients._clients.values():
             asyncio.run(client.close())
+
+    def set_quota(self, limit_bytes: int) -> None:
+        quota = {"limit_bytes": limit_bytes, "indexes": True}
+        self.client.request("PUT", "/v1/quotas", query={"prefix": self.prefix}, body=quota)
 
     def remaining(self) -> list[int | None]:
         """Returns the hours that each key has left."""
@@ -132,6 +140,127 @@ class CacheTest(BackendTest):
         )
 
 
+class FullCacheTest(BackendTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.cache = self.wrap(TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "TIMEOUT": 3600}))
+
+    def test_culls_only_when_it_is_full_and_only_large_old_entries_of_its_own(self) -> None:
+        self.set_quota(100_000)
+        foreign = {self.prefix + "document": ["x" * 20_000], self.prefix[:-1] + "0": b"\x80" * 20_000}
+        for key, value in foreign.items():
+            self.client.put(key, value)
+        self.cache.set("small", [1])
+        self.assertEqual(len(self.calls), 1)
+        self.assertTrue(all(self.cache.add(n, bytes(5000)) for n in range(40)))
+        kept = list(self.cache.get_many(range(40)))
+        self.assertEqual(kept, list(range(kept[0], 40)))
+        self.assertGreater(len(kept), 8)
+        self.assertEqual(self.cache.get("small"), [1])
+        self.assertTrue(all(self.client.get_many(foreign)))
+        self.assertFalse(self.cache.set("huge", bytes(90_000)))
+        self.assertEqual(list(self.cache.get_many(range(40))), kept)
+
+    def test_finds_large_entries_among_more_small_ones_than_it_lists(self) -> None:
+        self.set_quota(1_500_000)
+        small = {f"{name}{n}": n for name in "az" for n in range(600)}
+        self.cache.set_many(small)
+        self.assertTrue(all(self.cache.set(f"m{n}", bytes(20_000)) for n in range(100)))
+        self.assertEqual(self.cache.get_many(small), small)
+
+    def test_culls_pages_although_throttles_take_most_of_the_cache(self) -> None:
+        throttles = {f"throttle{n}": n for n in range(300)}
+        self.set_quota(65_000)
+        self.cache.set_many(throttles)
+        self.assertTrue(all(self.cache.set(f"views.decorators.cache.cache_page.{n}", bytes(300)) for n in range(40)))
+        self.assertLess(len(self.cache.keys("views.*")), 40)
+        self.assertEqual(self.cache.get_many(throttles), throttles)
+
+    def test_makes_room_for_a_counter_and_keeps_locks(self) -> None:
+        with self.cache.lock("report"):
+            self.cache.set("n", 9)
+            self.cache.set_many(dict.fromkeys(range(30), 1))
+            self.set_quota(3000)
+            self.assertEqual(self.cache.incr("n"), 10)
+
+    def test_a_session_that_does_not_fit_is_an_error(self) -> None:
+        key = "django.contrib.sessions.cache" + "a" * 32
+        self.cache.set(key, {})
+        self.set_quota(1)
+        self.assertRaises(TrivetError, self.cache.set, key, {"cart": "mug"})
+        self.assertRaises(TrivetError, self.cache.add, key + "b", {})
+        self.assertEqual(self.cache.get(key), {})
+
+
+class ConcurrentCullTest(BackendTest):
+    def test_fifty_workers_neither_empty_the_cache_nor_lose_a_throttle(self) -> None:
+        def work(worker: int) -> None:
+            for n in range(4):
+                cache.set(f"large{worker}-{n}", bytes(4000))
+                cache.set(f"throttle{worker}", [*cache.get(f"throttle{worker}", []), n])
+
+        cache = TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "TIMEOUT": 3600})
+        self.set_quota(850_000)
+        cache.set("idle-throttle", [0])
+        cache.set_many({f"large{n}": bytes(4000) for n in range(200)})
+        with ThreadPoolExecutor(50) as threads:
+            list(threads.map(work, range(50)))
+        self.assertEqual(cache.get("idle-throttle"), [0])
+        self.assertEqual([cache.get(f"throttle{worker}") for worker in range(50)], [[0, 1, 2, 3]] * 50)
+        self.assertGreater(len(cache.keys("large*")), 80)
+
+
+class RedisMethodsTest(BackendTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.cache = TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "KEY_PREFIX": "a*"})
+
+    def test_sets_once_and_reports_the_time_left(self) -> None:
+        self.assertEqual([self.cache.set("k", n, "7200", nx=True) for n in (1, 2)], [True, False])
+        self.assertEqual((self.cache.get("k"), round(self.cache.ttl("k") / 3600)), (1, 2))
+        self.cache.touch("k", None)
+        self.assertEqual((self.cache.ttl("k"), self.cache.ttl("missing")), (None, 0))
+
+    def test_a_pattern_covers_one_key_prefix_and_version(self) -> None:
+        other = TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "KEY_PREFIX": "ab"})
+        for cache, version in ((self.cache, 1), (self.cache, 2), (other, 1)):
+            cache.set_many(dict.fromkeys(["u:1", "u:2", "u:*", "v"], 1), version=version)
+        with mock.patch("trivet.django._entries._LISTED_AT_ONCE", 2):
+            self.assertEqual((self.cache.keys(r"u:\*"), self.cache.delete_pattern("u:[0-9]")), (["u:*"], 2))
+        self.assertEqual(self.cache.keys("*"), ["u:*", "v"])
+        self.assertEqual((self.cache.delete_pattern("*", 2), self.cache.delete_pattern("*", prefix="ab")), (4, 4))
+
+    def test_patterns_agree_with_fnmatch(self) -> None:
+        draw = random.Random(1)
+        for _ in range(5000):
+            glob = "".join(draw.choices(["a", "b", ".", "*", "*", "?", "[a-b]", "[^a]"], k=draw.randrange(6)))
+            text = "".join(draw.choices("ab.\n", k=draw.randrange(6)))
+            expected = fnmatch.fnmatchcase(text, glob.replace("^", "!"))
+            self.assertEqual(Pattern(glob).matches(text), expected, (glob, text))
+
+    def test_a_lock_excludes_other_threads(self) -> None:
+        def increment(_: int) -> None:
+            with lock:
+                self.cache.set("n", self.cache.get("n", 0) + 1)
+
+        lock = self.cache.lock("lock", sleep=0.01)
+        with ThreadPoolExecutor(4) as threads:
+            list(threads.map(increment, range(12)))
+        self.assertEqual((self.cache.get("n"), lock.locked()), (12, False))
+
+    def test_only_its_holder_extends_or_releases_a_lock(self) -> None:
+        first, second = self.cache.lock("lock", timeout=3600), self.cache.lock("lock", blocking_timeout=0)
+        self.assertEqual((first.acquire(), second.acquire(blocking=False)), (True, False))
+        self.assertRaises(LockError, second.__enter__)
+        self.assertRaises(LockError, second.release)
+        self.assertEqual((first.extend(3600), self.remaining()), (True, [2]))
+        self.assertEqual((first.reacquire(), self.remaining()), (True, [1]))
+        self.cache.delete("lock")
+        with second:
+            self.assertRaises(LockNotOwnedError, first.release)
+            self.assertEqual((first.owned(), second.owned()), (False, True))
+
+
 class SessionTest(BackendTest):
     def open(self, key: str | None = None) -> Any:
         return self.wrap(SessionStore(key))
@@ -177,6 +306,54 @@ class SessionTest(BackendTest):
         for wrong in (None, mock.Mock(pk=7)):
             self.assertRaises(TypeError, self.open().delete_all_of, wrong)
 
+    def test_a_logout_everywhere_spares_an_application_with_a_longer_prefix(self) -> None:
+        self.addCleanup(self.client.request, "DELETE", f"/v1/indexes/{self.prefix[:-1]}")
+        own = self.login("7").session_key
+        with override_settings(TRIVET_SESSION_PREFIX=f"{self.prefix}-staff/"):  # it sorts before all session keys
+            staff = [self.login("7").session_key for _ in range(3)]
+        with mock.patch("trivet.django.sessions._DELETED_AT_ONCE", 2):
+            self.open().delete_all_of(7)
+        self.assertFalse(self.open().exists(own) or self.open().exists(f"-staff/{staff[0]}"))
+        self.assertEqual(len(self.remaining()), 3)
+
+    def test_a_second_login_keeps_the_cart_unless_the_first_has_logged_out(self) -> None:
+        first = self.open()
+        first.update({"cart": "mug"})
+        first.save()
+        second, third = self.open(first.session_key), self.open(first.session_key)
+        self.assertEqual((second.get("cart"), third.get("cart")), ("mug", "mug"))
+        first.cycle_key()
+        second.cycle_key()
+        first.flush()
+        third.cycle_key()
+        self.assertEqual([self.open(s.session_key).load() for s in (second, third)], [{"cart": "mug"}, {}])
+
+    def test_no_error_or_hook_has_a_session_id(self) -> None:
+        def check(code: str, *calls: Callable[[], object]) -> None:
+            for call in calls:
+                with self.assertRaises(TrivetError) as raised:
+                    call()
+                error = raised.exception
+                self.assertEqual(error.code, code)
+                self.assertNotIn(key, repr([error, traceback.format_exception(error), self.calls]))
+
+        session = self.login("7")
+        key = session.session_key
+        grant = {"name": "elsewhere", "rules": [{"keys": "elsewhere/", "right": "write"}]}
+        token = self.client.request("POST", "/v1/tokens", body=grant, repeatable=True)["token"]
+        cache = self.wrap(TrivetCache("", {}))
+        for code, options in (("permission_denied", {"token": token}), ("unavailable", {"timeout": 1e-9})):
+            self.close_clients()
+            with override_settings(TRIVET={**settings.TRIVET, **options}):
+                check(code, session.load, session.save, session.cycle_key, session.delete, lambda: cache.get(key))
+                self.close_clients()
+        session.update({"cart": random.randbytes(2**20).hex()})
+        check("too_large", session.save, session.cycle_key)
+        self.set_quota(1)
+        session.update({"cart": "mug"})
+        check("quota_exceeded", session.save, session.cycle_key)
+        check("index_not_ready", lambda: session.delete_all_of(7))
+
     def test_a_bad_cookie_is_no_session_but_an_outage_is_an_error(self) -> None:
         self.client.put(f"{self.prefix}foreign-value", [1])
         for cookie in ("a" * 5000, "../../\udcff\0\r\n", "unknown-but-valid", "foreign-value"):
@@ -193,6 +370,10 @@ class SessionTest(BackendTest):
 
 
 class AsyncCacheTest(CacheTest):
+    wrap = AsyncMethods
+
+
+class AsyncFullCacheTest(FullCacheTest):
     wrap = AsyncMethods
 
 

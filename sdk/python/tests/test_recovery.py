@@ -1,4 +1,7 @@
-"""What must leave a client intact: signals, forks, closing, odd arguments and contention. These tests need the member of test_client.py."""
+"""What must leave a client intact: signals, forks, closing, odd arguments and contention.
+
+These tests need the member of test_client.py.
+"""
 
 import asyncio
 import contextlib

@@ -1,4 +1,7 @@
-"""Updates of several keys, schedules, hooks and the test server. These tests need the member of test_client.py, and `trivet` in the PATH."""
+"""Updates of several keys, schedules, hooks and the test server.
+
+These tests need the member of test_client.py, and `trivet` in the PATH.
+"""
 
 import asyncio
 import contextlib
@@ -87,6 +90,30 @@ class UpdateManyTest(ServiceTest):
         with mock.patch("trivet._turns.LONGEST_TURN", 600):
             asyncio.run(burst())
         self.assertEqual(([item.value for item in self.client.get_many(keys)], len(runs)), ([21] * 3, 30))
+
+    def test_updates_that_write_nothing_do_not_wait_in_line(self) -> None:
+        async def burst(refuse: bool) -> list[Any]:
+            async def check(values: list[Any]) -> list[Any]:
+                """The checks after the first end only once they all run at the same time."""
+                running.append(values)
+                if len(running) == 30:
+                    together.set()
+                if len(running) > 1:
+                    await together.wait()
+                if refuse:
+                    raise sold_out
+                return values
+
+            running, together = [], asyncio.Event()
+            async with AsyncClient(timeout=600) as tasks:
+                updates = [tasks.update_many([self.name], check) for _ in range(30)]
+                return await asyncio.wait_for(asyncio.gather(*updates, return_exceptions=True), 60)
+
+        sold_out = LookupError()
+        self.client.put(self.name, 0)
+        with mock.patch("trivet._turns.LONGEST_TURN", 600):
+            self.assertEqual(asyncio.run(burst(refuse=True)), [sold_out] * 30)
+            self.assertEqual(asyncio.run(burst(refuse=False)), [[0]] * 30)
 
     def test_refuses_bad_keys_results_and_guards(self) -> None:
         self.assertRaises(TypeError, self.client.update_many, self.name, list)
@@ -497,8 +524,10 @@ settings.configure(TRIVET={"endpoints": "https://127.0.0.1:1", "ca": "/missing",
 
 @pytest.mark.parametrize("run", [1, 2])
 def test(trivet_server, run):
-    assert trivet.Client().add("n").value == 1 and TrivetCache("https://127.0.0.1:2" if run == 2 else "", {}).add("n", 1)
+    assert trivet.Client().add("n").value == 1
+    assert TrivetCache("https://127.0.0.1:2" if run == 2 else "", {}).add("n", 1)
     assert len(list(trivet_server.client.list(""))) == 2
+    assert len(trivet.django._clients._clients) == 1
 """)
         command, environment = [sys.executable, "-B", "-m", "pytest", "-q"], {**os.environ, "PYTHONPATH": os.getcwd()}
         result = subprocess.run(

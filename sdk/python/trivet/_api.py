@@ -10,6 +10,7 @@ from typing import Any
 
 from . import _session
 from ._attempt import Call
+from ._conceal import conceal_keys
 from ._config import Config
 from ._errors import CLOSED, TrivetError
 from ._gate import Gates, Ticket
@@ -51,6 +52,7 @@ class Api:
     def __init__(self, config: Config, runtime: Runtime[Any], decimals: bool, hooks: Hooks) -> None:
         self.config, self.runtime, self.decimals, self.decode = config, runtime, decimals, decoder(decimals)
         self.hooks, self.closed = hooks, False
+        self.secret_keys = False  # if set, errors do not name keys
         self._processes: dict[int, Process] = {}
 
     @property
@@ -88,6 +90,7 @@ class Api:
         continued_at: float = math.inf,
         stop: Callable[[], bool] | None = None,
         unused: Callable[[Response], object] | None = None,
+        label: str = "",
     ) -> Response:
         """Sends a `Call`. Header names are in lower case. A `cleanup` is urgent, and may start while the client closes."""
         if self.closed and not cleanup:
@@ -99,6 +102,7 @@ class Api:
         gate, deadline = (process.writes if write else process.reads).current(), ticket.began + ticket.timeout
         call = Call(method, target(path, query), dict(headers or ()), content, wait, write, urgent, lasting, optional)
         call.continued_at, call.stop, call.unused, call.tick = continued_at, stop, unused, gate.admit
+        call.label = label
         if body is not NO_BODY:
             call.headers.setdefault("content-type", "application/octet-stream" if isinstance(body, BINARY) else "application/json")
         self.hooks.trace(call)
@@ -125,6 +129,8 @@ class Api:
                 leave()
         except BaseException as error:  # a signal handler may have raised it in the middle of leaving
             leave(canceled=not wait and isinstance(error, asyncio.CancelledError))
+            if self.secret_keys and isinstance(error, TrivetError):
+                conceal_keys(error)
             self.hooks.report(call, ticket.began, error)
             raise
         self.hooks.report(call, ticket.began, None)

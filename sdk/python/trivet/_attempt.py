@@ -37,6 +37,7 @@ class Call:
     stop: Callable[[], bool] | None = None
     tick: Callable[[], None] | None = None  # runs regularly while the call waits
     unused: Callable[[Response], object] | None = None  # receives the successes that the call does not return; must not block
+    label: str = ""  # its name for the hook `on_call`, instead of that of its route
     failed_attempts: int = 0  # once it has ended: those that were retried or left unanswered
 
 

@@ -17,7 +17,10 @@ class CallInfo:
     """A request to the cluster that has ended, with all its retries."""
 
     op: str
-    """Such as `get`, `txn` or `POST /v1/locks`. It never contains a key, so it can be a metric label or a span's name."""
+    """Such as `get`, `txn` or `POST /v1/locks`.
+
+    It never contains a key, so it can be a metric label or a span's name.
+    """
     start: float
     """In seconds since the Unix epoch."""
     duration: float
@@ -82,7 +85,7 @@ class Hooks:
             )
         if error and error.code == "continued":  # the wait for a lock goes on
             return
-        op, duration = _operation(call), time.monotonic() - began
+        op, duration = call.label or _operation(call), time.monotonic() - began
         missed = error and error.code == "key_not_found" and op in ("get", "touch")
         try:
             self.on_call(

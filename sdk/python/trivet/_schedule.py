@@ -1,7 +1,9 @@
-"""Periodic jobs. The clients of all languages follow this protocol, so that any mix of them enqueues one job per period.
+"""Periodic jobs.
 
-The schedule's key has the start of the last period that was enqueued. It expires at a fixed time in the far future, so its remaining
-time tells the member's clock. The clock of this process is never used.
+The clients of all languages follow this protocol, so that any mix of them enqueues one job per period.
+
+The schedule's key has the start of the last period that was enqueued. It expires at a fixed time in the far future, so
+its remaining time tells the member's clock. The clock of this process is never used.
 """
 
 import math

@@ -24,11 +24,15 @@ __all__ = ["Server", "start_server"]
 _START_TIME = 60.0
 _MAX_STARTS = 3  # another process can take a port between its choice and its use
 
-# Owns the server and its directory. It ends them when its input ends or its parent changes, so even if the tests are killed.
+# Owns the server and its directory. It ends them when its input ends or its parent changes, so even if the
+# tests are killed.
 _SUPERVISOR = """
 import os, select, signal, subprocess, sys, tempfile
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-with tempfile.TemporaryDirectory(prefix="trivet-test-") as data, subprocess.Popen([*sys.argv[2:], "--data", data]) as server:
+with (
+    tempfile.TemporaryDirectory(prefix="trivet-test-") as data,
+    subprocess.Popen([*sys.argv[2:], "--data", data]) as server,
+):
     try:
         while server.poll() is None and os.getppid() == int(sys.argv[1]) and not select.select([0], [], [], 0.2)[0]:
             pass
@@ -75,7 +79,10 @@ class Server:
         self._end = weakref.finalize(Server, _end, self._supervisor, os.getpid())
 
     def _await_start(self) -> str | None:
-        """Returns why the server has not started. Nothing but a read of the status is sent before it is known to be this one."""
+        """Returns why the server has not started.
+
+        Nothing but a read of the status is sent before it is known to be this one.
+        """
         deadline = monotonic() + _START_TIME
         while self._supervisor.poll() is None and monotonic() < deadline:
             try:
@@ -111,9 +118,9 @@ def _end(supervisor: subprocess.Popen[bytes], pid: int) -> None:
 
 
 def start_server() -> Server:
-    """Starts an empty cluster of one member on free ports, with `trivet` from the PATH. It ends with this process at the latest.
+    """Starts an empty cluster of one member on free ports, with `trivet` from the PATH.
 
-    The server and its `client` ignore all `TRIVET_` variables.
+    It ends with this process at the latest. The server and its `client` ignore all `TRIVET_` variables.
     """
     if not (binary := shutil.which("trivet")):
         raise FileNotFoundError("the test server needs the command trivet in the PATH")
@@ -137,10 +144,15 @@ if "pytest" in sys.modules:
 
     @pytest.fixture
     def trivet_server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
-        """An empty server for one test. Django's backends always use it, and clients that are created during the test do by default."""
+        """An empty server for one test.
+
+        Django's backends always use it, and clients that are created during the test do by default.
+        """
         with start_server() as server:
             for name in [name for name in os.environ if name.startswith("TRIVET_")]:
                 monkeypatch.delenv(name)
             monkeypatch.setenv("TRIVET_ENDPOINTS", server.endpoint)
             monkeypatch.setattr(_config, "test_endpoint", server.endpoint)
             yield server
+            if django_clients := sys.modules.get("trivet.django._clients"):
+                django_clients.discard(server.endpoint)  # a later server may get the same port

@@ -1,4 +1,7 @@
-"""The clients that the backends share. Django creates a backend for each thread or request, which must not cost a connection."""
+"""The clients that the backends share, and the operations that both use.
+
+Django creates a backend for each thread or request, which must not cost a connection.
+"""
 
 import os
 from typing import Any
@@ -11,13 +14,17 @@ from .. import _config
 from .._calls import Calls
 from .._client import AsyncClient
 from .._runtime import THREADS
-from .._values import duration
+from .._values import Objects, duration
 
 LONGEST_TTL = 3650 * 86400
+Operation = dict[str, object]
 
 
 class _Blocking(Calls):
-    """A `Client` with the signatures of `AsyncClient`, so that a backend's logic is written once. `run` completes its coroutines."""
+    """A `Client` with the signatures of `AsyncClient`, so that a backend's logic is written once.
+
+    `run` completes its coroutines.
+    """
 
     _runtime = THREADS
 
@@ -28,14 +35,24 @@ _clients: dict[tuple[object, ...], Calls] = {}
 def _shared(kind: type[Calls], endpoints: str) -> Calls:
     endpoints = _config.test_endpoint or endpoints
     key = kind, endpoints, os.environ.get("TRIVET_ENDPOINTS")  # a test may change the variable
-    if not (client := _clients.get(key)):
-        options = {**getattr(settings, "TRIVET", {}), **({"endpoints": endpoints} if endpoints else {})}
-        if _config.test_endpoint:  # without the credentials of another cluster
-            options = {
-                name: options[name] for name in options.keys() & {"endpoints", "timeout", "on_call", "traceparent"}
-            }
-        client = _clients.setdefault(key, kind(**options))
+    return _clients.get(key) or _clients.setdefault(key, _create(kind, endpoints))
+
+
+def _create(kind: type[Calls], endpoints: str) -> Calls:
+    options = dict(getattr(settings, "TRIVET", {}))
+    if _config.test_endpoint:  # a test must not use the credentials of another cluster
+        options = {name: options[name] for name in options.keys() & {"timeout", "on_call", "traceparent"}}
+    if endpoints:
+        options["endpoints"] = endpoints
+    client = kind(**options)
+    client._api.secret_keys = True  # the cache holds session IDs too, with Django's engines cache and cached_db
     return client
+
+
+def discard(endpoint: str) -> None:
+    """Forgets the clients of a server that is about to stop, and closes their connections."""
+    for key in [key for key in _clients if endpoint in key]:
+        _clients.pop(key)._api.process.transport.close()
 
 
 def blocking_client(endpoints: str = "") -> Calls:
@@ -61,12 +78,23 @@ def checked_prefix(prefix: object, setting: str) -> str:
     return prefix
 
 
-def exists(key: str) -> dict[str, object]:
+async def read(trivet: Calls, ops: Objects, label: str = "") -> Any:
+    """Returns the response to a read-only transaction. Unlike a get, it has no key in its URL, which proxies log."""
+    return await trivet._api.json("POST", "/v1/txn?values=json", None, {"then": ops}, repeatable=True, label=label)
+
+
+def exists(key: str) -> Operation:
     return {"key": key, "target": "version", "op": ">", "number": 0}
 
 
-def expiring(op: dict[str, object], seconds: float | None) -> dict[str, object]:
+def missing(key: str) -> Operation:
+    return {"key": key, "target": "version", "op": "==", "number": 0}
+
+
+def expiring(op: Operation, seconds: float | None) -> Operation:
     """Gives a put or a touch its TTL. What expires at once is deleted instead."""
     if seconds is None:
         return op
-    return {**op, "ttl": duration(min(seconds, LONGEST_TTL))} if seconds > 0 else {"op": "delete", "key": op["key"]}
+    if seconds > 0:
+        return {**op, "ttl": duration(min(seconds, LONGEST_TTL))}
+    return {"op": "delete", "key": op["key"]}

@@ -2,45 +2,36 @@
 
 import hashlib
 import math
-import pickle
-from base64 import b64encode
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from time import monotonic
 from typing import Any
 
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.exceptions import ImproperlyConfigured
 
-from .._api import Parameters
-from .._calls import MAX_OPERATIONS, Calls
 from .._errors import TrivetError, log
 from .._runtime import run
-from .._values import key_of
-from ._clients import async_client, blocking_client, checked_prefix, exists, expiring
+from ._cache_lock import CacheLock, LockError, LockNotOwnedError
+from ._clients import async_client, blocking_client, checked_prefix
+from ._cull import PAGE_NAME
+from ._entries import Entries, dumps
+from ._pattern import Pattern, escape
 
-__all__ = ["TrivetCache"]
+__all__ = ["CacheLock", "LockError", "LockNotOwnedError", "TrivetCache"]
 
 _LONGEST_KEY_BYTES = 1024
-_LARGEST_BATCH_BYTES = 6 * 2**20  # in Base64; no member accepts a single value of that size
-_CLEARED_AT_ONCE = 5000
-_REFUSALS = ("quota_exceeded", "too_large")
-_Operation = dict[str, object]
-
-
-def _dumps(value: object) -> bytes:
-    """An integer is stored as a counter. No pickle is valid JSON."""
-    return b"%d" % value if type(value) is int and abs(value) < 2**63 else pickle.dumps(value, 5)
-
-
-def _loads(stored: object) -> Any:
-    return pickle.loads(stored) if isinstance(stored, bytes) else stored
+_CLEARED_AT_ONCE = 5000  # the cluster limits the keys that one request deletes
+_WARNING_INTERVAL_SECONDS = 60
 
 
 class TrivetCache(BaseCache):
-    """Keeps its entries below `OPTIONS["prefix"]`, which is `cache/` by default. `LOCATION` replaces the client's endpoints.
+    """Keeps its entries below `OPTIONS["prefix"]`, which is `cache/` by default. `LOCATION` replaces the endpoints.
 
-    Values are pickled, so whoever can write below the prefix can run code in this process. Nothing is evicted: give the prefix a
-    quota. A value that does not fit is not stored, and the one that it was to replace is deleted. `add` and `incr` are atomic.
+    Values are pickled, so whoever can write below the prefix can run code in this process. Give the prefix a quota:
+    when that is full, a write culls large and old entries. A value that still does not fit is not stored, and the one
+    that it was to replace is deleted. `add` and `incr` are atomic.
+
+    `ttl`, `keys`, `delete_pattern`, `lock` and `set(nx=True)` work as in django-redis.
     """
 
     _warned = -math.inf
@@ -48,61 +39,77 @@ class TrivetCache(BaseCache):
     def __init__(self, location: str | Sequence[str], params: Mapping[str, Any]) -> None:
         super().__init__(params)
         self._endpoints = location if isinstance(location, str) else ",".join(location)
-        if unknown := params.get("OPTIONS", {}).keys() - {"prefix", "MAX_ENTRIES", "CULL_FREQUENCY"}:
+        options = params.get("OPTIONS", {})
+        if unknown := options.keys() - {"prefix", "MAX_ENTRIES", "CULL_FREQUENCY"}:
             raise ImproperlyConfigured(
                 f"the cache has no option {min(unknown)}: its own option is prefix, and the client's go in TRIVET"
             )
-        self._prefix = checked_prefix(params.get("OPTIONS", {}).get("prefix", "cache/"), "the cache's prefix")
+        self._prefix = checked_prefix(options.get("prefix", "cache/"), "the cache's prefix")
 
     def get(self, key: object, default: object = None, version: int | None = None) -> Any:
-        return run(self._get(blocking_client(self._endpoints), key, default, version))
+        return run(self._blocking().get(self._key(key, version), default))
 
     async def aget(self, key: object, default: object = None, version: int | None = None) -> Any:
-        return await self._get(async_client(self._endpoints), key, default, version)
+        return await self._async().get(self._key(key, version), default)
 
     def get_many(self, keys: Iterable[object], version: int | None = None) -> dict[Any, Any]:
-        return run(self._get_many(blocking_client(self._endpoints), keys, version))
+        return run(self._blocking().get_many({key: self._key(key, version) for key in keys}))
 
     async def aget_many(self, keys: Iterable[object], version: int | None = None) -> dict[Any, Any]:
-        return await self._get_many(async_client(self._endpoints), keys, version)
+        return await self._async().get_many({key: self._key(key, version) for key in keys})
 
-    def set(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
-        run(self._store(blocking_client(self._endpoints), [self._put(self._key(key, version), value, timeout)]))
+    def set(
+        self,
+        key: object,
+        value: object,
+        timeout: Any = DEFAULT_TIMEOUT,
+        version: int | None = None,
+        *,
+        nx: bool = False,
+    ) -> bool:
+        """Reports whether the value was stored. With `nx`, the key must be missing."""
+        return run(self._blocking().set(self._key(key, version), value, self._seconds(timeout), only_if_missing=nx))
 
     async def aset(
-        self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
-    ) -> None:
-        await self._store(async_client(self._endpoints), [self._put(self._key(key, version), value, timeout)])
+        self,
+        key: object,
+        value: object,
+        timeout: Any = DEFAULT_TIMEOUT,
+        version: int | None = None,
+        *,
+        nx: bool = False,
+    ) -> bool:
+        return await self._async().set(self._key(key, version), value, self._seconds(timeout), only_if_missing=nx)
 
     def set_many(
         self, data: Mapping[Any, object], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        return run(self._set_many(blocking_client(self._endpoints), data, timeout, version))
+        return run(self._set_many(self._blocking(), data, timeout, version))
 
     async def aset_many(
         self, data: Mapping[Any, object], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        return await self._set_many(async_client(self._endpoints), data, timeout, version)
+        return await self._set_many(self._async(), data, timeout, version)
 
     def add(self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
-        return run(self._add(blocking_client(self._endpoints), key, value, timeout, version))
+        return run(self._blocking().set(self._key(key, version), value, self._seconds(timeout), only_if_missing=True))
 
     async def aadd(
         self, key: object, value: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> bool:
-        return await self._add(async_client(self._endpoints), key, value, timeout, version)
+        return await self._async().set(self._key(key, version), value, self._seconds(timeout), only_if_missing=True)
 
     def touch(self, key: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
-        return run(self._touch(blocking_client(self._endpoints), key, timeout, version))
+        return run(self._blocking().touch(self._key(key, version), self._seconds(timeout)))
 
     async def atouch(self, key: object, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
-        return await self._touch(async_client(self._endpoints), key, timeout, version)
+        return await self._async().touch(self._key(key, version), self._seconds(timeout))
 
     def incr(self, key: object, delta: int = 1, version: int | None = None) -> Any:
-        return run(self._incr(blocking_client(self._endpoints), key, delta, version))
+        return run(self._blocking().incr(self._key(key, version), delta, ValueError(f"Key '{key}' not found")))
 
     async def aincr(self, key: object, delta: int = 1, version: int | None = None) -> Any:
-        return await self._incr(async_client(self._endpoints), key, delta, version)
+        return await self._async().incr(self._key(key, version), delta, ValueError(f"Key '{key}' not found"))
 
     def delete(self, key: object, version: int | None = None) -> bool:
         return run(blocking_client(self._endpoints).delete(self._key(key, version)))
@@ -110,124 +117,102 @@ class TrivetCache(BaseCache):
     async def adelete(self, key: object, version: int | None = None) -> bool:
         return await async_client(self._endpoints).delete(self._key(key, version))
 
-    def delete_many(self, keys: Iterable[object], version: int | None = None) -> None:
-        run(self._delete(blocking_client(self._endpoints), list({self._key(key, version) for key in keys})))
+    def delete_many(self, keys: Iterable[object], version: int | None = None) -> int:
+        """Returns the number of deleted entries."""
+        return run(self._blocking().delete_many(list({self._key(key, version) for key in keys})))
 
-    async def adelete_many(self, keys: Iterable[object], version: int | None = None) -> None:
-        await self._delete(async_client(self._endpoints), list({self._key(key, version) for key in keys}))
+    async def adelete_many(self, keys: Iterable[object], version: int | None = None) -> int:
+        return await self._async().delete_many(list({self._key(key, version) for key in keys}))
 
     def clear(self) -> None:
-        run(self._clear(blocking_client(self._endpoints)))
+        run(self._blocking().clear(_CLEARED_AT_ONCE))
 
     async def aclear(self) -> None:
-        await self._clear(async_client(self._endpoints))
+        await self._async().clear(_CLEARED_AT_ONCE)
+
+    def ttl(self, key: object, version: int | None = None) -> int | None:
+        """Returns the seconds that an entry has left: 0 if it is missing, and None if it has no timeout."""
+        seconds = run(self._blocking().remaining(self._key(key, version)))
+        return None if seconds == math.inf else round(seconds)
+
+    def keys(self, search: str, version: int | None = None) -> list[str]:
+        """Returns the keys that match a glob pattern."""
+        start = self._prefix + str(self.make_key("", version))
+        return [key.removeprefix(start) for page in self._matching(search, version, self.key_prefix) for key in page]
+
+    def delete_pattern(
+        self, pattern: str, version: int | None = None, prefix: str | None = None, *, itersize: int | None = None
+    ) -> int:
+        """Deletes the entries that match a glob pattern, and returns their number.
+
+        `prefix` replaces `KEY_PREFIX`. `itersize` has no effect.
+        """
+        pages = self._matching(pattern, version, self.key_prefix if prefix is None else prefix)
+        return sum(run(self._blocking().delete_many(page)) for page in pages)
+
+    def lock(
+        self,
+        key: object,
+        version: int | None = None,
+        timeout: float | None = None,
+        sleep: float = 0.1,
+        blocking: bool = True,
+        blocking_timeout: float | None = None,
+        *,
+        thread_local: bool = True,
+    ) -> CacheLock:
+        """Returns a lock that is not acquired yet. Without a timeout, it stays held if its holder crashes."""
+        return CacheLock(
+            self._blocking(),
+            self._key(key, version),
+            timeout=self._seconds(timeout),
+            sleep=sleep,
+            blocking=blocking,
+            blocking_timeout=blocking_timeout,
+            thread_local=thread_local,
+        )
+
+    def _blocking(self) -> Entries:
+        return Entries(blocking_client(self._endpoints), self._prefix, self._pages_start, self._warn_of_drop)
+
+    def _async(self) -> Entries:
+        return Entries(async_client(self._endpoints), self._prefix, self._pages_start, self._warn_of_drop)
 
     def _key(self, key: object, version: int | None) -> str:
         """Replaces a name that the cluster would refuse with its hash."""
         name = str(self.make_and_validate_key(key, version))
         data = name.encode(errors="surrogatepass")
-        usable = len(data) <= _LONGEST_KEY_BYTES and data == name.encode(errors="ignore") and not name.startswith("#")
-        return self._prefix + (name if usable else f"#{hashlib.sha256(data).hexdigest()}")
+        has_surrogates = data != name.encode(errors="ignore")
+        if len(data) > _LONGEST_KEY_BYTES or has_surrogates or name.startswith("#"):
+            name = f"#{hashlib.sha256(data).hexdigest()}"
+        return self._prefix + name
 
-    def _expiring(self, op: _Operation, timeout: Any) -> _Operation:
-        return expiring(op, self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout)
+    def _pages_start(self) -> str:
+        return self._key(f"{PAGE_NAME}cache_page", None)
 
-    def _put(self, key: str, value: object, timeout: Any) -> _Operation:
-        return self._expiring({"op": "put", "key": key, "value64": b64encode(_dumps(value)).decode()}, timeout)
+    def _seconds(self, timeout: Any) -> float | None:
+        """A timeout may be text, as from an environment variable."""
+        if timeout is DEFAULT_TIMEOUT:
+            timeout = self.default_timeout
+        return None if timeout is None else float(timeout)
 
-    async def _write(self, trivet: Calls, ops: Sequence[_Operation], unless: Sequence[_Operation] = ()) -> bool:
-        """Reports whether the operations were applied. A huge request is not sent, because its refusal could be lost."""
-        if sum(len(str(op.get("value64"))) for op in ops) > _LARGEST_BATCH_BYTES:
-            raise TrivetError({"code": "too_large"})
-        return not await trivet.txn(if_=unless, else_=ops) if unless else bool(await trivet.txn(then=ops))
-
-    def _refused(self, error: TrivetError) -> None:
-        """Raises the error, unless it says that a value does not fit."""
-        if error.code not in _REFUSALS:
-            raise error
-        if monotonic() - TrivetCache._warned > 60:
+    def _warn_of_drop(self, error: TrivetError) -> None:
+        if monotonic() - TrivetCache._warned > _WARNING_INTERVAL_SECONDS:
             TrivetCache._warned = monotonic()
-            log.warning("the cache %s is dropping values: %s", self._prefix, error.code)
-
-    async def _store(self, trivet: Calls, ops: Sequence[_Operation]) -> list[str]:
-        """Returns the keys whose values did not fit."""
-        if len(ops) <= MAX_OPERATIONS:
-            try:
-                await self._write(trivet, ops)
-                return []
-            except TrivetError as error:
-                if error.code != "too_large" or len(ops) == 1:
-                    self._refused(error)
-                    keys = [str(op["key"]) for op in ops]
-                    await self._delete(trivet, keys)
-                    return keys
-        half = len(ops) // 2
-        return await self._store(trivet, ops[:half]) + await self._store(trivet, ops[half:])
-
-    async def _delete(self, trivet: Calls, keys: Sequence[str]) -> None:
-        for start in range(0, len(keys), MAX_OPERATIONS):
-            await trivet.txn(then=[{"op": "delete", "key": key} for key in keys[start : start + MAX_OPERATIONS]])
-
-    async def _get(self, trivet: Calls, key: object, default: object, version: int | None) -> Any:
-        item = await trivet.get(self._key(key, version))
-        return _loads(item.value) if item else default
-
-    async def _get_many(self, trivet: Calls, keys: Iterable[object], version: int | None) -> dict[Any, Any]:
-        names = list(keys)
-        items = await trivet.get_many([self._key(name, version) for name in names])
-        return {name: _loads(item.value) for name, item in zip(names, items, strict=True) if item}
+            log.warning("the cache %s is dropping values: %s", self._prefix, error)
 
     async def _set_many(
-        self, trivet: Calls, data: Mapping[Any, object], timeout: Any, version: int | None
+        self, entries: Entries, data: Mapping[Any, object], timeout: Any, version: int | None
     ) -> list[Any]:
         names = {self._key(name, version): name for name in data}
-        ops = [self._put(key, data[name], timeout) for key, name in names.items()]
-        return [names[key] for key in await self._store(trivet, ops)] if ops else []
+        values = {key: dumps(data[name]) for key, name in names.items()}
+        return [names[key] for key in await entries.set_many(values, self._seconds(timeout))]
 
-    async def _add(self, trivet: Calls, key: object, value: object, timeout: Any, version: int | None) -> bool:
-        key = self._key(key, version)
-        try:
-            return await self._write(trivet, [self._put(key, value, timeout)], unless=[exists(key)])
-        except TrivetError as error:
-            self._refused(error)
-            return False
-
-    async def _touch(self, trivet: Calls, key: object, timeout: Any, version: int | None) -> bool:
-        key = self._key(key, version)
-        touch: _Operation = {"op": "touch", "key": key}
-        if (op := self._expiring(touch, timeout)) is not touch:
-            return bool(await trivet.txn(if_=[exists(key)], then=[op]))
-        while item := await trivet.get(key):  # only a put removes a TTL
-            try:
-                await trivet.put(key, item.value, if_revision=item.mod_revision)
-                return True
-            except TrivetError as error:
-                if error.code != "precondition_failed":
-                    raise
-        return False
-
-    async def _incr(self, trivet: Calls, name: object, delta: int, version: int | None) -> Any:
-        key, missing = self._key(name, version), ValueError(f"Key '{name}' not found")
-
-        def increase(stored: object) -> bytes:
-            if stored is None:
-                raise missing
-            return _dumps(_loads(stored) + delta)
-
-        if type(delta) is int and abs(delta) < 2**63:
-            try:
-                if result := await trivet.txn(if_=[exists(key)], then=[{"op": "add", "key": key, "delta": delta}]):
-                    return result.results[0]["value"]
-                raise missing
-            except TrivetError as error:
-                if error.code not in ("not_a_number", "overflow"):
-                    raise
-        stored = await trivet.update(key, increase)  # such as a float, or an integer beyond 64 bits
-        return pickle.loads(stored) if stored.startswith(pickle.PROTO) else int(stored)
-
-    async def _clear(self, trivet: Calls) -> None:
-        """The cluster limits the keys that one request deletes."""
-        query: Parameters = {"prefix": self._prefix, "keys_only": True, "limit": _CLEARED_AT_ONCE}
-        while (page := await trivet.request("GET", "/v1/kv", query=query)).get("next"):
-            await trivet.txn(then=[{"op": "delete", "start": self._prefix, "end": key_of(page["items"][-1])}])
-        await trivet.txn(then=[{"op": "delete", "prefix": self._prefix}])
+    def _matching(self, glob: str, version: int | None, key_prefix: str) -> Iterator[list[str]]:
+        """Yields pages of the cluster's keys."""
+        version = self.version if version is None else version
+        pattern = Pattern(self.key_func(glob, escape(str(key_prefix)), version))
+        after = None
+        while page := run(self._blocking().list_keys(self._prefix + pattern.start, after)):
+            yield [key for key in page if pattern.matches(key.removeprefix(self._prefix))]
+            after = page[-1]

@@ -1,0 +1,202 @@
+"""Makes room in a cache whose quota is full.
+
+The cluster records neither reads nor the sizes of values. So a cull lists a few windows of keys, reads a sample of
+their values, and deletes the part of the sample that ranks worst by size and age.
+
+Workers do not coordinate, because a full prefix has no room for a lock. Instead, each ranks the cache as it was at one
+revision, and only if its write was refused after that revision. Workers that cull at once therefore choose among the
+same entries, rather than each taking a share of what the others have left.
+"""
+
+import pickle
+import random
+import re
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import dataclass
+from time import monotonic
+from typing import Any
+
+from .._calls import MAX_OPERATIONS, Calls
+from .._errors import TrivetError
+from .._runtime import T
+from .._values import value_of
+from ._clients import Operation, read
+
+PAGE_NAME = "views.decorators.cache."  # begins the keys of cache_page and of the cache middleware
+SESSION_NAME = "django.contrib.sessions.cache"  # begins the keys of Django's engines cache and cached_db
+
+_MAX_CULLS = 8  # for one write; other workers may take the room that a cull has made
+_SAMPLE_KEYS = MAX_OPERATIONS
+_SAMPLE_BYTES = 2**20  # reading stops once a sample has this size
+_READ_AT_ONCE = 64
+_WINDOWS = 16
+_WINDOW_KEYS = _SAMPLE_KEYS // _WINDOWS
+_SORTED_KEYS_PER_SECOND = 2000  # limits how often a process has the cluster sort a cache by age
+_CULLED_SHARE = 1 / 4  # of the sample's bytes
+_RANK_SPREAD = 100
+_DELETED_AT_ONCE = MAX_OPERATIONS // 4  # each takes a nested transaction, a comparison and a delete
+_OVERHEAD_BYTES = 128  # what a quota charges for a key, beside its name and value
+_PAGE_RANK_BYTES = 32 * 1024
+
+# For each prefix, its oldest and newest keys, and until when this process uses them.
+_landmarks: dict[str, tuple[list[str], float]] = {}
+
+
+@dataclass(frozen=True)
+class _Entry:
+    key: str
+    mod_revision: int
+    size_bytes: int
+
+    def rank(self, revision: int) -> int:
+        """Entries with a higher rank are culled first. Size counts more than age, because throttles are small."""
+        size = self.size_bytes
+        if PAGE_NAME in self.key:  # any visitor can add pages, and each has a small second entry for its headers
+            size = max(size, _PAGE_RANK_BYTES)
+        elif SESSION_NAME in self.key:
+            size = _OVERHEAD_BYTES
+        return size**2 * (revision - self.mod_revision + 1)
+
+
+@dataclass(frozen=True)
+class Cull:
+    """The culls for one write."""
+
+    trivet: Calls
+    prefix: str
+    pages_start: str
+    """The key at which cached pages begin."""
+    written_keys: Collection[str]
+    needed_bytes: int
+
+    async def retry(self, write: Callable[[], Awaitable[T]], refusal: TrivetError) -> T:
+        """Repeats a write that a quota has refused, and culls in between. It raises if that has not made room."""
+        quota = re.search(r"its quota is (\d+)", str(refusal))  # only admins may read the quotas themselves
+        if quota and self.needed_bytes > int(quota[1]) / 2:
+            raise refusal  # one write is not worth most of the cache
+        for _ in range(_MAX_CULLS):
+            keys, revision = await self._candidates()
+            try:
+                return await write()
+            except TrivetError as error:
+                if error.code != "quota_exceeded":
+                    raise
+            if not await self._cull(keys, revision):
+                break
+        return await write()
+
+    async def _cull(self, keys: set[str], revision: int) -> bool:
+        """Reports whether another cull could help."""
+        try:
+            sample = await self._sample(keys.difference(self.written_keys), revision)
+        except TrivetError as error:
+            if error.code != "compacted":
+                raise
+            return True
+        victims = self._choose(sample, revision)
+        for start in range(0, len(victims), _DELETED_AT_ONCE):
+            await self.trivet.txn(then=[_delete_if_unchanged(v) for v in victims[start : start + _DELETED_AT_ONCE]])
+        return bool(victims)
+
+    async def _candidates(self) -> tuple[set[str], int]:
+        """Returns keys, and the revision at which they were listed.
+
+        Adjacent keys tend to hold the same kind of entry. So in a large cache, the windows begin at the cached pages,
+        at the written key, and at some of the oldest and newest keys.
+        """
+        response = await read(self.trivet, [_listing(prefix=self.prefix, limit=_SAMPLE_KEYS)])
+        count = response["results"][0]["count"]
+        if count > _SAMPLE_KEYS:
+            landmarks = await self._oldest_and_newest(count)
+            starts = [self.pages_start, min(self.written_keys)]
+            starts += random.sample(landmarks, min(len(landmarks), _WINDOWS - len(starts)))
+            end = self.prefix[:-1] + "0"  # the character after the slash
+            response = await read(self.trivet, [_listing(start=start, end=end, limit=_WINDOW_KEYS) for start in starts])
+        return _listed_keys(response), response["revision"]
+
+    async def _oldest_and_newest(self, count: int) -> list[str]:
+        """Finding these keys takes a scan of the cache, so the larger the cache, the longer they are reused."""
+        keys, expires = _landmarks.get(self.prefix, ([self.prefix], 0.0))
+        if monotonic() < expires:
+            return keys
+        found = set[str]()
+        for order in ("asc", "desc"):
+            listing = _listing(prefix=self.prefix, sort="mod_revision", order=order, limit=_SAMPLE_KEYS)
+            try:
+                found |= _listed_keys(await read(self.trivet, [listing]))
+            except TrivetError as error:
+                if error.code != "too_large":  # the cluster limits the keys that it sorts
+                    raise
+        keys = list(found) or keys
+        _landmarks[self.prefix] = keys, monotonic() + count / _SORTED_KEYS_PER_SECOND
+        return keys
+
+    async def _sample(self, candidates: set[str], revision: int) -> list[_Entry]:
+        """Reads the candidates in random order, until the sample is large enough."""
+        keys = random.sample(list(candidates), len(candidates))
+        sample = []
+        unread_bytes = max(_SAMPLE_BYTES, 2 * self.needed_bytes)
+        at_once = _READ_AT_ONCE
+        while keys and unread_bytes > 0:
+            # Unlike a get, a range can read a past revision.
+            ranges = [{"op": "range", "start": key, "end": key + "\0", "revision": revision} for key in keys[:at_once]]
+            try:
+                response = await read(self.trivet, ranges)
+            except TrivetError as error:
+                if error.code != "too_large" or at_once == 1:
+                    raise
+                at_once //= 2
+                continue
+            del keys[:at_once]
+            for item in _items(response):
+                entry = _entry_of(item)
+                unread_bytes -= entry.size_bytes if entry else len(str(item))
+                if entry:
+                    sample.append(entry)
+        return sample
+
+    def _choose(self, sample: list[_Entry], revision: int) -> list[_Entry]:
+        """Frees the needed bytes, and then a share of the sample, as long as the entries rank near the worst."""
+        share_bytes = _CULLED_SHARE * sum(entry.size_bytes for entry in sample)
+        ranked = sorted(sample, key=lambda entry: entry.rank(revision), reverse=True)
+        victims = []
+        freed_bytes = 0
+        for entry in ranked[: (len(ranked) + 1) // 2]:  # a new sample has better victims than the other half
+            near_worst = entry.rank(revision) * _RANK_SPREAD >= ranked[0].rank(revision)
+            if freed_bytes >= self.needed_bytes and (freed_bytes >= share_bytes or not near_worst):
+                break
+            victims.append(entry)
+            freed_bytes += entry.size_bytes
+        return victims
+
+
+def _listing(**options: object) -> Operation:
+    return {"op": "range", "keys_only": True, **options}
+
+
+def _items(response: dict[str, Any]) -> list[dict[str, Any]]:
+    return [item for result in response["results"] for item in result["items"]]
+
+
+def _listed_keys(response: dict[str, Any]) -> set[str]:
+    return {item["key"] for item in _items(response) if "key" in item}  # the cache writes no binary keys
+
+
+def _entry_of(item: dict[str, Any]) -> _Entry | None:
+    """Returns None for anything but a pickle or a counter, such as a lock or another program's document."""
+    value = value_of(item)
+    if type(value) is int:
+        value = b"%d" % value
+    elif not (isinstance(value, bytes) and value.startswith(pickle.PROTO)):
+        return None
+    return _Entry(item["key"], item["mod_revision"], charged_bytes(item["key"], value))
+
+
+def charged_bytes(key: str, value: bytes) -> int:
+    """Returns what a quota charges for an entry."""
+    return len(key.encode()) + len(value) + _OVERHEAD_BYTES
+
+
+def _delete_if_unchanged(entry: _Entry) -> Operation:
+    unchanged = {"key": entry.key, "target": "mod_revision", "op": "==", "number": entry.mod_revision}
+    return {"op": "txn", "if": [unchanged], "then": [{"op": "delete", "key": entry.key}]}
