@@ -64,6 +64,9 @@ func newSite(w *world, stack string) *site {
 	}
 	require.NoError(w, os.WriteFile(w.path("token"), []byte(w.trivet(args...)), 0o600))
 	w.trivet("quota", "set", "cache/", "64KiB")
+	for _, prefix := range []string{"sessions/", "rate/", "queues/"} {
+		w.trivet("quota", "set", prefix, "16MiB")
+	}
 	s := &site{world: w}
 	installed := os.Getenv("SDK_CHECK_INSTALLED")
 	for i, first := range []string{w.leader, w.followers[0]} {
