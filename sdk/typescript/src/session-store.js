@@ -69,10 +69,10 @@ export class SessionStore extends EventEmitter {
 
   /**
    * Does nothing if the session has ended since it was loaded.
-   * @type {(id: string, data: Data | S, callback?: Callback) => Promise<void>}
+   * @type {<D extends Data>(id: string, data: D, callback?: Callback) => Promise<void>}
    */
   set(id, data, callback) {
-    return respond(this.#write(id, /** @type {Data} */ (data)), callback);
+    return respond(this.#write(id, data), callback);
   }
 
   /** @type {(id: string, data: Data, callback?: Callback) => Promise<void>} */

@@ -40,6 +40,8 @@ _PAGE_RANK_BYTES = 32 * 1024
 
 # For each prefix, its oldest and newest keys, and until when this process uses them.
 _landmarks: dict[str, tuple[list[str], float]] = {}
+# For each prefix, the key that ranked worst in the last cull of this process.
+_last_victims: dict[str, str] = {}
 
 
 @dataclass(frozen=True)
@@ -94,25 +96,34 @@ class Cull:
                 raise
             return True
         victims = self._choose(sample, revision)
+        if not victims:
+            return False
+        _last_victims[self.prefix] = victims[0].key
         for start in range(0, len(victims), _DELETED_AT_ONCE):
             await self.trivet.txn(then=[_delete_if_unchanged(v) for v in victims[start : start + _DELETED_AT_ONCE]])
-        return bool(victims)
+        return True
 
     async def _candidates(self) -> tuple[set[str], int]:
         """Returns keys, and the revision at which they were listed.
 
-        Adjacent keys tend to hold the same kind of entry. So in a large cache, the windows begin at the cached pages,
-        at the written key, and at some of the oldest and newest keys.
+        Adjacent keys tend to hold the same kind of entry. So in a large cache, the windows surround the first cached
+        page, the written key, the worst entry of the previous cull, and some of the oldest and newest keys.
         """
         response = await read(self.trivet, [_listing(prefix=self.prefix, limit=_SAMPLE_KEYS)])
         count = response["results"][0]["count"]
         if count > _SAMPLE_KEYS:
             landmarks = await self._oldest_and_newest(count)
-            starts = [self.pages_start, min(self.written_keys)]
-            starts += random.sample(landmarks, min(len(landmarks), _WINDOWS - len(starts)))
-            end = self.prefix[:-1] + "0"  # the character after the slash
-            response = await read(self.trivet, [_listing(start=start, end=end, limit=_WINDOW_KEYS) for start in starts])
+            centers = [self.pages_start, min(self.written_keys), _last_victims.get(self.prefix, self.pages_start)]
+            centers += random.sample(landmarks, min(len(landmarks), _WINDOWS - len(centers)))
+            response = await read(self.trivet, [half for center in centers for half in self._window(center)])
         return _listed_keys(response), response["revision"]
+
+    def _window(self, center: str) -> list[Operation]:
+        end = self.prefix[:-1] + "0"  # the character after the slash
+        return [
+            _listing(start=self.prefix, end=center + "\0", order="desc", limit=_WINDOW_KEYS // 2),
+            _listing(start=center + "\0", end=end, limit=_WINDOW_KEYS // 2),
+        ]
 
     async def _oldest_and_newest(self, count: int) -> list[str]:
         """Finding these keys takes a scan of the cache, so the larger the cache, the longer they are reused."""
