@@ -82,9 +82,7 @@ describe('Passport', { concurrency: true, timeout: 120_000 }, () => {
     const guess = (user) => status(`/login?username=${user}&password=wrong`);
     assert.equal(await guess('dan'), 401);
 
-    for (const prefix of ['sessions/', 'cache/', 'rate/']) {
-      await admin.request('PUT', '/v1/quotas', { query: { prefix }, body: { limit_bytes: 1 } });
-    }
+    for (const prefix of ['sessions/', 'cache/', 'rate/']) await setQuota(admin, prefix, 1);
     for (const expected of [401, 401, 401, 401, 429]) assert.equal(await guess('dan'), expected);
     assert.equal(await guess('eve'), 500, 'a password is not checked without a counter');
     assert.equal(await status('/login?username=ann&password=right'), 500);

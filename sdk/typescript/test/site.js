@@ -18,7 +18,7 @@ export async function listen(t, app) {
   };
 }
 
-/** @type {(trivet: import('../src/index.js').Trivet, prefix: string, bytes: number) => Promise<unknown>} */
-export function setQuota(trivet, prefix, bytes) {
-  return trivet.request('PUT', '/v1/quotas', { query: { prefix }, body: { limit_bytes: bytes, indexes: true } });
+/** @type {(trivet: import('../src/index.js').Trivet, prefix: string, bytes: number, more?: object) => Promise<void>} */
+export async function setQuota(trivet, prefix, bytes, more) {
+  await trivet.request('PUT', '/v1/quotas', { query: { prefix }, body: { limit_bytes: bytes, ...more } });
 }
