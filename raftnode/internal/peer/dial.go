@@ -95,6 +95,9 @@ func (p *Port) connect(ctx context.Context, id, address string) (net.Conn, error
 // open dials an address and tracks the connection, with a TLS handshake if secure is set. The connection's
 // deadline is left set for the member handshake.
 func (p *Port) open(ctx context.Context, id, address string, secure bool) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(p.dialing, cancel)()
 	c, err := p.DialTo(ctx, address)
 	if err != nil {
 		return nil, fmt.Errorf("member %s at %s: %w", id, address, err)

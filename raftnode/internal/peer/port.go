@@ -61,6 +61,9 @@ type Port struct {
 	raft chan net.Conn // accepted streams for raft's transport
 	Stop chan struct{}
 	wg   sync.WaitGroup
+	// dialing is canceled by Cut, which thereby aborts the dials that have no connection to close yet.
+	dialing     context.Context
+	stopDialing context.CancelFunc
 
 	Mu    sync.Mutex
 	Conns map[net.Conn]Conn // all open connections, incoming and outgoing
@@ -140,8 +143,9 @@ var errRefused = errors.New("refused by the peer")
 var errSlotLost = errors.New("closed for a newer connection")
 
 func NewPort(ln net.Listener, cluster, id string, log *slog.Logger) *Port {
+	dialing, stopDialing := context.WithCancel(context.Background())
 	return &Port{
-		Ln: ln, cluster: cluster, ID: id, log: log, Stall: time.Minute,
+		Ln: ln, cluster: cluster, ID: id, log: log, Stall: time.Minute, dialing: dialing, stopDialing: stopDialing,
 		OtherCluster: func(h *trivetpb.Hello, r *trivetpb.HelloReply) bool {
 			if h.ClusterId != cluster {
 				RefuseCluster(h, r, id, cluster)
@@ -489,6 +493,7 @@ func (p *Port) Cut() {
 	clear(p.Conns) // raft's handlers are not joined, and may call Release later
 	p.Mu.Unlock()
 	close(p.Stop)
+	p.stopDialing()
 	p.Ln.Close()
 	for _, c := range conns {
 		c.Close()

@@ -85,6 +85,22 @@ func TestHandshakeAcceptsMembers(t *testing.T) {
 	})
 }
 
+// Raft's shutdown waits for its dials, and one to a lost host would last until its timeout.
+func TestCutAbortsCurrentAndLaterDials(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sn := memnet.New()
+		_, other := portPair(t, sn)
+		n2 := other("c1", "n2")
+		defer n2.Close()
+		sn.Set([]string{"n1", "n2"}, func(string, string) bool { return true })
+		time.AfterFunc(time.Second, n2.Cut)
+		for range 2 {
+			_, err := RaftStreams{n2}.Dial("n1", time.Minute)
+			require.ErrorIs(t, err, context.Canceled)
+		}
+	})
+}
+
 // Random bytes, partial handshakes and silence hold no slot for long, and block no member.
 func TestHandshakeLimitsUnidentifiedConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
