@@ -107,7 +107,7 @@ func TestRangeParametersSelectTheRightKeys(t *testing.T) {
 	}
 }
 
-// A plus sign in a query means a space, as docs/http-api.md notes for prefix=.
+// A plus sign in a query means a space, as docs/reference/http-keys.md notes for prefix=.
 func TestAPlusInAQueryIsASpace(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.node.put(t, "a b", "1", "a+b", "2")

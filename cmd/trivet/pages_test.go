@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net"
@@ -25,6 +26,8 @@ type page struct {
 	scenes map[string]scene
 	// afterREADME runs the page in the README's shell and on its cluster, after the pages that the README links to earlier.
 	afterREADME bool
+	// via is the page that leads to this one, if the README does not link to it. Such pages run in the order of the list.
+	via string
 	// needs lists the programs without which the page is skipped.
 	needs []string
 }
@@ -46,7 +49,16 @@ var pages = []page{
 		"$ kill -9 $leader": {before: `leader=$(sed -n 's/.* pid \([0-9]*\) .*leader$/\1/p' "$top/cluster.log")`},
 	}},
 	{file: "docs/http-api.md", afterREADME: true},
-	{file: "docs/data.md", afterREADME: true},
+	{file: "docs/reference/http-keys.md", afterREADME: true, via: "docs/http-api.md"},
+	{file: "docs/reference/http-locks.md", afterREADME: true, via: "docs/http-api.md"},
+	{file: "docs/reference/http-pools.md", afterREADME: true, via: "docs/http-api.md"},
+	{file: "docs/reference/http-retries.md", afterREADME: true, via: "docs/http-api.md"},
+	{file: "docs/reference/http-admin.md", afterREADME: true, via: "docs/http-api.md"},
+	{file: "docs/keys.md", afterREADME: true, via: "docs/data.md"},
+	{file: "docs/documents.md", afterREADME: true, via: "docs/data.md"},
+	{file: "docs/indexes.md", afterREADME: true, via: "docs/data.md"},
+	{file: "docs/queues.md", afterREADME: true, via: "docs/data.md"},
+	{file: "docs/reference/values.md", afterREADME: true, via: "docs/data.md"},
 	{file: "docs/etcd.md", afterREADME: true},
 	{file: "docs/sql.md", afterREADME: true},
 	{file: "docs/import.md", afterREADME: true},
@@ -89,10 +101,15 @@ var pages = []page{
 		"age-keygen ": {needs: "age-keygen"},
 	}},
 	{file: "docs/pools.md", afterREADME: true, scenes: map[string]scene{
-		"PATH=":                 {needs: "haproxy", without: "PATH=$PWD/bin:$PATH; trivet pool create carts"},
-		"$ curl -X PUT":         {needs: "haproxy"},
-		"trivet pool haproxy":   {needs: "haproxy", after: `kill -0 $balancer && [ "$(jobs -r | grep -c 'haproxy -f')" = 1 ]`},
-		"$ trivet pool drain":   {needs: "haproxy"},
+		"PATH=":               {needs: "haproxy", without: "PATH=$PWD/bin:$PATH; trivet pool create carts"},
+		"$ curl -X PUT":       {needs: "haproxy"},
+		"$ trivet pool drain": {needs: "haproxy"},
+	}},
+	{file: "docs/pool-routing.md", afterREADME: true, via: "docs/pools.md", scenes: map[string]scene{
+		"trivet pool haproxy": {needs: "haproxy", after: `kill -0 $balancer && [ "$(jobs -r | grep -c 'haproxy -f')" = 1 ]`},
+	}},
+	{file: "docs/pool-requests.md", afterREADME: true, via: "docs/pools.md"},
+	{file: "docs/reference/pool-platforms.md", afterREADME: true, via: "docs/pools.md", scenes: map[string]scene{
 		"cp deploy/nginx/":      {needs: "nginx", before: nginxInstances},
 		"$ curl 127.0.0.1:8081": {needs: "nginx", after: nginxFollows},
 		"backend carts":         {needs: "haproxy"},
@@ -108,7 +125,7 @@ var pages = []page{
 		},
 	}},
 	{file: "docs/web-services.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071; secured_cluster n1=10.0.0.1:7171 7071; export TRIVET_CERTS=$PWD/certs/admin; trivet ready --wait 30s`},
-	{file: "docs/writing-a-client.md"},
+	{file: "docs/reference/java-client.md"},
 	{file: "examples/serviceb/README.md", scenes: map[string]scene{
 		"$ kill -9 $leader": {before: `leader=$(sed -n 's/.* pid \([0-9]*\) .*leader$/\1/p' cluster.log)`},
 	}},
@@ -184,12 +201,12 @@ func pagesAfterREADME(t *testing.T) []page {
 	readme, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
 	firstLink := func(p page) int {
-		at := strings.Index(string(readme), "]("+p.file)
+		at := strings.Index(string(readme), "]("+cmp.Or(p.via, p.file))
 		require.NotEqual(t, -1, at, "the README does not link to %s", p.file)
 		return at
 	}
 	next := slices.DeleteFunc(slices.Clone(pages), func(p page) bool { return !p.afterREADME })
-	slices.SortFunc(next, func(a, b page) int { return firstLink(a) - firstLink(b) })
+	slices.SortStableFunc(next, func(a, b page) int { return firstLink(a) - firstLink(b) })
 	return next
 }
 

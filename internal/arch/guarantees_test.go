@@ -38,7 +38,7 @@ func TestEveryGuaranteeNamesItsTests(t *testing.T) {
 	}
 	mutants, err := os.ReadFile("../../tools/scripts/mutants")
 	require.NoError(t, err)
-	promised, tested := guarantees(t, "README.md"), guarantees(t, "docs/design/testing.md")
+	promised, tested := guarantees(t, "docs/guarantees.md"), guarantees(t, "docs/design/testing.md")
 	require.Len(t, tested, len(promised))
 	for i, row := range tested {
 		require.Equal(t, promised[i][0], row[0])

@@ -35,7 +35,7 @@ func TestTheDocumentedJavaClientCountsExactlyThroughFaults(t *testing.T) {
 		t.Skip("needs a JDK")
 	}
 	w := newWorld(t, false)
-	page, err := os.ReadFile("../../docs/writing-a-client.md")
+	page, err := os.ReadFile("../../docs/reference/java-client.md")
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(w.path("Trivet.java"), regexp.MustCompile("(?s)```java\n(.*?)```").FindSubmatch(page)[1], 0o600))
 	require.NoError(t, os.WriteFile(w.path("Counter.java"), []byte(javaCounter), 0o600))

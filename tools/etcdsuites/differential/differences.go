@@ -13,7 +13,7 @@ import (
 // A Difference is an intentional deviation from etcd's behavior.
 type Difference struct {
 	// Etcd and Trivet describe each system's behavior, and Why gives the reason.
-	// They form a table row in docs/etcd.md.
+	// They form a table row in docs/reference/etcd.md.
 	Etcd, Trivet, Why string
 
 	// shown is a sequence whose last step alone is answered differently, by Trivet with an
@@ -66,7 +66,7 @@ var limitDifferences = []Difference{
 	},
 	{
 		Etcd:   "The quota covers the database file, including history and free pages, and its alarm must be cleared manually",
-		Trivet: "It covers live data, and only writes that would exceed it fail. `NOSPACE` is rarely raised, so alert on [`TrivetQuota`](metrics.md#alerts)",
+		Trivet: "It covers live data, and only writes that would exceed it fail. `NOSPACE` is rarely raised, so alert on [`TrivetQuota`](../metrics.md#alerts)",
 		Why:    "There is no database file",
 	},
 }
@@ -126,7 +126,7 @@ var keyDifferences = []Difference{
 	{
 		Etcd:   "A leader change resets every TTL",
 		Trivet: "TTLs are not reset",
-		Why:    "Leases expire by the [replicated clock](design/time.md)",
+		Why:    "Leases expire by the [replicated clock](../design/time.md)",
 	},
 }
 
@@ -172,7 +172,7 @@ var operationDifferences = []Difference{
 	{
 		Etcd:   "`Status` reports the server's version",
 		Trivet: "It always reports 3.6.0",
-		Why:    "Clients [enable features by version](design/etcd.md)",
+		Why:    "Clients [enable features by version](../design/etcd.md)",
 		shown:  []step{one("Maintenance/Status", &pb.StatusRequest{})}, says: "version:3.6.0",
 	},
 	{
@@ -198,7 +198,7 @@ var operationDifferences = []Difference{
 	},
 	{
 		Etcd:   "Access control has users and roles",
-		Trivet: "Use [API tokens](security.md#tokens)",
+		Trivet: "Use [API tokens](../security.md#tokens)",
 		Why:    "The permission models differ",
 		shown:  []step{one("Auth/UserList", &pb.AuthUserListRequest{})}, says: "trivet token",
 	},
