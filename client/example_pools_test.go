@@ -15,7 +15,7 @@ import (
 	"trivet/client"
 )
 
-// The code of docs/pools.md. It is copied from here; a test compares the two.
+// The code of docs/pool-go.md. It is copied from here; a test compares the two.
 
 // Serve serves as an instance of the pool carts until ctx ends, as signal.NotifyContext has it do
 // with SIGTERM, or until the instance is replaced. The last part of a request's path is its key, and the key's owner serves it.

@@ -12,7 +12,7 @@ import (
 
 // The key schedules/QUEUE holds the start of the last period that was enqueued, in Unix milliseconds. It
 // expires at the fixed time scheduleEnd, so a client can compute the member's clock from the key's remaining
-// time. The TypeScript and Python clients follow the same protocol (docs/writing-a-client.md).
+// time. The TypeScript and Python clients follow the same protocol (docs/reference/client-protocols.md).
 const (
 	schedulesPrefix = "schedules/"
 	// maxScheduleSleep limits how late a job can be after the process was suspended or a clock was corrected.
