@@ -1,28 +1,43 @@
 package scsstore
 
 import (
+	"encoding/base64"
 	"encoding/hex"
+	"regexp"
 	"strings"
 )
 
 const (
 	// The tokens of scs, hashed or not, are 32 bytes in unpadded URL-safe Base64.
 	scsTokenBytes = 43
-	scsAlphabet   = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 
 	// encodedMark begins the name of a token that is stored in hexadecimal.
-	encodedMark = "#"
+	encodedMark = "#hex:"
 )
+
+// nestedSession matches the keys that the stores for Express and Django write below a longer prefix.
+var nestedSession = regexp.MustCompile(`/[\w-]{32}(\.next)?$`)
 
 // key returns a token's key. A token comes from a cookie, so it is encoded if it could otherwise name a session of a
 // store whose prefix overlaps this one's.
 func (s *Store) key(token string) string {
-	reachesLongerPrefix := len(token) > scsTokenBytes || strings.Contains(token, "/")
-	reachesShorterPrefix := len(token) < scsTokenBytes && strings.Contains(scsAlphabet, s.prefix[len(s.prefix)-1:])
-	if reachesLongerPrefix || reachesShorterPrefix || strings.HasPrefix(token, encodedMark) {
+	key := s.prefix + token
+	ofOtherSCSStore := len(token) != scsTokenBytes && endsInSCSToken(key)
+	if ofOtherSCSStore || nestedSession.MatchString(token) || strings.Contains(token, encodedMark) {
 		return s.prefix + encodedMark + hex.EncodeToString([]byte(token))
 	}
-	return s.prefix + token
+	return key
+}
+
+// endsInSCSToken reports whether a key consists of some prefix and a token that scs could have generated. It rules out
+// hexadecimal text and UUIDs, which fewer than one in 2^63 of those tokens resemble.
+func endsInSCSToken(key string) bool {
+	if len(key) <= scsTokenBytes {
+		return false
+	}
+	tail := key[len(key)-scsTokenBytes:]
+	_, err := base64.RawURLEncoding.Strict().DecodeString(tail)
+	return err == nil && strings.Trim(tail, "0123456789abcdefABCDEF-") != ""
 }
 
 // token is the inverse of key. It reports false for a key of another store.

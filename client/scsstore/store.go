@@ -26,7 +26,7 @@ type Store struct {
 
 // New returns a store whose keys begin with prefix, or with sessions/ if that is empty. The prefix must hold only
 // sessions, and the client's token must be able to write it. Stores with different prefixes cannot reach each other's
-// sessions, even if one prefix begins with the other.
+// sessions, even if one prefix begins with the other, as long as scs generates the tokens.
 func New(c *client.Client, prefix string) *Store {
 	return &Store{c, cmp.Or(prefix, "sessions/")}
 }

@@ -2,6 +2,8 @@ package scsstore_test
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -75,7 +77,7 @@ func TestMalformedTokenFindsNoSessionButAnOutageIsAnError(t *testing.T) {
 
 func TestStoresWithOverlappingPrefixesCannotReachEachOthersSessions(t *testing.T) {
 	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, outer *scsstore.Store) {
-		token := "2" + strings.Repeat("x", 42) // as long as those of scs
+		token := "2" + strings.Repeat("x", 41) + "A" // scs could have generated it
 		expiry := time.Now().Add(time.Hour)
 		require.NoError(t, outer.Commit(token, []byte("outer"), expiry))
 		for _, extension := range []string{"forum/", "forum:", "forum-", "2"} {
@@ -94,10 +96,29 @@ func TestStoresWithOverlappingPrefixesCannotReachEachOthersSessions(t *testing.T
 	})
 }
 
+func TestAStoredKeyIsASessionUnlessAnotherStoreCouldOwnIt(t *testing.T) {
+	withStore(t, func(t *testing.T, cluster *trivettest.Cluster, _ *scsstore.Store) {
+		c := cluster.Client()
+		own := []string{"short", "a/b", "#61", strings.Repeat("c0", 32), strings.Repeat("w/", 21) + "w="}
+		foreign := []string{"go:" + strings.Repeat("w", 43), "django/" + strings.Repeat("w", 32), "go/#hex:61"}
+		for _, prefix := range []string{"sessions/", "session-"} {
+			s := scsstore.New(c, prefix)
+			for _, token := range slices.Concat(own, foreign) {
+				_, err := c.Put(t.Context(), prefix+token, []byte("data"))
+				require.NoError(t, err)
+				require.Equal(t, slices.Contains(own, token), find(t, s, token) != "", prefix+token)
+			}
+			all, err := s.All()
+			require.NoError(t, err)
+			require.ElementsMatch(t, own, slices.Collect(maps.Keys(all)))
+		}
+	})
+}
+
 func TestTokensOfOtherShapesAreStoredAndListed(t *testing.T) {
 	withStore(t, func(t *testing.T, _ *trivettest.Cluster, s *scsstore.Store) {
 		want := map[string][]byte{}
-		for _, token := range []string{"a/b", "#612f62", strings.Repeat("x", 512)} {
+		for _, token := range []string{"a/b", "#hex:612f62", "a/" + strings.Repeat("w", 43), strings.Repeat("x", 512)} {
 			want[token] = []byte(token)
 			require.NoError(t, s.Commit(token, want[token], time.Now().Add(time.Hour)))
 			require.Equal(t, token, find(t, s, token))
