@@ -3,6 +3,10 @@
 /** @typedef {{originalMaxAge?: number | null | undefined, expires?: Date | string | null | undefined}} Cookie */
 /** @typedef {{cookie?: Cookie | undefined}} Data */
 /** @typedef {(error?: unknown) => void} Callback */
+/**
+ * A promise of the result. Its type is open, so that a subclass can override a method with one that only calls back.
+ * @typedef {any} Result
+ */
 import { EventEmitter } from 'node:events';
 import { baseStore } from './express-session.cjs';
 import { warnOfUnknown, withoutNulls } from './options.js';
@@ -60,7 +64,7 @@ export class SessionStore extends EventEmitter {
    * @template [D=S & Data]
    * @param {string} id
    * @param {(error: unknown, data?: D) => void} [callback]
-   * @returns {Promise<D | null>}
+   * @returns {Result}
    */
   get(id, callback) {
     const found = /** @type {Promise<D | undefined>} */ (this.#read(id));
@@ -69,47 +73,46 @@ export class SessionStore extends EventEmitter {
 
   /**
    * Does nothing if the session has ended since it was loaded.
-   * @type {<D extends Data>(id: string, data: D, callback?: Callback) => Promise<void>}
+   * @type {(id: string, data: Data | (Data & Record<string, unknown>), callback?: Callback) => Result}
    */
   set(id, data, callback) {
     return respond(this.#write(id, data), callback);
   }
 
-  /** @type {(id: string, data: Data, callback?: Callback) => Promise<void>} */
+  /** @type {(id: string, data: Data, callback?: Callback) => Result} */
   touch(id, data, callback) {
     return respond(this.#extend(id, data), callback);
   }
 
-  /** @type {(id: string, callback?: Callback) => Promise<void>} */
+  /** @type {(id: string, callback?: Callback) => Result} */
   destroy(id, callback) {
     return respond(this.#keys.delete(storeKey(this.#prefix, id)), callback);
   }
 
   /**
    * Reads all sessions into memory, and adds the field `id` to each.
-   * @template [D=S & Data & {id: string}]
-   * @param {(error: unknown, sessions?: D[]) => void} [callback]
-   * @returns {Promise<D[]>}
+   * @param {(error: unknown, sessions?: any[]) => void} [callback]
+   * @returns {Result}
    */
   all(callback) {
     const sessions = this.#map((id, data) => ({ ...data, id }));
     return respond(sessions, callback);
   }
 
-  /** @type {(callback?: (error: unknown, ids?: string[]) => void) => Promise<string[]>} */
+  /** @type {(callback?: (error: unknown, ids?: string[]) => void) => Result} */
   ids(callback) {
     const ids = this.#map((id) => id);
     return respond(ids, callback);
   }
 
-  /** @type {(callback?: (error: unknown, length?: number) => void) => Promise<number>} */
+  /** @type {(callback?: (error: unknown, length: number) => void) => Result} */
   length(callback) {
     return respond(this.#count(), callback);
   }
 
   /**
    * Ends all sessions of this store. It stops at the first error.
-   * @type {(callback?: Callback) => Promise<void>}
+   * @type {(callback?: Callback) => Result}
    */
   clear(callback) {
     return respond(this.#clear(), callback);

@@ -18,8 +18,32 @@ export function middleware(trivet: Trivet): unknown[] {
   ];
 }
 
+export class CallbackStore extends SessionStore {
+  override get<D>(id: string, callback: (error: unknown, data?: D) => void): void {
+    super.get(id, callback);
+  }
+  override set(id: string, data: session.SessionData, callback?: (error?: unknown) => void): void {
+    super.set(id, data, callback);
+  }
+  override touch(id: string, data: session.SessionData, callback?: () => void): void {
+    super.touch(id, data, callback);
+  }
+  override destroy(id: string, callback?: (error?: unknown) => void): void {
+    return super.destroy(id, callback);
+  }
+  all(callback: (error: unknown, sessions?: session.SessionData[]) => void): void {
+    callback(null, []);
+  }
+  length(callback: (error: unknown, length: number) => void): void {
+    callback(null, 0);
+  }
+  clear(callback?: (error?: unknown) => void): void {
+    callback?.();
+  }
+}
+
 export async function users(store: SessionStore<{ user: string }>): Promise<(string | undefined)[]> {
   await store.set('id', { cookie: {}, user: 'ann' });
-  const all = await store.all();
+  const all: { id: string; user: string }[] = await store.all();
   return [(await store.get('id'))?.user, ...all.map(({ id, user }) => id + user)];
 }
