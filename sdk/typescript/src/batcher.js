@@ -7,6 +7,7 @@ import { hasCode, TrivetError } from './errors.js';
  * @property {Op} op
  * @property {string} key
  * @property {boolean} mergeable Of several mergeable operations on a key, it is enough to run the last.
+ * @property {boolean} [discarded]
  * @property {(result: OpResult | undefined) => void} resolve
  * @property {(error: unknown) => void} reject
  */
@@ -28,6 +29,11 @@ export class Batcher {
   /** @type {Map<string, Entry>} */
   #lastByKey = new Map();
   #length = 0;
+  /**
+   * The entries that have not ended, and so may yet be sent.
+   * @type {Set<Entry>}
+   */
+  #unsettled = new Set();
 
   /**
    * @param {(ops: Op[]) => Promise<OpResult[]>} send
@@ -56,9 +62,18 @@ export class Batcher {
     return new Promise((resolve, reject) => {
       const entry = { op, key, mergeable, resolve, reject };
       this.#entries.push(entry);
+      this.#unsettled.add(entry);
       this.#lastByKey.set(key, entry);
       this.#length += length;
     });
+  }
+
+  /**
+   * Lets the pending operations on a key succeed instead of being sent, or of being sent again after a refusal.
+   * @param {string} key
+   */
+  discard(key) {
+    for (const entry of this.#unsettled) entry.discarded ||= entry.key === key;
   }
 
   #flush = () => {
@@ -71,17 +86,16 @@ export class Batcher {
 
   /** @param {Entry[]} entries */
   async #run(entries) {
-    const ops = new Map(entries.map(({ key, op }) => [key, op]));
+    const ops = new Map(entries.filter(({ discarded }) => !discarded).map(({ key, op }) => [key, op]));
     try {
-      const results = await this.#send([...ops.values()]);
+      const results = ops.size > 0 ? await this.#send([...ops.values()]) : [];
       const resultByKey = new Map([...ops.keys()].map((key, i) => [key, results[i]]));
       for (const { key, resolve } of entries) resolve(resultByKey.get(key));
     } catch (error) {
-      for (const entry of entries) {
-        if (entries.length > 1 && isRefusal(error)) void this.#run([entry]);
-        else entry.reject(error);
-      }
+      if (entries.length > 1 && isRefusal(error)) await Promise.all(entries.map((entry) => this.#run([entry])));
+      else for (const { reject } of entries) reject(error);
     }
+    for (const entry of entries) this.#unsettled.delete(entry);
   }
 }
 

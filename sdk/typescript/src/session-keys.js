@@ -21,7 +21,9 @@ export class SessionKeys {
   #api;
   #prefix;
   #reads;
-  #writes;
+  #puts;
+  #touches;
+  #deletes;
   /**
    * For each key that is being written, a promise that resolves when all those writes have ended.
    * @type {Map<string, Promise<unknown>>}
@@ -37,7 +39,9 @@ export class SessionKeys {
     this.#api = /** @type {Api} */ (Reflect.get(trivet, apiProperty));
     this.#prefix = prefix;
     this.#reads = new Batcher((ops) => this.#send(ops, { repeatable: true }), this.#api.closers);
-    this.#writes = new Batcher((ops) => this.#send(ops), this.#api.closers);
+    this.#puts = new Batcher((ops) => this.#send(ops), this.#api.closers);
+    this.#touches = new Batcher((ops) => this.#send(ops), this.#api.closers);
+    this.#deletes = new Batcher((ops) => this.#send(ops), this.#api.closers);
   }
 
   /**
@@ -60,7 +64,7 @@ export class SessionKeys {
     /** @type {Op} */
     const put = { op: 'put', key, json: { trivet_prefix: this.#prefix, ...document }, ttl: duration(ttl) };
     const op = mustExist ? ifExists(key, put) : this.#unlessForeign(key, put);
-    return this.#write(key, op, { mergeable: mustExist, length: document.data.length });
+    return this.#track(key, this.#puts.add(key, op, { mergeable: mustExist, length: document.data.length }));
   }
 
   /**
@@ -68,12 +72,14 @@ export class SessionKeys {
    * @param {number} ttl
    */
   touch(key, ttl) {
-    return this.#write(key, this.#unlessForeign(key, ifExists(key, { op: 'touch', key, ttl: duration(ttl) })));
+    const op = this.#unlessForeign(key, ifExists(key, { op: 'touch', key, ttl: duration(ttl) }));
+    return this.#track(key, this.#touches.add(key, op));
   }
 
   /** @param {string} key */
   delete(key) {
-    return this.#write(key, this.#unlessForeign(key, { op: 'delete', key }));
+    this.#puts.discard(key); // a put that is sent after the delete would bring the session back
+    return this.#track(key, this.#deletes.add(key, this.#unlessForeign(key, { op: 'delete', key })));
   }
 
   /**
@@ -151,9 +157,8 @@ export class SessionKeys {
     return { op: 'txn', if: foreign, else: [op] };
   }
 
-  /** @type {(...args: Parameters<Batcher['add']>) => Promise<void>} */
-  async #write(key, op, options) {
-    const written = this.#writes.add(key, op, options);
+  /** @type {(key: string, written: Promise<unknown>) => Promise<void>} */
+  async #track(key, written) {
     const pending = Promise.allSettled([this.#pendingWrites.get(key), written]).then(() => {
       if (this.#pendingWrites.get(key) === pending) this.#pendingWrites.delete(key);
     });

@@ -116,6 +116,14 @@ describe('the session store', { timeout: 120_000 }, () => {
     assert.deepEqual(await store.ids(), ['fits']);
   });
 
+  test("does not undo a logout when another session's write is refused", async (t) => {
+    const { store, prefix } = open(t);
+    await setQuota(trivet, prefix, 5000);
+    const large = { ...ann, cart: 'x'.repeat(10_000) };
+    await Promise.allSettled([store.set('a', { ...ann }), store.set('b', large), store.destroy('a')]);
+    assert.equal(await store.get('a'), null);
+  });
+
   test('finishes its writes when the client closes', async (t) => {
     const { store, client, prefix } = open(t);
     await Promise.all([store.set('a', { ...ann }), client.close()]);
