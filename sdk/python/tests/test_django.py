@@ -328,6 +328,10 @@ class SessionTest(BackendTest):
         third.cycle_key()
         self.assertEqual([self.open(s.session_key).load() for s in (second, third)], [{"cart": "mug"}, {}])
 
+    def test_the_hook_reports_a_logout_as_a_delete(self) -> None:
+        self.login("7").delete()
+        self.assertEqual(self.calls[-1].op, "delete")
+
     def test_no_error_or_hook_has_a_session_id(self) -> None:
         def check(code: str, *calls: Callable[[], object]) -> None:
             for call in calls:

@@ -40,8 +40,8 @@ export class SessionKeys {
     this.#prefix = prefix;
     this.#reads = new Batcher((ops) => this.#send(ops, { repeatable: true }), this.#api.closers);
     this.#puts = new Batcher((ops) => this.#send(ops), this.#api.closers);
-    this.#touches = new Batcher((ops) => this.#send(ops), this.#api.closers);
-    this.#deletes = new Batcher((ops) => this.#send(ops), this.#api.closers);
+    this.#touches = new Batcher((ops) => this.#send(ops, { label: 'touch' }), this.#api.closers);
+    this.#deletes = new Batcher((ops) => this.#send(ops, { label: 'delete' }), this.#api.closers);
   }
 
   /**
@@ -166,15 +166,15 @@ export class SessionKeys {
     await written;
   }
 
-  /** @type {(ops: Op[], options?: {repeatable?: boolean}) => Promise<OpResult[]>} */
-  async #send(ops, { repeatable } = {}) {
+  /** @type {(ops: Op[], options?: {repeatable?: boolean, label?: string}) => Promise<OpResult[]>} */
+  async #send(ops, { repeatable, label } = {}) {
     /** @type {TxnResult} */
     const { results } = await this.#api.json('POST', '/v1/txn', {
       query,
       body: { then: ops },
       repeatable,
       secretPrefix: this.#prefix,
-      label: ops.length === 1 && ops[0]?.op === 'get' ? 'get' : 'txn',
+      label: ops.length === 1 && ops[0]?.op === 'get' ? 'get' : label,
     });
     return results;
   }

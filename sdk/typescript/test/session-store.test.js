@@ -124,6 +124,12 @@ describe('the session store', { timeout: 120_000 }, () => {
     assert.equal(await store.get('a'), null);
   });
 
+  test('reports each kind of call to the hook by its name', async (t) => {
+    const { store, calls } = open(t);
+    await Promise.all([store.get('a'), store.set('b', { ...ann }), store.touch('c', ann), store.destroy('d')]);
+    assert.deepEqual(calls.map(({ op }) => op).sort(), ['delete', 'get', 'touch', 'txn']);
+  });
+
   test('finishes its writes when the client closes', async (t) => {
     const { store, client, prefix } = open(t);
     await Promise.all([store.set('a', { ...ann }), client.close()]);

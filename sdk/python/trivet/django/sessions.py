@@ -187,7 +187,8 @@ class SessionStore(SessionBase):
         if session_key is None:
             session_key = self._session_key
         if self._validate_session_key(session_key):
-            await trivet.txn(then=[{"op": "delete", "key": f"{_prefix()}{session_key}"}])
+            delete = {"op": "delete", "key": f"{_prefix()}{session_key}"}
+            await trivet._api.json("POST", "/v1/txn", None, {"then": [delete]}, label="delete")
 
     @staticmethod
     async def _delete_all_of(trivet: Calls, user_id: object) -> None:
