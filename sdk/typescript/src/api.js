@@ -14,7 +14,10 @@ import { Bell, now } from './time.js';
 import { Transport } from './transport.js';
 import { Turns } from './turns.js';
 
-/** The property through which the stores reach a client's `Api`, even from the package's other build. */
+/**
+ * Names the function through which the stores reach a client's `Api`, even from the package's other build. Given a
+ * wrapper of the client, or a client whose methods were replaced, it returns undefined.
+ */
 export const apiProperty = Symbol.for('trivet.api');
 
 const slots = 32;

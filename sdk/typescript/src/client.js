@@ -13,6 +13,7 @@ import { watch } from './watch.js';
 import { Worker } from './worker.js';
 
 const pageSize = 1000;
+const storeMethods = /** @type {const} */ (['get', 'getMany', 'txn', 'touch', 'delete', 'queryPage']);
 const maxTxnOps = 512;
 const values = 'json';
 const timeLeft = (/** @type {unknown} */ ms) => (ms === undefined ? {} : { remaining: Number(ms) });
@@ -31,7 +32,9 @@ export class Trivet {
     const options = withoutNulls(more ? { ...named, ...withoutNulls(more) } : named);
     warnOfUnknown('Trivet', options, 'endpoints', 'certs', 'ca', 'token', 'tokenFile', 'clientCert', 'clientKey', 'timeout', 'onCall', 'traceparent');
     this.#api = new Api(new Config(options));
-    Reflect.defineProperty(this, apiProperty, { value: this.#api });
+    const apiOf = (/** @type {unknown} */ client) =>
+      client === this && storeMethods.every((name) => this[name] === Trivet.prototype[name]) ? this.#api : undefined;
+    Reflect.defineProperty(this, apiProperty, { value: apiOf, configurable: true });
   }
 
   /**

@@ -1,10 +1,10 @@
 /** @import { Api } from './api.js' */
 /** @import { Trivet } from './client.js' */
-/** @import { Compare, Op, OpResult, RawItem, TxnResult } from './types.js' */
+/** @import { Compare, Op, OpResult, Page, TxnResult } from './types.js' */
 import { apiProperty } from './api.js';
 import { Batcher } from './batcher.js';
 import { concealKeys } from './conceal.js';
-import { duration, keyOf } from './encoding.js';
+import { keyOf, withDurations } from './encoding.js';
 import { hasCode } from './errors.js';
 
 const query = { values: 'json' };
@@ -18,7 +18,6 @@ const pageSize = 500;
  */
 export class SessionKeys {
   #trivet;
-  #api;
   #prefix;
   #reads;
   #puts;
@@ -36,12 +35,20 @@ export class SessionKeys {
    */
   constructor(trivet, prefix) {
     this.#trivet = trivet;
-    this.#api = /** @type {Api} */ (Reflect.get(trivet, apiProperty));
     this.#prefix = prefix;
-    this.#reads = new Batcher((ops) => this.#send(ops, { repeatable: true }), this.#api.closers);
-    this.#puts = new Batcher((ops) => this.#send(ops), this.#api.closers);
-    this.#touches = new Batcher((ops) => this.#send(ops, { label: 'touch' }), this.#api.closers);
-    this.#deletes = new Batcher((ops) => this.#send(ops, { label: 'delete' }), this.#api.closers);
+    const closers = this.#api?.closers ?? new Set();
+    this.#reads = new Batcher((ops) => this.#read(ops), closers);
+    this.#puts = new Batcher((ops) => this.#send(ops), closers);
+    this.#touches = new Batcher((ops) => this.#send(ops, { label: 'touch' }), closers);
+    this.#deletes = new Batcher((ops) => this.#send(ops, { label: 'delete' }), closers);
+  }
+
+  /**
+   * Is undefined for a wrapper or a stand-in of the client, which gets a plain call of its own methods for each write.
+   * @returns {Api | undefined}
+   */
+  get #api() {
+    return Reflect.get(this.#trivet, apiProperty)?.(this.#trivet);
   }
 
   /**
@@ -62,7 +69,8 @@ export class SessionKeys {
    */
   put(key, document, { ttl, mustExist }) {
     /** @type {Op} */
-    const put = { op: 'put', key, json: { trivet_prefix: this.#prefix, ...document }, ttl: duration(ttl) };
+    const put = { op: 'put', key, json: { trivet_prefix: this.#prefix, ...document }, ttl };
+    if (!this.#api) return this.#track(key, this.#trivet.txn({ if: mustExist ? [exists(key)] : [], then: [put] }));
     const op = mustExist ? ifExists(key, put) : this.#unlessForeign(key, put);
     return this.#track(key, this.#puts.add(key, op, { mergeable: mustExist, length: document.data.length }));
   }
@@ -72,12 +80,14 @@ export class SessionKeys {
    * @param {number} ttl
    */
   touch(key, ttl) {
-    const op = this.#unlessForeign(key, ifExists(key, { op: 'touch', key, ttl: duration(ttl) }));
+    if (!this.#api) return this.#track(key, this.#trivet.touch(key, { ttl }));
+    const op = this.#unlessForeign(key, ifExists(key, { op: 'touch', key, ttl }));
     return this.#track(key, this.#touches.add(key, op));
   }
 
   /** @param {string} key */
   delete(key) {
+    if (!this.#api) return this.#track(key, this.#trivet.delete(key));
     this.#puts.discard(key); // a put that is sent after the delete would bring the session back
     return this.#track(key, this.#deletes.add(key, this.#unlessForeign(key, { op: 'delete', key })));
   }
@@ -88,22 +98,15 @@ export class SessionKeys {
    */
   async deleteAllOf(owner) {
     const index = this.#prefix.replace(/\/$/, '').replace(/^\.|[^\w.-]/g, '-');
-    try {
-      await this.#trivet.createIndex(index, { prefix: this.#prefix, fields: [{ field: '/owner', type: 'text' }] });
-    } catch (error) {
-      throw concealKeys(error, this.#prefix);
-    }
+    await this.#concealed(
+      this.#trivet.createIndex(index, { prefix: this.#prefix, fields: [{ field: '/owner', type: 'text' }] }),
+    );
     await Promise.all(this.#pendingWrites.values());
     let after;
     do {
-      /** @type {{items: RawItem[], next?: string}} */
-      const page = await this.#api.json('POST', `/v1/indexes/${index}/query`, {
-        query,
-        body: { equal: [owner], limit: pageSize, after },
-        repeatable: true,
-        secretPrefix: this.#prefix,
-      });
-      await Promise.all(page.items.map((item) => this.delete(keyOf(item).key)));
+      /** @type {Page} */
+      const page = await this.#concealed(this.#trivet.queryPage(index, { equal: [owner], limit: pageSize, after }));
+      await Promise.all(page.items.filter(({ value }) => this.#owns(value)).map(({ key }) => this.delete(key)));
       after = page.next;
     } while (after);
   }
@@ -163,15 +166,34 @@ export class SessionKeys {
       if (this.#pendingWrites.get(key) === pending) this.#pendingWrites.delete(key);
     });
     this.#pendingWrites.set(key, pending);
-    await written;
+    await this.#concealed(written);
+  }
+
+  /** @type {<T>(result: Promise<T>) => Promise<T>} */
+  async #concealed(result) {
+    try {
+      return await result;
+    } catch (error) {
+      throw concealKeys(error, this.#prefix);
+    }
+  }
+
+  /** @type {(gets: Op[]) => Promise<OpResult[]>} */
+  async #read(gets) {
+    if (this.#api) return this.#send(gets, { repeatable: true });
+    const keys = gets.map((get) => Object(get).key);
+    const found = keys.length === 1 ? Promise.all([this.#trivet.get(keys[0])]) : this.#trivet.getMany(keys);
+    const items = await this.#concealed(found);
+    return items.map((item) => /** @type {OpResult} */ ({ json: item?.value, remaining_ms: item?.remaining }));
   }
 
   /** @type {(ops: Op[], options?: {repeatable?: boolean, label?: string}) => Promise<OpResult[]>} */
   async #send(ops, { repeatable, label } = {}) {
+    if (!this.#api) return (await this.#concealed(this.#trivet.txn({ then: ops }))).results;
     /** @type {TxnResult} */
     const { results } = await this.#api.json('POST', '/v1/txn', {
       query,
-      body: { then: ops },
+      body: withDurations({ then: ops }),
       repeatable,
       secretPrefix: this.#prefix,
       label: ops.length === 1 && ops[0]?.op === 'get' ? 'get' : label,
@@ -182,5 +204,10 @@ export class SessionKeys {
 
 /** @type {(key: string, op: Op) => Op} */
 function ifExists(key, op) {
-  return { op: 'txn', if: [{ key, target: 'version', op: '>', number: 0 }], then: [op] };
+  return { op: 'txn', if: [exists(key)], then: [op] };
+}
+
+/** @type {(key: string) => Compare} */
+function exists(key) {
+  return { key, target: 'version', op: '>', number: 0 };
 }

@@ -130,6 +130,30 @@ describe('the session store', { timeout: 120_000 }, () => {
     assert.deepEqual(calls.map(({ op }) => op).sort(), ['delete', 'get', 'touch', 'txn']);
   });
 
+  test('calls the methods of a wrapper, a proxy or a mock of the client', async (t) => {
+    const names = ['txn', 'get', 'getMany', 'touch', 'delete', 'createIndex', 'queryPage'];
+    const wrappers = [
+      (methods) => methods,
+      (methods) => new Proxy(trivet, { get: (target, name) => methods[name] ?? target[name].bind(target) }),
+      (methods) => Object.assign(open(t).client, methods),
+    ];
+    for (const wrap of wrappers) {
+      const methods = Object.fromEntries(names.map((name) => [name, t.mock.fn(trivet[name].bind(trivet))]));
+      const index = randomUUID();
+      const store = new SessionStore(wrap(methods), { prefix: `${index}/`, owner: (data) => data.user });
+      await Promise.all(['a', 'b'].map((id) => store.set(id, { ...ann })));
+      const loaded = await store.get('a');
+      await store.touch('a', { ...ann });
+      await store.destroy('a');
+      await store.set('a', loaded);
+      assert.deepEqual(await Promise.all([store.get('a'), store.get('b')]), [null, ann]);
+      await store.destroyAllOf('ann');
+      await trivet.request('DELETE', `/v1/indexes/${index}`);
+      assert.equal(await store.length(), 0);
+      for (const name of names) assert.ok(methods[name].mock.callCount() > 0, name);
+    }
+  });
+
   test('finishes its writes when the client closes', async (t) => {
     const { store, client, prefix } = open(t);
     await Promise.all([store.set('a', { ...ann }), client.close()]);
