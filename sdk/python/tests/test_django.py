@@ -161,6 +161,15 @@ class FullCacheTest(BackendTest):
         self.assertFalse(self.cache.set("huge", bytes(90_000)))
         self.assertEqual(list(self.cache.get_many(range(40))), kept)
 
+    def test_does_not_cull_when_the_whole_store_is_full(self) -> None:
+        entries = dict.fromkeys(range(20), 1)
+        self.cache.set_many(entries)
+        self.client.put(self.prefix + "document", ["x" * 2**19])
+        self.addCleanup(self.client.request, "PATCH", "/v1/limits", body={"quota_bytes": 0})
+        self.client.request("PATCH", "/v1/limits", body={"quota_bytes": 2**19})
+        self.assertFalse(self.cache.set("new", 1))
+        self.assertEqual(self.cache.get_many(entries), entries)
+
     def test_finds_large_entries_among_more_small_ones_than_it_lists(self) -> None:
         self.set_quota(1_500_000)
         small = {f"{name}{n}": n for name in "az" for n in range(600)}

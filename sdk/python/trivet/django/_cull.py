@@ -81,7 +81,7 @@ class Cull:
             try:
                 return await write()
             except TrivetError as error:
-                if error.code != "quota_exceeded":
+                if not is_prefix_full(error):
                     raise
             if not await self._cull(keys, revision):
                 break
@@ -179,6 +179,11 @@ class Cull:
             victims.append(entry)
             freed_bytes += entry.size_bytes
         return victims
+
+
+def is_prefix_full(error: TrivetError) -> bool:
+    """A full store has the same code. Culling for it would hand the whole cache, throttles included, to other data."""
+    return error.code == "quota_exceeded" and "the store would hold" not in str(error)
 
 
 def _listing(**options: object) -> Operation:

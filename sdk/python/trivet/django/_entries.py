@@ -14,7 +14,7 @@ from .._errors import TrivetError
 from .._runtime import TICK, T
 from .._values import key_of
 from ._clients import Operation, exists, expiring, missing, read
-from ._cull import SESSION_NAME, Cull, charged_bytes
+from ._cull import SESSION_NAME, Cull, charged_bytes, is_prefix_full
 
 _MAX_REQUEST_BYTES = 4608 * 1024  # no member accepts a single value of that size
 _LISTED_AT_ONCE = 5000
@@ -162,11 +162,11 @@ class Entries:
         await self.trivet.txn(then=[{"op": "delete", "prefix": self.prefix}])
 
     async def _with_room(self, values: Mapping[str, bytes], write: Callable[[], Awaitable[T]]) -> T:
-        """Runs a write of these values, and culls other entries if a quota refuses it."""
+        """Runs a write of these values, and culls other entries if the quota of a prefix refuses it."""
         try:
             return await write()
         except TrivetError as error:
-            if error.code != "quota_exceeded":
+            if not is_prefix_full(error):
                 raise
             refusal = error
         needed_bytes = sum(charged_bytes(key, value) for key, value in values.items())
