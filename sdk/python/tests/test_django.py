@@ -170,6 +170,13 @@ class FullCacheTest(BackendTest):
         self.assertFalse(self.cache.set("new", 1))
         self.assertEqual(self.cache.get_many(entries), entries)
 
+    def test_spares_an_application_with_a_longer_prefix(self) -> None:
+        inner = TrivetCache("", {"OPTIONS": {"prefix": self.prefix + "staff/"}})
+        inner.set("report", bytes(20_000))
+        self.set_quota(60_000)
+        self.assertTrue(all(self.cache.set(f"reports/{n}", bytes(5000)) for n in range(12)))
+        self.assertIsNotNone(inner.get("report"))
+
     def test_finds_large_entries_among_more_small_ones_than_it_lists(self) -> None:
         self.set_quota(1_500_000)
         small = {f"{name}{n}": n for name in "az" for n in range(600)}

@@ -25,6 +25,7 @@ from ._clients import Operation, read
 PAGE_NAME = "views.decorators.cache."  # begins the keys of cache_page and of the cache middleware
 SESSION_NAME = "django.contrib.sessions.cache"  # begins the keys of Django's engines cache and cached_db
 
+_DEFAULT_NAME = re.compile(r"[^/:]*:")  # a KEY_PREFIX without a slash, and the colon after it
 _MAX_CULLS = 8  # for one write; other workers may take the room that a cull has made
 _SAMPLE_KEYS = MAX_OPERATIONS
 _SAMPLE_BYTES = 2**20  # reading stops once a sample has this size
@@ -116,7 +117,12 @@ class Cull:
             centers = [self.pages_start, min(self.written_keys), _last_victims.get(self.prefix, self.pages_start)]
             centers += random.sample(landmarks, min(len(landmarks), _WINDOWS - len(centers)))
             response = await read(self.trivet, [half for center in centers for half in self._window(center)])
-        return _listed_keys(response), response["revision"]
+        return {key for key in _listed_keys(response) if not self._is_nested(key)}, response["revision"]
+
+    def _is_nested(self, key: str) -> bool:
+        """Reports whether a key lies below a longer prefix. Only a cache with Django's own form of keys can tell."""
+        name = key.removeprefix(self.prefix)
+        return "/" in name.partition(":")[0] and bool(_DEFAULT_NAME.match(self.pages_start, len(self.prefix)))
 
     def _window(self, center: str) -> list[Operation]:
         end = self.prefix[:-1] + "0"  # the character after the slash
