@@ -348,6 +348,20 @@ class SessionTest(BackendTest):
         self.login("7").delete()
         self.assertEqual(self.calls[-1].op, "delete")
 
+    def test_the_key_from_before_a_login_never_reaches_the_user(self) -> None:
+        victim = self.open()
+        victim.update({"cart": "mug"})
+        victim.save()
+        old_key = victim.session_key
+        running = self.open(old_key)
+        running.get("cart")
+        victim.cycle_key()
+        victim.update({"_auth_user_id": "7"})
+        victim.save()
+        running.cycle_key()
+        keys = [old_key, old_key + ".next", running.session_key]
+        self.assertEqual([self.open(key).load() for key in keys], [{}, {}, {"cart": "mug"}])
+
     def test_no_error_or_hook_has_a_session_id(self) -> None:
         def check(code: str, *calls: Callable[[], object]) -> None:
             for call in calls:
