@@ -3,6 +3,7 @@
 import asyncio
 import fnmatch
 import random
+import tempfile
 import traceback
 import unittest
 import uuid
@@ -10,6 +11,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from decimal import Decimal
+from pathlib import Path
 from typing import Any
 from unittest import mock
 
@@ -25,6 +27,7 @@ from trivet.django import _clients
 from trivet.django._pattern import Pattern
 from trivet.django.cache import LockError, LockNotOwnedError, TrivetCache
 from trivet.django.sessions import SessionStore
+from trivet.testing import start_server
 
 settings.configure(SECRET_KEY="test")
 
@@ -161,15 +164,6 @@ class FullCacheTest(BackendTest):
         self.assertFalse(self.cache.set("huge", bytes(90_000)))
         self.assertEqual(list(self.cache.get_many(range(40))), kept)
 
-    def test_does_not_cull_when_the_whole_store_is_full(self) -> None:
-        entries = dict.fromkeys(range(20), 1)
-        self.cache.set_many(entries)
-        self.client.put(self.prefix + "document", ["x" * 2**19])
-        self.addCleanup(self.client.request, "PATCH", "/v1/limits", body={"quota_bytes": 0})
-        self.client.request("PATCH", "/v1/limits", body={"quota_bytes": 2**19})
-        self.assertFalse(self.cache.set("new", 1))
-        self.assertEqual(self.cache.get_many(entries), entries)
-
     def test_spares_an_application_with_a_longer_prefix(self) -> None:
         inner = TrivetCache("", {"OPTIONS": {"prefix": self.prefix + "staff/"}})
         inner.set("report", bytes(20_000))
@@ -206,6 +200,24 @@ class FullCacheTest(BackendTest):
         self.assertRaises(TrivetError, self.cache.set, key, {"cart": "mug"})
         self.assertRaises(TrivetError, self.cache.add, key + "b", {})
         self.assertEqual(self.cache.get(key), {})
+
+
+class FullStoreTest(BackendTest):
+    def test_does_not_cull_for_other_data(self) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            binary = Path(directory, "small-trivet")
+            binary.write_text('#!/bin/sh\nexec trivet "$@" --quota 1MiB\n')
+            binary.chmod(0o700)
+            with mock.patch("shutil.which", return_value=str(binary)):
+                server = start_server()
+            with server, mock.patch.dict("os.environ", clear=True):
+                cache = TrivetCache(server.endpoint, {})
+                entries = dict.fromkeys(range(20), 1)
+                cache.set_many(entries)
+                server.client.put("other", bytes(900_000))
+                self.assertFalse(cache.set("new", bytes(200_000)))
+                self.assertEqual(cache.get_many(entries), entries)
+                self.close_clients()
 
 
 class ConcurrentCullTest(BackendTest):
