@@ -7,8 +7,8 @@ import { hasCode, TrivetError } from './errors.js';
  * @property {Op} op
  * @property {string} key
  * @property {boolean} mergeable Of several mergeable operations on a key, it is enough to run the last.
- * @property {boolean} [discarded]
- * @property {(result: OpResult | undefined) => void} resolve
+ * @property {Promise<OpResult | undefined>} [replacement]
+ * @property {(result: OpResult | undefined | Promise<OpResult | undefined>) => void} resolve
  * @property {(error: unknown) => void} reject
  */
 
@@ -69,11 +69,12 @@ export class Batcher {
   }
 
   /**
-   * Lets the pending operations on a key succeed instead of being sent, or of being sent again after a refusal.
+   * Stops sending the pending operations on a key, even after a refusal. They end as their replacement does.
    * @param {string} key
+   * @param {Promise<OpResult | undefined>} replacement
    */
-  discard(key) {
-    for (const entry of this.#unsettled) entry.discarded ||= entry.key === key;
+  supersede(key, replacement) {
+    for (const entry of this.#unsettled) if (entry.key === key) entry.replacement = replacement;
   }
 
   #flush = () => {
@@ -86,11 +87,11 @@ export class Batcher {
 
   /** @param {Entry[]} entries */
   async #run(entries) {
-    const ops = new Map(entries.filter(({ discarded }) => !discarded).map(({ key, op }) => [key, op]));
+    const ops = new Map(entries.filter(({ replacement }) => !replacement).map(({ key, op }) => [key, op]));
     try {
       const results = ops.size > 0 ? await this.#send([...ops.values()]) : [];
       const resultByKey = new Map([...ops.keys()].map((key, i) => [key, results[i]]));
-      for (const { key, resolve } of entries) resolve(resultByKey.get(key));
+      for (const { key, resolve, replacement } of entries) resolve(replacement ?? resultByKey.get(key));
     } catch (error) {
       if (entries.length > 1 && isRefusal(error)) await Promise.all(entries.map((entry) => this.#run([entry])));
       else for (const { reject } of entries) reject(error);

@@ -88,8 +88,9 @@ export class SessionKeys {
   /** @param {string} key */
   delete(key) {
     if (!this.#api) return this.#track(key, this.#trivet.delete(key));
-    this.#puts.discard(key); // a put that is sent after the delete would bring the session back
-    return this.#track(key, this.#deletes.add(key, this.#unlessForeign(key, { op: 'delete', key })));
+    const deleted = this.#deletes.add(key, this.#unlessForeign(key, { op: 'delete', key }));
+    this.#puts.supersede(key, deleted); // a put that is sent after the delete would bring the session back
+    return this.#track(key, deleted);
   }
 
   /**
