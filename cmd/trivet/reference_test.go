@@ -77,7 +77,6 @@ func containsRows(rows, wanted []string) bool {
 const usualFlags = "[Connection](#connection), [JSON](#json)"
 
 // writeReference documents cmd and its subcommands. A link replaces each group of flags that a command has in full.
-// Examples are left to the help and the man pages, because the guides have their own.
 func writeReference(w io.Writer, cmd *cobra.Command, shared []flagGroup) {
 	fmt.Fprintf(w, "\n## %s\n\n", cmd.CommandPath())
 	if usage := strings.TrimSuffix(cmd.UseLine(), " [flags]"); usage != cmd.CommandPath() && !strings.HasSuffix(usage, " COMMAND") {
@@ -87,6 +86,9 @@ func writeReference(w io.Writer, cmd *cobra.Command, shared []flagGroup) {
 		fmt.Fprintf(w, "```text\n%s\n```\n", cmd.Long)
 	} else {
 		fmt.Fprintln(w, cmd.Long)
+	}
+	if cmd.HasExample() {
+		fmt.Fprintf(w, "\nExamples:\n\n```text%s\n```\n", strings.ReplaceAll("\n"+cmd.Example, "\n  ", "\n"))
 	}
 	rows := flagRows(cmd)
 	var links []string

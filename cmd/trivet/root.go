@@ -56,11 +56,14 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	return cli.FinishStderr(cmd, line, status)
 }
 
-// The groups of commands in the help.
-const (
-	groupRun  = "run"
-	groupTalk = "talk"
-)
+// addGroup adds commands that the help lists together under title.
+func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+	for _, cmd := range commands {
+		cmd.GroupID = title
+		root.AddCommand(cmd)
+	}
+}
 
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
@@ -98,22 +101,14 @@ This binary is both the server and the client. To get started:
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.SetUsageTemplate(usageTemplate)
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
-	root.AddGroup(
-		&cobra.Group{ID: groupRun, Title: "Server commands:"},
-		&cobra.Group{ID: groupTalk, Title: "Client commands:"},
-	)
-	for _, cmd := range []*cobra.Command{dev.New(), serve.New(), admincmd.NewRecover(), admincmd.NewCert()} {
-		cmd.GroupID = groupRun
-		root.AddCommand(cmd)
-	}
-	for _, cmd := range []*cobra.Command{
-		kvcmd.NewGet(), kvcmd.NewPut(), kvcmd.NewDelete(), kvcmd.NewList(), kvcmd.NewAdd(), kvcmd.NewTouch(), kvcmd.NewPatch(), kvcmd.NewTxn(), queuecmd.New(), indexcmd.New(),
-		kvcmd.NewWatch(), kvcmd.NewLease(), kvcmd.NewLock(), kvcmd.NewLocks(), poolcmd.New(), backupcmd.NewSnapshot(), backupcmd.NewBackup(), backupcmd.NewRestore(), kvcmd.NewCompact(),
-		admincmd.NewStatus(), admincmd.NewReady(), admincmd.NewDoctor(), admincmd.NewCluster(), admincmd.NewToken(), admincmd.NewQuota(), backupcmd.NewLoad(), backupcmd.NewExport(), benchcmd.New(),
-	} {
-		cmd.GroupID = groupTalk
-		root.AddCommand(cmd)
-	}
+	addGroup(root, "Server commands", dev.New(), serve.New())
+	addGroup(root, "Client commands", kvcmd.NewGet(), kvcmd.NewPut(), kvcmd.NewDelete(), kvcmd.NewList(), kvcmd.NewAdd(),
+		kvcmd.NewTouch(), kvcmd.NewPatch(), kvcmd.NewTxn(), indexcmd.New(), kvcmd.NewWatch())
+	addGroup(root, "Jobs and coordination", queuecmd.New(), kvcmd.NewLease(), kvcmd.NewLock(), kvcmd.NewLocks(), poolcmd.New())
+	addGroup(root, "Import and export", backupcmd.NewLoad(), backupcmd.NewExport())
+	addGroup(root, "Health and performance", admincmd.NewStatus(), admincmd.NewReady(), admincmd.NewDoctor(), benchcmd.New())
+	addGroup(root, "Administration", admincmd.NewCluster(), admincmd.NewCert(), admincmd.NewToken(), admincmd.NewQuota(), kvcmd.NewCompact())
+	addGroup(root, "Backup and recovery", backupcmd.NewSnapshot(), backupcmd.NewBackup(), backupcmd.NewRestore(), admincmd.NewRecover())
 	root.AddCommand(newVersion(), newMan())
 	cli.NormalizeFlags(root)
 	return root
