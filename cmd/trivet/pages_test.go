@@ -24,6 +24,8 @@ type page struct {
 	file   string
 	begins string // commands that set up the page's prerequisites
 	scenes map[string]scene
+	// then lists the pages that continue this one. They share its shell and its scenes.
+	then []string
 	// afterREADME runs the page in the README's shell and on its cluster, after the pages that the README links to earlier.
 	afterREADME bool
 	// via is the page that leads to this one, if the README does not link to it. Such pages run in the order of the list.
@@ -60,7 +62,7 @@ var pages = []page{
 	{file: "docs/queues.md", afterREADME: true, via: "docs/data.md"},
 	{file: "docs/reference/values.md", afterREADME: true, via: "docs/data.md"},
 	{file: "docs/etcd.md", afterREADME: true},
-	{file: "docs/sql.md", afterREADME: true},
+	{file: "docs/sql.md", then: []string{"docs/sql-writes.md", "docs/sql-queries.md", "docs/sql-schema.md"}, afterREADME: true},
 	{file: "docs/import.md", afterREADME: true},
 	{file: "docs/migrate.md", needs: []string{"postgres", "psql", "redis-server", "redis-cli"}, begins: `make cluster; . "$TESTDATA/databases.sh"`, scenes: map[string]scene{
 		"$ export_users && load_users --sync": {before: "write_after_the_copy"},
@@ -68,22 +70,25 @@ var pages = []page{
 		"trivet put ids/":                     {before: "check_the_redis_keys"},
 		"trivet export users/":                {before: "write_after_the_switch", after: `psql -XAtc 'SELECT joined FROM users WHERE id = 2003' | grep 12:00`},
 	}},
-	{file: "docs/install.md", begins: `. "$TESTDATA/packages.sh"; port=7071; peer_port=7171; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
-		"export TRIVET_CERTS=":                 {before: `others; soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
-		"install -o trivet -g trivet -m 600 t": {before: "trivet token join > t; machine=n4; apt install", after: "trivet status | grep 'n4 *follower *ok'"},
-		"apt purge":                            {before: `trivet cluster remove n4; wait "$(cat n4/pid)" || [ $? = 78 ]`, after: "[ ! -e n4/data ] && [ ! -e n4/etc/certs ]"},
-		"tar -xzf":                             {before: "tar() { :; }; useradd() { :; }; install() { :; }"}, // they would change this machine
-		"make image":                           {before: "machine=n1"},
+	{file: "docs/install.md", then: []string{"docs/add-a-member.md", "docs/replace-a-member.md", "docs/containers.md"}, begins: `. "$TESTDATA/packages.sh"; port=7071; peer_port=7171; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
+		"export TRIVET_CERTS=":                          {before: `others; soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
+		"install -o trivet -g trivet -m 600 t":          {before: `. "$TESTDATA/packages.sh"; trivet token join > t; machine=n4; apt install`, after: "trivet status | grep 'n4 *follower *ok'"},
+		"apt purge":                                     {before: `trivet cluster remove n4; wait "$(cat n4/pid)" || [ $? = 78 ]`, after: "[ ! -e n4/data ] && [ ! -e n4/etc/certs ]"},
+		"tar -xzf":                                      {before: "tar() { :; }; useradd() { :; }; install() { :; }"}, // they would change this machine
+		"$ trivet cluster replace":                      {before: "machine=n2; systemctl stop trivet"},
+		"systemctl stop trivet":                         {after: `[ -z "$(ls -A n2/data)$(ls -A n2/etc/certs)" ]`},
+		"install -o trivet -g trivet -m 600 join-token": {after: "trivet status | grep 'n2 *follower *ok'"},
+		"make image":                                    {before: "machine=n1"},
 	}},
 	// There is no Kubernetes cluster here, so this checks only commands, flags and the files that they name.
 	{file: "docs/kubernetes.md", begins: `. "$TESTDATA/kubernetes.sh"`},
 	{file: "docs/reference/kubernetes.md", begins: `. "$TESTDATA/kubernetes.sh"`},
-	{file: "CHANGELOG.md", begins: "make cluster; trivet put 'queues/my mail/data/1' stranded", scenes: map[string]scene{
+	{file: "docs/upgrade.md", begins: "make cluster; trivet put 'queues/my mail/data/1' stranded", scenes: map[string]scene{
 		"trivet list queues/": {after: "trivet get 'queues/my mail/jobs/1'"},
 		"trivet backup --to":  {after: "trivet queue receive 'my mail' | grep stranded"},
 	}},
 	{file: "docs/metrics.md"},
-	{file: "docs/operations.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
+	{file: "docs/operations.md", then: []string{"docs/members.md"}, begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
 		"export TRIVET_CERTS=":   {before: `soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
 		"trivet token join > t ": {after: "trivet status | grep 'n4 *follower *ok'"},
 		"trivet cluster replace": {after: "trivet status | grep 'n2 *follower *ok'", before: "lose n2"},
@@ -95,7 +100,7 @@ var pages = []page{
 		},
 	}},
 	// This page names no keys, and waits for uploads, so it runs concurrently with the others.
-	{file: "docs/backups.md", begins: `make cluster; . "$TESTDATA/backups.sh"`, scenes: map[string]scene{
+	{file: "docs/backups.md", then: []string{"docs/restore.md", "docs/encrypt-backups.md"}, begins: `make cluster; . "$TESTDATA/backups.sh"`, scenes: map[string]scene{
 		// A moment after the first snapshot.
 		"trivet restore --from /mnt/backups --to ": {before: `past() { trivet restore --from /mnt/backups --to "$(date -u +%FT%TZ)" -o try; }; soon past`},
 		"age-keygen ": {needs: "age-keygen"},
@@ -115,8 +120,8 @@ var pages = []page{
 		"backend carts":         {needs: "haproxy"},
 		"$ bash examples/":      {after: "! trivet pool describe carts | grep 127.0.0.1:9003"},
 	}},
-	{file: "docs/security.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071; secured_cluster n1=10.0.0.1:7171,n2=10.0.0.2:7171,n3=10.0.0.3:7171 7071`, scenes: map[string]scene{
-		"trivet cert renew ": {before: "machine=n1", after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
+	{file: "docs/security.md", then: []string{"docs/rotate-the-ca.md", "docs/secure-a-cluster.md"}, begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071; secured_cluster n1=10.0.0.1:7171,n2=10.0.0.2:7171,n3=10.0.0.3:7171 7071`, scenes: map[string]scene{
+		"trivet cert renew ": {before: "machine=n1", after: `[ ! -e new/n1 ] && [ "$(trivet status | grep -c ' ok ')" = 3 ]`},
 		"trivet cert init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3  ": {
 			before: "lose n1 n2 n3; command rm -r certs; unset TRIVET_CERTS; umask 022; " +
 				"open_cluster n1=10.0.0.1:7171,n2=10.0.0.2:7171,n3=10.0.0.3:7171 10.0.0.1:7071 10.0.0.2:7071 10.0.0.3:7071; " +
@@ -222,7 +227,7 @@ func requireAllPages(t *testing.T) {
 				continue // make sdk-check installs these packages and runs their examples
 			}
 			for _, b := range blocksOf(t, file) {
-				require.True(t, b.language == "go" || slices.ContainsFunc(pages, func(p page) bool { return "../../"+p.file == file }),
+				require.True(t, b.language == "go" || slices.ContainsFunc(pages, func(p page) bool { return slices.Contains(p.files(), strings.TrimPrefix(file, "../../")) }),
 					"%s:%d: the page is not among those that run", file, b.line)
 				for line := range strings.Lines(b.text) {
 					delete(unused, withoutComment(line))
@@ -233,11 +238,22 @@ func requireAllPages(t *testing.T) {
 	require.Empty(t, unused, "no page has these lines any more")
 }
 
+func (p page) files() []string { return append([]string{p.file}, p.then...) }
+
 func (p page) run(t *testing.T, s *pageShell) {
-	blocks := blocksOf(t, "../../"+p.file)
 	s.run(p.begins)
 	used := map[string]int{}
-	for _, b := range blocks {
+	for _, file := range p.files() {
+		p.runFile(t, s, file, used)
+	}
+	for first := range p.scenes {
+		require.Equal(t, 1, used[first], "blocks that begin with %s", first)
+	}
+}
+
+// runFile runs the examples of one file, and counts in used how often each scene matched.
+func (p page) runFile(t *testing.T, s *pageShell, file string, used map[string]int) {
+	for _, b := range blocksOf(t, "../../"+file) {
 		around := scene{}
 		for first, scene := range p.scenes {
 			if strings.HasPrefix(b.text, first) {
@@ -246,11 +262,11 @@ func (p page) run(t *testing.T, s *pageShell) {
 			}
 		}
 		if _, err := exec.LookPath(around.needs); around.needs != "" && err != nil {
-			t.Run(fmt.Sprint(p.file, ":", b.line), func(t *testing.T) { t.Skipf("%s is not installed", around.needs) })
+			t.Run(fmt.Sprint(file, ":", b.line), func(t *testing.T) { t.Skipf("%s is not installed", around.needs) })
 			s.run(around.without)
 			continue
 		}
-		t.Logf("%s:%d", p.file, b.line)
+		t.Logf("%s:%d", file, b.line)
 		s.run(around.before)
 		switch b.language {
 		case "sh":
@@ -273,8 +289,5 @@ func (p page) run(t *testing.T, s *pageShell) {
 		if around.after != "" {
 			s.run("happened() { " + around.after + "; }; soon happened")
 		}
-	}
-	for first := range p.scenes {
-		require.Equal(t, 1, used[first], "blocks that begin with %s", first)
 	}
 }

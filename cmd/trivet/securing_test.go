@@ -24,7 +24,7 @@ import (
 	"trivet/store"
 )
 
-// TestSecuringARunningCluster follows "Secure a running cluster" in docs/security.md, on real members under
+// TestSecuringARunningCluster follows docs/secure-a-cluster.md, on real members under
 // load. No request may fail, be lost or be applied twice, and unauthenticated clients must be refused
 // afterwards. With BINARY_OLD, the members start on that binary and are first upgraded to BINARY_NEW, also
 // under load.

@@ -25,7 +25,7 @@ func TestTroubleshootingCoversErrorCodes(t *testing.T) {
 	entries := troubleshootingEntries(t, "Errors")
 	for code := range trivetpb.Code_name {
 		if name := trivetpb.Code(code).Info().Name; !slices.Contains(applicationCodes, name) && !slices.Contains(entries, name) {
-			t.Errorf("docs/troubleshooting.md has no entry for the error code %s", name)
+			t.Errorf("docs/reference/symptoms.md has no entry for the error code %s", name)
 		}
 	}
 }
@@ -38,15 +38,15 @@ func TestTroubleshootingCoversAlerts(t *testing.T) {
 		alerts = append(alerts, string(m[1]))
 	}
 	require.NotEmpty(t, alerts)
-	require.ElementsMatch(t, alerts, troubleshootingEntries(t, "Alerts"), "the rules, and the entries in docs/troubleshooting.md")
+	require.ElementsMatch(t, alerts, troubleshootingEntries(t, "Alerts"), "the rules, and the entries in docs/reference/symptoms.md")
 }
 
 var codeSpan = regexp.MustCompile("`([^`]+)`")
 
 // troubleshootingEntries returns the code spans in the first column of a section's table.
 func troubleshootingEntries(t *testing.T, heading string) (entries []string) {
-	_, section, found := strings.Cut(prose("../../docs/troubleshooting.md"), "\n## "+heading+"\n")
-	require.True(t, found, "docs/troubleshooting.md has no section %s", heading)
+	_, section, found := strings.Cut(prose("../../docs/reference/symptoms.md"), "\n## "+heading+"\n")
+	require.True(t, found, "docs/reference/symptoms.md has no section %s", heading)
 	section, _, _ = strings.Cut(section, "\n## ")
 	for line := range strings.Lines(section) {
 		if row, ok := strings.CutPrefix(line, "| "); ok {

@@ -17,9 +17,9 @@ import (
 
 var (
 	runBackup     = from("backups.md", "trivet backup run --to /mnt/backups")
-	verifyBackup  = from("backups.md", "trivet backup verify --from TARGET")
-	restorePrefix = from("backups.md", "trivet restore --from TARGET --to REVISION --prefix carts/ -o keys.jsonl")
-	loadAbsent    = from("backups.md", "trivet load keys.jsonl --if-absent")
+	verifyBackup  = from("drills.md", "trivet backup verify --from TARGET")
+	restorePrefix = from("restore-a-prefix.md", "trivet restore --from TARGET --to REVISION --prefix carts/ -o keys.jsonl")
+	loadAbsent    = from("restore-a-prefix.md", "trivet load keys.jsonl --if-absent")
 )
 
 // asAdmin sends a request to a member, once.

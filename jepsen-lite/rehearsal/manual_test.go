@@ -32,35 +32,35 @@ const (
 var (
 	certInit     = from("operations.md", "trivet cert init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
 	serveInitial = from("operations.md", "trivet serve --id n1 --data /var/lib/trivet --certs $certs --api 10.0.0.1:7071 --peer 10.0.0.1:7171 --initial-cluster $first")
-	serveJoining = from("operations.md", "trivet serve --id n2 --data /var/lib/trivet --certs /etc/trivet/certs --api 10.0.0.2:7071 --peer 10.0.0.2:7171 "+
+	serveJoining = from("members.md", "trivet serve --id n2 --data /var/lib/trivet --certs /etc/trivet/certs --api 10.0.0.2:7071 --peer 10.0.0.2:7171 "+
 		"--join https://10.0.0.1:7071 --join-token-file t")
 	ready           = from("operations.md", "trivet ready --wait 60s")
 	status          = from("operations.md", "trivet status")
-	tokenJoin       = from("operations.md", "trivet token join > t")
-	clusterReplace  = from("operations.md", "trivet cluster replace n2 > t")
-	clusterRemove   = from("operations.md", "trivet cluster remove n2")
-	clusterPromote  = from("operations.md", "trivet cluster promote ID")
-	clusterDemote   = from("operations.md", "trivet cluster demote ID")
-	clusterTransfer = from("operations.md", "trivet cluster transfer n3")
+	tokenJoin       = from("members.md", "trivet token join > t")
+	clusterReplace  = from("members.md", "trivet cluster replace n2 > t")
+	clusterRemove   = from("members.md", "trivet cluster remove n2")
+	clusterPromote  = from("members.md", "trivet cluster promote ID")
+	clusterDemote   = from("members.md", "trivet cluster demote ID")
+	clusterTransfer = from("members.md", "trivet cluster transfer n3")
 
 	writePeers      = from("recovery.md", "echo n3=10.0.0.3:7171 > peers")
 	recoverData     = from("recovery.md", "trivet recover --data /var/lib/trivet --peers peers")
-	recoverExport   = from("recovery.md", "trivet recover export --data DIR --stop-before N > keys.jsonl")
-	loadKeys        = from("recovery.md", "trivet load keys.jsonl")
-	chooseHistory   = from("recovery.md", "--cluster NAME")
-	restoreTarget   = from("recovery.md", "trivet restore --from TARGET --yes")
-	restoreSnapshot = from("recovery.md", "trivet snapshot restore FILE --yes")
+	recoverExport   = from("panics.md", "trivet recover export --data DIR --stop-before N > keys.jsonl")
+	loadKeys        = from("panics.md", "trivet load keys.jsonl")
+	chooseHistory   = from("lost-cluster.md", "--cluster NAME")
+	restoreTarget   = from("lost-cluster.md", "trivet restore --from TARGET --yes")
+	restoreSnapshot = from("lost-cluster.md", "trivet snapshot restore FILE --yes")
 	backUp          = from("backups.md", "trivet backup --to /mnt/backups")
 
-	tokenCreate  = from("security.md", "trivet token create web --write carts/ --lock carts/ > web.token")
-	tokenReset   = from("security.md", "trivet token reset --data /var/lib/trivet > certs/admin/token")
+	tokenCreate  = from("secure-a-cluster.md", "trivet token create web --write carts/ --lock carts/ > web.token")
+	tokenReset   = from("secure-a-cluster.md", "trivet token reset --data /var/lib/trivet > certs/admin/token")
 	tokenRevoke  = from("security.md", "trivet token revoke ID")
 	tokenList    = from("security.md", "trivet token list")
-	certRenew    = from("security.md", "trivet cert renew DIR")
-	certInitNew  = from("security.md", "trivet cert init --dir new n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
-	trustNewCA   = from("security.md", "cat new/admin/ca.crt >> certs/admin/ca.crt")
-	copyNewCAKey = from("security.md", "cp new/n1/ca.key /etc/trivet/certs")
-	certSwitchCA = from("security.md", "trivet cert renew /etc/trivet/certs --authority new/n1")
+	certRenew    = from("reference/security.md", "trivet cert renew DIR")
+	certInitNew  = from("rotate-the-ca.md", "trivet cert init --dir new n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+	trustNewCA   = from("rotate-the-ca.md", "cat new/admin/ca.crt >> certs/admin/ca.crt")
+	copyNewCAKey = from("rotate-the-ca.md", "cp new/n1/ca.key /etc/trivet/certs")
+	certSwitchCA = from("rotate-the-ca.md", "trivet cert renew /etc/trivet/certs --authority new/n1")
 
 	saveSnapshot    = from("upgrade.md", "trivet snapshot save before-upgrade.snapshot")
 	holdLevel       = from("upgrade.md", "TRIVET_HOLD_LEVEL=10")
@@ -97,7 +97,7 @@ func codeOn(t *testing.T, page string) (spans, lines []string) {
 		}
 		for line := range strings.Lines(strings.ReplaceAll(part, "\\\n", "")) {
 			line, _, _ = strings.Cut(line, " #")
-			lines = append(lines, strings.Join(strings.Fields(line), " "))
+			lines = append(lines, strings.TrimSuffix(strings.Join(strings.Fields(line), " "), " &&"))
 		}
 	}
 	return spans, lines
@@ -111,7 +111,7 @@ func TestQuotesAreInTheManual(t *testing.T) {
 
 func TestEverySubcommandInTheExamplesIsRehearsed(t *testing.T) {
 	subcommand := regexp.MustCompile(`(?:^| do )(trivet (?:(?:cert|cluster|snapshot|token) )?[a-z]+)`)
-	for _, page := range []string{"operations.md", "recovery.md", "security.md", "upgrade.md"} {
+	for _, page := range []string{"operations.md", "members.md", "replace-a-member.md", "recovery.md", "lost-cluster.md", "panics.md", "security.md", "rotate-the-ca.md", "secure-a-cluster.md"} {
 		_, lines := codeOn(t, page)
 		for _, line := range lines {
 			if found := subcommand.FindStringSubmatch(line); found != nil {

@@ -24,6 +24,7 @@ apt() {
     command install -D -t "$machine/etc" -m 644 "$deploy/systemd/trivet.env"
 }
 tee() { on_machine tee "$@"; }
+find() { on_machine find "$@"; }
 rm() { on_machine rm "$@"; }
 install() {
   mkdir -p "$machine/etc/certs"
@@ -51,8 +52,9 @@ systemctl() {
       systemctl start trivet
       ;;
     "stop trivet")
+      [ -e "$machine/pid" ] || return 0
       kill "$(cat "$machine/pid")"
-      wait "$(cat "$machine/pid")"
+      wait "$(cat "$machine/pid")" && command rm "$machine/pid"
       ;;
   esac
 }
