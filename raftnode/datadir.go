@@ -201,6 +201,11 @@ func (d *dataDir) others() ([]string, error) {
 	return names, nil
 }
 
+// missingIdentity returns the error for a directory that has the given entry, but no member.json.
+func (d *dataDir) missingIdentity(entry string) error {
+	return fmt.Errorf("data directory %s holds %s but no member.json: it is corrupt, or not a data directory", d.path, entry)
+}
+
 // foreign returns the relative path of a file that an unfinished initialization cannot have created, or "" if
 // there is none. An uninitialized member takes no snapshot and sees no election, so a snapshot or a term above
 // 1 must have been copied here from an initialized data directory.
@@ -263,7 +268,7 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 		return nil, false, err
 	}
 	if unclaimed && len(others) > 0 {
-		return nil, false, fmt.Errorf("data directory %s holds %s but no member.json: it is corrupt, or not a data directory", d.path, others[0])
+		return nil, false, d.missingIdentity(others[0])
 	}
 	if foreign, err := d.foreign(); err != nil {
 		return nil, false, fmt.Errorf("data directory %s: %w", d.path, err)

@@ -122,6 +122,11 @@ func survivorIdentity(d *dataDir, states ...string) (*identity, error) {
 	case err != nil:
 		return nil, err
 	case id == nil:
+		if others, err := d.others(); err != nil {
+			return nil, err
+		} else if len(others) > 0 {
+			return nil, d.missingIdentity(others[0])
+		}
 		return nil, fmt.Errorf("data directory %s is not initialized", d.path)
 	case !slices.Contains(states, id.State):
 		return nil, fmt.Errorf("data directory %s belongs to member %s, which has never participated in cluster %s", d.path, id.ID, id.Cluster)
