@@ -22,10 +22,7 @@ func newStatus(c *cluster) *cobra.Command {
 		Long:  "Show any unfinished operation and the pods that are not ready, and run trivet\nstatus in a member's pod. The exit status is that of trivet status.",
 		Args:  takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if asJSON {
-				return c.passThrough(cmd.Context(), "status", "--json")
-			}
-			return c.passThrough(cmd.Context(), "status")
+			return c.status(cmd.Context(), asJSON)
 		},
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
@@ -41,21 +38,52 @@ files or standard input, and shares the member's memory limit.`,
 		Example: `  kubectl trivet exec -- token list
   kubectl trivet exec -- cluster finalize`,
 		Args: takes(1, math.MaxInt),
-		RunE: func(cmd *cobra.Command, args []string) error { return c.passThrough(cmd.Context(), args...) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, err := c.chooseMember(cmd.Context())
+			if err != nil {
+				return err
+			}
+			return c.passThrough(cmd.Context(), id, args...)
+		},
 	}
 }
 
-// passThrough runs a client command at the most useful member, and passes on its output and exit status.
-func (c *cluster) passThrough(ctx context.Context, args ...string) error {
-	if err := c.open(ctx); err != nil {
+func (c *cluster) status(ctx context.Context, asJSON bool) error {
+	id, err := c.chooseMember(ctx)
+	if err != nil {
 		return err
+	}
+	if asJSON {
+		return c.passThrough(ctx, id, "status", "--json")
+	}
+	if err := c.passThrough(ctx, id, "status"); err != nil {
+		return err
+	}
+	// Without a terminal, trivet status describes the quorum only if it fails.
+	var status struct{ Quorum *adminjson.Quorum }
+	out, err := c.trivet(ctx, id, "status", "--json")
+	if json.Unmarshal(out, &status) == nil && status.Quorum != nil {
+		c.say("%s", status.Quorum)
+	}
+	return err
+}
+
+// passThrough runs a client command at a member, and passes on its output and exit status.
+func (c *cluster) passThrough(ctx context.Context, id string, args ...string) error {
+	return c.run(ctx, c.scoped(c.asAdmin(id, args...)), c.adminToken, c.out, c.log)
+}
+
+// chooseMember opens the cluster, reports what is wrong with it, and returns the most useful member to ask.
+func (c *cluster) chooseMember(ctx context.Context) (string, error) {
+	if err := c.open(ctx); err != nil {
+		return "", err
 	}
 	if err := c.requireIdle(); err != nil {
 		c.say("Note: %v.", err)
 	}
 	pods, err := c.pods(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
 	var ready, running []string
 	for _, id := range slices.Sorted(maps.Keys(pods)) {
@@ -79,7 +107,7 @@ func (c *cluster) passThrough(ctx context.Context, args ...string) error {
 	}
 	id := cmp.Or(append(ready, running...)...)
 	if id == "" {
-		return errors.New("no member is running, so the cluster has no quorum")
+		return "", errors.New("no member is running, so the cluster has no quorum")
 	}
-	return c.run(ctx, c.scoped(c.asAdmin(id, args...)), c.adminToken, c.out, c.log)
+	return id, nil
 }

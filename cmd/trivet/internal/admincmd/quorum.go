@@ -1,51 +1,34 @@
 package admincmd
 
 import (
-	"fmt"
 	"slices"
-)
 
-// quorum says whether a cluster can commit writes, and how many failures it can still tolerate.
-type quorum struct {
-	Healthy bool `json:"healthy"`
-	Voters  int  `json:"voters"`
-	Ready   int  `json:"ready"`
-	MayFail int  `json:"may_fail"`
-}
+	"trivet/internal/adminjson"
+)
 
 // quorum returns nil unless the members that responded belong to exactly one current cluster. It counts only
 // ready voters, because operators rely on it before they stop a member or delete its data.
-func (s clusterStatus) quorum() *quorum {
-	var q quorum
+func (s clusterStatus) quorum() *adminjson.Quorum {
+	var voters, ready int
 	var clusters []string
-	for _, n := range s.Nodes {
-		m := n.member
-		if m == nil || m.Role != "voter" || m.cluster == "" || s.isFormer(m.cluster) {
+	for _, m := range s.members { // a voter that has lost its data matches no row
+		if m.Role != "voter" || m.cluster == "" || s.isFormer(m.cluster) {
 			continue
 		}
 		clusters = append(clusters, m.cluster)
-		q.Voters++
-		// If a member's API is unreachable from here, its peers' report of it counts.
-		if n.Health == healthOK || n.Health == healthUnreachable && m.Healthy && m.Reason == "" {
-			q.Ready++
+		voters++
+		if slices.ContainsFunc(s.Nodes, m.isReadyIn) {
+			ready++
 		}
 	}
 	if len(slices.Compact(clusters)) != 1 || s.splitBrain() != "" {
 		return nil
 	}
-	q.Healthy, q.MayFail = q.Ready >= q.needed(), max(0, q.Ready-q.needed())
-	return &q
+	return adminjson.NewQuorum(voters, ready)
 }
 
-func (q *quorum) needed() int { return q.Voters/2 + 1 }
-
-func (q *quorum) String() string {
-	ready := fmt.Sprintf("%d of %d voters ready", q.Ready, q.Voters)
-	switch {
-	case !q.Healthy:
-		return fmt.Sprintf("The cluster has no healthy quorum (%s): it needs %d.", ready, q.needed())
-	case q.MayFail == 0:
-		return fmt.Sprintf("The cluster has a healthy quorum (%s), but no more may fail.", ready)
-	}
-	return fmt.Sprintf("The cluster has a healthy quorum (%s), and %d more may fail.", ready, q.MayFail)
+// isReadyIn reports whether a row shows that m is ready. If its API is unreachable from here, its peers' report counts.
+func (m member) isReadyIn(n nodeRow) bool {
+	return n.member != nil && n.member.ID == m.ID && n.member.cluster == m.cluster &&
+		(n.Health == healthOK || n.Health == healthUnreachable && m.Healthy && m.Reason == "")
 }

@@ -1,12 +1,32 @@
 package admincmd
 
 import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/cmd/trivet/internal/connect"
 	"trivet/internal/adminjson"
 )
+
+// statusOfRows gives each row's member its own ID, and lists it.
+func statusOfRows(rows ...nodeRow) (s clusterStatus) {
+	for i, n := range rows {
+		if n.member != nil {
+			m := *n.member
+			m.ID = fmt.Sprint("n", i)
+			n.member, s.members = &m, append(s.members, m)
+		}
+		s.Nodes = append(s.Nodes, n)
+	}
+	return s
+}
 
 func TestQuorumCountsOnlyReadyVotersOfOneCluster(t *testing.T) {
 	row := func(health, cluster string, m adminjson.Member) nodeRow {
@@ -21,8 +41,29 @@ func TestQuorumCountsOnlyReadyVotersOfOneCluster(t *testing.T) {
 		"a healthy quorum (2 of 3 voters ready), but no more may fail.": {ok, ok, slow, replica},
 		"no healthy quorum (2 of 4 voters ready): it needs 3.":          {ok, ok, down, down, replica},
 	} {
-		require.Equal(t, "The cluster has "+want, clusterStatus{rows}.quorum().String())
+		require.Equal(t, "The cluster has "+want, statusOfRows(rows...).quorum().String())
 	}
-	require.Nil(t, clusterStatus{[]nodeRow{{Health: healthUnreachable}}}.quorum())
-	require.Nil(t, clusterStatus{[]nodeRow{ok, row(healthOK, "other", running), ok}}.quorum())
+	require.Nil(t, statusOfRows(nodeRow{Health: healthUnreachable}).quorum())
+	require.Nil(t, statusOfRows(ok, row(healthOK, "other", running), ok).quorum())
+}
+
+func TestQuorumCountsVotersThatHaveLostTheirData(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		id := strings.Split(r.URL.Path, "/")[1]
+		response := map[string]any{"node": id}
+		if id <= "n3" { // the others run with empty data directories
+			var members []adminjson.Member
+			for n := 1; n <= 5; n++ {
+				members = append(members, adminjson.Member{ID: fmt.Sprint("n", n), API: fmt.Sprint("http://", r.Host, "/n", n), Role: "voter", Healthy: n <= 3})
+			}
+			response["cluster"], response["ready"] = "c", true
+			if strings.HasSuffix(r.URL.Path, "/cluster") {
+				response["members"] = members
+			}
+		}
+		_ = json.NewEncoder(w).Encode(response)
+	}))
+	defer server.Close()
+	s := fetchClusterStatus(t.Context(), connect.NewRawClient(connect.Credentials{}), []string{server.URL + "/n1"}, time.Minute)
+	require.Equal(t, "The cluster has a healthy quorum (3 of 5 voters ready), but no more may fail.", s.quorum().String())
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -36,9 +37,10 @@ func NewStatus() *cobra.Command {
   LAG       committed entries not yet applied
   REVISION  revision of the member's data; KEYS and BYTES give its size
 
-A line on standard error says whether the cluster has a healthy quorum, which is
-a majority of ready voters, and how many more may fail. With --json, this is the
-field "quorum". It is unknown, and null, if no cluster or several respond.
+On a terminal, or if the exit status is 1, a line on standard error says whether
+the cluster has a healthy quorum, which is a majority of ready voters, and how
+many more may fail. With --json, this is the field "quorum". It is unknown, and
+null, if no cluster or several respond.
 
 The exit status is 1 if a voter is unreachable or has failed, if there is a
 split brain, or if a member of a cluster that was recovered or restored
@@ -61,13 +63,15 @@ elsewhere is still running. It is 3 if no member responds.`,
 		ctx, cancel := context.WithTimeout(ctx, f.Timeout)
 		defer cancel()
 		s := fetchClusterStatus(ctx, connect.NewRawClient(f.Credentials), endpoints, f.Timeout)
+		wrong := strings.Trim(cmp.Or(s.leftBehind(), s.splitBrain())+"; "+s.describeDownVoters(), "; ")
+		stderr, isFile := cmd.ErrOrStderr().(*os.File)
 		if q := s.quorum(); f.JSON {
 			err = json.NewEncoder(cmd.OutOrStdout()).Encode(struct {
 				clusterStatus
-				Quorum *quorum `json:"quorum"`
+				Quorum *adminjson.Quorum `json:"quorum"`
 			}{s, q})
-		} else if err = s.print(cmd.OutOrStdout()); err == nil && q != nil {
-			fmt.Fprintln(cmd.ErrOrStderr(), q) // scripts read a healthy cluster's standard output as one member per line
+		} else if err = s.print(cmd.OutOrStdout()); err == nil && q != nil && (wrong != "" || isFile && cli.IsTerminal(stderr)) {
+			fmt.Fprintln(cmd.ErrOrStderr(), q) // scripts read a healthy cluster's output as one member per line, also with 2>&1
 		}
 		if err == nil && !slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Status != nil }) {
 			// The table has already shown the reasons.
@@ -76,7 +80,7 @@ elsewhere is still running. It is 3 if no member responds.`,
 			}
 			return cli.Failf(cli.ExitUnserved, "unavailable: no member responded")
 		}
-		if wrong := strings.Trim(cmp.Or(s.leftBehind(), s.splitBrain())+"; "+s.describeDownVoters(), "; "); err == nil && wrong != "" {
+		if err == nil && wrong != "" {
 			return cli.Failf(cli.ExitNo, "%s", wrong)
 		}
 		return err
@@ -87,6 +91,8 @@ elsewhere is still running. It is 3 if no member responds.`,
 // clusterStatus is the output of status.
 type clusterStatus struct {
 	Nodes []nodeRow `json:"nodes"`
+
+	members []member // the member lists of all clusters that responded
 }
 
 // nodeRow is one member's row in the output of trivet status. Status is nil if the member did not return its
@@ -123,6 +129,7 @@ func fetchClusterStatus(ctx context.Context, c *connect.RawClient, endpoints []s
 	var more []string
 	var unaddressed []nodeRow
 	members := fetchMembers(ctx, c, s.Nodes)
+	s.members = members
 	for i := range members {
 		m := &members[i]
 		known := slices.ContainsFunc(s.Nodes, func(n nodeRow) bool {
