@@ -71,6 +71,9 @@ func backupTask(backup *workload, secretName string, args ...string) podSpec {
 
 // restartBackup makes the backup, if there is one, read its Secret again.
 func (c *cluster) restartBackup(ctx context.Context) error {
+	if backup, err := get[workload](ctx, c, "deployment", c.backupName()); err != nil || backup == nil {
+		return err // any pods with its label belong to something else
+	}
 	pods, err := list[pod](ctx, c, "pod", nameLabel+"="+c.backupName())
 	for _, p := range pods {
 		c.step("restarting the backup")

@@ -18,6 +18,7 @@ import (
 
 // The operator's directory (--dir) has these entries:
 //
+//	.gitignore    keeps the directory out of version control
 //	admin/        ca.crt, token and endpoints, as from trivet cert init
 //	ca/           ca.crt and ca.key, for rebuilding a lost cluster
 //	next-ca.pem   the new CA and its key, during a rotation

@@ -60,6 +60,11 @@ func (c *cluster) createCerts(ctx context.Context, authority string) error {
 		}
 	} else {
 		if _, err := os.Stat(pending); errors.Is(err, fs.ErrNotExist) {
+			if authority == "" {
+				if err := c.requireNoCA(ctx); err != nil {
+					return err
+				}
+			}
 			if err := c.createDir(authority); err != nil {
 				return err
 			}
@@ -82,6 +87,20 @@ func (c *cluster) createCerts(ctx context.Context, authority string) error {
 	}
 	c.say("The Secret %s has the certificates. Keep the directory %s safe, outside Kubernetes: it has the admin token and the CA key.", c.certsSecret(), c.dir)
 	return nil
+}
+
+// requireNoCA returns an error if secured members serve, because they would reject certificates from a new CA.
+func (c *cluster) requireNoCA(ctx context.Context) error {
+	if c.set == nil {
+		return nil
+	}
+	pods, err := c.pods(ctx)
+	for _, p := range pods {
+		if p.ready() && p.Spec.env("TRIVET_CERTS") != "" {
+			return fmt.Errorf("the Secret %s is missing, but the running members already have a CA: keep using your directory, and create the Secret by passing --authority with the saved CA and a spare --dir, or with kubectl trivet rotate-ca", c.certsSecret())
+		}
+	}
+	return err
 }
 
 // createDir creates the operator's directory atomically.
@@ -113,7 +132,7 @@ func (c *cluster) createDir(authority string) error {
 	}
 	partial := dir + ".partial-" + rand.Text()
 	defer os.RemoveAll(partial)
-	files := map[string][]byte{pendingSecretFile: text, "admin/token": token, "admin/endpoints": c.endpoints()}
+	files := map[string][]byte{".gitignore": []byte("*\n"), pendingSecretFile: text, "admin/token": token, "admin/endpoints": c.endpoints()}
 	if err := cmp.Or(writeFiles(partial, files), saveCA(partial, ca)); err != nil {
 		return err
 	}

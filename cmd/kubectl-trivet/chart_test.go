@@ -37,3 +37,10 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		require.Contains(t, out, "schema", value)
 	}
 }
+
+func TestChartRejectsNamesOfAnotherReleasesObjects(t *testing.T) {
+	for _, release := range []string{"backup", "shop-backup", "shop.members"} {
+		out, _ := renderChart(t, release, "members=3")
+		require.Contains(t, out, "would collide", release)
+	}
+}

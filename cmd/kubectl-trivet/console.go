@@ -28,11 +28,8 @@ func (c *console) say(format string, args ...any) { fmt.Fprintf(c.log, format+"\
 // step announces a change that is about to be made.
 func (c *console) step(format string, args ...any) { c.say("- "+format, args...) }
 
-// confirm prints a plan, and returns an error unless the operator accepts it.
-func (c *console) confirm(ctx context.Context, format string, args ...any) error {
-	if c.say(format, args...); c.yes {
-		return nil
-	}
+// ask returns an error unless the operator agrees to continue.
+func (c *console) ask(ctx context.Context) error {
 	fmt.Fprint(c.log, "Continue? [y/N] ")
 	answers := make(chan string, 1)
 	go func() { // a read cannot be canceled, but the process exits after an interruption
@@ -52,8 +49,8 @@ func (c *console) confirm(ctx context.Context, format string, args ...any) error
 
 func (c *console) withState(err error) error {
 	switch {
-	case err == nil:
-		return nil
+	case err == nil, errors.Is(err, errStalePlan): // the state is then stale too
+		return err
 	case c.state == "":
 		return fmt.Errorf("%w\n%s", err, "This run changed nothing.")
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -137,11 +138,12 @@ func (f *fake) serve(verb string, args []string, stdin []byte) any {
 
 func (f *fake) objects(kind string) fields {
 	found := fields{}
+	spec := podSpec{Containers: []container{{Env: []variable{{Name: "TRIVET_ADVERTISE_PEER", Value: "peer"}, {Name: "TRIVET_CERTS", Value: "certs"}}}}}
 	switch kind {
 	case "statefulset":
 		set := workload{Metadata: metadata{Name: "trivet", Annotations: map[string]string{operationAnnotation: f.operation}}}
 		set.Spec.Replicas, set.Spec.Ordinals.Start = f.replicas, f.start
-		set.Spec.Template.Spec.Containers = []container{{Env: []variable{{Name: "TRIVET_ADVERTISE_PEER", Value: "peer"}, {Name: "TRIVET_CERTS", Value: "certs"}}}}
+		set.Spec.Template.Spec = spec
 		found["trivet"] = set
 	case "secret":
 		for name, s := range f.secrets {
@@ -153,7 +155,7 @@ func (f *fake) objects(kind string) fields {
 		}
 	case "pod":
 		for _, id := range f.pods() {
-			p := pod{Metadata: metadata{Name: id}}
+			p := pod{Metadata: metadata{Name: id}, Spec: spec}
 			if f.hasQuorum() && slices.Contains(f.running(), id) {
 				p.Status.Conditions = []condition{{Type: "Ready", Status: "True"}}
 			}
@@ -173,6 +175,9 @@ func (f *fake) objects(kind string) fields {
 
 func (f *fake) trivet(args []string) any {
 	require.True(f.t, f.hasQuorum())
+	if args[0] == "status" && args[1] == "--json" {
+		return fields{"quorum": adminjson.NewQuorum(len(f.members), len(f.running()))}
+	}
 	switch args[1] {
 	case "list":
 		var listed adminjson.Cluster
@@ -237,4 +242,24 @@ func (f *fake) delete(object string) {
 		require.True(f.t, f.hasQuorum(), "a volume is deleted while the cluster does not serve")
 		delete(f.volumes, id)
 	}
+}
+
+// pluginWith is like plugin, with another kubectl and the operator's answers.
+func (f *fake) pluginWith(run runner, answers io.Reader, line string) error {
+	root := newRoot(&cluster{run: run, console: newConsole(answers, io.Discard, io.Discard)})
+	root.SetArgs(append([]string{"--dir", f.dir}, strings.Fields(line)...))
+	return root.Execute()
+}
+
+// yesAfter is an operator who confirms after something else has happened.
+type yesAfter func()
+
+func (meanwhile yesAfter) Read(p []byte) (int, error) {
+	meanwhile()
+	return copy(p, "y\n"), nil
+}
+
+func withFake(t *testing.T, members int, test func(*testing.T, *fake)) {
+	dir := adminDir(t)
+	synctest.Test(t, func(t *testing.T) { test(t, newFake(t, dir, members)) })
 }

@@ -32,6 +32,11 @@ func (c *cluster) scoped(args []string) []string {
 	return append([]string{"--kubeconfig=" + c.kubeconfig, "--context=" + c.context, "--namespace=" + c.namespace}, args...)
 }
 
+// manualCommand returns a kubectl command for the operator, whose current context and namespace may be others.
+func (c *cluster) manualCommand(format string, args ...any) string {
+	return fmt.Sprintf("kubectl --context %s -n %s %s", c.context, c.namespace, fmt.Sprintf(format, args...))
+}
+
 // kubectl returns the standard output of a call, even if it fails.
 func (c *cluster) kubectl(ctx context.Context, stdin []byte, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, callTimeout, errors.New("no response"))

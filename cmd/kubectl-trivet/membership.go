@@ -95,6 +95,15 @@ func (c *cluster) remove(ctx context.Context, v *view, id string) error {
 	return errors.Join(fmt.Errorf("the cluster has not confirmed the removal of %s, so its volume is kept", id), err)
 }
 
+// checkKnown returns an error if a pod is neither a member, nor being added or removed. If all initial members
+// lose their volumes, they bootstrap an empty cluster, and such pods have the last copies of the data.
+func (v *view) checkKnown(id string, j joins) error {
+	if v.has(id) || j.begun(id) {
+		return nil
+	}
+	return fmt.Errorf("%s is not a member, so its volume may have data that the cluster lacks: to keep only that data, run kubectl trivet recover %[1]s --force, and to delete it, run kubectl trivet replace %[1]s --force", id)
+}
+
 func claimOf(id string) string { return "data-" + id }
 
 // volumes returns the PersistentVolumeClaims that the given members have, by member.
@@ -109,8 +118,12 @@ func (c *cluster) volumes(ctx context.Context, ids []string) (map[string]metadat
 	return volumes, err
 }
 
-// deleteVolume deletes a member's volume and pod, once the cluster has confirmed that it is removed.
+// deleteVolume deletes a member's volume and pod, once the cluster has confirmed that it is removed. It does
+// nothing if that volume is gone, even if another has its name.
 func (c *cluster) deleteVolume(ctx context.Context, v *view, id string, volume metadata) error {
+	if now, err := get[object](ctx, c, "pvc", volume.Name); err != nil || now == nil || now.Metadata.UID != volume.UID {
+		return err
+	}
 	if err := c.remove(ctx, v, id); err != nil {
 		return err
 	}

@@ -53,8 +53,10 @@ type workload struct {
 }
 
 // env returns a variable of the first container, or "".
-func (w *workload) env(name string) string {
-	for _, v := range w.Spec.Template.Spec.Containers[0].Env {
+func (w *workload) env(name string) string { return w.Spec.Template.Spec.env(name) }
+
+func (s podSpec) env(name string) string {
+	for _, v := range s.Containers[0].Env {
 		if v.Name == name {
 			return v.Value
 		}
@@ -97,6 +99,7 @@ type variable struct {
 
 type pod struct {
 	Metadata metadata
+	Spec     podSpec
 	Status   struct {
 		Phase, Message                           string
 		Conditions                               []condition

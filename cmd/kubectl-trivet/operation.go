@@ -14,10 +14,24 @@ type operation struct {
 	Command string `json:"command"` // the arguments that finish it
 
 	Members   int    `json:"members,omitempty"`   // how many there were before the recovery stopped them
+	Stopped   bool   `json:"stopped,omitempty"`   // the operator had stopped members, so a refusal starts none
 	Survivor  string `json:"survivor,omitempty"`  // set before its volume is changed
 	Recovered bool   `json:"recovered,omitempty"` // set before the survivor starts
 
-	CA string `json:"ca,omitempty"` // the fingerprint of the new CA
+	CA string `json:"ca,omitempty"` // the fingerprint of the new CA; a recovery keeps that of a rotation
+}
+
+// interrupted returns the rotation that a recovery has interrupted, or nil.
+func (op operation) interrupted() *operation {
+	if op.CA == "" {
+		return nil
+	}
+	return &operation{Command: rotateCommand, CA: op.CA}
+}
+
+// forgetCommand returns the command with which an operator gives up an operation.
+func (c *cluster) forgetCommand() string {
+	return c.manualCommand("annotate statefulset/%s %s-", c.name, operationAnnotation)
 }
 
 // unfinished returns the operation that was in progress at the command's start, or the zero value.

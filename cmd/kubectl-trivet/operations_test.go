@@ -81,6 +81,7 @@ func TestRefusalsChangeNothing(t *testing.T) {
 		{nil, "restore --yes --prefix=", "--prefix is empty"},
 		{nil, "replace trivet-1 --yes", "running and ready"},
 		{nil, "recover trivet-1 --force --yes", "needs no recovery"},
+		{[]int{4}, "recover trivet-4 --force --yes", "needs no recovery"},
 		{[]int{2}, "scale 3 --yes", "trivet-2 is not a ready voter"},
 		{[]int{2}, "replace trivet-1 --yes", "did you mean trivet-2?"},
 		{[]int{2}, "replace trivet-5 --yes", "does not exist"},
@@ -134,8 +135,8 @@ func TestSurvivorIsChosenOnlyIfNoBetterOneCanExist(t *testing.T) {
 
 func TestCertsNeverReplacesCertificatesOrAToken(t *testing.T) {
 	for _, applied := range []bool{false, true} {
-		f := newFake(t, filepath.Join(t.TempDir(), "certs"), 3)
-		f.failAt, f.applied = 4, applied
+		f := newFake(t, filepath.Join(t.TempDir(), "certs"), 0)
+		f.failAt, f.applied = 5, applied
 		_, err := f.plugin("certs")
 		require.ErrorContains(t, err, "kubectl create")
 		_, err = f.plugin("certs")

@@ -42,8 +42,10 @@ func (c *cluster) recover(ctx context.Context, named string, force bool) error {
 	if err != nil {
 		return err
 	}
-	if op.Command != recoverCommand { // a recovery takes precedence over a rotation, which can be repeated afterwards
-		if op, err = c.planRecovery(ctx, named, force); err != nil {
+	// A recovery takes precedence over a rotation. It starts over if the members were started meanwhile, because
+	// their volumes may have changed.
+	if op.Command != recoverCommand || !op.Recovered && c.set.Spec.Replicas > 0 {
+		if op, err = c.planRecovery(ctx, op); err != nil {
 			return err
 		}
 	}
@@ -56,7 +58,13 @@ func (c *cluster) recover(ctx context.Context, named string, force bool) error {
 		}
 	}
 	if !op.Recovered {
+		if err := c.requireNoQuorum(ctx, named, force); err != nil {
+			return err
+		}
 		if err := c.confirm(ctx, "All members will stop, and a new cluster will start from one volume. Acknowledged writes that never reached it are LOST.\nThe other volumes are deleted only after the new cluster serves."); err != nil {
+			return err
+		}
+		if err := c.requireNoQuorum(ctx, named, force); err != nil { // it may have returned during the question
 			return err
 		}
 		if err := c.startSurvivor(ctx, &op, named, force); err != nil {
@@ -66,29 +74,52 @@ func (c *cluster) recover(ctx context.Context, named string, force bool) error {
 	return c.joinSurvivor(ctx, op)
 }
 
-// planRecovery refuses a cluster that serves. With force, other members than the named one may serve, because
-// they may have bootstrapped an empty cluster.
-func (c *cluster) planRecovery(ctx context.Context, named string, force bool) (operation, error) {
-	op := operation{Command: recoverCommand, Members: c.set.Spec.Replicas}
-	pods, err := c.pods(ctx)
+// planRecovery counts the members by their volumes too, because some may have been stopped.
+func (c *cluster) planRecovery(ctx context.Context, earlier operation) (operation, error) {
+	replicas := c.set.Spec.Replicas
+	op := operation{Command: recoverCommand, Members: max(replicas, earlier.Members, minMembers), Stopped: replicas < minMembers, CA: earlier.CA}
+	later, err := c.volumes(ctx, c.ids(maxMembers)[minMembers:])
+	if len(later) > 0 {
+		op.Members = max(op.Members, maxMembers)
+	}
+	return op, err
+}
+
+// requireNoQuorum refuses a cluster that serves. With force, one that does not list the named member may serve,
+// because the others may have bootstrapped an empty cluster.
+func (c *cluster) requireNoQuorum(ctx context.Context, named string, force bool) error {
+	if c.set.Spec.Replicas == 0 {
+		return nil // any pod that still looks ready is about to stop
+	}
+	ids := c.ids(max(maxMembers, c.set.Spec.Replicas))
+	v, err := c.survey(ctx, ids)
+	switch {
+	case errors.Is(err, errNoQuorum):
+		return nil
+	case err != nil:
+		return fmt.Errorf("cannot tell whether the cluster has a quorum: %w\nTry again in a minute. If you are sure that it needs a recovery, first run %s", err, c.scaleCommand(0))
+	case force && !v.has(named) && !v.pods[named].ready():
+		return nil
+	}
+	joins, err := c.joins(ctx)
 	if err != nil {
-		return op, err
+		return err
 	}
-	if op.Members < minMembers { // the operator has stopped members already
-		later, err := c.volumes(ctx, c.ids(maxMembers)[minMembers:])
-		if err != nil {
-			return op, err
-		}
-		if op.Members = minMembers; len(later) > 0 {
-			op.Members = maxMembers
+	for _, id := range ids[minMembers:] {
+		_, started := v.pods[id]
+		if err := v.checkKnown(id, joins); started && err != nil {
+			return err
 		}
 	}
-	for _, id := range c.ids(op.Members) {
-		if pods[id].ready() && (!force || id == named) {
-			return op, fmt.Errorf("%s is ready, so the cluster has a quorum and needs no recovery: use kubectl trivet replace for a failed member", id)
-		}
+	next := "use kubectl trivet replace for a failed member"
+	if op, _ := c.unfinished(); op.Command == recoverCommand {
+		next = "give up the unfinished one with " + c.forgetCommand()
 	}
-	return op, nil
+	return fmt.Errorf("%s is ready, so the cluster has a quorum and needs no recovery: %s\nIf the quorum was lost just now, try again in a minute, when no pod looks ready", v.via, next)
+}
+
+func (c *cluster) scaleCommand(replicas int) string {
+	return c.manualCommand("scale statefulset/%s --replicas %d", c.name, replicas)
 }
 
 // startSurvivor recovers one volume, and starts its member alone, so that empty members cannot bootstrap a cluster.
@@ -108,7 +139,7 @@ func (c *cluster) startSurvivor(ctx context.Context, op *operation, named string
 			return err
 		}
 		if op.Survivor, err = chooseSurvivor(found, named, force); err != nil {
-			return errors.Join(err, c.abandonRecovery(ctx, op.Members))
+			return errors.Join(err, c.abandonRecovery(ctx, *op))
 		}
 		if err := c.record(ctx, op, fields{}); err != nil {
 			return err
@@ -132,9 +163,13 @@ func (c *cluster) startSurvivor(ctx context.Context, op *operation, named string
 	return c.record(ctx, op, fields{"replicas": 1, "ordinals": fields{"start": slices.Index(ids, op.Survivor)}})
 }
 
-func (c *cluster) abandonRecovery(ctx context.Context, members int) error {
+func (c *cluster) abandonRecovery(ctx context.Context, op operation) error {
+	if op.Stopped { // empty members could bootstrap a cluster
+		c.state = "Nothing was recovered or deleted, and the members stay stopped (" + c.scaleCommand(op.Members) + " starts them)."
+		return c.record(ctx, op.interrupted(), fields{"ordinals": nil})
+	}
 	c.step("starting the members again")
-	err := c.record(ctx, nil, fields{"replicas": members, "ordinals": nil})
+	err := c.record(ctx, op.interrupted(), fields{"replicas": op.Members, "ordinals": nil})
 	if err == nil {
 		c.state = "Nothing was recovered or deleted, and the members are starting again."
 	}
@@ -175,10 +210,13 @@ func (c *cluster) joinSurvivor(ctx context.Context, op operation) error {
 	if err := c.forgetJoins(ctx, ids...); err != nil {
 		return err
 	}
-	if err := c.record(ctx, nil, fields{}); err != nil {
+	if err := c.record(ctx, op.interrupted(), fields{}); err != nil {
 		return err
 	}
 	c.say("The cluster was recovered from %s, and has %d ready members.", op.Survivor, op.Members)
+	if op.CA != "" {
+		c.say("A CA rotation is still unfinished: run kubectl trivet %s", rotateCommand)
+	}
 	return nil
 }
 

@@ -3,13 +3,15 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 )
 
 func newReplace(c *cluster) *cobra.Command {
-	return &cobra.Command{
+	var force bool
+	cmd := &cobra.Command{
 		Use:   "replace MEMBER",
 		Short: "Give a failed member a new volume",
 		Long: `Remove a member whose volume is lost or corrupt, delete that volume, and let the
@@ -18,12 +20,17 @@ or if the others are not a healthy quorum.`,
 		Example: "  kubectl trivet replace trivet-1",
 		Args:    takes(1, 1),
 		RunE: c.changing(func(ctx context.Context, args []string) error {
-			return c.replace(ctx, strings.TrimPrefix(args[0], "pod/"))
+			return c.replace(ctx, strings.TrimPrefix(args[0], "pod/"), force)
 		}),
 	}
+	cmd.Flags().BoolVar(&force, "force", false, "delete the volume even if the cluster does not list MEMBER, and may lack its data")
+	return cmd
 }
 
-func (c *cluster) replace(ctx context.Context, id string) error {
+func (c *cluster) replace(ctx context.Context, id string, force bool) error {
+	if op, _ := c.unfinished(); op.Command == rotateCommand {
+		return fmt.Errorf("a CA rotation is unfinished, and needs every member: if one is lost, run %s, replace the member, and then run kubectl trivet %s", c.forgetCommand(), rotateCommand)
+	}
 	if err := c.requireIdle(); err != nil {
 		return err
 	}
@@ -42,6 +49,11 @@ func (c *cluster) replace(ctx context.Context, id string) error {
 	volumes, err := c.volumes(ctx, []string{id})
 	if err != nil {
 		return err
+	}
+	if len(volumes) > 0 && !force && !slices.Contains(c.ids(minMembers), id) {
+		if err := v.checkKnown(id, joins); err != nil {
+			return err
+		}
 	}
 	if joined := joins.isNew(id, volumes[id]) && v.members[id].Healthy; !joined {
 		if !v.has(id) {

@@ -119,7 +119,8 @@ func (c *cluster) restore(ctx context.Context, f restoreFlags) error {
 		}
 	}
 	if err := c.delete(ctx, "secret/"+name, "pod/"+name); err != nil {
-		return err
+		// An error would ask for another run, which restores again if the pod is gone.
+		c.say("Warning: the restore has ended, but its cleanup failed: %v\nRun: %s", err, c.manualCommand("delete --ignore-not-found secret/%s pod/%[1]s", name))
 	}
 	if !r.succeeded {
 		c.state = "The output above says whether anything was restored. The backup is unchanged."

@@ -52,10 +52,10 @@ func (c *cluster) planScale(ctx context.Context, n int) (*scalePlan, error) {
 	p := &scalePlan{deleted: maps.Clone(volumes)}
 	for ordinal, id := range all {
 		started := ordinal < c.set.Spec.Replicas
+		if err := v.checkKnown(id, joins); started && err != nil {
+			return nil, err
+		}
 		switch {
-		case started && !v.has(id) && !joins.begun(id):
-			// If all initial members lose their volumes, they bootstrap an empty cluster beside the later ones.
-			return nil, fmt.Errorf("%s has a pod, but is not a member, so its volume may have data that the cluster lacks: if it does, see kubectl trivet recover, and otherwise run kubectl trivet replace %s", id, id)
 		case ordinal >= n:
 			if started || v.has(id) {
 				p.leaving = append(p.leaving, id)

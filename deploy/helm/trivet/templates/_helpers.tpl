@@ -6,6 +6,9 @@ have no dots, and leave room for suffixes. objectName in cmd/kubectl-trivet appl
 {{- $name := replace "." "-" .Release.Name -}}
 {{- if not (hasPrefix "trivet" $name) }}{{ $name = print "trivet-" $name }}{{ end -}}
 {{- if gt (len $name) 40 }}{{ $name = print (trunc 32 $name) (sha256sum $name | trunc 8) }}{{ end -}}
+{{- if regexMatch "-(backup|members)$" $name -}}
+  {{- fail (printf "the name %s would collide with the objects of another release: choose a release name that does not end in backup or members" $name) -}}
+{{- end -}}
 {{- $name -}}
 {{- end }}
 
