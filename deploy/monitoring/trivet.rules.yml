@@ -1,4 +1,4 @@
-# Alerts for Prometheus. They expect a job "trivet" with all members of one cluster; docs/troubleshooting.md says what to do for each.
+# Alerts for Prometheus. They expect a job "trivet" with all members of one cluster; docs/reference/symptoms.md says what to do for each.
 groups:
   - name: trivet
     rules:

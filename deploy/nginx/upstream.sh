@@ -1,6 +1,6 @@
 #!/usr/bin/env sh
 # upstream.sh RELOAD…: writes the ready instances to carts.servers, and runs RELOAD if they changed.
-# See docs/pools.md.
+# See docs/reference/pool-platforms.md.
 trivet pool describe carts --json > carts.json || exit
 jq -r '.instances[] | select(.state == "ready") | "server \(.address) weight=\(.weight);"' carts.json > carts.new
 # An instance that vanished without a drain is unhealthy, or has only lost contact with Trivet. Until another
