@@ -171,6 +171,21 @@ class FullCacheTest(BackendTest):
         self.assertTrue(all(self.cache.set(f"reports/{n}", bytes(5000)) for n in range(12)))
         self.assertIsNotNone(inner.get("report"))
 
+    def test_culls_whatever_form_its_keys_have(self) -> None:
+        forms: list[dict[str, Any]] = [
+            {"KEY_PREFIX": "shop"},
+            {"KEY_PREFIX": "shop/v2"},
+            {"KEY_FUNCTION": lambda key, prefix, version: key},
+            {"KEY_FUNCTION": lambda key, prefix, version: f"{key}:{version}"},
+            {"KEY_FUNCTION": lambda key, prefix, version: key if "/" in key else f"{prefix}:{version}:{key}"},
+        ]
+        self.set_quota(30_000)
+        for form in forms:
+            cache = TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, **form})
+            cache.clear()
+            with self.subTest(keys=[cache.make_key("a"), cache.make_key("a/b")]):
+                self.assertTrue(all(cache.set(f"reports/{n}", bytes(5000)) for n in range(8)))
+
     def test_finds_large_entries_among_more_small_ones_than_it_lists(self) -> None:
         self.set_quota(1_500_000)
         small = {f"{name}{n}": n for name in "az" for n in range(600)}

@@ -25,7 +25,6 @@ from ._clients import Operation, read
 PAGE_NAME = "views.decorators.cache."  # begins the keys of cache_page and of the cache middleware
 SESSION_NAME = "django.contrib.sessions.cache"  # begins the keys of Django's engines cache and cached_db
 
-_DEFAULT_NAME = re.compile(r"[^/:]*:")  # a KEY_PREFIX without a slash, and the colon after it
 _MAX_CULLS = 8  # for one write; other workers may take the room that a cull has made
 _SAMPLE_KEYS = MAX_OPERATIONS
 _SAMPLE_BYTES = 2**20  # reading stops once a sample has this size
@@ -69,6 +68,7 @@ class Cull:
     prefix: str
     pages_start: str
     """The key at which cached pages begin."""
+    has_standard_keys: bool
     written_keys: Collection[str]
     needed_bytes: int
 
@@ -122,7 +122,7 @@ class Cull:
     def _is_nested(self, key: str) -> bool:
         """Reports whether a key lies below a longer prefix. Only a cache with Django's own form of keys can tell."""
         name = key.removeprefix(self.prefix)
-        return "/" in name.partition(":")[0] and bool(_DEFAULT_NAME.match(self.pages_start, len(self.prefix)))
+        return self.has_standard_keys and "/" in name.partition(":")[0]
 
     def _window(self, center: str) -> list[Operation]:
         end = self.prefix[:-1] + "0"  # the character after the slash

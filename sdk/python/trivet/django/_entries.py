@@ -42,6 +42,8 @@ class Entries:
     prefix: str
     pages_start: Callable[[], str]
     """Returns the key at which cached pages begin."""
+    has_standard_keys: bool
+    """Is true if no key of this cache can have a slash before its first colon."""
     on_drop: Callable[[TrivetError], None]
     """Is told why a value was not stored."""
 
@@ -170,7 +172,7 @@ class Entries:
                 raise
             refusal = error
         needed_bytes = sum(charged_bytes(key, value) for key, value in values.items())
-        cull = Cull(self.trivet, self.prefix, self.pages_start(), values.keys(), needed_bytes)
+        cull = Cull(self.trivet, self.prefix, self.pages_start(), self.has_standard_keys, values.keys(), needed_bytes)
         return await cull.retry(write, refusal)
 
     def _drop_or_raise(self, keys: Sequence[str], error: TrivetError) -> None:

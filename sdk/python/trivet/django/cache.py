@@ -6,9 +6,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from time import monotonic
 from typing import Any
 
-from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache, default_key_func
 from django.core.exceptions import ImproperlyConfigured
 
+from .._calls import Calls
 from .._errors import TrivetError, log
 from .._runtime import run
 from ._cache_lock import CacheLock, LockError, LockNotOwnedError
@@ -173,10 +174,15 @@ class TrivetCache(BaseCache):
         )
 
     def _blocking(self) -> Entries:
-        return Entries(blocking_client(self._endpoints), self._prefix, self._pages_start, self._warn_of_drop)
+        return self._entries(blocking_client(self._endpoints))
 
     def _async(self) -> Entries:
-        return Entries(async_client(self._endpoints), self._prefix, self._pages_start, self._warn_of_drop)
+        return self._entries(async_client(self._endpoints))
+
+    def _entries(self, trivet: Calls) -> Entries:
+        is_default = self.key_func is default_key_func and type(self).make_key is BaseCache.make_key
+        has_standard_keys = is_default and "/" not in str(self.key_prefix)
+        return Entries(trivet, self._prefix, self._pages_start, has_standard_keys, self._warn_of_drop)
 
     def _key(self, key: object, version: int | None) -> str:
         """Replaces a name that the cluster would refuse with its hash."""
