@@ -33,7 +33,7 @@ export class Trivet {
     warnOfUnknown('Trivet', options, 'endpoints', 'certs', 'ca', 'token', 'tokenFile', 'clientCert', 'clientKey', 'timeout', 'onCall', 'traceparent');
     this.#api = new Api(new Config(options));
     const apiOf = (/** @type {unknown} */ client) =>
-      client === this && storeMethods.every((name) => this[name] === Trivet.prototype[name]) ? this.#api : undefined;
+      client === this && storeMethods.every((name) => this[name] === originalMethods[name].value) ? this.#api : undefined;
     Reflect.defineProperty(this, apiProperty, { value: apiOf, configurable: true });
   }
 
@@ -357,3 +357,6 @@ export class Trivet {
     return this.#api.close();
   }
 }
+
+/** Instrumentation and mocks may replace the methods on the prototype later. */
+const originalMethods = Object.getOwnPropertyDescriptors(Trivet.prototype);

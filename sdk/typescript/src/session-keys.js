@@ -57,8 +57,7 @@ export class SessionKeys {
    * @returns {Promise<OpResult | undefined>}
    */
   async get(key) {
-    await this.#pendingWrites.get(key);
-    const result = await this.#reads.add(key, { op: 'get', key }, { mergeable: true });
+    const result = await this.#current(key);
     return result?.json && this.#owns(result.json) ? result : undefined;
   }
 
@@ -70,7 +69,10 @@ export class SessionKeys {
   put(key, document, { ttl, mustExist }) {
     /** @type {Op} */
     const put = { op: 'put', key, json: { trivet_prefix: this.#prefix, ...document }, ttl };
-    if (!this.#api) return this.#track(key, this.#trivet.txn({ if: mustExist ? [exists(key)] : [], then: [put] }));
+    if (!this.#api) {
+      if (mustExist) return this.#track(key, this.#trivet.txn({ if: [exists(key)], then: [put] }));
+      return this.#callUnlessForeign(key, () => this.#trivet.txn({ if: [], then: [put] }));
+    }
     const op = mustExist ? ifExists(key, put) : this.#unlessForeign(key, put);
     return this.#track(key, this.#puts.add(key, op, { mergeable: mustExist, length: document.data.length }));
   }
@@ -80,14 +82,14 @@ export class SessionKeys {
    * @param {number} ttl
    */
   touch(key, ttl) {
-    if (!this.#api) return this.#track(key, this.#trivet.touch(key, { ttl }));
+    if (!this.#api) return this.#callUnlessForeign(key, () => this.#trivet.touch(key, { ttl }));
     const op = this.#unlessForeign(key, ifExists(key, { op: 'touch', key, ttl }));
     return this.#track(key, this.#touches.add(key, op));
   }
 
   /** @param {string} key */
   delete(key) {
-    if (!this.#api) return this.#track(key, this.#trivet.delete(key));
+    if (!this.#api) return this.#callUnlessForeign(key, () => this.#trivet.delete(key));
     const deleted = this.#deletes.add(key, this.#unlessForeign(key, { op: 'delete', key }));
     this.#puts.supersede(key, deleted); // a put that is sent after the delete would bring the session back
     return this.#track(key, deleted);
@@ -159,6 +161,21 @@ export class SessionKeys {
       { key, target: 'field', field: '/trivet_prefix', op: '!=', json: this.#prefix },
     ];
     return { op: 'txn', if: foreign, else: [op] };
+  }
+
+  /**
+   * Guards a plain call of a wrapper by reading first. IDs are random, so no other store creates the key in between.
+   * @type {(key: string, write: () => Promise<unknown>) => Promise<void>}
+   */
+  #callUnlessForeign(key, write) {
+    const written = this.#current(key).then((result) => (this.#owns(result?.json) ? write() : undefined));
+    return this.#track(key, written);
+  }
+
+  /** @type {(key: string) => Promise<OpResult | undefined>} */
+  async #current(key) {
+    await this.#pendingWrites.get(key);
+    return this.#reads.add(key, { op: 'get', key }, { mergeable: true });
   }
 
   /** @type {(key: string, written: Promise<unknown>) => Promise<void>} */

@@ -154,6 +154,33 @@ describe('the session store', { timeout: 120_000 }, () => {
     }
   });
 
+  test('calls a method that was replaced on the prototype', async (t) => {
+    const get = t.mock.method(Trivet.prototype, 'get');
+    await open(t).store.get('a');
+    assert.equal(get.mock.callCount(), 1);
+  });
+
+  test("cannot reach another store's sessions through a wrapped client", async (t) => {
+    const { store: outer, client, prefix } = open(t);
+    t.mock.method(client, 'get');
+    await open(t, { prefix: `${prefix}staff/` }).store.set('a', { ...ann });
+    const before = await trivet.get(`${prefix}staff/a`);
+    assert.equal(await outer.get('staff/a'), null);
+    for (const method of ['touch', 'set', 'destroy']) {
+      await outer[method]('staff/a', method === 'destroy' ? undefined : { cookie: { originalMaxAge: 60_000 } });
+      const item = await trivet.get(`${prefix}staff/a`);
+      assert.deepEqual(item?.value, before.value, method);
+      assert.ok(item.remaining > 3_600_000, method);
+    }
+  });
+
+  test('names the token and the index in a permission error', async (t) => {
+    const body = { name: 'web-shop', rules: [{ keys: 'shop/', right: 'write' }] };
+    const { token } = await trivet.request('POST', '/v1/tokens', { body, repeatable: true });
+    const { store } = open(t, { token, prefix: 'shop/sessions/' });
+    await assert.rejects(store.destroyAllOf('ann'), /\("web-shop"\) lacks: write for the index "shop-sessions"/);
+  });
+
   test('finishes its writes when the client closes', async (t) => {
     const { store, client, prefix } = open(t);
     await Promise.all([store.set('a', { ...ann }), client.close()]);
