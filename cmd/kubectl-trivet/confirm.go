@@ -25,7 +25,7 @@ func (c *cluster) confirm(ctx context.Context, format string, args ...any) error
 	return err
 }
 
-var errStalePlan = errors.New("the cluster changed before you answered, so that plan was not carried out: see kubectl trivet status")
+var errStalePlan = errors.New("the cluster changed before you answered, so that plan was not carried out: see kubectl trivet status, and run the command again if it is still needed")
 
 // layout is the state in Kubernetes on which plans depend.
 type layout struct {

@@ -23,3 +23,11 @@ func TestLateConfirmationKeepsVolumesThatItDidNotName(t *testing.T) {
 		require.True(t, maps.Equal(joined, f.volumes), "the volumes of ready voters are deleted")
 	})
 }
+
+func TestClaimRecreatedDuringTheQuestionNeedsOnlyAnotherRun(t *testing.T) {
+	withFake(t, 3, func(t *testing.T, f *fake) {
+		f.lose(1)
+		require.ErrorContains(t, f.pluginWith(f.run, yesAfter(func() { f.lose(1) }), "replace trivet-1"), "run the command again")
+		require.NoError(t, f.pluginWith(f.run, strings.NewReader("y\n"), "replace trivet-1"))
+	})
+}
