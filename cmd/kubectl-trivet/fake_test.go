@@ -36,8 +36,9 @@ type fake struct {
 }
 
 type fakeVolume struct {
-	uid   string
-	index int // where its log ends; 0 if it is empty
+	uid     string
+	index   int // where its log ends; 0 if it is empty
+	cluster int // 0 for the original one
 }
 
 func newFake(t *testing.T, dir string, members int) *fake {
@@ -73,6 +74,16 @@ func (f *fake) lose(ordinals ...int) {
 		delete(f.volumes, fmt.Sprint("trivet-", n))
 	}
 	f.reconcile()
+}
+
+// bootstrapAgain makes the initial members lose their volumes and form an empty cluster.
+func (f *fake) bootstrapAgain() {
+	f.lose(0, 1, 2)
+	f.members = map[string]*fakeVolume{}
+	for _, id := range f.pods()[:3] {
+		v := f.volumes[id]
+		f.members[id], v.index, v.cluster = v, 1, 1
+	}
 }
 
 // reconcile creates missing volumes, and joins the empty pods that have a token.
@@ -211,7 +222,7 @@ func (f *fake) create(text []byte) {
 	case slices.Contains(created.Spec.Containers[0].Args, "--yes"):
 		f.tasks[name], f.members = taskResult{succeeded: true}, map[string]*fakeVolume{id: v}
 	default:
-		f.tasks[name] = taskResult{exitCode: 2, output: fmt.Sprintf("member %s of cluster c: revision 9, 3 keys; its log ends at entry %d of term 2", id, v.index)}
+		f.tasks[name] = taskResult{exitCode: 2, output: fmt.Sprintf("member %s of cluster c%d: revision %d, 3 keys; its log ends at entry %[3]d of term 2", id, v.cluster, v.index)}
 	}
 }
 

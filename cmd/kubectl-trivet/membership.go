@@ -101,7 +101,7 @@ func (v *view) checkKnown(id string, j joins) error {
 	if v.has(id) || j.begun(id) {
 		return nil
 	}
-	return fmt.Errorf("%s is not a member, so its volume may have data that the cluster lacks: to keep only that data, run kubectl trivet recover %[1]s --force, and to delete it, run kubectl trivet replace %[1]s --force", id)
+	return fmt.Errorf("%s is not a member, so its volume may have data that the cluster lacks: to keep only that data, run kubectl trivet recover %[1]s, and to delete it, run kubectl trivet replace %[1]s --force", id)
 }
 
 func claimOf(id string) string { return "data-" + id }

@@ -85,7 +85,7 @@ func (c *cluster) planRecovery(ctx context.Context, earlier operation) (operatio
 	return op, err
 }
 
-// requireNoQuorum refuses a cluster that serves. With force, one that does not list the named member may serve,
+// requireNoQuorum refuses a cluster that serves. One that does not list the named member may serve,
 // because the others may have bootstrapped an empty cluster.
 func (c *cluster) requireNoQuorum(ctx context.Context, named string, force bool) error {
 	if c.set.Spec.Replicas == 0 {
@@ -104,6 +104,9 @@ func (c *cluster) requireNoQuorum(ctx context.Context, named string, force bool)
 	joins, err := c.joins(ctx)
 	if err != nil {
 		return err
+	}
+	if slices.Contains(ids[minMembers:], named) && v.checkKnown(named, joins) != nil && !v.pods[named].ready() {
+		return nil // requiring force would also skip the comparison of the volumes
 	}
 	for _, id := range ids[minMembers:] {
 		_, started := v.pods[id]

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -76,5 +77,18 @@ func TestRecoveryStopsNothingIfTheQuorumReturnsBeforeTheConfirmation(t *testing.
 		}
 		require.ErrorContains(t, f.pluginWith(run, yesAfter(func() { f.members = maps.Clone(f.volumes) }), "recover"), "needs no recovery")
 		require.False(t, stopped, "a cluster that serves is stopped")
+	})
+}
+
+func TestAdviceBesideAnEmptyClusterKeepsTheLatestData(t *testing.T) {
+	withFake(t, 5, func(t *testing.T, f *fake) {
+		f.bootstrapAgain()
+		_, err := f.plugin("recover --yes")
+		require.Error(t, err)
+		advice := regexp.MustCompile(`recover trivet-\d( --force)?`).FindString(err.Error())
+		_, err = f.plugin(advice + " --yes")
+		require.ErrorContains(t, err, "trivet-4 has later data")
+		_, err = f.plugin("recover trivet-4 --yes")
+		require.NoError(t, err)
 	})
 }

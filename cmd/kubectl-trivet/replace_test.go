@@ -9,11 +9,7 @@ import (
 
 func TestReplaceKeepsTheLastCopiesBesideAnEmptyCluster(t *testing.T) {
 	withFake(t, 5, func(t *testing.T, f *fake) {
-		f.lose(0, 1, 2)
-		f.members = map[string]*fakeVolume{}
-		for _, id := range f.pods()[:3] { // the initial members bootstrap again
-			f.members[id], f.volumes[id].index = f.volumes[id], 1
-		}
+		f.bootstrapAgain()
 		_, err := f.plugin("recover --yes")
 		require.Error(t, err)
 		assert.NotContains(t, err.Error(), "needs no recovery")
