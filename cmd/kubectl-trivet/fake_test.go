@@ -30,6 +30,7 @@ type fake struct {
 	volumes         map[string]*fakeVolume // by member
 	members         map[string]*fakeVolume // the volume with which each has joined
 	uids            int
+	unreachable     string // a member that can join, but does not become ready
 
 	calls, failAt int
 	applied       bool // the failing call takes effect, and only its response is lost
@@ -64,7 +65,9 @@ func (f *fake) pods() []string { return (&cluster{name: "trivet"}).ids(f.start +
 
 // running returns the members whose pods have the volumes with which they joined.
 func (f *fake) running() []string {
-	return slices.DeleteFunc(f.pods(), func(id string) bool { return f.members[id] == nil || f.members[id] != f.volumes[id] })
+	return slices.DeleteFunc(f.pods(), func(id string) bool {
+		return id == f.unreachable || f.members[id] == nil || f.members[id] != f.volumes[id]
+	})
 }
 
 func (f *fake) hasQuorum() bool { return len(f.running()) > len(f.members)/2 }

@@ -23,7 +23,7 @@ or if the others are not a healthy quorum.`,
 			return c.replace(ctx, strings.TrimPrefix(args[0], "pod/"), force)
 		}),
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "delete the volume even if the cluster does not list MEMBER, and may lack its data")
+	cmd.Flags().BoolVar(&force, "force", false, "delete the volume even if MEMBER is still joining with it, or if the cluster does not list MEMBER and may lack its data")
 	return cmd
 }
 
@@ -55,7 +55,8 @@ func (c *cluster) replace(ctx context.Context, id string, force bool) error {
 			return err
 		}
 	}
-	if joined := joins.isNew(id, volumes[id]) && v.members[id].Healthy; !joined {
+	// A member that has just joined is unhealthy until the leader reaches it.
+	if joined := joins.isNew(id, volumes[id]) && v.has(id) && (v.members[id].Healthy || !force); !joined {
 		if !v.has(id) {
 			volumes = joins.old(volumes)
 		}
@@ -63,7 +64,7 @@ func (c *cluster) replace(ctx context.Context, id string, force bool) error {
 			return err
 		}
 	}
-	c.state = id + " has a new volume, and may still be joining."
+	c.state = id + " has a new volume, and may still be joining. If that volume has failed too, add --force."
 	c.step("waiting until %s is ready", id)
 	if _, err := c.awaitServing(ctx, c.timeout, []string{v.via, id}); err != nil {
 		return err

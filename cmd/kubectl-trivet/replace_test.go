@@ -32,3 +32,24 @@ func TestForceReplacesAnUnlistedMember(t *testing.T) {
 		require.Len(t, f.running(), 5)
 	})
 }
+
+// Behind a DNS cache, the leader reaches a member only some time after it has joined.
+func TestRepeatedReplaceKeepsTheVolumeOfAJoiningMember(t *testing.T) {
+	withFake(t, 3, func(t *testing.T, f *fake) {
+		f.lose(1)
+		f.unreachable = "trivet-1"
+		_, err := f.plugin("replace trivet-1 --yes")
+		require.ErrorContains(t, err, "timed out")
+		joining := f.volumes["trivet-1"]
+
+		_, err = f.plugin("replace trivet-1 --yes")
+		require.Same(t, joining, f.volumes["trivet-1"])
+		require.ErrorContains(t, err, "--force")
+
+		_, _ = f.plugin("replace trivet-1 --yes --force")
+		require.NotSame(t, joining, f.volumes["trivet-1"])
+		f.unreachable = ""
+		_, err = f.plugin("replace trivet-1 --yes")
+		require.NoError(t, err)
+	})
+}
