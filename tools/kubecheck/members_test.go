@@ -36,7 +36,7 @@ func scaleRelease(s *site) {
 
 func replaceMember(s *site) {
 	s.install(3)
-	s.refuses("running and ready", "trivet", "replace", s.id(1), "--yes")
+	s.refuses("is running", "trivet", "replace", s.id(1), "--yes")
 	s.refuses("needs no recovery", "trivet", "recover", s.id(1), "--yes", "--force")
 	s.loseVolume(0)
 	s.awaitStatus("no more may fail")
