@@ -106,6 +106,9 @@ func (c *cluster) requireNoQuorum(ctx context.Context, named string, force bool)
 		return err
 	}
 	if slices.Contains(ids[minMembers:], named) && v.checkKnown(named, joins) != nil && !v.pods[named].ready() {
+		if _, started := v.pods[named]; !started { // its volume may be left over from a shrink
+			return fmt.Errorf("the cluster has a quorum, and %s is neither a member nor started: to replace the cluster's data with that of its volume, first run %s", named, c.scaleCommand(0))
+		}
 		return nil // requiring force would also skip the comparison of the volumes
 	}
 	for _, id := range ids[minMembers:] {

@@ -92,3 +92,32 @@ func TestAdviceBesideAnEmptyClusterKeepsTheLatestData(t *testing.T) {
 		require.NoError(t, err)
 	})
 }
+
+func TestWrongNameDoesNotStopAClusterThatServes(t *testing.T) {
+	withFake(t, 5, func(t *testing.T, f *fake) {
+		delete(f.members, "trivet-3") // a shrink by hand has left their volumes
+		delete(f.members, "trivet-4")
+		f.replicas = 3
+		stopped := false
+		run := func(ctx context.Context, args []string, stdin []byte, stdout, stderr io.Writer) error {
+			stopped = stopped || f.replicas == 0
+			return f.run(ctx, args, stdin, stdout, stderr)
+		}
+		err := f.pluginWith(run, nil, "recover trivet-4 --yes")
+		require.False(t, stopped, "a cluster that serves is stopped")
+		require.ErrorContains(t, err, "--replicas 0")
+	})
+}
+
+func TestAnotherSurvivorCanReplaceOneWhoseDataIsRejected(t *testing.T) {
+	withFake(t, 5, func(t *testing.T, f *fake) {
+		f.lose(0, 1, 2)
+		other := f.volumes["trivet-3"]
+		require.ErrorContains(t, f.pluginWith(f.run, strings.NewReader("y\nn\n"), "recover"), "not confirmed")
+		f.operation = ""
+		_, err := f.plugin("recover trivet-3 --force --yes")
+		require.NoError(t, err)
+		require.Same(t, other, f.members["trivet-3"])
+		require.Len(t, f.running(), 5)
+	})
+}
