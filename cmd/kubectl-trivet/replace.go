@@ -55,6 +55,8 @@ func (c *cluster) replace(ctx context.Context, id string, force bool) error {
 			return err
 		}
 	}
+	// Force keeps a new volume that has not joined: beside an empty cluster, it may have the last copy of the data.
+	ifFailed := "If that volume has failed too, first run " + c.manualCommand("delete secret/%s", c.joinSecret()) + "."
 	// A member that has just joined is unhealthy until the leader reaches it.
 	if joined := joins.isNew(id, volumes[id]) && v.has(id) && (v.members[id].Healthy || !force); !joined {
 		if !v.has(id) {
@@ -63,8 +65,11 @@ func (c *cluster) replace(ctx context.Context, id string, force bool) error {
 		if err := c.rejoin(ctx, v, id, others, volumes); err != nil {
 			return err
 		}
+	} else if !v.members[id].Healthy {
+		ifFailed = "If that volume has failed too, add --force."
+		c.say("%s has joined with a new volume in an earlier run, so this one only waits. %s", id, ifFailed)
 	}
-	c.state = id + " has a new volume, and may still be joining. If that volume has failed too, add --force."
+	c.state = id + " has a new volume, and may still be joining. " + ifFailed
 	c.step("waiting until %s is ready", id)
 	if _, err := c.awaitServing(ctx, c.timeout, []string{v.via, id}); err != nil {
 		return err

@@ -1,6 +1,10 @@
 package main
 
 import (
+	"context"
+	"io"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -51,5 +55,49 @@ func TestRepeatedReplaceKeepsTheVolumeOfAJoiningMember(t *testing.T) {
 		f.unreachable = ""
 		_, err = f.plugin("replace trivet-1 --yes")
 		require.NoError(t, err)
+	})
+}
+
+// The operator did not finish a replacement, because the member became ready anyway. Its volume fails later.
+func TestReplaceSaysAtOnceThatItOnlyWaits(t *testing.T) {
+	withFake(t, 3, func(t *testing.T, f *fake) {
+		f.lose(1)
+		f.unreachable = "trivet-1"
+		_, err := f.plugin("replace trivet-1 --yes")
+		require.ErrorContains(t, err, "timed out")
+		f.unreachable = ""
+		out, err := f.plugin("status")
+		require.NoError(t, err)
+		assert.Contains(t, out, "trivet-1 is unfinished")
+
+		f.lose(1)
+		out, _ = f.plugin("replace trivet-1 --yes")
+		assert.Regexp(t, `(?s)--force.*- waiting until`, out)
+	})
+}
+
+func TestAdviceReplacesANewVolumeThatNeverJoins(t *testing.T) {
+	withFake(t, 3, func(t *testing.T, f *fake) {
+		f.lose(1)
+		var faulty *fakeVolume
+		run := func(ctx context.Context, args []string, stdin []byte, stdout, stderr io.Writer) error {
+			err := f.run(ctx, args, stdin, stdout, stderr)
+			if slices.Contains(args, "pvc/data-trivet-1") {
+				faulty = f.volumes["trivet-1"]
+				faulty.index = -1 // it cannot join
+			}
+			return err
+		}
+		err := f.pluginWith(run, nil, "replace trivet-1 --yes")
+		require.ErrorContains(t, err, "timed out")
+		line := "replace trivet-1 --yes"
+		if strings.Contains(err.Error(), "delete secret/trivet-join") {
+			f.delete("secret/trivet-join")
+		} else if strings.Contains(err.Error(), "--force") {
+			line += " --force"
+		}
+		_, err = f.plugin(line)
+		require.NoError(t, err)
+		require.NotSame(t, faulty, f.volumes["trivet-1"])
 	})
 }

@@ -53,6 +53,12 @@ func (c *cluster) status(ctx context.Context, asJSON bool) error {
 	if err != nil {
 		return err
 	}
+	joins, _ := c.joins(ctx) // the status does not depend on access to Secrets
+	for _, member := range c.ids(maxMembers) {
+		if joins.begun(member) {
+			c.say("Note: the addition, removal or replacement of %s is unfinished: run that command again.", member)
+		}
+	}
 	if asJSON {
 		return c.passThrough(ctx, id, "status", "--json")
 	}
