@@ -149,7 +149,7 @@ func (l *fileLoad) badRow(line int, err error) error {
 func (l *fileLoad) rememberKey(position int64, p kvfile.Pair) (err error) {
 	if l.pairs != nil {
 		if l.rows != nil {
-			l.keyDepth = max(l.keyDepth, l.rows.Key.Depth(p.Key))
+			l.keyDepth, l.hasRows = l.keyDepth.Max(l.rows.Key.Depth(p.Key)), true
 		}
 		if position, err = l.pairs.add(p); err != nil {
 			return err

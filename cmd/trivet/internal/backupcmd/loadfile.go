@@ -52,8 +52,9 @@ type fileLoad struct {
 	keys duplicates.Finder
 	// keysErr is the reason why duplicate detection was abandoned.
 	keysErr error
-	// keyDepth is the greatest Template.Depth of the keys in a comparison with --key, or 0 if there are none.
-	keyDepth int
+	// keyDepth is the greatest depth of the keys in a comparison with --key, and hasRows is set if there are any.
+	keyDepth rowfile.Depth
+	hasRows  bool
 	// checked is set once the first pass has validated the input.
 	checked bool
 	// hasJobs is set once a key under --prefix belongs to a job and is not its payload, even if it is left out.

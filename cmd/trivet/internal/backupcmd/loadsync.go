@@ -30,7 +30,7 @@ func (l *fileLoad) syncPrefix() (string, error) {
 		}
 	}
 	// The prefix of user{id} covers users/1.
-	if last, _ := utf8.DecodeLastRuneInString(prefix); l.prefix == "" && (unicode.IsLetter(last) || unicode.IsDigit(last)) {
+	if last, _ := utf8.DecodeLastRuneInString(prefix); l.prefix != prefix && (unicode.IsLetter(last) || unicode.IsDigit(last)) {
 		return "", coversOtherData(prefix)
 	}
 	return prefix, nil
@@ -47,10 +47,12 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 		return err
 	}
 	mayDelete := func([]byte) bool { return true }
-	if l.prefix == "" { // the prefix of users/{user}/orders/{id} also covers users/1, and that of users/{id} the orders
+	// The prefix of users/{user}/orders/{id} also covers users/1, and that of users/{id} the orders. Only a --prefix
+	// that repeats it confirms their deletion; any other selects rows.
+	if l.rows != nil && l.prefix != l.rows.Key.Prefix() {
 		fits := l.rows.Key.Matcher()
 		mayDelete = func(key []byte) bool { // input without rows is refused below
-			return l.keyDepth == 0 || fits(key) && l.rows.Key.Depth(key) <= l.keyDepth
+			return !l.hasRows || fits(key) && l.keyDepth.Max(l.rows.Key.Depth(key)) == l.keyDepth
 		}
 	}
 	var deletes, puts []change
@@ -59,7 +61,11 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 			puts = append(puts, c)
 			return nil
 		}
-		if !mayDelete(key) {
+		switch {
+		case mayDelete(key):
+		case l.prefix == prefix:
+			return cli.Failf(cli.ExitUsage, "--sync would delete %.200q, which does not fit --key: choose a --prefix that covers only the rows, or delete such keys first", key)
+		default:
 			return cli.Failf(cli.ExitUsage, "found %.200q: %w", key, coversOtherData(prefix))
 		}
 		c.offset, err = l.pairs.add(kvfile.Pair{Key: key})

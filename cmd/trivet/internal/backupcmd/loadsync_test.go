@@ -140,9 +140,33 @@ func TestSyncDeletesNoKeyThatIsNestedDeeperThanItsRows(t *testing.T) {
 		{"d/{id} --prefix d/", "1", "d/1/orders/2", cli.ExitDone},
 		{"e/{id}", "img/new", "e/img/old", cli.ExitDone},
 		{"f/{id}", "1", "f/12:30", cli.ExitDone},
+		{"g/user_{id}", "1", "g/user_1/orders/2", cli.ExitUsage},
+		{"h:user-{id}", "1", "h:user-1:cart", cli.ExitUsage},
+		{"i:{id}", "a/b", "i:1:cart", cli.ExitUsage},
 	} {
 		s.put(c.extra, "{}")
 		s.load(c.status, `{"id":"`+c.id+`"}`, "--sync --yes --key "+c.template)
+		_, kept := s.items()[c.extra]
+		require.Equal(t, c.status == cli.ExitUsage, kept, c.extra)
+	}
+}
+
+func TestOnlyThePrefixOfTheTemplateLetsASyncDeleteOtherData(t *testing.T) {
+	s := newSyncSite(t)
+	for _, c := range []struct {
+		flags, extra string
+		status       int
+	}{
+		{"a/{site}/users/{id} --prefix a/x/", "a/x/orders/1", cli.ExitUsage},
+		{"b/{site}/users/{id} --prefix b/x/", "b/x/users/2", cli.ExitDone},
+		{"c/users/{id} --prefix c/", "c/users/1/orders/2", cli.ExitUsage},
+		{"d/user{id} --prefix d/", "d/users", cli.ExitUsage},
+		{"{site}/users/{id} --prefix x/users/", "x/users/1/orders/2", cli.ExitUsage},
+		{"{site}/users/{id} --prefix x/", "x/orders/1", cli.ExitUsage},
+		{"{path} --prefix e/", "e/1/orders/2", cli.ExitDone},
+	} {
+		s.put(c.extra, "{}")
+		s.load(c.status, `{"site":"x","id":1,"path":"e/1"}`, "--sync --yes --key "+c.flags)
 		_, kept := s.items()[c.extra]
 		require.Equal(t, c.status == cli.ExitUsage, kept, c.extra)
 	}

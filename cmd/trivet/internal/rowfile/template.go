@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -71,13 +72,27 @@ func (t Template) Matcher() func(key []byte) bool {
 	return regexp.MustCompile(pattern + `$`).Match
 }
 
-// Depth returns how often a key has the separator with which the prefix ends, or 0 if there is no prefix.
-func (t Template) Depth(key []byte) int {
-	prefix := t.Prefix()
-	if prefix == "" {
-		return 0
+// Depth counts each kind of separator in a key: slashes, colons if the template has one, and the byte with which
+// the prefix ends.
+type Depth [3]int
+
+// Max returns the greater count of each kind.
+func (d Depth) Max(other Depth) Depth {
+	return Depth{max(d[0], other[0]), max(d[1], other[1]), max(d[2], other[2])}
+}
+
+// Depth returns the depth of a key. It is zero if the template is only a column, which then holds whole keys.
+func (t Template) Depth(key []byte) (d Depth) {
+	if len(t) > 1 {
+		d[0] = bytes.Count(key, []byte("/"))
 	}
-	return strings.Count(string(key), prefix[len(prefix)-1:])
+	if slices.ContainsFunc(t, func(s segment) bool { return strings.Contains(s.text, ":") }) {
+		d[1] = bytes.Count(key, []byte(":"))
+	}
+	if prefix := t.Prefix(); prefix != "" {
+		d[2] = bytes.Count(key, []byte{prefix[len(prefix)-1]})
+	}
+	return d
 }
 
 func (t Template) columns() (names []string) {
