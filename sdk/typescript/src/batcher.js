@@ -8,6 +8,7 @@ import { hasCode, TrivetError } from './errors.js';
  * @property {string} key
  * @property {boolean} mergeable Of several mergeable operations on a key, it is enough to run the last.
  * @property {Promise<OpResult | undefined>} [replacement]
+ * @property {Promise<OpResult | undefined>} [successor] The result of the next operation on the key.
  * @property {(result: OpResult | undefined | Promise<OpResult | undefined>) => void} resolve
  * @property {(error: unknown) => void} reject
  */
@@ -34,6 +35,11 @@ export class Batcher {
    * @type {Set<Entry>}
    */
   #unsettled = new Set();
+  /**
+   * The newest of those for each key.
+   * @type {Map<string, Entry>}
+   */
+  #newestByKey = new Map();
 
   /**
    * @param {(ops: Op[]) => Promise<OpResult[]>} send
@@ -59,13 +65,18 @@ export class Batcher {
       setImmediate(this.#flush);
       this.#closers.add(this.#flush);
     }
-    return new Promise((resolve, reject) => {
+    const predecessor = this.#newestByKey.get(key);
+    /** @type {Promise<OpResult | undefined>} */
+    const result = new Promise((resolve, reject) => {
       const entry = { op, key, mergeable, resolve, reject };
       this.#entries.push(entry);
       this.#unsettled.add(entry);
       this.#lastByKey.set(key, entry);
+      this.#newestByKey.set(key, entry);
       this.#length += length;
     });
+    if (predecessor) predecessor.successor = result;
+    return result;
   }
 
   /**
@@ -93,10 +104,22 @@ export class Batcher {
       const resultByKey = new Map([...ops.keys()].map((key, i) => [key, results[i]]));
       for (const { key, resolve, replacement } of entries) resolve(replacement ?? resultByKey.get(key));
     } catch (error) {
-      if (entries.length > 1 && isRefusal(error)) await Promise.all(entries.map((entry) => this.#run([entry])));
+      if (entries.length > 1 && isRefusal(error)) await Promise.all(entries.map((entry) => this.#resend(entry)));
       else for (const { reject } of entries) reject(error);
     }
-    for (const entry of entries) this.#unsettled.delete(entry);
+    for (const entry of entries) {
+      this.#unsettled.delete(entry);
+      if (this.#newestByKey.get(entry.key) === entry) this.#newestByKey.delete(entry.key);
+    }
+  }
+
+  /**
+   * An operation that is sent again would undo a later one on its key, so it is only sent if that one is refused too.
+   * @param {Entry} entry
+   */
+  async #resend(entry) {
+    if (!entry.successor) return this.#run([entry]);
+    await entry.successor.then(entry.resolve, (error) => (isRefusal(error) ? this.#run([entry]) : entry.reject(error)));
   }
 }
 

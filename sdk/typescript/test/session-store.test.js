@@ -124,6 +124,19 @@ describe('the session store', { timeout: 120_000 }, () => {
     assert.equal(await store.get('a'), null);
   });
 
+  test("does not undo a later save when another session's write is refused", async (t) => {
+    const { store, prefix } = open(t);
+    await setQuota(trivet, prefix, 5000);
+    const large = { ...ann, cart: 'x'.repeat(10_000) };
+    await Promise.allSettled([store.set('a', { ...ann, n: 1 }), store.set('b', large), store.set('a', ann)]);
+    assert.deepEqual(await store.get('a'), ann);
+
+    const saves = [store.set('a', { ...ann, n: 2 }), store.set('b', large), store.set('a', { ...large })];
+    const codes = (await Promise.allSettled(saves)).map(({ reason }) => reason?.code);
+    assert.deepEqual(codes, [undefined, 'quota_exceeded', 'quota_exceeded']);
+    assert.equal((await store.get('a')).n, 2);
+  });
+
   test('reports each kind of call to the hook by its name', async (t) => {
     const { store, calls } = open(t);
     await Promise.all([store.get('a'), store.set('b', { ...ann }), store.touch('c', ann), store.destroy('d')]);
