@@ -186,6 +186,15 @@ class FullCacheTest(BackendTest):
             with self.subTest(keys=[cache.make_key("a"), cache.make_key("a/b")]):
                 self.assertTrue(all(cache.set(f"reports/{n}", bytes(5000)) for n in range(8)))
 
+    def test_drops_a_value_if_its_token_may_not_cull(self) -> None:
+        grant = {"name": "shop", "rules": [{"keys": self.prefix + "shop:", "right": "write"}]}
+        token = self.client.request("POST", "/v1/tokens", body=grant, repeatable=True)["token"]
+        self.set_quota(30_000)
+        with override_settings(TRIVET={**settings.TRIVET, "token": token}):
+            cache = self.wrap(TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "KEY_PREFIX": "shop"}))
+            self.assertEqual([cache.set(n, bytes(12_000)) for n in range(3)], [True, True, False])
+            self.close_clients()
+
     def test_finds_large_entries_among_more_small_ones_than_it_lists(self) -> None:
         self.set_quota(1_500_000)
         small = {f"{name}{n}": n for name in "az" for n in range(600)}
@@ -200,6 +209,15 @@ class FullCacheTest(BackendTest):
         self.assertTrue(all(self.cache.set(f"views.decorators.cache.cache_page.{n}", bytes(300)) for n in range(40)))
         self.assertLess(len(self.cache.keys("views.*")), 40)
         self.assertEqual(self.cache.get_many(throttles), throttles)
+
+    def test_a_large_page_replaces_small_pages_although_throttles_are_the_oldest_and_newest_keys(self) -> None:
+        page = "views.decorators.cache.cache_page."
+        idle, active = ({f"throttle-{n}-{name}": n for n in range(520)} for name in ("idle", "active"))
+        for entries in (idle, {f"{page}{n}": bytes(1000) for n in range(1000)}, active):
+            self.cache.set_many(entries)
+        self.set_quota(1_450_000)
+        self.assertTrue(self.cache.set(page + "large", bytes(120_000)))
+        self.assertEqual(len(self.cache.keys("throttle*")), len(idle | active))
 
     def test_makes_room_for_a_counter_and_keeps_locks(self) -> None:
         with self.cache.lock("report"):

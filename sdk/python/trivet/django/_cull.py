@@ -176,11 +176,14 @@ class Cull:
         """Frees the needed bytes, and then a share of the sample, as long as the entries rank near the worst."""
         share_bytes = _CULLED_SHARE * sum(entry.size_bytes for entry in sample)
         ranked = sorted(sample, key=lambda entry: entry.rank(revision), reverse=True)
+        has_pages = any(PAGE_NAME in entry.key for entry in sample)
         victims = []
         freed_bytes = 0
         for entry in ranked[: (len(ranked) + 1) // 2]:  # a new sample has better victims than the other half
             near_worst = entry.rank(revision) * _RANK_SPREAD >= ranked[0].rank(revision)
             if freed_bytes >= self.needed_bytes and (freed_bytes >= share_bytes or not near_worst):
+                break
+            if has_pages and not near_worst:  # the next sample has more pages, so no throttle need make room
                 break
             victims.append(entry)
             freed_bytes += entry.size_bytes

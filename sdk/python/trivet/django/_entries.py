@@ -173,7 +173,12 @@ class Entries:
             refusal = error
         needed_bytes = sum(charged_bytes(key, value) for key, value in values.items())
         cull = Cull(self.trivet, self.prefix, self.pages_start(), self.has_standard_keys, values.keys(), needed_bytes)
-        return await cull.retry(write, refusal)
+        try:
+            return await cull.retry(write, refusal)
+        except TrivetError as error:
+            if error.code == "permission_denied":  # a token for a part of the prefix cannot list the cache
+                raise refusal from None
+            raise
 
     def _drop_or_raise(self, keys: Sequence[str], error: TrivetError) -> None:
         """A value that does not fit may be dropped, unless it is a session.
