@@ -291,6 +291,14 @@ class RedisMethodsTest(BackendTest):
         self.assertEqual(self.cache.keys("*"), ["u:*", "v"])
         self.assertEqual((self.cache.delete_pattern("*", 2), self.cache.delete_pattern("*", prefix="ab")), (4, 4))
 
+    def test_a_pattern_that_only_hashed_keys_could_match_is_an_error(self) -> None:
+        def make_key(key: str, prefix: str, version: int) -> str:
+            return f"{prefix}#{version}#{key}"
+
+        cache = TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "KEY_FUNCTION": make_key})
+        for method in (cache.keys, cache.delete_pattern):
+            self.assertRaisesRegex(ValueError, "KEY_PREFIX", method, "*")
+
     def test_patterns_agree_with_fnmatch(self) -> None:
         draw = random.Random(1)
         for _ in range(5000):

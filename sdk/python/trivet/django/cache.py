@@ -218,6 +218,8 @@ class TrivetCache(BaseCache):
         """Yields pages of the cluster's keys."""
         version = self.version if version is None else version
         pattern = Pattern(self.key_func(glob, escape(str(key_prefix)), version))
+        if pattern.start.startswith("#"):
+            raise ValueError("no pattern finds keys that begin with #, which are stored as hashes: change KEY_PREFIX")
         after = None
         while page := run(self._blocking().list_keys(self._prefix + pattern.start, after)):
             yield [key for key in page if pattern.matches(key.removeprefix(self._prefix))]
