@@ -25,7 +25,7 @@ func TestGoCodeInTheDocsIsQuotedFromTests(t *testing.T) {
 	}
 	blocks := regexp.MustCompile("(?ms)^```go\n(.*?)^```$")
 	found := 0
-	for _, glob := range []string{"../*.md", "../docs/*.md", "../docs/design/*.md", "../examples/*/*.md"} {
+	for _, glob := range []string{"../*.md", "../docs/*.md", "../docs/design/*.md", "../docs/reference/*.md", "../examples/*/*.md"} {
 		pages, err := filepath.Glob(glob)
 		require.NoError(t, err)
 		for _, page := range pages {
@@ -47,22 +47,36 @@ func TestGoCodeInTheDocsIsQuotedFromTests(t *testing.T) {
 
 // The services are those that make sdk-check runs.
 func TestWebServicesDocMatchesTheSDKExamples(t *testing.T) {
-	page, err := os.ReadFile("../docs/web-services.md")
+	for _, page := range []string{"web-services.md", "web-sessions.md", "web-caches.md", "web-jobs.md"} {
+		requireQuoted(t, "../docs/"+page, "js", "../sdk/typescript/examples/*.cjs")
+		requireQuoted(t, "../docs/"+page, "python", "../sdk/python/examples/web_service/*.py")
+	}
+}
+
+// make sdk-check runs the examples of the READMEs.
+func TestSDKGuideMatchesTheSDKReadmes(t *testing.T) {
+	requireQuoted(t, "../docs/sdk.md", "js", "../sdk/typescript/README.md")
+	requireQuoted(t, "../docs/sdk.md", "python", "../sdk/python/README.md")
+}
+
+// requireQuoted requires that the page has code in the language, and that all of it is from the files that
+// match glob.
+func requireQuoted(t *testing.T, page, language, glob string) {
+	t.Helper()
+	text, err := os.ReadFile(page)
 	require.NoError(t, err)
-	for language, glob := range map[string]string{"js": "../sdk/typescript/examples/*.cjs", "python": "../sdk/python/examples/web_service/*.py"} {
-		files, err := filepath.Glob(glob)
+	files, err := filepath.Glob(glob)
+	require.NoError(t, err)
+	var sources []string
+	for _, file := range files {
+		source, err := os.ReadFile(file)
 		require.NoError(t, err)
-		var sources []string
-		for _, file := range files {
-			source, err := os.ReadFile(file)
-			require.NoError(t, err)
-			sources = append(sources, oneSpace(string(source)))
-		}
-		blocks := regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```$").FindAllStringSubmatch(string(page), -1)
-		require.NotEmpty(t, blocks)
-		for _, block := range blocks {
-			require.True(t, standsIn(sources, block[1]), "no %s has this:\n%s", glob, block[1])
-		}
+		sources = append(sources, oneSpace(string(source)))
+	}
+	blocks := regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```$").FindAllStringSubmatch(string(text), -1)
+	require.NotEmpty(t, blocks, "%s has no %s code", page, language)
+	for _, block := range blocks {
+		require.True(t, standsIn(sources, block[1]), "%s: no %s has this:\n%s", page, glob, block[1])
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"trivet/client"
 )
 
-// Recipes for documents and queues. A test compares those in docs/client.md with this file.
+// Recipes for documents and queues. A test compares those in the manual with this file.
 
 // Buy takes items from the stock, stores the order and enqueues its shipment, or does nothing.
 func Buy(ctx context.Context, c *client.Client, order, item string, n int64) (sold bool, err error) {

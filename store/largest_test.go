@@ -14,7 +14,7 @@ import (
 
 // BenchmarkLargestCommands reports how long the largest command of each kind blocks other writes, in a store of
 // a million indexed documents: the CPU time of its entry, and of the longest background step that follows.
-// docs/performance.md has the results. Run it with -benchtime 1x.
+// tools/bench/README.md has the results. Run it with -benchtime 1x.
 func BenchmarkLargestCommands(b *testing.B) {
 	const million = 1_000_000
 	s := storeAt(b, Level)

@@ -129,7 +129,8 @@ var pages = []page{
 			after: "trivet token list | grep web && ls -l web.token | grep ^-rw-------",
 		},
 	}},
-	{file: "docs/web-services.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071; secured_cluster n1=10.0.0.1:7171 7071; export TRIVET_CERTS=$PWD/certs/admin; trivet ready --wait 30s`},
+	{file: "docs/sdk.md"},
+	{file: "docs/web-services.md", then: []string{"docs/web-sessions.md", "docs/web-caches.md", "docs/web-jobs.md"}, begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071; secured_cluster n1=10.0.0.1:7171 7071; export TRIVET_CERTS=$PWD/certs/admin; trivet ready --wait 30s`},
 	{file: "docs/reference/java-client.md"},
 	{file: "examples/serviceb/README.md", scenes: map[string]scene{
 		"$ kill -9 $leader": {before: `leader=$(sed -n 's/.* pid \([0-9]*\) .*leader$/\1/p' cluster.log)`},
