@@ -1,4 +1,4 @@
-# Everything that is done with this repository; `make` lists it.
+# Run `make help` to list the targets.
 
 GO         ?= go
 BIN        := bin
@@ -10,6 +10,7 @@ SEEDS      ?= 1000+200
 SEED       ?= 1
 DURATION   ?= 8h
 PREFIX     ?= /usr/local
+PROTO_OUT  := .
 
 # Profile-guided optimization recompiles every dependency, so only releases and benchmarks use it.
 PGO ?= off
@@ -54,12 +55,12 @@ demo: build ## run a cluster and two instances of the example service
 	tools/scripts/demo
 
 .PHONY: demo-pool
-demo-pool: build ## run a pool behind HAProxy while instances join, leave, crash and hang under load (ARGS="-instances 10")
+demo-pool: build ## run a service behind HAProxy, and show what callers see as its instances join, leave, crash and hang (ARGS="-instances 10")
 	$(GO) build -o $(BIN)/pooldemo ./examples/pooldemo
 	tools/scripts/demo-pool $(ARGS)
 
 .PHONY: demo-shop
-demo-shop: trivet ## run the example shop, lose an instance, the leader and the quorum under load, and check the data; needs Bash 4
+demo-shop: trivet ## run the example shop under load, kill an instance, the leader and then a majority, and check the data; needs Bash 4
 	$(GO) build -o $(BIN)/shop ./examples/shop
 	$(GO) build -o $(BIN)/shop-check ./examples/shop/check
 	tools/scripts/demo-shop
@@ -71,7 +72,7 @@ clean: ## remove build output, but not cluster data
 ##@ Test
 
 .PHONY: test
-test: ## run the tests with -short: long ones shrink or skip themselves
+test: ## run the tests in short mode, in which the long tests are reduced or skipped
 	$(GO_TEST) -short $(LONG_PACKAGES) ./...
 
 .PHONY: test-long
@@ -79,7 +80,7 @@ test-long: ## run all tests at full size, including those of `make test`; needs 
 	$(GO_TEST) $(LONG_PACKAGES) ./...
 
 .PHONY: check
-check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and imports
+check: ## run gofmt, vet and staticcheck, and check the builds for other platforms, go.mod, the import rules and the links in the docs
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "not gofmt-ed:"; echo "$$out"; exit 1; fi
 	$(GO) vet $(TOOLEXEC) ./...
 	$(GO) run ./tools/mutants $(BIN)/mutants && $(GO) build -overlay $(BIN)/mutants/overlay.json ./client ./httpapi
@@ -89,8 +90,8 @@ check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and impo
 	$(GO) test -count=1 ./internal/arch
 
 .PHONY: shell-check
-shell-check: ## run ShellCheck on the scripts that are newer than release 0.4; add yours here
-	shellcheck --severity=warning .ci/run cmd/trivet/testdata/docs/databases.sh tools/scripts/bench-sync deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/manifests tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/adapters tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-tools
+shell-check: ## run ShellCheck on the scripts that this target lists; add any new script to the list
+	shellcheck --severity=warning .ci/run cmd/trivet/testdata/docs/databases.sh tools/scripts/bench-growth tools/scripts/bench-sync deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/manifests tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/adapters tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-tools
 
 # Changing a member's address triggers a harmless race in hashicorp/raft (docs/design/raft.md). So does recording its key,
 # which is part of the address. Only simulations that do neither can run here, such as seed 0 of the fault search.
@@ -106,60 +107,60 @@ race-check: ## run the most concurrent packages under the race detector
 race: ## run the tests under the race detector, with fewer simulated clusters
 	TRIVET_SIM_SEEDS=0+2 $(GO) test -race -timeout 20m ./...
 
-##@ Simulate in virtual time
+##@ Test simulated clusters, in virtual time
 
 .PHONY: sim
 sim: DURATION =
-sim: ## search for faults in virtual time, with fresh seeds for DURATION=30m or with SEEDS=FIRST+COUNT; KIND=lasting selects seeds; TMPDIR=/dev/shm is faster
+sim: ## test simulated clusters under random faults (DURATION=30m for new seeds, or SEEDS=FIRST+COUNT; KIND=lasting for long faults only; TMPDIR=/dev/shm is faster)
 	TRIVET_SIM_SEEDS=$(SEEDS) TRIVET_SIM_DURATION=$(DURATION) $(GO) test -vet=off -count=1 -timeout 0 -failfast -run 'TestSimSearch/$(KIND)' ./raftnode
 
 .PHONY: sim-quiet
-sim-quiet: ## simulate step-by-step faults on clusters with few writes, and overlapping read rounds (SEEDS=FIRST+COUNT)
+sim-quiet: ## test mostly idle simulated clusters under random faults, and check that concurrent reads are linearizable (SEEDS=FIRST+COUNT)
 	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run 'TestSimMostlyIdleClusterStaysConsistentUnderRandomFaults|TestSimReadsAreLinearizableWhenConfirmationRoundsOverlap' ./raftnode
 
 .PHONY: calm
-calm: ## check that a simulated hour of load on a slow network causes no election
+calm: ## check that the leader does not change during a simulated hour of load on a slow network
 	TRIVET_SIM_CALM=1h $(GO) test -count=1 -timeout 10m -v -run 'TestSimSlowNetwork' ./raftnode
 
 .PHONY: availability-sim
 availability-sim: SEEDS = 0+24
-availability-sim: ## measure availability under lasting faults in virtual time, over many seeds (SEEDS=FIRST+COUNT)
+availability-sim: ## measure how many requests succeed while one simulated member stays faulty (SEEDS=FIRST+COUNT)
 	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run TestAvailabilityUnderSingleMemberFaults ./raftnode
 
 ##@ Inject faults and bugs (Linux)
 
 .PHONY: rehearsal
 rehearsal: DURATION = 0
-rehearsal: trivet ## follow the manual on clusters with a past; needs Linux (SEED=1 ROUNDS=1, DURATION=30m for fresh seeds, CHAIN=matrix)
+rehearsal: trivet ## run the manual's procedures on real clusters, including ones that were grown, restored or upgraded before (SEED=1 ROUNDS=1, DURATION=30m for new seeds, CHAIN=matrix for every combination)
 	previous=$$(tools/scripts/previous-release) && $(GO) test -vet=off -count=1 -timeout 0 -v -run TestRehearsal ./jepsen-lite/rehearsal \
 		-binary "$(abspath $(BIN))/trivet" -previous "$$previous" -seed $(SEED) -rounds $(or $(ROUNDS),1) -duration $(DURATION) -chain "$(CHAIN)" $(ARGS)
 
 .PHONY: operator
-operator: rehearsal ## rehearse the manual, run random operator actions and faults under a live client, then restore a full cluster; small disks need root (SEED=1 ROUNDS=1)
+operator: rehearsal ## run the rehearsal, then test random membership changes, restores and faults under load; the tests of small disks need root (SEED=1 ROUNDS=1)
 	TRIVET_OPERATOR_SEED=$(SEED) ROUNDS=$(ROUNDS) $(GO) test -vet=off -count=1 -timeout 60m -v -run TestOperatorActions ./cmd/trivet
 
 .PHONY: rolling
-rolling: ## restart all members one by one under load, ROUNDS times; BINARY_OLD=… BINARY_NEW=… upgrade them (ORDER=leader-first, leader-last)
+rolling: ## test rolling restarts under load (ROUNDS=5; BINARY_OLD=… BINARY_NEW=… to test an upgrade; ORDER=leader-first or leader-last)
 	ROUNDS=$(or $(ROUNDS),5) BINARY_OLD=$(abspath $(BINARY_OLD)) BINARY_NEW=$(abspath $(BINARY_NEW)) \
 		$(GO) test -count=1 -timeout 30m -v -run 'TestRollingRestart' ./cmd/trivet
 
 .PHONY: soak
 soak: DURATION = 1h
-soak: trivet ## run small secured members against their memory and disk limits, with kills and backups; needs root (DURATION=1h)
+soak: trivet ## fill small members to their memory and disk limits while killing them and taking backups; needs root (DURATION=1h)
 	$(GO) build -o $(BIN)/soak ./tools/soak
 	unshare --net --mount sh -c 'ip link set lo up && exec env -i PATH="$$PATH" $(BIN)/soak -trivet $(BIN)/trivet -duration $(DURATION) $(ARGS)'
 
 .PHONY: pool-check
-pool-check: trivet ## kill and pause the owners of two services around their commits, and check what callers were told; needs HAProxy
+pool-check: trivet ## check that a pool applies each request at most once while its instances are killed or paused; needs HAProxy
 	$(GO) build -o $(BIN)/pooldemo ./examples/pooldemo
 	tools/scripts/demo-pool -story bank $(ARGS)
 
 .PHONY: jepsen
-jepsen: trivet ## inject faults into a real cluster for a minute and check the client history (SEED=1)
+jepsen: trivet ## inject faults into a real cluster for a minute, and check that the results that clients saw are consistent (SEED=1)
 	$(GO) run ./jepsen-lite --binary $(BIN)/trivet --duration 60s --seed $(SEED)
 
 .PHONY: jepsen-long
-jepsen-long: ## run jepsen in rounds for DURATION; violations are saved in jepsen-report
+jepsen-long: ## repeat the jepsen test for DURATION=8h, and save any violations in jepsen-report
 	$(GO) run ./jepsen-lite --duration $(DURATION) --seed $(SEED) --wall-clocks --report jepsen-report
 
 .PHONY: availability
@@ -180,17 +181,17 @@ mutants: ## inject bugs one at a time and check that the tests detect them
 	tools/scripts/mutants
 
 .PHONY: mutants-search
-mutants-search: ## measure how much CPU time the fault search needs to find each injected bug (ARGS="vote-forgotten")
+mutants-search: ## measure how much CPU time `make sim` needs to find each injected bug (ARGS="vote-forgotten")
 	tools/scripts/mutants-search $(ARGS)
 
 .PHONY: mutants-jepsen
-mutants-jepsen: ## inject bugs and check that jepsen-lite detects them; takes a quarter of an hour
+mutants-jepsen: ## inject bugs and check that the jepsen test detects them; takes 15 minutes
 	tools/scripts/mutants-jepsen
 
 ##@ Check clients, releases and integrations (Linux)
 
 .PHONY: compat
-compat: ## check compatibility with the released version: names, flags, variables, routes, metrics, data directories, backups, upgrades under load
+compat: ## check that the APIs, flags, metrics, data directories and backups of earlier releases still work, and test upgrades under load
 	tools/scripts/compat/run
 
 .PHONY: sdk-check
@@ -208,18 +209,18 @@ openapi-check: trivet ## generate Go and TypeScript clients from openapi.json an
 	tools/scripts/openapi-check
 
 .PHONY: from-git
-from-git: ## check that another module can import this commit from a git server
+from-git: ## check that another Go module can import this commit from a Git server
 	tools/scripts/from-git
 
 .PHONY: bench-check
-bench-check: trivet ## lint and test the side-by-side benchmarks
+bench-check: trivet ## lint and test the benchmark programs in tools/bench
 	cd tools/bench && $(GO) vet ./...
 	cd tools/bench && $(GO) run $(STATICCHECK) ./...
 	cd tools/bench && $(GO) mod tidy -diff
 	cd tools/bench && $(GO) test -count=1 ./...
 
 .PHONY: s3-check
-s3-check: ## test backups against a real S3 service, which it builds (versitygw)
+s3-check: ## build the S3 server versitygw, and test backups against it
 	GOBIN=$(abspath $(BIN)) $(GO) install $(VERSITYGW)
 	TRIVET_TEST_VERSITYGW=$(abspath $(BIN))/versitygw $(GO) test -count=1 ./cmd/trivet/internal/backup/target
 
@@ -229,13 +230,13 @@ chart-check: ## lint the Helm chart, and check that deploy/kubernetes is rendere
 	tools/scripts/manifests --check
 
 .PHONY: kubernetes-check
-kubernetes-check: kubectl-trivet ## run the chart and the plugin under load in a test cluster: KUBE_CONTEXT=… IMAGE=… PREVIOUS_IMAGE=… (STEPS=scale,recover)
+kubernetes-check: kubectl-trivet ## test the Helm chart and the kubectl plugin under load on a Kubernetes test cluster; needs KUBE_CONTEXT=… IMAGE=… PREVIOUS_IMAGE=… (STEPS=scale,recover)
 	@[ -n "$(KUBE_CONTEXT)" ] && [ -n "$(IMAGE)" ] || { echo "kubernetes-check needs KUBE_CONTEXT and IMAGE: see CONTRIBUTING.md"; exit 2; }
 	$(GO) test -vet=off -count=1 -timeout 2h -parallel $(or $(PARALLEL),1) -v ./tools/kubecheck -context "$(KUBE_CONTEXT)" -plugin "$(abspath $(BIN))/kubectl-trivet" \
 		-image "$(IMAGE)" -previous-image "$(PREVIOUS_IMAGE)" -steps "$(STEPS)" $(ARGS)
 
 .PHONY: etcd-check
-etcd-check: trivet ## compare the responses of etcd and Trivet, in under a minute: tools/etcdsuites/README.md (ARGS="-seed 7 -requests 100000")
+etcd-check: trivet ## send the same requests to etcd and Trivet, and compare the responses; see tools/etcdsuites/README.md (ARGS="-seed 7 -requests 100000")
 	cd tools/etcdsuites && $(GO) vet ./...
 	cd tools/etcdsuites && $(GO) run $(STATICCHECK) ./...
 	cd tools/etcdsuites && $(GO) mod tidy -diff
@@ -255,35 +256,42 @@ bench: ## run the Go benchmarks of the store, the write path, watches and failov
 	tools/scripts/bench
 
 .PHONY: bench-pool
-bench-pool: trivet ## plot latency against load beside PostgreSQL, etcd and Redis: tools/bench/README.md (ARGS="-scenarios reads-16")
+bench-pool: trivet ## compare latency under increasing load with PostgreSQL, etcd and Redis; see tools/bench/README.md (ARGS="-scenarios reads-16")
 	cd tools/bench && $(GO) build -o ../../bin/bench-pool ./pool && exec ../../bin/bench-pool $(ARGS)
 
 .PHONY: bench-shop
-bench-shop: trivet ## compare purchases, jobs and indexes with PostgreSQL: tools/bench/README.md (ARGS="-large 0")
+bench-shop: trivet ## compare the speed of purchases, jobs and indexes with PostgreSQL; see tools/bench/README.md (ARGS="-large 0")
 	cd tools/bench && $(GO) build -o ../../bin/bench-shop ./shop && exec ../../bin/bench-shop $(ARGS)
 
 .PHONY: bench-optimizations
-bench-optimizations: ## measure each optimization on and off: docs/design/optimizations.md (ARGS="-loads pool io-uring")
+bench-optimizations: ## measure the gain of each optimization by turning it off; see docs/design/optimizations.md (ARGS="-loads pool io-uring")
 	$(GO) run ./tools/mutants $(BIN)/mutants && $(GO) build -overlay $(BIN)/mutants/overlay.json -o $(BIN)/trivet-mutants ./cmd/trivet
 	cd tools/bench && $(GO) build -o ../../bin/bench-optimizations ./optimizations && exec ../../bin/bench-optimizations $(ARGS)
 
 .PHONY: ui-figures
-ui-figures: trivet ## benchmark the web UI: a million keys, scrolling, and the load on the member
+ui-figures: trivet ## measure how fast the web UI loads and scrolls through a million keys, and the load that it puts on the member
 	cd tools/uitest && TRIVET_FIGURES=1 $(GO) test -count=1 -v -run TestFigures .
 
 ##@ Regenerate (Linux)
 
 .PHONY: generate
 generate: ## regenerate the protobuf code from trivetpb/trivet.proto
-	cd trivetpb && $(GO) run $(BUF) generate
-	cd trivetpb && sed -i -E -f depth.sed trivet_vtproto.pb.go && gofmt -w trivet_vtproto.pb.go
+	cd trivetpb && $(GO) run $(BUF) generate --output "$(PROTO_OUT)"
+	cd trivetpb && sed -i -E -f depth.sed "$(PROTO_OUT)/trivet_vtproto.pb.go" && gofmt -w "$(PROTO_OUT)/trivet_vtproto.pb.go"
+
+.PHONY: generate-check
+generate-check: ## check that the protobuf code is current, without changing it; the first run builds buf
+	@out=$$(mktemp -d) && trap 'rm -rf "$$out"' EXIT && $(MAKE) --no-print-directory generate PROTO_OUT="$$out" && \
+		for file in "$$out"/*; do \
+			diff -u "trivetpb/$${file##*/}" "$$file" || { echo "trivetpb/$${file##*/} is out of date: run make generate"; exit 1; }; \
+		done
 
 .PHONY: manifests
 manifests: ## render deploy/kubernetes from the Helm chart
 	tools/scripts/manifests
 
 .PHONY: pgo
-pgo: ## profile the members under the loads of bench-pool, for the compiler (cmd/trivet/release.pgo)
+pgo: ## record a new CPU profile for profile-guided optimization, in cmd/trivet/release.pgo
 	$(MAKE) bench-pool ARGS='-systems trivet,http -scenarios reads-16,zipf-64,shop-16,tls -turn 1s -profile $(CURDIR)/$(PGO) -out $(CURDIR)/bench-report/pgo'
 
 .PHONY: screenshots
@@ -294,18 +302,18 @@ screenshots: trivet ## regenerate the README screenshots; takes ten minutes
 ##@ Package (Linux)
 
 .PHONY: release
-release: ## build trivet and kubectl-trivet in bin/release: static and reproducible (VERSION=… overrides its version)
+release: ## build static, reproducible binaries of trivet and kubectl-trivet in bin/release (VERSION=… overrides the version)
 	@mkdir -p $(BIN)/release
 	tools/scripts/package-build $(BIN)/release/trivet
 	tools/scripts/package-build $(BIN)/release/kubectl-trivet kubectl-trivet
 
 .PHONY: install
-install: ## install Trivet with man pages, completions and the systemd units below PREFIX (`make release` builds it before sudo)
+install: ## install Trivet, its man pages, shell completions and systemd units below PREFIX; run `make release` first to avoid compiling as root
 	@[ -x $(BIN)/release/trivet ] && [ -x $(BIN)/release/kubectl-trivet ] && [ -z "$$(find . -name '*.go' -newer $(BIN)/release/trivet -print -quit)" ] || $(MAKE) release
 	tools/scripts/package-files $(BIN)/release/trivet $(BIN)/release/trivet "$(DESTDIR)" "$(PREFIX)"
 
 .PHONY: package
-package: ## make packages (.deb, .rpm, .tar.gz) for amd64 and arm64 in dist (ARCH=amd64 for one)
+package: ## build .deb, .rpm and .tar.gz packages for amd64 and arm64 in dist (ARCH=amd64 for one architecture)
 	tools/scripts/package
 
 .PHONY: package-check
@@ -313,5 +321,5 @@ package-check: ## check that packages are reproducible and validate the files in
 	tools/scripts/package-check
 
 .PHONY: image
-image: ## build the container image trivet, tagged with its version and latest (IMAGE=name:tag)
+image: ## build the container image, tagged with its version and with latest (IMAGE=name:tag for another name)
 	tools/scripts/package-image
