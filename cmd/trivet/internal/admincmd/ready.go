@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -102,8 +103,8 @@ func runsNoMember(commandLine string) bool {
 func (f *readyFlags) nodes() ([]string, error) {
 	// TRIVET_CERTS often names the member's own directory. Only its CA is needed, because /readyz requires no
 	// token.
-	if f.Certs != "" && f.CA == "" && certs.KindOf(f.Certs) == certs.OfMember {
-		f.CA, f.Certs = filepath.Join(f.Certs, certs.CAFile), ""
+	if f.Certs != "" && certs.KindOf(f.Certs) == certs.OfMember {
+		f.CA, f.Certs = cmp.Or(f.CA, filepath.Join(f.Certs, certs.CAFile)), ""
 	}
 	local := cli.OnCommandLine(f.Cmd, "api") && !cli.OnCommandLine(f.Cmd, "endpoints") // the command line overrides TRIVET_ENDPOINTS
 	if !local && (f.Cmd.Flags().Changed("endpoints") || len(f.Credentials.Endpoints()) > 0) {
