@@ -97,7 +97,7 @@ func (f *fake) reconcile() {
 			f.volumes[id] = &fakeVolume{uid: fmt.Sprint(f.uids)}
 		}
 		if join, v := f.secrets["trivet-join"], f.volumes[id]; join != nil && join.Data[id] != nil && v.index == 0 && f.members[id] == nil && f.hasQuorum() {
-			f.members[id], v.index = v, 200
+			f.members[id], v.index, v.cluster = v, 200, f.members[f.running()[0]].cluster
 		}
 	}
 }
@@ -194,7 +194,7 @@ func (f *fake) trivet(args []string) any {
 	}
 	switch args[1] {
 	case "list":
-		var listed adminjson.Cluster
+		listed := adminjson.Cluster{Cluster: fmt.Sprint("c", f.members[f.running()[0]].cluster)}
 		for id := range f.members {
 			listed.Members = append(listed.Members, adminjson.Member{ID: id, Role: "voter", Healthy: slices.Contains(f.running(), id)})
 		}

@@ -13,13 +13,15 @@ import (
 //	leaving       it may have been removed, and its volume is the old one
 //	joining UID   it has been removed, and any volume but the one with this UID is new
 //
-// A second run therefore never deletes the volume with which a member is already joining.
+// A second run therefore never deletes the volume with which a member is already joining. The key ID.cluster has
+// the ID of the cluster in which that state was recorded.
 type joins map[string][]byte
 
 const (
-	stateSuffix  = ".state"
-	stateLeaving = "leaving"
-	stateJoining = "joining "
+	stateSuffix   = ".state"
+	clusterSuffix = ".cluster"
+	stateLeaving  = "leaving"
+	stateJoining  = "joining "
 )
 
 func (j joins) begun(id string) bool { return j[id+stateSuffix] != nil }
@@ -64,11 +66,16 @@ func (c *cluster) updateJoins(ctx context.Context, changes joins) error {
 	return c.save(ctx, s)
 }
 
+// recordJoin sets a member's state, and deletes its token.
+func (c *cluster) recordJoin(ctx context.Context, v *view, id, state string) error {
+	return c.updateJoins(ctx, joins{id: nil, id + stateSuffix: []byte(state), id + clusterSuffix: []byte(v.cluster)})
+}
+
 // forgetJoins deletes the members' tokens and states.
 func (c *cluster) forgetJoins(ctx context.Context, ids ...string) error {
 	changes := joins{}
 	for _, id := range ids {
-		changes[id], changes[id+stateSuffix] = nil, nil
+		changes[id], changes[id+stateSuffix], changes[id+clusterSuffix] = nil, nil, nil
 	}
 	return c.updateJoins(ctx, changes)
 }
@@ -76,7 +83,7 @@ func (c *cluster) forgetJoins(ctx context.Context, ids ...string) error {
 // retire removes a member, and keeps its volume.
 func (c *cluster) retire(ctx context.Context, v *view, id string) error {
 	c.step("removing %s from the cluster", id)
-	if err := c.updateJoins(ctx, joins{id: nil, id + stateSuffix: []byte(stateLeaving)}); err != nil {
+	if err := c.recordJoin(ctx, v, id, stateLeaving); err != nil {
 		return err
 	}
 	return c.remove(ctx, v, id)
@@ -85,7 +92,7 @@ func (c *cluster) retire(ctx context.Context, v *view, id string) error {
 // admit prepares a pod that is not a member to join: it deletes the old volume, if there is one, and issues a
 // join token. The token comes last, so that the pod cannot join with a volume that is about to be deleted.
 func (c *cluster) admit(ctx context.Context, v *view, id string, old metadata) error {
-	if err := c.updateJoins(ctx, joins{id: nil, id + stateSuffix: []byte(stateJoining + old.UID)}); err != nil {
+	if err := c.recordJoin(ctx, v, id, stateJoining+old.UID); err != nil {
 		return err
 	}
 	if old.UID != "" {

@@ -14,6 +14,7 @@ import (
 // view is the membership as one ready member sees it.
 type view struct {
 	via     string // that member
+	cluster string // the cluster's ID
 	members map[string]adminjson.Member
 	pods    map[string]pod
 }
@@ -63,6 +64,7 @@ func (c *cluster) survey(ctx context.Context, ids []string) (*view, error) {
 		}
 		var listed adminjson.Cluster
 		err = json.Unmarshal(out, &listed)
+		v.cluster = listed.Cluster
 		for _, m := range listed.Members {
 			v.members[m.ID] = m
 		}
@@ -95,10 +97,10 @@ func (c *cluster) remove(ctx context.Context, v *view, id string) error {
 	return errors.Join(fmt.Errorf("the cluster has not confirmed the removal of %s, so its volume is kept", id), err)
 }
 
-// checkKnown returns an error if a pod is neither a member, nor being added or removed. If all initial members
-// lose their volumes, they bootstrap an empty cluster, and such pods have the last copies of the data.
+// checkKnown returns an error if a pod is neither a member, nor being added to this cluster or removed from it. If
+// all initial members lose their volumes, they bootstrap an empty cluster, and such pods have the last copies of the data.
 func (v *view) checkKnown(id string, j joins) error {
-	if v.has(id) || j.begun(id) {
+	if v.has(id) || j.begun(id) && string(j[id+clusterSuffix]) == v.cluster {
 		return nil
 	}
 	return fmt.Errorf("%s is not a member, so its volume may have data that the cluster lacks: to keep only that data, run kubectl trivet recover %[1]s, and to delete it, run kubectl trivet replace %[1]s --force", id)

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -21,6 +22,26 @@ func TestReplaceKeepsTheLastCopiesBesideAnEmptyCluster(t *testing.T) {
 			data := f.volumes[id]
 			_, _ = f.plugin("replace --yes " + id)
 			assert.True(t, data == f.volumes[id], "the volume of %s is deleted", id)
+		}
+		out, err := f.plugin("recover trivet-4 --force --yes")
+		require.NoError(t, err)
+		require.Contains(t, out, "recovered from trivet-4")
+	})
+}
+
+func TestRecordsOfAnAbandonedScaleDeleteNothingBesideAnEmptyCluster(t *testing.T) {
+	withFake(t, 3, func(t *testing.T, f *fake) {
+		f.unreachable = "trivet-4"
+		_, err := f.plugin("scale 5 --yes")
+		require.Error(t, err)
+		f.unreachable = ""
+		require.Len(t, f.running(), 5)
+		f.bootstrapAgain()
+		before := maps.Clone(f.volumes)
+		for _, line := range []string{"scale 3", "scale 5", "replace trivet-3"} {
+			_, err = f.plugin(line + " --yes")
+			require.ErrorContains(t, err, "may have data that the cluster lacks", line)
+			require.Equal(t, before, f.volumes, line)
 		}
 		out, err := f.plugin("recover trivet-4 --force --yes")
 		require.NoError(t, err)
