@@ -113,7 +113,11 @@ var pages = []page{
 	{file: "docs/pool-routing.md", afterREADME: true, via: "docs/pools.md", scenes: map[string]scene{
 		"trivet pool haproxy": {needs: "haproxy", after: `kill -0 $balancer && [ "$(jobs -r | grep -c 'haproxy -f')" = 1 ]`},
 	}},
-	{file: "docs/pool-requests.md", afterREADME: true, via: "docs/pools.md"},
+	{file: "docs/pool-requests.md", afterREADME: true, via: "docs/pools.md", scenes: map[string]scene{
+		// The undrain of pools.md moves half of the partitions. A guard rightly fails if its partition moves meanwhile.
+		"$ owner=": {needs: "haproxy", before: `balanced() {
+			trivet pool describe carts --json | jq -se '[.[] | .instances[] | [.owned, .releasing]] == [[128, 0], [128, 0]]'; }; soon balanced`},
+	}},
 	{file: "docs/reference/pool-platforms.md", afterREADME: true, via: "docs/pools.md", scenes: map[string]scene{
 		"cp deploy/nginx/":      {needs: "nginx", before: nginxInstances},
 		"$ curl 127.0.0.1:8081": {needs: "nginx", after: nginxFollows},
