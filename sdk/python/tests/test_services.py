@@ -21,6 +21,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import date, timedelta
 from decimal import Decimal
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -250,6 +251,23 @@ class UpdateOnceTest(PoolTest):
             self.assertRaises(TypeError, update, once, keys, mock.Mock(return_value=returned))
         self.assertEqual((self.client.get(self.name).value, self.client.get(self.record)), (1, None))
 
+    def test_enqueues_and_deletes_once_together_with_its_record(self) -> None:
+        def check_out(*more: object) -> Callable[[list[Any]], object]:
+            mail = {"op": "enqueue", "queue": self.name, "json": "mail", "delay": timedelta(minutes=1)}
+            return lambda values: (values, values[0], [{"op": "delete", "key": self.name}, mail, *more])
+
+        update, once, keys = self.client.update_once, self.once, self.keys
+        self.client.put(self.name, "cart")
+        sold_out = {"op": "add", "key": f"{self.name}/stock", "delta": -1, "min": 0}
+        for op, code in ((sold_out, "out_of_bounds"), ({"op": "delete", "prefix": once.prefix}, "duplicate_key")):
+            self.assertRaisesRegex(TrivetError, code, update, once, keys, check_out(op))
+        self.assertRaisesRegex(TypeError, "must be a list", update, once, keys, lambda values: (values, 1, sold_out))
+        self.assertEqual((self.client.get(self.name).value, self.client.get(self.record)), ("cart", None))
+        with ThreadPoolExecutor(2) as threads:
+            results = list(threads.map(lambda c: c.update_once(once, keys, check_out()), (self.client, self.other)))
+        self.assertEqual((results, self.client.get(self.name)), (["cart", "cart"], None))
+        self.assertEqual(self.client.request("GET", f"/v1/queues/{self.name}")["delayed"], 1)
+
     def test_takes_up_to_511_keys(self) -> None:
         keys = [f"{self.name}/{n}" for n in range(512)]
         self.assertRaises(TrivetError, self.client.update_once, self.once, keys, never)
@@ -330,6 +348,49 @@ class OwnerGuardTest(PoolTest):
         for write in self.writes(b"p/0=1"):
             self.assertRaisesRegex(TypeError, "a guard must be", write)
         self.assertIsNone(self.client.get(self.name))
+
+
+class IdempotencyKeyTest(PoolTest):
+    def writes(self, client: Any) -> list[Callable[..., Any]]:
+        key = self.name
+        return [
+            partial(client.put, key, {}, if_revision=0, ttl=3600),
+            partial(client.patch, key, {"a": 1}),
+            partial(client.touch, key, ttl=7200),
+            partial(client.delete, key),
+            partial(client.add, key),
+            partial(client.txn, then=[{"op": "add", "key": key, "delta": 1}, {"op": "get", "key": key}]),
+            partial(client.enqueue, key, 1, delay=60),
+        ]
+
+    def test_replays_each_write_to_its_former_owner_and_to_another_client_and_fits_no_other_write(self) -> None:
+        def blocking() -> list[object]:
+            return [write(guard=guard, idempotency_key=f"{key}{n}") for n, write in enumerate(self.writes(self.client))]
+
+        async def in_task() -> list[object]:
+            async with AsyncClient(timeout=60) as other:
+                return [await write(idempotency_key=f"{key}{n}") for n, write in enumerate(self.writes(other))]
+
+        key, guard = self.name, self.join()
+        first = blocking()
+        first[2] = replace(first[2], remaining=None)  # the replay of a touch does not know the time left
+        self.leave()
+        self.assertEqual([blocking(), asyncio.run(in_task())], [first, first])
+        self.assertEqual(self.client.get(key).value, 2)
+        self.assertRaisesRegex(TrivetError, "idempotency_key_reused", self.client.add, key, idempotency_key=f"{key}0")
+
+    def test_stays_unused_after_a_failed_ownership_guard(self) -> None:
+        key, guard = self.name, self.join()
+        self.leave()
+        self.assertRaisesRegex(TrivetError, "guard_failed", self.client.add, key, guard=guard, idempotency_key=key)
+        self.assertEqual(self.client.add(key, idempotency_key=key).value, 1)
+
+    def test_may_be_absent_but_not_malformed(self) -> None:
+        for write in self.writes(self.client):
+            for key in (" ", "a b", "a\n", 'a\r\nif-match: "1"', "é", "k" * 129):
+                self.assertRaisesRegex(TrivetError, "^bad_request: .*1 to 128", write, idempotency_key=key)
+            self.assertRaisesRegex(TypeError, "must be a str", write, idempotency_key=0)
+        self.assertEqual([self.client.add(self.name, idempotency_key=key).value for key in (None, "", "")], [1, 2, 3])
 
 
 class ScheduleTest(ServiceTest):

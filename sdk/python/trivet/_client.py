@@ -20,7 +20,8 @@ class Client(BaseClient):
     Reads are linearizable, and each write is applied at most once. Settings that are left out come from the environment variables
     of the CLI. `timeout` limits a call, including its retries. A write with a `guard` is applied only while that lock is held, and
     one with `if_revision` only if the key has that `mod_revision`. With `decimals`, fractions are read as `Decimal` instead of `float`.
-    A `guard` may also be the value of a pool's `Trivet-Owner` header. Calls raise `TrivetError`.
+    A `guard` may also be the value of a pool's `Trivet-Owner` header. For 10 minutes, a write that is repeated with the same
+    `idempotency_key` returns its first result, in any process whose token has the same name. Calls raise `TrivetError`.
 
     Two hooks run in the caller's context. `on_call` gets a `CallInfo` after each request, except those of watches. `traceparent`
     returns the W3C header of that name for a request, or None.

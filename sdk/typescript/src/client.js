@@ -6,7 +6,7 @@ import { bytesOf, duration, encodeValue, itemOf, parse, segment, withDurations }
 import { hasCode, orMissing, TrivetError } from './errors.js';
 import { every } from './every.js';
 import { lock } from './lock.js';
-import { common, warnOfUnknown, warnUnlessObject, withoutNulls } from './options.js';
+import { common, forWrite, warnOfUnknown, warnUnlessObject, withoutNulls } from './options.js';
 import { now, pause } from './time.js';
 import { update, updateMany, updateOnce } from './update.js';
 import { watch } from './watch.js';
@@ -95,7 +95,7 @@ export class Trivet {
   async put(key, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
     const query = { ttl: duration(options.ttl), expires_at: options.expiresAt?.toISOString(), keep_lease: options.keepTtl || undefined };
-    return this.#api.json('PUT', keyPath(key), { ...common(options, 'ttl', 'expiresAt', 'keepTtl'), query, body: encodeValue(value) });
+    return this.#api.json('PUT', keyPath(key), { ...forWrite(options, 'ttl', 'expiresAt', 'keepTtl'), query, body: encodeValue(value) });
   }
 
   /**
@@ -128,6 +128,7 @@ export class Trivet {
    * `{ values, result }`, and the result is recorded in the same transaction as the values. While the record exists,
    * any client returns its result without calling the function, or fails with `idempotency_key_reused` if the request
    * differs. The result is returned as decoded from its JSON. If the function throws, nothing is written or recorded.
+   * It may also return `ops`, such as enqueues and deletes, which that transaction applies too.
    * @template [T=unknown]
    * @template [R=unknown]
    * @param {t.Once} once
@@ -148,7 +149,7 @@ export class Trivet {
    * @returns {Promise<t.Written>}
    */
   async patch(key, patch, options = {}) {
-    const shared = common(options);
+    const shared = forWrite(options);
     return this.#api.json('PATCH', keyPath(key), { ...shared, headers: { ...shared.headers, 'content-type': 'application/merge-patch+json' }, body: patch });
   }
 
@@ -159,7 +160,7 @@ export class Trivet {
    */
   async delete(key, options = {}) {
     /** @type {{deleted: number}} */
-    const { deleted } = await this.#api.json('DELETE', keyPath(key), common(options));
+    const { deleted } = await this.#api.json('DELETE', keyPath(key), forWrite(options));
     return deleted > 0;
   }
 
@@ -174,7 +175,7 @@ export class Trivet {
    */
   async add(key, delta = /** @type {D} */ (1), options = {}) {
     /** @type {{value: D extends number ? number : t.Integer, revision: number, remaining_ms?: number}} */
-    const sum = await this.#api.json('POST', keyPath(key), { ...common(options, 'min', 'max', 'ttl'), query: { add: delta, min: options.min, max: options.max, ttl: duration(options.ttl) } });
+    const sum = await this.#api.json('POST', keyPath(key), { ...forWrite(options, 'min', 'max', 'ttl'), query: { add: delta, min: options.min, max: options.max, ttl: duration(options.ttl) } });
     return { value: sum.value, revision: sum.revision, ...timeLeft(sum.remaining_ms) };
   }
 
@@ -182,23 +183,23 @@ export class Trivet {
    * Restarts or replaces a key's TTL, and returns its item, or undefined if there is none.
    * @template [T=unknown]
    * @param {string} key
-   * @param {t.WriteOptions & {ttl?: number}} [options]
+   * @param {t.IdempotentOptions & {ttl?: number}} [options]
    * @returns {Promise<t.Item<T> | undefined>}
    */
   async touch(key, options = {}) {
     /** @type {{item: t.RawItem, remaining_ms?: number} | undefined} */
-    const touched = await this.#api.json('POST', keyPath(key), { ...common(options, 'ttl'), query: { touch: true, ttl: duration(options.ttl), values } }).catch(orMissing);
+    const touched = await this.#api.json('POST', keyPath(key), { ...forWrite(options, 'ttl'), query: { touch: true, ttl: duration(options.ttl), values } }).catch(orMissing);
     return touched && { ...itemOf(touched.item), ...timeLeft(touched.remaining_ms) };
   }
 
   /**
    * Applies one branch of a transaction atomically.
    * @param {t.Txn} txn
-   * @param {t.WriteOptions} [options]
+   * @param {t.IdempotentOptions} [options]
    * @returns {Promise<t.TxnResult>}
    */
   async txn(txn, options = {}) {
-    return this.#api.json('POST', '/v1/txn', { ...common(options), query: { values }, body: withDurations(txn) });
+    return this.#api.json('POST', '/v1/txn', { ...forWrite(options), query: { values }, body: withDurations(txn) });
   }
 
   /**
@@ -306,7 +307,7 @@ export class Trivet {
     if (value === undefined) throw new TypeError('the value is undefined');
     const bytes = bytesOf(value), payload = bytes ? { value64: Buffer.from(bytes).toString('base64') } : { json: value };
     const body = { ...payload, delay: duration(options.delay || undefined), run_at: options.runAt?.toISOString(), group: options.group ?? undefined, unique: options.unique ?? undefined };
-    return this.#api.json('POST', `/v1/queues/${segment(queue)}/jobs`, { ...common(options, 'delay', 'runAt', 'group', 'unique'), body });
+    return this.#api.json('POST', `/v1/queues/${segment(queue)}/jobs`, { ...forWrite(options, 'delay', 'runAt', 'group', 'unique'), body });
   }
 
   /**

@@ -1,4 +1,5 @@
 /** @import { ConditionOptions, RequestOptions } from './types.js' */
+import { TrivetError } from './errors.js';
 
 /** @type {Set<string>} */
 const warned = new Set();
@@ -41,4 +42,18 @@ export function common(options, ...own) {
   const { timeout, signal, guard, ifRevision } = withoutNulls(options);
   if (ifRevision === undefined) return { timeout, signal, guard };
   return { timeout, signal, guard, headers: ifRevision === 0 ? { 'if-none-match': '*' } : { 'if-match': `"${ifRevision}"` } };
+}
+
+/**
+ * Is `common` for a single write, which may carry the caller's idempotency key instead of using a session.
+ * @type {(options: ConditionOptions, ...own: string[]) => RequestOptions}
+ */
+export function forWrite(options, ...own) {
+  const request = common(options, 'idempotencyKey', ...own);
+  const key = options.idempotencyKey ?? '';
+  if (typeof key !== 'string') throw new TypeError(`the idempotency key must be a string, not ${typeof key}`);
+  if (!key) return request;
+  // Services pass on the header unchecked. HTTP would trim a blank key, and leave the write's retries without an identity.
+  if (!/^[!-~]{1,128}$/.test(key)) throw new TrivetError({ code: 'bad_request', detail: 'an idempotency key must have 1 to 128 visible ASCII characters' });
+  return { ...request, headers: { ...request.headers, 'idempotency-key': key } };
 }

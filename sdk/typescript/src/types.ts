@@ -47,7 +47,14 @@ export interface WriteOptions extends CallOptions {
    */
   guard?: Pick<Lock, 'name' | 'token'> | string | null;
 }
-export interface ConditionOptions extends WriteOptions {
+export interface IdempotentOptions extends WriteOptions {
+  /**
+   * For 10 minutes, the same write with this key returns the first result, in any process whose token has the same name.
+   * Another write with it fails with `idempotency_key_reused`. An empty string is no key.
+   */
+  idempotencyKey?: string | null;
+}
+export interface ConditionOptions extends IdempotentOptions {
   /** Applies the write only if the key has this `modRevision`. For a put, 0 means that it must not exist. `undefined` is no condition, so prefer `update`. */
   ifRevision?: number;
 }
@@ -72,12 +79,14 @@ export interface OnceOutcome<T = unknown, R = unknown> {
   values: (T | undefined)[];
   /** An absent result is recorded and returned as null. */
   result?: R;
+  /** Further operations of the transaction. To delete one of the keys, leave its value unchanged. */
+  ops?: Op[];
 }
 export type OnceChange<T = unknown, R = unknown> =
   (values: (T | undefined)[]) => OnceOutcome<T, R> | Promise<OnceOutcome<T, R>>;
-export interface AddOptions extends WriteOptions { min?: Integer; max?: Integer; ttl?: number }
+export interface AddOptions extends IdempotentOptions { min?: Integer; max?: Integer; ttl?: number }
 export interface ListOptions extends CallOptions { after?: string; reverse?: boolean; limit?: number }
-export interface EnqueueOptions extends WriteOptions { delay?: number; runAt?: Date; group?: string; unique?: string }
+export interface EnqueueOptions extends IdempotentOptions { delay?: number; runAt?: Date; group?: string; unique?: string }
 export interface RequestOptions extends WriteOptions {
   query?: Record<string, string | Integer | boolean | undefined>;
   headers?: Record<string, string>;

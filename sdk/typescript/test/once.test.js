@@ -175,6 +175,30 @@ describe('updateOnce', { timeout: 120_000 }, () => {
     );
   });
 
+  test('enqueues and deletes once, together with its record', async () => {
+    const { once, record, key } = newRequest();
+    const ops = [
+      { op: 'delete', key },
+      { op: 'enqueue', queue: key, json: 'mail', delay: minute },
+    ];
+    const checkOut = (more) => (values) => ({ values, result: values[0], ops: [...ops, ...more] });
+    await trivet.put(key, 'cart');
+    for (const [op, code] of [
+      [{ op: 'add', key: `${key}/stock`, delta: -1, min: 0 }, 'out_of_bounds'],
+      [{ op: 'delete', prefix: once.prefix }, 'duplicate_key'],
+    ]) {
+      await assert.rejects(trivet.updateOnce(once, [key], checkOut([op])), { code });
+    }
+    await assert.rejects(
+      trivet.updateOnce(once, [key], (values) => ({ values, ops: ops[0] })),
+      /must be an array/,
+    );
+    assert.deepEqual((await trivet.getMany([key, record])).map(Boolean), [true, false]);
+    const results = await Promise.all([trivet, other].map((client) => client.updateOnce(once, [key], checkOut([]))));
+    assert.deepEqual([results, await trivet.get(key)], [['cart', 'cart'], undefined]);
+    assert.equal((await trivet.request('GET', `/v1/queues/${key}`)).delayed, 1);
+  });
+
   test('takes up to 511 keys', async () => {
     const { once, key } = newRequest();
     const keys = Array.from({ length: 512 }, (_, i) => `${key}/${i}`);
@@ -266,5 +290,66 @@ describe('a Trivet-Owner header as the guard', { timeout: 120_000 }, () => {
       await assert.rejects(write(key, { guard: ['p/0=1'] }), /a guard must be/);
     }
     assert.equal(await trivet.get(key), undefined);
+  });
+});
+
+describe("the caller's idempotency key", { timeout: 120_000 }, () => {
+  const writes = [
+    (client, key, options) => client.put(key, {}, { ...options, ifRevision: 0, ttl: 60 * minute }),
+    (client, key, options) => client.patch(key, { a: 1 }, options),
+    async (client, key, options) => (await client.touch(key, { ...options, ttl: 90 * minute })).value,
+    (client, key, options) => client.delete(key, options),
+    (client, key, options) => client.add(key, 1, options),
+    (client, key, options) =>
+      client.txn(
+        {
+          then: [
+            { op: 'add', key, delta: 1 },
+            { op: 'get', key },
+          ],
+        },
+        options,
+      ),
+    (client, key, options) => client.enqueue(key, 1, { ...options, delay: minute }),
+  ];
+
+  test('replays each write to its former owner and to another client, and fits no other write', async () => {
+    const key = randomUUID();
+    const { guard, leave } = await ownership();
+    const results = [];
+    const all = async (client, options) => {
+      const got = [];
+      for (const [i, write] of writes.entries())
+        got.push(await write(client, key, { ...options, idempotencyKey: key + i }));
+      return JSON.stringify(got, (name, value) => (name === 'remaining_ms' ? undefined : value));
+    };
+    results.push(await all(trivet, { guard }));
+    await leave();
+    results.push(await all(trivet, { guard }), await all(other, {}));
+    assert.deepEqual(results.slice(1), [results[0], results[0]]);
+    assert.equal((await trivet.get(key)).value, 2);
+    await assert.rejects(other.add(key, 7, { idempotencyKey: key + 0 }), { code: 'idempotency_key_reused' });
+  });
+
+  test('stays unused after a failed ownership guard', async () => {
+    const key = randomUUID();
+    const { guard, leave } = await ownership();
+    await leave();
+    const refusal = { code: 'guard_failed', outcome: 'not_applied' };
+    await assert.rejects(trivet.add(key, 1, { guard, idempotencyKey: key }), refusal);
+    assert.equal((await other.add(key, 1, { idempotencyKey: key })).value, 1);
+  });
+
+  test('may be absent, but not malformed, and not on an update', async () => {
+    const key = randomUUID();
+    for (const write of writes) {
+      for (const idempotencyKey of [' ', 'a b', 'a\n', 'a\r\nif-match: "1"', 'é', 'k'.repeat(129)]) {
+        await assert.rejects(write(trivet, key, { idempotencyKey }), { code: 'bad_request', message: /1 to 128/ });
+      }
+      await assert.rejects(write(trivet, key, { idempotencyKey: 0 }), /must be a string/);
+    }
+    await assert.rejects(trivet.update(key, never, { idempotencyKey: 'a' }), /unknown option/);
+    for (const idempotencyKey of [undefined, null, '', '']) await trivet.add(key, 1, { idempotencyKey });
+    assert.equal((await trivet.get(key)).value, 4);
   });
 });

@@ -22,6 +22,10 @@ export async function usage(trivet: Trivet): Promise<number> {
   const once: Once = { prefix: 'requests/', key: headers.get('idempotency-key'), request: Uint8Array.of(1) };
   total += await trivet.updateOnce<number, number>(once, ['n'], ([n = 0]) => ({ values: [n], result: n }), { guard });
   total += (await trivet.updateOnce(once, ['n'], async (values) => ({ values, result: { n: 1 } }))).n;
+  await trivet.updateOnce(once, ['n'], (values) => ({ values, ops: [{ op: 'delete', key: 'n' }] }));
+  await trivet.add('n', 1, { idempotencyKey: headers.get('idempotency-key'), guard });
+  // @ts-expect-error An update can write something else in each attempt.
+  await trivet.update('n', () => 1, { idempotencyKey: 'a' });
   // @ts-expect-error The function returns the values and a result.
   await trivet.updateOnce<number>(once, ['n'], () => [1]);
   await (await startServer()).trivet.every('q', 60_000, { onError: console.error });
