@@ -65,10 +65,11 @@ var pages = []page{
 	{file: "docs/sql.md", then: []string{"docs/sql-writes.md", "docs/sql-queries.md", "docs/sql-schema.md"}, afterREADME: true},
 	{file: "docs/import.md", afterREADME: true},
 	{file: "docs/migrate.md", needs: []string{"postgres", "psql", "redis-server", "redis-cli"}, begins: `make cluster; . "$TESTDATA/databases.sh"`, scenes: map[string]scene{
-		"$ export_users && load_users --sync": {before: "write_after_the_copy"},
-		"$ rows=":                             {before: "write_after_catching_up"},
-		"trivet put ids/":                     {before: "check_the_redis_keys"},
-		"trivet export users/":                {before: "write_after_the_switch", after: `psql -XAtc 'SELECT joined FROM users WHERE id = 2003' | grep 12:00`},
+		"$ export_users && load_users --sync":        {before: "write_after_the_copy"},
+		"$ rows=":                                    {before: "write_after_catching_up"},
+		"trivet put ids/":                            {before: "check_the_redis_keys"},
+		"trivet export users/":                       {before: "write_after_the_switch; go_back_wrongly"},
+		"$ export_users && load_users --compare   #": {before: "check_the_way_back"},
 	}},
 	{file: "docs/install.md", then: []string{"docs/add-a-member.md", "docs/replace-a-member.md", "docs/containers.md"}, begins: `. "$TESTDATA/packages.sh"; port=7071; peer_port=7171; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
 		"export TRIVET_CERTS=":                          {before: `others; soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},

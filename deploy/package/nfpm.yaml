@@ -17,7 +17,7 @@ contents:
   - {dst: /etc/trivet/certs, type: dir, file_info: {mode: 0700, owner: trivet, group: trivet}}
 overrides:
   deb:
-    suggests: [ca-certificates] # for backups to a bucket
+    suggests: [ca-certificates, jq, redis-tools] # the first for backups to a bucket, the others for trivet-export-redis
   rpm:
     depends: [/usr/sbin/useradd]
 rpm:

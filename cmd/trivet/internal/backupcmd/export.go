@@ -26,7 +26,8 @@ func NewExport() *cobra.Command {
 		Long: `Write the documents under a prefix to standard output, one row each, all at one
 revision. Numbers keep every digit. A row also has trivet_key, trivet_expires_at
 if the key expires, trivet_ttl if touch can renew it, and trivet_value if its
-value is not a JSON object. trivet load --key '{trivet_key}' restores them.
+value is not a JSON object. A binary key or value is in trivet_key64 or
+trivet_value64, as base64. trivet load --key '{trivet_key}' restores them.
 --columns can name nested fields, such as /address/city.
 
 The format csv is for spreadsheets: an apostrophe precedes text that would turn
@@ -186,20 +187,21 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 	needsExpiry := !e.w.Selected || e.w.Columns.Has(rowfile.ExpiresColumn) || e.w.Columns.Has(rowfile.TTLColumn)
 	e.undated = 0
 	err := s.Each(ctx, func(it connect.StreamedItem) error {
+		p := kvfile.Pair{Key: bytesOf(it.Key, it.Key64), Value: bytesOf(it.Value, it.Value64), ExpiresAt: it.ExpiresAt}
 		switch {
-		case it.Key == nil:
-			return fmt.Errorf("the key %.200q is not UTF-8: trivet list --json writes binary data", it.Key64)
-		case it.Value == nil:
-			return fmt.Errorf("the value of %.200q is not UTF-8: trivet list --json writes binary data", *it.Key)
+		case !e.w.Selected:
+		case it.Key == nil && !e.w.Columns.Has(rowfile.Key64Column):
+			return fmt.Errorf("the key %.200q is not UTF-8: add %s to --columns", p.Key, rowfile.Key64Column)
+		case it.Value == nil && !e.w.Columns.Has(rowfile.Value64Column):
+			return fmt.Errorf("the value of %.200q is not UTF-8: add %s to --columns", p.Key, rowfile.Value64Column)
 		}
 		e.log.progress.Show("%s %d of %d keys", verb, s.Done, s.Total)
-		p := kvfile.Pair{Key: []byte(*it.Key), Value: []byte(*it.Value), ExpiresAt: it.ExpiresAt}
 		switch {
 		case !needsExpiry || it.Lease == 0:
 		case it.TTL != "":
 			var err error
 			if p.TTL, err = time.ParseDuration(it.TTL); err != nil {
-				return fmt.Errorf("the TTL of %.200q: %w", *it.Key, err)
+				return fmt.Errorf("the TTL of %.200q: %w", p.Key, err)
 			}
 		case it.ExpiresAt.IsZero() && s.At != 0:
 			e.undated++

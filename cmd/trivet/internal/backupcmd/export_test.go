@@ -63,9 +63,36 @@ func TestExportAndLoadRoundTripInEveryFormat(t *testing.T) {
 
 	_, err = cluster.Client().Put(t.Context(), "u/7", []byte{0xff})
 	require.NoError(t, err)
-	status, _, stderr := exportRows(t, endpoint, "u/")
+	status, _, stderr := exportRows(t, endpoint, "u/", "--columns", "trivet_key,trivet_value")
 	require.Equal(t, cli.ExitUnserved, status)
 	require.Contains(t, stderr, `"u/7" is not UTF-8`)
+}
+
+func TestBinaryKeysAndValuesSurviveExportAndLoad(t *testing.T) {
+	s := newSyncSite(t)
+	// The base64 of some of these looks like a formula or a number.
+	values := []string{"\xff", "\xf8\x00", "\xd3\x5d\xb7", "\xd7\x6d\xf8", "{\"a\":\"\xff\"}", "\x00", "text", `{"trivet_value64":"AA=="}`}
+	for i, value := range values {
+		s.put(fmt.Sprint("b/", i), value, client.WithExpiresAt(time.Now().Add(time.Hour)))
+		s.put(fmt.Sprint("b/\xfe", i), value)
+	}
+	want := s.items()
+	for _, format := range []string{"jsonl", "csv", "raw-csv"} {
+		status, file, stderr := exportRows(t, s.cluster.Endpoints()[0], "b/", "--format", format)
+		require.Zero(t, status, stderr)
+		s.load(0, file, "--key {trivet_key} --compare")
+		for key := range want {
+			s.put(key, "overwritten")
+		}
+		s.load(0, file, "--key {trivet_key}")
+		got := s.items()
+		require.Len(t, got, len(want))
+		for key, item := range want {
+			require.Equal(t, item.Value, got[key].Value, "%s: %q", format, key)
+			require.Equal(t, item.Lease != 0, got[key].Lease != 0, "%s: %q", format, key)
+		}
+	}
+	require.Contains(t, s.load(cli.ExitUsage, `{"trivet_key":"a","trivet_value64":"?"}`, "--key {trivet_key}"), "expected base64")
 }
 
 // withoutTTLs makes a stream look like that of an earlier release. A member writes whole lines.

@@ -294,3 +294,36 @@ func TestSyncStopsWhenSpaceRunsOutAndCanFreeIt(t *testing.T) {
 	require.Contains(t, s.load(cli.ExitUsage, numbered(1, identity), syncUsers), "set TMPDIR")
 	require.Len(t, s.items(), 3)
 }
+
+func TestAPrefixThatSelectsNoRowIsAnError(t *testing.T) {
+	s := newSyncSite(t)
+	s.put("u/0", "{}")
+	for _, mode := range []string{"--compare", "--compare --if-absent", "--sync --yes"} {
+		require.Contains(t, s.load(cli.ExitUsage, `{"key":"u/0","value":"new"}`, "--prefix u/* "+mode), `no row to load under "u/*"`)
+		require.Contains(t, s.load(cli.ExitUsage, numbered(2, func(id int) int { return id }), "--key u/{id} --prefix u/* "+mode), `no row to load under "u/*"`)
+		s.load(0, "", "--prefix empty/ "+mode)
+		s.load(0, `{"key":"e/0","value":"","trivet_expires_at":"2020-01-01T00:00:00Z"}`+"\n"+`{"key":"u/0","value":""}`, "--prefix e/ "+mode)
+	}
+	require.Equal(t, "{}", string(s.items()["u/0"].Value))
+}
+
+func TestSyncRenewsATTLThatHasRunDown(t *testing.T) {
+	for _, c := range []struct {
+		ttl, left time.Duration
+		renews    bool
+	}{
+		{30 * time.Minute, 28 * time.Minute, true},
+		{30 * time.Minute, 30 * time.Minute, false},
+		{time.Minute, 30 * time.Second, true},
+		{0, time.Minute, false},
+	} {
+		require.Equal(t, c.renews, hasRunDown(kvfile.Pair{TTL: c.ttl}, &connect.StreamedItem{ExpiresAt: time.Now().Add(c.left)}), "%+v", c)
+	}
+}
+
+func TestSyncPrintsTheRevisionThatUndoesIt(t *testing.T) {
+	s := newSyncSite(t)
+	s.put("u/9", "{}")
+	before := s.items()["u/9"].ModRevision
+	require.Contains(t, s.load(0, numbered(1, func(int) int { return 1 }), syncUsers), fmt.Sprintf("the revision before this sync is %d\n", before))
+}

@@ -2,6 +2,7 @@ package rowfile
 
 import (
 	"cmp"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"regexp"
@@ -82,6 +83,11 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 	}
 	if value := jsonobj.Lookup(members, ValueColumn); value != nil && string(value) != "null" {
 		source = []byte(jsonobj.Unquote(value))
+	}
+	if value := jsonobj.Lookup(members, Value64Column); !isEmpty(value) {
+		if source, err = decodeBase64(Value64Column, value); err != nil {
+			return Row{}, err
+		}
 	}
 	if source != nil {
 		row.Value = source
@@ -164,6 +170,14 @@ func columnError(name string, value []byte, err error) error {
 	return fmt.Errorf("column %q: invalid value %.60q: %w", name, text, err)
 }
 
+func decodeBase64(column string, value []byte) ([]byte, error) {
+	decoded, err := base64.StdEncoding.DecodeString(strings.TrimSpace(jsonobj.Unquote(value)))
+	if err != nil {
+		return nil, columnError(column, value, errors.New("expected base64"))
+	}
+	return decoded, nil
+}
+
 // scalar returns the value of a field that is used in the key or for expiry, or nil.
 func scalar(members []jsonobj.Member, field string) []byte {
 	if field == "" {
@@ -183,6 +197,12 @@ var errRounded = errors.New("a spreadsheet may have rounded this number: format 
 
 func (c *converter) keyText(members []jsonobj.Member, name string) (string, error) {
 	value := scalar(members, name)
+	if name == KeyColumn && isEmpty(value) {
+		if encoded := jsonobj.Lookup(members, Key64Column); !isEmpty(encoded) {
+			key, err := decodeBase64(Key64Column, encoded)
+			return string(key), err
+		}
+	}
 	switch {
 	case value == nil:
 		return "", fmt.Errorf("the key field %q is missing: the row has %s", name, listNames(namesOf(members)))

@@ -2,10 +2,12 @@ package rowfile
 
 import (
 	"bufio"
+	"encoding/base64"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"trivet/cmd/trivet/internal/jsonobj"
 	"trivet/cmd/trivet/internal/kvfile"
@@ -20,23 +22,34 @@ const (
 	// ValueColumn has the text of a value that is not a JSON object, that jsonobj.Document rejects, or that has
 	// a field named like one of these columns.
 	ValueColumn = "trivet_value"
+	// Key64Column and Value64Column have the base64 of a key or value that is not UTF-8. KeyColumn is then null, or
+	// ValueColumn is absent.
+	Key64Column   = "trivet_key64"
+	Value64Column = "trivet_value64"
 )
 
 func isReserved(name string) bool {
-	return name == KeyColumn || name == ExpiresColumn || name == TTLColumn || name == ValueColumn
+	return name == KeyColumn || name == ExpiresColumn || name == TTLColumn || name == ValueColumn || name == Key64Column || name == Value64Column
 }
 
-// Fields returns the row that represents a pair, whose key and value must be UTF-8.
+// Fields returns the row that represents a pair.
 func Fields(p kvfile.Pair) []jsonobj.Member {
 	text := func(name, value string) jsonobj.Member {
 		return jsonobj.Member{Name: name, Value: jsonobj.AppendString(nil, value)}
 	}
 	row := append(make([]jsonobj.Member, 0, 16), text(KeyColumn, string(p.Key)))
+	if !utf8.Valid(p.Key) {
+		row[0].Value = null
+		row = append(row, text(Key64Column, base64.StdEncoding.EncodeToString(p.Key)))
+	}
 	if !p.ExpiresAt.IsZero() {
 		row = append(row, text(ExpiresColumn, p.ExpiresAt.UTC().Format(time.RFC3339Nano)))
 	}
 	if p.TTL > 0 {
 		row = append(row, text(TTLColumn, p.TTL.String()))
+	}
+	if !utf8.Valid(p.Value) {
+		return append(row, text(Value64Column, base64.StdEncoding.EncodeToString(p.Value)))
 	}
 	if document := jsonobj.Document(p.Value); document != nil && document[0] == '{' {
 		all := jsonobj.AppendMembers(row, document)

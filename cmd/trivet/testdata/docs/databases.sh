@@ -5,6 +5,7 @@ PGHOST=$(mktemp -d)
 export PGHOST PGUSER=postgres PGDATABASE=postgres PGPORT=5432 PGCLIENTENCODING=UTF8
 unset PGHOSTADDR PGSERVICE
 for directory in /usr/lib/postgresql/*/bin; do PATH=$PATH:$directory; done
+PATH=$(cd "$TESTDATA/../../../../deploy/redis" && pwd):$PATH
 unprivileged=()
 if [ "$UID" = 0 ]; then # PostgreSQL does not run as root
   chown 65534 "$PGHOST"
@@ -26,16 +27,30 @@ export -f redis-cli
 soon psql -Xc 'SELECT 1'
 soon redis-cli -e PING
 
-psql -Xc "CREATE TABLE users (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, email text UNIQUE DEFERRABLE, joined timestamp, settings jsonb);
-  INSERT INTO users (email, joined, settings)
-  SELECT i || '@example.com', timestamp '2026-01-01 12:00' + i * interval '1 day', jsonb_build_object('name', e'é\"\n', 'credit', i / 8.0)
-  FROM generate_series(1, 2000) i"
+# The trigger also fires for an INSERT that turns into an UPDATE, and deleting a user deletes the user's invoices.
+psql -X -v ON_ERROR_STOP=1 <<'END'
+CREATE TABLE users (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, email text UNIQUE DEFERRABLE, joined timestamp, settings jsonb,
+  biography text, portrait bytea, updated_at timestamptz DEFAULT '2020-01-01Z');
+INSERT INTO users (email, joined, settings)
+  SELECT i || '@example.com', timestamp '2026-01-01 12:00' + i * interval '1 day', jsonb_build_object('name', e'é"\n', 'credit', i / 8.0)
+  FROM generate_series(1, 2000) i;
+UPDATE users SET biography = repeat(e'é"\\.\t\n', 20000), portrait = decode(repeat('00ff0a5c', 25000), 'hex'), settings = 'null' WHERE id = 7;
+CREATE TABLE invoices (user_id int REFERENCES users ON DELETE CASCADE);
+INSERT INTO invoices SELECT id FROM users;
+CREATE FUNCTION stamp() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.updated_at = now(); RETURN NEW; END';
+CREATE TRIGGER stamp BEFORE INSERT OR UPDATE ON users FOR EACH ROW EXECUTE FUNCTION stamp();
+END
+head -c 900000 /dev/urandom >large.bin
+printf 'é"\\\n%.0s' {1..100000} >large.txt
+redis-cli -e -x SET shop:large:binary <large.bin
+redis-cli -e -x SET shop:large:text <large.txt
 {
-  seq -f 'SET shop:counter:%g 41' 1196
+  seq -f 'SET shop:counter:%g 41' 1193
   echo 'SET shop:binary "\x80\x04\x00\xff" EX 3600'
   echo 'SET "shop:two\nlines" "caf\xc3\xa9\n"'
   echo 'SET shop:empty ""'
   echo 'HSET shop:ann visits 7 zip 01067'
+  echo 'HSET shop:bob visits 12345678901234567890 name None'
   echo 'LPUSH jobs 1'
 } | redis-cli >/dev/null
 
@@ -58,12 +73,11 @@ check_the_redis_keys() {
   [ "$(trivet get $'shop:two\nlines')" = café ]
   [ "$(trivet get shop:ann | jq -cS .)" = '{"visits":8,"zip":"01067"}' ]
   [ "$(trivet add shop:counter:2 1)" = 42 ]
-  redis-cli -e SET late x PXAT 4102444800900
-  [ "$(bash export-redis late | jq -r .trivet_expires_at)" = 2100-01-01T00:00:00Z ]
-  redis-cli <<<'HSET binary field "\xff"'
-  for unsupported in jobs binary; do
-    if bash export-redis $unsupported; then return 1; fi
-  done
+  trivet get shop:bob | grep -F '"visits":12345678901234567890'
+  trivet get shop:large:binary | cmp - large.bin
+  trivet get shop:large:text | cmp - large.txt
+  redis-cli -e HSET shop:ann visits None
+  if export_shop; then return 1; fi
 }
 
 write_after_the_switch() {
@@ -73,4 +87,30 @@ write_after_the_switch() {
   trivet patch users/5 '{"email":"changed@example.com"}'
   trivet patch users/6 '{"email":"5@example.com"}'
   trivet patch users/5 '{"email":"6@example.com"}'
+}
+
+# go_back_wrongly runs the guide's script with a prefix that has no keys, and then with a document that has no ID.
+go_back_wrongly() {
+  local before
+  sed -n '/^trivet export users/,/^END/p' "$TESTDATA/../../../../docs/migrate.md" >back.sh
+  before=$(psql -XAtc 'TABLE users' -c 'TABLE invoices' | cksum)
+  if sed 's|export users/|export user/|' back.sh | bash; then return 1; fi
+  trivet put users/stray '{}'
+  if bash back.sh; then return 1; fi
+  trivet delete users/stray
+  [ "$(psql -XAtc 'TABLE users' -c 'TABLE invoices' | cksum)" = "$before" ]
+}
+
+# check_the_way_back requires that only the rows that changed in Trivet were written. It then copies the trigger's
+# changes to Trivet, because the guide shows the comparison for a table without a trigger.
+check_the_way_back() {
+  local id
+  psql -XAtc 'SELECT joined FROM users WHERE id = 2003' | grep 12:00
+  [ "$(psql -XAtc 'SELECT count(*) FROM invoices')" = 1949 ]
+  [ "$(psql -XAtc "SELECT settings = 'null' FROM users WHERE id = 7")" = t ]
+  export_users
+  [ "$(load_users --compare | grep -v ^prefix | xargs)" = 'changed users/2003 changed users/5 changed users/6' ]
+  for id in 2003 5 6; do
+    grep "^{\"id\":$id," users.jsonl | trivet load - --key 'users/{id}' --type joined=time --timezone Europe/Berlin
+  done
 }
