@@ -121,7 +121,7 @@ func (a *Archiver) attach(ctx context.Context) (*session, error) {
 		return nil, err
 	}
 	s := &session{Archiver: a, cluster: clusterLog{a.cfg.Source, header.Cluster, header.Seed}, moved: make(chan struct{})}
-	if s.archive, err = a.locate(ctx, s.cluster); err != nil {
+	if s.archive, err = a.locate(ctx, s.cluster, nil); err != nil {
 		return nil, err
 	}
 	end, err := s.archive.end(ctx)

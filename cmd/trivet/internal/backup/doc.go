@@ -33,6 +33,7 @@
 //	expire.go    retention, also while the target is full
 //	report.go    Prometheus metrics
 //	keys.go      encryption with age
+//	plaintext.go keeping unencrypted data out of an encrypted target
 //
 // # Tests
 //

@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 
@@ -182,17 +181,17 @@ func (a *Archiver) generations(ctx context.Context, c clusterLog) ([]*Archive, e
 }
 
 // locate returns the archive that the cluster may write to: the cluster's newest archive if the cluster
-// provably continues it, and otherwise a new one.
-func (a *Archiver) locate(ctx context.Context, c clusterLog) (*Archive, error) {
+// provably continues it, and otherwise a new one. snapshot is the header of a current snapshot, or nil.
+func (a *Archiver) locate(ctx context.Context, c clusterLog, snapshot *trivetpb.SnapshotHeader) (*Archive, error) {
+	if err := a.checkEncryption(ctx, c, snapshot); err != nil {
+		return nil, err
+	}
 	all, err := a.generations(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	if len(all) == 0 {
 		return &Archive{Name: archiveName(c.id, c.seed), Spool: a.cfg.Spool, target: a.cfg.Target, keys: a.cfg.Keys}, nil
-	}
-	if err := a.checkEncryption(ctx, all); err != nil {
-		return nil, err
 	}
 	newest := last(all)
 	next := newest.generation()
@@ -208,24 +207,6 @@ func (a *Archiver) locate(ctx context.Context, c clusterLog) (*Archive, error) {
 	}
 	a.cfg.Logger.Warn("starting a new archive", "reason", err, "previous", newest.Name, "archive", next.name())
 	return &Archive{Name: next.name(), Spool: a.cfg.Spool, target: a.cfg.Target, keys: a.cfg.Keys}, nil
-}
-
-var errNoRecipient = errors.New("--age-recipient is missing: specify it, or use a different --to for an unencrypted backup")
-
-// checkEncryption fails if the newest snapshot in the cluster's archives is encrypted but this archiver has no
-// recipients, so that an encrypted backup is not continued unencrypted.
-func (a *Archiver) checkEncryption(ctx context.Context, generations []*Archive) error {
-	for _, archive := range slices.Backward(generations) {
-		switch fulls, err := archive.Fulls(ctx); {
-		case err != nil:
-			return err
-		case last(fulls).Encrypted && !a.cfg.Keys.encrypts():
-			return fmt.Errorf("%s is encrypted, and %w", archive.where(""), errNoRecipient)
-		case len(fulls) > 0:
-			return nil
-		}
-	}
-	return nil
 }
 
 // writeAnchor records that e belongs to the archive's history. An entry without a time proves nothing and is skipped.

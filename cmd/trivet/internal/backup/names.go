@@ -91,6 +91,12 @@ const (
 	causeRollback = "rollback" // the cluster's log differed from the previous archive
 )
 
+// isOf reports whether the archive is named after the cluster with this ID, whatever its seed.
+func (g generation) isOf(id string) bool {
+	end := strings.LastIndexByte(g.cluster, '-')
+	return end >= 0 && g.cluster[:end]+"-00000000" == archiveName(id, 0)
+}
+
 // name returns the name of a generation after the first.
 func (g generation) name() string { return fmt.Sprintf("%s.%d-%s", g.cluster, g.number, g.cause) }
 
