@@ -29,6 +29,17 @@ func (s *Server) checkHost(r *http.Request) *trivetpb.Problem {
 	}
 }
 
+// crossOriginProblem explains a request that failed the check of origins. Over plain HTTP, browsers send no
+// Sec-Fetch-Site, so the check compares Origin with Host, which a proxy may have replaced.
+func crossOriginProblem(r *http.Request) *trivetpb.Problem {
+	detail := "writes from web pages of another origin are refused"
+	if r.Header.Get("Sec-Fetch-Site") == "" {
+		detail += ": the Origin header " + strictjson.Shown(r.Header.Get("Origin")) + " does not match the Host header " + strictjson.Shown(r.Host) +
+			". If a proxy is in front of this member, have it pass on the Host header (in nginx: proxy_set_header Host $http_host)"
+	}
+	return &trivetpb.Problem{Code: trivetpb.Code_PERMISSION_DENIED, Detail: detail}
+}
+
 // fromBrowser reports whether a browser may have sent these headers. User-Agent does not count,
 // because in some browsers a page can change it. No page can suppress Accept-Language, change
 // Accept-Encoding or send a field that begins with Sec-. So these fields tell browsers from other

@@ -52,7 +52,7 @@ func (s *Server) page(c *call) *trivetpb.Problem {
 // redirect redirects to the web UI.
 func redirect(c *call, status int) *trivetpb.Problem {
 	c.header()
-	c.set("Location", uiPrefix)
+	c.set("Location", "."+uiPrefix) // relative, so that it also leads to the UI under a proxy's path prefix
 	c.writeHead(status)
 	return nil
 }

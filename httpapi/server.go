@@ -264,7 +264,7 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 	// Without this check, any web page could write to the member through the browser of a user who can reach
 	// it. For a member on loopback it is the only protection.
 	if err := s.crossOrigin.Check(c.r); err != nil {
-		return &trivetpb.Problem{Code: trivetpb.Code_PERMISSION_DENIED, Detail: "writes from web pages of another origin are refused"}
+		return crossOriginProblem(c.r)
 	}
 	if c.isAudited(m) {
 		c.beginAudit()
