@@ -91,7 +91,7 @@ check: ## run gofmt, vet and staticcheck, and check the builds for other platfor
 
 .PHONY: shell-check
 shell-check: ## run ShellCheck on the scripts that this target lists; add any new script to the list
-	shellcheck --severity=warning .ci/run cmd/trivet/testdata/docs/databases.sh deploy/redis/trivet-export-redis tools/scripts/bench-sync deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/manifests tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/adapters tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-tools
+	shellcheck --severity=warning .ci/run cmd/trivet/testdata/docs/databases.sh cmd/trivet/testdata/docs/unpackaged.sh deploy/redis/trivet-export-redis tools/scripts/package-manual tools/scripts/bench-sync deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/manifests tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/adapters tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-tools
 
 # Changing a member's address triggers a harmless race in hashicorp/raft (docs/design/raft.md). So does recording its key,
 # which is part of the address. Only simulations that do neither can run here, such as seed 0 of the fault search.
@@ -308,7 +308,7 @@ release: ## build static, reproducible binaries of trivet and kubectl-trivet in 
 	tools/scripts/package-build $(BIN)/release/kubectl-trivet kubectl-trivet
 
 .PHONY: install
-install: ## install Trivet, its man pages, shell completions and systemd units below PREFIX; run `make release` first to avoid compiling as root
+install: ## install Trivet, its manual, man pages, shell completions and systemd units below PREFIX; run `make release` first to avoid compiling as root
 	@[ -x $(BIN)/release/trivet ] && [ -x $(BIN)/release/kubectl-trivet ] && [ -z "$$(find . -name '*.go' -newer $(BIN)/release/trivet -print -quit)" ] || $(MAKE) release
 	tools/scripts/package-files $(BIN)/release/trivet $(BIN)/release/trivet "$(DESTDIR)" "$(PREFIX)"
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"trivet/internal/access"
+	"trivet/internal/manual"
 )
 
 // Version is the etcd version that the server reports. Clients use it to enable features: Kubernetes, for
@@ -114,5 +115,5 @@ func (s *Server) HashKV(context.Context, *pb.HashKVRequest) (*pb.HashKVResponse,
 
 // Downgrade is not supported. It returns an Unimplemented error that names the alternative.
 func (s *Server) Downgrade(context.Context, *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
-	return nil, unsupported("downgrading", "the steps in docs/upgrade.md")
+	return nil, unsupported("downgrading", "the steps in "+manual.Page("upgrade.md"))
 }

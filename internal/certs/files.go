@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 
 	"trivet/internal/atomicfile"
+	"trivet/internal/manual"
 	"trivet/internal/textfile"
 )
 
@@ -210,7 +211,7 @@ func afterLeak(path string) string {
 	case memberKeyFile:
 		return "; if it may have been exposed, remove the member and add it again with trivet token join"
 	case caKeyFile:
-		return "; if it may have been exposed, the cluster needs a new CA (docs/security.md)"
+		return "; if it may have been exposed, the cluster needs a new CA (see " + manual.Page("rotate-the-ca.md") + ")"
 	case apiKeyFile:
 		return "; if it may have been exposed, run trivet cert renew " + filepath.Dir(path)
 	}

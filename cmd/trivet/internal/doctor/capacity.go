@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 
+	"trivet/internal/manual"
 	"trivet/internal/sizing"
 )
 
@@ -18,5 +19,5 @@ func Capacity(data Data, quota, memory, disk uint64) Finding {
 	if limit != quota {
 		found += "; the quota allows more than the smallest member can hold, which --quota auto prevents for a quorum of voters"
 	}
-	return judged("capacity", found, live > limit/5*4, "delete keys, add memory or disk space, or raise a fixed --quota; see docs/sizing.md")
+	return judged("capacity", found, live > limit/5*4, "delete keys, add memory or disk space, or raise a fixed --quota; see "+manual.Page("sizing.md"))
 }

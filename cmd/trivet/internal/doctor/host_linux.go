@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"trivet/internal/manual"
 	"trivet/internal/memlimit"
 	"trivet/internal/sizing"
 )
@@ -110,7 +111,7 @@ func (m machine) memory(pid int, data Data) (findings []Finding) {
 		if data.ReservedBytes != sizing.UnknownReserve && needed > sizing.MemoryFor(data.LiveBytes, 0) {
 			found += ", with a reserve of " + bytes(int64(data.ReservedBytes))
 		}
-		findings = append(findings, judged("memory", found, needed > limit, "add memory or delete keys; see docs/sizing.md"))
+		findings = append(findings, judged("memory", found, needed > limit, "add memory or delete keys; see "+manual.Page("sizing.md")))
 	}
 	if status := numbers(m.read("proc", strconv.Itoa(pid), "status")); len(status) > 0 {
 		swapped := status["VmSwap"] << 10

@@ -109,7 +109,7 @@ check_the_way_back() {
   [ "$(psql -XAtc 'SELECT count(*) FROM invoices')" = 1949 ]
   [ "$(psql -XAtc "SELECT settings = 'null' FROM users WHERE id = 7")" = t ]
   export_users
-  [ "$(load_users --compare | grep -v ^prefix | xargs)" = 'changed users/2003 changed users/5 changed users/6' ]
+  [ "$({ load_users --compare || :; } | grep -v ^prefix | xargs)" = 'changed users/2003 changed users/5 changed users/6' ]
   for id in 2003 5 6; do
     grep "^{\"id\":$id," users.jsonl | trivet load - --key 'users/{id}' --type joined=time --timezone Europe/Berlin
   done
