@@ -72,14 +72,15 @@ var pages = []page{
 		"$ export_users && load_users --compare   #": {before: "check_the_way_back"},
 	}},
 	{file: "docs/install.md", then: []string{"docs/add-a-member.md", "docs/replace-a-member.md", "docs/containers.md"}, begins: `. "$TESTDATA/packages.sh"; port=7071; peer_port=7171; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
-		"export TRIVET_CERTS=":                          {before: `others; soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
-		"install -o trivet -g trivet -m 600 t":          {before: `. "$TESTDATA/packages.sh"; trivet token join > t; machine=n4; apt install`, after: "trivet status | grep 'n4 *follower *ok'"},
-		"apt purge":                                     {before: `trivet cluster remove n4; wait "$(cat n4/pid)" || [ $? = 78 ]`, after: "[ ! -e n4/data ] && [ ! -e n4/etc/certs ]"},
-		"tar -xzf":                                      {before: "tar() { :; }; useradd() { :; }; install() { :; }"}, // they would change this machine
-		"$ trivet cluster replace":                      {before: "machine=n2; systemctl stop trivet"},
-		"systemctl stop trivet":                         {after: `[ -z "$(ls -A n2/data)$(ls -A n2/etc/certs)" ]`},
+		"export TRIVET_CERTS=":                 {before: `others; soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
+		"install -o trivet -g trivet -m 600 t": {before: `. "$TESTDATA/packages.sh"; trivet token join > t; machine=n4; apt install`, after: "trivet status | grep 'n4 *follower *ok'"},
+		"apt purge":                            {before: `trivet cluster remove n4; wait "$(cat n4/pid)" || [ $? = 78 ]`, after: "[ ! -e n4/data ] && [ ! -e n4/etc/certs ]"},
+		"tar -xzf":                             {before: `. "$TESTDATA/unpackaged.sh"`},
+		"useradd ":                             {after: "check_the_installation"},
+		"$ trivet cluster replace":             {before: "machine=n2; systemctl stop trivet; healthy() { { trivet status --json || :; } | jq -e .quorum.healthy; }; soon healthy"},
+		"systemctl stop trivet":                {after: `[ -z "$(ls -A n2/data)$(ls -A n2/etc/certs)" ]`},
 		"install -o trivet -g trivet -m 600 join-token": {after: "trivet status | grep 'n2 *follower *ok'"},
-		"make image":                                    {before: "machine=n1"},
+		"make image": {before: "machine=n1"},
 	}},
 	// There is no Kubernetes cluster here, so this checks only commands, flags and the files that they name.
 	{file: "docs/kubernetes.md", begins: `. "$TESTDATA/kubernetes.sh"`},
@@ -89,6 +90,7 @@ var pages = []page{
 		"trivet backup --to":  {after: "trivet queue receive 'my mail' | grep stranded"},
 	}},
 	{file: "docs/metrics.md"},
+	{file: "docs/troubleshooting.md", begins: "make cluster; trivet ready --wait 30s"},
 	{file: "docs/operations.md", then: []string{"docs/members.md"}, begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
 		"export TRIVET_CERTS=":   {before: `soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
 		"trivet token join > t ": {after: "trivet status | grep 'n4 *follower *ok'"},
@@ -135,7 +137,9 @@ var pages = []page{
 		},
 	}},
 	{file: "docs/sdk.md"},
-	{file: "docs/web-services.md", then: []string{"docs/web-sessions.md", "docs/web-caches.md", "docs/web-jobs.md"}, begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071; secured_cluster n1=10.0.0.1:7171 7071; export TRIVET_CERTS=$PWD/certs/admin; trivet ready --wait 30s`},
+	{file: "docs/web-services.md", then: []string{"docs/web-sessions.md", "docs/web-caches.md", "docs/web-jobs.md"}, begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071; secured_cluster n1=10.0.0.1:7171 7071; export TRIVET_CERTS=$PWD/certs/admin; trivet ready --wait 30s`, scenes: map[string]scene{
+		"trivet quota set sessions/": {before: "export TRIVET_TOKEN_FILE=$PWD/web.token", after: "unset TRIVET_TOKEN_FILE"},
+	}},
 	{file: "docs/reference/java-client.md"},
 	{file: "examples/serviceb/README.md", scenes: map[string]scene{
 		"$ kill -9 $leader": {before: `leader=$(sed -n 's/.* pid \([0-9]*\) .*leader$/\1/p' cluster.log)`},

@@ -3,10 +3,12 @@ package admincmd
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -26,9 +28,11 @@ import (
 // readyFlags holds the flags of ready.
 type readyFlags struct {
 	*connect.Flags
-	api    string
-	wait   time.Duration
-	maxLag uint64
+	api string
+	// tlsCert is the file with the certificate that the local member serves.
+	tlsCert string
+	wait    time.Duration
+	maxLag  uint64
 	// container is the --container flag, which the container image's health check passes.
 	container bool
 }
@@ -52,6 +56,7 @@ file in --certs, all listed members must be ready.`,
 	}
 	f.Flags = connect.AddConnectionFlags(cmd)
 	cmd.Flags().StringVar(&f.api, "api", "127.0.0.1:"+connect.APIPort, "the local member's --api address")
+	cmd.Flags().StringVar(&f.tlsCert, "tls-cert", "", "the local member's --tls-cert file, whose certificate is then trusted")
 	cmd.Flags().DurationVar(&f.wait, "wait", 0, "maximum time to wait for readiness")
 	cmd.Flags().Uint64Var(&f.maxLag, "max-lag", 0, "maximum lag in committed log entries (default: the member's limit, 1000)")
 	cmd.Flags().BoolVar(&f.container, "container", false, "succeed at once if process 1 is a trivet command that runs no member, such as backup run")
@@ -116,9 +121,21 @@ func (f *readyFlags) nodes() ([]string, error) {
 	if err := f.LoadCredentials(); err != nil {
 		return nil, err
 	}
-	node, err := localNode(f.api, f.TLS != nil)
+	var own *x509.Certificate
+	if f.tlsCert != "" {
+		var err error
+		// The variable is meant for the member, so this user may not be able to read the file.
+		if own, err = readLeaf(f.tlsCert); err != nil && cli.OnCommandLine(f.Cmd, "tls-cert") {
+			return nil, cli.Failf(cli.ExitUsage, "--tls-cert: %w", err)
+		}
+	}
+	node, err := localNode(f.api, f.TLS != nil || own != nil)
 	if err != nil {
 		return nil, cli.Failf(cli.ExitUsage, "--api: %w", err)
+	}
+	if own != nil {
+		u, _ := url.Parse(node) // localNode has validated it
+		f.TLS = alsoTrusting(f.TLS, own, u.Hostname())
 	}
 	return []string{node}, nil
 }

@@ -67,8 +67,14 @@ func (c *Credentials) chooseToken(cmd *cobra.Command) error {
 func (c *Credentials) load(warnings io.Writer) error {
 	c.Token = strings.TrimSpace(c.Token) // a variable set from a file may end with a newline
 	if c.Certs != "" {
-		if info, err := os.Stat(c.Certs); err != nil || !info.IsDir() {
+		// Looking up "." needs the permission to enter the directory, without which its files would seem to be missing.
+		switch _, err := os.Stat(c.Certs + string(filepath.Separator) + "."); {
+		case errors.Is(err, fs.ErrNotExist):
 			return fmt.Errorf("--certs: directory %s does not exist: copy certs/admin from where trivet cert init was run", c.Certs)
+		case errors.Is(err, fs.ErrPermission):
+			return fmt.Errorf("--certs: cannot open %s: permission denied: run this command as the directory's owner or as root", c.Certs)
+		case err != nil:
+			return fmt.Errorf("--certs: cannot open the directory %s: %w", c.Certs, errors.Unwrap(err))
 		}
 		// If a token is given, a member's directory can supply the CA.
 		if c.Token == "" && c.tokenFile == "" || certs.KindOf(c.Certs) != certs.OfMember {

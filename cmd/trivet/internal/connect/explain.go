@@ -3,12 +3,14 @@ package connect
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/internal/certs"
 )
 
 // Explain returns the exit status for an error and the line to print, which is "" if there is none. An error
@@ -45,10 +47,27 @@ func Explain(cmd *cobra.Command, err error) (status int, line string) {
 	if strings.Contains(line, "not_found: no such path") {
 		line += "; the member may run an older version than this command: trivet status shows the versions"
 	}
+	if source := overridingToken(cmd); source != "" && (strings.Contains(line, "permission_denied") || strings.Contains(line, "unauthenticated")) {
+		line += "; the token is from " + source + ", which overrides the one in --certs: unset it, or pass --token-file"
+	}
 	if partly := (cli.PartlyDone{}); errors.As(err, &partly) {
 		line += "; " + partly.Done
 	}
 	return e.Status, line
+}
+
+// overridingToken returns the environment variable whose token the command uses instead of the one in --certs, or "".
+func overridingToken(cmd *cobra.Command) string {
+	dir, _ := cmd.Flags().GetString("certs") // empty if the command has no such flag
+	if dir == "" || !isFile(filepath.Join(dir, certs.TokenFile)) || cli.OnCommandLine(cmd, "token") || cli.OnCommandLine(cmd, "token-file") {
+		return ""
+	}
+	for _, flag := range []string{"token-file", "token"} {
+		if cmd.Flags().Changed(flag) {
+			return cli.EnvName(flag)
+		}
+	}
+	return ""
 }
 
 // joinSuggestions rewrites cobra's list of suggested commands as a single question.

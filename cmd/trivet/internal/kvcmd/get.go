@@ -2,6 +2,8 @@ package kvcmd
 
 import (
 	"bytes"
+	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,7 +19,8 @@ func NewGet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get KEY",
 		Short: "Print the value of a key",
-		Long: `Print the raw value of a key. -v and --json also print its metadata.
+		Long: `Print the raw value of a key. -v and --json also print its metadata. If the key
+expires, -v prints the time that it has left on standard error.
 
 Reads are linearizable by default: on any member, they reflect every
 acknowledged write. Use --consistency for a weaker guarantee, or --revision to
@@ -64,7 +67,16 @@ starts with a dash.`,
 		case f.JSON:
 			return connect.NewJSON(out).Encode(connect.JSONOf(item))
 		case verbose:
-			return connect.PrintItem(out, item)
+			if err := connect.PrintItem(out, item); err != nil || item.Lease == 0 || revision != 0 {
+				return err
+			}
+			// The time left goes to standard error, because scripts read a fixed set of lines from standard output.
+			left := "unknown"
+			if d, ok := f.TimeLeft(ctx, item, cmd.Flags().Changed("consistency") || cmd.Flags().Changed("max-staleness")); ok {
+				left = d.Round(100 * time.Millisecond).String()
+			}
+			fmt.Fprintln(cmd.ErrOrStderr(), "expires_in:      "+left)
+			return nil
 		}
 		value := item.Value
 		if cli.TerminalOf(out) != nil && !bytes.HasSuffix(value, []byte("\n")) {

@@ -2,6 +2,7 @@ package queuecmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -9,6 +10,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/queuekey"
 )
 
 func newPurge() *cobra.Command {
@@ -23,8 +25,15 @@ run it again.`,
 	}
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
 	cli.NotFromEnv(cmd, "yes")
-	action(cmd, func(ctx context.Context, q *client.Queue, _ []string, asJSON bool) error {
-		n, err := bulkChange((*client.Queue).Purge).run(ctx, cmd, q, "deleted ", nil)
+	clientAction(cmd, func(ctx context.Context, c *client.Client, args []string, asJSON bool) error {
+		// Purge needs the same permission, and explains a lack of it in terms of the queue.
+		switch jobs, err := c.Count(ctx, client.Prefix(queuekey.Key(args[0], queuekey.Data, ""))); {
+		case err != nil && !errors.Is(err, client.ErrPermissionDenied):
+			return err
+		case jobs > 0:
+			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: the revision before this purge is %d\n", c.Revision())
+		}
+		n, err := bulkChange((*client.Queue).Purge).run(ctx, cmd, c.Queue(args[0]), "deleted ", nil)
 		switch {
 		case err != nil:
 			return err

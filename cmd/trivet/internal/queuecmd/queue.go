@@ -35,6 +35,13 @@ Queues need not be created.`,
 
 // action adds the cluster flags, and makes cmd call run with the queue that its first argument names.
 func action(cmd *cobra.Command, run func(ctx context.Context, q *client.Queue, args []string, asJSON bool) error) *cobra.Command {
+	return clientAction(cmd, func(ctx context.Context, c *client.Client, args []string, asJSON bool) error {
+		return run(ctx, c.Queue(args[0]), args, asJSON)
+	})
+}
+
+// clientAction is like action, but passes the client.
+func clientAction(cmd *cobra.Command, run func(ctx context.Context, c *client.Client, args []string, asJSON bool) error) *cobra.Command {
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		c, ctx, end, err := f.Open(cmd, false)
@@ -42,7 +49,7 @@ func action(cmd *cobra.Command, run func(ctx context.Context, q *client.Queue, a
 			return err
 		}
 		defer end()
-		return run(ctx, c.Queue(args[0]), args, f.JSON)
+		return run(ctx, c, args, f.JSON)
 	})
 	return cmd
 }
