@@ -44,6 +44,10 @@ class AsyncMethods:
         return getattr(self._backend, name)
 
 
+def stores(cache: Any, key: object, value: object) -> bool:
+    return not cache.set_many({key: value})
+
+
 class BackendTest(unittest.TestCase):
     wrap: Callable[[Any], Any] = staticmethod(lambda backend: backend)
 
@@ -88,6 +92,10 @@ class CacheTest(BackendTest):
         with self.assertWarns(CacheKeyWarning):
             self.assertTrue(all(self.cache.add(key, n) for n, key in enumerate(keys)))
             self.assertEqual(list(map(self.cache.get, keys)), list(range(len(keys))))
+
+    def test_set_returns_nothing_unless_it_has_a_condition(self) -> None:
+        results = [self.cache.set("k", 1, nx=True), self.cache.set("k", 2), self.cache.set("k", 3, nx=True)]
+        self.assertEqual((results, self.cache.get("k")), ([True, None, False], 2))
 
     def test_sets_replaces_and_removes_timeouts(self) -> None:
         self.cache.set("k", 1.5)
@@ -161,14 +169,14 @@ class FullCacheTest(BackendTest):
         self.assertGreater(len(kept), 8)
         self.assertEqual(self.cache.get("small"), [1])
         self.assertTrue(all(self.client.get_many(foreign)))
-        self.assertFalse(self.cache.set("huge", bytes(90_000)))
+        self.assertFalse(stores(self.cache, "huge", bytes(90_000)))
         self.assertEqual(list(self.cache.get_many(range(40))), kept)
 
     def test_spares_an_application_with_a_longer_prefix(self) -> None:
         inner = TrivetCache("", {"OPTIONS": {"prefix": self.prefix + "staff/"}})
         inner.set("report", bytes(20_000))
         self.set_quota(60_000)
-        self.assertTrue(all(self.cache.set(f"reports/{n}", bytes(5000)) for n in range(12)))
+        self.assertTrue(all(stores(self.cache, f"reports/{n}", bytes(5000)) for n in range(12)))
         self.assertIsNotNone(inner.get("report"))
 
     def test_culls_whatever_form_its_keys_have(self) -> None:
@@ -184,7 +192,7 @@ class FullCacheTest(BackendTest):
             cache = TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, **form})
             cache.clear()
             with self.subTest(keys=[cache.make_key("a"), cache.make_key("a/b")]):
-                self.assertTrue(all(cache.set(f"reports/{n}", bytes(5000)) for n in range(8)))
+                self.assertTrue(all(stores(cache, f"reports/{n}", bytes(5000)) for n in range(8)))
 
     def test_drops_a_value_if_its_token_may_not_cull(self) -> None:
         grant = {"name": "shop", "rules": [{"keys": self.prefix + "shop:", "right": "write"}]}
@@ -192,21 +200,43 @@ class FullCacheTest(BackendTest):
         self.set_quota(30_000)
         with override_settings(TRIVET={**settings.TRIVET, "token": token}):
             cache = self.wrap(TrivetCache("", {"OPTIONS": {"prefix": self.prefix}, "KEY_PREFIX": "shop"}))
-            self.assertEqual([cache.set(n, bytes(12_000)) for n in range(3)], [True, True, False])
+            self.assertEqual([stores(cache, n, bytes(12_000)) for n in range(3)], [True, True, False])
             self.close_clients()
 
     def test_finds_large_entries_among_more_small_ones_than_it_lists(self) -> None:
         self.set_quota(1_500_000)
         small = {f"{name}{n}": n for name in "az" for n in range(600)}
         self.cache.set_many(small)
-        self.assertTrue(all(self.cache.set(f"m{n}", bytes(20_000)) for n in range(100)))
+        self.assertTrue(all(stores(self.cache, f"m{n}", bytes(20_000)) for n in range(100)))
         self.assertEqual(self.cache.get_many(small), small)
+
+    def test_culls_large_entries_of_another_kind_although_only_throttles_are_written(self) -> None:
+        throttles = {f"{name}{n}": n for name in ("allauth:", "throttle_") for n in range(1000)}
+        self.set_quota(600_000)
+        self.cache.set_many({f"report:{n}": bytes(20_000) for n in range(10)})
+        self.cache.set_many(throttles)
+        for batch in range(8):
+            added = {f"throttle_{batch}-{n}": n for n in range(50)}
+            self.cache.set_many(added)
+            throttles |= added
+        self.assertLess(len(self.cache.keys("report:*")), 10)
+        self.assertEqual(self.cache.get_many(throttles), throttles)
+
+    def test_its_sweep_reaches_old_entries_in_the_middle_of_the_keys(self) -> None:
+        self.set_quota(500_000)
+        self.cache.set_many({f"k5{n}": bytes(20_000) for n in range(5)})
+        self.cache.set_many({f"k{digit}{n}": n for digit in "19" for n in range(1000)})
+        for batch in range(30):
+            self.assertEqual(self.cache.set_many({f"kz{batch}-{n}": n for n in range(50)}), [])
+        self.assertLess(len(self.cache.keys("k5*")), 5)
 
     def test_culls_pages_although_throttles_take_most_of_the_cache(self) -> None:
         throttles = {f"throttle{n}": n for n in range(300)}
         self.set_quota(65_000)
         self.cache.set_many(throttles)
-        self.assertTrue(all(self.cache.set(f"views.decorators.cache.cache_page.{n}", bytes(300)) for n in range(40)))
+        self.assertTrue(
+            all(stores(self.cache, f"views.decorators.cache.cache_page.{n}", bytes(300)) for n in range(40))
+        )
         self.assertLess(len(self.cache.keys("views.*")), 40)
         self.assertEqual(self.cache.get_many(throttles), throttles)
 
@@ -216,7 +246,7 @@ class FullCacheTest(BackendTest):
         for entries in (idle, {f"{page}{n}": bytes(1000) for n in range(1000)}, active):
             self.cache.set_many(entries)
         self.set_quota(1_450_000)
-        self.assertTrue(self.cache.set(page + "large", bytes(120_000)))
+        self.assertTrue(stores(self.cache, page + "large", bytes(120_000)))
         self.assertEqual(len(self.cache.keys("throttle*")), len(idle | active))
 
     def test_makes_room_for_a_counter_and_keeps_locks(self) -> None:
@@ -248,7 +278,7 @@ class FullStoreTest(BackendTest):
                 entries = dict.fromkeys(range(20), 1)
                 cache.set_many(entries)
                 server.client.put("other", bytes(900_000))
-                self.assertFalse(cache.set("new", bytes(200_000)))
+                self.assertFalse(stores(cache, "new", bytes(200_000)))
                 self.assertEqual(cache.get_many(entries), entries)
                 self.close_clients()
 

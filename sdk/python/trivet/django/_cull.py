@@ -13,7 +13,7 @@ import random
 import re
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
-from time import monotonic
+from string import ascii_lowercase
 from typing import Any
 
 from .._calls import MAX_OPERATIONS, Calls
@@ -28,18 +28,17 @@ SESSION_NAME = "django.contrib.sessions.cache"  # begins the keys of Django's en
 _MAX_CULLS = 8  # for one write; other workers may take the room that a cull has made
 _SAMPLE_KEYS = MAX_OPERATIONS
 _SAMPLE_BYTES = 2**20  # reading stops once a sample has this size
-_READ_AT_ONCE = 64
-_WINDOWS = 16
-_WINDOW_KEYS = _SAMPLE_KEYS // _WINDOWS
-_SORTED_KEYS_PER_SECOND = 2000  # limits how often a process has the cluster sort a cache by age
+_WINDOW_KEYS = 80
+_INITIAL_KEYS = 4
+_SWEPT_KEYS = _SAMPLE_KEYS - 3 * _WINDOW_KEYS - len(ascii_lowercase) * _INITIAL_KEYS
 _CULLED_SHARE = 1 / 4  # of the sample's bytes
 _RANK_SPREAD = 100
 _DELETED_AT_ONCE = MAX_OPERATIONS // 4  # each takes a nested transaction, a comparison and a delete
 _OVERHEAD_BYTES = 128  # what a quota charges for a key, beside its name and value
 _PAGE_RANK_BYTES = 32 * 1024
 
-# For each prefix, its oldest and newest keys, and until when this process uses them.
-_landmarks: dict[str, tuple[list[str], float]] = {}
+# For each prefix, the key at which this process continues its sweep through the cache.
+_sweeps: dict[str, str] = {}
 # For each prefix, the key that ranked worst in the last cull of this process.
 _last_victims: dict[str, str] = {}
 
@@ -66,8 +65,8 @@ class Cull:
 
     trivet: Calls
     prefix: str
-    pages_start: str
-    """The key at which cached pages begin."""
+    key_for: Callable[[str], str]
+    """Returns the cluster's key for the name of an entry."""
     has_standard_keys: bool
     written_keys: Collection[str]
     needed_bytes: int
@@ -78,12 +77,13 @@ class Cull:
         if quota and self.needed_bytes > int(quota[1]) / 2:
             raise refusal  # one write is not worth most of the cache
         for _ in range(_MAX_CULLS):
-            keys, revision = await self._candidates()
+            keys, revision, last_swept = await self._candidates()
             try:
                 return await write()
             except TrivetError as error:
                 if not is_prefix_full(error):
                     raise
+            _sweeps[self.prefix] = last_swept
             if not await self._cull(keys, revision):
                 break
         return await write()
@@ -104,56 +104,44 @@ class Cull:
             await self.trivet.txn(then=[_delete_if_unchanged(v) for v in victims[start : start + _DELETED_AT_ONCE]])
         return True
 
-    async def _candidates(self) -> tuple[set[str], int]:
-        """Returns keys, and the revision at which they were listed.
+    async def _candidates(self) -> tuple[set[str], int, str]:
+        """Returns keys, the revision at which they were listed, and the key after which the sweep continues.
 
-        Adjacent keys tend to hold the same kind of entry. So in a large cache, the windows surround the first cached
-        page, the written key, the worst entry of the previous cull, and some of the oldest and newest keys.
+        Adjacent keys tend to hold the same kind of entry. So in a large cache, windows surround the first cached page,
+        the written key, the worst entry of the previous cull, and the initials. The other keys continue a sweep in key
+        order, which each process begins at a key of its own. Finding the oldest keys would take a scan of the cache.
         """
         response = await read(self.trivet, [_listing(prefix=self.prefix, limit=_SAMPLE_KEYS)])
-        count = response["results"][0]["count"]
-        if count > _SAMPLE_KEYS:
-            landmarks = await self._oldest_and_newest(count)
-            centers = [self.pages_start, min(self.written_keys), _last_victims.get(self.prefix, self.pages_start)]
-            centers += random.sample(landmarks, min(len(landmarks), _WINDOWS - len(centers)))
-            response = await read(self.trivet, [half for center in centers for half in self._window(center)])
-        return {key for key in _listed_keys(response) if not self._is_nested(key)}, response["revision"]
+        if response["results"][0]["count"] > _SAMPLE_KEYS:
+            pages, written = self.key_for(f"{PAGE_NAME}cache_page"), min(self.written_keys)
+            listings = [self._after(_sweeps.get(self.prefix, written), _SWEPT_KEYS)]
+            for center in (pages, written, _last_victims.get(self.prefix, pages)):
+                listings += self._window(center, _WINDOW_KEYS)
+            for initial in ascii_lowercase:
+                listings += self._window(self.key_for(initial), _INITIAL_KEYS)
+            response = await read(self.trivet, listings)
+        swept = response["results"][0]
+        last = swept["items"][-1].get("key", self.prefix) if swept.get("more") else self.prefix
+        return {key for key in _listed_keys(response) if not self._is_nested(key)}, response["revision"], last
 
     def _is_nested(self, key: str) -> bool:
         """Reports whether a key lies below a longer prefix. Only a cache with Django's own form of keys can tell."""
         name = key.removeprefix(self.prefix)
         return self.has_standard_keys and "/" in name.partition(":")[0]
 
-    def _window(self, center: str) -> list[Operation]:
-        end = self.prefix[:-1] + "0"  # the character after the slash
-        return [
-            _listing(start=self.prefix, end=center + "\0", order="desc", limit=_WINDOW_KEYS // 2),
-            _listing(start=center + "\0", end=end, limit=_WINDOW_KEYS // 2),
-        ]
+    def _window(self, center: str, keys: int) -> list[Operation]:
+        half = keys // 2
+        return [_listing(start=self.prefix, end=center + "\0", order="desc", limit=half), self._after(center, half)]
 
-    async def _oldest_and_newest(self, count: int) -> list[str]:
-        """Finding these keys takes a scan of the cache, so the larger the cache, the longer they are reused."""
-        keys, expires = _landmarks.get(self.prefix, ([self.prefix], 0.0))
-        if monotonic() < expires:
-            return keys
-        found = set[str]()
-        for order in ("asc", "desc"):
-            listing = _listing(prefix=self.prefix, sort="mod_revision", order=order, limit=_SAMPLE_KEYS)
-            try:
-                found |= _listed_keys(await read(self.trivet, [listing]))
-            except TrivetError as error:
-                if error.code != "too_large":  # the cluster limits the keys that it sorts
-                    raise
-        keys = list(found) or keys
-        _landmarks[self.prefix] = keys, monotonic() + count / _SORTED_KEYS_PER_SECOND
-        return keys
+    def _after(self, key: str, limit: int) -> Operation:
+        return _listing(start=key + "\0", end=self.prefix[:-1] + "0", limit=limit)  # 0 is the character after the slash
 
     async def _sample(self, candidates: set[str], revision: int) -> list[_Entry]:
         """Reads the candidates in random order, until the sample is large enough."""
         keys = random.sample(list(candidates), len(candidates))
         sample = []
         unread_bytes = max(_SAMPLE_BYTES, 2 * self.needed_bytes)
-        at_once = _READ_AT_ONCE
+        at_once = 2  # the values may be large
         while keys and unread_bytes > 0:
             # Unlike a get, a range can read a past revision.
             ranges = [{"op": "range", "start": key, "end": key + "\0", "revision": revision} for key in keys[:at_once]]
@@ -165,6 +153,7 @@ class Cull:
                 at_once //= 2
                 continue
             del keys[:at_once]
+            at_once *= 2
             for item in _items(response):
                 entry = _entry_of(item)
                 unread_bytes -= entry.size_bytes if entry else len(str(item))

@@ -40,8 +40,8 @@ class Entries:
 
     trivet: Calls
     prefix: str
-    pages_start: Callable[[], str]
-    """Returns the key at which cached pages begin."""
+    key_for: Callable[[str], str]
+    """Returns the cluster's key for the name of an entry."""
     has_standard_keys: bool
     """Is true if no key of this cache can have a slash before its first colon."""
     on_drop: Callable[[TrivetError], None]
@@ -172,7 +172,7 @@ class Entries:
                 raise
             refusal = error
         needed_bytes = sum(charged_bytes(key, value) for key, value in values.items())
-        cull = Cull(self.trivet, self.prefix, self.pages_start(), self.has_standard_keys, values.keys(), needed_bytes)
+        cull = Cull(self.trivet, self.prefix, self.key_for, self.has_standard_keys, values.keys(), needed_bytes)
         try:
             return await cull.retry(write, refusal)
         except TrivetError as error:

@@ -14,7 +14,6 @@ from .._errors import TrivetError, log
 from .._runtime import run
 from ._cache_lock import CacheLock, LockError, LockNotOwnedError
 from ._clients import async_client, blocking_client, checked_prefix
-from ._cull import PAGE_NAME
 from ._entries import Entries, dumps
 from ._pattern import Pattern, escape
 
@@ -67,9 +66,10 @@ class TrivetCache(BaseCache):
         version: int | None = None,
         *,
         nx: bool = False,
-    ) -> bool:
-        """Reports whether the value was stored. With `nx`, the key must be missing."""
-        return run(self._blocking().set(self._key(key, version), value, self._seconds(timeout), only_if_missing=nx))
+    ) -> bool | None:
+        """Returns None, which views rely on when they call it in a post-render callback. With `nx`, it is `add`."""
+        stored = run(self._blocking().set(self._key(key, version), value, self._seconds(timeout), only_if_missing=nx))
+        return stored if nx else None
 
     async def aset(
         self,
@@ -79,8 +79,9 @@ class TrivetCache(BaseCache):
         version: int | None = None,
         *,
         nx: bool = False,
-    ) -> bool:
-        return await self._async().set(self._key(key, version), value, self._seconds(timeout), only_if_missing=nx)
+    ) -> bool | None:
+        stored = await self._async().set(self._key(key, version), value, self._seconds(timeout), only_if_missing=nx)
+        return stored if nx else None
 
     def set_many(
         self, data: Mapping[Any, object], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
@@ -182,9 +183,9 @@ class TrivetCache(BaseCache):
     def _entries(self, trivet: Calls) -> Entries:
         is_default = self.key_func is default_key_func and type(self).make_key is BaseCache.make_key
         has_standard_keys = is_default and "/" not in str(self.key_prefix)
-        return Entries(trivet, self._prefix, self._pages_start, has_standard_keys, self._warn_of_drop)
+        return Entries(trivet, self._prefix, self._key, has_standard_keys, self._warn_of_drop)
 
-    def _key(self, key: object, version: int | None) -> str:
+    def _key(self, key: object, version: int | None = None) -> str:
         """Replaces a name that the cluster would refuse with its hash."""
         name = str(self.make_and_validate_key(key, version))
         data = name.encode(errors="surrogatepass")
@@ -192,9 +193,6 @@ class TrivetCache(BaseCache):
         if len(data) > _LONGEST_KEY_BYTES or has_surrogates or name.startswith("#"):
             name = f"#{hashlib.sha256(data).hexdigest()}"
         return self._prefix + name
-
-    def _pages_start(self) -> str:
-        return self._key(f"{PAGE_NAME}cache_page", None)
 
     def _seconds(self, timeout: Any) -> float | None:
         """A timeout may be text, as from an environment variable."""
