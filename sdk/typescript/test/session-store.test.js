@@ -7,8 +7,9 @@ import { inspect } from 'node:util';
 import express from 'express';
 import { environment } from '../src/config.js';
 import { RateLimitStore, SessionStore } from '../src/express.js';
-import { Trivet } from '../src/index.js';
+import { Trivet, TrivetError } from '../src/index.js';
 import { digest } from '../src/store-key.js';
+import { Transport } from '../src/transport.js';
 import { listen, setQuota } from './site.js';
 
 const trivet = new Trivet({ timeout: 60_000 });
@@ -114,6 +115,20 @@ describe('the session store', { timeout: 120_000 }, () => {
     const codes = results.map(({ reason }) => reason?.code);
     assert.deepEqual(codes, [undefined, 'quota_exceeded', undefined, 'too_large']);
     assert.deepEqual(await store.ids(), ['fits']);
+  });
+
+  test("keeps one session's refusal from the writes beside it, even if an attempt went unanswered", async (t) => {
+    const { store, prefix } = open(t);
+    await setQuota(trivet, prefix, 5000);
+    const { send } = Transport.prototype;
+    t.mock.method(Transport.prototype, 'send', function (call) {
+      return send
+        .call(this, call)
+        .catch(({ problem }) => Promise.reject(new TrivetError({ ...problem, outcome: 'unknown' })));
+    });
+    const saves = [store.set('fits', { ...ann }), store.set('beyond the quota', { ...ann, cart: 'x'.repeat(10_000) })];
+    const codes = (await Promise.allSettled(saves)).map(({ reason }) => reason?.code);
+    assert.deepEqual([codes, await store.ids()], [[undefined, 'quota_exceeded'], ['fits']]);
   });
 
   test("does not undo a logout when another session's write is refused", async (t) => {
