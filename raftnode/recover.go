@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -36,6 +37,14 @@ type Recovery struct {
 	// Discarded is nil unless RecoverOptions.StopBefore leaves out entries.
 	Discarded *Discarded
 }
+
+// ErrNothingToRecover matches the errors of Recover and ReadState for a directory that has never had a cluster's data.
+var ErrNothingToRecover = errors.New("the data directory has nothing to recover")
+
+// emptyDirError is an ErrNothingToRecover with a message of its own.
+type emptyDirError struct{ error }
+
+func (emptyDirError) Is(target error) bool { return target == ErrNothingToRecover }
 
 // RecoverOptions control how a stopped member's log is replayed. The zero value replays all of it.
 type RecoverOptions struct {
@@ -127,9 +136,9 @@ func survivorIdentity(d *dataDir, states ...string) (*identity, error) {
 		} else if len(others) > 0 {
 			return nil, d.missingIdentity(others[0])
 		}
-		return nil, fmt.Errorf("data directory %s is not initialized", d.path)
+		return nil, emptyDirError{fmt.Errorf("data directory %s is not initialized", d.path)}
 	case !slices.Contains(states, id.State):
-		return nil, fmt.Errorf("data directory %s belongs to member %s, which has never participated in cluster %s", d.path, id.ID, id.Cluster)
+		return nil, emptyDirError{fmt.Errorf("data directory %s belongs to member %s, which has never participated in cluster %s", d.path, id.ID, id.Cluster)}
 	}
 	return id, nil
 }

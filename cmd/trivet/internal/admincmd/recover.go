@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"os"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/internal/adminjson"
 	"trivet/internal/atomicfile"
 	"trivet/internal/memlimit"
 	"trivet/internal/textfile"
@@ -53,7 +55,7 @@ func (s *recoverySource) options() raftnode.RecoverOptions {
 func NewRecover() *cobra.Command {
 	var source recoverySource
 	var peersFile string
-	var yes bool
+	var yes, asJSON bool
 	cmd := &cobra.Command{
 		Use:   "recover --data DIR --peers FILE",
 		Short: "Recover a cluster after permanent loss of quorum",
@@ -73,7 +75,10 @@ and unacknowledged writes in its log may be committed. The new cluster has a new
 ID and rejects members of the old one.
 
 If every member panics at the same log entry, copy the data directory, and pass
-the entry's index to --stop-before. What that discards is shown first.`,
+the entry's index to --stop-before. What that discards is shown first.
+
+With --json, the text goes to standard error. The field "outcome" is recovered,
+unconfirmed, empty or failed, and "member" describes the data that was found.`,
 		Example: `  echo n3=10.0.0.3:7171 > peers
   trivet recover --data /var/lib/trivet --peers peers
   trivet serve --id n3 --data /var/lib/trivet --peer 10.0.0.3:7171 …`,
@@ -84,44 +89,66 @@ the entry's index to --stop-before. What that discards is shown first.`,
 	flags := cmd.Flags()
 	flags.StringVar(&peersFile, "peers", "", "file that lists the new cluster's voters, including this member")
 	flags.BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	flags.BoolVar(&asJSON, "json", false, "print the result as JSON")
 	cli.NeedValues(cmd, "peers")
 	_ = cmd.MarkFlagRequired("peers") // fails only if there is no such flag
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
-		data := source.data
 		peers, err := readPeers(peersFile)
 		if err != nil {
 			return err
 		}
-		if _, err := os.Stat(data); err != nil { // recover must not create the directory
+		if !asJSON {
+			_, err := source.recover(cmd, cmd.OutOrStdout(), peers, yes)
 			return err
 		}
-		out := cmd.OutOrStdout()
-		begun := false
-		done, err := raftnode.RecoverWith(data, peers, source.options(), func(r raftnode.Recovery) (err error) {
-			defer func() { begun = err == nil }()
-			printRecovery(out, r)
-			if yes {
-				return nil
-			}
-			return cli.Ask(cmd, fmt.Sprintf("Start a new cluster from %s?", data),
-				"recover detaches the member from its cluster: pass --yes to confirm", "nothing was changed")
-		})
-		// Recovery often runs as root, so restore file ownership even after a failure. Leave the directory
-		// alone if recovery never started: it may not be a data directory.
-		if begun {
-			err = errors.Join(err, atomicfile.InheritOwnerAll(data))
-		}
-		if err != nil {
-			return err
-		}
-		next := "check it with trivet status, then join the others with empty data directories"
-		if len(done.After) > 1 {
-			next = fmt.Sprintf("and recover and start the other listed voters with the same file; if their data is lost, repeat this command with only %s in it", done.ID)
-		}
-		_, err = fmt.Fprintf(out, "recovered: start %s, %s\n", done.ID, next)
-		return err
+		result, err := source.recover(cmd, cmd.ErrOrStderr(), peers, yes)
+		return cmp.Or(err, json.NewEncoder(cmd.OutOrStdout()).Encode(result))
 	})
 	return cmd
+}
+
+// recover recovers the data directory, and explains that on out. The result is valid even if there is an error.
+func (s *recoverySource) recover(cmd *cobra.Command, out io.Writer, peers []raftnode.Peer, yes bool) (adminjson.Recovery, error) {
+	result := adminjson.Recovery{Outcome: adminjson.RecoveryFailed}
+	if _, err := os.Stat(s.data); err != nil { // recover must not create the directory
+		if errors.Is(err, fs.ErrNotExist) {
+			result.Outcome = adminjson.RecoveryEmpty
+		}
+		return result, err
+	}
+	begun := false
+	done, err := raftnode.RecoverWith(s.data, peers, s.options(), func(r raftnode.Recovery) (err error) {
+		defer func() { begun = err == nil }()
+		result.Member = &adminjson.Survivor{
+			ID: r.ID, Cluster: r.Cluster, Revision: r.Revision, Keys: r.Keys, LastIndex: r.LastIndex, LastTerm: r.LastTerm, Lost: r.Lost,
+		}
+		printRecovery(out, r)
+		if yes {
+			return nil
+		}
+		return cli.Ask(cmd, fmt.Sprintf("Start a new cluster from %s?", s.data),
+			"recover detaches the member from its cluster: pass --yes to confirm", "nothing was changed")
+	})
+	switch {
+	case begun:
+		// Recovery often runs as root, so restore file ownership even after a failure. Leave the directory
+		// alone if recovery never started: it may not be a data directory.
+		err = errors.Join(err, atomicfile.InheritOwnerAll(s.data))
+	case result.Member != nil:
+		result.Outcome = adminjson.RecoveryUnconfirmed
+	case errors.Is(err, raftnode.ErrNothingToRecover):
+		result.Outcome = adminjson.RecoveryEmpty
+	}
+	if err != nil {
+		return result, err
+	}
+	result.Outcome = adminjson.RecoveryDone
+	next := "check it with trivet status, then join the others with empty data directories"
+	if len(done.After) > 1 {
+		next = fmt.Sprintf("and recover and start the other listed voters with the same file; if their data is lost, repeat this command with only %s in it", done.ID)
+	}
+	_, err = fmt.Fprintf(out, "recovered: start %s, %s\n", done.ID, next)
+	return result, err
 }
 
 // printReplayed describes the state recovered from the data directory, and any log entries that are lost or
