@@ -17,6 +17,8 @@ type console struct {
 	yes      bool
 	// state describes the cluster in case the operation stops now. It is empty until the first change.
 	state string
+	// givingUp says whether and how the operator can abandon the operation now. It is empty if there is nothing to abandon.
+	givingUp string
 }
 
 func newConsole(in io.Reader, out, log io.Writer) console {
@@ -48,13 +50,14 @@ func (c *console) ask(ctx context.Context) error {
 }
 
 func (c *console) withState(err error) error {
-	switch {
-	case err == nil, errors.Is(err, errStalePlan): // the state is then stale too
+	if err == nil || errors.Is(err, errStalePlan) { // the state is then stale too
 		return err
-	case c.state == "":
-		return fmt.Errorf("%w\n%s", err, "This run changed nothing.")
 	}
-	return fmt.Errorf("%w\n%s %s", err, c.state, "Once the cause is fixed, run the command again to finish.")
+	state := "This run changed nothing."
+	if c.state != "" {
+		state = c.state + " Once the cause is fixed, run the command again to finish."
+	}
+	return fmt.Errorf("%w\n%s", err, strings.TrimSpace(state+"\n"+c.givingUp))
 }
 
 // await polls until check returns no reason to wait, or an error. It prints the reason during a long wait.

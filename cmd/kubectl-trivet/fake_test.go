@@ -25,6 +25,8 @@ type fake struct {
 
 	replicas, start int
 	operation       string
+	survivor        string // the annotation
+	legacy          bool   // trivet recover prints no JSON, as in 0.8
 	secrets         map[string]*secret
 	tasks           map[string]taskResult
 	volumes         map[string]*fakeVolume // by member
@@ -141,7 +143,10 @@ func (f *fake) serve(verb string, args []string, stdin []byte) any {
 	case "patch":
 		f.patch(args[3])
 	case "delete":
-		for _, object := range args[2:] {
+		if !slices.Contains(args, "--interactive=false") {
+			return nil // the operator's kuberc makes kubectl ask, and nobody answers
+		}
+		for _, object := range args {
 			f.delete(object)
 		}
 	default:
@@ -155,7 +160,7 @@ func (f *fake) objects(kind string) fields {
 	spec := podSpec{Containers: []container{{Env: []variable{{Name: "TRIVET_ADVERTISE_PEER", Value: "peer"}, {Name: "TRIVET_CERTS", Value: "certs"}}}}}
 	switch kind {
 	case "statefulset":
-		set := workload{Metadata: metadata{Name: "trivet", Annotations: map[string]string{operationAnnotation: f.operation}}}
+		set := workload{Metadata: metadata{Name: "trivet", Annotations: map[string]string{operationAnnotation: f.operation, survivorAnnotation: f.survivor}}}
 		set.Spec.Replicas, set.Spec.Ordinals.Start = f.replicas, f.start
 		set.Spec.Template.Spec = spec
 		found["trivet"] = set
@@ -219,12 +224,21 @@ func (f *fake) create(text []byte) {
 	}
 	require.Zero(f.t, f.replicas, "trivet recover runs beside a member")
 	id := strings.TrimSuffix(name, "-recover")
+	asJSON := !f.legacy && created.Spec.env("TRIVET_JSON") == "true"
 	switch v := f.volumes[id]; {
+	case v.index == 0 && asJSON:
+		f.tasks[name] = taskResult{exitCode: 1, output: `{"outcome":"empty"}` + "\ntrivet: any text"}
 	case v.index == 0:
 		f.tasks[name] = taskResult{exitCode: 1, output: "trivet: data directory /data is not initialized"}
 	case slices.Contains(created.Spec.Containers[0].Args, "--yes"):
 		f.tasks[name], f.members = taskResult{succeeded: true}, map[string]*fakeVolume{id: v}
+	case asJSON:
+		text, _ := json.Marshal(adminjson.Recovery{Outcome: adminjson.RecoveryUnconfirmed, Member: &adminjson.Survivor{
+			ID: id, Cluster: fmt.Sprint("c", v.cluster), Revision: uint64(v.index), LastIndex: uint64(v.index), LastTerm: 2,
+		}})
+		f.tasks[name] = taskResult{exitCode: 2, output: "any text\n" + string(text)}
 	default:
+		require.True(f.t, f.legacy, "the plugin depends on the text of trivet recover")
 		f.tasks[name] = taskResult{exitCode: 2, output: fmt.Sprintf("member %s of cluster c%d: revision %d, 3 keys; its log ends at entry %[3]d of term 2", id, v.cluster, v.index)}
 	}
 }
@@ -238,6 +252,9 @@ func (f *fake) patch(text string) {
 	}
 	if op, changed := change.Metadata.Annotations[operationAnnotation]; changed {
 		f.operation = op
+	}
+	if id, changed := change.Metadata.Annotations[survivorAnnotation]; changed {
+		f.survivor = id
 	}
 	if f.replicas > 0 {
 		require.Subset(f.t, f.pods(), slices.Collect(maps.Keys(f.members)), "a member has lost its pod")

@@ -93,9 +93,10 @@ func (c *cluster) patch(ctx context.Context, change fields) error {
 	return err
 }
 
-// delete starts the deletion of objects, given as KIND/NAME, if they exist.
+// delete starts the deletion of objects, given as KIND/NAME, if they exist. If the operator's kuberc
+// made kubectl ask first, it would read no answer, delete nothing, and succeed.
 func (c *cluster) delete(ctx context.Context, objects ...string) error {
-	_, err := c.kubectl(ctx, nil, append([]string{"delete", "--ignore-not-found", "--wait=false"}, objects...)...)
+	_, err := c.kubectl(ctx, nil, append([]string{"delete", "--ignore-not-found", "--wait=false", "--interactive=false"}, objects...)...)
 	return err
 }
 

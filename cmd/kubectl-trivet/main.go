@@ -15,7 +15,11 @@ import (
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
+	if !signal.Ignored(syscall.SIGHUP) { // nohup must keep working
+		signals = append(signals, syscall.SIGHUP)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), signals...)
 	err := newRoot(&cluster{run: runKubectl, console: newConsole(os.Stdin, os.Stdout, os.Stderr)}).ExecuteContext(ctx)
 	stop()
 	if exit, passedOn := err.(*exec.ExitError); passedOn { // trivet has printed its own message
@@ -32,7 +36,8 @@ func newRoot(c *cluster) *cobra.Command {
 		Long: `Operate a Trivet cluster that was installed with its Helm chart or its manifests.
 
 A command asks before it deletes anything, and stops at the first error. After
-an error or an interruption, run the same command again to finish the job.`,
+an error or an interruption, run the same command again to finish the job. The
+error says whether you can safely give up instead.`,
 		Annotations:       map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl trivet"},
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 		SilenceErrors:     true,
@@ -67,11 +72,13 @@ func rejectEmptyFlags(cmd *cobra.Command) (err error) {
 	return err
 }
 
-// changing adapts a command that changes an installed cluster. Its errors say how far it got.
+// changing adapts a command that changes an installed cluster. Its errors say how far it got, and whether
+// giving up is safe.
 func (c *cluster) changing(do func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		err := c.open(cmd.Context())
 		if err == nil {
+			c.givingUp = c.givingUpUnfinished()
 			err = do(cmd.Context(), args)
 		}
 		return c.withState(err)

@@ -136,6 +136,19 @@ func (p pod) running() bool {
 	return slices.ContainsFunc(p.containers(), func(s containerStatus) bool { return s.State.Running != nil })
 }
 
+// waiting reports whether a pod has yet to start, as far as its node has reported.
+func (p pod) waiting() bool { return p.Status.Phase == "Pending" && !p.running() }
+
+// unschedulable returns the reason why a pod has no node, or "".
+func (p pod) unschedulable() string {
+	for _, c := range p.Status.Conditions {
+		if c.Type == "PodScheduled" && c.Status == "False" {
+			return cmp.Or(c.Message, "no reason is known")
+		}
+	}
+	return ""
+}
+
 func (p pod) finished() bool { return p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" }
 
 // describe says what a pod is doing, and where to look next.
@@ -144,10 +157,8 @@ func (p pod) describe() string {
 	if p.Metadata.DeletionTimestamp != "" {
 		return fmt.Sprintf("pod %s is terminating; %s", name, deadNodeAdvice)
 	}
-	for _, c := range p.Status.Conditions {
-		if c.Type == "PodScheduled" && c.Status == "False" {
-			return fmt.Sprintf("pod %s cannot be scheduled: %s", name, c.Message)
-		}
+	if reason := p.unschedulable(); reason != "" {
+		return fmt.Sprintf("pod %s cannot be scheduled: %s", name, reason)
 	}
 	state, next := strings.ToLower(cmp.Or(p.Status.Phase, "Pending")), "logs"
 	for _, s := range slices.Backward(p.containers()) {

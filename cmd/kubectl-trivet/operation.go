@@ -58,10 +58,13 @@ func (c *cluster) requireIdle() error {
 
 // record saves the progress, or clears it if op is nil, and changes the StatefulSet's spec in the same request.
 func (c *cluster) record(ctx context.Context, op *operation, spec fields) error {
-	var value any
+	annotations := fields{operationAnnotation: nil}
 	if op != nil {
 		text, _ := json.Marshal(op) // its fields always encode
-		value = string(text)
+		annotations[operationAnnotation] = string(text)
+		if op.Survivor != "" {
+			annotations[survivorAnnotation] = op.Survivor
+		}
 	}
-	return c.patch(ctx, fields{"metadata": fields{"annotations": fields{operationAnnotation: value}}, "spec": spec})
+	return c.patch(ctx, fields{"metadata": fields{"annotations": annotations}, "spec": spec})
 }

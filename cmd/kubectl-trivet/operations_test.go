@@ -53,6 +53,7 @@ func TestSecondRunFinishesAfterAnyCallFails(t *testing.T) {
 						return
 					} else if err != nil {
 						require.Regexp(t, "changed nothing|run the command again", err.Error())
+						require.Regexp(t, "changed nothing|Giving up is", err.Error())
 					}
 					f.failAt = 0
 					if out, err := f.plugin(c.second + " --yes"); err != nil { // only if the first run has finished
@@ -61,7 +62,7 @@ func TestSecondRunFinishesAfterAnyCallFails(t *testing.T) {
 					require.Len(t, f.running(), c.after, "call %d", n/2)
 					require.Equal(t, f.members, f.volumes)
 					require.Same(t, volume, f.volumes[kept])
-					require.Zero(t, len(f.secrets)+len(f.tasks)+len(f.operation), "call %d leaves something behind", n/2)
+					require.Zero(t, len(f.secrets)+len(f.tasks)+len(f.operation)+len(f.survivor), "call %d leaves something behind", n/2)
 				}
 			})
 		})

@@ -120,6 +120,9 @@ func (c *cluster) requireNoQuorum(ctx context.Context, named string, force bool)
 	next := "use kubectl trivet replace for a failed member"
 	if op, _ := c.unfinished(); op.Command == recoverCommand {
 		next = "give up the unfinished one with " + c.forgetCommand()
+		if c.detached(op) != "" {
+			next = "if kubectl trivet status shows a single cluster, " + next
+		}
 	}
 	return fmt.Errorf("%s is ready, so the cluster has a quorum and needs no recovery: %s\nIf the quorum was lost just now, try again in a minute, when no pod looks ready", v.via, next)
 }
@@ -131,7 +134,7 @@ func (c *cluster) scaleCommand(replicas int) string {
 // startSurvivor recovers one volume, and starts its member alone, so that empty members cannot bootstrap a cluster.
 func (c *cluster) startSurvivor(ctx context.Context, op *operation, named string, force bool) error {
 	ids := c.ids(op.Members)
-	c.state = "The members are stopped, and every volume is kept."
+	c.state, c.givingUp = "The members are stopped, and no volume has been deleted.", c.givingUpRecovery(*op)
 	c.step("stopping all members")
 	if err := c.record(ctx, op, fields{"replicas": 0}); err != nil {
 		return err
@@ -147,12 +150,13 @@ func (c *cluster) startSurvivor(ctx context.Context, op *operation, named string
 		if op.Survivor, err = chooseSurvivor(found, named, force); err != nil {
 			return errors.Join(err, c.abandonRecovery(ctx, *op))
 		}
+		c.givingUp = c.givingUpRecovery(*op)
 		if err := c.record(ctx, op, fields{}); err != nil {
 			return err
 		}
 	}
 
-	c.step("recovering the volume of %s", op.Survivor)
+	c.step("recovering the volume of %s; from now on, do not start the members yourself", op.Survivor)
 	if err := c.startRecoveryTask(ctx, op.Survivor, "--yes"); err != nil {
 		return err
 	}
@@ -170,14 +174,19 @@ func (c *cluster) startSurvivor(ctx context.Context, op *operation, named string
 }
 
 func (c *cluster) abandonRecovery(ctx context.Context, op operation) error {
+	if c.detached(op) != "" {
+		c.state = "This run recovered and deleted nothing, and the members stay stopped."
+		return c.record(ctx, &op, fields{})
+	}
 	if op.Stopped { // empty members could bootstrap a cluster
 		c.state = "Nothing was recovered or deleted, and the members stay stopped (" + c.scaleCommand(op.Members) + " starts them)."
+		c.givingUp = ""
 		return c.record(ctx, op.interrupted(), fields{"ordinals": nil})
 	}
 	c.step("starting the members again")
 	err := c.record(ctx, op.interrupted(), fields{"replicas": op.Members, "ordinals": nil})
 	if err == nil {
-		c.state = "Nothing was recovered or deleted, and the members are starting again."
+		c.state, c.givingUp = "Nothing was recovered or deleted, and the members are starting again.", ""
 	}
 	return err
 }
@@ -216,6 +225,9 @@ func (c *cluster) joinSurvivor(ctx context.Context, op operation) error {
 	if err := c.forgetJoins(ctx, ids...); err != nil {
 		return err
 	}
+	if err := c.patch(ctx, fields{"metadata": fields{"annotations": fields{survivorAnnotation: nil}}}); err != nil {
+		return err
+	}
 	if err := c.record(ctx, op.interrupted(), fields{}); err != nil {
 		return err
 	}
@@ -233,7 +245,7 @@ func (c *cluster) startRecoveryTask(ctx context.Context, id, confirmation string
 	spec := c.set.Spec.Template.Spec
 	task := spec.Containers[0]
 	task.Args = []string{"recover", "--data=" + c.set.env("TRIVET_DATA"), "--peers=/recover/peers", confirmation}
-	task.Env, task.EnvFrom = nil, nil
+	task.Env, task.EnvFrom = []variable{{Name: "TRIVET_JSON", Value: "true"}}, nil // releases up to 0.8 would reject the flag
 	task.VolumeMounts = []fields{{"name": "data", "mountPath": "/var/lib/trivet"}, {"name": "peers", "mountPath": "/recover"}}
 	spec.InitContainers, spec.Containers = nil, []container{task}
 	spec.Volumes = []fields{

@@ -70,6 +70,7 @@ func (c *cluster) replace(ctx context.Context, id string, force bool) error {
 		c.say("%s has joined with a new volume in an earlier run, so this one only waits. %s", id, ifFailed)
 	}
 	c.state = id + " has a new volume, and may still be joining. " + ifFailed
+	c.givingUp = givingUpReplacement(id)
 	c.step("waiting until %s is ready", id)
 	if _, err := c.awaitServing(ctx, c.timeout, []string{v.via, id}); err != nil {
 		return err
@@ -103,6 +104,7 @@ func (c *cluster) rejoin(ctx context.Context, v *view, id string, others []strin
 	if err := v.checkReplaceable(id, others); err != nil {
 		return err
 	}
+	c.givingUp = givingUpReplacement(id)
 	if v.has(id) {
 		c.state = id + " may have been removed from the cluster, and still has its volume."
 		if err := c.retire(ctx, v, id); err != nil {

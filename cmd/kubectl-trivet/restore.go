@@ -31,8 +31,9 @@ func newRestore(c *cluster) *cobra.Command {
 latest. With --prefix, only add the keys with that prefix that are missing.
 
 The restore runs in a pod that has the backup's image, memory and access to the
-target. It continues if this command is interrupted, and a second run with the
-same flags reports its result instead of restoring again.`,
+target. If this command fails or is interrupted before that pod has started, it
+deletes the pod. Later, the restore continues, and a second run with the same
+flags reports its result instead of restoring again.`,
 		Example: `  kubectl trivet restore --to 2026-12-24T15:04:05Z
   kubectl trivet restore --to 2026-12-24T15:04:05Z --prefix carts/
   kubectl trivet restore --tokens    # into a cluster that replaces a lost one`,
@@ -90,7 +91,7 @@ func (c *cluster) restore(ctx context.Context, f restoreFlags) error {
 	if err := c.requireIdle(); err != nil {
 		return err
 	}
-	name := c.name + "-restore"
+	name := c.restoreName()
 	meta := metadata{Name: name, Annotations: map[string]string{argumentsAnnotation: strings.Join(f.arguments(), " ")}}
 	switch earlier, err := get[pod](ctx, c, "pod", name); {
 	case err != nil:
@@ -98,10 +99,13 @@ func (c *cluster) restore(ctx context.Context, f restoreFlags) error {
 	case earlier != nil && earlier.Metadata.DeletionTimestamp == "" && earlier.Status.Phase != "Failed" &&
 		earlier.Metadata.Annotations[argumentsAnnotation] == meta.Annotations[argumentsAnnotation]:
 		c.say("An earlier run began this restore at %s, so it is not repeated. To repeat it, run the command once more.", earlier.Metadata.CreationTimestamp)
-	case earlier != nil && !earlier.finished():
+	case earlier != nil && earlier.Metadata.DeletionTimestamp == "" && !earlier.finished():
 		return fmt.Errorf("another restore is in progress: wait for it, or run kubectl delete pod %s", name)
 	default:
 		if err := c.startRestore(ctx, meta, f); err != nil {
+			if c.state != "" { // it has begun to create objects
+				c.withdrawRestore(ctx)
+			}
 			return err
 		}
 	}
@@ -110,6 +114,7 @@ func (c *cluster) restore(ctx context.Context, f restoreFlags) error {
 	c.step("waiting for pod %s", name)
 	r, err := c.awaitTask(ctx, name, time.Now().Add(c.timeout))
 	if err != nil {
+		c.withdrawRestore(ctx)
 		return err
 	}
 	fmt.Fprintln(c.out, r.output)
@@ -120,13 +125,44 @@ func (c *cluster) restore(ctx context.Context, f restoreFlags) error {
 	}
 	if err := c.delete(ctx, "secret/"+name, "pod/"+name); err != nil {
 		// An error would ask for another run, which restores again if the pod is gone.
-		c.say("Warning: the restore has ended, but its cleanup failed: %v\nRun: %s", err, c.manualCommand("delete --ignore-not-found secret/%s pod/%[1]s", name))
+		c.say("Warning: the restore has ended, but its cleanup failed: %v\nRun: %s", err, c.restoreCleanup())
 	}
 	if !r.succeeded {
 		c.state = "The output above says whether anything was restored. The backup is unchanged."
 		return errors.New("the restore failed")
 	}
 	return nil
+}
+
+// restoreName names the pod and the Secret of a restore.
+func (c *cluster) restoreName() string { return c.name + "-restore" }
+
+// restoreCleanup returns the command with which an operator deletes that pod and that Secret.
+func (c *cluster) restoreCleanup() string {
+	return c.manualCommand("delete --ignore-not-found pod/%s secret/%[1]s", c.restoreName())
+}
+
+// withdrawRestore deletes the pod of a restore that has not started, because it could otherwise replace the
+// cluster's state at any later time. It works even if ctx is canceled, and puts its result into the state.
+func (c *cluster) withdrawRestore(ctx context.Context) {
+	ctx, name := context.WithoutCancel(ctx), c.restoreName()
+	p, err := get[pod](ctx, c, "pod", name)
+	if p != nil && !p.waiting() {
+		c.givingUp = unsafeToGiveUp + ": pod " + name + " has started, so the data may change even if you delete it."
+		return
+	}
+	if err == nil {
+		err = c.delete(ctx, "pod/"+name, "secret/"+name)
+	}
+	switch {
+	case err != nil:
+		c.givingUp = fmt.Sprintf("%s: pod %s may still start at any time (%v). To prevent that, run:\n  %s", unsafeToGiveUp, name, err, c.restoreCleanup())
+	case p != nil && p.unschedulable() != "":
+		c.state, c.givingUp = "The restore had not started, so its pod was deleted.", safeToGiveUp+", and needs no further step."
+	default: // a node reports the start of a container with a delay
+		c.state = "The restore has no pod any more, so it cannot start later."
+		c.givingUp = safeToGiveUp + ", but check the data: a pod that was just starting may have restored it."
+	}
 }
 
 func (c *cluster) startRestore(ctx context.Context, meta metadata, f restoreFlags) error {
@@ -177,7 +213,7 @@ func (c *cluster) restoreCredentials(ctx context.Context, name, ageIdentity stri
 	}
 	if err == nil && c.secured() {
 		s.Data[certs.TokenFile] = c.adminToken
-		s.Data[certs.CAFile], err = c.trustedCAs()
+		s.Data[certs.CAFile], err = c.currentCAs(ctx)
 	}
 	return s, err
 }

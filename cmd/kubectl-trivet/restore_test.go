@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 )
@@ -34,4 +35,62 @@ func TestFinishedRestoreDoesNotAskToBeRepeated(t *testing.T) {
 		require.NoError(t, f.pluginWith(run, nil, "restore --to 5 --yes"))
 	}
 	require.Equal(t, 1, restores, "the second restore discards the writes since the first")
+}
+
+func TestRestoreThatHasNotStartedEndsWithItsCommand(t *testing.T) {
+	dir := t.TempDir()
+	_, err := newFake(t, dir, 0).plugin("certs")
+	require.NoError(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, started := range []bool{false, true} {
+			// The operator interrupts the command after each of its calls. The last run times out instead.
+			for n, interrupted := 1, true; interrupted; n++ {
+				f := newFake(t, dir, 3)
+				ctx, interrupt := context.WithCancel(t.Context())
+				calls := 0
+				var p *pod
+				run := func(ctx context.Context, args []string, stdin []byte, stdout, stderr io.Writer) (err error) {
+					switch {
+					case ctx.Err() != nil:
+						return ctx.Err()
+					case args[4] == "deployment":
+						err = json.NewEncoder(stdout).Encode(f.objects("statefulset")["trivet"])
+					case args[3] == "create" && strings.Contains(string(stdin), `"kind":"Pod"`):
+						p = &pod{}
+						if p.Status.Phase = "Pending"; started {
+							p.Status.Phase = "Running"
+						}
+					case args[4] == "pod" && args[5] == "trivet-restore":
+						err = json.NewEncoder(stdout).Encode(p)
+					default:
+						if slices.Contains(args, "pod/trivet-restore") {
+							require.False(t, started && p != nil, "a running restore is deleted")
+							p = nil
+						}
+						err = f.run(ctx, args, stdin, stdout, stderr)
+					}
+					if calls++; calls == n {
+						interrupt()
+						return context.Canceled
+					}
+					return err
+				}
+				root := newRoot(&cluster{run: run, console: newConsole(nil, io.Discard, io.Discard)})
+				root.SetArgs([]string{"restore", "--yes", "--timeout=3s", "--dir", dir})
+				err := root.ExecuteContext(ctx)
+				require.Error(t, err)
+				interrupted = !strings.Contains(err.Error(), "did not start") && !strings.Contains(err.Error(), "timed out")
+				if started && p != nil {
+					require.ErrorContains(t, err, unsafeToGiveUp)
+				} else if calls != n || interrupted { // otherwise the withdrawal itself was interrupted
+					require.Nil(t, p, "call %d", n)
+					require.Empty(t, f.secrets, "call %d", n)
+					require.Regexp(t, "changed nothing|"+safeToGiveUp, err.Error())
+				} else {
+					require.ErrorContains(t, err, "may still start")
+				}
+				interrupt()
+			}
+		}
+	})
 }

@@ -80,7 +80,7 @@ func (c *cluster) prepareCA(ctx context.Context) error {
 	if _, err := c.survey(ctx, c.ids(c.set.Spec.Replicas)); err != nil { // this proves that --dir belongs to the cluster
 		return err
 	}
-	trusted, err := c.trustedCAs()
+	trusted, err := c.currentCAs(ctx)
 	if err != nil {
 		return err
 	}
@@ -88,6 +88,7 @@ func (c *cluster) prepareCA(ctx context.Context) error {
 		return err
 	}
 	c.state = "The members still use the old CA, and all clients still trust it."
+	c.givingUp = safeToGiveUp + ", and needs no further step."
 	ca, _, err := c.nextCA()
 	if errors.Is(err, fs.ErrNotExist) {
 		ca, err = c.createNextCA()
@@ -145,6 +146,9 @@ func (c *cluster) switchCA(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
+	if _, err := c.currentCAs(ctx); err != nil {
+		return err
+	}
 	op := operation{Command: rotateCommand, CA: fmt.Sprintf("%x", ca.Fingerprint())}
 	if begun, _ := c.unfinished(); begun != op {
 		if err := c.requireIdle(); err != nil {
@@ -157,7 +161,7 @@ func (c *cluster) switchCA(ctx context.Context) error {
 	if err := c.confirm(ctx, "The members will switch to the new CA and restart, and the old CA will be DELETED. Clients that trust only the old one will fail."); err != nil {
 		return err
 	}
-	c.state = "Members may use either CA, so clients must keep trusting both."
+	c.state, c.givingUp = "Members may use either CA, so clients must keep trusting both.", c.givingUpSwitch()
 	if c.set.Spec.Template.Metadata.Annotations[caAnnotation] != op.CA {
 		if err := c.switchMembers(ctx, &op, ca, text); err != nil {
 			return err

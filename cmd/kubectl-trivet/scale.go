@@ -93,6 +93,7 @@ func (c *cluster) scale(ctx context.Context, n int) error {
 	}
 
 	c.state = "The change is unfinished. Every current member still has its pod and its volume."
+	c.givingUp = safeToGiveUp + ": run kubectl trivet scale with the earlier number of members."
 	for _, id := range slices.Backward(p.leaving) {
 		if err := c.retire(ctx, v, id); err != nil {
 			return err

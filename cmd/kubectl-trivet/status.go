@@ -59,6 +59,12 @@ func (c *cluster) status(ctx context.Context, asJSON bool) error {
 			c.say("Note: the addition, removal or replacement of %s is unfinished: run that command again.", member)
 		}
 	}
+	if p, _ := get[pod](ctx, c, "pod", c.restoreName()); p != nil && !p.finished() {
+		c.say("Note: a restore is unfinished, and will change the data: %s.", p.describe())
+		if p.waiting() {
+			c.say("%s until that pod starts: run %s", safeToGiveUp, c.restoreCleanup())
+		}
+	}
 	if asJSON {
 		return c.passThrough(ctx, id, "status", "--json")
 	}
@@ -86,6 +92,9 @@ func (c *cluster) chooseMember(ctx context.Context) (string, error) {
 	}
 	if err := c.requireIdle(); err != nil {
 		c.say("Note: %v.", err)
+	}
+	if advice := c.givingUpUnfinished(); advice != "" {
+		c.say("%s", advice)
 	}
 	pods, err := c.pods(ctx)
 	if err != nil {

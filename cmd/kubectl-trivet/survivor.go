@@ -3,12 +3,15 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"trivet/internal/adminjson"
 )
 
 // inspection is what an unconfirmed trivet recover found on a member's volume.
@@ -60,27 +63,52 @@ func (c *cluster) inspect(ctx context.Context, ids []string) (found []inspection
 	return found, nil
 }
 
-// emptyDirectory matches the errors of trivet recover for a data directory that is missing or was never used.
-var emptyDirectory = regexp.MustCompile(`stat \S+/data: no such file|is not initialized|has never participated`)
-
 func parseInspection(id string, r taskResult) inspection {
+	switch result := recoveryResult(r); {
+	case result.Outcome == adminjson.RecoveryEmpty:
+		return inspection{id: id, summary: "no data"}
+	case result.Member != nil && result.Member.ID == id:
+		m := result.Member
+		in := inspection{id: id, cluster: m.Cluster, revision: m.Revision, index: m.LastIndex, term: m.LastTerm, damaged: m.Lost != ""}
+		in.summary = fmt.Sprintf("cluster %s: revision %d, %d keys; its log ends at entry %d of term %d", m.Cluster, m.Revision, m.Keys, m.LastIndex, m.LastTerm)
+		if in.damaged {
+			in.summary += "; the rest of its log is LOST"
+		}
+		return in
+	}
+	// Any other failure, such as too little memory, can hide the latest data.
+	return inspection{id: id, summary: r.output, unknown: true}
+}
+
+// recoveryResult returns the result of trivet recover. A pod's log mixes it with the lines of standard error.
+func recoveryResult(r taskResult) adminjson.Recovery {
 	for line := range strings.Lines(r.output) {
-		rest, isSummary := strings.CutPrefix(strings.TrimSpace(line), "member "+id+" of ")
-		in := inspection{id: id, summary: rest}
-		_, err := fmt.Sscanf(rest, "cluster %s revision %d, %d keys; its log ends at entry %d of term %d", &in.cluster, &in.revision, new(uint64), &in.index, &in.term)
-		if isSummary && err == nil {
-			if in.damaged = strings.Contains(r.output, "WRITES MAY BE LOST"); in.damaged {
-				in.summary += "; the rest of its log is LOST"
-			}
-			return in
+		var result adminjson.Recovery
+		if json.Unmarshal([]byte(line), &result) == nil && result.Outcome != "" {
+			return result
 		}
 	}
-	// Only a directory that was never part of a cluster is certain to have nothing. Another failure, such as too
-	// little memory, can hide the latest data.
-	if r.exitCode == 1 && emptyDirectory.MatchString(r.output) {
-		return inspection{id: id, summary: "no data"}
+	return legacyRecoveryResult(r)
+}
+
+// legacyEmpty matches the errors of releases up to 0.8 for a data directory that is missing or was never used.
+var legacyEmpty = regexp.MustCompile(`stat \S+/data: no such file|is not initialized|has never participated`)
+
+// legacyRecoveryResult reads the text of releases up to 0.8, whose trivet recover prints no JSON.
+func legacyRecoveryResult(r taskResult) adminjson.Recovery {
+	for line := range strings.Lines(r.output) {
+		var m adminjson.Survivor
+		if _, err := fmt.Sscanf(line, "member %s of cluster %s revision %d, %d keys; its log ends at entry %d of term %d",
+			&m.ID, &m.Cluster, &m.Revision, &m.Keys, &m.LastIndex, &m.LastTerm); err == nil {
+			m.Cluster = strings.TrimSuffix(m.Cluster, ":")
+			_, m.Lost, _ = strings.Cut(r.output, "WRITES MAY BE LOST")
+			return adminjson.Recovery{Outcome: adminjson.RecoveryUnconfirmed, Member: &m}
+		}
 	}
-	return inspection{id: id, summary: r.output, unknown: true}
+	if r.exitCode == 1 && legacyEmpty.MatchString(r.output) {
+		return adminjson.Recovery{Outcome: adminjson.RecoveryEmpty}
+	}
+	return adminjson.Recovery{Outcome: adminjson.RecoveryFailed}
 }
 
 // compareLogs orders volumes by how recent their data is. Terms are comparable only within a cluster.

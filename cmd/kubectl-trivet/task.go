@@ -46,7 +46,7 @@ func (c *cluster) awaitTask(ctx context.Context, name string, startBy time.Time)
 			return "", fmt.Errorf("pod %s was deleted before it finished", name)
 		case p.finished():
 			return "", nil
-		case p.Status.Phase == "Pending" && !p.running() && time.Now().After(startBy):
+		case p.waiting() && time.Now().After(startBy):
 			return "", fmt.Errorf("%w: %s", errNotStarted, p.describe())
 		}
 		return p.describe(), nil
@@ -59,7 +59,7 @@ func (c *cluster) awaitTask(ctx context.Context, name string, startBy time.Time)
 	}
 	for _, s := range p.containers() {
 		if ended := s.State.Terminated; ended != nil {
-			out, err := c.kubectl(ctx, nil, "logs", name, "--container="+s.Name)
+			out, err := c.kubectl(ctx, nil, "logs", name, "--container="+s.Name, "--tail=-1", "--prefix=false", "--timestamps=false") // overrides a kuberc
 			if err != nil {
 				return r, err
 			}

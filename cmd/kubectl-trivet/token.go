@@ -2,9 +2,12 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -40,7 +43,7 @@ func (c *cluster) createToken(ctx context.Context, name string, permissions []st
 	if err := checkName(name); err != nil {
 		return err
 	}
-	ca, err := c.trustedCAs()
+	ca, err := c.currentCAs(ctx)
 	if err != nil {
 		return err
 	}
@@ -98,6 +101,38 @@ func (c *cluster) checkToken(ctx context.Context, s *secret) error {
 func (c *cluster) trustedCAs() ([]byte, error) {
 	found, err := certs.ReadCerts(c.adminFile(certs.CAFile))
 	return encodeCerts(found...), err
+}
+
+// currentCAs is like trustedCAs, but refuses a copy of the directory from before a rotation, whose admin token still works.
+func (c *cluster) currentCAs(ctx context.Context) ([]byte, error) {
+	trusted, err := c.trustedCAs()
+	if err != nil {
+		return nil, err
+	}
+	s, err := get[secret](ctx, c, "secret", c.certsSecret())
+	if err != nil {
+		return nil, err
+	}
+	has := fingerprints(trusted)
+	op, _ := c.unfinished()
+	stale := op.CA != "" && !slices.Contains(has, op.CA)
+	if s != nil { // rotate-ca creates a lost Secret again
+		ca, _ := c.archived(s, certs.CAFile) // without it, there is nothing to compare
+		used := fingerprints(ca)
+		stale = stale || len(used) > 0 && len(without(used, has...)) == len(used)
+	}
+	if stale {
+		return nil, fmt.Errorf("%s lacks the cluster's current CA: pass --dir with the directory that the last CA rotation used", c.adminFile(certs.CAFile))
+	}
+	return trusted, nil
+}
+
+// fingerprints returns those of the certificates in a PEM bundle.
+func fingerprints(bundle []byte) (found []string) {
+	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
+		found = append(found, fmt.Sprintf("%x", sha256.Sum256(block.Bytes)))
+	}
+	return found
 }
 
 func (c *cluster) host(id string) string {

@@ -15,7 +15,8 @@ cpu: 500m
 # A limit for every container. Set it only if a ResourceQuota requires one.
 cpuLimit: ""
 
-# Each member's volume. These cannot change after the installation: expand the PersistentVolumeClaims instead.
+# Each member's volume. To grow them, expand the PersistentVolumeClaims. Then, so that new members get that size too,
+# run `kubectl delete statefulset trivet --cascade=orphan`, which keeps the pods, and upgrade with the new size.
 storage:
   size: 10Gi
   className: "" # the cluster's default
@@ -51,6 +52,7 @@ backup:
   # For binding a role that has access to the bucket.
   serviceAccountAnnotations: {}
   # Other settings of `trivet backup run`, such as TRIVET_S3_ENDPOINT or TRIVET_AGE_RECIPIENT.
+  # Keep the recipient when you rebuild a lost cluster, or its backup may be written unencrypted.
   env: {}
 
 # For the Prometheus Operator.
