@@ -33,6 +33,13 @@ var steps = map[string]func(*site){
 	"recover":      func(s *site) { recoverQuorum(s, 3) },
 	"recover-five": func(s *site) { recoverQuorum(s, 5) },
 	"unsecured":    operateUnsecured,
+	"give-up":      giveUp,
+}
+
+func init() {
+	for step := range Pages {
+		steps[step] = func(s *site) { followPage(s, step) }
+	}
 }
 
 func TestKubernetes(t *testing.T) {

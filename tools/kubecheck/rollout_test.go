@@ -92,6 +92,14 @@ func upgradeManifests(s *site) {
 }
 
 func (s *site) applyManifests(dir, image string) {
+	s.adaptManifests(dir, image)
+	s.kubectl("apply", "--server-side", "-f", dir+"/rollout-policy.yaml")
+	s.kubectl("apply", "--server-side", "-k", dir+"/closed")
+	s.kubectl("rollout", "status", "statefulset/trivet", "--timeout=10m")
+}
+
+// adaptManifests makes a copy of the manifests fit a small test cluster.
+func (s *site) adaptManifests(dir, image string) {
 	members, policy := dir+"/open/trivet.yaml", dir+"/rollout-policy.yaml"
 	s.edit(members, `image: trivet:.*`, "image: "+image)
 	s.edit(members, `cpu: 500m`, "cpu: 50m")
@@ -99,9 +107,6 @@ func (s *site) applyManifests(dir, image string) {
 	// The policy must not affect an installation in another namespace.
 	s.edit(policy, `trivet-rollout`, s.namespace)
 	s.edit(policy, `matchConstraints:`, "$0\n    namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: "+s.namespace+"}}")
-	s.kubectl("apply", "--server-side", "-f", policy)
-	s.kubectl("apply", "--server-side", "-k", dir+"/closed")
-	s.kubectl("rollout", "status", "statefulset/trivet", "--timeout=10m")
 }
 
 func (s *site) edit(file, pattern, replacement string) {

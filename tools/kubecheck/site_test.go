@@ -4,6 +4,8 @@ package kubecheck
 
 import (
 	"bufio"
+	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -36,6 +38,7 @@ func newSite(t *testing.T, writer []byte) *site {
 	require.NoError(t, err)
 	s := &site{t: t, root: root, dir: t.TempDir(), writer: writer, release: "1.shop", name: "trivet-1-shop"}
 	s.namespace = "trivet-check-" + filepath.Base(t.Name())
+	s.prepareDirectory()
 	s.kubectl("wait", "--for=delete", "namespace/"+s.namespace, "--timeout=2m") // that of the previous run
 	s.kubectl("create", "namespace", s.namespace)
 	t.Cleanup(func() {
@@ -50,6 +53,65 @@ func newSite(t *testing.T, writer []byte) *site {
 	return s
 }
 
+// kuberc makes kubectl delete ask first, as the documentation of kubectl suggests.
+const kuberc = `
+apiVersion: kubectl.config.k8s.io/v1beta1
+kind: Preference
+defaults: [{command: delete, options: [{name: interactive, default: "true"}]}]
+`
+
+// operatorKubectl takes the paths of kubectl and of a kuberc. kubectl 1.34 ignores a path in the variable KUBERC, and
+// rejects flags before the name of a plugin.
+const operatorKubectl = `#!/bin/sh
+[ "$1" = trivet ] || set -- --kuberc=%[2]q "$@"
+exec %[1]q "$@"
+`
+
+// kubeconfig takes a cluster, a user and a namespace. The caller's own files define the first two.
+const kubeconfig = `
+apiVersion: v1
+kind: Config
+current-context: trivet-check
+contexts: [{name: trivet-check, context: {cluster: %q, user: %q, namespace: %q}}]
+`
+
+// prepareDirectory gives the operator the files of deploy, preferences, and a current context that selects the site.
+func (s *site) prepareDirectory() {
+	selected := func(field string) string {
+		return s.kubectl("config", "view", "--minify", "-o=jsonpath={.contexts[0].context."+field+"}")
+	}
+	require.NoError(s.t, os.CopyFS(filepath.Join(s.dir, "deploy"), os.DirFS(filepath.Join(s.root, "deploy"))))
+	kubectl, err := exec.LookPath("kubectl")
+	require.NoError(s.t, err)
+	require.NoError(s.t, os.Mkdir(filepath.Join(s.dir, "bin"), 0o700))
+	require.NoError(s.t, os.WriteFile(filepath.Join(s.dir, "bin/kubectl"), fmt.Appendf(nil, operatorKubectl, kubectl, filepath.Join(s.dir, "kuberc")), 0o700))
+	require.NoError(s.t, os.WriteFile(filepath.Join(s.dir, "kuberc"), []byte(kuberc), 0o600))
+	require.NoError(s.t, os.WriteFile(filepath.Join(s.dir, "kubeconfig"), fmt.Appendf(nil, kubeconfig, selected("cluster"), selected("user"), s.namespace), 0o600))
+}
+
+// requireInteractiveDeletion requires that the operator's kuberc has an effect.
+func (s *site) requireInteractiveDeletion() {
+	out := s.shell("kubectl create configmap control && kubectl delete configmap control")
+	require.Contains(s.t, out, "Do you want to continue?", "the check needs kubectl 1.34 or later, which reads a kuberc")
+}
+
+// shell runs the operator's commands in the site's context and namespace, and answers their questions with yes.
+func (s *site) shell(commands string) string {
+	s.t.Helper()
+	require.NotEmpty(s.t, commands)
+	ctx, cancel := context.WithTimeout(s.t.Context(), 15*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-c", "set -eo pipefail\n"+commands)
+	own := cmp.Or(os.Getenv("KUBECONFIG"), filepath.Join(os.Getenv("HOME"), ".kube/config"))
+	cmd.Dir, cmd.Env = s.dir, append(s.command("trivet").Env, "KUBECONFIG="+filepath.Join(s.dir, "kubeconfig")+":"+own,
+		"HELM_KUBECONTEXT=trivet-check", "HELM_NAMESPACE="+s.namespace)
+	cmd.Stdin, cmd.WaitDelay = strings.NewReader(strings.Repeat("y\n", 1<<13)), time.Second
+	out, err := cmd.CombinedOutput()
+	s.t.Logf("%s\n%s", commands, out)
+	require.NoError(s.t, err)
+	return string(out)
+}
+
 // command confines kubectl, helm or the plugin, called trivet, to the site's context and namespace.
 func (s *site) command(program string, args ...string) *exec.Cmd {
 	start := map[string][]string{
@@ -59,6 +121,11 @@ func (s *site) command(program string, args ...string) *exec.Cmd {
 	}[program]
 	cmd := exec.Command(start[0], slices.Concat(start[1:], []string{"--namespace", s.namespace}, args)...)
 	cmd.Dir, cmd.Env = s.dir, append(os.Environ(), "PATH="+filepath.Dir(*plugin)+":"+os.Getenv("PATH"))
+	if program == "trivet" {
+		cmd.Env = append(cmd.Env, "PATH="+filepath.Join(s.dir, "bin")+":"+filepath.Dir(*plugin)+":"+os.Getenv("PATH"))
+	} else {
+		cmd.Env = append(cmd.Env, "KUBERC=off")
+	}
 	return cmd
 }
 
