@@ -93,6 +93,7 @@ func TestBinaryKeysAndValuesSurviveExportAndLoad(t *testing.T) {
 		}
 	}
 	require.Contains(t, s.load(cli.ExitUsage, `{"trivet_key":"a","trivet_value64":"?"}`, "--key {trivet_key}"), "expected base64")
+	require.Contains(t, s.load(0, "trivet_key,a,trivet_value\n\"k\",\"1\",\"\"\n", "--key {trivet_key}"), "in place of the other columns")
 }
 
 // withoutTTLs makes a stream look like that of an earlier release. A member writes whole lines.

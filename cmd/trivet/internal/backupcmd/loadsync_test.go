@@ -327,3 +327,12 @@ func TestSyncPrintsTheRevisionThatUndoesIt(t *testing.T) {
 	before := s.items()["u/9"].ModRevision
 	require.Contains(t, s.load(0, numbered(1, func(int) int { return 1 }), syncUsers), fmt.Sprintf("the revision before this sync is %d\n", before))
 }
+
+// The key has two seconds less than its row, which a comparison tolerates and a sync does not.
+func TestOnlyASyncCountsATTLThatHasRunDownAsChanged(t *testing.T) {
+	s := newSyncSite(t)
+	s.put("cart", "x", client.WithTTL(18*time.Second))
+	const row = `{"key":"cart","value":"x","ttl":"20s"}`
+	s.load(0, row, "--prefix cart --compare")
+	require.Contains(t, s.load(0, row, "--prefix cart --sync --yes"), "wrote 1 key")
+}

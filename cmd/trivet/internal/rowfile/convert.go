@@ -83,6 +83,10 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 	}
 	if value := jsonobj.Lookup(members, ValueColumn); value != nil && string(value) != "null" {
 		source = []byte(jsonobj.Unquote(value))
+		// A program that quotes every field of an export turns the absent value of a document into an empty string.
+		if isEmpty(value) && slices.ContainsFunc(members, func(m jsonobj.Member) bool { return !c.omits(m.Name) && !isEmpty(m.Value) }) {
+			c.warn(c.rowLine, "stored the blank "+ValueColumn+" in place of the other columns: if the row is a document, leave that field empty and unquoted")
+		}
 	}
 	if value := jsonobj.Lookup(members, Value64Column); !isEmpty(value) {
 		if source, err = decodeBase64(Value64Column, value); err != nil {
