@@ -16,9 +16,9 @@ import (
 //   - A retry at a partition's next owner has another ownership guard, so fingerprints omit such guards. Those of
 //     release 0.7 and earlier include them.
 type KeyedWrite struct {
-	// Command is the request's command, with all its guards. It is nil for a batch of several operations.
+	// Command is the request's command, with all its guards. It is nil for an empty batch, or one of several operations.
 	Command *trivetpb.Command
-	// Ops is nil unless the request is a batch.
+	// Ops is nil unless the request is a batch that has operations.
 	Ops []*trivetpb.BatchOp
 }
 
@@ -63,7 +63,7 @@ func (w KeyedWrite) Matches(print []byte, tokenThen func(*trivetpb.Guard) uint64
 
 // fingerprint returns the fingerprint of the form in which the write was sent.
 func (w KeyedWrite) fingerprint(guards guardsFunc) []byte {
-	if w.Ops == nil {
+	if w.Ops == nil && w.Command != nil {
 		return Fingerprint(&trivetpb.Command{Command: w.Command.Command, Guards: guards(w.Command.Guards)})
 	}
 	return batchFingerprint(w.Ops, guards)
