@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"net/http"
 	"testing"
 	"testing/synctest"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/request"
+	"trivet/raftnode"
 	"trivet/trivetpb"
 )
 
@@ -56,4 +58,28 @@ func TestLongPollsEndOnAnIsolatedMember(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLongPollThatArrivesAtAnIsolatedMemberEndsBeforeItsTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node, elected := newSoloNode(), make(chan struct{})
+		node.put(t, "k", "v")
+		node.onRead = func(ctx context.Context, _ raftnode.ReadOptions) (raftnode.Proof, error) {
+			select {
+			case <-elected:
+				return raftnode.Proof{Proven: true}, nil
+			case <-ctx.Done():
+				return raftnode.Proof{}, ctx.Err()
+			}
+		}
+		node.leaderless.Store(true)
+		d := openVirtualDoor(t, node, Config{})
+		const poll = "/v1/kv/k?wait_revision=0&timeout=1m"
+		time.AfterFunc(2*request.DefaultTimeout-time.Second, func() {
+			node.leaderless.Store(false)
+			close(elected)
+		})
+		d.do("GET", poll, "").requireProblem(t, trivetpb.Code_NO_LEADER)
+		require.Equal(t, "v", d.do("GET", poll, "").body, "a short outage does not end the poll")
+	})
 }

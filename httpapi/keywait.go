@@ -18,10 +18,21 @@ import (
 // It returns false when the request's timeout expires. c.revision is the revision of the last check.
 func awaitKey(c *call, key string, since uint64, o raftnode.ReadOptions) (changed bool, _ *trivetpb.Problem) {
 	s, data := c.srv, c.srv.node.Store()
+	ctx := c.begin()
 	if o.Consistency != raftnode.Stale {
 		o.MinRevision = max(o.MinRevision, since) // the client may have learned this revision from a member that is ahead
+		// The request's own timeout is the length of the poll, so the default timeout detects isolation. That limit
+		// covers the first read too, but not the response.
+		var stop context.CancelFunc
+		ctx, stop = s.gate.UntilIsolated(ctx, request.DefaultTimeout)
+		defer stop()
+		defer func(whole context.Context) { c.deadline = whole }(c.deadline)
+		c.deadline = ctx
 	}
 	if p := c.awaitKeyRead(o, key); p != nil {
+		if gate.Isolated(ctx) {
+			return false, gate.ErrIsolated
+		}
 		return false, p
 	}
 	// The token may have been revoked in the meantime, and the wait would reveal when the key changes.
@@ -37,12 +48,6 @@ func awaitKey(c *call, key string, since uint64, o raftnode.ReadOptions) (change
 	defer func() { c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout)) }() // restart the write deadline, which the wait may have used up
 
 	watched := &trivetpb.KeyRange{Start: []byte(key), End: append([]byte(key), 0)}
-	ctx := c.begin()
-	if o.Consistency != raftnode.Stale {
-		var stop context.CancelFunc
-		ctx, stop = s.gate.UntilIsolated(ctx, request.DefaultTimeout) // the request's own timeout is the length of the poll, so use the default to detect isolation
-		defer stop()
-	}
 	for {
 		// Watch before checking, so that no change is missed in between.
 		w, err := data.Watch(watched, 0)
