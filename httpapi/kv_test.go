@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"net/http"
 	"strconv"
 	"strings"
 	"testing"
@@ -397,4 +398,15 @@ func TestPooledPutCommandIsReset(t *testing.T) {
 			require.True(t, proto.Equal(want, taken[i+1]), "%v", taken[i+1])
 		}
 	}
+}
+
+func TestBooleanParametersIgnoreCase(t *testing.T) {
+	d := openDoor(t, newSoloNode(), Config{})
+	d.node.put(t, "k", "v")
+	for _, text := range []string{"True", "TRUE", "False", "FALSE"} {
+		r := d.do("GET", "/v1/kv?keys_only="+text, "")
+		require.Equal(t, http.StatusOK, r.status, r.body)
+		require.Equal(t, d.do("GET", "/v1/kv?keys_only="+strings.ToLower(text), "").body, r.body)
+	}
+	d.do("GET", "/v1/kv?keys_only=None", "").requireProblem(t, trivetpb.Code_BAD_REQUEST)
 }

@@ -128,13 +128,14 @@ func (q *Query) int64(name string) (*int64, *trivetpb.Problem) {
 	return &n, nil
 }
 
-// Bool returns the value of a parameter that must be "true" or "false". An absent parameter is false.
+// Bool returns the value of a parameter that must be "true" or "false", in any case, because Python writes
+// "True". An absent parameter is false.
 func (q *Query) Bool(name string) (bool, *trivetpb.Problem) {
 	text, ok := q.Get(name)
 	switch {
-	case !ok, text == "false":
+	case !ok, strings.EqualFold(text, "false"):
 		return false, nil
-	case text == "true":
+	case strings.EqualFold(text, "true"):
 		return true, nil
 	}
 	return false, Invalid("parameter %s must be true or false", name)
