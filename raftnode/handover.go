@@ -278,7 +278,7 @@ func (n *Node) requestCampaign(ctx context.Context, term uint64, id string, last
 	return nil
 }
 
-// servePromote starts an election if the caller is this member's leader, and this member's log reaches the
+// servePromote starts an election if this member is a voter, the caller is its leader, and its log reaches the
 // requested index within the requested wait.
 func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.PromoteRequest) *trivetpb.PromoteReply {
 	refuse := func(format string, args ...any) *trivetpb.PromoteReply {
@@ -302,6 +302,10 @@ func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.Promot
 				return refuse("does not follow %s in term %d", from, r.Term)
 			}
 		case last >= r.LastIndex:
+			// This member may have been demoted or removed since the leader chose it. Its log now shows that.
+			if !raftconf.IsVoter(n.configuration(), n.cfg.ID) {
+				return refuse("is not a voter")
+			}
 			if !n.failover.CampaignNow(from) {
 				return refuse("is stopping")
 			}

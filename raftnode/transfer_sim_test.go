@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"trivet/raftnode/internal/memnet"
@@ -323,4 +324,23 @@ func TestSimATransferWithoutATargetRunsOnceIfItsResponseIsLost(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSimTransferFailsIfItsTargetIsDemotedMeanwhile(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.converge()
+		leader, target := s.leader(), s.followers()[0]
+		term := leader.leads()
+		ctx, cancel := within(time.Minute)
+		defer cancel()
+		// The transfer waits for its isolated target, which is still a voter when the transfer begins.
+		s.isolate(target.ID())
+		transferred := make(chan error, 1)
+		go func() { transferred <- leader.TransferLeadership(ctx, target.ID()) }()
+		synctest.Wait()
+		require.NoError(t, leader.raft.DemoteVoter(raft.ServerID(target.ID()), 0, time.Second).Error())
+		s.heal()
+		require.ErrorContains(t, <-transferred, "is not a voter")
+		require.Equal(t, term, leader.leads())
+	})
 }
