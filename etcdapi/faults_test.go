@@ -171,6 +171,7 @@ func TestShutdownEndsLockWaitersAndSendsIdleWatchesProgress(t *testing.T) {
 		require.NoError(t, err)
 		next(t, observer)
 		revision := v.put(t, "other")
+		v.compactTo(t, revision)
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

@@ -94,6 +94,7 @@ func TestIdleWatchesGetProgressBeforeASnapshotLoadEndsTheStream(t *testing.T) {
 				}
 				revision := v.put(t, "other")
 				synctest.Wait()
+				v.compactTo(t, quiet.Header.Revision+1)
 				v.whileLoading(t, func() {
 					if !busy {
 						require.NoError(t, stream.Send(create))
@@ -108,6 +109,47 @@ func TestIdleWatchesGetProgressBeforeASnapshotLoadEndsTheStream(t *testing.T) {
 					}
 					require.Equal(t, codes.Unavailable, status.Code(err))
 					require.Equal(t, revision, quiet.Header.Revision)
+				})
+			})
+		})
+	}
+}
+
+func (v *virtualServer) compactTo(t *testing.T, revision int64) {
+	v.commit(t, &trivetpb.Command{Command: &trivetpb.Command_Compact{Compact: &trivetpb.Compact{Revision: uint64(revision)}}})
+	require.EqualValues(t, revision, v.member.data.Stats().CompactRevision)
+}
+
+// Many programs read the first event of every response.
+func TestWatchThatCanResumeGetsNoEmptyResponseWhenItsStreamEnds(t *testing.T) {
+	for _, end := range []string{"shutdown", "snapshot load"} {
+		t.Run(end, func(t *testing.T) {
+			withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
+				active := v.watch(v.ctx, t, "k", 0)
+				require.True(t, next(t, active).Created)
+				v.put(t, "k")
+				require.NotEmpty(t, next(t, active).Events)
+				revision := v.put(t, "other")
+				quiet := v.watch(v.ctx, t, "quiet", 0)
+				require.True(t, next(t, quiet).Created)
+				v.compactTo(t, revision) // both watches resume exactly here
+				v.put(t, "other")
+				synctest.Wait()
+				requireEnd := func(stream pb.Watch_WatchClient) {
+					r, err := stream.Recv()
+					require.Equal(t, codes.Unavailable, status.Code(err), r)
+				}
+				if end == "shutdown" {
+					require.NoError(t, v.Shutdown(t.Context()))
+					requireEnd(active)
+					requireEnd(quiet)
+					return
+				}
+				v.whileLoading(t, func() {
+					for _, stream := range []pb.Watch_WatchClient{active, quiet} {
+						require.NoError(t, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("new")}}}))
+						requireEnd(stream)
+					}
 				})
 			})
 		})

@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"bytes"
+	"cmp"
 	"sync"
 	"time"
 
@@ -29,6 +30,8 @@ type watcher struct {
 	noDel   bool
 	// opened is the store's revision when the watch was created, and from is the requested start revision.
 	opened, from uint64
+	// sent is the revision of the last event that was sent, or 0.
+	sent uint64
 	// compacted is the start revision if the watch starts exactly at the compacted revision and has yet to send
 	// that revision's events (see takeCompacted). Otherwise it is 0.
 	compacted uint64
@@ -102,6 +105,14 @@ func (w *watcher) report() error {
 		return nil
 	}
 	return w.stream.send(&pb.WatchResponse{Header: w.stream.srv.header(w.store.Through()), WatchId: w.id})
+}
+
+// needsLastReport reports whether the watch gets a progress notification before its stream ends. etcd sends none
+// unrequested, and many programs crash on a response without events. Such a watch therefore gets one only if its
+// client, which resumes after the last revision that it saw, would otherwise resume from a compacted revision.
+func (w *watcher) needsLastReport(compactRevision uint64) bool {
+	resumesAt := max(cmp.Or(w.from, w.opened), w.sent+1)
+	return w.request.ProgressNotify || resumesAt < compactRevision
 }
 
 // beginsAfter reports whether there is a gap between revision and the start of the watch. Such a revision must
@@ -330,7 +341,7 @@ func (w *watcher) eventsOf(f *store.Frame) (b []byte) {
 // send sends events, in fragments if they are large and the client allows it. Fragments must be consecutive on
 // the stream, or etcd's client loses events.
 func (w *watcher) send(events parts, revision uint64) error {
-	w.stream.sent = max(w.stream.sent, revision)
+	w.sent, w.stream.sent = revision, max(w.stream.sent, revision)
 	limit := w.stream.srv.cfg.MaxRequestBytes
 	if !w.request.Fragment || events.size() < limit {
 		return w.sendPart(events, revision, false)

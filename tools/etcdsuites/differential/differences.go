@@ -138,8 +138,8 @@ var watchDifferences = []Difference{
 	},
 	{
 		Etcd:   "Only watches with `progress_notify` get unrequested progress notifications",
-		Trivet: "Every watch gets one when its member shuts down",
-		Why:    "A quiet watch would otherwise resume from a compacted revision",
+		Trivet: "A watch whose last event is compacted gets one, without events, when its member shuts down or loads a snapshot",
+		Why:    "It could not resume otherwise",
 	},
 	{
 		Etcd:   "A progress request gets a response if all watches on the stream are up to date",
