@@ -54,6 +54,8 @@ type Client struct {
 	idleSenderCount atomic.Int32
 	// recycled is when idle connections were last closed, in nanoseconds since start.
 	recycled atomic.Int64
+	// releaseTimedOut is when a release last ran out of time (release.go), or nil.
+	releaseTimedOut atomic.Pointer[time.Time]
 
 	// ctx is canceled by Close, which stops all background work except undos.
 	ctx    context.Context

@@ -209,10 +209,7 @@ func Lead(ctx context.Context, c *client.Client, self string, task func(ctx cont
 		lost := leadership.Err()
 		unhook()
 		stop()
-		// Resign even if ctx is canceled, so that the successor need not wait for the TTL.
-		resigning, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-		rerr := leadership.Resign(resigning)
-		cancel()
+		rerr := leadership.Resign(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)

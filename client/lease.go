@@ -88,14 +88,19 @@ func (c *Client) leaseKeepAlive(ctx context.Context, id uint64, timeout time.Dur
 }
 
 // LeaseRevoke revokes a lease and atomically deletes its keys. It returns [ErrLeaseNotFound] if the
-// lease no longer exists.
+// lease no longer exists. Like [Lock.Unlock], it works even if ctx has ended.
 func (c *Client) LeaseRevoke(ctx context.Context, id uint64, opts ...IdempotencyOption) (DeleteResult, error) {
 	op := "revoke " + describeLease(id)
 	if e := checkLeaseID(op, id); e != nil {
 		return DeleteResult{}, e
 	}
 	r := &request{op: op, method: http.MethodDelete, path: leasePath(id), wantsSession: true, kind: otherCall, key: op}
-	return c.sendDeletion(ctx, r, All(), paramsOf(opts, IdempotencyOption.toWrite)) // All, because any key may be attached to the lease
+	var result DeleteResult
+	err := c.release(ctx, func(ctx context.Context) (err error) {
+		result, err = c.sendDeletion(ctx, r, All(), paramsOf(opts, IdempotencyOption.toWrite)) // All, because any key may be attached to the lease
+		return err
+	})
+	return result, err
 }
 
 // LeaseInfo returns a lease and its keys, or [ErrLeaseNotFound] if the lease does not exist.

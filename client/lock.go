@@ -56,9 +56,9 @@ func (l *Lock) Lost() <-chan struct{} { return l.k.life.Done() }
 func (l *Lock) Err() error { return l.k.err() }
 
 // Unlock releases the lock to the next waiter and deletes the keys attached to its lease. It retries until ctx
-// is done, or for Config.Timeout if ctx has no deadline. With a canceled context, it does not release the lock.
-// It returns [ErrGuardFailed] if the lock was already lost. Even if Unlock fails, renewal stops and the lock
-// expires after its TTL.
+// is done, or for Config.Timeout if ctx has no deadline. Even if ctx has ended, it tries for 1.5 seconds, so it
+// can be deferred. It returns [ErrGuardFailed] if the lock was already lost. Even if Unlock fails, renewal stops
+// and the lock expires after its TTL.
 //
 // Later calls return the result of the first.
 func (l *Lock) Unlock(ctx context.Context) error {
@@ -68,7 +68,8 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	if !l.unlocked {
 		l.unlocked = true
 		r := releaseRequest(l.name, l.held.Token)
-		if l.err = l.c.do(ctx, r); l.err == nil {
+		l.err = l.c.release(ctx, func(ctx context.Context) error { return l.c.do(ctx, r) })
+		if l.err == nil {
 			l.c.caches.wroteKeys(All(), r.timeline, r.revision) // any key may be attached to its lease
 		}
 	}

@@ -170,7 +170,8 @@ func (m *PoolMember) followed(ctx context.Context) bool {
 }
 
 // Leave removes the instance from the pool, draining it first if necessary. If the drain fails or
-// times out, the instance still leaves and Leave returns the error from Drain.
+// times out, the instance still leaves and Leave returns the error from Drain. Like [Lock.Unlock], it
+// works even if ctx has ended, but then it cannot drain.
 func (m *PoolMember) Leave(ctx context.Context) error {
 	drained := m.Drain(ctx)
 	m.end(context.Canceled)
@@ -179,21 +180,18 @@ func (m *PoolMember) Leave(ctx context.Context) error {
 	if token == 0 {
 		return drained
 	}
-	if ctx.Err() != nil {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), m.p.c.cfg.Timeout)
-		defer cancel()
-	}
 	r := m.p.write("leave", http.MethodDelete, "/instances/"+escaped(m.in.ID))
 	r.query.add("token", strconv.FormatUint(token, 10))
 	var doc struct {
 		Left bool `json:"left"`
 	}
-	err := m.p.do(ctx, r, &doc, func() error {
-		if !doc.Left {
-			return missing("left")
-		}
-		return nil
+	err := m.p.c.release(ctx, func(ctx context.Context) error {
+		return m.p.do(ctx, r, &doc, func() error {
+			if !doc.Left {
+				return missing("left")
+			}
+			return nil
+		})
 	})
 	if errors.Is(err, ErrPoolNotFound) {
 		err = nil // its lease has expired, or another instance has replaced it

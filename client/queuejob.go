@@ -237,7 +237,7 @@ func (j *Job) end() {
 
 // Release returns the job to the queue, where it is ready immediately. It returns [ErrJobLost] if
 // this worker no longer owns the job. If Release fails for another reason, the job is redelivered
-// after its visibility timeout.
+// after its visibility timeout. Like [Lock.Unlock], it works even if ctx has ended.
 func (j *Job) Release(ctx context.Context) error { return j.ReleaseAfter(ctx, 0) }
 
 // ReleaseAfter is like Release, but the job becomes ready only after a [Delay].
@@ -251,6 +251,11 @@ func (j *Job) ReleaseWith(ctx context.Context, n Nack) error {
 	if n.Dead && (n.Refund || n.Delay > 0) {
 		return refusal(j.q.jobName(j.id), trivetpb.Code_BAD_REQUEST, "Dead cannot be used with Refund or Delay")
 	}
+	return j.q.c.release(ctx, func(ctx context.Context) error { return j.release(ctx, n) })
+}
+
+// release is ReleaseWith for a context that already includes a grace period.
+func (j *Job) release(ctx context.Context, n Nack) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.done.Load() {

@@ -271,7 +271,7 @@ func (r *receiver) claim(ctx context.Context) ([]*Job, error) {
 	}
 	var releases sync.WaitGroup
 	for _, job := range jobs {
-		releases.Go(func() { _ = job.ReleaseWith(finishing, Nack{Refund: true}) })
+		releases.Go(func() { _ = job.release(finishing, Nack{Refund: true}) })
 	}
 	releases.Wait()
 	return nil, (&request{op: r.op}).contextError(context.Cause(ctx), &attemptLog{})

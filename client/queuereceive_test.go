@@ -182,7 +182,9 @@ func TestJobThatCouldNotBeAckedOrReleasedIsRedelivered(t *testing.T) {
 		canceled, cancel := context.WithCancel(ctx)
 		cancel()
 		require.ErrorIs(t, jobs[0].Done(ctx, client.OpTouch("missing")), client.ErrNotFound)
+		cluster.Fail(0, trivettest.LoseRequest(), trivettest.To("POST /v1/batch"), trivettest.Times(1000))
 		require.Error(t, jobs[1].Release(canceled))
+		cluster.Heal()
 		require.Error(t, jobs[2].Done(canceled))
 		time.Sleep(12 * time.Second)
 		for _, id := range ids[1:] {

@@ -338,7 +338,7 @@ func (w *worker) process(ctx context.Context, job *Job) {
 			_ = job.nack(w.ending, Nack{Refund: true}) // a deleted job blocks its group until it is nacked
 		}
 	} else {
-		err = job.ReleaseWith(w.ending, n)
+		err = job.release(w.ending, n)
 	}
 	if err != nil {
 		w.log.Warn("trivet: a job's outcome was not confirmed, so it may run again", "queue", w.q.name, "job", job.id, "error", err)
