@@ -449,7 +449,7 @@ func (r *request) noResponse(n *node, certain bool, err error) *Error {
 	if e.Detail = tlsconn.Explain(n.Base.Hostname(), err, time.Now()); e.Detail == "" {
 		e.Detail = "no answer: " + err.Error()
 	}
-	e.causes = []error{err}
+	e.causes = []error{foreignError{err}}
 	return e
 }
 
@@ -467,7 +467,7 @@ func (r *request) badResponse(n *node, a *response, err error) *Error {
 	e.Detail = fmt.Sprintf("not a Trivet response: status %d, %s", a.status, mediaType)
 	if err != nil {
 		e.Detail += ": " + err.Error()
-		e.causes = []error{err}
+		e.causes = []error{foreignError{err}}
 	}
 	if text := excerpt(a.body); text != "" && err != h1.ErrTooLarge {
 		e.Detail += ", beginning with " + text

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"trivet/client"
+	"trivet/trivettest"
 )
 
 // held is a fake cluster. It applies requests immediately, but delays the responses to those with held in their
@@ -209,5 +210,43 @@ func TestStalledQueriesDoNotBlockGetsAndEndWithTheirContext(t *testing.T) {
 	cancel(cause)
 	for range queries {
 		requireError(t, <-ended, client.NotApplied, context.Canceled, cause)
+	}
+}
+
+type callersError struct{ error }
+
+func (e callersError) Unwrap() error { return e.error }
+
+// errgroup cancels its context with the first error, which is often that of another call.
+func TestCanceledCallDoesNotMatchTheVerdictOfAnotherCall(t *testing.T) {
+	calls := map[string]func(context.Context, *client.Client) error{
+		"/v1/batch":  func(ctx context.Context, c *client.Client) error { _, err := c.Get(ctx, "warm"); return err },
+		"/v1/leases": func(ctx context.Context, c *client.Client) error { _, err := c.LeaseInfo(ctx, 1); return err },
+	}
+	for path, call := range calls {
+		for _, sent := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				cluster := trivettest.Start(t, trivettest.InMemory(), trivettest.Nodes(1))
+				c := cluster.Client()
+				_, err := c.Put(t.Context(), "warm", nil)
+				require.NoError(t, err)
+				_, missing := c.Get(t.Context(), "missing")
+				_, conflict := c.Put(t.Context(), "warm", nil, client.IfAbsent())
+				cause := callersError{errors.Join(missing, conflict, client.ErrUnknown, client.ErrLockLost)}
+
+				ctx, cancel := context.WithCancelCause(t.Context())
+				if sent {
+					arrived := cluster.Fail(0, trivettest.Delay(time.Second), trivettest.To(path))
+					go func() { <-arrived; cancel(cause) }()
+				} else {
+					cancel(cause)
+				}
+				err = call(ctx, c)
+				requireError(t, err, client.NotApplied, context.Canceled, cause, client.ErrLockLost)
+				require.ErrorAs(t, err, new(callersError))
+				require.NotErrorIs(t, err, client.ErrNotFound, "%s, sent %v", path, sent)
+				require.NotErrorIs(t, err, client.ErrConflict, "%s, sent %v", path, sent)
+			})
+		}
 	}
 }

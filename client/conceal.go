@@ -23,17 +23,23 @@ func concealKeys(ctx context.Context, e *Error) *Error {
 	concealed.Key = ""
 	concealed.causes = nil
 	for _, cause := range e.causes {
-		switch c := cause.(type) {
-		case attemptError:
-			cause = attemptError{concealKeys(ctx, c.e)}
-		case *Error:
-			cause = concealKeys(ctx, c)
-		case *url.Error:
-			cause = c.Err
-		}
-		concealed.causes = append(concealed.causes, cause)
+		concealed.causes = append(concealed.causes, concealCause(ctx, cause))
 	}
 	return &concealed
+}
+
+func concealCause(ctx context.Context, cause error) error {
+	switch c := cause.(type) {
+	case attemptError:
+		return attemptError{concealKeys(ctx, c.e)}
+	case foreignError:
+		return foreignError{concealCause(ctx, c.error)}
+	case *Error:
+		return concealKeys(ctx, c)
+	case *url.Error:
+		return c.Err
+	}
+	return cause
 }
 
 // report passes a finished call to Config.OnCall.

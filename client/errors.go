@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -339,6 +340,23 @@ type attemptError struct{ e *Error }
 func (a attemptError) Error() string        { return a.e.Error() }
 func (a attemptError) Is(target error) bool { return target != ErrUnknown && a.e.Is(target) }
 func (a attemptError) Unwrap() []error      { return a.e.causes }
+
+// foreignError wraps the cause of a call's context, or a transport's error, which may contain that cause. The
+// cause can be the error of another call, as with errgroup, so a foreignError never matches the verdicts. It still
+// matches everything else, such as ErrLockLost or the caller's own errors. It has no Unwrap, which would bypass Is.
+type foreignError struct{ error }
+
+// verdicts are the sentinels that report what a call found or did.
+var verdicts = []error{
+	ErrUnknown, ErrNotFound, ErrConflict, ErrLocked, ErrOutOfBounds, ErrNotUnique, ErrNoTTL, ErrCompacted,
+	ErrLeaseNotFound, ErrJobNotFound, ErrPoolNotFound, ErrIndexNotFound, ErrTokenNotFound,
+}
+
+func (f foreignError) Is(target error) bool {
+	return !slices.Contains(verdicts, target) && errors.Is(f.error, target)
+}
+
+func (f foreignError) As(target any) bool { return errors.As(f.error, target) }
 
 // notFoundAs gives a not_found error a specific code, unless the member does not know the route.
 func notFoundAs(code string, err error) error {

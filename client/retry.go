@@ -347,7 +347,7 @@ func (r *request) failure(ctx context.Context, e *Error, past *attemptLog) error
 // contextError returns the error for a call whose context has ended, including its most informative failure.
 func (r *request) contextError(cause error, past *attemptLog) error {
 	e := r.newError(!past.unknown)
-	e.causes = []error{cause}
+	e.causes = []error{foreignError{cause}}
 	switch {
 	case errors.Is(cause, ErrClosed):
 		e.Code, e.Detail = codeClosed, "the client was closed"
