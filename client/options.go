@@ -366,6 +366,7 @@ type params struct {
 
 	hasLease, hasTTL bool
 	keepLease        bool
+	inheritsLease    bool // lease is the one that the key already has
 	hasExpiresAt     bool
 	expiresAtMS      uint64
 	lease            uint64

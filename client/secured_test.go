@@ -287,3 +287,43 @@ func TestWriteFailsOverAfterAWrongMemberError(t *testing.T) {
 		require.NoError(t, err)
 	}
 }
+
+func TestViewUpdateKeepsALeaseWhoeverOwnsIt(t *testing.T) {
+	for _, level := range []uint64{store.LevelTokens, store.Level} {
+		r, ctx := newHeldRealm(t, 1, level), within(t)
+		r.close(0)
+		as := func(name string) *client.Client {
+			cfg := r.config()
+			cfg.Token = r.token(name)
+			return open(t, cfg)
+		}
+		owner, other := as("agent"), as("controller")
+		lease, err := owner.LeaseGrant(ctx, time.Hour)
+		require.NoError(t, err)
+		_, err = owner.Put(ctx, "n", []byte("0"), client.WithLease(lease.ID))
+		require.NoError(t, err)
+		twice := func(c *client.Client) error {
+			_, err := c.Update(ctx, func(tx *client.Tx) error {
+				for range 2 {
+					if _, err := client.JSON[int](c, "").In(tx).Update("n", func(n *int, _ bool) error { *n++; return nil }); err != nil {
+						return err
+					}
+				}
+				return nil
+			})
+			return err
+		}
+		require.NoError(t, twice(owner))
+		want := "4"
+		if err := twice(other); level < store.LevelEtcd { // the cluster does not support KeepLease yet
+			requireError(t, err, client.NotApplied, client.ErrPermissionDenied)
+			want = "2"
+		} else {
+			require.NoError(t, err)
+		}
+		item, err := owner.Get(ctx, "n")
+		require.NoError(t, err)
+		require.Equal(t, want, string(item.Value))
+		require.Equal(t, lease.ID, item.Lease)
+	}
+}
