@@ -61,7 +61,7 @@ func TestBehindNginxTheUIWorksOrNamesTheSetting(t *testing.T) {
 	// The location block that this page suggests cures both.
 	advice, err := chromedp.Run(p.ctx, chromedp.Evaluate[string](`document.querySelector('#unloaded > code').textContent`))
 	require.NoError(t, err)
-	cured := nginx(t, strings.NewReplacer("location ", "", "http://MEMBER:7071", c.url(1)).Replace(advice))
+	cured := nginx(t, strings.NewReplacer("location ", "", "MEMBER_URL", c.url(1)).Replace(advice))
 	p = open(t, cured+page)
 	says(p, "first value")
 	p.until(`!document.body.innerText.includes('could not load')`)
