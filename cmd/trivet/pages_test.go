@@ -61,7 +61,14 @@ var pages = []page{
 	{file: "docs/indexes.md", afterREADME: true, via: "docs/data.md"},
 	{file: "docs/queues.md", afterREADME: true, via: "docs/data.md"},
 	{file: "docs/reference/values.md", afterREADME: true, via: "docs/data.md"},
-	{file: "docs/etcd.md", afterREADME: true},
+	{file: "docs/etcd.md", needs: []string{"etcdctl"}, begins: "make cluster", scenes: map[string]scene{
+		"etcdctl ": {
+			before: `end_cluster; . "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071; TRIVET_ETCD=10.0.0.1:2379 secured_cluster n1=10.0.0.1:7171 7071
+				export TRIVET_CERTS=$PWD/certs/admin; trivet ready --wait 30s; soon trivet token list; trivet token create deploy --write app/ > deploy.token`,
+			after: `[ "$(trivet get app/x)" = 1 ]`,
+		},
+		"trivet token create ": {after: "trivet token list | grep CN=kube-apiserver"},
+	}},
 	{file: "docs/sql.md", then: []string{"docs/sql-writes.md", "docs/sql-queries.md", "docs/sql-schema.md"}, afterREADME: true},
 	{file: "docs/import.md", afterREADME: true},
 	{file: "docs/migrate.md", needs: []string{"postgres", "psql", "redis-server", "redis-cli"}, begins: `make cluster; . "$TESTDATA/databases.sh"`, scenes: map[string]scene{
