@@ -35,7 +35,7 @@ func (c *cluster) detached(op operation) string {
 func (c *cluster) givingUpRecovery(op operation) string {
 	if id := c.detached(op); id != "" {
 		return fmt.Sprintf(`%s: the volume of %s may belong to a new cluster, so if you start the members yourself, two clusters may serve.
-To recover from another member instead, run this command, and then kubectl trivet recover MEMBER --force:
+Only if that volume has failed or has the wrong data, run this command, and then kubectl trivet recover MEMBER --force:
   %s`, unsafeToGiveUp, id, c.forgetCommand())
 	}
 	// A pod that has inspected a volume would block that volume's deletion later.
