@@ -50,7 +50,8 @@ func (t *PoolTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	body := routebody.NewOutgoing(r)
 	defer body.Finish()
-	began := time.Now()
+	first := time.Now()
+	began := first
 	var failure error
 	for resends := 0; ; {
 		to, err := t.await(r, key, began, failure)
@@ -76,7 +77,7 @@ func (t *PoolTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		t.targets.failed(to.target, isDialError(err))
 		t.mu.Unlock()
 		if !isDialError(err) || to.sent.Load() {
-			if resends++; resends > maxResends || !isIdempotent(r) || !body.Replayable() {
+			if resends++; !t.mayResend(resends, first) || !isIdempotent(r) || !body.Replayable() {
 				return nil, failure
 			}
 			began = time.Now() // restart the wait for an instance, since the attempt may have taken long
@@ -85,6 +86,15 @@ func (t *PoolTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, failure
 		}
 	}
+}
+
+// mayResend reports whether a request that began at first may be resent for the nth time. A request may block each
+// instance that it reaches, so once it has taken as long as it may wait for an owner, it is not delivered a third time.
+// The configuration of trivet pool haproxy has the same rule.
+func (t *PoolTransport) mayResend(n int, first time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return n == 1 || n <= maxResends && time.Since(first) < t.routes.maxWait()
 }
 
 // leavesPool reports whether the request follows a redirect to another host than the original one.

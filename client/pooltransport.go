@@ -45,8 +45,9 @@ type TransportOptions struct {
 //
 // A request is retried if no connection could be made. An idempotent request (GET, HEAD, OPTIONS, or one with
 // an Idempotency-Key header) is also retried, twice at most, if its connection breaks or its instance is
-// replaced before responding. That requires Request.GetBody if there is a body. Responses are never retried,
-// whatever their status. Redirects to another host bypass the pool.
+// replaced before responding. That requires Request.GetBody if there is a body. Because a request may block
+// each instance that it reaches, the second retry must begin within the time that it may wait for an instance.
+// Responses are never retried, whatever their status. Redirects to another host bypass the pool.
 //
 // After three errors, timeouts or 503 responses in a row, requests without a key avoid an instance if there is
 // another. One request tries it after a second, and then after up to 30 seconds.

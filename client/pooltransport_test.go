@@ -286,6 +286,33 @@ func TestTransportRetriesAtTheNewPartitionOwnerIfTheOldOneHangs(t *testing.T) {
 	})
 }
 
+// Each owner is removed ten seconds after the request has blocked it, as trivet pool run does.
+func TestTransportSendsARequestThatBlocksItsOwnersToOnlyTwo(t *testing.T) {
+	withNetwork(t, client.PoolSettings{Partitions: 1}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
+		services := map[string]*pipeService{}
+		for i := range 3 {
+			s := n.start(p, i+1, client.Instance{})
+			services[s.ID()] = s
+		}
+		blocking := n.caller(p, "").begin("/slow?key=k")
+		for range 2 {
+			time.Sleep(10 * time.Second)
+			owner, err := p.Owner(t.Context(), "k")
+			require.NoError(t, err)
+			require.EqualValues(t, 1, services[owner.Instance].received.Load())
+			ended, cancel := context.WithCancel(t.Context())
+			cancel()
+			_ = services[owner.Instance].Leave(ended) // skips the drain
+			delete(services, owner.Instance)
+		}
+		time.Sleep(time.Second)
+		for _, last := range services {
+			require.Zero(t, last.received.Load())
+		}
+		require.Contains(t, <-blocking, "replaced before it responded")
+	})
+}
+
 // On a reused connection, http.Transport retries by itself, and reports only that it cannot connect.
 func TestTransportLimitsRetriesOfARequestThatCrashesInstances(t *testing.T) {
 	withNetwork(t, client.PoolSettings{}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {

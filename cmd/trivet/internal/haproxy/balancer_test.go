@@ -194,7 +194,7 @@ func (b *balancer) countResponders(requests int) map[string]int {
 type backend struct {
 	name string
 	*httptest.Server
-	// A request to /slow signals began, and then waits for finish.
+	// A request to /slow signals began, and then waits for finish. One to /stream signals began before it reads its body.
 	began, finish chan struct{}
 	// health is the status of /healthz, or 0 for 200.
 	health atomic.Int32
@@ -249,6 +249,9 @@ func startBackend(t *testing.T, name string) *backend {
 			fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: echo\r\nCaller: %v\r\n\r\n", r.Header["X-Forwarded-For"])
 			io.Copy(conn, conn)
 			return
+		}
+		if r.URL.Path == "/stream" {
+			in.began <- struct{}{}
 		}
 		body, _ := io.ReadAll(r.Body)
 		if r.URL.Path == "/slow" {

@@ -135,6 +135,9 @@ func slotsLine(prefix, count string) string {
 //
 // For the same reason, the second pass must not itself retry an aborted request that may wait. It would return to the same owner,
 // whose kernel still accepts connections if the process hangs.
+//
+// The wait for a chunked body is a tcp-request rule, because wait-for-body would reject a slow stream with 408.
+// HAProxy has no sample that says whether a body is complete, so the duration of that wait decides.
 var configuration = template.Must(template.New("").Parse(`# HAProxy ` + oldestVersion + ` or later, with "trivet pool haproxy" beside it, which fills the slots.
 global
     # Keep the user, group, chroot and log that your system's configuration has.
@@ -158,6 +161,16 @@ defaults
 frontend {{.Name}}:in
     bind {{.Bind}}
     option forwardfor
+{{- if or $.RetryBroken $.Wait}}
+    # Many clients send even a small JSON body in chunks. One that is incomplete after a second is treated as a stream.
+    acl chunked req.hdr(transfer-encoding) -m found
+    acl json req.hdr(content-type),field(1,;),rtrim(\ ) -i -m end /json +json
+    tcp-request inspect-delay 1s
+    tcp-request content set-var(txn.began,ifnotexists) date(0,ms) if chunked json !{ req.hdr(expect) -m found }
+    # HAProxy waits at this rule until the body is complete or too large.
+    tcp-request content unset-var(txn.began) if { var(txn.began) -m found } { req.body -m len gt 8192 }
+    http-request set-var(txn.buffered) str(:buffered) if { date(0,ms),sub(txn.began) lt 900 } { req.body_len le 8192 }
+{{- end}}
     # Only HAProxy and the instances may set these headers.
     http-request del-header Trivet-Routed
 {{- if $.RetryBroken}}
@@ -181,7 +194,7 @@ backend {{.Name}}:wait
     timeout server 1h
     http-request set-var(txn.hash) {{$.Key}},crc32
     http-request set-var(txn.wait) str(` + waitKey + `),map({{.Map}},15)
-    http-request set-header Trivet-Route %[var(txn.hash)]:%[date,add(txn.wait)]{{if $.RetryBroken}}:%[uuid]{{end}}
+    http-request set-header Trivet-Route %[var(txn.hash)]:%[date,add(txn.wait)]{{if $.RetryBroken}}:%[uuid]{{end}}%[var(txn.buffered)]
     http-response set-status 503 if { status 425 }
     server route {{.Route}}
 
@@ -195,10 +208,12 @@ frontend {{.Name}}:route
     stick-table type string len 36 size 100k expire 11m store http_req_cnt,gpc0
     http-request set-var(txn.id) req.hdr(Trivet-Route),field(3,:)
 {{- end}}
-    http-request del-header Trivet-Route
     acl large req.hdr_val(content-length) gt 8192
     acl large req.hdr(transfer-encoding) -m found
-    http-request set-var(txn.may_wait) bool(1) if !large { date,sub(txn.deadline) lt 0 }
+    acl buffered req.hdr(Trivet-Route) -m end :buffered
+    acl in_time date,sub(txn.deadline) lt 0
+    http-request set-var(txn.may_wait) bool(1) if !large in_time || buffered in_time
+    http-request del-header Trivet-Route
     default_backend {{.Name}}
 {{end}}
 backend {{.Name}}
@@ -272,6 +287,8 @@ backend {{.Name}}
     http-request set-var(txn.refused) sc1_get_gpc0
     http-request set-var(txn.pass) sc1_http_req_cnt,sub(txn.refused)
     http-request deny deny_status 502 if { var(txn.pass) -m int gt 19 }
+    # It may also block each instance that it reaches, so a third delivery must precede its deadline.
+    http-request deny deny_status 502 if { var(txn.pass) -m int gt 7 } { date,sub(txn.deadline) ge 0 }
     http-request tarpit deny_status 425 if { var(txn.pass),add(5),mod(6) gt 0 }
 {{- end}}
 {{- end}}

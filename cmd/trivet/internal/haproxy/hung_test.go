@@ -147,7 +147,7 @@ func TestARequestThatAHealthyOwnerAbortsIsRetriedOnlyAFewTimes(t *testing.T) {
 	require.EqualValues(t, 4, x.aborted.Load())
 }
 
-// A chunked request cannot wait for the next owner, but HAProxy can resend a small one to the same owner.
+// A chunked request that is not JSON cannot wait for the next owner, but HAProxy can resend a small one to the same owner.
 func TestAnAbortedRequestThatCannotWaitIsRetriedAtItsOwner(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, retryingByHeader)
@@ -183,4 +183,29 @@ func TestTheConfigurationOfRelease07StillRetriesAtTheNextOwner(t *testing.T) {
 	f.say(x.gone(), y.owning("a", 8, "owned"))
 	y.finish <- struct{}{}
 	require.Equal(t, "yy: a body p/67=8 k", await(t, broken))
+}
+
+// A request may block its whole process. If its deadline passes at its second owner, it must not reach a third.
+func TestARequestThatBlocksItsOwnersReachesOnlyTwo(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, retryingByHeader)
+	b.edit("%[date,add(txn.wait)]", "%[date(4)]")
+	x, y, z := startBackend(t, "x"), startBackend(t, "yy"), startBackend(t, "zzz")
+	f := b.follow()
+	f.tell(exists, x.key("ready"), y.key("ready"), z.key("ready"), x.owning("a", 7, "owned"))
+	blocking := b.begin("/slow", "X-Key", "a")
+	await(t, x.began)
+	deadline := time.After(4 * time.Second) // HAProxy has no virtual time
+	x.fenced.Store(true)
+	f.tell(y.owning("a", 8, "owned"))
+	x.finish <- struct{}{}
+	await(t, y.began)
+	<-deadline
+	y.hung.Store(true)
+	z.finish <- struct{}{}
+	f.say(y.gone(), z.owning("a", 9, "owned"))
+	require.Contains(t, await(t, blocking), "502")
+	require.Empty(t, z.began)
+	name, _ := b.get("/", "X-Key", "a")
+	require.Equal(t, "zzz", name)
 }
