@@ -143,16 +143,7 @@ func (l *poolLife) watch(running context.Context) error {
 	// Track whether the instance is in the pool with a watch on its key. That saves a read and keeps a
 	// connection open, which speeds up the removal.
 	var there atomic.Bool
-	go func() {
-		for frame := range r.client.Watch(running, client.Key(r.key()), client.Initial(), client.WithResync()) {
-			for _, item := range frame.Items {
-				there.Store(r.isMine(item))
-			}
-			for _, e := range frame.Events {
-				there.Store(r.isMine(e.Item))
-			}
-		}
-	}()
+	go r.followInstance(running, func(item client.Item) { there.Store(r.isMine(item)) })
 	select {
 	case <-l.leaving:
 		close(l.left) // the command leaves the pool by itself
@@ -161,6 +152,18 @@ func (l *poolLife) watch(running context.Context) error {
 	}
 	r.remove(there.Load())
 	return nil
+}
+
+// followInstance calls seen with each version of the instance's key, until ctx is done. A deleted key has no value.
+func (r *poolRun) followInstance(ctx context.Context, seen func(client.Item)) {
+	for frame := range r.client.Watch(ctx, client.Key(r.key()), client.Initial(), client.WithResync()) {
+		for _, item := range frame.Items {
+			seen(item)
+		}
+		for _, e := range frame.Events {
+			seen(e.Item)
+		}
+	}
 }
 
 // remove removes the instance from the pool. Unless known is set, it first checks that the pool's entry is this

@@ -42,13 +42,17 @@ signal is forwarded immediately.
 CMD is healthy when --health returns 2xx or, without that flag, when it accepts
 connections. Prefer --health, because a hung process still accepts connections.
 
+With --kill-hung, a CMD that has not responded to --health for twice --hung is
+killed, and the exit status is 1. That does not happen before CMD has first been
+healthy, while it is drained, or while the cluster is unavailable.
+
 CMD receives TRIVET_POOL, TRIVET_POOL_INSTANCE (its ID) and TRIVET_ENDPOINTS in
 its environment. If this process is killed, so are CMD and the processes that it
 started, and the instance expires after the pool's TTL.
 
 If the pool does not exist, or another instance has the same ID or has replaced
 this one, CMD is terminated and the exit status is 1.`,
-		Example: `  trivet pool run carts --address 10.0.0.1:8080 --health /healthz -- ./carts
+		Example: `  trivet pool run carts --address 10.0.0.1:8080 --health /healthz --kill-hung -- ./carts
   trivet pool run carts --address 127.0.0.1:9001 --health /healthz -- npm start`,
 		Args: cli.TakesCommand,
 	}
@@ -61,6 +65,7 @@ this one, CMD is terminated and the exit status is 1.`,
 	flags.StringVar(&r.zone, "zone", "", "zone label; Go transports prefer instances in their own zone")
 	flags.DurationVar(&r.start, "start", time.Minute, "time limit for CMD to become healthy")
 	flags.DurationVar(&r.hung, "hung", 10*time.Second, "remove CMD from the pool after it is unhealthy for this long; 0s disables this")
+	flags.BoolVar(&r.killHung, "kill-hung", false, "kill CMD and exit with status 1 if it stays hung, so that a supervisor restarts it")
 	flags.DurationVar(&r.linger, "linger", 5*time.Second, "time to keep serving during a drain if no load balancer follows the pool")
 	flags.BoolVar(&r.joins, "joins", false, "CMD joins and leaves the pool itself (Pool.Join); only remove it when it dies")
 	flags.DurationVar(&r.drain, "drain", defaultDrain, "time limit for draining before CMD receives the signal, by default at least the pool's handover time plus 20s")
@@ -102,7 +107,7 @@ type poolRun struct {
 	client                          *client.Client
 	pool, id, address, zone, health string
 	weight                          int
-	joins, drainGiven               bool
+	joins, killHung, drainGiven     bool
 	start, hung, linger             time.Duration
 	drain, timeout, healthTimeout   time.Duration
 }
@@ -135,6 +140,9 @@ func (r *poolRun) check(pool string) error {
 	if r.health != "" && !strings.HasPrefix(r.health, "/") {
 		return cli.Failf(cli.ExitUsage, "--health: %q is not a path such as /healthz", r.health)
 	}
+	if r.killHung && (r.health == "" || r.hung == 0) {
+		return cli.Failf(cli.ExitUsage, "--kill-hung needs --health, and a --hung other than 0s, to detect a hang")
+	}
 	if r.pool = pool; r.id == "" {
 		r.id = r.address
 	}
@@ -166,17 +174,22 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 		return 0, cli.Failf(cli.ExitUsage, "%v", err)
 	}
 	defer r.StartWatchdog()()
+	if r.health == "" && !r.joins && r.hung > 0 {
+		r.say("warning: without --health, a hang is not detected, and a hung command keeps its partitions")
+	}
 	exit := make(chan error, 1)
 	go func() { exit <- r.Cmd.Wait() }()
 
 	membership := r.join(running)
+	hangs := r.awaitLastingHang(running)
+	var killedHung bool
 	var drained <-chan struct{}
 	var kill <-chan time.Time
 	var killAt time.Time
 	refused := membership.refused
 	last := syscall.SIGTERM // the signal that ends the command
 	end := func() {
-		drained, refused = nil, nil
+		drained, refused, hangs = nil, nil, nil
 		r.Signal(last)
 		r.Signal(syscall.SIGCONT) // a stopped process would not handle the signal
 		if kill == nil {
@@ -199,6 +212,8 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 				return 0, err
 			case refusal != nil:
 				return 0, refusal
+			case killedHung:
+				return 0, cli.Failf(cli.ExitNo, "pool %s: the command was killed, because it did not respond to GET %s for %v", r.pool, r.health, r.killAfter())
 			case kill == nil && !membership.wasHealthy.Load():
 				return 0, cli.Failf(max(status, cli.ExitNo), "pool %s: the command exited before responding at %s, with exit status %d", r.pool, r.address, status)
 			}
@@ -211,8 +226,11 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 				last = s
 				end()
 			default:
-				last, drained = s, membership.drain()
+				last, drained, hangs = s, membership.drain(), nil
 			}
+		case <-hangs:
+			hangs, killedHung = nil, true
+			r.Signal(syscall.SIGKILL) // a hung process would not handle SIGTERM
 		case <-drained:
 			end()
 		case <-refused:
@@ -236,7 +254,15 @@ func (r *poolRun) checkHealth(ctx context.Context) error {
 	}
 	status, _, err := connect.NewRawClient(connect.Credentials{}).Do(ctx, http.MethodGet, "http://"+r.address+r.health, nil)
 	if err == nil && status/100 != 2 {
-		err = fmt.Errorf("GET %s: status %d", r.health, status)
+		err = statusError{r.health, status}
 	}
 	return err
 }
+
+// statusError is a health check that got a response other than 2xx.
+type statusError struct {
+	path   string
+	status int
+}
+
+func (e statusError) Error() string { return fmt.Sprintf("GET %s: status %d", e.path, e.status) }
