@@ -1,14 +1,18 @@
-# Alerts for Prometheus. They expect a job "trivet" with all members of one cluster; docs/reference/symptoms.md says what to do for each.
+# Alerts for Prometheus. They expect one job for the members of each cluster, whose name begins with "trivet".
+# docs/reference/symptoms.md says what to do for each.
 groups:
   - name: trivet
     rules:
+      # A job such as trivet-shop counts once it has reported a member's metrics. A job such as trivet-haproxy never does.
+      - record: instance:trivet_member:up
+        expr: up{job="trivet"} or (up{job=~"trivet.+"} and on (job) max_over_time(trivet_raft_voters[1d]))
       - alert: TrivetNoLeader
         expr: max by (job) (trivet_raft_has_leader) == 0
         for: 30s
         labels: {severity: critical}
         annotations: {summary: "The cluster has no leader: writes and linearizable reads fail."}
       - alert: TrivetNobodyAnswers
-        expr: max by (job) (up{job="trivet"}) == 0 or absent(up{job="trivet"})
+        expr: max by (job) (instance:trivet_member:up) == 0 or (absent(up{job="trivet"}) unless on () instance:trivet_member:up)
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "Prometheus cannot scrape any member."}
@@ -18,12 +22,12 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The members of this job belong to more than one cluster."}
       - alert: TrivetMemberDown
-        expr: up{job="trivet"} == 0
+        expr: instance:trivet_member:up == 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} is down."}
       - alert: TrivetNoFurtherLoss
-        expr: count by (job) (up{job="trivet"} == 0) >= on (job) max by (job) (floor((trivet_raft_voters - 1) / 2))
+        expr: count by (job) (instance:trivet_member:up == 0) >= on (job) max by (job) (floor((trivet_raft_voters - 1) / 2))
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "One more member failure will cause a loss of quorum."}
@@ -70,8 +74,9 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "Token name {{ or $labels.name \"(none)\" }} holds {{ $value | humanizePercentage }} of the limit on {{ $labels.resource }}."}
+      # A cache normally fills its quota. trivet doctor recognizes its prefix by the same rule.
       - alert: TrivetQuota
-        expr: max by (job, prefix) (trivet_data_bytes / (trivet_quota_bytes > 0) or trivet_prefix_bytes / trivet_prefix_quota_bytes) > 0.8
+        expr: max by (job, prefix) (trivet_data_bytes / (trivet_quota_bytes > 0) or trivet_prefix_bytes{prefix!~"(.*/)?cache/.*"} / trivet_prefix_quota_bytes) > 0.8
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "More than 80 % of the quota{{ with $labels.prefix }} of {{ . }}{{ end }} is used. Beyond it, writes fail."}
@@ -90,6 +95,19 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Queue {{ $labels.queue }} has {{ $value }} jobs that exhausted their attempts."}
+      # Pools are judged by the leader's state, because that of an isolated member is old.
+      - alert: TrivetPoolEmpty
+        expr: sum by (job, pool) (trivet_pool_instances and on (job, instance) trivet_raft_is_leader == 1) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "Pool {{ $labels.pool }} has no instances."}
+      - alert: TrivetPoolUnowned
+        expr: >-
+          max by (job, pool) (trivet_pool_partitions{state="free"} and on (job, instance) trivet_raft_is_leader == 1) > 0
+          and on (job, pool) (trivet_pool_instances and on (job, instance) trivet_raft_is_leader == 1) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} partitions of pool {{ $labels.pool }} have no owner."}
       - alert: TrivetIndexFailed
         expr: max by (job, index) (trivet_index_state{state="failed"}) > 0
         for: 1m
@@ -101,7 +119,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Index {{ $labels.index }} skips {{ $value }} documents. Its queries do not find them."}
       - alert: TrivetOpenFiles
-        expr: process_open_fds{job="trivet"} / process_max_fds{job="trivet"} > 0.8
+        expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) instance:trivet_member:up
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} is close to its open file limit."}
@@ -133,7 +151,7 @@ groups:
       - alert: TrivetBackupAbsent
         expr: >-
           (max_over_time(target:trivet_backup_covered:age_seconds{target!=""}[7d]) unless target:trivet_backup_covered:age_seconds)
-          or up{job="trivet-backup"} == 0
+          or up{job=~"trivet.*-backup"} == 0
           or on () absent(trivet_backup_covered_timestamp_seconds)
         for: 5m
         labels: {severity: warning}
