@@ -151,7 +151,7 @@ soak: trivet ## fill small members to their memory and disk limits while killing
 	unshare --net --mount sh -c 'ip link set lo up && exec env -i PATH="$$PATH" $(BIN)/soak -trivet $(BIN)/trivet -duration $(DURATION) $(ARGS)'
 
 .PHONY: pool-check
-pool-check: trivet ## check that a pool applies each request at most once while its instances are killed or paused; needs HAProxy
+pool-check: build ## check that a pool applies each request once while its instances are redeployed, killed or paused; needs HAProxy and Node
 	$(GO) build -o $(BIN)/pooldemo ./examples/pooldemo
 	tools/scripts/demo-pool -story bank $(ARGS)
 

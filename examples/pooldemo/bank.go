@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,7 +20,7 @@ type bankStory struct {
 	pools []*bankPool
 }
 
-func runBank(ctx context.Context, ps *processes, bin string, port int) error {
+func runBank(ctx context.Context, ps *processes, bin, script string, port int) error {
 	trivet, err := filepath.Abs(filepath.Join(bin, "trivet"))
 	if err != nil {
 		return err
@@ -29,84 +30,112 @@ func runBank(ctx context.Context, ps *processes, bin string, port int) error {
 		return err
 	}
 	defer s.site.admin.Close()
-	caller, err := s.begin(ctx)
+	caller, err := s.begin(ctx, script)
 	if err != nil {
 		return err
 	}
 	defer caller.Close()
 	for i, p := range s.pools {
-		transport := caller.Pool(p.service).Transport(client.TransportOptions{Key: accountOf})
+		transport := caller.Pool(p.name).Transport(client.TransportOptions{Key: accountOf})
 		defer transport.Close()
-		p.direct = entry{"Pool.Transport", "http://bank", &http.Client{Transport: transport}}
-		p.balanced = entry{"HAProxy", "http://" + loopback(port+i), &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16}}}
+		p.direct = entry{"Pool.Transport", "http://bank", p.depositPath, &http.Client{Transport: transport}}
+		p.balanced = entry{"HAProxy", "http://" + loopback(port+i), p.depositPath, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16}}}
 	}
 	return errors.Join(s.tell(ctx), s.verdict(ctx))
 }
 
 // begin creates the pools and their tokens, and starts HAProxy. It returns the client of the PoolTransports.
-func (s *bankStory) begin(ctx context.Context) (*client.Client, error) {
-	services := []string{goService, forwardingService}
+func (s *bankStory) begin(ctx context.Context, script string) (*client.Client, error) {
+	kinds, err := serviceKinds(&s.site, script)
+	if err != nil {
+		return nil, err
+	}
+	var names, following []string
+	for i, kind := range kinds {
+		p := &bankPool{serviceKind: kind, site: &s.site, nextPort: s.site.port + 20 + 40*i}
+		if _, err := s.site.admin.Pool(p.name).Create(ctx, client.PoolSettings{Partitions: bankPartitions}); err != nil {
+			return nil, err
+		}
+		if p.token, err = s.site.token(p.name, append([]string{"--read-one-pool", p.name}, p.permissions...)...); err != nil {
+			return nil, err
+		}
+		if err := p.replaceToken(); err != nil {
+			return nil, err
+		}
+		s.pools, names, following = append(s.pools, p), append(names, p.name), append(following, "--read-one-pool", p.name)
+	}
 	config, err := client.ConfigFromEnv()
 	if err != nil {
 		return nil, err
 	}
 	config.TokenFile = ""
-	if config.Token, err = s.site.token("callers", "--read-one-pool", goService, "--read-one-pool", forwardingService); err != nil {
+	if config.Token, err = s.site.token("callers", following...); err != nil {
 		return nil, err
 	}
-	for i, service := range services {
-		p := &bankPool{site: &s.site, service: service, nextPort: s.site.port + 20 + 40*i}
-		if _, err := s.site.admin.Pool(service).Create(ctx, client.PoolSettings{Partitions: bankPartitions}); err != nil {
-			return nil, err
-		}
-		if p.token, err = s.site.token(service, "--one-pool", service, "--write", "bank/"); err != nil {
-			return nil, err
-		}
-		s.pools = append(s.pools, p)
-	}
-	if err := s.site.startBalancer(ctx, config.Token, services...); err != nil {
+	if err := s.site.startBalancer(ctx, config.Token, names...); err != nil {
 		return nil, err
 	}
 	return client.Open(ctx, config)
 }
 
-// tell runs each step on both pools at the same time.
+// tell runs each step on all pools at the same time.
 func (s *bankStory) tell(ctx context.Context) error {
-	scale := func(to int) func(*bankPool) error {
-		return func(p *bankPool) error { return p.scale(ctx, to) }
+	type action func(*bankPool, context.Context) error
+	loaded := func(do action) action {
+		return func(p *bankPool, ctx context.Context) error { return p.during(ctx, func() error { return do(p, ctx) }) }
 	}
-	interrupt := func(f fault, point string) func(*bankPool) error {
-		return func(p *bankPool) error { return p.interrupt(ctx, f, point) }
+	scale := func(to int) action {
+		return func(p *bankPool, ctx context.Context) error { return p.scale(ctx, to) }
+	}
+	interrupt := func(f fault, point string) action {
+		return loaded(func(p *bankPool, ctx context.Context) error { return p.interrupt(ctx, f, point) })
 	}
 	killLeader := sync.OnceValue(func() error { return s.site.killLeader(ctx) })
-	if err := s.each(scale(2)); err != nil {
+	if err := s.each(func(p *bankPool) error { return p.scale(ctx, 2) }); err != nil {
 		return err
 	}
-	fmt.Printf("%-48s %10s %10s\n", "The slowest deposit, by service", goService, forwardingService)
+	s.printRow("The slowest deposit, by service", func(p *bankPool) string { return p.name })
 	for _, step := range []struct {
 		title string
-		do    func(*bankPool) error
+		do    action
 	}{
-		{"2 → 4 instances", scale(4)},
+		{"an instance is redeployed, twice", loaded((*bankPool).redeploy)},
+		{"partitions leave an instance and return", loaded((*bankPool).drainAndReturn)},
+		{"the token of the memberships expires", (*bankPool).expireToken},
+		{"2 → 4 instances", loaded(scale(4))},
 		{"service killed before the commit", interrupt(serviceKilled, "before")},
 		{"service killed after the commit", interrupt(serviceKilled, "after")},
 		{"service and pool run killed before the commit", interrupt(machineLost, "before")},
 		{"service and pool run killed after the commit", interrupt(machineLost, "after")},
 		{"service paused before the commit", interrupt(servicePaused, "before")},
 		{"service paused after the commit", interrupt(servicePaused, "after")},
-		{"leader killed, service killed after the commit", func(p *bankPool) error {
+		{"4 → 3 instances", loaded(scale(3))},
+		{"a request blocks its instances", loaded((*bankPool).block)},
+		{"leader killed, service killed after the commit", loaded(func(p *bankPool, ctx context.Context) error {
 			return errors.Join(killLeader(), p.interrupt(ctx, serviceKilled, "after"))
-		}},
-		{"4 → 2 instances", scale(2)},
+		})},
+		{"3 → 2 instances", loaded(scale(2))},
 	} {
-		err := s.each(func(p *bankPool) error { return p.during(ctx, func() error { return step.do(p) }) })
+		err := s.each(func(p *bankPool) error {
+			if err := step.do(p, ctx); err != nil {
+				return err
+			}
+			return p.readBalances(ctx, step.title)
+		})
 		if err != nil {
 			return fmt.Errorf("%s: %w", step.title, err)
 		}
-		slowest := func(i int) time.Duration { return s.pools[i].ledger.takeSlowest().Round(10 * time.Millisecond) }
-		fmt.Printf("%-48s %10v %10v\n", step.title, slowest(0), slowest(1))
+		s.printRow(step.title, func(p *bankPool) string { return p.ledger.takeSlowest().Round(10 * time.Millisecond).String() })
 	}
 	return nil
+}
+
+func (s *bankStory) printRow(title string, cell func(*bankPool) string) {
+	fmt.Printf("%-48s", title)
+	for _, p := range s.pools {
+		fmt.Printf(" %10s", cell(p))
+	}
+	fmt.Println()
 }
 
 func (s *bankStory) each(f func(*bankPool) error) error {
@@ -115,7 +144,7 @@ func (s *bankStory) each(f func(*bankPool) error) error {
 	for i, p := range s.pools {
 		running.Go(func() {
 			if err := f(p); err != nil {
-				errs[i] = fmt.Errorf("the %s service: %w", p.service, err)
+				errs[i] = fmt.Errorf("the %s service: %w", p.name, err)
 			}
 		})
 	}
@@ -127,13 +156,17 @@ func (s *bankStory) each(f func(*bankPool) error) error {
 func (s *bankStory) verdict(ctx context.Context) error {
 	total := 0
 	for _, p := range s.pools {
-		applied, err := timesApplied(ctx, s.site.admin, p.service)
+		applied := p.ledger.confirmed()
+		stored, err := readNumbers(ctx, s.site.admin, p.accounts)
+		if err == nil && p.counts {
+			applied, err = readNumbers(ctx, s.site.admin, depositPrefix(p.name))
+		}
 		if err != nil {
 			return err
 		}
-		found := violations(p.ledger.deposits, applied)
-		fmt.Printf("%s: %d deposits, %d applied, %d retries by callers, %d violations\n",
-			p.service, len(p.ledger.deposits), len(applied), p.ledger.retries, len(found))
+		found := slices.Concat(violations(p.ledger.deposits, applied, stored), p.staleReads)
+		fmt.Printf("%s: %d deposits, %d confirmed, %d stored, %d retries by callers, %d violations\n",
+			p.name, len(p.ledger.deposits), len(p.ledger.confirmed()), sum(stored), p.ledger.retries, len(found))
 		for _, text := range found[:min(len(found), 10)] {
 			fmt.Println("  " + text)
 		}

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net/http"
-	"strconv"
 	"sync"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 // entry is a way to reach a service: through HAProxy or through a PoolTransport.
 type entry struct {
 	name, url string
+	path      func(*deposit) string
 	http      *http.Client
 }
 
@@ -36,10 +36,16 @@ func newDeposit(account string) *deposit {
 func (d *deposit) send(ctx context.Context, via entry, hold string) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	r, _ := http.NewRequestWithContext(ctx, http.MethodPost, via.url+"/accounts/"+d.account+"/deposits/"+d.id, nil) // the URL is valid
+	d.exchange(ctx, via, hold)
+}
+
+// exchange is like send, without a time limit.
+func (d *deposit) exchange(ctx context.Context, via entry, hold string) {
+	r, _ := http.NewRequestWithContext(ctx, http.MethodPost, via.url+via.path(d), nil) // the URL is valid
 	r.Header.Set("Idempotency-Key", d.key)
 	if hold != "" {
 		r.Header.Set(holdHeader, hold)
+		r.Header.Set("Demo-Id", d.id) // for a service whose paths have no ID
 	}
 	d.via = via.name
 	d.status, d.body = exchange(via.http, r)
@@ -88,25 +94,52 @@ func (l *ledger) call(ctx context.Context, d *deposit, via entry) {
 	l.record(d, time.Since(began), retries)
 }
 
-// timesApplied reads how often each deposit of a service was applied, by ID.
-func timesApplied(ctx context.Context, c *client.Client, service string) (map[string]int, error) {
-	applied := map[string]int{}
-	for item, err := range c.List(ctx, client.Prefix(depositPrefix(service))) {
-		if err == nil {
-			applied[item.Key[len(depositPrefix(service)):]], err = strconv.Atoi(string(item.Value))
+// confirmed returns 1 for the ID of each deposit that succeeded. It must not be called while deposits are made.
+func (l *ledger) confirmed() map[string]int {
+	ids := map[string]int{}
+	for _, d := range l.deposits {
+		if d.status == http.StatusOK {
+			ids[d.id] = 1
 		}
+	}
+	return ids
+}
+
+// readNumbers reads the balance or count in each key below a prefix, by the rest of the key.
+func readNumbers(ctx context.Context, c *client.Client, prefix string) (map[string]int, error) {
+	numbers := map[string]int{}
+	for item, err := range c.List(ctx, client.Prefix(prefix)) {
 		if err != nil {
 			return nil, err
 		}
+		numbers[item.Key[len(prefix):]] = balanceIn(string(item.Value))
 	}
-	return applied, nil
+	return numbers, nil
 }
 
-// violations compares what the callers were told with what was applied.
-func violations(deposits []*deposit, applied map[string]int) (found []string) {
+func sum(numbers map[string]int) (total int) {
+	for _, n := range numbers {
+		total += n
+	}
+	return total
+}
+
+// balances returns the balance that each account should have, given how often each deposit was applied.
+func balances(deposits []*deposit, applied map[string]int) map[string]int {
 	totals := map[string]int{}
 	for _, d := range deposits {
 		totals[d.account] += applied[d.id]
+	}
+	return totals
+}
+
+// violations compares what the callers were told with how often each deposit was applied, and with the stored balances.
+func violations(deposits []*deposit, applied, stored map[string]int) (found []string) {
+	totals := balances(deposits, applied)
+	for account, total := range totals {
+		if stored[account] != total {
+			found = append(found, fmt.Sprintf("account %s got %d deposits, but its stored balance is %d", account, total, stored[account]))
+		}
 	}
 	type balanceOf struct {
 		account string
@@ -115,7 +148,7 @@ func violations(deposits []*deposit, applied map[string]int) (found []string) {
 	seen := map[balanceOf]bool{}
 	for _, d := range deposits {
 		times := applied[d.id]
-		balance, _ := strconv.Atoi(d.body)
+		balance := balanceIn(d.body)
 		report := func(what string) {
 			found = append(found, fmt.Sprintf("%v, and was applied %d times: %s", d, times, what))
 		}

@@ -26,7 +26,7 @@ func TestEachBreachOfTheContractIsReported(t *testing.T) {
 		{deposit{status: 200, body: "3"}, 1, "its own commit"},
 	} {
 		c.second.id, c.second.account = "second", "a"
-		found := violations([]*deposit{first, &c.second}, map[string]int{"first": 1, "second": c.applied})
+		found := violations([]*deposit{first, &c.second}, map[string]int{"first": 1, "second": c.applied}, map[string]int{"a": 1 + c.applied})
 		if c.says == "" {
 			require.Empty(t, found)
 		} else {
@@ -34,4 +34,10 @@ func TestEachBreachOfTheContractIsReported(t *testing.T) {
 			require.Contains(t, found[0], c.says)
 		}
 	}
+}
+
+func TestALostDepositIsReported(t *testing.T) {
+	deposits := []*deposit{{id: "first", account: "a", status: 200, body: `{"items":{"coin":1}}`}}
+	found := violations(deposits, map[string]int{"first": 1}, map[string]int{})
+	require.Equal(t, []string{"account a got 1 deposits, but its stored balance is 0"}, found)
 }

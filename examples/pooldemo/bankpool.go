@@ -2,10 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"slices"
 	"strconv"
 	"sync"
@@ -27,15 +27,19 @@ const (
 
 // bankPool is the pool of one service, with its callers.
 type bankPool struct {
-	site    *bankSite
-	service string // also the name of the pool
-	token   string // of the instances
+	serviceKind
+	site *bankSite
+	// memberToken keeps the instances in the pool, and is also in tokenFile. A service that does not join the pool
+	// itself writes with token.
+	memberToken, token string
 	// nextPort is the port of the next instance.
 	nextPort  int
 	instances []*instance
 	// balanced and direct are the entries through HAProxy and through a PoolTransport.
 	balanced, direct entry
 	ledger           ledger
+	// staleReads describes the cached balances that differed from the confirmed deposits.
+	staleReads []string
 }
 
 // during runs f under load. It returns once all deposits have ended.
@@ -48,7 +52,7 @@ func (p *bankPool) during(ctx context.Context, f func() error) error {
 		for n := 0; pause(loading, depositInterval) == nil; n++ {
 			for _, via := range []entry{p.balanced, p.direct} {
 				callers.Go(func() {
-					d := newDeposit(fmt.Sprint("a", rand.N(bankAccounts)))
+					d := newDeposit(accountName(rand.N(bankAccounts)))
 					if p.ledger.call(ctx, d, via); d.status == http.StatusOK && n%reuseEvery == 0 {
 						other := newDeposit(d.account)
 						other.key, other.reused = d.key, true
@@ -64,6 +68,27 @@ func (p *bankPool) during(ctx context.Context, f func() error) error {
 	return f()
 }
 
+// readBalances reads every account from its owner, which also fills the caches. No deposit may be in flight.
+func (p *bankPool) readBalances(ctx context.Context, step string) error {
+	if p.balancePath == "" {
+		return nil
+	}
+	want := balances(p.ledger.deposits, p.ledger.confirmed())
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for n := range bankAccounts {
+		account := accountName(n)
+		r, _ := http.NewRequestWithContext(ctx, http.MethodGet, p.balanced.url+p.balancePath+account, nil) // the URL is valid
+		switch status, body := exchange(p.balanced.http, r); {
+		case status != http.StatusOK:
+			return fmt.Errorf("reading account %s: %d %s", account, status, body)
+		case balanceIn(body) != want[account]:
+			p.staleReads = append(p.staleReads, fmt.Sprintf("%s: account %s got %d deposits, but reads as %s", step, account, want[account], body))
+		}
+	}
+	return nil
+}
+
 // scale starts instances, or stops the oldest with SIGTERM, and waits until the pool is balanced.
 func (p *bankPool) scale(ctx context.Context, to int) error {
 	for ; len(p.instances) > to; p.instances = p.instances[1:] {
@@ -76,15 +101,20 @@ func (p *bankPool) scale(ctx context.Context, to int) error {
 		}
 		p.instances = append(p.instances, in)
 	}
+	return p.await(ctx, "balanced", p.isBalanced)
+}
+
+// await waits until the pool's status meets a condition.
+func (p *bankPool) await(ctx context.Context, what string, ok func(client.PoolStatus) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for {
-		status, err := p.site.admin.Pool(p.service).Describe(ctx)
-		if err == nil && p.isBalanced(status) {
+		status, err := p.site.admin.Pool(p.name).Describe(ctx)
+		if err == nil && ok(status) {
 			return nil
 		}
 		if pause(ctx, 100*time.Millisecond) != nil {
-			return fmt.Errorf("the pool was not balanced in time: %+v, %w", status.Instances, err)
+			return errors.Join(fmt.Errorf("the pool was not %s in time: %+v", what, status.Instances), err)
 		}
 	}
 }
@@ -98,19 +128,18 @@ func (p *bankPool) isBalanced(status client.PoolStatus) bool {
 
 // start starts an instance under trivet pool run.
 func (p *bankPool) start(ctx context.Context) (*instance, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
 	in := &instance{address: loopback(p.nextPort)}
-	name, mode := p.service+"-"+strconv.Itoa(p.nextPort), "--joins"
-	if p.nextPort++; p.service == forwardingService {
-		mode = "--health=/healthz"
+	name := p.name + "-" + strconv.Itoa(p.nextPort)
+	p.nextPort++
+	env, mode := []string{"TRIVET_TOKEN=" + p.token}, []string{"--health=/healthz"}
+	if p.joins {
+		env, mode = []string{"TRIVET_TOKEN_FILE=" + p.tokenFile(), "SERVICEB_TRIVET_TOKEN=" + p.memberToken}, []string{"--joins"}
 	}
-	err = in.start(ctx, p.site.processes, name,
-		[]string{"env", "TRIVET_TOKEN=" + p.token, p.site.trivet, "pool", "run", p.service, mode, "--address", in.address},
-		self, "-serve", p.service, "-listen", in.address)
-	return in, err
+	if p.name == cachingService {
+		mode = append(mode, "--kill-hung")
+	}
+	poolRun := []string{p.site.trivet, "pool", "run", p.name, "--token-file", p.tokenFile(), "--address", in.address}
+	return in, in.start(ctx, p.site.processes, name, slices.Concat([]string{"env"}, env, poolRun, mode), p.command(in.address)...)
 }
 
 // fault is what happens to an owner.
@@ -150,28 +179,41 @@ func (p *bankPool) hold(ctx, calling context.Context, owner *instance, account, 
 	return h, nil
 }
 
+// neighbors returns accounts that are in one partition. A service may handle only one request at a time for each.
+func neighbors(count int) (accounts []string) {
+	for n := 0; len(accounts) < count; n++ {
+		if client.PartitionOf(accountName(n), bankPartitions) == 0 {
+			accounts = append(accounts, accountName(n))
+		}
+	}
+	return accounts
+}
+
 // interrupt applies a fault to an owner while it holds a deposit from each entry, before or after the commit. Each
-// caller must get the true result without a retry of its own.
+// caller must get the true result without a retry of its own. If the service cannot hold deposits, they follow the fault.
 func (p *bankPool) interrupt(ctx context.Context, f fault, point string) error {
-	const account = "a0"
-	before, err := p.site.admin.Pool(p.service).Owner(ctx, account)
+	accounts := neighbors(3)
+	before, err := p.site.admin.Pool(p.name).Owner(ctx, accounts[0])
 	i := slices.IndexFunc(p.instances, func(in *instance) bool { return in.address == before.Address })
 	if err != nil || i < 0 {
-		return fmt.Errorf("no running instance owns %s: %+v, %w", account, before, err)
+		return fmt.Errorf("no running instance owns %s: %+v, %w", accounts[0], before, err)
 	}
 	owner, size := p.instances[i], len(p.instances)
 	var held []*heldDeposit
-	for _, via := range []entry{p.balanced, p.direct} {
-		h, err := p.hold(ctx, ctx, owner, account, point, via)
+	for n, via := range []entry{p.direct, p.balanced} { // HAProxy comes last, because being held uses up its deadline
+		if !p.holds {
+			break
+		}
+		h, err := p.hold(ctx, ctx, owner, accounts[n], point, via)
 		if err != nil {
 			return err
 		}
 		held = append(held, h)
 	}
 	var abandoned *heldDeposit
-	if f == servicePaused && point == "before" {
+	if p.holds && f == servicePaused && point == "before" {
 		calling, giveUp := context.WithCancel(ctx)
-		abandoned, err = p.hold(ctx, calling, owner, account, point, p.direct)
+		abandoned, err = p.hold(ctx, calling, owner, accounts[2], point, p.direct)
 		if giveUp(); err != nil {
 			return err
 		}
@@ -180,6 +222,9 @@ func (p *bankPool) interrupt(ctx context.Context, f fault, point string) error {
 
 	began := time.Now()
 	await := func() error {
+		if !p.holds {
+			p.ledger.call(ctx, newDeposit(accounts[0]), p.balanced)
+		}
 		for _, h := range held {
 			<-h.done
 			p.ledger.record(h.deposit, time.Since(began), 0)
@@ -211,9 +256,11 @@ func (p *bankPool) interrupt(ctx context.Context, f fault, point string) error {
 
 // retryFenced waits until a former owner's write has been fenced off. A retry with the same key must then apply it.
 func (p *bankPool) retryFenced(ctx context.Context, former *instance, d *deposit) error {
-	line, err := former.said(ctx, "^finished "+d.id+` (\d+)\n`)
+	waiting, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	line, err := former.said(waiting, "^finished "+d.id+` (\S+)\n`)
 	if err != nil {
-		return err
+		return fmt.Errorf("a former owner did not finish deposit %s: %w", d.id, err)
 	}
 	if line[1] != strconv.Itoa(http.StatusPreconditionFailed) {
 		return fmt.Errorf("a former owner's write of deposit %s got %s instead of 412", d.id, line[1])

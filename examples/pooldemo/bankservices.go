@@ -19,7 +19,7 @@ import (
 	"trivet/client"
 )
 
-// The two services of the bank story have the same API. POST /accounts/ACCOUNT/deposits/ID adds 1 to the account, and
+// Two services of the bank story are in this file, and have the same API. POST /accounts/ACCOUNT/deposits/ID adds 1 to the account, and
 // responds with the new balance. In the same transaction, it counts how often the deposit ID was applied.
 const (
 	// goService joins its pool, and changes an account with client.UpdateOnce.
@@ -39,7 +39,7 @@ func depositPrefix(service string) string       { return "bank/" + service + "/d
 
 // accountOf returns a request's routing key.
 func accountOf(r *http.Request) string {
-	rest, _ := strings.CutPrefix(r.URL.Path, "/accounts/")
+	_, rest, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	account, _, _ := strings.Cut(rest, "/")
 	return account
 }

@@ -21,6 +21,8 @@ type bankSite struct {
 	processes *processes
 	members   map[string]*process
 	admin     *client.Client
+	// endpoints are the members' URLs, separated by commas.
+	endpoints string
 }
 
 var memberIDs = []string{"n1", "n2", "n3"}
@@ -44,7 +46,7 @@ func (s *bankSite) command(args ...string) (string, error) {
 func (s *bankSite) startCluster(ctx context.Context) error {
 	var names, peers []string
 	for i, id := range memberIDs {
-		names, peers = append(names, id+"="+loopback(s.port+2+i)), append(peers, id+"="+loopback(s.port+11+i))
+		names, peers = append(names, id+"="+loopback(s.port+5+i)), append(peers, id+"="+loopback(s.port+11+i))
 	}
 	if _, err := s.command(append([]string{"cert", "init"}, names...)...); err != nil {
 		return err
@@ -53,7 +55,7 @@ func (s *bankSite) startCluster(ctx context.Context) error {
 	for i, id := range memberIDs {
 		var err error
 		s.members[id], err = s.processes.start(id, s.trivet, "serve", "--id", id, "--data", s.path(id), "--certs", s.path("certs/"+id),
-			"--api", loopback(s.port+2+i), "--peer", loopback(s.port+11+i), "--initial-cluster", strings.Join(peers, ","))
+			"--api", loopback(s.port+5+i), "--peer", loopback(s.port+11+i), "--initial-cluster", strings.Join(peers, ","))
 		if err != nil {
 			return err
 		}
@@ -64,7 +66,7 @@ func (s *bankSite) startCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	config.Timeout = timeout
+	config.Timeout, s.endpoints = timeout, strings.Join(config.Endpoints, ",")
 	s.admin, err = client.Open(ctx, config)
 	return err
 }

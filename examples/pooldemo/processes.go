@@ -99,6 +99,12 @@ func (p *process) said(ctx context.Context, pattern string) (match []string, err
 	return match, err
 }
 
+// hasSaid reports whether the process has printed what matches.
+func (p *process) hasSaid(pattern string) bool {
+	text, _ := os.ReadFile(p.log)
+	return regexp.MustCompile("(?m)" + pattern).Match(text)
+}
+
 // until waits for something that the process does.
 func (p *process) until(ctx context.Context, done func() bool) error {
 	for !done() {
