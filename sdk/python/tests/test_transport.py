@@ -92,13 +92,50 @@ class ReadinessTest(unittest.TestCase):
     def test_a_member_whose_slow_responses_have_raised_the_patience_still_has_one_second_to_answer_a_probe(self) -> None:
         probe = mock.Mock(result=None)
         with mock.patch("trivet._router.monotonic", side_effect=itertools.count(0, 0.6)), mock.patch("trivet._router.Attempt", return_value=probe):
-            readiness = _Readiness(mock.Mock())
+            readiness = _Readiness(mock.Mock(stopping=False))
             probe.silence = 0.9
             self.assertTrue(readiness.check(patience=4))
             probe.silence = 1.1
             self.assertFalse(readiness.check(patience=4))
             probe.result = H11Response("GET")
             self.assertTrue(readiness.check(patience=4))
+
+
+class ClosingTest(unittest.TestCase):
+    def served(self, closes):
+        """Makes 200 calls to two mock members that stay ready, and returns how many each served. No rival or later probe moves the client."""
+        calls, endpoints = [0, 0], []
+
+        class Handler(BaseHTTPRequestHandler):
+            protocol_version = "HTTP/1.1"
+
+            def do_GET(self):
+                member = self.server.member
+                calls[member] += self.path != "/readyz"
+                self.send_response_only(200)
+                self.send_header("Content-Length", "0")
+                if closes(member, calls[member]):
+                    self.send_header("Connection", "close")
+                self.end_headers()
+
+        for member in (0, 1):
+            server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+            server.member = member
+            threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+            self.addCleanup(server.server_close)
+            self.addCleanup(server.shutdown)
+            endpoints.append(f"http://127.0.0.1:{server.server_port}")
+        with mock.patch("trivet._router.monotonic", return_value=0), Client(endpoints, timeout=60) as client:
+            for _ in range(200):
+                client.get_bytes("key")
+        return calls
+
+    def test_leaves_a_member_that_begins_to_close_its_connections_without_waiting_for_its_probe(self):
+        self.assertEqual(self.served(lambda member, n: member == 0 and n > 20), [22, 178])
+
+    def test_stays_behind_a_proxy_that_closes_every_connection_or_one_now_and_then(self):
+        for closes in (lambda member, n: True, lambda member, n: n % 10 == 0):
+            self.assertEqual(self.served(closes), [200, 0])
 
 
 class GateTest(unittest.TestCase):

@@ -113,13 +113,14 @@ class _Readiness:
                     probe.advance()
                     if probe.result is not None:
                         self._probe, self._ready = None, isinstance(probe.result, Response)
+                        self._endpoint.stopping = False
                         self.confirmed = probe.sent if self._ready else -math.inf
                         if isinstance(probe.result, Response) or "status" in probe.result:
                             self.alive = probe.sent
                         probe.close()
                     elif probe.silence > min(patience, LONGEST_PROBE):
                         self._ready = False
-        return self._ready
+        return self._ready and not self._endpoint.stopping
 
     def close(self) -> None:
         self._closed = True
@@ -168,10 +169,12 @@ class Members(Router):
         limit = 2 * self.patience
         if self._readiness[endpoint].check(limit):
             return False
-        others = [e for e, ready in self._readiness.items() if e is not endpoint and ready.check(limit) and monotonic() - ready.confirmed < 2]
-        if others and endpoint is self._current:
-            self._current = others[0]
-        return bool(others)
+        others = [e for e, ready in self._readiness.items() if e is not endpoint and ready.check(limit)]
+        confirmed = [e for e in others if monotonic() - self._readiness[e].confirmed < 2]
+        # New calls leave a stopping member even before another has answered its probe.
+        if endpoint is self._current and (confirmed or (others and endpoint.stopping)):
+            self._current = (confirmed or others)[0]
+        return bool(confirmed)
 
     def served(self, winner: Attempt, tried: Sequence[Attempt]) -> None:
         for attempt in tried:

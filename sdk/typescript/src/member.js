@@ -32,9 +32,13 @@ export class Member {
   abandoned = new Set();
   /** When its connections were last presumed dead. */
   dropped = -Infinity;
+  /** Whether it has begun to close its connections since its last probe. */
+  stopping = false;
   /** When the first two responses since its last one were due. Both are NaN once that has led to `dropped`. */
   #due = { first: Infinity, second: Infinity };
   #ready = true;
+  /** The responses that have closed their connections since the last that did not. */
+  #closes = Infinity;
   #probed = -Infinity;
   #probing = false;
 
@@ -63,8 +67,15 @@ export class Member {
     due.first = Math.min(due.first, time);
   }
 
-  responded() {
+  /**
+   * A stopping member closes every connection, so that each call would cost it a handshake. It counts as not ready from
+   * the second close until it keeps a connection or a probe ends. A proxy that closes every connection, or one now and then, stays ready.
+   * @param {boolean} closes whether the response closes its connection
+   */
+  responded(closes) {
     this.#due.first = this.#due.second = Infinity;
+    this.#closes = closes ? this.#closes + 1 : 0;
+    this.stopping = this.#closes === 2 || (this.stopping && closes);
   }
 
   /**
@@ -93,11 +104,11 @@ export class Member {
       [this.#probing, this.#probed] = [true, now()];
       this.probe(({ problem, response, began }) => {
         if (response) this.alive = began;
-        [this.#probing, this.#ready] = [false, !problem];
+        [this.#probing, this.#ready, this.stopping] = [false, !problem, false];
         this.confirmed = problem ? -Infinity : now();
       });
     }
-    return this.#ready && !(this.#probing && now() - this.#probed > Math.min(patience, longestProbe));
+    return this.#ready && !this.stopping && !(this.#probing && now() - this.#probed > Math.min(patience, longestProbe));
   }
 }
 
@@ -158,7 +169,7 @@ export class Attempt {
     });
     request.on('response', (response) => {
       this.response = response.on('error', broken);
-      member.responded();
+      member.responded(response.headers.connection === 'close');
       const status = response.statusCode ?? 0, ok = status < 300 || status === 304;
       const { socket } = response;
       if (member.balanced) nodes.set(socket, this.node = response.headers['trivet-node']);

@@ -85,8 +85,9 @@ export class Transport {
   #shouldLeave(member) {
     const limit = 2 * this.#patience;
     if (this.closed || this.balanced || member.ready(limit)) return false;
-    const [other] = this.#members.filter((m) => m !== member && m.ready(limit) && now() - m.confirmed < 2000);
-    if (other && member === this.#current) this.#current = other;
+    const others = this.#members.filter((m) => m !== member && m.ready(limit)), other = others.find((m) => now() - m.confirmed < 2000);
+    // New calls leave a stopping member even before another has answered its probe.
+    if (member === this.#current) this.#current = other ?? (member.stopping ? others[0] : undefined) ?? member;
     return other !== undefined;
   }
 
