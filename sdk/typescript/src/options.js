@@ -50,6 +50,9 @@ export function common(options, ...own) {
  */
 export function forWrite(options, ...own) {
   const request = common(options, 'idempotencyKey', ...own);
+  if (options.ifRevision === undefined && Object.hasOwn(options, 'ifRevision')) {
+    warn('ifRevision is undefined, so the write has no condition: to require a missing key, write item?.modRevision ?? 0');
+  }
   const key = options.idempotencyKey ?? '';
   if (typeof key !== 'string') throw new TypeError(`the idempotency key must be a string, not ${typeof key}`);
   if (!key) return request;

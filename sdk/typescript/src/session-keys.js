@@ -6,6 +6,7 @@ import { Batcher } from './batcher.js';
 import { concealKeys } from './conceal.js';
 import { keyOf, withDurations } from './encoding.js';
 import { hasCode } from './errors.js';
+import { warn } from './options.js';
 
 const query = { values: 'json' };
 const pageSize = 500;
@@ -106,12 +107,18 @@ export class SessionKeys {
     );
     await Promise.all(this.#pendingWrites.values());
     let after;
+    let found = false;
     do {
       /** @type {Page} */
       const page = await this.#concealed(this.#trivet.queryPage(index, { equal: [owner], limit: pageSize, after }));
       await Promise.all(page.items.filter(({ value }) => this.#owns(value)).map(({ key }) => this.delete(key)));
+      found ||= page.items.length > 0;
       after = page.next;
     } while (after);
+    // A user may have no sessions. A store that has no owners at all was probably given the wrong field.
+    if (!found && (await this.#concealed(this.#trivet.queryPage(index, { limit: 1 }))).items.length === 0) {
+      warn(`destroyAllOf ended nothing, and no session in ${this.#prefix} has an owner: check the option owner`);
+    }
   }
 
   /**

@@ -120,3 +120,14 @@ test('a null bound, condition, delta or prefix is refused', async () => {
   await assert.rejects(trivet.list(null).next(), TypeError);
   assert.equal((await trivet.get(key)).version, 1);
 });
+
+test('an undefined revision is no condition, but causes a warning', async (t) => {
+  const warnings = t.mock.method(process, 'emitWarning', () => {}).mock;
+  const key = randomUUID();
+  await trivet.put(key, 1, { ifRevision: 0 });
+  await trivet.update(key, () => 2);
+  await trivet.put(key, 3, {});
+  assert.equal(warnings.callCount(), 0);
+  assert.equal((await trivet.put(key, 4, { ifRevision: undefined })).version, 4);
+  assert.match(warnings.calls[0].arguments[0], /ifRevision is undefined/);
+});

@@ -82,6 +82,18 @@ describe('the session store', { timeout: 120_000 }, () => {
     }
   });
 
+  test('warns of a logout everywhere only if no session has an owner', async (t) => {
+    const warnings = t.mock.method(process, 'emitWarning', () => {}).mock;
+    const { store } = open(t);
+    await store.set('a', { ...ann });
+    await store.set('b', { cookie: {}, passport: { user: 'bob' } });
+    await store.destroyAllOf('nobody');
+    await store.destroyAllOf('ann');
+    assert.equal(warnings.callCount(), 0);
+    await store.destroyAllOf('bob');
+    assert.match(warnings.calls[0].arguments[0], /check the option owner/);
+  });
+
   test('lets a read see the write before it, as after a redirect', async (t) => {
     const { store } = open(t);
     for (let n = 0; n < 10; n++) {
