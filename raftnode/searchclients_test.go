@@ -57,3 +57,12 @@ func (r *search) call(via *Node, command *trivetpb.Command) *trivetpb.Result {
 	}
 	return results[0]
 }
+
+// callAnyone sends a command to a member that reports ready.
+func (r *search) callAnyone(rnd *random, command *trivetpb.Command) *trivetpb.Result {
+	via := r.balanced(rnd)
+	if via == nil {
+		return &trivetpb.Result{Problem: &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER}}
+	}
+	return r.call(via, command)
+}
