@@ -151,6 +151,9 @@ func (s *Server) proposeAll(ctx context.Context, caller *access.Token, commands 
 	}
 	gate.Sign(caller, commands)
 	results, p := s.gate.Propose(ctx, commands)
+	if s.writeAudit != nil {
+		s.writeAudit.Record(ctx, remote(ctx), caller, commands, results, p)
+	}
 	if p != nil {
 		return nil, errorOf(own, p)
 	}

@@ -66,6 +66,9 @@ type Config struct {
 	// Audit, if not nil, logs the Compact and MoveLeader calls, which require admin permission, in the same
 	// format as the HTTP API. Otherwise Logger does. Records of refused calls may be rate-limited.
 	Audit *slog.Logger
+	// AuditPrefixes lists key prefixes, one per line. Writes under them are recorded in Audit or, if that is nil,
+	// in Logger. The records have the keys, but not the values.
+	AuditPrefixes string
 	// Logger receives warnings and errors. The default is slog.Default().
 	Logger *slog.Logger
 	// MaxCalls is the maximum number of concurrent calls, including streams and lock waiters. The default is 100,000.
@@ -150,6 +153,8 @@ type Server struct {
 	member  uint64
 	metrics *metrics
 	audited *gate.Audit
+	// writeAudit is nil without Config.AuditPrefixes.
+	writeAudit *gate.WriteAudit
 	// unboundCertificates rate-limits the warnings about client certificates that are not bound to a token.
 	unboundCertificates rate.Sometimes
 
@@ -202,6 +207,7 @@ func New(node Node, cfg Config) (*Server, error) {
 		stopping:  make(chan struct{}),
 		audited:   gate.NewAudit(cfg.Audit, cfg.Logger, node.ID()),
 	}
+	s.writeAudit = s.audited.ForWrites(node, cfg.AuditPrefixes)
 	s.unboundCertificates.Interval = time.Minute
 	s.open, s.closeConns = context.WithCancel(context.Background())
 	s.long.all = map[*longCall]struct{}{}

@@ -84,6 +84,9 @@ type Config struct {
 	// object. Records of rejections without a valid token are rate-limited, and cross-origin rejections have
 	// none. If Audit is nil, Logger receives the records of writes, rate-limited if they changed nothing.
 	Audit *slog.Logger
+	// AuditPrefixes lists key prefixes, one per line. Writes under them are recorded in Audit or, if that is nil,
+	// in Logger. The records have the keys, but not the values.
+	AuditPrefixes string
 	// HeaderTimeout is the longest time for a request's headers to arrive. Default 10 s.
 	HeaderTimeout time.Duration
 	// BodyTimeout is the longest time for a request's body to arrive. Default 30 s.

@@ -25,6 +25,9 @@ func (c *call) propose(commands []*trivetpb.Command) ([]*trivetpb.Result, *trive
 	}
 	gate.Sign(c.caller, commands)
 	results, p := c.srv.gate.Propose(c.begin(), commands)
+	if audit := c.srv.writeAudit; audit != nil {
+		audit.Record(c.begin(), c.r.RemoteAddr, c.caller, commands, results, p)
+	}
 	c.noteRemaining(commands, results)
 	return results, p
 }

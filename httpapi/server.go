@@ -64,6 +64,7 @@ type Server struct {
 	activity   activity
 	recording  sync.Once
 	audited    *gate.Audit
+	writeAudit *gate.WriteAudit // nil without Config.AuditPrefixes
 	// progress writes the progress frames of text watches, and protoProgress those of protobuf watches.
 	progress, protoProgress *progress
 	metrics                 *metrics
@@ -107,6 +108,7 @@ func New(node Node, cfg Config) (*Server, error) {
 		audited:  gate.NewAudit(cfg.Audit, cfg.Logger, node.ID()),
 		stopping: make(chan struct{}),
 	}
+	s.writeAudit = s.audited.ForWrites(node, cfg.AuditPrefixes)
 	hasLeader := func() bool { return node.Status().Leader != "" && !s.gate.Lagging() }
 	s.progress, s.protoProgress = newProgress(textInterval, hasLeader), newProgress(cfg.ProgressInterval, hasLeader)
 	s.progress.catchesUp = true

@@ -118,11 +118,7 @@ func (g *Gate) logRange(message string, c *trivetpb.Command, r *trivetpb.KeyRang
 	if !ok {
 		return
 	}
-	attrs := []slog.Attr{slog.String("start", string(r.Start)), slog.String("end", string(r.End))}
-	if bytes.Equal(r.End, prefix.End(string(r.Start))) {
-		attrs = []slog.Attr{slog.String("prefix", string(r.Start))}
-	}
-	attrs = append(redactAll(attrs, 0), outcome...)
+	attrs := append(redactAll(describeRange(r), 0), outcome...)
 	if c.Token != 0 {
 		attrs = append(attrs, slog.String("token", access.FormatID(c.Token)))
 	}
@@ -130,4 +126,12 @@ func (g *Gate) logRange(message string, c *trivetpb.Command, r *trivetpb.KeyRang
 		attrs = append(attrs, slog.Uint64("omitted", omitted))
 	}
 	g.log.LogAttrs(context.Background(), slog.LevelInfo, message, attrs...)
+}
+
+// describeRange returns the range's prefix if it is one, and otherwise its bounds.
+func describeRange(r *trivetpb.KeyRange) []slog.Attr {
+	if bytes.Equal(r.End, prefix.End(string(r.Start))) {
+		return []slog.Attr{slog.String("prefix", string(r.Start))}
+	}
+	return []slog.Attr{slog.String("start", string(r.Start)), slog.String("end", string(r.End))}
 }

@@ -2,11 +2,13 @@ package serve
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,10 +17,11 @@ import (
 )
 
 const (
-	// auditTimeout limits how long an administrative request waits for the audit file.
+	// auditTimeout limits how long a record waits for the audit file.
 	auditTimeout = time.Second
-	// auditMessage is the message of the audit records of both APIs.
-	auditMessage = "admin"
+	// auditMessage and writeMessage are the messages of both APIs' records of administrative requests and of
+	// writes under an audited prefix.
+	auditMessage, writeMessage = "admin", "write"
 	// divertedMessage is the message of an audit record that goes to the main log instead of the file.
 	divertedMessage = "cannot write a record to the audit log"
 )
@@ -56,6 +59,25 @@ func openAuditLog(path string, reopen <-chan os.Signal, stderr io.Writer, log *s
 		}
 	}()
 	return slog.New(slog.NewJSONHandler(newAuditOutput(out, log), nil)), func() { close(stop) }, nil
+}
+
+// auditedPrefixes returns the values of --audit-prefix, one per line. It logs them, because a mistyped prefix
+// would otherwise go unnoticed until its records are needed.
+func (f *process) auditedPrefixes() string {
+	var prefixes []string
+	for _, p := range f.auditPrefixes {
+		if p = strings.TrimSpace(p); p != "" {
+			prefixes = append(prefixes, p)
+		}
+	}
+	switch {
+	case len(prefixes) == 0:
+	case f.auditLog == "" && !f.log.Enabled(context.Background(), slog.LevelInfo):
+		f.log.Error("--audit-prefix records nothing at this --log-level: set --audit-log, or use the level info", "node", f.id)
+	default:
+		f.log.Info("auditing writes", "node", f.id, "prefixes", prefixes)
+	}
+	return strings.Join(prefixes, "\n")
 }
 
 // auditOutput writes each record to the audit file or, if that is blocked or fails, to the main log.

@@ -42,7 +42,7 @@ type mainHandler struct {
 }
 
 func (h mainHandler) Handle(ctx context.Context, r slog.Record) error {
-	if r.Message == auditMessage || r.Message == divertedMessage {
+	if r.Message == auditMessage || r.Message == writeMessage || r.Message == divertedMessage {
 		return h.audit.Handle(ctx, r)
 	}
 	return h.Handler.Handle(ctx, r)

@@ -35,6 +35,7 @@ type securityFlags struct {
 	clientCA        string
 	joinTokenFile   string
 	auditLog        string
+	auditPrefixes   []string
 	// joinCertificate is the client certificate for join requests.
 	joinCertificate connect.ClientCertificate
 	// replacedCerts is set once this process has replaced stale certificates.

@@ -142,6 +142,7 @@ and notifies systemd (Type=notify).`,
 	flags.StringVar(&f.clientCA, "client-ca", "", "CA file; clients must present a certificate signed by it, and a token unless the certificate is bound to one")
 	flags.StringVar(&f.joinTokenFile, "join-token-file", "", "file with a token from trivet token join, used to obtain certificates and join")
 	flags.StringVar(&f.auditLog, "audit-log", "", "file for a JSON log of administrative requests, reopened on SIGHUP; - for standard error (default: changes go to the main log)")
+	flags.StringSliceVar(&f.auditPrefixes, "audit-prefix", nil, "key prefix whose writes are added to the audit log, with their keys but not their values; can be repeated")
 	flags.BoolVar(&f.insecure, "insecure", false, "allow non-loopback addresses without encryption or authentication")
 	flags.IntVar(&f.noRestartStatus, "no-restart-status", cli.ExitNo, "exit status if restarting cannot help: the member was removed, or the data directory belongs to another")
 	for _, name := range []string{"id", "data"} {
@@ -149,7 +150,7 @@ and notifies systemd (Type=notify).`,
 		_ = cmd.MarkFlagRequired(name)
 	}
 	_ = cmd.MarkFlagDirname("data")
-	cli.NeedValues(cmd, "certs", "tls-cert", "tls-key", "client-ca", "audit-log")
+	cli.NeedValues(cmd, "certs", "tls-cert", "tls-key", "client-ca", "audit-log", "audit-prefix")
 	_ = cmd.MarkFlagDirname("certs")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return checkSettings(cmd, serviceSettings) }
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
