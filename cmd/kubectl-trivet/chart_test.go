@@ -31,6 +31,14 @@ func TestChartAndPluginAgreeOnNames(t *testing.T) {
 	}
 }
 
+func TestChartPassesAuditPrefixesAsText(t *testing.T) {
+	out, err := renderChart(t, "trivet", "auditPrefixes={carts/,a: $(NAMESPACE)/}")
+	require.NoError(t, err, out)
+	require.Regexp(t, `TRIVET_AUDIT_PREFIX.*\s+value: "carts/,a: \$\$\(NAMESPACE\)/"`, out)
+	out, _ = renderChart(t, "trivet", `auditPrefixes={a\,b}`)
+	require.Contains(t, out, "schema")
+}
+
 func TestChartRejectsInvalidValues(t *testing.T) {
 	for _, value := range []string{"members=4", "replicas=5", "memory=1GB", "memory=512m", "secured=no", "backup.to=bucket", "backup.to=/backup"} {
 		out, _ := renderChart(t, "trivet", value)

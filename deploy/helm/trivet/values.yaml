@@ -40,6 +40,9 @@ admissionPolicies: true
 
 # How long a member keeps serving after SIGTERM, while the Service stops sending it connections. At most 20s.
 shutdownDelay: 5s
+# Key prefixes whose writes the members log, such as [carts/]. Never include keys that are secrets, such as those of
+# sessions. See docs/restore-a-prefix.md.
+auditPrefixes: []
 # Other settings of `trivet serve`, such as {TRIVET_LOG_FORMAT: json}.
 env: {}
 

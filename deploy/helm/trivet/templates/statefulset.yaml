@@ -81,6 +81,10 @@ spec:
               value: {{ $name }},{{ $name }}.$(NAMESPACE),{{ $name }}.$(NAMESPACE).svc,{{ $name }}.$(NAMESPACE).svc.{{ .Values.clusterDomain }},$(TRIVET_ID).{{ $name }}-members.$(NAMESPACE).svc.{{ .Values.clusterDomain }},localhost{{ range .Values.extraHosts }},{{ . }}{{ end }}
             - name: TRIVET_SHUTDOWN_DELAY # keep serving after SIGTERM until the Service stops sending connections
               value: {{ .Values.shutdownDelay }}
+            {{- with .Values.auditPrefixes }}
+            - name: TRIVET_AUDIT_PREFIX # Kubernetes reads $$ as a literal $
+              value: {{ join "," . | replace "$" "$$" | quote }}
+            {{- end }}
             {{- include "trivet.env" .Values.env }}
           ports:
             - {name: api, containerPort: 7071}
