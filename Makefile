@@ -91,7 +91,7 @@ check: ## run gofmt, vet and staticcheck, and check the builds for other platfor
 
 .PHONY: shell-check
 shell-check: ## run ShellCheck on the scripts that this target lists; add any new script to the list
-	shellcheck --severity=warning .ci/run cmd/trivet/testdata/docs/databases.sh cmd/trivet/testdata/docs/unpackaged.sh deploy/redis/trivet-export-redis tools/scripts/package-manual tools/scripts/bench-sync deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/manifests tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/adapters tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-tools
+	shellcheck --severity=warning .ci/run cmd/trivet/testdata/docs/audit.sh cmd/trivet/testdata/docs/databases.sh cmd/trivet/testdata/docs/unpackaged.sh deploy/redis/trivet-export-redis tools/scripts/package-manual tools/scripts/bench-sync deploy/nginx/upstream.sh examples/pool-instance.sh sdk/python/examples/web_service/serve tools/scripts/manifests tools/scripts/mutants-search tools/scripts/previous-release tools/scripts/compat/adapters tools/scripts/compat/sdks tools/scripts/compat/tables tools/scripts/sdk-check tools/scripts/sdk-tools
 
 # Changing a member's address triggers a harmless race in hashicorp/raft (docs/design/raft.md). So does recording its key,
 # which is part of the address. Only simulations that do neither can run here, such as seed 0 of the fault search.

@@ -115,6 +115,12 @@ var pages = []page{
 		"trivet restore --from /mnt/backups --to ": {before: `past() { trivet restore --from /mnt/backups --to "$(date -u +%FT%TZ)" -o try; }; soon past`},
 		"age-keygen ": {needs: "age-keygen"},
 	}},
+	{file: "docs/restore-a-prefix.md", begins: `. "$TESTDATA/machines.sh"; . "$TESTDATA/audit.sh"; audited_cluster n1=10.0.0.1:7171,n2=10.0.0.2:7171,n3=10.0.0.3:7171 7071`, scenes: map[string]scene{
+		"$ jq ":                                {before: "delete_through_a_follower"},
+		"trivet get ":                          {after: "trivet get carts/ann | cmp - cart"},
+		"trivet restore --from":                {before: "lose_the_prefix_and_its_history"},
+		"trivet load keys.jsonl --if-absent\n": {after: `trivet get carts/ann | cmp - cart && [ "$(trivet get carts/bob)" = newer ]`},
+	}},
 	{file: "docs/pools.md", afterREADME: true, scenes: map[string]scene{
 		"PATH=":               {needs: "haproxy", without: "PATH=$PWD/bin:$PATH; trivet pool create carts"},
 		"$ curl -X PUT":       {needs: "haproxy"},

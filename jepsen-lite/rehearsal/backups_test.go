@@ -18,7 +18,7 @@ import (
 var (
 	runBackup     = from("backups.md", "trivet backup run --to /mnt/backups")
 	verifyBackup  = from("drills.md", "trivet backup verify --from TARGET")
-	restorePrefix = from("restore-a-prefix.md", "trivet restore --from TARGET --to REVISION --prefix carts/ -o keys.jsonl")
+	restorePrefix = from("restore-a-prefix.md", `trivet restore --from "$target" --to "$before" --prefix carts/ -o keys.jsonl`)
 	loadAbsent    = from("restore-a-prefix.md", "trivet load keys.jsonl --if-absent")
 )
 
@@ -105,7 +105,7 @@ func (s *site) undeletePrefixes() {
 			}
 			return nil
 		})
-		restore := restorePrefix.with("TARGET", target, "REVISION", line[1], "carts/", prefix)
+		restore := restorePrefix.with(`"$target"`, target, `"$before"`, line[1], "carts/", prefix)
 		s.await(func() error { // the backup lags by up to a second
 			out, err := s.try(restore, patience)
 			if err == nil && !strings.Contains(out, " of revision "+line[1]+",") {
