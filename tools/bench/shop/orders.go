@@ -25,11 +25,11 @@ type ordersBench struct {
 	turn   time.Duration
 }
 
-const (
-	ordersCallers = 64
-	// maxPatchTurns limits how long Trivet's patches continue in order to include a snapshot.
-	maxPatchTurns = 4
-)
+// ordersCallers lists the numbers of connections that each workload tries. A system is judged by its better rate.
+var ordersCallers = []int{8, 64}
+
+// maxPatchTurns limits how long Trivet's patches continue in order to include a snapshot.
+const maxPatchTurns = 4
 
 type figure struct {
 	name  string
@@ -115,28 +115,43 @@ func (r *ordersRun) record(name string, value float64) {
 	r.figures = append(r.figures, figure{name, value})
 }
 
-// throughput records the rate and the servers' CPU time of the operations that work counts.
-func (r *ordersRun) throughput(name string, work func() (ops int, elapsed time.Duration, err error)) error {
-	before, err1 := load.CPUSeconds(r.cluster.PIDs)
-	ops, elapsed, err2 := work()
-	after, err3 := load.CPUSeconds(r.cluster.PIDs)
-	if err := errors.Join(err1, err2, err3); err != nil {
-		return fmt.Errorf("%s: %w", name, err)
+// busiestCPU runs work, and returns the CPU seconds of the server that used the most meanwhile. That server limits
+// a cluster in which each has its own machine.
+func (r *ordersRun) busiestCPU(work func() error) (seconds float64, err error) {
+	cpu := func(server int) (float64, error) {
+		return load.CPUSeconds(func() []int { return r.cluster.PIDsByServer()[server] })
 	}
+	before := make([]float64, len(r.cluster.PIDsByServer()))
+	for i := range before {
+		if before[i], err = cpu(i); err != nil {
+			return 0, err
+		}
+	}
+	if err := work(); err != nil {
+		return 0, err
+	}
+	for i := range before {
+		after, err := cpu(i)
+		if err != nil {
+			return 0, err
+		}
+		seconds = max(seconds, after-before[i])
+	}
+	return seconds, nil
+}
+
+func (r *ordersRun) recordThroughput(name string, ops int, elapsed time.Duration, cpuSeconds float64) {
 	r.record(name+", per second", float64(ops)/elapsed.Seconds())
-	r.record(name+", CPU µs of all servers", (after-before)*1e6/float64(ops))
-	return nil
+	r.record(name+", CPU µs of the busiest server", cpuSeconds*1e6/float64(ops))
 }
 
 func (r *ordersRun) importFile(ctx context.Context, file string) error {
-	err := r.throughput("Import", func() (int, time.Duration, error) {
-		start := time.Now()
-		err := r.db.Import(ctx, file)
-		return r.size, time.Since(start), err
-	})
+	start := time.Now()
+	cpu, err := r.busiestCPU(func() error { return r.db.Import(ctx, file) })
 	if err != nil {
-		return err
+		return fmt.Errorf("import: %w", err)
 	}
+	r.recordThroughput("Import", r.size, time.Since(start), cpu)
 	n, err := r.db.Prepare(ctx)
 	if err == nil && n != r.size {
 		err = fmt.Errorf("imported %d of %d orders", n, r.size)
@@ -164,11 +179,37 @@ func (r *ordersRun) loop(ctx context.Context, loop load.Closed, op ordersOp, bou
 	return s, err
 }
 
-// saturate runs op for up to maxTurns, until they include a collection and a snapshot.
+// saturate runs op with each number of connections, and records the run with the highest rate.
 func (r *ordersRun) saturate(ctx context.Context, name string, op ordersOp, bound, maxTurns int) error {
+	var (
+		best        load.Sample
+		bestCPU     float64
+		bestCallers int
+	)
+	for _, callers := range ordersCallers {
+		var s load.Sample
+		cpu, err := r.busiestCPU(func() (err error) {
+			s, err = r.runTurns(ctx, name, callers, op, bound, maxTurns)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		if bestCallers == 0 || s.Rate() > best.Rate() {
+			best, bestCPU, bestCallers = s, cpu, callers
+		}
+	}
+	r.record(name+", connections", float64(bestCallers))
+	r.recordThroughput(name, int(best.Latency.Count), best.Elapsed, bestCPU)
+	r.record(name+", p99 ms", p99MS(&best))
+	return nil
+}
+
+// runTurns runs op for up to maxTurns, until they include a collection and a snapshot.
+func (r *ordersRun) runTurns(ctx context.Context, name string, callers int, op ordersOp, bound, maxTurns int) (load.Sample, error) {
 	before, err := r.db.Background(ctx)
 	if err != nil {
-		return err
+		return load.Sample{}, err
 	}
 	after := before
 	turns := func() (err error) {
@@ -181,17 +222,12 @@ func (r *ordersRun) saturate(ctx context.Context, name string, op ordersOp, boun
 		}
 		return err
 	}
-	var s load.Sample
-	err = r.throughput(name, func() (_ int, _ time.Duration, err error) {
-		s, err = r.loop(ctx, load.Closed{Callers: ordersCallers}, op, bound, turns)
-		return int(s.Latency.Count), s.Elapsed, err
-	})
+	s, err := r.loop(ctx, load.Closed{Callers: callers}, op, bound, turns)
 	if err == nil {
-		r.record(name+", p99 ms", p99MS(&s))
-		log.Printf("%s: %s: %v included %d collections and %d snapshots", r.name, name, s.Elapsed.Round(time.Second),
-			after.Collections-before.Collections, after.Snapshots-before.Snapshots)
+		log.Printf("%s: %s on %d connections: %.0f per second for %v, which included %d collections and %d snapshots", r.name, name, callers,
+			s.Rate(), s.Elapsed.Round(time.Second), after.Collections-before.Collections, after.Snapshots-before.Snapshots)
 	}
-	return err
+	return s, err
 }
 
 func p99MS(s *load.Sample) float64 { return s.Latency.Quantile(0.99).Seconds() * 1000 }
@@ -228,14 +264,16 @@ func (r *ordersRun) buildIndex(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	cpuBefore, err1 := load.CPUSeconds(r.cluster.PIDs)
-	during, err2 := r.loop(ctx, light, orders.Conn.Patch, r.size, func() error { return r.db.BuildIndex(ctx) })
-	cpuAfter, err3 := load.CPUSeconds(r.cluster.PIDs)
-	if err := errors.Join(err1, err2, err3); err != nil {
+	var during load.Sample
+	cpu, err := r.busiestCPU(func() (err error) {
+		during, err = r.loop(ctx, light, orders.Conn.Patch, r.size, func() error { return r.db.BuildIndex(ctx) })
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	r.record("Index build, seconds", during.Elapsed.Seconds())
-	r.record("Index build and its writes, CPU seconds of all servers", cpuAfter-cpuBefore)
+	r.record("Index build and its writes, CPU seconds of the busiest server", cpu)
 	r.record("Write p99 before the build, ms", p99MS(&before))
 	r.record("Write p99 during the build, ms", p99MS(&during))
 	return nil

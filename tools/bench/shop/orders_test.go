@@ -33,6 +33,8 @@ func TestOrdersReportEveryOperation(t *testing.T) {
 		require.Equal(t, !single, strings.Contains(out.String(), "PostgreSQL"))
 		for _, operation := range []string{"Import", "Get", "Patch", "Query"} {
 			require.Regexp(t, operation+`, per second \| [1-9]`, out.String())
+			require.Contains(t, out.String(), operation+", CPU µs of the busiest server")
 		}
+		require.Regexp(t, `Get, connections \| (8|64)\.0 `, out.String())
 	}
 }

@@ -24,7 +24,7 @@ type Database interface {
 	CreateSchema(ctx context.Context) error
 	// Import loads a file from WriteFile with the system's bulk loader.
 	Import(ctx context.Context, path string) error
-	// Prepare does the maintenance that follows an import, and returns the number of orders.
+	// Prepare does or starts the maintenance that follows an import, and returns the number of orders.
 	Prepare(ctx context.Context) (int, error)
 	// BuildIndex adds a third index without blocking writes, and waits until it is ready.
 	BuildIndex(ctx context.Context) error

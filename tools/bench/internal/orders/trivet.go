@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"time"
 
 	"trivet/bench/internal/systems"
 )
@@ -44,7 +45,22 @@ func (t Trivet) Import(ctx context.Context, path string) error {
 	return err
 }
 
+// Under heavy writes, a member defers a due snapshot until it has applied less than 1 MiB of log per second for
+// 12 seconds. snapshotDelay adds a margin for that check's interval, and for followers that are behind.
+const heavyLogBytes, snapshotDelay = 1 << 20, 15 * time.Second
+
+// Prepare returns once the members have begun any snapshot that the import made due.
 func (t Trivet) Prepare(ctx context.Context) (int, error) {
+	var logBytes float64
+	if err := t.scrape(ctx, map[string]*float64{"trivet_log_appended_bytes_total": &logBytes}); err != nil {
+		return 0, err
+	}
+	if logBytes >= heavyLogBytes {
+		select {
+		case <-time.After(snapshotDelay):
+		case <-ctx.Done():
+		}
+	}
 	out, err := t.run(ctx, "list", "orders/", "--count")
 	if err != nil {
 		return 0, err
@@ -52,22 +68,29 @@ func (t Trivet) Prepare(ctx context.Context) (int, error) {
 	return strconv.Atoi(strings.TrimSpace(string(out)))
 }
 
-func (t Trivet) Background(ctx context.Context) (b Background, err error) {
+func (t Trivet) Background(ctx context.Context) (Background, error) {
+	var collections, snapshots float64
+	err := t.scrape(ctx, map[string]*float64{"go_gc_duration_seconds_count": &collections, "trivet_snapshot_duration_seconds_count": &snapshots})
+	return Background{Collections: int(collections), Snapshots: int(snapshots)}, err
+}
+
+// scrape reads the leader's metrics with the given names.
+func (t Trivet) scrape(ctx context.Context, metrics map[string]*float64) error {
 	c, err := t.dial(ctx)
 	if err != nil {
-		return b, err
+		return err
 	}
 	defer c.Close()
 	if err := c.do(ctx, "GET /metrics", "", ""); err != nil {
-		return b, err
+		return err
 	}
-	for name, into := range map[string]*int{"go_gc_duration_seconds_count": &b.Collections, "trivet_snapshot_duration_seconds_count": &b.Snapshots} {
+	for name, into := range metrics {
 		_, rest, _ := strings.Cut(c.body.String(), "\n"+name+" ")
 		if _, err := fmt.Sscan(rest, into); err != nil {
-			return b, fmt.Errorf("metric %s: %w", name, err)
+			return fmt.Errorf("metric %s: %w", name, err)
 		}
 	}
-	return b, nil
+	return nil
 }
 
 func (t Trivet) Connect(ctx context.Context) (Conn, error) { return t.dial(ctx) }

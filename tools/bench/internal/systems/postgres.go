@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -147,18 +148,20 @@ func (c *pgCluster) url(address string) string {
 
 func (c *pgCluster) Endpoints() []string { return []string{c.url(loopback(c.api[0]))} }
 
-// PIDs includes the backends, which come and go with connections.
-func (c *pgCluster) PIDs() []int {
-	pids := c.servers.PIDs()
-	for _, pid := range c.servers.PIDs() {
-		children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, pid)) // none if it has exited
+func (c *pgCluster) PIDs() []int { return slices.Concat(c.PIDsByServer()...) }
+
+// PIDsByServer includes the backends, which come and go with connections.
+func (c *pgCluster) PIDsByServer() [][]int {
+	byServer := c.servers.PIDsByServer()
+	for i, pids := range byServer {
+		children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pids[0], pids[0])) // none if it has exited
 		for text := range strings.FieldsSeq(string(children)) {
 			if child, err := strconv.Atoi(text); err == nil {
-				pids = append(pids, child)
+				byServer[i] = append(byServer[i], child)
 			}
 		}
 	}
-	return pids
+	return byServer
 }
 
 // Close uses immediate shutdown, because SIGKILL would leave backends and shared memory behind.

@@ -154,6 +154,8 @@ func (s *servers) PIDs() (pids []int) {
 	return pids
 }
 
+func (s *servers) PIDsByServer() [][]int { return slices.Collect(slices.Chunk(s.PIDs(), 1)) }
+
 func (s *servers) Close() {
 	s.harness.Close()
 	for _, link := range s.links {

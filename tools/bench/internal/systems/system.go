@@ -30,6 +30,8 @@ type Cluster interface {
 	Endpoints() []string
 	// PIDs returns the processes of all servers.
 	PIDs() []int
+	// PIDsByServer returns the same processes, grouped by server.
+	PIDsByServer() [][]int
 	// PeerPorts returns the local ports at one end of the connections between servers.
 	PeerPorts() []int
 	// Load creates the keys numbered from 0, with random values.
