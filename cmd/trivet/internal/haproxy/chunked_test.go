@@ -93,6 +93,7 @@ func TestAStreamedUploadGoesStraightToTheOwner(t *testing.T) {
 		"slow JSON":    {[]string{asJSON}, "1"},
 		"large JSON":   {[]string{asJSON}, strings.Repeat("1", 8193)},
 		"huge JSON":    {[]string{asJSON}, strings.Repeat("1", 100_000)},
+		"huge headers": {[]string{asJSON, "Cookie: " + strings.Repeat("c", 8000)}, strings.Repeat("1", 100_000)},
 		"asks to send": {[]string{asJSON, "Expect: 100-continue"}, "1"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -108,5 +109,31 @@ func TestAStreamedUploadGoesStraightToTheOwner(t *testing.T) {
 			u.send("2", "")
 			require.Equal(t, "x: "+c.first+"2 p/67=7 k", u.response())
 		})
+	}
+}
+
+// HAProxy merges ACLs that have the same name.
+func TestTheFrontendLeavesTheNamesOfACLsToItsUser(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, retryingByHeader)
+	b.edit("option forwardfor", "option forwardfor\nacl json path_end .json\nacl chunked path /chunked\nhttp-request deny if json || chunked")
+	x := startBackend(t, "x")
+	b.follow().tell(exists, x.key("ready"), x.owning("a", 7, "owned"))
+	u := b.upload("/", "Content-Type: application/json")
+	u.send("1", "")
+	require.Equal(t, "x: 1 p/67=7 k", u.response())
+}
+
+// After a reload that adds --retry-broken, the old process sends its waiting requests, which have no ID, to the new one.
+func TestChunkedRequestsWithoutAnIDDoNotShareTheLimitOnDeliveries(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, retryingByHeader)
+	b.edit(":%[uuid]", "")
+	x := startBackend(t, "x")
+	b.follow().tell(exists, x.key("ready"), x.owning("a", 7, "owned"))
+	for range 5 {
+		u := b.upload("/", "Content-Type: application/json")
+		u.send("1", "")
+		require.Equal(t, "x: 1 p/67=7 k", u.response())
 	}
 }

@@ -138,6 +138,8 @@ func slotsLine(prefix, count string) string {
 //
 // The wait for a chunked body is a tcp-request rule, because wait-for-body would reject a slow stream with 408.
 // HAProxy has no sample that says whether a body is complete, so the duration of that wait decides.
+// The mark for such a body is a suffix of Trivet-Route's last field, which HAProxy drops when it reads that field as a number
+// or a table key. As a field of its own, the mark would be taken for the request's ID during a reload that adds RetryBroken.
 var configuration = template.Must(template.New("").Parse(`# HAProxy ` + oldestVersion + ` or later, with "trivet pool haproxy" beside it, which fills the slots.
 global
     # Keep the user, group, chroot and log that your system's configuration has.
@@ -163,13 +165,15 @@ frontend {{.Name}}:in
     option forwardfor
 {{- if or $.RetryBroken $.Wait}}
     # Many clients send even a small JSON body in chunks. One that is incomplete after a second is treated as a stream.
-    acl chunked req.hdr(transfer-encoding) -m found
-    acl json req.hdr(content-type),field(1,;),rtrim(\ ) -i -m end /json +json
+    acl trivet_chunked req.hdr(transfer-encoding) -m found
+    acl trivet_json req.hdr(content-type),field(1,;),rtrim(\ ) -i -m end /json +json
     tcp-request inspect-delay 1s
-    tcp-request content set-var(txn.began,ifnotexists) date(0,ms) if chunked json !{ req.hdr(expect) -m found }
-    # HAProxy waits at this rule until the body is complete or too large.
+    tcp-request content set-var(txn.began,ifnotexists) date(0,ms) if trivet_chunked trivet_json !{ req.hdr(expect) -m found }
+    # HAProxy waits at this rule until the body is complete or too large, or long headers leave no room for it.
     tcp-request content unset-var(txn.began) if { var(txn.began) -m found } { req.body -m len gt 8192 }
-    http-request set-var(txn.buffered) str(:buffered) if { date(0,ms),sub(txn.began) lt 900 } { req.body_len le 8192 }
+    acl trivet_long req.hdrs -m len gt 5120
+    acl trivet_long url -m len gt 1024
+    http-request set-var(txn.buffered) str(/buffered) if { date(0,ms),sub(txn.began) lt 900 } { req.body_len le 8192 } !trivet_long
 {{- end}}
     # Only HAProxy and the instances may set these headers.
     http-request del-header Trivet-Routed
@@ -210,7 +214,7 @@ frontend {{.Name}}:route
 {{- end}}
     acl large req.hdr_val(content-length) gt 8192
     acl large req.hdr(transfer-encoding) -m found
-    acl buffered req.hdr(Trivet-Route) -m end :buffered
+    acl buffered req.hdr(Trivet-Route) -m end /buffered
     acl in_time date,sub(txn.deadline) lt 0
     http-request set-var(txn.may_wait) bool(1) if !large in_time || buffered in_time
     http-request del-header Trivet-Route
