@@ -29,7 +29,7 @@ func (r *poolRun) awaitLastingHang(ctx context.Context) <-chan struct{} {
 		}
 	})
 	watch := hangWatch{
-		limit: r.killAfter(), interval: r.hung / 10, timeout: r.healthTimeout, check: r.checkHealth,
+		limit: r.killAfter(), interval: r.hung / 10, timeout: r.healthTimeout, check: r.checkHealth, started: r.passedCheck.Load,
 		excused: func(ctx context.Context) bool { return drained.Load() || !r.clusterServes(ctx) },
 	}
 	lasts := make(chan struct{})
@@ -54,6 +54,8 @@ type hangWatch struct {
 	// limit is how long the command may be silent. interval is the pause between checks, and timeout limits each.
 	limit, interval, timeout time.Duration
 	check                    func(context.Context) error
+	// started reports whether the command has passed any check. It may hang before this watch makes its first.
+	started func() bool
 	// excused reports whether the command has a reason to be silent at present.
 	excused func(context.Context) bool
 }
@@ -62,7 +64,7 @@ type hangWatch struct {
 // A response with a failing status is not silence. It returns false when ctx is done.
 func (w hangWatch) await(ctx context.Context) bool {
 	var silent time.Duration
-	for started, wasExcused := false, false; silent < w.limit; {
+	for wasExcused := false; silent < w.limit; {
 		began := time.Now()
 		select {
 		case <-time.After(w.interval):
@@ -70,9 +72,8 @@ func (w hangWatch) await(ctx context.Context) bool {
 			return false
 		}
 		err := w.check(ctx)
-		started = started || err == nil
 		_, responded := errors.AsType[statusError](err)
-		if !started || err == nil || responded {
+		if !w.started() || err == nil || responded {
 			silent, wasExcused = 0, false
 			continue
 		}

@@ -2,11 +2,19 @@ package poolcmd
 
 import (
 	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/client"
+	"trivet/trivettest"
 )
 
 // phase is how a command and the cluster behave for some time.
@@ -47,6 +55,7 @@ func TestOnlyAHangThatLastsWithoutAnExcuseKillsTheCommand(t *testing.T) {
 				}
 				watch := hangWatch{
 					limit: 20 * s, interval: s, timeout: 5 * s,
+					started: func() bool { return c.phases[0].health == "ok" },
 					excused: func(context.Context) bool { return now().excused },
 					check: func(context.Context) error {
 						switch p := now(); p.health {
@@ -72,4 +81,62 @@ func TestOnlyAHangThatLastsWithoutAnExcuseKillsTheCommand(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A request that waits for the instance can block it as soon as it has joined.
+func TestACommandThatHangsRightAfterItsFirstHealthCheckIsKilled(t *testing.T) {
+	var answered atomic.Bool
+	command := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if answered.Swap(true) {
+			<-r.Context().Done()
+		}
+	}))
+	t.Cleanup(command.Close)
+	r := &poolRun{
+		client: trivettest.Start(t, trivettest.Nodes(1)).Client(), pool: "p", id: "a", address: command.Listener.Addr().String(),
+		health: "/healthz", killHung: true, start: time.Minute, hung: 10 * time.Millisecond, healthTimeout: time.Minute,
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	require.NoError(t, (&poolLife{run: r}).awaitHealthy(ctx))
+	r.healthTimeout = 10 * time.Millisecond
+	select {
+	case <-r.awaitLastingHang(ctx):
+	case <-ctx.Done():
+		t.Fatal("the command was not killed")
+	}
+}
+
+// A token may expire before its file is renewed. Later drains must still be noticed.
+func TestTheInstanceIsFollowedAgainAfterItsWatchWasDenied(t *testing.T) {
+	cluster := trivettest.Start(t, trivettest.Nodes(1))
+	var denied atomic.Bool
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.Contains(r.URL.Path, "watch") || denied.Swap(true) {
+			cluster.Handler(0).ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusUnauthorized)
+		io.WriteString(w, `{"status":401,"code":"unauthenticated","outcome":"not_applied"}`)
+	}))
+	t.Cleanup(member.Close)
+	c, err := client.Open(t.Context(), client.Config{Endpoints: []string{member.URL}})
+	require.NoError(t, err)
+	defer c.Close()
+	r := &poolRun{client: c, pool: "p", id: "a", address: "127.0.0.1:1"}
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	pool := cluster.Client().Pool("p")
+	_, err = pool.Create(ctx, client.PoolSettings{Partitions: 1})
+	require.NoError(t, err)
+	_, err = pool.Join(ctx, r.instance())
+	require.NoError(t, err)
+	seen := false
+	r.followInstance(ctx, func(item client.Item) {
+		seen = r.isMine(item)
+		cancel()
+	})
+	require.True(t, denied.Load())
+	require.True(t, seen)
 }

@@ -154,14 +154,24 @@ func (l *poolLife) watch(running context.Context) error {
 	return nil
 }
 
+// rewatchAfter is the pause before followInstance restarts a failed watch.
+const rewatchAfter = time.Second
+
 // followInstance calls seen with each version of the instance's key, until ctx is done. A deleted key has no value.
+// It restarts a watch that fails, for example because the token has expired and is not yet renewed.
 func (r *poolRun) followInstance(ctx context.Context, seen func(client.Item)) {
-	for frame := range r.client.Watch(ctx, client.Key(r.key()), client.Initial(), client.WithResync()) {
-		for _, item := range frame.Items {
-			seen(item)
+	for ctx.Err() == nil {
+		for frame := range r.client.Watch(ctx, client.Key(r.key()), client.Initial(), client.WithResync()) {
+			for _, item := range frame.Items {
+				seen(item)
+			}
+			for _, e := range frame.Events {
+				seen(e.Item)
+			}
 		}
-		for _, e := range frame.Events {
-			seen(e.Item)
+		select {
+		case <-time.After(rewatchAfter):
+		case <-ctx.Done():
 		}
 	}
 }

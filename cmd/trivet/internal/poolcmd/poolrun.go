@@ -11,6 +11,7 @@ import (
 	"os/signal"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -110,6 +111,8 @@ type poolRun struct {
 	joins, killHung, drainGiven     bool
 	start, hung, linger             time.Duration
 	drain, timeout, healthTimeout   time.Duration
+	// passedCheck is set once the command has passed a check of --health.
+	passedCheck atomic.Bool
 }
 
 func (r *poolRun) instance() client.Instance {
@@ -255,6 +258,9 @@ func (r *poolRun) checkHealth(ctx context.Context) error {
 	status, _, err := connect.NewRawClient(connect.Credentials{}).Do(ctx, http.MethodGet, "http://"+r.address+r.health, nil)
 	if err == nil && status/100 != 2 {
 		err = statusError{r.health, status}
+	}
+	if err == nil {
+		r.passedCheck.Store(true)
 	}
 	return err
 }
