@@ -23,7 +23,7 @@ from django.test import override_settings
 
 from tests.test_recovery import until
 from trivet import CallInfo, Client, TrivetError
-from trivet.django import _clients
+from trivet.django import _clients, _cull, _entries
 from trivet.django._pattern import Pattern
 from trivet.django.cache import LockError, LockNotOwnedError, TrivetCache
 from trivet.django.sessions import SessionStore
@@ -221,6 +221,14 @@ class FullCacheTest(BackendTest):
             throttles |= added
         self.assertLess(len(self.cache.keys("report:*")), 10)
         self.assertEqual(self.cache.get_many(throttles), throttles)
+
+    def test_lists_its_candidates_once_if_one_cull_makes_room(self) -> None:
+        self.cache.set_many(dict.fromkeys(range(1000, 3000), 1))
+        self.set_quota(2000 * _cull.charged_bytes(self.prefix + ":1:1000", _entries.dumps(1)))
+        with mock.patch.object(_cull, "read", wraps=_cull.read) as read:
+            self.assertTrue(stores(self.cache, "new", bytes(3000)))
+        listed = sum(op.get("limit", 0) for call in read.call_args_list for op in call.args[1])
+        self.assertAlmostEqual(listed, 512, delta=1)
 
     def test_its_sweep_reaches_old_entries_in_the_middle_of_the_keys(self) -> None:
         self.set_quota(500_000)

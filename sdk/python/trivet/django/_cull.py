@@ -86,6 +86,11 @@ class Cull:
             _sweeps[self.prefix] = last_swept
             if not await self._cull(keys, revision):
                 break
+            try:
+                return await write()
+            except TrivetError as error:
+                if not is_prefix_full(error):
+                    raise
         return await write()
 
     async def _cull(self, keys: set[str], revision: int) -> bool:
@@ -111,15 +116,15 @@ class Cull:
         the written key, the worst entry of the previous cull, and the initials. The other keys continue a sweep in key
         order, which each process begins at a key of its own. Finding the oldest keys would take a scan of the cache.
         """
-        response = await read(self.trivet, [_listing(prefix=self.prefix, limit=_SAMPLE_KEYS)])
-        if response["results"][0]["count"] > _SAMPLE_KEYS:
+        listings = [_listing(prefix=self.prefix, limit=_SAMPLE_KEYS)]
+        if (await read(self.trivet, [_listing(prefix=self.prefix, limit=1)]))["results"][0]["count"] > _SAMPLE_KEYS:
             pages, written = self.key_for(f"{PAGE_NAME}cache_page"), min(self.written_keys)
             listings = [self._after(_sweeps.get(self.prefix, written), _SWEPT_KEYS)]
             for center in (pages, written, _last_victims.get(self.prefix, pages)):
                 listings += self._window(center, _WINDOW_KEYS)
             for initial in ascii_lowercase:
                 listings += self._window(self.key_for(initial), _INITIAL_KEYS)
-            response = await read(self.trivet, listings)
+        response = await read(self.trivet, listings)
         swept = response["results"][0]
         last = swept["items"][-1].get("key", self.prefix) if swept.get("more") else self.prefix
         return {key for key in _listed_keys(response) if not self._is_nested(key)}, response["revision"], last
