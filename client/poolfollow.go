@@ -70,17 +70,20 @@ func (p *Pool) putFollower(ctx context.Context, id string, report FollowerReport
 	})
 }
 
-// Unfollow removes a follower, so that drains no longer wait for it.
+// Unfollow removes a follower, so that drains no longer wait for it. Like [Lock.Unlock], it works even if ctx
+// has ended.
 func (p *Pool) Unfollow(ctx context.Context, id string) error {
 	r := p.request("unfollow "+quoteShort(id)+" of", http.MethodDelete, "/followers/"+escaped(id))
 	r.write, r.idempotent = true, true
 	var doc struct {
 		Deleted *uint64 `json:"deleted"`
 	}
-	return p.do(ctx, r, &doc, func() error {
-		if doc.Deleted == nil {
-			return missing("deleted")
-		}
-		return nil
+	return p.c.release(ctx, func(ctx context.Context) error {
+		return p.do(ctx, r, &doc, func() error {
+			if doc.Deleted == nil {
+				return missing("deleted")
+			}
+			return nil
+		})
 	})
 }

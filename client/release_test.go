@@ -34,6 +34,7 @@ func holdEverything(t *testing.T, c *client.Client) map[string]holding {
 	require.NoError(t, err)
 	job, err := q.Receive(ctx)
 	require.NoError(t, err)
+	require.NoError(t, p.Follow(ctx, "balancer", 1, time.Hour))
 
 	leased := func(id uint64) func() bool {
 		return func() bool {
@@ -54,6 +55,7 @@ func holdEverything(t *testing.T, c *client.Client) map[string]holding {
 		"lease":      {func(ctx context.Context) error { _, err := c.LeaseRevoke(ctx, lease.ID); return err }, leased(lease.ID)},
 		"job":        {job.Release, anyKey("queues/q/taken/")},
 		"membership": {member.Leave, anyKey("pools/b/instances/")},
+		"follower":   {func(ctx context.Context) error { return p.Unfollow(ctx, "balancer") }, anyKey("pools/b/followers/")},
 	}
 }
 
