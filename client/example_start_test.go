@@ -70,6 +70,23 @@ func Example_outcome() {
 	// written: false somebody was first: true
 }
 
+// Hold a lock until a function returns.
+func Example_lock() {
+	ctx, c, done := recipe()
+	defer done()
+	write := func() error {
+		lock, err := c.Lock(ctx, "report")
+		if err != nil {
+			return err
+		}
+		defer lock.Unlock(ctx) // works even if ctx has ended
+		_, err = c.Put(lock.Context(), "reports/today", []byte("done"), lock.Guard())
+		return err
+	}
+	fmt.Println(write(), write())
+	// Output: <nil> <nil>
+}
+
 // Count calls by operation, and log slow ones.
 func ExampleCallInfo() {
 	urls, err := emptied()
