@@ -53,7 +53,7 @@ started, and the instance expires after the pool's TTL.
 
 If the pool does not exist, or another instance has the same ID or has replaced
 this one, CMD is terminated and the exit status is 1.`,
-		Example: `  trivet pool run carts --address 10.0.0.1:8080 --health /healthz --kill-hung -- ./carts
+		Example: `  trivet pool run carts --address 10.0.0.1:8080 --health /healthz -- ./carts
   trivet pool run carts --address 127.0.0.1:9001 --health /healthz -- npm start`,
 		Args: cli.TakesCommand,
 	}
