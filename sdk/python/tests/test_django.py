@@ -211,15 +211,21 @@ class FullCacheTest(BackendTest):
         self.assertEqual(self.cache.get_many(small), small)
 
     def test_culls_large_entries_of_another_kind_although_only_throttles_are_written(self) -> None:
-        throttles = {f"{name}{n}": n for name in ("allauth:", "throttle_") for n in range(1000)}
+        self.check_throttles_outlast("allauth:", "report:", "throttle_")
+
+    def test_culls_large_entries_whose_names_begin_with_a_capital(self) -> None:
+        self.check_throttles_outlast("Allauth:", "Report:", "Throttle_")
+
+    def check_throttles_outlast(self, idle: str, large: str, written: str) -> None:
+        throttles = {f"{name}{n}": n for name in (idle, written) for n in range(1000)}
         self.set_quota(600_000)
-        self.cache.set_many({f"report:{n}": bytes(20_000) for n in range(10)})
+        self.cache.set_many({f"{large}{n}": bytes(20_000) for n in range(10)})
         self.cache.set_many(throttles)
         for batch in range(8):
-            added = {f"throttle_{batch}-{n}": n for n in range(50)}
+            added = {f"{written}{batch}-{n}": n for n in range(50)}
             self.cache.set_many(added)
             throttles |= added
-        self.assertLess(len(self.cache.keys("report:*")), 10)
+        self.assertLess(len(self.cache.keys(f"{large}*")), 10)
         self.assertEqual(self.cache.get_many(throttles), throttles)
 
     def test_lists_its_candidates_once_if_one_cull_makes_room(self) -> None:

@@ -13,7 +13,7 @@ import random
 import re
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
-from string import ascii_lowercase
+from string import ascii_letters, digits
 from typing import Any
 
 from .._calls import MAX_OPERATIONS, Calls
@@ -29,8 +29,8 @@ _MAX_CULLS = 8  # for one write; other workers may take the room that a cull has
 _SAMPLE_KEYS = MAX_OPERATIONS
 _SAMPLE_BYTES = 2**20  # reading stops once a sample has this size
 _WINDOW_KEYS = 80
-_INITIAL_KEYS = 4
-_SWEPT_KEYS = _SAMPLE_KEYS - 3 * _WINDOW_KEYS - len(ascii_lowercase) * _INITIAL_KEYS
+_INITIAL_KEYS = 2
+_SWEPT_KEYS = _SAMPLE_KEYS - 3 * _WINDOW_KEYS - len(digits + ascii_letters) * _INITIAL_KEYS
 _CULLED_SHARE = 1 / 4  # of the sample's bytes
 _RANK_SPREAD = 100
 _DELETED_AT_ONCE = MAX_OPERATIONS // 4  # each takes a nested transaction, a comparison and a delete
@@ -122,7 +122,7 @@ class Cull:
             listings = [self._after(_sweeps.get(self.prefix, written), _SWEPT_KEYS)]
             for center in (pages, written, _last_victims.get(self.prefix, pages)):
                 listings += self._window(center, _WINDOW_KEYS)
-            for initial in ascii_lowercase:
+            for initial in digits + ascii_letters:
                 listings += self._window(self.key_for(initial), _INITIAL_KEYS)
         response = await read(self.trivet, listings)
         swept = response["results"][0]
