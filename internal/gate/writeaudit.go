@@ -38,14 +38,16 @@ func (a *Audit) ForWrites(node Node, prefixes string) *WriteAudit {
 }
 
 // Record logs the writes that were applied, or may have been, given what Gate.Propose returned for the commands.
-// caller is nil if the request has no token.
+// caller is nil if the request has no token. If the log's handler has a Flush method, Record calls it after the
+// last record, so that the handler need not wait for its output after each one.
 func (w *WriteAudit) Record(ctx context.Context, remote string, caller *access.Token, commands []*trivetpb.Command, results []*trivetpb.Result, p *trivetpb.Problem) {
+	a := auditedCommand{WriteAudit: w, remote: remote, caller: caller}
 	for i, c := range commands {
 		result := &trivetpb.Result{Problem: p}
 		if p == nil {
 			result = results[i]
 		}
-		a := auditedCommand{w, remote, caller, result}
+		a.result = result
 		switch {
 		case result.Problem != nil && !result.Problem.Unknown: // certainly not applied
 		case c.GetLeaseRevoke() != nil:
@@ -53,6 +55,9 @@ func (w *WriteAudit) Record(ctx context.Context, remote string, caller *access.T
 		default:
 			a.op(c.GetOp(), result)
 		}
+	}
+	if h, ok := w.log.Handler().(interface{ Flush() }); ok && a.logged {
+		h.Flush()
 	}
 }
 
@@ -72,13 +77,14 @@ type auditedCommand struct {
 	remote string
 	caller *access.Token
 	result *trivetpb.Result
+	logged bool // the request has a record
 }
 
-func (a auditedCommand) unknown() bool { return a.result.Problem != nil }
+func (a *auditedCommand) unknown() bool { return a.result.Problem != nil }
 
 // op records an operation, which may be nil, given its own result. If the outcome is unknown, it records all that
 // the operation could have written, in both branches of a transaction.
-func (a auditedCommand) op(op *trivetpb.Op, r *trivetpb.Result) {
+func (a *auditedCommand) op(op *trivetpb.Op, r *trivetpb.Result) {
 	switch op := op.GetOp().(type) {
 	case *trivetpb.Op_Put:
 		a.key("put", op.Put.Key)
@@ -105,7 +111,7 @@ func (a auditedCommand) op(op *trivetpb.Op, r *trivetpb.Result) {
 	}
 }
 
-func (a auditedCommand) txn(txn *trivetpb.TxnOp, r *trivetpb.TxnResult) {
+func (a *auditedCommand) txn(txn *trivetpb.TxnOp, r *trivetpb.TxnResult) {
 	if a.unknown() {
 		for _, op := range slices.Concat(txn.Then, txn.Else) {
 			a.op(op, nil)
@@ -122,7 +128,7 @@ func (a auditedCommand) txn(txn *trivetpb.TxnOp, r *trivetpb.TxnResult) {
 	}
 }
 
-func (a auditedCommand) deletion(op *trivetpb.DeleteOp, deleted uint64) {
+func (a *auditedCommand) deletion(op *trivetpb.DeleteOp, deleted uint64) {
 	switch {
 	case deleted == 0 && !a.unknown():
 	case op.Range == nil:
@@ -137,7 +143,7 @@ func (a auditedCommand) deletion(op *trivetpb.DeleteOp, deleted uint64) {
 }
 
 // job records a request about a job or, with an empty id, about its queue.
-func (a auditedCommand) job(op string, queue, id []byte) {
+func (a *auditedCommand) job(op string, queue, id []byte) {
 	if a.overlaps(store.PrefixRange([]byte(queuekey.QueuePrefix(string(queue))))) {
 		a.write(op, slog.String("queue", string(queue)), slog.String("job", string(id)))
 	}
@@ -145,7 +151,7 @@ func (a auditedCommand) job(op string, queue, id []byte) {
 
 // revocation records the keys that were deleted with a lease. Neither the command nor its result names them, so
 // they come from the history. If they are not known, the record has only the lease, which may have had no audited key.
-func (a auditedCommand) revocation(ctx context.Context, id uint64) {
+func (a *auditedCommand) revocation(ctx context.Context, id uint64) {
 	if !a.unknown() && a.result.GetLease().GetDeleted() == 0 {
 		return
 	}
@@ -161,7 +167,7 @@ func (a auditedCommand) revocation(ctx context.Context, id uint64) {
 }
 
 // events returns the changes of the command's revision, or nil if they are not available.
-func (a auditedCommand) events(ctx context.Context) []store.Event {
+func (a *auditedCommand) events(ctx context.Context) []store.Event {
 	if a.unknown() {
 		return nil
 	}
@@ -181,14 +187,14 @@ func (a auditedCommand) events(ctx context.Context) []store.Event {
 	return slices.Clone(frame.Events)
 }
 
-func (a auditedCommand) key(op string, key []byte) {
+func (a *auditedCommand) key(op string, key []byte) {
 	if a.covers(key) {
 		a.write(op, slog.String("key", string(key)))
 	}
 }
 
 // write logs one record. target must not include a value.
-func (a auditedCommand) write(op string, target ...slog.Attr) {
+func (a *auditedCommand) write(op string, target ...slog.Attr) {
 	attrs := append(make([]slog.Attr, 0, 10), slog.String("remote", a.remote))
 	if a.caller != nil {
 		attrs = append(attrs, slog.String("token", access.FormatID(a.caller.Id)), slog.String("name", redact(a.caller.Name)))
@@ -203,4 +209,5 @@ func (a auditedCommand) write(op string, target ...slog.Attr) {
 		attrs = append(attrs, slog.Bool("replayed", true))
 	}
 	a.log.LogAttrs(context.Background(), slog.LevelInfo, "write", attrs...)
+	a.logged = true
 }

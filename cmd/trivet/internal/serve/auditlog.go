@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// auditTimeout limits how long a record waits for the audit file.
+	// auditTimeout limits how long a batch of records waits for the audit file.
 	auditTimeout = time.Second
 	// auditMessage and writeMessage are the messages of both APIs' records of administrative requests and of
 	// writes under an audited prefix.
@@ -34,7 +34,7 @@ func openAuditLog(path string, reopen <-chan os.Signal, stderr io.Writer, log *s
 	case "":
 		return nil, func() {}, nil
 	case "-":
-		return slog.New(slog.NewJSONHandler(stderr, nil)), func() {}, nil
+		return newAuditLogger(stderr, "info", "json"), func() {}, nil
 	}
 	out := new(auditFile)
 	if err := out.open(path); err != nil {
@@ -58,7 +58,7 @@ func openAuditLog(path string, reopen <-chan os.Signal, stderr io.Writer, log *s
 			}
 		}
 	}()
-	return slog.New(slog.NewJSONHandler(newAuditOutput(out, log), nil)), func() { close(stop) }, nil
+	return newAuditLogger(newAuditOutput(out, log), "info", "json"), func() { close(stop) }, nil
 }
 
 // auditedPrefixes returns the values of --audit-prefix, one per line. It logs them, because a mistyped prefix
@@ -75,12 +75,14 @@ func (f *process) auditedPrefixes() string {
 	case f.auditLog == "" && !f.log.Enabled(context.Background(), slog.LevelInfo):
 		f.log.Error("--audit-prefix records nothing at this --log-level: set --audit-log, or use the level info", "node", f.id)
 	default:
-		f.log.Info("auditing writes", "node", f.id, "prefixes", prefixes)
+		for _, p := range prefixes { // in a list, the text format would show "a/ b/" like two prefixes
+			f.log.Info("auditing writes", "node", f.id, "prefix", p)
+		}
 	}
 	return strings.Join(prefixes, "\n")
 }
 
-// auditOutput writes each record to the audit file or, if that is blocked or fails, to the main log.
+// auditOutput writes records to the audit file or, if that is blocked or fails, to the main log.
 type auditOutput struct {
 	file *logqueue.Queue
 	main *slog.Logger
@@ -92,11 +94,13 @@ func newAuditOutput(file io.Writer, main *slog.Logger) auditOutput {
 	return auditOutput{q, main}
 }
 
-func (a auditOutput) Write(record []byte) (int, error) {
-	if err := a.file.Confirm(record, auditTimeout); err != nil {
-		a.main.Error(divertedMessage, "error", err, "record", string(bytes.TrimSpace(record)))
+func (a auditOutput) Write(records []byte) (int, error) {
+	if err := a.file.Confirm(records, auditTimeout); err != nil {
+		for record := range bytes.Lines(records) {
+			a.main.Error(divertedMessage, "error", err, "record", string(bytes.TrimSpace(record)))
+		}
 	}
-	return len(record), nil
+	return len(records), nil
 }
 
 // isInDirectory reports whether path names an entry of dir, which need not exist yet.

@@ -20,7 +20,7 @@ func (f *process) openLog(stderr *logqueue.Queue) {
 	f.stderr, f.held = stderr, &heldWriter{out: stderr}
 	f.log = slog.New(mainHandler{
 		Handler: cli.NewLogger(f.held, level, format).Handler(),
-		audit:   cli.NewLogger(stderr.Audit(), level, format).Handler(),
+		audit:   newAuditLogger(stderr.Audit(), level, format).Handler(),
 	})
 	if level == "debug" {
 		f.held.release() // when debugging, a failed start should print its whole log
@@ -46,6 +46,13 @@ func (h mainHandler) Handle(ctx context.Context, r slog.Record) error {
 		return h.audit.Handle(ctx, r)
 	}
 	return h.Handler.Handle(ctx, r)
+}
+
+// Flush is called by gate.WriteAudit after a request's last record.
+func (h mainHandler) Flush() {
+	if audit, ok := h.audit.(batchHandler); ok {
+		audit.Flush()
+	}
 }
 
 func (h mainHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
