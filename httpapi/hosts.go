@@ -35,7 +35,7 @@ func crossOriginProblem(r *http.Request) *trivetpb.Problem {
 	detail := "writes from web pages of another origin are refused"
 	if r.Header.Get("Sec-Fetch-Site") == "" {
 		detail += ": the Origin header " + strictjson.Shown(r.Header.Get("Origin")) + " does not match the Host header " + strictjson.Shown(r.Host) +
-			". If a proxy is in front of this member, have it pass on the Host header (in nginx: proxy_set_header Host $http_host)"
+			". If a proxy is in front of this member, have it pass on the Host header (in nginx: proxy_set_header Host $http_host), and add that host name to --allow-host"
 	}
 	return &trivetpb.Problem{Code: trivetpb.Code_PERMISSION_DENIED, Detail: detail}
 }
