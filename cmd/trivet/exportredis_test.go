@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -133,4 +134,41 @@ func TestRedisExportFailsAtAKeyThatItCannotExport(t *testing.T) {
 	_, stderr, err := r.export("k:*")
 	require.Error(t, err)
 	require.Regexp(t, "NOAUTH|unauthenticated", stderr)
+}
+
+func TestRedisExportKeepsLongTextThatIsNotASCII(t *testing.T) {
+	r := startRedis(t)
+	text := strings.Repeat("日本語é😀", 5000) // some character crosses the end of a buffer of any usual size
+	r.do("HSET hash text " + text + "\nSET " + text + " x")
+	for pattern, want := range map[string]string{
+		"hash": `{"key":"hash","json":{"text":"` + text + `"}}`,
+		"日*":   `{"key":"` + text + `","value64":"eA=="}`,
+	} {
+		out, stderr, err := r.export(pattern)
+		require.NoError(t, err, stderr)
+		require.True(t, out == want+"\n", "%s: %d characters were replaced", pattern, strings.Count(out, "\uFFFD"))
+	}
+}
+
+// A cursor of SCAN is valid only in the process that returned it. Another process accepts it, and skips keys.
+func TestRedisExportFailsIfAnotherServerTakesOver(t *testing.T) {
+	first, second := startRedis(t), startRedis(t)
+	for _, r := range []redisServer{first, second} {
+		r.do(`EVAL "for i = 1, 1200 do redis.call('SET', 'k:' .. i, i) end" 0`)
+	}
+	// This redis-cli gives the first server's address to the second one after a call.
+	cli, err := exec.LookPath("redis-cli")
+	require.NoError(t, err)
+	dir := t.TempDir()
+	script := fmt.Sprintf("#!/bin/sh\n%q \"$@\" && ln -sf %q %q\n", cli, second.socket, first.socket)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "redis-cli"), []byte(script), 0o755))
+	t.Setenv("PATH", dir+string(os.PathListSeparator)+os.Getenv("PATH"))
+
+	out, stderr, err := first.export("k:*")
+	require.Error(t, err, "exported %d different rows of 1200", len(slices.Compact(slices.Sorted(strings.Lines(out)))))
+	require.Contains(t, stderr, "Redis has restarted")
+
+	second.do("ACL SETUSER default -info")
+	_, stderr, err = second.export("k:*")
+	require.NoError(t, err, "a user who may not run INFO can export: %s", stderr)
 }
