@@ -83,6 +83,9 @@ func (f fixtures) judge(b pageBlock, later []pageBlock) finding {
 	if strings.HasPrefix(b.text, "#!") && !slices.ContainsFunc(later, func(next pageBlock) bool { return strings.Contains(next.text, strings.Fields(b.text)[3]) }) {
 		return finding{notRun, "no later block calls the script"}
 	}
+	if b.language == "console" && !strings.HasPrefix(b.text, "$ ") {
+		return finding{notRun, "TestPages skips the lines of a console block before its first prompt"}
+	}
 	text := strings.ReplaceAll(b.text, "\\\n", "")
 	for line := range strings.Lines(text) {
 		if leftOut[withoutComment(line)] != "" {
@@ -160,4 +163,5 @@ trivet() {
 	} {
 		require.Equal(t, want, f.judge(pageBlock{text: text + "\n"}, nil).coverage, text)
 	}
+	require.Equal(t, notRun, f.judge(pageBlock{language: "console", text: "trivet status\n"}, nil).coverage, "it has no prompt")
 }

@@ -4,6 +4,7 @@ package codeblock
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -19,6 +20,9 @@ type Block struct {
 func (b Block) IsShell() bool {
 	return slices.Contains([]string{"sh", "bash", "zsh", "shell", "console"}, b.Language)
 }
+
+// otherFence matches a fence of tildes, and one that follows the marker of a quotation or a list.
+var otherFence = regexp.MustCompile("^[ \t>*+0-9.)-]*(```|~~~)")
 
 // Read returns the code blocks of a Markdown file in order, including those in lists.
 func Read(path string) (blocks []Block, err error) {
@@ -37,6 +41,8 @@ func Read(path string) (blocks []Block, err error) {
 			blocks, open = append(blocks, *open), nil
 		case open != nil:
 			open.Text += strings.TrimPrefix(line, indent)
+		case otherFence.MatchString(line):
+			return nil, fmt.Errorf("%s:%d: no check reads this code block: begin its line with three backticks", path, i+1)
 		}
 	}
 	if open != nil {
