@@ -77,11 +77,11 @@ type Node struct {
 	capacity *capacity.Planner
 	disk     *diskguard.Guard
 
-	ctx         context.Context // done when the member stops
-	cancel      context.CancelFunc
-	raftStopped chan struct{} // closed once raft has shut down
-	raftRuns    atomic.Bool
-	raftQuiet   atomic.Bool
+	ctx          context.Context // done when the member stops
+	cancel       context.CancelFunc
+	raftStopped  chan struct{} // closed once raft has shut down
+	raftRuns     atomic.Bool
+	raftStopping atomic.Bool // set just before raft shuts down
 
 	transferring chan struct{} // held during a leadership transfer
 	snapshotting chan struct{} // held during a scheduled snapshot or a snapshot repair
@@ -246,7 +246,7 @@ func (n *Node) Close(ctx context.Context) error {
 
 	n.proposer.Abandon(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has stopped"})
 	n.cancel()
-	n.raftQuiet.Store(true)
+	n.raftStopping.Store(true)
 	n.port.Cut() // aborts all requests in flight, including raft's
 	shutdown := n.raft.Shutdown()
 	stopped := make(chan struct{})
