@@ -4,7 +4,7 @@ groups:
   - name: trivet
     rules:
       # A job such as trivet-shop counts once it has reported a member's metrics. A job such as trivet-haproxy never does.
-      - record: instance:trivet_member:up
+      - record: instance:trivet:up
         expr: up{job="trivet"} or (up{job=~"trivet.+"} and on (job) max_over_time(trivet_raft_voters[1d]))
       - alert: TrivetNoLeader
         expr: max by (job) (trivet_raft_has_leader) == 0
@@ -12,7 +12,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The cluster has no leader: writes and linearizable reads fail."}
       - alert: TrivetNobodyAnswers
-        expr: max by (job) (instance:trivet_member:up) == 0 or (absent(up{job="trivet"}) unless on () instance:trivet_member:up)
+        expr: max by (job) (instance:trivet:up) == 0 or (absent(up{job="trivet"}) unless on () instance:trivet:up)
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "Prometheus cannot scrape any member."}
@@ -22,12 +22,12 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The members of this job belong to more than one cluster."}
       - alert: TrivetMemberDown
-        expr: instance:trivet_member:up == 0
+        expr: instance:trivet:up == 0
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} is down."}
       - alert: TrivetNoFurtherLoss
-        expr: count by (job) (instance:trivet_member:up == 0) >= on (job) max by (job) (floor((trivet_raft_voters - 1) / 2))
+        expr: count by (job) (instance:trivet:up == 0) >= on (job) max by (job) (floor((trivet_raft_voters - 1) / 2))
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "One more member failure will cause a loss of quorum."}
@@ -119,7 +119,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Index {{ $labels.index }} skips {{ $value }} documents. Its queries do not find them."}
       - alert: TrivetOpenFiles
-        expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) instance:trivet_member:up
+        expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) instance:trivet:up
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} is close to its open file limit."}
