@@ -41,5 +41,6 @@ lose_the_prefix_and_its_history() {
   trivet delete --prefix carts/
   trivet put carts/bob newer
   trivet compact 7
-  soon trivet restore --from "$target" --to 7 -o latest.snapshot
+  # Without --prefix, a revision beyond the end of the backup is only a warning.
+  soon trivet restore --from "$target" --to 7 --prefix carts/ -o latest.jsonl
 }
