@@ -55,8 +55,8 @@ func TestWebServicesDocMatchesTheSDKExamples(t *testing.T) {
 
 // make sdk-check runs the examples of the READMEs.
 func TestSDKGuideMatchesTheSDKReadmes(t *testing.T) {
-	requireQuoted(t, "../docs/sdk.md", "js", "../sdk/typescript/README.md")
-	requireQuoted(t, "../docs/sdk.md", "python", "../sdk/python/README.md")
+	requireQuoted(t, "../docs/typescript-and-python.md", "js", "../sdk/typescript/README.md")
+	requireQuoted(t, "../docs/typescript-and-python.md", "python", "../sdk/python/README.md")
 }
 
 // requireQuoted requires that the page has code in the language, and that all of it is from the files that

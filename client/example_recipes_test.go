@@ -11,7 +11,7 @@ import (
 	"trivet/client"
 )
 
-// Recipes. docs/client-jobs.md quotes some of them, and a test compares the two.
+// Recipes. docs/go-jobs.md quotes some of them, and a test compares the two.
 
 // Allow reports whether the caller is within its limit for the window that began with its first call.
 func Allow(ctx context.Context, c *client.Client, caller string, limit int64, window time.Duration) (bool, error) {

@@ -9,7 +9,7 @@ import (
 	"trivet/client"
 )
 
-// The step on secured clusters of docs/client.md. The code there is copied from here; a test compares
+// The step on secured clusters of docs/go.md. The code there is copied from here; a test compares
 // the two.
 
 // Connect opens a client with the settings in the environment.

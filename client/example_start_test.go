@@ -12,7 +12,7 @@ import (
 	"trivet/client"
 )
 
-// The first lines of README.md and docs/client.md. The code there is copied from here; a test
+// The first lines of README.md and docs/go.md. The code there is copied from here; a test
 // compares the two.
 
 // A client sends no request before it is used.

@@ -14,7 +14,7 @@ import (
 	"trivet/internal/access"
 )
 
-// metrics holds the metrics of this API, which are served at /metrics on its port. docs/reference/etcd.md lists them.
+// metrics holds the metrics of this API, which are served at /metrics on its port. docs/reference/etcd-compatibility.md lists them.
 type metrics struct {
 	registry *prometheus.Registry
 	calls    *prometheus.CounterVec

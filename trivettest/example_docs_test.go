@@ -13,7 +13,7 @@ import (
 	"trivet/trivettest"
 )
 
-// docs/client-testing.md quotes these tests. A test in package client checks that the two match.
+// docs/go-testing.md quotes these tests. A test in package client checks that the two match.
 
 // Orders is the service under test.
 type Orders struct{ c *client.Client }

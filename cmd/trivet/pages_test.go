@@ -56,10 +56,8 @@ var pages = []page{
 	{file: "docs/reference/http-pools.md", afterREADME: true, via: "docs/http-api.md"},
 	{file: "docs/reference/http-retries.md", afterREADME: true, via: "docs/http-api.md"},
 	{file: "docs/reference/http-admin.md", afterREADME: true, via: "docs/http-api.md"},
-	{file: "docs/keys.md", afterREADME: true, via: "docs/data.md"},
-	{file: "docs/documents.md", afterREADME: true, via: "docs/data.md"},
-	{file: "docs/indexes.md", afterREADME: true, via: "docs/data.md"},
-	{file: "docs/queues.md", afterREADME: true, via: "docs/data.md"},
+	{file: "docs/design-keys.md", afterREADME: true, via: "docs/data.md"},
+	{file: "docs/data.md", afterREADME: true},
 	{file: "docs/reference/values.md", afterREADME: true, via: "docs/data.md"},
 	{file: "docs/etcd.md", needs: []string{"etcdctl"}, begins: "make cluster", scenes: map[string]scene{
 		"etcdctl ": {
@@ -69,7 +67,7 @@ var pages = []page{
 		},
 		"trivet token create ": {after: "trivet token list | grep CN=kube-apiserver"},
 	}},
-	{file: "docs/sql.md", then: []string{"docs/sql-writes.md", "docs/sql-queries.md", "docs/sql-schema.md"}, afterREADME: true},
+	{file: "docs/sql.md", afterREADME: true},
 	{file: "docs/import.md", afterREADME: true},
 	{file: "docs/migrate.md", needs: []string{"postgres", "psql", "redis-server", "redis-cli"}, begins: `make cluster; . "$TESTDATA/databases.sh"`, scenes: map[string]scene{
 		"$ export_users && load_users --sync":        {before: "write_after_the_copy"},
@@ -98,7 +96,7 @@ var pages = []page{
 	}},
 	{file: "docs/metrics.md"},
 	{file: "docs/troubleshooting.md", begins: "make cluster; trivet ready --wait 30s"},
-	{file: "docs/operations.md", then: []string{"docs/members.md"}, begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
+	{file: "docs/start-a-cluster.md", then: []string{"docs/members.md"}, begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
 		"export TRIVET_CERTS=":   {before: `soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
 		"trivet token join > t ": {after: "trivet status | grep 'n4 *follower *ok'"},
 		"trivet cluster replace": {after: "trivet status | grep 'n2 *follower *ok'", before: "lose n2"},
@@ -149,7 +147,7 @@ var pages = []page{
 			after: "trivet token list | grep web && ls -l web.token | grep ^-rw-------",
 		},
 	}},
-	{file: "docs/sdk.md"},
+	{file: "docs/typescript-and-python.md"},
 	{file: "docs/web-services.md", then: []string{"docs/web-sessions.md", "docs/web-caches.md", "docs/web-jobs.md"}, begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071; secured_cluster n1=10.0.0.1:7171 7071; export TRIVET_CERTS=$PWD/certs/admin; trivet ready --wait 30s`, scenes: map[string]scene{
 		"trivet quota set sessions/": {before: "export TRIVET_TOKEN_FILE=$PWD/web.token", after: "unset TRIVET_TOKEN_FILE"},
 	}},

@@ -128,7 +128,7 @@ func userManual(t *testing.T) []string {
 	return found
 }
 
-const fromGitPage = "docs/go-module.md"
+const fromGitPage = "docs/go.md"
 
 // stepsOfFromGit returns the lines that make from-git takes from its page, by running that line of its script.
 func stepsOfFromGit(t *testing.T) string {

@@ -14,9 +14,9 @@ import (
 // The procedures that depend on where the CA is kept: a total loss, an unwritable directory, and pods without a shell.
 
 var (
-	saveCA        = from("operations.md", "mkdir -p saved-ca && cp certs/n1/ca.crt certs/n1/ca.key saved-ca")
+	saveCA        = from("start-a-cluster.md", "mkdir -p saved-ca && cp certs/n1/ca.crt certs/n1/ca.key saved-ca")
 	saveNewCA     = from("rotate-the-ca.md", "mkdir -p saved-ca && cp new/n1/ca.crt new/n1/ca.key saved-ca")
-	certInitSaved = from("lost-cluster.md", "trivet cert init --dir new --authority saved-ca n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+	certInitSaved = from("restore-into-a-new-cluster.md", "trivet cert init --dir new --authority saved-ca n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
 
 	// The plugin runs these in pods.
 	podSwitchCA = quote{"kubernetes.md", "cat saved-ca/ca.crt saved-ca/ca.key | trivet cert renew /var/lib/trivet/certs --authority -"}

@@ -30,12 +30,12 @@ const (
 )
 
 var (
-	certInit     = from("operations.md", "trivet cert init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
-	serveInitial = from("operations.md", "trivet serve --id n1 --data /var/lib/trivet --certs $certs --api 10.0.0.1:7071 --peer 10.0.0.1:7171 --initial-cluster $first")
+	certInit     = from("start-a-cluster.md", "trivet cert init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
+	serveInitial = from("start-a-cluster.md", "trivet serve --id n1 --data /var/lib/trivet --certs $certs --api 10.0.0.1:7071 --peer 10.0.0.1:7171 --initial-cluster $first")
 	serveJoining = from("members.md", "trivet serve --id n2 --data /var/lib/trivet --certs /etc/trivet/certs --api 10.0.0.2:7071 --peer 10.0.0.2:7171 "+
 		"--join https://10.0.0.1:7071 --join-token-file t")
-	ready           = from("operations.md", "trivet ready --wait 60s")
-	status          = from("operations.md", "trivet status")
+	ready           = from("start-a-cluster.md", "trivet ready --wait 60s")
+	status          = from("start-a-cluster.md", "trivet status")
 	tokenJoin       = from("members.md", "trivet token join > t")
 	clusterReplace  = from("members.md", "trivet cluster replace n2 > t")
 	clusterRemove   = from("members.md", "trivet cluster remove n2")
@@ -45,11 +45,11 @@ var (
 
 	writePeers      = from("recovery.md", "echo n3=10.0.0.3:7171 > peers")
 	recoverData     = from("recovery.md", "trivet recover --data /var/lib/trivet --peers peers")
-	recoverExport   = from("panics.md", "trivet recover export --data DIR --stop-before N > keys.jsonl")
-	loadKeys        = from("panics.md", "trivet load keys.jsonl")
-	chooseHistory   = from("lost-cluster.md", "--cluster NAME")
-	restoreTarget   = from("lost-cluster.md", "trivet restore --from TARGET --yes")
-	restoreSnapshot = from("lost-cluster.md", "trivet snapshot restore FILE --yes")
+	recoverExport   = from("recover-from-panics.md", "trivet recover export --data DIR --stop-before N > keys.jsonl")
+	loadKeys        = from("recover-from-panics.md", "trivet load keys.jsonl")
+	chooseHistory   = from("restore-into-a-new-cluster.md", "--cluster NAME")
+	restoreTarget   = from("restore-into-a-new-cluster.md", "trivet restore --from TARGET --yes")
+	restoreSnapshot = from("restore-into-a-new-cluster.md", "trivet snapshot restore FILE --yes")
 	backUp          = from("backups.md", "trivet backup --to /mnt/backups")
 
 	tokenCreate  = from("secure-a-cluster.md", "trivet token create web --write carts/ --lock carts/ > web.token")
@@ -111,7 +111,7 @@ func TestQuotesAreInTheManual(t *testing.T) {
 
 func TestEverySubcommandInTheExamplesIsRehearsed(t *testing.T) {
 	subcommand := regexp.MustCompile(`(?:^| do )(trivet (?:(?:cert|cluster|snapshot|token) )?[a-z]+)`)
-	for _, page := range []string{"operations.md", "members.md", "replace-a-member.md", "recovery.md", "lost-cluster.md", "panics.md", "security.md", "rotate-the-ca.md", "secure-a-cluster.md"} {
+	for _, page := range []string{"start-a-cluster.md", "members.md", "replace-a-member.md", "recovery.md", "restore-into-a-new-cluster.md", "recover-from-panics.md", "security.md", "rotate-the-ca.md", "secure-a-cluster.md"} {
 		_, lines := codeOn(t, page)
 		for _, line := range lines {
 			if found := subcommand.FindStringSubmatch(line); found != nil {

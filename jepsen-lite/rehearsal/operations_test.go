@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The procedures of docs/operations.md.
+// The procedures of docs/start-a-cluster.md.
 
 // begin bootstraps a cluster, and grows it to three members.
 func (s *site) begin(initial int) {

@@ -308,7 +308,7 @@ class UpdateOnceTest(PoolTest):
 
     def test_the_manual_shows_the_example_that_the_readme_runs(self) -> None:
         root = Path(__file__).parents[3]
-        section = (root / "docs/sdk.md").read_text().split("## Apply a request once")[1]
+        section = (root / "docs/typescript-and-python.md").read_text().split("## Apply a request once")[1]
         example = section.split("```python\n")[1].split("```\n")[0]
         self.assertIn("update_once", example)
         self.assertIn(example, (root / "sdk/python/README.md").read_text())

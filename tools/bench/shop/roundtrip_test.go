@@ -13,7 +13,7 @@ import (
 	"trivet/bench/internal/systems"
 )
 
-// The statements are those of docs/sql-queries.md. The test is in this module because it can start PostgreSQL.
+// The statements are those of docs/sql.md. The test is in this module because it can start PostgreSQL.
 func TestATableSurvivesLoadAndExport(t *testing.T) {
 	ctx, program := t.Context(), systems.Trivet{Binary: testBinary, Single: true}
 	postgres, err := systems.Postgres{}.Start(ctx, systems.Env{Dir: postgresDir(t)})

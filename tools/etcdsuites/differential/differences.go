@@ -13,7 +13,7 @@ import (
 // A Difference is an intentional deviation from etcd's behavior.
 type Difference struct {
 	// Etcd and Trivet describe each system's behavior, and Why gives the reason.
-	// They form a table row in docs/reference/etcd.md.
+	// They form a table row in docs/reference/etcd-compatibility.md.
 	Etcd, Trivet, Why string
 
 	// shown is a sequence whose last step alone is answered differently, by Trivet with an

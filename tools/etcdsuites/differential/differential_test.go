@@ -260,9 +260,9 @@ func (p pair) randomFromHere(t *testing.T, seed, round uint64, faults ...step) (
 	return nil, len(steps)
 }
 
-// docs/reference/etcd.md has the tables of differences. With TRIVET_WRITE_DOCS=1 they are written anew.
+// docs/reference/etcd-compatibility.md has the tables of differences. With TRIVET_WRITE_DOCS=1 they are written anew.
 func TestDifferencesAreDocumented(t *testing.T) {
-	const path = "../../../docs/reference/etcd.md"
+	const path = "../../../docs/reference/etcd-compatibility.md"
 	want, rows := "", 0
 	for _, topic := range []struct {
 		heading     string

@@ -479,7 +479,7 @@ func TestMetricsFileHasTheReportInPrometheusFormat(t *testing.T) {
 	require.Contains(t, string(b), "\ntrivet_backup_last_full_timestamp_seconds{archive=\"a\"} 0\n")
 	labeled := Report{Archive: "a", Target: "/é\t\"\\\n\xff"}
 	require.Contains(t, string(labeled.Metrics()), `_total{archive="a",target="/é`+"\t"+`\"\\\n`+"\uFFFD\"} 0\n")
-	page, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "reference", "backups.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "reference", "backup-targets.md"))
 	require.NoError(t, err)
 	for _, m := range metrics {
 		require.Contains(t, string(page), fmt.Sprintf("`%s`", m.name))

@@ -1,4 +1,4 @@
-# The machines of docs/operations.md are folders here, each named like the member that runs there.
+# The machines of docs/start-a-cluster.md are folders here, each named like the member that runs there.
 # `machine` is the one that the reader is at.
 
 # A member goes on in the background. Addresses beyond loopback want --certs or --insecure, which those
@@ -46,7 +46,7 @@ open_cluster() {
   done
 }
 
-# secured_cluster FIRST API_PORT: the cluster that docs/operations.md bootstraps. FIRST is its --initial-cluster.
+# secured_cluster FIRST API_PORT: the cluster that docs/start-a-cluster.md bootstraps. FIRST is its --initial-cluster.
 secured_cluster() {
   local member peer
   trivet cert init $(sed 's/:[0-9]*//g; s/,/ /g' <<<"$1")
