@@ -312,7 +312,8 @@ func (b *batchRun) propose(c *call) {
 	done := 0
 	if c.id.Key != "" {
 		// Propose the first write alone. If the idempotency key belongs to another request, the whole batch can
-		// then be rejected before any of it is applied.
+		// then be rejected before any of it is applied. If the other request's first write failed with an error that
+		// is not replayed, no response was stored for it, so only this batch's later writes can fail, one by one.
 		done = min(1, len(b.writes))
 		b.proposePart(c, 0, done)
 		if done > 0 {

@@ -339,7 +339,7 @@ func (n *Node) makeChange(ctx context.Context, step *changeStep, on uint64) erro
 // lasts store.IdempotencyMS, is replaced by a restore, and is not stored if the cache is full.
 
 // removalKey returns the prefix of the idempotency keys that record a member's removals. Clients' keys cannot
-// collide with it, because they contain only visible characters (docs/http-api.md).
+// collide with it, because they contain only visible characters (docs/reference/http-retries.md).
 func removalKey(id string) string { return "\x00removed " + id + " " }
 
 // noteRemoval records that a member is about to be removed. It fails if, for example, the term has ended,

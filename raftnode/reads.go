@@ -9,7 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Consistency specifies how fresh a read must be (docs/http-api.md).
+// Consistency specifies how fresh a read must be (docs/reference/http-keys.md).
 type Consistency int
 
 const (

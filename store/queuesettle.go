@@ -55,6 +55,9 @@ func (a *applier) settleJobs() {
 
 // settleDeletion restores two invariants after a job's key was deleted: a job with a payload has a state, and a
 // job without one has no other keys, except to hold its group (holdGroup).
+//
+// A client that deletes a job's payload, or the key that marks it as ready, delayed or dead, therefore deletes the
+// job. Deleting taken/ID returns a job in flight to the queue, and deleting group/ID unblocks a blocked job.
 func (a *applier) settleDeletion(d jobDeletion) {
 	switch {
 	case !a.hasPart(d.job, partData):
@@ -98,7 +101,7 @@ func (a *applier) forgetDeletions(n int) {
 
 // attemptEnded is called after an attempt that did not finish its job. The first retry keeps the job's place in
 // the queue, so that a crashed worker does not put its jobs behind a backlog. Later retries go to the end of
-// the queue.
+// the queue. A refunded attempt is not counted, so a second attempt that is refunded keeps the job's place too.
 func (a *applier) attemptEnded(j job, expired bool) {
 	if expired {
 		_ = a.recordError(j, []byte(timedOut))

@@ -13,7 +13,7 @@ import (
 	"trivet/trivettest"
 )
 
-// TestGuide runs the Go code of docs/sql-*.md. The client's TestGoCodeInTheDocsIsQuotedFromTests compares the two.
+// TestGuide runs the Go code of docs/sql.md. The client's TestGoCodeInTheDocsIsQuotedFromTests compares the two.
 func TestGuide(t *testing.T) {
 	t.Parallel()
 	type User struct {

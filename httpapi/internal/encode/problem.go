@@ -7,8 +7,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// AppendProblem appends the problem as JSON of RFC 9457. docs/http-api.md lists the members that a
-// code has besides the standard ones.
+// AppendProblem appends the problem as JSON of RFC 9457. docs/reference/http-conventions.md lists the members
+// that a code has besides the standard ones.
 func AppendProblem(b []byte, p *trivetpb.Problem) []byte {
 	return AppendProblemAs(b, p, p.Cause().Info().Status)
 }

@@ -10,6 +10,9 @@ import (
 // A client that has left and one that has closed only its sending half have both sent a FIN. They differ only
 // when data arrives: the first resets the connection, and the second acknowledges. So the first byte of the
 // response, which is the same for every status and version, is sent ahead of the rest.
+//
+// A client that closes only its sending half is still served on a best-effort basis. The member may take the
+// half-close for a disconnect, and respond with 504 and an unknown outcome.
 
 // responseStart is the first byte of every HTTP/1 response.
 const responseStart = "H"

@@ -15,6 +15,9 @@ import (
 //   - A batch's fingerprint omits the guards in its headers.
 //   - A retry at a partition's next owner has another ownership guard, so fingerprints omit such guards. Those of
 //     release 0.7 and earlier include them.
+//
+// A retry may also add a lock guard if the first attempt was a single operation, and had ownership guards but no
+// lock guard. All guards are then ignored when the retry is compared with the first attempt.
 type KeyedWrite struct {
 	// Command is the request's command, with all its guards. It is nil for an empty batch, or one of several operations.
 	Command *trivetpb.Command

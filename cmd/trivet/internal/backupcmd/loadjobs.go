@@ -31,6 +31,9 @@ import (
 //   4. Groups with blocked jobs are advanced, because the job that held the group may have finished before the
 //      blocked jobs were written.
 //
+// If the cluster already has jobs of a group, the job that held that group in the input waits for its turn too, and
+// loses any retry delay or receipt.
+//
 // A load that is interrupted at any point can therefore be repeated.
 
 const (
