@@ -16,7 +16,8 @@ import (
 )
 
 // Streams, Lock and Campaign can last indefinitely. The server ends them when it shuts down, when their token
-// is revoked, and, if the client requires a leader, when the member cannot reach one.
+// is revoked, and, if the client requires a leader, when the member cannot reach one. At a shutdown they end with
+// Unavailable, so that clients resume their watches at another member.
 
 const (
 	checkInterval = 500 * time.Millisecond

@@ -148,6 +148,7 @@ type countedConn struct {
 
 // newCountedConn wraps c, and closes it when ctx is done. It returns nil if the budget is exhausted.
 func newCountedConn(ctx context.Context, c net.Conn, conns *fair.Budget) *countedConn {
+	// Until it sends a token, a connection counts toward its client's address, which trivet status shows as the name.
 	counted := &countedConn{Conn: c, slot: reservation{budget: conns, name: "from " + hostOf(c.RemoteAddr().String())}}
 	if !counted.slot.grow(1) {
 		return nil

@@ -21,7 +21,7 @@ type budgets struct {
 	// log in logs.
 	inFlight, watching, lockWaits, receiving *fair.Budget
 	// connections counts the connections that have presented a token. streams and anonymousStreams limit HTTP/2
-	// streams; see serveStream.
+	// streams; see serveStream. Streams without a valid token share a quarter of MaxHeldBytes.
 	connections, streams, anonymousStreams *fair.Budget
 	// Each of these counts the requests in flight for one expensive endpoint.
 	activities, snapshots, restores, logs, scrapes *fair.Budget

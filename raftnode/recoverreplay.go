@@ -25,7 +25,9 @@ func newOfflineStore(dir string, memoryBytes uint64) *store.Store {
 	return s
 }
 
-// replay builds the state from the snapshot and the log.
+// replay builds the state from the snapshot and the log. That includes entries that were never committed. If the
+// member had just received a snapshot, which replaces part of its log, the result can include one unacknowledged
+// write of a former leader and lack an earlier one.
 func (r *recovery) replay() error {
 	last, err := r.lastToReplay()
 	if err != nil {

@@ -38,6 +38,7 @@ type connShare struct {
 // addAnonymous adds a new connection to the list of anonymous ones, if the server is secured. If the list is
 // full, it evicts the oldest connection, but only once that is half of HeaderTimeout old, so that a storm of
 // legitimate handshakes makes progress. Until then it waits for a free place, or for stop to be closed.
+// The list holds an eighth of MaxConns, but at least MinAnonymousConns.
 func (s *Server) addAnonymous(share *connShare, nc net.Conn, stop <-chan struct{}) {
 	for s.cfg.Secured && !s.anonymous.add(share, nc, max(s.cfg.MaxConns/8, MinAnonymousConns), s.cfg.HeaderTimeout/2) {
 		select {

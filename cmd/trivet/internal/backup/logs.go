@@ -20,6 +20,9 @@ const (
 	flushTimeout = 10 * time.Second
 )
 
+// A cluster that is written to all the time yields one segment per upload interval, or about 8,600 objects a day by
+// default. A busy one yields more, because of segmentBytes. Each request adds a record to a member's --audit-log.
+
 // copyLog copies the log until ctx is canceled or the history changes. It holds one segment at a time, so a slow target
 // delays the next request and never blocks the cluster.
 func (s *session) copyLog(ctx context.Context) error {

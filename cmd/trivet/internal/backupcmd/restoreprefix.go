@@ -30,6 +30,7 @@ func (f *restoreFlags) mayReplaceOutput() error {
 }
 
 // exportPrefix runs restore --prefix. It leaves the output file as it is unless there are keys to write.
+// The file preserves binary keys and values, and includes a queue's jobs if the prefix covers queues/NAME/.
 func (f *restoreFlags) exportPrefix(ctx context.Context, cmd *cobra.Command, archive *backup.Archive, m backup.Moment) (err error) {
 	var (
 		r        backup.Restored
