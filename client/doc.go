@@ -107,6 +107,16 @@
 // A [Cache] serves reads from memory with the guarantees of MaxStaleness, and contacts the cluster when it
 // cannot meet them.
 //
+// # Zones
+//
+// The client finds the nearest member by timing its reads. That member serves a read with MaxStaleness without
+// the leader, unless it cannot prove that its data is recent enough, or has not yet applied a revision that the
+// client has seen.
+//
+// While the nearest member is busy or down, reads go to other zones, and they can take a minute to move back. To
+// measure the other zones, the client occasionally sends a read there. If that member hangs, the read is delayed
+// by up to a second.
+//
 // # Leases, locks and watches
 //
 // [Client.KeepAlive] and [Client.Lock] renew leases and locks in the background until they are released or

@@ -17,7 +17,8 @@ var ErrNoInstance = errors.New("trivet: no instance is available")
 const (
 	// transportPrefix starts the follower ID of every PoolTransport.
 	transportPrefix = "transport-"
-	// transportTTL is how long drains wait for a transport that has stopped reporting.
+	// transportTTL is how long drains wait for a transport that has stopped reporting. A transport reports
+	// three times in that period, and each report is a write.
 	transportTTL = 10 * time.Second
 )
 

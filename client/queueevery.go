@@ -12,7 +12,17 @@ import (
 
 // The key schedules/QUEUE holds the start of the last period that was enqueued, in Unix milliseconds. It
 // expires at the fixed time scheduleEnd, so a client can compute the member's clock from the key's remaining
-// time. The TypeScript and Python clients follow the same protocol (docs/reference/client-protocols.md).
+// time. Any client can share a schedule if it repeats these steps, as the TypeScript and Python clients do:
+//
+//  1. Get the key. The member's time is scheduleEnd (2200-01-01T00:00:00Z) minus the milliseconds in the header
+//     Trivet-Remaining. If the key is missing or has no expiry, write it with that expiry and its current value,
+//     or 0, on the condition that it is unchanged. Then get it again.
+//  2. Round the member's time down to a multiple of the period. A job is due if the key's value is lower than
+//     that, or if it is ahead of the member's time by more than a period plus maxScheduleSkew.
+//  3. If a job is due, send one transaction that stores the rounded time in the key, with the same expiry, and
+//     enqueues a job with that time as its value. Make it conditional on the key's mod_revision from step 1.
+//     If the condition fails, another process has written the key, so start over.
+//  4. Sleep until the period ends, but at most for maxScheduleSleep.
 const (
 	schedulesPrefix = "schedules/"
 	// maxScheduleSleep limits how late a job can be after the process was suspended or a clock was corrected.
@@ -32,6 +42,9 @@ var scheduleEnd = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 // by the members' clocks, so the caller's clock has no effect. The current period is enqueued at once unless
 // its job was already enqueued. Periods in which no process reaches the cluster are skipped. A queue has one
 // schedule: if processes use different periods, a job is enqueued whenever any of those periods starts.
+//
+// If a member's clock is wrong, jobs can be early by as much. If the error exceeds a period plus a minute, a
+// period can get more than one job.
 //
 // The token needs to write the queue and the key schedules/NAME. Failures are logged as in Work, and retried.
 // Every returns nil when ctx is done. It returns an error if the client is closed, or if the cluster refuses

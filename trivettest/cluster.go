@@ -56,6 +56,9 @@ func Nodes(n int) Option { return func(o *options) { o.nodes = n } }
 // InMemory uses in-memory connections instead of sockets, so that the cluster can run in virtual
 // time inside a testing/synctest bubble. Members still write to disk.
 //
+// A long virtual sleep takes CPU time, because the members perform every heartbeat within it. To
+// reduce that time, add Nodes(1) and WithTiming(raftnode.TimingWAN).
+//
 // The hosts in Endpoints do not exist, so clients must connect through Client, Config, Transport or
 // DialContext.
 func InMemory() Option { return func(o *options) { o.inMemory = true } }

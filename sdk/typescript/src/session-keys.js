@@ -172,6 +172,7 @@ export class SessionKeys {
 
   /**
    * Guards a plain call of a wrapper by reading first. IDs are random, so no other store creates the key in between.
+   * The write fails if the client is closed between the two requests, so the store's calls must finish first.
    * @type {(key: string, write: () => Promise<unknown>) => Promise<void>}
    */
   #callUnlessForeign(key, write) {

@@ -36,7 +36,7 @@ const supervisor = `
 
 /**
  * Starts an empty cluster of one member on free ports, with `trivet` from the PATH. It ignores all `TRIVET_` variables.
- * It does not keep the process alive, and ends with it at the latest.
+ * It does not keep the process alive, and ends with it at the latest. If a test runner reuses its processes, call `stop`.
  * @returns {Promise<TestServer>}
  */
 export async function startServer() {

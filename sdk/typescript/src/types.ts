@@ -137,7 +137,8 @@ export interface Query extends CallOptions {
 export interface PageQuery extends Query { offset?: number; count?: boolean }
 export interface Page<T = unknown> { items: Item<T>[]; revision: number; next?: string; count?: number }
 
-// Transactions and problems are the API's JSON.
+// Transactions and problems are the API's JSON. A field that is null counts as absent, except that `json: null` is
+// the JSON value null where a value or an operand is needed.
 export interface Payload { json?: unknown; value?: string; value64?: string }
 export interface RawItem extends Payload {
   key?: string; key64?: string; version: number; create_revision: number; mod_revision: number;

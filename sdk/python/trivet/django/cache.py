@@ -138,7 +138,11 @@ class TrivetCache(BaseCache):
         return None if seconds == math.inf else round(seconds)
 
     def keys(self, search: str, version: int | None = None) -> list[str]:
-        """Returns the keys that match a glob pattern."""
+        """Returns the keys that match a glob pattern.
+
+        A key whose full name, with `KEY_PREFIX` and `KEY_FUNCTION` applied, exceeds 1,024 bytes or begins with `#` is
+        stored under a hash. Neither this method nor `delete_pattern` can find it by its name.
+        """
         start = self._prefix + str(self.make_key("", version))
         return [key.removeprefix(start) for page in self._matching(search, version, self.key_prefix) for key in page]
 
