@@ -22,6 +22,10 @@ import (
 //
 // Each kind has its own budget. A request waits for results before it has a buffer, and gives up its buffer
 // before it waits for a larger one, so waiting requests do not deadlock.
+//
+// A request that times out in such a wait normally gets 429, and a write is not applied. If the request is not a GET
+// and has already been executed, it gets 504, and its outcome is unknown. If the response has begun, NDJSON ends with
+// an error line, and any other response is aborted.
 
 const (
 	// freeResponseBytes is how much memory a request may use for results, and again for its buffer, without a

@@ -266,7 +266,7 @@ func (a *applier) recordError(j job, text []byte) *trivetpb.Problem {
 
 // roomForError reports whether there is space to store a job's error. A nack is never rejected for lack of
 // space, so errors could otherwise fill the store and block other writes. A prefix may use up to twice its
-// quota, because the attempt counts of a full queue alone exceed the quota.
+// quota, because the attempt counts of a full queue alone exceed the quota. The whole store may use 90% of its quota.
 func (a *applier) roomForError(j job) bool {
 	key, quota := keyString(j.appendKey(nil, partError)), a.quota(a.totals)
 	full := func(q PrefixQuota) bool { return q.UsedBytes/2 > q.LimitBytes && strings.HasPrefix(key, q.Prefix) }

@@ -118,7 +118,8 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 	if room > 0 {
 		// Reserve a fifth of the room for the history, counting at most half the disk, because with
 		// compressible data the room can exceed the disk size. Also reserve what job attempts have added
-		// (RetryBytes), which is outside the quota but needs disk space.
+		// (RetryBytes), which is outside the quota but needs disk space. For incompressible data, the quota
+		// is thus at most 0.4 * (space - 192 MiB), where space is the free space plus the voter's own files.
 		reserve := min(room, sizing.Least(room, c.DiskBytes/2)/5+now.RetryBytes)
 		fits := withHysteresis(was.QuotaBytes, max(room-reserve, minLimitBytes))
 		cause := "the free disk space of member " + tightest

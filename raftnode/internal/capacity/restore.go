@@ -19,7 +19,12 @@ type RestoreRoom struct {
 }
 
 // memory returns the memory that a member needs for the restore, and the part of it that the current state
-// occupies.
+// occupies. At the current feature level, the member needs
+//
+//	32 MiB + min(file, 32 MiB) + 9/8 * max(current, new + kept)
+//
+// where kept is the part of the current state that stays in memory while the backup loads. That part is at most an
+// eighth of the memory, and nothing if the live data exceeds a quarter of the memory.
 func (r RestoreRoom) memory(v voterResources, fileBytes, heapBytes uint64) (memory, current uint64) {
 	current = r.heapBytes + r.now.ObsoleteBytes
 	large := r.largeBytes(v)

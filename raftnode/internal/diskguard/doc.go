@@ -11,6 +11,10 @@
 //	userquota.go  limits that statfs does not show
 //	unloadable.go retries while snapshots fail verification
 //
+// With ample space, the log grows to about the snapshot threshold, plus a quarter of Config.LogBytes, plus 128 MiB.
+// It is temporarily larger while a snapshot is written or sent. Snapshots take three times the size of one, because
+// a member keeps two while it writes a third.
+//
 // # Invariants
 //
 //  1. Only the budget says whether space is short. reclaim.go merely compares a write with the free space.

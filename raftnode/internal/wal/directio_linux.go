@@ -95,7 +95,8 @@ const (
 
 // newDirectIO supports only directories on ext4 and XFS, which are known to write in place and to sync. Other
 // file systems may accept direct writes but treat them differently: FUSE skips the sync, tmpfs has no disk, and
-// copy-on-write file systems gain nothing.
+// copy-on-write file systems gain nothing. It also fails if kernel.io_uring_disabled or a seccomp profile, such as
+// Docker's default one, blocks io_uring. The log is then written through the page cache.
 func newDirectIO(dir string) (direct, error) {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil {

@@ -16,6 +16,8 @@ import (
 // QueueStderr puts a queue in front of standard error, so that a long-running command keeps working if standard
 // error is blocked or closed. Later calls of QueueStderr and cmd.ErrOrStderr return the same queue. The command
 // must end with [FinishStderr].
+//
+// A child process, such as that of pool run or lock, writes its own output, so it can still block.
 func QueueStderr(cmd *cobra.Command) *logqueue.Queue {
 	out := cmd.ErrOrStderr()
 	if q, ok := out.(*logqueue.Queue); ok {
