@@ -77,29 +77,29 @@ var pages = []page{
 		"$ export_users && load_users --compare   #": {before: "check_the_way_back"},
 	}},
 	{file: "docs/install.md", then: []string{"docs/add-a-member.md", "docs/replace-a-member.md", "docs/containers.md"}, begins: `. "$TESTDATA/packages.sh"; port=7071; peer_port=7171; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
-		"export TRIVET_CERTS=":                 {before: `others; soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
-		"install -o trivet -g trivet -m 600 t": {before: `. "$TESTDATA/packages.sh"; trivet token join > t; machine=n4; apt install`, after: "trivet status | grep 'n4 *follower *ok'"},
-		"apt purge":                            {before: `trivet cluster remove n4; wait "$(cat n4/pid)" || [ $? = 78 ]`, after: "[ ! -e n4/data ] && [ ! -e n4/etc/certs ]"},
-		"tar -xzf":                             {before: `. "$TESTDATA/unpackaged.sh"`},
-		"useradd ":                             {after: "check_the_installation"},
-		"$ trivet cluster replace":             {before: "machine=n2; systemctl stop trivet; healthy() { { trivet status --json || :; } | jq -e .quorum.healthy; }; soon healthy"},
-		"systemctl stop trivet":                {after: `[ -z "$(ls -A n2/data)$(ls -A n2/etc/certs)" ]`},
+		"export TRIVET_CERTS=":                          {before: `others; soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
+		"install -o trivet -g trivet -m 600 t":          {before: `. "$TESTDATA/packages.sh"; trivet token join > t; machine=n4; apt install`, after: "trivet status | grep 'n4 *follower *ok'"},
+		"apt purge":                                     {before: `trivet cluster remove n4; wait "$(cat n4/pid)" || [ $? = 78 ]`, after: "[ ! -e n4/data ] && [ ! -e n4/etc/certs ]"},
+		"tar -xzf":                                      {before: `. "$TESTDATA/unpackaged.sh"`},
+		"useradd ":                                      {after: "check_the_installation"},
+		"trivet token join > t ":                        {after: "trivet status | grep 'n4 *follower *ok'"},
+		"$ trivet cluster replace":                      {before: `trivet cluster remove n4; wait "$(cat n4/pid)" || [ $? = 1 ]; machine=n2; systemctl stop trivet; healthy() { { trivet status --json || :; } | jq -e .quorum.healthy; }; soon healthy`},
+		"trivet cluster replace":                        {before: "lose n2; soon healthy", after: "trivet status | grep 'n2 *follower *ok'"},
+		"systemctl stop trivet":                         {after: `[ -z "$(ls -A n2/data)$(ls -A n2/etc/certs)" ]`},
 		"install -o trivet -g trivet -m 600 join-token": {after: "trivet status | grep 'n2 *follower *ok'"},
-		"make image": {before: "machine=n1"},
+		"make image":                                    {before: "machine=n1"},
 	}},
 	// There is no Kubernetes cluster here, so this checks only commands, flags and the files that they name.
 	{file: "docs/kubernetes.md", begins: `. "$TESTDATA/kubernetes.sh"`},
 	{file: "docs/reference/kubernetes.md", begins: `. "$TESTDATA/kubernetes.sh"`},
-	{file: "docs/upgrade.md", begins: "make cluster; trivet put 'queues/my mail/data/1' stranded", scenes: map[string]scene{
+	{file: "docs/reference/older-releases.md", begins: "make cluster; trivet put 'queues/my mail/data/1' stranded", scenes: map[string]scene{
 		"trivet list queues/": {after: "trivet get 'queues/my mail/jobs/1'"},
 		"trivet backup --to":  {after: "trivet queue receive 'my mail' | grep stranded"},
 	}},
 	{file: "docs/metrics.md"},
 	{file: "docs/troubleshooting.md", begins: "make cluster; trivet ready --wait 30s"},
-	{file: "docs/start-a-cluster.md", then: []string{"docs/members.md"}, begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
-		"export TRIVET_CERTS=":   {before: `soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
-		"trivet token join > t ": {after: "trivet status | grep 'n4 *follower *ok'"},
-		"trivet cluster replace": {after: "trivet status | grep 'n2 *follower *ok'", before: "lose n2"},
+	{file: "docs/start-a-cluster.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
+		"export TRIVET_CERTS=": {before: `soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
 	}},
 	{file: "docs/recovery.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=http://10.0.0.3:7071`, scenes: map[string]scene{
 		"systemctl stop trivet ": {

@@ -32,16 +32,16 @@ const (
 var (
 	certInit     = from("start-a-cluster.md", "trivet cert init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3")
 	serveInitial = from("start-a-cluster.md", "trivet serve --id n1 --data /var/lib/trivet --certs $certs --api 10.0.0.1:7071 --peer 10.0.0.1:7171 --initial-cluster $first")
-	serveJoining = from("members.md", "trivet serve --id n2 --data /var/lib/trivet --certs /etc/trivet/certs --api 10.0.0.2:7071 --peer 10.0.0.2:7171 "+
+	serveJoining = from("replace-a-member.md", "trivet serve --id n2 --data /var/lib/trivet --certs /etc/trivet/certs --api 10.0.0.2:7071 --peer 10.0.0.2:7171 "+
 		"--join https://10.0.0.1:7071 --join-token-file t")
 	ready           = from("start-a-cluster.md", "trivet ready --wait 60s")
 	status          = from("start-a-cluster.md", "trivet status")
-	tokenJoin       = from("members.md", "trivet token join > t")
-	clusterReplace  = from("members.md", "trivet cluster replace n2 > t")
-	clusterRemove   = from("members.md", "trivet cluster remove n2")
-	clusterPromote  = from("members.md", "trivet cluster promote ID")
-	clusterDemote   = from("members.md", "trivet cluster demote ID")
-	clusterTransfer = from("members.md", "trivet cluster transfer n3")
+	tokenJoin       = from("add-a-member.md", "trivet token join > t")
+	clusterReplace  = from("replace-a-member.md", "trivet cluster replace n2 > t")
+	clusterRemove   = from("replace-a-member.md", "trivet cluster remove n2")
+	clusterPromote  = from("add-a-member.md", "trivet cluster promote ID")
+	clusterDemote   = from("add-a-member.md", "trivet cluster demote ID")
+	clusterTransfer = from("upgrade.md", "trivet cluster transfer n3")
 
 	writePeers      = from("recovery.md", "echo n3=10.0.0.3:7171 > peers")
 	recoverData     = from("recovery.md", "trivet recover --data /var/lib/trivet --peers peers")
@@ -111,7 +111,7 @@ func TestQuotesAreInTheManual(t *testing.T) {
 
 func TestEverySubcommandInTheExamplesIsRehearsed(t *testing.T) {
 	subcommand := regexp.MustCompile(`(?:^| do )(trivet (?:(?:cert|cluster|snapshot|token) )?[a-z]+)`)
-	for _, page := range []string{"start-a-cluster.md", "members.md", "replace-a-member.md", "recovery.md", "restore-into-a-new-cluster.md", "recover-from-panics.md", "security.md", "rotate-the-ca.md", "secure-a-cluster.md"} {
+	for _, page := range []string{"start-a-cluster.md", "add-a-member.md", "replace-a-member.md", "recovery.md", "restore-into-a-new-cluster.md", "recover-from-panics.md", "security.md", "rotate-the-ca.md", "secure-a-cluster.md"} {
 		_, lines := codeOn(t, page)
 		for _, line := range lines {
 			if found := subcommand.FindStringSubmatch(line); found != nil {

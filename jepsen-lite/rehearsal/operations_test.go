@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The procedures of docs/start-a-cluster.md.
+// The procedures of docs/start-a-cluster.md, docs/add-a-member.md and docs/replace-a-member.md.
 
 // begin bootstraps a cluster, and grows it to three members.
 func (s *site) begin(initial int) {

@@ -31,7 +31,22 @@ install() {
   [ "$1 $2 $3 $4" = "-o trivet -g trivet" ] && shift 4 # there is no such user
   if [[ " $*" == *" n1/"* ]]; then on_machine install -m 600 "certs/$machine"/* /etc/trivet/certs; else on_machine install "$@"; fi
 }
-trivet() { TRIVET_CERTS=$(here "$TRIVET_CERTS") TRIVET_API=$(address):$port on_machine trivet "$@"; }
+# A member that is started by hand goes on in the background. Its addresses are moved to loopback, where it would not
+# need --certs or --insecure.
+trivet() {
+  local args
+  case $1 in
+    serve)
+      [[ " $* " == *" --insecure "* || " $* " == *" --certs "* ]] || { echo "it would be refused without --certs"; return 1; }
+      machine=$3
+      mkdir -p "$machine/etc"
+      mapfile -t args < <(here "$@")
+      (exec trivet "${args[@]}") >>"$machine/log" 2>&1 &
+      echo $! >"$machine/pid"
+      ;;
+    *) TRIVET_CERTS=$(here "$TRIVET_CERTS") TRIVET_API=$(address):$port on_machine trivet "$@" ;;
+  esac
+}
 address() { echo "127.0.0.${machine#n}"; }
 
 systemctl() {
@@ -68,6 +83,13 @@ others() {
     systemctl enable --now trivet
   done
   machine=n1
+}
+
+# lose MACHINE: it is gone, and its disk.
+lose() {
+  kill -KILL "$(cat "$1/pid")"
+  wait "$(cat "$1/pid")" || :
+  command rm -r "$1"
 }
 
 # there requires the files of a command that are in this source.
