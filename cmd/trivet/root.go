@@ -18,6 +18,7 @@ import (
 	"trivet/cmd/trivet/internal/dev"
 	"trivet/cmd/trivet/internal/indexcmd"
 	"trivet/cmd/trivet/internal/kvcmd"
+	"trivet/cmd/trivet/internal/loadcmd"
 	"trivet/cmd/trivet/internal/poolcmd"
 	"trivet/cmd/trivet/internal/queuecmd"
 	"trivet/cmd/trivet/internal/serve"
@@ -105,7 +106,7 @@ This binary is both the server and the client. To get started:
 	addGroup(root, "Client commands", kvcmd.NewGet(), kvcmd.NewPut(), kvcmd.NewDelete(), kvcmd.NewList(), kvcmd.NewAdd(),
 		kvcmd.NewTouch(), kvcmd.NewPatch(), kvcmd.NewTxn(), indexcmd.New(), kvcmd.NewWatch())
 	addGroup(root, "Jobs and coordination", queuecmd.New(), kvcmd.NewLease(), kvcmd.NewLock(), kvcmd.NewLocks(), poolcmd.New())
-	addGroup(root, "Import and export", backupcmd.NewLoad(), backupcmd.NewExport())
+	addGroup(root, "Import and export", loadcmd.NewLoad(), loadcmd.NewExport())
 	addGroup(root, "Health and performance", admincmd.NewStatus(), admincmd.NewReady(), admincmd.NewDoctor(), benchcmd.New())
 	addGroup(root, "Administration", admincmd.NewCluster(), admincmd.NewCert(), admincmd.NewToken(), admincmd.NewQuota(), kvcmd.NewCompact())
 	addGroup(root, "Backup and recovery", backupcmd.NewSnapshot(), backupcmd.NewBackup(), backupcmd.NewRestore(), admincmd.NewRecover())

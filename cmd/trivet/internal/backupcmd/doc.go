@@ -1,2 +1,2 @@
-// Package backupcmd implements the commands that move data in bulk: backup, restore, snapshot, load and export.
+// Package backupcmd implements the commands that save and restore a cluster's state: backup, restore and snapshot.
 package backupcmd

@@ -51,7 +51,7 @@ func (h history) lastState(ctx context.Context, progress *cli.Progress) string {
 	if err != nil {
 		return "size and ancestor unknown: " + cli.OneLine(err)
 	}
-	size, ancestor := fmt.Sprintf("%s, %d bytes", plural(int64(r.Keys), "key"), r.DataBytes), "no ancestor"
+	size, ancestor := fmt.Sprintf("%s, %d bytes", cli.Plural(int64(r.Keys), "key"), r.DataBytes), "no ancestor"
 	if r.Keys == 0 {
 		size = "0 keys (empty)"
 	}

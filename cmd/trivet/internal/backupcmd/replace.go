@@ -51,7 +51,7 @@ func (f *replaceFlags) replaceState(cmd *cobra.Command, file *os.File, name stri
 	}
 	if keys, jobs := info.Overdue(uint64(time.Now().UnixMilli())); keys+jobs > 0 {
 		fmt.Fprintf(stderr, "trivet: overdue in this backup: %s, which will be deleted at once, and %s, which will be ready at once\n",
-			plural(int64(keys), "key"), plural(int64(jobs), "job"))
+			cli.Plural(int64(keys), "key"), cli.Plural(int64(jobs), "job"))
 	}
 	if !f.yes && !cli.CanAsk(cmd) {
 		return cli.Failf(cli.ExitUsage, "%s", needsConfirmation)
@@ -105,7 +105,7 @@ func (f *replaceFlags) announce(ctx context.Context, w io.Writer, c *client.Clie
 	}
 	var holds string
 	if keys, err := c.Count(ctx, client.All()); err == nil {
-		holds = "which has " + plural(int64(keys), "key")
+		holds = "which has " + cli.Plural(int64(keys), "key")
 	} else if ctx.Err() != nil {
 		return "", err
 	} else { // a restore may be the remedy for a state that cannot be read

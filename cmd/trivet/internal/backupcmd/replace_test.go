@@ -19,6 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/cmd/trivet/internal/clitest"
+	"trivet/cmd/trivet/internal/loadcmd"
 	"trivet/trivettest"
 )
 
@@ -37,7 +39,7 @@ func newSite(t *testing.T) site {
 func (s site) must(cmd *cobra.Command, args ...string) (stdout, stderr string) {
 	s.t.Helper()
 	var out strings.Builder
-	status, stderr := execute(s.t, cmd, strings.NewReader(""), &out, append(args, "--endpoints", s.endpoint)...)
+	status, stderr := clitest.Execute(s.t, cmd, strings.NewReader(""), &out, append(args, "--endpoints", s.endpoint)...)
 	require.Zero(s.t, status, stderr)
 	return out.String(), stderr
 }
@@ -103,7 +105,7 @@ func TestARestoreWithAnUnknownOutcomePrintsAdvice(t *testing.T) {
 		_, _ = io.WriteString(w, strings.ReplaceAll(response.Body.String(), target.Host, r.Host)) // otherwise discovery would bypass the proxy
 	}))
 	defer proxy.Close()
-	status, stderr := execute(t, NewSnapshot(), nil, io.Discard, "restore", s.save(), "--yes", "--endpoints", proxy.URL)
+	status, stderr := clitest.Execute(t, NewSnapshot(), nil, io.Discard, "restore", s.save(), "--yes", "--endpoints", proxy.URL)
 	require.NotZero(t, status)
 	require.Contains(t, stderr, "the restore may have been applied: wait until trivet status")
 }
@@ -144,7 +146,7 @@ func TestTokensAreRestoredOnlyOnRequest(t *testing.T) {
 		require.Contains(t, stderr, fmt.Sprintf("\n  %s %q", want[name].ID, name))
 	}
 	require.Contains(t, stderr, "the admin token "+initial.ID+` "initial" is not in the backup`)
-	s.must(NewExport(), "shop/", "--token", secret)
+	s.must(loadcmd.NewExport(), "shop/", "--token", secret)
 	require.NotContains(t, s.restore(file), "token")
 }
 
@@ -175,9 +177,9 @@ func TestKeysThatExpireOnRestoreCanBeExportedAtThePrintedRevision(t *testing.T) 
 	s := newSite(t)
 	notice := regexp.MustCompile(`trivet export PREFIX --revision (\d+)\n`).FindStringSubmatch(s.restore(overdueSnapshot(t, 1).Name()))
 	require.NotNil(t, notice)
-	rows, _ := s.must(NewExport(), "a")
+	rows, _ := s.must(loadcmd.NewExport(), "a")
 	require.Empty(t, rows)
-	rows, stderr := s.must(NewExport(), "a", "--revision", notice[1])
+	rows, stderr := s.must(loadcmd.NewExport(), "a", "--revision", notice[1])
 	require.Equal(t, `{"trivet_key":"a","trivet_value":""}`+"\n", rows)
 	require.Contains(t, stderr, "left out the expiry time of 1 key")
 }
@@ -195,7 +197,7 @@ func TestExportReadsAnEarlierRevisionUnlessItIsCompacted(t *testing.T) {
 	last, err := s.Put(ctx, "d", []byte(`{"new":2}`))
 	require.NoError(t, err)
 	at := fmt.Sprint(revision)
-	rows, stderr := s.must(NewExport(), "", "--revision", at, "--format", "csv")
+	rows, stderr := s.must(loadcmd.NewExport(), "", "--revision", at, "--format", "csv")
 	require.NotContains(t, rows, "new")
 	require.Regexp(t, `\n"a",".+","'=1","1h0m0s"\s+"b",,"'=1",\s+"c",".+","'=1","1h0m0s"\s+$`, rows)
 	require.Contains(t, stderr, "left out the expiry time of 1 key ")
@@ -204,7 +206,7 @@ func TestExportReadsAnEarlierRevisionUnlessItIsCompacted(t *testing.T) {
 	require.NoError(t, s.Compact(ctx, last.Revision))
 	for _, at := range []string{at, "1000"} {
 		var out strings.Builder
-		status, stderr := execute(t, NewExport(), nil, &out, "", "--revision", at, "--format", "raw-csv", "--columns", "old", "--timeout", "1s", "--endpoints", s.endpoint)
+		status, stderr := clitest.Execute(t, loadcmd.NewExport(), nil, &out, "", "--revision", at, "--format", "raw-csv", "--columns", "old", "--timeout", "1s", "--endpoints", s.endpoint)
 		require.NotZero(t, status)
 		require.NotContains(t, stderr, "export again", "that cannot help")
 		require.Empty(t, out.String())

@@ -52,7 +52,7 @@ func (f *restoreFlags) exportPrefix(ctx context.Context, cmd *cobra.Command, arc
 		}
 		f.notice(stderr, m, r)
 		if exported.LeftOut > 0 {
-			fmt.Fprintf(stderr, "trivet: left out %s of locks and pools\n", plural(int64(exported.LeftOut), "key"))
+			fmt.Fprintf(stderr, "trivet: left out %s of locks and pools\n", cli.Plural(int64(exported.LeftOut), "key"))
 		}
 		if exported.Keys == 0 {
 			return fmt.Errorf("no key to restore begins with %q at revision %d, as of %s, so nothing was written: if they were deleted, pass an earlier time or revision as --to", f.prefix, r.Revision, moment(r.At))
@@ -76,6 +76,6 @@ func (f *restoreFlags) exportPrefix(ctx context.Context, cmd *cobra.Command, arc
 			At       time.Time `json:"at"`
 		}{f.out, exported.Keys, r.Revision, r.At.UTC()})
 	}
-	_, err = fmt.Fprintf(summary, "exported %s of revision %d, as of %s\n", plural(int64(exported.Keys), "key"), r.Revision, moment(r.At))
+	_, err = fmt.Fprintf(summary, "exported %s of revision %d, as of %s\n", cli.Plural(int64(exported.Keys), "key"), r.Revision, moment(r.At))
 	return err
 }

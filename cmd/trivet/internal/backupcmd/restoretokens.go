@@ -82,7 +82,7 @@ func (s *savedTokens) plan(ctx context.Context, w io.Writer, c *client.Client, c
 	if err != nil && wanted {
 		return nil, err
 	} else if err != nil { // without --tokens, the list is needed only for a message
-		fmt.Fprintf(w, "trivet: leaving out the backup's %s\n", plural(int64(len(s.APITokens())), "API token"))
+		fmt.Fprintf(w, "trivet: leaving out the backup's %s\n", cli.Plural(int64(len(s.APITokens())), "API token"))
 		return nil, nil
 	}
 	unmatched := map[string]client.Token{}
@@ -94,7 +94,7 @@ func (s *savedTokens) plan(ctx context.Context, w io.Writer, c *client.Client, c
 		delete(unmatched, access.FormatID(t.Id))
 		return exists || t.Join || s.expired(t)
 	})
-	count := plural(int64(len(missing)), "API token")
+	count := cli.Plural(int64(len(missing)), "API token")
 	// Compare revisions too: if a member runs an earlier release, a new cluster can have the same ID as the
 	// lost one.
 	own := s.Header.Cluster == cluster && s.Header.Revision <= c.Revision()
@@ -161,9 +161,9 @@ func (s *savedTokens) add(ctx context.Context, w io.Writer, c *client.Client, to
 	p.End()
 	if failure != nil {
 		return cli.Failf(cli.ExitUnknown, "the state was restored, but only %d of %s: create the others again, or repeat the restore (%w)",
-			added, plural(int64(len(tokens)), "API token"), failure)
+			added, cli.Plural(int64(len(tokens)), "API token"), failure)
 	}
-	fmt.Fprintf(w, "trivet: added %s\n", plural(int64(added), "API token"))
+	fmt.Fprintf(w, "trivet: added %s\n", cli.Plural(int64(added), "API token"))
 	return nil
 }
 

@@ -1,4 +1,4 @@
-package backupcmd
+package loadcmd
 
 import (
 	"cmp"
@@ -146,7 +146,7 @@ func (w *syncWriter) countEdit(e edit, applied bool) {
 }
 
 func (w *syncWriter) done() string {
-	return fmt.Sprintf("wrote %s and deleted %d", plural(w.written.Load(), "key"), w.deleted.Load())
+	return fmt.Sprintf("wrote %s and deleted %d", cli.Plural(w.written.Load(), "key"), w.deleted.Load())
 }
 
 // summarize prints the result, and returns an error if differences remain.
@@ -155,7 +155,7 @@ func (w *syncWriter) summarize(out io.Writer) error {
 		return cli.AfterWrite(err)
 	}
 	if rejected, overtaken := w.count.rejected.Load(), w.overtaken.Load(); rejected+overtaken > 0 {
-		return cli.Failf(cli.ExitNo, "the prefix still differs from %s: the cluster rejected %s, and %s changed during the sync", w.log.name, plural(rejected, "row"), plural(overtaken, "key"))
+		return cli.Failf(cli.ExitNo, "the prefix still differs from %s: the cluster rejected %s, and %s changed during the sync", w.log.name, cli.Plural(rejected, "row"), cli.Plural(overtaken, "key"))
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package backupcmd
+package loadcmd
 
 import (
 	"cmp"
@@ -144,7 +144,7 @@ func (l *fileLoad) load(ctx context.Context, in io.Reader, out io.Writer) (err e
 		return cli.AfterWrite(err)
 	}
 	if rejected := l.count.rejected.Load(); rejected > 0 && !l.skipBadRows {
-		return cli.Failf(cli.ExitNo, "%s: the cluster rejected %s; the others were loaded", l.log.name, plural(rejected, "row"))
+		return cli.Failf(cli.ExitNo, "%s: the cluster rejected %s; the others were loaded", l.log.name, cli.Plural(rejected, "row"))
 	}
 	return nil
 }
@@ -248,7 +248,7 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 		err = kvfile.Read(in, func(p kvfile.Pair) error { return filter(rowfile.Row{Pair: p}) }, warn)
 	}
 	if l.totalRows = position + 1; err == nil && l.expectedRows != nil && uint64(l.totalRows) != *l.expectedRows {
-		return fmt.Errorf("found %s, but --expect-rows is %d: check that the export succeeded", plural(l.totalRows, "row"), *l.expectedRows)
+		return fmt.Errorf("found %s, but --expect-rows is %d: check that the export succeeded", cli.Plural(l.totalRows, "row"), *l.expectedRows)
 	}
 	return err
 }

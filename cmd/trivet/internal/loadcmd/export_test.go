@@ -1,4 +1,4 @@
-package backupcmd
+package loadcmd
 
 import (
 	"bytes"
@@ -16,13 +16,14 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/clitest"
 	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/trivettest"
 )
 
 func exportRows(t *testing.T, endpoints string, args ...string) (status int, stdout, stderr string) {
 	var out strings.Builder
-	status, stderr = execute(t, NewExport(), nil, &out, append(args, "--endpoints", endpoints)...)
+	status, stderr = clitest.Execute(t, NewExport(), nil, &out, append(args, "--endpoints", endpoints)...)
 	return status, out.String(), stderr
 }
 

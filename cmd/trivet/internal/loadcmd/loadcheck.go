@@ -1,4 +1,4 @@
-package backupcmd
+package loadcmd
 
 import (
 	"bytes"
@@ -107,11 +107,11 @@ func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile
 	case err != nil:
 		return checked, cli.Failf(cli.ExitUsage, "%s: %w; nothing was loaded", l.log.name, err)
 	case l.count.bad > 0 && l.pairs != nil && !l.skipBadRows:
-		return checked, cli.Failf(cli.ExitUsage, "%s has %s: correct the file; nothing was compared or written", l.log.name, plural(l.count.bad, "bad row"))
+		return checked, cli.Failf(cli.ExitUsage, "%s has %s: correct the file; nothing was compared or written", l.log.name, cli.Plural(l.count.bad, "bad row"))
 	case l.count.bad > maxBadRowsShown && !l.skipBadRows:
 		return checked, cli.Failf(cli.ExitUsage, "%s has %d bad rows: correct them, or list all with --dry-run --skip-bad-rows; nothing was loaded", l.log.name, l.count.bad)
 	case l.count.bad > 0 && !l.skipBadRows:
-		return checked, cli.Failf(cli.ExitUsage, "%s has %s: correct the file, or use --skip-bad-rows; nothing was loaded", l.log.name, plural(l.count.bad, "bad row"))
+		return checked, cli.Failf(cli.ExitUsage, "%s has %s: correct the file, or use --skip-bad-rows; nothing was loaded", l.log.name, cli.Plural(l.count.bad, "bad row"))
 	}
 	return checked, nil
 }

@@ -1,4 +1,4 @@
-package backupcmd
+package loadcmd
 
 import (
 	"cmp"
@@ -61,7 +61,7 @@ func (c *loadCounts) remarks() string {
 		fmt.Fprintf(&text, "kept spaces before or after the key or value of %d, first in line %d\n", c.padded.n, c.padded.first)
 	}
 	if n := c.revived.Load(); n > 0 {
-		fmt.Fprintf(&text, "restored %s deleted in flight: each runs again once its worker responds or times out\n", plural(n, "job"))
+		fmt.Fprintf(&text, "restored %s deleted in flight: each runs again once its worker responds or times out\n", cli.Plural(n, "job"))
 	}
 	return text.String()
 }
@@ -119,14 +119,7 @@ func (l *loadLog) flushWarnings() {
 		l.printf("warning: %s: line %d%s: %s", l.name, lines.first, more, text)
 	}
 	if l.overflow > 0 {
-		l.printf("warning: %s: %s not shown", l.name, plural(l.overflow, "more warning"))
+		l.printf("warning: %s: %s not shown", l.name, cli.Plural(l.overflow, "more warning"))
 	}
 	l.warnings, l.order, l.overflow = nil, nil, 0
-}
-
-func plural(n int64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -1,4 +1,4 @@
-package backupcmd
+package loadcmd
 
 import (
 	"context"
@@ -90,7 +90,7 @@ func (l *fileLoad) sync(ctx context.Context, cmd *cobra.Command, in io.Reader, c
 	case len(deletes) > 0 && l.expectedRows == nil && regularFile(in) == nil:
 		return cli.Failf(cli.ExitUsage, "%s is a pipe and may have ended early, so --sync deletes keys only with --expect-rows; nothing was written", l.log.name)
 	case !confirmed:
-		if err := confirmSync(ctx, cmd, fmt.Sprintf("%s and delete %d under %q", plural(int64(len(puts)), "key"), len(deletes), prefix)); err != nil {
+		if err := confirmSync(ctx, cmd, fmt.Sprintf("%s and delete %d under %q", cli.Plural(int64(len(puts)), "key"), len(deletes), prefix)); err != nil {
 			return err
 		}
 	}

@@ -1,4 +1,4 @@
-package backupcmd
+package loadcmd
 
 import (
 	"crypto/tls"

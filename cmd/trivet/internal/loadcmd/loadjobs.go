@@ -1,4 +1,4 @@
-package backupcmd
+package loadcmd
 
 import (
 	"cmp"
@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/internal/prefix"
@@ -228,7 +229,7 @@ func (l *fileLoad) loadQueue(ctx context.Context, name string, jobs map[string]*
 		return err
 	}
 	if stateless > 0 {
-		l.log.printf("warning: queue %.200q has %s with a payload but no state: trivet queue retry NAME ID makes such a job ready", name, plural(stateless, "job"))
+		l.log.printf("warning: queue %.200q has %s with a payload but no state: trivet queue retry NAME ID makes such a job ready", name, cli.Plural(stateless, "job"))
 	}
 	return l.advanceGroups(ctx, name, slices.Sorted(maps.Keys(waiting)))
 }

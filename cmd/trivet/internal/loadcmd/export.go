@@ -1,4 +1,4 @@
-package backupcmd
+package loadcmd
 
 import (
 	"bufio"
@@ -144,10 +144,10 @@ func (e *export) run(ctx context.Context) error {
 		e.log.printf("warning: no document has the columns %q", unused)
 	}
 	if e.undated > 0 {
-		e.log.printf("warning: left out the expiry time of %s that expired or changed after that revision", plural(e.undated, "key"))
+		e.log.printf("warning: left out the expiry time of %s that expired or changed after that revision", cli.Plural(e.undated, "key"))
 	}
 	if e.w.Marked > 0 {
-		e.log.printf("marked %s as text with an apostrophe; use --format raw-csv for a database", plural(e.w.Marked, "cell"))
+		e.log.printf("marked %s as text with an apostrophe; use --format raw-csv for a database", cli.Plural(e.w.Marked, "cell"))
 	}
 	if e.w.Marked > 0 && e.w.Selected {
 		e.log.printf("after a spreadsheet has saved this file, load it with --format spreadsheet")
@@ -155,12 +155,12 @@ func (e *export) run(ctx context.Context) error {
 		e.log.printf("warning: those cells were written during the export, so load this file with --format spreadsheet")
 	}
 	if e.w.Inexact > 0 {
-		e.log.printf("a spreadsheet will round %s to 15 digits; use --format raw-csv to keep every digit", plural(e.w.Inexact, "fraction"))
+		e.log.printf("a spreadsheet will round %s to 15 digits; use --format raw-csv to keep every digit", cli.Plural(e.w.Inexact, "fraction"))
 	}
 	if e.ttls.denied.Load() {
 		e.log.printf("warning: some keys have a fixed expiry time instead of a TTL, because the token may not read their lease")
 	}
-	e.log.printf("exported %s at revision %d", plural(int64(s.Done), "row"), s.Revision)
+	e.log.printf("exported %s at revision %d", cli.Plural(int64(s.Done), "row"), s.Revision)
 	return nil
 }
 

@@ -1,4 +1,4 @@
-package backupcmd
+package loadcmd
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/clitest"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/cmd/trivet/internal/rowfile"
@@ -82,28 +83,13 @@ func inMemoryLoad(t *testing.T, f func(*testing.T, *trivettest.Cluster, *fileLoa
 // loadRows runs load with a pipe as its input.
 func loadRows(t *testing.T, cluster *trivettest.Cluster, input string, flags ...string) (status int, stdout, stderr string) {
 	var out strings.Builder
-	status, stderr = execute(t, NewLoad(), strings.NewReader(input), &out, append([]string{"-", "--endpoints", cluster.Endpoints()[0]}, flags...)...)
+	status, stderr = clitest.Execute(t, NewLoad(), strings.NewReader(input), &out, append([]string{"-", "--endpoints", cluster.Endpoints()[0]}, flags...)...)
 	return status, out.String(), stderr
-}
-
-func execute(t *testing.T, cmd *cobra.Command, in io.Reader, out io.Writer, args ...string) (status int, stderr string) {
-	var errOut strings.Builder
-	cmd.SilenceErrors, cmd.SilenceUsage = true, true
-	cmd.SetArgs(args)
-	cmd.SetIn(in)
-	cmd.SetOut(out)
-	cmd.SetErr(&errOut)
-	if err := cmd.ExecuteContext(t.Context()); err != nil {
-		var line string
-		status, line = connect.Explain(cmd, err)
-		fmt.Fprintln(&errOut, line)
-	}
-	return status, errOut.String()
 }
 
 func TestLoadReadsNoInputIfTheClusterIsUnreachable(t *testing.T) {
 	in := strings.NewReader("id\n1\n")
-	status, stderr := execute(t, NewLoad(), in, io.Discard, "-", "--key", "{id}", "--timeout", "100ms", "--endpoints", testports.Address(t))
+	status, stderr := clitest.Execute(t, NewLoad(), in, io.Discard, "-", "--key", "{id}", "--timeout", "100ms", "--endpoints", testports.Address(t))
 	require.Equal(t, cli.ExitUnserved, status, stderr)
 	require.EqualValues(t, in.Size(), in.Len())
 }

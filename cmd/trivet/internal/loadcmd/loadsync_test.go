@@ -1,4 +1,4 @@
-package backupcmd
+package loadcmd
 
 import (
 	"fmt"
@@ -13,6 +13,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/clitest"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/trivettest"
@@ -52,7 +53,7 @@ func (s *syncSite) load(want int, text, flags string) string {
 	path := filepath.Join(s.t.TempDir(), "rows")
 	require.NoError(s.t, os.WriteFile(path, []byte(text), 0o600))
 	s.output.Reset()
-	status, stderr := execute(s.t, NewLoad(), strings.NewReader(""), s, append(strings.Fields(flags), path, "--endpoints", s.cluster.Endpoints()[0], "--timeout", "1m")...)
+	status, stderr := clitest.Execute(s.t, NewLoad(), strings.NewReader(""), s, append(strings.Fields(flags), path, "--endpoints", s.cluster.Endpoints()[0], "--timeout", "1m")...)
 	require.Equal(s.t, want, status, "%s: %s%s", flags, &s.output, stderr)
 	return s.output.String() + stderr
 }
@@ -209,7 +210,7 @@ func TestDoubtfulInputChangesNothing(t *testing.T) {
 	require.Contains(t, s.load(cli.ExitDone, `{"id":1}`, "--sync --yes --key u/{{/{id}"), "deleted 0")
 	s.put("u/x/1/orders/1", "{}")
 	require.Contains(t, s.load(cli.ExitDone, part, "--sync --yes --key u/x/{id}/orders/{n} --omit n"), "deleted 1")
-	status, stderr := execute(t, NewLoad(), strings.NewReader(part), io.Discard, strings.Fields("- --expect-rows 2 --prefix u/ --endpoints "+s.cluster.Endpoints()[0]+" "+syncUsers)...)
+	status, stderr := clitest.Execute(t, NewLoad(), strings.NewReader(part), io.Discard, strings.Fields("- --expect-rows 2 --prefix u/ --endpoints "+s.cluster.Endpoints()[0]+" "+syncUsers)...)
 	require.Zero(t, status, stderr)
 	require.Len(t, s.items(), 2)
 }
